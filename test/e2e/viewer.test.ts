@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { AGENT_RULES, ENGINE_RULES, type RouteRule } from '../../src/api/core/route-table.js';
 import { NAMESPACE_LABEL } from '../../src/model/service-model.js';
-import { VIEWS } from '../../src/tools/page/core/views.js';
+import { VIEWS } from '../../src/tools/page/core/page.js';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
 import { succeeded } from './support/assertions.js';
 import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';

@@ -2,19 +2,15 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import type { Command } from 'commander';
 import { formatHostPort, parseHostPort } from '../../base/host-port.js';
-import { CliError, usage } from '../../cli/error.js';
-import { clientOf, SOCKET_FLAG } from '../../cli/flags.js';
+import type { ShoalCommand } from '../../cli/command-tree.js';
+import { toolFailed, usage } from '../../cli/error.js';
+import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../cli/flags.js';
 
 const CONNECTIONS_MAX = 64;
 const TIMEOUT_MS = 15_000;
 
-interface UiFlags {
-  readonly listen: string;
-  readonly node?: string;
-  readonly socket?: string;
-}
+type UiFlags = SocketFlags<never, 'node'> & { readonly listen: string };
 
 /** Passes on only the requests for views, so a browser can change nothing. The HTML is this program's own. */
 async function serve(flags: UiFlags): Promise<void> {
@@ -39,8 +35,8 @@ async function serve(flags: UiFlags): Promise<void> {
   });
   server.maxConnections = CONNECTIONS_MAX;
   await once(server.listen(listen.port, listen.address), 'listening').catch(({ code }) => {
-    throw new CliError(
-      { code: 'CLI_TOOL_FAILED', tool: 'ui' },
+    throw toolFailed(
+      'ui',
       `cannot listen on ${formatHostPort(listen)} (${code}): choose another address with --listen`,
     );
   });
@@ -51,20 +47,13 @@ async function serve(flags: UiFlags): Promise<void> {
   await stopped;
 }
 
-export function addUiCommand(program: Command): void {
+export function addUiCommand(program: ShoalCommand): void {
   program
     .command('ui')
     .description("Serve the status page to a browser, through the agent's socket")
     .option('--listen <address>', 'PORT or ADDRESS:PORT; port 0 is a free one', '127.0.0.1:0')
     .option('--node <name>', 'show the page of another node; needs the socket of a manager')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      `
-Examples:
-  shoal ui
-  shoal ui --node edge7
-  shoal -H ssh://root@manager1 ui --listen 8000`,
-    )
+    .examples('shoal ui', 'shoal ui --node edge7', 'shoal -H ssh://root@manager1 ui --listen 8000')
     .action(serve);
 }

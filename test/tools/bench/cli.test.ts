@@ -9,7 +9,7 @@ import { parseQuantity } from '../../../src/tools/bench/cli/quantities.js';
 import { Report } from '../../../src/tools/bench/cli/report.js';
 import { type Result, type ResultRow, readResult } from '../../../src/tools/bench/cli/result.js';
 import { runSwarmBench } from '../../../src/tools/bench/cli/run.js';
-import { Volume } from '../../../src/tools/bench/cli/volume.js';
+import { Volume } from '../../../src/tools/bench/cli/session.js';
 import { BENCHES } from '../../../src/tools/bench/core/metrics.js';
 import { distributionOf } from '../../../src/tools/bench/wire/protocol.js';
 import { fc } from '../../support/properties.js';

@@ -10,10 +10,9 @@ import {
   type Overview,
   SEVERITIES,
 } from '../../../src/tools/health/problems/index.js';
-import { findObstacle } from '../../../src/tools/health/status/command.js';
+import { annotateStatus, findObstacle } from '../../../src/tools/health/status/command.js';
 import { readOverview } from '../../../src/tools/health/status/read-overview.js';
 import { layOutStatus } from '../../../src/tools/health/status/screen.js';
-import { annotateStatus } from '../../../src/tools/health/status/tree.js';
 import { changeAt, makeOverview, makeProblem } from '../../cli/overviews.js';
 import { startOnTerminal } from '../../cli/pty.js';
 import { fakeAgent, shoal } from '../../cli/shoal.js';

@@ -74,11 +74,8 @@ async function measureFailover(
   try {
     await Promise.all(
       writers.map(async ({ node, row }) => {
-        const { latency } = await session.controlTrial(node, {
-          kind: 'write',
-          clients: 1,
-          durationMs: WRITE_MS,
-        });
+        const trial = { kind: 'write', clients: 1, durationMs: WRITE_MS } as const;
+        const { latency } = await session.controlTrial(node, trial);
         const { raft } = await session.client.call('GET', `/shoal/v1/nodes/${node.id}/status`);
         if (raft?.leader === leader) throw benchFailure(`${node.name} saw no new leader`);
         row.values['failover'] = latency?.max;

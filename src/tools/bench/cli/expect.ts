@@ -18,32 +18,27 @@ export type ExpectationVerdict = ReturnType<typeof judgeExpectation>;
 
 /** Parses `tcp1>=5Gbit,p99<=2ms,tcp4>=90%`. @throws CliError CLI_USAGE */
 export function parseExpectations(list: string, bench: Bench) {
-  return list
-    .trimEnd()
-    .replace(/,$/, '')
-    .split(',')
-    .map((part) => {
-      const text = part.trim();
-      const comparison = parseComparison(text);
-      if (comparison === undefined)
-        throw usage(
-          `--expect takes conditions in quotes, such as "${bench.expect}", not '${text}'`,
-        );
-      const { name, compare, quantity } = comparison;
-      const metric = bench.metrics.find((one) => one.name === name.toLowerCase());
-      if (metric === undefined)
-        throw usage(
-          `--expect: unknown metric '${name}': use ${bench.metrics.map((one) => one.name).join(', ')}`,
-        );
-      // A relative value is a percentage of the baseline.
-      const isRelative = bench.paths !== undefined && metric.unit !== '%' && quantity.endsWith('%');
-      const limit = parseQuantity(quantity, isRelative ? '%' : metric.unit);
-      if (limit === undefined)
-        throw usage(
-          `--expect: ${name} takes a value such as ${EXAMPLES[metric.unit]}, not '${quantity}'`,
-        );
-      return { text, metric, isRelative, holds: (value: number) => compare(value, limit) };
-    });
+  const parts = list.trimEnd().replace(/,$/, '').split(',');
+  return parts.map((part) => {
+    const text = part.trim();
+    const comparison = parseComparison(text);
+    if (comparison === undefined)
+      throw usage(`--expect takes conditions in quotes, such as "${bench.expect}", not '${text}'`);
+    const { name, compare, quantity } = comparison;
+    const metric = bench.metrics.find((one) => one.name === name.toLowerCase());
+    if (metric === undefined)
+      throw usage(
+        `--expect: unknown metric '${name}': use ${bench.metrics.map((one) => one.name).join(', ')}`,
+      );
+    // A relative value is a percentage of the baseline.
+    const isRelative = bench.paths !== undefined && metric.unit !== '%' && quantity.endsWith('%');
+    const limit = parseQuantity(quantity, isRelative ? '%' : metric.unit);
+    if (limit === undefined)
+      throw usage(
+        `--expect: ${name} takes a value such as ${EXAMPLES[metric.unit]}, not '${quantity}'`,
+      );
+    return { text, metric, isRelative, holds: (value: number) => compare(value, limit) };
+  });
 }
 
 /** Lists the rows that do not meet the condition, with their values. A value that was not measured fails. */

@@ -143,8 +143,6 @@ async function measureLoaded(session: BenchSession, { from, to, figures }: Path)
     setLatency(figures, 'loaded', pings);
     return streams;
   });
-  const flood = await session.trial('flood', from, to, {
-    durationMs: Math.ceil(FLOOD_SHARE * durationMs),
-  });
-  figures.values['pps'] = flood.value;
+  const flood = { durationMs: Math.ceil(FLOOD_SHARE * durationMs) };
+  figures.values['pps'] = (await session.trial('flood', from, to, flood)).value;
 }

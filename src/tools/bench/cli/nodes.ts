@@ -1,5 +1,5 @@
-import { groupBy } from '../../../base/collections.js';
 import { compareNames } from '../../../base/compare-names.js';
+import { listSome } from '../../../base/list-some.js';
 import { usage } from '../../../cli/error.js';
 import { findNode } from '../../../cli/node-reference.js';
 import type { Assignments } from '../../../control/index.js';
@@ -36,18 +36,13 @@ export function chooseNodes(
   fits = (_count: number) => true,
 ): { nodes: BenchNode[]; notes: string[] } {
   const kind = bench === 'control' ? 'manager' : 'node';
-  const ready = groupBy(
-    listed.filter(({ state }) => state === 'ready'),
-    ({ hostname }) => hostname,
-  );
+  const ready = listed.filter(({ state }) => state === 'ready');
   const all = listed
     .filter(({ role }) => kind === 'node' || role === kind)
     .map((node) => {
-      const isUnique = !ready.get(node.hostname)?.some(({ id }) => id !== node.id);
-      return {
-        ...node,
-        name: isUnique ? node.hostname : `${node.hostname}.${node.id.slice(0, 6)}`,
-      };
+      const { id, hostname } = node;
+      const hasTwin = ready.some((other) => other.hostname === hostname && other.id !== id);
+      return { ...node, name: hasTwin ? `${hostname}.${id.slice(0, 6)}` : hostname };
     })
     .sort((a, b) => compareNames(a.name, b.name));
   const named = wanted?.map((reference) => {
@@ -69,9 +64,7 @@ export function chooseNodes(
   const reasons = others.map(
     ({ name, state }) => `${name} (${state === 'ready' ? 'metered' : state})`,
   );
-  const more = reasons.length > SAMPLED ? ` and ${reasons.length - SAMPLED} more` : '';
-  const notes =
-    others.length === 0 ? [] : [`Left out: ${reasons.slice(0, SAMPLED).join(', ')}${more}`];
+  const notes = others.length === 0 ? [] : [`Left out: ${listSome(reasons, SAMPLED)}`];
   if (nodes.length < usable.length)
     notes.push(
       `This is a sample of ${nodes.length} of the ${usable.length} nodes: name others with --nodes.`,

@@ -1,4 +1,5 @@
 import { groupBy } from '../../../base/collections.js';
+import { listSome } from '../../../base/list-some.js';
 import { printable } from '../../../base/printable.js';
 import { medianOf } from '../../../base/quantile.js';
 import { formatTable } from '../../../cli/output.js';
@@ -19,9 +20,7 @@ import { type Figures, percentOf, type Result, type ResultRow, resultLabel } fro
 
 const LISTED_MAX = 6;
 
-const listOf = (items: readonly string[]) =>
-  items.slice(0, LISTED_MAX).join(', ') +
-  (items.length > LISTED_MAX ? ` and ${items.length - LISTED_MAX} more` : '');
+const listOf = (items: readonly string[]) => listSome(items, LISTED_MAX);
 
 /** A path of all rows: the measured one, its baseline, or that of the earlier run. */
 interface Path {
@@ -29,7 +28,6 @@ interface Path {
   of(row: ResultRow): Figures | undefined;
 }
 
-/** A result as text and as a page. */
 export class Report {
   readonly #result: Result;
   readonly #earlier: Result | undefined;
@@ -46,11 +44,10 @@ export class Report {
     this.#earlier = earlier;
     this.#verdicts = verdicts;
     this.#metrics = metrics.flatMap((metric) => {
-      const typical = medianOf(
-        result.rows.map(
-          ({ values, baseline }) => values[metric.name] ?? baseline?.values[metric.name],
-        ),
+      const values = result.rows.map(
+        (row) => row.values[metric.name] ?? row.baseline?.values[metric.name],
       );
+      const typical = medianOf(values);
       return typical === undefined ? [] : { ...metric, ...scaleOf(metric.unit, typical) };
     });
     this.#paths = paths.map((name, i) => ({ name, of: (row) => (i === 0 ? row : row.baseline) }));
@@ -83,27 +80,25 @@ export class Report {
 
   page(): Page {
     const { bench, startedAt, version } = this.#result;
-    const section = (text: string, ...blocks: Block[]): Block[] => [
-      { kind: 'heading', text },
-      ...blocks,
-    ];
+    const heading = (text: string): Block => ({ kind: 'heading', text });
     return {
       title: `shoal bench ${bench}`,
       subtitle: `${startedAt}, version ${version}. ${this.#conditions()}`,
       blocks: [
         ...this.notices().map((notice): Block => ({ kind: 'text', ...notice })),
         this.#summary(),
-        ...(bench === 'mesh'
-          ? section('Overlay between each pair', ...this.#heatMaps())
-          : section('Each node', ...this.#bars())),
-        ...section('Distributions', ...this.#distributions()),
-        ...section('All figures', this.#details(true)),
+        heading(bench === 'mesh' ? 'Overlay between each pair' : 'Each node'),
+        ...(bench === 'mesh' ? this.#heatMaps() : this.#bars()),
+        heading('Distributions'),
+        ...this.#distributions(),
+        heading('All figures'),
+        this.#details(true),
       ],
     };
   }
 
   /** Verdicts, problems and notes. */
-  notices(): { text: string; tone: Tone }[] {
+  notices() {
     const { rows, notes, stoppedBy, settings } = this.#result;
     const notices: { text: string; tone: Tone }[] = [];
     const add = (tone: Tone, text: string) => notices.push({ tone, text });
@@ -137,15 +132,10 @@ export class Report {
 
   #summary(): Table {
     const others = this.#allPaths.slice(1);
+    const comparisons = others.flatMap(({ name }) => [name, `against ${name}`]);
     return {
       kind: 'table',
-      header: [
-        'metric',
-        'worst',
-        'median',
-        'best',
-        ...others.flatMap(({ name }) => [name, `against ${name}`]),
-      ],
+      header: ['metric', 'worst', 'median', 'best', ...comparisons],
       rows: this.#metrics.map((metric) => {
         const own = this.#result.rows.flatMap(({ values }) => values[metric.name] ?? []);
         own.sort((a, b) => (betterOf(metric) === 'higher' ? a - b : b - a));
@@ -213,20 +203,11 @@ export class Report {
     });
     return this.#metrics.flatMap((metric) => {
       const { name, title, label, factor } = metric;
-      const map = (
-        unit: string,
-        pick: (value: number, row: ResultRow) => number | undefined,
-      ): Block => {
+      const map = (unit: string, pick: (value: number, row: ResultRow) => number | undefined) => {
         const cell = (row: ResultRow | undefined) =>
           row?.values[name] === undefined ? null : (pick(row.values[name], row) ?? null);
-        return {
-          kind: 'heat-map',
-          title,
-          unit,
-          names,
-          better: betterOf(metric),
-          values: grid.map((line) => line.map(cell)),
-        };
+        const values = grid.map((line) => line.map(cell));
+        return { kind: 'heat-map', title, unit, names, better: betterOf(metric), values } as const;
       };
       const others = name === 'tcp1' ? this.#allPaths.slice(1) : [];
       return [
@@ -273,15 +254,8 @@ export class Report {
         // The line of a single row would hide its own median.
         ...(rows.length > 1 ? [line(`worst: ${resultLabel(worst)}`, [worst])] : []),
       ];
-      return {
-        kind: 'plot',
-        title: `Latency, ${load}`,
-        unit: 'ms',
-        xLabel: 'percentile',
-        x,
-        series,
-        isLogarithmic: true,
-      };
+      const axes = { unit: 'ms', xLabel: 'percentile', x };
+      return { kind: 'plot', title: `Latency, ${load}`, ...axes, series, isLogarithmic: true };
     });
   }
 }

@@ -16,9 +16,8 @@ import { chooseNodes } from './nodes.js';
 import { benchPorts } from './ports.js';
 import { Report } from './report.js';
 import { RESULT_FORMAT, type Result, readResult } from './result.js';
-import { BenchSession, benchFailure } from './session.js';
+import { BenchSession, benchFailure, Volume } from './session.js';
 import { type BenchFlags, readSettings } from './settings.js';
-import { Volume } from './volume.js';
 
 const MEASURE = { mesh: benchMesh, ports: benchPorts, control: benchControl, names: benchNames };
 
@@ -49,12 +48,8 @@ async function measure(bench: BenchName, flags: BenchFlags) {
   const settings = readSettings(flags);
   const client = clientOf(flags);
   const listed = await client.call('GET', '/shoal/v1/nodes');
-  const { nodes, notes } = chooseNodes(
-    bench,
-    listed,
-    settings.nodes,
-    (count) => bench !== 'mesh' || meshFits(count, settings),
-  );
+  const fits = (count: number) => bench !== 'mesh' || meshFits(count, settings);
+  const { nodes, notes } = chooseNodes(bench, listed, settings.nodes, fits);
   // A run takes minutes, and its user may want other nodes.
   for (const note of notes) console.error(printable(note));
   const stop = stopOnSignals('SIGINT', 'SIGTERM');
@@ -93,11 +88,7 @@ async function measure(bench: BenchName, flags: BenchFlags) {
   return { result, failure };
 }
 
-async function warnOfVolume(
-  bytes: number,
-  { yes }: BenchFlags,
-  stop: AbortController,
-): Promise<void> {
+async function warnOfVolume(bytes: number, { yes }: BenchFlags, stop: AbortController) {
   console.error(
     `warning: this run will send about ${formatNumber(Math.round(bytes / 1e9))} GB; --bandwidth limits it`,
   );

@@ -19,7 +19,6 @@ import {
 import type { BenchNode } from './nodes.js';
 import { type Figures, noFigures, type ResultRow } from './result.js';
 import type { BenchSettings } from './settings.js';
-import type { Volume } from './volume.js';
 
 const REQUEST_TIMEOUT_MS = TRIAL_MS_MAX + 60_000;
 const REMOVAL_MS_MAX = 15_000;
@@ -96,11 +95,8 @@ export class BenchSession {
   async close(): Promise<boolean> {
     this.#stop.abort(benchFailure('the run has ended'));
     if (this.#run === undefined) return true;
-    const client = new AgentClient(
-      this.client.socketPath,
-      REMOVAL_MS_MAX,
-      AbortSignal.timeout(REMOVAL_MS_MAX),
-    );
+    const deadline = AbortSignal.timeout(REMOVAL_MS_MAX);
+    const client = new AgentClient(this.client.socketPath, REMOVAL_MS_MAX, deadline);
     const filters = JSON.stringify({ label: [`${BENCH_LABEL}=${this.#run.labels[BENCH_LABEL]}`] });
     try {
       for (const kind of ['configs', 'services', 'networks']) {
@@ -137,12 +133,8 @@ export class BenchSession {
 
   /** Internal, so that queries for unknown names are not forwarded. @returns Its id. */
   createNetwork(): Promise<string> {
-    return new SwarmApi(this.client).createNetwork({
-      ...this.annotations,
-      Driver: 'overlay',
-      Attachable: true,
-      Internal: true,
-    });
+    const options = { Driver: 'overlay', Attachable: true, Internal: true };
+    return new SwarmApi(this.client).createNetwork({ ...this.annotations, ...options });
   }
 
   newEndpointName(): string {
@@ -197,16 +189,13 @@ export class BenchSession {
 
   /** Predicts the volume of streams of `totalMs` from a short one, whose failure the later trials report. */
   async planVolume(totalMs: number, from: BenchEndpoint, to: BenchTarget): Promise<void> {
-    await this.attempt(noFigures(), async () => {
-      await this.volume.send(SAMPLE_MS, () =>
-        this.trial('stream', from, to, { durationMs: SAMPLE_MS }),
-      );
-    });
+    const sample = () => this.trial('stream', from, to, { durationMs: SAMPLE_MS });
+    await this.attempt(noFigures(), () => this.volume.send(SAMPLE_MS, sample));
     this.volume.plan(totalMs);
   }
 
   /** Records a failure as the problem of `figures`, whose further trials are skipped; the run goes on. */
-  async attempt(figures: Figures, measure: () => Promise<void>): Promise<void> {
+  async attempt(figures: Figures, measure: () => Promise<unknown>): Promise<void> {
     try {
       if (figures.problem === undefined) await measure();
     } catch (error) {
@@ -222,4 +211,40 @@ function read<Value>(schema: z.ZodType<Value>, answer: unknown, node: BenchNode)
   const { data } = schema.safeParse(answer);
   if (data === undefined) throw benchFailure(`${node.name} sent a malformed answer`);
   return data;
+}
+
+const WARNING_BYTES = 10e9;
+
+/** Predicts the traffic of a run from its streams so far, and warns once, before it exceeds 10 GB. */
+export class Volume {
+  readonly #warn: (bytes: number) => Promise<void>;
+  #leftMs = 0;
+  #sentMs = 0;
+  #sentBytes = 0;
+  #warning: Promise<void> | undefined;
+
+  /** @param warn Streams wait for it, and are not started if it rejects. */
+  constructor(warn: (bytes: number) => Promise<void>) {
+    this.#warn = warn;
+  }
+
+  /** @param ms Duration of all streams to come. */
+  plan(ms: number): void {
+    this.#leftMs = ms;
+  }
+
+  /** @param send Sends for `ms`; the `value` of its result is in bits per second. */
+  async send<Result extends { readonly value: number }>(
+    ms: number,
+    send: () => Promise<Result>,
+  ): Promise<Result> {
+    const bytes = this.#sentBytes * (1 + Math.max(this.#leftMs, ms) / (this.#sentMs || 1));
+    if (bytes > WARNING_BYTES) this.#warning ??= this.#warn(bytes);
+    await this.#warning;
+    const result = await send();
+    this.#leftMs -= ms;
+    this.#sentMs += ms;
+    this.#sentBytes += (result.value * ms) / 8000;
+    return result;
+  }
 }

@@ -4,7 +4,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { z } from 'zod';
 import type { SwarmParts } from '../../../agent/swarm/swarm-view.js';
-import { ApiError } from '../../../api/index.js';
+import { conflict } from '../../../api/index.js';
 import { nativePart } from '../../../base/io/package-root.js';
 import { netnsPathOfPid } from '../../../dataplane/io/index.js';
 import {
@@ -19,8 +19,6 @@ import {
 const PROCESSES_MAX = 16;
 /** Time for a new network to arrive in the assignments. */
 const NETWORK_WAIT_MS = 15_000;
-
-const refusal = (message: string) => new ApiError({ code: 'API_CONFLICT' }, message);
 
 /**
  * This node's endpoints of `shoal bench`, and the trials from them: processes of the load generator in `native`. The
@@ -48,28 +46,22 @@ export class BenchEndpoints {
     if (network === undefined) return { ...facts, address: swarm.underlay.address };
 
     const endMs = performance.now() + NETWORK_WAIT_MS;
-    while (
-      !swarm.assignments.networks.some(({ id }) => id === network) &&
-      performance.now() < endMs
-    )
+    const hasArrived = () => swarm.assignments.networks.some(({ id }) => id === network);
+    while (!hasArrived() && performance.now() < endMs)
       await delay(20, undefined, { signal: ended });
-    const { id, addresses } = await swarm.attach({
-      network,
-      target: { kind: 'pid', pid },
-      name,
-      aliases: [],
-    });
+    const target = { kind: 'pid', pid } as const;
+    const { id, addresses } = await swarm.attach({ network, target, name, aliases: [] });
     // Fails if the agent has noticed the end of the namespace first.
     onEnd(() => void swarm.detach({ id }).catch(() => {}));
     const address = addresses.find((cidr) => !cidr.includes(':'))?.split('/')[0];
-    if (address === undefined) throw refusal('the network has no IPv4 subnet: choose another');
+    if (address === undefined) throw conflict('the network has no IPv4 subnet: choose another');
     return { ...facts, address };
   }
 
   async trial(trial: z.infer<typeof trialRequest>, ended: AbortSignal): Promise<TrialResult> {
     const from = this.#endpoints.get(trial.from);
     if (from === undefined)
-      throw refusal('the endpoint is gone: its agent restarted, or lost its connection');
+      throw conflict('the endpoint is gone: its agent restarted, or lost its connection');
     const { kind, address, port, warmUpMs, durationMs, streams, bitsPerSecond, name = '' } = trial;
     const load = [warmUpMs, durationMs, streams, bitsPerSecond, name];
     const { line } = await this.#start([kind, from.netns, from.key, address, port, ...load], ended);
@@ -83,11 +75,11 @@ export class BenchEndpoints {
     signal: AbortSignal,
   ): Promise<{ pid: number; line: string }> {
     if (!existsSync(this.#program))
-      throw refusal(
+      throw conflict(
         "the load generator is not built: install a package of shoal, or g++ and run 'npm run build'",
       );
     if (this.#processes >= PROCESSES_MAX)
-      throw refusal(`${PROCESSES_MAX} load generators are running: wait until they end`);
+      throw conflict(`${PROCESSES_MAX} load generators are running: wait until they end`);
     const child = spawn(this.#program, args.map(String), {
       stdio: ['ignore', 'pipe', 'pipe'],
       env: {},
@@ -97,10 +89,10 @@ export class BenchEndpoints {
     this.#processes += 1;
     return new Promise((resolve, reject) => {
       let reason = '';
-      child.on('error', ({ message }) => reject(refusal(message)));
+      child.on('error', ({ message }) => reject(conflict(message)));
       child.on('close', (_, killedBy) => {
         this.#processes -= 1;
-        reject(refusal(reason.trim() || `the load generator was ended by ${killedBy}`));
+        reject(conflict(reason.trim() || `the load generator was ended by ${killedBy}`));
       });
       child.stderr.on('data', (text) => {
         reason += text;

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
-import { ApiError } from '../../../api/index.js';
+import { conflict } from '../../../api/index.js';
+import { errorCode } from '../../../base/error.js';
 import type { Manager } from '../../../control/index.js';
-import { SwarmError } from '../../../model/swarm-error.js';
 import { BENCH_LABEL, BENCH_NAME, runOf } from '../wire/objects.js';
 import type { RunAnswer } from '../wire/protocol.js';
 
@@ -23,13 +23,10 @@ export class BenchRuns {
       if (this.#manager === manager) this.#manager = undefined;
     });
     manager.onChange((changes) => {
-      for (const { table, after } of changes)
-        if (
-          (table === 'config' || table === 'network' || table === 'service') &&
-          after &&
-          runOf(after.spec)
-        )
-          this.#schedule();
+      for (const { table, after } of changes) {
+        const mayBeOfRun = table === 'config' || table === 'network' || table === 'service';
+        if (mayBeOfRun && after && runOf(after.spec)) this.#schedule();
+      }
     });
     this.#schedule();
   }
@@ -48,9 +45,8 @@ export class BenchRuns {
     try {
       await manager.createConfig({ name: BENCH_NAME, labels }, btoa('A benchmark is running.'));
     } catch (error) {
-      if (!(error instanceof SwarmError) || error.code !== 'SWARM_NAME_TAKEN') throw error;
-      throw new ApiError(
-        { code: 'API_CONFLICT' },
+      if (errorCode(error) !== 'SWARM_NAME_TAKEN') throw error;
+      throw conflict(
         `another benchmark is running (the config ${BENCH_NAME} exists): wait until it ends`,
       );
     }

@@ -1,8 +1,17 @@
 import type { ServerResponse } from 'node:http';
+import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
+import type { z } from 'zod';
 import { type OwnNode, requireSwarm } from '../../../agent/swarm/swarm-view.js';
 import { readBody } from '../../../api/index.js';
-import { controlRequest, endpointRequest, runRequest, trialRequest } from '../wire/protocol.js';
-import { controlTrial } from './control.js';
+import type { Manager } from '../../../control/index.js';
+import {
+  controlRequest,
+  distributionOf,
+  endpointRequest,
+  runRequest,
+  type TrialResult,
+  trialRequest,
+} from '../wire/protocol.js';
 import { BenchEndpoints } from './endpoints.js';
 import type { BenchRuns } from './runs.js';
 
@@ -62,4 +71,51 @@ async function answer(
   } catch (error) {
     if (!ending.signal.aborted) throw error;
   }
+}
+
+/** Ends a trial early; bounds the memory for latencies. */
+const OPERATIONS_MAX = 1_000_000;
+const RETRY_MS = 10;
+
+/**
+ * Writes or reads in closed loops. A latency includes failed attempts, so the largest is the longest outage.
+ *
+ * A write is an empty transaction: forwarded, replicated, synced and applied like any command, but it changes no
+ * object and displaces nothing from the history.
+ */
+export async function controlTrial(
+  { group }: Manager,
+  { kind, clients, durationMs }: z.infer<typeof controlRequest>,
+  ended: AbortSignal,
+): Promise<TrialResult> {
+  const operation = () =>
+    kind === 'write'
+      ? group.leader.propose({ kind: 'transaction', commands: [], atMs: group.nowMs() })
+      : group.replica.raft.read();
+  const startedMs = performance.now();
+  const latenciesMs: number[] = [];
+  let failed = 0;
+  const client = async () => {
+    let sinceMs = startedMs;
+    while (
+      !ended.aborted &&
+      sinceMs < startedMs + durationMs &&
+      latenciesMs.length < OPERATIONS_MAX
+    ) {
+      try {
+        await operation();
+        latenciesMs.push(performance.now() - sinceMs);
+        // A single manager reads without I/O, which would starve the event loop.
+        if (kind === 'read') await nextTurn();
+        sinceMs = performance.now();
+      } catch {
+        failed += 1;
+        await delay(RETRY_MS);
+      }
+    }
+  };
+  await Promise.all(Array.from({ length: clients }, client));
+  const done = latenciesMs.length;
+  const value = (1000 * done) / (performance.now() - startedMs);
+  return { value, done, failed, latency: distributionOf(latenciesMs) };
 }

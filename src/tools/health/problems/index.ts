@@ -6,16 +6,9 @@ export type * from './core/facts.js';
 export { listFailingPorts, reportOutcomes } from './core/outcome-report.js';
 export * from './core/overview.js';
 export { type FirstSeen, findProblems } from './core/problems.js';
-export { REQUEST_COLUMNS } from './core/request-columns.js';
+export { REQUEST_COLUMNS } from './core/requests.js';
 export { distinguishTwins } from './core/twins.js';
-export {
-  counted,
-  countProblems,
-  formatSpan,
-  isPlainWord,
-  listWords,
-  shellName,
-} from './core/words.js';
+export * from './core/words.js';
 export * from './wire/node-report.js';
 export { readOlderStatus } from './wire/older-status.js';
 export type * from './wire/overview.js';

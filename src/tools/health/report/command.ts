@@ -4,6 +4,8 @@ import { hostname } from 'node:os';
 import { gzipSync } from 'node:zlib';
 import { locateAgent } from '../../../agent/host/locations.js';
 import { readJournalTail } from '../../../agent/host/log-tail.js';
+import { compareText } from '../../../base/collections.js';
+import { errorCode } from '../../../base/error.js';
 import { FULL_VERSION } from '../../../base/io/build-info.js';
 import { printable } from '../../../base/printable.js';
 import { encodeTar } from '../../../base/tar.js';
@@ -54,7 +56,7 @@ function writeIndex({ answered, unanswered, missing, isWholeSwarm }: Gathered, n
 
 /** An agent that does not start is worth a report too, and the service's log says why. */
 async function gatherWithoutAgent(socket: string, error: unknown): Promise<Gathered> {
-  const isAway = error instanceof CliError && error.detail.code === 'CLI_UNREACHABLE';
+  const isAway = errorCode(error) === 'CLI_UNREACHABLE';
   const log = isAway && locateAgent({}).socket === socket ? await readJournalTail() : undefined;
   if (log === undefined) throw error;
   return {
@@ -79,11 +81,9 @@ async function writeNewFile(path: string, bytes: Uint8Array): Promise<void> {
 }
 
 function checkOutput(path: string): void {
-  if (path === '-') {
-    if (process.stdout.isTTY)
-      throw usage('the archive is binary: redirect the output, or give --out FILE');
-    return;
-  }
+  if (path === '-' && process.stdout.isTTY)
+    throw usage('the archive is binary: redirect the output, or give --out FILE');
+  if (path === '-') return;
   checkWritable(path);
   if (lstatSync(path, { throwIfNoEntry: false }) !== undefined)
     throw usage(`${path} exists: remove it, or give another --out`);
@@ -102,15 +102,10 @@ async function report(flags: ReportFlags): Promise<void> {
   const { files, answered, unanswered, missing, isWholeSwarm } = gathered;
   if (files.size === 0)
     throw new CliError({ code: 'CLI_UNREACHABLE', socket }, [...unanswered.values()].join('; '));
-  const entries = [
+  const tarFiles = [
     ['README.txt', Buffer.from(writeIndex(gathered, now))] as const,
-    ...[...files].sort(([a], [b]) => (a < b ? -1 : 1)),
-  ];
-  const tarFiles = entries.map(([name, content]) => ({
-    name: `${folder}/${name}`,
-    mode: 0o600,
-    content,
-  }));
+    ...[...files].sort(([a], [b]) => compareText(a, b)),
+  ].map(([name, content]) => ({ name: `${folder}/${name}`, mode: 0o600, content }));
   const archive = gzipSync(encodeTar(tarFiles, now.getTime()));
   if (out === '-') await write(process.stdout, archive);
   else await writeNewFile(out, archive);
@@ -125,7 +120,6 @@ async function report(flags: ReportFlags): Promise<void> {
   (out === '-' ? console.error : console.log)(lines.join('\n'));
 }
 
-/** Declares `shoal report`. */
 export function addReportCommand(program: ShoalCommand): void {
   addOptions(program.command('report'), REPORT_FLAGS)
     .description('Write an archive for a bug report, from all nodes and without secrets')

@@ -1,5 +1,6 @@
 import { setMaxListeners } from 'node:events';
 import { hostname } from 'node:os';
+import { errorCode } from '../../../base/error.js';
 import { printable, printableJson } from '../../../base/printable.js';
 import { AgentClient, isForbidden, isNotFound } from '../../../cli/client/agent-client.js';
 import { CliError } from '../../../cli/error.js';
@@ -28,17 +29,9 @@ export interface ReportLimits {
   readonly bytesMax: number;
 }
 
-export interface Gathered {
-  readonly files: ReadonlyMap<string, Buffer>;
-  /** The keys are the names of files that are not in the report, and the values say why. */
-  readonly missing: ReadonlyMap<string, string>;
-  /** The keys are the names of nodes from which the report has nothing. */
-  readonly unanswered: ReadonlyMap<string, string>;
-  readonly answered: readonly string[];
-  readonly isWholeSwarm: boolean;
-}
+export type Gathered = Awaited<ReturnType<typeof gatherReport>>;
 
-type Member = Pick<SwarmMember, 'id' | 'hostname' | 'isSelf'>;
+type Member = Pick<SwarmMember, 'hostname' | 'isSelf'> & { readonly id: string };
 type Part = readonly [file: string, path: string, render: (answer: unknown) => string];
 
 const asJson = (redact: (answer: unknown) => unknown) => (answer: unknown) =>
@@ -68,11 +61,11 @@ const SWARM_PARTS: readonly Part[] = [
 ];
 
 /** Asks this node, and on a manager all others. @throws CliError if the local agent does not answer. */
-export async function gatherReport(socketPath: string, limits: ReportLimits): Promise<Gathered> {
+export async function gatherReport(socketPath: string, limits: ReportLimits) {
   const gatherer = new Gatherer(socketPath, limits);
   const members = await fetchNodes(gatherer.client).catch((error) => {
     // A node outside a swarm refuses to list nodes, and still has a status and a log.
-    if (error instanceof CliError && error.detail.code === 'CLI_REFUSED') return [];
+    if (errorCode(error) === 'CLI_REFUSED') return [];
     throw error;
   });
   const isWholeSwarm = isManager(members);
@@ -95,7 +88,9 @@ export async function gatherReport(socketPath: string, limits: ReportLimits): Pr
 class Gatherer {
   readonly client: AgentClient;
   readonly files = new Map<string, Buffer>();
+  /** The keys are the names of files that are not in the report, and the values say why. */
   readonly missing = new Map<string, string>();
+  /** The keys are the names of nodes from which the report has nothing. */
   readonly unanswered = new Map<string, string>();
   readonly answered: string[] = [];
   readonly #folders = new Set<string>();

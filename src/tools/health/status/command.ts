@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Option } from 'commander';
+import { errorCode } from '../../../base/error.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
@@ -16,12 +17,43 @@ import {
 import { readOverview } from './read-overview.js';
 import { layOutStatus } from './screen.js';
 import { describeService, isSettled } from './tables.js';
-import { annotateStatus } from './tree.js';
+
+/**
+ * Makes the agent's whole status easier to read: it rounds fractions, writes times as dates, and adds the names of nodes
+ * to their ids.
+ */
+export function annotateStatus(
+  value: unknown,
+  nodeNames: ReadonlyMap<string, string>,
+  key = '',
+): unknown {
+  if (typeof value === 'string') {
+    const name = nodeNames.get(value);
+    return name === undefined ? value : `${name} (${value})`;
+  }
+  if (typeof value === 'number') return annotateNumber(value, key);
+  if (Array.isArray(value)) return value.map((item) => annotateStatus(item, nodeNames, key));
+  if (typeof value !== 'object' || value === null) return value;
+  return Object.fromEntries(
+    Object.entries(value).map(([name, item]) => [name, annotateStatus(item, nodeNames, name)]),
+  );
+}
+
+/** A duration in milliseconds never reaches this Unix time, in 2001. */
+const TIME_MS_MIN = 1e12;
+
+function annotateNumber(value: number, key: string): number | string {
+  const date = key.endsWith('Ms') && value >= TIME_MS_MIN ? new Date(value).toJSON() : null;
+  if (date !== null) return date;
+  return Math.abs(value) >= 100 ? Math.round(value) : Number(value.toPrecision(3));
+}
 
 type StatusFlags = SocketFlags<
   'all' | 'brief' | 'json' | 'check' | 'wait' | 'ignoreWarnings',
   'timeout'
 >;
+
+type Waited = { overview?: Overview; obstacle?: string | undefined };
 
 /** An agent answers within a few seconds even without a quorum, so one that takes longer is frozen. */
 const ANSWER_MS_MAX = 15_000;
@@ -41,9 +73,8 @@ function findProblem(overview: Overview, ignoresWarnings: boolean): string | und
   if (health === 'failing' || (health === 'degraded' && !ignoresWarnings))
     return problems[0]?.summary;
   if (health === 'not ready' && !ignoresWarnings) return describeUnready(overview);
-  return state === 'active'
-    ? undefined
-    : `this node is ${state === 'inactive' ? 'in no swarm' : state}`;
+  if (state === 'active') return undefined;
+  return `this node is ${state === 'inactive' ? 'in no swarm' : state}`;
 }
 
 /** Says what `--wait` still waits for. Tasks that are starting are no problem yet, but a script must not go on. */
@@ -62,10 +93,7 @@ export function findObstacle(overview: Overview, ignoresWarnings: boolean): stri
 }
 
 /** @returns The last overview, if the agent gave one, and what was still wrong at the time limit. */
-async function waitForHealth(
-  flags: StatusFlags,
-  timeoutMs: number,
-): Promise<{ overview?: Overview; obstacle?: string | undefined }> {
+async function waitForHealth(flags: StatusFlags, timeoutMs: number): Promise<Waited> {
   const deadlineMs = performance.now() + timeoutMs;
   const leftMs = () => deadlineMs - performance.now();
   for (let reported: string | undefined; ; await delay(Math.min(POLL_MS, leftMs()))) {
@@ -87,8 +115,7 @@ async function waitForHealth(
 function isPassing(error: unknown): error is CliError {
   if (!(error instanceof CliError)) return false;
   if (error.detail.code === 'CLI_REFUSED') return error.detail.status >= 500;
-  const { code } = (error.cause ?? {}) as NodeJS.ErrnoException;
-  return error.detail.code === 'CLI_UNREACHABLE' && code !== 'EACCES';
+  return error.detail.code === 'CLI_UNREACHABLE' && errorCode(error.cause) !== 'EACCES';
 }
 
 async function printStatus(
@@ -127,7 +154,6 @@ async function showStatus(flags: StatusFlags): Promise<boolean> {
   return !check || findProblem(await getOverview(), ignoreWarnings) === undefined;
 }
 
-/** Declares `shoal status`. */
 export function addStatusCommand(program: ShoalCommand): void {
   program
     .command('status')

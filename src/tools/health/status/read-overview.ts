@@ -1,5 +1,5 @@
 import { compareNames } from '../../../base/compare-names.js';
-import { AgentClient, ignoreNotFound, isNotFound } from '../../../cli/client/agent-client.js';
+import { AgentClient, ignoreNotFound } from '../../../cli/client/agent-client.js';
 import type { ServiceJson } from '../../../cli/client/docker-json.js';
 import type { AgentStatus } from '../../../cli/client/routes.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
@@ -27,16 +27,12 @@ const OUTSIDE_REMEDIES: Readonly<Record<string, string>> = {
 
 /** Asks the agent for its overview. For an agent before 0.5 it builds one from the routes that such an agent has. */
 export async function readOverview(client: AgentClient): Promise<Overview> {
-  try {
-    return await new SwarmApi(client).overview();
-  } catch (error) {
-    if (!isNotFound(error)) throw error;
-  }
+  const overview = await new SwarmApi(client).overview().catch(ignoreNotFound);
+  if (overview !== undefined) return overview;
   const status = await client.call('GET', '/shoal/v1/status');
   const { Name: name = '' } = (await client.call('GET', '/info')) as { Name?: string };
-  return status.state === 'active'
-    ? readOlderSwarm(client, status, name)
-    : describeOutside(status, name);
+  if (status.state === 'active') return readOlderSwarm(client, status, name);
+  return describeOutside(status, name);
 }
 
 function describeOutside({ state, error }: AgentStatus, name: string): Overview {
@@ -101,10 +97,8 @@ async function readOlderNodes(client: AgentClient, status: AgentStatus): Promise
   const ask = async ({ id, state }: (typeof members)[number]): Promise<Answered> => {
     if (id === status.node) {
       const report = readOlderStatus(status);
-      return {
-        answer: 'older',
-        report: report && raft?.leader === '' ? { ...report, cutOff: {} } : report,
-      };
+      const isCutOff = report && raft?.leader === '';
+      return { answer: 'older', report: isCutOff ? { ...report, cutOff: {} } : report };
     }
     if (raft === undefined || state !== 'ready') return { answer: 'not_asked' };
     const report = await nodeClient
@@ -144,10 +138,8 @@ function describeOlderService(service: ServiceJson): ServiceOverview {
   };
 }
 
-function findOlderProblem(
-  { name, running, desired }: ServiceOverview,
-  status: AgentStatus,
-): Problem[] {
+function findOlderProblem(service: ServiceOverview, status: AgentStatus): Problem[] {
+  const { name, running, desired } = service;
   const reason = new Map(Object.entries(status.serviceProblems ?? {})).get(name);
   if (reason === undefined || isOlderPassingProblem(reason)) return [];
   return [

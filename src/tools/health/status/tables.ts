@@ -47,11 +47,10 @@ export function buildTables(overview: Overview) {
   const tones = new Map<string, Color>();
   for (const { object, severity, nodes } of overview.problems.toReversed()) {
     if (severity === 'note') continue;
-    const isOfNodes = object.kind === 'swarm' || object.kind === 'fault';
-    const keys = isOfNodes
-      ? nodes.map((name) => `node ${name}`)
-      : [`${object.kind} ${object.name}`];
-    for (const key of keys) tones.set(key, severity === 'failure' ? 'bad' : 'warning');
+    const { kind, name } = object;
+    const isOfNodes = kind === 'swarm' || kind === 'fault';
+    for (const key of isOfNodes ? nodes.map((one) => `node ${one}`) : [`${kind} ${name}`])
+      tones.set(key, severity === 'failure' ? 'bad' : 'warning');
   }
   const names = new Map(overview.nodes.map(({ id, name }) => [id, name]));
   // The paths to these nodes are cut as a matter of course, and would mark every other row.
@@ -71,19 +70,14 @@ export function buildTables(overview: Overview) {
   );
   const tasks = isLocal ? 'TASKS HERE' : 'TASKS';
   const counters = ['READY', 'OPEN', 'FLOWS', 'FAILED', 'BYTES'];
-  const table = (noun: string, header: string[], numbers: string[], rows: Row[]) => ({
-    noun,
-    header,
-    numbers,
-    rows: worstFirst(rows),
-  });
-  const tables = [
+  const table = (noun: string, header: string[], numbers: string[], rows: Row[]) =>
+    rows.length > 0 ? { noun, header, numbers, rows: worstFirst(rows) } : [];
+  return [
     table('node', ['NODE', 'ROLE', 'STATE', 'TASKS', 'PATHS'], ['TASKS'], nodes),
     table('service', ['SERVICE', tasks, 'STATE'], [tasks], services),
     table('port', ['PORT', 'SERVICE', ...counters], counters, ports),
     table('host name', ['HOST NAME', 'SERVICE', 'STATE', 'CERTIFICATE'], [], routes),
-  ];
-  return tables.filter(({ rows }) => rows.length > 0);
+  ].flat();
 }
 
 /** Shows a table in at most `linesMax` lines, the last of which counts the rows that are left out. */

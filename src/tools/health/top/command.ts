@@ -7,8 +7,7 @@ import { clientOf, parseDurationFlag, SOCKET_FLAG, type SocketFlags } from '../.
 import { formatTable, printJson } from '../../../cli/output.js';
 import { FullScreen } from '../../../cli/terminal/full-screen.js';
 import { describeTerminal, paint } from '../../../cli/terminal/lines.js';
-import { computeLoad } from './load.js';
-import { type TopSample, takeSample } from './sample.js';
+import { computeLoad, type TopSample, takeSample } from './load.js';
 import {
   layOutLoad,
   layOutSummary,
@@ -138,7 +137,6 @@ async function topServices(own: Partial<TopFlags>, command: Command): Promise<vo
 const sortOption = () => new Option('--sort <column>', 'order of the rows').choices(SORT_NAMES);
 const intervalOption = () => new Option('--interval <duration>', 'time between samples');
 
-/** Declares `shoal top` and `shoal top services`. */
 export function addTopCommand(program: ShoalCommand): void {
   program
     .command('top')

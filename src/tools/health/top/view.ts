@@ -32,57 +32,39 @@ const SORTS = {
   failures: { key: 'e', figure: (row) => row.counts?.['5xx'] ?? row.failuresPerSecond },
   bytes: { key: 'b', figure: (row) => (row.rxBytesPerSecond ?? 0) + (row.txBytesPerSecond ?? 0) },
   name: { key: 'n', figure: () => 0 },
-} satisfies Record<
-  string,
-  {
-    key: string;
-    figure(row: LoadRow & Partial<RequestOverview & { cpuCount: number }>): number | undefined;
-  }
->;
+} satisfies Record<string, { key: string; figure(row: SortedRow): number | undefined }>;
+type SortedRow = LoadRow & Partial<RequestOverview & { cpuCount: number }>;
 export type Sort = keyof typeof SORTS;
 export const SORT_NAMES = Object.keys(SORTS) as readonly Sort[];
 
 const KEYS = 'sort: c cpu, m memory, f flows, e failures, b bytes, n name, r reverse | q quit';
 
+const TURNS = new Map(Object.entries({ tab: 1, right: 1, left: TABLES.length - 1 }));
 const NO_FIGURE = /^(?:-|0B?)$/;
 
 interface Column<Row> {
   readonly title: string;
   readonly sort?: Sort;
-  readonly isText?: true;
+  readonly isText?: boolean;
   cell(row: Row): Span;
 }
 
-const named = (title: string): Column<LoadRow> => ({
+const figure = (title: string, sort: Sort, cell: Column<LoadRow>['cell']) => ({
   title,
-  sort: 'name',
-  isText: true,
-  cell: ({ name }) => name,
+  sort,
+  cell,
 });
-const FLOWS: Column<LoadRow> = {
-  title: 'FLOWS/S',
-  sort: 'flows',
-  cell: (row) => formatCount(row.flowsPerSecond),
-};
-const FAILURES: Column<LoadRow> = {
-  title: 'FAIL/S',
-  sort: 'failures',
-  cell: ({ failuresPerSecond: rate }) => toned(formatCount(rate), rate ? 'bad' : undefined),
-};
-const TRAFFIC: readonly Column<LoadRow>[] = [
-  { title: 'RX/S', sort: 'bytes', cell: (row) => formatBytes(row.rxBytesPerSecond) },
-  { title: 'TX/S', sort: 'bytes', cell: (row) => formatBytes(row.txBytesPerSecond) },
+const named = (title: string) => ({ ...figure(title, 'name', (row) => row.name), isText: true });
+const FLOWS = figure('FLOWS/S', 'flows', (row) => formatCount(row.flowsPerSecond));
+const FAILURES = figure('FAIL/S', 'failures', ({ failuresPerSecond: rate }) =>
+  toned(formatCount(rate), rate ? 'bad' : undefined),
+);
+const TRAFFIC = [
+  figure('RX/S', 'bytes', (row) => formatBytes(row.rxBytesPerSecond)),
+  figure('TX/S', 'bytes', (row) => formatBytes(row.txBytesPerSecond)),
 ];
-const CPU: Column<LoadRow> = {
-  title: 'CPU',
-  sort: 'cpu',
-  cell: (row) => formatPercent(row.cpuCores),
-};
-const MEMORY: Column<LoadRow> = {
-  title: 'MEMORY',
-  sort: 'memory',
-  cell: (row) => formatBytes(row.memoryBytes),
-};
+const CPU = figure('CPU', 'cpu', (row) => formatPercent(row.cpuCores));
+const MEMORY = figure('MEMORY', 'memory', (row) => formatBytes(row.memoryBytes));
 
 function shareCell(used: number | undefined, total: number | undefined): Span {
   const share = used === undefined || !total ? undefined : used / total;
@@ -148,9 +130,9 @@ export function layOutLoad(
   [from, to] = [0, Number.POSITIVE_INFINITY],
 ): Line[] {
   const columns: readonly Column<LoadRow>[] = COLUMNS[table];
-  const figure = (row: LoadRow) => SORTS[sort].figure(row) ?? -1;
+  const rank = (row: LoadRow) => SORTS[sort].figure(row) ?? -1;
   const rows = (load[table] as readonly LoadRow[]).toSorted(
-    (a, b) => (figure(b) - figure(a) || compareNames(a.name, b.name)) * (isReversed ? -1 : 1),
+    (a, b) => (rank(b) - rank(a) || compareNames(a.name, b.name)) * (isReversed ? -1 : 1),
   );
   // Figures have room for their usual size, so that the columns stay in place between samples.
   const title = (column: Column<LoadRow>) =>
@@ -244,27 +226,14 @@ export class TopView implements FullScreenView {
 
   onKey(name: string): boolean {
     const at = TABLES.indexOf(this.#table);
-    const turn = new Map([
-      ['tab', 1],
-      ['right', 1],
-      ['left', TABLES.length - 1],
-    ]).get(name);
+    const turn = TURNS.get(name);
     const table = TABLES[turn === undefined ? Number(name) - 1 : (at + turn) % TABLES.length];
     const sort = SORT_NAMES.find((one) => SORTS[one].key === name);
     const page = this.#pageRows;
     const all = this.#shown.load[this.#table].length;
-    const steps = {
-      up: -1,
-      k: -1,
-      down: 1,
-      j: 1,
-      pageup: -page,
-      pagedown: page,
-      space: page,
-      home: -all,
-      end: all,
-    };
-    const step = new Map(Object.entries(steps)).get(name);
+    const lines = { up: -1, k: -1, down: 1, j: 1 };
+    const jumps = { pageup: -page, pagedown: page, space: page, home: -all, end: all };
+    const step = new Map(Object.entries({ ...lines, ...jumps })).get(name);
     if (table !== undefined) this.#table = table;
     if (sort !== undefined) this.#order = { sort, isReversed: false };
     if (name === 'r') this.#order = { ...this.#order, isReversed: !this.#order.isReversed };

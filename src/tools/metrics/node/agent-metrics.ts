@@ -4,12 +4,12 @@ import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import { groupBy } from '../../../base/collections.js';
 import { Metrics } from '../../../base/io/metrics.js';
 import { STATS_FIELDS } from '../../../dataplane/io/index.js';
+import { PATH_STATES, type PathStatus } from '../../../model/path-status.js';
 import type { ProblemList } from '../../health/problems/index.js';
 import type { Overviews } from '../../health/problems/node/overviews.js';
-import { byField, declareMetrics, toSnakeCase } from './declare.js';
+import { byField, declareMetrics, type MetricRow, toSnakeCase } from './declare.js';
 import { addIngressMetrics } from './ingress-metrics.js';
 import { addManagerMetrics } from './manager-metrics.js';
-import { addPathMetrics } from './path-metrics.js';
 
 const DRIVER_HELP: Readonly<Record<(typeof STATS_FIELDS)[number], string>> = {
   portFramesRead: 'Frames that the packet thread read from local endpoints.',
@@ -193,19 +193,45 @@ function addProblemMetrics(metrics: Metrics, list: () => ProblemList | undefined
   gauge(
     'shoal_problems{scope,code,severity}',
     "Problems by code and severity: the swarm's on a manager, otherwise those that this node knows.",
-    ({ problems, scope }) => {
-      const groups = groupBy(problems, ({ code, severity }) => `${code} ${severity}`);
-      return [...groups.values()].map((same) => [
+    ({ problems, scope }) =>
+      [...groupBy(problems, ({ code, severity }) => `${code} ${severity}`).values()].map((same) => [
         scope,
         same[0].code,
         same[0].severity,
         same.length,
-      ]);
-    },
+      ]),
   );
   gauge(
     'shoal_problems_unanswered_nodes{scope}',
     'Nodes that did not answer, so that their own problems are missing from shoal_problems.',
     ({ scope, unanswered = [] }) => [[scope, unanswered.length]],
   );
+}
+
+const PER_PEER: readonly (readonly [string, string, (path: PathStatus) => number | undefined])[] = [
+  ['rtt_seconds', 'Round-trip time of probes', ({ rttMs }) => rttMs && rttMs / 1000],
+  ['loss_ratio', 'Share of recent probes without an answer', ({ loss }) => loss],
+  ['mtu_bytes', 'Path MTU', ({ mtuBytes }) => mtuBytes],
+];
+
+function addPathMetrics(metrics: Metrics, paths: () => readonly PathStatus[]): void {
+  const { gauge } = declareMetrics(metrics, paths);
+  gauge('shoal_paths{state}', 'Data paths to other nodes, by state.', (all) =>
+    PATH_STATES.map((state) => [state, all.filter((path) => path.state === state).length]),
+  );
+  gauge(
+    'shoal_path_changed_timestamp_seconds{peer,peer_id,state,transport,cause}',
+    'Last change of the data path to each node, with its present state as labels.',
+    (all) =>
+      all.map(({ hostname, node, state, transport, cause, changedAt }) => {
+        return [hostname, node, state, transport, cause, Date.parse(changedAt) / 1000];
+      }),
+  );
+  for (const [name, help, read] of PER_PEER)
+    gauge(`shoal_path_${name}{peer,peer_id}`, `${help}, for each other node.`, (all) =>
+      all.flatMap((path): MetricRow[] => {
+        const value = read(path);
+        return value === undefined ? [] : [[path.hostname, path.node, value]];
+      }),
+    );
 }

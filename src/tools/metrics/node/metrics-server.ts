@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { portHolder } from '../../../base/io/port-holder.js';
 import type { ListenAddress } from '../../../base/ip-address.js';
@@ -47,19 +48,17 @@ export async function serveMetrics(config: ListenAddress, dependencies: MetricsS
   });
   server.maxConnections = CONNECTIONS_MAX;
   server.requestTimeout = REQUEST_TIMEOUT_MS;
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', (error: NodeJS.ErrnoException) => {
-      if (error.code !== 'EADDRINUSE') return reject(error);
-      const by = portHolder('tcp', config.port);
-      reject(
-        new SwarmError(
-          { code: 'SWARM_PORT_TAKEN', port: config.port, protocol: 'tcp', by },
-          `the metrics port ${config.port}/tcp is in use by ${by}: choose another with --metrics-address, or none`,
-        ),
-      );
-    });
-    server.listen(config.port, config.host, resolve);
+  const { port, host } = config;
+  await once(server.listen(port, host), 'listening').catch((error) => {
+    if (error.code !== 'EADDRINUSE') throw error;
+    const by = portHolder('tcp', port);
+    throw new SwarmError(
+      { code: 'SWARM_PORT_TAKEN', port, protocol: 'tcp', by },
+      `the metrics port ${port}/tcp is in use by ${by}: choose another with --metrics-address, or none`,
+    );
   });
+  // A failed accept must not end the agent.
+  server.on('error', () => {});
   return {
     async close(): Promise<void> {
       server.closeAllConnections();

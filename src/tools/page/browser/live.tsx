@@ -1,6 +1,5 @@
 import { useEffect, useState } from 'preact/hooks';
-import type { Page } from '../core/page.js';
-import { PAGE_PATH, VIEW_PATH, VIEWS } from '../core/views.js';
+import { PAGE_PATH, type Page, VIEW_PATH, VIEWS } from '../core/page.js';
 import { PageView } from './blocks.js';
 
 const REFRESH_MS = 2000;
@@ -43,7 +42,6 @@ function useView(view: string, filter: string, isPaused: boolean) {
   return { shown, hasFailed };
 }
 
-/** The status page. */
 export function Live() {
   const [view, setView] = useState(currentView);
   const [filter, setFilter] = useState('');

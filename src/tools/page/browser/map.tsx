@@ -4,11 +4,9 @@ import { LINK_KINDS, type MapLink, type MapNode, type NodeMap } from '../core/pa
 import { useWidth } from './width.js';
 
 type Group = NodeMap['groups'][number];
-interface Point {
+interface Circle {
   readonly x: number;
   readonly y: number;
-}
-interface Circle extends Point {
   readonly radius: number;
 }
 
@@ -44,10 +42,8 @@ function nameOf({ count, nodes }: Group, charsMax = Number.POSITIVE_INFINITY): s
 
 /** Puts the groups on an ellipse. The area of a group's circle grows with its nodes. */
 function layOut(groups: readonly Group[], width: number) {
-  const radiusMax = Math.min(
-    width / (groups.length > 2 ? 7 : groups.length * 3.2),
-    groups.length > 2 ? 70 : 95,
-  );
+  const radiusMax =
+    groups.length > 2 ? Math.min(width / 7, 70) : Math.min(width / (groups.length * 3.2), 95);
   const radii = groups.map(({ nodes: { length } }) =>
     length === 1 ? NODE_RADIUS_PX : Math.min(8 + 9 * Math.sqrt(length), radiusMax),
   );

@@ -22,22 +22,21 @@ export class PageAnswers<Value> {
     entry.expiry.refresh();
     const { last } = entry;
     if (last !== undefined && performance.now() - last.atMs < freshMs) return last.value;
-    entry.pending ??= ask()
-      .then(
-        (value) => {
-          entry.last = { value, atMs: performance.now() };
-          return value;
-        },
-        (error) => {
-          delete entry.last;
-          throw error;
-        },
-      )
-      .finally(() => {
-        entry.pending = undefined;
-      });
+    entry.pending ??= this.#renew(entry, ask());
     if (last === undefined) return entry.pending;
     return Promise.race([entry.pending, delay(PATIENCE_MS, last.value)]);
+  }
+
+  async #renew(entry: Entry<Value>, answer: Promise<Value>): Promise<Value> {
+    try {
+      entry.last = { value: await answer, atMs: performance.now() };
+      return entry.last.value;
+    } catch (error) {
+      delete entry.last;
+      throw error;
+    } finally {
+      entry.pending = undefined;
+    }
   }
 
   #add(key: string): Entry<Value> {

@@ -1,5 +1,6 @@
 import type { SwarmParts } from '../../../agent/swarm/swarm-view.js';
 import type { SwarmEvent } from '../../../api/index.js';
+import { sumOf } from '../../../base/collections.js';
 import { compareNames } from '../../../base/compare-names.js';
 import type { SwarmFlows } from '../../../features/policy/index.js';
 import { NAMESPACE_LABEL, type TaskObject } from '../../../model/service-model.js';
@@ -17,7 +18,6 @@ import {
 } from '../index.js';
 import type { NodeUsageView } from './remote.js';
 
-/** The views are made from these sources. */
 export interface Sources {
   readonly swarm: SwarmParts;
   /** Its texts are those that this client may see. */
@@ -30,7 +30,6 @@ export interface Sources {
   /** The client has the whole API. Others get names, states and numbers, and of other text only `reasonFor` and `valueFor`. */
   readonly isAdministrator: boolean;
   readonly nowMs: number;
-  /** The host name of a node. */
   nameOf(id: string | undefined): string;
   /** Resolves to `undefined` if the node may not be asked, or does not answer. */
   loadOf(node: NodeOverview): Promise<NodeUsageView | undefined>;
@@ -66,6 +65,13 @@ export function shareCell(count: number, total: number): Cell {
     text: `${count} of ${total}`,
     tone: count >= total ? 'good' : count === 0 ? 'bad' : 'warning',
   };
+}
+
+/** Counts the tasks of these services, without those of jobs. */
+export function tasksCell(services: Overview['services']): Cell {
+  const lasting = services.filter(({ completed }) => completed === undefined);
+  const sum = (key: 'running' | 'desired') => sumOf(lasting, (one) => one[key]);
+  return shareCell(sum('running'), sum('desired'));
 }
 
 export const numberCell = (value: number | null | undefined, unit = ''): string =>
@@ -109,10 +115,8 @@ export const sortByName = (rows: Table['rows']): Table['rows'] =>
 
 /** Chooses the largest unit in which `value` is at least 1. */
 export function scaleFor(value: number, units: { step: number; names: readonly string[] }) {
-  const power = Math.max(
-    0,
-    units.names.findLastIndex((_, i) => value >= units.step ** i),
-  );
+  const largest = units.names.findLastIndex((_, i) => value >= units.step ** i);
+  const power = Math.max(0, largest);
   return { divisor: units.step ** power, unit: units.names[power]! };
 }
 
@@ -137,16 +141,11 @@ export function limitRows(blocks: readonly Block[], filter: string): Block[] {
       return [block.text, ...block.details.map(([, cell]) => cell)].some(isWanted) ? block : [];
     if (block.kind !== 'table' || block.rows.length === 0) return block;
     const rows = block.rows.filter((row) => row.some(isWanted));
-    const limited = {
-      ...block,
-      rows: rows.slice(0, PAGE_ROWS_MAX),
-      empty: 'No row matches the filter.',
-    };
-    return rows.length <= PAGE_ROWS_MAX
-      ? limited
-      : [
-          limited,
-          noteBlock(`${rows.length - PAGE_ROWS_MAX} more rows: use the filter to find them.`),
-        ];
+    const empty = 'No row matches the filter.';
+    const limited = { ...block, rows: rows.slice(0, PAGE_ROWS_MAX), empty };
+    const more = rows.length - PAGE_ROWS_MAX;
+    return more > 0
+      ? [limited, noteBlock(`${more} more rows: use the filter to find them.`)]
+      : limited;
   });
 }

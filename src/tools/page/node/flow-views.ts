@@ -129,7 +129,7 @@ export function drawFlows(all: readonly SwarmEdge[], names: Names, view?: string
 
 /** @param view The table has the flows of all services, unless this names a stack or a service. */
 export async function flowsView(sources: Sources, filter: string, view?: string): Promise<Block[]> {
-  const { swarm, overview, isAdministrator } = sources;
+  const { swarm, isAdministrator } = sources;
   const answer = await sources.flows();
   const ids = new Map(swarm.assignments.services.map(({ id, name }) => [`service:${name}`, id]));
   const endCell = (key: string): Cell => {
@@ -169,10 +169,7 @@ export async function flowsView(sources: Sources, filter: string, view?: string)
     ...(omitted > 0
       ? [noteBlock(`${counted(omitted, 'more arrow')} would not fit: use the filter to see them.`)]
       : []),
-    ...problemBlocks(
-      sources,
-      overview.problems.filter(({ code }) => code.startsWith('policy_')),
-    ),
+    ...problemBlocks(sources, ({ code }) => code.startsWith('policy_')),
     table(
       ['Source', 'Destination', 'Port', 'Network', 'Verdict', 'Flows', 'Open', 'Last'],
       rows.filter(({ edge }) => view === undefined || isOwn(edge)).map(({ cells }) => cells),

@@ -66,13 +66,9 @@ export function networksView({ swarm }: Sources): Block[] {
 }
 
 export function portsView(sources: Sources): Block[] {
-  const { problems, scope } = sources.overview;
-  const nodes = scope === 'swarm' ? 'all nodes that answer' : 'this node';
+  const nodes = sources.overview.scope === 'swarm' ? 'all nodes that answer' : 'this node';
   return [
-    ...problemBlocks(
-      sources,
-      problems.filter((problem) => namesIn(problem, 'port').length > 0),
-    ),
+    ...problemBlocks(sources, (problem) => namesIn(problem, 'port').length > 0),
     ...portBlocks(sources),
     noteBlock(
       `The table counts the flows that clients have opened on ${nodes}. A flow is a TCP connection or a UDP client: requests that share a connection count once.`,
@@ -91,10 +87,8 @@ export function routeBlocks(
   const routes = (overview.routes ?? []).filter(({ service }) => names.has(service));
   const rows = routes.map((route): Cell[] => {
     const { scheme, host, path, service } = route;
-    const { text, tone = 'good' } = describeRouteState(
-      route,
-      problemCell(problems.get(service)).tone,
-    );
+    const problem = problemCell(problems.get(service));
+    const { text, tone = 'good' } = describeRouteState(route, problem.tone);
     return [
       `${scheme}://${host}${path === '/' ? '' : isAdministrator ? path : '/…'}`,
       serviceLink(service, service),

@@ -1,4 +1,5 @@
 import { isTerminal } from '../../../model/service-model.js';
+import { counted } from '../../health/problems/core/words.js';
 import {
   formatSpan,
   type NodeOverview,
@@ -25,13 +26,7 @@ import { nodePlots, portPlots } from './plots.js';
 import { problemBlocks } from './problem-blocks.js';
 import { taskCells, tasksOf } from './service-views.js';
 
-const PATH_ORDER: readonly PathOverview['state'][] = [
-  'cut',
-  'lossy',
-  'relayed',
-  'unknown',
-  'direct',
-];
+const PATH_ORDER = ['cut', 'lossy', 'relayed', 'unknown', 'direct'] as const;
 
 const hasReported = (answer: NodeOverview['answer']) => answer === 'full' || answer === 'older';
 
@@ -56,18 +51,16 @@ export function mapBlock({ overview, nameOf }: Pick<Sources, 'overview' | 'nameO
       return { from, to, kind, loss, label: label || kind };
     }),
   );
-  const mapped = nodes.map(({ id, name, role, state, answer }) => ({
-    name,
-    view: `nodes/${id}`,
-    isManager: role !== 'worker',
-    hasReported: hasReported(answer),
-    state:
-      state === 'down'
-        ? state
-        : state !== 'ready' || troubled.has(name)
-          ? ('troubled' as const)
-          : ('well' as const),
-  }));
+  const mapped = nodes.map(({ id, name, role, state, answer }) => {
+    const isWell = state === 'ready' && !troubled.has(name);
+    return {
+      name,
+      view: `nodes/${id}`,
+      isManager: role !== 'worker',
+      hasReported: hasReported(answer),
+      state: state === 'down' ? state : isWell ? 'well' : 'troubled',
+    } as const;
+  });
   const unit = scope === 'swarm' ? '' : `from ${overview.node} only`;
   return { kind: 'map', title: 'Nodes and paths', unit, ...mapMesh(mapped, paths) };
 }
@@ -194,12 +187,12 @@ export async function nodeView(sources: Sources, node: NodeOverview): Promise<Bl
   const resources: Fact[] = [];
   if (usage?.cpuCores !== undefined) {
     const percent = Math.round((100 * usage.cpuCores) / usage.cpuCount);
-    const cores = usage.cpuCount === 1 ? '1 core' : `${usage.cpuCount} cores`;
-    resources.push(['Processor', `${percent} % of ${cores}`]);
+    resources.push(['Processor', `${percent} % of ${counted(usage.cpuCount, 'core')}`]);
   }
   if (usage?.memoryBytes !== undefined)
     resources.push(['Memory', formatPageBytes(usage.memoryBytes, usage.memoryTotalBytes)]);
   const labels = formatLabels(sources, node.id);
+  const header = ['Task', 'State', 'Health', 'For', 'Processor', 'Memory', 'Reason'];
   return [
     facts([
       ['State', stateCell(node.state)],
@@ -208,20 +201,9 @@ export async function nodeView(sources: Sources, node: NodeOverview): Promise<Bl
       ['Address', node.address],
       ['Version', versionOf(sources, node)],
     ]),
-    ...problemBlocks(
-      sources,
-      overview.problems.filter(({ nodes }) => nodes.includes(node.name)),
-    ),
+    ...problemBlocks(sources, ({ nodes }) => nodes.includes(node.name)),
     ...(timeline ? nodePlots(timeline) : [noteBlock(whyNoLoad(overview, node))]),
-    ...(node.tasks === undefined
-      ? []
-      : [
-          heading('Tasks'),
-          table(
-            ['Task', 'State', 'Health', 'For', 'Processor', 'Memory', 'Reason'],
-            sortByName(tasks),
-          ),
-        ]),
+    ...(node.tasks === undefined ? [] : [heading('Tasks'), table(header, sortByName(tasks))]),
     ...(node.ports.length === 0 ? [] : [heading('Ports'), portTable(sources, node.ports)]),
     ...(timeline ? portPlots(timeline, node.name) : []),
     heading('Paths'),

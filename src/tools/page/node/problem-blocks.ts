@@ -1,6 +1,7 @@
 /** Shows the swarm's list of problems. The page has no rules of its own for them. */
 
 import { entryOf } from '../../../base/collections.js';
+import { titleCase } from '../../../cli/format/units.js';
 import {
   countProblems,
   formatSpan,
@@ -17,11 +18,6 @@ const TONES: Readonly<Record<Severity, Tone>> = {
   failure: 'bad',
   warning: 'warning',
   note: 'muted',
-};
-const TITLES: Readonly<Record<Severity, string>> = {
-  failure: 'Failure',
-  warning: 'Warning',
-  note: 'Note',
 };
 const PROBLEMS_MAX = 50;
 
@@ -53,9 +49,10 @@ export function verdict(overview: Overview): Block {
   const health = judgeHealth(overview);
   const tone = health === 'healthy' ? 'good' : health === 'failing' ? 'bad' : 'warning';
   const subject = scope === 'swarm' ? 'The swarm' : node;
-  const serious = countProblems(problems.filter(({ severity }) => severity !== 'note'));
+  const isNote = ({ severity }: Problem) => severity === 'note';
+  const serious = countProblems(problems.filter((problem) => !isNote(problem)));
   const counts = serious.length > 0 ? `: ${serious.join(' and ')}` : '';
-  const [notes] = countProblems(problems.filter(({ severity }) => severity === 'note'));
+  const [notes] = countProblems(problems.filter(isNote));
   const below = notes === undefined ? '' : ` The end of this page has ${notes}.`;
   const limit = scope === 'swarm' ? '' : " A manager's page has the problems of the whole swarm.";
   return { kind: 'text', tone, text: `${subject} is ${health}${counts}.${below}${limit}` };
@@ -81,15 +78,16 @@ function linkTo({ object: { kind, name } }: Problem, { nodes, services }: Overvi
 
 export function problemBlocks(
   { overview }: Pick<Sources, 'overview'>,
-  problems: readonly Problem[],
+  isShown = (_: Problem) => true,
 ): Block[] {
+  const problems = overview.problems.filter(isShown);
   const blocks = problems.slice(0, PROBLEMS_MAX).map((problem): Block => {
     const { severity, summary, evidence, remedy, code, sinceMs, isFirstSeen } = problem;
     const age = `${isFirstSeen ? 'at least ' : ''}${formatSpan(overview.atMs - sinceMs)}`;
     return {
       kind: 'text',
       tone: TONES[severity],
-      text: `${TITLES[severity]}: ${summary}`,
+      text: `${titleCase(severity)}: ${summary}`,
       details: [
         ...linkTo(problem, overview),
         ...evidence.map((text, i): Fact => [i === 0 ? 'Evidence' : '', text]),

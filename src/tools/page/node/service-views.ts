@@ -1,3 +1,4 @@
+import { entryOf } from '../../../base/collections.js';
 import { decodeEndpointRecord } from '../../../dataplane/overlay/index.js';
 import { isHashLabel } from '../../../model/labels.js';
 import {
@@ -120,41 +121,27 @@ export function taskCells(
   };
 }
 
-const formatPorts = (ports: ServiceEntry['ports']) =>
-  ports
-    .map(
-      ({ publishedPort, targetPort, protocol }) =>
-        `${publishedPort || '*'}:${targetPort}/${protocol}`,
-    )
-    .join(', ');
+const formatPort = ({ publishedPort, targetPort, protocol }: ServiceEntry['ports'][number]) =>
+  `${publishedPort || '*'}:${targetPort}/${protocol}`;
+
+export const tasksTitle = ({ swarm }: Sources) => (swarm.manager ? 'Tasks' : 'Tasks here');
 
 export const servicesView = (sources: Sources) => serviceTable(sources, sources.overview.services);
 
 export function serviceTable(sources: Sources, services: readonly ServiceOverview[]): Block[] {
-  const {
-    swarm: { assignments, manager },
-    overview,
-  } = sources;
+  const { assignments, manager } = sources.swarm;
   const entries = new Map<string, ServiceEntry>(assignments.services.map((one) => [one.id, one]));
-  const problems = problemsByService(overview);
+  const problems = problemsByService(sources.overview);
   const rows = services.map((service): Cell[] => [
     serviceLink(service.id, service.name),
     countCell(service),
     service.mode ?? '',
     imageOf(sources, service.id),
-    formatPorts(entries.get(service.id)?.ports ?? []),
+    (entries.get(service.id)?.ports ?? []).map(formatPort).join(', '),
     stateCell(service.update),
     problemCell(problems.get(service.name)),
   ]);
-  const header = [
-    'Service',
-    manager ? 'Tasks' : 'Tasks here',
-    'Mode',
-    'Image',
-    'Ports',
-    'Update',
-    'Problem',
-  ];
+  const header = ['Service', tasksTitle(sources), 'Mode', 'Image', 'Ports', 'Update', 'Problem'];
   return [table(header, sortByName(rows), 'No services.'), ...(manager ? [] : [WORKER_NOTE])];
 }
 
@@ -196,11 +183,10 @@ export async function serviceView(
 ): Promise<Block[]> {
   const { swarm, nameOf, overview } = sources;
   const stored = swarm.manager?.service(service.id);
-  const {
-    virtualIps = [],
-    ports = [],
-    labels = {},
-  } = swarm.assignments.services.find(({ id }) => id === service.id) ?? {};
+  const entry = swarm.assignments.services.find(({ id }) => id === service.id);
+  const { virtualIps = [], ports = [], labels = {} } = entry ?? {};
+  const constraints = stored?.spec.task.placement?.constraints ?? [];
+  const problems = problemsByService(overview).get(service.name) ?? [];
   const tasks = tasksOf(sources, service.id);
   const rowOf = (task: TaskObject): Cell[] => {
     const { label, state, health, age, reason } = taskCells(sources, service.name, task, tasks);
@@ -239,14 +225,11 @@ export async function serviceView(
       ['Mode', service.mode ?? ''],
       ['Image', imageOf(sources, service.id)],
       ['Virtual IPs', virtualIps.flatMap(({ address }) => address ?? []).join(', ')],
-      [
-        'Constraints',
-        valueFor(sources, stored?.spec.task.placement?.constraints?.join(', ') ?? ''),
-      ],
+      ['Constraints', valueFor(sources, constraints.join(', '))],
       ['Update', reasonFor(sources, stored?.updateStatus?.message ?? '')],
       ['Flows', flowsLink('services', service.name, 'Who talks to whom')],
     ]),
-    ...problemBlocks(sources, problemsByService(overview).get(service.name) ?? []),
+    ...problemBlocks(sources, (problem) => problems.includes(problem)),
     ...routeBlocks(sources, [service]),
     ...logs.flat(),
     heading('Tasks'),
@@ -264,18 +247,15 @@ export async function serviceView(
 const failingTasks = new WeakMap<Uint8Array, string>();
 
 /** Why running tasks get no flows from this node, by their ids. It knows only the networks that it has endpoints on. */
-export function excludedTasks({
-  dataplane,
-  gossip: { records },
-}: Sources['swarm']): Map<string, string> {
+export function excludedTasks({ dataplane, gossip }: Sources['swarm']): Map<string, string> {
+  const { records } = gossip;
   const ejected = dataplane.vipOutliers().flatMap(({ passedOver }) => passedOver);
   const reasons = new Map(ejected.map((id) => [id, 'ejected']));
   for (const { value } of records.topics().flatMap((topic) => records.entries(topic))) {
-    if (!failingTasks.has(value)) {
+    const id = entryOf(failingTasks, value, () => {
       const { isFailing, service } = decodeEndpointRecord(value) ?? {};
-      failingTasks.set(value, (isFailing && service?.taskId) || '');
-    }
-    const id = failingTasks.get(value);
+      return (isFailing && service?.taskId) || '';
+    });
     if (id) reasons.set(id, 'unhealthy');
   }
   return reasons;

@@ -15,16 +15,16 @@ import {
   numberCell,
   reasonFor,
   type Sources,
-  shareCell,
   sortByName,
   stackLink,
   stacksOf,
   table,
+  tasksCell,
   titledTable,
 } from './blocks.js';
 import { routeBlocks } from './network-views.js';
 import { problemBlocks, problemCell, problemsByService } from './problem-blocks.js';
-import { serviceTable } from './service-views.js';
+import { serviceTable, tasksTitle } from './service-views.js';
 
 /** Returns each stack with its services, and their problems with the worst first. */
 export function listStacks({ swarm, overview }: Sources) {
@@ -34,14 +34,8 @@ export function listStacks({ swarm, overview }: Sources) {
   groups.delete('');
   return Array.from(groups, ([name, services]) => {
     const own = new Set(services.flatMap((service) => byService.get(service.name) ?? []));
-    const lasting = services.filter(({ completed }) => completed === undefined);
-    const sum = (key: 'running' | 'desired') => lasting.reduce((all, one) => all + one[key], 0);
-    return {
-      name,
-      services,
-      tasks: shareCell(sum('running'), sum('desired')),
-      problems: overview.problems.filter((problem) => own.has(problem)),
-    };
+    const problems = overview.problems.filter((problem) => own.has(problem));
+    return { name, services, tasks: tasksCell(services), problems };
   });
 }
 
@@ -60,15 +54,14 @@ function releaseRow(sources: Sources, release: ReleaseSummary): Cell[] {
   const { isAdministrator, nowMs } = sources;
   const { number, atMs, origin, changes, images, cause = '' } = release;
   const shown = changes.map((change) => (isAdministrator ? change : { ...change, fields: [] }));
+  const names = Object.values(images).map((image) => image.replace(/(@.{19}).*/, '$1'));
   return [
     String(number),
     `${formatSpan(nowMs - atMs)} ago`,
     outcomeCell(release),
     isAdministrator ? describeOrigin(origin) : origin.kind,
     shown.map(describeChange).join('; '),
-    [...new Set(Object.values(images).map((image) => image.replace(/(@.{19}).*/, '$1')))].join(
-      ', ',
-    ),
+    [...new Set(names)].join(', '),
     reasonFor(sources, cause),
   ];
 }
@@ -79,8 +72,15 @@ export function stacksView(sources: Sources): Block[] {
     const release = last ? releaseRow(sources, last).slice(0, 3) : ['', '', ''];
     return [stackLink(name), numberCell(services.length), tasks, ...release, problemCell(problems)];
   });
-  const tasks = sources.swarm.manager ? 'Tasks' : 'Tasks here';
-  const header = ['Stack', 'Services', tasks, 'Release', 'When', 'Outcome', 'Problem'];
+  const header = [
+    'Stack',
+    'Services',
+    tasksTitle(sources),
+    'Release',
+    'When',
+    'Outcome',
+    'Problem',
+  ];
   return [table(header, sortByName(rows), 'No stacks.')];
 }
 
@@ -89,10 +89,10 @@ export function stackView(sources: Sources, { name, services, tasks, problems }:
   const releases = listReleases(sources, name).map((release) => releaseRow(sources, release));
   return [
     facts([
-      [sources.swarm.manager ? 'Tasks' : 'Tasks here', tasks],
+      [tasksTitle(sources), tasks],
       ['Flows', flowsLink('stacks', name, 'Who talks to whom')],
     ]),
-    ...problemBlocks(sources, problems),
+    ...problemBlocks(sources, (problem) => problems.includes(problem)),
     ...routeBlocks(sources, services),
     heading('Services'),
     ...serviceTable(sources, services),

@@ -1,7 +1,11 @@
-import type { OwnNode, SwarmParts } from '../../../agent/swarm/swarm-view.js';
+import { readFileSync } from 'node:fs';
+import { freemem, totalmem } from 'node:os';
+import type { OwnNode, SwarmParts, SwarmView } from '../../../agent/swarm/swarm-view.js';
+import { parseProcessorTime } from '../../../agent/tasks/usage-counters.js';
 import {
   type ApiBackend,
   json,
+  plainRoute,
   type Route,
   type SwarmEvent,
   type SwarmNodes,
@@ -9,14 +13,13 @@ import {
 import { addHousekeeping } from '../../../base/io/housekeeping.js';
 import type { SwarmFlows } from '../../../features/policy/index.js';
 import type { TaskObject } from '../../../model/service-model.js';
-import type { NodeOverview, Overview } from '../../health/problems/index.js';
+import { type NodeOverview, type Overview, reportPort } from '../../health/problems/index.js';
 import type { Overviews } from '../../health/problems/node/overviews.js';
 import { publicNodeError, publicReason } from '../core/disclosure.js';
-import { RESTING_INTERVAL_MS, SampleHistory } from '../core/history.js';
+import { type HistorySample, RESTING_INTERVAL_MS, SampleHistory } from '../core/history.js';
 import { LOAD_PATH, PAGE_PATH, type Page, pageHtml, VIEW_PATH } from '../index.js';
 import { PageAnswers } from './answers.js';
 import type { NodeUsageView } from './remote.js';
-import { mayHaveTraffic, takePageSample } from './samples.js';
 
 const EVENTS_MAX = 200;
 const LOAD_FRESH_MS = 1000;
@@ -71,37 +74,23 @@ export class StatusPage {
   }
 
   routes(): Route[] {
+    const type = 'text/html; charset=utf-8';
     return [
-      {
-        method: 'GET',
-        path: PAGE_PATH,
-        handle: () => ({ kind: 'text', type: 'text/html; charset=utf-8', text: pageHtml('live') }),
-      },
-      {
-        method: 'GET',
-        path: VIEW_PATH,
-        handle: async ({ query }) => json(await this.view(query, true)),
-      },
-      {
-        method: 'GET',
-        path: LOAD_PATH,
-        handle: async () => {
-          const swarm = this.#node.requireActive();
-          await this.#sample(swarm);
-          return json(await this.#ownLoad(swarm));
-        },
-      },
+      plainRoute('GET', PAGE_PATH, () => ({ kind: 'text', type, text: pageHtml('live') })),
+      plainRoute('GET', VIEW_PATH, async ({ query }) => json(await this.view(query, true))),
+      plainRoute('GET', LOAD_PATH, async () => {
+        const swarm = this.#node.requireActive();
+        await this.#sample(swarm);
+        return json(await this.#ownLoad(swarm));
+      }),
     ];
   }
 
   /** The answer of `/healthz`, which needs no login. */
   health(): { readonly ok: boolean; readonly detail: object } {
     const { state, error } = this.#node.describe();
-    const detail = {
-      state,
-      ...(error !== '' && { error: publicNodeError(error, this.#node.failure?.cause) }),
-    };
-    return { ok: this.#node.health().ok, detail };
+    const shown = error !== '' && { error: publicNodeError(error, this.#node.failure?.cause) };
+    return { ok: this.#node.health().ok, detail: { state, ...shown } };
   }
 
   /** @param isAdministrator The client has access to the whole API. */
@@ -147,10 +136,7 @@ export class StatusPage {
     return { usage: await tasks?.usage.sample(), timeline: this.#timeline() };
   }
 
-  async #loadOf(
-    swarm: SwarmParts,
-    { id, answer }: NodeOverview,
-  ): Promise<NodeUsageView | undefined> {
+  async #loadOf(swarm: SwarmParts, { id, answer }: NodeOverview) {
     if (id === swarm.identity.nodeId) return this.#ownLoad(swarm);
     if (answer !== 'full') return undefined;
     const { askLoad } = await import('./remote.js');
@@ -160,11 +146,9 @@ export class StatusPage {
   async #flowsOf(swarm: SwarmParts): Promise<SwarmFlows> {
     const { gatherFlows } = await import('../../../features/policy/node/swarm-flows.js');
     const freshMs = FLOWS_FRESH_MS + OVERVIEW_FRESH_MS_PER_NODE * swarm.assignments.nodes.length;
-    return this.#flows.get(swarm.identity.nodeId, freshMs, () =>
-      gatherFlows(swarm, this.#nodes, new URLSearchParams({ open: 'true' }), {
-        sparesMetered: true,
-      }),
-    );
+    const query = new URLSearchParams({ open: 'true' });
+    const gather = () => gatherFlows(swarm, this.#nodes, query, { sparesMetered: true });
+    return this.#flows.get(swarm.identity.nodeId, freshMs, gather);
   }
 
   async #logOf({ peers }: SwarmParts, task: TaskObject): Promise<readonly string[] | Error> {
@@ -172,4 +156,37 @@ export class StatusPage {
     const freshMs = LOG_FRESH_MS[task.status.state === 'running' ? 'running' : 'ended'];
     return this.#logs.get(task.id, freshMs, () => readLogEnd(peers, task));
   }
+}
+
+/** Only the ports with the most flows have a history. */
+const RECORDED_PORTS_MAX = 16;
+
+/** The names of series are also read by the managers of other versions. */
+const portSeries = (kind: 'flows' | 'failures', port: string, service: string) =>
+  `${kind} ${port} ${service}`;
+
+/** Reads what the page plots. The counters of packets and ports are those of the last `DataClient.refresh`. */
+function takePageSample(swarm: SwarmView<'dataplane' | 'ingress' | 'paths'>): HistorySample {
+  const { cpuCount, cpuMs } = parseProcessorTime(readFileSync('/proc/stat', 'utf8'));
+  const { rxBytes, txBytes } = swarm.dataplane.counters.totals;
+  // The rate of `processor` is a percentage of all cores.
+  const counters = new Map(Object.entries({ processor: cpuMs / cpuCount / 10, rxBytes, txBytes }));
+  const ports = swarm.ingress.stats().ports.toSorted((a, b) => b.accepted - a.accepted);
+  for (const port of ports.slice(0, RECORDED_PORTS_MAX)) {
+    counters.set(portSeries('flows', port.key, port.serviceName), port.accepted);
+    counters.set(portSeries('failures', port.key, port.serviceName), reportPort(port).failures);
+  }
+  const gauges = {
+    memory: Math.round(1000 * (1 - freemem() / totalmem())) / 10,
+    ...swarm.paths.worst(),
+  };
+  return { atMs: performance.now(), counters, gauges: new Map(Object.entries(gauges)) };
+}
+
+/** A node carries overlay traffic only for published ports and for its own endpoints. */
+export function mayHaveTraffic({ assignments, attachments }: SwarmView<'attachments'>): boolean {
+  return (
+    assignments.services.some(({ ports }) => ports.length > 0) ||
+    attachments.list().some(({ assigned }) => assigned?.purpose !== 'ingress')
+  );
 }

@@ -22,6 +22,7 @@ import {
   stackLink,
   stateCell,
   table,
+  tasksCell,
 } from './blocks.js';
 import { flowsView } from './flow-views.js';
 import { networksView, portBlocks, portsView, routeBlocks } from './network-views.js';
@@ -59,7 +60,7 @@ const BLOCKS: Readonly<
 };
 
 export function inactivePage(overview: Overview): Page {
-  const blocks = problemBlocks({ overview }, overview.problems);
+  const blocks = problemBlocks({ overview });
   return {
     title: overview.node,
     subtitle: `version ${FULL_VERSION}`,
@@ -126,7 +127,7 @@ async function problemsWithLogs(sources: Sources): Promise<Block[]> {
       return service && sources.logOf ? failureLogBlocks(sources, service) : [];
     }),
   );
-  return problemBlocks(sources, problems).flatMap((block, i) => [
+  return problemBlocks(sources).flatMap((block, i) => [
     block,
     ...(logs[crashing.indexOf(problems[i]!)] ?? []),
   ]);
@@ -135,20 +136,13 @@ async function problemsWithLogs(sources: Sources): Promise<Block[]> {
 async function overviewView(sources: Sources): Promise<Block[]> {
   const { nodes, services, scope } = sources.overview;
   const { assignments, data } = sources.swarm;
-  const lasting = services.filter(({ completed }) => completed === undefined);
-  const sum = (key: 'running' | 'desired') => lasting.reduce((all, one) => all + one[key], 0);
+  const ready = nodes.filter(({ state }) => state === 'ready');
   return [
     ...(await problemsWithLogs(sources)),
     facts([
-      [
-        'Nodes ready',
-        shareCell(nodes.filter(({ state }) => state === 'ready').length, nodes.length),
-      ],
+      ['Nodes ready', shareCell(ready.length, nodes.length)],
       ['Services', numberCell(services.length)],
-      [
-        scope === 'swarm' ? 'Tasks running' : 'Tasks running here',
-        shareCell(sum('running'), sum('desired')),
-      ],
+      [scope === 'swarm' ? 'Tasks running' : 'Tasks running here', tasksCell(services)],
       ['Networks', numberCell(assignments.networks.length)],
       ['Packet driver', data.facts.driver],
     ]),
@@ -225,15 +219,10 @@ function controlView({ swarm: { manager, session, assignments }, nameOf }: Sourc
     ['Session with a manager', stateCell(session.connected ? 'connected' : 'down')],
     ['Feature level', String(levelOf(assignments.cluster))],
   ];
+  const leader = nameOf(members.find(({ raftId }) => raftId === raft?.leader)?.nodeId);
   if (raft !== undefined)
     tiles.push(
-      [
-        'Leader',
-        nameOf(members.find(({ raftId }) => raftId === raft.leader)?.nodeId) || {
-          text: 'none',
-          tone: 'bad',
-        },
-      ],
+      ['Leader', leader || { text: 'none', tone: 'bad' }],
       ['Term', numberCell(raft.term)],
       ['Committed entries', numberCell(raft.commitIndex)],
       ['Applied entries', numberCell(raft.appliedIndex)],

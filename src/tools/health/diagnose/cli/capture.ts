@@ -31,31 +31,6 @@ import {
 
 const tell = (text: string) => console.error(printable(text));
 
-/** Opened by the first write, so that a refused capture keeps an existing file. */
-class Output {
-  /** The first failure. */
-  error: Error | undefined;
-  readonly #path: string;
-  #stream: Writable | undefined;
-
-  constructor(path: string) {
-    this.#path = path;
-  }
-
-  write(bytes: Buffer): Promise<void> {
-    return new Promise((resolve) => {
-      this.#stream ??=
-        this.#path === '-'
-          ? process.stdout
-          : createWriteStream(this.#path, { mode: 0o600 }).on('error', () => {});
-      this.#stream.write(bytes, (error) => {
-        this.error ??= error ?? undefined;
-        resolve();
-      });
-    });
-  }
-}
-
 /** Splits a node's stream into batches, and reads on when `receive` has finished. */
 function batchReader(receive: (batch: CaptureBatch) => Promise<void>): Writable {
   let rest = Buffer.alloc(0);
@@ -93,7 +68,17 @@ export async function capture(flags: CaptureFlags): Promise<number> {
   const client = new AgentClient(local.socketPath, STEP_MS_MAX, stop.signal);
   const query = new URLSearchParams({ request: JSON.stringify(request) });
   const file = new CaptureFile(limits);
-  const output = new Output(path);
+  let output: Writable | undefined;
+  let failure: Error | undefined;
+  // The first write opens the file, so that a refused capture keeps an existing one.
+  const write = async (bytes: Buffer) => {
+    output ??=
+      path === '-'
+        ? process.stdout
+        : createWriteStream(path, { mode: 0o600 }).on('error', () => {});
+    const error = await new Promise<Error | null | undefined>((done) => output?.write(bytes, done));
+    failure ??= error ?? undefined;
+  };
   const started = new Set<SwarmMember>();
   const pending = new Set(nodes);
   const answered = (node: SwarmMember) => {
@@ -110,9 +95,9 @@ export async function capture(flags: CaptureFlags): Promise<number> {
       add(batch, performance.now());
       for (const warning of batch.warnings) tell(`${node.hostname}: ${warning}`);
       started.add(node);
-      await output.write(file.take(performance.now()));
-      if (output.error === undefined) answered(node);
-      if (file.isFull || output.error !== undefined) stop.abort();
+      await write(file.take(performance.now()));
+      if (failure === undefined) answered(node);
+      if (file.isFull || failure !== undefined) stop.abort();
     });
     await client.download(`/shoal/v1/nodes/${node.id}/capture?${query}`, reader).catch((error) => {
       if (stop.signal.aborted) return;
@@ -124,10 +109,10 @@ export async function capture(flags: CaptureFlags): Promise<number> {
     for (const error of errors.values()) throw error;
     return EXIT_FAILURE;
   }
-  await output.write(file.finish());
-  if (isReaderGone(output.error)) return EXIT_OK;
-  if (output.error !== undefined)
-    throw specError('', `cannot write the capture (${output.error.message}): choose another --out`);
+  await write(file.finish());
+  if (isReaderGone(failure)) return EXIT_OK;
+  if (failure !== undefined)
+    throw specError('', `cannot write the capture (${failure.message}): choose another --out`);
   for (const [{ hostname }, { message }] of errors)
     tell(`Packets of ${hostname} are missing: ${message}`);
   if (file.links === 0) tell('No endpoint was captured: check --network, --nodes and --endpoint.');
@@ -167,23 +152,15 @@ export function readCaptureFlags(flags: CaptureFlags) {
     snapBytes,
     durationMs,
   };
-  return {
-    request,
-    limits: {
-      snapBytes,
-      packets: wholeNumber('--count', flags.count, PACKETS_MAX),
-      bytes: parseBytes(flags.maxSize, '--max-size'),
-    },
-    path: flags.out ?? `shoal-${new Date().toISOString().replace(/[-:]|\.\d+/g, '')}.pcapng`,
-  };
+  const packets = wholeNumber('--count', flags.count, PACKETS_MAX);
+  const limits = { snapBytes, packets, bytes: parseBytes(flags.maxSize, '--max-size') };
+  const path = flags.out ?? `shoal-${new Date().toISOString().replace(/[-:]|\.\d+/g, '')}.pcapng`;
+  return { request, limits, path };
 }
 
 function compileFilter(expression: string): CaptureRequest['filter'] {
-  const { error, status, stdout, stderr } = spawnSync(
-    'tcpdump',
-    ['-ddd', '-y', 'EN10MB', '--', expression],
-    { encoding: 'utf8' },
-  );
+  const args = ['-ddd', '-y', 'EN10MB', '--', expression];
+  const { error, status, stdout, stderr } = spawnSync('tcpdump', args, { encoding: 'utf8' });
   if (error !== undefined)
     throw usage('--filter needs tcpdump on this host: install it, or use --endpoint');
   if (status !== 0)

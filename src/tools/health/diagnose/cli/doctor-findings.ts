@@ -74,7 +74,6 @@ const describe = ({ node, text }: DoctorEntry) => `${node}: ${text}`;
 /** All requests pass this node's agent. If it leaves more than this many unanswered, it is the likely cause. */
 const UNANSWERED_MAX = 3;
 
-/** Returns the findings for the nodes at which a step has failed. */
 export function describeErrors(
   errors: ReadonlyMap<SwarmMember, CliError>,
   nodes: readonly SwarmMember[],

@@ -1,3 +1,4 @@
+import { randomInt } from 'node:crypto';
 import { hostname } from 'node:os';
 import { compareNames } from '../../../../base/compare-names.js';
 import { errorCode, toError } from '../../../../base/error.js';
@@ -13,6 +14,7 @@ import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../../../../cli/error.js
 import { clientOf, type SocketFlags } from '../../../../cli/flags.js';
 import { printJson } from '../../../../cli/output.js';
 import { createProblem } from '../../../../model/problem-texts.js';
+import { spreadSample } from '../../../../model/sample.js';
 import { counted, type Overview, type Problem, SEVERITIES } from '../../problems/index.js';
 import {
   arrivals,
@@ -28,7 +30,6 @@ import {
   toDoctorForm,
 } from '../index.js';
 import { describeErrors, isNodeAway, joinFindings } from './doctor-findings.js';
-import { sampleNodes } from './doctor-sample.js';
 import {
   fetchNodes,
   isManager,
@@ -45,7 +46,6 @@ type DoctorFlags = SocketFlags<'local' | 'strict' | 'json', 'nodes' | 'config' |
 export interface DoctorReport {
   /** The list that `shoal status` shows. Each entry is also among the findings, or among their effects. */
   readonly problems?: readonly Problem[];
-  /** Nodes that were examined. */
   readonly nodes: number;
   /** The swarm has this many nodes, of which only a sample was probed. */
   readonly sampledFrom?: number;
@@ -89,16 +89,11 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
   const overview = await read();
   const nodes = isNamed ? wanted : sampleNodes(wanted, overview?.problems ?? []);
   const asked = nodes.filter(({ isSelf }) => isSelf || mayAsk);
-  const away = new Set(overview?.nodes.flatMap((node) => (isNodeAway(node) ? node.id : [])));
-  const listed = new Set(
-    overview?.nodes.flatMap(({ id, answer }) => (answer === 'full' ? id : [])),
-  );
-  const probed = await examineSwarm(
-    client,
-    nodes,
-    asked.filter(({ id }) => !away.has(id)),
-    listed,
-  );
+  const known = overview?.nodes ?? [];
+  const away = new Set(known.filter(isNodeAway).map(({ id }) => id));
+  const listed = new Set(known.filter(({ answer }) => answer === 'full').map(({ id }) => id));
+  const present = asked.filter(({ id }) => !away.has(id));
+  const probed = await examineSwarm(client, nodes, present, listed);
   // These problems last until a connection or a large packet passes, which one of the probes may just have done.
   const mayBeOver = overview?.problems.some(({ code }) =>
     ['published_port_unserved', 'port_failing', 'path_mtu'].includes(code),
@@ -125,11 +120,8 @@ function withProblems(
 ): DoctorReport {
   const probed = report.findings.toSorted((a, b) => compareNames(a.node, b.node));
   if (overview === undefined) return { ...report, findings: probed };
-  return {
-    problems: overview.problems,
-    ...report,
-    findings: joinFindings(overview, probed, losses),
-  };
+  const findings = joinFindings(overview, probed, losses);
+  return { problems: overview.problems, ...report, findings };
 }
 
 /** @param why This is the reason that no nodes are known. */
@@ -233,4 +225,28 @@ export function formatReport({ nodes, sampledFrom, paths, findings }: DoctorRepo
       `This is a sample of the ${sampledFrom} nodes: run it again for others, or name some with --nodes.`,
     );
   return lines.map(printable).join('\n');
+}
+
+/** The probes grow with the square of the nodes: this many send 70 MB. */
+const SAMPLED = 32;
+
+/** In a large swarm it takes this node, the managers, some nodes that have problems, and others that differ in each run. */
+export function sampleNodes(
+  nodes: SwarmMember[],
+  problems: readonly Pick<Problem, 'nodes'>[],
+): SwarmMember[] {
+  if (nodes.length <= SAMPLED) return nodes;
+  const up = nodes.filter(({ state, isSelf }) => state === 'ready' || isSelf);
+  const named = new Set(problems.flatMap((problem) => problem.nodes));
+  const sample = new Set([
+    ...up.filter(({ isSelf, role }) => isSelf || role === 'manager'),
+    ...spreadSample(
+      up.filter(({ hostname }) => named.has(hostname)),
+      SAMPLED / 2,
+    ),
+  ]);
+  const others = up.filter((node) => !sample.has(node) && !node.isMetered);
+  for (const node of spreadSample(others, SAMPLED - sample.size, randomInt(nodes.length)))
+    sample.add(node);
+  return nodes.filter((node) => sample.has(node));
 }

@@ -7,18 +7,14 @@ import { findNode } from '../../../../cli/node-reference.js';
 
 export const STEP_MS_MAX = 30_000;
 
-export interface SwarmMember {
-  readonly id: string;
-  readonly hostname: string;
-  readonly role: string;
-  readonly state: string;
-  readonly isMetered?: boolean;
-  readonly isSelf: boolean;
-}
+export type SwarmMember = Pick<
+  Awaited<ReturnType<typeof fetchNodes>>[number],
+  'id' | 'hostname' | 'role' | 'state' | 'isMetered' | 'isSelf'
+>;
 
 export const newRun = () => randomInt(1, 2 ** 32);
 
-export async function fetchNodes(client: AgentClient): Promise<SwarmMember[]> {
+export async function fetchNodes(client: AgentClient) {
   const nodes = await client.call('GET', '/shoal/v1/nodes');
   return nodes.sort((a, b) => compareNames(a.hostname, b.hostname));
 }
@@ -29,9 +25,8 @@ export const isManager = (nodes: readonly SwarmMember[]) =>
 
 /** @param list The value of `--nodes`. */
 export function selectProbedNodes(nodes: SwarmMember[], list: string | undefined): SwarmMember[] {
-  return list === undefined
-    ? nodes
-    : [...new Set(list.split(',').map((name) => findNode(nodes, name.trim())))];
+  if (list === undefined) return nodes;
+  return [...new Set(list.split(',').map((name) => findNode(nodes, name.trim())))];
 }
 
 /** Performs a step on a node, by default on this one. @throws CliError */
@@ -43,9 +38,8 @@ export async function perform<Answer>(
   schema: z.ZodType<Answer>,
 ): Promise<Answer> {
   const at = node === undefined ? '' : `nodes/${node.id}/`;
-  const { data, error } = schema.safeParse(
-    await client.call('POST', `/shoal/v1/${at}diagnose/${step}`, body),
-  );
+  const answer = await client.call('POST', `/shoal/v1/${at}diagnose/${step}`, body);
+  const { data, error } = schema.safeParse(answer);
   if (error === undefined) return data;
   throw refusedWith(
     502,

@@ -47,11 +47,12 @@ export class CaptureFile {
     return ({ links, names, packets, drops }, nowMs) => {
       for (const { name, description } of links) {
         numbers.push(this.#drops.push(0) - 1);
-        this.#blocks.push(
-          this.#counted(
-            pcapng.link(printable(`${name}@${hostname}`), printable(description), snapBytes),
-          ),
+        const block = pcapng.link(
+          printable(`${name}@${hostname}`),
+          printable(description),
+          snapBytes,
         );
+        this.#blocks.push(this.#counted(block));
       }
       for (const [address, name] of names) {
         if (this.#names.get(address) !== name)
@@ -75,10 +76,8 @@ export class CaptureFile {
   /** Returns the next whole blocks. */
   take(nowMs: number): Buffer {
     this.#waiting.sort((a, b) => a.atUs - b.atUs);
-    const due = this.#waiting.splice(
-      0,
-      this.#waiting.findLastIndex(({ dueMs }) => dueMs <= nowMs) + 1,
-    );
+    const last = this.#waiting.findLastIndex(({ dueMs }) => dueMs <= nowMs);
+    const due = this.#waiting.splice(0, last + 1);
     return Buffer.concat([...this.#blocks.splice(0), ...due.map(({ block }) => block)]);
   }
 

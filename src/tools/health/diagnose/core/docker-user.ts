@@ -99,10 +99,10 @@ export function dockerUserProblems(facts: DockerUserFacts): DetectedProblem[] {
 }
 
 function portListsOf(table: IptablesTable): string[] {
-  const conditions = [...table.values()].flatMap(({ rules }) =>
-    rules.flatMap((one) => one.conditions),
-  );
-  const lists = conditions.filter(({ option }) => /ports?$/.test(option));
+  const rules = [...table.values()].flatMap((chain) => chain.rules);
+  const lists = rules
+    .flatMap((one) => one.conditions)
+    .filter(({ option }) => /ports?$/.test(option));
   return [...new Set(lists.map(({ values }) => values[0] ?? ''))];
 }
 
@@ -148,6 +148,8 @@ function isInPorts(port: number, list: string): boolean {
 
 type Test = (packet: Packet, value: string, second: string | undefined) => boolean;
 const hasPort: Test = ({ port }, list) => isInPorts(port, list);
+const leadsToContainer: Test = ({ isForwarded }, name) =>
+  isForwarded && CONTAINER_LINKS.test(name) && !name.startsWith('shoal-');
 const hasState: Test = ({ isForwarded }, list) =>
   list.split(',').some((state) => state === 'NEW' || (state === 'DNAT' && isForwarded));
 
@@ -155,11 +157,7 @@ const hasState: Test = ({ isForwarded }, list) =>
 const PACKET_TESTS = new Map<string, Test>([
   ['-p', ({ protocol }, name) => name === protocol],
   ['-d', ({ destination }, cidr) => isAmong(destination, cidr)],
-  [
-    '-o',
-    ({ isForwarded }, name) =>
-      isForwarded && CONTAINER_LINKS.test(name) && !name.startsWith('shoal-'),
-  ],
+  ['-o', leadsToContainer],
   ['--dport', hasPort],
   ['--dports', hasPort],
   ['--ports', hasPort],

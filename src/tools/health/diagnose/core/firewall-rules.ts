@@ -120,12 +120,9 @@ export function egressProblems(probes: readonly EgressProbe[]): DetectedProblem[
   if (probes.some(({ stage }) => stage === 'complete')) return [];
   const lost = probes.find(({ stage }) => stage === 'answered');
   if (lost === undefined && probes.some(({ stage }) => stage === 'left')) return [];
-  const {
-    address = '',
-    stage,
-    blocker,
-  } = lost ?? probes.find((one) => one.blocker) ?? probes[0] ?? {};
-  if (stage === undefined || stage === 'left' || stage === 'complete') return [];
+  const probe = lost ?? probes.find((one) => one.blocker) ?? probes[0];
+  if (probe === undefined || probe.stage === 'left' || probe.stage === 'complete') return [];
+  const { address, stage, blocker } = probe;
   const drop =
     blocker === undefined || stage === 'sent' || stage === 'unmasqueraded'
       ? undefined

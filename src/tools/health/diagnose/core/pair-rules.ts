@@ -135,8 +135,11 @@ function isBehindNat({ from, to, sender, sent }: Pair): boolean {
   if (pathOf(from, to)?.cause !== 'nat' && pathOf(to, from)?.cause !== 'nat') return false;
   if (to.arrivals !== undefined)
     return !to.arrivals.beforeFirewall.some((probe) => probe.sender === sender);
-  return !sent.attempts.some(({ protocol, result }) => protocol === 'tcp' && result === 'ok');
+  return !hasConnected(sent);
 }
+
+const hasConnected = ({ attempts }: Pair['sent']) =>
+  attempts.some(({ protocol, result }) => protocol === 'tcp' && result === 'ok');
 
 function judgePort(
   { from, to, sender }: Pair,
@@ -204,10 +207,7 @@ function judgeOverlay({ from, to, sender, sent }: Pair, isExplained: boolean): B
     problems.push(createProblem('path_mtu/adapted', { link, mtuBytes: path.mtuBytes }));
   const frames = to.arrivals?.overlay?.filter((frame) => frame.sender === sender);
   if (frames === undefined || sent.overlayBytes === undefined) {
-    const isAgentUp = sent.attempts.some(
-      ({ protocol, result }) => protocol === 'tcp' && result === 'ok',
-    );
-    if (path?.cause === 'port_blocked' && isAgentUp && !isExplained)
+    if (path?.cause === 'port_blocked' && hasConnected(sent) && !isExplained)
       problems.push(createProblem('port_blocked/path', path));
   } else if (frames.length > 0) problems.push(...judgeFrames(frames, sent.overlayBytes, link));
   else if (!isExplained) problems.push(createProblem('overlay_broken'));

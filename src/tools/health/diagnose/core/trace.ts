@@ -16,6 +16,7 @@ export interface TraceStep {
 }
 
 type Task = Traced['tasks'][number];
+type Sighting = TraceObservations[number];
 
 const DOCTOR = "run 'shoal doctor'";
 const millis = (ms: number) => `${ms.toFixed(1)} ms`;
@@ -26,12 +27,9 @@ export function explainTrace(
   from: Witness,
   nodes: readonly Witness[],
 ): TraceStep[] {
-  const steps: TraceStep[] = [];
-  for (const step of stepsOf(traced, from, nodes)) {
-    steps.push(step);
-    if (step.remedy !== undefined) break;
-  }
-  return steps;
+  const steps = [...stepsOf(traced, from, nodes)];
+  const failed = steps.findIndex(({ remedy }) => remedy !== undefined);
+  return failed < 0 ? steps : steps.slice(0, failed + 1);
 }
 
 function* stepsOf(traced: Traced, from: Witness, nodes: readonly Witness[]): Generator<TraceStep> {
@@ -127,11 +125,7 @@ function chosenTask(
 
 function* deliveryOf(traced: Traced, task: Task, from: Witness, to: Witness): Generator<TraceStep> {
   const { targetPort, connect, paths } = traced;
-  const saw = (
-    node: Witness,
-    at: TraceObservations[number]['at'],
-    kind: TraceObservations[number]['kind'],
-  ) =>
+  const saw = (node: Witness, at: Sighting['at'], kind: Sighting['kind']) =>
     node.sightings?.some(
       (one) => one.at === at && one.kind === kind && task.addresses.includes(one.server),
     );

@@ -132,25 +132,15 @@ export class Capture {
     if (this.#links.size >= LINKS_MAX)
       throw new Error(`more than ${LINKS_MAX} endpoints: choose some with --endpoint`);
     const { filter } = this.#request;
-    return inNetnsOrHere(netns, () =>
-      RawSocket.onLink({
-        link: saved.ifname,
-        header: 'ethernet',
-        filter,
-        bufferBytes: BUFFER_BYTES,
-      }),
-    );
+    const options = { link: saved.ifname, filter, bufferBytes: BUFFER_BYTES };
+    return inNetnsOrHere(netns, () => RawSocket.onLink({ ...options, header: 'ethernet' }));
   }
 
   #isWanted(endpoint: Attachment): boolean {
     const { endpoints } = this.#request;
     if (endpoint.saved.networkId !== this.#network.id) return false;
-    return (
-      endpoints.length === 0 ||
-      endpoints.some(
-        (name) => name === endpointName(endpoint) || name === endpoint.assigned?.service?.name,
-      )
-    );
+    const names = [endpointName(endpoint), endpoint.assigned?.service?.name];
+    return endpoints.length === 0 || endpoints.some((name) => names.includes(name));
   }
 
   #newNames(): CaptureBatch['names'] {

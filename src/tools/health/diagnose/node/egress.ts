@@ -67,11 +67,8 @@ export async function examineEgress(
   return unlinked === namespaces.length ? [createProblem('no_egress/no_link')] : [];
 }
 
-async function findTargets({
-  assignments,
-  identity,
-  gossip,
-}: SwarmView<'gossip' | 'identity'>): Promise<Target[]> {
+async function findTargets(swarm: SwarmView<'gossip' | 'identity'>): Promise<Target[]> {
+  const { assignments, identity, gossip } = swarm;
   // Without a quorum the assignments call a node ready that is cut off.
   const alive = new Set(gossip.members().flatMap(({ id, state }) => (state === 'alive' ? id : [])));
   const gateway = (await defaultRoute())?.gateway;

@@ -31,9 +31,8 @@ async function findProgram(plain: string, variant: 'nft' | 'legacy'): Promise<st
 async function findManager(program: string): Promise<Blocker['manager']> {
   const ufw = program.startsWith('ip6') ? 'ufw6-user-input' : 'ufw-user-input';
   if ((await listRules(program, 'filter', ufw)) !== undefined) return 'ufw';
-  return (await listRules(program, 'filter', 'INPUT_ZONES')) === undefined
-    ? undefined
-    : 'firewalld';
+  if ((await listRules(program, 'filter', 'INPUT_ZONES')) !== undefined) return 'firewalld';
+  return undefined;
 }
 
 /** Shoal's own rules drop a packet after they have passed a copy on, and the operator cannot change them. */
@@ -71,16 +70,8 @@ export async function findUntraced(
     const program = await findProgram(PROGRAMS[family], variant);
     const rules = (await listRules(program, 'filter'))?.split('\n') ?? [];
     if (!rules.some((rule) => / (?:DROP|REJECT)\b/.test(rule) && !/shoal/i.test(rule))) continue;
-    const manager = await findManager(program);
-    return {
-      family,
-      table: 'filter',
-      chain: 'INPUT',
-      isPolicy: false,
-      program,
-      manager,
-      isGuess: true,
-    };
+    const place = { family, table: 'filter', chain: 'INPUT', isPolicy: false };
+    return { ...place, program, manager: await findManager(program), isGuess: true };
   }
   return undefined;
 }

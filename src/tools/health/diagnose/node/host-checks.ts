@@ -44,9 +44,7 @@ export async function runChecks(checks: Checks): Promise<DetectedProblem[]> {
 export const checkDisk = async ({ dataDir }: AgentConfig) =>
   diskProblems(await measureDisk(dataDir));
 
-/**
- * Returns the checks for a host that is in no swarm at present. @param mayHoldPorts An agent may have opened its ports.
- */
+/** Returns the checks for a host that is in no swarm at present. @param mayHoldPorts An agent may have opened its ports. */
 export function idleChecks({ dataDir, gossipPort }: AgentConfig, mayHoldPorts: boolean): Checks {
   return {
     addresses: () => duplicateAddresses(ownAddresses().slice(0, ADDRESSES_MAX)),
@@ -55,17 +53,13 @@ export function idleChecks({ dataDir, gossipPort }: AgentConfig, mayHoldPorts: b
       if (mayHoldPorts) return [];
       const control =
         swarm?.manager === false ? undefined : (swarm?.listen.port ?? CONTROL_PORT_DEFAULT);
-      return takenPorts(
-        (await savedDataPathPort(dataDir)) ?? DATA_PORT_DEFAULT,
-        gossipPort,
-        control,
-      );
+      const data = (await savedDataPathPort(dataDir)) ?? DATA_PORT_DEFAULT;
+      return takenPorts(data, gossipPort, control);
     },
     async certificates() {
       const identity = await loadIdentity(dataDir, { unwrap: undefined });
-      return identity === undefined || 'locked' in identity
-        ? []
-        : checkIdentity(identity, Date.now());
+      if (identity === undefined || 'locked' in identity) return [];
+      return checkIdentity(identity, Date.now());
     },
   };
 }

@@ -53,7 +53,6 @@ export async function defaultRoute(): Promise<IpRoute | undefined> {
   return route?.nexthops?.[0] ?? route;
 }
 
-/** The interface that has the address. */
 export function findInterface(address: string): { name: string; mac: string } | undefined {
   for (const [label, entries] of Object.entries(networkInterfaces())) {
     const mac = entries?.find((entry) => entry.address === address)?.mac;

@@ -55,13 +55,9 @@ export async function examineNode(
     'DOCKER-USER': () => examineDockerUser(nodeAddress, exposedPorts(swarm)),
   });
   const published = publishedAt(swarm, nodeAddress);
-  if (published.length > PROBED_PORTS_MAX)
-    problems.push(
-      createProblem('not_checked/many_ports', {
-        probed: PROBED_PORTS_MAX,
-        count: published.length,
-      }),
-    );
+  const count = published.length;
+  if (count > PROBED_PORTS_MAX)
+    problems.push(createProblem('not_checked/many_ports', { probed: PROBED_PORTS_MAX, count }));
   const peers = swarm.assignments.nodes.map(({ dataPathAddress }) => dataPathAddress);
   const link = await underlayLink(swarm.underlay.address, peers);
   const vendor = await readFile('/sys/class/dmi/id/sys_vendor', 'utf8').catch(() => '');
@@ -85,11 +81,10 @@ function publishedAt({ ingress }: SwarmView<'ingress'>, address: string) {
 
 /** The published ports that other hosts can reach. */
 function exposedPorts({ ingress, assignments }: SwarmView<'ingress'>): ExposedPort[] {
-  const targets = new Map<string, number>();
-  for (const { protocol, publishedPort, targetPort } of assignments.tasks.flatMap(
-    ({ ports }) => ports ?? [],
-  ))
-    targets.set(`${protocol}/${publishedPort}`, targetPort);
+  const own = assignments.tasks.flatMap(({ ports }) => ports ?? []);
+  const targets = new Map(
+    own.map((one) => [`${one.protocol}/${one.publishedPort}`, one.targetPort]),
+  );
   return ingress.stats().ports.flatMap(({ key, mode, serviceName, open, openAt }) => {
     const [name = '', protocol, port] = /^(tcp|udp)\/(\d+)/.exec(key) ?? [];
     const isExposed = open && openAt.some((one) => one !== '::1' && !one.startsWith('127.'));

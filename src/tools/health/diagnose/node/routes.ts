@@ -1,4 +1,4 @@
-import type { Route } from '../../../../api/index.js';
+import { json, plainRoute, type Route } from '../../../../api/index.js';
 import type { DiagnoseContext, Steps } from './steps.js';
 
 /** The routes of `shoal doctor`, `trace`, `capture` and `policy check`. Their code is loaded by the first request. */
@@ -9,20 +9,14 @@ export function diagnoseRoutes(context: DiagnoseContext): Route[] {
     return steps;
   };
   return [
-    {
-      method: 'POST',
-      path: '/shoal/v1/diagnose/:step',
-      handle: async (call) => (await load()).perform(call.param('step'), await call.body()),
-    },
-    {
-      method: 'GET',
-      path: '/shoal/v1/policy/check',
-      handle: async (call) => (await load()).checkPolicy(call.query),
-    },
-    {
-      method: 'GET',
-      path: '/shoal/v1/capture',
-      handle: async (call) => (await load()).capture(call.query.get('request') ?? ''),
-    },
+    plainRoute('POST', '/shoal/v1/diagnose/:step', async (call) =>
+      json(await (await load()).perform(call.param('step'), await call.body())),
+    ),
+    plainRoute('GET', '/shoal/v1/policy/check', async ({ query }) =>
+      (await load()).checkPolicy(query),
+    ),
+    plainRoute('GET', '/shoal/v1/capture', async ({ query }) =>
+      (await load()).capture(query.get('request') ?? ''),
+    ),
   ];
 }

@@ -1,7 +1,7 @@
 import type * as z from 'zod';
 import type { Log } from '../../../../agent/host/log.js';
 import { requireSwarm, type SwarmParts } from '../../../../agent/swarm/swarm-view.js';
-import { json, type Reply } from '../../../../api/index.js';
+import type { Reply } from '../../../../api/index.js';
 import { AgentError } from '../../../../base/error.js';
 import { parseJson } from '../../../../base/json.js';
 import { createProblem } from '../../../../model/problem-texts.js';
@@ -39,9 +39,8 @@ const CAPTURES_MAX = 4;
 function parse<Value>(schema: z.ZodType<Value>, value: unknown): Value {
   const { data, error } = schema.safeParse(value);
   if (error === undefined) return data;
-  throw invalidRequest(
-    `invalid request: ${error.issues[0]?.path.join('.')}: ${error.issues[0]?.message}`,
-  );
+  const [issue] = error.issues;
+  throw invalidRequest(`invalid request: ${issue?.path.join('.')}: ${issue?.message}`);
 }
 
 /** This node's part of the commands. `diagnose/wire` has the order of the steps. */
@@ -54,32 +53,27 @@ export class Steps {
     this.#context = context;
   }
 
-  async perform(step: string, body: unknown): Promise<Reply> {
+  async perform(step: string, body: unknown): Promise<unknown> {
     switch (step) {
       case 'examine':
-        return json(await this.#examine(parse(examineRequest, body)));
+        return this.#examine(parse(examineRequest, body));
       case 'probe':
-        return json(await sendProbes(this.#swarm, parse(probeRequest, body)));
+        return sendProbes(this.#swarm, parse(probeRequest, body));
       case 'docker-user': {
         const { ports } = parse(dockerUserRequest, body);
-        const { nodeAddress } = this.#context.node.describe();
-        const problems = await runChecks({
-          'DOCKER-USER': () => examineDockerUser(nodeAddress, ports),
-        });
-        return json(problems.map(toDoctorForm));
+        const check = () => examineDockerUser(this.#context.node.describe().nodeAddress, ports);
+        return (await runChecks({ 'DOCKER-USER': check })).map(toDoctorForm);
       }
       case 'watch': {
-        const request = parse(watchRequest, body);
-        await this.#watches.start(request.run, (keep) =>
-          watchRequestOf(this.#swarm, request, keep),
-        );
-        return json(listenersOf(this.#swarm, request.service));
+        const watch = parse(watchRequest, body);
+        await this.#watches.start(watch.run, (keep) => watchRequestOf(this.#swarm, watch, keep));
+        return listenersOf(this.#swarm, watch.service);
       }
       case 'request':
-        return json(await sendTraceRequest(this.#swarm, parse(traceRequest, body)));
+        return sendTraceRequest(this.#swarm, parse(traceRequest, body));
       case 'arrivals':
       case 'sightings':
-        return json(await this.#watches.finish(parse(doctorRunRequest, body).run));
+        return this.#watches.finish(parse(doctorRunRequest, body).run);
       default:
         throw invalidRequest(`unknown step '${step}': upgrade this node`);
     }
@@ -91,15 +85,12 @@ export class Steps {
 
   capture(text: string): Reply {
     const request = parse(captureRequest, parseJson(text));
-    const { log } = this.#context;
+    const { network, durationMs } = request;
     const capture = new Capture(this.#swarm, request);
     if (this.#captures >= CAPTURES_MAX)
       throw invalidRequest(`${CAPTURES_MAX} captures are running: end one first`);
     this.#captures++;
-    log.info(
-      { network: request.network, durationMs: request.durationMs },
-      'packet capture started',
-    );
+    this.#context.log.info({ network, durationMs }, 'packet capture started');
     return {
       kind: 'stream',
       open: (response, closing) =>

@@ -120,9 +120,8 @@ async function throughName(
     targetPort: port,
     policy: findRuling(checkedSwarmOf(swarm.assignments), service, port, client),
   };
-  return address === undefined
-    ? traced
-    : { ...traced, ...(await exchange(netns, address, port, request)) };
+  if (address === undefined) return traced;
+  return { ...traced, ...(await exchange(netns, address, port, request)) };
 }
 
 async function throughPort(
@@ -264,13 +263,8 @@ async function temporaryClient(
       aliases: [],
     });
     const close = () => swarm.detach({ id }).finally(() => holder.kill());
-    return {
-      name: 'a temporary endpoint',
-      netns: netnsPathOfPid(pid),
-      network,
-      identity: TEMPORARY,
-      close,
-    };
+    const netns = netnsPathOfPid(pid);
+    return { name: 'a temporary endpoint', netns, network, identity: TEMPORARY, close };
   } catch (error) {
     holder.kill();
     throw error;
@@ -282,18 +276,13 @@ async function resolve(
   name: string,
   type: 'A' | 'AAAA',
 ): Promise<string | undefined> {
-  const fd = openUdpInNetns(netns, '127.0.0.1', 0);
-  const socket = createSocket('udp4').bind({ fd });
+  const socket = createSocket('udp4').bind({ fd: openUdpInNetns(netns, '127.0.0.1', 0) });
   try {
-    socket.send(
-      dns.encode({ type: 'query', questions: [{ name, type }] }),
-      53,
-      NAME_SERVER_ADDRESS,
-    );
+    const query = dns.encode({ type: 'query', questions: [{ name, type }] });
+    socket.send(query, 53, NAME_SERVER_ADDRESS);
     const [reply] = await once(socket, 'message', { signal: AbortSignal.timeout(RESPONSE_MS_MAX) });
-    return dns
-      .decode(reply)
-      .answers?.flatMap((answer) => (answer.type === type ? answer.data : []))[0];
+    const { answers = [] } = dns.decode(reply);
+    return answers.flatMap((answer) => (answer.type === type ? answer.data : []))[0];
   } catch {
     return undefined;
   } finally {

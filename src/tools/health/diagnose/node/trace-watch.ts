@@ -1,5 +1,5 @@
 import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
-import { AgentError } from '../../../../base/error.js';
+import { errorCode } from '../../../../base/error.js';
 import { decodeSegment, flowFilter } from '../../../../dataplane/inspect/index.js';
 import {
   inNetnsOrHere,
@@ -35,7 +35,7 @@ function forTasks<Result>(
     try {
       return [work(netns, taskId)];
     } catch (error) {
-      if (error instanceof AgentError && error.code === 'NETNS_NOT_FOUND') return [];
+      if (errorCode(error) === 'NETNS_NOT_FOUND') return [];
       throw error;
     }
   });
@@ -54,10 +54,8 @@ export function watchRequestOf(
   { service, sequence }: WatchRequest,
   keep: Keep,
 ): () => TraceObservations {
-  const open = () =>
-    keep(
-      RawSocket.onLink({ header: 'ip', filter: flowFilter(sequence), bufferBytes: BUFFER_BYTES }),
-    );
+  const filter = flowFilter(sequence);
+  const open = () => keep(RawSocket.onLink({ header: 'ip', filter, bufferBytes: BUFFER_BYTES }));
   const tasks = forTasks(swarm, service, (netns) => inNetnsOrHere(netns, open));
   const underlay = open();
   const read = (socket: RawSocket, at: TraceObservations[number]['at'], vxlanPort?: number) =>

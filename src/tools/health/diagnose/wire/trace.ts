@@ -67,7 +67,6 @@ export const sightings = z.array(
   z.object({
     at: z.enum(['underlay', 'task']),
     kind: z.enum(['request', 'accept', 'reset']),
-    /** Address of the task. */
     server: nameField,
   }),
 );

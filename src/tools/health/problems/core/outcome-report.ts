@@ -42,9 +42,9 @@ export function listFailingPorts(
       const since = { ageMs: firstAgeMs, isFirstSeen: true };
       return ports
         .filter(({ key, serviceId }) => serviceId === subject && parsePortKey(key) === port)
-        .map(({ key, serviceName }) => ({
-          port: key,
-          service: serviceName,
+        .map(({ key: port, serviceName: service }) => ({
+          port,
+          service,
           failures,
           attempts,
           since,

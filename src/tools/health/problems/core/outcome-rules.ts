@@ -27,23 +27,17 @@ type Found = { readonly node: NodeFacts; readonly streak: Streak };
 type Entries = readonly [Entry, ...Entry[]];
 
 function listEntries({ nodes, services }: RuleContext): Entry[] {
-  const toEntry = (
-    node: NodeFacts,
-    name: string,
-    way: Way,
-    port: number,
-    streak: Judged,
-  ): Entry => {
-    const subject = services.find((service) => service.name === name)?.id ?? '';
-    const verdict = { ...streak, lastAgeMs: -Infinity, lead: Infinity };
-    return { node, way, subject, port, seen: [], slices: [], verdict };
-  };
   return nodes.flatMap((node) => {
+    const toEntry = (name: string, way: Way, port: number, streak: Judged): Entry => {
+      const subject = services.find((service) => service.name === name)?.id ?? '';
+      const verdict = { ...streak, lastAgeMs: -Infinity, lead: Infinity };
+      return { node, way, subject, port, seen: [], slices: [], verdict };
+    };
     const { outcomes, failingPorts = [], requests = [] } = node.report ?? {};
     const own =
       outcomes?.map((one) => ({ ...one, node })) ??
       failingPorts.map(({ port, service, since, ...counts }) =>
-        toEntry(node, service, 'port', parsePortKey(port), {
+        toEntry(service, 'port', parsePortKey(port), {
           ...counts,
           outcome: 'unreachable',
           firstAgeMs: since.ageMs,
@@ -51,11 +45,11 @@ function listEntries({ nodes, services }: RuleContext): Entry[] {
       );
     const stalls = requests
       .filter(({ stalled }) => stalled >= FAILURES_MIN)
-      .map(({ service, stalled }) =>
-        toEntry(node, service, 'name', 0, {
+      .map(({ service, stalled: failures }) =>
+        toEntry(service, 'name', 0, {
           outcome: 'silent',
-          failures: stalled,
-          attempts: stalled,
+          failures,
+          attempts: failures,
           firstAgeMs: 0,
         }),
       );
@@ -193,10 +187,8 @@ const failingPorts = outcomeRule((context, service, all) =>
           ? { ...published, ...explainMismatch({ name: service.name, port: published, task }) }
           : undefined;
       const fields = { ...failing, service, key, port, mismatch };
-      return {
-        ...createOutcomeProblem('port_failing', fields),
-        explains: [`clients ${service.id}`],
-      };
+      const problem = createOutcomeProblem('port_failing', fields);
+      return { ...problem, explains: [`clients ${service.id}`] };
     }),
   ),
 );

@@ -1,4 +1,4 @@
-import { addCounts } from '../../../../base/collections.js';
+import { addCount, addCounts, withoutUndefined } from '../../../../base/collections.js';
 import { compareNames } from '../../../../base/compare-names.js';
 import { FEATURE_PROBLEMS } from '../../../../features/problems.js';
 import type { PortCounters, ReportedPath } from '../wire/node-report.js';
@@ -14,7 +14,7 @@ import type {
 import type { Facts, NodeFacts } from './facts.js';
 import { isCut, isGivenUp } from './path-rules.js';
 import { groupNonListeningTasks, keyOfPort, tcpPortsOf } from './port-rules.js';
-import { sumRequests } from './request-sums.js';
+import { sumRequests } from './requests.js';
 import { describeProgress } from './service-rules.js';
 import { byName, formatSpan } from './words.js';
 
@@ -79,8 +79,7 @@ export function buildOverview(
     const running = tasks.filter(
       ({ status, nodeId = '' }) => status.state === 'running' && !down.has(nodeId),
     );
-    for (const { nodeId = '' } of running)
-      taskCounts.set(nodeId, (taskCounts.get(nodeId) ?? 0) + 1);
+    for (const { nodeId = '' } of running) addCount(taskCounts, nodeId);
     const requests = requestsOf.get(name);
     const isSuspected = atMs - (stored?.updatedAtMs ?? 0) < SUSPECTED_MS;
     return {
@@ -117,8 +116,7 @@ export function buildOverview(
     scope,
     node: self.name,
     atMs,
-    ...(staleMs !== undefined && { staleMs }),
-    ...(sampled !== undefined && { sampled }),
+    ...withoutUndefined({ staleMs, sampled }),
     unanswered: nodes.flatMap(({ name, answer }) => (answer === 'none' ? name : [])),
     state,
     nodes,
@@ -133,13 +131,8 @@ function describePath(path: ReportedPath, end: NodeFacts | undefined): PathOverv
   const via = transport === 'tcp' ? 'tcp' : path.via;
   if (isCut(path) && !isGivenUp(path, end)) return { to, state: 'cut' };
   if (path.state !== 'direct' && path.state !== 'relayed') return { to, state: 'unknown' };
-  return {
-    to,
-    state: path.lossy ? 'lossy' : path.state,
-    ...(via !== undefined && { via }),
-    ...(rttMs !== undefined && { rttMs }),
-    ...(loss !== undefined && { loss }),
-  };
+  const state = path.lossy ? 'lossy' : path.state;
+  return { to, state, ...withoutUndefined({ via, rttMs, loss }) };
 }
 
 function sumPorts({ nodes, services }: Facts): PortOverview[] {
@@ -155,16 +148,11 @@ function sumPorts({ nodes, services }: Facts): PortOverview[] {
     const { port, service, readyTasks, ...counts } = counters;
     const key = `${port} ${service}`;
     const { port: _, service: __, readyTasks: ready = 0, ...before } = sums.get(key) ?? {};
-    sums.set(key, {
-      port,
-      service,
-      ...addCounts(counts, before),
-      readyTasks: Math.max(ready, readyTasks),
-    });
+    const sum = addCounts(counts, before);
+    sums.set(key, { port, service, ...sum, readyTasks: Math.max(ready, readyTasks) });
   }
   const numberOf = ({ port }: PortCounters) => Number.parseInt(port.slice(4), 10);
-  return Array.from(sums, ([key, sum]) => {
-    const targetPort = targets.get(key);
-    return { ...sum, ...(targetPort !== undefined && { targetPort }) };
-  }).sort((a, b) => numberOf(a) - numberOf(b) || compareNames(a.port, b.port));
+  return [...sums]
+    .map(([key, sum]) => ({ ...sum, ...withoutUndefined({ targetPort: targets.get(key) }) }))
+    .sort((a, b) => numberOf(a) - numberOf(b) || compareNames(a.port, b.port));
 }

@@ -4,7 +4,7 @@ import { portKeyOf } from '../../../../model/floating-addresses.js';
 import { readLabel } from '../../../../model/labels.js';
 import type { Age } from '../wire/node-report.js';
 import type { Facts, ServiceFacts } from './facts.js';
-import { earliest, type Rule, type Rules, sinceAge } from './rule.js';
+import { earliest, type Rule, sinceAge } from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
 
 /** A program may open its ports one after the other. One that has opened none may be slow to start. */
@@ -32,7 +32,7 @@ export function limitToUpdate({ atMs }: Facts, service: ServiceFacts | undefined
 }
 
 /** Tasks that listen on none of their target ports are found before any client tries. */
-const wrongTargetPorts: Rule = (context) => {
+export const wrongTargetPorts: Rule = (context) => {
   const notListening = groupNonListeningTasks(context);
   return context.services.map((service) => {
     const { id, name } = service;
@@ -57,5 +57,3 @@ const wrongTargetPorts: Rule = (context) => {
     };
   });
 };
-
-export const PORT_RULES: Rules = { wrong_target_port: wrongTargetPorts };

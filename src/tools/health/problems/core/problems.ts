@@ -15,19 +15,16 @@ import { NODE_RULES } from './node-rules.js';
 import { findNotices, ignoredLabels } from './notice-rules.js';
 import { OUTCOME_RULES } from './outcome-rules.js';
 import { PATH_RULES } from './path-rules.js';
-import { PORT_RULES } from './port-rules.js';
+import { wrongTargetPorts } from './port-rules.js';
 import { type RuleContext, type Rules, SWARM } from './rule.js';
 import { SERVICE_RULES } from './service-rules.js';
 
 /** A code without a rule here comes only from the notices of nodes. */
-const RULES: Rules = {
-  ...NODE_RULES,
-  ...PATH_RULES,
-  ...SERVICE_RULES,
-  ...PORT_RULES,
-  ...OUTCOME_RULES,
-};
-Object.assign(RULES, { label_ignored: ignoredLabels }, ...FEATURE_PROBLEMS.map((one) => one.rules));
+const RULES: Rules = Object.assign(
+  { label_ignored: ignoredLabels, wrong_target_port: wrongTargetPorts } satisfies Rules,
+  ...[NODE_RULES, PATH_RULES, SERVICE_RULES, OUTCOME_RULES],
+  ...FEATURE_PROBLEMS.map((one) => one.rules),
+);
 
 const PROBLEMS_MAX = 500;
 const EVIDENCE_MAX = 12;
@@ -48,11 +45,7 @@ export function findProblems(
   facts: Facts,
   before: FirstSeen = new Map(),
   disclose?: (error: string) => string,
-): {
-  readonly problems: Problem[];
-  readonly firstSeen: FirstSeen;
-  readonly pending: ReadonlySet<Condition>;
-} {
+) {
   const firstSeen = new Map<string, number>();
   const effectsOf = new Map<DetectedProblem, DetectedProblem[]>();
   const explained = new Map<Condition, DetectedProblem>();
@@ -114,14 +107,9 @@ function finish(cause: DetectedProblem, effects: DetectedProblem[], atMs: number
   const all = [...new Set([...effects.map(({ text }) => text), ...(cause.evidence ?? [])])];
   // The cause's own evidence is last, and stays when a long list of effects is cut.
   const own = Math.min(cause.evidence?.length ?? 0, EVIDENCE_MAX / 2);
+  const cut = all.length - EVIDENCE_MAX + 1;
   const evidence =
-    all.length <= EVIDENCE_MAX
-      ? all
-      : all.toSpliced(
-          EVIDENCE_MAX - own - 1,
-          all.length - EVIDENCE_MAX + 1,
-          `${all.length - EVIDENCE_MAX + 1} more are left out`,
-        );
+    cut > 1 ? all.toSpliced(EVIDENCE_MAX - own - 1, cut, `${cut} more are left out`) : all;
   const nodes = [cause, ...effects].flatMap(({ nodes = [] }) => nodes);
   const severities = [cause, ...effects.filter(isDue)].map(severityOf);
   return {

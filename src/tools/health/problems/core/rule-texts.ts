@@ -24,6 +24,7 @@ import {
 } from './words.js';
 
 const ERROR_CHARS_MAX = 400;
+const CHECK_DEVICE = 'check that its device is plugged in';
 
 type Nodes = readonly NodeFacts[];
 type Reader = Pick<RuleContext, 'isPublic'>;
@@ -32,6 +33,7 @@ type View = Pick<Facts, 'self' | 'scope' | 'staleMs' | 'hasEncryption'>;
 type Margin = { margin: { left: number; total: number } | undefined };
 /** The nodes in `agentless` would lose their keys by a removal. */
 type Lost = Margin & Pick<Facts, 'scope'> & { node: NodeFacts; agentless: Nodes };
+type Agentless = View & Margin & { node: NodeFacts; guarded: readonly string[] };
 type OfService = { context: RuleContext; service: ServiceFacts };
 type Undone = OfService & { undone: UndonePolicy };
 type OfTask = OfService & { task: TaskObject };
@@ -203,11 +205,7 @@ export const createSwarmProblem = defineProblems({
     evidence: describeMargin(f),
     remedy: `start or reconnect ${f.node.name} (${f.node.address}); if it is gone for good, ${adviseOnRemoval(f)}`,
   }),
-  agent_down: ({
-    node,
-    guarded,
-    ...f
-  }: View & Margin & { node: NodeFacts; guarded: readonly string[] }) => ({
+  agent_down: ({ node, guarded, ...f }: Agentless) => ({
     text: `the agent of ${node.name} is away${node.isForwarding ? ', while its data process still forwards' : ''}`,
     evidence: [
       node.state === 'down'
@@ -315,11 +313,7 @@ export const createSwarmProblem = defineProblems({
     givenUp(f.service, `failed (${describeEnd(f, f.task)})`, adviseOnFailure(f)),
   'tasks_missing/stopped': ({ service, ...f }: { service: ServiceFacts; hasDevices: boolean }) =>
     f.hasDevices
-      ? givenUp(
-          service,
-          'was stopped, as for the loss of a device',
-          'check that its device is plugged in',
-        )
+      ? givenUp(service, 'was stopped, as for the loss of a device', CHECK_DEVICE)
       : givenUp(service, 'was stopped', `run ${listTasks(service)}`),
   'tasks_missing/unplaced': (f: Unplaced) => ({
     text: quote(f, f.task.status.error),

@@ -1,5 +1,5 @@
 /** These rules judge the tasks of services. A start, a rolling update and a single restart are normal. */
-import { groupBy } from '../../../../base/collections.js';
+import { groupBy, sumOf } from '../../../../base/collections.js';
 import { readDevices } from '../../../../model/devices.js';
 import type { Condition, DetectedProblem } from '../../../../model/problem-codes.js';
 import {
@@ -92,11 +92,7 @@ function isCrashing({ atMs }: RuleContext, service: ServiceFacts, slot: Slot): b
 }
 
 /** The store keeps only the last few tasks of a slot, so the start of a long series is in the record of failures. */
-function findSeriesStart(
-  context: RuleContext,
-  { name }: ServiceFacts,
-  failures: TaskObject[],
-): Age {
+function findSeriesStart(context: RuleContext, name: string, failures: TaskObject[]): Age {
   const ends = failures.map(endOf).sort((a, b) => a - b);
   const steps = ends.slice(1).map((endMs, i) => endMs - (ends[i] as number));
   const gapMs = steps.reduce((a, b) => Math.max(a, 3 * b), 6 * RESTART_DELAY_MS);
@@ -151,7 +147,7 @@ const crashingTasks = serviceRule((service, context) => {
     ...createSwarmProblem('tasks_crashing', { context, service, running, wanted, ...end }),
     severity: judgeLoss(service, running),
     nodes: nodesOf(context, failures),
-    since: findSeriesStart(context, service, failures),
+    since: findSeriesStart(context, service.name, failures),
     causes: findCauses(last.status.error).includes('engineAway') ? ['engine'] : [],
     explains: [`service ${service.id}`],
   };
@@ -180,10 +176,8 @@ function isOut({ atMs }: RuleContext, slots: readonly Slot[]): boolean {
 function findGap(context: RuleContext, service: ServiceFacts, slot: Slot, isDue: boolean) {
   const next = slot.find(isWanted);
   const [failed] = failuresOf(service, slot);
-  const lost = nodesOf(
-    context,
-    slot.filter(({ status }) => !isTerminal(status.state)),
-  ).filter((node) => node.state === 'down' || isAway(node));
+  const live = slot.filter(({ status }) => !isTerminal(status.state));
+  const lost = nodesOf(context, live).filter((node) => node.state === 'down' || isAway(node));
   const causes = lost.map(({ id }): Condition => `node ${id}`);
   const ran = slot.find((task) => task.runningAtMs !== undefined && isTerminal(task.status.state));
   const isGivenUp = next === undefined && isStoppedForGood(service, slot[0]);
@@ -207,12 +201,14 @@ function findGap(context: RuleContext, service: ServiceFacts, slot: Slot, isDue:
     return after(placement, createSwarmProblem('tasks_missing/stopped', { service, hasDevices }));
   }
   const obstacles = readNoNode(next);
-  if (obstacles !== undefined)
+  if (obstacles !== undefined) {
+    const gap = createSwarmProblem('tasks_missing/unplaced', { ...of(next), obstacles });
     return after(
       placement,
-      createSwarmProblem('tasks_missing/unplaced', { ...of(next), obstacles }),
+      gap,
       obstacles.includes('noEngine') ? ['placement', 'engine'] : ['placement'],
     );
+  }
   if (lost.length > 0 && next.nodeId === lost[0]?.id)
     return after(0, createSwarmProblem('tasks_missing/node_away', { nodes: lost }), []);
   if (next.status.error !== undefined)
@@ -274,10 +270,8 @@ function findShortage(
   });
   if (slots.length < desired) starts.push(stored.updatedAtMs);
   if (starts.length === 0) return undefined;
-  const sinceMs = Math.max(
-    stored.updatedAtMs,
-    starts.reduce((a, b) => Math.min(a, b)),
-  );
+  const firstMs = starts.reduce((a, b) => Math.min(a, b));
+  const sinceMs = Math.max(stored.updatedAtMs, firstMs);
   // Times from a clock that was ahead say nothing, so the first sighting counts.
   const isDated = sinceMs - context.atMs < SKEW_MS_MAX;
   if (isDated && context.atMs - sinceMs < DURATION_MS_MIN.start) return undefined;
@@ -425,7 +419,7 @@ const killedProcesses: Rule = (context) => {
     const hit = tasks.filter((task) => killsOf.has(task.id) && isWanted(task));
     const all = hit.flatMap((task) => killsOf.get(task.id) ?? []);
     if (hit[0] === undefined) return undefined;
-    const count = all.reduce((sum, one) => sum + one.count, 0);
+    const count = sumOf(all, (one) => one.count);
     const withinMs = all.reduce((most, one) => Math.max(most, one.withinMs), 0);
     const nodes = nodesOf(context, hit);
     const fields = { name, nodes, task: hit[0], count, withinMs };

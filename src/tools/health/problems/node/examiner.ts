@@ -91,9 +91,7 @@ export class Examiner {
     const facts = { ...all, nodes, self: nodes.find(({ id }) => id === all.self.id) ?? all.self };
     const names = new Set(nodes.flatMap(({ id, name }) => (chosen.has(id) ? name : [])));
     const { problems } = findProblems(facts, this.#firstSeen);
-    return buildOverview(
-      facts,
-      problems.filter((problem) => problem.nodes.some((name) => names.has(name))),
-    );
+    const own = problems.filter((problem) => problem.nodes.some((name) => names.has(name)));
+    return buildOverview(facts, own);
   }
 }

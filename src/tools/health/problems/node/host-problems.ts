@@ -20,7 +20,10 @@ export async function findHostProblems(
 ): Promise<DetectedProblem[]> {
   const { config, node, engine, hostRuntimeError: error } = sources;
   const [disk, certificate, ...ofFeatures] = await Promise.all([
-    checkDisk(config.dataDir, flushMs).catch(() => []),
+    measureRoom(config.dataDir).then(
+      (room) => diskProblems({ ...room, flush: flushMs }),
+      () => [],
+    ),
     // The listener goes on with the certificate that it has loaded.
     checkApiCertificate(config).catch(() => []),
     ...sources.features.map((feature) => feature.warnings?.() ?? []),
@@ -39,10 +42,6 @@ export async function findHostProblems(
     ),
     node.unusedState(),
   ].flat();
-}
-
-async function checkDisk(path: string, flush: number): Promise<DetectedProblem[]> {
-  return diskProblems({ ...(await measureRoom(path)), flush });
 }
 
 function checkState({ node }: ReportSources): DetectedProblem | undefined {

@@ -55,14 +55,8 @@ export class ListenWatch {
           (status?.state === 'running' || waits) && assigned?.endpointState !== 'draining';
         if (!task || !isUp || netns === undefined || targets.length === 0) return [];
         const { id: taskId, serviceName: service } = task;
-        return {
-          key: `${taskId} ${targets}`,
-          service,
-          netns,
-          targets,
-          waits,
-          startedMs: status.atMs,
-        };
+        const key = `${taskId} ${targets}`;
+        return { key, service, netns, targets, waits, startedMs: status.atMs };
       })
       .sort((a, b) => Number(b.waits) - Number(a.waits) || b.startedMs - a.startedMs);
     const oldest = [...new Map(candidates.map((one) => [one.service, one])).values()];

@@ -1,4 +1,5 @@
 import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
+import { entryOf } from '../../../../base/collections.js';
 import { FULL_VERSION } from '../../../../base/io/build-info.js';
 import { SWARM_ADDRESSES_MAX } from '../../../../model/floating-addresses.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
@@ -26,16 +27,15 @@ import { SwarmProblems } from './swarm-problems.js';
 /** What a node notices this soon after its start may be older than the node's memory. */
 const STARTING_MS = 15_000;
 
-interface Watches {
-  readonly problems: SwarmProblems;
-  readonly tasks: ListenWatch;
-  readonly memory: OomWatch;
-}
+const createWatches = (swarm: SwarmParts) => ({
+  problems: new SwarmProblems(swarm),
+  tasks: new ListenWatch(),
+  memory: new OomWatch(),
+});
 
-/** Reports what only this node knows. */
 export class NodeReporter {
   readonly #sources: ReportSources;
-  readonly #watches = new WeakMap<SwarmParts, Watches>();
+  readonly #watches = new WeakMap<SwarmParts, ReturnType<typeof createWatches>>();
 
   constructor(sources: ReportSources) {
     this.#sources = sources;
@@ -45,7 +45,7 @@ export class NodeReporter {
   async report(isBrief: boolean): Promise<NodeReport> {
     const sources = this.#sources;
     const swarm = sources.node.active;
-    const watches = swarm && this.#watch(swarm);
+    const watches = swarm && entryOf(this.#watches, swarm, () => createWatches(swarm));
     const [ofHost, links = [], ofFeatures, gathered = []] = await Promise.all([
       findHostProblems(sources, watches?.problems.measureFlushMs(sources.config.dataDir)),
       swarm?.ownLinks.list().catch(() => undefined),
@@ -99,16 +99,6 @@ export class NodeReporter {
         .map(reportPort),
     };
   }
-
-  #watch(swarm: SwarmParts): Watches {
-    const watches = this.#watches.get(swarm) ?? {
-      problems: new SwarmProblems(swarm),
-      tasks: new ListenWatch(),
-      memory: new OomWatch(),
-    };
-    this.#watches.set(swarm, watches);
-    return watches;
-  }
 }
 
 const toNotices = (problems: readonly DetectedProblem[]): DetectedProblem[] =>
@@ -118,11 +108,8 @@ const toNotices = (problems: readonly DetectedProblem[]): DetectedProblem[] =>
     remedy: problem.remedy.slice(0, NOTICE_CHARS_MAX) || "read the agent's log on that node",
   }));
 
-function reportCutOff({
-  manager,
-  session,
-  timeline,
-}: SwarmView<'session' | 'timeline'>): NodeReport['cutOff'] {
+function reportCutOff(swarm: SwarmView<'session' | 'timeline'>): NodeReport['cutOff'] {
+  const { manager, session, timeline } = swarm;
   if (manager ? !manager.isCutOff && session.connected : session.hasQuorum) return undefined;
   const { quorumLostMs, startMs } = timeline;
   const ageMs = performance.now() - (quorumLostMs ?? startMs);

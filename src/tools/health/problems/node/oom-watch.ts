@@ -25,13 +25,9 @@ export class OomWatch {
       const { state, container, atMs = 0 } = tasks?.status(id) ?? {};
       if (state !== 'running' || !container?.pid) return [];
       const key = `${id} ${container.pid}`;
+      const cgroup = `/proc/${container.pid}/cgroup`;
       const { file, kills } = before.get(key) ?? {
-        file: findOomEvents(
-          this.#layout,
-          id,
-          container.id,
-          readOrEmpty(`/proc/${container.pid}/cgroup`),
-        ),
+        file: findOomEvents(this.#layout, id, container.id, readOrEmpty(cgroup)),
         kills: new GrowthWatch(nowMs - Math.max(0, Date.now() - (runningAtMs ?? atMs)), MEMORY_MS),
       };
       this.#watched.set(key, { file, kills });

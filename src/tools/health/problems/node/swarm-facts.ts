@@ -83,13 +83,11 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
     .filter(({ id, hasDataProcess }) => hasDataProcess && members.get(id) !== 'alive')
     .filter(({ id, isMetered }) => members.get(id) !== 'left' && (isThorough || !isMetered))
     .slice(0, PINGED_MAX);
+  const askedIds = asked.map(({ id }) => id);
   const [own, staleMs, answers, forwarding] = await Promise.all([
     gathering.own,
     manager?.fresh(),
-    survey.ask(
-      asked.map(({ id }) => id),
-      isThorough,
-    ),
+    survey.ask(askedIds, isThorough),
     findForwarding(swarm, pinged),
   ]);
   sample.note(answers);
@@ -222,9 +220,7 @@ function localServices({ assignments, tasks: runtime }: SwarmView<'tasks'>): Ser
   return assignments.services.map(({ id, name, labels, ports }) => {
     const tasks = byService.get(id) ?? [];
     const newest = tasks.reduce((max, { specVersion }) => Math.max(max, specVersion), 0);
-    const desired = tasks.filter(({ desiredState }) =>
-      ['ready', 'running'].includes(desiredState),
-    ).length;
+    const desired = tasks.filter((one) => ['ready', 'running'].includes(one.desiredState)).length;
     const isCurrent = ({ specVersion }: TaskObject) => specVersion === newest;
     return { id, name, labels, ports, tasks, desired, isCurrent };
   });
@@ -236,10 +232,10 @@ function listLabelled({ manager, assignments }: SwarmView): Labelled[] {
   );
   if (manager === undefined) return networks;
   const nodes = manager.nodes().map(
-    ({ description, spec }): Labelled => ({
+    ({ description: { hostname: name }, spec: { labels } }): Labelled => ({
       scope: 'node',
-      name: description.hostname,
-      labels: spec.labels,
+      name,
+      labels,
     }),
   );
   const { labels } = manager.cluster().spec;

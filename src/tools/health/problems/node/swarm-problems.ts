@@ -1,7 +1,7 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import { findWarnings } from '../../../../agent/swarm/status.js';
 import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { statOf } from '../../../../base/io/process-stat.js';
+import { waitAtMost } from '../../../../base/io/wait-at-most.js';
 import type { PortStats } from '../../../../dataplane/services/index.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
@@ -53,7 +53,7 @@ export class SwarmProblems {
       data.call('facts').then(answered, answered);
     }
     const leftMs = this.#askedMs + REFRESH_MS_MAX - performance.now();
-    if (leftMs > 0) await Promise.race([data.refresh(), delay(leftMs, undefined, { ref: false })]);
+    if (leftMs > 0) await waitAtMost(leftMs, data.refresh());
   }
 
   /** The log's own figure stays high until more is written, so it only starts a measurement. */

@@ -19,27 +19,13 @@ export const HIDDEN = '(hidden)';
 const HARMLESS_FIELDS: ReadonlySet<string> = new Set([
   ...['ID', 'Id', 'Name', 'ServiceID', 'NodeID', 'NetworkID', 'ContainerID', 'Image', 'Runtime'],
   ...['SecretID', 'SecretName', 'ConfigID', 'ConfigName', 'Aliases', 'Kind', 'SpreadDescriptor'],
-  ...[
-    'CreatedAt',
-    'UpdatedAt',
-    'Created',
-    'StartedAt',
-    'CompletedAt',
-    'LastExecution',
-    'Timestamp',
-  ],
+  ...['CreatedAt', 'UpdatedAt', 'Created', 'StartedAt', 'CompletedAt'],
+  ...['LastExecution', 'Timestamp'],
   ...['Addr', 'IPv6Addr', 'Addresses', 'IPv6Addresses', 'Subnet', 'Gateway', 'Range', 'IPRange'],
   ...['DefaultAddrPool', 'State', 'DesiredState', 'Role', 'Availability', 'Reachability', 'Scope'],
   ...['Mode', 'PublishMode', 'Protocol', 'Condition', 'FailureAction', 'Order', 'Type', 'Driver'],
-  ...[
-    'LocalNodeState',
-    'NodeAddr',
-    'Isolation',
-    'Architecture',
-    'OS',
-    'EngineVersion',
-    'Propagation',
-  ],
+  ...['LocalNodeState', 'NodeAddr', 'Isolation', 'Propagation'],
+  ...['Architecture', 'OS', 'EngineVersion'],
 ]);
 /** These fields are hidden whole, because even their keys or their length may tell something. */
 const HIDDEN_FIELDS: ReadonlySet<string> = new Set([
@@ -47,12 +33,7 @@ const HIDDEN_FIELDS: ReadonlySet<string> = new Set([
   ...['JoinTokens', 'TLSInfo', 'ExternalCAs'],
 ]);
 /** Users choose the keys of these maps, so a key such as `Name` says nothing about its value. */
-const MAPS: ReadonlySet<string> = new Set([
-  'Labels',
-  'Options',
-  'DriverOpts',
-  'AuxiliaryAddresses',
-]);
+const MAPS = new Set(['Labels', 'Options', 'DriverOpts', 'AuxiliaryAddresses']);
 const HARMLESS_OPTION =
   /^(?:encrypted|com\.docker\.network\.driver\.(?:mtu|overlay\.vxlanid_list)|shoal\.multicast-mbit)$/;
 const HARMLESS_CONSTRAINT = /^node\.(?:id|hostname|role|platform\.os|platform\.arch) ?$/;
