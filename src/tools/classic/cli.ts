@@ -39,7 +39,7 @@ function create(): void {
 /** `shoal swarm join … token://TOKEN`. */
 export async function joinGroup(
   discovery: string,
-  flags: { readonly socket?: string; readonly addr?: string },
+  flags: SocketFlags<never, 'addr'>,
 ): Promise<void> {
   const body = { discovery, address: flags.addr ?? '' };
   const { address } = await clientOf(flags).call('POST', '/shoal/v1/discovery/join', body);
@@ -90,7 +90,6 @@ function parseHost(text: string): ListenAddress {
   return { host: parsed.address, port: parsed.port };
 }
 
-/** Declares the commands of the classic (standalone) Swarm. */
 export function addClassicCommands(swarm: ShoalCommand): void {
   swarm
     .command('create')

@@ -73,7 +73,6 @@ export function preferringNode(request: CreateRequest, node: string): CreateRequ
   return withExpression(request, 'constraints', parseConstraint(`node==~${node}`));
 }
 
-/** Restricts the request to nodes that have the image. */
 export function onlyWithImage(request: CreateRequest): CreateRequest {
   const image = parseConstraint(`image==${request.requirements.image}`);
   return withExpression(request, 'affinities', image);
@@ -103,7 +102,8 @@ export function localBody(body: JsonValue, localName: (ref: string) => string): 
     if (HostConfig[key])
       HostConfig[key] = asTexts(HostConfig[key]).map((ref) => withLocalName(ref, localName));
   const mode = asText(HostConfig['NetworkMode']);
-  if (mode !== '') HostConfig['NetworkMode'] = localMode(mode, localName);
+  const prefix = mode.startsWith(CONTAINER_MODE) ? CONTAINER_MODE : '';
+  if (mode !== '') HostConfig['NetworkMode'] = prefix + localName(mode.slice(prefix.length));
   const networking = asObject(body['NetworkingConfig']);
   const endpoints = Object.entries(asObject(networking['EndpointsConfig']));
   if (endpoints.length === 0) return { ...body, HostConfig };
@@ -114,12 +114,6 @@ export function localBody(body: JsonValue, localName: (ref: string) => string): 
 }
 
 const CONTAINER_MODE = 'container:';
-
-function localMode(mode: string, localName: (ref: string) => string): string {
-  return mode.startsWith(CONTAINER_MODE)
-    ? `${CONTAINER_MODE}${localName(mode.slice(CONTAINER_MODE.length))}`
-    : localName(mode);
-}
 
 /** Replaces the name in `db:alias` or `db:ro`. */
 function withLocalName(text: string, localName: (ref: string) => string): string {

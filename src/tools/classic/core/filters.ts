@@ -1,7 +1,6 @@
 import { type Constraint, matchesAnyValue, parseConstraint } from '../../../model/constraint.js';
 import { type ContainerClaims, isWildcardHostIp, type PortClaim } from '../wire/claims.js';
-import type { ClassicContainer, ClassicNode } from './node.js';
-import { findContainer } from './references.js';
+import { type ClassicContainer, type ClassicNode, findContainer } from './node.js';
 
 /** A new container requires this of its node. */
 export interface Requirements extends ContainerClaims {
@@ -19,7 +18,8 @@ export const FILTERS = 'affinity, health, constraint, port, dependency';
 
 const SHORT_ID_CHARS = 12;
 
-type Outcome<Node> = readonly Node[] | string;
+type Nodes = readonly ClassicNode[];
+type Outcome<Node = ClassicNode> = readonly Node[] | string;
 
 /**
  * Selects the nodes that satisfy all requirements.
@@ -32,18 +32,18 @@ export function filterNodes<Node extends ClassicNode>(
   requirements: Requirements,
   isSoft: boolean,
 ): Outcome<Node> {
-  let left: Outcome<ClassicNode> = nodes;
+  let left: Outcome = nodes;
   for (const step of [byAffinity, byHealth, byConstraint, byPort, byDependency])
     if (typeof left !== 'string') left = step(left, requirements, isSoft);
   return left as Outcome<Node>;
 }
 
 function byExpressions(
-  nodes: readonly ClassicNode[],
+  nodes: Nodes,
   expressions: readonly Constraint[],
   isSoft: boolean,
   subjectsOf: (node: ClassicNode, key: string) => readonly string[],
-): Outcome<ClassicNode> {
+): Outcome {
   let left = nodes;
   for (const one of expressions) {
     if (one.isSoft && !isSoft) continue;
@@ -53,7 +53,7 @@ function byExpressions(
   return left;
 }
 
-function byAffinity(nodes: readonly ClassicNode[], { affinities }: Requirements, isSoft: boolean) {
+function byAffinity(nodes: Nodes, { affinities }: Requirements, isSoft: boolean) {
   return byExpressions(nodes, affinities, isSoft, (node, key) => {
     if (key === 'image') return node.images.flatMap(({ id, tags }) => [id, ...tags.flatMap(names)]);
     if (key === 'container')
@@ -75,7 +75,7 @@ function names(tag: string): readonly string[] {
   return at > tag.lastIndexOf('/') ? [tag, tag.slice(0, at)] : [tag];
 }
 
-function byHealth(nodes: readonly ClassicNode[]): Outcome<ClassicNode> {
+function byHealth(nodes: Nodes): Outcome {
   const healthy = nodes.filter(({ problem, isActive }) => problem === undefined && isActive);
   if (healthy.length === 0) return 'No healthy node available in the cluster';
   const withEngine = healthy.filter(({ hasEngine }) => hasEngine);
@@ -83,18 +83,14 @@ function byHealth(nodes: readonly ClassicNode[]): Outcome<ClassicNode> {
   return 'no healthy node has a container engine: connect an agent to one (--engine-socket), or run commands on the hosts with docker service create … host';
 }
 
-function byConstraint(
-  nodes: readonly ClassicNode[],
-  { constraints }: Requirements,
-  isSoft: boolean,
-) {
+function byConstraint(nodes: Nodes, { constraints }: Requirements, isSoft: boolean) {
   return byExpressions(nodes, constraints, isSoft, ({ id, name, labels }, key) => {
     if (key === 'node') return [id, name];
     return [Object.hasOwn(labels, key) ? (labels[key] ?? '') : ''];
   });
 }
 
-function byPort(nodes: readonly ClassicNode[], requirements: Requirements): Outcome<ClassicNode> {
+function byPort(nodes: Nodes, requirements: Requirements): Outcome {
   let left = nodes;
   for (const wanted of requirements.ports) {
     left = left.filter(({ containers }) => !containers.some((one) => publishes(one, wanted)));
@@ -115,10 +111,7 @@ function publishes({ ports }: ClassicContainer, wanted: PortClaim): boolean {
   );
 }
 
-function byDependency(
-  nodes: readonly ClassicNode[],
-  { dependencies }: Requirements,
-): Outcome<ClassicNode> {
+function byDependency(nodes: Nodes, { dependencies }: Requirements): Outcome {
   const left = nodes.filter((node) =>
     dependencies.every(({ ref }) => findContainer([node], ref) !== undefined),
   );

@@ -53,10 +53,9 @@ export function clusterInfo(
   facts: ClassicClusterFacts,
 ) {
   const containers = nodes.flatMap((node) => node.containers);
-  const count = (matches: (state: string) => boolean) =>
-    containers.filter(({ state }) => matches(state)).length;
-  const running = count((state) => state === 'running' || state === 'restarting');
-  const paused = count((state) => state === 'paused');
+  const count = (wanted: string) => containers.filter(({ state }) => state === wanted).length;
+  const running = count('running') + count('restarting');
+  const paused = count('paused');
   return {
     ID: facts.id,
     Containers: containers.length,

@@ -1,7 +1,6 @@
 import { asTexts } from '../../../api/wire/json-values.js';
 import { parseJson } from '../../../base/json.js';
-import type { ClassicContainer, ClassicNode } from './node.js';
-import type { LocatedContainer } from './references.js';
+import type { ClassicContainer, ClassicNode, LocatedContainer } from './node.js';
 
 /** Container label with the rescheduling policy, as a JSON list of one element. */
 export const POLICY_LABEL = 'com.docker.swarm.reschedule-policies';

@@ -1,5 +1,5 @@
 import { requestJson, type Upstream, type UpstreamRequest } from '../../../api/io/upstream.js';
-import { ApiError, badRequest } from '../../../api/wire/errors.js';
+import { ApiError, apiNotFound, badRequest, conflict } from '../../../api/wire/errors.js';
 import {
   asList,
   asNumber,
@@ -27,14 +27,12 @@ const INSPECTS_AT_ONCE = 8;
 /** Age at which an engine's info is queried again, as in the classic Swarm. */
 const REFRESH_MS = 30_000;
 
-/** A node with the answers of its engine. */
 export interface ClassicNodeState extends ClassicNode {
   /** Entries of the engine's container list, stopped containers included. */
   readonly list: readonly JsonValue[];
   /** The managers consider the node failed. A timed-out request is not enough. */
   readonly hasFailed: boolean;
-  /** Create requests of containers with a rescheduling policy, by container id. */
-  readonly bodies: ReadonlyMap<string, JsonValue>;
+  readonly inspected: ReadonlyMap<string, Inspected>;
 }
 
 interface Engine {
@@ -54,6 +52,7 @@ interface CachedNode {
 
 interface Inspected {
   readonly claims: ContainerClaims;
+  /** The create request, if the container has a rescheduling policy. */
   readonly body?: JsonValue;
 }
 
@@ -120,9 +119,7 @@ export class ClassicCluster {
 
   /** Whether the container is rescheduled when its node fails. */
   hasPolicy(id: string): boolean {
-    for (const { inspected } of this.#cache.values())
-      if (inspected.get(id)?.body !== undefined) return true;
-    return false;
+    return [...this.#cache.values()].some(({ inspected }) => inspected.get(id)?.body);
   }
 
   /** Invalidates the cached configuration of a container after an update. */
@@ -183,7 +180,7 @@ export class ClassicCluster {
       engineAtMs: info === undefined ? cached.engineAtMs : performance.now(),
       list,
       containers: list.map((one) => containerOf(one, inspected)),
-      images: asList(images).map(imageOf),
+      images: asList(images).map(asObject).map(imageOf),
       inspected,
     };
   }
@@ -217,10 +214,12 @@ export function requireSuccess(answers: NodeAnswer[]): NodeAnswer[] {
   const [first] = answers;
   if (first === undefined || answers.some(({ status }) => status < 400)) return answers;
   const message = asText(asObject(first.json)['message']) || `status ${first.status}`;
-  if (first.status === 404) throw new ApiError({ code: 'API_NOT_FOUND' }, message);
-  if (first.status === 409) throw new ApiError({ code: 'API_CONFLICT' }, message);
-  throw first.status < 500 ? badRequest(message) : new ApiError({ code: 'API_REFUSED' }, message);
+  if (first.status === 404) throw apiNotFound(message);
+  if (first.status === 409) throw conflict(message);
+  throw first.status < 500 ? badRequest(message) : clusterRefusal(message);
 }
+
+export const clusterRefusal = (message: string) => new ApiError({ code: 'API_REFUSED' }, message);
 
 async function get(upstream: Upstream, path: string): Promise<unknown> {
   const { status, json } = await requestJson(upstream, { path, timeoutMs: ANSWER_MS_MAX });
@@ -265,8 +264,7 @@ function containerOf(one: JsonValue, inspected: ReadonlyMap<string, Inspected>):
   };
 }
 
-function imageOf(one: unknown): ClassicImage {
-  const image = asObject(one);
+function imageOf(image: JsonValue): ClassicImage {
   return { id: asText(image['Id']), tags: asTexts(image['RepoTags']) };
 }
 
@@ -279,9 +277,7 @@ function stateOf(member: ClassicMember, cached: CachedNode, problem?: string): C
     images: cached.images,
     list: cached.list,
     hasFailed: member.problem !== undefined,
-    bodies: new Map(
-      [...cached.inspected].flatMap(([id, { body }]) => (body === undefined ? [] : [[id, body]])),
-    ),
+    inspected: cached.inspected,
   };
 }
 
@@ -301,7 +297,6 @@ export interface ClassicMember extends ListOrigin {
 
 /** The agent, as the classic endpoint needs it. */
 export interface ClassicBackend {
-  /** Id of this node. */
   readonly self: string;
   /** All nodes. @throws SwarmError SWARM_INACTIVE, SWARM_NOT_MANAGER */
   members(): readonly ClassicMember[];

@@ -1,12 +1,10 @@
-import { ApiError, badRequest } from '../../../api/wire/errors.js';
-import { findContainer, type LocatedContainer } from '../core/references.js';
-import type { ClassicCluster, ClassicNodeState } from './cluster.js';
+import { apiNotFound, badRequest } from '../../../api/wire/errors.js';
+import { findContainer, type LocatedContainer } from '../core/node.js';
+import { type ClassicCluster, type ClassicNodeState, clusterRefusal } from './cluster.js';
 
-/** Remembered ids of containers and execs. */
 const LOCATIONS_MAX = 8_192;
 const FULL_ID = /^[0-9a-f]{64}$/;
 
-/** Finds the node of a container or exec, and remembers it. */
 export class ContainerLocations {
   readonly #cluster: ClassicCluster;
   /** Node id by container or exec id, oldest first. Entries never change: neither moves between nodes. */
@@ -22,10 +20,7 @@ export class ContainerLocations {
     if (known !== undefined) return { nodeId: known, id: ref };
     const { node, container } = requireContainer(await this.#cluster.refresh(), ref);
     if (node.problem !== undefined)
-      throw new ApiError(
-        { code: 'API_REFUSED' },
-        `Container ${ref} running on unhealthy node ${node.name}`,
-      );
+      throw clusterRefusal(`Container ${ref} running on unhealthy node ${node.name}`);
     this.remember(container.id, node.id);
     return { nodeId: node.id, id: container.id };
   }
@@ -49,7 +44,6 @@ export function requireContainer(
 ): LocatedContainer<ClassicNodeState> {
   const found = findContainer(nodes, ref);
   if (typeof found === 'object') return found;
-  if (found === undefined)
-    throw new ApiError({ code: 'API_NOT_FOUND' }, `No such container: ${ref}`);
+  if (found === undefined) throw apiNotFound(`No such container: ${ref}`);
   throw badRequest(`${ref} matches ${found} containers: use node/name or the id`);
 }

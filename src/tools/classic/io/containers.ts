@@ -2,7 +2,7 @@ import { type Filters, parseFilters } from '../../../api/core/filters.js';
 import { flagOf } from '../../../api/core/parameters.js';
 import { json, type Reply } from '../../../api/io/call.js';
 import { asNumber, asObject, asText, type JsonValue } from '../../../api/wire/json-values.js';
-import { splitNodeName } from '../core/references.js';
+import { splitNodeName } from '../core/node.js';
 import { byCreation, clusterContainer, clusterInspect } from '../wire/lists.js';
 import type { ClassicCluster } from './cluster.js';
 import { type ContainerLocations, requireContainer } from './container-locations.js';
@@ -28,14 +28,12 @@ const ENGINE_FILTERS = [
 /** Requests that may change a container's state or name. */
 const CHANGES = new Set(['start', 'stop', 'restart', 'kill', 'pause', 'unpause', 'rename']);
 
-/** `/containers`, `/exec` and `/commit` of the cluster. */
 export function containerRoutes(
   cluster: ClassicCluster,
   placer: ClassicPlacer,
   locations: ContainerLocations,
   rescheduler: Rescheduler,
 ): ClassicRoute[] {
-  /** Forwards the request to the container's node. */
   const forwardToNode = async (call: ClassicCall): Promise<Reply> => {
     const { nodeId, id } = await locations.ofContainer(call.ref);
     const tail = call.verb === '' ? '' : `/${call.verb}`;

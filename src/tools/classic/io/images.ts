@@ -1,6 +1,6 @@
 import { parseFilters } from '../../../api/core/filters.js';
 import { json, type Reply } from '../../../api/io/call.js';
-import { ApiError } from '../../../api/wire/errors.js';
+import { ApiError, apiNotFound } from '../../../api/wire/errors.js';
 import { asList } from '../../../api/wire/json-values.js';
 import { errorMessage } from '../../../base/error.js';
 import { isImage } from '../wire/image-name.js';
@@ -26,7 +26,7 @@ export function classicImageRoutes(cluster: ClassicCluster): ClassicRoute[] {
       ({ problem, images }) =>
         problem === undefined && refs.every((ref) => images.some((one) => isImage(ref, one))),
     );
-    if (node === undefined) throw new ApiError({ code: 'API_NOT_FOUND' }, missing);
+    if (node === undefined) throw apiNotFound(missing);
     return cluster.upstream(node.id);
   };
   return [

@@ -1,7 +1,7 @@
 import { json, type Reply } from '../../../api/io/call.js';
 import { isOverlayRequest } from '../../../api/wire/engine-json.js';
 import { asList, asObject, asText, type JsonValue } from '../../../api/wire/json-values.js';
-import { splitNodeName } from '../core/references.js';
+import { splitNodeName } from '../core/node.js';
 import { classicLocalNetworks } from '../wire/lists.js';
 import type { ClassicCluster } from './cluster.js';
 import type { ContainerLocations } from './container-locations.js';

@@ -1,5 +1,6 @@
-import { ApiError } from '../../../api/wire/errors.js';
+import { conflict } from '../../../api/wire/errors.js';
 import { asList, asObject, asText, asTextMap } from '../../../api/wire/json-values.js';
+import { OperationQueue } from '../../../base/io/operation-queue.js';
 import type { Prng } from '../../../base/prng.js';
 import {
   type CreateRequest,
@@ -10,12 +11,11 @@ import {
   preferringNode,
 } from '../core/create-request.js';
 import type { Requirements } from '../core/filters.js';
-import type { ClassicContainer } from '../core/node.js';
-import { splitNodeName } from '../core/references.js';
+import { type ClassicContainer, splitNodeName } from '../core/node.js';
 import { hasPolicy } from '../core/reschedule.js';
 import { type ClassicStrategy, chooseNode } from '../core/scheduler.js';
 import { isImage } from '../wire/image-name.js';
-import type { ClassicCluster, ClassicNodeState } from './cluster.js';
+import { type ClassicCluster, type ClassicNodeState, clusterRefusal } from './cluster.js';
 import { type PullHeaders, pull } from './pull.js';
 import { withQuery } from './route.js';
 
@@ -30,19 +30,14 @@ export interface Created {
   readonly hasPolicy: boolean;
 }
 
-interface Pending {
-  readonly nodeId: string;
-  readonly container: ClassicContainer;
-}
-
 /** Creates containers in the cluster. Nodes are chosen one request at a time; creation is concurrent. */
 export class ClassicPlacer {
   readonly #cluster: ClassicCluster;
   readonly #strategy: ClassicStrategy;
   readonly #prng: Prng;
-  /** Containers that have a node but are not created yet. They count when the next node is chosen. */
-  readonly #pending = new Set<Pending>();
-  #lastPlacement: Promise<unknown> = Promise.resolve();
+  /** The nodes of containers that are not created yet. These count when the next node is chosen. */
+  readonly #pending = new Map<ClassicContainer, string>();
+  readonly #placements = new OperationQueue();
 
   constructor(cluster: ClassicCluster, strategy: ClassicStrategy, prng: Prng) {
     this.#cluster = cluster;
@@ -62,8 +57,8 @@ export class ClassicPlacer {
     replaced?: string,
   ): Promise<Created> {
     const parsed = parseCreate(body);
-    if (typeof parsed === 'string') throw refused(parsed);
-    if (/^host(?::|$)/.test(parsed.requirements.image)) throw refused(HOST_IMAGE_TEXT);
+    if (typeof parsed === 'string') throw clusterRefusal(parsed);
+    if (/^host(?::|$)/.test(parsed.requirements.image)) throw clusterRefusal(HOST_IMAGE_TEXT);
     const request = await this.#preferNetworkOwner(parsed);
     const first = await this.#createOnce(request, query, replaced);
     if (!lacksImage(first)) return first;
@@ -73,9 +68,8 @@ export class ClassicPlacer {
       return this.#createOnce(onlyOnNode(request, first.nodeId), query, replaced);
     // No registry has the image, but another node may.
     const nodes = await this.#cluster.refresh();
-    if (!nodes.some(({ images }) => images.some((one) => isImage(image, one)))) {
-      throw refused(failure);
-    }
+    if (!nodes.some(({ images }) => images.some((one) => isImage(image, one))))
+      throw clusterRefusal(failure);
     return this.#createOnce(onlyWithImage(request), query, replaced);
   }
 
@@ -88,10 +82,9 @@ export class ClassicPlacer {
   requireFreeName(name: string, nodes: readonly ClassicNodeState[]): void {
     const isTaken =
       nodes.some(({ containers }) => containers.some(({ names }) => names.includes(name))) ||
-      [...this.#pending].some(({ container }) => container.names.includes(name));
+      [...this.#pending.keys()].some(({ names }) => names.includes(name));
     if (isTaken)
-      throw new ApiError(
-        { code: 'API_CONFLICT' },
+      throw conflict(
         `Conflict: The name ${name} is already assigned. You have to delete (or rename) that container to be able to assign ${name} to a container again.`,
       );
   }
@@ -101,9 +94,8 @@ export class ClassicPlacer {
     query: URLSearchParams,
     replaced: string | undefined,
   ): Promise<Created> {
-    const placement = this.#lastPlacement.then(() => this.#place(request, query, replaced));
-    this.#lastPlacement = placement.catch(() => undefined);
-    const { node, nodes, pending } = await placement;
+    const place = () => this.#place(request, query, replaced);
+    const { node, nodes, pending } = await this.#placements.run(place);
     try {
       const localName = (ref: string) => splitNodeName(ref, nodes).name;
       const answer = await this.#cluster.request(node.id, {
@@ -124,7 +116,7 @@ export class ClassicPlacer {
       ...node,
       containers: [
         ...node.containers.filter(({ id }) => id !== replaced),
-        ...[...this.#pending].flatMap((one) => (one.nodeId === node.id ? one.container : [])),
+        ...[...this.#pending].flatMap(([one, nodeId]) => (nodeId === node.id ? one : [])),
       ],
     }));
     const name = query.get('name') ?? '';
@@ -132,15 +124,14 @@ export class ClassicPlacer {
     const node = this.#choose(nodes, request.requirements);
     const { ports, cpus, memoryBytes } = request.requirements;
     const names = name === '' ? [] : [name];
-    const container = { id: '', names, labels: {}, state: 'created', ports, cpus, memoryBytes };
-    const pending = { nodeId: node.id, container };
-    this.#pending.add(pending);
+    const pending = { id: '', names, labels: {}, state: 'created', ports, cpus, memoryBytes };
+    this.#pending.set(pending, node.id);
     return { node, nodes, pending };
   }
 
   #choose(nodes: readonly ClassicNodeState[], requirements: Requirements): ClassicNodeState {
     const chosen = chooseNode(nodes, requirements, this.#strategy, this.#prng);
-    if (typeof chosen === 'string') throw refused(chosen);
+    if (typeof chosen === 'string') throw clusterRefusal(chosen);
     return chosen;
   }
 
@@ -177,8 +168,6 @@ const NO_REQUIREMENTS: Requirements = {
   cpus: 0,
   memoryBytes: 0,
 };
-
-const refused = (message: string) => new ApiError({ code: 'API_REFUSED' }, message);
 
 function isOverlay(networks: unknown, ref: string): boolean {
   return asList(networks).some((one) => {

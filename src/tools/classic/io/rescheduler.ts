@@ -1,7 +1,7 @@
 import { asObject, asText, asTextMap } from '../../../api/wire/json-values.js';
 import { errorMessage } from '../../../base/error.js';
 import type { Logger } from '../../../base/logger.js';
-import type { LocatedContainer } from '../core/references.js';
+import type { LocatedContainer } from '../core/node.js';
 import { FORMER_LABEL, replacementLabel, rescheduleOf } from '../core/reschedule.js';
 import type { ClassicCluster, ClassicNodeState } from './cluster.js';
 import type { ClassicPlacer } from './placer.js';
@@ -103,7 +103,7 @@ export class Rescheduler {
 
   async #move({ node, container }: LocatedContainer<ClassicNodeState>): Promise<void> {
     const { id } = container;
-    const body = node.bodies.get(id);
+    const body = node.inspected.get(id)?.body;
     if (body === undefined) return;
     const Labels = { ...asTextMap(body['Labels']), [FORMER_LABEL]: replacementLabel(container) };
     try {

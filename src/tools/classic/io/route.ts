@@ -2,9 +2,9 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { json, type Reply } from '../../../api/io/call.js';
 import { forward, type Upstream } from '../../../api/io/upstream.js';
 import { asList, asNumber, asObject } from '../../../api/wire/json-values.js';
+import { sumOf } from '../../../base/collections.js';
 import type { ClassicCluster } from './cluster.js';
 
-/** A request to the cluster, as passed to a route. */
 export interface ClassicCall {
   readonly request: IncomingMessage;
   /** The pattern's group `ref`, percent-decoded. */
@@ -14,9 +14,7 @@ export interface ClassicCall {
   /** `/v1.45` or empty. */
   readonly version: string;
   readonly query: URLSearchParams;
-  /** The JSON body. */
   body(): Promise<unknown>;
-  /** Aborts when the client disconnects. */
   readonly disconnected: AbortSignal;
 }
 
@@ -38,7 +36,6 @@ export function withQuery(path: string, query: URLSearchParams): string {
   return text === '' ? path : `${path}?${text}`;
 }
 
-/** Timeout of an engine's prune. */
 export const PRUNE_MS_MAX = 120_000;
 
 /** Forwards the client's request to a node, with another path. */
@@ -63,7 +60,7 @@ export function pruneRoute(cluster: ClassicCluster, objects: string, key: string
     const answers = await cluster.requireAny({ method: 'POST', path }, PRUNE_MS_MAX);
     const good = answers.filter(({ status }) => status < 400).map((one) => asObject(one.json));
     const deleted = good.flatMap((one) => asList(one[key]));
-    const space = good.reduce((sum, one) => sum + asNumber(one['SpaceReclaimed']), 0);
+    const space = sumOf(good, (one) => asNumber(one['SpaceReclaimed']));
     return json({ [key]: deleted.length === 0 ? null : deleted, SpaceReclaimed: space });
   });
 }

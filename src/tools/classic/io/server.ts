@@ -111,7 +111,11 @@ export class ClassicServer {
     options: ClassicServerOptions,
   ): Promise<ClassicServer> {
     const classic = new ClassicServer(options);
-    await classic.#listen(address, security);
+    await classic.#listen(address, security).catch(async (error) => {
+      // Otherwise an endpoint that never opened would go on rescheduling containers.
+      await classic.close();
+      throw error;
+    });
     return classic;
   }
 

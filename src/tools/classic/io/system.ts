@@ -5,6 +5,7 @@ import { linesOf, requestStream } from '../../../api/io/upstream.js';
 import { asList, asNumber, asObject, type JsonValue } from '../../../api/wire/json-values.js';
 import { formatTimeMs } from '../../../api/wire/time.js';
 import { attempt } from '../../../base/attempt.js';
+import { sumOf } from '../../../base/collections.js';
 import { onAbort } from '../../../base/io/abort-with.js';
 import { clusterInfo, systemStatus } from '../core/info.js';
 import type { ClassicStrategy } from '../core/scheduler.js';
@@ -51,7 +52,7 @@ function usageOf(usages: readonly JsonValue[]): JsonValue {
     key,
     usages.flatMap((one) => asList(one[key])),
   ]);
-  const size = usages.reduce((sum, one) => sum + asNumber(one['LayersSize']), 0);
+  const size = sumOf(usages, (one) => asNumber(one['LayersSize']));
   return { LayersSize: size, ...Object.fromEntries(lists) };
 }
 

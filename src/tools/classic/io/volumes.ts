@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { json } from '../../../api/io/call.js';
-import { ApiError } from '../../../api/wire/errors.js';
+import { apiNotFound } from '../../../api/wire/errors.js';
 import { asList, asObject, asText } from '../../../api/wire/json-values.js';
-import { splitNodeName } from '../core/references.js';
+import { splitNodeName } from '../core/node.js';
 import { clusterVolumes } from '../wire/lists.js';
 import { type ClassicCluster, requireSuccess } from './cluster.js';
 import { type ClassicRoute, classicRoute, pruneRoute, withQuery } from './route.js';
@@ -54,4 +54,4 @@ export function volumeRoutes(cluster: ClassicCluster): ClassicRoute[] {
   ];
 }
 
-const noVolume = (ref: string) => new ApiError({ code: 'API_NOT_FOUND' }, `No such volume: ${ref}`);
+const noVolume = (ref: string) => apiNotFound(`No such volume: ${ref}`);

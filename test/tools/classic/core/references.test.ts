@@ -1,5 +1,5 @@
 import t from 'tap';
-import { findContainer, splitNodeName } from '../../../../src/tools/classic/core/references.js';
+import { findContainer, splitNodeName } from '../../../../src/tools/classic/core/node.js';
 import { containerOf, nodeOf } from './nodes.js';
 
 const HEX = 'ab12'.padEnd(64, 'f');

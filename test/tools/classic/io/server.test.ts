@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, request } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../../../src/base/logger.js';
 import { Prng } from '../../../../src/base/prng.js';
@@ -125,23 +126,24 @@ async function cluster(t: Test, strategy: ClassicStrategy = 'spread') {
       architecture: '',
     }),
   };
-  const server = await ClassicServer.open({ host: '127.0.0.1', port: 0 }, 'none', {
+  const options: Parameters<typeof ClassicServer.open>[2] = {
     backend,
     fallback: {
       onRequest: (request, response) => {
         passed.push(`${request.method} ${request.url}`);
         response.end('{}');
       },
-      onUpgrade: (_request, socket) => socket.end('HTTP/1.1 404 Not LocatedContainer\r\n\r\n'),
+      onUpgrade: (_request, socket) => socket.end('HTTP/1.1 404 Not Found\r\n\r\n'),
     },
     strategy,
     prng: new Prng(1),
     log: silentLogger,
-  });
+  };
+  const server = await ClassicServer.open({ host: '127.0.0.1', port: 0 }, 'none', options);
   t.teardown(() => server.close());
   const call = (method: string, path: string, body?: unknown) =>
     ask(server.port, method, path, body);
-  return { engines, problems, passed, server, call };
+  return { engines, problems, passed, server, call, options };
 }
 
 function ask(port: number, method: string, path: string, body?: unknown) {
@@ -302,4 +304,17 @@ t.test('answers random requests', async (t) => {
     }),
     { numRuns: 60 },
   );
+});
+
+t.test('an endpoint whose port is taken reschedules nothing', async (t) => {
+  const { server, options } = await cluster(t);
+  let looks = 0;
+  const members = () => {
+    looks += 1;
+    return [];
+  };
+  const second = { ...options, backend: { ...options.backend, members } };
+  await t.rejects(ClassicServer.open({ host: '127.0.0.1', port: server.port }, 'none', second));
+  await delay(1_200);
+  t.equal(looks, 0);
 });
