@@ -116,7 +116,6 @@ Examples:
   shoal fault add delay 200ms service:web-service:db
   shoal fault add pause @leader --for 10s`;
 
-/** Declares `shoal fault …`. */
 export function addFaultCommands(program: ShoalCommand): void {
   const fault = program
     .command('fault')

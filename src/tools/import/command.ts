@@ -1,7 +1,6 @@
 import type { ShoalCommand } from '../../cli/command-tree.js';
 import { collect, REGISTRY_AUTH_FLAG, SOCKET_FLAG } from '../../cli/flags.js';
 
-/** Declares `shoal import`. */
 export function addImportCommand(program: ShoalCommand): void {
   program
     .command('import')

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { checkHost, formatSshAddress, parseAgentAddress } from '../../cli/client/address.js';
-import { AgentClient } from '../../cli/client/agent-client.js';
+import { AgentClient, ignoreNotFound } from '../../cli/client/agent-client.js';
 import {
   type BlobJson,
   type ServiceSpecJson,
@@ -14,13 +14,12 @@ import { formatTable } from '../../cli/output.js';
 import { registryAuthOf } from '../../cli/registry-auth.js';
 import { timeoutOf } from '../../cli/stack/command.js';
 import type { WaitOptions } from '../../cli/stack/wait.js';
-import type { Inventory } from './core/inventory.js';
+import { type Inventory, listServiceNetworks } from './core/inventory.js';
 import { areTied, selectMoves, tiedTo, waitingOf } from './core/moves.js';
 import { type ImportStep, planImport, type ServiceMove } from './core/plan.js';
 import { Cutover, type Sockets } from './cutover.js';
 import { warnOfDockerUser } from './firewall.js';
 import { checkMoves } from './preflight.js';
-import { readInventory, readPins } from './read-inventory.js';
 
 const SECRET_BYTES_MAX = 500 * 1024;
 
@@ -237,4 +236,32 @@ function withBlobIds(spec: ServiceSpecJson, { secrets, configs }: Inventory): ob
     Secrets: Secrets?.map((one) => ({ ...one, SecretID: idOf(secrets, one.SecretName) })),
     Configs: Configs?.map((one) => ({ ...one, ConfigID: idOf(configs, one.ConfigName) })),
   });
+}
+
+/** @throws CliError CLI_UNREACHABLE, CLI_REFUSED */
+async function readInventory(client: AgentClient): Promise<Inventory> {
+  const { ID: id } = await client.get('/swarm');
+  const services = await client.get('/services');
+  const networks = (await client.get('/networks')).filter(({ Scope }) => Scope === 'swarm');
+  // The list omits the swarm's entries for `host` and `bridge`.
+  for (const { Target } of services.flatMap(({ Spec }) => listServiceNetworks(Spec)))
+    if (!networks.some(({ Id }) => Id === Target))
+      networks.push(await client.get(`/networks/${encodeURIComponent(Target)}?scope=swarm`));
+  return {
+    id,
+    services,
+    networks,
+    nodes: await client.get('/nodes'),
+    configs: await client.get('/configs'),
+    secrets: await client.get('/secrets'),
+    tasks: await client.get('/tasks'),
+  };
+}
+
+/** Resolves to `undefined` while a manager is too old for pins. */
+async function readPins(client: AgentClient): Promise<Inventory['pins']> {
+  const answer = (await client.call('GET', '/shoal/v1/pins').catch(ignoreNotFound)) as
+    | { readonly isSupported: boolean; readonly pins: Inventory['pins'] }
+    | undefined;
+  return answer?.isSupported ? answer.pins : undefined;
 }

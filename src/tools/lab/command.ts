@@ -43,7 +43,6 @@ function driverOf(text: string): LabDriver {
   throw usage(`--driver must be auto, kernel, native or portable, not '${text}'`);
 }
 
-/** Validates the flags of `lab up`. */
 export function upOptionsOf(flags: UpFlags): LabUpOptions {
   return {
     nodes: flags.nodes === undefined ? undefined : numberOf('--nodes', flags.nodes),
@@ -65,18 +64,14 @@ async function up(flags: UpFlags): Promise<void> {
   const options = upOptionsOf(flags);
   const lab = labOf(flags);
   const interrupted = new AbortController();
-  let receivedSignal: NodeJS.Signals | undefined;
-  const onSignal = (signal: NodeJS.Signals) => {
-    receivedSignal ??= signal;
-    interrupted.abort();
-  };
+  const onSignal = (signal: NodeJS.Signals) => interrupted.abort(signal);
   const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
   for (const signal of signals) process.on(signal, onSignal);
   try {
-    const status = await lab.up({ ...options, signal: interrupted.signal });
-    printStatus(status, flags);
+    printStatus(await lab.up({ ...options, signal: interrupted.signal }), flags);
   } catch (error) {
-    if (receivedSignal === undefined) throw error;
+    if (!interrupted.signal.aborted) throw error;
+    const receivedSignal: NodeJS.Signals = interrupted.signal.reason;
     console.error(`lab: ${receivedSignal} received: removing the lab`);
     await lab.down();
     throw interruptedBy(receivedSignal, 'interrupted: the lab was removed', { cause: error });
@@ -120,7 +115,6 @@ function signalOf(text: string): LabSignal {
   throw usage(`--signal must be one of ${LAB_SIGNALS.join(', ')}, not '${text}'`);
 }
 
-/** Declares `shoal lab …`. */
 export function addLabCommands(program: ShoalCommand): void {
   const lab = program
     .command('lab')

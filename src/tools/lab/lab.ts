@@ -186,7 +186,6 @@ export class Lab {
     return false;
   }
 
-  /** Stops the agent of a node. */
   async stopAgent(name: string, signal: 'SIGTERM' | 'SIGKILL' = 'SIGTERM'): Promise<void> {
     const node = this.node(name);
     if (node.agent === undefined || !agentRuns(node)) return;
@@ -241,7 +240,6 @@ export class Lab {
     return groups;
   }
 
-  /** Removes all partitions. */
   async heal(): Promise<void> {
     const state = this.#state();
     if (state.shape.wire === 'bridge') await healWire(state);

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { parseJson } from '../../base/json.js';
 import { CliError, usage } from '../../cli/error.js';
@@ -28,7 +29,6 @@ export type LabNode = ReturnType<typeof planNode>;
 /** State file of a lab, written before anything is created, so that `down` finds everything after a crash. */
 export interface LabState {
   readonly version: 1;
-  /** Prefix of the namespaces. */
   readonly prefix: string;
   readonly shape: LabShape;
   readonly nodes: readonly LabNode[];
@@ -38,7 +38,6 @@ export interface LabState {
 
 export const labStateError = (message: string) => new CliError({ code: 'LAB_STATE' }, message);
 
-/** Prefix derived from the directory. */
 export function prefixOf(dir: string): string {
   return `shoal-${createHash('sha256').update(dir).digest('hex').slice(0, 6)}`;
 }
@@ -58,12 +57,9 @@ export function readState(dir: string): LabState | undefined {
   );
 }
 
-/** Replaces the file atomically. */
 export function writeState(dir: string, state: LabState): void {
   mkdirSync(dir, { recursive: true });
-  const path = stateFileOf(dir);
-  writeFileSync(`${path}.new`, `${JSON.stringify(state, null, 2)}\n`);
-  renameSync(`${path}.new`, path);
+  writeFileAtomically(stateFileOf(dir), `${JSON.stringify(state, null, 2)}\n`, 0o644);
 }
 
 /** @param index The first node has index 0. */

@@ -9,7 +9,6 @@ const CONTROL_PORT = 2377;
 const POLL_INTERVAL_MS = 100;
 /** Joining waits for a manager. */
 const REQUEST_TIMEOUT_MS = 60_000;
-/** Time until all nodes are ready. */
 const READY_TIMEOUT_MS = 60_000;
 
 async function swarmOf(node: LabNode, timeoutMs: number): Promise<Partial<InfoJson['Swarm']>> {

@@ -14,7 +14,6 @@ export function netnsExists(name: string): boolean {
   return existsSync(netnsPath(name));
 }
 
-/** Named network namespaces that start with `prefix`. */
 export function netnsNames(prefix: string): readonly string[] {
   if (!existsSync(NETNS_FOLDER)) return [];
   return readdirSync(NETNS_FOLDER).filter((name) => name.startsWith(prefix));

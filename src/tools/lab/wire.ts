@@ -9,18 +9,9 @@ import { netnsExists, netnsNames, netnsPath, runIp, runTool } from './tools.js';
 const NODE_LINK = 'eth0';
 const BRIDGE_OPTIONS = 'type bridge stp_state 0 forward_delay 0 mcast_snooping 0';
 
-function wireNetnsOf(state: LabState): string {
-  return `${state.prefix}-wire`;
-}
-
-/** Bridge port of a node. */
-function portOf(node: LabNode): string {
-  return `p-${node.name}`;
-}
-
-function bridgeOf(group: number): string {
-  return `br${group}`;
-}
+const wireNetnsOf = (state: LabState) => `${state.prefix}-wire`;
+const portOf = (node: LabNode) => `p-${node.name}`;
+const bridgeOf = (group: number) => `br${group}`;
 
 const addVeth = (name: string, peer: LabNode, mtuBytes: number) =>
   `link add ${name} mtu ${mtuBytes} type veth peer name ${NODE_LINK} mtu ${mtuBytes} netns ${peer.netns}`;

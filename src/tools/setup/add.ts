@@ -5,6 +5,7 @@ import type { NodeJson } from '../../cli/client/docker-json.js';
 import { parseDestination } from '../../cli/client/ssh-words.js';
 import { changeEncryption } from '../../cli/encryption.js';
 import { unfinished, usage } from '../../cli/error.js';
+import type { SocketFlags } from '../../cli/flags.js';
 import { formatTable } from '../../cli/output.js';
 import { askUser } from '../../cli/prompt.js';
 import { counted } from '../health/problems/index.js';
@@ -30,12 +31,8 @@ import { DRY_RUN_END, Rollout, type RolloutFlags } from './rollout.js';
 import { CONTROL_PORT } from './scripts.js';
 import { findSwarm, Swarm } from './swarm.js';
 
-interface AddFlags extends RolloutFlags {
-  readonly managers?: string;
-  readonly advertiseAddr?: string;
-  readonly requireEncryption?: boolean;
-  readonly installEngine?: boolean;
-}
+type AddFlags = RolloutFlags &
+  SocketFlags<'requireEncryption' | 'installEngine', 'managers' | 'advertiseAddr'>;
 
 const REPEAT = 'correct that, and repeat the command';
 

@@ -1,7 +1,7 @@
-import type { Command } from 'commander';
+import type { ShoalCommand } from '../../cli/command-tree.js';
 import { collect, SOCKET_FLAG } from '../../cli/flags.js';
 
-function withCommonFlags(command: Command): Command {
+function withCommonFlags(command: ShoalCommand): ShoalCommand {
   return command
     .option(
       '--package <file>',
@@ -14,8 +14,7 @@ function withCommonFlags(command: Command): Command {
     .option(...SOCKET_FLAG);
 }
 
-/** Declares `shoal node add` and `shoal node upgrade`. */
-export function addSetupCommands(node: Command): void {
+export function addSetupCommands(node: ShoalCommand): void {
   withCommonFlags(node.command('add'))
     .argument('<host...>', 'ssh destinations: HOST, USER@HOST or ssh://USER@HOST:PORT')
     .description('Install Shoal on hosts by ssh, and create a swarm of them or add them to one')
@@ -26,30 +25,22 @@ export function addSetupCommands(node: Command): void {
     )
     .option('--install-engine', "give hosts without an engine their distribution's, without asking")
     .option('--no-require-encryption', 'create a swarm without encryption on public addresses too')
-    .addHelpText(
-      'after',
-      `
-The hosts join the swarm of $SHOAL_HOST, that of a member among them, or the remembered one.
-This machine remembers its first swarm, and sends later commands there.
-
-Examples:
-  shoal node add root@a root@b root@c
-  shoal node add --advertise-addr 10.0.0.0/16 admin@d ssh://admin@e:2222`,
+    .notes(`The hosts join the swarm of $SHOAL_HOST, that of a member among them, or the remembered one.
+This machine remembers its first swarm, and sends later commands there.`)
+    .examples(
+      'shoal node add root@a root@b root@c',
+      'shoal node add --advertise-addr 10.0.0.0/16 admin@d ssh://admin@e:2222',
     )
     .action(async (hosts, flags) => (await import('./add.js')).addNodes(hosts, flags));
   withCommonFlags(node.command('upgrade'))
     .argument('[host...]', 'ssh destinations of the nodes to upgrade (default: all nodes)')
     .description('Upgrade the nodes by ssh, one at a time, and stop at the first problem')
     .option('--ignore-problems', 'wait only for the upgraded node and the managers')
-    .addHelpText(
-      'after',
-      `
-Without arguments, a node's destination is its label shoal.ssh, which 'shoal node add' sets,
-else its address with the user and the port of $SHOAL_HOST.
-
-Examples:
-  shoal node upgrade
-  shoal node upgrade --package shoal_0.6.0_amd64.deb root@a root@b root@c`,
+    .notes(`Without arguments, a node's destination is its label shoal.ssh, which 'shoal node add' sets,
+else its address with the user and the port of $SHOAL_HOST.`)
+    .examples(
+      'shoal node upgrade',
+      'shoal node upgrade --package shoal_0.6.0_amd64.deb root@a root@b root@c',
     )
     .action(async (hosts, flags) => (await import('./upgrade.js')).upgradeNodes(hosts, flags));
 }

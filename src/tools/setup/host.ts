@@ -14,7 +14,7 @@ import {
 } from '../../cli/client/ssh.js';
 import { awaitGreeting } from '../../cli/client/ssh-tunnel.js';
 import { formatDestination, type SshDestination } from '../../cli/client/ssh-words.js';
-import { CliError } from '../../cli/error.js';
+import { CliError, toolFailed } from '../../cli/error.js';
 import type { AgentFacts, EnginePackage, SurveyedHost } from './core/checks.js';
 import type { Package } from './package.js';
 import * as scripts from './scripts.js';
@@ -26,7 +26,7 @@ const UPLOAD_MS_MAX = 6 * 3_600_000;
 const CHUNK_BYTES = 256 << 10;
 const CAUSE_CHARS_MAX = 400;
 
-const failed = (message: string) => new CliError({ code: 'CLI_TOOL_FAILED', tool: 'ssh' }, message);
+const failed = (message: string) => toolFailed('ssh', message);
 
 /** A host on which ssh gives root, directly or through sudo. Each error names the host. */
 export class Host implements SurveyedHost {

@@ -4,7 +4,7 @@ import { FULL_VERSION } from '../../base/io/build-info.js';
 import { mapConcurrently } from '../../base/io/map-concurrently.js';
 import type { SshDestination } from '../../cli/client/ssh-words.js';
 import { CliError, unfinished, usage } from '../../cli/error.js';
-import { parseDurationFlag } from '../../cli/flags.js';
+import { parseDurationFlag, type SocketFlags } from '../../cli/flags.js';
 import { exitCodeOfSignal } from '../../cli/foreground.js';
 import { formatBytes } from '../../cli/terminal/units.js';
 import { counted } from '../health/problems/index.js';
@@ -21,12 +21,9 @@ import { type Package, packOwnProgram, readPackage } from './package.js';
 import { SetupProgress } from './progress.js';
 import { supplyPackages } from './supply.js';
 
-export interface RolloutFlags {
+export interface RolloutFlags extends SocketFlags<'acceptNewHostKeys' | 'dryRun'> {
   readonly package?: readonly string[];
-  readonly acceptNewHostKeys?: boolean;
   readonly timeout: string;
-  readonly dryRun?: boolean;
-  readonly socket?: string;
 }
 
 type Needs = readonly { host: Host; need: PackageNeed }[];

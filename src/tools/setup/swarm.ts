@@ -32,7 +32,6 @@ const SSH_LABEL = 'shoal.ssh';
 const SSH_LABEL_SINCE = '0.5.0';
 const UPDATE_ATTEMPTS_MAX = 3;
 
-/** A swarm, as one of its managers shows it. */
 export class Swarm {
   readonly client: AgentClient;
   /** The manager's host, if ssh leads to it. */

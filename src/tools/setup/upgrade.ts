@@ -1,6 +1,7 @@
 import type { NodeJson } from '../../cli/client/docker-json.js';
 import { parseDestination } from '../../cli/client/ssh-words.js';
 import { CliError, unfinished } from '../../cli/error.js';
+import type { SocketFlags } from '../../cli/flags.js';
 import { counted } from '../health/problems/index.js';
 import { findObstacle } from '../health/status/command.js';
 import { readOverview } from '../health/status/read-overview.js';
@@ -18,9 +19,7 @@ import type { Package } from './package.js';
 import { DRY_RUN_END, Rollout, type RolloutFlags } from './rollout.js';
 import { findSwarm, type Swarm } from './swarm.js';
 
-interface UpgradeFlags extends RolloutFlags {
-  readonly ignoreProblems?: boolean;
-}
+type UpgradeFlags = RolloutFlags & SocketFlags<'ignoreProblems'>;
 
 /** Implements `shoal node upgrade`. Nodes that have the version are skipped, so it can be repeated. */
 export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags): Promise<void> {

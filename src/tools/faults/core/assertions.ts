@@ -1,3 +1,4 @@
+import { addCount } from '../../../base/collections.js';
 import { parseDurationMs } from '../../../base/duration.js';
 import { parseComparison } from '../../../cli/comparison.js';
 import { usage } from '../../../cli/error.js';
@@ -123,8 +124,7 @@ export function formatMeasurement(metric: string, value: number | undefined): st
 /** Names the reasons for which a step waited longest. */
 function describeWaits({ text, waits }: StepRecord): string {
   const totals = new Map<string, number>();
-  for (const wait of waits)
-    totals.set(wait.text, (totals.get(wait.text) ?? 0) + wait.toMs - wait.fromMs);
+  for (const wait of waits) addCount(totals, wait.text, wait.toMs - wait.fromMs);
   const longest = [...totals].sort(([, a], [, b]) => b - a).slice(0, REASONS_MAX);
   const reasons = longest.map(([reason, ms]) => `${formatMs(ms)}: ${reason}`);
   return `after '${text}' it waited ${reasons.join('; and ')}`;

@@ -21,7 +21,6 @@ Examples:
   shoal gameday site-cut-off --set site=@zone=berlin --url "http://{node}:8080/" --service web
   shoal gameday --print slow-disk > mine.yaml`;
 
-/** Declares `shoal gameday`. */
 export function addGamedayCommand(program: ShoalCommand): void {
   program
     .command('gameday')

@@ -5,6 +5,7 @@ import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
+import { OperationQueue } from '../../../base/io/operation-queue.js';
 import { builtProgram } from '../../../base/io/package-root.js';
 import { parseJson } from '../../../base/json.js';
 import type { Logger } from '../../../base/logger.js';
@@ -24,7 +25,7 @@ export class InjectorClient {
   readonly #onParts: (parts: readonly PartState[]) => void;
   #socket: Socket | undefined;
   #onAnswer: ((answer?: InjectorMessage) => void) | undefined;
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #requests = new OperationQueue();
 
   /** @param onParts Called at each change; with none if the injector has exited. */
   constructor(dataDir: string, log: Logger, onParts: (parts: readonly PartState[]) => void) {
@@ -35,9 +36,7 @@ export class InjectorClient {
 
   /** Only `prepare` starts an injector. @throws SwarmError */
   request(request: InjectorRequest): Promise<readonly PartState[]> {
-    const result = this.#last.then(() => this.#request(request));
-    this.#last = result.catch(() => {});
-    return result;
+    return this.#requests.run(() => this.#request(request));
   }
 
   /** Faults continue. */

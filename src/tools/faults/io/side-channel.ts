@@ -35,7 +35,6 @@ const DATAGRAM_BYTES_MAX = 65_000;
 const requestSchema = z.object({ token: z.uuid(), control: controlSchema });
 const answerSchema = z.object({ token: z.uuid(), parts: partStatesSchema });
 
-/** Keys for messages to and from one node. */
 export function sideChannelKeys(secrets: readonly Uint8Array[], nodeId: string): KeyObject[] {
   return secrets.map((secret) =>
     createSecretKey(Buffer.from(hkdfSync('sha256', secret, nodeId, 'shoal fault 1', 32))),

@@ -7,7 +7,6 @@ import { canonicalAddress, withoutZone } from '../../../base/ip-address.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import { InjectorClient } from '../io/injector-client.js';
 import type { Control, Fault, FaultTarget, Part, PartState } from '../wire/messages.js';
-import { stepClock } from './clock.js';
 import { restartingPart, restartProgram } from './restart.js';
 import { ServiceFaults } from './service-faults.js';
 
@@ -149,4 +148,21 @@ function targetsOf(
         [...ports].map((port) => ({ peer: node.id, address, port })),
       );
     });
+}
+
+const RealDate = Date;
+let offsetMs = 0;
+
+const now = () => RealDate.now() + offsetMs;
+
+const SteppedDate = new Proxy(RealDate, {
+  construct: (target, args, newTarget) =>
+    Reflect.construct(target, args.length > 0 ? args : [now()], newTarget),
+  get: (target, key) => (key === 'now' ? now : Reflect.get(target, key)),
+});
+
+/** Shifts the wall clock that this thread's JavaScript reads. The host's clock never changes. */
+function stepClock(ms: number): void {
+  offsetMs = Math.round(ms);
+  globalThis.Date = ms === 0 ? RealDate : SteppedDate;
 }

@@ -1,6 +1,7 @@
 import type { Log } from '../../../agent/host/log.js';
 import type { OwnNode, SwarmView } from '../../../agent/swarm/swarm-view.js';
 import { entryOf } from '../../../base/collections.js';
+import { OperationQueue } from '../../../base/io/operation-queue.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
 import type { EndpointRecord } from '../../../dataplane/overlay/index.js';
 import { formatIdentity, type Identity, identifyEndpoint } from '../../../features/policy/index.js';
@@ -19,7 +20,7 @@ export class ServiceFaults {
   #faults: readonly Fault[] = [];
   /** The injector has these targets, as JSON. */
   #sent = JSON.stringify(NOTHING);
-  #running: Promise<unknown> = Promise.resolve();
+  readonly #updates = new OperationQueue();
   #next: Promise<void> | undefined;
 
   constructor(node: OwnNode, log: Log, send: (targets: ServiceTargets) => Promise<unknown>) {
@@ -39,7 +40,7 @@ export class ServiceFaults {
 
   /** Resolves when the injector has the current targets. Calls that wait for a running update share the next one. */
   update(): Promise<void> {
-    this.#next ??= this.#running.then(async () => {
+    this.#next ??= this.#updates.run(async () => {
       this.#next = undefined;
       const swarm = this.#node.active;
       if (swarm === undefined) return;
@@ -49,7 +50,6 @@ export class ServiceFaults {
       this.#sent = json;
       await this.#send(targets);
     });
-    this.#running = this.#next.catch(() => {});
     return this.#next;
   }
 
@@ -64,7 +64,6 @@ export class ServiceFaults {
   }
 }
 
-/** Returns the names by which a side of a fault selects this identity. */
 function listNames(identity: Identity, serviceLabels?: Labels): string[] {
   const stack = serviceLabels?.[NAMESPACE_LABEL];
   return [formatIdentity(identity), ...(stack === undefined ? [] : [`stack:${stack}`])];

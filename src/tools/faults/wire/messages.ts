@@ -98,7 +98,6 @@ export interface FaultTarget {
   readonly scope?: string;
 }
 
-/** The interface of a task or attachment on this node. */
 export interface TaskLink {
   /** The id of the attachment. */
   readonly id: string;
@@ -140,7 +139,6 @@ export const controlSchema = z.discriminatedUnion('op', [
 ]);
 export type Control = z.infer<typeof controlSchema>;
 
-/** Agent to injector. */
 export type InjectorRequest =
   | Control
   | { readonly op: 'hello'; readonly pid: number }
@@ -160,7 +158,6 @@ export interface InjectorMessage {
   readonly error?: string;
 }
 
-/** A fault in answers of the API. */
 export interface ListedFault extends Fault, Pick<PartState, 'state' | 'leftMs'> {
   /** Ids of the nodes that a fault of nodes applies to. */
   readonly subjects: readonly string[];

@@ -49,7 +49,6 @@ export interface ImportStep {
   readonly move?: ServiceMove;
 }
 
-/** A service that waits for its cutover. */
 export interface ServiceMove {
   readonly name: string;
   readonly pending: Pending;
