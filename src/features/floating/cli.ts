@@ -1,6 +1,6 @@
-import type { Command } from 'commander';
 import { canonicalAddress } from '../../base/ip-address.js';
 import { printable } from '../../base/printable.js';
+import type { ShoalCommand } from '../../cli/command-tree.js';
 import { usage } from '../../cli/error.js';
 import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../cli/flags.js';
 import { formatTable, printJson } from '../../cli/output.js';
@@ -36,17 +36,7 @@ export function selectFloatingAddresses(
   );
 }
 
-const HELP = `
-The label shoal.address gives a service a floating address. A node under FINISHING has handed
-the address over, and still carries its open connections. A worker lists only itself as a standby.
-
-Examples:
-  shoal service update --label-add shoal.address=192.0.2.10 web
-  shoal address ls
-  shoal address ls --quiet 192.0.2.10`;
-
-/** Declares `shoal address ls`. */
-export function addAddressCommands(program: Command): void {
+export function addAddressCommands(program: ShoalCommand): void {
   program
     .command('address')
     .description('Inspect the floating addresses of services')
@@ -57,7 +47,13 @@ export function addAddressCommands(program: Command): void {
     .option('-q, --quiet', 'print only the names of the holders')
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText('after', HELP)
+    .notes(`The label shoal.address gives a service a floating address. A node under FINISHING has handed
+the address over, and still carries its open connections. A worker lists only itself as a standby.`)
+    .examples(
+      'shoal service update --label-add shoal.address=192.0.2.10 web',
+      'shoal address ls',
+      'shoal address ls --quiet 192.0.2.10',
+    )
     .action(async (wanted: string | undefined, flags: SocketFlags<'quiet' | 'json'>) => {
       const { addresses: all = [], state, problems } = await readOverview(clientOf(flags));
       if (state !== 'active')

@@ -4,21 +4,16 @@ import { canonicalAddress } from '../../base/ip-address.js';
 import type { Assignments } from '../../control/index.js';
 import type { DataClient } from '../../data-process/client.js';
 import { readLabel } from '../../model/labels.js';
+import { declareMetrics } from '../../tools/metrics/node/declare.js';
 
 export const floatingOnNode: NodeFeature = {
   open: ({ node }) => ({
     addMetrics: (metrics) =>
-      metrics.add({
-        name: 'shoal_address_held',
-        help: 'Whether this node holds a floating address.',
-        kind: 'gauge',
-        labelNames: ['address'],
-        read: () =>
-          (node.active?.data.facts.addresses ?? []).map(({ address, state }) => ({
-            labels: { address },
-            value: Number(state === 'holder'),
-          })),
-      }),
+      declareMetrics(metrics, () => node.active?.data.facts.addresses).gauge(
+        'shoal_address_held{address}',
+        'Whether this node holds a floating address.',
+        (all) => all.map(({ address, state }) => [address, Number(state === 'holder')]),
+      ),
     join: (swarm) => ({
       onAssignments: () => setFloatingRow(swarm.data, swarm.identity.nodeId, swarm.assignments),
       async beforeTasksStop() {

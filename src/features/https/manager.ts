@@ -1,23 +1,15 @@
-import { newId } from '../../base/io/ids.js';
 import type { ManagerFeature, ManagerHooks, ManagerParts } from '../../control/index.js';
 import type { CommandBody } from '../../control/store/index.js';
 import { readLabel } from '../../model/labels.js';
 import { NAMESPACE_LABEL, type ServiceSpec, type TaskObject } from '../../model/service-model.js';
 import { invalidRequest } from '../../model/swarm-error.js';
-import type { Labels, ServiceId } from '../../model/swarm-model.js';
-import {
-  findLevelFault,
-  findManagedProxy,
-  listOldProxyNodes,
-  planProxy,
-} from './core/managed-proxy.js';
+import type { Labels } from '../../model/swarm-model.js';
+import { findLevelFault, findManagedProxy } from './core/managed-proxy.js';
 import { HostCertificates } from './manager/host-certificates.js';
 import { LeaderCertificates } from './manager/leader-certificates.js';
 import {
   checkOwnCertificate,
-  listOwnSites,
   listProxyCertificates,
-  type OwnSite,
   readAccounts,
 } from './manager/own-certificates.js';
 import { ProxyReconciler } from './manager/proxy-reconciler.js';
@@ -47,32 +39,23 @@ export class HttpsManager implements ManagerHooks {
   }
 
   checkService({ labels }: ServiceSpec, stored: Labels): void {
-    checkOwnCertificate(this.#state, labels, stored, this.#manager.nowMs());
+    checkOwnCertificate(this.state, labels, stored, this.#manager.nowMs());
     const auth = readLabel('shoal.http.auth', labels);
     const isNew = auth !== undefined && auth !== readLabel('shoal.http.auth', stored);
-    const fault = isNew && this.accountsFault(auth, labels[NAMESPACE_LABEL]);
+    const fault = isNew && readAccounts(this.state, auth, labels[NAMESPACE_LABEL]).fault;
     if (fault) throw invalidRequest(`label shoal.http.auth=${auth} is not valid: ${fault}`);
-    const ofLevel = findLevelFault(this.#state, labels, stored);
+    const ofLevel = findLevelFault(this.state, labels, stored);
     if (ofLevel !== undefined) throw invalidRequest(ofLevel);
-  }
-
-  /** Returns why a secret has no usable accounts. */
-  accountsFault(name: string, stack: string | undefined): string | undefined {
-    return readAccounts(this.#state, name, stack).fault;
-  }
-
-  oldProxyNodes(): string[] {
-    return listOldProxyNodes(this.#state);
   }
 
   /** The user's own proxy takes the place of Shoal's, which may have its ports. */
   beforeCreate({ labels }: ServiceSpec): CommandBody[] {
-    const managed = isProxy(labels) ? findManagedProxy(this.#state) : undefined;
+    const managed = isProxy(labels) ? findManagedProxy(this.state) : undefined;
     return managed ? [{ kind: 'service_remove', id: managed.id }] : [];
   }
 
   assignCertificates(tasks: readonly TaskObject[]) {
-    return tasks.some(isProxyTask) ? listProxyCertificates(this.#state) : [];
+    return tasks.some(isProxyTask) ? listProxyCertificates(this.state) : [];
   }
 
   settle(): Promise<void> {
@@ -89,24 +72,7 @@ export class HttpsManager implements ManagerHooks {
     this.#updates ??= new UpdateWatch(this.#manager, ask);
   }
 
-  /** Returns the host names whose certificates come from users' secrets. */
-  ownSites(): OwnSite[] {
-    return listOwnSites(this.#state);
-  }
-
-  /** Returns what the proxy has, without private keys. */
-  proxyChains() {
-    return new Map(
-      listProxyCertificates(this.#state).map(({ keyPem: _, ...row }) => [row.id, row]),
-    );
-  }
-
-  /** Returns what keeps the leader from creating or changing the HTTP proxy. */
-  proxyObstacle(): string | undefined {
-    return planProxy(this.#state, newId<ServiceId>()).obstacle;
-  }
-
-  get #state() {
+  get state() {
     return this.#manager.replica.state;
   }
 }

@@ -1,7 +1,8 @@
 import type { AgentParts, NodeFeature } from '../../agent/swarm/node-feature.js';
 import type { OwnNode } from '../../agent/swarm/swarm-view.js';
-import { askAgent, json, type Route, readBody, readingRoute } from '../../api/index.js';
+import { askAgent, json, plainRoute, type Route, readBody, readingRoute } from '../../api/index.js';
 import type { Metrics } from '../../base/io/metrics.js';
+import { declareMetrics } from '../../tools/metrics/node/declare.js';
 import { HttpsManager } from './manager.js';
 import { listRoutedPorts } from './model/http-routes.js';
 import { NodeProxies } from './node/node-proxies.js';
@@ -77,21 +78,18 @@ export const httpsOnNode: NodeFeature = {
 
 /** Only managers have samples. */
 function addCertificateMetrics(metrics: Metrics, node: OwnNode): void {
-  const list = () => node.active?.manager?.feature(HttpsManager).certificates.list() ?? [];
+  const { gauge } = declareMetrics(metrics, () => node.active?.manager?.feature(HttpsManager));
   for (const [bound, field, help] of [
     ['start', 'notBeforeMs', 'Time from which the certificate of a host name is valid.'],
     ['expiry', 'notAfterMs', 'Time at which the certificate of a host name expires.'],
   ] as const)
-    metrics.add({
-      name: `shoal_host_certificate_${bound}_timestamp_seconds`,
-      help,
-      kind: 'gauge',
-      labelNames: ['host'],
-      read: () =>
-        list().flatMap(({ name: host, [field]: atMs }) =>
-          atMs === undefined ? [] : { labels: { host }, value: atMs / 1000 },
+    gauge(`shoal_host_certificate_${bound}_timestamp_seconds{host}`, help, ({ certificates }) =>
+      certificates
+        .list()
+        .flatMap(({ name, [field]: atMs }) =>
+          atMs === undefined ? [] : [[name, atMs / 1000] as const],
         ),
-    });
+    );
 }
 
 /** The answer is never older than the request, because a client may have changed a route just before. */
@@ -101,16 +99,12 @@ const listingRoute = (gatherFacts: AgentParts['gatherFacts']): Route =>
     return json(listHttpRoutes(await gatherFacts()));
   });
 
-const errorsRoute = (own: () => ProxyRequests | undefined): Route => ({
-  method: 'POST',
-  path: ERROR_COUNTS_PATH,
-  async handle(call) {
+const errorsRoute = (own: () => ProxyRequests | undefined): Route =>
+  plainRoute('POST', ERROR_COUNTS_PATH, async (call) => {
     const { updates } = readBody(errorQuestion, await call.body());
     return json({ counts: own()?.countErrors(updates) ?? [] });
-  },
-});
+  });
 
-/** Returns the routes of `shoal https`. */
 function certificateRoutes(node: OwnNode): Route[] {
   const certificates = () => node.manager.feature(HttpsManager).certificates;
   return [

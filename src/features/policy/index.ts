@@ -7,6 +7,5 @@ export * from './core/flow-totals.js';
 export * from './core/flows.js';
 export * from './core/identity.js';
 export * from './core/policy.js';
-export * from './core/reach.js';
 export * from './core/suggest.js';
 export * from './wire/flows.js';

@@ -1,6 +1,6 @@
 import type { NodeFeature } from '../../agent/swarm/node-feature.js';
 import type { OwnNode } from '../../agent/swarm/swarm-view.js';
-import { json, type Route, type SwarmNodes } from '../../api/index.js';
+import { json, plainRoute, type Route, type SwarmNodes } from '../../api/index.js';
 import { NODE_FLOWS_PATH, SWARM_FLOWS_PATH } from './index.js';
 import { findFlowRecorder, NodePolicy } from './node/node-policy.js';
 
@@ -35,23 +35,17 @@ export const policyOnNode: NodeFeature = {
 
 /** The POST changes nothing: its body holds a cursor for each node, which a URL could not. */
 function flowRoutes(node: OwnNode, nodes: SwarmNodes): Route[] {
-  const ofSwarm = (method: 'GET' | 'POST'): Route => ({
-    method,
-    path: SWARM_FLOWS_PATH,
-    async handle({ query, body }) {
+  const ofSwarm = (method: 'GET' | 'POST') =>
+    plainRoute(method, SWARM_FLOWS_PATH, async ({ query, body }) => {
       const { gatherFlows, readCursors } = await load();
       const cursors = method === 'POST' ? readCursors(await body()) : undefined;
       return json(await gatherFlows(node.requireActive(), nodes, query, { cursors }));
-    },
-  });
+    });
   return [
     ofSwarm('GET'),
     ofSwarm('POST'),
-    {
-      method: 'GET',
-      path: NODE_FLOWS_PATH,
-      handle: async ({ query }) =>
-        json(await (await load()).readOwnFlows(node.requireActive(), query)),
-    },
+    plainRoute('GET', NODE_FLOWS_PATH, async ({ query }) =>
+      json(await (await load()).readOwnFlows(node.requireActive(), query)),
+    ),
   ];
 }

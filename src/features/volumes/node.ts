@@ -3,14 +3,14 @@ import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import { describeUse } from './core/data-use.js';
 import { prepareService } from './node/existing-data.js';
 import { openVolumes } from './node/routes.js';
-import { RecentSurvey } from './node/survey.js';
+import { shareSurvey } from './node/survey.js';
 import { DataGuard } from './storage/data-guard.js';
 
 export const volumesOnNode: NodeFeature = {
   open(agent) {
     const { config, node, log } = agent;
     const { routes, local, survey } = openVolumes(agent);
-    const recent = new RecentSurvey(survey);
+    const recent = shareSurvey(survey);
     return {
       routes,
       provides: {
@@ -29,7 +29,7 @@ export const volumesOnNode: NodeFeature = {
             const isNeeded = services.some(
               ({ stored, tasks }) => stored && tasks.some(waitsForData),
             );
-            return isNeeded ? { volumes: await recent.get() } : {};
+            return isNeeded ? { volumes: await recent() } : {};
           },
           tasks: {
             describeData(task, { services }) {

@@ -17,7 +17,7 @@ import {
   PAIR_PORTS_MAX,
   SERIES_MAX,
 } from '../../../src/features/policy/index.js';
-import { FLOW_FILE, FlowFile } from '../../../src/features/policy/node/flow-file.js';
+import { FLOW_FILE, FlowFile } from '../../../src/features/policy/node/flow-recorder.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import { fc } from '../../support/properties.js';
 import { makeAnswer, makeEdge, NOW_MS } from './edges.js';

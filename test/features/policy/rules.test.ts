@@ -6,7 +6,7 @@ import {
 } from '../../../src/api/core/policy-refusal.js';
 import { serviceWarnings } from '../../../src/api/core/service-spec.js';
 import { Prng } from '../../../src/base/prng.js';
-import { formatCheck } from '../../../src/features/policy/cli/check.js';
+import { formatCheck } from '../../../src/features/policy/cli/command.js';
 import {
   type CheckedService,
   type CheckedSwarm,

@@ -34,27 +34,19 @@ const isPath = (name: string) => name.startsWith('/');
 
 /** Looks for the devices that services name. It does nothing while they name none. */
 export class DeviceWatch {
+  /** The report for the node's description. */
+  value: NodeDevices | undefined;
+  /** The CDI devices whose nodes exist, by name. */
+  cdi: ReadonlyMap<string, CdiDevice> = new Map();
   readonly #options: DeviceWatchOptions;
   #names: readonly string[] = [];
-  #value: NodeDevices | undefined;
   #identities = new Map<string, string | undefined>();
   #files = new Map<string, CdiFile>();
-  #cdi: ReadonlyMap<string, CdiDevice> = new Map();
   #timer: NodeJS.Timeout | undefined;
   #scanned = Promise.resolve();
 
   constructor(options: DeviceWatchOptions) {
     this.#options = options;
-  }
-
-  /** Returns the report for the node's description. */
-  get value(): NodeDevices | undefined {
-    return this.#value;
-  }
-
-  /** Returns the CDI devices whose nodes exist, by name. */
-  get cdi(): ReadonlyMap<string, CdiDevice> {
-    return this.#cdi;
   }
 
   isPseudoTerminal(path: string): boolean {
@@ -69,7 +61,6 @@ export class DeviceWatch {
     return this.#scanSoon();
   }
 
-  /** Returns a problem for each CDI file that cannot be used. */
   problems(): DetectedProblem[] {
     return [...this.#files].flatMap(([path, { content }]) =>
       typeof content === 'string' ? createProblem('cdi_invalid', { path, error: content }) : [],
@@ -104,17 +95,17 @@ export class DeviceWatch {
       identities.set(path, await identify(path));
     this.#identities = identities;
     const usable = devices.filter((one) => sourcesOf(one).every((path) => identities.get(path)));
-    this.#cdi = new Map(usable.map((device) => [device.name, device]));
+    this.cdi = new Map(usable.map((device) => [device.name, device]));
 
     const isPresent = (name: string) => {
       if (!isPath(name))
-        return this.#cdi.has(name) || usable.some((one) => isOfKind(one.name, name));
+        return this.cdi.has(name) || usable.some((one) => isOfKind(one.name, name));
       const identity = identities.get(name);
       // A device that was replaced between two scans is missing for one, so that its tasks start again with the new one.
       return identity !== undefined && identity === (before.get(name) ?? identity);
     };
     const units = groupUnits(devices)
-      .filter(([first = '']) => this.#cdi.has(first) && names.some((kind) => isOfKind(first, kind)))
+      .filter(([first = '']) => this.cdi.has(first) && names.some((kind) => isOfKind(first, kind)))
       .map((unit) => unit.slice(0, UNIT_NAMES_MAX))
       .slice(0, NAMED_DEVICES_MAX);
     const present = names.filter(isPresent);
@@ -123,13 +114,13 @@ export class DeviceWatch {
   }
 
   #announce(value: NodeDevices | undefined): void {
-    if (isDeepStrictEqual(value, this.#value)) return;
+    if (isDeepStrictEqual(value, this.value)) return;
     const { log, onChange } = this.#options;
     for (const device of value?.present ?? [])
-      if (!this.#value?.present.includes(device)) log.info({ device }, 'device found');
+      if (!this.value?.present.includes(device)) log.info({ device }, 'device found');
     for (const device of value?.missing ?? [])
-      if (this.#value?.present.includes(device)) log.warn({ device }, 'device lost');
-    this.#value = value;
+      if (this.value?.present.includes(device)) log.warn({ device }, 'device lost');
+    this.value = value;
     onChange();
   }
 

@@ -38,7 +38,6 @@ export type AddressState = 'held' | 'parked' | 'none';
 export interface CandidateInputs extends Standing {
   readonly address: string;
   readonly mode: AddressMode;
-  /** The link has this MAC. */
   readonly mac: string | undefined;
   /** The link is absent because it is down or has lost its subnet, and may return. */
   readonly isUnplugged: boolean;
@@ -46,7 +45,6 @@ export interface CandidateInputs extends Standing {
   readonly isConfirmed: boolean;
   /** The node has open flows to the address's services. */
   readonly isBusy: boolean;
-  /** The kernel has the address here. */
   readonly addressState: AddressState;
 }
 
@@ -349,7 +347,6 @@ export class Candidate {
     this.#send(this.role === 'holding' ? 'hold' : 'linger', this.#statedPriority(nowMs));
   }
 
-  /** Returns the priority that this node states as a holder. */
   #statedPriority(nowMs: number): number {
     if (this.#priority === LEAVING || this.#hearing.isProven(nowMs)) return this.#priority;
     return this.#isIncumbent ? UNHEARD.incumbent : UNHEARD.newcomer;

@@ -72,7 +72,6 @@ export class Receipts {
     if (node < this.#self) this.#isSender = false;
   }
 
-  /** Returns whether to send a receipt now. */
   takeDue(nowMs: number): boolean {
     if (nowMs < this.dueMs) return false;
     this.dueMs = Infinity;

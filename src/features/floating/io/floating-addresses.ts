@@ -74,7 +74,6 @@ export interface AddressStatus {
 export interface FloatingOptions {
   readonly self: string;
   readonly host: HostState;
-  /** Addresses are parked on this link. */
   readonly parkingLink: string;
   readonly log: Logger;
   keys(): readonly Uint8Array[];
@@ -136,7 +135,6 @@ export class FloatingAddresses {
     this.#running ??= this.#run();
   }
 
-  /** Returns `Candidate.need` of each address. */
   listNeeds(): ReadonlyMap<string, Candidate['need']> {
     return new Map(Array.from(this.#election.candidates, ([address, { need }]) => [address, need]));
   }

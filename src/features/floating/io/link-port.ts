@@ -1,4 +1,5 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
+import { chunks } from '../../../base/collections.js';
 import { RawSocket } from '../../../dataplane/io/index.js';
 import {
   ETHERNET_HEADER_BYTES,
@@ -83,8 +84,7 @@ export class LinkPort {
   }
 
   send(entries: readonly AddressEntry[]): void {
-    for (let at = 0; at < entries.length; at += ADDRESS_ENTRIES_MAX)
-      this.#sendMessage(entries.slice(at, at + ADDRESS_ENTRIES_MAX));
+    for (const some of chunks(entries, ADDRESS_ENTRIES_MAX)) this.#sendMessage(some);
   }
 
   sendReceipt(): void {

@@ -74,7 +74,6 @@ export function encodeTaskProbe(
   return frame;
 }
 
-/** Reads the answer to a SYN with this sequence number. */
 export function decodeTaskAnswer(frame: Uint8Array, sequence: number) {
   const view = new DataView(frame.buffer, frame.byteOffset, frame.length);
   if (frame.length < FRAME_BYTES || decodeIpv4Header(view, IP, frame.length) !== IPV4_HEADER_BYTES)

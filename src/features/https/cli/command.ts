@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Command } from 'commander';
 import { nearestWord } from '../../../base/nearest-word.js';
 import { printable } from '../../../base/printable.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { CliError, usage } from '../../../cli/error.js';
+import type { ShoalCommand } from '../../../cli/command-tree.js';
+import { unfinished, usage } from '../../../cli/error.js';
 import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { formatUtc } from '../../../model/cron.js';
@@ -88,8 +88,7 @@ async function renew(wanted: string, flags: HttpsFlags): Promise<void> {
       (status.nextAttemptMs ?? 0) > Date.now() + SHORT_WAIT_MS ||
       status.unreached?.verdict === 'no-proxy';
     if (isStuck || performance.now() > endMs)
-      throw new CliError(
-        { code: 'CLI_UNFINISHED' },
+      throw unfinished(
         `${name} has no new certificate yet, and the leader goes on trying (${printable(describeState(status, Date.now()))}): see 'shoal status'`,
       );
   }
@@ -108,15 +107,7 @@ export function describeRotation({ names, pending }: AccountRotation): string {
   ].join('\n');
 }
 
-const RENEW_HELP = `
-The leader renews certificates by itself. This command ends its wait after a failure, and replaces
-a valid certificate and its key. Rate limits still apply.
-
-Examples:
-  shoal https renew shop.example.org`;
-
-/** Declares `shoal https`. */
-export function addHttpsCommands(program: Command): void {
+export function addHttpsCommands(program: ShoalCommand): void {
   const https = program.command('https').description('Manage host names and their certificates');
   addRoutesCommand(https);
   https
@@ -125,7 +116,7 @@ export function addHttpsCommands(program: Command): void {
     .description('List the certificates of host names')
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText('after', '\nExamples:\n  shoal https ls')
+    .examples('shoal https ls')
     .action(async (flags: HttpsFlags) => {
       const all = await list(clientOf(flags));
       if (flags.json) printJson(all);
@@ -137,7 +128,9 @@ export function addHttpsCommands(program: Command): void {
     .description('Order a new certificate for a host name now')
     .option('-d, --detach', 'do not wait for the certificate')
     .option(...SOCKET_FLAG)
-    .addHelpText('after', RENEW_HELP)
+    .notes(`The leader renews certificates by itself. This command ends its wait after a failure, and replaces
+a valid certificate and its key. Rate limits still apply.`)
+    .examples('shoal https renew shop.example.org')
     .action(renew);
   https
     .command('rotate')
@@ -145,7 +138,7 @@ export function addHttpsCommands(program: Command): void {
       "Replace the issuer's account and all ordered certificates, after a loss of their keys",
     )
     .option(...SOCKET_FLAG)
-    .addHelpText('after', '\nExamples:\n  shoal https rotate')
+    .examples('shoal https rotate')
     .action(async (flags: HttpsFlags) => {
       const answer = await clientOf(flags).call('POST', '/shoal/v1/certificates/rotate');
       console.log(describeRotation(answer));

@@ -1,5 +1,5 @@
-import type { Command } from 'commander';
 import { type AgentClient, ignoreNotFound } from '../../../cli/client/agent-client.js';
+import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { listWords } from '../../../tools/health/problems/core/words.js';
@@ -57,21 +57,17 @@ export function formatRoutes(routes: readonly RouteStatus[]): string {
   );
 }
 
-const HELP = `
-The label shoal.http.host routes a name to a service.
-
-Examples:
-  shoal service update --label-add shoal.http.host=shop.example.org web
-  shoal https routes`;
-
-/** Declares `shoal https routes`. */
-export function addRoutesCommand(https: Command): void {
+export function addRoutesCommand(https: ShoalCommand): void {
   https
     .command('routes')
     .description('List the host names with their services, and whether they are served')
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText('after', HELP)
+    .notes('The label shoal.http.host routes a name to a service.')
+    .examples(
+      'shoal service update --label-add shoal.http.host=shop.example.org web',
+      'shoal https routes',
+    )
     .action(async (flags: SocketFlags<'json'>) => {
       const routes = await fetchRoutes(clientOf(flags));
       if (flags.json) printJson(routes);

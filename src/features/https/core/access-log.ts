@@ -52,18 +52,13 @@ export const REFUSALS = {
 /** A slower 503 of the same size is a task's. */
 const OWN_503_SECONDS_MAX = 0.001;
 
+type Fields = Record<string, unknown>;
 export type LoggedRequest = NonNullable<ReturnType<typeof parseAccessEntry>>;
 
 /** Returns `undefined` for anything but an entry of the access log. */
 export function parseAccessEntry(text: string) {
-  const { ts, duration, status, size, request } = (parseJson(text) ?? {}) as Record<
-    string,
-    unknown
-  >;
-  const { client_ip, remote_ip, method, host, uri, tls } = (request ?? {}) as Record<
-    string,
-    unknown
-  >;
+  const { ts, duration, status, size, request } = (parseJson(text) ?? {}) as Fields;
+  const { client_ip, remote_ip, method, host, uri, tls } = (request ?? {}) as Fields;
   const client = client_ip ?? remote_ip;
   if (!isAmount(ts) || !isAmount(duration) || !isAmount(status)) return undefined;
   if (!isShort(client) || !isShort(method) || !isShort(host) || !isShort(uri)) return undefined;

@@ -33,21 +33,22 @@ export interface ProxyPlan {
   readonly obstacle?: string;
 }
 
-const listProxies = (state: ReadonlyState) =>
+export const listStoredProxies = (state: ReadonlyState) =>
   [...state.rows('service')].filter(
     ({ spec, pendingDelete }) => !pendingDelete && isProxy(spec.labels),
   );
 
+export const listServiceTasks = (state: ReadonlyState, { id }: ServiceObject) =>
+  [...state.tasksOfService(id)].flatMap((taskId) => state.row('task', taskId) ?? []);
+
 export function findManagedProxy(state: ReadonlyState): ServiceObject | undefined {
-  return listProxies(state).find(({ spec }) => isManagedProxy(spec.labels));
+  return listStoredProxies(state).find(({ spec }) => isManagedProxy(spec.labels));
 }
 
 /** Returns the nodes whose proxy ignores the labels of `ROUTE_LEVEL`. One that is down may return with its task. */
 export function listOldProxyNodes(state: ReadonlyState): string[] {
-  const names = listProxies(state)
-    .flatMap(({ id }) =>
-      [...state.tasksOfService(id)].flatMap((one) => state.row('task', one) ?? []),
-    )
+  const names = listStoredProxies(state)
+    .flatMap((proxy) => listServiceTasks(state, proxy))
     .filter(({ status }) => !isTerminal(status.state) && !['new', 'pending'].includes(status.state))
     .flatMap(({ nodeId }) => state.row('node', nodeId ?? '')?.description ?? [])
     .flatMap((node) => (levelOf(node) < ROUTE_LEVEL ? node.hostname : []));
@@ -70,7 +71,7 @@ export function findLevelFault(state: ReadonlyState, labels: Labels, stored: Lab
 export function planProxy(state: ReadonlyState, id: ServiceId): ProxyPlan {
   const hasRoutes = toRoutedServices(state.rows('service')).some((one) => readRoutes(one).length);
   const managed = findManagedProxy(state);
-  if (managed === undefined && (!hasRoutes || listProxies(state).length > 0)) return {};
+  if (managed === undefined && (!hasRoutes || listStoredProxies(state).length > 0)) return {};
   if (clusterLevel(state) < HTTP_LEVEL)
     return { obstacle: `it needs feature level ${HTTP_LEVEL}: upgrade all managers` };
   const setting = readLabel('shoal.http.image', clusterOf(state).spec.labels) ?? 'default';

@@ -19,11 +19,11 @@ import type {
   CertificateStatus,
   PendingDeactivation,
 } from '../core/certificate-status.js';
+import { listServiceTasks, listStoredProxies } from '../core/managed-proxy.js';
 import {
   deriveSites,
   HTTP_LEVEL,
   type HttpSite,
-  isProxy,
   listNamesToCertify,
   toRoutedServices,
 } from '../model/http-routes.js';
@@ -56,7 +56,6 @@ export class HostCertificates {
     });
   }
 
-  /** Returns the names for which the leader orders certificates. */
   names(): readonly string[] {
     return this.#derive().names;
   }
@@ -118,11 +117,8 @@ export class HostCertificates {
       const view = this.view();
       const [revision, account] = [view.account?.revision ?? 0, replaceKey(view, generateKey())];
       try {
-        return void (await this.#group.proposeForCaller({
-          kind: 'acme_account',
-          revision,
-          account,
-        }));
+        await this.#group.proposeForCaller({ kind: 'acme_account', revision, account });
+        return;
       } catch (error) {
         const isLate = error instanceof SwarmError && error.code === 'SWARM_OUT_OF_SEQUENCE';
         if (!isLate || attempt === ROTATION_ATTEMPTS_MAX) throw error;
@@ -150,13 +146,11 @@ export class HostCertificates {
 
   isProxyReady(): boolean {
     const { state } = this.#group.replica;
-    return [...state.rows('service')].some(({ id, spec, createdAtMs, pendingDelete }) => {
-      if (pendingDelete === true || !isProxy(spec.labels)) return false;
-      const running = [...state.tasksOfService(id)].flatMap((taskId) => {
-        const task = state.row('task', taskId);
-        return task?.desiredState === 'running' ? [task.status.state === 'running'] : [];
-      });
-      const isStarting = Math.abs(this.#group.nowMs() - createdAtMs) < PROXY_START_MS;
+    return listStoredProxies(state).some((proxy) => {
+      const running = listServiceTasks(state, proxy)
+        .filter(({ desiredState }) => desiredState === 'running')
+        .map(({ status }) => status.state === 'running');
+      const isStarting = Math.abs(this.#group.nowMs() - proxy.createdAtMs) < PROXY_START_MS;
       return running.includes(true) && !(isStarting && running.includes(false));
     });
   }

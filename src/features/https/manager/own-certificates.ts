@@ -1,5 +1,6 @@
 /** This file finds the certificates and accounts that the labels `shoal.http.*` name in secrets. */
 
+import { entryOf } from '../../../base/collections.js';
 import type { AssignedCertificate } from '../../../control/index.js';
 import type { ReadonlyState, SecretRow } from '../../../control/store/index.js';
 import { readLabel } from '../../../model/labels.js';
@@ -32,12 +33,10 @@ const assigned = new WeakMap<ReadonlyState, { version: number; all: AssignedCert
 
 function read(secrets: readonly SecretRow[]): OwnCertificate | string {
   const [first] = secrets;
-  const known = (first && parsed.get(first)) ?? new Map<string, OwnCertificate | string>();
-  const key = secrets.map(({ id }) => id).join();
-  const result =
-    known.get(key) ?? readOwnCertificate(secrets.map(({ data }) => Buffer.from(data, 'base64')));
-  if (first !== undefined) parsed.set(first, known.set(key, result));
-  return result;
+  const known = first === undefined ? new Map() : entryOf(parsed, first, () => new Map());
+  return entryOf(known, secrets.map(({ id }) => id).join(), () =>
+    readOwnCertificate(secrets.map(({ data }) => Buffer.from(data, 'base64'))),
+  );
 }
 
 function findSecrets(state: ReadonlyState, names: readonly string[], stack: string | undefined) {

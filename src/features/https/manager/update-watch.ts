@@ -4,6 +4,7 @@ import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-mode
 import { writeReason } from '../../../model/task-reasons.js';
 import { hasHostName, resolveUpdate } from '../../../model/update-config.js';
 import { type ErrorShares, findErrorRise } from '../core/error-shares.js';
+import { listServiceTasks } from '../core/managed-proxy.js';
 import { isProxy } from '../model/http-routes.js';
 import {
   type ErrorCounts,
@@ -110,9 +111,8 @@ export class UpdateWatch {
     this.#asked.delete(nodeId);
   }
 
-  #listTasks({ id }: ServiceObject) {
-    const { state } = this.#group.replica;
-    return [...state.tasksOfService(id)].flatMap((taskId) => state.row('task', taskId) ?? []);
+  #listTasks(service: ServiceObject) {
+    return listServiceTasks(this.#group.replica.state, service);
   }
 
   #listProxyNodes(): Set<string> {

@@ -49,7 +49,6 @@ export interface HttpRoute {
   readonly auth?: string | undefined;
 }
 
-/** A host name with all its routes. */
 export interface HttpSite {
   readonly host: string;
   /** The longest path comes first. */
@@ -94,7 +93,6 @@ export function listRoutedPorts(labels: Labels): RoutedPort[] {
   return [...new Map(all.map((one) => [`${one.port}/${one.protocol}`, one])).values()];
 }
 
-/** Maps the names that redirect to their targets. */
 export function mapRedirects(labels: Labels): ReadonlyMap<string, string> {
   const first = readLabel('shoal.http.host', labels)?.find((host) => !isWildcard(host)) ?? '';
   const written = readLabel('shoal.http.redirect', labels) ?? [];
@@ -215,13 +213,11 @@ export function taskIdOfRouteKey(key: string): string | undefined {
   return key.startsWith('task:') && key.endsWith(':route') ? key.split(':')[1] : undefined;
 }
 
-/** Returns the names of the secrets that the label `shoal.http.certificate` lists. */
 export function listCertificateSecrets(labels: Labels): readonly string[] {
   const source = readLabel('shoal.http.certificate', labels);
   return typeof source === 'string' ? [] : source;
 }
 
-/** Returns the names of the secrets that each label lists. */
 export function listLabelSecrets(labels: Labels) {
   const auth = readLabel('shoal.http.auth', labels);
   return [

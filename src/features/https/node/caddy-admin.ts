@@ -1,13 +1,12 @@
 import { closeSync, constants, lstatSync, openSync } from 'node:fs';
-import { request } from 'node:http';
+import { fetchText } from '../../../base/io/fetch-text.js';
 import { parseJson } from '../../../base/json.js';
 import { listeningPorts, preferNewerListener } from '../../../dataplane/io/index.js';
 import { PROXY_PORTS } from '../model/http-routes.js';
 
 /** asm-generic/fcntl.h has this value. */
 const O_PATH = 0o10000000;
-const LOAD_MS_MAX = 30_000;
-const ANSWER_CHARS_MAX = 65_536;
+const LIMITS = { timeoutMs: 30_000, bytesMax: 65_536 };
 const ERROR_CHARS_MAX = 300;
 
 export type LoadResult =
@@ -21,7 +20,9 @@ export async function loadCaddyConfig(socketPath: string, config: string): Promi
   try {
     // The task may write to the socket's folder, and a link there could lead to any socket of the host.
     fd = openSync(socketPath, O_PATH | constants.O_NOFOLLOW);
-    const { status, text } = await post(`/proc/self/fd/${fd}`, config);
+    const headers = { 'content-type': 'application/json' };
+    const request = { socketPath: `/proc/self/fd/${fd}`, method: 'POST', headers };
+    const { status, text } = await fetchText('http://localhost/load', request, LIMITS, config);
     if (status === 200) return { kind: 'loaded' };
     const { error = text } = (parseJson(text) ?? {}) as { error?: unknown };
     // The end of Caddy's chain of errors is the cause.
@@ -41,24 +42,4 @@ export function prepareReload(socketPath: string, netns: string): void {
   for (const port of listeningPorts(netns, 'tcp'))
     if (port === PROXY_PORTS.http || port === PROXY_PORTS.https)
       preferNewerListener(netns, port, uid);
-}
-
-function post(socketPath: string, body: string): Promise<{ status: number; text: string }> {
-  return new Promise((resolve, reject) => {
-    const headers = { host: 'localhost', 'content-type': 'application/json' };
-    const signal = AbortSignal.timeout(LOAD_MS_MAX);
-    request({ socketPath, method: 'POST', path: '/load', headers, agent: false, signal })
-      .on('error', reject)
-      .on('response', (response) => {
-        let text = '';
-        response
-          .setEncoding('utf8')
-          .on('data', (chunk: string) => {
-            text = (text + chunk).slice(0, ANSWER_CHARS_MAX);
-          })
-          .on('error', reject)
-          .on('end', () => resolve({ status: response.statusCode ?? 0, text }));
-      })
-      .end(body);
-  });
 }

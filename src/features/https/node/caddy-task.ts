@@ -51,12 +51,12 @@ export const shouldRunProxy = (task: TaskObject) =>
 
 /** Keeps the interfaces and the configuration of one Caddy equal to the assignments. */
 export class CaddyTask {
+  status: CaddyStatus = { missingNetworkIds: [] };
   readonly #task: TaskObject;
   readonly #netns: string;
   readonly #deps: CaddyTaskDependencies;
   /** Maps the id of each attachment for routes to its network. */
   readonly #attached = new Map<string, string>();
-  #status: CaddyStatus = { missingNetworkIds: [] };
   #unsettledSinceMs: number | undefined;
   #loaded: string | undefined;
   #settings: readonly NewerSetting[] = NEWER_SETTINGS;
@@ -70,10 +70,6 @@ export class CaddyTask {
     this.#netns = netns;
     this.#deps = dependencies;
     setNamespaceSysctls(netns, SYSCTLS);
-  }
-
-  get status(): CaddyStatus {
-    return this.#status;
   }
 
   /** The status has had a fault for this long. */
@@ -91,7 +87,7 @@ export class CaddyTask {
       .then(() => this.#sync())
       .catch(({ message }: Error) => this.#setFailure({ kind: 'refused', error: message }))
       .then(() => {
-        this.#unsettledSinceMs = isProxySettled(this.#status)
+        this.#unsettledSinceMs = isProxySettled(this.status)
           ? undefined
           : (this.#unsettledSinceMs ?? performance.now());
       });
@@ -134,7 +130,7 @@ export class CaddyTask {
       if (this.#state === 'detached') this.#detachOthers(new Set());
     } catch (error) {
       const detail = { task: taskId, network: object.networkId, error: errorMessage(error) };
-      if (!this.#status.missingNetworkIds.includes(object.networkId))
+      if (!this.status.missingNetworkIds.includes(object.networkId))
         log.warn(detail, 'HTTP proxy not attached');
     }
   }
@@ -170,9 +166,9 @@ export class CaddyTask {
     });
     const needed = new Set(sites.flatMap(({ routes }) => routes.map((one) => one.networkId)));
     const missingNetworkIds = [...needed].filter((one) => !networkIds.has(one));
-    if (result.kind === 'loaded') this.#status = { digest: digestSites(sites), missingNetworkIds };
+    if (result.kind === 'loaded') this.status = { digest: digestSites(sites), missingNetworkIds };
     else {
-      this.#status = { ...this.#status, missingNetworkIds };
+      this.status = { ...this.status, missingNetworkIds };
       this.#setFailure(result);
     }
   }
@@ -210,11 +206,11 @@ export class CaddyTask {
   }
 
   #setFailure(failure: NonNullable<CaddyStatus['failure']>): void {
-    if (failure.kind === 'refused' && failure.error !== this.#status.failure?.error)
+    if (failure.kind === 'refused' && failure.error !== this.status.failure?.error)
       this.#deps.log.warn(
         { task: this.#task.id, error: failure.error },
         'HTTP proxy not configured',
       );
-    this.#status = { ...this.#status, failure };
+    this.status = { ...this.status, failure };
   }
 }

@@ -1,11 +1,16 @@
 import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
+import { entryOf } from '../../../base/collections.js';
+import { newId } from '../../../base/io/ids.js';
 import { proxyLevelNeed } from '../../../model/label-levels.js';
+import type { ServiceId } from '../../../model/swarm-model.js';
 import { LISTED_MAX, type NodeReport } from '../../../tools/health/problems/index.js';
 import { ListenWatch } from '../../../tools/health/problems/node/listen-watch.js';
 import { evaluatePolicy, readPolicy } from '../../policy/index.js';
 import { formatRange } from '../core/address-patterns.js';
 import { createHttpProblem, type HttpFacts, type RouteFacts } from '../core/http-rules.js';
+import { listOldProxyNodes, planProxy } from '../core/managed-proxy.js';
 import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.js';
+import { listOwnSites, listProxyCertificates, readAccounts } from '../manager/own-certificates.js';
 import { HttpsManager } from '../manager.js';
 import {
   type HttpRoute,
@@ -23,13 +28,11 @@ export function reportHttp(
   proxies: NodeProxies,
   swarm: SwarmView<'attachments' | 'tasks'>,
 ): Pick<NodeReport, 'deafRoutes' | 'httpProxies'> {
-  const watch =
-    routedTasks.get(proxies) ??
-    new ListenWatch(({ service }) => {
-      const { labels = {} } = swarm.assignments.services.find(({ id }) => id === service?.id) ?? {};
-      return listRoutedPorts(labels).map(({ port, otherPorts = [] }) => [port, ...otherPorts]);
-    }, true);
-  routedTasks.set(proxies, watch);
+  const listPorts: ConstructorParameters<typeof ListenWatch>[0] = ({ service }) => {
+    const { labels = {} } = swarm.assignments.services.find(({ id }) => id === service?.id) ?? {};
+    return listRoutedPorts(labels).map(({ port, otherPorts = [] }) => [port, ...otherPorts]);
+  };
+  const watch = entryOf(routedTasks, proxies, () => new ListenWatch(listPorts, true));
   const deafRoutes = watch.find(swarm, new Set());
   return { ...(deafRoutes.length > 0 && { deafRoutes }), ...reportProxies(proxies, swarm) };
 }
@@ -63,9 +66,12 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
   // The assignments may be a moment behind the store.
   const routed = toRoutedServices(manager.services());
   if (routed.length === 0) return undefined;
-  const https = manager.feature(HttpsManager);
-  const sites = listServedSites(routed, https.proxyChains());
-  const faults = new Map(https.ownSites().map((one) => [one.host, 'fault' in one && one.fault]));
+  const { state } = manager.feature(HttpsManager);
+  const chains = listProxyCertificates(state).map(
+    ({ keyPem: _, ...row }) => [row.id, row] as const,
+  );
+  const sites = listServedSites(routed, new Map(chains));
+  const faults = new Map(listOwnSites(state).map((one) => [one.host, 'fault' in one && one.fault]));
   const labelsOf = new Map([...services, ...routed].map(({ name, labels }) => [name, labels]));
   const proxies = services.filter(({ labels }) => isProxy(labels)).map(({ name }) => name);
   const findDenied = ({ serviceName, networkId, port }: HttpRoute) => {
@@ -80,7 +86,7 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
     });
   };
   const byHost = new Map(sites.map((site) => [site.host, site]));
-  const oldNodes = https.oldProxyNodes();
+  const oldNodes = listOldProxyNodes(state);
   const routes = routed.flatMap(readRoutes).map((route): RouteFacts => {
     const { host, path, serviceName: service, port } = route;
     const site = byHost.get(host);
@@ -92,7 +98,8 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
       (one) => one.path === '/' || `${path}/`.startsWith(`${one.path}/`),
     );
     const { auth, stack, path: authPath = '' } = above?.find((one) => one.auth) ?? {};
-    const ofAccounts = auth && !site?.accounts.get(authPath) && https.accountsFault(auth, stack);
+    const ofAccounts =
+      auth && !site?.accounts.get(authPath) && readAccounts(state, auth, stack).fault;
     const label = oldNodes.length > 0 && proxyLevelNeed(labelsOf.get(service) ?? {})?.name;
     const fault = [
       label && createHttpProblem('route_unserved/old_proxy', { label, oldNodes }),
@@ -115,5 +122,6 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
     };
   });
   routes.sort((a, b) => `${a.host}${a.path}`.localeCompare(`${b.host}${b.path}`, 'en'));
-  return { routes, digest: digestSites(sites), obstacle: https.proxyObstacle() };
+  const { obstacle } = planProxy(state, newId<ServiceId>());
+  return { routes, digest: digestSites(sites), obstacle };
 }

@@ -75,7 +75,6 @@ export class NodeProxies {
       : undefined;
   }
 
-  /** Applies changed assignments. */
   update(): void {
     const wanted = this.#deps.assignments().tasks.filter(shouldRunProxy);
     const ids = new Set([...wanted.map(({ id }) => id), ...this.#tasks.keys()]);

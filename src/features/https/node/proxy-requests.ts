@@ -1,9 +1,9 @@
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { Socket } from 'node:net';
-import { setTimeout as delay } from 'node:timers/promises';
 import { attempt } from '../../../base/attempt.js';
 import { entryOf, groupBy } from '../../../base/collections.js';
 import { errorMessage } from '../../../base/error.js';
+import { waitAtMost } from '../../../base/io/wait-at-most.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Assignments } from '../../../control/index.js';
 import {
@@ -215,7 +215,7 @@ export class ProxyRequests {
     socket.connect({ host: address, port }, () => socket.write(head)).unref();
     const closed = new Promise((resolve) => socket.on('close', resolve));
     void closed.then(() => this.#probes.delete(serviceName));
-    const awaited = Promise.race([closed, delay(PROBE_MS.awaited)]);
+    const awaited = waitAtMost(PROBE_MS.awaited, closed);
     this.#probes.set(serviceName, awaited);
     return awaited;
   }

@@ -1,38 +1,32 @@
 import type { Metrics } from '../../../base/io/metrics.js';
 import { LATENCY_BOUNDS_MS } from '../../../tools/health/problems/wire/node-report.js';
+import { declareMetrics } from '../../../tools/metrics/node/declare.js';
 import type { ProxyRequests } from './proxy-requests.js';
 
 /** Only nodes with a task of the proxy have samples. */
 export function addRequestMetrics(metrics: Metrics, own: () => ProxyRequests | undefined): void {
-  const list = () => [...(own()?.counters ?? [])];
-  metrics.add({
-    name: 'shoal_http_requests_total',
-    help: "Requests through this node's HTTP proxy, by the class of their status. A request is unanswered if its client gave up.",
-    kind: 'counter',
-    labelNames: ['service', 'class'],
-    read: () =>
-      list().flatMap(([service, { total }]) =>
-        Object.entries(total.counts).map(([key, value]) => ({
-          labels: { service, class: key },
-          value,
-        })),
+  const { counter, gauge } = declareMetrics(metrics, own);
+  counter(
+    'shoal_http_requests_total{service,class}',
+    "Requests through this node's HTTP proxy, by the class of their status. A request is unanswered if its client gave up.",
+    ({ counters }) =>
+      [...counters].flatMap(([service, { total }]) =>
+        Object.entries(total.counts).map((count) => [service, ...count] as const),
       ),
-  });
-  metrics.add({
-    name: 'shoal_http_stalled_requests',
-    help: "Requests in this node's HTTP proxy that have waited 10 s for a service that answers nothing.",
-    kind: 'gauge',
-    labelNames: ['service'],
-    read: () =>
-      list().map(([service]) => ({ labels: { service }, value: own()?.stalls.get(service) ?? 0 })),
-  });
+  );
+  gauge(
+    'shoal_http_stalled_requests{service}',
+    "Requests in this node's HTTP proxy that have waited 10 s for a service that answers nothing.",
+    ({ counters, stalls }) =>
+      [...counters.keys()].map((service) => [service, stalls.get(service) ?? 0]),
+  );
   metrics.add({
     name: 'shoal_http_request_duration_seconds',
     help: "Time from a request to the end of its answer in this node's HTTP proxy, without WebSockets.",
     kind: 'histogram',
     labelNames: ['service'],
     read: () =>
-      list().map(([service, { total }]) => ({
+      [...(own()?.counters ?? [])].map(([service, { total }]) => ({
         labels: { service },
         buckets: total.latency.map(
           (count, at) => [(LATENCY_BOUNDS_MS[at] ?? Infinity) / 1000, count] as const,

@@ -1,4 +1,4 @@
-import type { Command } from 'commander';
+import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { readPlatform } from '../../../cli/compose/build.js';
 import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { platformOf } from '../../../cli/local-engine.js';
@@ -8,7 +8,7 @@ import { choosePlatform, countPlatforms } from '../core/platform.js';
 import { withSavedImage } from './saved.js';
 import { withImageSession } from './session.js';
 
-type PushFlags = SocketFlags<'quiet'> & { readonly platform?: string };
+type PushFlags = SocketFlags<'quiet', 'platform'>;
 
 function push(name: string, flags: PushFlags): Promise<void> {
   return withImageSession(clientOf(flags), flags.quiet === true, async (session) => {
@@ -28,8 +28,7 @@ function push(name: string, flags: PushFlags): Promise<void> {
   });
 }
 
-/** Declares `shoal image …`. */
-export function addImageCommands(program: Command): void {
+export function addImageCommands(program: ShoalCommand): void {
   program
     .command('image')
     .description('Send images to the swarm without a registry')
@@ -39,14 +38,12 @@ export function addImageCommands(program: Command): void {
     .option('--platform <os/arch>', 'platform to send, if the image has several')
     .option('-q, --quiet', 'suppress progress output')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      `
-Only layers that the manager lacks are sent. The printed name stands for exactly this content.
-
-Examples:
-  shoal service create --name web "$(shoal image push my-app:1)"
-  shoal service update --image "$(shoal image push my-app:2)" web`,
+    .notes(
+      'Only layers that the manager lacks are sent. The printed name stands for exactly this content.',
+    )
+    .examples(
+      'shoal service create --name web "$(shoal image push my-app:1)"',
+      'shoal service update --image "$(shoal image push my-app:2)" web',
     )
     .action(push);
 }

@@ -5,7 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { createGzip, gzipSync } from 'node:zlib';
 import { errorMessage } from '../../../base/error.js';
 import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
-import { CliError, refusedWith } from '../../../cli/error.js';
+import { CliError, refusedWith, unfinished } from '../../../cli/error.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
 import {
   type CommittedImage,
@@ -33,7 +33,6 @@ const PIPE_PROGRESS_MS = 10_000;
 
 export interface SendOptions {
   readonly signal: AbortSignal;
-  /** Prints a line of progress. */
   readonly print: (line: string) => void;
   readonly warn: (message: string) => void;
   /** Progress rewrites one line of this terminal. */
@@ -45,7 +44,6 @@ const isLost = (error: unknown) => error instanceof CliError && error.code === '
 
 const refusal = (message: string) => refusedWith(409, message);
 
-/** Sends images to the manager that a client talks to. */
 export class ImageSender {
   readonly #client: AgentClient;
   readonly #options: SendOptions;
@@ -89,8 +87,7 @@ export class ImageSender {
         if (!isLost(error)) throw error;
         const pauseMs = pausesMs[attempt];
         if (pauseMs === undefined)
-          throw new CliError(
-            { code: 'CLI_UNFINISHED' },
+          throw unfinished(
             `the upload of ${name} broke off, and resumes when you repeat the command: ${errorMessage(error)}`,
           );
         if (attempt === 0) print(`${name}: the connection was lost; trying again`);

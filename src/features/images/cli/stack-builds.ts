@@ -1,3 +1,4 @@
+import { entryOf } from '../../../base/collections.js';
 import { errorMessage } from '../../../base/error.js';
 import { containerOf, type Json, withContainer } from '../../../cli/client/docker-json.js';
 import type { SwarmApi } from '../../../cli/client/swarm-api.js';
@@ -70,7 +71,7 @@ export async function supplyImages(
   for (const service of planned) {
     const platform = platforms.get(service);
     const local = await (platform ? images.build(service, platform) : images.find(service));
-    if (local !== undefined) users.set(local, [...(users.get(local) ?? []), service]);
+    if (local !== undefined) entryOf(users, local, () => []).push(service);
   }
   const specs = new Map<string, Json>();
   for (const [local, services] of users)
@@ -134,10 +135,8 @@ class LocalImages {
     const image = await engine.inspect(name);
     if (image === undefined) return void print(`${name} is not in ${engine.name}: nodes pull it`);
     const platform = platformFor(this.#session, service, [], platformOf(image));
-    const key = hashOf(platform, image.Id);
-    if (!this.#known.has(key))
-      this.#known.set(key, { image, platform, name: shortImageName(name) });
-    return this.#known.get(key);
+    const create = () => ({ image, platform, name: shortImageName(name) });
+    return entryOf(this.#known, hashOf(platform, image.Id), create);
   }
 
   async build(service: StackService, platform: string): Promise<Local> {

@@ -1,5 +1,6 @@
 // A service pins one image, and an image has one platform. These functions choose it.
 
+import { addCount } from '../../../base/collections.js';
 import type { NodeJson } from '../../../cli/client/docker-json.js';
 import { specError } from '../../../cli/error.js';
 import { architectures, parseConstraints, satisfies } from '../../../model/constraint.js';
@@ -38,8 +39,7 @@ export function countPlatforms(
     return required.every((constraint) => satisfies(node, constraint));
   });
   const counts = new Map<string, number>();
-  for (const platform of (eligible.length > 0 ? eligible : known).map(platformOfNode))
-    counts.set(platform, (counts.get(platform) ?? 0) + 1);
+  for (const node of eligible.length > 0 ? eligible : known) addCount(counts, platformOfNode(node));
   return counts;
 }
 

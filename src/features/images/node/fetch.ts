@@ -52,7 +52,6 @@ export interface FetchOrder {
   readonly pull?: ((signal: AbortSignal) => Promise<void>) | undefined;
 }
 
-/** Gets one image from other nodes. */
 export class Fetch {
   progress = writeReason('imageSought');
   readonly #parts: FetchParts;

@@ -1,5 +1,12 @@
 import { WorkSlots } from '../../../base/io/work-slots.js';
-import { isBuiltImage, isLocalTag, localTagOf, parseBuiltImage } from '../../../model/images.js';
+import { encodeTar } from '../../../base/tar.js';
+import {
+  digestHex,
+  isBuiltImage,
+  isLocalTag,
+  localTagOf,
+  parseBuiltImage,
+} from '../../../model/images.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import type { EngineImages } from '../../../runtime/index.js';
 import {
@@ -10,8 +17,8 @@ import {
   unpackFiles,
   unpackSavedImage,
 } from '../io/saved-image.js';
+import { digestOfText } from '../wire/manifests.js';
 import { type BlobStore, type Unpack, WrongContent } from './blob-store.js';
-import { packBlobIndex } from './incomplete.js';
 
 /** Requests in this time after a save get its result, so that a failing one is not repeated for each. */
 const SAVE_RESULT_MS = 30_000;
@@ -131,7 +138,7 @@ export class LocalImages {
     if (failure !== undefined) throw failure;
   }
 
-  /** Lists the local tags that may hold the only blobs of these images' lower layers. See incomplete.ts. */
+  /** Lists the local tags that may hold the only blobs of these images' lower layers. See `packBlobIndex`. */
   async listBaseTags(images: readonly string[]): Promise<string[]> {
     const engine = this.requireEngine();
     if (await engine.areIdsConfigDigests()) return [];
@@ -205,4 +212,43 @@ export class LocalImages {
         await this.#export(id, unpackSavedImage).catch(() => {});
     return { configDigest, layers };
   }
+}
+
+/**
+ * With containerd's store, a pull skips the blob of each layer that is already unpacked, such as one from another node
+ * (moby issue 49784, up to Docker 29.7). The image runs, but `save` leaves out all blobs of a manifest that lacks one.
+ */
+
+const OCI = 'application/vnd.oci.image';
+/** The engine unpacks only manifests of its own platform. */
+const NO_PLATFORM = { os: 'unknown', architecture: 'unknown' };
+
+/**
+ * Writes an archive (OCI Image Format, image-layout.md) of an index with one manifest for each blob of an image, and
+ * without the blobs. An engine that has loaded the index saves it with each blob that it has.
+ */
+export async function* packBlobIndex(
+  { config, layers }: Manifest,
+  tag: string,
+): AsyncGenerator<Buffer> {
+  const files = new Map([['oci-layout', JSON.stringify({ imageLayoutVersion: '1.0.0' })]]);
+  const add = (kind: 'manifest' | 'index', fields: object) => {
+    const mediaType = `${OCI}.${kind}.v1+json`;
+    const text = JSON.stringify({ schemaVersion: 2, mediaType, ...fields });
+    const digest = digestOfText(text);
+    files.set(`blobs/sha256/${digestHex(digest)}`, text);
+    return { mediaType, digest, size: Buffer.byteLength(text) };
+  };
+  const manifests = [[], ...layers.map((layer) => [layer])].map((own) => ({
+    ...add('manifest', { config, layers: own }),
+    platform: NO_PLATFORM,
+  }));
+  const index = {
+    ...add('index', { manifests }),
+    annotations: { 'io.containerd.image.name': tag },
+  };
+  files.set('index.json', JSON.stringify({ schemaVersion: 2, manifests: [index] }));
+  yield encodeTar(
+    [...files].map(([name, text]) => ({ name, mode: 0o644, content: Buffer.from(text) })),
+  );
 }

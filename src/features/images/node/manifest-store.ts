@@ -69,7 +69,6 @@ export class ManifestStore {
     return pending;
   }
 
-  /** Waits a short time for manifests that are on their way. */
   async settle(image: string): Promise<void> {
     const pending = this.#pending.get(pinOf(image));
     if (pending !== undefined) await waitAtMost(this.#swarm.times.holdMs, pending);

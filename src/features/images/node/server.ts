@@ -26,20 +26,19 @@ export interface Asker {
   readonly isManager: boolean;
 }
 
+/** Says how far this node is with getting an image. */
+type StateOf = (image: string, platform: string | undefined) => Offer['state'];
+
 export const LATER = json({}, STATUS_LATER);
 const notFound = () => new ApiError({ code: 'API_NOT_FOUND' }, 'it does not have the image');
 
 /** Tells other nodes which images this one has, and sends their content to those that may have it. */
 export class ImageServer {
   readonly #parts: FetchParts;
-  readonly #stateOf: (image: string, platform: string | undefined) => Offer['state'];
+  readonly #stateOf: StateOf;
   #sends = 0;
 
-  /** @param stateOf Says how far this node is with getting an image. */
-  constructor(
-    parts: FetchParts,
-    stateOf: (image: string, platform: string | undefined) => Offer['state'],
-  ) {
+  constructor(parts: FetchParts, stateOf: StateOf) {
     this.#parts = parts;
     this.#stateOf = stateOf;
   }

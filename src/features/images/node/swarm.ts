@@ -6,6 +6,7 @@ import * as z from 'zod';
 import { readPeerJson } from '../../../agent/peers/peer-protocol.js';
 import { requestStream, type Upstream } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
+import { abortWith } from '../../../base/io/abort-with.js';
 import type { Throttle } from '../../../base/io/throttle.js';
 import type { Logger } from '../../../base/logger.js';
 import type { ImagePeer } from '../core/choices.js';
@@ -106,9 +107,8 @@ export async function askUntilDone<Answer>(
   for (;;) {
     const startedMs = performance.now();
     const done = new AbortController();
-    const abort = () => done.abort();
     signal.throwIfAborted();
-    signal.addEventListener('abort', abort);
+    abortWith(done, signal);
     try {
       return await readPeerJson((await request(swarm, call, done.signal)).chunks, schema);
     } catch (error) {
@@ -117,8 +117,7 @@ export async function askUntilDone<Answer>(
       const wasHeld = performance.now() - startedMs > swarm.times.holdMs / 2;
       if (error.status !== STATUS_LATER || !wasHeld) throw error;
     } finally {
-      signal.removeEventListener('abort', abort);
-      abort();
+      done.abort();
     }
   }
 }
@@ -140,8 +139,7 @@ export async function askManager<Answer>(
     try {
       return await askUntilDone(swarm, { ...call, nodeId: peer.id }, schema, signal);
     } catch (error) {
-      if (!(error instanceof PeerError)) throw error;
-      if (error.status === 403) throw error;
+      if (!(error instanceof PeerError) || error.status === 403) throw error;
       const why = error.status === 404 ? 'its release is too old' : error.message;
       failure = new PeerError(error.status, `manager ${peer.hostname} cannot help: ${why}`);
     }

@@ -4,11 +4,12 @@ import { nearestWord } from '../../../base/nearest-word.js';
 import { printable, printableJson } from '../../../base/printable.js';
 import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { CliError, usage } from '../../../cli/error.js';
-import { parseDurationFlag } from '../../../cli/flags.js';
+import { parseDurationFlag, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { type Color, describeTerminal, paint } from '../../../cli/terminal/lines.js';
 import { formatAge } from '../../../cli/terminal/units.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
+import { counted } from '../../../tools/health/problems/core/words.js';
 import {
   coveredFromMs,
   describeGaps,
@@ -20,16 +21,10 @@ import {
   VERDICTS,
 } from '../index.js';
 
-export interface SwarmFlowsFlags {
-  readonly service?: string;
-  readonly stack?: string;
-  readonly network?: string;
-  readonly verdict?: string;
-  readonly since?: string;
-  readonly follow?: boolean;
-  readonly limit?: string;
-  readonly json?: boolean;
-}
+export type SwarmFlowsFlags = SocketFlags<
+  'follow' | 'json',
+  'service' | 'stack' | 'network' | 'verdict' | 'since' | 'limit'
+>;
 
 /** A manager asks at most 50 nodes a second for one follower. */
 const FOLLOW = { intervalMs: 1000, msPerNode: 20 };
@@ -41,13 +36,7 @@ const TONES: Readonly<Record<SwarmEdge['verdict'], Color | undefined>> = {
 
 const warn = (text: string) => console.error(printable(`warning: ${text}`));
 
-function createQuery({
-  service,
-  stack,
-  network,
-  verdict,
-  since,
-}: SwarmFlowsFlags): URLSearchParams {
+function createQuery({ service, stack, network, verdict, since }: SwarmFlowsFlags) {
   const query = new URLSearchParams();
   for (const [name, value] of Object.entries({ service, stack, network, verdict })) {
     if (value?.trim() === '') throw usage(`--${name} needs a value`);
@@ -208,7 +197,7 @@ export async function showSwarmFlows(client: AgentClient, flags: SwarmFlowsFlags
   const { length } = answer.nodes.filter(({ error }) => error === undefined);
   if (process.stdout.isTTY)
     console.log(
-      `\nFlows of the last ${formatAge(answer.toMs - coveredFromMs(answer))} on ${length} node${length === 1 ? '' : 's'}. 'shoal flows --open' lists the clients of this node's published ports.`,
+      `\nFlows of the last ${formatAge(answer.toMs - coveredFromMs(answer))} on ${counted(length, 'node')}. 'shoal flows --open' lists the clients of this node's published ports.`,
     );
   for (const gap of describeGaps(answer)) warn(gap);
   if (answer.total === 0 && answer.scope === 'swarm')

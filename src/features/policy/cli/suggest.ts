@@ -1,14 +1,14 @@
-import type { Command } from 'commander';
 import { stringify } from 'yaml';
 import { groupBy } from '../../../base/collections.js';
 import { compareNames } from '../../../base/compare-names.js';
 import { nearestWord } from '../../../base/nearest-word.js';
 import { printable } from '../../../base/printable.js';
+import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { Budget } from '../../../cli/compose/budget.js';
 import { isTree } from '../../../cli/compose/merge.js';
 import { readYamlFile } from '../../../cli/compose/yaml-file.js';
 import { refusedWith, usage } from '../../../cli/error.js';
-import { clientOf, collect, SOCKET_FLAG } from '../../../cli/flags.js';
+import { clientOf, collect, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { formatAge } from '../../../cli/terminal/units.js';
 import { withRouteNetworks } from '../../../model/route-networks.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
@@ -25,11 +25,8 @@ import {
 } from '../index.js';
 import { fetchFlows } from './flows.js';
 
-interface SuggestFlags extends SuggestOptions {
-  readonly stack?: string;
+interface SuggestFlags extends SuggestOptions, SocketFlags<never, 'stack' | 'since'> {
   readonly composeFile?: readonly string[];
-  readonly since?: string;
-  readonly socket?: string;
 }
 
 /** The override is merged into compose files that have this version and these services. */
@@ -204,8 +201,7 @@ async function suggest(flags: SuggestFlags): Promise<void> {
   for (const text of warnings) console.error(printable(`warning: ${text}`));
 }
 
-/** Declares `shoal policy suggest`. */
-export function addSuggestCommand(policy: Command): void {
+export function addSuggestCommand(policy: ShoalCommand): void {
   policy
     .command('suggest')
     .description('Print the labels that allow the flows of the last hour, as a compose override')
@@ -219,9 +215,9 @@ export function addSuggestCommand(policy: Command): void {
     .option('--audit', 'only report what enforce would deny, in services that enforce nothing yet')
     .option('--denied', 'allow also the flows that were denied')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      '\nExamples:\n  shoal policy suggest --stack shop -c shop.yml > policy.yml\n  shoal policy suggest --stack shop --audit --since 10m',
+    .examples(
+      'shoal policy suggest --stack shop -c shop.yml > policy.yml',
+      'shoal policy suggest --stack shop --audit --since 10m',
     )
     .action(suggest);
 }

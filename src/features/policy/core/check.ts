@@ -14,8 +14,15 @@ import {
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
 import { formatIdentity, type Identity } from './identity.js';
-import { evaluatePolicy, type FlowAttempt, readPolicy, type Verdict } from './policy.js';
-import { coversAddress, findReachRule, readReach } from './reach.js';
+import {
+  coversAddress,
+  evaluatePolicy,
+  type FlowAttempt,
+  findReachRule,
+  readPolicy,
+  readReach,
+  type Verdict,
+} from './policy.js';
 
 export interface CheckedNetwork {
   readonly name: string;
@@ -49,7 +56,6 @@ export interface Ruling {
   readonly verdict: Verdict | 'unreachable';
   /** `network` is absent for a flow to the outside, and for one without a path. */
   readonly network?: string;
-  /** The rule that allows the flow. */
   readonly rule?: string;
   readonly reason: string;
   readonly remedy?: string;
@@ -70,7 +76,6 @@ const attemptOf = ({ protocol, from }: Ports): Omit<FlowAttempt, 'source'> => ({
   port: from,
 });
 
-/** Returns the ruling for a flow on one network. */
 export function ruleOn(
   swarm: CheckedSwarm,
   network: CheckedNetwork,

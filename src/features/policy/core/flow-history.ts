@@ -1,3 +1,4 @@
+import { addCount } from '../../../base/collections.js';
 import {
   type AgedEdge,
   EDGES_MAX,
@@ -147,10 +148,7 @@ export class FlowHistory {
   }
 
   #countPort(edge: Edge, change: number): void {
-    if (formatEdgeKey(edge) === pairOf(edge)) return;
-    const count = (this.#portsOfPair.get(pairOf(edge)) ?? 0) + change;
-    if (count > 0) this.#portsOfPair.set(pairOf(edge), count);
-    else this.#portsOfPair.delete(pairOf(edge));
+    if (formatEdgeKey(edge) !== pairOf(edge)) addCount(this.#portsOfPair, pairOf(edge), change);
   }
 }
 

@@ -1,6 +1,7 @@
 /** These functions filter, sum and name the edges that nodes report. */
 import { groupBy } from '../../../base/collections.js';
 import { compareNames } from '../../../base/compare-names.js';
+import { listSome } from '../../../base/list-some.js';
 import {
   type Edge,
   type FlowFilter,
@@ -82,10 +83,7 @@ export function formatEdgePort({ protocol, port }: Pick<Edge, 'protocol' | 'port
   return protocol === 'tcp' || protocol === 'udp' ? `${port || 'many'}/${protocol}` : protocol;
 }
 
-export function listFlowNames(names: readonly string[]): string {
-  const rest = names.length - NAMED_MAX;
-  return names.slice(0, NAMED_MAX).join(', ') + (rest > 0 ? ` and ${rest} more` : '');
-}
+export const listFlowNames = (names: readonly string[]) => listSome(names, NAMED_MAX);
 
 /** Returns the time since which the longest-serving node has counted, within the period. */
 export const coveredFromMs = ({ nodes, toMs }: SwarmFlows): number =>

@@ -105,11 +105,8 @@ const refusedFlows =
  */
 function judgeDenial(context: RuleContext, problem: DetectedProblem): DetectedProblem {
   const { nodes, services, atMs } = context;
-  const {
-    name,
-    labels = {},
-    stored,
-  } = services.find(({ name }) => name === problem.object?.name) ?? {};
+  const judged = services.find(({ name }) => name === problem.object?.name);
+  const { name, labels = {}, stored } = judged ?? {};
   const all = nodes
     .flatMap(({ report }) => report?.guardedClients ?? [])
     .filter(({ service }) => service === name);
@@ -147,13 +144,12 @@ function judgeDenial(context: RuleContext, problem: DetectedProblem): DetectedPr
   };
 }
 
+const deniedFlows = refusedFlows('policy_denied', 'denied');
+
 export const POLICY_RULES: Rules = {
   policy_audit: refusedFlows('policy_audit', 'audited'),
   policy_denied: (context) =>
-    refusedFlows(
-      'policy_denied',
-      'denied',
-    )(context).map((problem) => problem && judgeDenial(context, problem)),
+    deniedFlows(context).map((problem) => problem && judgeDenial(context, problem)),
   policy_ineffective: ({ policyFlaws = [], isPublic }) =>
     Array.from(groupBy(policyFlaws, ({ scope, name }) => `${scope} ${name}`).values(), (flaws) => {
       const first = flaws.find(({ isMistake }) => isMistake) ?? flaws[0];

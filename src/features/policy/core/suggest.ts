@@ -20,8 +20,14 @@ import { type Edge, formatEdgeKey, MANY_OUTSIDE, OUTSIDE, type SwarmEdge } from 
 import { PAIR_PORTS_MAX } from './flow-history.js';
 import { formatEdgePort, formatEnd, listFlowNames } from './flows.js';
 import { parsePolicyIdentity } from './identity.js';
-import { coversPort, evaluatePolicy, readPolicy } from './policy.js';
-import { findReachRule, type Reach, readReach } from './reach.js';
+import {
+  coversPort,
+  evaluatePolicy,
+  findReachRule,
+  type Reach,
+  readPolicy,
+  readReach,
+} from './policy.js';
 
 /** The maps have the labels of each object by its name. */
 export interface SwarmLabels {

@@ -1,8 +1,7 @@
 import type { Assignments } from '../../../control/index.js';
 import { type Edge, OUTSIDE } from '../wire/flows.js';
 import { parsePolicyIdentity } from './identity.js';
-import { evaluatePolicy, readIngressPolicy, readPolicy } from './policy.js';
-import { readReach } from './reach.js';
+import { evaluatePolicy, readIngressPolicy, readPolicy, readReach } from './policy.js';
 import { reachesOutside } from './suggest.js';
 
 /** Returns a function that gives the verdict which a flow would get by the present labels. */

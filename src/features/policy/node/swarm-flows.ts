@@ -87,7 +87,6 @@ function shareOpenEdges(swarm: SwarmParts): Promise<AgedEdge[]> {
   return entry.edges;
 }
 
-/** Returns this node's flows. */
 export async function readOwnFlows(swarm: SwarmParts, params: URLSearchParams): Promise<NodeFlows> {
   const query = read(querySchema, Object.fromEntries(params));
   const { services, networks } = swarm.assignments;

@@ -44,7 +44,6 @@ export class TaskReach implements EgressHooks {
     return this.#deps.data.rows.of('reach').has(id);
   }
 
-  /** Follows the assignments. */
   update(ids: readonly string[] = [...this.#namespaces.keys()]): void {
     if (ids.length === 0) return;
     const { data, assignments, apply } = this.#deps;

@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander';
 import { printable } from '../../../base/printable.js';
 import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
+import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
 import { findNode } from '../../../cli/node-reference.js';
 import { formatTable, printJson } from '../../../cli/output.js';
@@ -38,8 +39,7 @@ const createRuntimeOption = () =>
     VOLUME_RUNTIMES,
   );
 
-/** Declares `shoal volume`. */
-export function addVolumeCommands(program: Command): void {
+export function addVolumeCommands(program: ShoalCommand): void {
   const volume = program
     .command('volume')
     .description('List, copy and pin the volumes of all nodes');
@@ -53,15 +53,11 @@ export function addVolumeCommands(program: Command): void {
       .command(syntax)
       .description(description)
       .option(...SOCKET_FLAG)
-      .addHelpText('after', `\nExamples:\n${examples.map((line) => `  ${line}`).join('\n')}`)
+      .examples(...examples)
       .action(async function (this: Command) {
         const client = clientOf(this.opts());
-        await action(
-          client,
-          await survey(client),
-          this.processedArgs as Operands,
-          this.opts() as Flags,
-        );
+        const all = await survey(client);
+        await action(client, all, this.processedArgs as Operands, this.opts() as Flags);
       });
 
   add('ls', 'List the volumes of all nodes, and the pins', list, ['shoal volume ls'])

@@ -11,6 +11,7 @@ import type {
   NodeVolume,
   TreeSummary,
 } from '../../../model/volumes.js';
+import { counted } from '../../../tools/health/problems/core/words.js';
 import { refusal, type VolumeNode } from './inventory.js';
 
 /** After the last file the node looks at all files again, and sends nothing meanwhile. */
@@ -24,7 +25,7 @@ export interface ImportFlags {
 }
 
 export const describeSize = ({ files, bytes }: Pick<TreeSummary, 'files' | 'bytes'>) =>
-  `${files} ${files === 1 ? 'file' : 'files'}, ${formatBytes(bytes)}`;
+  `${counted(files, 'file')}, ${formatBytes(bytes)}`;
 
 /** Returns the newest format that all of these nodes can verify, as far as they answer. */
 export const chooseFormat = (nodes: readonly VolumeNode[]): DigestFormat =>

@@ -25,7 +25,6 @@ export function judgeNode(pin: Pin, node: VolumeNode, only?: string): DataWait |
 
 export interface CopyFacts {
   readonly volume: string;
-  /** The host name. */
   readonly node: string;
   readonly state: 'empty' | 'superseded' | 'present' | 'unknown';
   readonly usedAtMs?: number | undefined;

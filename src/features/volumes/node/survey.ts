@@ -1,6 +1,6 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
 import { askAgent, type SwarmNodes } from '../../../api/index.js';
+import { waitAtMost } from '../../../base/io/wait-at-most.js';
 import type { Manager } from '../../../control/index.js';
 import { markSchema } from '../../../model/data-schemas.js';
 import { VOLUME_RUNTIMES } from '../../../model/data-values.js';
@@ -64,37 +64,27 @@ export async function surveyVolumes(
 }
 
 const RECENT_WAIT_MS = 500;
-/** An older list may lack volumes that were created since. */
 /** Callers that poll share a survey for this long. */
 const RECENT_SHARED_MS = 1000;
+/** An older list may lack volumes that were created since. */
 const RECENT_AGE_MS_MAX = 30_000;
 
 /** The copies are only evidence in the list of problems, which does not wait long: a later one gets what has arrived. */
-export class RecentSurvey {
-  readonly #survey: () => Promise<SwarmVolumes>;
-  #running: Promise<void> | undefined;
-  #last: { readonly found: SwarmVolumes; readonly atMs: number } | undefined;
-
-  constructor(survey: () => Promise<SwarmVolumes>) {
-    this.#survey = survey;
-  }
-
-  async get(): Promise<SwarmVolumes | undefined> {
-    if (this.#last !== undefined && performance.now() - this.#last.atMs < RECENT_SHARED_MS)
-      return this.#last.found;
-    this.#running ??= this.#refresh().finally(() => {
-      this.#running = undefined;
-    });
-    await Promise.race([this.#running, delay(RECENT_WAIT_MS, undefined, { ref: false })]);
-    const { found, atMs = 0 } = this.#last ?? {};
-    return performance.now() - atMs < RECENT_AGE_MS_MAX ? found : undefined;
-  }
-
-  async #refresh(): Promise<void> {
-    try {
-      this.#last = { found: await this.#survey(), atMs: performance.now() };
-    } catch {
-      // The problem is listed without the copies.
-    }
-  }
+export function shareSurvey(survey: () => Promise<SwarmVolumes>) {
+  let running: Promise<void> | undefined;
+  let last: { readonly found?: SwarmVolumes; readonly atMs: number } = { atMs: -Infinity };
+  const refresh = async () => {
+    last = { found: await survey(), atMs: performance.now() };
+  };
+  return async () => {
+    if (performance.now() - last.atMs < RECENT_SHARED_MS) return last.found;
+    // After a failure the problem is listed without the copies.
+    running ??= refresh()
+      .catch(() => {})
+      .finally(() => {
+        running = undefined;
+      });
+    await waitAtMost(RECENT_WAIT_MS, running);
+    return performance.now() - last.atMs < RECENT_AGE_MS_MAX ? last.found : undefined;
+  };
 }

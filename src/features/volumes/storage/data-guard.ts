@@ -2,6 +2,7 @@
 
 import { readdir, stat } from 'node:fs/promises';
 import type { Log } from '../../../agent/host/log.js';
+import { entryOf } from '../../../base/collections.js';
 import { errorMessage } from '../../../base/error.js';
 import { newId } from '../../../base/io/ids.js';
 import {
@@ -176,7 +177,7 @@ export class DataGuard {
   }
 
   #watch(taskId: string, folder: string): void {
-    this.#watched.set(taskId, (this.#watched.get(taskId) ?? new Set()).add(folder));
+    entryOf(this.#watched, taskId, () => new Set<string>()).add(folder);
     this.#timer ??= setInterval(() => {
       for (const [id, folders] of this.#watched)
         for (const one of folders) void this.#refresh(id, one);

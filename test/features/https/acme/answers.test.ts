@@ -12,8 +12,11 @@ import t from 'tap';
 import { fetchText } from '../../../../src/base/io/fetch-text.js';
 import { judgeProbes } from '../../../../src/features/https/acme/core/check.js';
 import { readAcmeSettings } from '../../../../src/features/https/acme/core/settings.js';
-import { AcmeClient, AcmeError } from '../../../../src/features/https/acme/io/client.js';
-import { parseRetryAfter } from '../../../../src/features/https/acme/io/http-time.js';
+import {
+  AcmeClient,
+  AcmeError,
+  parseRetryAfter,
+} from '../../../../src/features/https/acme/io/client.js';
 import { generateKey, readChain } from '../../../../src/features/https/acme/io/keys.js';
 import { checkHostName } from '../../../../src/features/https/acme/io/name-check.js';
 import {

@@ -3,6 +3,7 @@
  * and whatever a next leader needs is stored before it is used, so the leader may die between any two lines.
  */
 import { assert } from '../../../../base/assert.js';
+import { withoutUndefined } from '../../../../base/collections.js';
 import type { Logger } from '../../../../base/logger.js';
 import type {
   AccountRow,
@@ -71,10 +72,8 @@ const isFinal = (error: unknown): error is AcmeError =>
 /** A field that is `undefined` is removed. */
 type Patch<Row> = { readonly [Key in keyof Row]?: Row[Key] | undefined };
 
-function patch<Row extends object>(row: Row, changes: Patch<Row>): Row {
-  const entries = Object.entries({ ...row, ...changes });
-  return Object.fromEntries(entries.filter(([, value]) => value !== undefined)) as Row;
-}
+const patch = <Row extends object>(row: Row, changes: Patch<Row>) =>
+  withoutUndefined({ ...row, ...changes }) as unknown as Row;
 
 export class Issuance {
   readonly #host: IssuanceHost;
