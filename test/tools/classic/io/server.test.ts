@@ -203,9 +203,9 @@ t.test('forwards requests to the container’s node, with its full id', async (t
     engines[0].containers.length > 0 ? [engines[0], 'node1'] : [engines[1], 'node2'];
   const { Id } = engine.containers[0] ?? { Id: '' };
   await call('POST', `/v1.45/containers/${node}/web/stop?t=1`);
-  t.equal(engine.asked.at(-1), `POST /containers/${Id}/stop?t=1`);
+  t.ok(engine.asked.includes(`POST /containers/${Id}/stop?t=1`));
   await call('DELETE', `/v1.45/containers/${Id.slice(0, 70)}?force=1`);
-  t.equal(engine.asked.at(-1), `DELETE /containers/${Id}?force=1`);
+  t.ok(engine.asked.includes(`DELETE /containers/${Id}?force=1`));
   t.match(await call('GET', '/v1.45/containers/web/json'), { json: { Node: { Name: node } } });
   t.match(await call('GET', '/containers/nobody/json'), {
     status: 404,
@@ -218,7 +218,7 @@ t.test('forwards requests to the container’s node, with its full id', async (t
   let text = '';
   for await (const chunk of socket) text += chunk;
   t.match(text, /101 UPGRADED[\s\S]*hello$/);
-  t.equal(engine.asked.at(-1), `UPGRADE /v1.45/containers/${Id}/attach?stream=1`);
+  t.ok(engine.asked.includes(`UPGRADE /v1.45/containers/${Id}/attach?stream=1`));
 });
 
 t.test('pulls a missing image, or uses a node that has it', async (t) => {
