@@ -2,6 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { availableParallelism, hostname, totalmem } from 'node:os';
 import * as z from 'zod';
 import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/address-ranges.js';
+import { withoutUndefined } from '../../base/collections.js';
 import { AgentError, errorMessage } from '../../base/error.js';
 import { parseHostPort } from '../../base/host-port.js';
 import { groupIdOf } from '../../base/io/groups.js';
@@ -46,6 +47,8 @@ function numeric(number: z.ZodNumber) {
   return z.preprocess((value) => z.coerce.number().safeParse(value).data ?? value, number);
 }
 
+const whole = (min: number, max: number) => numeric(z.number().int().min(min).max(max));
+
 /** A path, or a URL as in `DOCKER_HOST`. */
 const socketPath = z
   .string()
@@ -63,11 +66,7 @@ const schema = z.strictObject({
     .transform(String)
     .refine((name) => groupIdOf(name) !== undefined, 'no such group: create it, or choose another')
     .optional(),
-  hostname: z
-    .string()
-    .min(1)
-    .max(253)
-    .default(() => hostname()),
+  hostname: z.string().min(1).max(253).default(hostname),
   'log-level': z.enum(['trace', 'debug', 'info', 'warn', 'error', 'silent']).default('info'),
   'log-file': z.string().min(1).optional(),
   /** Socket path or `none`; absent: detected. */
@@ -77,17 +76,15 @@ const schema = z.strictObject({
   /** Subnet of the egress bridge; absent: one that is not in use. */
   'outside-subnet': z.string().refine(isEgressSubnet, `must be ${SUBNET_WANTED}`).optional(),
   'data-path-driver': z.enum(['auto', 'kernel', 'native', 'portable']).default('auto'),
-  'kernel-flows': numeric(z.number().int().min(KERNEL_FLOWS.min).max(KERNEL_FLOWS.max)).default(
+  'kernel-flows': whole(KERNEL_FLOWS.min, KERNEL_FLOWS.max).default(
     // The second figure is the limit of the agent's cgroup.
     () => chooseKernelFlows(Math.min(totalmem(), process.constrainedMemory() || totalmem())),
   ),
-  'encryption-threads': numeric(z.number().int().min(1).max(LANES_MAX)).default(() =>
+  'encryption-threads': whole(1, LANES_MAX).default(() =>
     countLanes(usableProcessors(), Math.min(totalmem(), process.constrainedMemory() || Infinity)),
   ),
   'ingress-driver': z.enum(['auto', 'native', 'portable']).default('auto'),
-  'ingress-threads': numeric(z.number().int().min(1).max(16)).default(() =>
-    proxyThreads(availableParallelism()),
-  ),
+  'ingress-threads': whole(1, 16).default(() => proxyThreads(availableParallelism())),
   /** Listen addresses of published ports, unless the service has a label `shoal.bind`; absent: all. */
   'ingress-bind': z.string().min(1).optional(),
   'metrics-address': z.string().default('127.0.0.1:9477'),
@@ -105,22 +102,16 @@ const schema = z.strictObject({
   'classic-strategy': z.enum(CLASSIC_STRATEGIES).default('spread'),
   /** `token://…`: shows only nodes of this group. */
   'classic-discovery': z.string().min(1).optional(),
-  'gossip-port': numeric(z.number().int().min(1).max(65_535)).default(7946),
+  'gossip-port': whole(1, 65_535).default(7946),
   'gossip-profile': z.enum(['lan', 'wan', 'local']).default('lan'),
   'link-profile': z.enum(LINK_PROFILES).default('lan'),
   'transfer-bytes-per-second': numeric(z.number().int().min(4096)).optional(),
-  'pull-proxy-port': numeric(z.number().int().min(1).max(65_535)).optional(),
+  'pull-proxy-port': whole(1, 65_535).optional(),
   /** Traffic relayed between other nodes; absent: 100, or 0 with the link profile `wan`. */
   'relay-limit-mbit': numeric(z.number().min(0).max(100_000)).optional(),
-  'busy-poll-micros': numeric(z.number().int().min(0).max(10_000)).default(50),
-  'source-ports': numeric(z.number().int().min(1).max(64)).default(4),
-  'receive-buffer-bytes': numeric(
-    z
-      .number()
-      .int()
-      .min(65_536)
-      .max(1 << 30),
-  ).default(16 << 20),
+  'busy-poll-micros': whole(0, 10_000).default(50),
+  'source-ports': whole(1, 64).default(4),
+  'receive-buffer-bytes': whole(65_536, 1 << 30).default(16 << 20),
   label: z
     .array(z.string().regex(/^[^=\s]+=.*$/, 'must be KEY=VALUE'))
     .max(256)
@@ -238,7 +229,7 @@ export function parseConfig(
   flags: Readonly<Record<string, unknown>>,
   path = CONFIG_FILE_DEFAULT,
 ): AgentConfig {
-  const given = Object.fromEntries(Object.entries(flags).filter(([, v]) => v !== undefined));
+  const given = withoutUndefined(flags);
   const settings = { ...file, ...given };
   const locate = (key: string, inFile = key) =>
     Object.hasOwn(given, key) ? `--${key}` : `'${shorten(inFile)}' in ${path}`;

@@ -2,6 +2,8 @@ import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorCode } from '../../base/error.js';
+import { PREDEFINED_NETWORKS } from '../../model/service-model.js';
+import { isSelectedForPrune } from '../core/selection.js';
 import { compareApiVersions } from '../core/version.js';
 import {
   HIDDEN_SANDBOX_LABEL,
@@ -19,10 +21,10 @@ import { asList, asObject } from '../wire/json-values.js';
 import { engineRequest } from '../wire/member-names.js';
 import { API_VERSION_MIN } from '../wire/system-json.js';
 import { type Call, json, type Reply, type ServedRoute, withParameters } from './call.js';
-import { isDockerSwarmNetwork, localNetworks, pruneLocalNetworks } from './engine-networks.js';
 import { watchClose } from './long-operation.js';
+import { readPruneFilters } from './routes/networks.js';
 import { parseTimeMs } from './time-parameter.js';
-import { linesOf, optionalJson, requestStream, type Upstream } from './upstream.js';
+import { linesOf, optionalJson, requestJson, requestStream, type Upstream } from './upstream.js';
 
 /** Delay before the engine's events are requested again. */
 const RECONNECT_MS = 500;
@@ -108,6 +110,39 @@ async function info(route: ServedRoute, call: Call, options: MergeOptions): Prom
   const sandboxes = await optionalJson(engine, { path });
   const shown = call.caller.role === 'admin' ? theirs : hideProxyLogins(theirs);
   return json(infoWithContainerCounts(mergedInfo(own.value, shown), tasks, sandboxes));
+}
+
+/**
+ * The engine may be a node of a Docker Swarm, as during an import. The networks of that swarm look like this swarm's,
+ * and may have the same names: the agent neither shows nor removes them.
+ */
+const isOfSwarm = (network: unknown) => asObject(network)['Scope'] === 'swarm';
+
+/** @param list The engine's answer to `GET /networks`. */
+const localNetworks = (list: unknown) => asList(list).filter((one) => !isOfSwarm(one));
+
+/** @throws ApiError API_UNAVAILABLE */
+async function isDockerSwarmNetwork(engine: Upstream, ref: string): Promise<boolean> {
+  const path = `/networks/${encodeURIComponent(ref)}`;
+  return isOfSwarm((await requestJson(engine, { path })).json);
+}
+
+/** Removes unused local networks. The engine's own `POST /networks/prune` would also remove those of a Docker Swarm. */
+async function pruneLocalNetworks(engine: Upstream, call: Call): Promise<unknown> {
+  const all = await optionalJson(engine, { path: '/networks' });
+  if (all === undefined) return undefined;
+  if (!asList(all).some(isOfSwarm)) return optionalJson(engine, { method: 'POST', path: call.url });
+  const { filters, untilMs } = readPruneFilters(call);
+  const deleted: unknown[] = [];
+  for (const { Id, Name, Created, Labels, ConfigOnly } of localNetworks(all).map(asObject)) {
+    const labels = asObject(Labels) as Readonly<Record<string, string>>;
+    if (ConfigOnly === true || PREDEFINED_NETWORKS.has(String(Name))) continue;
+    if (!isSelectedForPrune(labels, Date.parse(String(Created)), filters, untilMs)) continue;
+    // The engine refuses if the network is in use.
+    const { status } = await requestJson(engine, { method: 'DELETE', path: `/networks/${Id}` });
+    if (status < 300) deleted.push(Name);
+  }
+  return { NetworksDeleted: deleted };
 }
 
 async function swarmNetworkFirst(
