@@ -13,18 +13,15 @@ import { withMemberNames } from './member-names.js';
 
 export const LABELS_MAX = 1024;
 
-export const text = z
-  .string()
-  .nullish()
-  .transform((value) => value ?? '');
-export const flag = z
-  .boolean()
-  .nullish()
-  .transform((value) => value ?? false);
+const withDefault = <Value, Default>(schema: z.ZodType<Value>, fallback: Default) =>
+  schema.nullish().transform((value): Value | Default => value ?? fallback);
+
+export const text = withDefault(z.string(), '');
+export const flag = withDefault(z.boolean(), false);
 /** An integer. May exceed 2^53, as durations of years in nanoseconds do. */
 export const whole = z.number().refine(Number.isInteger, 'expected a whole number');
 export const count = whole.refine((value) => value >= 0, 'expected no negative number');
-export const optionalCount = count.nullish().transform((value) => value ?? undefined);
+export const optionalCount = withDefault(count, undefined);
 export const labels = z
   .record(z.string(), z.string())
   .refine((value) => Object.keys(value).length <= LABELS_MAX, `at most ${LABELS_MAX} entries`)
@@ -83,12 +80,9 @@ export const optionalText = text.transform(goText);
 export const trueOrAbsent = flag.transform(goFlag);
 
 /** `false` differs from absence: a pointer in Go. */
-export const optionalFlag = z
-  .boolean()
-  .nullish()
-  .transform((value) => value ?? undefined);
+export const optionalFlag = withDefault(z.boolean(), undefined);
 /** `0` differs from absence. */
-export const optionalWhole = whole.nullish().transform((value) => value ?? undefined);
+export const optionalWhole = withDefault(whole, undefined);
 export const nonZero = optionalWhole.transform((value) => (value === 0 ? undefined : value));
 const NS_PER_MS = 1_000_000;
 const toMs = (ns: number | undefined) => (ns === undefined ? undefined : ns / NS_PER_MS);
