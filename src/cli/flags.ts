@@ -9,8 +9,6 @@ import { chooseAddress } from './client/address.js';
 import { AgentClient } from './client/agent-client.js';
 import { usage } from './error.js';
 
-export { SOCKET_FLAG } from './command-tree.js';
-
 export const REGISTRY_AUTH_FLAG = [
   '--with-registry-auth',
   "send the credentials of 'docker login' to the nodes",

@@ -1,8 +1,9 @@
 import { type Command, Option } from 'commander';
 import { printable } from '../../base/printable.js';
 import type { AgentClient } from '../client/agent-client.js';
+import { SOCKET_FLAG } from '../command-tree.js';
 import { usage } from '../error.js';
-import { SOCKET_FLAG, type SocketFlags } from '../flags.js';
+import type { SocketFlags } from '../flags.js';
 import { printJson } from '../output.js';
 import { Template } from '../template/execute.js';
 import { HEADER_FUNCTIONS } from '../template/functions.js';

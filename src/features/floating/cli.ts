@@ -2,7 +2,7 @@ import { canonicalAddress } from '../../base/ip-address.js';
 import { printable } from '../../base/printable.js';
 import type { ShoalCommand } from '../../cli/command-tree.js';
 import { usage } from '../../cli/error.js';
-import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../cli/flags.js';
+import { clientOf, type SocketFlags } from '../../cli/flags.js';
 import { formatTable, printJson } from '../../cli/output.js';
 import { type AddressOverview, listWords } from '../../tools/health/problems/index.js';
 import { readOverview } from '../../tools/health/status/read-overview.js';
@@ -46,7 +46,6 @@ export function addAddressCommands(program: ShoalCommand): void {
     .argument('[address]', 'list only this address, or those of this service')
     .option('-q, --quiet', 'print only the names of the holders')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .notes(`The label shoal.address gives a service a floating address. A node under FINISHING has handed
 the address over, and still carries its open connections. A worker lists only itself as a standby.`)
     .examples(
@@ -54,7 +53,7 @@ the address over, and still carries its open connections. A worker lists only it
       'shoal address ls',
       'shoal address ls --quiet 192.0.2.10',
     )
-    .action(async (wanted: string | undefined, flags: SocketFlags<'quiet' | 'json'>) => {
+    .agentAction(async (wanted: string | undefined, flags: SocketFlags<'quiet' | 'json'>) => {
       const { addresses: all = [], state, problems } = await readOverview(clientOf(flags));
       if (state !== 'active')
         throw usage(

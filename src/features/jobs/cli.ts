@@ -1,8 +1,8 @@
 import type { Command } from 'commander';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
-import { resolveCommand } from '../../cli/command-tree.js';
+import { resolveCommand, SOCKET_FLAG } from '../../cli/command-tree.js';
 import { specError } from '../../cli/error.js';
-import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../cli/flags.js';
+import { clientOf, type SocketFlags } from '../../cli/flags.js';
 import { allComplete, lastError, poll, waitingFor } from '../../cli/stack/wait.js';
 
 async function run(name: string, flags: SocketFlags<'detach' | 'quiet'>): Promise<void> {

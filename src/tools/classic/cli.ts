@@ -4,13 +4,7 @@ import { parseHostPort } from '../../base/host-port.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import type { ShoalCommand } from '../../cli/command-tree.js';
 import { CliError, usage } from '../../cli/error.js';
-import {
-  addOptions,
-  clientOf,
-  type FlagValues,
-  SOCKET_FLAG,
-  type SocketFlags,
-} from '../../cli/flags.js';
+import { addOptions, clientOf, type FlagValues, type SocketFlags } from '../../cli/flags.js';
 
 const TOKEN_BYTES = 16;
 const MANAGE_PORT = 3376;
@@ -23,7 +17,6 @@ const MANAGE_FLAGS = [
   ['--tlscacert <file>', "CA that issues client certificates (default: the swarm's CA)"],
   ['--tlscert <file>', "server certificate (default: issued by the swarm's CA)"],
   ['--tlskey <file>', 'private key of --tlscert'],
-  SOCKET_FLAG,
 ] as const;
 
 export const isDiscovery = (text: string): boolean => text.includes('://');
@@ -99,8 +92,7 @@ export function addClassicCommands(swarm: ShoalCommand): void {
     .command('list')
     .argument('<discovery>', 'token://TOKEN')
     .description('List the nodes of a node group (classic Swarm)')
-    .option(...SOCKET_FLAG)
-    .action(list);
+    .agentAction(list);
   addOptions(swarm.command('manage'), MANAGE_FLAGS)
     .argument('[discovery]', 'token://TOKEN to include only the nodes of this group', '')
     .description(
@@ -112,5 +104,5 @@ export function addClassicCommands(swarm: ShoalCommand): void {
       'shoal swarm manage --strategy binpack token://TOKEN',
       'shoal swarm manage --no-tls -H tcp://127.0.0.1:3376',
     )
-    .action(manage);
+    .agentAction(manage);
 }

@@ -2,7 +2,7 @@ import { printable } from '../../base/printable.js';
 import type { AgentClient } from '../../cli/client/agent-client.js';
 import type { ShoalCommand } from '../../cli/command-tree.js';
 import { refusedWith, usage } from '../../cli/error.js';
-import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../cli/flags.js';
+import { clientOf, type SocketFlags } from '../../cli/flags.js';
 import { formatTable, printJson } from '../../cli/output.js';
 import type { FaultList, FaultRequest, ListedFault } from './wire/messages.js';
 
@@ -134,22 +134,19 @@ export function addFaultCommands(program: ShoalCommand): void {
     )
     .option('--one-way', 'affect only packets from the first side to the second')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .addHelpText('after', ADD_HELP)
-    .action(add);
+    .agentAction(add);
   fault
     .command('ls')
     .description('List the faults of all nodes')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .examples('shoal fault ls')
-    .action(list);
+    .agentAction(list);
   fault
     .command('rm')
     .description('End faults early; works on any node, also through a partition')
     .argument('[id...]')
     .option('--all', 'end all faults')
-    .option(...SOCKET_FLAG)
     .examples('shoal fault rm 5c1e09ab', 'shoal fault rm --all')
-    .action(remove);
+    .agentAction(remove);
 }

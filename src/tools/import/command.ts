@@ -1,5 +1,5 @@
 import type { ShoalCommand } from '../../cli/command-tree.js';
-import { collect, REGISTRY_AUTH_FLAG, SOCKET_FLAG } from '../../cli/flags.js';
+import { collect, REGISTRY_AUTH_FLAG } from '../../cli/flags.js';
 
 export function addImportCommand(program: ShoalCommand): void {
   program
@@ -25,11 +25,10 @@ export function addImportCommand(program: ShoalCommand): void {
     )
     .option('--wait-timeout <seconds>', 'timeout for each step of a cutover', '300')
     .option(...REGISTRY_AUTH_FLAG)
-    .option(...SOCKET_FLAG)
     .examples(
       'shoal import --dry-run',
       'shoal import --secrets ./secrets     # changes nothing in Docker',
       'shoal import --cutover db web',
     )
-    .action(async (flags) => (await import('./import.js')).runImport(flags));
+    .agentAction(async (flags) => (await import('./import.js')).runImport(flags));
 }

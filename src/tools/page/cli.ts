@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { formatHostPort, parseHostPort } from '../../base/host-port.js';
 import type { ShoalCommand } from '../../cli/command-tree.js';
 import { toolFailed, usage } from '../../cli/error.js';
-import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../cli/flags.js';
+import { clientOf, type SocketFlags } from '../../cli/flags.js';
 
 const CONNECTIONS_MAX = 64;
 const TIMEOUT_MS = 15_000;
@@ -53,7 +53,6 @@ export function addUiCommand(program: ShoalCommand): void {
     .description("Serve the status page to a browser, through the agent's socket")
     .option('--listen <address>', 'PORT or ADDRESS:PORT; port 0 is a free one', '127.0.0.1:0')
     .option('--node <name>', 'show the page of another node; needs the socket of a manager')
-    .option(...SOCKET_FLAG)
     .examples('shoal ui', 'shoal ui --node edge7', 'shoal -H ssh://root@manager1 ui --listen 8000')
-    .action(serve);
+    .agentAction(serve);
 }

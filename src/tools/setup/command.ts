@@ -1,5 +1,5 @@
-import type { ShoalCommand } from '../../cli/command-tree.js';
-import { collect, SOCKET_FLAG } from '../../cli/flags.js';
+import { type ShoalCommand, SOCKET_FLAG } from '../../cli/command-tree.js';
+import { collect } from '../../cli/flags.js';
 
 function withCommonFlags(command: ShoalCommand): ShoalCommand {
   return command

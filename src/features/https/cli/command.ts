@@ -4,7 +4,7 @@ import { printable } from '../../../base/printable.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { unfinished, usage } from '../../../cli/error.js';
-import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
+import { clientOf, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { formatUtc } from '../../../model/cron.js';
 import type { AccountRotation, CertificateStatus } from '../core/certificate-status.js';
@@ -115,9 +115,8 @@ export function addHttpsCommands(program: ShoalCommand): void {
     .alias('list')
     .description('List the certificates of host names')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .examples('shoal https ls')
-    .action(async (flags: HttpsFlags) => {
+    .agentAction(async (flags: HttpsFlags) => {
       const all = await list(clientOf(flags));
       if (flags.json) printJson(all);
       else console.log(formatCertificates(all, Date.now()));
@@ -127,19 +126,17 @@ export function addHttpsCommands(program: ShoalCommand): void {
     .argument('<name>')
     .description('Order a new certificate for a host name now')
     .option('-d, --detach', 'do not wait for the certificate')
-    .option(...SOCKET_FLAG)
     .notes(`The leader renews certificates by itself. This command ends its wait after a failure, and replaces
 a valid certificate and its key. Rate limits still apply.`)
     .examples('shoal https renew shop.example.org')
-    .action(renew);
+    .agentAction(renew);
   https
     .command('rotate')
     .description(
       "Replace the issuer's account and all ordered certificates, after a loss of their keys",
     )
-    .option(...SOCKET_FLAG)
     .examples('shoal https rotate')
-    .action(async (flags: HttpsFlags) => {
+    .agentAction(async (flags: HttpsFlags) => {
       const answer = await clientOf(flags).call('POST', '/shoal/v1/certificates/rotate');
       console.log(describeRotation(answer));
     });

@@ -1,6 +1,6 @@
 import { type AgentClient, ignoreNotFound } from '../../../cli/client/agent-client.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
+import { clientOf, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { listWords } from '../../../tools/health/problems/core/words.js';
 import type { RouteStatus } from '../wire/route-status.js';
@@ -62,13 +62,12 @@ export function addRoutesCommand(https: ShoalCommand): void {
     .command('routes')
     .description('List the host names with their services, and whether they are served')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .notes('The label shoal.http.host routes a name to a service.')
     .examples(
       'shoal service update --label-add shoal.http.host=shop.example.org web',
       'shoal https routes',
     )
-    .action(async (flags: SocketFlags<'json'>) => {
+    .agentAction(async (flags: SocketFlags<'json'>) => {
       const routes = await fetchRoutes(clientOf(flags));
       if (flags.json) printJson(routes);
       else console.log(formatRoutes(routes));

@@ -1,6 +1,6 @@
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { readPlatform } from '../../../cli/compose/build.js';
-import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
+import { clientOf, type SocketFlags } from '../../../cli/flags.js';
 import { platformOf } from '../../../cli/local-engine.js';
 import { shortImageName } from '../../../model/image-name.js';
 import { formatBuiltImage } from '../../../model/images.js';
@@ -37,7 +37,6 @@ export function addImageCommands(program: ShoalCommand): void {
     .description('Send a local image to the swarm, and print the name by which services use it')
     .option('--platform <os/arch>', 'platform to send, if the image has several')
     .option('-q, --quiet', 'suppress progress output')
-    .option(...SOCKET_FLAG)
     .notes(
       'Only layers that the manager lacks are sent. The printed name stands for exactly this content.',
     )
@@ -45,5 +44,5 @@ export function addImageCommands(program: ShoalCommand): void {
       'shoal service create --name web "$(shoal image push my-app:1)"',
       'shoal service update --image "$(shoal image push my-app:2)" web',
     )
-    .action(push);
+    .agentAction(push);
 }

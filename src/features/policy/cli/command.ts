@@ -2,7 +2,7 @@ import { printable } from '../../../base/printable.js';
 import { isNotFound, refusalStatus } from '../../../cli/client/agent-client.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { EXIT_FAILURE, EXIT_OK, usage } from '../../../cli/error.js';
-import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
+import { clientOf, type SocketFlags } from '../../../cli/flags.js';
 import { printJson } from '../../../cli/output.js';
 import type { CheckAnswer } from '../index.js';
 import { addSuggestCommand } from './suggest.js';
@@ -30,14 +30,13 @@ function addCheckCommand(policy: ShoalCommand): void {
     .argument('<source>', 'a service, or container:NAME')
     .argument('<destination>', 'a service, container:NAME, an outside address or host, with :PORT')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .notes('No packet is sent. Exits with 1 if the flow passes on no network.')
     .examples(
       'shoal policy check shop_web shop_db:5432',
       'shoal policy check container:debug dns:53/udp',
       'shoal policy check shop_api 192.0.2.7:443',
     )
-    .action(async (from: string, to: string, flags: SocketFlags<'json'>) => {
+    .agentAction(async (from: string, to: string, flags: SocketFlags<'json'>) => {
       const path = `/shoal/v1/policy/check?${new URLSearchParams({ from, to })}` as const;
       const answer = await clientOf(flags).call('GET', path).catch(asUsage);
       if (flags.json) printJson(answer);

@@ -8,7 +8,7 @@ import { Budget } from '../../../cli/compose/budget.js';
 import { isTree } from '../../../cli/compose/merge.js';
 import { readYamlFile } from '../../../cli/compose/yaml-file.js';
 import { refusedWith, usage } from '../../../cli/error.js';
-import { clientOf, collect, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
+import { clientOf, collect, type SocketFlags } from '../../../cli/flags.js';
 import { formatAge } from '../../../cli/terminal/units.js';
 import { withRouteNetworks } from '../../../model/route-networks.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
@@ -214,10 +214,9 @@ export function addSuggestCommand(policy: ShoalCommand): void {
     .option('--since <duration>', 'use only the flows of this time, up to 1h (default: 1h)')
     .option('--audit', 'only report what enforce would deny, in services that enforce nothing yet')
     .option('--denied', 'allow also the flows that were denied')
-    .option(...SOCKET_FLAG)
     .examples(
       'shoal policy suggest --stack shop -c shop.yml > policy.yml',
       'shoal policy suggest --stack shop --audit --since 10m',
     )
-    .action(suggest);
+    .agentAction(suggest);
 }

@@ -2,7 +2,7 @@ import { type Command, Option } from 'commander';
 import { printable } from '../../../base/printable.js';
 import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
+import { clientOf } from '../../../cli/flags.js';
 import { findNode } from '../../../cli/node-reference.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { VOLUME_RUNTIMES } from '../../../model/data-values.js';
@@ -52,9 +52,8 @@ export function addVolumeCommands(program: ShoalCommand): void {
     volume
       .command(syntax)
       .description(description)
-      .option(...SOCKET_FLAG)
       .examples(...examples)
-      .action(async function (this: Command) {
+      .agentAction(async function (this: Command) {
         const client = clientOf(this.opts());
         const all = await survey(client);
         await action(client, all, this.processedArgs as Operands, this.opts() as Flags);

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { builtProgram } from '../../../base/io/package-root.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { toolFailed } from '../../../cli/error.js';
-import { collect, SOCKET_FLAG } from '../../../cli/flags.js';
+import { collect } from '../../../cli/flags.js';
 import { runForeground } from '../../../cli/foreground.js';
 import { BENCH_NAMES, BENCHES, PORT_DEFAULT } from '../core/metrics.js';
 
@@ -87,12 +87,11 @@ function addSwarmBenches(parent: ShoalCommand): void {
       .option('--html <file>', 'write a page with plots')
       .option('--compare <file>', 'compare with the JSON of an earlier run')
       .option('--expect <conditions>', 'exit with 1 unless every row meets them', collect)
-      .option(...SOCKET_FLAG)
       .notes(['Metrics:', ...list].join('\n'))
       .examples(
         `shoal bench ${name} --html ${name}.html`,
         `shoal bench ${name} --expect "${expect}"`,
       )
-      .action(async (flags) => (await import('./run.js')).runSwarmBench(name, flags));
+      .agentAction(async (flags) => (await import('./run.js')).runSwarmBench(name, flags));
   }
 }

@@ -1,5 +1,5 @@
 import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { collect, SOCKET_FLAG } from '../../../cli/flags.js';
+import { collect } from '../../../cli/flags.js';
 
 const HELP = `
 Run it on a manager, with allow-faults set on the nodes. The exit code is 1 if an assertion fails.
@@ -39,7 +39,6 @@ export function addGamedayCommand(program: ShoalCommand): void {
     .option('--html <file>', 'write a report with plots')
     .option('--markdown <file>', 'write a report in Markdown')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .addHelpText('after', HELP)
-    .action(async (names, flags) => (await import('./gameday.js')).runGameday(names, flags));
+    .agentAction(async (names, flags) => (await import('./gameday.js')).runGameday(names, flags));
 }

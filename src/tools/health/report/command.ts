@@ -17,7 +17,6 @@ import {
   checkWritable,
   type FlagValues,
   parseDurationFlag,
-  SOCKET_FLAG,
 } from '../../../cli/flags.js';
 import { write } from '../../../cli/standard-streams.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
@@ -28,7 +27,6 @@ import { type Gathered, gatherReport } from './gather.js';
 const REPORT_FLAGS = [
   ['--out <file>', "file to create, or '-' (default: shoal-report-TIME.tar.gz)"],
   ['--timeout <duration>', 'time after which the report is written as it is', '1m'],
-  SOCKET_FLAG,
 ] as const;
 type ReportFlags = FlagValues<typeof REPORT_FLAGS>;
 
@@ -125,5 +123,5 @@ export function addReportCommand(program: ShoalCommand): void {
     .description('Write an archive for a bug report, from all nodes and without secrets')
     .notes(CONTENTS)
     .examples('shoal report', 'shoal report --out outage.tar.gz --timeout 5m')
-    .action(report);
+    .agentAction(report);
 }

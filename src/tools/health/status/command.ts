@@ -5,7 +5,7 @@ import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, unfinished, usage } from '../../../cli/error.js';
-import { clientOf, parseDurationFlag, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
+import { clientOf, parseDurationFlag, type SocketFlags } from '../../../cli/flags.js';
 import { formatValue, printJson } from '../../../cli/output.js';
 import { describeTerminal, paint } from '../../../cli/terminal/lines.js';
 import {
@@ -170,7 +170,6 @@ export function addStatusCommand(program: ShoalCommand): void {
     .option('--wait', 'wait until it is, and all services have converged')
     .option('--timeout <duration>', `time limit of --wait (default: ${TIMEOUT_DEFAULT})`)
     .option('--ignore-warnings', 'let only failures count for --check and --wait')
-    .option(...SOCKET_FLAG)
     .notes(`A manager answers for the whole swarm, any other node for itself.
 Without a terminal the output is the tree, with exact numbers and ids.`)
     .examples(
@@ -179,5 +178,5 @@ Without a terminal the output is the tree, with exact numbers and ids.`)
       'shoal status --check --brief',
       'shoal status --wait --timeout 2m',
     )
-    .action(async (flags) => ((await showStatus(flags)) ? EXIT_OK : EXIT_FAILURE));
+    .agentAction(async (flags) => ((await showStatus(flags)) ? EXIT_OK : EXIT_FAILURE));
 }

@@ -3,7 +3,7 @@ import { Argument, type Command, Option } from 'commander';
 import type { PortItem } from '../../../api/index.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { CliError, EXIT_OK, refusedWith } from '../../../cli/error.js';
-import { clientOf, parseDurationFlag, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
+import { clientOf, parseDurationFlag, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { FullScreen } from '../../../cli/terminal/full-screen.js';
 import { describeTerminal, paint } from '../../../cli/terminal/lines.js';
@@ -150,7 +150,6 @@ export function addTopCommand(program: ShoalCommand): void {
     .addOption(sortOption().default('cpu'))
     .option('--once', 'print one sample, as without a terminal')
     .option('--json', 'print one sample as JSON')
-    .option(...SOCKET_FLAG)
     .notes(`Keys: 1 to 4 or Tab switch the table; c, m, f, e, b and n sort it, r reverses it; q quits.
 Flows are those of published ports, not those to VIPs.
 The CPU of a task is in % of a core, that of a node in % of all.`)
@@ -160,14 +159,13 @@ The CPU of a task is in % of a core, that of a node in % of all.`)
       'shoal top requests --once',
       'shoal top services',
     )
-    .action(top)
+    .agentAction(top)
     .command('services')
     .description("List this node's published ports with their totals and addresses")
     .option('--once', 'print one sample of the load and requests of all services instead')
     .addOption(intervalOption().implies({ once: true }))
     .addOption(sortOption().implies({ once: true }))
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .examples('shoal top services', 'shoal top services --once')
-    .action(topServices);
+    .agentAction(topServices);
 }

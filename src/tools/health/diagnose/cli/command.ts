@@ -1,6 +1,6 @@
 import { Option } from 'commander';
 import type { ShoalCommand } from '../../../../cli/command-tree.js';
-import { collect, SOCKET_FLAG } from '../../../../cli/flags.js';
+import { collect } from '../../../../cli/flags.js';
 
 const NODES_FLAG = [
   '--nodes <list>',
@@ -18,9 +18,8 @@ export function addDiagnoseCommands(program: ShoalCommand): void {
     .option('--config <file>', "the agent's configuration file, if no agent runs")
     .option('--data-dir <path>', "the agent's data folder, if no agent runs")
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .examples('shoal doctor', 'shoal doctor --nodes node1,node4 --json')
-    .action(async (flags) => (await import('./doctor.js')).doctor(flags));
+    .agentAction(async (flags) => (await import('./doctor.js')).doctor(flags));
   program
     .command('trace')
     .description('Follow one TCP connection to a service through name, VIP, node and task')
@@ -36,9 +35,8 @@ export function addDiagnoseCommands(program: ShoalCommand): void {
     )
     .option('--http <path>', 'also send an HTTP GET request')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .examples('shoal trace web --from node2', 'shoal trace web:8080 --published --http /health')
-    .action(async (service, flags) => (await import('./trace.js')).trace(service, flags));
+    .agentAction(async (service, flags) => (await import('./trace.js')).trace(service, flags));
   program
     .command('capture')
     .description("Write a network's packets on all nodes to a pcapng file, with names")
@@ -54,10 +52,9 @@ export function addDiagnoseCommands(program: ShoalCommand): void {
     .option('--count <n>', 'stop after this many packets')
     .option('--max-size <size>', 'stop at this size', '1g')
     .option('--snap-length <bytes>', 'keep only the start of each packet')
-    .option(...SOCKET_FLAG)
     .examples(
       'shoal capture --network mesh --for 10s -w mesh.pcapng',
       "shoal capture --network mesh --filter 'tcp port 80' -w - | tshark -N n -r -",
     )
-    .action(async (flags) => (await import('./capture.js')).capture(flags));
+    .agentAction(async (flags) => (await import('./capture.js')).capture(flags));
 }
