@@ -2,11 +2,12 @@ import { crc32 } from 'node:zlib';
 import type { Prng } from '../../../src/base/prng.js';
 import type { RaftRestart, SnapshotMeta } from '../../../src/control/raft/core/types.js';
 import type { StorageWrite } from '../../../src/control/raft/io/storage/storage.js';
-import { decodeHardState, encodeHardState } from '../../../src/control/raft/wire/entry.js';
 import {
   decodeEntries,
+  decodeHardState,
   decodeSnapshotMeta,
   encodeEntries,
+  encodeHardState,
   encodeSnapshotMeta,
 } from '../../control/raft/wire/codecs.js';
 import type { Coverage } from './coverage.js';

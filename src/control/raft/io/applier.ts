@@ -62,7 +62,6 @@ export class Applier {
   #members: Membership;
   #bytes = 0;
   #busy = false;
-  #restoring = false;
   #stopped = false;
 
   constructor(config: ApplierConfig) {
@@ -89,7 +88,7 @@ export class Applier {
 
   /** A snapshot is waiting to be restored, or being restored. */
   get restoring(): boolean {
-    return this.#restoring || this.#work.some(({ kind }) => kind === 'restore');
+    return this.#work.some(({ kind }) => kind === 'restore');
   }
 
   /** Bytes of entries applied since the start. */
@@ -135,9 +134,7 @@ export class Applier {
     const untilMs = nowMs() + SLICE_MS;
     for (let work = this.#work[0]; work !== undefined; work = this.#work[0]) {
       if (work.kind === 'restore') {
-        this.#work.shift();
         this.#busy = true;
-        this.#restoring = true;
         void this.#restore(work.meta);
         return;
       }
@@ -200,7 +197,7 @@ export class Applier {
         this.#config.onRestored(meta);
       }
       this.#busy = false;
-      this.#restoring = false;
+      this.#work.shift();
       this.#report();
       this.#run();
     } catch (error) {

@@ -32,8 +32,8 @@ export interface RaftEffects {
 export class RaftLoop {
   readonly #core: Core<RaftInput, RaftReady>;
   readonly #effects: RaftEffects;
-  #inputs: RaftInput[] = [];
-  #durable: RaftPersist[] = [];
+  readonly #inputs: RaftInput[] = [];
+  readonly #durable: RaftPersist[] = [];
   #scheduled = false;
   #running = false;
   #stopped = false;
@@ -81,8 +81,8 @@ export class RaftLoop {
     this.#stopped = true;
     clearTimeout(this.#timer);
     clearTimeout(this.#flushTimer);
-    this.#inputs = [];
-    this.#durable = [];
+    this.#inputs.length = 0;
+    this.#durable.length = 0;
   }
 
   #turn(): void {
@@ -106,15 +106,12 @@ export class RaftLoop {
 
   #stepAll(): void {
     const now = nowMs();
-    const durable = this.#durable;
-    this.#durable = [];
+    const durable = this.#durable.splice(0);
     const last = durable.at(-1);
     if (last !== undefined) this.#core.step({ kind: 'persisted', persistId: last.persistId }, now);
     for (const { messages } of durable) this.#effects.send(messages);
     this.#effects.beforeStep();
-    const inputs = this.#inputs;
-    this.#inputs = [];
-    for (const input of inputs) this.#core.step(input, now);
+    for (const input of this.#inputs.splice(0)) this.#core.step(input, now);
     if ((this.#core.nextDeadlineMs() ?? Number.POSITIVE_INFINITY) <= now)
       this.#core.step({ kind: 'timeout' }, now);
     const ready = this.#core.takeReady();

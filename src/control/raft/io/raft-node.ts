@@ -1,8 +1,11 @@
 import { randomInt } from 'node:crypto';
 import type { Duplex } from 'node:stream';
 import { setTimeout as pause } from 'node:timers/promises';
+import { withoutUndefined } from '../../../base/collections.js';
+import { Emitter } from '../../../base/emitter.js';
 import { toError } from '../../../base/error.js';
 import { nowMs } from '../../../base/io/driver.js';
+import { waitUntil } from '../../../base/io/wait-until.js';
 import { Prng } from '../../../base/prng.js';
 import { raftConfig } from '../core/config.js';
 import { closedError, RaftError, refusalError, timeoutError } from '../core/errors.js';
@@ -55,7 +58,8 @@ export class RaftNode {
   readonly #ticker = new Ticker((lateMs) => this.#tick(lateMs));
   /** Callbacks of the snapshot receiver: called once the received snapshot is stored and applied, or was ignored. */
   readonly #snapshotWaiters: (() => void)[] = [];
-  readonly #listeners = new Set<(status: RaftStatus) => void>();
+  readonly #statusChanged = new Emitter<[RaftStatus]>();
+  readonly onStatus = this.#statusChanged.on;
   #status: RaftStatus;
   #outcomeTimer: NodeJS.Timeout | undefined;
   #stalls = 0;
@@ -79,12 +83,7 @@ export class RaftNode {
     this.#config = config;
     const { id, storage, machine, log, electionTimeoutMs, heartbeatMs } = config;
     const seed = randomInt(2 ** 47);
-    const raft = raftConfig({
-      id,
-      seed,
-      ...(electionTimeoutMs !== undefined && { electionTimeoutMs }),
-      ...(heartbeatMs !== undefined && { heartbeatMs }),
-    });
+    const raft = raftConfig({ id, seed, ...withoutUndefined({ electionTimeoutMs, heartbeatMs }) });
     this.#electionTimeoutMs = raft.electionTimeoutMs;
     this.#core = new Raft(raft, storage.restart, nowMs());
     this.#status = this.#core.status();
@@ -186,17 +185,7 @@ export class RaftNode {
    */
   propose(data: Uint8Array): Promise<unknown> {
     if (this.#state !== 'open') return Promise.reject(closedError());
-    if (data.length > PROPOSAL_BYTES_MAX)
-      return Promise.reject(
-        new RaftError(
-          {
-            code: 'RAFT_TOO_LARGE',
-            sizeBytes: data.length,
-            sizeBytesMax: PROPOSAL_BYTES_MAX,
-          },
-          `a change of ${data.length} bytes exceeds the limit of ${PROPOSAL_BYTES_MAX} bytes`,
-        ),
-      );
+    if (data.length > PROPOSAL_BYTES_MAX) return Promise.reject(tooLarge(data.length));
     if (this.#status.role !== 'leader') return Promise.reject(this.#notLeader());
     return this.#proposals.add(data.length, (token) =>
       this.#loop.input({ kind: 'propose', token, data }),
@@ -270,12 +259,10 @@ export class RaftNode {
       (m) => m.voter && m.id !== id && (to === undefined || m.id === to),
     );
     if (!hasTarget) throw refusalError('members_invalid', 0);
-    const done = await this.#waitForStatus(
-      timeoutMs,
-      ({ leader }) => leader !== 0 && leader !== id,
-      () => this.#loop.input({ kind: 'transfer', ...(to === undefined ? {} : { to }) }),
-    );
-    if (!done) throw timeoutError('leadership transfer', timeoutMs);
+    this.#loop.input({ kind: 'transfer', ...withoutUndefined({ to }) });
+    const isDone = () => this.#status.leader !== 0 && this.#status.leader !== id;
+    if (!(await waitUntil(isDone, this.onStatus, timeoutMs)))
+      throw timeoutError('leadership transfer', timeoutMs);
   }
 
   /** The latest status passed to `onStatus`; cheaper than `status`. */
@@ -307,12 +294,6 @@ export class RaftNode {
       ignored: { ...this.#core.drops },
       stalls: this.#stalls,
     };
-  }
-
-  /** Calls `listener` on each change. @returns Removes the listener. */
-  onStatus(listener: (status: RaftStatus) => void): () => void {
-    this.#listeners.add(listener);
-    return () => this.#listeners.delete(listener);
   }
 
   /** Takes over an incoming, authenticated connection. @param from Id in the peer's certificate. */
@@ -356,7 +337,7 @@ export class RaftNode {
       if (this.#status.role === 'leader' && hasConnectedVoter)
         await this.transferLeadership(undefined, CLOSE_TRANSFER_MS_MAX).catch(() => {});
       // Pending proposals are settled by what the next leader commits.
-      if (this.#status.leader !== 0 && this.#proposals.count > 0)
+      if (this.#status.leader !== 0)
         while (this.#proposals.count > 0 && nowMs() < untilMs) await pause(5);
     }
     this.#halt(true);
@@ -392,7 +373,7 @@ export class RaftNode {
     this.#status = status;
     if (status.members !== before.members) this.#onMembers();
     if (status.leader !== before.leader || status.term !== before.term) this.#onLeader(before);
-    for (const listener of [...this.#listeners]) listener(status);
+    this.#statusChanged.emit(status);
   }
 
   #onLeader(before: RaftStatus): void {
@@ -459,27 +440,6 @@ export class RaftNode {
     if (stalledMs > STALL_TRANSFER_MS) this.#loop.input({ kind: 'transfer' });
   }
 
-  /** @param start Called once the status is watched. @returns False on a timeout. */
-  #waitForStatus(
-    timeoutMs: number,
-    condition: (status: RaftStatus) => boolean,
-    start: () => void,
-  ): Promise<boolean> {
-    return new Promise((resolve) => {
-      const settle = (met: boolean) => {
-        clearTimeout(timer);
-        this.#listeners.delete(listener);
-        resolve(met);
-      };
-      const listener = (status: RaftStatus) => {
-        if (condition(status)) settle(true);
-      };
-      const timer = setTimeout(() => settle(false), timeoutMs);
-      this.#listeners.add(listener);
-      start();
-    });
-  }
-
   #notLeader(): RaftError {
     return refusalError('not_leader', this.#status.leader);
   }
@@ -510,6 +470,12 @@ export class RaftNode {
     this.#config.onFatal(toError(error));
   }
 }
+
+const tooLarge = (sizeBytes: number) =>
+  new RaftError(
+    { code: 'RAFT_TOO_LARGE', sizeBytes, sizeBytesMax: PROPOSAL_BYTES_MAX },
+    `a change of ${sizeBytes} bytes exceeds the limit of ${PROPOSAL_BYTES_MAX} bytes`,
+  );
 
 function isRetryable(error: unknown): boolean {
   if (!(error instanceof RaftError)) return false;

@@ -93,11 +93,10 @@ export class Snapshotter {
   }
 
   #start(): Promise<SnapshotMeta> {
-    const running = this.#save().finally(() => {
+    this.#running = this.#save().finally(() => {
       this.#running = undefined;
     });
-    this.#running = running;
-    return running;
+    return this.#running;
   }
 
   async #save(): Promise<SnapshotMeta> {

@@ -1,6 +1,8 @@
 import { assert } from '../../../base/assert.js';
-import { ByteReader, ByteWriter } from '../../../base/bytes.js';
-import { readMembers, writeMembers } from './members.js';
+import type { ByteReader, ByteWriter } from '../../../base/bytes.js';
+import type { ByteCodec } from '../../../base/codec.js';
+import { codec } from '../../../base/codec.js';
+import { MEMBERSHIP } from './members.js';
 import type { EntryKind, HardState, LogEntry, RaftId, SnapshotMeta } from './records.js';
 
 /**
@@ -8,8 +10,6 @@ import type { EntryKind, HardState, LogEntry, RaftId, SnapshotMeta } from './rec
  *
  *   entries     n count; if it is not 0: n first index, then for each entry
  *               u8 kind, n term minus previous term (first entry: the term), n length, data
- *   hard state  n term, u48 vote, n commit index
- *   snapshot    n index, n term, members
  *
  * Version and checksum belong to the enclosing message or file.
  */
@@ -26,23 +26,19 @@ const KIND_OF: readonly EntryKind[] = ['noop', 'command', 'members'];
 /** Kind, and two varints of maximum length for term and data length. */
 const ENTRY_HEADER_BYTES = 17;
 
-export function encodeHardState(state: HardState): Uint8Array {
-  const writer = new ByteWriter(24);
-  writer.varint(state.term);
-  writer.u48(state.vote);
-  writer.varint(state.commitIndex);
-  return writer.finish();
-}
+export const HARD_STATE = codec.struct<HardState>({
+  term: codec.varint(),
+  vote: codec.u48 as ByteCodec<RaftId | 0>,
+  commitIndex: codec.varint(),
+});
 
-export function decodeHardState(bytes: Uint8Array): HardState | undefined {
-  const reader = new ByteReader(bytes);
-  const state = {
-    term: reader.varint(),
-    vote: reader.u48() as RaftId | 0,
-    commitIndex: reader.varint(),
-  };
-  return reader.done ? state : undefined;
-}
+export const SNAPSHOT_META = codec.struct<SnapshotMeta>({
+  index: codec.varint(),
+  term: codec.varint(),
+  members: MEMBERSHIP,
+});
+
+export const ENTRIES = codec.define(writeEntries, readEntries);
 
 /** Upper bound of what `writeEntries` writes. */
 export function entriesBytes(entries: readonly LogEntry[]): number {
@@ -52,7 +48,7 @@ export function entriesBytes(entries: readonly LogEntry[]): number {
 }
 
 /** @param entries Contiguous, with non-decreasing terms. */
-export function writeEntries(writer: ByteWriter, entries: readonly LogEntry[]): void {
+function writeEntries(writer: ByteWriter, entries: readonly LogEntry[]): void {
   assert(entries.length <= ENTRIES_MAX, 'at most ENTRIES_MAX entries');
   writer.varint(entries.length);
   const first = entries[0];
@@ -75,7 +71,7 @@ export function writeEntries(writer: ByteWriter, entries: readonly LogEntry[]): 
 }
 
 /** The `data` of the entries are views of the reader's bytes. */
-export function readEntries(reader: ByteReader): LogEntry[] {
+function readEntries(reader: ByteReader): readonly LogEntry[] {
   const count = reader.varint(ENTRIES_MAX);
   const entries: LogEntry[] = [];
   if (count === 0) return entries;
@@ -90,14 +86,4 @@ export function readEntries(reader: ByteReader): LogEntry[] {
     else entries.push({ index: first + i, term, kind, data });
   }
   return entries;
-}
-
-export function writeSnapshotMeta(writer: ByteWriter, meta: SnapshotMeta): void {
-  writer.varint(meta.index);
-  writer.varint(meta.term);
-  writeMembers(writer, meta.members);
-}
-
-export function readSnapshotMeta(reader: ByteReader): SnapshotMeta {
-  return { index: reader.varint(), term: reader.varint(), members: readMembers(reader) };
 }

@@ -1,5 +1,6 @@
+import * as z from 'zod';
 import { parseJson } from '../../../base/json.js';
-import { WAL_ENCRYPTION_OVERHEAD_BYTES } from './wal-frame.js';
+import { type HeaderFault, WAL_ENCRYPTION_OVERHEAD_BYTES } from './wal-frame.js';
 
 /**
  * Key file of a manager: JSON, version 1. Keys are plain (`key`), or all encrypted (`sealed`: nonce, ciphertext, tag)
@@ -26,10 +27,7 @@ export interface KeyFile {
   readonly nodeKeys: readonly StoredKey[];
 }
 
-export type KeyFileRead =
-  | { readonly kind: 'keys'; readonly keys: KeyFile }
-  | { readonly kind: 'newer'; readonly version: number }
-  | { readonly kind: 'damaged' };
+export type KeyFileRead = { readonly kind: 'keys'; readonly keys: KeyFile } | HeaderFault;
 
 export function encodeKeyFile({ salt, dataKeys, nodeKeys }: KeyFile): string {
   const keys = (list: readonly StoredKey[]) =>
@@ -46,44 +44,35 @@ export function encodeKeyFile({ salt, dataKeys, nodeKeys }: KeyFile): string {
   return `${JSON.stringify(content, undefined, 2)}\n`;
 }
 
+const bytesSchema = (length: number) =>
+  z
+    .string()
+    .transform((text) => Buffer.from(text, 'base64'))
+    .refine((bytes) => bytes.length === length);
+
+const idSchema = z.string().regex(/^[0-9a-f]{16}$/);
+const plainSchema = z
+  .object({ id: idSchema, key: bytesSchema(KEY_BYTES) })
+  .transform(({ id, key }) => ({ id, bytes: key }));
+const sealedSchema = z
+  .object({ id: idSchema, sealed: bytesSchema(ENCRYPTED_BYTES) })
+  .transform(({ id, sealed }) => ({ id, bytes: sealed }));
+
+function fileSchema<Lock>(lock: z.ZodType<Lock>, key: z.ZodType<StoredKey>) {
+  const keys = z.array(key).min(1).max(FILE_KEYS_MAX);
+  return z.object({ lock, dataKeys: keys, nodeKeys: keys });
+}
+
 export function decodeKeyFile(text: string): KeyFileRead {
-  const content = parseObject(text);
-  const version = content?.['version'];
-  if (content === undefined || typeof version !== 'number') return { kind: 'damaged' };
+  const content = Object(parseJson(text));
+  const { version } = content;
+  if (typeof version !== 'number') return { kind: 'damaged' };
   if (version > KEY_FILE_VERSION) return { kind: 'newer', version };
-  const { lock } = content as { lock?: unknown };
-  const salt = lock === null ? undefined : bytesOf((lock as Fields | undefined)?.['salt']);
-  const field = salt === undefined ? 'key' : 'sealed';
-  const dataKeys = keysOf(content['dataKeys'], field);
-  const nodeKeys = keysOf(content['nodeKeys'], field);
-  const validLock = lock === null || salt?.length === SALT_BYTES;
-  if (!validLock || dataKeys === undefined || nodeKeys === undefined) return { kind: 'damaged' };
-  return { kind: 'keys', keys: { salt, dataKeys, nodeKeys } };
-}
-
-type Fields = Readonly<Record<string, unknown>>;
-
-function parseObject(text: string): Fields | undefined {
-  const value = parseJson(text);
-  return typeof value === 'object' && value !== null ? (value as Fields) : undefined;
-}
-
-function bytesOf(value: unknown): Buffer | undefined {
-  return typeof value === 'string' ? Buffer.from(value, 'base64') : undefined;
-}
-
-function keysOf(list: unknown, field: 'key' | 'sealed'): StoredKey[] | undefined {
-  if (!Array.isArray(list) || list.length === 0 || list.length > FILE_KEYS_MAX) return undefined;
-  const keys: StoredKey[] = [];
-  for (const item of list as readonly (Fields | null)[]) {
-    const id = item?.['id'];
-    const bytes = bytesOf(item?.[field]);
-    const expectedBytes = field === 'key' ? KEY_BYTES : ENCRYPTED_BYTES;
-    if (typeof id !== 'string' || !/^[0-9a-f]{16}$/.test(id)) return undefined;
-    if (bytes?.length !== expectedBytes) return undefined;
-    keys.push({ id, bytes });
-  }
-  return keys;
+  const locked = fileSchema(z.object({ salt: bytesSchema(SALT_BYTES) }), sealedSchema);
+  const file = locked.or(fileSchema(z.null(), plainSchema)).safeParse(content).data;
+  if (file === undefined) return { kind: 'damaged' };
+  const { lock, ...keys } = file;
+  return { kind: 'keys', keys: { salt: lock?.salt, ...keys } };
 }
 
 /** Unlock key in Docker's format: prefix, and 32 random bytes in base64. */

@@ -1,12 +1,9 @@
 import { assert } from '../../../base/assert.js';
-import { ByteReader, ByteWriter } from '../../../base/bytes.js';
+import type { ByteCodec } from '../../../base/codec.js';
+import { codec } from '../../../base/codec.js';
 import type { Member, Membership, RaftId } from './records.js';
 
-/**
- * Encoding of a membership, the data of a `members` entry (`n` is a varint):
- *
- *   n count, then for each member: u48 id, u8 role (0: learner, 1: voter), n length, context in UTF-8
- */
+const { flag, list, struct, u48, varint, where } = codec;
 
 /** Voters and learners. */
 export const MEMBERS_MAX = 64;
@@ -20,38 +17,23 @@ export function membersFit(members: Membership): boolean {
   );
 }
 
-export function encodeMembers(members: Membership): Uint8Array {
-  const writer = new ByteWriter(members.length * 64);
-  writeMembers(writer, members);
-  return writer.finish();
-}
+export const RAFT_ID = where(u48 as ByteCodec<RaftId>, (id) => id !== 0);
 
-/** Returns `undefined` if malformed, or if an id occurs twice. */
-export function decodeMembers(bytes: Uint8Array): Membership | undefined {
-  const reader = new ByteReader(bytes);
-  const members = readMembers(reader);
-  return reader.done ? members : undefined;
-}
+const CONTEXT = codec.define<string>(
+  (writer, text) => writer.block(Buffer.from(text)),
+  (reader) => reader.block(CONTEXT_BYTES_MAX).toString(),
+);
 
-export function writeMembers(writer: ByteWriter, members: Membership): void {
+const MEMBERS = where(
+  list(varint(), MEMBERS_MAX, struct<Member>({ id: RAFT_ID, voter: flag, context: CONTEXT })),
+  (members) => new Set(members.map(({ id }) => id)).size === members.length,
+);
+
+/** The data of a `members` entry. */
+export const MEMBERSHIP = codec.define<Membership>((writer, members) => {
   assert(membersFit(members), 'membership is within its limits');
-  writer.varint(members.length);
-  for (const { id, voter, context } of members) {
-    writer.u48(id);
-    writer.u8(voter ? 1 : 0);
-    writer.block(Buffer.from(context));
-  }
-}
+  MEMBERS.write(writer, members);
+}, MEMBERS.read);
 
-export function readMembers(reader: ByteReader): Membership {
-  const count = reader.varint(MEMBERS_MAX);
-  const members: Member[] = [];
-  for (let i = 0; i < count && !reader.failed; i++) {
-    const id = reader.u48() as RaftId;
-    const role = reader.u8();
-    const context = reader.block(CONTEXT_BYTES_MAX);
-    if (id === 0 || role > 1 || members.some((other) => other.id === id)) reader.fail();
-    else members.push({ id, voter: role === 1, context: Buffer.from(context).toString() });
-  }
-  return members;
-}
+export const encodeMembers = (members: Membership): Uint8Array => codec.encode(MEMBERSHIP, members);
+export const decodeMembers = (bytes: Uint8Array) => codec.decode(MEMBERSHIP, bytes);

@@ -1,8 +1,10 @@
-import { ByteReader, ByteWriter } from '../../../base/bytes.js';
-import { readSnapshotMeta, writeSnapshotMeta } from './entry.js';
+import { codec } from '../../../base/codec.js';
+import { SNAPSHOT_META } from './entry.js';
 import type { SnapshotMeta } from './records.js';
 import {
   type Crc32,
+  checkFileHeader,
+  type HeaderRead,
   KEY_ID_BYTES,
   SALT_BYTES,
   WAL_ENCRYPTION_OVERHEAD_BYTES,
@@ -34,11 +36,6 @@ export interface SnapshotHeader {
   readonly salt: Uint8Array;
 }
 
-export type SnapshotHeaderRead =
-  | { readonly kind: 'header'; readonly header: SnapshotHeader }
-  | { readonly kind: 'newer'; readonly version: number }
-  | { readonly kind: 'damaged' };
-
 /** Position and membership; for a snapshot received from a leader, also the announced size and digest. */
 export interface SnapshotDescription {
   readonly meta: SnapshotMeta;
@@ -59,49 +56,26 @@ export function encodeSnapshotHeader(header: SnapshotHeader, crc32: Crc32): Buff
   return bytes;
 }
 
-export function decodeSnapshotHeader(bytes: Buffer, crc32: Crc32): SnapshotHeaderRead {
-  if (bytes.length < SNAPSHOT_HEADER_BYTES) return { kind: 'damaged' };
-  if (!bytes.subarray(0, 8).equals(MAGIC)) return { kind: 'damaged' };
-  const version = bytes.readUInt32BE(8);
-  if (version > SNAPSHOT_VERSION) return { kind: 'newer', version };
+export function decodeSnapshotHeader(bytes: Buffer, crc32: Crc32): HeaderRead<SnapshotHeader> {
+  const fault = checkFileHeader(bytes, MAGIC, SNAPSHOT_VERSION, crc32);
+  if (fault !== undefined) return fault;
   const descriptionBytes = bytes.readUInt32BE(12);
-  const valid = crc32(bytes.subarray(0, 60), 0) === bytes.readUInt32BE(60);
-  if (version !== SNAPSHOT_VERSION || !valid || descriptionBytes > DESCRIPTION_BYTES_MAX)
-    return { kind: 'damaged' };
+  if (descriptionBytes > DESCRIPTION_BYTES_MAX) return { kind: 'damaged' };
   const keyId = bytes.toString('hex', 16, 16 + KEY_ID_BYTES);
   const salt = bytes.subarray(24, 24 + SALT_BYTES);
   return { kind: 'header', header: { descriptionBytes, keyId, salt } };
 }
 
-export function encodeDescription(description: SnapshotDescription): Uint8Array {
-  const writer = new ByteWriter(1024);
-  writeSnapshotMeta(writer, description.meta);
-  writer.varint(description.sizeBytes);
-  writer.block(description.digest);
-  return writer.finish();
-}
+export const SNAPSHOT_DESCRIPTION = codec.struct<SnapshotDescription>({
+  meta: SNAPSHOT_META,
+  sizeBytes: codec.varint(),
+  digest: codec.block(SNAPSHOT_DIGEST_BYTES),
+});
 
-export function decodeDescription(bytes: Uint8Array): SnapshotDescription | undefined {
-  const reader = new ByteReader(bytes);
-  const meta = readSnapshotMeta(reader);
-  const sizeBytes = reader.varint();
-  const digest = reader.block(SNAPSHOT_DIGEST_BYTES);
-  return reader.done ? { meta, sizeBytes, digest } : undefined;
-}
-
-export function encodeTrailer(sizeBytes: number, digest: Uint8Array): Buffer {
-  const bytes = Buffer.alloc(TRAILER_BYTES);
-  bytes.writeUIntBE(sizeBytes, 0, 6);
-  bytes.set(digest, 6);
-  return bytes;
-}
-
-export function decodeTrailer(
-  bytes: Buffer,
-): { readonly sizeBytes: number; readonly digest: Buffer } | undefined {
-  if (bytes.length !== TRAILER_BYTES) return undefined;
-  return { sizeBytes: bytes.readUIntBE(0, 6), digest: bytes.subarray(6) };
-}
+export const SNAPSHOT_TRAILER = codec.struct<Omit<SnapshotDescription, 'meta'>>({
+  sizeBytes: codec.u48,
+  digest: codec.bytes(SNAPSHOT_DIGEST_BYTES),
+});
 
 /** Content bytes in `chunksBytes` of encrypted chunks; `undefined` if no content has that size. */
 export function contentBytes(chunksBytes: number): number | undefined {

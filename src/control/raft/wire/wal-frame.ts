@@ -38,10 +38,26 @@ export interface SegmentHeader {
   readonly salt: Uint8Array;
 }
 
-export type SegmentHeaderRead =
-  | { readonly kind: 'header'; readonly header: SegmentHeader }
+export type HeaderFault =
   | { readonly kind: 'newer'; readonly version: number }
   | { readonly kind: 'damaged' };
+export type HeaderRead<Header> = { readonly kind: 'header'; readonly header: Header } | HeaderFault;
+
+/** Checks what the headers of segments and snapshots have in common: their size, magic, version and checksum. */
+export function checkFileHeader(
+  bytes: Buffer,
+  magic: Uint8Array,
+  supported: number,
+  crc32: Crc32,
+): HeaderFault | undefined {
+  if (bytes.length < SEGMENT_HEADER_BYTES) return { kind: 'damaged' };
+  if (!bytes.subarray(0, 8).equals(magic)) return { kind: 'damaged' };
+  const version = bytes.readUInt32BE(8);
+  // Checked before the checksum, which a newer version may have at another offset.
+  if (version > supported) return { kind: 'newer', version };
+  const isIntact = crc32(bytes.subarray(0, 60), 0) === bytes.readUInt32BE(60);
+  return version === supported && isIntact ? undefined : { kind: 'damaged' };
+}
 
 export function encodeSegmentHeader(header: SegmentHeader, crc32: Crc32): Buffer {
   const bytes = Buffer.alloc(SEGMENT_HEADER_BYTES);
@@ -54,22 +70,12 @@ export function encodeSegmentHeader(header: SegmentHeader, crc32: Crc32): Buffer
   return bytes;
 }
 
-export function decodeSegmentHeader(bytes: Buffer, crc32: Crc32): SegmentHeaderRead {
-  if (bytes.length < SEGMENT_HEADER_BYTES) return { kind: 'damaged' };
-  if (!bytes.subarray(0, 8).equals(SEGMENT_MAGIC)) return { kind: 'damaged' };
-  const version = bytes.readUInt32BE(8);
-  // Checked before the checksum, which a newer version may have at another offset.
-  if (version > WAL_VERSION) return { kind: 'newer', version };
-  if (version !== WAL_VERSION || crc32(bytes.subarray(0, 60), 0) !== bytes.readUInt32BE(60))
-    return { kind: 'damaged' };
-  return {
-    kind: 'header',
-    header: {
-      sequence: bytes.readUIntBE(12, 6),
-      keyId: bytes.toString('hex', 20, 20 + KEY_ID_BYTES),
-      salt: bytes.subarray(28, 28 + SALT_BYTES),
-    },
-  };
+export function decodeSegmentHeader(bytes: Buffer, crc32: Crc32): HeaderRead<SegmentHeader> {
+  const fault = checkFileHeader(bytes, SEGMENT_MAGIC, WAL_VERSION, crc32);
+  if (fault !== undefined) return fault;
+  const keyId = bytes.toString('hex', 20, 20 + KEY_ID_BYTES);
+  const salt = bytes.subarray(28, 28 + SALT_BYTES);
+  return { kind: 'header', header: { sequence: bytes.readUIntBE(12, 6), keyId, salt } };
 }
 
 /** Size of a frame in the segment. */

@@ -1,29 +1,17 @@
-/** Encodes entries and the metadata of a snapshot on their own. The product has them only inside messages and files. */
-import { ByteReader, ByteWriter } from '../../../../src/base/bytes.js';
-import {
-  readEntries,
-  readSnapshotMeta,
-  writeEntries,
-  writeSnapshotMeta,
-} from '../../../../src/control/raft/wire/entry.js';
+/** Encodes parts of messages and files on their own. The product has them only inside these. */
+import { codec } from '../../../../src/base/codec.js';
+import { ENTRIES, HARD_STATE, SNAPSHOT_META } from '../../../../src/control/raft/wire/entry.js';
+import type {
+  HardState,
+  LogEntry,
+  SnapshotMeta,
+} from '../../../../src/control/raft/wire/records.js';
 
-const encoder =
-  <Value>(write: (writer: ByteWriter, value: Value) => void) =>
-  (value: Value): Uint8Array => {
-    const writer = new ByteWriter(256);
-    write(writer, value);
-    return writer.finish();
-  };
-
-const decoder =
-  <Value>(read: (reader: ByteReader) => Value) =>
-  (bytes: Uint8Array): Value | undefined => {
-    const reader = new ByteReader(bytes);
-    const value = read(reader);
-    return reader.done ? value : undefined;
-  };
-
-export const encodeEntries = encoder(writeEntries);
-export const decodeEntries = decoder(readEntries);
-export const encodeSnapshotMeta = encoder(writeSnapshotMeta);
-export const decodeSnapshotMeta = decoder(readSnapshotMeta);
+export const encodeEntries = (entries: readonly LogEntry[]): Uint8Array =>
+  codec.encode(ENTRIES, entries);
+export const decodeEntries = (bytes: Uint8Array) => codec.decode(ENTRIES, bytes);
+export const encodeSnapshotMeta = (meta: SnapshotMeta): Uint8Array =>
+  codec.encode(SNAPSHOT_META, meta);
+export const decodeSnapshotMeta = (bytes: Uint8Array) => codec.decode(SNAPSHOT_META, bytes);
+export const encodeHardState = (state: HardState): Uint8Array => codec.encode(HARD_STATE, state);
+export const decodeHardState = (bytes: Uint8Array) => codec.decode(HARD_STATE, bytes);

@@ -1,6 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
-import { decodeHardState, encodeHardState } from '../../../../src/control/raft/wire/entry.js';
 import {
   CONTEXT_BYTES_MAX,
   decodeMembers,
@@ -17,7 +16,14 @@ import {
   runs,
   snapshotMetaArb,
 } from './arbitrary.js';
-import { decodeEntries, decodeSnapshotMeta, encodeEntries, encodeSnapshotMeta } from './codecs.js';
+import {
+  decodeEntries,
+  decodeHardState,
+  decodeSnapshotMeta,
+  encodeEntries,
+  encodeHardState,
+  encodeSnapshotMeta,
+} from './codecs.js';
 
 t.test('the encoding of entries is stable', async (t) => {
   const entries = [

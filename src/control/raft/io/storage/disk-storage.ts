@@ -1,20 +1,13 @@
 import { join } from 'node:path';
+import { sumOf } from '../../../../base/collections.js';
 import { errorCode } from '../../../../base/error.js';
 import type { Logger } from '../../../../base/logger.js';
 import { corrupt, diskFull } from '../../core/errors.js';
-import type { LogIndex, RaftRestart, SnapshotMeta } from '../../core/types.js';
 import { NO_HARD_STATE, NO_SNAPSHOT, recover, type WalRecovery } from '../../core/wal-recovery.js';
 import type { KeySource } from './encryption.js';
-import { type FileLayer, isSpaceError, realFiles } from './files.js';
+import { type FileLayer, orDiskFull, realFiles } from './files.js';
 import { SnapshotStore } from './snapshot-store.js';
-import type {
-  RaftStorage,
-  SnapshotReader,
-  SnapshotWriter,
-  StorageFailure,
-  StorageStats,
-  StorageWrite,
-} from './storage.js';
+import type { RaftStorage } from './storage.js';
 import { rewriteLast, type ScannedLog, scanLog, takeSpare } from './wal-open.js';
 import { SegmentPool } from './wal-segment.js';
 import { type ClosedSegment, WalWriter } from './wal-writer.js';
@@ -50,12 +43,9 @@ export interface DiskStorage extends RaftStorage {
 export async function openRaftStorage(config: RaftStorageConfig): Promise<DiskStorage> {
   // Throws if the keys are locked, before any file is touched.
   config.keys.currentKey();
-  const files = config.files ?? realFiles;
-  try {
-    return await openStorage(config, files);
-  } catch (error) {
-    throw isSpaceError(error) ? diskFull(config.dir, error) : error;
-  }
+  return openStorage(config, config.files ?? realFiles).catch((error) => {
+    throw orDiskFull(config.dir, error);
+  });
 }
 
 async function openStorage(config: RaftStorageConfig, files: FileLayer): Promise<DiskStorage> {
@@ -78,10 +68,78 @@ async function openStorage(config: RaftStorageConfig, files: FileLayer): Promise
   const spare = await takeSpare(tools, scanned, segmentBytes);
   const pool = new SegmentPool(folder, files, segmentBytes, spare);
   const sequence = (last?.sequence ?? 0) + 1;
-  const storage = new WalStorage(config, files, snapshots, pool, recovered, scanned, sequence);
-  if (last === undefined) await storage.create();
+  /** Oldest first. */
+  let segments = closedOf(scanned);
+  /** Removes segments one after another. */
+  let removing = Promise.resolve();
+  const removeBefore = (first: number) => {
+    const removed = segments.filter((segment) => segment.sequence < first);
+    if (removed.length === 0) return;
+    segments = segments.filter((segment) => segment.sequence >= first);
+    // Safe to interrupt: none of these segments is needed any more.
+    removing = removing.then(async () => {
+      try {
+        for (const { path } of removed) await files.remove(path);
+      } catch (error) {
+        log.warn({ errno: errorCode(error) }, 'old log segment not removed');
+      }
+    });
+  };
+  const writer = new WalWriter({
+    pool,
+    keys,
+    segmentBytes,
+    state: recovered.state,
+    isReset: recovered.isReset,
+    sequence,
+    link: last?.endCrc ?? 0,
+    spaceRetryMs: config.spaceRetryMs ?? SPACE_RETRY_MS,
+    onDiskSpace: (free) => {
+      if (free) log.info({ dir }, 'disk has space again: raft writes resumed');
+      else log.error({ dir }, 'disk full: raft writes paused');
+    },
+    onClosed: (segment) => void segments.push(segment),
+    onReset: removeBefore,
+  });
+  if (last === undefined) await createLog(writer, dir);
   else void pool.prepare(sequence);
-  return storage;
+
+  return {
+    restart: recovered.restart,
+    write: (write, durable) => writer.write(write, durable),
+    saveSnapshot: (meta, data) => snapshots.save(meta, data),
+    openSnapshot: () => snapshots.openNewest(),
+    receiveSnapshot: (meta, sizeBytes, digest) => snapshots.receive(meta, sizeBytes, digest),
+    compact(index) {
+      // The fallback snapshot needs the log after it.
+      const floor = Math.min(index, snapshots.fallbackIndex);
+      const kept = segments.find((segment) => segment.lastIndex > floor);
+      // Until the first write of this run, only the last closed segment has the term and the vote.
+      removeBefore((kept ?? writer.segment ?? segments.at(-1))?.sequence ?? 0);
+    },
+    stats() {
+      const all = writer.segment ? [...segments, writer.segment] : segments;
+      const bytes = sumOf<{ sizeBytes: number }>(all, (one) => one.sizeBytes) + snapshots.bytes;
+      return { segments: all.length, bytes, ...writer.counters() };
+    },
+    keyIds() {
+      const ids = [snapshots.keyIds(), segments.map(({ keyId }) => keyId), writer.keyIds()];
+      return new Set(ids.flat().filter((id) => id !== ''));
+    },
+    async close() {
+      await writer.close();
+      await snapshots.close();
+      await removing;
+    },
+  };
+}
+
+/** Writes the first segment of a new log. */
+async function createLog(writer: WalWriter, dir: string): Promise<void> {
+  const failure = await writer.writeHead();
+  if (failure === undefined) return;
+  await writer.close();
+  throw failure.kind === 'failed' ? failure.error : diskFull(dir);
 }
 
 type Restarted = Extract<WalRecovery, { readonly kind: 'restart' }>;
@@ -97,130 +155,6 @@ function recoverLog({ run }: ScannedLog, snapshots: SnapshotStore, folder: strin
   // The newest snapshot is damaged, and the log does not reach back to the older one.
   if (snapshots.damage !== undefined) throw snapshots.damage;
   throw corrupt(recovery.file || folder, recovery.offsetBytes, recovery.reason);
-}
-
-class WalStorage implements DiskStorage {
-  readonly restart: RaftRestart;
-  readonly #dir: string;
-  readonly #files: FileLayer;
-  readonly #log: Logger;
-  readonly #snapshots: SnapshotStore;
-  readonly #writer: WalWriter;
-  /** Oldest first. */
-  #segments: ClosedSegment[];
-  /** Removes segments one after another. */
-  #removing: Promise<void> = Promise.resolve();
-
-  constructor(
-    config: RaftStorageConfig,
-    files: FileLayer,
-    snapshots: SnapshotStore,
-    pool: SegmentPool,
-    recovered: Restarted,
-    scanned: ScannedLog,
-    sequence: number,
-  ) {
-    this.restart = recovered.restart;
-    this.#dir = config.dir;
-    this.#files = files;
-    this.#log = config.log;
-    this.#snapshots = snapshots;
-    this.#segments = closedOf(scanned);
-    this.#writer = new WalWriter({
-      pool,
-      keys: config.keys,
-      segmentBytes: config.segmentBytes ?? SEGMENT_BYTES,
-      state: recovered.state,
-      isReset: recovered.isReset,
-      sequence,
-      link: scanned.run[scanned.run.length - 1]?.endCrc ?? 0,
-      spaceRetryMs: config.spaceRetryMs ?? SPACE_RETRY_MS,
-      onDiskSpace: (free) => {
-        if (free) config.log.info({ dir: config.dir }, 'disk has space again: raft writes resumed');
-        else config.log.error({ dir: config.dir }, 'disk full: raft writes paused');
-      },
-      onClosed: (segment) => void this.#segments.push(segment),
-      onReset: (first) => this.#removeWhere((segment) => segment.sequence < first),
-    });
-  }
-
-  /** Writes the first segment of a new log. */
-  async create(): Promise<void> {
-    const failure = await this.#writer.writeHead();
-    if (failure === undefined) return;
-    await this.#writer.close();
-    throw failure.kind === 'failed' ? failure.error : diskFull(this.#dir);
-  }
-
-  write(write: StorageWrite, durable: (failure?: StorageFailure) => void): void {
-    this.#writer.write(write, durable);
-  }
-
-  saveSnapshot(
-    meta: SnapshotMeta,
-    data: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
-  ): Promise<void> {
-    return this.#snapshots.save(meta, data);
-  }
-
-  openSnapshot(): Promise<SnapshotReader | undefined> {
-    return this.#snapshots.openNewest();
-  }
-
-  receiveSnapshot(
-    meta: SnapshotMeta,
-    sizeBytes: number,
-    digest?: Uint8Array,
-  ): Promise<SnapshotWriter> {
-    return this.#snapshots.receive(meta, sizeBytes, digest);
-  }
-
-  compact(index: LogIndex): void {
-    // The fallback snapshot needs the log after it.
-    const floor = Math.min(index, this.#snapshots.fallbackIndex);
-    const kept = this.#segments.findIndex((segment) => segment.lastIndex > floor);
-    // Until the first write of this run, only the last closed segment has the term and the vote.
-    const first = this.#segments[kept] ?? this.#writer.segment ?? this.#segments.at(-1);
-    this.#removeWhere((segment) => segment.sequence < (first?.sequence ?? 0));
-  }
-
-  stats(): StorageStats {
-    const current = this.#writer.segment;
-    const bytes = this.#segments.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-    return {
-      segments: this.#segments.length + (current === undefined ? 0 : 1),
-      bytes: bytes + (current?.sizeBytes ?? 0) + this.#snapshots.bytes,
-      ...this.#writer.counters(),
-    };
-  }
-
-  keyIds(): ReadonlySet<string> {
-    const ids = new Set(this.#snapshots.keyIds());
-    for (const { keyId } of this.#segments) ids.add(keyId);
-    for (const keyId of this.#writer.keyIds()) ids.add(keyId);
-    ids.delete('');
-    return ids;
-  }
-
-  async close(): Promise<void> {
-    await this.#writer.close();
-    await this.#snapshots.close();
-    await this.#removing;
-  }
-
-  #removeWhere(matches: (segment: ClosedSegment) => boolean): void {
-    const removed = this.#segments.filter(matches);
-    if (removed.length === 0) return;
-    this.#segments = this.#segments.filter((segment) => !matches(segment));
-    // Safe to interrupt: none of these segments is needed any more.
-    this.#removing = this.#removing.then(async () => {
-      try {
-        for (const { path } of removed) await this.#files.remove(path);
-      } catch (error) {
-        this.#log.warn({ errno: errorCode(error) }, 'old log segment not removed');
-      }
-    });
-  }
 }
 
 function closedOf({ older, run }: ScannedLog): ClosedSegment[] {

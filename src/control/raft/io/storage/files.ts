@@ -8,6 +8,7 @@ import {
   syncFolder,
 } from '../../../../base/io/durable-files.js';
 import { flushed } from '../../../../base/io/slow-disk.js';
+import { diskFull } from '../../core/errors.js';
 
 /** File operations of the storage; tests substitute files that fail or lose writes. */
 export interface StorageFile {
@@ -62,12 +63,8 @@ export const realFiles: FileLayer = {
         const target = Buffer.allocUnsafe(lengthBytes);
         let done = 0;
         while (done < lengthBytes) {
-          const { bytesRead } = await handle.read(
-            target,
-            done,
-            lengthBytes - done,
-            offsetBytes + done,
-          );
+          const rest = target.subarray(done);
+          const { bytesRead } = await handle.read(rest, 0, rest.length, offsetBytes + done);
           if (bytesRead === 0) break;
           done += bytesRead;
         }
@@ -109,7 +106,21 @@ function writeAll(fd: number, bytes: Uint8Array, offsetBytes: number): Promise<v
   });
 }
 
+/** Closes the file after `use`. */
+export async function withFile<Result>(
+  files: FileLayer,
+  path: string,
+  mode: OpenMode,
+  use: (file: StorageFile) => Promise<Result>,
+): Promise<Result> {
+  const file = await files.open(path, mode);
+  return use(file).finally(() => file.close());
+}
+
 /** Disk or quota full. */
 export function isSpaceError(error: unknown): boolean {
   return ['ENOSPC', 'EDQUOT'].includes(errorCode(error));
 }
+
+export const orDiskFull = (path: string, error: unknown) =>
+  isSpaceError(error) ? diskFull(path, error) : error;

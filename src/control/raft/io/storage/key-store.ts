@@ -8,7 +8,7 @@ import {
   writeFileAtomic,
 } from '../../../../base/io/durable-files.js';
 import { OperationQueue } from '../../../../base/io/operation-queue.js';
-import { corrupt, diskFull, locked, newerSchema, wrongKey } from '../../core/errors.js';
+import { corrupt, locked, newerSchema, wrongKey } from '../../core/errors.js';
 import {
   decodeKeyFile,
   encodeKeyFile,
@@ -20,7 +20,7 @@ import {
   UNLOCK_KEY_BYTES,
 } from '../../wire/key-file.js';
 import type { KeySource, StorageKey } from './encryption.js';
-import { isSpaceError } from './files.js';
+import { orDiskFull } from './files.js';
 
 const KEY_BYTES = 32;
 const ID_BYTES = 8;
@@ -46,6 +46,8 @@ interface DecryptedKeys {
   readonly dataKeys: readonly StoredKey[];
   readonly nodeKeys: readonly StoredKey[];
 }
+
+type KeyChange = { readonly keys: DecryptedKeys; readonly lock: Lock | undefined };
 
 /**
  * Keys of one manager, in one file: data keys encrypt log and snapshots, node keys encrypt other secrets of the node
@@ -194,11 +196,6 @@ export class KeyStore implements KeySource {
     return secret;
   }
 
-  /** Returns whether `wrapped` is encrypted with the newest node key. */
-  isCurrent(wrapped: string): boolean {
-    return wrapped.startsWith(`${newestOf(this.#opened().nodeKeys).id}.`);
-  }
-
   /** Removes all node keys except the newest. Call it once all secrets are wrapped with that one. */
   forgetNodeKeys(): Promise<void> {
     return this.#change(({ dataKeys, nodeKeys }) =>
@@ -214,11 +211,7 @@ export class KeyStore implements KeySource {
   }
 
   /** Updates the state in memory only after the file was replaced. */
-  #change(
-    decide: (
-      keys: DecryptedKeys,
-    ) => { readonly keys: DecryptedKeys; readonly lock: Lock | undefined } | undefined,
-  ): Promise<void> {
+  #change(decide: (keys: DecryptedKeys) => KeyChange | undefined): Promise<void> {
     return this.#changes.run(async () => {
       const next = decide(this.#opened());
       if (next === undefined) return;
@@ -278,6 +271,6 @@ async function replace(path: string, file: KeyFile): Promise<void> {
   try {
     await writeFileAtomic(path, encodeKeyFile(file));
   } catch (error) {
-    throw isSpaceError(error) ? diskFull(path, error) : error;
+    throw orDiskFull(path, error);
   }
 }

@@ -1,19 +1,18 @@
 import { createHash, type Hash, randomBytes } from 'node:crypto';
 import { crc32 } from 'node:zlib';
+import { codec } from '../../../../base/codec.js';
 import { decryptStored, encryptStored } from '../../../../base/io/aead.js';
 import { corrupt, newerSchema, wrongKey } from '../../core/errors.js';
 import type { SnapshotMeta } from '../../core/types.js';
 import {
   CHUNK_BYTES,
   contentBytes,
-  decodeDescription,
   decodeSnapshotHeader,
-  decodeTrailer,
-  encodeDescription,
   encodeSnapshotHeader,
-  encodeTrailer,
   partAad,
+  SNAPSHOT_DESCRIPTION,
   SNAPSHOT_HEADER_BYTES,
+  SNAPSHOT_TRAILER,
   type SnapshotDescription,
   TRAILER_BYTES,
 } from '../../wire/snapshot-file.js';
@@ -49,7 +48,7 @@ async function readHead(file: StorageFile, path: string, keys: KeySource): Promi
   const key = contentKey(dataKey, salt);
   const encrypted = await file.read(SNAPSHOT_HEADER_BYTES, descriptionBytes);
   const plain = decryptStored(key, partAad('description', 0), encrypted);
-  const description = plain === undefined ? undefined : decodeDescription(plain);
+  const description = plain && codec.decode(SNAPSHOT_DESCRIPTION, plain);
   if (description === undefined)
     throw corrupt(path, SNAPSHOT_HEADER_BYTES, 'the description of the snapshot is damaged');
   return { description, keyId, key, startBytes: SNAPSHOT_HEADER_BYTES + descriptionBytes };
@@ -93,11 +92,8 @@ export class SnapshotFileWriter {
     const salt = randomBytes(SALT_BYTES);
     const partKey = contentKey(key, salt);
     // Nonces are random: a resumed file may get other content at the same position, so a counter could repeat.
-    const encrypted = encryptStored(
-      partKey,
-      partAad('description', 0),
-      encodeDescription(description),
-    );
+    const plain = codec.encode(SNAPSHOT_DESCRIPTION, description);
+    const encrypted = encryptStored(partKey, partAad('description', 0), plain);
     const header = { descriptionBytes: encrypted.length, keyId: key.id, salt };
     const file = await files.open(path, 'create');
     try {
@@ -124,9 +120,8 @@ export class SnapshotFileWriter {
     const file = await files.open(path, 'update');
     try {
       const head = await readHead(file, path, keys);
-      const same = Buffer.from(encodeDescription(head.description)).equals(
-        encodeDescription(wanted),
-      );
+      const encode = (one: SnapshotDescription) => codec.encode(SNAPSHOT_DESCRIPTION, one);
+      const same = encode(head.description).equals(encode(wanted));
       if (same && head.keyId === keys.currentKey().id) {
         const hash = createHash('sha256');
         const chunks = await readCompleteChunks(file, head, wanted.sizeBytes, hash);
@@ -160,10 +155,8 @@ export class SnapshotFileWriter {
     const sizeBytes = this.sizeBytes;
     if (this.#buffered > 0) await this.#writeChunk();
     const digest = this.#hash.digest();
-    const trailer = encodeTrailer(sizeBytes, digest);
-    const start = this.#startBytes + (this.#chunks - 1) * ENCRYPTED_CHUNK_BYTES;
-    const lastBytes = sizeBytes - (this.#chunks - 1) * CHUNK_BYTES + WAL_ENCRYPTION_OVERHEAD_BYTES;
-    const at = this.#chunks === 0 ? this.#startBytes : start + lastBytes;
+    const trailer = codec.encode(SNAPSHOT_TRAILER, { sizeBytes, digest });
+    const at = this.#startBytes + sizeBytes + this.#chunks * WAL_ENCRYPTION_OVERHEAD_BYTES;
     await this.#file.write(encryptStored(this.#key, partAad('trailer', this.#chunks), trailer), at);
     await this.#file.sync();
     await this.close();
@@ -209,6 +202,8 @@ async function readCompleteChunks(
   return chunks;
 }
 
+type Trailer = Pick<SnapshotReader, 'sizeBytes' | 'digest'>;
+
 /** A complete snapshot file. */
 export class SnapshotFileReader implements SnapshotReader {
   readonly meta: SnapshotMeta;
@@ -221,16 +216,10 @@ export class SnapshotFileReader implements SnapshotReader {
   /** Last chunk read: consecutive small reads decrypt it once. */
   #chunk: { readonly number: number; readonly plain: Buffer } | undefined;
 
-  private constructor(
-    path: string,
-    file: StorageFile,
-    head: SnapshotHead,
-    sizeBytes: number,
-    digest: Uint8Array,
-  ) {
+  private constructor(path: string, file: StorageFile, head: SnapshotHead, trailer: Trailer) {
     this.meta = head.description.meta;
-    this.sizeBytes = sizeBytes;
-    this.digest = digest;
+    this.sizeBytes = trailer.sizeBytes;
+    this.digest = trailer.digest;
     this.keyId = head.keyId;
     this.#path = path;
     this.#file = file;
@@ -255,10 +244,10 @@ export class SnapshotFileReader implements SnapshotReader {
       );
       const chunks = Math.ceil((content ?? 0) / CHUNK_BYTES);
       const plain = decryptStored(head.key, partAad('trailer', chunks), encrypted);
-      const trailer = plain === undefined ? undefined : decodeTrailer(plain);
+      const trailer = plain && codec.decode(SNAPSHOT_TRAILER, plain);
       if (trailer === undefined || trailer.sizeBytes !== content)
         throw corrupt(path, Math.max(0, trailerAt), 'the end of the snapshot is damaged');
-      return new SnapshotFileReader(path, file, head, trailer.sizeBytes, trailer.digest);
+      return new SnapshotFileReader(path, file, head, trailer);
     } catch (error) {
       await file.close();
       throw error;

@@ -1,10 +1,11 @@
 import { join } from 'node:path';
 import type { Logger } from '../../../../base/logger.js';
-import { diskFull, RaftStorageError } from '../../core/errors.js';
+import { RaftStorageError } from '../../core/errors.js';
 import type { LogIndex, SnapshotMeta } from '../../core/types.js';
 import { NO_SNAPSHOT } from '../../core/wal-recovery.js';
+import type { SnapshotDescription } from '../../wire/snapshot-file.js';
 import type { KeySource } from './encryption.js';
-import { type FileLayer, isSpaceError } from './files.js';
+import { type FileLayer, orDiskFull } from './files.js';
 import { SnapshotFileReader, SnapshotFileWriter } from './snapshot-file.js';
 import type { SnapshotReader, SnapshotWriter } from './storage.js';
 
@@ -47,10 +48,10 @@ export class SnapshotStore {
   /** Oldest first. */
   #stored: StoredSnapshot[] = [];
   #newest: SnapshotMeta = NO_SNAPSHOT;
-  #receiving: ReceivedSnapshot | undefined;
+  #receiving: SnapshotWriter | undefined;
   #temporaries = 0;
   /** Keys of snapshots being written. */
-  readonly #writing: string[] = [];
+  readonly #writing = new Set<{ readonly keyId: string }>();
   /** Damaged files, removed after the next snapshot. */
   readonly #broken: string[] = [];
   /** Set if the newest snapshot is damaged and an older one is used. */
@@ -91,9 +92,7 @@ export class SnapshotStore {
 
   /** Keys of stored snapshots, and of those being written. */
   keyIds(): string[] {
-    const ids = [...this.#stored.map(({ keyId }) => keyId), ...this.#writing];
-    if (this.#receiving?.closed === false) ids.push(this.#receiving.keyId);
-    return ids;
+    return [...this.#stored, ...this.#writing].map(({ keyId }) => keyId);
   }
 
   async save(
@@ -103,7 +102,8 @@ export class SnapshotStore {
     const { folder, files, keys } = this.#config;
     const path = join(folder, `${nameOf(meta)}.${this.#temporaries++}.tmp`);
     const key = keys.currentKey();
-    this.#writing.push(key.id);
+    const use = { keyId: key.id };
+    this.#writing.add(use);
     try {
       const description = { meta, sizeBytes: 0, digest: new Uint8Array(0) };
       const writer = await SnapshotFileWriter.create(files, path, key, description);
@@ -116,9 +116,9 @@ export class SnapshotStore {
       await this.#install(path, meta, writer.keyId);
     } catch (error) {
       await files.remove(path);
-      throw isSpaceError(error) ? diskFull(path, error) : error;
+      throw orDiskFull(path, error);
     } finally {
-      this.#writing.splice(this.#writing.indexOf(key.id), 1);
+      this.#writing.delete(use);
     }
   }
 
@@ -146,11 +146,10 @@ export class SnapshotStore {
     try {
       const writer =
         resumed ?? (await SnapshotFileWriter.create(files, path, keys.currentKey(), description));
-      const install = () => this.#install(path, meta, writer.keyId);
-      this.#receiving = new ReceivedSnapshot(writer, description, files, install);
+      this.#receiving = this.#receiveInto(writer, description);
       return this.#receiving;
     } catch (error) {
-      throw isSpaceError(error) ? diskFull(path, error) : error;
+      throw orDiskFull(path, error);
     }
   }
 
@@ -158,12 +157,59 @@ export class SnapshotStore {
     await this.#receiving?.abandon();
   }
 
+  #receiveInto(writer: SnapshotFileWriter, announced: SnapshotDescription): SnapshotWriter {
+    const { path, keyId } = writer;
+    let isOpen = true;
+    /** No file of this snapshot is open or will be installed. */
+    const release = () => void this.#writing.delete(writer);
+    /** A failure removes the file: its content is wrong, or it fills the disk. */
+    const step = async (work: () => Promise<void>) => {
+      if (!isOpen) throw new Error('snapshot writer is closed');
+      try {
+        await work();
+      } catch (error) {
+        isOpen = false;
+        await writer.close();
+        await this.#config.files.remove(path);
+        release();
+        throw orDiskFull(path, error);
+      }
+    };
+    this.#writing.add(writer);
+    return {
+      offsetBytes: writer.sizeBytes,
+      write: (chunk) =>
+        step(async () => {
+          if (writer.sizeBytes + chunk.length > announced.sizeBytes)
+            throw new Error('snapshot is larger than announced');
+          await writer.append(chunk);
+        }),
+      finish: () =>
+        step(async () => {
+          if (writer.sizeBytes !== announced.sizeBytes)
+            throw new Error('snapshot is smaller than announced');
+          const digest = await writer.finish();
+          if (announced.digest.length > 0 && !digest.equals(announced.digest))
+            throw new Error('snapshot digest differs from the announced one');
+          isOpen = false;
+          await this.#install(path, announced.meta, keyId);
+          release();
+        }),
+      async abandon() {
+        if (!isOpen) return;
+        isOpen = false;
+        await writer.close();
+        release();
+      },
+    };
+  }
+
   async #open(): Promise<void> {
     const { folder, files, keys, log } = this.#config;
     await files.makeFolder(folder);
     // If the process ended right after a rename, the new name is not durable yet.
     await files.syncFolder(folder);
-    const found: { path: string; index: number; term: number; sizeBytes: number }[] = [];
+    const found: Omit<StoredSnapshot, 'keyId'>[] = [];
     for (const { name, sizeBytes } of await files.list(folder)) {
       const path = join(folder, name);
       if (name.endsWith('.tmp')) await files.remove(path);
@@ -173,12 +219,8 @@ export class SnapshotStore {
     found.sort((a, b) => b.index - a.index || b.term - a.term);
     for (const snapshot of found) {
       try {
-        const reader = await SnapshotFileReader.open(
-          files,
-          snapshot.path,
-          snapshot.sizeBytes,
-          keys,
-        );
+        const { path, sizeBytes } = snapshot;
+        const reader = await SnapshotFileReader.open(files, path, sizeBytes, keys);
         try {
           if (this.#newest === NO_SNAPSHOT) {
             await reader.verify();
@@ -227,80 +269,5 @@ export class SnapshotStore {
     this.#stored = this.#stored.filter((stored) => !dropped.includes(stored));
     for (const path of [...this.#broken.splice(0), ...dropped.map((stored) => stored.path)])
       if (!this.#stored.some((stored) => stored.path === path)) await files.remove(path);
-  }
-}
-
-class ReceivedSnapshot implements SnapshotWriter {
-  readonly offsetBytes: number;
-  readonly keyId: string;
-  readonly #writer: SnapshotFileWriter;
-  readonly #sizeBytes: number;
-  readonly #digest: Uint8Array;
-  readonly #files: FileLayer;
-  readonly #install: () => Promise<void>;
-  /** No file of this snapshot is open or will be installed. */
-  closed = false;
-  #open = true;
-
-  constructor(
-    writer: SnapshotFileWriter,
-    announced: { readonly sizeBytes: number; readonly digest: Uint8Array },
-    files: FileLayer,
-    install: () => Promise<void>,
-  ) {
-    this.offsetBytes = writer.sizeBytes;
-    this.keyId = writer.keyId;
-    this.#writer = writer;
-    this.#sizeBytes = announced.sizeBytes;
-    this.#digest = announced.digest;
-    this.#files = files;
-    this.#install = install;
-  }
-
-  async write(chunk: Uint8Array): Promise<void> {
-    this.#checkOpen();
-    if (this.#writer.sizeBytes + chunk.length > this.#sizeBytes)
-      return this.#discard(new Error('snapshot is larger than announced'));
-    try {
-      await this.#writer.append(chunk);
-    } catch (error) {
-      await this.#discard(isSpaceError(error) ? diskFull(this.#writer.path, error) : error);
-    }
-  }
-
-  async finish(): Promise<void> {
-    this.#checkOpen();
-    if (this.#writer.sizeBytes !== this.#sizeBytes)
-      return this.#discard(new Error('snapshot is smaller than announced'));
-    try {
-      const digest = await this.#writer.finish();
-      if (this.#digest.length > 0 && !digest.equals(this.#digest))
-        throw new Error('snapshot digest differs from the announced one');
-      this.#open = false;
-      await this.#install();
-      this.closed = true;
-    } catch (error) {
-      await this.#discard(isSpaceError(error) ? diskFull(this.#writer.path, error) : error);
-    }
-  }
-
-  async abandon(): Promise<void> {
-    if (!this.#open) return;
-    this.#open = false;
-    await this.#writer.close();
-    this.closed = true;
-  }
-
-  /** Removes the file: its content is wrong, or it fills the disk. */
-  async #discard(error: unknown): Promise<never> {
-    this.#open = false;
-    await this.#writer.close();
-    await this.#files.remove(this.#writer.path);
-    this.closed = true;
-    throw error;
-  }
-
-  #checkOpen(): void {
-    if (!this.#open) throw new Error('snapshot writer is closed');
   }
 }

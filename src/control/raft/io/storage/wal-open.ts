@@ -7,7 +7,7 @@ import { isSelfContained, type RecoveredSegment } from '../../core/wal-recovery.
 import { isZero, type SegmentScan, scanSegment } from '../../core/wal-scan.js';
 import { decodeSegmentHeader, SEGMENT_HEADER_BYTES } from '../../wire/wal-frame.js';
 import type { KeySource } from './encryption.js';
-import type { FileLayer } from './files.js';
+import { type FileLayer, withFile } from './files.js';
 import { decryptFrame, type Spare, segmentKey, segmentName, sequenceOf } from './wal-segment.js';
 
 /** Bytes kept of a torn end, for later analysis. */
@@ -93,10 +93,12 @@ export async function scanLog(
   return { older, run, spare, headless };
 }
 
+const readStart = (files: FileLayer, path: string, lengthBytes: number) =>
+  withFile(files, path, 'read', (file) => file.read(0, lengthBytes));
+
 /** Key of a segment that is not needed for recovery. A damaged header is ignored. */
 async function readKeyId({ files }: Tools, { path }: FoundSegment): Promise<string> {
-  const file = await files.open(path, 'read');
-  const bytes = await file.read(0, SEGMENT_HEADER_BYTES).finally(() => file.close());
+  const bytes = await readStart(files, path, SEGMENT_HEADER_BYTES);
   const read = decodeSegmentHeader(bytes, crc32);
   return read.kind === 'header' ? read.header.keyId : '';
 }
@@ -106,8 +108,7 @@ async function readSegment(
   { files, keys }: Tools,
   { path, sizeBytes, sequence }: FoundSegment,
 ): Promise<(SegmentScan & { readonly keyId: string }) | undefined> {
-  const file = await files.open(path, 'read');
-  const bytes = await file.read(0, sizeBytes).finally(() => file.close());
+  const bytes = await readStart(files, path, sizeBytes);
   if (isZero(bytes, 0, Math.min(SEGMENT_HEADER_BYTES, bytes.length))) {
     if (isZero(bytes, 0, bytes.length)) return undefined;
     // The first write was torn: the header's sector is missing, a later one was written.
@@ -145,14 +146,8 @@ const NO_VALID_FRAME: SegmentScan = {
  * The content may come from the page cache only: pages of a failed flush stay there, marked as clean. So it is written
  * again before the flush.
  */
-export async function rewriteLast(
-  tools: Tools,
-  log: Logger,
-  last: RecoveredSegment,
-): Promise<void> {
-  const { files } = tools;
-  const file = await files.open(last.file, 'update');
-  try {
+export function rewriteLast(tools: Tools, log: Logger, last: RecoveredSegment): Promise<void> {
+  return withFile(tools.files, last.file, 'update', async (file) => {
     if (last.end.kind === 'torn') {
       const rest = await file.read(last.end.offsetBytes, BROKEN_BYTES_MAX);
       await keepBroken(tools, last.file, rest);
@@ -165,29 +160,17 @@ export async function rewriteLast(
     await file.sync();
     await file.truncate(last.usedBytes);
     await file.sync();
-  } finally {
-    await file.close();
-  }
+  });
 }
 
 /** Saves removed bytes for later analysis, in place of those saved before. */
-export async function keepBroken(
-  { folder, files }: Tools,
-  path: string,
-  bytes: Buffer,
-): Promise<void> {
+async function keepBroken({ folder, files }: Tools, path: string, bytes: Buffer): Promise<void> {
   for (const { name } of await files.list(folder))
     if (name.endsWith(BROKEN_SUFFIX)) await files.remove(join(folder, name));
-  try {
-    const file = await files.open(`${path}${BROKEN_SUFFIX}`, 'create');
-    try {
-      await file.write(bytes, 0);
-    } finally {
-      await file.close();
-    }
-  } catch {
-    // Optional: ignored if the disk is full.
-  }
+  // Optional: ignored if the disk is full.
+  await withFile(files, path + BROKEN_SUFFIX, 'create', (file) => file.write(bytes, 0)).catch(
+    () => {},
+  );
 }
 
 /** Opens the spare segment. Removes one with a torn first frame, or with another size. */
@@ -198,9 +181,7 @@ export async function takeSpare(
 ): Promise<Spare | undefined> {
   const { files, folder } = tools;
   if (headless !== undefined) {
-    const file = await files.open(headless.path, 'read');
-    const rest = await file.read(0, BROKEN_BYTES_MAX).finally(() => file.close());
-    await keepBroken(tools, headless.path, rest);
+    await keepBroken(tools, headless.path, await readStart(files, headless.path, BROKEN_BYTES_MAX));
     await files.remove(headless.path);
     await files.syncFolder(folder);
   }

@@ -14,7 +14,7 @@ import {
   writeFrameHeader,
 } from '../../wire/wal-frame.js';
 import { fileKey, frameNonce, type StorageKey } from './encryption.js';
-import { type FileLayer, isSpaceError, type StorageFile } from './files.js';
+import { type FileLayer, isSpaceError, type StorageFile, withFile } from './files.js';
 
 export function segmentKey(key: StorageKey, salt: Uint8Array, sequence: number): Buffer {
   return fileKey(key, salt, `raft log segment ${sequence}`);
@@ -216,14 +216,11 @@ export class SegmentPool {
   }
 }
 
-async function fillWithZeros(files: FileLayer, path: string, sizeBytes: number): Promise<void> {
-  const file = await files.open(path, 'create');
-  try {
+function fillWithZeros(files: FileLayer, path: string, sizeBytes: number): Promise<void> {
+  return withFile(files, path, 'create', async (file) => {
     const zeros = Buffer.alloc(Math.min(FILL_BYTES, sizeBytes));
     for (let at = 0; at < sizeBytes; at += zeros.length)
       await file.write(zeros.subarray(0, Math.min(zeros.length, sizeBytes - at)), at);
     await file.sync();
-  } finally {
-    await file.close();
-  }
+  });
 }

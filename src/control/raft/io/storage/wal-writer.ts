@@ -16,6 +16,7 @@ const FLUSH_BYTES_MAX = 1024 * 1024;
  * allocated: with a full disk, a manager can still vote.
  */
 const RESERVE_BYTES = 256 * 1024;
+const FLUSH_SAMPLES = 256;
 
 interface Queued {
   readonly write: StorageWrite;
@@ -56,11 +57,11 @@ export interface WalWriterConfig {
 export class WalWriter {
   readonly #config: WalWriterConfig;
   readonly #reserveBytes: number;
-  readonly #times = new FlushTimes();
+  /** The durations of the last flushes. */
+  readonly #flushMs = new Float64Array(FLUSH_SAMPLES);
   readonly #queue: Queued[] = [];
-  #running = false;
+  #running: Promise<void> | undefined;
   #closed = false;
-  readonly #idle: (() => void)[] = [];
   #state: LogState;
   /** End of the log after all queued writes. */
   #queuedIndex: number;
@@ -71,7 +72,7 @@ export class WalWriter {
   #segmentLastIndex = 0;
   #sequence: number;
   readonly #link: number;
-  #failure: Error | undefined;
+  #failure: StorageFailure | undefined;
   #full = false;
   #retry: NodeJS.Timeout | undefined;
   #flushes = 0;
@@ -98,12 +99,12 @@ export class WalWriter {
   }
 
   counters() {
-    const { p50Ms, maxMs } = this.#times.summary();
+    const sorted = this.#flushMs.slice(0, this.#flushes).sort();
     return {
       flushes: this.#flushes,
       entriesWritten: this.#entriesWritten,
-      flushMsP50: p50Ms,
-      flushMsMax: maxMs,
+      flushMsP50: quantileOf(sorted, 0.5),
+      flushMsMax: quantileOf(sorted, 1),
       full: this.#full,
     };
   }
@@ -112,7 +113,8 @@ export class WalWriter {
     assert(!this.#closed, 'no write after close');
     if (this.#failure === undefined) this.#check(write);
     this.#queue.push({ write, durable });
-    this.#start();
+    // Lets other writes of this turn join the batch.
+    this.#running ??= Promise.resolve().then(() => this.#run());
   }
 
   /** Writes the head of a new log: an empty folder then means that the log was never opened. */
@@ -121,7 +123,7 @@ export class WalWriter {
   }
 
   async close(): Promise<void> {
-    if (this.#running) await new Promise<void>((resolve) => this.#idle.push(resolve));
+    if (this.#running) await this.#running;
     this.#closed = true;
     clearTimeout(this.#retry);
     await this.#config.pool.close();
@@ -139,17 +141,10 @@ export class WalWriter {
       assert(hardState.commitIndex <= this.#queuedIndex, 'committed entries are in the log');
   }
 
-  #start(): void {
-    if (this.#running) return;
-    this.#running = true;
-    // Lets other writes of this turn join the batch.
-    queueMicrotask(() => void this.#run());
-  }
-
   async #run(): Promise<void> {
     while (this.#queue.length > 0) {
       const batch = this.#takeBatch();
-      const failure = this.#failure === undefined ? await this.#flush(batch) : this.#failed();
+      const failure = this.#failure ?? (await this.#flush(batch));
       if (failure !== undefined) {
         // Later writes depend on the failed one.
         batch.push(...this.#queue.splice(0));
@@ -157,8 +152,7 @@ export class WalWriter {
       }
       for (const { durable } of batch) durable(failure);
     }
-    this.#running = false;
-    for (const resolve of this.#idle.splice(0)) resolve();
+    this.#running = undefined;
   }
 
   /** A write with `reset` starts a batch, because it starts a segment. */
@@ -192,17 +186,12 @@ export class WalWriter {
     try {
       const isReset = this.#isReset || reset !== undefined;
       const content = encodeWalRecords(records);
-      if (!(await this.#append(content, startState, isReset, isHardStateOnly(batch)))) {
-        this.#setFull(true);
-        return { kind: 'full' };
-      }
+      if (!(await this.#append(content, startState, isReset, isHardStateOnly(batch))))
+        return this.#onFull();
     } catch (error) {
-      if (isSpaceError(error)) {
-        this.#setFull(true);
-        return { kind: 'full' };
-      }
-      this.#failure = toError(error);
-      return this.#failed();
+      if (isSpaceError(error)) return this.#onFull();
+      this.#failure = { kind: 'failed', error: toError(error) };
+      return this.#failure;
     }
     this.#state = state;
     for (const { write } of batch) {
@@ -210,8 +199,7 @@ export class WalWriter {
       this.#segmentLastIndex = Math.max(this.#segmentLastIndex, end);
       this.#entriesWritten += write.entries.length;
     }
-    this.#flushes++;
-    this.#times.add(performance.now() - startMs);
+    this.#flushMs[this.#flushes++ % FLUSH_SAMPLES] = performance.now() - startMs;
     return undefined;
   }
 
@@ -277,9 +265,9 @@ export class WalWriter {
     if (isReset) this.#config.onReset(next.sequence);
   }
 
-  #failed(): StorageFailure {
-    assert(this.#failure !== undefined, 'a write has failed');
-    return { kind: 'failed', error: this.#failure };
+  #onFull(): StorageFailure {
+    this.#setFull(true);
+    return { kind: 'full' };
   }
 
   #setFull(full: boolean): void {
@@ -313,22 +301,4 @@ function stateAfter(state: LogState, write: StorageWrite): LogState {
 
 function isHardStateOnly(batch: readonly Queued[]): boolean {
   return batch.every(({ write }) => write.entries.length === 0 && write.reset === undefined);
-}
-
-const FLUSH_SAMPLES = 256;
-
-/** Duration of the last `FLUSH_SAMPLES` flushes. */
-class FlushTimes {
-  readonly #ms = new Float64Array(FLUSH_SAMPLES);
-  #count = 0;
-
-  add(ms: number): void {
-    this.#ms[this.#count++ % FLUSH_SAMPLES] = ms;
-  }
-
-  /** Zeros before the first flush. */
-  summary(): { readonly p50Ms: number; readonly maxMs: number } {
-    const sorted = this.#ms.slice(0, Math.min(this.#count, FLUSH_SAMPLES)).sort();
-    return { p50Ms: quantileOf(sorted, 0.5), maxMs: quantileOf(sorted, 1) };
-  }
 }

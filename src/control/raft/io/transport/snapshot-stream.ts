@@ -20,9 +20,8 @@ export class SnapshotStreamEnd extends Error {}
 export class SnapshotStream {
   readonly #connection: RaftConnection;
   readonly #inbox: Uint8Array[] = [];
-  #waiting:
-    | { readonly resolve: (body: Uint8Array) => void; readonly reject: () => void }
-    | undefined;
+  /** Called at the next frame, or at the end. */
+  #wake: (() => void) | undefined;
   #end: ConnectionEnd | undefined;
 
   constructor(stream: Duplex) {
@@ -33,7 +32,7 @@ export class SnapshotStream {
       onFrame: (body) => this.#onFrame(body),
       onEnd: (end) => {
         this.#end = end;
-        this.#waiting?.reject();
+        this.#wake?.();
       },
     });
   }
@@ -80,32 +79,22 @@ export class SnapshotStream {
   }
 
   #onFrame(body: Uint8Array): void {
-    if (this.#waiting !== undefined) this.#waiting.resolve(body);
-    else if (this.#inbox.length < INBOX_MAX) this.#inbox.push(body);
+    if (this.#inbox.length < INBOX_MAX) this.#inbox.push(body);
     else this.#connection.end('malformed_frame');
+    this.#wake?.();
   }
 
-  #receive(timeoutMs: number): Promise<Uint8Array> {
-    const waiting = this.#inbox.shift();
-    if (waiting !== undefined) return Promise.resolve(waiting);
-    if (this.#end !== undefined) return Promise.reject(this.#ended());
-    return new Promise((resolve, reject) => {
-      const settle = () => {
-        clearTimeout(timer);
-        this.#waiting = undefined;
-      };
+  async #receive(timeoutMs: number): Promise<Uint8Array> {
+    if (this.#inbox.length === 0 && !this.ended) {
       const timer = setTimeout(() => this.#connection.end('silent'), timeoutMs);
-      this.#waiting = {
-        resolve: (body) => {
-          settle();
-          resolve(body);
-        },
-        reject: () => {
-          settle();
-          reject(this.#ended());
-        },
-      };
-    });
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve;
+      });
+      clearTimeout(timer);
+    }
+    const body = this.#inbox.shift();
+    if (body === undefined) throw this.#ended();
+    return body;
   }
 
   #failMalformed(): never {

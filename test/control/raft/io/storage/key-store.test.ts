@@ -171,10 +171,10 @@ t.test('secrets are encrypted with node keys', async (t) => {
   t.ok(keyStore.unwrapSecret('tls', early).equals(secret));
   const unlockKey = generateUnlockKey();
   await keyStore.lock(unlockKey);
-  t.notOk(keyStore.isCurrent(early), 'its key was stored in plain text');
-  t.ok(keyStore.unwrapSecret('tls', early).equals(secret), 'it is still readable');
+  const keyIdOf = (text: string) => text.split('.')[0];
   const wrapped = keyStore.wrapSecret('tls', secret);
-  t.ok(keyStore.isCurrent(wrapped));
+  t.not(keyIdOf(early), keyIdOf(wrapped), 'its key was stored in plain text');
+  t.ok(keyStore.unwrapSecret('tls', early).equals(secret), 'it is still readable');
   await keyStore.forgetNodeKeys();
   t.equal(
     refusal(() => keyStore.unwrapSecret('tls', early)),
@@ -199,7 +199,11 @@ t.test('secrets are encrypted with node keys', async (t) => {
   t.ok(again.unwrapSecret('tls', wrapped).equals(secret));
   const rotated = generateUnlockKey();
   await again.lock(rotated);
-  t.ok(again.isCurrent(wrapped), 'a new unlock key does not change wrapped secrets');
+  t.equal(
+    keyIdOf(again.wrapSecret('tls', secret)),
+    keyIdOf(wrapped),
+    'a new unlock key does not change wrapped secrets',
+  );
 });
 
 t.test('rejects damaged and newer files, and removes temporary files of a crash', async (t) => {
