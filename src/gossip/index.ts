@@ -21,15 +21,7 @@ import type { SwimNodeStats } from './io/swim-node.js';
 import type { TunnelHandler } from './io/tunnel.js';
 import { isMemberId, type MemberState } from './wire/update.js';
 
-export {
-  type AcknowledgementInput,
-  type AcknowledgementReady,
-  Acknowledgements,
-  HOLD_MS,
-  REQUEST_FACTS_MAX,
-  REQUEST_MS_MAX,
-  type Settled,
-} from './core/acknowledgements.js';
+export * from './core/acknowledgements.js';
 export type { RoundResult } from './core/rounds.js';
 export type { GossipMember, GossipMemberChange } from './io/member-list.js';
 export type { GossipKey } from './io/packet-cipher.js';
@@ -85,14 +77,14 @@ export class Gossip {
     const swimConfig = { self, bindAddress, port, advertise, profile, keys };
     let plane: RecordPlane | undefined;
     let gossip: Gossip | undefined;
-    const swim = await Swim.open(swimConfig, {
-      onChanges: (changes) => members.onChanges(changes),
-      onRoundTrips: (roundTrips) => members.onRoundTrips(roundTrips),
-      onIndirect: (indirect) => {
-        members.onIndirect(indirect);
+    const swim = await Swim.open(swimConfig, (event) => {
+      if (event.kind === 'changes') members.onChanges(event.changes);
+      else if (event.kind === 'roundTrips') members.onRoundTrips(event.roundTrips);
+      else if (event.kind === 'datagram') plane?.datagrams.send(event.member, event.datagram);
+      else {
+        members.onIndirect(event.members);
         if (gossip !== undefined) gossip.#scheduleUpdate();
-      },
-      sendByStream: (member, datagram) => plane?.datagrams.send(member, datagram),
+      }
     });
     try {
       plane = await RecordPlane.open({

@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.js';
+import { entryOf } from '../../base/collections.js';
 import type { Prng } from '../../base/prng.js';
 import type { MemberStatus } from './restarts.js';
 import { MESH_MEMBERS_MAX, neighboursOn, RINGS } from './rings.js';
@@ -110,8 +111,7 @@ export class RecordDialer {
   }
 
   onConnected(id: string, outbound: boolean, nowMs: number): void {
-    const link = this.#links.get(id) ?? new Link();
-    this.#links.set(id, link);
+    const link = entryOf(this.#links, id, () => new Link());
     link.state = 'connected';
     link.outbound = outbound;
     link.attemptCount = 0;

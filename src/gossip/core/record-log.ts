@@ -121,15 +121,11 @@ export class RecordLog {
     // Copy: a view would keep the peer's whole message in memory.
     const own = value === undefined ? undefined : new Uint8Array(value);
     this.#entries.set(key, { seq, value: own, deletedMs: nowMs });
-    if (own === undefined) return;
-    this.liveCount += 1;
+    if (own !== undefined) this.liveCount += 1;
   }
 
   #drop(key: string): void {
-    const entry = this.#entries.get(key);
-    if (entry === undefined) return;
+    if (this.valueOf(key) !== undefined) this.liveCount -= 1;
     this.#entries.delete(key);
-    if (entry.value === undefined) return;
-    this.liveCount -= 1;
   }
 }

@@ -12,21 +12,11 @@ import type {
 } from '@libp2p/interface';
 import { toError } from '../../base/error.js';
 
-interface Resolvers<T> {
-  readonly promise: Promise<T>;
-  readonly resolve: (value: T | PromiseLike<T>) => void;
-  readonly reject: (reason?: unknown) => void;
-}
-
 /** `Promise.withResolvers` (ES2024), which libp2p needs at load time and Node 20 does not have. */
-function withResolvers<T>(this: PromiseConstructor): Resolvers<T> {
-  let resolve: Resolvers<T>['resolve'] = () => {};
-  let reject: Resolvers<T>['reject'] = () => {};
-  const promise = new this<T>((onResolve, onReject) => {
-    resolve = onResolve;
-    reject = onReject;
-  });
-  return { promise, resolve, reject };
+function withResolvers(this: PromiseConstructor) {
+  const settlers = {};
+  const promise = new this((resolve, reject) => Object.assign(settlers, { resolve, reject }));
+  return { promise, ...settlers };
 }
 
 if (!('withResolvers' in Promise)) {

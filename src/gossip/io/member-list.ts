@@ -1,3 +1,4 @@
+import { Emitter } from '../../base/emitter.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import type { MembershipChange } from '../core/membership.js';
 import type { RoundTrip } from '../core/probe.js';
@@ -44,7 +45,8 @@ export class MemberList {
   readonly #members = new Map<string, GossipMember>();
   /** SWIM's own states. */
   readonly #states = new Map<string, MemberState>();
-  readonly #listeners = new Set<(change: GossipMemberChange) => void>();
+  readonly #changed = new Emitter<[GossipMemberChange]>();
+  readonly onChange = this.#changed.on;
   readonly #restarts: CoreDriver<RestartsInput, RestartsReady>;
   readonly #bindAddress: string;
   #expected: ReadonlyMap<string, ExpectedMember> = new Map();
@@ -75,11 +77,6 @@ export class MemberList {
     const counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
     for (const state of this.#states.values()) counts[state] += 1;
     return counts;
-  }
-
-  onChange(listener: (change: GossipMemberChange) => void): () => void {
-    this.#listeners.add(listener);
-    return () => void this.#listeners.delete(listener);
   }
 
   setExpected(members: ReadonlyMap<string, ExpectedMember>): void {
@@ -174,6 +171,6 @@ export class MemberList {
     const { state: from, address: previousAddress } = this.#members.get(member.id) ?? {};
     if (forgotten) this.#members.delete(member.id);
     else this.#members.set(member.id, member);
-    for (const listener of this.#listeners) listener({ member, from, previousAddress, forgotten });
+    this.#changed.emit({ member, from, previousAddress, forgotten });
   }
 }

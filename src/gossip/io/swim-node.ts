@@ -1,7 +1,7 @@
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { lookup as resolveName } from 'node:dns';
-import { once } from 'node:events';
 import { isIP } from 'node:net';
+import { bindUdp } from '../../base/io/bind-udp.js';
 import { CoreDriver, nowMs } from '../../base/io/driver.js';
 import { newPrng } from '../../base/io/ids.js';
 import { canonicalAddress } from '../../base/ip-address.js';
@@ -38,14 +38,15 @@ export interface SwimNodeConfig {
   readonly keys: readonly GossipKey[];
 }
 
-export interface SwimEvents {
-  onChanges(changes: readonly MembershipChange[]): void;
-  onRoundTrips(roundTrips: readonly RoundTrip[]): void;
-  onIndirect(members: ReadonlySet<string>): void;
-  sendByStream(member: MemberId, datagram: Uint8Array): void;
-  /** `onStep` is called after each input and timeout. */
-  onStep?(): void;
-}
+export type SwimEvent =
+  | { readonly kind: 'changes'; readonly changes: readonly MembershipChange[] }
+  | { readonly kind: 'roundTrips'; readonly roundTrips: readonly RoundTrip[] }
+  | { readonly kind: 'indirect'; readonly members: ReadonlySet<string> }
+  /** It is to be sent by a stream. */
+  | { readonly kind: 'datagram'; readonly member: MemberId; readonly datagram: Uint8Array };
+
+/** Gets the events of each input and timeout, and then `step`. */
+type Emit = (event: SwimEvent | { readonly kind: 'step' }) => void;
 
 /** The inputs that do not come from the socket or a timer. */
 export type SwimCommand = Exclude<SwimInput, { kind: 'timeout' | 'packet' | 'connect' | 'leave' }>;
@@ -72,7 +73,7 @@ const TCP_PROBES_MAX = 128;
  */
 export class SwimNode {
   readonly #config: SwimNodeConfig;
-  readonly #events: SwimEvents;
+  readonly #emit: Emit;
   readonly #socket: Socket;
   readonly #cipher: PacketCipher;
   readonly #guard = new FloodGuard(FLOOD_LIMITS);
@@ -103,31 +104,23 @@ export class SwimNode {
   };
 
   /** @throws Socket errors: EADDRINUSE, EADDRNOTAVAIL, EACCES. */
-  static async open(config: SwimNodeConfig, events: SwimEvents): Promise<SwimNode> {
+  static async open(config: SwimNodeConfig, emit: Emit): Promise<SwimNode> {
     const socket = createSocket({
       type: isIP(config.bindAddress) === 6 ? 'udp6' : 'udp4',
       lookup: lookupLiteral,
     });
-    try {
-      // Subscribe first: with a literal address, `bind` may emit `listening` before it returns.
-      const listening = once(socket, 'listening');
-      socket.bind({ address: config.bindAddress, port: config.port, exclusive: true });
-      await listening;
-    } catch (error) {
-      socket.close();
-      throw error;
-    }
+    await bindUdp(socket, { address: config.bindAddress, port: config.port });
     try {
       socket.setRecvBufferSize(RECEIVE_BUFFER_BYTES);
     } catch {
       // Continue with the system's default.
     }
-    return new SwimNode(config, events, socket);
+    return new SwimNode(config, emit, socket);
   }
 
-  private constructor(config: SwimNodeConfig, events: SwimEvents, socket: Socket) {
+  private constructor(config: SwimNodeConfig, emit: Emit, socket: Socket) {
     this.#config = config;
-    this.#events = events;
+    this.#emit = emit;
     this.#socket = socket;
     this.#cipher = new PacketCipher(config.keys);
     const swim = PROFILES[config.profile]();
@@ -176,54 +169,44 @@ export class SwimNode {
   receive(datagram: Buffer, remote?: RemoteInfo): void {
     this.#counts.packetsReceived += 1;
     this.#counts.bytesReceived += datagram.length;
-    if (datagram.length > DATAGRAM_BYTES_MAX) {
-      this.#drop('packet_oversized');
-      return;
-    }
+    const drop = this.#read(datagram, remote);
+    if (drop !== undefined) this.#drops[drop] += 1;
+  }
+
+  #read(datagram: Buffer, remote?: RemoteInfo): DropReason | undefined {
+    if (datagram.length > DATAGRAM_BYTES_MAX) return 'packet_oversized';
     const malformed = this.#cipher.precheck(datagram);
-    if (malformed !== undefined) {
-      this.#drop(malformed);
-      return;
-    }
+    if (malformed !== undefined) return malformed;
     const arrivedMs = nowMs();
     const sender = remote === undefined ? 'stream' : `${remote.address} ${remote.port}`;
-    if (!this.#guard.allows(sender, arrivedMs)) {
-      this.#drop('source_throttled');
-      return;
-    }
+    if (!this.#guard.allows(sender, arrivedMs)) return 'source_throttled';
 
     const plain = this.#cipher.decrypt(datagram);
     if (typeof plain === 'string') {
       this.#guard.failed(sender, arrivedMs);
-      this.#drop(plain);
-      return;
+      return plain;
     }
     this.#guard.succeeded(sender);
     const decoded = decodePacket(plain);
-    if (typeof decoded === 'string') {
-      this.#drop(decoded);
-      return;
-    }
+    if (typeof decoded === 'string') return decoded;
     this.#counts.messagesUnknown += decoded.messagesUnknown;
     const source =
       remote === undefined
         ? streamRoute(decoded.packet.from)
         : { address: canonicalAddress(remote.address) ?? remote.address, port: remote.port };
     this.#driver.input({ kind: 'packet', source, packet: decoded.packet });
-  }
-
-  #drop(reason: DropReason): void {
-    this.#drops[reason] += 1;
+    return undefined;
   }
 
   #perform(ready: SwimReady): void {
-    if (ready.changes.length > 0) this.#events.onChanges(ready.changes);
-    if (ready.indirect !== this.#indirect) this.#events.onIndirect(ready.indirect);
-    this.#indirect = ready.indirect;
+    const { changes, indirect, roundTrips } = ready;
+    if (changes.length > 0) this.#emit({ kind: 'changes', changes });
+    if (indirect !== this.#indirect) this.#emit({ kind: 'indirect', members: indirect });
+    this.#indirect = indirect;
     for (const send of ready.sends) this.#send(send);
     for (const connect of ready.connects) this.#connect(connect);
-    if (ready.roundTrips.length > 0) this.#events.onRoundTrips(ready.roundTrips);
-    this.#events.onStep?.();
+    if (roundTrips.length > 0) this.#emit({ kind: 'roundTrips', roundTrips });
+    this.#emit({ kind: 'step' });
     if (!ready.hasLeft) return;
     this.#hasLeft?.();
     this.#hasLeft = undefined;
@@ -234,18 +217,15 @@ export class SwimNode {
     this.#counts.packetsSent += 1;
     this.#counts.bytesSent += datagram.length;
     if (to.stream !== undefined) {
-      this.#events.sendByStream(to.stream, datagram);
+      // A copy, or the whole buffer pool would be cloned for the other thread.
+      this.#emit({ kind: 'datagram', member: to.stream, datagram: new Uint8Array(datagram) });
       return;
     }
     const isMapped = this.#config.bindAddress.includes(':') && isIP(to.address) === 4;
-    this.#socket.send(
-      datagram,
-      to.port,
-      isMapped ? `::ffff:${to.address}` : to.address,
-      (error) => {
-        if (error !== null) this.#counts.sendErrors += 1;
-      },
-    );
+    const address = isMapped ? `::ffff:${to.address}` : to.address;
+    this.#socket.send(datagram, to.port, address, (error) => {
+      if (error !== null) this.#counts.sendErrors += 1;
+    });
   }
 
   #connect({ id, endpoint, timeoutMs }: Connect): void {

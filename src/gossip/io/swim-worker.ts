@@ -3,12 +3,12 @@ import { assert } from '../../base/assert.js';
 import { errorMessage } from '../../base/error.js';
 import { nowMs } from '../../base/io/driver.js';
 import { SharedJson } from '../../base/io/shared-json.js';
-import type { MembershipChange } from '../core/membership.js';
 import type { RoundTrip } from '../core/probe.js';
 import type { MemberId } from '../wire/update.js';
 import type { GossipKey } from './packet-cipher.js';
 import {
   type SwimCommand,
+  type SwimEvent,
   SwimNode,
   type SwimNodeConfig,
   type SwimNodeStats,
@@ -29,10 +29,7 @@ export type FromSwimWorker =
       readonly statsMemory: SharedArrayBuffer;
     }
   | { readonly kind: 'failed'; readonly code: unknown; readonly text: string }
-  | { readonly kind: 'changes'; readonly changes: readonly MembershipChange[] }
-  | { readonly kind: 'roundTrips'; readonly roundTrips: readonly RoundTrip[] }
-  | { readonly kind: 'indirect'; readonly members: ReadonlySet<string> }
-  | { readonly kind: 'datagram'; readonly member: MemberId; readonly datagram: Uint8Array }
+  | SwimEvent
   | { readonly kind: 'left' };
 
 /** Statistics are written when the thread is awake anyway; the timer is for a member without traffic. */
@@ -51,20 +48,15 @@ const post = (message: FromSwimWorker): void => port.postMessage(message);
 async function run(): Promise<void> {
   let intervals = 0;
   let reportFromMs = Number.POSITIVE_INFINITY;
-  const shell = await SwimNode.open(workerData as SwimNodeConfig, {
-    onChanges: (changes) => {
+  const shell = await SwimNode.open(workerData as SwimNodeConfig, (event) => {
+    if (event.kind === 'changes') {
       intervals = 0;
       reportFromMs = Math.min(reportFromMs, nowMs() + STATS_INTERVAL_MS.min);
-      post({ kind: 'changes', changes });
-    },
-    onStep: () => nowMs() >= reportFromMs && report(),
-    onIndirect: (members) => post({ kind: 'indirect', members }),
-    // A copy, or the whole buffer pool would be cloned.
-    sendByStream: (member, bytes) =>
-      post({ kind: 'datagram', member, datagram: new Uint8Array(bytes) }),
-    onRoundTrips: (measured) => {
-      for (const roundTrip of measured) roundTrips.set(roundTrip.member, roundTrip);
-    },
+    }
+    if (event.kind === 'roundTrips')
+      for (const one of event.roundTrips) roundTrips.set(one.member, one);
+    else if (event.kind !== 'step') post(event);
+    else if (nowMs() >= reportFromMs) report();
   });
   const statsMemory = new SharedArrayBuffer(STATS_BYTES_MAX);
   const stats = new SharedJson<SwimNodeStats>(statsMemory);

@@ -2,7 +2,7 @@ import { Worker } from 'node:worker_threads';
 import { portHolder } from '../../base/io/port-holder.js';
 import { SharedJson } from '../../base/io/shared-json.js';
 import { SwarmError } from '../../model/swarm-error.js';
-import type { SwimEvents, SwimNodeConfig, SwimNodeStats } from './swim-node.js';
+import type { SwimEvent, SwimNodeConfig, SwimNodeStats } from './swim-node.js';
 import type { FromSwimWorker, ToSwimWorker } from './swim-worker.js';
 
 /** Limit for starting the worker, which loads only a few small modules. */
@@ -11,14 +11,13 @@ const WORKER_START_MS_MAX = 30_000;
 /** SWIM in a worker thread: a busy main thread cannot delay probes and acks. */
 export class Swim {
   readonly #worker: Worker;
-  readonly #events: SwimEvents;
   readonly #sharedStats: SharedJson<SwimNodeStats>;
   #stats: SwimNodeStats;
   #hasLeft: (() => void) | undefined;
   #isClosed = false;
 
   /** @throws SwarmError SWARM_PORT_TAKEN, SWARM_BAD_ADDRESS */
-  static open(config: SwimNodeConfig, events: SwimEvents): Promise<Swim> {
+  static open(config: SwimNodeConfig, onEvent: (event: SwimEvent) => void): Promise<Swim> {
     const url = new URL('./swim-worker.js', import.meta.url);
     const worker = new Worker(url, { workerData: config });
     return new Promise((resolve, reject) => {
@@ -30,7 +29,7 @@ export class Swim {
       worker.once('message', (message: FromSwimWorker) => {
         clearTimeout(timer);
         worker.off('error', reject);
-        if (message.kind === 'opened') resolve(new Swim(worker, events, message));
+        if (message.kind === 'opened') resolve(new Swim(worker, onEvent, message));
         else reject(startError(message, config));
       });
     });
@@ -38,14 +37,17 @@ export class Swim {
 
   private constructor(
     worker: Worker,
-    events: SwimEvents,
+    onEvent: (event: SwimEvent) => void,
     { stats, statsMemory }: Extract<FromSwimWorker, { kind: 'opened' }>,
   ) {
     this.#worker = worker;
-    this.#events = events;
     this.#stats = stats;
     this.#sharedStats = new SharedJson(statsMemory);
-    worker.on('message', (message: FromSwimWorker) => this.#onMessage(message));
+    worker.on('message', (message: SwimEvent | { readonly kind: 'left' }) => {
+      if (this.#isClosed) return;
+      if (message.kind === 'left') this.#hasLeft?.();
+      else onEvent(message);
+    });
     // An exception in the worker is a bug: it ends the process, as in the main thread.
     worker.on('error', (error) => {
       throw error;
@@ -73,16 +75,6 @@ export class Swim {
     if (this.#isClosed) return;
     this.#isClosed = true;
     await this.#worker.terminate();
-  }
-
-  #onMessage(message: FromSwimWorker): void {
-    if (this.#isClosed) return;
-    if (message.kind === 'changes') this.#events.onChanges(message.changes);
-    else if (message.kind === 'roundTrips') this.#events.onRoundTrips(message.roundTrips);
-    else if (message.kind === 'indirect') this.#events.onIndirect(message.members);
-    else if (message.kind === 'datagram')
-      this.#events.sendByStream(message.member, message.datagram);
-    else if (message.kind === 'left') this.#hasLeft?.();
   }
 }
 

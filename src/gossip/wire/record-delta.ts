@@ -1,5 +1,6 @@
 import { assert } from '../../base/assert.js';
-import { ByteReader, ByteWriter, UINT48_MAX, utf8Bytes } from '../../base/bytes.js';
+import { ByteReader, utf8Bytes } from '../../base/bytes.js';
+import { codec } from '../../base/codec.js';
 
 export const VALUE_BYTES_MAX = 4096;
 export const KEY_BYTES_MAX = 255;
@@ -43,78 +44,57 @@ export type DeltaHead = Omit<Delta, 'events'>;
 const VERSION = 1;
 const TOMBSTONE = 0xffff;
 
-/**
- * A gossip message is one byte of version and one delta:
- *
- *   version u8 | delta
- *   delta: topic text8 | owner text8 | epoch u48 | from u48 | to u48 | count u32 | count x event
- *   event: key text8 | seq u48 | size u16 (0xffff: a tombstone) | value
- */
+const { flag, list, struct, text8, u32, u48, where } = codec;
+
+/** The size in 16 bits, or `TOMBSTONE`, and then the bytes. */
+const VALUE = codec.define<Uint8Array | undefined>(
+  (writer, value) => {
+    writer.u16(value === undefined ? TOMBSTONE : value.length);
+    if (value !== undefined) writer.bytes(value);
+  },
+  (reader) => {
+    const size = reader.u16();
+    if (size === TOMBSTONE) return undefined;
+    return reader.bytes(size > VALUE_BYTES_MAX ? reader.fail() : size);
+  },
+);
+
+const EVENTS = list(u32, EVENTS_MAX, struct<RecordEvent>({ key: text8, seq: u48, value: VALUE }));
+
+export const DELTA_EVENTS = codec.define<readonly RecordEvent[]>((writer, events) => {
+  assert(events.length <= EVENTS_MAX, 'a delta contains at most EVENTS_MAX events');
+  EVENTS.write(writer, events);
+}, EVENTS.read);
+
+export const DELTA_HEAD = { topic: text8, owner: text8, epoch: u48, from: u48, to: u48 };
+
+export const DELTA = where(struct<Delta>({ ...DELTA_HEAD, events: DELTA_EVENTS }), (delta) =>
+  isValidDelta(delta, delta.events),
+);
+
+/** Checks the rules of {@link Delta}. @param events May be a part of its events. */
+export function isValidDelta(head: DeltaHead, events: readonly RecordEvent[]): boolean {
+  const { topic, owner, epoch, from, to } = head;
+  if (!namesFit(topic, owner) || from > to || epoch === 0) return false;
+  return events.every(
+    ({ key, seq }, i) => key !== '' && seq > (events[i - 1]?.seq ?? from) && seq <= to,
+  );
+}
+
+/** A gossip message is one byte of version and one delta. */
 export function encodeGossip(delta: Delta): Buffer {
-  const writer = new ByteWriter();
-  writer.u8(VERSION);
-  writeDelta(writer, delta, delta.events);
-  return writer.finish();
+  return Buffer.concat([Buffer.of(VERSION), codec.encode(DELTA, delta)]);
 }
 
 /** Never throws. The values are views into `bytes`. */
 export function decodeGossip(bytes: Uint8Array): Delta | DeltaDrop {
-  const reader = new ByteReader(bytes);
-  if (reader.u8() !== VERSION) return 'delta_version';
-  const delta = readDelta(reader);
-  return delta !== undefined && reader.done ? delta : 'delta_malformed';
+  if (bytes[0] !== VERSION) return 'delta_version';
+  return codec.decode(DELTA, bytes.subarray(1)) ?? 'delta_malformed';
 }
 
 /** Encoded size. */
 export function eventBytes(event: RecordEvent): number {
   return 1 + utf8Bytes(event.key) + 6 + 2 + (event.value?.length ?? 0);
-}
-
-/** Writes a delta with `events`, which may be a part of its events. */
-export function writeDelta(
-  writer: ByteWriter,
-  head: DeltaHead,
-  events: readonly RecordEvent[],
-): void {
-  assert(events.length <= EVENTS_MAX, 'a delta contains at most EVENTS_MAX events');
-  writer.text8(head.topic);
-  writer.text8(head.owner);
-  writer.u48(head.epoch);
-  writer.u48(head.from);
-  writer.u48(head.to);
-  writer.u32(events.length);
-  for (const { key, seq, value } of events) {
-    writer.text8(key);
-    writer.u48(seq);
-    writer.u16(value === undefined ? TOMBSTONE : value.length);
-    if (value !== undefined) writer.bytes(value);
-  }
-}
-
-/** Returns `undefined` if the bytes violate the layout or the rules of {@link Delta}. */
-export function readDelta(reader: ByteReader): Delta | undefined {
-  const topic = reader.text8();
-  const owner = reader.text8();
-  const epoch = reader.u48();
-  const from = reader.u48();
-  const to = reader.u48();
-  const count = reader.u32();
-  if (reader.failed || count > EVENTS_MAX || count > to - from) return undefined;
-  if (!namesFit(topic, owner) || from > to || epoch === 0) return undefined;
-
-  const events: RecordEvent[] = [];
-  let before = from;
-  for (let i = 0; i < count; i++) {
-    const key = reader.text8();
-    const seq = reader.u48();
-    const size = reader.u16();
-    if (size !== TOMBSTONE && size > VALUE_BYTES_MAX) return undefined;
-    const value = size === TOMBSTONE ? undefined : reader.bytes(size);
-    if (reader.failed || key === '' || seq <= before || seq > to) return undefined;
-    before = seq;
-    events.push({ key, seq, value });
-  }
-  return { topic, owner, epoch, from, to, events };
 }
 
 /** The directory's topic is the empty string. */
@@ -133,16 +113,9 @@ export interface Subscription {
   readonly takesRounds: boolean;
 }
 
-const SUBSCRIPTION_BYTES = 8;
+const SUBSCRIPTION = struct<Subscription>({ epoch: u48, active: flag, takesRounds: flag });
 
-/** epoch u48 | active u8 | rounds u8 */
-export function encodeSubscription(subscription: Subscription): Buffer {
-  const writer = new ByteWriter(SUBSCRIPTION_BYTES);
-  writer.u48(subscription.epoch);
-  writer.u8(subscription.active ? 1 : 0);
-  writer.flag(subscription.takesRounds);
-  return writer.finish();
-}
+export const encodeSubscription = (value: Subscription) => codec.encode(SUBSCRIPTION, value, 8);
 
 /** Returns `undefined` if malformed. Later versions may append fields. */
 export function decodeSubscription(bytes: Uint8Array): Subscription | undefined {
@@ -150,6 +123,5 @@ export function decodeSubscription(bytes: Uint8Array): Subscription | undefined 
   const epoch = reader.u48();
   const active = reader.u8() === 1;
   const takesRounds = reader.remaining > 0 && reader.u8() === 1;
-  const isValid = !reader.failed && epoch > 0 && epoch <= UINT48_MAX;
-  return isValid ? { epoch, active, takesRounds } : undefined;
+  return !reader.failed && epoch > 0 ? { epoch, active, takesRounds } : undefined;
 }

@@ -1,6 +1,6 @@
-import { ByteReader, ByteWriter } from '../../base/bytes.js';
-import { type Delta, readDelta, writeDelta } from './record-delta.js';
-import { readDigests, type TopicDigest } from './record-exchange.js';
+import { codec } from '../../base/codec.js';
+import { DELTA, type Delta } from './record-delta.js';
+import { EXCHANGE_TOPICS_MAX, TOPIC_DIGEST, type TopicDigest } from './record-exchange.js';
 
 /** This holds the largest tree with the longest names, the largest delta, and the longest facts. */
 export const ROUND_MESSAGE_BYTES_MAX = 2 << 20;
@@ -70,100 +70,39 @@ export interface DigestNotice {
 
 export type RoundMessage = RoundRequest | RoundReport | DigestNotice;
 
-const TYPE = { request: 1, report: 2, digests: 3 } as const;
+const { flag, list, oneOf, struct, text8, u8, union, varint, where } = codec;
+const n = varint();
+const INCARNATION = varint(0xffff_ffff);
+const MEMBERS = varint(TREE_MEMBERS_MAX);
 
-/**
- * Numbers are varints, and a list begins with its length:
- *
- *   request: type u8 | round | origin text8 | incarnation | list of (id text8 | incarnation) | list of delta |
- *            list of fact text8 | list of (id text8 | size | asked u8)
- *   report:  type u8 | round | list of (first | count | verdict u8 | list of fact index u8)
- *   digests: type u8 | list of (topic text8 | digest 32 bytes)
- */
-export function encodeRound(message: RoundMessage): Buffer {
-  const writer = new ByteWriter(1024);
-  const list = <Item>(items: readonly Item[], write: (item: Item) => void) => {
-    writer.varint(items.length);
-    for (const item of items) write(item);
-  };
-  writer.u8(TYPE[message.kind]);
-  if (message.kind === 'digests') {
-    list(message.topics, ({ topic, digest }) => {
-      writer.text8(topic);
-      writer.bytes(digest);
-    });
-    return writer.finish();
-  }
-  writer.varint(message.round);
-  if (message.kind === 'report') {
-    list(message.runs, ({ first, count, verdict, lacking }) => {
-      writer.varint(first);
-      writer.varint(count);
-      writer.u8(VERDICTS.indexOf(verdict));
-      list(lacking, (index) => writer.u8(index));
-    });
-    return writer.finish();
-  }
-  writer.text8(message.origin);
-  writer.varint(message.incarnation);
-  list(message.silent, ({ id, incarnation }) => {
-    writer.text8(id);
-    writer.varint(incarnation);
-  });
-  list(message.deltas, (delta) => writeDelta(writer, delta, delta.events));
-  list(message.facts, (fact) => writer.text8(fact));
-  list(message.tree, ({ id, size, isAsked }) => {
-    writer.text8(id);
-    writer.varint(size);
-    writer.flag(isAsked);
-  });
-  return writer.finish();
-}
+const SILENT_MEMBER = struct<SilentMember>({ id: text8, incarnation: INCARNATION });
+const TREE_MEMBER = struct<TreeMember>({ id: text8, size: MEMBERS, isAsked: flag });
+const RUN = struct<OutcomeRun>({
+  first: MEMBERS,
+  count: MEMBERS,
+  verdict: oneOf(VERDICTS),
+  lacking: list(n, ROUND_FACTS_MAX, u8),
+});
+const REQUEST = {
+  round: n,
+  origin: text8,
+  incarnation: INCARNATION,
+  silent: list(n, SILENT_MEMBERS_MAX, SILENT_MEMBER),
+  deltas: list(n, DELTAS_MAX, DELTA),
+  facts: list(n, ROUND_FACTS_MAX, text8),
+  tree: where(list(n, TREE_MEMBERS_MAX, TREE_MEMBER), isTree),
+};
+
+const MESSAGE = union<RoundMessage>({
+  request: [1, REQUEST],
+  report: [2, { round: n, runs: list(n, TREE_MEMBERS_MAX, RUN) }],
+  digests: [3, { topics: list(n, EXCHANGE_TOPICS_MAX, TOPIC_DIGEST) }],
+});
+
+export const encodeRound = (message: RoundMessage) => codec.encode(MESSAGE, message, 1024);
 
 /** Never throws, and returns `undefined` for a malformed message. The values of records are views into `bytes`. */
-export function decodeRound(bytes: Uint8Array): RoundMessage | undefined {
-  const reader = new ByteReader(bytes);
-  const type = reader.u8();
-  let message: RoundMessage | undefined;
-  if (type === TYPE.request) message = readRequest(reader);
-  else if (type === TYPE.report) message = readReport(reader);
-  else if (type === TYPE.digests) message = readDigests(reader, reader.varint());
-  if (!reader.done || (message?.kind === 'request' && !isTree(message.tree))) return undefined;
-  return message;
-}
-
-function readRequest(reader: ByteReader): RoundRequest {
-  const readIncarnation = () => reader.varint(0xffff_ffff);
-  return {
-    kind: 'request',
-    round: reader.varint(),
-    origin: reader.text8(),
-    incarnation: readIncarnation(),
-    silent: reader.list(reader.varint(), SILENT_MEMBERS_MAX, () => ({
-      id: reader.text8(),
-      incarnation: readIncarnation(),
-    })),
-    deltas: reader.list(reader.varint(), DELTAS_MAX, () => readDelta(reader)),
-    facts: reader.list(reader.varint(), ROUND_FACTS_MAX, () => reader.text8()),
-    tree: reader.list(reader.varint(), TREE_MEMBERS_MAX, () => ({
-      id: reader.text8(),
-      size: reader.varint(TREE_MEMBERS_MAX),
-      isAsked: reader.flag(),
-    })),
-  };
-}
-
-function readReport(reader: ByteReader): RoundReport {
-  const round = reader.varint();
-  const runs = reader.list(reader.varint(), TREE_MEMBERS_MAX, () => {
-    const first = reader.varint(TREE_MEMBERS_MAX);
-    const count = reader.varint(TREE_MEMBERS_MAX);
-    const verdict = VERDICTS[reader.u8()];
-    const lacking = reader.list(reader.varint(), ROUND_FACTS_MAX, () => reader.u8());
-    return verdict && { first, count, verdict, lacking };
-  });
-  return { kind: 'report', round, runs };
-}
+export const decodeRound = (bytes: Uint8Array) => codec.decode(MESSAGE, bytes);
 
 /** Returns whether the first member's subtree is the whole list, and each other lies within its parent's. */
 function isTree(tree: readonly TreeMember[]): boolean {
