@@ -4,18 +4,14 @@ export { addressShortage, countAddresses, isTaskTableFull } from './core/capacit
 export type { Command, CommandBody, Transaction } from './core/command.js';
 export { decide, isCommand } from './core/decide.js';
 export { checkClusterSpec } from './core/decide-cluster.js';
-export {
-  describeEncryption,
-  findEncryptionWaits,
-  networksToAdvance,
-} from './core/decide-encryption.js';
+export * from './core/decide-encryption.js';
 export { attachProxies } from './core/decide-http.js';
 export { nodesWithoutIngress } from './core/decide-ingress.js';
 export { isKeyStepDue } from './core/decide-keys.js';
 export { findStoredNetwork } from './core/decide-network.js';
 export { checkTurn, describeStack } from './core/decide-release.js';
 export { isNewStatus } from './core/decide-task.js';
-export { clusterOf } from './core/decision.js';
+export { clusterOf, secretsOf } from './core/decision.js';
 export { checkManagerLevel, clusterLevel, levelObstacles, levelRefusal } from './core/level.js';
 export * from './core/machine.js';
 export { shouldMoveIngress } from './core/move-ingress.js';

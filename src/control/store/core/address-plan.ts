@@ -1,3 +1,4 @@
+import { MultiMap } from '../../../base/collections.js';
 import type { NetworkId, NetworkObject, Subnet } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { deriveMac, nextFreeAddress, parsedSubnet, subnetOf } from './addresses.js';
@@ -17,7 +18,7 @@ interface Candidate {
  */
 export class AddressPlan {
   readonly #state: ReadonlyState;
-  readonly #allocated = new Map<NetworkId, Set<string>>();
+  readonly #allocated = new MultiMap<NetworkId, string>();
   readonly #cursors = new Map<NetworkId, Readonly<Record<string, string>>>();
 
   constructor(state: ReadonlyState) {
@@ -87,17 +88,8 @@ export class AddressPlan {
   }
 
   #allocate(network: NetworkObject, { subnet, address }: Candidate): string {
-    const allocated = this.#allocated.get(network.id) ?? new Set();
-    allocated.add(address);
-    this.#allocated.set(network.id, allocated);
+    this.#allocated.set(network.id, address);
     return `${address}/${parsedSubnet(subnet).cidr.prefix}`;
-  }
-
-  #isTaken(network: NetworkObject, address: string): boolean {
-    return (
-      this.#state.addressesOn(network.id).has(address) ||
-      this.#allocated.get(network.id)?.has(address) === true
-    );
   }
 
   #validate(network: NetworkObject, text: string): Candidate {
@@ -121,7 +113,11 @@ export class AddressPlan {
   }
 
   #findFree(network: NetworkObject, family: 4 | 6): Candidate {
-    const used = { has: (address: string) => this.#isTaken(network, address) };
+    const [stored, planned] = [
+      this.#state.addressesOn(network.id),
+      this.#allocated.get(network.id),
+    ];
+    const used = { has: (address: string) => stored.has(address) || planned.has(address) };
     const last = this.#cursors.get(network.id) ?? this.#state.row('cursor', network.id)?.last ?? {};
     for (const subnet of network.subnets) {
       if (parsedSubnet(subnet).cidr.family !== family) continue;

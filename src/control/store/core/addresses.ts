@@ -1,4 +1,5 @@
 import { assert } from '../../../base/assert.js';
+import { entryOf } from '../../../base/collections.js';
 import type { Subnet } from '../../../model/swarm-model.js';
 import {
   type Cidr,
@@ -30,22 +31,16 @@ const parsedSubnets = new WeakMap<Subnet, ParsedSubnet>();
 
 /** Cached by identity: stored subnets are immutable. */
 export function parsedSubnet(subnet: Subnet): ParsedSubnet {
-  const known = parsedSubnets.get(subnet);
-  if (known !== undefined) return known;
-  const cidr = cidrOf(subnet.subnet);
-  const range = subnet.ipRange === undefined ? cidr : cidrOf(subnet.ipRange);
-  const parsed = {
-    cidr,
-    lowest: networkOf(range).value,
-    highest: lastOf(range),
-    reserved: reservedAddresses(subnet),
-  };
-  parsedSubnets.set(subnet, parsed);
-  return parsed;
+  return entryOf(parsedSubnets, subnet, () => {
+    const cidr = cidrOf(subnet.subnet);
+    const range = subnet.ipRange === undefined ? cidr : cidrOf(subnet.ipRange);
+    const reserved = reservedAddresses(subnet);
+    return { cidr, lowest: networkOf(range).value, highest: lastOf(range), reserved };
+  });
 }
 
 /** Addresses that are never allocated, with the reason. */
-export function reservedAddresses(subnet: Subnet): ReadonlyMap<string, string> {
+function reservedAddresses(subnet: Subnet): ReadonlyMap<string, string> {
   const reserved = new Map([[subnet.gateway, 'the gateway']]);
   for (const [name, address] of Object.entries(subnet.auxAddresses ?? {}))
     reserved.set(address, `the auxiliary address ${name}`);

@@ -1,3 +1,4 @@
+import { addCount, sumOf } from '../../../base/collections.js';
 import {
   isTerminal,
   type PortConfig,
@@ -71,15 +72,14 @@ function checkPorts(
   let hostPortsMax = countHostPorts(spec);
   for (const other of others) {
     const count = countHostPorts(other.spec);
-    for (const id of count > 0 ? state.tasksOfService(other.id) : []) {
-      const task = state.row('task', id);
-      if (task?.nodeId === undefined || isTerminal(task.status.state)) continue;
-      const onNode = (hostPorts.get(task.nodeId) ?? 0) + count;
-      hostPorts.set(task.nodeId, onNode);
-      hostPortsMax = Math.max(hostPortsMax, onNode);
-    }
+    for (const { nodeId, status } of state.pick(
+      'task',
+      count > 0 ? state.tasksOfService(other.id) : [],
+    ))
+      if (nodeId !== undefined && !isTerminal(status.state))
+        hostPortsMax = Math.max(hostPortsMax, addCount(hostPorts, nodeId, count));
   }
-  const total = sum(others, countIngressPorts) + countIngressPorts(spec) + hostPortsMax;
+  const total = sumOf([...others, { spec }], (one) => countIngressPorts(one.spec)) + hostPortsMax;
   if (total > PUBLISHED_PORTS_MAX)
     throw exhausted(
       'port',
@@ -141,10 +141,6 @@ export function addressShortage(
   return mode.replicas > room
     ? `network ${network.spec.name} has addresses for about ${Math.max(0, room)} of the ${mode.replicas} replicas, and the others will wait: use a network with a larger subnet`
     : undefined;
-}
-
-function sum(services: readonly ServiceObject[], measure: (spec: ServiceSpec) => number): number {
-  return services.reduce((total, { spec }) => total + measure(spec), 0);
 }
 
 function replicatedChars(spec: ServiceSpec): number {

@@ -8,11 +8,12 @@ import {
   change,
   checkVersion,
   type Decision,
+  existing,
   newMeta,
   touched,
 } from './decision.js';
 import { checkSpecSize } from './limits.js';
-import { exhausted, invalid, notFound, refuse } from './refuse.js';
+import { exhausted, invalid, refuse } from './refuse.js';
 import type { StoreRows } from './rows.js';
 import type { ReadonlyState } from './state.js';
 
@@ -38,9 +39,7 @@ export function createBlob(state: ReadonlyState, kind: BlobKind, command: Create
   const { id, spec, data } = command;
   checkSpec(spec);
   checkData(kind, data);
-  const existing =
-    kind === 'secret' ? state.secretByName(spec.name) : state.configByName(spec.name);
-  if (existing !== undefined)
+  if (state[`${kind}ByName`](spec.name) !== undefined)
     throw refuse(
       { code: 'SWARM_NAME_TAKEN', kind, name: spec.name },
       `${kind} ${spec.name} already exists`,
@@ -77,7 +76,7 @@ function checkCapacity(state: ReadonlyState, kind: BlobKind, chars: number): voi
 }
 
 export function updateBlob(state: ReadonlyState, kind: BlobKind, command: Update): Decision {
-  const row = blobOf(state, kind, command.id);
+  const row = existing(state, kind, command.id);
   const { name = row.spec.name, data = row.data } = command;
   if (name !== row.spec.name || data !== row.data) throw invalid(writeReason('blobChanged'));
   checkVersion(row, command.version);
@@ -88,7 +87,7 @@ export function updateBlob(state: ReadonlyState, kind: BlobKind, command: Update
 }
 
 export function removeBlob(state: ReadonlyState, kind: BlobKind, id: string): Decision {
-  const row = blobOf(state, kind, id);
+  const row = existing(state, kind, id);
   const users = [...state.rows('service')]
     .filter((service) => service.pendingDelete !== true)
     .filter(
@@ -113,10 +112,4 @@ function inUse(kind: BlobKind, name: string, users: readonly string[]): SwarmErr
     { code: 'SWARM_IN_USE', kind, id: name, by },
     `${kind} '${name}' is in use by ${by}`,
   );
-}
-
-function blobOf(state: ReadonlyState, kind: BlobKind, id: string): StoreRows[BlobKind] {
-  const row = state.row(kind, id);
-  if (row === undefined) throw notFound(kind, id);
-  return row;
 }

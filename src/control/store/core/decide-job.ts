@@ -65,9 +65,7 @@ function forgetFuture(schedule: JobSchedule, atMs: number): JobSchedule {
 }
 
 function hasUnfinishedTask(state: ReadonlyState, { id }: ServiceObject): boolean {
-  return [...state.tasksOfService(id)].some(
-    (taskId) => !isTerminal(state.row('task', taskId)?.status.state ?? 'remove'),
-  );
+  return state.pick('task', state.tasksOfService(id)).some((one) => !isTerminal(one.status.state));
 }
 
 /** Starts or skips the run of a due time. None is run twice, whichever leader names it. */

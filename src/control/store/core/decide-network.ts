@@ -4,12 +4,12 @@ import type { NetworkObject } from '../../../model/swarm-model.js';
 import type { KeyedAttachment } from '../../wire/model.js';
 import { AddressPlan } from './address-plan.js';
 import { cidrOf } from './addresses.js';
-import { nodeOf } from './decide-node.js';
 import {
   type CommandOf,
   change,
   clusterOf,
   type Decision,
+  existing,
   newMeta,
   secretsOf,
 } from './decision.js';
@@ -174,14 +174,14 @@ export function createAttachment(
   command: CommandOf<'attachment_create'>,
 ): Decision {
   const { request, nodeId } = command;
-  nodeOf(state, nodeId);
+  existing(state, 'node', nodeId);
   const network = findStoredNetwork(state, request.network);
   if (isReservedKey(request.key)) throw invalid(`key ${request.key} is the swarm's own`);
-  const existing = state.attachmentByKey(nodeId, request.key);
-  if (existing !== undefined) {
-    if (state.row('attachment', existing)?.networkId !== network.id)
+  const known = state.attachmentByKey(nodeId, request.key);
+  if (known !== undefined) {
+    if (state.row('attachment', known)?.networkId !== network.id)
       throw invalid(`key ${request.key} already names an attachment to another network`);
-    return { id: existing, changes: [] };
+    return { id: known, changes: [] };
   }
   if (!network.spec.attachable)
     throw refuse(

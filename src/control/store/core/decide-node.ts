@@ -15,12 +15,13 @@ import {
   checkVersion,
   clusterOf,
   type Decision,
+  existing,
   newMeta,
   touched,
 } from './decision.js';
 import { checkManagerLevel, clusterLevel } from './level.js';
 import { checkSpecSize } from './limits.js';
-import { exhausted, notFound, precondition, refuse } from './refuse.js';
+import { exhausted, precondition, refuse } from './refuse.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 
 /** Includes nodes that are down. */
@@ -29,7 +30,6 @@ export const NODES_MAX = 16_384;
 const MANAGERS_MAX = 7;
 /** Beyond this limit, the nodes whose certificates expire first are forgotten. */
 const REMOVED_NODES_MAX = 16_384;
-/** Message of swarmkit. */
 
 export function createNode(state: ReadonlyState, command: CommandOf<'node_create'>): Decision {
   // A retried join of the same node.
@@ -50,7 +50,7 @@ export function createNode(state: ReadonlyState, command: CommandOf<'node_create
 }
 
 export function updateNode(state: ReadonlyState, command: CommandOf<'node_update'>): Decision {
-  const node = nodeOf(state, command.nodeId);
+  const node = existing(state, 'node', command.nodeId);
   checkVersion(node, command.version);
   checkSpecSize(
     command.spec,
@@ -77,15 +77,13 @@ function checkNewManager(state: ReadonlyState, description: NodeDescription): vo
 }
 
 function managersOf(state: ReadonlyState): number {
-  let count = 0;
-  for (const { spec } of state.rows('node')) if (spec.role === 'manager') count++;
-  return count;
+  return [...state.rows('node')].filter(({ spec }) => spec.role === 'manager').length;
 }
 
 /** Observations of a session that is not the node's latest are ignored. */
 export function observeNode(state: ReadonlyState, command: CommandOf<'node_observe'>): Decision {
   const { observation, ifSession } = command;
-  const node = nodeOf(state, command.nodeId);
+  const node = existing(state, 'node', command.nodeId);
   const latest = node.session?.number ?? 0;
   const isStale =
     (ifSession !== undefined && ifSession !== latest) ||
@@ -112,7 +110,7 @@ function withObservation(
 
 /** Records the certified role and the raft membership, which follow the role in the spec. */
 export function settleNodeRole(state: ReadonlyState, command: CommandOf<'node_role'>): Decision {
-  const node = nodeOf(state, command.nodeId);
+  const node = existing(state, 'node', command.nodeId);
   const { manager: before, ...rest } = node;
   const isSame =
     node.observedRole === command.role &&
@@ -142,7 +140,7 @@ export function resetNodeStates(
  * status, as in Docker, and are replaced on other nodes since the node is down.
  */
 export function leaveSwarm(state: ReadonlyState, command: CommandOf<'node_leave'>): Decision {
-  const node = nodeOf(state, command.nodeId);
+  const node = existing(state, 'node', command.nodeId);
   const observation = { state: 'down', stateMessage: NODE_LEFT_MESSAGE } as const;
   return {
     id: node.id,
@@ -154,7 +152,7 @@ export function leaveSwarm(state: ReadonlyState, command: CommandOf<'node_leave'
 }
 
 export function removeNode(state: ReadonlyState, command: CommandOf<'node_remove'>): Decision {
-  const node = nodeOf(state, command.nodeId);
+  const node = existing(state, 'node', command.nodeId);
   // With force, a pending demotion does not block the removal: the node may never come back to
   // complete it.
   if (node.spec.role === 'manager' || (node.manager !== undefined && !command.force))
@@ -191,12 +189,14 @@ function orphanTasks(
   message: string,
   atMs: number,
 ): StoreChange[] {
-  const ids = [...state.tasksOnNode(node)].sort();
-  return ids.flatMap((id) => {
-    const task = state.row('task', id);
-    if (task === undefined || isTerminal(task.status.state)) return [];
+  return state.pick('task', [...state.tasksOnNode(node)].sort()).flatMap((task) => {
+    if (isTerminal(task.status.state)) return [];
     const status = { ...task.status, state: 'orphaned', atMs, message } as const;
-    return [change(state, 'task', id, { ...touched(state, task, atMs), status, endedAtMs: atMs })];
+    return change(state, 'task', task.id, {
+      ...touched(state, task, atMs),
+      status,
+      endedAtMs: atMs,
+    });
   });
 }
 
@@ -215,11 +215,4 @@ function rememberRemoved(state: ReadonlyState, command: CommandOf<'node_remove'>
       .map((one) => change(state, 'removed', one.nodeId, undefined)),
     change(state, 'removed', nodeId, { nodeId, atMs, expiresAtMs }),
   ];
-}
-
-/** @throws SwarmError `SWARM_NOT_FOUND`. */
-export function nodeOf(state: ReadonlyState, id: NodeId): NodeObject {
-  const node = state.row('node', id);
-  if (node === undefined) throw notFound('node', id);
-  return node;
 }

@@ -1,5 +1,5 @@
 /** The store keeps the pins, so that a pin and the assignment that it records are one change. */
-import { compareText, groupBy } from '../../../base/collections.js';
+import { compareText, entryOf, groupBy } from '../../../base/collections.js';
 import { IDENTITY_LEVEL } from '../../../model/data-identity.js';
 import { readLabel } from '../../../model/labels.js';
 import {
@@ -21,7 +21,7 @@ import {
   type TaskObject,
 } from '../../../model/service-model.js';
 import type { NodeId } from '../../../model/swarm-model.js';
-import { type CommandOf, change, type Decision, touched } from './decision.js';
+import { type CommandOf, change, type Decision, existing, touched } from './decision.js';
 import { clusterLevel } from './level.js';
 import {
   chooseCopies,
@@ -31,7 +31,7 @@ import {
   projectClaims,
   recordStart,
 } from './pin-claims.js';
-import { exhausted, invalid, notFound, precondition } from './refuse.js';
+import { exhausted, invalid, precondition } from './refuse.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 
 /** The pins of removed services remain, so the limit is twice that of services. */
@@ -135,10 +135,9 @@ class PinEdit {
       const last = rows.findLast(hasRun);
       const recorded = pin.data.filter(isVolumeName).map((name) => ({ name }));
       const mounted = service ? listIdentified(last ? toMounting(last) : service.spec, slot) : [];
-      const existing = service ? mounted : recorded;
       // A replica whose first task is about to start has no volumes yet.
       const isNew = last === undefined && rows.some(mayRun);
-      this.#pins.set(slot, claimExisting(pin, isNew ? [] : existing));
+      this.#pins.set(slot, claimExisting(pin, isNew ? [] : service ? mounted : recorded));
       for (const task of rows.filter(mayRun))
         this.update(slot, (one) => claimNew(this.#state, one, task));
     }
@@ -198,11 +197,7 @@ function listTasks(state: ReadonlyState, { id }: ServiceObject): TaskObject[] {
 export function withPins(state: ReadonlyState, decision: Decision, atMs: number): Decision {
   const more: StoreChange[] = [];
   const edits = new Map<string, PinEdit>();
-  const edit = (name: string) => {
-    const found = edits.get(name) ?? new PinEdit(state, name);
-    edits.set(name, found);
-    return found;
-  };
+  const edit = (name: string) => entryOf(edits, name, () => new PinEdit(state, name));
   const settle = (before: ServiceObject | undefined, service: ServiceObject) => {
     const { name, labels } = service.spec;
     const row = state.row('pin', name);
@@ -294,8 +289,7 @@ function checkRoom(state: ReadonlyState, name: string): void {
 export function changePin(state: ReadonlyState, command: CommandOf<'volume_pin'>): Decision {
   const { service: name, slot, nodeId, copiedVersion, volumes, sharedWith, atMs } = command;
   if (!Number.isSafeInteger(slot) || slot < 1) throw invalid('replicas are numbered from 1');
-  if (nodeId !== undefined && state.row('node', nodeId) === undefined)
-    throw notFound('node', nodeId);
+  if (nodeId !== undefined) existing(state, 'node', nodeId);
   const pin = findPin(state.row('pin', name), slot);
   if (copiedVersion !== undefined && copiedVersion !== pin?.version)
     throw precondition(`${name}.${slot} was started or released while its data was copied`);
@@ -345,9 +339,8 @@ function checkStopped(
     ...(pin === undefined ? [] : state.tasksOnNode(pin.nodeId)),
     ...(service === undefined ? [] : state.tasksOfService(service.id)),
   ];
-  const isInUse = ids.some((id) => {
-    const task = state.row('task', id);
-    if (task?.serviceName !== name || task.slot !== slot || !mayRun(task)) return false;
+  const isInUse = state.pick('task', ids).some((task) => {
+    if (task.serviceName !== name || task.slot !== slot || !mayRun(task)) return false;
     // A task that waits for its data has no process. It may start during a copy, though.
     if (task.status.data?.wait !== undefined && copiedVersion === undefined) return false;
     const node = state.row('node', task.nodeId ?? '');

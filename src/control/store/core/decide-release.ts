@@ -274,8 +274,8 @@ function recordFailure(
 }
 
 function findTaskError(state: ReadonlyState, { id, specVersion }: ServiceObject) {
-  return [...state.tasksOfService(id)]
-    .flatMap((taskId) => state.row('task', taskId) ?? [])
+  return state
+    .pick('task', state.tasksOfService(id))
     .filter((task) => task.specVersion === specVersion && task.status.error !== undefined)
     .sort((a, b) => b.version - a.version || compareText(a.id, b.id))[0]?.status.error;
 }

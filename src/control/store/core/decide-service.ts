@@ -25,6 +25,7 @@ import {
   change,
   checkVersion,
   type Decision,
+  existing,
   newMeta,
   touched,
 } from './decision.js';
@@ -88,14 +89,12 @@ function endpointOf(
 ): Endpoint {
   const endpoint = spec.endpoint ?? { mode: 'vip' };
   const plan = new AddressPlan(state);
-  const existing = before?.endpoint.virtualIps ?? [];
+  const kept = before?.endpoint.virtualIps ?? [];
   const virtualIps = endpointNetworks(state, spec, ports).flatMap(
     (network): readonly VirtualIp[] => {
       const { id: networkId } = network;
       if (endpoint.mode === 'dnsrr') return [{ networkId }];
-      const own = existing.flatMap((vip) =>
-        vip.networkId === networkId ? (vip.address ?? []) : [],
-      );
+      const own = kept.flatMap((vip) => (vip.networkId === networkId ? (vip.address ?? []) : []));
       return plan.virtual(network, own).map((address) => ({ networkId, address }));
     },
   );
@@ -181,8 +180,8 @@ function overtakes(state: ReadonlyState, row: ServiceObject, spec: ServiceSpec):
   const update = row.updateStatus?.state;
   if (update !== undefined && update !== 'paused') return update === 'updating';
   // Each write clears the status, and the tasks of a paused update may have recovered.
-  const running = [...state.tasksOfService(row.id)]
-    .flatMap((id) => state.row('task', id) ?? [])
+  const running = state
+    .pick('task', state.tasksOfService(row.id))
     .filter(({ status, desiredState }) => status.state === 'running' && desiredState === 'running');
   const container = canonicalJson(row.spec.task.container);
   if (running.length === 0) return update === 'paused';
@@ -245,8 +244,7 @@ function checkAuth(registryAuth: string | undefined): void {
 function checkNetworks(state: ReadonlyState, spec: ServiceSpec): void {
   for (const { target } of networksOf(spec)) {
     if (PREDEFINED_NETWORKS.has(target)) continue;
-    const network = state.row('network', target);
-    if (network === undefined) throw notFound('network', target);
+    const network = existing(state, 'network', target);
     if (network.spec.ingress)
       throw invalid(
         `Service cannot be explicitly attached to the ingress network ${JSON.stringify(network.spec.name)}`,

@@ -11,8 +11,8 @@ import type { TaskId } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { checkRoomForTask } from './capacity.js';
 import { findPinOfTask, isServicePinned } from './decide-pin.js';
-import { type CommandOf, change, type Decision, newMeta, touched } from './decision.js';
-import { notFound, precondition } from './refuse.js';
+import { type CommandOf, change, type Decision, existing, newMeta, touched } from './decision.js';
+import { precondition } from './refuse.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 import { attachTask, detachTask } from './task-attachments.js';
 
@@ -81,9 +81,8 @@ function isPinnedElsewhere(state: ReadonlyState, task: TaskObject, nodeId: TaskO
 /** A user asks for a move, so unlike the leader's commands it is refused if it cannot be made. */
 export function moveTask(state: ReadonlyState, command: CommandOf<'task_move'>): Decision {
   const { id, from, nodeId, specVersion, atMs } = command;
-  const original = state.row('task', from);
-  if (original === undefined) throw notFound('task', from);
-  if (state.row('node', nodeId) === undefined) throw notFound('node', nodeId);
+  const original = existing(state, 'task', from);
+  existing(state, 'node', nodeId);
   const { serviceId, slot } = original;
   const service = state.row('service', serviceId);
   const refusal = (why: string) => precondition(`task ${slotName(original)} cannot move: ${why}`);
@@ -96,11 +95,9 @@ export function moveTask(state: ReadonlyState, command: CommandOf<'task_move'>):
   if (original.nodeId === nodeId) throw refusal('it runs on that node already');
   const isWanted = (task: TaskObject | undefined) =>
     task !== undefined && compareTaskStates(task.desiredState, 'running') <= 0;
-  for (const otherId of state.tasksOfService(serviceId)) {
-    const other = state.row('task', otherId);
-    if (other === undefined || !isWanted(other)) continue;
+  for (const other of state.pick('task', state.tasksOfService(serviceId)).filter(isWanted)) {
     const isMoving = other.movedFrom !== undefined && isWanted(state.row('task', other.movedFrom));
-    if (isMoving || (other.slot === slot && otherId !== from))
+    if (isMoving || (other.slot === slot && other.id !== from))
       throw refusal(`${slotName(other)} is being replaced`);
   }
   const status = { state: 'pending', atMs, message: writeReason('pending') } as const;

@@ -1,7 +1,8 @@
 import { assert } from '../../../base/assert.js';
+import type { ObjectKind } from '../../../model/swarm-error.js';
 import type { ObjectMeta } from '../../../model/swarm-model.js';
 import type { CommandBody, SingleCommand } from './command.js';
-import { refuse } from './refuse.js';
+import { notFound, refuse } from './refuse.js';
 import type { StoreRows, TableName } from './rows.js';
 import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
 
@@ -38,6 +39,17 @@ export function touched<Row extends ObjectMeta>(state: ReadonlyState, row: Row, 
 export function checkVersion(row: Pick<ObjectMeta, 'version'>, version: number): void {
   if (version !== row.version)
     throw refuse({ code: 'SWARM_OUT_OF_SEQUENCE' }, 'update out of sequence');
+}
+
+/** @throws SwarmError `SWARM_NOT_FOUND`. */
+export function existing<Name extends TableName & ObjectKind>(
+  state: ReadonlyState,
+  table: Name,
+  id: string,
+): StoreRows[Name] {
+  const row = state.row(table, id);
+  if (row === undefined) throw notFound(table, id);
+  return row;
 }
 
 export function clusterOf(state: ReadonlyState): StoreRows['cluster'] {

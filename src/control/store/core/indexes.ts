@@ -1,3 +1,4 @@
+import { entryOf, MultiMap, setOrDelete } from '../../../base/collections.js';
 import type {
   PortConfig,
   ServiceObject,
@@ -39,7 +40,6 @@ export function countReplicas({ mode }: ServiceSpec): number {
 export type AddressUser = AttachmentId | ServiceId;
 
 const NO_ADDRESSES: ReadonlyMap<string, AddressUser> = new Map();
-const NONE: ReadonlySet<never> = new Set();
 
 /**
  * Secondary indexes, derived from the rows. Decisions must not depend on the iteration order of an
@@ -49,22 +49,24 @@ export abstract class Indexes {
   readonly #secrets = new Map<string, SecretId>();
   readonly #configs = new Map<string, ConfigId>();
   readonly #services = new Map<string, ServiceId>();
+  /** Sums up the replicas of the services that are not marked for removal. */
   replicas = 0;
   readonly #nodesByPeerId = new Map<string, NodeId>();
   readonly #addresses = new Map<NetworkId, Map<string, AddressUser>>();
-  readonly #attachmentsByNode = new Map<NodeId, Set<AttachmentId>>();
+  readonly #attachmentsByNode = new MultiMap<NodeId, AttachmentId>();
   readonly #attachmentsByKey = new Map<string, AttachmentId>();
-  readonly #tasksByService = new Map<ServiceId, Set<TaskId>>();
-  readonly #tasksByNode = new Map<NodeId, Set<TaskId>>();
-  readonly #ingressPorts = new Map<string, Set<ServiceId>>();
-  readonly #hostPorts = new Map<string, Set<ServiceId>>();
+  readonly #tasksByService = new MultiMap<ServiceId, TaskId>();
+  readonly #tasksByNode = new MultiMap<NodeId, TaskId>();
+  readonly #ingressPorts = new MultiMap<string, ServiceId>();
+  readonly #hostPorts = new MultiMap<string, ServiceId>();
 
+  /** Allocated addresses, without prefix length, and their users. */
   addressesOn(network: NetworkId): ReadonlyMap<string, AddressUser> {
     return this.#addresses.get(network) ?? NO_ADDRESSES;
   }
 
   attachmentsOf(node: NodeId): ReadonlySet<AttachmentId> {
-    return this.#attachmentsByNode.get(node) ?? NONE;
+    return this.#attachmentsByNode.get(node);
   }
 
   attachmentByKey(node: NodeId, key: string): AttachmentId | undefined {
@@ -83,39 +85,23 @@ export abstract class Indexes {
     return this.#configs.get(name);
   }
 
+  /** Excludes services marked for removal. */
   serviceByName(name: string): ServiceId | undefined {
     return this.#services.get(name);
   }
 
   tasksOfService(service: ServiceId): ReadonlySet<TaskId> {
-    return this.#tasksByService.get(service) ?? NONE;
+    return this.#tasksByService.get(service);
   }
 
   tasksOnNode(node: NodeId): ReadonlySet<TaskId> {
-    return this.#tasksByNode.get(node) ?? NONE;
+    return this.#tasksByNode.get(node);
   }
 
+  /** Excludes services marked for removal. */
   publishersOf(protocol: PortConfig['protocol'], port: number): Publishers {
     const key = portKey(protocol, port);
-    return { ingress: this.#ingressPorts.get(key) ?? NONE, host: this.#hostPorts.get(key) ?? NONE };
-  }
-
-  protected clearIndexes(): void {
-    for (const index of [
-      this.#secrets,
-      this.#configs,
-      this.#services,
-      this.#nodesByPeerId,
-      this.#addresses,
-      this.#attachmentsByNode,
-      this.#attachmentsByKey,
-      this.#tasksByService,
-      this.#tasksByNode,
-      this.#ingressPorts,
-      this.#hostPorts,
-    ])
-      index.clear();
-    this.replicas = 0;
+    return { ingress: this.#ingressPorts.get(key), host: this.#hostPorts.get(key) };
   }
 
   /** @param present Whether the row is added or removed. */
@@ -132,8 +118,8 @@ export abstract class Indexes {
   }
 
   #putTask({ id, serviceId, nodeId }: TaskObject, present: boolean): void {
-    setMember(this.#tasksByService, serviceId, id, present);
-    if (nodeId !== undefined) setMember(this.#tasksByNode, nodeId, id, present);
+    this.#tasksByService.set(serviceId, id, present);
+    if (nodeId !== undefined) this.#tasksByNode.set(nodeId, id, present);
   }
 
   /** A service marked for removal keeps its addresses, but frees its name and ports. */
@@ -147,20 +133,19 @@ export abstract class Indexes {
       if (publishedPort === 0) continue;
       const key = portKey(protocol, publishedPort);
       const index = publishMode === 'ingress' ? this.#ingressPorts : this.#hostPorts;
-      setMember(index, key, row.id, present);
+      index.set(key, row.id, present);
     }
   }
 
   #putAddress(network: NetworkId, cidr: string, user: AddressUser, present: boolean): void {
-    const addresses = this.#addresses.get(network) ?? new Map<string, AddressUser>();
+    const addresses = entryOf(this.#addresses, network, () => new Map<string, AddressUser>());
     setEntry(addresses, cidr.slice(0, cidr.indexOf('/')), user, present);
     if (addresses.size === 0) this.#addresses.delete(network);
-    else this.#addresses.set(network, addresses);
   }
 
   #putAttachment(row: KeyedAttachment, present: boolean): void {
     for (const cidr of row.addresses) this.#putAddress(row.networkId, cidr, row.id, present);
-    setMember(this.#attachmentsByNode, row.nodeId, row.id, present);
+    this.#attachmentsByNode.set(row.nodeId, row.id, present);
     setEntry(this.#attachmentsByKey, `${row.nodeId}/${row.key}`, row.id, present);
   }
 }
@@ -174,14 +159,5 @@ function setName<Id extends string>(
 }
 
 function setEntry<Id>(index: Map<string, Id>, key: string, id: Id, present: boolean): void {
-  if (present) index.set(key, id);
-  else index.delete(key);
-}
-
-function setMember<Key, Id>(index: Map<Key, Set<Id>>, key: Key, id: Id, present: boolean): void {
-  const ids = index.get(key) ?? new Set<Id>();
-  if (present) ids.add(id);
-  else ids.delete(id);
-  if (ids.size === 0) index.delete(key);
-  else index.set(key, ids);
+  setOrDelete(index, key, present ? id : undefined);
 }

@@ -8,9 +8,7 @@ export interface IpAddress {
 }
 
 /** An address block as written: `value` may have host bits, which `networkOf` clears. */
-export interface Cidr {
-  readonly family: IpFamily;
-  readonly value: bigint;
+export interface Cidr extends IpAddress {
   readonly prefix: number;
 }
 

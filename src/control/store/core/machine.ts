@@ -1,15 +1,14 @@
-import { entryOf } from '../../../base/collections.js';
+import { dropOldest, entryOf } from '../../../base/collections.js';
 import type { HistoryItem } from '../../../model/history.js';
 import type { SwarmError } from '../../../model/swarm-error.js';
 import { ControlError } from '../../core/control-error.js';
-import { errorOf, refusalOf } from '../../wire/refusal.js';
+import { errorOf, type Refusal, refusalOf } from '../../wire/refusal.js';
 import { type BatchItem, decodeItems, encodeItems } from '../wire/batch.js';
 import { decodeSnapshot, encodeSnapshot, type SnapshotLine } from '../wire/snapshot.js';
 import type { Command } from './command.js';
 import { apply, isCommand } from './decide.js';
 import { History } from './history.js';
 import { clusterLevel } from './level.js';
-import { type Outcome, Outcomes } from './outcomes.js';
 import { TABLE_NAMES, type TableName } from './rows.js';
 import { type ReadonlyState, State, type StateSnapshot, type StoreChange } from './state.js';
 
@@ -21,6 +20,12 @@ export interface CommandResult {
   readonly id: string;
   readonly ids: readonly string[];
 }
+
+/** Stored result of a command. */
+type Outcome = { readonly ids: readonly string[] } | { readonly refusal: Refusal };
+
+/** Shared by all proposers. They retry within seconds; no leader commits more commands than this in that time. */
+const OUTCOMES_MAX = 4_096;
 
 /** A committed raft log entry. */
 export interface MachineEntry {
@@ -46,9 +51,7 @@ export interface StoreMachineConfig {
 export type ChangeListener = (changes: readonly StoreChange[]) => void;
 
 /** Encodes a log entry. Its commands are applied in order, each with its own outcome. */
-export function encodeBatch(commands: readonly BatchItem<Command>[]): Uint8Array {
-  return encodeItems(commands);
-}
+export const encodeBatch: (commands: readonly BatchItem<Command>[]) => Uint8Array = encodeItems;
 
 /**
  * The cluster's state as a deterministic function of the log. Managers that applied the same
@@ -57,7 +60,8 @@ export function encodeBatch(commands: readonly BatchItem<Command>[]): Uint8Array
 export class StoreMachine {
   readonly #config: StoreMachineConfig;
   readonly #state = new State();
-  readonly #outcomes = new Outcomes();
+  /** The latest outcomes by deduplication id, oldest first. */
+  #outcomes = new Map<string, Outcome>();
   readonly #history = new History();
   readonly #listeners = new Set<ChangeListener>();
   /** A repeated command is answered with its first outcome. */
@@ -122,7 +126,7 @@ export class StoreMachine {
     const { version, rows } = this.#state.snapshot();
     return encodeSnapshot(
       version,
-      linesOf(rows, this.#outcomes.entries(), this.wholeHistory()),
+      linesOf(rows, [...this.#outcomes], this.wholeHistory()),
       clusterLevel(this.#state),
     );
   }
@@ -135,7 +139,7 @@ export class StoreMachine {
     this.applied();
     const before = this.#listeners.size > 0 ? this.#state.snapshot() : undefined;
     this.#state.replace(parts.state);
-    this.#outcomes.replace(parts.outcomes);
+    this.#outcomes = new Map(parts.outcomes.slice(-OUTCOMES_MAX));
     this.#history.replace(parts.history);
     this.#failure = undefined;
     if (before === undefined) return;
@@ -150,7 +154,8 @@ export class StoreMachine {
       return known;
     }
     const outcome = this.#execute(command);
-    this.#outcomes.add(dedupe, outcome);
+    if (dedupe !== '') this.#outcomes.set(dedupe, outcome);
+    dropOldest(this.#outcomes, OUTCOMES_MAX);
     return outcome;
   }
 
@@ -177,20 +182,20 @@ export class StoreMachine {
   }
 
   #fail(fault: 'malformed' | 'format', index: number): readonly [] {
+    const file = `log entry ${index}`;
     this.#failure =
       fault === 'format'
-        ? new ControlError(
-            { code: 'CONTROL_STORE_SCHEMA', file: `log entry ${index}`, schema: 0 },
-            `log entry ${index} was written by a newer version: upgrade this manager`,
-          )
-        : new ControlError(
-            { code: 'CONTROL_STORE_CORRUPT', file: `log entry ${index}`, offsetBytes: 0 },
-            `log entry ${index} is corrupt: this manager cannot continue`,
-          );
+        ? tooNew(file, 0, `${file} was written by a newer version: upgrade this manager`)
+        : corrupt(file, 0, `${file} is corrupt: this manager cannot continue`);
     this.#config.onFatal(this.#failure);
     return [];
   }
 }
+
+const tooNew = (file: string, schema: number, message: string) =>
+  new ControlError({ code: 'CONTROL_STORE_SCHEMA', file, schema }, message);
+const corrupt = (file: string, offsetBytes: number, message: string) =>
+  new ControlError({ code: 'CONTROL_STORE_CORRUPT', file, offsetBytes }, message);
 
 function resultOf(outcome: Outcome): CommandResult | SwarmError {
   if ('refusal' in outcome) return errorOf(outcome.refusal);
@@ -216,25 +221,20 @@ function partsOf(data: Uint8Array) {
   const file = 'snapshot';
   if ('fault' in decoded) {
     if (decoded.fault === 'schema') {
-      const { schema } = decoded;
-      throw new ControlError(
-        { code: 'CONTROL_STORE_SCHEMA', file, schema },
-        `the snapshot was written by another version (schema ${schema}): use that version`,
-      );
+      const message = `the snapshot was written by another version (schema ${decoded.schema}): use that version`;
+      throw tooNew(file, decoded.schema, message);
     }
-    const { offsetBytes } = decoded;
-    throw new ControlError(
-      { code: 'CONTROL_STORE_CORRUPT', file, offsetBytes },
-      `the snapshot is corrupt at byte ${offsetBytes}: use another one`,
-    );
+    const message = `the snapshot is corrupt at byte ${decoded.offsetBytes}: use another one`;
+    throw corrupt(file, decoded.offsetBytes, message);
   }
   const tables = new Map<string, [string, unknown][]>();
   for (const [name, key, value] of decoded.lines)
     entryOf(tables, name, (): [string, unknown][] => []).push([key, value]);
   const unknown = [...tables.keys()].find((name) => !LINE_NAMES.has(name));
   if (unknown !== undefined)
-    throw new ControlError(
-      { code: 'CONTROL_STORE_SCHEMA', file, schema: decoded.schema },
+    throw tooNew(
+      file,
+      decoded.schema,
       `the snapshot has the table '${unknown}' of a newer version: use that version`,
     );
   return {

@@ -1,3 +1,4 @@
+import { groupBy } from '../../../base/collections.js';
 import { canSharePort } from '../../../model/floating-addresses.js';
 import type { PortConfig, ServiceObject, ServiceSpec } from '../../../model/service-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
@@ -28,13 +29,8 @@ export function allocatePorts(
   for (const port of wanted) checkConflict(state, port, addresses, before?.id);
   // Ports that must not be assigned: those the user chose, and those kept from before.
   const reserved = new Set(wanted.map(keyOf));
-  const previous = new Map<string, Port[]>();
   // Reversed, so that `pop` returns them in their order.
-  for (const port of (before?.endpoint.ports ?? []).filter(isDynamic).reverse()) {
-    const same = previous.get(targetOf(port)) ?? [];
-    previous.set(targetOf(port), same);
-    same.push(port);
-  }
+  const previous = groupBy((before?.endpoint.ports ?? []).filter(isDynamic).reverse(), targetOf);
   const kept = wanted.map((port) => {
     if (isNumbered(port) || port.publishMode === 'host')
       return { ...port, publishedPort: port.publishedPort ?? 0 };

@@ -1,4 +1,4 @@
-import { SwarmError, type SwarmErrorDetail } from '../../../model/swarm-error.js';
+import { type ObjectKind, SwarmError, type SwarmErrorDetail } from '../../../model/swarm-error.js';
 
 // Refusals are stored with the command's outcome and replayed by every manager: never reword them.
 
@@ -22,8 +22,6 @@ export function unsupported(message: string): SwarmError {
 export function exhausted(what: string, message: string): SwarmError {
   return refuse({ code: 'SWARM_EXHAUSTED', what }, message);
 }
-
-type ObjectKind = Extract<SwarmErrorDetail, { readonly code: 'SWARM_NOT_FOUND' }>['kind'];
 
 export function notFound(kind: ObjectKind, ref: string): SwarmError {
   return refuse({ code: 'SWARM_NOT_FOUND', kind, ref }, `${kind} ${ref} not found`);

@@ -1,3 +1,4 @@
+import { entryOf } from '../../../base/collections.js';
 import { readLabel } from '../../../model/labels.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { createProblem } from '../../../model/problem-texts.js';
@@ -38,11 +39,10 @@ const parsed = new WeakMap<object, readonly UnderlayBlock[]>();
 export function underlayBlocks(state: ReadonlyState): UnderlayBlock[] {
   const reservedSubnets = readLabel('shoal.reserved-subnets', clusterOf(state).spec.labels) ?? [];
   const blocks = reservedSubnets.flatMap((one) => blockOf(one, `the reserved subnet ${one}`));
-  for (const node of state.rows('node')) {
-    const own = parsed.get(node) ?? blocksOfNode({ ...node.description, address: node.address });
-    parsed.set(node, own);
-    blocks.push(...own);
-  }
+  for (const node of state.rows('node'))
+    blocks.push(
+      ...entryOf(parsed, node, () => blocksOfNode({ ...node.description, address: node.address })),
+    );
   return blocks;
 }
 

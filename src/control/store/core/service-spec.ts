@@ -91,15 +91,11 @@ function checkResources(resources: Resources['limits'] | Resources['reservations
 
 type Reference = SecretReference | ConfigReference;
 
-function nameOf(reference: Reference): string {
-  return 'secretId' in reference ? reference.secretName : reference.configName;
-}
-
 function checkReferences(kind: 'secret' | 'config', references: readonly Reference[]): void {
   const names = new Map<string, string>();
   for (const reference of references) {
     const id = 'secretId' in reference ? reference.secretId : reference.configId;
-    const name = nameOf(reference);
+    const name = 'secretId' in reference ? reference.secretName : reference.configName;
     if (id === '' || name === '') throw invalid(`malformed ${kind} reference`);
     const { file } = reference;
     if (file === undefined) {
@@ -107,11 +103,7 @@ function checkReferences(kind: 'secret' | 'config', references: readonly Referen
       throw invalid(`malformed ${kind} reference, no target provided`);
     }
     if (file.name === '')
-      throw invalid(
-        kind === 'secret'
-          ? 'malformed file secret reference, invalid target file name provided'
-          : 'malformed file config reference, invalid target file name provided',
-      );
+      throw invalid(`malformed file ${kind} reference, invalid target file name provided`);
     const other = names.get(file.name);
     if (other !== undefined)
       throw invalid(

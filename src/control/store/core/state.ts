@@ -1,15 +1,6 @@
 import { assert } from '../../../base/assert.js';
-import type { PortConfig } from '../../../model/service-model.js';
-import type {
-  AttachmentId,
-  ConfigId,
-  NetworkId,
-  NodeId,
-  SecretId,
-  ServiceId,
-  TaskId,
-} from '../../../model/swarm-model.js';
-import { type AddressUser, Indexes, type Publishers } from './indexes.js';
+import { setOrDelete } from '../../../base/collections.js';
+import { Indexes } from './indexes.js';
 import { type StoreRows, TABLE_NAMES, type TableName } from './rows.js';
 
 /** Key in single-row tables. */
@@ -34,38 +25,13 @@ export interface StateSnapshot {
 
 type Tables = { readonly [Name in TableName]: Map<string, StoreRows[Name]> };
 
-export interface ReadonlyState {
-  /**
-   * Incremented by each command that changes something; equals the version of the object changed
-   * last.
-   */
-  readonly version: number;
-  row<Name extends TableName>(table: Name, key: string): StoreRows[Name] | undefined;
-  rows<Name extends TableName>(table: Name): IterableIterator<StoreRows[Name]>;
-  size(table: TableName): number;
-  /** Sums up the replicas of the services that are not marked for removal. */
-  readonly replicas: number;
-  /** Allocated addresses, without prefix length, and their users. */
-  addressesOn(network: NetworkId): ReadonlyMap<string, AddressUser>;
-  attachmentsOf(node: NodeId): ReadonlySet<AttachmentId>;
-  attachmentByKey(node: NodeId, key: string): AttachmentId | undefined;
-  nodeByPeerId(peerId: string): NodeId | undefined;
-  secretByName(name: string): SecretId | undefined;
-  configByName(name: string): ConfigId | undefined;
-  /** Excludes services marked for removal. */
-  serviceByName(name: string): ServiceId | undefined;
-  /** Excludes services marked for removal. */
-  publishersOf(protocol: PortConfig['protocol'], port: number): Publishers;
-  tasksOfService(service: ServiceId): ReadonlySet<TaskId>;
-  tasksOnNode(node: NodeId): ReadonlySet<TaskId>;
-  snapshot(): StateSnapshot;
-}
+export type ReadonlyState = Readonly<Omit<State, 'replace' | 'commit' | 'revert'>>;
 
 /**
  * Tables and their indexes, changed only by `commit`. Rows are immutable, so `revert` can restore
  * them from the changes.
  */
-export class State extends Indexes implements ReadonlyState {
+export class State extends Indexes {
   readonly #tables = Object.fromEntries(
     TABLE_NAMES.map((name) => [name, new Map()]),
   ) as unknown as Tables;
@@ -79,15 +45,16 @@ export class State extends Indexes implements ReadonlyState {
 
   /** Replaces the contents in place: existing references to this state stay valid. */
   replace(snapshot: StateSnapshot): void {
-    this.clearIndexes();
-    for (const table of TABLE_NAMES) {
-      this.#tables[table].clear();
+    for (const table of TABLE_NAMES)
+      for (const [key, before] of this.#tables[table])
+        this.#put({ table, key, before, after: undefined } as StoreChange, true);
+    for (const table of TABLE_NAMES)
       for (const [key, after] of snapshot.rows[table] ?? [])
         this.#put({ table, key, before: undefined, after } as StoreChange, true);
-    }
     this.#version = snapshot.version;
   }
 
+  /** Incremented by each command that changes something; equals the version of the object changed last. */
   get version(): number {
     return this.#version;
   }
@@ -98,6 +65,11 @@ export class State extends Indexes implements ReadonlyState {
 
   rows<Name extends TableName>(table: Name): IterableIterator<StoreRows[Name]> {
     return (this.#tables[table] as Map<string, StoreRows[Name]>).values();
+  }
+
+  /** Returns the rows of those keys that exist, in the same order. */
+  pick<Name extends TableName>(table: Name, keys: Iterable<string>): StoreRows[Name][] {
+    return Array.from(keys, (key) => this.row(table, key)).filter((row) => row !== undefined);
   }
 
   size(table: TableName): number {
@@ -128,8 +100,7 @@ export class State extends Indexes implements ReadonlyState {
     const to: StoreRows[TableName] | undefined = isCommit ? change.after : change.before;
     assert(table.get(change.key) === from, `stale change of ${change.table}`);
     if (from !== undefined) this.index(change.table, from, false);
-    if (to === undefined) table.delete(change.key);
-    else table.set(change.key, to);
+    setOrDelete(table, change.key, to);
     if (to !== undefined) this.index(change.table, to, true);
   }
 }

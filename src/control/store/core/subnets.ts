@@ -4,7 +4,6 @@ import {
   contains,
   formatCidr,
   formatNumericAddress,
-  type IpAddress,
   type IpFamily,
   lastOf,
   networkOf,
@@ -113,22 +112,12 @@ function rejectWithoutSubnet(spec: SubnetSpec): void {
 
 function makeSubnet(cidr: Cidr, spec: SubnetSpec): Subnet {
   const aux: Record<string, string> = {};
-  for (const [name, text] of Object.entries(spec.auxAddresses ?? {})) {
-    aux[name] = formatNumericAddress(
-      addressInside(cidr, text, `no matching subnet for aux-address ${text}`, 'auxiliary address'),
-    );
-  }
+  for (const [name, text] of Object.entries(spec.auxAddresses ?? {}))
+    aux[name] = addressInside(cidr, text, 'aux-address', 'auxiliary address');
   const gateway =
     spec.gateway === undefined
       ? firstAddress(cidr, new Set(Object.values(aux)))
-      : formatNumericAddress(
-          addressInside(
-            cidr,
-            spec.gateway,
-            `no matching subnet for gateway ${spec.gateway}`,
-            'gateway',
-          ),
-        );
+      : addressInside(cidr, spec.gateway, 'gateway');
   if (Object.values(aux).includes(gateway))
     throw invalid(`auxiliary address ${gateway} is the gateway of ${formatCidr(cidr)}`);
   return {
@@ -139,13 +128,14 @@ function makeSubnet(cidr: Cidr, spec: SubnetSpec): Subnet {
   };
 }
 
-function addressInside(cidr: Cidr, text: string, outside: string, what: string): IpAddress {
+/** Returns the canonical text. */
+function addressInside(cidr: Cidr, text: string, option: string, what = option): string {
   const address = parseNumericAddress(text);
   if (address === undefined) throw invalid(`invalid ${what} ${text}: invalid address`);
-  if (!contains(cidr, address)) throw invalid(outside);
+  if (!contains(cidr, address)) throw invalid(`no matching subnet for ${option} ${text}`);
   if (!isHost(cidr, address.value))
     throw invalid(`invalid ${what} ${text}: it is the network or broadcast address`);
-  return address;
+  return formatNumericAddress(address);
 }
 
 /**

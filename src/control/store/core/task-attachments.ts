@@ -7,10 +7,10 @@ import {
 import type { AttachmentId, NetworkObject, NodeId } from '../../../model/swarm-model.js';
 import type { KeyedAttachment } from '../../wire/model.js';
 import { AddressPlan } from './address-plan.js';
-import { change, newMeta } from './decision.js';
+import { change, existing, newMeta } from './decision.js';
 import { derivedId } from './derived-id.js';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
-import { exhausted, notFound, refuse } from './refuse.js';
+import { exhausted, refuse } from './refuse.js';
 import { networksOf } from './service-spec.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 
@@ -53,7 +53,7 @@ export function attachTask(
     ({ target }) => !PREDEFINED_NETWORKS.has(target),
   );
   const wanted = targets.map(({ target, aliases = [] }) => ({
-    network: networkFor(state, target),
+    network: existing(state, 'network', target),
     aliases,
   }));
   if (task.ports.some(({ publishMode }) => publishMode === 'ingress')) {
@@ -96,12 +96,6 @@ function specOf(state: ReadonlyState, { spec, serviceId }: TaskObject) {
   return { task: spec, ...(networks && { networks }) };
 }
 
-function networkFor(state: ReadonlyState, id: NetworkObject['id']): NetworkObject {
-  const network = state.row('network', id);
-  if (network === undefined) throw notFound('network', id);
-  return network;
-}
-
 /** @param plan Shared by the whole decision. */
 export function newAttachment(
   state: ReadonlyState,
@@ -123,9 +117,6 @@ export function newAttachment(
 
 /** Releases the attachments of an ended or removed task. */
 export function detachTask(state: ReadonlyState, { networks }: TaskObject): readonly StoreChange[] {
-  return networks.flatMap(({ attachmentId }) =>
-    state.row('attachment', attachmentId) === undefined
-      ? []
-      : [change(state, 'attachment', attachmentId, undefined)],
-  );
+  const ids = networks.map(({ attachmentId }) => attachmentId);
+  return state.pick('attachment', ids).map(({ id }) => change(state, 'attachment', id, undefined));
 }
