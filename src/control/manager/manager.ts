@@ -102,7 +102,7 @@ import { dispatchBackend } from './manager-dispatch.js';
 import type { ManagerHooks } from './manager-feature.js';
 import type { ManagerGroup } from './manager-group.js';
 import { ManagerLock } from './manager-lock.js';
-import { StoreView } from './orchestrate-store.js';
+import { storeView } from './orchestrate-store.js';
 import { LeaderOrchestrator } from './orchestrator.js';
 import { RequestQueue } from './request-queue.js';
 
@@ -592,7 +592,7 @@ export class Manager {
 
   /** Changes nothing. A large plan is computed in slices, so that heartbeats are not delayed. */
   async planRebalance(request: RebalanceRequest): Promise<RebalancePlan> {
-    const steps = planRebalance(new StoreView(this.#state), request, this.group.nowMs());
+    const steps = planRebalance(storeView(this.#state), request, this.group.nowMs());
     for (let sliceEndMs = performance.now() + PLAN_SLICE_MS; ; ) {
       const step = steps.next();
       if (step.done) return step.value;

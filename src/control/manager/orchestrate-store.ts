@@ -1,6 +1,3 @@
-import type { ServicePins } from '../../model/pins.js';
-import type { ServiceObject, TaskObject } from '../../model/service-model.js';
-import type { Labels, NodeId, NodeObject, ServiceId, TaskId } from '../../model/swarm-model.js';
 import type { OrchestrateCommand, View, ViewChange } from '../orchestrate/index.js';
 import {
   type CommandBody,
@@ -10,91 +7,35 @@ import {
   type StoreChange,
 } from '../store/index.js';
 
-export class StoreView implements View {
-  readonly #state: ReadonlyState;
+export const storeView = (state: ReadonlyState): View => ({
+  get taskHistoryRetentionLimit() {
+    return state.row('cluster', ONLY_ROW)?.spec.taskHistoryRetentionLimit ?? 0;
+  },
+  get isTaskTableFull() {
+    return isTaskTableFull(state);
+  },
+  get clusterLabels() {
+    return state.row('cluster', ONLY_ROW)?.spec.labels ?? {};
+  },
+  node: (id) => state.row('node', id),
+  nodes: () => state.rows('node'),
+  service: (id) => state.row('service', id),
+  services: () => state.rows('service'),
+  task: (id) => state.row('task', id),
+  tasks: () => state.rows('task'),
+  tasksOfService: (id) => state.pick('task', state.tasksOfService(id)),
+  tasksOnNode: (id) => state.pick('task', state.tasksOnNode(id)),
+  pinsOf: (serviceName) => state.row('pin', serviceName),
+  allPins: () => state.rows('pin'),
+  networkDriver: (id) => state.row('network', id)?.spec.driver,
+  networkLabels: (id) => state.row('network', id)?.spec.labels ?? {},
+});
 
-  constructor(state: ReadonlyState) {
-    this.#state = state;
-  }
-
-  get taskHistoryRetentionLimit(): number {
-    return this.#state.row('cluster', ONLY_ROW)?.spec.taskHistoryRetentionLimit ?? 0;
-  }
-
-  get isTaskTableFull(): boolean {
-    return isTaskTableFull(this.#state);
-  }
-
-  get clusterLabels(): Labels {
-    return this.#state.row('cluster', ONLY_ROW)?.spec.labels ?? {};
-  }
-
-  node(id: NodeId): NodeObject | undefined {
-    return this.#state.row('node', id);
-  }
-
-  nodes(): Iterable<NodeObject> {
-    return this.#state.rows('node');
-  }
-
-  service(id: ServiceId): ServiceObject | undefined {
-    return this.#state.row('service', id);
-  }
-
-  services(): Iterable<ServiceObject> {
-    return this.#state.rows('service');
-  }
-
-  task(id: TaskId): TaskObject | undefined {
-    return this.#state.row('task', id);
-  }
-
-  tasks(): Iterable<TaskObject> {
-    return this.#state.rows('task');
-  }
-
-  tasksOfService(id: ServiceId): Iterable<TaskObject> {
-    return this.#rows(this.#state.tasksOfService(id));
-  }
-
-  tasksOnNode(id: NodeId): Iterable<TaskObject> {
-    return this.#rows(this.#state.tasksOnNode(id));
-  }
-
-  pinsOf(serviceName: string): ServicePins | undefined {
-    return this.#state.row('pin', serviceName);
-  }
-
-  allPins(): Iterable<ServicePins> {
-    return this.#state.rows('pin');
-  }
-
-  networkDriver(id: string): string | undefined {
-    return this.#state.row('network', id)?.spec.driver;
-  }
-
-  networkLabels(id: string) {
-    return this.#state.row('network', id)?.spec.labels ?? {};
-  }
-
-  *#rows(ids: Iterable<TaskId>): Iterable<TaskObject> {
-    for (const id of ids) {
-      const task = this.#state.row('task', id);
-      if (task !== undefined) yield task;
-    }
-  }
-}
+const VIEWED_TABLES = new Set(['cluster', 'node', 'service', 'task', 'pin']);
 
 /** The changes that are relevant for the orchestrator. */
-export function viewChanges(changes: readonly StoreChange[]): readonly ViewChange[] {
-  return changes.flatMap((change): readonly ViewChange[] => {
-    const { table } = change;
-    if (table === 'cluster') return [{ table }];
-    if (table !== 'node' && table !== 'service' && table !== 'task' && table !== 'pin') return [];
-    const { before, after } = change;
-    return [{ table, ...(before && { before }), ...(after && { after }) } as ViewChange];
-  });
-}
+export const viewChanges = (changes: readonly StoreChange[]) =>
+  changes.filter((change): change is StoreChange & ViewChange => VIEWED_TABLES.has(change.table));
 
 export function commandOf(command: OrchestrateCommand): CommandBody {
   switch (command.kind) {

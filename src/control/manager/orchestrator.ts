@@ -5,10 +5,15 @@ import { newId } from '../../base/io/ids.js';
 import { Prng } from '../../base/prng.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { TaskId } from '../../model/swarm-model.js';
-import { type CommandGroup, type CommandRefusal, Orchestrator } from '../orchestrate/index.js';
+import {
+  type CommandGroup,
+  type CommandRefusal,
+  Orchestrator,
+  type View,
+} from '../orchestrate/index.js';
 import { RaftError } from '../raft/index.js';
 import type { ManagerGroup } from './manager-group.js';
-import { commandOf, StoreView, viewChanges } from './orchestrate-store.js';
+import { commandOf, storeView, viewChanges } from './orchestrate-store.js';
 
 /** Target size of a transaction; a group is never split. */
 const TRANSACTION_COMMANDS = 256;
@@ -28,7 +33,7 @@ interface Leadership {
  */
 export class LeaderOrchestrator {
   readonly #group: ManagerGroup;
-  readonly #view: StoreView;
+  readonly #view: View;
   readonly #unsubscribe: readonly (() => void)[];
   #leadership: Leadership | undefined;
   #isStarting = false;
@@ -37,7 +42,7 @@ export class LeaderOrchestrator {
   constructor(group: ManagerGroup) {
     this.#group = group;
     const { replica } = group;
-    this.#view = new StoreView(replica.state);
+    this.#view = storeView(replica.state);
     this.#unsubscribe = [
       addHousekeeping(() => this.#check()),
       replica.watch((changes) => {

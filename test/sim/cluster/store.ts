@@ -1,11 +1,19 @@
-import { StoreView, viewChanges } from '../../../src/control/manager/orchestrate-store.js';
-import type { ViewChange } from '../../../src/control/orchestrate/core/view.js';
+import { storeView, viewChanges } from '../../../src/control/manager/orchestrate-store.js';
+import type { View, ViewChange } from '../../../src/control/orchestrate/core/view.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { apply } from '../../../src/control/store/core/decide.js';
 import { clusterOf } from '../../../src/control/store/core/decision.js';
 import { State } from '../../../src/control/store/core/state.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import { clusterCreate } from '../../control/support.js';
+
+const StoreView = class {
+  constructor(state: State) {
+    Object.defineProperties(this, Object.getOwnPropertyDescriptors(storeView(state)));
+  }
+} as new (
+  state: State,
+) => View;
 
 /** One store that stands for the replicas of all managers. */
 export class ClusterStore extends StoreView {

@@ -7,13 +7,14 @@ import {
   type TaskObject,
   type TaskState,
   type TaskStatus,
+  type UpdateStatus,
 } from '../../../model/service-model.js';
 import type { NodeId, NodeObject, TaskId } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { isActive, type NodeLoads } from './node-load.js';
-import type { TaskAssignment } from './scheduler.js';
 import type { OwnTimes } from './own-times.js';
-import type { CommandGroup, OrchestrateCommand, View } from './view.js';
+import type { TaskAssignment } from './scheduler.js';
+import type { OrchestrateCommand, View } from './view.js';
 
 export interface DraftScope {
   readonly view: View;
@@ -36,6 +37,8 @@ export interface DraftScope {
    */
   readonly budget: { left: number };
 }
+
+type UpdateCommand = 'service_status' | 'service_rollback';
 
 interface Creation {
   readonly kind: 'task_create';
@@ -86,10 +89,11 @@ export class Draft {
   /** Each replica stays on the node with its data, and has one task there at a time. */
   readonly isPinned: boolean;
   readonly #loads: AssumedLoads;
-  readonly #groups: OrchestrateCommand[][] = [];
+  readonly groups: OrchestrateCommand[][] = [];
+  /** When to reconcile the service again without a change, if ever. */
+  wakeAtMs: number | undefined;
   readonly #creations = new Map<TaskId, Creation>();
   #openGroup: OrchestrateCommand[] | undefined;
-  #wakeAtMs: number | undefined;
 
   constructor(service: ServiceObject, scope: DraftScope, loads: AssumedLoads) {
     this.service = scope.times.translateService(service);
@@ -117,17 +121,8 @@ export class Draft {
     return this.service.job?.schedule !== undefined;
   }
 
-  get groups(): readonly CommandGroup[] {
-    return this.#groups;
-  }
-
-  /** When to reconcile the service again without a change, if ever. */
-  get wakeAtMs(): number | undefined {
-    return this.#wakeAtMs;
-  }
-
   wakeAt(atMs: number): void {
-    this.#wakeAtMs = Math.min(this.#wakeAtMs ?? atMs, atMs);
+    this.wakeAtMs = Math.min(this.wakeAtMs ?? atMs, atMs);
   }
 
   nodeOf(task: TaskObject): NodeObject | undefined {
@@ -141,15 +136,20 @@ export class Draft {
   /** Groups the commands of `decide` into one transaction. */
   atomically(decide: () => void): void {
     this.#openGroup = [];
-    this.#groups.push(this.#openGroup);
+    this.groups.push(this.#openGroup);
     decide();
-    if (this.#openGroup.length === 0) this.#groups.pop();
+    if (this.#openGroup.length === 0) this.groups.pop();
     this.#openGroup = undefined;
   }
 
   push(command: OrchestrateCommand): void {
-    if (this.#openGroup === undefined) this.#groups.push([command]);
+    if (this.#openGroup === undefined) this.groups.push([command]);
     else this.#openGroup.push(command);
+  }
+
+  /** @param kind `service_rollback` also restores the previous spec. */
+  setUpdateStatus(updateStatus: UpdateStatus, kind: UpdateCommand = 'service_status'): void {
+    this.push({ kind, id: this.service.id, specVersion: this.service.specVersion, updateStatus });
   }
 
   /** The desired state only advances. */

@@ -1,3 +1,4 @@
+import { addCount } from '../../../base/collections.js';
 import { isUnplugged, listReservedUnits } from '../../../model/devices.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
 import type { GenericResource, NodeObject, TaskId } from '../../../model/swarm-model.js';
@@ -14,7 +15,7 @@ export function noncompliantTasks(view: View, node: NodeObject): readonly TaskId
   if (node.spec.availability !== 'active') return [];
   const { description } = node;
   let { nanoCpus, memoryBytes } = description;
-  const generic = new GenericResources(description.genericResources ?? []);
+  const free = new Map(description.genericResources?.map(toAmount));
   const rejected: TaskId[] = [];
   const tasks = [...view.tasksOnNode(node.id)].filter(isOnNode);
   tasks.sort((a, b) => a.createdAtMs - b.createdAtMs || a.version - b.version);
@@ -25,21 +26,22 @@ export function noncompliantTasks(view: View, node: NodeObject): readonly TaskId
     const reserved = task.spec.resources?.reservations ?? {};
     const { nanoCpus: cpus = 0, memoryBytes: bytes = 0 } = reserved;
     const units = listReservedUnits(task);
-    const resources = (task.assignedResources ?? []).filter(
-      ({ value }) => !units.includes(`${value}`),
-    );
+    const wanted = (task.assignedResources ?? [])
+      .filter(({ value }) => !units.includes(`${value}`))
+      .map(toAmount);
     if (
       !satisfiesAll(node, constraints) ||
       isUnplugged(node, task.spec) ||
       cpus > nanoCpus ||
       bytes > memoryBytes ||
-      !generic.take(resources)
+      wanted.some(([key, amount]) => (free.get(key) ?? 0) < amount)
     ) {
       rejected.push(task.id);
       continue;
     }
     nanoCpus -= cpus;
     memoryBytes -= bytes;
+    for (const [key, amount] of wanted) addCount(free, key, -amount);
   }
   return rejected;
 }
@@ -49,29 +51,6 @@ function isOnNode(task: TaskObject): boolean {
   return isActive(task) && !isTerminal(state) && compareTaskStates(state, 'assigned') >= 0;
 }
 
-/** Generic resources of a node that are not reserved yet. */
-class GenericResources {
-  readonly #named = new Set<string>();
-  readonly #discrete = new Map<string, number>();
-
-  constructor(resources: readonly GenericResource[]) {
-    for (const resource of resources) {
-      if (resource.kind === 'named') this.#named.add(`${resource.name}=${resource.value}`);
-      else this.#discrete.set(resource.name, resource.value);
-    }
-  }
-
-  take(wanted: readonly GenericResource[]): boolean {
-    const has = wanted.every((want) =>
-      want.kind === 'named'
-        ? this.#named.has(`${want.name}=${want.value}`)
-        : (this.#discrete.get(want.name) ?? 0) >= want.value,
-    );
-    if (!has) return false;
-    for (const want of wanted) {
-      if (want.kind === 'named') this.#named.delete(`${want.name}=${want.value}`);
-      else this.#discrete.set(want.name, (this.#discrete.get(want.name) ?? 0) - want.value);
-    }
-    return true;
-  }
-}
+/** A named resource exists once. */
+const toAmount = ({ kind, name, value }: GenericResource): [key: string, amount: number] =>
+  kind === 'named' ? [`${kind} ${name}=${value}`, 1] : [`${kind} ${name}`, value];

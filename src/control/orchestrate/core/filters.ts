@@ -1,3 +1,4 @@
+import { addCount } from '../../../base/collections.js';
 import { architectures, type Constraint, satisfies } from '../../../model/constraint.js';
 import { hasDevice, readDevices } from '../../../model/devices.js';
 import { levelOf } from '../../../model/feature-level.js';
@@ -24,28 +25,18 @@ export interface Filter {
   readonly explain: (nodes: number) => string;
 }
 
-/** Requirements shared by all tasks of a service's spec version. */
-export class NodeFilters {
-  readonly #filters: readonly Filter[];
+export const fitsAll = (filters: readonly Filter[], load: KnownNodeLoad): boolean =>
+  filters.every((filter) => filter.fits(load));
 
-  constructor(filters: readonly Filter[]) {
-    this.#filters = filters;
+/** Returns why no node fits: `scheduling constraints not satisfied on 3 nodes; …`. */
+export function explainMisfits(filters: readonly Filter[], loads: Iterable<KnownNodeLoad>): string {
+  const failures = new Map<Filter, number>();
+  for (const load of loads) {
+    const filter = filters.find((each) => !each.fits(load));
+    if (filter !== undefined) addCount(failures, filter);
   }
-
-  fits(load: KnownNodeLoad): boolean {
-    return this.#filters.every((filter) => filter.fits(load));
-  }
-
-  /** Returns why no node fits: `scheduling constraints not satisfied on 3 nodes; …`. */
-  explain(loads: Iterable<KnownNodeLoad>): string {
-    const failures = new Map<Filter, number>();
-    for (const load of loads) {
-      const filter = this.#filters.find((each) => !each.fits(load));
-      if (filter !== undefined) failures.set(filter, (failures.get(filter) ?? 0) + 1);
-    }
-    const sorted = [...failures].sort(([, a], [, b]) => b - a);
-    return joinObstacles(sorted.map(([filter, nodes]) => filter.explain(nodes)));
-  }
+  const sorted = [...failures].sort(([, a], [, b]) => b - a);
+  return joinObstacles(sorted.map(([filter, nodes]) => filter.explain(nodes)));
 }
 
 export interface FilterScope {
@@ -58,8 +49,8 @@ export interface FilterScope {
   readonly ingressPorts: () => number;
 }
 
-/** Returns only the filters that can reject a node for this task. */
-export function filtersOf(task: TaskObject, scope: FilterScope): NodeFilters {
+/** Returns only the filters that can reject a node for this task, and so for all tasks of its spec version. */
+export function filtersOf(task: TaskObject, scope: FilterScope): readonly Filter[] {
   const { constraints, networkDriver } = scope;
   const filters: Filter[] = [READY, HAS_ROOM, ...scope.levelNeeds.map(supports)];
   if (isBuiltImage(task.spec.container.image)) filters.push(TAKES_BUILT_IMAGES);
@@ -131,7 +122,7 @@ export function filtersOf(task: TaskObject, scope: FilterScope): NodeFilters {
       explain: writeObstacle('maxReplicas'),
     });
   if (scope.filter !== undefined) filters.push(scope.filter);
-  return new NodeFilters(filters);
+  return filters;
 }
 
 const READY: Filter = {

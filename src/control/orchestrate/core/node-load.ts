@@ -152,12 +152,7 @@ export class NodeLoads {
   }
 
   #of(id: NodeId): NodeLoad {
-    let load = this.#loads.get(id);
-    if (load === undefined) {
-      load = new NodeLoad(this.#active);
-      this.#loads.set(id, load);
-    }
-    return load;
+    return entryOf(this.#loads, id, () => new NodeLoad(this.#active));
   }
 }
 

@@ -1,4 +1,5 @@
 import { unreachable } from '../../../base/assert.js';
+import { entryOf } from '../../../base/collections.js';
 import type { Core } from '../../../base/core.js';
 import type { Prng } from '../../../base/prng.js';
 import { isUnplugged } from '../../../model/devices.js';
@@ -78,14 +79,6 @@ export interface OrchestratorReady {
   readonly groups: readonly CommandGroup[];
 }
 
-export interface OrchestratorStats {
-  readonly passes: number;
-  readonly commands: number;
-  readonly refused: number;
-  /** Pending tasks. */
-  readonly waiting: number;
-}
-
 /**
  * Reconciles services: creates, schedules and stops tasks until they match the desired state. Runs
  * on the leader. All decisions follow from the view, so that another leader can continue at any
@@ -115,7 +108,6 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   readonly #withKept = new Set<ServiceId>();
   /** Services with refused commands, and the reason. */
   readonly #refused = new Map<ServiceId, { readonly untilMs: number; readonly reason: string }>();
-  readonly #stats = { passes: 0, commands: 0, refused: 0 };
   #shouldSchedule = true;
   #passAtMs: number | undefined;
   #isBusy = false;
@@ -128,6 +120,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     this.#times = new OwnTimes(view, nowMs);
     for (const node of view.nodes()) {
       this.#loads.setNode(node.id, node);
+      this.#dirtyNodes.add(node.id);
       // The last change of a node that is away is usually that of its state.
       if (isAway(node)) this.#awayAtMs.set(node.id, Math.min(node.updatedAtMs, nowMs));
     }
@@ -140,12 +133,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       this.#trackService(service.id, service);
       this.#dirty.add(service.id);
     }
-    for (const { id } of view.nodes()) this.#dirtyNodes.add(id);
     this.#passAtMs = nowMs;
-  }
-
-  stats(): OrchestratorStats {
-    return { ...this.#stats, waiting: this.#pending.size };
   }
 
   step(input: OrchestratorInput, nowMs: number): void {
@@ -166,9 +154,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   }
 
   takeReady(): OrchestratorReady {
-    const groups = this.#groups;
-    this.#groups = [];
-    return { groups };
+    return { groups: this.#groups.splice(0) };
   }
 
   nextDeadlineMs(): number | undefined {
@@ -312,7 +298,6 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   }
 
   #onRefusal({ group, reason }: CommandRefusal, nowMs: number): void {
-    this.#stats.refused++;
     for (const command of group) {
       const task = 'id' in command ? this.#view.task(command.id as TaskId) : undefined;
       if (task?.nodeId !== undefined) this.#dirtyNodes.add(task.nodeId);
@@ -338,7 +323,6 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     const isDue = this.#passAtMs !== undefined && this.#passAtMs <= nowMs;
     if (!isDue && this.#dirty.size === 0) return;
     this.#passAtMs = undefined;
-    this.#stats.passes++;
     const pass = new Pass(
       {
         view: this.#view,
@@ -358,13 +342,11 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     this.#groups = this.#groups.concat(
       this.#scheduleTasks(pass, nowMs).flatMap(({ groups }) => groups),
     );
-    for (const { service, wakeAtMs } of pass.drafts())
-      if (wakeAtMs !== undefined)
-        this.#wakes.set(service.id, Math.min(wakeAtMs, this.#wakes.get(service.id) ?? wakeAtMs));
-    for (const [id, { untilMs }] of this.#refused)
-      this.#wakes.set(id, Math.min(untilMs, this.#wakes.get(id) ?? untilMs));
+    const wake = (id: ServiceId, atMs: number) =>
+      this.#wakes.set(id, Math.min(atMs, this.#wakes.get(id) ?? atMs));
+    for (const [id, { wakeAtMs }] of pass.drafts) if (wakeAtMs !== undefined) wake(id, wakeAtMs);
+    for (const [id, { untilMs }] of this.#refused) wake(id, untilMs);
     this.#loads.prune((id) => this.#view.node(id) !== undefined);
-    for (const group of this.#groups) this.#stats.commands += group.length;
     this.#isBusy = this.#groups.length > 0;
   }
 
@@ -433,8 +415,8 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         if (task !== undefined) pass.draft(task.serviceId);
       }
     this.#shouldSchedule = false;
-    pass.resetBudget();
-    const drafts = inSchedulingOrder(pass.drafts());
+    pass.scope.budget.left = TASKS_PER_PASS_MAX;
+    const drafts = inSchedulingOrder(pass.drafts.values());
     const scope = { loads: this.#loads, view: this.#view, prng: this.#config.prng, nowMs };
     const newPins: ReplicaPin[] = [];
     for (const draft of drafts) {
@@ -442,42 +424,25 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       const pins = draft.isPinned ? new PinScheduler(draft, scope, newPins) : undefined;
       scheduleTasks(draft, scope, pins, refusal?.reason);
     }
-    pass.undoAssumptions();
+    pass.loads.undo();
     return drafts;
   }
 }
 
 /** One reconciliation of all changed services. */
 class Pass {
-  readonly #scope: DraftScope;
-  readonly #loads: AssumedLoads;
-  readonly #drafts = new Map<ServiceId, Draft>();
+  readonly scope: DraftScope;
+  readonly loads: AssumedLoads;
+  readonly drafts = new Map<ServiceId, Draft>();
 
   constructor(scope: DraftScope, loads: NodeLoads) {
-    this.#scope = scope;
-    this.#loads = new AssumedLoads(loads);
+    this.scope = scope;
+    this.loads = new AssumedLoads(loads);
   }
 
   draft(id: ServiceId): Draft | undefined {
-    const known = this.#drafts.get(id);
-    if (known !== undefined) return known;
-    const service = this.#scope.view.service(id);
-    if (service === undefined) return undefined;
-    const draft = new Draft(service, this.#scope, this.#loads);
-    this.#drafts.set(id, draft);
-    return draft;
-  }
-
-  drafts(): Iterable<Draft> {
-    return this.#drafts.values();
-  }
-
-  resetBudget(): void {
-    this.#scope.budget.left = TASKS_PER_PASS_MAX;
-  }
-
-  undoAssumptions(): void {
-    this.#loads.undo();
+    const service = this.scope.view.service(id);
+    return service && entryOf(this.drafts, id, () => new Draft(service, this.scope, this.loads));
   }
 }
 
@@ -551,11 +516,7 @@ function scheduleTasks(
   const unplaced: TaskObject[] = [];
   for (const task of [...draft.tasks.values()]) {
     if (!isPending(task) || awaiting.has(keyOf(task)) || awaitsSite(draft, task)) continue;
-    let scheduler = schedulers.get(task.specVersion);
-    if (scheduler === undefined) {
-      scheduler = new GroupScheduler(task, scope);
-      schedulers.set(task.specVersion, scheduler);
-    }
+    const scheduler = entryOf(schedulers, task.specVersion, () => new GroupScheduler(task, scope));
     const { assignment, error }: PinPlacement =
       refusal === undefined
         ? (pins?.place(task, scheduler) ?? place(task, scheduler))

@@ -1,3 +1,4 @@
+import { entryOf } from '../../../base/collections.js';
 import { parseConstraints, satisfies } from '../../../model/constraint.js';
 import { isUnplugged } from '../../../model/devices.js';
 import type { TaskObject } from '../../../model/service-model.js';
@@ -19,11 +20,7 @@ export class Outdated {
   }
 
   has(task: TaskObject): boolean {
-    let difference = this.#differences.get(task.specVersion);
-    if (difference === undefined) {
-      difference = this.#compare(task);
-      this.#differences.set(task.specVersion, difference);
-    }
+    const difference = entryOf(this.#differences, task.specVersion, () => this.#compare(task));
     if (difference !== 'placement') return difference === 'task';
     // Changed placement does not replace tasks on nodes that satisfy the new constraints.
     const node = this.#draft.nodeOf(task);

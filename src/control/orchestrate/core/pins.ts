@@ -1,9 +1,12 @@
 /** The scheduler of a pinned service follows the pins. The store writes one with each first assignment, and refuses any other node. */
+
+import { entryOf } from '../../../base/collections.js';
 import { findPin, isVolumeName, listData, listHeldData, type Pin } from '../../../model/pins.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import { NODE_LEFT_MESSAGE, type NodeId, type NodeObject } from '../../../model/swarm-model.js';
 import { writeObstacle, writeReason } from '../../../model/task-reasons.js';
 import type { Draft } from './draft.js';
+import type { Filter } from './filters.js';
 import { isAllowed } from './outdated.js';
 import { GroupScheduler, type SchedulerScope, type TaskAssignment } from './scheduler.js';
 import { isFinished } from './task-state.js';
@@ -98,16 +101,12 @@ export class PinScheduler {
   }
 
   #placeAnywhere(task: TaskObject): PinPlacement {
-    const scheduler =
-      this.#unpinned.get(task.specVersion) ??
-      new GroupScheduler(task, {
-        ...this.#scope,
-        filter: {
-          fits: ({ node }) => !this.#taken.has(node.id),
-          explain: writeObstacle('sharedVolumes'),
-        },
-      });
-    this.#unpinned.set(task.specVersion, scheduler);
+    const filter: Filter = {
+      fits: ({ node }) => !this.#taken.has(node.id),
+      explain: writeObstacle('sharedVolumes'),
+    };
+    const create = () => new GroupScheduler(task, { ...this.#scope, filter });
+    const scheduler = entryOf(this.#unpinned, task.specVersion, create);
     const assignment = scheduler.next();
     return assignment
       ? { assignment }

@@ -38,11 +38,10 @@ export function reconcileRuns(draft: Draft, schedule: JobSchedule, reconcileJob:
 
 /** A rollback replaces no task of a scheduled job, so it is complete at once. */
 function completeRollback(draft: Draft): void {
-  const { id, specVersion, updateStatus: status } = draft.service;
+  const status = draft.service.updateStatus;
   if (status?.state !== 'rollback_started') return;
   const completed = { completedAtMs: draft.nowMs, message: writeReason('rolledBack') };
-  const updateStatus = { ...status, ...completed, state: 'rollback_completed' } as const;
-  draft.push({ kind: 'service_status', id, specVersion, updateStatus });
+  draft.setUpdateStatus({ ...status, ...completed, state: 'rollback_completed' });
 }
 
 /** Follows a clock that has gone back behind due times without a run. @returns Whether it has done so. */

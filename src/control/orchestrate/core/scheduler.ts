@@ -1,11 +1,12 @@
+import { entryOf } from '../../../base/collections.js';
 import type { Prng } from '../../../base/prng.js';
 import { labelOf, PREFERENCES_MAX, parseConstraints } from '../../../model/constraint.js';
 import { type LevelNeed, nodeLevelNeed, proxyLevelNeed } from '../../../model/label-levels.js';
 import { type LabelValue, readLabel } from '../../../model/labels.js';
 import type { TaskObject } from '../../../model/service-model.js';
-import type { GenericResource, NetworkId, NodeId } from '../../../model/swarm-model.js';
+import type { GenericResource, NodeId } from '../../../model/swarm-model.js';
 import { chooseUnits } from './devices.js';
-import { type Filter, filtersOf, type KnownNodeLoad, type NodeFilters } from './filters.js';
+import { explainMisfits, type Filter, filtersOf, fitsAll, type KnownNodeLoad } from './filters.js';
 import { FAILURES_TOLERATED, type NodeLoads } from './node-load.js';
 import type { View } from './view.js';
 
@@ -37,7 +38,7 @@ export interface TaskAssignment {
 export class GroupScheduler {
   readonly #scope: SchedulerScope;
   readonly #task: TaskObject;
-  readonly #filters: NodeFilters;
+  readonly #filters: readonly Filter[];
   /** The first stage has the nodes that also satisfy the soft constraints, and the next all suitable nodes. */
   readonly #stages: (() => DecisionTree)[];
   #stage: DecisionTree | undefined;
@@ -51,15 +52,13 @@ export class GroupScheduler {
     // Constraints were validated with the service; unreadable ones are ignored.
     const constraints = typeof parsed === 'string' ? [] : parsed;
     const hard = constraints.filter(({ isSoft }) => !isSoft);
-    // Called as a method: the view may use private fields.
-    const networkDriver = (id: NetworkId) => scope.view.networkDriver(id);
     const ingressPorts = () =>
       [...scope.view.services()]
         .flatMap(({ endpoint, pendingDelete }) => (pendingDelete === true ? [] : endpoint.ports))
         .filter(({ publishMode }) => publishMode === 'ingress').length;
     const shared = {
       filter: scope.filter,
-      networkDriver,
+      networkDriver: scope.view.networkDriver,
       ingressPorts,
       levelNeeds: levelNeedsOf(task, scope.view),
     };
@@ -85,7 +84,8 @@ export class GroupScheduler {
   /** Assignment to a preassigned node; `undefined` if the node is unsuitable. */
   onNode(id: NodeId): TaskAssignment | undefined {
     const load = this.#scope.loads.get(id);
-    if (load?.node === undefined || !this.#filters.fits(load as KnownNodeLoad)) return undefined;
+    if (load?.node === undefined || !fitsAll(this.#filters, load as KnownNodeLoad))
+      return undefined;
     return assignmentTo(this.#task, load as KnownNodeLoad);
   }
 
@@ -104,17 +104,21 @@ export class GroupScheduler {
     if (id === undefined && this.#explanation !== undefined) return this.#explanation;
     const only = id === undefined ? undefined : this.#scope.loads.get(id);
     const loads = id === undefined ? this.#scope.loads.all() : only?.node ? [only] : [];
-    const explanation = this.#filters.explain(loads as Iterable<KnownNodeLoad>);
+    const explanation = explainMisfits(this.#filters, loads as Iterable<KnownNodeLoad>);
     // The explanation holds for all tasks of the group.
     if (id === undefined) this.#explanation = explanation;
     return explanation;
   }
 
-  #branch(filters: NodeFilters): DecisionTree {
+  #branch(filters: readonly Filter[]): DecisionTree {
     const { spec, serviceLabels, serviceId } = this.#task;
     const strategy = readLabel('shoal.strategy', serviceLabels, this.#scope.view.clusterLabels);
-    const ranking = rankingOf(strategy, this.#task, this.#scope);
-    const root = new DecisionTree(ranking, filters, serviceId, this.#scope.isVacated);
+    const root = new DecisionTree({
+      ranking: rankingOf(strategy, this.#task, this.#scope),
+      fits: (load) => fitsAll(filters, load),
+      serviceId,
+      isVacated: this.#scope.isVacated,
+    });
     const keys = spec.placement?.spreadOver?.slice(0, PREFERENCES_MAX) ?? [];
     for (const load of this.#scope.loads.all()) {
       const path =
@@ -175,15 +179,18 @@ function rankingOf(strategy: Strategy, task: TaskObject, scope: SchedulerScope):
 /** After a failure, thousands of services each lack a task or two. Sorting all nodes pays only for more tasks than this. */
 const SEARCHED_TASKS_MAX = 8;
 
+/** All branches of a tree share these. */
+interface TreeRules extends Pick<Filter, 'fits'>, Pick<TaskObject, 'serviceId'> {
+  readonly ranking: Ranking;
+  readonly isVacated: SchedulerScope['isVacated'];
+}
+
 /**
  * Nodes grouped by the labels of the placement preferences. Each level selects the branch with the
  * fewest tasks of the service, and the last level the best node.
  */
 class DecisionTree {
-  readonly #ranking: Ranking;
-  readonly #filters: NodeFilters;
-  readonly #serviceId: TaskObject['serviceId'];
-  readonly #isVacated: SchedulerScope['isVacated'];
+  readonly #rules: TreeRules;
   readonly #children = new Map<string, DecisionTree>();
   #nodes: KnownNodeLoad[] = [];
   #takeCount = 0;
@@ -191,32 +198,17 @@ class DecisionTree {
   #serviceTasks = 0;
   #allTasks = 0;
 
-  constructor(
-    ranking: Ranking,
-    filters: NodeFilters,
-    serviceId: TaskObject['serviceId'],
-    isVacated: SchedulerScope['isVacated'],
-  ) {
-    this.#ranking = ranking;
-    this.#filters = filters;
-    this.#serviceId = serviceId;
-    this.#isVacated = isVacated;
+  constructor(rules: TreeRules) {
+    this.#rules = rules;
   }
 
   add(load: KnownNodeLoad, path: readonly string[]): void {
-    this.#serviceTasks += load.activeOf(this.#serviceId);
+    this.#serviceTasks += load.activeOf(this.#rules.serviceId);
     this.#allTasks += load.activeTasks;
     const value = path[0];
-    if (value === undefined) {
-      this.#nodes.push(load);
-      return;
-    }
-    let fork = this.#children.get(value);
-    if (fork === undefined) {
-      fork = new DecisionTree(this.#ranking, this.#filters, this.#serviceId, this.#isVacated);
-      this.#children.set(value, fork);
-    }
-    fork.add(load, path.slice(1));
+    if (value === undefined) this.#nodes.push(load);
+    else
+      entryOf(this.#children, value, () => new DecisionTree(this.#rules)).add(load, path.slice(1));
   }
 
   /**
@@ -258,26 +250,26 @@ class DecisionTree {
 
   /** Whether the next task of this branch would go to a node that a rebalance has vacated. */
   #takesVacated(): boolean {
-    const isVacated = this.#isVacated;
+    const { isVacated, fits, serviceId } = this.#rules;
     if (isVacated === undefined) return false;
     const best = this.#bestChild();
     if (best !== undefined) return best.#takesVacated();
-    const fitting = this.#nodes.filter((load) => this.#filters.fits(load));
-    const fewest = Math.min(...fitting.map((load) => load.activeOf(this.#serviceId)));
-    return fitting.some((load) => load.activeOf(this.#serviceId) === fewest && isVacated(load));
+    const fitting = this.#nodes.filter(fits);
+    const fewest = Math.min(...fitting.map((load) => load.activeOf(serviceId)));
+    return fitting.some((load) => load.activeOf(serviceId) === fewest && isVacated(load));
   }
 
   #takeFromNodes(): KnownNodeLoad | undefined {
-    const ranking = this.#ranking;
+    const { ranking, fits } = this.#rules;
     const searchCount = typeof ranking === 'function' ? SEARCHED_TASKS_MAX : 0;
     const number = this.#takeCount++;
-    if (number === searchCount) this.#nodes = this.#nodes.filter((one) => this.#filters.fits(one));
+    if (number === searchCount) this.#nodes = this.#nodes.filter(fits);
     const nodes = this.#nodes;
     if (typeof ranking !== 'function') {
       while (nodes.length > 0) {
         const at = ranking.nextBelow(nodes.length);
         const load = nodes[at] as KnownNodeLoad;
-        if (this.#filters.fits(load)) return load;
+        if (fits(load)) return load;
         nodes[at] = nodes.at(-1) as KnownNodeLoad;
         nodes.pop();
       }
@@ -286,7 +278,7 @@ class DecisionTree {
     if (number < searchCount) return this.#search(ranking);
     if (number === searchCount) nodes.sort(ranking);
     else this.#reinsertFirst(ranking);
-    while (nodes[0] !== undefined && !this.#filters.fits(nodes[0])) nodes.shift();
+    while (nodes[0] !== undefined && !fits(nodes[0])) nodes.shift();
     return nodes[0];
   }
 
@@ -294,7 +286,7 @@ class DecisionTree {
   #search(ranking: (a: KnownNodeLoad, b: KnownNodeLoad) => number): KnownNodeLoad | undefined {
     let best: KnownNodeLoad | undefined;
     for (const load of this.#nodes)
-      if ((best === undefined || ranking(load, best) < 0) && this.#filters.fits(load)) best = load;
+      if ((best === undefined || ranking(load, best) < 0) && this.#rules.fits(load)) best = load;
     if (best !== undefined) this.#nodes.push(...this.#nodes.splice(this.#nodes.indexOf(best), 1));
     return best;
   }

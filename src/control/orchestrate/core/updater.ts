@@ -122,13 +122,11 @@ function isDone(task: TaskObject): boolean {
 
 /** Tasks from which the progress of the update is derived. */
 function progressTasks(progress: readonly Progress[]): ReadonlySet<TaskId> {
-  const kept = new Set<TaskId>();
-  for (const { update, replaced } of progress) {
-    if (update === undefined || replaced === undefined) continue;
-    kept.add(update.id);
-    kept.add(replaced.id);
-  }
-  return kept;
+  return new Set(
+    progress.flatMap(({ update, replaced }) =>
+      update && replaced ? [update.id, replaced.id] : [],
+    ),
+  );
 }
 
 function replaceNextBatch(
@@ -181,6 +179,8 @@ function replaceSlot(
   });
 }
 
+type StopReason = 'rollbackPaused' | 'updateRolledBack' | 'updatePaused';
+
 /** Pauses or rolls back the update if too many new tasks have failed. */
 function stopOnFailures(
   draft: Draft,
@@ -197,36 +197,17 @@ function stopOnFailures(
   ).length;
   if (failed.length === 0 || failed.length / total <= maxFailureRatio) return false;
   const last = failed.reduce((a, b) => ((b.endedAtMs ?? 0) > (a.endedAtMs ?? 0) ? b : a));
-  const cause = { task: last.id };
-  const { service } = draft;
-  const of = { id: service.id, specVersion: service.specVersion };
+  const stopped = (state: UpdateStatus['state'], reason: StopReason) => ({
+    ...status,
+    state,
+    message: writeReason(reason, { task: last.id }),
+  });
   // A failed rollback is only paused.
   if (status.state === 'rollback_started')
-    draft.push({
-      kind: 'service_status',
-      ...of,
-      updateStatus: {
-        ...status,
-        state: 'rollback_paused',
-        message: writeReason('rollbackPaused', cause),
-      },
-    });
-  else if (failureAction === 'rollback' && service.previousSpec !== undefined)
-    draft.push({
-      kind: 'service_rollback',
-      ...of,
-      updateStatus: {
-        ...status,
-        state: 'rollback_started',
-        message: writeReason('updateRolledBack', cause),
-      },
-    });
-  else
-    draft.push({
-      kind: 'service_status',
-      ...of,
-      updateStatus: { ...status, state: 'paused', message: writeReason('updatePaused', cause) },
-    });
+    draft.setUpdateStatus(stopped('rollback_paused', 'rollbackPaused'));
+  else if (failureAction === 'rollback' && draft.service.previousSpec !== undefined)
+    draft.setUpdateStatus(stopped('rollback_started', 'updateRolledBack'), 'service_rollback');
+  else draft.setUpdateStatus(stopped('paused', 'updatePaused'));
   return true;
 }
 
@@ -238,13 +219,8 @@ function hasFailed(task: TaskObject, monitorMs: number): boolean {
 }
 
 function startUpdate(draft: Draft): void {
-  const { service, nowMs } = draft;
-  draft.push({
-    kind: 'service_status',
-    id: service.id,
-    specVersion: service.specVersion,
-    updateStatus: { state: 'updating', startedAtMs: nowMs, message: writeReason('updating') },
-  });
+  const message = writeReason('updating');
+  draft.setUpdateStatus({ state: 'updating', startedAtMs: draft.nowMs, message });
 }
 
 /** All slots are updated: completes the update after the monitoring time. */
@@ -269,15 +245,10 @@ function finishUpdate(
     return;
   }
   const isRollback = status.state === 'rollback_started';
-  draft.push({
-    kind: 'service_status',
-    id: service.id,
-    specVersion: service.specVersion,
-    updateStatus: {
-      ...status,
-      state: isRollback ? 'rollback_completed' : 'completed',
-      completedAtMs: nowMs,
-      message: writeReason(isRollback ? 'rolledBack' : 'updated'),
-    },
+  draft.setUpdateStatus({
+    ...status,
+    state: isRollback ? 'rollback_completed' : 'completed',
+    completedAtMs: nowMs,
+    message: writeReason(isRollback ? 'rolledBack' : 'updated'),
   });
 }

@@ -35,11 +35,13 @@ export interface View {
 
 /** A row before and after a change; absent if it did not exist. */
 export type ViewChange =
-  | { readonly table: 'node'; readonly before?: NodeObject; readonly after?: NodeObject }
-  | { readonly table: 'service'; readonly before?: ServiceObject; readonly after?: ServiceObject }
-  | { readonly table: 'task'; readonly before?: TaskObject; readonly after?: TaskObject }
-  | { readonly table: 'pin'; readonly before?: ServicePins; readonly after?: ServicePins }
+  | Change<'node', NodeObject>
+  | Change<'service', ServiceObject>
+  | Change<'task', TaskObject>
+  | Change<'pin', ServicePins>
   | { readonly table: 'cluster' };
+
+type Change<Table, Row> = { table: Table; before?: Row | undefined; after?: Row | undefined };
 
 /** The store takes statuses in lists. */
 export type OrchestrateCommand =
