@@ -16,14 +16,7 @@ export {
 } from './identity/index.js';
 export { foldersSetAside, forgetSwarm, hasStore, setStoreAside } from './manager/forget.js';
 export { Manager } from './manager/manager.js';
-export {
-  loadedBy,
-  openVault,
-  removeState,
-  removeVault,
-  reopenVault,
-  savedBy,
-} from './manager/manager-disk.js';
+export * from './manager/manager-disk.js';
 export type { ManagerHooks } from './manager/manager-feature.js';
 export type {
   ManagerFeature,
@@ -34,18 +27,7 @@ export type {
 export * from './manager/manager-open.js';
 export { ManagerSearch } from './manager/manager-search.js';
 export { type Assignments, ManagerSession } from './manager/manager-session.js';
-export {
-  describeSnapshot,
-  forceNewGroup,
-  parseSnapshotFile,
-  recallRevocations,
-  recoverIdentity,
-  restoreGroup,
-  salvageSnapshotFile,
-  saveSnapshotFile,
-  settleRecovered,
-  storedEra,
-} from './manager/recovery.js';
+export * from './manager/recovery.js';
 export { KeyStore, RaftStorageError } from './raft/index.js';
 export type { StoreChange } from './store/index.js';
 export { blocksOfNode, subnetConflict } from './store/index.js';

@@ -2,38 +2,12 @@
 
 export { rawPublicKeyOf } from '../../base/io/ed25519.js';
 export { readPeerCertificate } from '../transport/certificates.js';
-export {
-  finishRotation,
-  rotationDelayMs,
-  trustBundle,
-} from './core/ca-state.js';
+export { finishRotation, rotationDelayMs, trustBundle } from './core/ca-state.js';
 export { peerIdOf, publicKeyOfPeer } from './core/peer-id.js';
-export {
-  type ApiCertificate,
-  type ApiCertificateRequest,
-  createAuthority,
-  initialCaState,
-  issueApiCertificate,
-  issueCertificate,
-  newJoinToken,
-  publicTrust,
-  restrictedRoots,
-} from './io/authority.js';
+export * from './io/authority.js';
 export { type Joined, joinSwarm, renewIdentity } from './io/ca-client.js';
 export { CaServer, type CaServerBackend } from './io/ca-service.js';
-export {
-  adoptTrust,
-  IDENTITY_FOLDER,
-  type IdentityLoadOptions,
-  identityPath,
-  loadIdentity,
-  makeIdentity,
-  type NodeIdentity,
-  removeIdentity,
-  renewalReason,
-  type SaveOptions,
-  saveIdentity,
-} from './io/identity.js';
+export * from './io/identity.js';
 export { PeerAuthorizer, showsNewRoot } from './io/peer-authorizer.js';
 export { listUnrotated, refuseExternalCas, startRotation } from './io/rotation.js';
 export { createSigningRequest } from './io/x509.js';

@@ -19,13 +19,8 @@ export interface ManagerConnectionOptions {
 /** A TLS connection from one manager to another. Rejects with the cause. */
 export async function connectManager(options: ManagerConnectionOptions): Promise<TLSSocket> {
   const { remote, nodeId, alpn, credentials, signal } = options;
-  const socket = await connectTls({
-    remote,
-    alpn,
-    ...credentials,
-    timeoutMs: CONNECT_MS_MAX,
-    signal,
-  });
+  const timeoutMs = CONNECT_MS_MAX;
+  const socket = await connectTls({ remote, alpn, ...credentials, timeoutMs, signal });
   if (nodeId === undefined || readPeerCertificate(socket, credentials.caPem)?.nodeId === nodeId)
     return socket;
   discardStream(socket);

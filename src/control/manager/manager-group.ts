@@ -33,9 +33,11 @@ import {
   type CommandBody,
   checkManagerLevel,
   clusterLevel,
+  clusterOf,
   isCommand,
   levelRefusal,
   ONLY_ROW,
+  secretsOf,
   type Transaction,
 } from '../store/index.js';
 import { discardStream } from '../transport/channel.js';
@@ -219,7 +221,7 @@ export class ManagerGroup {
       self: this.nodeId,
       log,
       leader: () => this.leaderLocation(),
-      onLeaderChange: (listener) => replica.onStatus(() => listener()),
+      onLeaderChange: replica.onStatus,
       propose,
       methods: this.#methods,
       clientOf: (hint) => this.#clients.of(hint),
@@ -306,15 +308,11 @@ export class ManagerGroup {
   }
 
   get cluster(): ClusterObject {
-    const cluster = this.replica.state.row('cluster', ONLY_ROW);
-    assert(cluster !== undefined, 'the state has a cluster');
-    return cluster;
+    return clusterOf(this.replica.state);
   }
 
   get secrets(): ClusterSecrets {
-    const secrets = this.replica.state.row('secrets', ONLY_ROW);
-    assert(secrets !== undefined, 'the state has the secrets of the cluster');
-    return secrets;
+    return secretsOf(this.replica.state);
   }
 
   get ca(): CaState {
@@ -570,9 +568,8 @@ export class ManagerGroup {
   }
 }
 
-function unknownCommand(): SwarmError {
-  return new SwarmError(
+const unknownCommand = () =>
+  new SwarmError(
     { code: 'SWARM_UNSUPPORTED' },
     'the leader does not support this change: update it',
   );
-}

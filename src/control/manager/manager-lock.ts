@@ -1,3 +1,4 @@
+import { OperationQueue } from '../../base/io/operation-queue.js';
 import { saveIdentity } from '../identity/index.js';
 import { savedBy } from './manager-disk.js';
 import type { ManagerGroup } from './manager-group.js';
@@ -13,8 +14,7 @@ export class ManagerLock {
   #key: string | undefined;
   /** All data on the disk is encrypted with the current keys. */
   #isSettled = false;
-  #running: Promise<void> | undefined;
-  #again = false;
+  readonly #runs = new OperationQueue();
   #retry: NodeJS.Timeout | undefined;
   #closed = false;
 
@@ -25,31 +25,21 @@ export class ManagerLock {
 
   /** Call after a change of the swarm's secrets. */
   update(): void {
-    if (this.#closed) return;
-    if (this.#running !== undefined) {
-      this.#again = true;
-      return;
-    }
-    this.#running = this.#apply()
-      .catch((error: unknown) => {
+    void this.#runs.run(async () => {
+      try {
+        if (!this.#closed) await this.#apply();
+      } catch (error) {
         this.#group.log.error({ err: error }, 'disk lock not changed: retrying');
-        if (this.#closed) return;
         clearTimeout(this.#retry);
-        this.#retry = setTimeout(() => this.update(), RETRY_MS);
-        this.#retry.unref();
-      })
-      .finally(() => {
-        this.#running = undefined;
-        if (!this.#again) return;
-        this.#again = false;
-        this.update();
-      });
+        this.#retry = setTimeout(() => this.update(), RETRY_MS).unref();
+      }
+    });
   }
 
   async close(): Promise<void> {
     this.#closed = true;
+    await this.#runs.idle();
     clearTimeout(this.#retry);
-    await this.#running;
   }
 
   async #apply(): Promise<void> {
@@ -65,16 +55,14 @@ export class ManagerLock {
     if (this.#isSettled) return;
     await saveIdentity(this.#group.options.dataDir, this.#group.identity, savedBy(vault));
     await vault.forgetNodeKeys();
-    if (vault.keyIds().length === 1) {
-      this.#isSettled = true;
-      return;
+    if (vault.keyIds().length > 1) {
+      if (this.#closed) return;
+      // The snapshot replaces all data that was encrypted with the old keys.
+      await replica.raft.snapshot();
+      const used = storage.keyIds();
+      const { id } = vault.currentKey();
+      await vault.forget(vault.keyIds().filter((one) => one !== id && !used.has(one)));
     }
-    if (this.#closed) return;
-    // The snapshot replaces all data that was encrypted with the old keys.
-    await replica.raft.snapshot();
-    const used = storage.keyIds();
-    const { id } = vault.currentKey();
-    await vault.forget(vault.keyIds().filter((one) => one !== id && !used.has(one)));
     this.#isSettled = true;
   }
 }

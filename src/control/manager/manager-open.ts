@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { formatHostPort } from '../../base/host-port.js';
 import { newId } from '../../base/io/ids.js';
+import { waitUntil } from '../../base/io/wait-until.js';
 import { levelOf } from '../../model/feature-level.js';
 import { invalidRequest } from '../../model/swarm-error.js';
 import type { ClusterId, ClusterSpec, NetworkId, NodeId } from '../../model/swarm-model.js';
@@ -78,7 +79,9 @@ export async function createManager(o: ManagerCreation) {
     await seedGroup({ ...o, vault, nodeId: identity.nodeId }, member.raftId);
     const group = await ManagerGroup.open(o, { vault, member, identity });
     try {
-      await waitForLeadership(group);
+      const isLeader = () => group.leaderLocation()?.local === true;
+      if (!(await waitUntil(isLeader, group.replica.onStatus, LEAD_MS_MAX)))
+        throw new Error('the only manager did not become leader');
       for (const command of await firstCommands(o, group, spec, ca, unlockKey))
         await group.propose(command);
       await group.replica.raft.snapshot();
@@ -92,23 +95,6 @@ export async function createManager(o: ManagerCreation) {
     await removeState(o.dataDir);
     throw error;
   }
-}
-
-async function waitForLeadership(group: ManagerGroup): Promise<void> {
-  const ready = () => group.leaderLocation()?.local === true;
-  if (ready()) return;
-  await new Promise<void>((resolve, reject) => {
-    const timer = setTimeout(() => {
-      end();
-      reject(new Error('the only manager did not become leader'));
-    }, LEAD_MS_MAX);
-    const end = group.replica.onStatus(() => {
-      if (!ready()) return;
-      clearTimeout(timer);
-      end();
-      resolve();
-    });
-  });
 }
 
 /**
@@ -170,7 +156,7 @@ export async function openManager(
 /** Renews this manager's own certificate if it has (almost) expired while the manager was off. */
 async function renewExpired(o: ManagerOptions, group: ManagerGroup): Promise<NodeIdentity> {
   const { identity, replica, vault } = group;
-  const nowMs = (o.now ?? Date.now)();
+  const nowMs = group.nowMs();
   const node = replica.state.row('node', identity.nodeId);
   const due = renewalReason(identity, { nowMs, fraction: 0.99 }) === 'age';
   if (!due || node === undefined || certifiedRoleOf(node) !== 'manager') return identity;

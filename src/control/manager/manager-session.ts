@@ -1,3 +1,5 @@
+import { entryOf } from '../../base/collections.js';
+import { waitUntil } from '../../base/io/wait-until.js';
 import type { ServiceEntry } from '../../model/service-model.js';
 import type { ConfigId, NetworkObject, SecretId, Templating } from '../../model/swarm-model.js';
 import {
@@ -55,6 +57,8 @@ export interface ManagerSessionConfig
 
 /** A node's session with a manager, including the renewal of the node's certificate. */
 export class ManagerSession extends Session {
+  /** Called after each renewal of the certificate, which may change the role. */
+  readonly onIdentity: Renewal['onIdentity'];
   readonly #renewal: Renewal;
   #decoded: { readonly tables: AssignmentTables; readonly assignments: Assignments } | undefined;
 
@@ -67,6 +71,7 @@ export class ManagerSession extends Session {
         (await renewal.renewedFor(socket, remote)) || (await config.beforeHello?.()) === true,
     });
     this.#renewal = renewal;
+    this.onIdentity = renewal.onIdentity;
   }
 
   /** Resolves when the saved assignments are loaded; connects in the background. */
@@ -85,11 +90,6 @@ export class ManagerSession extends Session {
   /** The latest identity of this node. */
   get identity(): NodeIdentity {
     return this.#renewal.identity;
-  }
-
-  /** Called after each renewal of the certificate, which may change the role. */
-  onIdentity(listener: (identity: NodeIdentity) => void): () => void {
-    return this.#renewal.onIdentity(listener);
   }
 
   /** Returns `undefined` before the first assignments. */
@@ -113,19 +113,14 @@ export class ManagerSession extends Session {
 
   /** Waits for the first assignments. @throws SwarmError `SWARM_NO_MANAGER` after the timeout. */
   async firstAssignments(timeoutMs: number): Promise<Assignments> {
-    const known = this.assignments();
-    if (known !== undefined) return known;
-    return new Promise((resolve, reject) => {
-      const unsubscribe = this.onAssignments((assignments) => {
-        clearTimeout(timer);
-        unsubscribe();
-        resolve(assignments);
-      });
-      const timer = setTimeout(() => {
-        unsubscribe();
-        reject(this.timeoutError(timeoutMs));
-      }, timeoutMs);
-    });
+    await waitUntil(
+      () => this.tables !== undefined,
+      (check) => this.onChange(check),
+      timeoutMs,
+    );
+    const assignments = this.assignments();
+    if (assignments === undefined) throw this.timeoutError(timeoutMs);
+    return assignments;
   }
 
   override async close(): Promise<void> {
@@ -155,9 +150,7 @@ const rowLists = new WeakMap<object, readonly unknown[]>();
 
 /** An unchanged table yields the same array, so that listeners can skip it. */
 function rowsOf<Row>(table: ReadonlyMap<string, Row>): readonly Row[] {
-  const rows = (rowLists.get(table) as readonly Row[] | undefined) ?? [...table.values()];
-  rowLists.set(table, rows);
-  return rows;
+  return entryOf(rowLists, table, () => [...table.values()]) as readonly Row[];
 }
 
 /** Data of secrets and configs never changes, so each is decoded once. */
@@ -170,16 +163,12 @@ function decodeBlobs<Id extends string>(
 }
 
 function decodeBlob(entry: AssignedBlob<string>): TaskBlob {
-  const known = decodedBlobs.get(entry);
-  if (known !== undefined) return known;
   const { name, templating, data } = entry;
-  const blob: TaskBlob = {
+  return entryOf(decodedBlobs, entry, () => ({
     name,
     ...(templating !== undefined && { templating }),
     data: fromBase64(data),
-  };
-  decodedBlobs.set(entry, blob);
-  return blob;
+  }));
 }
 
 const fromBase64 = (text: string) => new Uint8Array(Buffer.from(text, 'base64'));

@@ -1,4 +1,5 @@
 import type { TLSSocket } from 'node:tls';
+import { Emitter } from '../../base/emitter.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { Session } from '../dispatch/index.js';
@@ -34,7 +35,8 @@ export interface RenewalConfig {
 export class Renewal {
   readonly #config: RenewalConfig;
   readonly #fraction = Math.random();
-  readonly #listeners = new Set<(identity: NodeIdentity) => void>();
+  readonly #renewed = new Emitter<[NodeIdentity]>();
+  readonly onIdentity = this.#renewed.on;
   #session: Session | undefined;
   #identity: NodeIdentity;
   #renewing: Promise<void> | undefined;
@@ -68,11 +70,6 @@ export class Renewal {
 
   get identity(): NodeIdentity {
     return this.#identity;
-  }
-
-  onIdentity(listener: (identity: NodeIdentity) => void): () => void {
-    this.#listeners.add(listener);
-    return () => this.#listeners.delete(listener);
   }
 
   /**
@@ -177,7 +174,6 @@ export class Renewal {
       log.warn({ remote, err: error }, 'certificate renewal failed: retrying');
       return;
     }
-    if (this.#stopped) return;
-    for (const listener of this.#listeners) listener(this.#identity);
+    if (!this.#stopped) this.#renewed.emit(this.#identity);
   }
 }

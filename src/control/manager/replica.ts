@@ -1,6 +1,8 @@
 import type { Duplex } from 'node:stream';
 import { assert } from '../../base/assert.js';
+import { Emitter } from '../../base/emitter.js';
 import { newId } from '../../base/io/ids.js';
+import { waitUntil } from '../../base/io/wait-until.js';
 import type { Logger } from '../../base/logger.js';
 import { RECORD_MESSAGE, toLogFields } from '../../model/history.js';
 import { SwarmError } from '../../model/swarm-error.js';
@@ -66,28 +68,28 @@ interface EntryResult {
   readonly results: readonly (CommandResult | SwarmError)[];
 }
 
+type Events = Record<'applied' | 'restored', Emitter>;
+
 /** This manager's replica of the cluster's state: the store as raft's state machine. */
 export class Replica {
   /** New at each start. A replica logs only the commands that carry its id, and so none at a replay. */
   readonly id: string;
   readonly store: Omit<StoreMachine, 'apply' | 'applied' | 'restore'>;
   readonly raft: RaftNode;
-  readonly #waiters: AppliedWaiters;
-  readonly #restoredListeners: Set<() => void>;
-  #waiting: Waiting[] = [];
+  readonly onStatus: RaftNode['onStatus'];
+  /** Called after the state was replaced by a snapshot. `watch` listeners receive the differences, too. */
+  readonly onRestored: Emitter['on'];
+  readonly #applied: Emitter;
+  readonly #waiting: Waiting[] = [];
+  #isClosed = false;
 
-  private constructor(
-    id: string,
-    store: StoreMachine,
-    raft: RaftNode,
-    waiters: AppliedWaiters,
-    restoredListeners: Set<() => void>,
-  ) {
+  private constructor(id: string, store: StoreMachine, raft: RaftNode, events: Events) {
     this.id = id;
     this.store = store;
     this.raft = raft;
-    this.#waiters = waiters;
-    this.#restoredListeners = restoredListeners;
+    this.onStatus = raft.onStatus;
+    this.onRestored = events.restored.on;
+    this.#applied = events.applied;
   }
 
   /** @throws RaftError, RaftStorageError or ControlError if the files are damaged or unsupported. */
@@ -106,8 +108,7 @@ export class Replica {
           'command failed because of a bug: refused',
         ),
     });
-    const waiters = new AppliedWaiters();
-    const restoredListeners = new Set<() => void>();
+    const events: Events = { applied: new Emitter(), restored: new Emitter() };
     const raft = await RaftNode.open({
       id: config.raftId as Member['id'],
       storage: config.storage,
@@ -117,15 +118,15 @@ export class Replica {
           index,
           results: machine.apply({ index, data }),
         }),
-        applied: (index) => {
+        // The applier calls this after a restore too.
+        applied: () => {
           machine.applied();
-          waiters.onApplied(index);
+          events.applied.emit();
         },
         capture: () => machine.capture(),
-        restore: (data, meta) => {
+        restore: (data) => {
           machine.restore(data);
-          waiters.onApplied(meta.index);
-          for (const listener of restoredListeners) listener();
+          events.restored.emit();
         },
       },
       log,
@@ -137,7 +138,7 @@ export class Replica {
       },
       onFatal,
     });
-    return new Replica(id, machine, raft, waiters, restoredListeners);
+    return new Replica(id, machine, raft, events);
   }
 
   get state(): ReadonlyState {
@@ -155,16 +156,6 @@ export class Replica {
 
   watch(listener: ChangeListener): () => void {
     return this.store.watch(listener);
-  }
-
-  /** Called after the state was replaced by a snapshot. `watch` listeners receive the differences, too. */
-  onRestored(listener: () => void): () => void {
-    this.#restoredListeners.add(listener);
-    return () => this.#restoredListeners.delete(listener);
-  }
-
-  onStatus(listener: (status: RaftStatus) => void): () => void {
-    return this.raft.onStatus(listener);
   }
 
   /**
@@ -191,22 +182,21 @@ export class Replica {
   }
 
   /** Resolves when the local state includes entry `index`, or when `signal` aborts. */
-  waitApplied(index: number, signal: AbortSignal): Promise<void> {
-    if (this.raft.appliedIndex >= index || signal.aborted) return Promise.resolve();
-    return this.#waiters.add(index, signal);
+  async waitApplied(index: number, signal: AbortSignal): Promise<void> {
+    const isDone = () => this.#isClosed || this.raft.appliedIndex >= index;
+    await waitUntil(isDone, this.#applied.on, signal);
   }
 
   async close(): Promise<void> {
     await this.raft.close();
-    this.#waiters.onApplied(Number.MAX_SAFE_INTEGER);
+    this.#isClosed = true;
+    this.#applied.emit();
   }
 
   #flush(): void {
-    const waiting = this.#waiting;
-    this.#waiting = [];
     let batch: Waiting[] = [];
     let chars = 0;
-    for (const one of waiting) {
+    for (const one of this.#waiting.splice(0)) {
       const size = sizeOf(one.item.command);
       if (
         batch.length >= BATCH_COMMANDS_MAX ||
@@ -236,29 +226,6 @@ export class Replica {
     } catch (error) {
       for (const { reject } of batch) reject(error);
     }
-  }
-}
-
-class AppliedWaiters {
-  readonly #waiters = new Set<{ readonly index: number; readonly settle: () => void }>();
-
-  add(index: number, signal: AbortSignal): Promise<void> {
-    return new Promise((resolve) => {
-      const waiter = {
-        index,
-        settle: () => {
-          this.#waiters.delete(waiter);
-          signal.removeEventListener('abort', waiter.settle);
-          resolve();
-        },
-      };
-      this.#waiters.add(waiter);
-      signal.addEventListener('abort', waiter.settle, { once: true });
-    });
-  }
-
-  onApplied(index: number): void {
-    for (const waiter of [...this.#waiters]) if (waiter.index <= index) waiter.settle();
   }
 }
 

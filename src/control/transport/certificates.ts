@@ -1,5 +1,6 @@
 import { createHash, X509Certificate } from 'node:crypto';
 import { attempt } from '../../base/attempt.js';
+import { dropOldest, entryOf } from '../../base/collections.js';
 import { splitPair } from '../../base/split-pair.js';
 import type { ClusterId, NodeId, NodeRole } from '../../model/swarm-model.js';
 import { issuerNameOf } from '../wire/der.js';
@@ -41,13 +42,8 @@ const parsedBundles = new Map<string, readonly X509Certificate[]>();
 
 /** Parses a bundle and caches the result, because all connections are verified against the same few bundles. */
 export function rootsOf(caPem: string): readonly X509Certificate[] {
-  const known = parsedBundles.get(caPem);
-  if (known !== undefined) return known;
-  const roots = certificatesOf(caPem) ?? [];
-  const [oldest] = parsedBundles.keys();
-  if (parsedBundles.size >= PARSED_BUNDLES_MAX && oldest !== undefined)
-    parsedBundles.delete(oldest);
-  parsedBundles.set(caPem, roots);
+  const roots = entryOf(parsedBundles, caPem, () => certificatesOf(caPem) ?? []);
+  dropOldest(parsedBundles, PARSED_BUNDLES_MAX);
   return roots;
 }
 
@@ -63,10 +59,7 @@ export function digestsOf(pem: string): readonly string[] {
   );
 }
 
-function issuerAmong(
-  certificate: X509Certificate,
-  issuers: readonly X509Certificate[],
-): X509Certificate | undefined {
+function issuerAmong(certificate: X509Certificate, issuers: readonly X509Certificate[]) {
   return issuers.find(
     (issuer) =>
       issuer.ca && certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey),

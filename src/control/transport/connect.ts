@@ -15,6 +15,8 @@ const NAME_ATTEMPTS = { autoSelectFamily: true, autoSelectFamilyAttemptTimeout: 
 
 export const NO_ANSWER =
   'no answer: check that the host is up and that no firewall drops this TCP port';
+const NO_HANDSHAKE =
+  'TLS handshake timed out: the host is overloaded, or the path drops large packets';
 const CAUSES: Readonly<Record<string, string>> = {
   ECONNREFUSED: 'connection refused: check that a manager runs there',
   EHOSTUNREACH: 'host unreachable: check the address, and that the host is up',
@@ -80,17 +82,8 @@ export function connectTls(options: ConnectOptions): Promise<TLSSocket> {
       }
     };
     const onAbort = () => settle(new Error('cancelled'));
-    const timer = setTimeout(
-      () =>
-        settle(
-          new Error(
-            socket.connecting
-              ? NO_ANSWER
-              : 'TLS handshake timed out: the host is overloaded, or the path drops large packets',
-          ),
-        ),
-      options.timeoutMs,
-    );
+    const onTimeout = () => settle(new Error(socket.connecting ? NO_ANSWER : NO_HANDSHAKE));
+    const timer = setTimeout(onTimeout, options.timeoutMs);
     if (signal?.aborted === true) return onAbort();
     signal?.addEventListener('abort', onAbort, { once: true });
     socket.once('error', settle);
@@ -115,20 +108,18 @@ export function ask(
   signal?: AbortSignal,
 ): Promise<unknown> {
   return new Promise((resolve, reject) => {
-    const settle = (settled: () => void) => {
+    const settle = (error?: string, value?: unknown) => {
       clearTimeout(timer);
       signal?.removeEventListener('abort', onAbort);
       channel.destroy();
-      settled();
+      if (error === undefined) resolve(value);
+      else reject(new Error(error));
     };
-    const onAbort = () => settle(() => reject(new Error('cancelled')));
-    const timer = setTimeout(
-      () => settle(() => reject(new Error('response timed out'))),
-      timeoutMs,
-    );
+    const onAbort = () => settle('cancelled');
+    const timer = setTimeout(settle, timeoutMs, 'response timed out');
     const channel = new Channel(socket, {
-      onMessage: (value) => settle(() => resolve(value)),
-      onClose: () => settle(() => reject(new Error('connection closed'))),
+      onMessage: (value) => settle(undefined, value),
+      onClose: () => settle('connection closed'),
     });
     signal?.addEventListener('abort', onAbort, { once: true });
     channel.send(message);

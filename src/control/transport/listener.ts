@@ -28,16 +28,6 @@ export interface ListenerConfig extends TlsCredentials {
   readonly onSocket: (socket: TLSSocket, remoteAddress: string) => void;
 }
 
-export interface ListenerStats {
-  readonly connections: number;
-  readonly handshakes: number;
-  readonly failedHandshakes: number;
-  /** Connections closed because there were too many. */
-  readonly overflows: number;
-  /** Connections closed because of an unknown ALPN name. */
-  readonly strangers: number;
-}
-
 /** The control port: a TLS 1.3 listener for several protocols, selected by ALPN. */
 export class Listener {
   readonly #config: ListenerConfig;
@@ -47,6 +37,7 @@ export class Listener {
   /** Called when a handshake ends. By remote address and port: a TLS socket does not expose its TCP socket. */
   readonly #settlers = new Map<string, () => void>();
   #handshakeCount = 0;
+  /** Connections were closed as `overflows` because there were too many, and as `strangers` for an unknown ALPN name. */
   readonly #counts = { failedHandshakes: 0, overflows: 0, strangers: 0 };
 
   private constructor(config: ListenerConfig) {
@@ -94,7 +85,7 @@ export class Listener {
     return typeof address === 'object' && address !== null ? address.port : 0;
   }
 
-  stats(): ListenerStats {
+  stats() {
     return { connections: this.#sockets.size, handshakes: this.#handshakeCount, ...this.#counts };
   }
 

@@ -1,3 +1,4 @@
+import { entryOf } from '../../../base/collections.js';
 import type { Core } from '../../../base/core.js';
 import { readLabel } from '../../../model/labels.js';
 import { heartbeatMsOf, isMetered } from '../../../model/link-profile.js';
@@ -78,7 +79,7 @@ interface LocalSession {
   probeDeadlineMs: number | undefined;
 }
 
-interface MonitoredNode {
+class MonitoredNode {
   row: NodeRow | undefined;
   /** Latest session with this manager. */
   local: LocalSession | undefined;
@@ -90,7 +91,7 @@ interface MonitoredNode {
   /** When the node registered a session while gossip still reported it as failed. */
   returnedMs: number | undefined;
   /** Gossip reported a restart since the node's last session. */
-  wasRestarting: boolean;
+  wasRestarting = false;
 }
 
 /**
@@ -118,9 +119,9 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   #quorumLostMs: number | undefined;
   /** No report is made before this time. */
   #resumeAtMs = Number.NEGATIVE_INFINITY;
-  #reports: LivenessReport[] = [];
-  #closes: SessionClose[] = [];
-  #probes: NodeId[] = [];
+  readonly #reports: LivenessReport[] = [];
+  readonly #closes: SessionClose[] = [];
+  readonly #probes: NodeId[] = [];
   /** `#deadlineMs` is never later than the earliest deadline. */
   #deadlineMs: number | undefined;
 
@@ -165,11 +166,8 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   }
 
   takeReady(): LivenessReady {
-    const ready = { reports: this.#reports, closes: this.#closes, probes: this.#probes };
-    this.#reports = [];
-    this.#closes = [];
-    this.#probes = [];
-    return ready;
+    const [reports, closes] = [this.#reports.splice(0), this.#closes.splice(0)];
+    return { reports, closes, probes: this.#probes.splice(0) };
   }
 
   nextDeadlineMs(): number | undefined {
@@ -245,19 +243,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   }
 
   #nodeOf(nodeId: NodeId): MonitoredNode {
-    const known = this.#nodes.get(nodeId);
-    if (known !== undefined) return known;
-    const node: MonitoredNode = {
-      row: undefined,
-      local: undefined,
-      lostSinceMs: undefined,
-      suspectSinceMs: undefined,
-      reportedMs: undefined,
-      returnedMs: undefined,
-      wasRestarting: false,
-    };
-    this.#nodes.set(nodeId, node);
-    return node;
+    return entryOf(this.#nodes, nodeId, () => new MonitoredNode());
   }
 
   #evaluateAll(nowMs: number): void {
@@ -418,8 +404,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   }
 
   #wakeAt(deadlineMs: number): void {
-    if (this.#deadlineMs === undefined || deadlineMs < this.#deadlineMs)
-      this.#deadlineMs = deadlineMs;
+    this.#deadlineMs = Math.min(this.#deadlineMs ?? deadlineMs, deadlineMs);
   }
 }
 

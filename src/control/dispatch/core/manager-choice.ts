@@ -1,3 +1,4 @@
+import { dropOldest } from '../../../base/collections.js';
 import type { Prng } from '../../../base/prng.js';
 import type { ControlAddress } from '../../wire/model.js';
 
@@ -34,12 +35,7 @@ export class ManagerChoice {
     const { local, listed, others } = known;
     for (const remote of listed) this.#remember(remote);
     const all = new Map<string, ControlAddress>();
-    for (const remote of [
-      ...(local ? [local] : []),
-      ...listed,
-      ...others,
-      ...this.#former.values(),
-    ])
+    for (const remote of [local ?? [], listed, others, [...this.#former.values()]].flat())
       if (!all.has(keyOf(remote))) all.set(keyOf(remote), remote);
     return [...all.values()];
   }
@@ -82,8 +78,7 @@ export class ManagerChoice {
     const key = keyOf(remote);
     this.#former.delete(key);
     this.#former.set(key, remote);
-    const [oldest] = this.#former.keys();
-    if (this.#former.size > FORMER_MAX && oldest !== undefined) this.#former.delete(oldest);
+    dropOldest(this.#former, FORMER_MAX);
   }
 }
 

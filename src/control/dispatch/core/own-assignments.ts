@@ -1,3 +1,4 @@
+import { setOrDelete } from '../../../base/collections.js';
 import { readLabel } from '../../../model/labels.js';
 import {
   compareTaskStates,
@@ -128,10 +129,7 @@ function shouldRun({ desiredState }: TaskObject): boolean {
  * Secrets and configs that the node keeps. Manager and agent both derive them from the tasks, so removals
  * need no message.
  */
-export function referencesOf(tasks: Iterable<TaskObject>): {
-  readonly secretIds: ReadonlySet<SecretId>;
-  readonly configIds: ReadonlySet<ConfigId>;
-} {
+export function referencesOf(tasks: Iterable<TaskObject>) {
   const secretIds = new Set<SecretId>();
   const configIds = new Set<ConfigId>();
   for (const task of tasks) {
@@ -148,10 +146,7 @@ function blobsOf<Id, Blob>(
   find: (id: Id) => Blob | undefined,
 ): ReadonlyMap<Id, Blob> {
   const blobs = new Map<Id, Blob>();
-  for (const id of ids) {
-    const blob = find(id);
-    if (blob !== undefined) blobs.set(id, blob);
-  }
+  for (const id of ids) setOrDelete(blobs, id, find(id));
   return blobs;
 }
 

@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
+import { entryOf } from '../../../base/collections.js';
 import type { NodeId } from '../../../model/swarm-model.js';
 import type { Channel } from '../../transport/channel.js';
 import { encodeControlFrame } from '../../wire/frame.js';
@@ -35,8 +36,7 @@ const sharedFrames = new WeakMap<SharedAssignments, readonly Uint8Array[]>();
 export class SharedChange {
   readonly after: SharedAssignments;
   readonly #change: AssignmentsChange | undefined;
-  #completeFrames: readonly Uint8Array[] | undefined;
-  #openFrames: readonly Uint8Array[] | undefined;
+  readonly #frames = new Map<boolean, readonly Uint8Array[]>();
 
   constructor(after: SharedAssignments, change: AssignmentsChange | undefined) {
     this.after = after;
@@ -49,13 +49,10 @@ export class SharedChange {
 
   /** @param isComplete False if a change of the node's own assignments of the same version follows. */
   frames(isComplete: boolean): readonly Uint8Array[] {
-    if (this.#change === undefined) return [];
-    if (isComplete) {
-      this.#completeFrames ??= framesOf(this.#change, false);
-      return this.#completeFrames;
-    }
-    this.#openFrames ??= framesOf(this.#change, false, false);
-    return this.#openFrames;
+    const change = this.#change;
+    return change
+      ? entryOf(this.#frames, isComplete, () => framesOf(change, false, isComplete))
+      : [];
   }
 }
 
@@ -151,12 +148,8 @@ export class AgentSession {
   sendAll(version: number, shared: SharedAssignments, own: OwnAssignments): void {
     this.sentShared = shared;
     this.sentOwn = own;
-    let frames = sharedFrames.get(shared);
-    if (frames === undefined) {
-      frames = framesOf(fullChange({ ...shared, ...NO_OWN_ASSIGNMENTS }), true, false);
-      sharedFrames.set(shared, frames);
-    }
-    this.#sendFrames(frames);
+    const encode = () => framesOf(fullChange({ ...shared, ...NO_OWN_ASSIGNMENTS }), true, false);
+    this.#sendFrames(entryOf(sharedFrames, shared, encode));
     this.#sendFrames(framesOf({ era: shared.era, version, ...fullOwnChange(own) }, false));
   }
 

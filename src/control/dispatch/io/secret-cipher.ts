@@ -1,5 +1,6 @@
 import { createSecretKey, hkdfSync, type KeyObject } from 'node:crypto';
 import type * as z from 'zod';
+import { entryOf } from '../../../base/collections.js';
 import { decryptStored, encryptStored } from '../../../base/io/aead.js';
 import { parseJson } from '../../../base/json.js';
 
@@ -18,12 +19,9 @@ export class SecretCipher {
   }
 
   encrypt(secret: object): string {
-    const known = this.#encrypted.get(secret);
-    if (known !== undefined) return known;
-    const plain = Buffer.from(JSON.stringify(secret));
-    const text = encryptStored(this.#key, NO_AAD, plain).toString('base64');
-    this.#encrypted.set(secret, text);
-    return text;
+    return entryOf(this.#encrypted, secret, () =>
+      encryptStored(this.#key, NO_AAD, Buffer.from(JSON.stringify(secret))).toString('base64'),
+    );
   }
 
   /** Returns `undefined` if `text` is damaged or from another node. */

@@ -1,5 +1,7 @@
+import { Emitter } from '../../../base/emitter.js';
 import { withTimeLimit } from '../../../base/io/abort-with.js';
 import { newId } from '../../../base/io/ids.js';
+import { waitUntil } from '../../../base/io/wait-until.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { NodeId } from '../../../model/swarm-model.js';
 import { errorOf } from '../../wire/refusal.js';
@@ -60,13 +62,14 @@ export interface CallOptions {
 export class LeaderClient {
   readonly #config: LeaderClientConfig;
   readonly #closing = new AbortController();
-  readonly #watchers = new Set<() => void>();
+  /** The leader has changed, or this client has closed. */
+  readonly #changed = new Emitter();
   readonly #unsubscribe: () => void;
   #requests = 0;
 
   constructor(config: LeaderClientConfig) {
     this.#config = config;
-    this.#unsubscribe = config.onLeaderChange(() => this.#wake());
+    this.#unsubscribe = config.onLeaderChange(() => this.#changed.emit());
   }
 
   get isClosed(): boolean {
@@ -110,11 +113,7 @@ export class LeaderClient {
   close(): void {
     this.#unsubscribe();
     this.#closing.abort();
-    this.#wake();
-  }
-
-  #wake(): void {
-    for (const watcher of [...this.#watchers]) watcher();
+    this.#changed.emit();
   }
 
   async #request<Done extends { readonly kind: 'done' | 'result' }>(
@@ -173,14 +172,14 @@ export class LeaderClient {
       const current = this.#config.leader();
       if (this.#closing.signal.aborted || (current && !isSame(current, leader))) cancel.abort();
     };
-    this.#watchers.add(check);
+    const unwatch = this.#changed.on(check);
     try {
       const sent = send(leader, { timeoutMs, signal: cancel.signal });
       // Remote requests observe the signal themselves, and know whether they were sent.
       return await (leader.local ? Promise.race([sent, aborted(cancel.signal)]) : sent);
     } finally {
       clearTimeout(timer);
-      this.#watchers.delete(check);
+      unwatch();
     }
   }
 
@@ -196,27 +195,15 @@ export class LeaderClient {
 
   async #waitForLeader(endsAtMs: number): Promise<LeaderLocation | undefined> {
     const waitMs = this.#config.noLeaderMsMax ?? NO_LEADER_MS_MAX;
-    const untilMs = Math.min(endsAtMs, performance.now() + waitMs);
-    for (;;) {
-      const leader = this.#config.leader();
-      const leftMs = untilMs - performance.now();
-      if (leader !== undefined || leftMs <= 0 || this.#closing.signal.aborted) return leader;
-      await this.#waitForChange(leftMs);
-    }
+    const isDone = () => this.isClosed || this.#config.leader() !== undefined;
+    await waitUntil(isDone, this.#changed.on, Math.min(endsAtMs - performance.now(), waitMs));
+    return this.#config.leader();
   }
 
   /** Resolves at the next leader change or after `timeoutMs`. */
-  #waitForChange(timeoutMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      const settle = () => {
-        clearTimeout(timer);
-        this.#watchers.delete(settle);
-        resolve();
-      };
-      const timer = setTimeout(settle, timeoutMs);
-      this.#watchers.add(settle);
-      if (this.#closing.signal.aborted) settle();
-    });
+  #waitForChange(timeoutMs: number): Promise<boolean> {
+    let checks = 0;
+    return waitUntil(() => this.isClosed || checks++ > 0, this.#changed.on, timeoutMs);
   }
 
   async #waitApplied(index: number): Promise<void> {

@@ -11,10 +11,7 @@ export const RETIRED_ROOT_MS = 366 * 86_400_000;
 const RETIRED_ROOTS_MAX = 4;
 
 /** The root CA that signs new certificates: during a rotation the new one. */
-export function issuingRoot(state: CaState): {
-  readonly rootPem: string;
-  readonly rootKeyPem: string;
-} {
+export function issuingRoot(state: CaState): Pick<CaState, 'rootPem' | 'rootKeyPem'> {
   return state.rotation ?? state;
 }
 
@@ -45,11 +42,7 @@ export function issuerChain(state: CaState, role: 'worker' | 'manager', nowMs: n
 export function finishRotation(state: CaState, atMs: number): CaState {
   const { rotation, rootPem, forceRotate } = state;
   assert(rotation !== undefined, 'a rotation is in progress');
-  const retired: RetiredRoot = {
-    rootPem,
-    crossSignedPem: rotation.crossSignedPem,
-    retiredAtMs: atMs,
-  };
+  const retired = { rootPem, crossSignedPem: rotation.crossSignedPem, retiredAtMs: atMs };
   return {
     rootPem: rotation.rootPem,
     rootKeyPem: rotation.rootKeyPem,

@@ -1,3 +1,5 @@
+import { dropOldest } from '../../../base/collections.js';
+
 /** The last `max` distinct keys, to log a repeated event once. */
 export class RecentKeys {
   readonly #max: number;
@@ -10,11 +12,7 @@ export class RecentKeys {
   /** @returns False if `key` is among the last ones. */
   add(key: string): boolean {
     if (this.#keys.has(key)) return false;
-    if (this.#keys.size >= this.#max) {
-      const [oldest = ''] = this.#keys;
-      this.#keys.delete(oldest);
-    }
-    this.#keys.add(key);
+    dropOldest(this.#keys.add(key), this.#max);
     return true;
   }
 }

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { TLSSocket } from 'node:tls';
 import { newPrng } from '../../../base/io/ids.js';
 import type { Logger } from '../../../base/logger.js';
 import { formatProblem } from '../../../model/problem-texts.js';
@@ -125,13 +126,11 @@ export async function renewIdentity(
   dataDir: string,
   options: SaveOptions = {},
 ): Promise<NodeIdentity> {
-  const { caPem, keyPem, certPem, seed } = identity;
+  const { caPem, seed } = identity;
   const socket = await connectTls({
+    ...identity,
     remote,
     alpn: ALPN_CA,
-    caPem,
-    keyPem,
-    certPem,
     timeoutMs: CONNECT_MS_MAX,
   });
   const request = makeRequest(seed, digestOf(caPem) ?? '');
@@ -143,11 +142,7 @@ export async function renewIdentity(
   return renewed;
 }
 
-async function exchange(
-  socket: Awaited<ReturnType<typeof connectTls>>,
-  request: CaRequest,
-  signal?: AbortSignal,
-): Promise<CaReply> {
+async function exchange(socket: TLSSocket, request: CaRequest, signal?: AbortSignal) {
   const reply = parseCaReply(await ask(socket, request, ANSWER_MS_MAX, signal));
   if (reply === undefined) throw new Error('invalid response from the manager');
   if (reply.kind === 'refused') throw errorOf(reply.refusal);

@@ -48,20 +48,9 @@ export function makeIdentity(
   const certified = certifiedBy(certPem, caPem);
   const publicKey = rawPublicKeyOf(seed);
   if (certified === undefined || !publicKey.equals(certified.publicKey)) return undefined;
-  const { nodeId, clusterId, role, notBeforeMs, expiresAtMs, issuer } = certified;
-  return {
-    nodeId,
-    clusterId,
-    role,
-    seed,
-    peerId: peerIdOf(publicKey),
-    keyPem: privateKeyOf(seed).export({ format: 'pem', type: 'pkcs8' }).toString(),
-    certPem,
-    caPem,
-    notBeforeMs,
-    expiresAtMs,
-    issuer,
-  };
+  const { publicKey: _, ...facts } = certified;
+  const keyPem = privateKeyOf(seed).export({ format: 'pem', type: 'pkcs8' }).toString();
+  return { ...facts, seed, peerId: peerIdOf(publicKey), keyPem, certPem, caPem };
 }
 
 /**
