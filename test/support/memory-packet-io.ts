@@ -15,6 +15,7 @@ import type {
   PacketIoStats,
 } from '../../src/dataplane/core/packet-io.js';
 import { DatagramCipher } from '../../src/dataplane/io/datagram-cipher.js';
+import { applyReplayMarks, readReplayMarks } from '../../src/dataplane/io/replay-marks.js';
 import { StatsCounter } from '../../src/dataplane/io/stats.js';
 import { ADDRESS_BYTES, parseAddress } from '../../src/dataplane/wire/address.js';
 import { ENCRYPTED_MARKER } from '../../src/dataplane/wire/encrypted.js';
@@ -220,11 +221,11 @@ export class MemoryPacketIo implements PacketIo {
   }
 
   replayMarks(): ReplayMark[] {
-    return this.#cipher.replayMarks();
+    return readReplayMarks(this.#cipher.allReceiveKeys());
   }
 
   setReplayMarks(marks: readonly ReplayMark[]): void {
-    this.#cipher.setReplayMarks(marks);
+    applyReplayMarks(this.#cipher.allReceiveKeys(), marks);
   }
 
   finishOutput(batch: PacketBatch, out: number): readonly Buffer[] {

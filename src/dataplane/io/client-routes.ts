@@ -38,7 +38,7 @@ export async function addClientRoutes(
     if (isV6) await setAddress(netlink, link, cidr);
     await setNeighbor(netlink, link, gateway, mac);
     await setRoute(netlink, {
-      destination: allOf(isV6),
+      destination: isV6 ? '::/0' : '0.0.0.0/0',
       table,
       link,
       gateway,
@@ -52,8 +52,4 @@ export async function addClientRoutes(
     // Releases up to 0.2 preferred every specific route of the main table.
     await removeRule(netlink, { ...onLink, suppressPrefixLength: 0 }).catch(ignoring('ENOENT'));
   });
-}
-
-function allOf(isV6: boolean): string {
-  return isV6 ? '::/0' : '0.0.0.0/0';
 }

@@ -1,11 +1,11 @@
 import { assert } from '../../base/assert.js';
+import { MultiMap } from '../../base/collections.js';
 import {
   DECRYPTION_KEYS_MAX,
   type EncryptionKey,
   type EncryptionKeys,
   KEY_SALT_BYTES,
   KEY_SECRET_BYTES,
-  type ReplayMark,
   ReplayWindow,
 } from '../core/encryption.js';
 import {
@@ -16,7 +16,7 @@ import {
 } from '../wire/encrypted.js';
 import { encodeVxlanHeader, VXLAN_HEADER_BYTES } from '../wire/vxlan.js';
 import { type AeadKey, openAeadKey } from './aead-key.js';
-import { applyReplayMarks, readReplayMarks } from './replay-marks.js';
+import type { WindowedKey } from './replay-marks.js';
 import type { StatsCounter } from './stats.js';
 
 /** Drop reasons; each is also the name of a driver's counter. */
@@ -61,7 +61,7 @@ interface Peer {
 export class DatagramCipher {
   readonly #peers = new Map<number, Peer>();
   /** The map's key is the key id. */
-  readonly #receiving = new Map<number, readonly ReceivingKey[]>();
+  readonly #receiving = new MultiMap<number, ReceivingKey>();
   #first: bigint | undefined;
   #allowed = 0;
   #used = 0;
@@ -80,7 +80,7 @@ export class DatagramCipher {
   /** See `PacketIo.setKeys`. */
   setKeys(vtep: number, keys: EncryptionKeys | undefined): void {
     const previous = this.#peers.get(vtep);
-    for (const { key } of previous?.receiving ?? []) this.#removeReceiving(key.id, vtep);
+    for (const one of previous?.receiving ?? []) this.#receiving.set(one.key.id, one, false);
     this.#peers.delete(vtep);
     if (keys === undefined) return;
     assert(keys.decrypt.length <= DECRYPTION_KEYS_MAX, 'the number of keys is limited');
@@ -99,22 +99,11 @@ export class DatagramCipher {
         },
     );
     this.#peers.set(vtep, { sending, receiving });
-    for (const one of receiving)
-      this.#receiving.set(one.key.id, [...(this.#receiving.get(one.key.id) ?? []), one]);
+    for (const one of receiving) this.#receiving.set(one.key.id, one);
   }
 
-  replayMarks(): ReplayMark[] {
-    return readReplayMarks([...this.#receiving.values()].flat());
-  }
-
-  setReplayMarks(marks: readonly ReplayMark[]): void {
-    applyReplayMarks([...this.#receiving.values()].flat(), marks);
-  }
-
-  #removeReceiving(id: number, vtep: number): void {
-    const rest = (this.#receiving.get(id) ?? []).filter((one) => one.vtep !== vtep);
-    if (rest.length > 0) this.#receiving.set(id, rest);
-    else this.#receiving.delete(id);
+  allReceiveKeys(): readonly WindowedKey[] {
+    return [...this.#peers.values()].flatMap(({ receiving }) => receiving);
   }
 
   /**
@@ -159,7 +148,7 @@ export class DatagramCipher {
       return 'openTruncatedDrops';
     const view = new DataView(datagram.buffer, datagram.byteOffset, datagram.length);
     const candidates = this.#receiving.get(readKeyId(view, 0));
-    if (candidates === undefined) return 'openUnknownKeyDrops';
+    if (candidates.size === 0) return 'openUnknownKeyDrops';
     const counter = readNonceCounter(view, 0);
     let drop: DecryptDrop = 'openReplayedDrops';
     for (const { secret, vtep, window } of candidates) {

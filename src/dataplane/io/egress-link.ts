@@ -69,20 +69,15 @@ export async function configureEgressLink(
   const link = netlink.indexOf(name);
   const isV6 = cidr.includes(':');
   const route = { destination: isV6 ? '::/0' : '0.0.0.0/0', table: MAIN_TABLE, metric: METRIC };
+  const prepareIpv4 = () => [
+    addAlternativeName(netlink, link, ALTERNATIVE_NAME),
+    markEgressLink(netlink, name),
+    setRoute(netlink, { destination: `${secondAddressOf(cidr)}/32`, table: LOCAL_TABLE, link }),
+  ];
   await Promise.all([
     setAddress(netlink, link, cidr),
     setLink(netlink, { name, isUp: true }),
     setRoute(netlink, { ...route, link, gateway }),
-    ...(isV6
-      ? []
-      : [
-          addAlternativeName(netlink, link, ALTERNATIVE_NAME),
-          markEgressLink(netlink, name),
-          setRoute(netlink, {
-            destination: `${secondAddressOf(cidr)}/32`,
-            table: LOCAL_TABLE,
-            link,
-          }),
-        ]),
+    ...(isV6 ? [] : prepareIpv4()),
   ]);
 }

@@ -3,6 +3,7 @@ import { createRequire } from 'node:module';
 import { errorMessage } from '../../base/error.js';
 import { nativePart } from '../../base/io/package-root.js';
 import type { PacketBatch } from '../core/batch.js';
+import type { PacketIoConfig } from '../core/packet-io.js';
 import type { ProxyBinding } from '../core/proxy-binding.js';
 
 /** An open native driver. */
@@ -15,14 +16,10 @@ export const PORTS_READY = 1;
 export const UNDERLAY_READY = 2;
 export const WOKEN = 4;
 
-export interface NativeOptions {
-  readonly udpPort: number;
+export interface NativeOptions extends Omit<PacketIoConfig, 'receiverFds'> {
   /** A bound socket to use, or -1. */
   readonly receiverFd4: number;
   readonly receiverFd6: number;
-  readonly receiveBufferBytes: number;
-  readonly busyPollMicros: number;
-  readonly sourcePorts: number;
   /** The keys of the VTEPs. */
   readonly keys: KeysHandle;
   readonly egress: PacketBatch;

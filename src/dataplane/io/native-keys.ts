@@ -1,3 +1,4 @@
+import { setOrDelete } from '../../base/collections.js';
 import {
   type EncryptionKey,
   type EncryptionKeys,
@@ -41,12 +42,8 @@ export class NativeKeys {
     const all = keys === undefined ? [] : [keys.encrypt, ...keys.decrypt];
     const packed = Buffer.concat(all.map((key) => packKey(key, this.#lane)));
     this.#native.setKeys(this.handle, index, packed, tag);
-    if (keys === undefined) this.#receiveKeys.delete(index);
-    else
-      this.#receiveKeys.set(
-        index,
-        keys.decrypt.map((key, position) => ({ key, window: this.#window(index, position) })),
-      );
+    const windowed = keys?.decrypt.map((key, at) => ({ key, window: this.#window(index, at) }));
+    setOrDelete(this.#receiveKeys, index, windowed);
   }
 
   /** Uses no key until it is set again. */

@@ -127,11 +127,7 @@ export function openUdpInNetns(path: string | undefined, address: string, port: 
 }
 
 /** Opens a TCP listener for `net`'s `listen({ fd })`; errors as for `openUdpInNetns`. */
-export function openTcpListenerInNetns(
-  path: string | undefined,
-  address: string,
-  port: number,
-): number {
+export function openTcpListenerInNetns(path: string | undefined, address: string, port: number) {
   return inNetnsOrHere(path, () => openTcpListener(address, port));
 }
 

@@ -3,6 +3,8 @@ import { closeSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import koffi from 'koffi';
+import { withoutUndefined } from '../../base/collections.js';
+import { literalLookup } from '../../base/io/literal-lookup.js';
 import { withoutZone } from '../../base/ip-address.js';
 import {
   GSO_NONE,
@@ -25,9 +27,9 @@ import {
   FAILED,
   openVxlanSocket,
   readFrame,
-  WOULD_BLOCK,
   writeFrame,
 } from './portable-sys.js';
+import { applyReplayMarks, readReplayMarks } from './replay-marks.js';
 import { socketDrops } from './sockets.js';
 import { StatsCounter } from './stats.js';
 import { VNET_HEADER_BYTES } from './tap.js';
@@ -137,10 +139,7 @@ export class PortablePacketIo implements PacketIo {
     const ipv4 = this.#openFamily('ipv4', config);
     const ipv6 = this.#openFamily('ipv6', config);
     this.receiverFds = [ipv4?.mainFd, ipv6?.mainFd];
-    this.#underlay = {
-      ...(ipv4 === undefined ? {} : { ipv4 }),
-      ...(ipv6 === undefined ? {} : { ipv6 }),
-    };
+    this.#underlay = withoutUndefined({ ipv4, ipv6 });
   }
 
   addPort(index: number, fd: number): void {
@@ -187,11 +186,11 @@ export class PortablePacketIo implements PacketIo {
   }
 
   replayMarks(): ReplayMark[] {
-    return this.#cipher.replayMarks();
+    return readReplayMarks(this.#cipher.allReceiveKeys());
   }
 
   setReplayMarks(marks: readonly ReplayMark[]): void {
-    this.#cipher.setReplayMarks(marks);
+    applyReplayMarks(this.#cipher.allReceiveKeys(), marks);
   }
 
   finishOutput(batch: PacketBatch, out: number): readonly Buffer[] {
@@ -275,21 +274,16 @@ export class PortablePacketIo implements PacketIo {
     }
     const { batch } = pending;
     resetBatch(pending);
-    let isOpen = true;
     while (batch.rowCount < ROWS_PER_BATCH && pending.used + ROW_BYTES_MAX <= ARENA_BYTES) {
       const start = pending.used + HEADROOM_BYTES;
       const count = readFrame(
         port.fd,
         batch.arena.subarray(start, start + VNET_HEADER_BYTES + FRAME_BYTES_MAX),
       );
-      if (count === WOULD_BLOCK) break;
-      if (count === FAILED) {
-        isOpen = false;
-        break;
-      }
+      if (count === FAILED) this.#close(port);
+      if (count < 0) break;
       if (count >= VNET_HEADER_BYTES) this.#appendFrame(pending, port.index, start, count);
     }
-    if (!isOpen) this.#close(port);
     if (batch.rowCount > 0) {
       this.#noteActivity();
       handler.egress(batch);
@@ -488,17 +482,11 @@ export class PortablePacketIo implements PacketIo {
   }
 }
 
-/** Addresses are literals; the default lookup would delay each send by an event loop iteration. */
-const noLookup = (
-  hostname: string,
-  _family: unknown,
-  callback: (error: null, address: string) => void,
-): void => callback(null, hostname);
-
 /** Wraps a bound descriptor, which the socket then owns. */
 function adopt(family: Family, fd: number): Socket {
-  const type = family === 'ipv4' ? 'udp4' : 'udp6';
-  const socket = createSocket({ type, lookup: noLookup as never });
+  const version = family === 'ipv4' ? 4 : 6;
+  // The default lookup would delay each send by an event loop iteration.
+  const socket = createSocket({ type: `udp${version}`, lookup: literalLookup(version) });
   // Send errors are reported to the callbacks; other errors must not end the process.
   socket.on('error', () => {});
   socket.bind({ fd, exclusive: true });

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { entryOf } from '../../base/collections.js';
 import type { EncryptionKey, ReplayMark, ReplayWindow } from '../core/encryption.js';
 
 const FINGERPRINT_BYTES = 12;
@@ -28,13 +29,8 @@ export function applyReplayMarks(keys: readonly WindowedKey[], marks: readonly R
 }
 
 function fingerprint(key: EncryptionKey): string {
-  const hash =
-    fingerprints.get(key) ??
-    createHash('sha256')
-      .update('shoal replay mark\0')
-      .update(key.secret)
-      .digest()
-      .toString('base64url', 0, FINGERPRINT_BYTES);
-  fingerprints.set(key, hash);
-  return hash;
+  return entryOf(fingerprints, key, () => {
+    const hash = createHash('sha256').update('shoal replay mark\0').update(key.secret).digest();
+    return hash.toString('base64url', 0, FINGERPRINT_BYTES);
+  });
 }

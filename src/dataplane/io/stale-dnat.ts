@@ -9,7 +9,7 @@ import { setImmediate } from 'node:timers/promises';
 import { attempt } from '../../base/attempt.js';
 import { deleteEntry, listUdpDnat } from './netlink/conntrack.js';
 import { isLocalAddress } from './netlink/route-lookup.js';
-import { NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.js';
+import { NETLINK_NETFILTER, type Netlink, withNetlink } from './netlink/socket.js';
 import { inNetnsOrHere } from './netns.js';
 import { AF } from './sockets.js';
 
@@ -51,14 +51,13 @@ export class StaleDnat {
         if (!local.has(address)) local.set(address, isLocalAddress(routes, address));
         return local.get(address);
       };
-      const table = new Netlink(this.#netns, NETLINK_NETFILTER);
-      try {
+      const clear = async (table: Netlink) => {
         for (const family of [AF.INET, AF.INET6])
           for (const entry of await listUdpDnat(table, family))
-            if (isOpenAt(entry.address, opened.get(entry.port))) await deleteEntry(table, entry);
-      } finally {
-        table.close();
-      }
+            if (isOpenAt(entry.address, opened.get(entry.port)))
+              await deleteEntry(table, entry.identity);
+      };
+      await withNetlink(this.#netns, clear, NETLINK_NETFILTER);
     });
   }
 

@@ -59,15 +59,12 @@ export interface TapOptions {
 export function openTap(options: TapOptions): number {
   const nameBytes = Buffer.byteLength(options.name);
   assert(nameBytes > 0 && nameBytes < IFNAMSIZ, 'the interface name fits ifreq');
-  return inNetnsOrHere(options.netns, () => openTapHere(options));
-}
-
-function openTapHere(options: TapOptions): number {
-  return openDevice(options, IFF_TAP | IFF_VNET_HDR, (fd) => {
+  const configure = (fd: number) => {
     check(calls().ioctlPointer(fd, TUNSETVNETHDRSZ, int32(VNET_HEADER_BYTES)), 'TUNSETVNETHDRSZ');
     setOffloads(fd, options.offloads);
     setTapPersistence(fd, options.persist);
-  });
+  };
+  return inNetnsOrHere(options.netns, () => openDevice(options, IFF_TAP | IFF_VNET_HDR, configure));
 }
 
 function openDevice(
@@ -92,18 +89,15 @@ export function openPlainTap(name: string, framing: 'ethernet' | 'ip'): number {
 }
 
 function setOffloads(fd: number, offloads: boolean): void {
-  const c = calls();
+  const set = (flags: number) =>
+    check(calls().ioctlValue(fd, TUNSETOFFLOAD, offloads ? flags : 0), 'TUNSETOFFLOAD');
   const tcp = TUN_F_CSUM | TUN_F_TSO4 | TUN_F_TSO6;
-  if (!offloads) {
-    check(c.ioctlValue(fd, TUNSETOFFLOAD, 0), 'TUNSETOFFLOAD');
-    return;
-  }
   try {
-    check(c.ioctlValue(fd, TUNSETOFFLOAD, tcp | TUN_F_USO4 | TUN_F_USO6), 'TUNSETOFFLOAD');
+    set(tcp | TUN_F_USO4 | TUN_F_USO6);
   } catch (error) {
     // USO on TAP devices requires Linux 6.2.
     if (!isErrno(error, 'EINVAL')) throw error;
-    check(c.ioctlValue(fd, TUNSETOFFLOAD, tcp), 'TUNSETOFFLOAD');
+    set(tcp);
   }
 }
 

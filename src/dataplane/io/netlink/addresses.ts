@@ -6,10 +6,7 @@ import {
   attribute,
   decodeAttributes,
   type NetlinkMessage,
-  NLM_F_CREATE,
   NLM_F_DUMP,
-  NLM_F_EXCL,
-  NLM_F_REPLACE,
   RTM,
   u8,
   u32,
@@ -36,13 +33,8 @@ export function encodeAddress(address: string): { family: number; bytes: Buffer 
  * Adds an address to a link, or keeps it. The swarm allocates unique addresses: without duplicate address
  * detection they work at once.
  */
-export async function setAddress(netlink: Netlink, index: number, cidr: string): Promise<void> {
-  await netlink.request({
-    what: `add address ${cidr}`,
-    type: RTM.NEWADDR,
-    flags: NLM_F_CREATE | NLM_F_REPLACE,
-    parts: encodeLinkAddress(index, cidr),
-  });
+export function setAddress(netlink: Netlink, index: number, cidr: string): Promise<void> {
+  return netlink.replace(`add address ${cidr}`, RTM.NEWADDR, encodeLinkAddress(index, cidr));
 }
 
 /**
@@ -58,16 +50,11 @@ export async function setFloatingAddress(
   lifetimeMs: number,
   isRenewal: boolean,
 ): Promise<void> {
-  await netlink.request({
-    what: `add address ${address}`,
-    type: RTM.NEWADDR,
-    flags: NLM_F_CREATE | (isRenewal ? NLM_F_REPLACE : NLM_F_EXCL),
-    parts: [
-      ...encodeLinkAddress(index, address),
-      attribute(IFA_CACHEINFO, u32(0, lifetimeMs / 1000, 0, 0)),
-      attribute(IFA_RT_PRIORITY, u32(FLOATING_METRIC)),
-    ],
-  });
+  await netlink[isRenewal ? 'replace' : 'create'](`add address ${address}`, RTM.NEWADDR, [
+    ...encodeLinkAddress(index, address),
+    attribute(IFA_CACHEINFO, u32(0, lifetimeMs / 1000, 0, 0)),
+    attribute(IFA_RT_PRIORITY, u32(FLOATING_METRIC)),
+  ]);
 }
 
 /** Returns whether the message is about a floating address. Each renewal causes one, which watchers should ignore. */
@@ -80,9 +67,8 @@ export function isAboutFloatingAddress({
   return metric === FLOATING_METRIC && body[1] === (body[0] === AF.INET ? 32 : 128);
 }
 
-export async function removeAddress(netlink: Netlink, index: number, cidr: string): Promise<void> {
-  const parts = encodeLinkAddress(index, cidr);
-  await netlink.request({ what: `delete address ${cidr}`, type: RTM.DELADDR, parts });
+export function removeAddress(netlink: Netlink, index: number, cidr: string): Promise<void> {
+  return netlink.change(`delete address ${cidr}`, RTM.DELADDR, encodeLinkAddress(index, cidr));
 }
 
 function encodeLinkAddress(index: number, cidr: string): Buffer[] {

@@ -32,32 +32,31 @@ function changeOf({ type, body }: NetlinkMessage): NetworkChange | undefined {
   return type < RTM.NEWQDISC ? { kind: 'routes', isIpv6: body[0] === AF.INET6 } : undefined;
 }
 
+function watch(groups: readonly number[], onMessage: (message: NetlinkMessage) => void) {
+  const netlink = new Netlink();
+  netlink.subscribe(groups, onMessage);
+  return () => netlink.close();
+}
+
 /** Reports changes in the caller's namespace; some may be lost in a burst. @returns A function that stops it. */
 export function watchNetwork(onChange: (change: NetworkChange) => void): () => void {
-  const netlink = new Netlink();
-  netlink.subscribe(GROUPS, (message) => {
+  return watch(GROUPS, (message) => {
     const change = isAboutFloatingAddress(message) ? undefined : changeOf(message);
     if (change !== undefined) onChange(change);
   });
-  return () => netlink.close();
 }
 
 /** Reports that an address was added or removed, unless it is link-local or floating. @returns A function that stops it. */
 export function watchAddresses(onChange: () => void): () => void {
-  const netlink = new Netlink();
   // The scope is the fourth byte of `struct ifaddrmsg`.
-  netlink.subscribe(ADDRESS_GROUPS, (message) => {
+  return watch(ADDRESS_GROUPS, (message) => {
     if (message.body[3] !== RT_SCOPE_LINK && !isAboutFloatingAddress(message)) onChange();
   });
-  return () => netlink.close();
 }
 
 /** Reports the name of a link that was added, changed or removed. @returns A function that stops it. */
-export function watchLinks(onChange: (name: string) => void): () => void {
-  const netlink = new Netlink();
-  netlink.subscribe([RTNLGRP_LINK], (message) => onChange(decodeLinkName(message.body)));
-  return () => netlink.close();
-}
+export const watchLinks = (onChange: (name: string) => void) =>
+  watch([RTNLGRP_LINK], (message) => onChange(decodeLinkName(message.body)));
 
 /** Reports whether the namespace has IPsec policies: at once, and after changes. @returns A function that stops it. */
 export function watchIpsec(report: (hasPolicies: boolean) => void): () => void {

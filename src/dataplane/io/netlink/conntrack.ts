@@ -3,16 +3,8 @@ import ipaddr from 'ipaddr.js';
 import { PROTOCOL_UDP } from '../../wire/ipv4.js';
 import { AF } from '../sockets.js';
 import { decodeAddress } from './addresses.js';
-import {
-  attribute,
-  decodeAttributes,
-  NFGENMSG_BYTES,
-  NLA_F_NESTED,
-  NLM_F_DUMP,
-  u8,
-  u32,
-} from './message.js';
-import { ignoring, NETLINK_NETFILTER, Netlink } from './socket.js';
+import { attribute, decodeAttributes, NFGENMSG_BYTES, NLA_F_NESTED, u8, u32 } from './message.js';
+import { ignoring, NETLINK_NETFILTER, type Netlink, withNetlink } from './socket.js';
 
 const IPCTNL_MSG_CT_GET = 0x0101;
 const IPCTNL_MSG_CT_DELETE = 0x0102;
@@ -35,10 +27,8 @@ export interface DnatEntry {
   readonly identity: readonly Buffer[];
 }
 
-function listEntries(netlink: Netlink, parts: readonly Buffer[]): Promise<Buffer[]> {
-  const what = 'list conntrack entries (module nf_conntrack_netlink)';
-  return netlink.request({ what, type: IPCTNL_MSG_CT_GET, flags: NLM_F_DUMP, parts });
-}
+const listEntries = (netlink: Netlink, parts: readonly Buffer[]) =>
+  netlink.dump('list conntrack entries (module nf_conntrack_netlink)', IPCTNL_MSG_CT_GET, parts);
 
 export async function listUdpDnat(netlink: Netlink, family: number): Promise<DnatEntry[]> {
   const header = u8(family, 0, 0, 0);
@@ -89,8 +79,7 @@ export async function forgetUntranslated(subnet: string): Promise<void> {
   const range = ipaddr.parseCIDR(subnet);
   const header = u8(subnet.includes(':') ? AF.INET6 : AF.INET, 0, 0, 0);
   const mask = IPS_SEEN_REPLY | IPS_SRC_NAT;
-  const netlink = new Netlink(undefined, NETLINK_NETFILTER);
-  try {
+  const forget = async (netlink: Netlink) => {
     const bodies = await listEntries(netlink, [
       header,
       attribute(CTA.STATUS, u32(0)),
@@ -102,18 +91,14 @@ export async function forgetUntranslated(subnet: string): Promise<void> {
       const source = addresses.get(CTA_IP.V4_SRC) ?? addresses.get(CTA_IP.V6_SRC);
       if (!original || !source || (entry.get(CTA.STATUS)?.readUInt32BE() ?? mask) & mask) continue;
       if (ipaddr.fromByteArray([...source]).match(range))
-        await deleteEntry(netlink, { identity: identityOf(header, original, entry) });
+        await deleteEntry(netlink, identityOf(header, original, entry));
     }
-  } finally {
-    netlink.close();
-  }
+  };
+  await withNetlink(undefined, forget, NETLINK_NETFILTER);
 }
 
-export async function deleteEntry(
-  netlink: Netlink,
-  { identity }: Pick<DnatEntry, 'identity'>,
-): Promise<void> {
+export async function deleteEntry(netlink: Netlink, identity: readonly Buffer[]): Promise<void> {
   await netlink
-    .request({ what: 'delete a conntrack entry', type: IPCTNL_MSG_CT_DELETE, parts: identity })
+    .change('delete a conntrack entry', IPCTNL_MSG_CT_DELETE, identity)
     .catch(ignoring('ENOENT'));
 }

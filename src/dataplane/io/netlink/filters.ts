@@ -3,9 +3,7 @@ import {
   be16,
   decodeAttributes,
   NLM_F_CREATE,
-  NLM_F_DUMP,
   NLM_F_ECHO,
-  NLM_F_EXCL,
   netlinkText,
   RTM,
   readNetlinkText,
@@ -97,13 +95,9 @@ export async function setFilter(
     throw new Error(
       `link ${index} has the qdisc ingress, which cannot filter outgoing packets: replace it with clsact`,
     );
+  const parts = [qdiscOf(index), attribute(TCA_KIND, netlinkText(kind))];
   const qdisc = netlink
-    .request({
-      what: `add the qdisc ${kind} (module sch_ingress)`,
-      type: RTM.NEWQDISC,
-      flags: NLM_F_CREATE | NLM_F_EXCL,
-      parts: [qdiscOf(index), attribute(TCA_KIND, netlinkText(kind))],
-    })
+    .create(`add the qdisc ${kind} (module sch_ingress)`, RTM.NEWQDISC, parts)
     .then(
       () => true,
       (error) => void ignoring('EEXIST')(error),
@@ -115,12 +109,12 @@ export async function setFilter(
     attribute(TCA_BPF.FLAGS, u32(TCA_BPF_FLAG_ACT_DIRECT)),
   );
   const add = (name: readonly Buffer[]) =>
-    netlink.request({
-      what: 'add a tc filter (module cls_bpf)',
-      type: RTM.NEWTFILTER,
-      flags: NLM_F_CREATE,
-      parts: [...name, options],
-    });
+    netlink.change(
+      'add a tc filter (module cls_bpf)',
+      RTM.NEWTFILTER,
+      [...name, options],
+      NLM_F_CREATE,
+    );
   // If another filter has the anchor's place, it serves as well.
   if (rank === ANCHOR.rank) add(anchorOf(index, hook)).catch(() => {});
   const filter = add(filterOf(index, rank, hook));
@@ -133,15 +127,8 @@ export async function setFilter(
     (await deleteFilter(netlink, filterOf(index, rank - FIRST_HOST_RANK)));
   // Earlier releases added `clsact` without the mark.
   if ((await qdisc) || (hadFormer && (await findQdisc(netlink, index)) === 'clsact'))
-    await netlink
-      .request({
-        what: 'mark a qdisc',
-        type: RTM.NEWCHAIN,
-        flags: NLM_F_CREATE,
-        parts: markOf(index),
-      })
-      // The filter works without the mark.
-      .catch(() => {});
+    // The filter works without the mark.
+    await netlink.change('mark a qdisc', RTM.NEWCHAIN, markOf(index), NLM_F_CREATE).catch(() => {});
 }
 
 /** The id of the program that `setFilter` attached, if any. */
@@ -160,12 +147,8 @@ export async function filterProgramId(
 }
 
 async function listInfos(netlink: Netlink, index: number, hook: Hook): Promise<number[]> {
-  const bodies = await netlink.request({
-    what: 'list tc filters',
-    type: RTM.GETTFILTER,
-    flags: NLM_F_DUMP,
-    parts: [u32(0, index, 0, CLSACT[hook], 0)],
-  });
+  const parts = [u32(0, index, 0, CLSACT[hook], 0)];
+  const bodies = await netlink.dump('list tc filters', RTM.GETTFILTER, parts);
   return bodies.map((body) => body.readUInt32LE(TCMSG_INFO_OFFSET));
 }
 
@@ -177,7 +160,7 @@ export async function hasForeignFilters(netlink: Netlink, index: number): Promis
 
 /** @returns Whether it existed. */
 function deleteFilter(netlink: Netlink, parts: readonly Buffer[]): Promise<boolean> {
-  return netlink.request({ what: 'delete a tc filter', type: RTM.DELTFILTER, parts }).then(
+  return netlink.change('delete a tc filter', RTM.DELTFILTER, parts).then(
     () => true,
     (error) => absent(error).length > 0,
   );
@@ -199,7 +182,5 @@ export async function removeFilter(
   if (marks.length === 0) return;
   for (const other of ['ingress', 'egress'] as const)
     if ((await listInfos(netlink, index, other)).length > 0) return;
-  await netlink
-    .request({ what: 'delete a qdisc', type: RTM.DELQDISC, parts: [qdiscOf(index)] })
-    .catch(absent);
+  await netlink.change('delete a qdisc', RTM.DELQDISC, [qdiscOf(index)]).catch(absent);
 }

@@ -5,11 +5,10 @@ import {
   attribute,
   be16,
   decodeAttributes,
+  macBytes,
   NLA_F_NESTED,
-  NLM_F_CREATE,
-  NLM_F_DUMP,
-  NLM_F_EXCL,
   netlinkText,
+  optional,
   RTM,
   readNetlinkText,
   u8,
@@ -105,18 +104,15 @@ export interface LinkSettings {
 const header = (index = 0, flags = 0) => u32(0, index, flags, flags);
 
 function encodeSettings(settings: LinkSettings): Buffer[] {
-  const { name, mac, isUp } = settings;
-  const number = (type: number, value: number | undefined) =>
-    value === undefined ? [] : [attribute(type, u32(value))];
   return [
-    header(settings.index, isUp ? IFF_UP : 0),
-    attribute(IFLA.IFNAME, netlinkText(name)),
-    ...(mac ? [attribute(IFLA.ADDRESS, Buffer.from(mac.replaceAll(':', ''), 'hex'))] : []),
-    ...number(IFLA.MTU, settings.mtuBytes),
-    ...number(IFLA.TXQLEN, settings.transmitQueueLength),
-    ...number(IFLA.MASTER, settings.master),
-    ...(settings.alias ? [attribute(IFLA.IFALIAS, Buffer.from(settings.alias))] : []),
-    ...number(IFLA.GROUP, settings.group),
+    header(settings.index, settings.isUp ? IFF_UP : 0),
+    attribute(IFLA.IFNAME, netlinkText(settings.name)),
+    ...optional(IFLA.ADDRESS, settings.mac || undefined, macBytes),
+    ...optional(IFLA.MTU, settings.mtuBytes, u32),
+    ...optional(IFLA.TXQLEN, settings.transmitQueueLength, u32),
+    ...optional(IFLA.MASTER, settings.master, u32),
+    ...optional(IFLA.IFALIAS, settings.alias || undefined, (text) => Buffer.from(text)),
+    ...optional(IFLA.GROUP, settings.group, u32),
   ];
 }
 
@@ -169,18 +165,13 @@ export function queryLink(netlink: Netlink, link: string | number): Link | undef
 }
 
 export async function listLinks(netlink: Netlink): Promise<Link[]> {
-  const request = { what: 'list links', type: RTM.GETLINK, flags: NLM_F_DUMP, parts: [header()] };
-  return (await netlink.request(request)).map(decodeLink);
+  return (await netlink.dump('list links', RTM.GETLINK, [header()])).map(decodeLink);
 }
 
 /** @param more Further attributes. */
-export async function setLink(
-  netlink: Netlink,
-  settings: LinkSettings,
-  ...more: Buffer[]
-): Promise<void> {
+export function setLink(netlink: Netlink, settings: LinkSettings, ...more: Buffer[]) {
   const parts = [...encodeSettings(settings), ...more];
-  await netlink.request({ what: `configure link ${settings.name}`, type: RTM.SETLINK, parts });
+  return netlink.change(`configure link ${settings.name}`, RTM.SETLINK, parts);
 }
 
 /** The link gets no IPv6 link-local address when it comes up. */
@@ -208,18 +199,14 @@ export async function addAlternativeName(
     attribute(IFLA.ALT_IFNAME, netlinkText(name)),
   );
   await netlink
-    .request({
-      what: `add link name ${name}`,
-      type: RTM.NEWLINKPROP,
-      parts: [header(index), names],
-    })
+    .change(`add link name ${name}`, RTM.NEWLINKPROP, [header(index), names])
     .catch(ignoring('EOPNOTSUPP', 'ENOTSUP', 'EEXIST'));
 }
 
 /** Deletes a link, if it exists. */
 export async function removeLink(netlink: Netlink, name: string): Promise<void> {
   await netlink
-    .request({ what: `delete link ${name}`, type: RTM.DELLINK, parts: encodeSettings({ name }) })
+    .change(`delete link ${name}`, RTM.DELLINK, encodeSettings({ name }))
     .catch(ignoring('ENODEV'));
 }
 
@@ -232,25 +219,13 @@ export async function removeLinks(netlink: Netlink, names: readonly string[]): P
     names.map((name) => setLink(netlink, { name, group: REMOVAL_GROUP }).catch(ignoring('ENODEV'))),
   );
   const parts = [header(), attribute(IFLA.GROUP, u32(REMOVAL_GROUP))];
-  await netlink
-    .request({ what: 'delete links', type: RTM.DELLINK, parts })
-    .catch(ignoring('ENODEV'));
+  await netlink.change('delete links', RTM.DELLINK, parts).catch(ignoring('ENODEV'));
 }
 
-async function addLink(
-  netlink: Netlink,
-  name: string,
-  head: Buffer[],
-  kind: string,
-  data: Buffer[],
-): Promise<void> {
+function addLink(netlink: Netlink, name: string, head: Buffer[], kind: string, data: Buffer[]) {
   const info = [attribute(IFLA_INFO_KIND, netlinkText(kind)), attribute(IFLA_INFO_DATA, ...data)];
-  await netlink.request({
-    what: `create ${kind} link ${name}`,
-    type: RTM.NEWLINK,
-    flags: NLM_F_CREATE | NLM_F_EXCL,
-    parts: [...head, attribute(IFLA.LINKINFO, ...info)],
-  });
+  const parts = [...head, attribute(IFLA.LINKINFO, ...info)];
+  return netlink.create(`create ${kind} link ${name}`, RTM.NEWLINK, parts);
 }
 
 export function addBridge(netlink: Netlink, settings: LinkSettings): Promise<void> {
@@ -261,7 +236,7 @@ export function addBridge(netlink: Netlink, settings: LinkSettings): Promise<voi
 export async function isolatePort(netlink: Netlink, name: string): Promise<void> {
   const data = attribute(IFLA_INFO_SLAVE_DATA, attribute(IFLA_BRPORT_ISOLATED, u8(1)));
   const parts = [...encodeSettings({ name }), attribute(IFLA.LINKINFO, data)];
-  await netlink.request({ what: `isolate link ${name}`, type: RTM.NEWLINK, parts });
+  await netlink.change(`isolate link ${name}`, RTM.NEWLINK, parts);
 }
 
 /** @param peerNetns Namespace file; `undefined`: that of the socket. */
@@ -275,7 +250,7 @@ export async function addVeth(
   const queues = [attribute(IFLA.NUM_TX_QUEUES, u32(1)), attribute(IFLA.NUM_RX_QUEUES, u32(1))];
   const fd = peerNetns === undefined ? undefined : openNetns(peerNetns);
   try {
-    const netns = fd === undefined ? [] : [attribute(IFLA.NET_NS_FD, u32(fd))];
+    const netns = optional(IFLA.NET_NS_FD, fd, u32);
     const data = attribute(VETH_INFO_PEER, ...encodeSettings(peer), ...queues, ...netns);
     await addLink(netlink, peer.name, [...encodeSettings(end), ...queues], 'veth', [data]);
   } finally {

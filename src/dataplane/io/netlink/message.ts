@@ -60,6 +60,7 @@ const aligned = (bytes: number) => (bytes + 3) & ~3;
 
 export const u8 = (...values: number[]): Buffer => Buffer.from(values);
 export const be16 = (value: number): Buffer => u8(value >> 8, value & 0xff);
+export const macBytes = (mac: string): Buffer => Buffer.from(mac.replaceAll(':', ''), 'hex');
 export const netlinkText = (value: string): Buffer => Buffer.from(`${value}\0`);
 
 export function u32(...values: number[]): Buffer {
@@ -76,6 +77,15 @@ export function readNetlinkText(value: Buffer | undefined): string {
 export function attribute(type: number, ...parts: readonly Uint8Array[]): Buffer {
   const length = parts.reduce((sum, part) => sum + part.length, ATTRIBUTE_HEADER_BYTES);
   return Buffer.concat([u32(type * 0x1_0000 + length), ...parts], aligned(length));
+}
+
+/** An attribute, if there is a value. */
+export function optional<Value>(
+  type: number,
+  value: Value | undefined,
+  encode: (value: Value) => Buffer,
+): Buffer[] {
+  return value === undefined ? [] : [attribute(type, encode(value))];
 }
 
 export function encodeNetlinkMessage({ type, flags, body }: NetlinkMessage): Buffer {

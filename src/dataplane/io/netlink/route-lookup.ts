@@ -21,6 +21,8 @@ const RTA = {
 };
 const RTAX_MTU = 2;
 const RTNEXTHOP_BYTES = 8;
+/** EINVAL and EACCES: blackhole and prohibit routes. ENOTSUP: no IPv6. */
+const NO_ROUTE = ['ENETUNREACH', 'EHOSTUNREACH', 'EINVAL', 'EACCES', 'ENOTSUP', 'EOPNOTSUPP'];
 
 export interface FoundRoute {
   /** Indexes of the outgoing links; several for a multipath route. */
@@ -46,15 +48,7 @@ function queryRoute(
   try {
     return netlink.query({ what: `find a route to ${address}`, type: RTM.GETROUTE, parts })[0];
   } catch (error) {
-    // EINVAL and EACCES: blackhole and prohibit routes. ENOTSUP: no IPv6.
-    return ignoring(
-      'ENETUNREACH',
-      'EHOSTUNREACH',
-      'EINVAL',
-      'EACCES',
-      'ENOTSUP',
-      'EOPNOTSUPP',
-    )(error)[0];
+    return ignoring(...NO_ROUTE)(error)[0];
   }
 }
 

@@ -3,11 +3,9 @@ import { decodeAddress, encodeAddress } from './addresses.js';
 import {
   attribute,
   decodeAttributes,
-  NLM_F_CREATE,
-  NLM_F_DUMP,
-  NLM_F_EXCL,
-  NLM_F_REPLACE,
+  macBytes,
   netlinkText,
+  optional,
   RTM,
   readNetlinkText,
   u8,
@@ -85,14 +83,6 @@ export interface RoutingRule {
 
 const addressBytes = (address: string) => encodeAddress(address).bytes;
 
-function optional<Value>(
-  type: number,
-  value: Value | undefined,
-  encode: (value: Value) => Buffer,
-): Buffer[] {
-  return value === undefined ? [] : [attribute(type, encode(value))];
-}
-
 /** `struct rtmsg` and attributes. */
 function encodeRoute(route: KernelRoute): Buffer[] {
   const [address = '', prefix] = route.destination.split('/');
@@ -138,21 +128,12 @@ function encodeRule(rule: RoutingRule): Buffer[] {
 }
 
 /** Adds or replaces a route. */
-export async function setRoute(netlink: Netlink, route: KernelRoute): Promise<void> {
-  await netlink.request({
-    what: `add route ${route.destination}`,
-    type: RTM.NEWROUTE,
-    flags: NLM_F_CREATE | NLM_F_REPLACE,
-    parts: encodeRoute(route),
-  });
+export function setRoute(netlink: Netlink, route: KernelRoute): Promise<void> {
+  return netlink.replace(`add route ${route.destination}`, RTM.NEWROUTE, encodeRoute(route));
 }
 
-export async function removeRoute(netlink: Netlink, route: KernelRoute): Promise<void> {
-  await netlink.request({
-    what: `delete route ${route.destination}`,
-    type: RTM.DELROUTE,
-    parts: encodeRoute(route),
-  });
+export function removeRoute(netlink: Netlink, route: KernelRoute): Promise<void> {
+  return netlink.change(`delete route ${route.destination}`, RTM.DELROUTE, encodeRoute(route));
 }
 
 /**
@@ -167,10 +148,8 @@ export async function listRoutes(
   filter: readonly Buffer[] = [],
 ): Promise<string[]> {
   const parts = [u32(isV6 ? AF.INET6 : AF.INET, 0, 0), ...filter];
-  const bodies = await netlink
-    .request({ what: 'list routes', type: RTM.GETROUTE, flags: NLM_F_DUMP, parts })
-    // The table does not exist.
-    .catch(ignoring('ENOENT'));
+  // ENOENT: the table does not exist.
+  const bodies = await netlink.dump('list routes', RTM.GETROUTE, parts).catch(ignoring('ENOENT'));
   return bodies.flatMap((body) => {
     const values = decodeAttributes(body, HEADER_BYTES);
     if (!isSelected(values.get(RTA.OIF)?.readUInt32LE(), values.get(RTA.TABLE)?.readUInt32LE()))
@@ -201,8 +180,7 @@ export async function hasRoute(netlink: Netlink, route: KernelRoute): Promise<bo
 
 /** Returns the rules of both families, with only the selectors that Shoal's rules on the host use. */
 export async function listRules(netlink: Netlink): Promise<RoutingRule[]> {
-  const request = { what: 'list rules', type: RTM.GETRULE, flags: NLM_F_DUMP };
-  const bodies = await netlink.request({ ...request, parts: [u32(0, 0, 0)] });
+  const bodies = await netlink.dump('list rules', RTM.GETRULE, [u32(0, 0, 0)]);
   return bodies.flatMap((body) => {
     const values = decodeAttributes(body, HEADER_BYTES);
     const [family, toBits, , , , , , action] = body;
@@ -224,45 +202,22 @@ export async function listRules(netlink: Netlink): Promise<RoutingRule[]> {
 /** Adds a rule unless it exists. */
 export async function addRule(netlink: Netlink, rule: RoutingRule): Promise<void> {
   await netlink
-    .request({
-      what: `add rule ${rule.priority}`,
-      type: RTM.NEWRULE,
-      flags: NLM_F_CREATE | NLM_F_EXCL,
-      parts: encodeRule(rule),
-    })
+    .create(`add rule ${rule.priority}`, RTM.NEWRULE, encodeRule(rule))
     .catch(ignoring('EEXIST'));
 }
 
-export async function removeRule(netlink: Netlink, rule: RoutingRule): Promise<void> {
-  await netlink.request({
-    what: `delete rule ${rule.priority}`,
-    type: RTM.DELRULE,
-    parts: encodeRule(rule),
-  });
+export function removeRule(netlink: Netlink, rule: RoutingRule): Promise<void> {
+  return netlink.change(`delete rule ${rule.priority}`, RTM.DELRULE, encodeRule(rule));
 }
 
 /** Adds or replaces a permanent neighbour entry. */
-export async function setNeighbor(
-  netlink: Netlink,
-  link: number,
-  address: string,
-  mac: string,
-): Promise<void> {
-  await netlink.request({
-    what: `add neighbour ${address}`,
-    type: RTM.NEWNEIGH,
-    flags: NLM_F_CREATE | NLM_F_REPLACE,
-    parts: [...encodeNeighbor(link, address), attribute(NDA.LLADDR, macBytes(mac))],
-  });
+export function setNeighbor(netlink: Netlink, link: number, address: string, mac: string) {
+  const parts = [...encodeNeighbor(link, address), attribute(NDA.LLADDR, macBytes(mac))];
+  return netlink.replace(`add neighbour ${address}`, RTM.NEWNEIGH, parts);
 }
 
-export async function removeNeighbor(
-  netlink: Netlink,
-  link: number,
-  address: string,
-): Promise<void> {
-  const parts = encodeNeighbor(link, address);
-  await netlink.request({ what: `delete neighbour ${address}`, type: RTM.DELNEIGH, parts });
+export function removeNeighbor(netlink: Netlink, link: number, address: string): Promise<void> {
+  return netlink.change(`delete neighbour ${address}`, RTM.DELNEIGH, encodeNeighbor(link, address));
 }
 
 /** Returns whether the entry of `setNeighbor` exists. */
@@ -273,12 +228,8 @@ export async function hasNeighbor(
   mac: string,
 ): Promise<boolean> {
   const { family, bytes } = encodeAddress(address);
-  const bodies = await netlink.request({
-    what: 'list neighbours',
-    type: RTM.GETNEIGH,
-    flags: NLM_F_DUMP,
-    parts: [u32(family, 0, 0), attribute(NDA.IFINDEX, u32(link))],
-  });
+  const parts = [u32(family, 0, 0), attribute(NDA.IFINDEX, u32(link))];
+  const bodies = await netlink.dump('list neighbours', RTM.GETNEIGH, parts);
   return bodies.some((body) => {
     const values = decodeAttributes(body, HEADER_BYTES);
     return (
@@ -288,8 +239,6 @@ export async function hasNeighbor(
     );
   });
 }
-
-const macBytes = (mac: string) => Buffer.from(mac.replaceAll(':', ''), 'hex');
 
 function encodeNeighbor(link: number, address: string): Buffer[] {
   const { family, bytes } = encodeAddress(address);

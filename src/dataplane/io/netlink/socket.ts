@@ -19,7 +19,10 @@ import {
   decodeNetlinkMessages,
   encodeNetlinkMessage,
   type NetlinkMessage,
+  NLM_F_CREATE,
   NLM_F_DUMP,
+  NLM_F_EXCL,
+  NLM_F_REPLACE,
   readNetlinkText,
   u32,
 } from './message.js';
@@ -90,6 +93,25 @@ export class Netlink {
       this.#queue.push({ request, resolve, reject });
       this.#sending ??= Promise.resolve().then(() => this.#sendQueued());
     });
+  }
+
+  /** Changes or deletes an object. The parameters are the fields of `NetlinkRequest`. */
+  async change(what: string, type: number, parts: readonly Buffer[], flags = 0): Promise<void> {
+    await this.request({ what, type, flags, parts });
+  }
+
+  /** @throws SysError `EEXIST` */
+  create(what: string, type: number, parts: readonly Buffer[]): Promise<void> {
+    return this.change(what, type, parts, NLM_F_CREATE | NLM_F_EXCL);
+  }
+
+  /** Creates an object, or replaces it. */
+  replace(what: string, type: number, parts: readonly Buffer[]): Promise<void> {
+    return this.change(what, type, parts, NLM_F_CREATE | NLM_F_REPLACE);
+  }
+
+  dump(what: string, type: number, parts: readonly Buffer[]): Promise<Buffer[]> {
+    return this.request({ what, type, flags: NLM_F_DUMP, parts });
   }
 
   /**
@@ -237,8 +259,9 @@ function isLast({ type, body }: NetlinkMessage, what: string): boolean {
 export async function withNetlink<Result>(
   netns: string | undefined,
   work: (netlink: Netlink) => Promise<Result>,
+  protocol?: number,
 ): Promise<Result> {
-  const netlink = new Netlink(netns);
+  const netlink = new Netlink(netns, protocol);
   try {
     return await work(netlink);
   } finally {
