@@ -114,11 +114,10 @@ export class Dataplane {
     worker: Worker,
     config: DataplaneConfig,
     ready: ThreadReady,
-    counters: Float64Array,
-    ioCounters: Float64Array,
-    pathCounters: PathCounters,
+    shared: DataplaneWorkerData,
   ) {
     const { events } = config;
+    const pathCounters = new PathCounters(shared.paths.counters);
     this.#config = config;
     this.#detachLookup = config.kernel?.connect(ready.receiverFds);
     if (ready.driver !== 'native') config.kernel?.joinForPacketThread();
@@ -126,8 +125,8 @@ export class Dataplane {
     this.pathCounters = pathCounters;
     this.thread = ready;
     this.kernel = config.kernel;
-    this.#counters = counters;
-    this.#ioCounters = ioCounters;
+    this.#counters = new Float64Array(shared.counters);
+    this.#ioCounters = new Float64Array(shared.ioCounters);
     worker.on('message', (report: DataplaneReport) => {
       if (report.kind === 'answer') this.#questions.shift()?.(report.answer as never);
       else if (report.kind === 'outliers') this.#outliers = report.outliers;
@@ -174,15 +173,12 @@ export class Dataplane {
    * @throws SwarmError SWARM_PORT_TAKEN
    */
   static async open(config: DataplaneConfig): Promise<Dataplane> {
-    const counters = newOverlayCounters(true);
-    const ioCounters = new Float64Array(new SharedArrayBuffer(STATS_FIELDS.length * 8));
-    const pathCounters = new PathCounters();
     const workerData: DataplaneWorkerData = {
       driver: config.driver,
       io: config.io,
-      paths: { ...config.paths, self: config.self, counters: pathCounters.memory },
-      counters: counters.buffer as SharedArrayBuffer,
-      ioCounters: ioCounters.buffer as SharedArrayBuffer,
+      paths: { ...config.paths, self: config.self, counters: new PathCounters().memory },
+      counters: newOverlayCounters(true).buffer as SharedArrayBuffer,
+      ioCounters: new SharedArrayBuffer(STATS_FIELDS.length * 8),
     };
     const worker = new Worker(new URL('./dataplane-worker.js', import.meta.url), {
       workerData,
@@ -193,8 +189,7 @@ export class Dataplane {
       resourceLimits: { maxYoungGenerationSizeMb: 8, maxOldGenerationSizeMb: 128 },
     });
     try {
-      const ready = await firstReport(worker);
-      return new Dataplane(worker, config, ready, counters, ioCounters, pathCounters);
+      return new Dataplane(worker, config, await firstReport(worker), workerData);
     } catch (error) {
       await worker.terminate();
       throw error;

@@ -1,7 +1,7 @@
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
-import { once } from 'node:events';
 import { Socket } from 'node:net';
 import type { AgentConfig } from '../agent/host/config.js';
+import { bindUdp } from '../base/io/bind-udp.js';
 import {
   loadNative,
   nativeUnavailableReason,
@@ -77,9 +77,5 @@ function tcpSocketAs(address: string, port: number): Socket {
 export async function udpSocketIn(netns: string, address: string): Promise<UdpSocket> {
   const isV6 = address.includes(':');
   const fd = openUdpInNetns(netns, isV6 ? '::' : '0.0.0.0', 0);
-  const socket = createSocket({ type: isV6 ? 'udp6' : 'udp4' });
-  const listening = once(socket, 'listening');
-  socket.bind({ fd });
-  await listening;
-  return socket;
+  return bindUdp(createSocket({ type: isV6 ? 'udp6' : 'udp4' }), { fd });
 }

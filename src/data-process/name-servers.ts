@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto';
 import { closeSync } from 'node:fs';
 import { currentIdentityOf } from '../agent/host/namespaces.js';
-import { addCounts } from '../base/collections.js';
+import { addCounts, sumOf } from '../base/collections.js';
 import { errorMessage } from '../base/error.js';
 import { readOrEmpty } from '../base/io/read-or-empty.js';
 import type { Logger } from '../base/logger.js';
@@ -219,20 +219,11 @@ function requestedIn(netns: string | undefined, servers: readonly string[]) {
 
 /** The sum over several processes. */
 export function addNameTotals(all: readonly NameTotals[]): NameTotals {
-  return all.reduce(
-    (sum, more) => ({
-      servers: sum.servers + more.servers,
-      queries: sum.queries + more.queries,
-      byTransport: addCounts(sum.byTransport, more.byTransport),
-      replies: addCounts(sum.replies, more.replies),
-      refusals: addCounts(sum.refusals, more.refusals),
-    }),
-    {
-      servers: 0,
-      queries: 0,
-      byTransport: { udp: 0, tcp: 0 },
-      replies: { local: 0, forwarded: 0 },
-      refusals: {},
-    },
-  );
+  return {
+    servers: sumOf(all, (one) => one.servers),
+    queries: sumOf(all, (one) => one.queries),
+    byTransport: all.reduce((sum, one) => addCounts(sum, one.byTransport), { udp: 0, tcp: 0 }),
+    replies: all.reduce((sum, one) => addCounts(sum, one.replies), { local: 0, forwarded: 0 }),
+    refusals: all.reduce((sum, one) => addCounts(sum, one.refusals), {}),
+  };
 }

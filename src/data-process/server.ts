@@ -233,21 +233,11 @@ export class DataProcess {
     this.#replaceStandby(files, network.dataplane.kernel?.programFds ?? {}, 1);
   }
 
-  #replaceStandby(
-    journal: readonly [number, number],
-    programs: PacketFds,
-    nextStart: number,
-  ): void {
-    const { socketStem } = this.#options.settings;
+  #replaceStandby(journal: readonly [number, number], programs: PacketFds, nextStart: number) {
+    const { settings, log } = this.#options;
     // Two would both start after a crash.
     this.#standby?.dismiss();
-    this.#standby = new Standby({
-      socketStem,
-      journal,
-      programs,
-      nextStart,
-      log: this.#options.log,
-    });
+    this.#standby = new Standby({ ...settings, journal, programs, nextStart, log });
   }
 
   #reserveNonces(): NonceCounter {

@@ -101,13 +101,7 @@ export interface ProxyBinding {
     inherited?: Int32Array,
   ): Int32Array;
   /** The same for UDP. Flows to removed addresses end. */
-  proxyListenDatagrams(
-    handle: ProxyHandle,
-    listener: number,
-    port: number,
-    addresses: readonly string[],
-    inherited?: Int32Array,
-  ): Int32Array;
+  proxyListenDatagrams: ProxyBinding['proxyListen'];
   /** @returns Unused preselected backends. */
   proxyUnlisten(handle: ProxyHandle, listener: number): Int32Array;
   /** Adds preselected backends, used in this order by the next flows. */

@@ -6,9 +6,4 @@ export { IngressTasks } from './ports/ingress-tasks.js';
 export type { NodePorts, PortProblem } from './ports/node-ports.js';
 export type { FlowItem, PortStats } from './ports/port-table.js';
 export { addPortStats, endedCounters } from './ports/port-totals.js';
-export {
-  derivePublishedPorts,
-  type HostModePort,
-  type IngressEndpoint,
-  withTasks,
-} from './ports/published-ports.js';
+export * from './ports/published-ports.js';

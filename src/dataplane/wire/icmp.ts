@@ -27,32 +27,22 @@ export function isIcmpError(type: number): boolean {
   return type === 3 || type === 4 || type === 5 || type === 11 || type === 12;
 }
 
-/** Writes the header in front of the `quoteLength` quoted bytes, which must be in place. */
-export function encodeFragmentationNeeded(
+/**
+ * Writes the header in front of the `quoteLength` quoted bytes, which must be in place.
+ *
+ * @param mtuBytes With 0, the error is "communication administratively prohibited".
+ */
+export function encodeIcmpError(
   view: DataView,
   offset: number,
   mtuBytes: number,
   quoteLength: number,
 ): void {
-  encodeUnreachable(view, offset, CODE_FRAGMENTATION_NEEDED, mtuBytes, quoteLength);
-}
-
-/** "Communication administratively prohibited"; otherwise like `encodeFragmentationNeeded`. */
-export function encodeProhibited(view: DataView, offset: number, quoteLength: number): void {
-  encodeUnreachable(view, offset, CODE_PROHIBITED, 0, quoteLength);
-}
-
-function encodeUnreachable(
-  view: DataView,
-  offset: number,
-  code: number,
-  rest: number,
-  quoteLength: number,
-): void {
+  const code = mtuBytes === 0 ? CODE_PROHIBITED : CODE_FRAGMENTATION_NEEDED;
   assert(offset + ICMP_HEADER_BYTES + quoteLength <= view.byteLength, 'message fits the target');
   view.setUint16(offset, TYPE_UNREACHABLE * 0x100 + code);
   view.setUint16(offset + 2, 0);
-  view.setUint32(offset + 4, rest);
+  view.setUint32(offset + 4, mtuBytes);
   const sum = addBytes(view, offset, ICMP_HEADER_BYTES + quoteLength, 0);
   view.setUint16(offset + 2, finishChecksum(sum));
 }

@@ -45,31 +45,18 @@ export function completeIcmpv6Checksum(view: DataView, ipOffset: number, length:
   );
 }
 
-/** Writes the ICMPv6 header between the IPv6 header at `ipOffset` and the quoted bytes, which must be in place. */
-export function encodePacketTooBig(
+/** Like `encodeIcmpError`, after the IPv6 header at `ipOffset`. */
+export function encodeIcmpv6Error(
   view: DataView,
   ipOffset: number,
   mtuBytes: number,
   quoteLength: number,
 ): void {
-  encodeError(view, ipOffset, TYPE_PACKET_TOO_BIG * 0x100, mtuBytes, quoteLength);
-}
-
-/** "Communication with destination administratively prohibited"; otherwise like `encodePacketTooBig`. */
-export function encodeProhibited6(view: DataView, ipOffset: number, quoteLength: number): void {
-  encodeError(view, ipOffset, TYPE_UNREACHABLE * 0x100 + CODE_PROHIBITED, 0, quoteLength);
-}
-
-function encodeError(
-  view: DataView,
-  ipOffset: number,
-  typeAndCode: number,
-  rest: number,
-  quoteLength: number,
-): void {
   const offset = ipOffset + IPV6_HEADER_BYTES;
+  const typeAndCode =
+    mtuBytes === 0 ? TYPE_UNREACHABLE * 0x100 + CODE_PROHIBITED : TYPE_PACKET_TOO_BIG * 0x100;
   assert(offset + ICMPV6_HEADER_BYTES + quoteLength <= view.byteLength, 'message fits the target');
   view.setUint16(offset, typeAndCode);
-  view.setUint32(offset + 4, rest);
+  view.setUint32(offset + 4, mtuBytes);
   completeIcmpv6Checksum(view, ipOffset, ICMPV6_HEADER_BYTES + quoteLength);
 }

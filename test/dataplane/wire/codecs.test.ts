@@ -10,8 +10,8 @@ import {
   macOf,
   parseMac,
 } from '../../../src/dataplane/wire/ethernet.js';
-import { encodeFragmentationNeeded } from '../../../src/dataplane/wire/icmp.js';
-import { encodePacketTooBig } from '../../../src/dataplane/wire/icmpv6.js';
+import { encodeIcmpError } from '../../../src/dataplane/wire/icmp.js';
+import { encodeIcmpv6Error } from '../../../src/dataplane/wire/icmpv6.js';
 import {
   decodeIpv4Header,
   encodeIpv4Header,
@@ -292,7 +292,7 @@ t.test('generated advertisements and ICMP errors have valid checksums', async (t
   t.match(frame.subarray(40).toString('hex'), /^8800.{4}60000000.{32}020102420a000105$/);
 
   const icmp = Buffer.alloc(8 + 28, 0x11);
-  encodeFragmentationNeeded(viewOf(icmp), 0, 1450, 28);
+  encodeIcmpError(viewOf(icmp), 0, 1450, 28);
   t.equal(checksum(icmp), 0);
   t.match(icmp.toString('hex'), /^0304.{4}000005aa1111/);
 
@@ -300,7 +300,7 @@ t.test('generated advertisements and ICMP errors have valid checksums', async (t
   encodeIpv6Header(viewOf(big), 0, 58, 64, 68);
   ip6('fd00::5').copy(big, 8);
   ip6('fd00::6').copy(big, 24);
-  encodePacketTooBig(viewOf(big), 0, 1430, 60);
+  encodeIcmpv6Error(viewOf(big), 0, 1430, 60);
   t.equal(checksum6('fd00::5', 'fd00::6', 58, big.subarray(40)), 0);
   t.match(big.subarray(40).toString('hex'), /^0200.{4}000005962222/);
 });

@@ -83,14 +83,16 @@ function connectionRules(ports: readonly RestrictedPort[]): string {
     }`;
   };
   const enforced = ports.filter(({ mode }) => mode === 'enforce');
-  const dropIf = (match: string, values: readonly string[]) =>
-    values.length === 0 ? '' : `${match} { ${values.join(', ')} } drop`;
+  const dropIf = (
+    match: string,
+    valuesOf: (port: RestrictedPort) => string | readonly string[],
+  ) => {
+    const values = enforced.flatMap(valuesOf);
+    return values.length === 0 ? '' : `${match} { ${values.join(', ')} } drop`;
+  };
   const isUntracked = 'ct state invalid,untracked';
   // The host receives frames to link-local MACs on the port itself, past the other table.
-  const fromPorts = dropIf(
-    'iifname',
-    enforced.map(({ name }) => `"${name}"`),
-  );
+  const fromPorts = dropIf('iifname', ({ name }) => `"${name}"`);
   // A port that an engine publishes on the host is translated, and still counts as the host's.
   return `${services.map(([first]) => serviceRules(first)).join('')}
     chain refuse {
@@ -99,14 +101,8 @@ function connectionRules(ports: readonly RestrictedPort[]): string {
       reject with icmpx type admin-prohibited
     }
     chain untracked {
-      ${dropIf(
-        `${isUntracked} ip saddr`,
-        enforced.flatMap(({ addresses }) => addresses),
-      )}
-      ${dropIf(
-        `${isUntracked} ip6 saddr`,
-        enforced.map(({ address6 }) => address6),
-      )}
+      ${dropIf(`${isUntracked} ip saddr`, ({ addresses }) => addresses)}
+      ${dropIf(`${isUntracked} ip6 saddr`, ({ address6 }) => address6)}
     }${dispatch('host')}${dispatch('routed')}
     chain forwarded {
       ct status dnat goto host

@@ -1,4 +1,4 @@
-import { MultiMap } from '../../../base/collections.js';
+import { MultiMap, setOrDelete } from '../../../base/collections.js';
 import { type HostItem, itemName, type Topic, topicsOf } from './items.js';
 
 /** A few reloads of a firewall cause fewer repairs of one item than this. */
@@ -67,8 +67,7 @@ export class Wanted {
       entry.item = item;
       after.set(name, entry);
     }
-    if (after.size === 0) this.#owners.delete(owner);
-    else this.#owners.set(owner, after);
+    setOrDelete(this.#owners, owner, after.size === 0 ? undefined : after);
     const dropped = [...before.values()].filter(({ name }) => !after.has(name));
     for (const entry of dropped) this.#forget(entry);
     return dropped.reverse().map(({ item }) => item);

@@ -1,3 +1,4 @@
+import { addCount } from '../../../base/collections.js';
 import type { Logger } from '../../../base/logger.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { createProblem } from '../../../model/problem-texts.js';
@@ -210,11 +211,8 @@ export class HostState {
     const dropped = this.#wanted.set(owner, items);
     if (this.#inherited.delete(owner)) {
       const names = new Set(items.map(itemName));
-      dropped.push(
-        ...this.recorded(owner)
-          .filter((one) => !names.has(itemName(one)))
-          .reverse(),
-      );
+      const former = this.recorded(owner).filter((one) => !names.has(itemName(one)));
+      dropped.push(...former.reverse());
     }
     if (dropped.length > 0) this.#unwanted.push([owner, dropped]);
     // Dropped items stay recorded until they are removed.
@@ -242,9 +240,7 @@ export class HostState {
       this.#rulesTimer.refresh();
     } else if (event.kind !== 'link') this.#touch([event.kind]);
     else {
-      const names = [event.name, this.#memory.linkNames.get(event.index)].flatMap(
-        (name) => name ?? [],
-      );
+      const names = [event.name ?? [], this.#memory.linkNames.get(event.index) ?? []].flat();
       // The items of a renamed link are looked at under its old name.
       if (event.name !== undefined) this.#memory.linkNames.delete(event.index);
       const isOwn = names.some(isShoalLink);
@@ -376,16 +372,13 @@ export class HostState {
     const outcome = this.#wanted.applied(entry, performance.now());
     if (outcome === 'set') return false;
     if (outcome === 'fight') this.#log.warn({ item: entry.name }, 'host state keeps being undone');
-    this.repairs.set(entry.item.kind, (this.repairs.get(entry.item.kind) ?? 0) + 1);
+    addCount(this.repairs, entry.item.kind);
     return true;
   }
 
   #logRepairs(names: readonly string[]): void {
-    if (names.length > 0)
-      this.#log.info(
-        { items: names.slice(0, NAMED_MAX), count: names.length },
-        'host state restored',
-      );
+    const items = names.slice(0, NAMED_MAX);
+    if (items.length > 0) this.#log.info({ items, count: names.length }, 'host state restored');
   }
 
   #onUnreadable({ message }: Error): void {

@@ -270,12 +270,8 @@ export class KernelItems {
         isolatePort(netlink, name),
       ]);
     // Setting even the same MAC deletes the link's permanent neighbours.
-    await setLink(netlink, {
-      name,
-      mac: mac === found?.mac ? undefined : mac,
-      mtuBytes,
-      isUp: true,
-    });
+    const newMac = mac === found?.mac ? undefined : mac;
+    await setLink(netlink, { name, mac: newMac, mtuBytes, isUp: true });
   }
 
   async #writeChain(chain: ChainItem, isWanted: boolean): Promise<void> {

@@ -62,14 +62,7 @@ interface OverlayProbe {
   readonly mtuBytes: number;
 }
 
-export function encodeOverlayProbe({
-  run,
-  sender,
-  kind,
-  from,
-  to,
-  mtuBytes,
-}: OverlayProbe): Buffer {
+export function encodeOverlayProbe({ run, sender, kind, from, to, mtuBytes }: OverlayProbe) {
   const mss = Math.min(mtuBytes - IPV4_HEADER_BYTES - TCP_HEADER_BYTES, SEGMENT_BYTES_MAX);
   const dataBytes = {
     segmented: SEGMENTS * mss,
@@ -84,10 +77,8 @@ export function encodeOverlayProbe({
   const word = ({ address }: Host) => addressBytes(address).readUInt32BE();
   encodeEthernetHeader(view, 0, parseMac(to.mac) ?? 0, parseMac(from.mac) ?? 0, ETHERTYPE_IPV4);
   encodeIpv4Header(view, IP_AT, word(from), word(to), PROTOCOL_TCP, TTL, tcpBytes);
-  view.setUint16(
-    TCP_AT,
-    SOURCE_PORT_MIN + sender * OVERLAY_PROBES.length + OVERLAY_PROBES.indexOf(kind),
-  );
+  const number = sender * OVERLAY_PROBES.length + OVERLAY_PROBES.indexOf(kind);
+  view.setUint16(TCP_AT, SOURCE_PORT_MIN + number);
   view.setUint16(TCP_AT + 2, PORT);
   view.setUint32(RUN_AT, run);
   frame.set([(TCP_HEADER_BYTES / 4) << 4, TCP_ACK], TCP_AT + TCP_DATA_OFFSET_OFFSET);
@@ -100,13 +91,8 @@ export function encodeOverlayProbe({
   const isSegmented = kind === 'segmented';
   whole.set([NEEDS_CSUM, isSegmented ? GSO_TCPV4 : 0]);
   // hdr_len, gso_size, csum_start, csum_offset
-  for (const [index, field] of [
-    DATA_AT,
-    isSegmented ? mss : 0,
-    TCP_AT,
-    TCP_CHECKSUM_OFFSET,
-  ].entries())
-    whole.writeUInt16LE(field, 2 + 2 * index);
+  const fields = [DATA_AT, isSegmented ? mss : 0, TCP_AT, TCP_CHECKSUM_OFFSET];
+  for (const [index, field] of fields.entries()) whole.writeUInt16LE(field, 2 + 2 * index);
   return whole;
 }
 

@@ -1,4 +1,4 @@
-import { setOrDelete } from '../../../base/collections.js';
+import { dropOldest, setOrDelete } from '../../../base/collections.js';
 import {
   ANY_SOURCE,
   type CountedFlow,
@@ -77,10 +77,7 @@ export class KernelPolicy {
 
   apply(update: PolicyUpdate): void {
     const [added, removed]: [Entry[][], (readonly Entry[])[]] = [[], []];
-    const replace = (
-      { vni, identity }: Pick<IdentityPolicy, 'vni' | 'identity'>,
-      now?: Entry[],
-    ) => {
+    const replace = ({ vni, identity }: PolicyUpdate['policiesRemoved'][number], now?: Entry[]) => {
       const before = this.#policies.get(`${vni} ${identity}`);
       setOrDelete(this.#policies, `${vni} ${identity}`, now);
       this.#rename(before && identity, now && identity);
@@ -142,11 +139,8 @@ export class KernelPolicy {
       );
     });
     const defaultVerdict = indexKey(mode === 'audit' ? VERDICT_AUDITED : VERDICT_DENIED);
-    entries.push([
-      'policies',
-      encode('policy_key', { identity: destination, vni }),
-      defaultVerdict,
-    ]);
+    const key = encode('policy_key', { identity: destination, vni });
+    entries.push(['policies', key, defaultVerdict]);
     const owner = Buffer.from(BigUint64Array.of(BigInt(destination)).buffer);
     for (const bytes of vips.flatMap((vip) => parseAddress(vip) ?? [])) {
       const address = readWords(Buffer.from(bytes), 0);
@@ -217,8 +211,7 @@ export class KernelPolicy {
     if (old === undefined || --old.users > 0) return;
     this.#names.delete(number);
     this.#formerNames.set(number, old.name);
-    const [oldest = 0] = this.#formerNames.keys();
-    if (this.#formerNames.size > FORMER_NAMES_MAX) this.#formerNames.delete(oldest);
+    dropOldest(this.#formerNames, FORMER_NAMES_MAX);
   }
 }
 

@@ -262,19 +262,8 @@ export function runProgram(
   context?: Buffer,
 ): { verdict: number; frame: Buffer } {
   const out = Buffer.alloc(frame.length + 256);
-  const packed = pack([
-    program,
-    0,
-    frame.length,
-    out.length,
-    frame,
-    out,
-    1,
-    0,
-    context?.length ?? 0,
-    0,
-    context ?? null,
-  ]);
+  const data = [frame.length, out.length, frame, out];
+  const packed = pack([program, 0, ...data, 1, 0, context?.length ?? 0, 0, context ?? null]);
   call('PROG_TEST_RUN', packed);
   return { verdict: packed.readInt32LE(4), frame: out.subarray(0, packed.readUInt32LE(12)) };
 }

@@ -188,18 +188,9 @@ export class Veths {
   }
 }
 
-function addPair(
-  netlink: Netlink,
-  tag: string,
-  { netns, name, mac }: VethRequest,
-  index?: number,
-): Promise<void> {
-  return addVeth(
-    netlink,
-    { name: vethName(tag), index, mtuBytes: LINK_MTU_BYTES },
-    { name, mac },
-    netns,
-  );
+function addPair(netlink: Netlink, tag: string, { netns, name, mac }: VethRequest, index?: number) {
+  const outer = { name: vethName(tag), index, mtuBytes: LINK_MTU_BYTES };
+  return addVeth(netlink, outer, { name, mac }, netns);
 }
 
 async function tagOfPeer(netlink: Netlink, inner: Link): Promise<string | undefined> {

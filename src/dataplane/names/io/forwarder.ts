@@ -2,6 +2,7 @@ import { randomInt } from 'node:crypto';
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { isIPv6, Socket } from 'node:net';
 import { withTimeLimit } from '../../../base/io/abort-with.js';
+import { untilAborted } from '../../../base/io/until-aborted.js';
 import type { DnsTransport } from '../core/resolver.js';
 import { isLameResponse, isResponseTo, messageId, withMessageId } from '../wire/dns.js';
 import { frameMessage, MessageSplitter } from './stream-messages.js';
@@ -94,27 +95,15 @@ function askByUdp(
   upstream: UpstreamResolver,
   request: Buffer,
   signal: AbortSignal,
-): Promise<Buffer> {
-  return new Promise((resolve, reject) => {
-    let finished = false;
-    const finish = (settle: () => void) => {
-      if (finished) return;
-      finished = true;
-      signal.removeEventListener('abort', onAbort);
-      socket.close();
-      settle();
-    };
-    const onAbort = () => finish(() => reject(new Error('no answer in time')));
-    socket.on('error', (error) => finish(() => reject(error)));
-    socket.on('message', (response) => {
-      // A forged response must not end the attempt: the real one may follow.
-      if (isResponseTo(response, request)) finish(() => resolve(response));
-    });
-    signal.addEventListener('abort', onAbort, { once: true });
+) {
+  const answered = new Promise<Buffer>((resolve, reject) => {
+    socket.on('error', reject);
+    // A forged response must not end the attempt: the real one may follow.
+    socket.on('message', (response) => isResponseTo(response, request) && resolve(response));
     socket.on('connect', () => socket.send(request));
-    if (signal.aborted) onAbort();
-    else socket.connect(upstream.port, upstream.address);
+    if (!signal.aborted) socket.connect(upstream.port, upstream.address);
   });
+  return untilAborted(answered, signal).finally(() => socket.close());
 }
 
 function askByTcp(
@@ -122,26 +111,18 @@ function askByTcp(
   upstream: UpstreamResolver,
   request: Buffer,
   signal: AbortSignal,
-): Promise<Buffer> {
-  return new Promise((resolve, reject) => {
-    socket.connect({ host: upstream.address, port: upstream.port });
+) {
+  const answered = new Promise<Buffer>((resolve, reject) => {
     const splitter = new MessageSplitter();
-    const onAbort = () => socket.destroy(new Error('no answer in time'));
-    signal.addEventListener('abort', onAbort, { once: true });
+    socket.connect({ host: upstream.address, port: upstream.port });
     socket.on('connect', () => socket.write(frameMessage(request)));
     socket.on('data', (chunk) => {
       splitter.push(chunk);
-      for (let message = splitter.take(); message !== undefined; message = splitter.take()) {
-        if (!isResponseTo(message, request)) continue;
-        resolve(message);
-        socket.destroy();
-        return;
-      }
+      for (let message = splitter.take(); message !== undefined; message = splitter.take())
+        if (isResponseTo(message, request)) resolve(message);
     });
     socket.on('error', reject);
-    socket.on('close', () => {
-      signal.removeEventListener('abort', onAbort);
-      reject(new Error('closed without an answer'));
-    });
+    socket.on('close', () => reject(new Error('closed without an answer')));
   });
+  return untilAborted(answered, signal).finally(() => socket.destroy());
 }

@@ -51,16 +51,13 @@ export class NameServer {
   readonly #udp: UdpSocket;
   readonly #tcp: Server;
   readonly #resolver: Resolver;
-  readonly #log: Logger;
-  readonly #outcomes: OutcomeTable | undefined;
+  readonly #config: Omit<NameServerConfig, 'names'>;
   readonly #strays = new StrayFilter(DESTINATIONS_MIN);
-  readonly #onLookup: NameServerConfig['onLookup'];
   readonly #connections = new DnsTcpConnections((query, send) => {
     this.#counters.queriesTcp += 1;
     this.#handle(query, 'tcp', send);
   });
   readonly #closing = new AbortController();
-  readonly #requested: NameServerConfig['requested'];
   #upstreams: readonly string[];
   readonly #drops: Record<DnsDrop, number> = { dns_truncated: 0, dns_not_a_query: 0 };
   readonly #counters = {
@@ -80,17 +77,14 @@ export class NameServer {
   private constructor(config: NameServerConfig, udp: UdpSocket, tcp: Server) {
     this.#udp = udp;
     this.#tcp = tcp;
-    this.#log = config.log;
-    this.#outcomes = config.outcomes;
-    this.#onLookup = config.onLookup;
-    this.#requested = config.requested;
+    this.#config = config;
     this.#upstreams = config.requested?.servers ?? config.upstreams;
     this.#resolver = new Resolver(new Prng(config.seed), this.#upstreams.length > 0);
     this.setNames(config.names);
     this.#udp.on('message', (message, client) => this.#onDatagram(message, client));
-    this.#udp.on('error', (error) => this.#log.warn({ err: error }, 'name server socket failed'));
     this.#tcp.on('connection', (socket) => this.#connections.add(socket));
-    this.#tcp.on('error', (error) => this.#log.warn({ err: error }, 'name server socket failed'));
+    for (const socket of [udp, tcp])
+      socket.on('error', (error) => config.log.warn({ err: error }, 'name server socket failed'));
   }
 
   /** Rejects with the sockets' errors (`EBADF`, `EINVAL`). */
@@ -111,11 +105,11 @@ export class NameServer {
   setNames(names: Names): void {
     this.#resolver.setNames(names);
     const omitted = names.omittedCount;
-    if (omitted > 0) this.#log.warn({ omitted }, 'invalid names or addresses omitted');
+    if (omitted > 0) this.#config.log.warn({ omitted }, 'invalid names or addresses omitted');
   }
 
   setUpstreams(upstreams: readonly string[]): void {
-    if (this.#requested !== undefined) return;
+    if (this.#config.requested !== undefined) return;
     this.#upstreams = upstreams;
     this.#resolver.setHasUpstreams(upstreams.length > 0);
   }
@@ -165,7 +159,7 @@ export class NameServer {
       send(undefined);
     } else if (outcome.kind === 'reply') {
       this.#counters.repliesLocal += 1;
-      if (lookup) this.#onLookup?.(lookup);
+      if (lookup) this.#config.onLookup?.(lookup);
       send(outcome.message);
     } else if (this.#counters.forwardsWaiting >= FORWARDS_MAX) {
       this.#counters.forwardsRefused += 1;
@@ -173,7 +167,7 @@ export class NameServer {
     } else {
       // Never rejects: a failure is a reply too.
       void this.#forward(message, transport, outcome).then((reply) => {
-        if (lookup && reply && !hasAnswers(reply)) this.#onLookup?.(lookup);
+        if (lookup && reply && !hasAnswers(reply)) this.#config.onLookup?.(lookup);
         send(reply);
       });
     }
@@ -186,13 +180,8 @@ export class NameServer {
   ): Promise<Buffer | undefined> {
     this.#counters.forwardsWaiting += 1;
     const { signal } = this.#closing;
-    const answer = await forwardQuery(
-      this.#upstreams,
-      message,
-      transport,
-      signal,
-      this.#requested?.sockets,
-    );
+    const { sockets } = this.#config.requested ?? {};
+    const answer = await forwardQuery(this.#upstreams, message, transport, signal, sockets);
     this.#counters.forwardsWaiting -= 1;
     if (signal.aborted) return undefined;
     const outcome = answer === undefined || isLameResponse(answer) ? 'error' : 'answered';
@@ -203,7 +192,7 @@ export class NameServer {
       name.includes('.') &&
       (!answer || outcome === 'answered' || this.#strays.addFailure(name, nowMs))
     )
-      this.#outcomes?.tally(this.#upstreams.join(', ')).add(outcome, nowMs);
+      this.#config.outcomes?.tally(this.#upstreams.join(', ')).add(outcome, nowMs);
     if (answer === undefined) {
       this.#counters.forwardsFailed += 1;
       return failure;

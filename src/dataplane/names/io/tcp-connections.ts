@@ -58,12 +58,8 @@ export class DnsTcpConnections {
         this.#open.add(connection);
         this.#ask(query, send);
       },
-      oversized: () => {
-        this.counters.queriesOversized += 1;
-        this.#end(connection);
-      },
-      expired: () => {
-        this.counters.connectionsExpired += 1;
+      end: (reason) => {
+        this.counters[reason] += 1;
         this.#end(connection);
       },
       ready: () => {
@@ -101,8 +97,7 @@ export class DnsTcpConnections {
 
 interface Owner {
   ask: Ask;
-  oversized(): void;
-  expired(): void;
+  end(reason: 'queriesOversized' | 'connectionsExpired'): void;
   /** There may be a query to answer. */
   ready(): void;
   closed(): void;
@@ -118,7 +113,7 @@ class TcpConnection {
   constructor(socket: Socket, queryTimeoutMs: number, owner: Owner) {
     this.#socket = socket;
     this.#owner = owner;
-    this.#queryTimer = setTimeout(() => owner.expired(), queryTimeoutMs);
+    this.#queryTimer = setTimeout(() => owner.end('connectionsExpired'), queryTimeoutMs);
     socket.on('error', () => this.end());
     socket.on('close', () => {
       this.end();
@@ -145,7 +140,7 @@ class TcpConnection {
       return false;
     const query = this.#splitter.take();
     if (query === undefined) {
-      if (this.#splitter.isOversized) this.#owner.oversized();
+      if (this.#splitter.isOversized) this.#owner.end('queriesOversized');
       else this.#socket.resume();
       return false;
     }

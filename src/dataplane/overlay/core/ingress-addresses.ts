@@ -1,5 +1,5 @@
 import ipaddr from 'ipaddr.js';
-import { withoutPrefix } from '../../../base/ip-address.js';
+import { isDottedDecimal, withoutPrefix } from '../../../base/ip-address.js';
 import { hashText } from '../../core/hash.js';
 import { formatAddress } from '../../wire/address.js';
 
@@ -44,15 +44,11 @@ export function ingressAddress6(
   addresses: readonly string[],
 ): string | undefined {
   if (ingressSubnet6(networkId, subnets) === undefined) return undefined;
-  const [own = ''] = addresses.map(withoutPrefix).filter(isIpv4);
+  const [own = ''] = addresses.map(withoutPrefix).filter(isDottedDecimal);
   if (own === '') return undefined;
   const bytes = prefixOf(networkId);
   bytes.set(ipaddr.IPv4.parse(own).toByteArray(), bytes.length - 4);
   return `${formatAddress(bytes)}/${PREFIX_BITS}`;
-}
-
-function isIpv4(address: string): boolean {
-  return ipaddr.IPv4.isValidFourPartDecimal(address);
 }
 
 /** 16 bytes; those after the prefix are 0. */

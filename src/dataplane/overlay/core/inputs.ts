@@ -168,10 +168,7 @@ export function planSegments({
 }
 
 /** The valid underlay addresses of this node, up to their limit. */
-export function selectOwnAddresses(inputs: Pick<OverlayInputs, 'self' | 'ownAddresses'>): {
-  readonly ownAddresses: readonly string[];
-  readonly refused: number;
-} {
+export function selectOwnAddresses(inputs: Pick<OverlayInputs, 'self' | 'ownAddresses'>) {
   const own = new Set([inputs.self.vtep.address, ...inputs.ownAddresses]);
   const ownAddresses = [...own]
     .filter((address) => parseAddress(address) !== undefined)

@@ -18,15 +18,13 @@ import {
   readMac,
 } from '../../wire/ethernet.js';
 import {
-  encodeFragmentationNeeded,
-  encodeProhibited,
+  encodeIcmpError,
   ICMP_HEADER_BYTES,
   ICMP_QUOTE_BYTES_MAX,
   isIcmpError,
 } from '../../wire/icmp.js';
 import {
-  encodePacketTooBig,
-  encodeProhibited6,
+  encodeIcmpv6Error,
   ICMPV6_HEADER_BYTES,
   ICMPV6_QUOTE_BYTES_MAX,
   isIcmpv6Error,
@@ -120,7 +118,7 @@ export function writeAdvertisement(batch: PacketBatch, offset: number, targetMac
 }
 
 const REPLY_TTL = 64;
-const PROHIBITED = -1;
+const PROHIBITED = 0;
 // Where the quoted packet begins in the frame of an error.
 const QUOTE4_OFFSET = ETHERNET_HEADER_BYTES + IPV4_HEADER_BYTES + ICMP_HEADER_BYTES;
 const QUOTE6_OFFSET = ETHERNET_HEADER_BYTES + IPV6_HEADER_BYTES + ICMPV6_HEADER_BYTES;
@@ -190,14 +188,12 @@ function writeError(batch: PacketBatch, offset: number, end: number, mtuBytes: n
     const from = view.getUint32(request + IPV4_DESTINATION_OFFSET);
     const to = view.getUint32(request + IPV4_SOURCE_OFFSET);
     encodeIpv4Header(view, ip, from, to, PROTOCOL_ICMP, REPLY_TTL, ICMP_HEADER_BYTES + quoted);
-    if (mtuBytes === PROHIBITED) encodeProhibited(view, ip + IPV4_HEADER_BYTES, quoted);
-    else encodeFragmentationNeeded(view, ip + IPV4_HEADER_BYTES, mtuBytes, quoted);
+    encodeIcmpError(view, ip + IPV4_HEADER_BYTES, mtuBytes, quoted);
   } else {
     encodeIpv6Header(view, ip, PROTOCOL_ICMPV6, REPLY_TTL, ICMPV6_HEADER_BYTES + quoted);
     copyAddress6(batch, ip + IPV6_SOURCE_OFFSET, request + IPV6_DESTINATION_OFFSET);
     copyAddress6(batch, ip + IPV6_DESTINATION_OFFSET, request + IPV6_SOURCE_OFFSET);
-    if (mtuBytes === PROHIBITED) encodeProhibited6(view, ip, quoted);
-    else encodePacketTooBig(view, ip, mtuBytes, quoted);
+    encodeIcmpv6Error(view, ip, mtuBytes, quoted);
   }
   return reply;
 }

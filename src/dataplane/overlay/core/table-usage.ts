@@ -1,3 +1,4 @@
+import { addCount } from '../../../base/collections.js';
 import type { Claims } from './claims.js';
 import type { OverlayService } from './inputs.js';
 import type { TableLimits, VtepKey } from './tables.js';
@@ -39,10 +40,7 @@ export class TableUsage {
       if (claim.port !== undefined) this.#counts.ports += sign;
       if (claim.fdb !== undefined) this.#counts.macs += sign;
       this.#counts.addresses += sign * claim.addresses.length;
-      if (claim.remote === undefined) continue;
-      const count = (this.#vteps.get(claim.remote.key) ?? 0) + sign;
-      if (count === 0) this.#vteps.delete(claim.remote.key);
-      else this.#vteps.set(claim.remote.key, count);
+      if (claim.remote !== undefined) addCount(this.#vteps, claim.remote.key, sign);
     }
   }
 

@@ -36,9 +36,6 @@ export class PathCounters {
   }
 
   read(): Readonly<Record<Name, number>> {
-    return Object.fromEntries(NAMES.map((name, i) => [name, this.#values[i]])) as Record<
-      Name,
-      number
-    >;
+    return Object.fromEntries(NAMES.map((name, i) => [name, this.#values[i]])) as typeof INDEXES;
   }
 }

@@ -1,3 +1,4 @@
+import { dropOldest } from '../../../base/collections.js';
 import { FRAGMENT_HEADER_BYTES, type Fragment } from '../wire/messages.js';
 
 /** This many incomplete messages are kept, for all peers together. A further one replaces the oldest. */
@@ -35,8 +36,7 @@ export class Reassembly {
     const key = `${peer} ${id} ${count}`;
     let pending = this.#pending.get(key);
     if (pending === undefined || nowMs - pending.startedMs > PENDING_MS_MAX) {
-      const [oldest = ''] = this.#pending.keys();
-      if (this.#pending.size >= PENDING_MAX) this.#pending.delete(oldest);
+      dropOldest(this.#pending, PENDING_MAX - 1);
       pending = { parts: [], startedMs: nowMs, missing: count, bytes: 0 };
       this.#pending.set(key, pending);
     }

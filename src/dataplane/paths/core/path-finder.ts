@@ -540,11 +540,5 @@ export class PathFinder implements Core<PathInput, PathReady> {
   }
 }
 
-function isSameLocal(a: LocalNode, b: LocalNode): boolean {
-  return (
-    a.address === b.address &&
-    a.port === b.port &&
-    a.mtuBytes === b.mtuBytes &&
-    a.isMetered === b.isMetered
-  );
-}
+const isSameLocal = (a: LocalNode, b: LocalNode) =>
+  (['address', 'port', 'mtuBytes', 'isMetered'] as const).every((name) => a[name] === b[name]);

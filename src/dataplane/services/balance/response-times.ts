@@ -35,6 +35,8 @@ const DELAYED_SHARE_MAX = 0.5;
 /** Logarithm of the likelihood ratio "slow" to "like the others" that is required for a decision. */
 const EVIDENCE_MIN = Math.log(1e8);
 
+type Measure = (slot: number, responses: number) => number;
+
 /**
  * Finds backends whose time to first byte is far above that of the service's other backends.
  *
@@ -130,24 +132,18 @@ export class ResponseTimes {
     if (nowMs - this.#updatedMs < ageMs) return false;
     this.#updatedMs = nowMs;
     this.#advanceWindow(nowMs);
-    this.usualMs = this.#median(nowMs, (slot, count) => {
-      return ((this.#sumMs[slot * 2] as number) + (this.#sumMs[slot * 2 + 1] as number)) / count;
-    });
+    const median = (measure: Measure) => this.#median(nowMs, measure);
+    const shareFrom = (bucket: number) =>
+      median((slot, all) => this.#countFrom(bucket, slot) / all);
+    const sums = this.#sumMs;
+    this.usualMs = median((slot, all) => (sums[slot * 2]! + sums[slot * 2 + 1]!) / all);
     this.slowFromMs = Math.max(SLOW_MS_MIN, factor * this.usualMs);
-    const slowBucket = this.#slowBucket;
-    this.#usualSlowShare = this.#median(nowMs, (slot, count) => {
-      // Laplace's rule of succession: never 0 or 1.
-      return (this.#countFrom(slowBucket, slot) + 1) / (count + 2);
-    });
-    this.#usualDelayedShare = this.#median(
-      nowMs,
-      (slot, count) => this.#countFrom(1, slot) / count,
-    );
-    this.#usualTimeoutShare = this.#median(
-      nowMs,
-      (slot, count) => this.#countFrom(TIMEOUT_BUCKET, slot) / count,
-    );
-    this.#usualLastQuickMs = -this.#median(nowMs, (slot) => -(this.#lastQuickMs[slot] as number));
+    const slow = this.#slowBucket;
+    // Laplace's rule of succession: never 0 or 1.
+    this.#usualSlowShare = median((slot, all) => (this.#countFrom(slow, slot) + 1) / (all + 2));
+    this.#usualDelayedShare = shareFrom(1);
+    this.#usualTimeoutShare = shareFrom(TIMEOUT_BUCKET);
+    this.#usualLastQuickMs = -median((slot) => -(this.#lastQuickMs[slot] as number));
     return this.slowFromMs !== Number.POSITIVE_INFINITY;
   }
 
@@ -186,7 +182,7 @@ export class ResponseTimes {
    * backends count as the highest values; otherwise, with the slow ones ejected or not yet measured, the
    * next slower ones would become the outliers.
    */
-  #median(nowMs: number, measure: (slot: number, count: number) => number): number {
+  #median(nowMs: number, measure: Measure): number {
     let known = 0;
     let unknown = 0;
     for (let at = 0; at < this.#backends.ready.length; at++) {

@@ -2,6 +2,8 @@ import { entryOf, setOrDelete } from '../../../base/collections.js';
 import { TaskSelection } from '../balance/task-selection.js';
 import type { IngressEndpoint } from './published-ports.js';
 
+type Selection = TaskSelection<IngressEndpoint>;
+
 /** Changes some backends of all ports that a service publishes in ingress mode. */
 export interface TasksChange {
   readonly serviceId: string;
@@ -19,8 +21,8 @@ export interface TasksChange {
 export class IngressTasks {
   readonly #endpoints = new Map<string, IngressEndpoint>();
   /** The key is the service id. */
-  readonly #selections = new Map<string, TaskSelection<IngressEndpoint>>();
-  readonly #changed = new Map<string, TaskSelection<IngressEndpoint>>();
+  readonly #selections = new Map<string, Selection>();
+  readonly #changed = new Map<string, Selection>();
 
   /** `undefined` removes the endpoint. */
   set(key: string, endpoint: IngressEndpoint | undefined): void {
@@ -32,7 +34,7 @@ export class IngressTasks {
   /** Returns one endpoint of each task. */
   all(): IngressEndpoint[] {
     return [...this.#selections.values()].flatMap((selection) =>
-      endpointsOf(selection, selection.ids),
+      selection.ids.flatMap((id) => endpointOf(selection, id)),
     );
   }
 
@@ -41,10 +43,7 @@ export class IngressTasks {
     for (const [serviceId, selection] of this.#changed) {
       const ids = [...selection.takeChanged()];
       const removed = ids.filter((id) => !selection.isSelected(id));
-      const set = endpointsOf(
-        selection,
-        ids.filter((id) => selection.isSelected(id)),
-      );
+      const set = ids.flatMap((id) => (selection.isSelected(id) ? endpointOf(selection, id) : []));
       changes.push({ serviceId, removed, set, refusedCount: selection.refusedCount });
       if (selection.ids.length === 0) this.#selections.delete(serviceId);
     }
@@ -55,19 +54,10 @@ export class IngressTasks {
   #select(endpoint: IngressEndpoint | undefined, isPresent: boolean): void {
     if (endpoint === undefined || endpoint.addresses.length === 0) return;
     const { serviceId, taskId } = endpoint;
-    const selection = entryOf(
-      this.#selections,
-      serviceId,
-      () => new TaskSelection<IngressEndpoint>(),
-    );
+    const selection = entryOf(this.#selections, serviceId, (): Selection => new TaskSelection());
     selection.set(taskId, endpoint, isPresent);
     this.#changed.set(serviceId, selection);
   }
 }
 
-function endpointsOf(
-  selection: TaskSelection<IngressEndpoint>,
-  ids: readonly string[],
-): IngressEndpoint[] {
-  return ids.flatMap((id) => [...selection.endpointsOf(id)].slice(-1));
-}
+const endpointOf = (selection: Selection, id: string) => [...selection.endpointsOf(id)].slice(-1);

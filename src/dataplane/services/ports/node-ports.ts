@@ -1,4 +1,4 @@
-import { setOrDelete } from '../../../base/collections.js';
+import { entryOf, setOrDelete } from '../../../base/collections.js';
 import type { Logger } from '../../../base/logger.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { createProblem, formatProblem } from '../../../model/problem-texts.js';
@@ -215,10 +215,9 @@ export class NodePorts {
     const { port, balancer, counters } = view;
     const cache = this.#backends[port.protocol];
     const backends = new Map<string, FlowBackend>();
-    for (const [key, backend] of view.backends) {
-      const known = cache.get(backend) ?? flowBackendOf(backend, view.targetsOf(backend));
-      cache.set(backend, known);
-      backends.set(key, known);
+    for (const [key, one] of view.backends) {
+      const convert = () => flowBackendOf(one, view.targetsOf(one));
+      backends.set(key, entryOf(cache, one, convert));
     }
     entry.service = {
       ...serviceIdOf(port),
@@ -240,12 +239,8 @@ export class NodePorts {
     const view = service && this.#table.offloadView(listener);
     if (view === undefined || service === undefined) return;
     for (const key of keys) {
-      const backend = view.backends.get(key);
-      setOrDelete(
-        service.backends,
-        key,
-        backend && flowBackendOf(backend, view.targetsOf(backend)),
-      );
+      const one = view.backends.get(key);
+      setOrDelete(service.backends, key, one && flowBackendOf(one, view.targetsOf(one)));
     }
     this.offload?.set(service, keys);
   }

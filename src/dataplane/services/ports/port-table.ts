@@ -61,15 +61,15 @@ const UNOPENED: Partial<Record<FlowEnd, FlowOutcome>> = {
 };
 
 /** What one executor has counted of a port's flows since the port was opened. */
-interface FlowTally {
-  accepted: number;
-  active: number;
-  readonly ends: Record<FlowEnd, number>;
-  bytesUp: number;
-  bytesDown: number;
-  connectFailures: number;
-  connects: number;
-  connectMsTotal: number;
+class FlowTally {
+  accepted = 0;
+  active = 0;
+  readonly ends = zeros(FLOW_ENDS);
+  bytesUp = 0;
+  bytesDown = 0;
+  connectFailures = 0;
+  connects = 0;
+  connectMsTotal = 0;
 }
 
 /** Counters of a published port since it was opened. */
@@ -103,33 +103,41 @@ export interface FlowItem {
   readonly bytesDown?: number;
 }
 
+type ListenerPort = { readonly listener: number; readonly port: PublishedPort };
+
 /** The driver must close the first list of listeners before it opens the second. Kept listeners need no action. */
 export interface ListenerChanges {
   readonly closed: readonly number[];
-  readonly opened: readonly { readonly listener: number; readonly port: PublishedPort }[];
-  readonly kept: readonly { readonly listener: number; readonly port: PublishedPort }[];
+  readonly opened: readonly ListenerPort[];
+  readonly kept: readonly ListenerPort[];
 }
 
-interface Listener {
+class Listener {
   readonly number: number;
   port: PublishedPort;
   readonly balancer: Balancer;
   /** The current backends; `port.backends` has those of the last `apply`. */
-  backends: Map<string, Backend>;
-  readonly proxy: FlowTally;
-  readonly kernel: FlowTally;
-  readonly refusals: Record<Refusal, number>;
-  tasks: Map<string, { connects: number; connectFailures: number }>;
+  backends = new Map<string, Backend>();
+  readonly proxy = new FlowTally();
+  readonly kernel = new FlowTally();
+  readonly refusals = zeros(REFUSALS);
+  tasks = new Map<string, { connects: number; connectFailures: number }>();
   /** Counts the tickets that the proxy's flows and preselected backends hold. */
-  ticketCount: number;
+  ticketCount = 0;
   rates: ClientRates | undefined;
   /** These two fields cache the policy's results for `port`, which each flow needs. */
-  isLimited: boolean;
-  allowsKernel: boolean;
+  isLimited = false;
+  allowsKernel = false;
   /** The kernel path has last opened a flow at this time, so the host's firewall had admitted it. */
-  admittedMs?: number;
+  admittedMs = Number.NEGATIVE_INFINITY;
   /** Maps a `clientKey` to the task that its flow had in another process: see `resume`. */
-  resumable?: { readonly tasks: Map<string, string>; readonly untilMs: number } | undefined;
+  resumable: { readonly tasks: Map<string, string>; readonly untilMs: number } | undefined;
+
+  constructor(number: number, port: PublishedPort, balancer: Balancer) {
+    this.number = number;
+    this.port = port;
+    this.balancer = balancer;
+  }
 }
 
 /**
@@ -186,8 +194,8 @@ export class PortTable {
   apply(ports: readonly PublishedPort[], nowMs: number): ListenerChanges {
     const wanted = new Map(ports.map((port) => [port.key, port]));
     const closed: number[] = [];
-    const opened: { listener: number; port: PublishedPort }[] = [];
-    const kept: { listener: number; port: PublishedPort }[] = [];
+    const opened: ListenerPort[] = [];
+    const kept: ListenerPort[] = [];
     for (const listener of [...this.#byKey.values()]) {
       const port = wanted.get(listener.port.key);
       if (port !== undefined && isSameListener(listener.port, port)) continue;
@@ -289,9 +297,8 @@ export class PortTable {
     listener.ticketCount += 1;
     const connectMs = connectTimeoutMs(tried.length, balancer.counts.ready);
     const proxyProtocol = proxyProtocolOf(port);
-    const targets = isPreserved(port)
-      ? this.#clientTargets(clientAddress, port.protocol, backend)
-      : {};
+    const isPreserved = port.clientAddress === 'preserve' && port.mode === 'ingress';
+    const targets = isPreserved && this.#clientTargets(clientAddress, port.protocol, backend);
     return {
       ticket,
       address,
@@ -430,7 +437,7 @@ export class PortTable {
       clients.toSorted((a, b) => b.ageMs - a.ageMs),
       ({ port }) => port,
     );
-    for (const { port, admittedMs = -Infinity } of this.#byKey.values()) {
+    for (const { port, admittedMs } of this.#byKey.values()) {
       if (nowMs - admittedMs >= EXPECTED_MS) continue;
       const packed = packPort(port.protocol, port.port);
       for (const { ageMs } of byPort.get(packed) ?? [])
@@ -545,24 +552,12 @@ export class PortTable {
   }
 
   #newListener(port: PublishedPort): Listener {
-    const number = this.#nextNumber;
-    this.#nextNumber += 1;
+    const number = this.#nextNumber++;
     const nodeSeed = hashText(port.key, this.#seed) >>> 0;
     const sharedSeed = hashText(port.serviceId, 0);
-    const listener: Listener = {
-      number,
-      port,
-      balancer: new Balancer(port.balance, nodeSeed, sharedSeed, () => this.#onEjected?.(number)),
-      backends: new Map(),
-      proxy: newTally(),
-      kernel: newTally(),
-      refusals: zeros(REFUSALS),
-      tasks: new Map(),
-      ticketCount: 0,
-      rates: undefined,
-      isLimited: false,
-      allowsKernel: false,
-    };
+    const onEjected = () => this.#onEjected?.(number);
+    const balancer = new Balancer(port.balance, nodeSeed, sharedSeed, onEjected);
+    const listener = new Listener(number, port, balancer);
     this.#byKey.set(port.key, listener);
     this.#byNumber.set(number, listener);
     return listener;
@@ -658,15 +653,10 @@ function resumeDatagrams(balancer: Balancer, taskId: string): Ticket | undefined
     : undefined;
 }
 
-function countConnect(
-  listener: Listener,
-  tally: FlowTally,
-  ticket: Ticket,
-  latencyMs: number,
-): void {
+function countConnect({ tasks, balancer }: Listener, tally: FlowTally, ticket: Ticket, ms: number) {
   tally.connects += 1;
-  tally.connectMsTotal += latencyMs;
-  const task = listener.tasks.get(listener.balancer.keyOf(ticket) ?? '');
+  tally.connectMsTotal += ms;
+  const task = tasks.get(balancer.keyOf(ticket) ?? '');
   if (task !== undefined) task.connects += 1;
 }
 
@@ -674,31 +664,11 @@ const countOpen = ({ proxy, kernel }: Listener) => proxy.active + kernel.active;
 
 const newTaskCounts = () => ({ connects: 0, connectFailures: 0 });
 
-function newTally(): FlowTally {
-  return {
-    accepted: 0,
-    active: 0,
-    ends: zeros(FLOW_ENDS),
-    bytesUp: 0,
-    bytesDown: 0,
-    connectFailures: 0,
-    connects: 0,
-    connectMsTotal: 0,
-  };
-}
-
 function zeros<Word extends string>(words: readonly Word[]): Record<Word, number> {
   return Object.fromEntries(words.map((word) => [word, 0])) as Record<Word, number>;
 }
 
-function isPreserved({ clientAddress, mode }: PublishedPort): boolean {
-  return clientAddress === 'preserve' && mode === 'ingress';
-}
-
-function proxyProtocolOf({
-  clientAddress,
-  protocol,
-}: PublishedPort): ChosenBackend['proxyProtocol'] {
+function proxyProtocolOf({ clientAddress, protocol }: PublishedPort) {
   if (clientAddress === 'proxy-v2') return 'v2';
   return clientAddress === 'proxy-v1' && protocol === 'tcp' ? 'v1' : undefined;
 }

@@ -1,4 +1,4 @@
-import { setOrDelete } from '../../../../base/collections.js';
+import { entryOf, setOrDelete } from '../../../../base/collections.js';
 import { Mirror } from '../../../kernel/core/mirror.js';
 import { decode, encode, indexKey, MAPS } from '../../../kernel/wire/layout.js';
 import type { FlowBackend, FlowService, FrontendId } from '../../offload.js';
@@ -9,23 +9,27 @@ import type { FlowMaps } from './flow-store.js';
 const PUBLISHED_SHARE = 0.75;
 
 /** Holds a service, and what has been written to the maps for it. */
-export interface ServiceRow {
+export class ServiceRow {
   service: FlowService;
   /** The key is the backend's number, by which the programs know it. */
-  readonly backends: Map<number, { readonly key: string; readonly backend: FlowBackend }>;
+  readonly backends = new Map<number, { readonly key: string; readonly backend: FlowBackend }>();
   /** Maps the balancer's key of a backend to its number. */
-  readonly numbers: Map<string, number>;
+  readonly numbers = new Map<string, number>();
   /** UDP flows must leave the backends with these numbers: see `parkedKey`. */
-  readonly parked: Set<number>;
-  frontends: Buffer[];
-  slots: number[];
+  readonly parked = new Set<number>();
+  frontends: Buffer[] = [];
+  slots: number[] = [];
   /** These four fields record the balancer's state when `slots` was written, so that `refresh` can detect a change. */
-  needsUpcall: boolean;
-  hasAllReady: boolean;
-  ejected: number;
-  ejections: number;
+  needsUpcall = false;
+  hasAllReady = false;
+  ejected = 0;
+  ejections = 0;
   /** The service uses this many of the entries for published ports. */
-  entries: number;
+  entries = 0;
+
+  constructor(service: FlowService) {
+    this.service = service;
+  }
 }
 
 export const textOfId = ({ vni, number }: FrontendId) => `${vni} ${number}`;
@@ -97,7 +101,7 @@ export class ServiceTables {
   /** Adds or updates a service: see `FlowOffload.set`. @returns The numbers of the removed backends. */
   set(wanted: FlowService, nowMs: number, changed?: readonly string[]): number[] {
     const known = this.get(wanted);
-    const row = known ?? this.#add(wanted);
+    const row = entryOf(this.#rows, textOfId(wanted), () => new ServiceRow(wanted));
     const service = this.#fitting(row, wanted);
     const only =
       known?.service === service && changed && areApart(row, changed) ? changed : undefined;
@@ -203,24 +207,6 @@ export class ServiceTables {
     const { frontends, ...others } = this.#maps;
     frontends.settle((_, value) => isOfStale(value));
     for (const map of Object.values(others)) map.settle(isOfStale);
-  }
-
-  #add(service: FlowService): ServiceRow {
-    const row: ServiceRow = {
-      service,
-      backends: new Map(),
-      numbers: new Map(),
-      parked: new Set(),
-      frontends: [],
-      slots: [],
-      needsUpcall: false,
-      hasAllReady: false,
-      ejected: 0,
-      ejections: 0,
-      entries: 0,
-    };
-    this.#rows.set(textOfId(service), row);
-    return row;
   }
 
   /** Returns the service, or a copy without addresses and backends if the maps have no room for this published port. */

@@ -1,3 +1,5 @@
+import { dropOldest } from '../../../../base/collections.js';
+
 /** IPv4-only backends that a driver remembers; beyond that, the oldest is forgotten. */
 export const IPV4_ONLY_MAX = 4096;
 
@@ -31,9 +33,8 @@ export class Ipv4Only {
   /** IPv6 was refused or timed out. */
   refused(backend: string, nowMs: number): void {
     this.#untilMs.delete(backend);
-    const [oldest] = this.#untilMs.keys();
-    if (this.#untilMs.size >= this.#countMax && oldest !== undefined) this.#untilMs.delete(oldest);
     this.#untilMs.set(backend, nowMs + RETRY_MS);
+    dropOldest(this.#untilMs, this.#countMax);
   }
 
   /** A connection over IPv6 succeeded. */

@@ -46,20 +46,6 @@ export interface ProxyDriver {
   stop(): Promise<void>;
 }
 
-/** The open flows of these listeners, at most `countMax`. */
-export function listProxyFlows(
-  flows: Iterable<{ readonly listener: number; view(): OpenFlow }>,
-  listeners: ReadonlySet<number>,
-  countMax: number,
-): readonly OpenFlow[] {
-  const found: OpenFlow[] = [];
-  for (const flow of flows) {
-    if (found.length >= countMax) break;
-    if (listeners.has(flow.listener)) found.push(flow.view());
-  }
-  return found;
-}
-
 /** Transfers the socket at this address to the caller, if one was inherited from another process. */
 export type TakeSocket = (
   protocol: PortProtocol,

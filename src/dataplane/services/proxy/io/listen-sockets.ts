@@ -1,5 +1,6 @@
 import type { Socket as UdpSocket } from 'node:dgram';
 import type { Socket as TcpSocket } from 'node:net';
+import { entryOf } from '../../../../base/collections.js';
 import type { ListenFailure } from '../../model.js';
 import { ANY_ADDRESS } from '../core/bind.js';
 import type { ProxyDriverOptions, ProxyPolicy } from '../core/proxy-driver.js';
@@ -37,8 +38,7 @@ export class ListenSockets<Socket> {
     addresses: readonly string[],
     openAt: (address: string) => Promise<Socket>,
   ): Promise<readonly ListenFailure[]> {
-    const sockets = this.#listeners.get(listener) ?? new Map<string, Socket>();
-    this.#listeners.set(listener, sockets);
+    const sockets = entryOf(this.#listeners, listener, () => new Map<string, Socket>());
     // Old sockets are closed first: a wildcard address conflicts with specific ones.
     for (const [address, socket] of sockets) {
       if (addresses.includes(address)) continue;

@@ -172,10 +172,8 @@ export class NativeProxyDriver implements ProxyDriver {
       addresses,
       (at) => this.#takeSocket?.(protocol, at, port)?.fd ?? -1,
     );
-    const results =
-      protocol === 'tcp'
-        ? this.#binding.proxyListen(this.#handle, listener, port, addresses, fds)
-        : this.#binding.proxyListenDatagrams(this.#handle, listener, port, addresses, fds);
+    const listen = protocol === 'tcp' ? 'proxyListen' : 'proxyListenDatagrams';
+    const results = this.#binding[listen](this.#handle, listener, port, addresses, fds);
     if (protocol === 'udp') this.#udpListeners.add(listener);
     if (!this.#preselections.has(listener))
       this.#preselections.set(listener, {

@@ -16,7 +16,7 @@ export class PortableProxyDriver implements ProxyDriver {
   }
 
   get flowCount(): number {
-    return this.#tcp.flowCount + this.#udp.flowCount;
+    return this.#tcp.flows.size + this.#udp.flows.size;
   }
 
   open(listener: number, protocol: PortProtocol, port: number, places: readonly string[]) {
@@ -25,13 +25,15 @@ export class PortableProxyDriver implements ProxyDriver {
   }
 
   close(listener: number): void {
-    this.#tcp.close(listener);
-    this.#udp.close(listener);
+    this.#tcp.sockets.close(listener);
+    this.#udp.sockets.close(listener);
   }
 
   flows(listeners: ReadonlySet<number>, most: number): readonly OpenFlow[] {
-    const tcp = this.#tcp.flows(listeners, most);
-    return [...tcp, ...this.#udp.flows(listeners, most - tcp.length)];
+    return [...this.#tcp.flows, ...this.#udp.flows.values()]
+      .filter(({ listener }) => listeners.has(listener))
+      .slice(0, most)
+      .map((flow) => flow.view());
   }
 
   resetGone(): void {

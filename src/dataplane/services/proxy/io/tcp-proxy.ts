@@ -8,7 +8,6 @@ import type { ChosenBackend, FlowEnd, OpenFlow } from '../../model.js';
 import { KEEPALIVE_MS } from '../../policy.js';
 import { ClientShares } from '../core/client-shares.js';
 import { Ipv4Only } from '../core/ipv4-only.js';
-import { listProxyFlows } from '../core/proxy-driver.js';
 import { type FlowAddress, proxyHeader } from '../wire/proxy-protocol.js';
 import { errnoOf, isWithoutIpv6, ListenSockets, type PortableOptions } from './listen-sockets.js';
 
@@ -23,8 +22,8 @@ const LOCAL_ERRORS = new Set(['EMFILE', 'ENFILE', 'ENOBUFS', 'EADDRNOTAVAIL']);
 /** Relays TCP connections on `node:net`, including half-close, backpressure and resets. */
 export class TcpProxy {
   readonly #options: PortableOptions;
-  readonly #servers = new ListenSockets<Server>((server) => server.close());
-  readonly #flows = new Set<TcpFlow>();
+  readonly sockets = new ListenSockets<Server>((server) => server.close());
+  readonly flows = new Set<TcpFlow>();
   readonly #flowsMax: number;
   readonly #shares: ClientShares;
   readonly #ipv4Only = new Ipv4Only();
@@ -35,31 +34,19 @@ export class TcpProxy {
     this.#shares = new ClientShares(this.#flowsMax);
   }
 
-  get flowCount(): number {
-    return this.#flows.size;
-  }
-
-  flows(listeners: ReadonlySet<number>, countMax: number): readonly OpenFlow[] {
-    return listProxyFlows(this.#flows, listeners, countMax);
-  }
-
   open(listener: number, port: number, addresses: readonly string[]) {
-    return this.#servers.open(listener, addresses, (address) =>
+    return this.sockets.open(listener, addresses, (address) =>
       this.#listen(listener, address, port),
     );
   }
 
-  close(listener: number): void {
-    this.#servers.close(listener);
-  }
-
   resetGone(): void {
-    for (const flow of this.#flows) flow.resetIfGone();
+    for (const flow of this.flows) flow.resetIfGone();
   }
 
   stop(): void {
-    this.#servers.closeAll();
-    for (const flow of this.#flows) flow.reset('backend_gone');
+    this.sockets.closeAll();
+    for (const flow of this.flows) flow.reset('backend_gone');
   }
 
   async #listen(listener: number, address: string, port: number): Promise<Server> {
@@ -85,16 +72,16 @@ export class TcpProxy {
     const { policy } = this.#options;
     policy.accepted(listener);
     const client = downstream.remoteAddress ?? '';
-    if (this.#flows.size >= this.#flowsMax || !this.#shares.acquire(client)) {
+    if (this.flows.size >= this.#flowsMax || !this.#shares.acquire(client)) {
       downstream.on('error', () => undefined);
       resetSocket(downstream);
       policy.ended(listener, 'limit', 0, 0);
       return;
     }
     const flow: TcpFlow = new TcpFlow(this.#options, this.#ipv4Only, listener, downstream, () => {
-      if (this.#flows.delete(flow)) this.#shares.release(client);
+      if (this.flows.delete(flow)) this.#shares.release(client);
     });
-    this.#flows.add(flow);
+    this.flows.add(flow);
     flow.connect();
   }
 }
@@ -277,16 +264,14 @@ class TcpFlow {
     const { address6, port, netns } = upstream;
     const hasSeparateIpv6 = source !== 'node' && this.#separateIpv6(upstream) !== undefined;
     const host = hasSeparateIpv6 && address6 !== undefined ? address6 : upstream.address;
-    const socket = isAsClient(source) ? this.#openAs(source) : this.#openFromNode(netns, host);
+    const fromNode = () =>
+      netns === undefined
+        ? new Socket({ allowHalfOpen: true })
+        : this.#options.sockets.tcp(netns, host);
+    const socket = isAsClient(source) ? this.#openAs(source) : fromNode();
     socket.setNoDelay(true);
     socket.connect({ host, port, keepAlive: true, keepAliveInitialDelay: KEEPALIVE_MS });
     return socket;
-  }
-
-  #openFromNode(netns: string | undefined, address: string): Socket {
-    return netns === undefined
-      ? new Socket({ allowHalfOpen: true })
-      : this.#options.sockets.tcp(netns, address);
   }
 
   #openAs(source: Source): Socket {

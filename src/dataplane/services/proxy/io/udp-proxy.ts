@@ -1,13 +1,12 @@
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { performance } from 'node:perf_hooks';
+import { bindUdp } from '../../../../base/io/bind-udp.js';
 import { literalLookup } from '../../../../base/io/literal-lookup.js';
 import type { Ticket } from '../../balance/backend-set.js';
 import type { ChosenBackend, FlowEnd, OpenFlow } from '../../model.js';
 import { IDLE_MS } from '../../policy.js';
-import { ANY_ADDRESS } from '../core/bind.js';
 import { ClientShares } from '../core/client-shares.js';
-import { listProxyFlows } from '../core/proxy-driver.js';
 import { proxyHeader } from '../wire/proxy-protocol.js';
 import { isWithoutIpv6, ListenSockets, type PortableOptions } from './listen-sockets.js';
 
@@ -31,8 +30,8 @@ const EVICTION_INTERVAL_MS = 100;
 export class UdpProxy {
   readonly #options: PortableOptions;
   readonly #idleMs: number;
-  readonly #sockets = new ListenSockets<Socket>((socket) => this.#closeSocket(socket));
-  readonly #flows = new Map<string, UdpFlow>();
+  readonly sockets = new ListenSockets<Socket>((socket) => this.#closeSocket(socket));
+  readonly flows = new Map<string, UdpFlow>();
   readonly #flowsMax: number;
   readonly #shares: ClientShares;
   readonly #sweeper: NodeJS.Timeout;
@@ -48,16 +47,8 @@ export class UdpProxy {
     this.#sweeper.unref();
   }
 
-  get flowCount(): number {
-    return this.#flows.size;
-  }
-
-  flows(listeners: ReadonlySet<number>, countMax: number): readonly OpenFlow[] {
-    return listProxyFlows(this.#flows.values(), listeners, countMax);
-  }
-
   open(listener: number, port: number, addresses: readonly string[]) {
-    return this.#sockets.open(listener, addresses, async (listenAddress) => {
+    return this.sockets.open(listener, addresses, async (listenAddress) => {
       const inherited = this.#options.takeSocket?.('udp', listenAddress, port);
       const socket = inherited
         ? socketFor(inherited.isIpv6 ? '::' : '0.0.0.0').bind({ fd: inherited.fd })
@@ -70,24 +61,20 @@ export class UdpProxy {
     });
   }
 
-  close(listener: number): void {
-    this.#sockets.close(listener);
-  }
-
   /** Closes sockets to backends that are gone; the next datagram selects a new backend. */
   resetGone(): void {
-    for (const flow of this.#flows.values()) flow.checkBackend('isLive');
+    for (const flow of this.flows.values()) flow.checkBackend('isLive');
   }
 
   stop(): void {
     clearInterval(this.#sweeper);
-    this.#sockets.closeAll();
+    this.sockets.closeAll();
   }
 
   /** Also ends the socket's flows. */
   #closeSocket(socket: Socket): void {
     socket.close();
-    for (const [key, flow] of this.#flows)
+    for (const [key, flow] of this.flows)
       if (flow.downstream === socket) this.#drop(key, flow, 'closed');
   }
 
@@ -99,7 +86,7 @@ export class UdpProxy {
     client: RemoteInfo,
   ): void {
     const key = `${listener} ${listenAddress} ${client.address} ${client.port}`;
-    let flow = this.#flows.get(key);
+    let flow = this.flows.get(key);
     if (flow === undefined) {
       this.#options.policy.accepted(listener);
       if (!this.#admit(client.address)) {
@@ -107,7 +94,7 @@ export class UdpProxy {
         return;
       }
       flow = new UdpFlow(this.#options, listener, client, socket);
-      this.#flows.set(key, flow);
+      this.flows.set(key, flow);
     }
     flow.lastMs = performance.now();
     const failed = flow.send(datagram);
@@ -121,8 +108,8 @@ export class UdpProxy {
       isAdmitted = this.#shares.acquire(client);
     }
     if (!isAdmitted) return false;
-    if (this.#flows.size >= this.#flowsMax) this.#evictIdle(() => true);
-    if (this.#flows.size < this.#flowsMax) return true;
+    if (this.flows.size >= this.#flowsMax) this.#evictIdle(() => true);
+    if (this.flows.size < this.#flowsMax) return true;
     this.#shares.release(client);
     return false;
   }
@@ -137,12 +124,12 @@ export class UdpProxy {
 
   #sweep(idleMs: number, matches: (flow: UdpFlow) => boolean = () => true): void {
     const idleSinceMs = performance.now() - idleMs;
-    for (const [key, flow] of this.#flows)
+    for (const [key, flow] of this.flows)
       if (flow.lastMs < idleSinceMs && matches(flow)) this.#drop(key, flow, 'closed');
   }
 
   #drop(key: string, flow: UdpFlow, end: FlowEnd): void {
-    this.#flows.delete(key);
+    this.flows.delete(key);
     this.#shares.release(flow.client.address);
     flow.releaseBackend();
     this.#options.policy.ended(flow.listener, end, flow.bytesUp, flow.bytesDown);
@@ -292,34 +279,19 @@ class UdpFlow {
 }
 
 function socketFor(address: string): Socket {
-  return address.includes(':')
-    ? createSocket({ type: 'udp6', lookup: literalLookup(6) })
-    : createSocket({ type: 'udp4', lookup: literalLookup(4) });
+  const family = address.includes(':') ? 6 : 4;
+  return createSocket({ type: `udp${family}`, lookup: literalLookup(family) });
 }
 
 /** Ignores send errors: datagrams may be lost. */
 function sent(): void {}
 
-async function bindAt(listenAddress: string, port: number): Promise<Socket> {
-  if (!ANY_ADDRESS.includes(listenAddress))
-    return bind(socketFor(listenAddress), listenAddress, port);
+async function bindAt(address: string, port: number): Promise<Socket> {
   try {
-    const socket = createSocket({ type: 'udp6', ipv6Only: false, lookup: literalLookup(6) });
-    return await bind(socket, listenAddress, port);
+    // Without `ipv6Only`, a socket at `::` receives IPv4 too.
+    return await bindUdp(socketFor(address), { address, port });
   } catch (error) {
-    if (!isWithoutIpv6(listenAddress, error)) throw error;
-    return bind(socketFor('0.0.0.0'), '0.0.0.0', port);
+    if (!isWithoutIpv6(address, error)) throw error;
+    return bindAt('0.0.0.0', port);
   }
-}
-
-async function bind(socket: Socket, address: string, port: number): Promise<Socket> {
-  const listening = once(socket, 'listening');
-  socket.bind({ address, port, exclusive: true });
-  try {
-    await listening;
-  } catch (error) {
-    socket.close();
-    throw error;
-  }
-  return socket;
 }

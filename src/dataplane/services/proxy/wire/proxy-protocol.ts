@@ -63,9 +63,5 @@ function textOf(bytes: Uint8Array): string {
   return Array.from({ length: 8 }, (_, i) => view.readUInt16BE(2 * i).toString(16)).join(':');
 }
 
-function portsOf(source: number, target: number): Buffer {
-  const ports = Buffer.alloc(4);
-  ports.writeUInt16BE(source, 0);
-  ports.writeUInt16BE(target, 2);
-  return ports;
-}
+const portsOf = (...ports: number[]) =>
+  Buffer.from(ports.flatMap((port) => [port >> 8, port & 0xff]));

@@ -45,11 +45,8 @@ export class IngressClients implements ClientStage {
 
   save(sinceMs?: number): SavedReturnPath[] {
     this.#clock.reset();
-    return this.#paths.save(
-      (slot) => this.#tables.segmentAt(slot)?.vni,
-      this.#clock.nowMs,
-      sinceMs,
-    );
+    const vniOf = (slot: number) => this.#tables.segmentAt(slot)?.vni;
+    return this.#paths.save(vniOf, this.#clock.nowMs, sinceMs);
   }
 
   restore(paths: readonly SavedReturnPath[]): void {
