@@ -14,7 +14,7 @@ const PMTUDISC_INTERFACE = 4;
 const { EAGAIN, EINTR } = constants.errno;
 
 // Results of `readFrame` and `writeFrame` other than a number of bytes.
-export const WOULD_BLOCK = -1;
+const WOULD_BLOCK = -1;
 /** The device was removed. */
 export const FAILED = -2;
 

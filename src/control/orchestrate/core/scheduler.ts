@@ -4,7 +4,7 @@ import { labelOf, PREFERENCES_MAX, parseConstraints } from '../../../model/const
 import { type LevelNeed, nodeLevelNeed, proxyLevelNeed } from '../../../model/label-levels.js';
 import { type LabelValue, readLabel } from '../../../model/labels.js';
 import type { TaskObject } from '../../../model/service-model.js';
-import type { GenericResource, NodeId, NetworkId } from '../../../model/swarm-model.js';
+import type { GenericResource, NetworkId, NodeId } from '../../../model/swarm-model.js';
 import { chooseUnits } from './devices.js';
 import { explainMisfits, type Filter, filtersOf, fitsAll, type KnownNodeLoad } from './filters.js';
 import { FAILURES_TOLERATED, type NodeLoads } from './node-load.js';
