@@ -3,7 +3,9 @@ import { readFileSync } from 'node:fs';
 import { errorCode } from '../../base/error.js';
 import { canonicalAddress } from '../../base/ip-address.js';
 import type { AcceptedConnection } from '../core/policy.js';
+import { listTcpListeners } from './netlink/tcp-diag.js';
 import { inNetnsOrHere } from './netns.js';
+import { isErrno } from './sys.js';
 
 /** `st` of listening sockets: TCP_LISTEN; for unconnected UDP sockets TCP_CLOSE. */
 const LISTENING = { tcp: '0A', udp: '07' } as const;
@@ -39,8 +41,28 @@ function readTable(netns: string | undefined, protocol: 'tcp' | 'udp'): string {
   return inNetnsOrHere(netns, () => read(protocol) + read(`${protocol}6`));
 }
 
+/** A kernel without `tcp_diag` runs modprobe for each request, so it is asked only once. */
+let lacksTcpDiag = false;
+
 /** Ports on which programs in a namespace listen, except on loopback addresses. */
-export function listeningPorts(netns: string, protocol: 'tcp' | 'udp', withLoopback = false) {
+export function listeningPorts(
+  netns: string,
+  protocol: 'tcp' | 'udp',
+  withLoopback = false,
+): ReadonlySet<number> {
+  // For `/proc/net/tcp` the kernel also walks the host's whole table of connections, which takes milliseconds.
+  if (protocol === 'tcp' && !lacksTcpDiag) {
+    try {
+      const listeners = listTcpListeners(netns);
+      return new Set(
+        listeners.flatMap(({ address, port }) =>
+          isListed(printWords(address), withLoopback) ? port : [],
+        ),
+      );
+    } catch (error) {
+      lacksTcpDiag = isErrno(error, 'ENOENT', 'EPROTONOSUPPORT');
+    }
+  }
   return listeningPortsIn(readTable(netns, protocol), LISTENING[protocol], withLoopback);
 }
 
@@ -51,8 +73,7 @@ export function listeningPortsIn(
 ): ReadonlySet<number> {
   const ports = new Set<number>();
   for (const [, own = '', port = '', , , state] of table.matchAll(SOCKET_LINE))
-    if (state === wanted && (!isLoopback(own) || (withLoopback && isLocalhost(own))))
-      ports.add(Number.parseInt(port, 16));
+    if (state === wanted && isListed(own, withLoopback)) ports.add(Number.parseInt(port, 16));
   return ports;
 }
 
@@ -125,11 +146,16 @@ function readWords(hex: string): number[] {
   return words.length === 1 ? [0, 0, 0xffff, ...words] : words;
 }
 
+const printWords = (address: Buffer) => Buffer.from(address).swap32().toString('hex').toUpperCase();
+
 function readAddress(hex: string): string {
   const bytes = Buffer.from(hex, 'hex').swap32();
   if (bytes.length === 4) return bytes.join('.');
   return canonicalAddress(bytes.toString('hex').replace(/(.{4})(?!$)/g, '$1:')) ?? '';
 }
+
+const isListed = (hex: string, withLoopback: boolean) =>
+  !isLoopback(hex) || (withLoopback && isLocalhost(hex));
 
 const isLoopback = (hex: string) =>
   /^(?:[0-9A-F]{6}7F|7F[0-9A-F]{6}|0{24}(?:01000000|00000001)|0{16}FFFF0{4}[0-9A-F]{6}7F)$/.test(

@@ -1,9 +1,14 @@
+import { closeSync } from 'node:fs';
 import t from 'tap';
+import { openTcpListenerInNetns } from '../../../src/dataplane/io/index.js';
+import { listTcpListeners } from '../../../src/dataplane/io/netlink/tcp-diag.js';
 import {
   countClientsIn,
   listClientsIn,
+  listeningPorts,
   listeningPortsIn,
 } from '../../../src/dataplane/io/socket-table.js';
+import { cannotMakeNamespaces, inside, makeNetns } from '../../support/netns-fixture.js';
 
 t.test('reads listening ports from /proc/net, except on loopback', async (t) => {
   const table = [
@@ -17,6 +22,27 @@ t.test('reads listening ports from /proc/net, except on loopback', async (t) => 
   ].join('\n');
   t.strictSame([...listeningPortsIn(table, '0A')], [80, 8080]);
   t.strictSame([...listeningPortsIn('', '0A')], []);
+});
+
+t.test('sock_diag finds the listeners of /proc/net', { skip: cannotMakeNamespaces }, async (t) => {
+  const netns = makeNetns(t);
+  netns.ip('link', 'set', 'lo', 'up');
+  for (const cidr of ['10.0.0.1/24', 'fd00::1/64']) netns.ip('addr', 'add', cidr, 'dev', 'lo');
+  const addresses = ['0.0.0.0', '10.0.0.1', '::', 'fd00::1', '127.0.0.1', '::1', '127.0.0.11'];
+  for (const [index, address] of addresses.entries()) {
+    const fd = openTcpListenerInNetns(netns.path, address, 8000 + index);
+    t.teardown(() => closeSync(fd));
+  }
+  t.equal(listTcpListeners(netns.path).length, addresses.length);
+  const table = inside(netns.name, 'cat', '/proc/net/tcp', '/proc/net/tcp6');
+  for (const [withLoopback, wanted] of [
+    [false, [8000, 8001, 8002, 8003]],
+    [true, [8000, 8001, 8002, 8003, 8004, 8005]],
+  ] as const) {
+    t.strictSame([...listeningPorts(netns.path, 'tcp', withLoopback)].sort(), wanted);
+    t.strictSame([...listeningPortsIn(table, '0A', withLoopback)].sort(), wanted);
+  }
+  t.throws(() => listeningPorts(`${netns.path}-gone`, 'tcp'), { code: 'NETNS_NOT_FOUND' });
 });
 
 t.test('counts the connections to listening ports, and not those that a task opens', async (t) => {

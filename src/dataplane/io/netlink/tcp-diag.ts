@@ -8,9 +8,10 @@ const NETLINK_SOCK_DIAG = 4;
 const SOCK_DIAG_BY_FAMILY = 20;
 const IPPROTO_TCP = 6;
 const TCP_ESTABLISHED = 1;
+const TCP_LISTEN = 10;
 const INET_DIAG_INFO = 2;
 const SOCKID_BYTES = 48;
-const DIAG_MSG = { remoteAddress: 24, bytes: 72 };
+const DIAG_MSG = { family: 0, localPort: 4, localAddress: 8, remoteAddress: 24, bytes: 72 };
 const TCP_INFO = { lastDataSent: 44, bytesReceived: 128 };
 
 /**
@@ -19,24 +20,37 @@ const TCP_INFO = { lastDataSent: 44, bytesReceived: 128 };
  * @throws SysError NETNS_NOT_FOUND, NETNS_INVALID, SYS_CALL_FAILED (also in a kernel without `tcp_diag`).
  */
 export function listSilentPeers(netns: string, quietMs: number): string[] {
+  return dumpSockets(netns, TCP_ESTABLISHED, 1 << (INET_DIAG_INFO - 1))
+    .filter((body) => {
+      const info = decodeAttributes(body, DIAG_MSG.bytes).get(INET_DIAG_INFO);
+      if (info?.readBigUInt64LE(TCP_INFO.bytesReceived) !== 0n) return false;
+      return info.readUInt32LE(TCP_INFO.lastDataSent) >= quietMs;
+    })
+    .map((body) => decodeAddress(addressAt(body, DIAG_MSG.remoteAddress)));
+}
+
+/** Returns the address and port of each listening socket. @throws SysError as `listSilentPeers` does. */
+export function listTcpListeners(netns: string): { address: Buffer; port: number }[] {
+  return dumpSockets(netns, TCP_LISTEN).map((body) => ({
+    address: addressAt(body, DIAG_MSG.localAddress),
+    port: body.readUInt16BE(DIAG_MSG.localPort),
+  }));
+}
+
+/** @param extensions The mask of the attributes that each reply is to have. */
+function dumpSockets(netns: string, state: number, extensions = 0): Buffer[] {
   const netlink = new Netlink(netns, NETLINK_SOCK_DIAG);
-  const list = (family: number, addressBytes: number) => {
-    const header = u8(family, IPPROTO_TCP, 1 << (INET_DIAG_INFO - 1), 0);
-    const parts = [header, u32(1 << TCP_ESTABLISHED), Buffer.alloc(SOCKID_BYTES)];
-    return netlink
-      .query({ what: 'list TCP sockets', type: SOCK_DIAG_BY_FAMILY, flags: NLM_F_DUMP, parts })
-      .filter((body) => {
-        const info = decodeAttributes(body, DIAG_MSG.bytes).get(INET_DIAG_INFO);
-        if (info?.readBigUInt64LE(TCP_INFO.bytesReceived) !== 0n) return false;
-        return info.readUInt32LE(TCP_INFO.lastDataSent) >= quietMs;
-      })
-      .map((body) =>
-        decodeAddress(body.subarray(DIAG_MSG.remoteAddress).subarray(0, addressBytes)),
-      );
-  };
+  const request = { what: 'list TCP sockets', type: SOCK_DIAG_BY_FAMILY, flags: NLM_F_DUMP };
   try {
-    return [...list(AF.INET, 4), ...list(AF.INET6, 16)];
+    return [AF.INET, AF.INET6].flatMap((family) => {
+      const header = u8(family, IPPROTO_TCP, extensions, 0);
+      const parts = [header, u32(1 << state), Buffer.alloc(SOCKID_BYTES)];
+      return netlink.query({ ...request, parts });
+    });
   } finally {
     netlink.close();
   }
 }
+
+const addressAt = (body: Buffer, offset: number) =>
+  body.subarray(offset, offset + (body[DIAG_MSG.family] === AF.INET ? 4 : 16));
