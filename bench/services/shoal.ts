@@ -24,6 +24,8 @@ export async function openShoal(
     await Promise.all(engines.map((engine) => engine.remove()));
     await lab.down();
   };
+  // Docker's nodes have this setting too. Without it, each node first asks an unreachable registry for the image.
+  process.env['DOCKER_SERVICE_PREFER_OFFLINE_IMAGE'] = '1';
   try {
     await lab.raise({ nodes: 3 });
     for (const { name, netns } of runtime === 'engine' ? lab.nodes : []) {
