@@ -335,6 +335,18 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
     await runtime.stop('nobody' as TaskId, { graceMs: 0 });
   });
 
+  await t.test('notices containers that a user has removed', async (t) => {
+    const task = taskOf('removed', {});
+    engine.docker('rm', (await runtime.prepare(task, never)).containerId);
+    await t.rejects(runtime.start(task.id), { code: 'RUNTIME_NOT_FOUND' });
+    const { containerId } = await runtime.prepare(task, never);
+    t.match(await runtime.start(task.id), { containerId }, 'the new container starts');
+    t.match(engine.docker('exec', containerId, 'cat', '/proc/1/status'), /Seccomp:\s2/);
+    engine.docker('rm', '-f', containerId);
+    t.match(await eventOf(task.id, 'exited'), { exitCode: 137 });
+    await runtime.remove(task.id);
+  });
+
   await t.test('applies limits and reports OOM kills', async (t) => {
     const id = 'oom' as TaskId;
     const memoryBytes = 16 << 20;

@@ -55,6 +55,42 @@ t.test('names an engine that does not see the folder of secrets', async (t) => {
   });
 });
 
+t.test('gives a sandbox a seccomp filter only if the engine demands one', async (t) => {
+  const engine = new FakeEngine(({ path, body }) => {
+    if (path === '/containers/json') return { json: [] };
+    if (body.includes('seccomp=unconfined')) return { status: 403, json: { message: 'denied' } };
+    if (path.endsWith('/start')) return { status: 500, json: { message: 'reached the start' } };
+    return { json: { Id: 'c1' } };
+  });
+  await engine.start();
+  const runtime = await openRuntime(t, engine);
+  await t.rejects(runtime.prepare({ ...task, network: 'isolated' }, never), /reached the start/);
+  t.strictSame(
+    engine.requests
+      .filter(({ path }) => path === '/containers/create')
+      .map(({ body }) => JSON.parse(body).HostConfig.SecurityOpt),
+    [undefined, ['no-new-privileges', 'seccomp=unconfined'], ['no-new-privileges']],
+  );
+});
+
+t.test('starts and follows a prepared task without searching for its container', async (t) => {
+  const State = { Status: 'exited', StartedAt: '2026-01-01T00:00:00Z', ExitCode: 3 };
+  const engine = new FakeEngine(({ path }) => ({
+    json: path === '/containers/json' ? [] : { Id: 'c1', State, Config: {} },
+  }));
+  await engine.start();
+  const runtime = await openRuntime(t, engine);
+  await runtime.prepare(task, never);
+  engine.requests.length = 0;
+  const exited = new Promise((resolve) => runtime.onEvent(resolve));
+  await runtime.start(task.id);
+  t.match(await exited, { kind: 'exited', exitCode: 3 });
+  t.strictSame(
+    [...new Set(engine.requests.map(({ path }) => path))],
+    ['/containers/c1/start', '/containers/c1/json'],
+  );
+});
+
 t.test('waits for the engine, and negotiates the API version with each', async (t) => {
   const engine = new FakeEngine(() => ({ json: [] }));
   const runtime = await openRuntime(t, engine);

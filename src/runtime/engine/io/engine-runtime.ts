@@ -125,6 +125,8 @@ export class EngineRuntime implements Runtime {
   readonly #creations = new WorkSlots(CREATIONS_MAX, CREATION_SLOT_MS);
   readonly #listeners = new Set<(event: RuntimeEvent) => void>();
   readonly #reported = new Map<TaskId, Reported>();
+  /** The containers that `prepare` has returned. A search by label makes the engine walk all of its containers. */
+  readonly #prepared = new Map<TaskId, string>();
   /** The operations of a task run one by one, so events stay in order. */
   readonly #operations = new KeyedQueue<TaskId>();
 
@@ -179,6 +181,7 @@ export class EngineRuntime implements Runtime {
   ): Promise<PreparedTask> {
     return withRuntimeErrors(async () => {
       signal.throwIfAborted();
+      this.#prepared.delete(task.id);
       const existing = await this.#container(TASK_LABEL, task.id);
       let { image } = task.container;
       if (existing === undefined) {
@@ -187,7 +190,9 @@ export class EngineRuntime implements Runtime {
         await checkVolumeOwners(this.#client, task.container.mounts);
       }
       const local = { ...task, container: { ...task.container, image } };
-      return this.#creations.run(() => this.#prepare(local, existing, signal));
+      const prepared = await this.#creations.run(() => this.#prepare(local, existing, signal));
+      this.#prepared.set(task.id, prepared.containerId);
+      return prepared;
     });
   }
 
@@ -229,6 +234,7 @@ export class EngineRuntime implements Runtime {
       }
       await this.#files.remove(id);
       await this.#names.remove(sandboxName(id));
+      this.#prepared.delete(id);
       this.#reported.delete(id);
     });
   }
@@ -356,7 +362,7 @@ export class EngineRuntime implements Runtime {
   }
 
   async #start(id: TaskId): Promise<RunningTask> {
-    const containerId = await this.#requireContainer(id);
+    const containerId = this.#prepared.get(id) ?? (await this.#requireContainer(id));
     try {
       await this.#client.act({
         method: 'POST',
@@ -366,6 +372,8 @@ export class EngineRuntime implements Runtime {
     } catch (error) {
       // The container may run: the caller starts it again, which changes nothing then.
       if (error instanceof EngineError && error.isUnavailable) throw error;
+      // The status 404 may also mean that the sandbox was removed.
+      if (error instanceof EngineError && error.status === 404) await this.#requireContainer(id);
       const inspected = await this.#inspect(containerId).catch(() => undefined);
       if (inspected !== undefined) this.#reportOf(id, inspected, true);
       throw failedStart(error, inspected);
@@ -413,13 +421,15 @@ export class EngineRuntime implements Runtime {
   async #sandbox(task: RuntimeTask, id: string, signal: AbortSignal): Promise<Sandbox> {
     await this.#images.ensureSandbox();
     const hostname = task.container.hostname || id.slice(0, SHORT_ID_CHARS);
+    const create = (hasSeccomp: boolean) => {
+      const json = sandboxJson(task, this.#config.owner, SANDBOX_IMAGE, hostname, hasSeccomp);
+      return this.#create(sandboxName(task.id), json, signal);
+    };
     const sandboxId =
       (await this.#container(SANDBOX_LABEL, task.id)) ??
-      (await this.#create(
-        sandboxName(task.id),
-        sandboxJson(task, this.#config.owner, SANDBOX_IMAGE, hostname),
-        signal,
-      ));
+      // An authorization plugin of the engine may forbid containers without seccomp.
+      (await create(false).catch(ignoreStatuses(403))) ??
+      (await create(true));
     return startSandbox(this.#client, sandboxId, task.id, signal);
   }
 
@@ -529,7 +539,7 @@ export class EngineRuntime implements Runtime {
   }
 
   async #emitChanges(id: TaskId): Promise<void> {
-    const containerId = await this.#container(TASK_LABEL, id);
+    const containerId = this.#prepared.get(id) ?? (await this.#container(TASK_LABEL, id));
     const inspected =
       containerId === undefined ? undefined : await this.#inspect(containerId).catch(ignoreMissing);
     if (inspected === undefined) {

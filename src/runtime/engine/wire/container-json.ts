@@ -107,12 +107,15 @@ export function podmanJson(json: Json, hostname: string, asked: Sysctls | undefi
  * Body of `POST /containers/create` for the sandbox of a task.
  *
  * @param hostname The container inherits it, and its line in `/etc/hosts`.
+ * @param hasSeccomp The sandbox's program takes no input and makes one system call, so it needs no filter, which runc
+ * would compile at each start (ADR 73).
  */
 export function sandboxJson(
   task: RuntimeTask,
   owner: string,
   image: string,
   hostname: string,
+  hasSeccomp = false,
 ): Json {
   return compact({
     Image: image,
@@ -126,7 +129,7 @@ export function sandboxJson(
       Sysctls: sysctls(task.container, (name) => isNetworkSysctl(name) && !isInterfaceSysctl(name)),
       ReadonlyRootfs: true,
       CapDrop: ['ALL'],
-      SecurityOpt: ['no-new-privileges'],
+      SecurityOpt: ['no-new-privileges', ...(hasSeccomp ? [] : ['seccomp=unconfined'])],
       LogConfig: { Type: 'none', Config: {} },
     }),
   });
