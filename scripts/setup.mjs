@@ -111,6 +111,7 @@ function buildTypeScript() {
       filesUnder(join(root, folder), /\.ts$/),
     ),
     join(root, 'scripts/setup.mjs'),
+    NOISE_SHIM,
     join(root, 'tsconfig.json'),
     join(root, 'tsconfig.build.json'),
     join(root, 'package-lock.json'),
@@ -127,11 +128,11 @@ function buildTypeScript() {
   writeFileSync(stampFile, stamp);
 }
 
+const COMMANDS = ['run-cli.js', 'run-common.js'];
 /** Each of these is a launcher `NAME.js`, and a CommonJS file `NAME.cjs` that it runs with V8's code cache. */
 const CACHED_PROGRAMS = [
   'run-agent.js',
-  'run-cli.js',
-  'run-common.js',
+  ...COMMANDS,
   'data-process/dataplane-worker.js',
   'data-process/shoal-proxy.js',
   'gossip/io/swim-worker.js',
@@ -144,6 +145,10 @@ const PLAIN_PROGRAMS = [
   'tools/faults/io/fault-injector.js',
   'cli/hello/shoal-hello.js',
 ];
+
+const NOISE_SHIM = join(root, 'scripts/noise-without-wasm.mjs');
+/** esbuild names each module's function by its path, for which V8 makes a hidden class. With one name they share it. */
+const MODULE_WRAPPER = /(\b__(?:esm|commonJS)\(\{)"[^"\n]+"\(/g;
 
 /**
  * Bundles `dist/main.js` and the programs that it loads from its own folder (ADR 25). Each is bundled alone, so that it has
@@ -174,14 +179,15 @@ export function bundleInto(outdir) {
       target: `node${NODE_MIN[0]}`,
       // koffi finds its binary relative to its own file.
       external: ['koffi', './run-agent.js', './run-cli.js', './run-common.js'],
+      alias: { '@chainsafe/as-chacha20poly1305': NOISE_SHIM, '@chainsafe/as-sha256': NOISE_SHIM },
       logLevel: 'error',
       logOverride: { 'ignored-bare-import': 'error' },
       ...options,
     });
     // Renamed into place: a command that starts meanwhile reads a whole file.
-    for (const { path, contents } of result.outputFiles) {
+    for (const { path, text } of result.outputFiles) {
       mkdirSync(dirname(path), { recursive: true });
-      writeFileSync(`${path}.partial`, contents);
+      writeFileSync(`${path}.partial`, text.replace(MODULE_WRAPPER, '$1_('));
       renameSync(`${path}.partial`, path);
     }
     return result;
@@ -201,8 +207,7 @@ export function bundleInto(outdir) {
       build({
         entryNames: basename(program, '.js'),
         stdin: {
-          contents:
-            "import { runBundle } from './src/base/io/code-cache.js'; runBundle(import.meta.url);",
+          contents: `import { ${COMMANDS.includes(program) ? 'runBundle' : 'runTunedBundle'} as run } from './src/base/io/code-cache.js'; run(import.meta.url);`,
           resolveDir: join(root, 'dist'),
         },
       }),

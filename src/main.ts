@@ -1,4 +1,4 @@
-import { COMPILER_FLAGS, isMemoryTight, MEMORY_ENVIRONMENT } from './base/io/memory-settings.js';
+import { MEMORY_ENVIRONMENT, setV8Flags } from './base/io/memory-settings.js';
 
 const COMMON = ['--version', '-v', 'version', 'service', 'network', 'swarm', 'secret', 'config'];
 const [, , word = ''] = process.argv;
@@ -8,9 +8,7 @@ const isBundled = !import.meta.url.includes('/src/main.');
 // Child processes do not inherit the agent's settings.
 if (process.env['SHOAL_LEAN']) for (const name in MEMORY_ENVIRONMENT) delete process.env[name];
 if (word === 'agent') {
-  // With this factor the young generation keeps its first size.
-  const flags = [...COMPILER_FLAGS, ...(isMemoryTight() ? ['--semi-space-growth-factor=1'] : [])];
-  for (const flag of flags) (await import('node:v8')).setFlagsFromString(flag);
+  setV8Flags('tuned');
   await import('./run-agent.js');
 } else if (isBundled && COMMON.includes(word)) await import('./run-common.js');
 else await import('./run-cli.js');

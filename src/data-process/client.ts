@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { identifyNamespace } from '../agent/host/namespaces.js';
 import { errorMessage } from '../base/error.js';
 import { FULL_VERSION } from '../base/io/build-info.js';
-import { COMPILER_FLAGS, MEMORY_ENVIRONMENT } from '../base/io/memory-settings.js';
+import { MEMORY_ENVIRONMENT } from '../base/io/memory-settings.js';
 import { builtProgram } from '../base/io/package-root.js';
 import type { Logger } from '../base/logger.js';
 import type { PathReport } from '../dataplane/paths/index.js';
@@ -56,7 +56,7 @@ const RETIRED_MAX = 8;
 /** A call is sent to this many processes, if they crash. */
 const ATTEMPTS_MAX = 3;
 /** A small young generation and few helper threads save memory. */
-const NODE_FLAGS = ['--max-semi-space-size=1', '--v8-pool-size=1', ...COMPILER_FLAGS];
+const NODE_FLAGS = ['--max-semi-space-size=1', '--v8-pool-size=1'];
 
 export interface DataClientOptions {
   readonly settings: DataSettings;

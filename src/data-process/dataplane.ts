@@ -1,5 +1,6 @@
 import { Worker } from 'node:worker_threads';
 import { errorMessage } from '../base/error.js';
+import { setV8Flags } from '../base/io/memory-settings.js';
 import { portHolder } from '../base/io/port-holder.js';
 import { canonicalAddress } from '../base/ip-address.js';
 import type { Logger } from '../base/logger.js';
@@ -180,13 +181,14 @@ export class Dataplane {
       counters: newOverlayCounters(true).buffer as SharedArrayBuffer,
       ioCounters: new SharedArrayBuffer(STATS_FIELDS.length * 8),
     };
+    setV8Flags('default');
     const worker = new Worker(new URL('./dataplane-worker.js', import.meta.url), {
       workerData,
       name: 'shoal-packets',
       // The thread closes TAPs that it did not open with fs.open(), about which Node would warn.
       trackUnmanagedFds: false,
       // The packet thread allocates almost nothing; a small heap keeps garbage collections short.
-      resourceLimits: { maxYoungGenerationSizeMb: 8, maxOldGenerationSizeMb: 128 },
+      resourceLimits: { maxYoungGenerationSizeMb: 3, maxOldGenerationSizeMb: 128 },
     });
     try {
       return new Dataplane(worker, config, await firstReport(worker), workerData);

@@ -25,7 +25,7 @@ export function packetFdsOf({ thread, kernel }: Dataplane): PacketFds {
   ];
   return {
     ...Object.fromEntries(all.filter(([, fd]) => fd !== undefined)),
-    ...kernel?.programFds,
+    ...kernel?.programs.loaded,
     ...kernel?.lanes.fds,
   };
 }

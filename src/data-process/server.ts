@@ -230,7 +230,11 @@ export class DataProcess {
     if (stopPredecessor !== undefined || this.#predecessor === undefined)
       await listeners.apply(applied, flows ?? (await this.#retirePredecessor()));
     network.floating.apply(applied);
-    this.#replaceStandby(files, network.dataplane.kernel?.programFds ?? {}, 1);
+    const programs = network.dataplane.kernel?.programs;
+    const renewStandby = () => this.#replaceStandby(files, programs?.loaded ?? {}, 1);
+    renewStandby();
+    // The restart after a crash must not wait for the verifier.
+    if (programs !== undefined) programs.onLoaded = () => this.isOpen && renewStandby();
   }
 
   #replaceStandby(journal: readonly [number, number], programs: PacketFds, nextStart: number) {

@@ -224,7 +224,7 @@ export class FlowRig {
   }
 
   #run(name: 'from_endpoint' | 'from_agent' | 'from_balancer', sent: Buffer, hops = 0): void {
-    const { verdict, frame } = runProgram(this.programs.fds[name], sent);
+    const { verdict, frame } = runProgram(this.programs.loadLate(name), sent);
     if (verdict === TC_ACT_SHOT) return;
     const what = frame.readUInt32LE() === 1 ? frame[4] : undefined;
     // A test run does not show where a frame is redirected to: one that keeps coming back was declined.

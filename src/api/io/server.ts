@@ -112,8 +112,9 @@ interface FoundRoute {
 /** Docker's Engine API and Shoal's own routes, on a unix socket and TCP. */
 export class ApiServer {
   readonly #server: Server;
-  readonly #router = Router({ maxParamLength: PARAM_LENGTH_MAX });
-  readonly #routes: ServedRoute[] = [];
+  readonly #routes: ServedRoute[];
+  /** The router compiles code for each route, so it is built for the first path that has parameters. */
+  #router: Router.Instance<Router.HTTPVersion.V1> | undefined;
   readonly #log: Logger;
   readonly #backend: ApiBackend;
   readonly #headers: Readonly<Record<string, string>>;
@@ -167,10 +168,7 @@ export class ApiServer {
       ...classicRoutes(backend.classic),
     ].map((route) => this.#gateway.swarmRoute(route));
     const fallbacks = routesWithoutEngine().map((route) => this.#gateway.containerRoute(route));
-    for (const route of [...ownRoutes, ...fallbacks]) {
-      this.#routes.push(route);
-      this.#router.on(route.method, route.path, () => undefined, route);
-    }
+    this.#routes = [...ownRoutes, ...fallbacks];
     this.#server = this.#createServer(containers === undefined ? REQUEST_TIMEOUT_MS : 0);
   }
 
@@ -363,6 +361,12 @@ export class ApiServer {
 
   #find(method: string, path: string): FoundRoute {
     const { route: inner, version } = splitVersion(path);
+    const exact = this.#routes.find((route) => route.path === inner && route.method === method);
+    if (exact && !/[:*]/.test(inner)) return { route: exact, path: inner, version, params: {} };
+    if (this.#router === undefined) {
+      this.#router = Router({ maxParamLength: PARAM_LENGTH_MAX });
+      for (const route of this.#routes) this.#router.on(route.method, route.path, () => {}, route);
+    }
     const found = this.#router.find(method as Router.HTTPMethod, inner);
     if (found !== null) return { route: found.store, path: inner, version, params: found.params };
     if (attempt(() => decodeURIComponent(inner)) === undefined)

@@ -4,7 +4,7 @@ import type { Stats } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Script } from 'node:vm';
 import { attempt } from '../attempt.js';
-import { isMemoryTight } from './memory-settings.js';
+import { isMemoryTight, setV8Flags } from './memory-settings.js';
 
 // `import` would evaluate every lazy export of these modules, and so load a dozen others.
 const load = createRequire(import.meta.url);
@@ -25,9 +25,25 @@ const GROWTH_MIN = 1.05;
 const HEADER_BYTES = 5;
 
 /** Runs `NAME.cjs` for its launcher `NAME.js`. A cache that is missing, stale, damaged or foreign only costs time. */
-export function runBundle(launcherUrl: string): void {
+export function runBundle(launcherUrl: string, require = createRequire(launcherUrl)): void {
   const script = compile(fileURLToPath(launcherUrl).replace(/\.js$/, ''));
-  script.runInThisContext()(createRequire(launcherUrl), launcherUrl);
+  script.runInThisContext()(require, launcherUrl);
+}
+
+/** Runs a process or thread of a node, which loads Node's modules under V8's default flags. */
+export function runTunedBundle(launcherUrl: string): void {
+  const modules = new Map<string, unknown>();
+  const require = (name: string) => {
+    if (modules.has(name)) return modules.get(name);
+    setV8Flags('default');
+    try {
+      return modules.set(name, load(name)).get(name);
+    } finally {
+      setV8Flags('tuned');
+    }
+  };
+  setV8Flags('tuned');
+  runBundle(launcherUrl, Object.assign(require, load));
 }
 
 /** Returns before the program runs, so that the first collection frees the bytes of both files. */

@@ -17,23 +17,54 @@ export const COMPILER_FLAGS = process.versions.v8.startsWith('11.3.')
  */
 export const MEMORY_FLAGS = ['--max-semi-space-size=4', ...COMPILER_FLAGS] as const;
 
+let limitBytes: number | undefined;
+
+function readLimitBytes(): number {
+  limitBytes ??= process.constrainedMemory() || Number.POSITIVE_INFINITY;
+  return limitBytes;
+}
+
 /** Under such a limit of its cgroup, a peak of 15 MB evicts the pages of Node's code, and the node stalls. */
-export const isMemoryTight = (): boolean =>
-  (process.constrainedMemory() || Number.POSITIVE_INFINITY) < 192 * 2 ** 20;
+export const isMemoryTight = (): boolean => readLimitBytes() < 192 * 2 ** 20;
+
+const setFlags = (...flags: string[]) =>
+  process.getBuiltinModule('node:v8').setFlagsFromString(flags.join(' '));
+
+/**
+ * V8 accepts the compiled code that Node has for its own modules only under the default flags. So these apply while such
+ * a module loads, and from the creation of a thread until its launcher runs (ADR 25).
+ */
+export function setV8Flags(kind: 'tuned' | 'default'): void {
+  // The main thread's heap has its size by now, and other threads have their `resourceLimits`.
+  setFlags('--max-semi-space-size=0');
+  // With this factor the young generation keeps its first size.
+  if (isMemoryTight()) setFlags('--semi-space-growth-factor=1', ...COMPILER_FLAGS);
+  else if (kind === 'tuned') setFlags(...COMPILER_FLAGS);
+  else if (COMPILER_FLAGS.length > 0) setFlags('--interrupt-budget=67584');
+}
 
 /** A start is over after this time, and has usually written its code caches. */
 const START_MS = 10_000;
+/** Compaction frees 3 MiB for 0.2 s and a copy of the heap. That pays with little memory, and pauses a large heap too long. */
+const COMPACT_BELOW_BYTES = { memory: 600 * 2 ** 20, heap: 48 * 2 ** 20 };
 
 /**
- * After the start, gives back about 20 MB that are no longer used. V8 shrinks its young
- * generation only in a collection, which an idle process has minutes later. glibc keeps freed blocks between used ones.
+ * After the start, gives back about 20 MB that are no longer used. V8 shrinks its heap only in a collection, which an
+ * idle process has minutes later. glibc keeps freed blocks between used ones.
  */
 export function finishStart(): void {
   const release = async () => {
-    const { setFlagsFromString } = await import('node:v8');
-    setFlagsFromString('--expose-gc');
-    const collect = (await import('node:vm')).runInNewContext('gc');
-    setFlagsFromString('--no-expose-gc');
+    const memoryBytes = Math.min(readLimitBytes(), process.getBuiltinModule('node:os').totalmem());
+    setFlags('--expose-gc');
+    const collect = process.getBuiltinModule('node:vm').runInNewContext('gc');
+    const { memory, heap } = COMPACT_BELOW_BYTES;
+    if (!isMemoryTight() && memoryBytes < memory && process.memoryUsage().heapUsed < heap) {
+      setFlags('--optimize-for-size', '--compact-on-every-full-gc');
+      collect();
+    }
+    setFlags('--no-expose-gc', '--no-optimize-for-size', '--no-compact-on-every-full-gc');
+    // `--optimize-for-size` has set another flag, with which the next start would refuse a code cache.
+    setV8Flags('tuned');
     collect({ type: isMemoryTight() ? 'major' : 'minor' });
     const { default: koffi } = await import('koffi');
     koffi.load(null).func('malloc_trim', 'int', ['size_t'])(0);

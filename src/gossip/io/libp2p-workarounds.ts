@@ -40,16 +40,19 @@ export const NO_LOGS: ComponentLogger = { forComponent: () => NO_LOG };
 
 /**
  * libp2p locks, decodes and encodes the peer's entry for each dial and stream. Nothing reads those entries: the members'
- * addresses come from SWIM, and all members speak the same protocols.
+ * addresses come from SWIM, and all members speak the same protocols. Sorting the node's own addresses would load ICU.
  */
 export function disablePeerStore({ peerStore }: Libp2p): void {
-  peerStore.merge = peerStore.get = async (id) => ({
-    id,
-    addresses: [],
-    protocols: [],
-    metadata: new Map(),
-    tags: new Map(),
-  });
+  peerStore.merge =
+    peerStore.patch =
+    peerStore.get =
+      async (id) => ({
+        id,
+        addresses: [],
+        protocols: [],
+        metadata: new Map(),
+        tags: new Map(),
+      });
 }
 
 const STREAM_ESTABLISHED = 3;

@@ -44,7 +44,7 @@ const [OWN_HOST, PEER_HOST] = ['192.0.2.1', '192.0.2.2'];
 /** The client is local, and its peer, the only backend of the VIP, is on another node. */
 function openNode(t: Test, hasPolicy: boolean) {
   const { programs, count } = loadCountedPrograms(t);
-  const { maps, features, fds } = programs;
+  const { maps, features } = programs;
   const rig = new FlowRig(t, 0, programs);
   rig.setBackends([PEER]);
   const { moved } = rig.connect(1000);
@@ -83,7 +83,8 @@ function openNode(t: Test, hasPolicy: boolean) {
   /** Returns the calls for a frame, which the programs must forward by themselves. */
   const pass = (program: ProgramName, counter: 'tx_frames' | 'rx_frames', frame: Buffer) => {
     const before = programs.counters()[counter];
-    const calls = count(() => runProgram(fds[program], frame));
+    const fd = programs.loadLate(program);
+    const calls = count(() => runProgram(fd, frame));
     strictEqual(programs.counters()[counter], before + 1, 'the frame is forwarded');
     return [calls.hashed, calls.indexed, calls.writes];
   };

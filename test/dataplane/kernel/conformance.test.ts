@@ -125,7 +125,7 @@ function openPaths(
     kernel(name: 'from_endpoint' | 'from_ethernet', frame: Buffer, context?: Buffer) {
       const before: Record<string, number> = programs.counters();
       try {
-        const result = runProgram(programs.fds[name], frame, context);
+        const result = runProgram(programs.loadLate(name), frame, context);
         const [counted = 'nothing'] =
           Object.entries(programs.counters()).find(([key, n]) => n !== before[key]) ?? [];
         return { ...result, counted };
@@ -504,11 +504,18 @@ t.test("a lane's frame is delivered only from its sender's node", { skip }, asyn
   t.match(programs.counters(), { rx_frames: 1, punts: 1 });
 });
 
+t.test('the verifier accepts the programs that are loaded late', { skip }, async (t) => {
+  const programs = new Programs();
+  t.teardown(() => programs.close());
+  for (const name of ['from_outside', 'from_firewall', 'from_ip'] as const)
+    t.ok(programs.loadLate(name) > 0, name);
+});
+
 t.test('a program without its tables drops with a reason', { skip }, async (t) => {
   const programs = new Programs();
   t.teardown(() => programs.close());
   const run = (name: keyof typeof BYTECODE) =>
-    t.equal(runProgram(programs.fds[name], frameOf(1, 2)).verdict, TC_ACT.SHOT, name);
+    t.equal(runProgram(programs.loadLate(name), frameOf(1, 2)).verdict, TC_ACT.SHOT, name);
   for (const name of ['from_endpoint', 'from_agent', 'from_balancer', 'from_device'] as const)
     run(name);
   programs.maps.settings.set(indexKey(0), encode('settings', { flags: CONSTANTS.SETTING_BYPASS }));

@@ -10,7 +10,7 @@ import {
   mapInfo,
   programId,
 } from '../../../src/dataplane/kernel/io/bpf.js';
-import { Programs } from '../../../src/dataplane/kernel/io/programs.js';
+import { type ProgramName, Programs } from '../../../src/dataplane/kernel/io/programs.js';
 import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.js';
 import {
   CONSTANTS,
@@ -150,6 +150,22 @@ t.test('maps of another size are adopted as they are', { skip: skipWithoutBpf() 
   }
 });
 
+t.test(
+  'a program that was loaded late goes to a successor',
+  { skip: skipWithoutBpf() },
+  async (t) => {
+    const earlier = new Programs(undefined, {}, BYTECODE, KERNEL_FLOWS.min);
+    let loads = 0;
+    earlier.onLoaded = () => loads++;
+    const ids = [1, 2].map(() => earlier.filter('from_firewall', 'lo').programId);
+    const next = new Programs(programId(earlier.fds.from_device), earlier.loaded);
+    t.equal(loads, 1);
+    t.strictSame(ids, [ids[0], next.filter('from_firewall', 'lo').programId]);
+    t.equal(ids[0], ids[1]);
+    for (const programs of [earlier, next]) programs.close();
+  },
+);
+
 t.test('the maps follow the memory, and a large host has them whole', async (t) => {
   const flowsOf = (mib: number) => chooseKernelFlows(mib * 2 ** 20);
   t.strictSame([128, 256, 480, 1900, 16_000, 1e6].map(flowsOf), [
@@ -217,11 +233,12 @@ t.test(
     const programs = new Programs();
     t.teardown(() => programs.close());
     let followed = 0;
-    for (const fd of Object.values(programs.fds))
+    const names = Object.keys(BYTECODE).filter((name) => name !== 'from_lane') as ProgramName[];
+    for (const fd of names.map((name) => programs.loadLate(name)))
       followed += Number(
         /verified_insns:\s(\d+)/.exec(readFileSync(`/proc/self/fdinfo/${fd}`, 'utf8'))?.[1],
       );
-    // Each start of a data process pays 2 µs for each, and Linux 6.18 follows 166,000.
+    // A start with published ports pays 2 µs for each, and Linux 6.18 follows 166,000.
     t.ok(followed < 250_000, `${followed} instructions`);
   },
 );

@@ -39,7 +39,8 @@ import {
 import { GRO_OWNER, keepGroDevice } from './gro-device.js';
 import { LANES_OWNER, LaneLinks } from './lane-links.js';
 import { BpfPolicyMaps } from './policy-maps.js';
-import { type Inherited, type Started, type StartOptions, start } from './start.js';
+import type { Programs } from './programs.js';
+import { type Started, type StartOptions, start } from './start.js';
 import { Underlays } from './underlays.js';
 import { type VethRequest, Veths } from './veths.js';
 
@@ -173,9 +174,9 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     return new KernelPath(await start(options), options, createServices);
   }
 
-  /** Returns the programs' descriptors for a successor: see `Programs.loaded`. */
-  get programFds(): Inherited {
-    return this.#started.programs.loaded;
+  /** Returns the programs' descriptors for a successor. */
+  get programs(): Pick<Programs, 'loaded' | 'onLoaded'> {
+    return this.#started.programs;
   }
 
   get hasFailed(): boolean {

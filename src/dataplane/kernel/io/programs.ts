@@ -36,6 +36,10 @@ import {
 } from './bpf.js';
 
 export type ProgramName = keyof typeof BYTECODE;
+type Bytecode = Readonly<Record<ProgramName, Compiled<MapName>>>;
+
+/** Only a node with lanes, published ports or an underlay without Ethernet pays the verifier for these. */
+const LATE: readonly ProgramName[] = ['from_lane', 'from_outside', 'from_firewall', 'from_ip'];
 
 /**
  * Loads the programs, and creates or adopts their maps. Nothing is pinned: all maps are bound to `from_device`, so the
@@ -43,11 +47,16 @@ export type ProgramName = keyof typeof BYTECODE;
  */
 export class Programs {
   readonly maps = {} as Record<MapName, BpfMap>;
+  /** The programs of `LATE` are missing until `loadLate`. */
   readonly fds = {} as Record<ProgramName, number>;
   /** The same descriptors for another process, by names that include the version of the code. */
   readonly loaded: Record<string, number> = {};
   /** The `SETTING_DECAP_…` flags that this kernel supports. */
   readonly features: number;
+  /** Called when `loaded` has grown. */
+  onLoaded: () => void = () => {};
+  readonly #bytecode: Bytecode;
+  readonly #keyOf: (name: ProgramName) => string;
   readonly #open: number[] = [];
   readonly #baseline: { readonly counters: KernelCounters; readonly drops: KernelDrops };
 
@@ -60,25 +69,23 @@ export class Programs {
   constructor(
     predecessor?: number,
     loaded: Readonly<Record<string, number>> = {},
-    bytecode: Readonly<Record<ProgramName, Compiled<MapName>>> = BYTECODE,
+    bytecode: Bytecode = BYTECODE,
     flowsMax: number = KERNEL_FLOWS.usual,
   ) {
+    this.#bytecode = bytecode;
+    const hash = createHash('sha256')
+      .update(JSON.stringify([bytecode, MAPS]))
+      .digest('hex');
+    this.#keyOf = (name) => `program ${name} ${hash.slice(0, 16)}`;
     try {
       this.#openMaps(predecessor, flowsMax);
       this.#deleteBypassed();
-      const hash = createHash('sha256')
-        .update(JSON.stringify([bytecode, MAPS]))
-        .digest('hex');
-      const keyOf = (name: ProgramName) => `program ${name} ${hash.slice(0, 16)}`;
-      const device = loaded[keyOf('from_device')];
+      const device = loaded[this.#keyOf('from_device')];
       const isReused = device !== undefined && programId(device) === predecessor;
       for (const name of Object.keys(bytecode) as ProgramName[]) {
-        if (name === 'from_lane') continue;
-        const fd = isReused ? loaded[keyOf(name)] : undefined;
-        this.fds[name] = this.#own(
-          fd === undefined ? this.#load(name, bytecode[name]) : duplicate(fd),
-        );
-        this.loaded[keyOf(name)] = this.fds[name];
+        const fd = isReused ? loaded[this.#keyOf(name)] : undefined;
+        if (fd !== undefined) this.#add(name, duplicate(fd));
+        else if (!LATE.includes(name)) this.loadLate(name);
       }
       for (const map of Object.values(this.maps)) bindMap(this.fds.from_device, map.fd);
       this.features = this.#probe();
@@ -104,15 +111,17 @@ export class Programs {
     return mapInfo(this.maps.flows.fd).entriesMax;
   }
 
-  /** Loads the program that only a node with lanes needs. */
-  loadLate(name: 'from_lane'): number {
-    this.fds[name] ??= this.#own(this.#load(name, BYTECODE[name]));
+  /** Returns the descriptor of any program, which it loads if need be. */
+  loadLate(name: ProgramName): number {
+    if (name in this.fds) return this.fds[name];
+    const code = linkProgram(this.#bytecode[name], this.maps);
+    this.#add(name, loadProgram(name, name === 'select_socket' ? 'socket-lookup' : 'tc', code));
     return this.fds[name];
   }
 
   /** Returns the item that keeps a program at the ingress of a link. */
   filter(name: ProgramName, link: string, rank = 0): Extract<HostItem, { kind: 'filter' }> {
-    const programFd = this.fds[name];
+    const programFd = this.loadLate(name);
     return { kind: 'filter', link, rank, programFd, programId: programId(programFd) };
   }
 
@@ -174,9 +183,9 @@ export class Programs {
       if ((decode('endpoint', value).flags & CONSTANTS.IS_LOCAL) === 0) endpoints.delete(key);
   }
 
-  #load(name: ProgramName, compiled: Compiled<MapName>): number {
-    const code = linkProgram(compiled, this.maps);
-    return loadProgram(name, name === 'select_socket' ? 'socket-lookup' : 'tc', code);
+  #add(name: ProgramName, fd: number): void {
+    this.fds[name] = this.loaded[this.#keyOf(name)] = this.#own(fd);
+    this.onLoaded();
   }
 
   #probe(): number {

@@ -547,20 +547,21 @@ t.test(
   { skip },
   async (t) => {
     const rig = new FlowRig(t);
-    const { maps, fds } = rig.programs;
+    const { maps } = rig.programs;
+    const fromOutside = rig.programs.loadLate('from_outside');
     maps.flow_setup.set(indexKey(0), encode('flow_setup', { entry: 1, is_current: 1 }));
     maps.frontends.set(encode('frontend', { port: 80, protocol: 6 }), encode('service_id', {}));
     maps.locals.set(encode('address', { words: [0, 0, 0xffff, 0x0a00_013c] }), PRESENT);
     const synOf = (port: number, to = 60) =>
       frameOf({ from: 50, to, ports: [port, 80], flags: SYN }).fill(0, 0, 6);
-    runProgram(fds.from_outside, synOf(1));
+    runProgram(fromOutside, synOf(1));
     t.same(maps.new_flows.entries(), [], 'nothing at a link that has joined a bond');
     maps.external_devs.set(indexKey(1), encode('external_dev', { mtu: 1500 }));
-    runProgram(fds.from_outside, synOf(1, 61));
+    runProgram(fromOutside, synOf(1, 61));
     t.same(maps.new_flows.entries(), [], 'nothing for a packet that the host only routes');
     const frames = Array.from({ length: 3 * CONSTANTS.HALF_OPEN_MAX }, (_, port) => synOf(port));
     const startMs = rig.nowMs;
-    for (const frame of frames) same(runProgram(fds.from_outside, frame), { verdict: -1, frame });
+    for (const frame of frames) same(runProgram(fromOutside, frame), { verdict: -1, frame });
     // The programs' clock lags by a tick.
     const seconds = 1 + Math.ceil((rig.nowMs - startMs + 10) / 1000);
     const shares = maps.new_flows.entries().length / CONSTANTS.HALF_OPEN_MAX;
