@@ -55,6 +55,9 @@ async function openUpstream(t: Test, name: string, has: (container: string) => b
       ? { Id: `${name}${++execs}` }
       : (ENGINE_ANSWERS.find(([pattern]) => pattern.test(path))?.[1] ?? {});
     const isMissing = container !== undefined && !has(container);
+    // Every path in a container is a folder: the highest bit of Go's `FileMode`.
+    if (request.method === 'HEAD')
+      response.setHeader('X-Docker-Container-Path-Stat', btoa(JSON.stringify({ mode: 2 ** 31 })));
     response.writeHead(isMissing ? 404 : 200, { 'Content-Type': 'application/json' });
     response.end(JSON.stringify(isMissing ? { message: 'No such container' } : answer));
   });

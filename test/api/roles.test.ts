@@ -145,7 +145,7 @@ t.test('what the table does not list is for admins', async (t) => {
       ...['stop', 'kill', 'restart', 'update', 'rename'].map(
         (one) => `POST /containers/${own}/${one}`,
       ),
-      ...[`HEAD /containers/${own}/archive`, `HEAD /containers/${own}/json`],
+      `HEAD /containers/${own}/json`,
       ...[`PUT /containers/${own}/archive`, `DELETE /containers/${own}`, 'POST /containers/create'],
       ...['GET /images/get', 'GET /images/web/get', 'GET /images/web/history', 'GET /system/df'],
       ...['POST /build', 'POST /commit', 'POST /volumes/create', 'POST /networks/shop_one/connect'],
@@ -310,10 +310,16 @@ t.test('a spec with hidden values is never written back', async (t) => {
 });
 
 t.test("a deployer's `docker cp` says that it needs an admin", async (t) => {
-  const { socketOf } = await openRoles(t);
+  const { socketOf, ask, engine } = await openRoles(t);
   const file = join(temporaryFolder(t), 'file');
   writeFileSync(file, 'text');
   const container = containerOf('shop', 1);
+  await ask('deployer', `HEAD /containers/${taskId('shoptask1')}/archive?path=a`);
+  t.strictSame(
+    engine.asked,
+    [`HEAD /containers/${container}/archive?path=a`],
+    'the judged container',
+  );
   for (const paths of [
     [file, `${container}:/tmp/`],
     [file, `${container}:/tmp/file`],

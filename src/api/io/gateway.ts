@@ -124,7 +124,7 @@ export class Gateway {
       ...route,
       handle: async (call) => {
         const isAdmin = call.caller.role === 'admin';
-        if (!isAdmin && call.rule.owns === 'container') return this.#createDeployerExec(call);
+        if (!isAdmin && call.rule.owns === 'container') return this.#serveDeployer(route, call);
         const reply =
           (await this.#restartTask(route, call)) ??
           (await this.#serveHostTask(route, call)) ??
@@ -150,21 +150,34 @@ export class Gateway {
     return json(hideValues(answer.json), answer.status);
   }
 
-  /** The admission has replaced the container by its task, so no name is looked up again. */
-  async #createDeployerExec(call: Call): Promise<Reply> {
-    const body = readDeployerExec(call.caller, await call.body());
+  /** Creates a command, or looks up a path. The admission has replaced the container by its task, so no name is looked up again. */
+  async #serveDeployer({ method }: ServedRoute, call: Call): Promise<Reply> {
+    const isLookup = method === 'HEAD';
+    const body = isLookup ? undefined : readDeployerExec(call.caller, await call.body());
     const task = this.#backend.manager?.task(call.param('id'));
     const id = task?.status.container?.id;
     if (task?.nodeId === undefined || !id) throw conflict(`task ${call.param('id')} does not run`);
     const nodeId = task.nodeId === this.#backend.swarm().nodeId ? undefined : task.nodeId;
     const place = { nodeId, taskId: task.id };
     const onHost = nodeId === undefined ? await this.#host?.find(id) : undefined;
-    if (this.#host && onHost)
+    if (this.#host && onHost && body)
       return json(this.#remember(place, this.#host.execs.create(onHost, body)), 201);
-    const path = `/v${call.version}/containers/${encodeURIComponent(id)}/exec`;
+    const path = `/v${call.version}/containers/${encodeURIComponent(id)}`;
     const upstream = nodeId === undefined ? this.#engine : this.#containers?.node(nodeId);
     if (upstream === undefined) throw withoutEngine(path);
-    const answer = await requestJson(upstream, { method: 'POST', path, json: body });
+    if (isLookup)
+      return {
+        kind: 'raw',
+        serve(request, response) {
+          request.url = `${path}/archive?${call.query}`;
+          return forward(upstream, request, response);
+        },
+      };
+    const answer = await requestJson(upstream, {
+      method: 'POST',
+      path: `${path}/exec`,
+      json: body,
+    });
     return json(this.#remember(place, answer.json), answer.status);
   }
 

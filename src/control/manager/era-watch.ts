@@ -5,9 +5,15 @@ import { parseCaReply, peerIdOf, readPeerCertificate } from '../identity/index.j
 import { ask, connectTls } from '../transport/connect.js';
 import type { ControlAddress } from '../wire/model.js';
 import { ALPN_CA } from '../wire/protocol.js';
-import type { Manager } from './manager.js';
+import type { ManagerGroup } from './manager-group.js';
 
 const ANSWER_MS_MAX = 2_000;
+
+interface OwnManager {
+  readonly group: ManagerGroup;
+  readonly isCutOff: boolean;
+  fresh(): Promise<number | undefined>;
+}
 
 /** A running manager of this swarm with another era: it belongs to another raft group. */
 export interface Rival {
@@ -27,12 +33,12 @@ export interface Rival {
 export class EraWatch {
   /** The rival that has proven that it supersedes this manager's group. */
   successor: Rival | undefined;
-  readonly #manager: Manager;
+  readonly #manager: OwnManager;
   #rivals = new Map<NodeId, Rival>();
   #cursor = 0;
   #isAsking = false;
 
-  constructor(manager: Manager) {
+  constructor(manager: OwnManager) {
     this.#manager = manager;
   }
 
