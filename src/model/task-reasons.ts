@@ -139,6 +139,7 @@ export const CAUSES = {
   },
   outOfMemory: { text: 'out of memory', foreign: /out of memory/i },
   engineStopped: { text: 'the container was stopped through its engine' },
+  engineRestarted: { text: 'the container ended in a restart of its engine' },
   supervisorKilled: { text: 'the task supervisor was killed' },
   commandNotFound: { foreign: /executable file not found/i, shown: 'the command was not found' },
   noCommand: { foreign: /no command specified/i, shown: 'no command specified' },

@@ -17,7 +17,7 @@ t.test(
     const lab = await TestLab.up(t, { nodes: 1 }, () => ['--engine-socket', engine.socket]);
     const list = async () =>
       ((await lab.call('node1', 'GET', '/shoal/v1/problems')) as ProblemList).problems;
-    const flags = '-d --name web --limit-memory 20M --restart-delay 1s'.split(' ');
+    const flags = '-d --name web --limit-memory 20M --restart-delay 1s --restart-condition on-failure'.split(' ');
     await lab.shoal('node1', 'service', 'create', ...flags, TEST_IMAGE, 'sh', '-c', SCRIPT);
 
     const killed = await until('the kill is named', WAIT_MS, async () =>
@@ -31,7 +31,7 @@ t.test(
       const { stdout } = await lab.shoal('node1', 'service', 'ps', '--no-trunc', 'web');
       return /Running +Running.*\n.*Shutdown/.test(stdout) && stdout;
     });
-    t.match(tasks, /Complete.*stopped through its engine/);
+    t.match(tasks, /Failed.*ended in a restart of its engine/);
     t.strictSame(
       (await list()).filter(({ summary }) => /exiting with 0/.test(summary)),
       [],

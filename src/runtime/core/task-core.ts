@@ -346,7 +346,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     }
   }
 
-  /** The runtime does not list the task. */
+  /** The runtime does not list the task. If it was pruned from an engine, its secrets are left, so it counts as partial. */
   #onAbsent(entry: TaskEntry, nowMs: number): void {
     switch (entry.presence) {
       case 'unknown':
@@ -363,10 +363,12 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         if (entry.pending?.kind === 'start') return;
         entry.userRestart = undefined;
         this.#transitions.onEnded(entry, undefined, 'the task disappeared from its runtime', nowMs);
-        entry.presence = 'absent';
+        entry.presence = 'partial';
+        return;
+      case 'absent':
         return;
       default:
-        if (entry.pending === undefined) entry.presence = 'absent';
+        if (entry.pending === undefined) entry.presence = 'partial';
     }
   }
 

@@ -913,3 +913,22 @@ t.test('a watched task', async (t) => {
     t.equal(adopt({ state: 'running', serving }).length, 1);
   });
 });
+
+t.test('the files of a task that was pruned from its runtime are removed too', async (t) => {
+  for (const hasEnded of [false, true]) {
+    const node = runningTask();
+    if (hasEnded)
+      node
+        .step({ kind: 'exited', id: ID, exitCode: 1 })
+        .step({ kind: 'acknowledged', ids: [ID] })
+        .answer('release', DONE);
+    node.step({ kind: 'found', runtime: 'host', tasks: [] });
+    t.equal(node.actions.at(-1)?.kind, 'remove');
+  }
+});
+
+t.test('a task that exits with 0 in a restart of its engine has failed', async (t) => {
+  const error = 'the container ended in a restart of its engine';
+  const node = runningTask().step({ kind: 'exited', id: ID, exitCode: 0, error });
+  t.same(node.takeReports(), [`failed: started (${error})`]);
+});

@@ -8,7 +8,7 @@ import { splitPair } from '../../../base/split-pair.js';
 import { listTcpPorts } from '../../../model/container-ports.js';
 import type { Health } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
-import type { StopOrder } from '../../../model/task-process.js';
+import type { StopOrder, TaskExit } from '../../../model/task-process.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import type {
   KnownTask,
@@ -36,6 +36,7 @@ import {
   containerUsesHostNetwork,
   engineInfoJson,
   engineVersionJson,
+  hasEndedWithSandbox,
   healthOf,
   healthOutputOf,
   type Inspected,
@@ -254,6 +255,9 @@ export class EngineRuntime implements Runtime {
         const inspected = await this.#inspect(containerId).catch(ignoreMissing);
         if (inspected === undefined) return [];
         const state = stateOf(inspected);
+        const before = this.#reported.get(id);
+        const hasJustEnded = state === 'exited' && before?.hasExited === false;
+        const exit = hasJustEnded && (await this.#readExit(id, inspected, before));
         // The caller learns this state from the list; events report later changes only.
         if (state !== 'prepared') {
           this.#reportOf(id, inspected, state === 'exited').health = healthOf(inspected);
@@ -264,7 +268,7 @@ export class EngineRuntime implements Runtime {
         // Without its sandbox's process the container cannot start.
         if (state === 'prepared' && found === undefined && !containerUsesHostNetwork(inspected))
           return [orphanTask(id, containerId)];
-        const task = knownTask(inspected, id, found?.netns);
+        const task = { ...knownTask(inspected, id, found?.netns), ...exit };
         return [found === undefined && state === 'exited' ? { ...task, isReleased: true } : task];
       });
       // Sandboxes whose task container was never created: the caller must know them to remove them.
@@ -558,12 +562,21 @@ export class EngineRuntime implements Runtime {
       this.#emit({ kind: 'health', id, health, output: healthOutputOf(inspected) });
     }
     if (state === 'exited' && !reported.hasExited) {
+      const exit = await this.#readExit(id, inspected, reported);
       reported.hasExited = true;
-      const { isStopping, signalledAtMs = -Infinity } = reported;
-      const isStopped = !isStopping && performance.now() - signalledAtMs < SIGNAL_MEMORY_MS;
-      const cause = isStopped && { error: writeReason('engineStopped') };
-      this.#emit({ kind: 'exited', id, ...cause, ...readContainerExit(inspected) });
+      this.#emit({ kind: 'exited', id, ...exit });
     }
+  }
+
+  /** A sandbox never ends by itself, so one that has ended with its task shows that the engine has stopped both. */
+  async #readExit(id: TaskId, inspected: Inspected, reported: Reported): Promise<TaskExit> {
+    const exit = readContainerExit(inspected);
+    if (reported.isStopping) return exit;
+    const sandbox = await this.#inspect(sandboxName(id)).catch(ignoreMissing);
+    if (sandbox !== undefined && hasEndedWithSandbox(inspected, sandbox))
+      return { error: writeReason('engineRestarted'), ...exit };
+    const isStopped = performance.now() - (reported.signalledAtMs ?? -Infinity) < SIGNAL_MEMORY_MS;
+    return isStopped ? { error: writeReason('engineStopped'), ...exit } : exit;
   }
 
   /** @returns The report on the run that `inspected` shows, created if the run is new. */

@@ -107,6 +107,13 @@ export function readContainerExit({ State: state }: Inspected): TaskExit {
   };
 }
 
+/** An engine signals all containers at once, and kills a sandbox 10 s later. */
+const SANDBOX_STOP_MS_MAX = 15_000;
+
+export const hasEndedWithSandbox = (task: Inspected, sandbox: Inspected): boolean =>
+  stateOf(sandbox) === 'exited' &&
+  Date.parse(sandbox.State.FinishedAt) - Date.parse(task.State.FinishedAt) < SANDBOX_STOP_MS_MAX;
+
 export function knownTask(inspected: Inspected, id: TaskId, netns: string | undefined): KnownTask {
   const { State: state, Config: config } = inspected;
   const kind = stateOf(inspected);

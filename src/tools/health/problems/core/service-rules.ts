@@ -72,12 +72,13 @@ function failuresOf(service: ServiceFacts, slot: Slot): TaskObject[] {
   return end < 0 ? ended : ended.slice(0, end);
 }
 
+const ENGINE_CAUSES = ['engineStopped', 'engineRestarted'];
 const gapOf = ({ spec }: TaskObject) => SERIES_GAP_MS + firstDelayMs(spec.restart);
 
 function isCrashing({ atMs }: RuleContext, service: ServiceFacts, slot: Slot): boolean {
   // An engine that restarts stops its containers, and may refuse their first successors. No program has failed then.
   const [last, before] = failuresOf(service, slot).filter(
-    ({ status }) => !findCauses(status.error).includes('engineStopped'),
+    ({ status }) => !findCauses(status.error).some((cause) => ENGINE_CAUSES.includes(cause)),
   );
   if (last === undefined || before === undefined || endOf(last) - endOf(before) > gapOf(last))
     return false;

@@ -46,7 +46,7 @@ const ADVICE: readonly (readonly [readonly CauseCode[], Advice])[] = [
       "the device's CDI file has hooks, so the engine must read it too: use Docker 28.2 or later, or enable the feature cdi in Docker 25 or later",
   ],
   [
-    ['engineStopped'],
+    ['engineStopped', 'engineRestarted'],
     () => "unless somebody has stopped it or restarted the engine, read the engine's log",
   ],
   [['outOfMemory'], (_, task, service) => adviseOnMemory(service, task)],
