@@ -17,7 +17,10 @@ t.test(
     const lab = await TestLab.up(t, { nodes: 1 }, () => ['--engine-socket', engine.socket]);
     const list = async () =>
       ((await lab.call('node1', 'GET', '/shoal/v1/problems')) as ProblemList).problems;
-    const flags = '-d --name web --limit-memory 20M --restart-delay 1s --restart-condition on-failure'.split(' ');
+    const flags =
+      '-d --name web --limit-memory 20M --restart-delay 1s --restart-condition on-failure'.split(
+        ' ',
+      );
     await lab.shoal('node1', 'service', 'create', ...flags, TEST_IMAGE, 'sh', '-c', SCRIPT);
 
     const killed = await until('the kill is named', WAIT_MS, async () =>

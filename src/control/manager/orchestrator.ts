@@ -91,6 +91,7 @@ export class LeaderOrchestrator {
         newTaskId: () => newId<TaskId>(),
         prng: new Prng(randomInt(SEEDS)),
         wallMs: () => this.#group.nowMs(),
+        recoveredAtMs: this.#group.member.era,
       },
       this.#view,
       clock(),

@@ -256,7 +256,12 @@ export class TaskTransitions {
     entry.exitCode = exitCode;
     if (isEnded(entry)) this.#out.unwire(entry);
     else if (shouldStop(entry)) this.finish(entry, 'shutdown', nowMs);
-    else if (exitCode === 0 && hasRun && !entry.isUnhealthy && !readReason('engineRestarted', error))
+    else if (
+      exitCode === 0 &&
+      hasRun &&
+      !entry.isUnhealthy &&
+      !readReason('engineRestarted', error)
+    )
       this.finish(entry, 'complete', nowMs, readReason('engineStopped', error) && error);
     else {
       const reason = entry.unreadyError ?? exitMessage(exitCode, entry.isUnhealthy, error);

@@ -273,20 +273,20 @@ export const OPERATIONS = {
   restore: {
     commands: (c) => {
       const others = MANAGERS.filter((host) => host !== c.via);
-      // They must stay stopped through a cut of the power, and return one at a time: two would elect a leader.
+      // They must stay stopped through a cut of the power.
       const stop = (host: Host) => ({ run: `ssh root@${host} systemctl disable --now shoal` });
-      const start = (host: Host) => [
-        { run: `ssh root@${host} systemctl enable --now shoal` },
+      const startBoth = others.map((host) => `ssh root@${host} systemctl enable --now shoal`);
+      const awaitWorker = (host: Host) =>
         waitUntil(
           `${admin(c)} node ls --format '{{.Hostname}}:{{.Status}}:{{.ManagerStatus}}' | grep -x ${host}:Ready:`,
-        ),
-      ];
+        );
       return [
         { run: `${admin(c)} snapshot save --force swarm.snapshot` },
         scale(c, admin(c), 'blog_web', 3),
         ...others.map(stop),
         { run: `${admin(c)} snapshot restore --force swarm.snapshot` },
-        ...others.flatMap(start),
+        { run: `${startBoth.join(' & ')}; wait $!` },
+        ...others.map(awaitWorker),
         waitUntil(hasField(c, 'service inspect blog_web', 'Spec.Mode.Replicated.Replicas', 2)),
         ...others.flatMap((host) => setRole(c, host, 'manager')),
       ];

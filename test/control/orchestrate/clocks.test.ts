@@ -89,3 +89,29 @@ for (const [name, scene, end] of [
 t.test('a new leader does not wait for times in the future', async (t) => {
   t.match(play({ skewMs: 3_600_000, electsAtMs: 1_500 }).at(-1), / completed new,new$/);
 });
+
+t.test('a due time before a recovery is not made up, because it may have run', async (t) => {
+  const HOUR_MS = 3_600_000;
+  const countRuns = (recoveredAfterMs: number | undefined) => {
+    const swarm = new VirtualSwarm(SUPPORTED_LEVEL);
+    swarm.nowMs = 100.5 * HOUR_MS;
+    const spec = {
+      name: 'backup',
+      labels: { 'shoal.schedule': '0 * * * *' },
+      mode: { kind: 'replicated-job', maxConcurrent: 1, totalCompletions: 1 },
+      task: { container: { image: 'host' } },
+    } as const;
+    swarm.apply({ kind: 'service_create', id, spec });
+    swarm.run(1_000);
+    swarm.nowMs += HOUR_MS;
+    swarm.elect(recoveredAfterMs === undefined ? 0 : swarm.nowMs + recoveredAfterMs);
+    swarm.run(1_000);
+    const madeUp = [...swarm.store.tasks()].length;
+    swarm.run(HOUR_MS);
+    return [madeUp, [...swarm.store.tasks()].length];
+  };
+  t.same(countRuns(undefined), [1, 1], 'after an outage; the next run waits for this one');
+  t.same(countRuns(0), [0, 1], 'after a recovery');
+  t.same(countRuns(-HOUR_MS), [1, 1], 'the recovery was before the due time');
+  t.same(countRuns(24 * HOUR_MS), [1, 1], 'its clock was ahead');
+});

@@ -14,6 +14,7 @@ export class VirtualSwarm {
   readonly store = new ClusterStore();
   nowMs = 1_000_000;
   #ids = 0;
+  #recoveredAtMs = 0;
   #core: Orchestrator | undefined;
 
   constructor(level: number) {
@@ -41,12 +42,17 @@ export class VirtualSwarm {
     assert.equal(this.apply({ kind: 'service_create', id, spec }), undefined);
   }
 
-  elect(): void {
+  elect(recoveredAtMs = 0): void {
+    this.#recoveredAtMs = recoveredAtMs;
     this.#core = undefined;
   }
 
   run(ms: number): void {
-    const config = { newTaskId: this.newTaskId, prng: new Prng(1) };
+    const config = {
+      newTaskId: this.newTaskId,
+      prng: new Prng(1),
+      recoveredAtMs: this.#recoveredAtMs,
+    };
     this.#core ??= new Orchestrator(config, this.store, this.nowMs);
     const endMs = this.nowMs + ms;
     for (let atMs = this.#core.nextDeadlineMs(); (atMs ?? endMs) < endMs; ) {

@@ -21,6 +21,8 @@ export interface DraftScope {
   readonly nowMs: number;
   /** Schedules follow this Unix time. Unlike `nowMs` it jumps when the host's clock is set. */
   readonly wallMs: number;
+  /** The Unix time of the swarm's last recovery or restore, which may have lost the record of earlier runs. */
+  readonly recoveredAtMs: number;
   readonly newTaskId: () => TaskId;
   readonly times: OwnTimes;
   /** When this leader first saw a task with a delayed start. */

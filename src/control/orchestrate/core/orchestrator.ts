@@ -58,6 +58,7 @@ export interface OrchestratorConfig {
   readonly prng: Prng;
   /** Returns the Unix time for schedules. The default is the time of the step. */
   readonly wallMs?: () => number;
+  readonly recoveredAtMs?: number;
 }
 
 /** A command group refused by the store. */
@@ -328,6 +329,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         view: this.#view,
         nowMs,
         wallMs: this.#config.wallMs?.() ?? nowMs,
+        recoveredAtMs: this.#config.recoveredAtMs ?? 0,
         newTaskId: this.#config.newTaskId,
         times: this.#times,
         firstSeenMs: (task) => this.#firstSeenMs.get(task.id) ?? nowMs,

@@ -87,7 +87,7 @@ function handleDueTime(draft: Draft, { handledMs, isRunning, ranSpans }: JobSche
   const overlap = readLabel('shoal.schedule.overlap', spec.labels);
   if (isRunning && overlap === 'wait') return;
   const calendar = readCalendar(spec.labels);
-  const { wallMs } = draft.scope;
+  const { wallMs, recoveredAtMs } = draft.scope;
   const dueMs = findLastDueMs(calendar, handledMs, wallMs);
   const nextMs = findNextDueMs(calendar, handledMs);
   if (dueMs === undefined) {
@@ -96,6 +96,8 @@ function handleDueTime(draft: Draft, { handledMs, isRunning, ranSpans }: JobSche
   }
   const isSkipped =
     (isRunning && overlap === 'skip') ||
+    // A recovery with a time in the future had a wrong clock.
+    (dueMs < recoveredAtMs && recoveredAtMs <= wallMs) ||
     wallMs - dueMs > readLabel('shoal.schedule.deadline', spec.labels);
   draft.push({
     kind: 'job_due',
