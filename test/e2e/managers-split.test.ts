@@ -25,7 +25,8 @@ t.test('former managers that start together follow the restored swarm', { skip }
   await untilDocker(lab, 'node1', 'node', 'promote', 'node2');
   t.notMatch(await untilDocker(lab, 'node2', 'config', 'ls'), / undone /);
 
-  // A worker cannot prove that it may replace the managers, so both sides report the split.
+  // A new node cannot prove that it may replace the managers, so both sides report the split.
+  await lab.dockerMust('node4', 'swarm', 'leave');
   await restore('node4');
   for (const [node, side] of [
     ['node4', 'without'],

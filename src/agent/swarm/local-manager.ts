@@ -230,7 +230,7 @@ export class LocalManager {
     const file = parseSnapshotFile(bytes);
     const own = identity?.clusterId === file.head.clusterId ? identity : undefined;
     const era = await storedEra(dataDir);
-    const used = own?.role === 'manager' ? own : await recoverIdentity(file, Date.now(), own);
+    const used = own ?? (await recoverIdentity(file, Date.now()));
     if (own === undefined) await this.forget();
     else await removeState(dataDir);
     this.#vault ??= await openVault(dataDir);

@@ -252,21 +252,20 @@ export async function settleRecovered(
 }
 
 /**
- * Issues an identity with the snapshot's CA, for a node outside the swarm, or for the worker `own`.
+ * Issues an identity with the snapshot's CA, for a node outside the swarm.
  * @throws SwarmError `SWARM_INVALID` if the snapshot has no cluster.
  */
 export async function recoverIdentity(
   { data }: SnapshotFile,
   nowMs: number,
-  own?: NodeIdentity,
 ): Promise<NodeIdentity> {
   const { state } = inspectSnapshot(data);
   const cluster = state.row('cluster', ONLY_ROW);
   const ca = parseCaState(state.row('secrets', ONLY_ROW)?.ca);
   if (cluster === undefined || ca === undefined)
     throw invalidRequest('the snapshot has no cluster');
-  return issueOwnIdentity(ca, own?.seed ?? randomBytes(32), {
-    nodeId: own?.nodeId ?? newId<NodeId>(),
+  return issueOwnIdentity(ca, randomBytes(32), {
+    nodeId: newId<NodeId>(),
     clusterId: cluster.id,
     atMs: nowMs,
     lifeMs: cluster.spec.nodeCertExpiryMs,
