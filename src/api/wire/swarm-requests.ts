@@ -93,14 +93,9 @@ function clusterSpecOf(body: z.output<typeof clusterSpec>, base: ClusterSpec): C
   };
 }
 
-const entryBody = z.object({
-  ListenAddr: text,
-  AdvertiseAddr: text,
-  DataPathAddr: text,
-  Availability: availability,
-});
+const entryBody = z.object({ ListenAddr: text, AdvertiseAddr: text, DataPathAddr: text });
 
-const entryOf = (entry: z.output<typeof entryBody>) => ({
+const entryOf = (entry: z.output<typeof initBody | typeof joinBody>) => ({
   listenAddress: entry.ListenAddr || DEFAULT_LISTEN_ADDRESS,
   advertiseAddress: entry.AdvertiseAddr,
   dataPathAddress: entry.DataPathAddr,
@@ -119,6 +114,7 @@ const initBody = entryBody.extend({
   SubnetSize: optionalCount.refine((size) => (size ?? 0) <= 128, 'expected a prefix length'),
   ForceNewCluster: flag,
   AutoLockManagers: flag,
+  Availability: availability,
   Spec: clusterSpec.nullish(),
 });
 
@@ -137,7 +133,11 @@ export function readInit(body: unknown): InitRequest {
   };
 }
 
-const joinBody = entryBody.extend({ RemoteAddrs: listOf(z.string(), 64), JoinToken: text });
+const joinBody = entryBody.extend({
+  RemoteAddrs: listOf(z.string(), 64),
+  JoinToken: text,
+  Availability: availability,
+});
 
 export function readJoin(body: unknown): JoinRequest {
   const join = read(joinBody, body);

@@ -7,7 +7,7 @@ const NS_PER_MS = 1_000_000;
 export function formatTimeMs(ms: number): string {
   // biome-ignore lint/style/noRestrictedGlobals: this date does not read the clock.
   const iso: string | null = new Date(Math.floor(ms)).toJSON();
-  return ms === 0 || iso === null ? TIME_ZERO : iso.replace(/\.?0{1,3}Z$/, 'Z');
+  return ms === 0 || iso === null ? TIME_ZERO : iso.replace(/^\+0?|\.?0{1,3}(?=Z)/g, '');
 }
 
 export const durationMsOf = (nanoseconds: number) => Math.round(nanoseconds / NS_PER_MS);

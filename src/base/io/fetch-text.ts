@@ -4,20 +4,21 @@ import { type RequestOptions, request as secureRequest } from 'node:https';
 export interface FetchedText {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
-  /** A body above the limit counts as empty. */
+  /** A body above the limit counts as empty, or is cut with `keepsStart`. */
   readonly text: string;
 }
 
 export interface FetchLimits {
   readonly timeoutMs: number;
   readonly bytesMax: number;
+  readonly keepsStart?: boolean;
 }
 
 /** Sends one request on a new connection, and follows no redirect. `fetch` can take neither a root nor a `Host`. */
 export function fetchText(
   url: string,
   options: RequestOptions,
-  { timeoutMs, bytesMax }: FetchLimits,
+  { timeoutMs, bytesMax, keepsStart }: FetchLimits,
   body?: string,
 ): Promise<FetchedText> {
   return new Promise((resolve, reject) => {
@@ -33,7 +34,8 @@ export function fetchText(
       response.on('data', (chunk: Buffer) => {
         bytes += chunk.length;
         if (bytes <= bytesMax) return void chunks.push(chunk);
-        resolve({ status, headers, text: '' });
+        const text = keepsStart ? Buffer.concat([...chunks, chunk], bytesMax).toString() : '';
+        resolve({ status, headers, text });
         request.destroy();
       });
     });

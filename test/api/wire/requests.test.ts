@@ -124,6 +124,7 @@ t.test('names the invalid field of a malformed body', async (t) => {
       () => readInit({ Spec: { CAConfig: { ExternalCAs: ['x'] } } }),
       /^invalid value of Spec\.CAConfig\.ExternalCAs\.0: expected object/,
     ],
+    [() => readInit({ Availability: 'lazy', SubnetSize: 200 }), /^invalid value of SubnetSize/],
     [() => readJoin({ RemoteAddrs: [] }), 'at least 1 RemoteAddr is required to join'],
     [() => readNodeSpec({ Role: 'king' }), 'invalid Role: "king"'],
     [() => readNodeSpec({}), 'invalid Role: ""'],

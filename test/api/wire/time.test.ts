@@ -16,6 +16,7 @@ t.test('formats times like Go', async (t) => {
     [Date.UTC(2026, 10, 20, 16, 1, 46, 170), '2026-11-20T16:01:46.17Z'],
     [Date.UTC(2026, 10, 20, 16, 1, 46), '2026-11-20T16:01:46Z'],
     [Date.UTC(2028, 1, 29, 23, 59, 59, 999), '2028-02-29T23:59:59.999Z'],
+    [Date.UTC(10_000, 0, 1), '10000-01-01T00:00:00Z'],
     [Number.NaN, '0001-01-01T00:00:00Z'],
   ];
   for (const [ms, text] of cases) t.equal(formatTimeMs(ms), text);

@@ -151,6 +151,7 @@ t.test('log options', async (t) => {
     { name: 'syslog' },
     { name: 'local', options: { colour: 'red' } },
     { name: 'json-file', options: { 'max-size': 'much' } },
+    { name: 'json-file', options: { 'max-size': '0.9' } },
     { name: 'json-file', options: { 'max-file': '0' } },
   ]) {
     t.throws(() => logOptionsOf(driver), JSON.stringify(driver));

@@ -6,7 +6,7 @@ import { PROXY_PORTS } from '../model/http-routes.js';
 
 /** asm-generic/fcntl.h has this value. */
 const O_PATH = 0o10000000;
-const LIMITS = { timeoutMs: 30_000, bytesMax: 65_536 };
+const LIMITS = { timeoutMs: 30_000, bytesMax: 65_536, keepsStart: true };
 const ERROR_CHARS_MAX = 300;
 
 export type LoadResult =

@@ -214,18 +214,15 @@ export class LocalImages {
   }
 }
 
-/**
- * With containerd's store, a pull skips the blob of each layer that is already unpacked, such as one from another node
- * (moby issue 49784, up to Docker 29.7). The image runs, but `save` leaves out all blobs of a manifest that lacks one.
- */
-
 const OCI = 'application/vnd.oci.image';
 /** The engine unpacks only manifests of its own platform. */
 const NO_PLATFORM = { os: 'unknown', architecture: 'unknown' };
 
 /**
- * Writes an archive (OCI Image Format, image-layout.md) of an index with one manifest for each blob of an image, and
- * without the blobs. An engine that has loaded the index saves it with each blob that it has.
+ * With containerd's store, a pull skips the blob of each layer that is already unpacked, such as one from another node
+ * (moby issue 49784, up to Docker 29.7). The image runs, but `save` leaves out all blobs of a manifest that lacks one.
+ * So this writes an archive (OCI Image Format, image-layout.md) of an index with one manifest for each blob of an
+ * image, and without the blobs. An engine that has loaded the index saves it with each blob that it has.
  */
 export async function* packBlobIndex(
   { config, layers }: Manifest,

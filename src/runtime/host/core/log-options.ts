@@ -40,7 +40,7 @@ export function logOptionsOf(driver: RuntimeTask['logDriver']): LogOptions {
   }
   const { 'max-size': size, 'max-file': files } = options;
   const fileBytesMax =
-    size === undefined || size === '-1' ? FILE_BYTES_DEFAULT : parseByteSize(size);
+    size === undefined || size === '-1' ? FILE_BYTES_DEFAULT : parseByteSize(size, Math.floor);
   if (fileBytesMax === undefined || fileBytesMax < 1 || fileBytesMax > LOG_FILE_BYTES_MAX) {
     throw rejected(`invalid value for max-size: ${size}`);
   }
