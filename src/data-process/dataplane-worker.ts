@@ -45,7 +45,6 @@ import type { VipOutliers } from '../dataplane/services/index.js';
 import { type SavedFlows, ServiceVtep } from '../dataplane/services/vtep/index.js';
 import type { PortOutcomes } from '../model/outcomes.js';
 
-/** The packet thread's `workerData`. */
 export interface DataplaneWorkerData {
   readonly driver: PacketIoKind | 'auto';
   readonly io: PacketIoConfig;
@@ -107,6 +106,8 @@ export type DataplaneCommand =
   | { readonly kind: 'paths'; readonly command: PathCommand }
   | { readonly kind: 'ask'; readonly question: keyof WorkerAnswers; readonly peer: string };
 
+type Handlers = { [Command in DataplaneCommand as Command['kind']]: (command: Command) => void };
+
 /** Maps each question to the type of its answer. Answers come in order, once all earlier commands are applied. */
 export interface WorkerAnswers {
   readonly barrier: undefined;
@@ -120,7 +121,6 @@ export interface WorkerAnswers {
   readonly stop: PacketState;
 }
 
-/** Packet thread to main thread. */
 export type DataplaneReport =
   | {
       readonly kind: 'ready';
@@ -175,78 +175,65 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   let io: PacketIo;
 
   let savedMs: number | undefined;
+  const handlers: Handlers = {
+    tables({ update, policy, keys }) {
+      programVteps(update, vteps);
+      paths.vtepKeys.apply(keys);
+      vtep.apply(update);
+      if (policy !== undefined) vtep.policy.apply(policy);
+      paths.handler.apply(update);
+    },
+    paths: ({ command }) => paths.command(command),
+    source({ source }) {
+      vteps.setSource(source);
+      paths.setSource(source);
+    },
+    keys: ({ keys }) => paths.vtepKeys.apply(keys),
+    nonces({ first, count }) {
+      lanes.allowNonces(first, count);
+      paths.cipher.allowNonces(first, count);
+    },
+    'add-port'({ index, evaluator, fd }) {
+      vtep.policy.setEvaluator(index, evaluator);
+      io.addPort(index, fd);
+    },
+    'remove-port': ({ index }) => io.removePort(index),
+    'announce-lanes': () => paths.announceLanes(lanes.count),
+    lanes({ lanes: setups }) {
+      const binding = loadNative();
+      assert(binding !== undefined, 'only the native driver has lanes');
+      lanes.add(binding, data.io, setups);
+      allStats.push(...setups.map(({ stats }) => stats));
+      vteps.setAll();
+    },
+    'lane-tap': ({ lane, fd }) => (lane === 0 ? io.addPort(LANE_PORT, fd) : lanes.setTap(lane, fd)),
+    probe: ({ index, connections }) =>
+      io.inject((batch) => {
+        vtep.policy.probe(batch, index, connections);
+        // The batch has no rows, so this only gives the probes their paths.
+        paths.handler.egress(batch);
+      }),
+    restore({ state: { replayMarks = [], laneMarks = [], paths: saved, flows, counts } }) {
+      if (counts !== undefined) vtep.policy.counts.addAll(counts);
+      // The paths bring the peers' sessions, to whose keys some of the marks belong.
+      if (saved !== undefined) paths.restore(saved);
+      io.setReplayMarks(replayMarks);
+      lanes.restore(laneMarks);
+      if (flows !== undefined) vtep.restoreFlows(JSON.parse(flows) as SavedFlows);
+    },
+    start() {
+      paths.start();
+      lanes.start();
+    },
+    ask({ question, peer }) {
+      report({ kind: 'answer', answer: answers[question](peer) });
+      if (question === 'stop') paths.close();
+    },
+  };
   /** @returns False if the thread must stop. */
   const apply = (command: DataplaneCommand): boolean => {
-    switch (command.kind) {
-      case 'tables':
-        programVteps(command.update, vteps);
-        paths.vtepKeys.apply(command.keys);
-        vtep.apply(command.update);
-        if (command.policy !== undefined) vtep.policy.apply(command.policy);
-        paths.handler.apply(command.update);
-        return true;
-      case 'paths':
-        paths.command(command.command);
-        return true;
-      case 'source':
-        vteps.setSource(command.source);
-        paths.setSource(command.source);
-        return true;
-      case 'keys':
-        paths.vtepKeys.apply(command.keys);
-        return true;
-      case 'nonces':
-        lanes.allowNonces(command.first, command.count);
-        paths.cipher.allowNonces(command.first, command.count);
-        return true;
-      case 'add-port':
-        vtep.policy.setEvaluator(command.index, command.evaluator);
-        io.addPort(command.index, command.fd);
-        return true;
-      case 'remove-port':
-        io.removePort(command.index);
-        return true;
-      case 'announce-lanes':
-        paths.announceLanes(lanes.count);
-        return true;
-      case 'lanes': {
-        const binding = loadNative();
-        assert(binding !== undefined, 'only the native driver has lanes');
-        lanes.add(binding, data.io, command.lanes);
-        allStats.push(...command.lanes.map(({ stats }) => stats));
-        vteps.setAll();
-        return true;
-      }
-      case 'lane-tap':
-        if (command.lane === 0) io.addPort(LANE_PORT, command.fd);
-        else lanes.setTap(command.lane, command.fd);
-        return true;
-      case 'probe':
-        io.inject((batch) => {
-          vtep.policy.probe(batch, command.index, command.connections);
-          // The batch has no rows, so this only gives the probes their paths.
-          paths.handler.egress(batch);
-        });
-        return true;
-      case 'restore': {
-        const { replayMarks = [], laneMarks = [], paths: saved, flows, counts } = command.state;
-        if (counts !== undefined) vtep.policy.counts.addAll(counts);
-        // The paths bring the peers' sessions, to whose keys some of the marks belong.
-        if (saved !== undefined) paths.restore(saved);
-        io.setReplayMarks(replayMarks);
-        lanes.restore(laneMarks);
-        if (flows !== undefined) vtep.restoreFlows(JSON.parse(flows) as SavedFlows);
-        return true;
-      }
-      case 'start':
-        paths.start();
-        lanes.start();
-        return true;
-      case 'ask':
-        report({ kind: 'answer', answer: answers[command.question](command.peer) });
-        if (command.question === 'stop') paths.close();
-        return command.question !== 'stop';
-    }
+    handlers[command.kind](command as never);
+    return command.kind !== 'ask' || command.question !== 'stop';
   };
   const answers: { [Question in keyof WorkerAnswers]: (peer: string) => WorkerAnswers[Question] } =
     {

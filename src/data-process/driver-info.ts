@@ -2,10 +2,8 @@ import type { AgentConfig } from '../agent/host/config.js';
 import { loadNative, nativeUnavailableReason } from '../dataplane/io/index.js';
 import { kernelUnavailableReason } from '../dataplane/kernel/index.js';
 
-/** A driver as `docker info` prints it. */
 export interface DriverInfo {
   readonly name: string;
-  /** Explains why the driver was selected. */
   readonly reason: string;
 }
 

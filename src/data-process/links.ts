@@ -36,7 +36,6 @@ const hasNamespace = ({ netns, netnsId }: LinkRow) => currentIdentityOf(netns) =
 /** Creates, keeps and deletes the interfaces of attachments: a veth on the kernel path, otherwise a TAP. */
 export class Links {
   readonly #options: LinksOptions;
-  /** Maps the id of an attachment to its link. */
   readonly #open = new Map<string, OpenLink>();
   /** Steps of one link do not overlap. */
   readonly #steps = new OperationQueue();
@@ -49,7 +48,6 @@ export class Links {
     return Object.fromEntries(Array.from(this.#open, ([id, { fd }]) => [ownerOf(id), fd]));
   }
 
-  /** The id of the attachment whose interface in the host's namespace has this name. */
   findOnHost(name: string): string | undefined {
     for (const [id, { link }] of this.#open)
       if (link.netns === undefined && link.name === name) return id;
@@ -92,7 +90,6 @@ export class Links {
     await Promise.all(Array.from(links, (one) => this.#steps.run(() => adoptOne(one), one[0])));
   }
 
-  /** Connects a link to its port, if both exist. */
   connect(id: string): void {
     const { dataplane, indexOf } = this.#options;
     const [index, open] = [indexOf(id), this.#open.get(id)];
@@ -146,7 +143,6 @@ export class Links {
     await Promise.all(Array.from(this.#open, ([id, { link }]) => this.delete(id, link, true)));
   }
 
-  /** Resolves when no step is under way. */
   idle(): Promise<void> {
     return this.#steps.idle();
   }

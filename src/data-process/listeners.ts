@@ -152,7 +152,6 @@ export class Listeners {
     return [...this.ingress.outcomes(), ...tables.flatMap((one) => one.read(performance.now()))];
   }
 
-  /** `ProcessCalls.retire` describes this call. */
   async retire(): Promise<readonly FlowItem[]> {
     const flows = this.ingress.retire();
     this.#inherited.close();

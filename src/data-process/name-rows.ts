@@ -3,7 +3,6 @@ import { NameDirectory, NameView } from '../dataplane/names/index.js';
 import type { NameServers } from './name-servers.js';
 import type { AppliedChange, Rows, RowTypes } from './rows.js';
 
-/** Turns rows into the names that each namespace sees. */
 export class NameRows {
   readonly #servers: Pick<NameServers, 'set'>;
   readonly #orderSeed: number;

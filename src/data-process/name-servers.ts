@@ -37,13 +37,11 @@ export interface NameTotals {
   readonly refusals: Readonly<Record<string, number>>;
 }
 
-/** The cumulative counters of one resolver, without its gauges. */
 function countersOf(stats: NameServerStats): Readonly<Record<string, number>> {
   const { drops, names: _names, connections: _now, forwardsWaiting: _waiting, ...rest } = stats;
   return { ...rest, ...drops };
 }
 
-/** The host's own resolvers. */
 export function hostUpstreams(): readonly string[] {
   return parseUpstreams(readOrEmpty('/etc/resolv.conf'));
 }
@@ -73,7 +71,6 @@ export class NameServers {
   readonly #open = new Map<string, NameServer>();
   readonly #withUpstreams = new Set<string>();
   #upstreams = hostUpstreams();
-  /** Counters of closed resolvers. */
   #closedTotals: Record<string, number> = {};
 
   constructor(log: Logger, inherited: InheritedSockets) {
@@ -118,7 +115,6 @@ export class NameServers {
     }
   }
 
-  /** Applies changes of the host's resolvers. */
   reloadUpstreams(): void {
     const before = this.#upstreams;
     this.#upstreams = hostUpstreams();
@@ -217,7 +213,6 @@ function requestedIn(netns: string | undefined, servers: readonly string[]) {
   return { servers, sockets: { udp, tcp } };
 }
 
-/** The sum over several processes. */
 export function addNameTotals(all: readonly NameTotals[]): NameTotals {
   return {
     servers: sumOf(all, (one) => one.servers),

@@ -165,7 +165,6 @@ export class NodeNetwork {
       if (table === 'overlayPorts' && before === undefined) this.links.connect(key);
   }
 
-  /** `ProcessCalls.guarded` describes this call. */
   async guarded(): Promise<void> {
     await this.#guarded;
   }
@@ -179,7 +178,6 @@ export class NodeNetwork {
       );
   }
 
-  /** `ProcessCalls.joinEgress` describes this call. */
   async joinEgress(netns: string, overlayCount: number, avoided: readonly string[]): Promise<void> {
     this.#avoided = avoided;
     await this.egress.join(netns, overlayCount);
@@ -187,7 +185,6 @@ export class NodeNetwork {
     if (this.#options.rows.of('reach').size > 0) await this.reach.update();
   }
 
-  /** `ProcessCalls.acceptReplies` describes this call. */
   async acceptReplies(cidr: string): Promise<string | undefined> {
     const error = await acceptOnlyReplies(this.host, INGRESS_IFNAME, cidr);
     await acceptReplies(this.host, INGRESS_IFNAME, cidr);

@@ -1,9 +1,8 @@
 import { randomBytes } from 'node:crypto';
-import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PreflightError } from '../agent/host/preflight.js';
-import { errorCode } from '../base/error.js';
 import { writeFileAtomically } from '../base/io/atomic-file.js';
+import { readTextIfAny } from '../base/io/read-or-empty.js';
 import { withFileLock } from '../dataplane/io/index.js';
 
 const FILE = 'seal-counter';
@@ -72,7 +71,6 @@ export class NonceCounter {
     return this.#first;
   }
 
-  /** Number of reserved counters, starting at `first`. */
   get count(): number {
     return this.#count;
   }
@@ -84,12 +82,7 @@ export class NonceCounter {
    */
   extend(used: number): boolean {
     if (used < this.#count - RESERVED / 2) return false;
-    const ownEnd = this.#first + BigInt(this.#count);
-    let isFree = false;
-    this.#store.update((end) => {
-      isFree = end <= ownEnd;
-      return isFree ? ownEnd + BigInt(RESERVED) : end;
-    });
+    const isFree = this.#reserveAfter(0n);
     if (isFree) this.#count += RESERVED;
     return isFree;
   }
@@ -103,29 +96,29 @@ export class NonceCounter {
   raise(): boolean {
     if (this.#raises === RAISES_MAX) return false;
     const step = SPREAD * BigInt(Math.round(1.5 ** this.#raises));
-    const ownEnd = this.#first + BigInt(this.#count);
-    const first = ownEnd + step + (this.#random() % step);
-    let isFree = false;
-    this.#store.update((end) => {
-      isFree = end <= ownEnd;
-      return isFree ? first + BigInt(RESERVED) : end;
-    });
-    if (!isFree) return false;
-    this.#first = first;
+    const gap = step + (this.#random() % step);
+    if (!this.#reserveAfter(gap)) return false;
+    this.#first += BigInt(this.#count) + gap;
     this.#count = RESERVED;
     this.#raises += 1;
     return true;
   }
+
+  /** Reserves the range that begins `gap` counters after this one. @returns False if a later process has a range. */
+  #reserveAfter(gap: bigint): boolean {
+    const ownEnd = this.#first + BigInt(this.#count);
+    let isFree = false;
+    this.#store.update((end) => {
+      isFree = end <= ownEnd;
+      return isFree ? ownEnd + gap + BigInt(RESERVED) : end;
+    });
+    return isFree;
+  }
 }
 
 function readReservedEnd(path: string): bigint {
-  let text: string;
-  try {
-    text = readFileSync(path, 'utf8');
-  } catch (error) {
-    if (errorCode(error) === 'ENOENT') return 0n;
-    throw error;
-  }
+  const text = readTextIfAny(path);
+  if (text === undefined) return 0n;
   // A truncated number has lost its line feed, and is too small.
   if (!/^\s*(\d{1,20}[ \r]*\n\s*|\d{19,20} *)$/.test(text)) {
     throw new PreflightError(

@@ -71,7 +71,6 @@ export class PathLink {
     return (await this.#options.dataplane.ask('reports')).map(withoutKey);
   }
 
-  /** `ProcessCalls.ping` describes this call. */
   async ping(peer: string, timeoutMs: number): Promise<boolean> {
     const { dataplane } = this.#options;
     const startMs = performance.now();

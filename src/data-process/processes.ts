@@ -1,4 +1,5 @@
 /** Starts, finds and ends the data processes of a data directory. */
+
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -14,6 +15,7 @@ import {
 import { getPriority, setPriority } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { attempt } from '../base/attempt.js';
 import { bootId, startTimeOf } from '../base/io/process-stat.js';
 
 /** Preferred to the data directory, whose path may be too long for a socket, and whose disk may be full. */
@@ -46,7 +48,6 @@ function prefixOf(dataDir: string): string {
   return createHash('sha256').update(`${bootId()} ${path}`).digest('hex').slice(0, 16);
 }
 
-/** Creates the folder of the sockets. @returns The start of their paths. */
 export function socketStem(dataDir: string): string {
   try {
     mkdirSync(SOCKET_FOLDER, { recursive: true, mode: 0o755 });
@@ -64,7 +65,6 @@ export function proxyProcess(stem: string, pid: number): ProxyProcess {
 
 export const isRunning = ({ pid, startTime }: ProxyProcess) => startTimeOf(pid) === startTime;
 
-/** The path of an empty file that names a standby. */
 export const standbyMarker = (stem: string, pid: number) => markerOf(proxyProcess(stem, pid));
 
 const markerOf = ({ socketPath }: ProxyProcess) => socketPath.replace(/sock$/, 'standby');
@@ -137,11 +137,8 @@ export async function endProxy(
   signals: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGKILL'],
 ): Promise<void> {
   for (const signal of signals) {
-    try {
-      if (isRunning(proxy)) process.kill(proxy.pid, signal);
-    } catch {
-      // The process has just exited.
-    }
+    // The process may exit just before the signal.
+    if (isRunning(proxy)) attempt(() => process.kill(proxy.pid, signal));
     const endMs = performance.now() + END_MS_MAX;
     while (isRunning(proxy) && performance.now() < endMs) await delay(10);
   }

@@ -15,7 +15,6 @@ const PAUSE_MS = 100;
 export class Revocations {
   readonly #rows: Rows;
   readonly #probe: (id: string, connections: readonly AcceptedConnection[]) => void;
-  /** Holds the ids of the attachments that wait for their turn. */
   readonly #pending = new Set<string>();
   #isRunning = false;
 

@@ -24,7 +24,6 @@ export const INHERITED_FORMATS: readonly number[] = [1, 2, 3];
 /** The id and the name of a network, separated by a space. */
 type NetworkLabel = string;
 
-/** The interface of an attachment. */
 export interface LinkRow {
   /** Path of its namespace; absent: the host's. */
   readonly netns: string | undefined;
@@ -118,7 +117,6 @@ export interface RowTypes extends AgentRowTypes, OwnRowTypes {}
 
 export type RowTable = keyof RowTypes;
 
-/** `undefined` deletes the row. */
 export type SetRow = <T extends RowTable>(
   table: T,
   key: string,
@@ -150,7 +148,6 @@ export class Rows {
     for (const change of changes) this.apply(change);
   }
 
-  /** Whether they ask for any socket. */
   get needSockets(): boolean {
     return this.hasPorts || this.of('resolvers').size > 0;
   }
@@ -176,7 +173,6 @@ export class Rows {
       : ({ table, key, row, before } as AppliedChange);
   }
 
-  /** The changes that turn `before` into these rows. */
   changesFrom(before = new Rows()): DataRowChange[] {
     const deleted = before.#all().filter(({ table, key }) => !this.of(table).has(key));
     const changed = this.#all().filter(({ table, key, row }) => {

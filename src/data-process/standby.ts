@@ -1,6 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
+import { attempt } from '../base/attempt.js';
 import type { Logger } from '../base/logger.js';
 import {
   INHERITED_VARIABLE,
@@ -64,11 +65,8 @@ export class Standby {
     (child.stdin as Socket).on('error', () => {});
     const marker = standbyMarker(socketStem, child.pid);
     this.#shell = { child, marker };
-    try {
-      writeFileSync(marker, '');
-    } catch {
-      // The folder is full or gone. An agent then finds the next process only once that listens.
-    }
+    // If the folder is full or gone, an agent finds the next process only once that listens.
+    attempt(() => writeFileSync(marker, ''));
     child.once('exit', () => {
       this.dismiss();
       this.#retry = setTimeout(() => this.#start(), RETRY_MS);

@@ -71,7 +71,7 @@ export class Gossip {
     const members = new MemberList(
       { id: self, ...advertise, state: 'alive', incarnation: 0 },
       bindAddress,
-      PROFILES[profile]().probeTimeoutMs,
+      PROFILES[profile].probeTimeoutMs,
     );
     members.onChange((change) => logChange(log, self, change));
     const swimConfig = { self, bindAddress, port, advertise, profile, keys };

@@ -1,6 +1,6 @@
 import { entryOf } from '../../src/base/collections.js';
 import { Prng } from '../../src/base/prng.js';
-import { lanConfig, type SwimConfig } from '../../src/gossip/core/config.js';
+import { PROFILES, type SwimConfig } from '../../src/gossip/core/config.js';
 import {
   type MembershipChange,
   type SwimInput,
@@ -34,7 +34,7 @@ export interface WorldConfig {
 }
 
 export const QUIET: Omit<WorldConfig, 'seed'> = {
-  swim: lanConfig(),
+  swim: PROFILES.lan,
   latencyMs: [0.2, 2],
   loss: 0,
 };

@@ -4,7 +4,7 @@ export type { AssignmentTables, SharedAssignments } from './core/assignments.js'
 export type { MembershipState } from './core/liveness.js';
 export { refuseExpired } from './io/agent-session.js';
 export * from './io/assignments-file.js';
-export { type DispatchBackend, Dispatcher, type DispatcherStats } from './io/dispatcher.js';
+export { type DispatchBackend, Dispatcher } from './io/dispatcher.js';
 export { findOtherAgent } from './io/other-agent.js';
 export { Session, type SessionConfig } from './io/session.js';
 export type { ClusterFacts, NodeEntry } from './wire/messages.js';

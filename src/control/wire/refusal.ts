@@ -46,3 +46,8 @@ export function refusalOf(error: unknown): Refusal | undefined {
 export function errorOf(refusal: Refusal): SwarmError {
   return new SwarmError(refusal.detail, refusal.message);
 }
+
+export const NOT_NOW: Refusal = {
+  detail: { code: 'SWARM_NO_MANAGER' },
+  message: 'the manager is not available: try again later',
+};

@@ -39,7 +39,6 @@ export class EarlyFragments<Context> {
     this.expire(nowMs);
   }
 
-  /** Removes the frames of a packet. */
   take(name: string): readonly Buffer[] {
     const frames = this.#packets.get(name)?.frames ?? [];
     this.#packets.delete(name);

@@ -42,7 +42,6 @@ export interface ServicePolicy {
   readonly bind: BindTo | undefined;
 }
 
-/** A reachable task of a published port. */
 export interface Backend extends BackendEntry {
   readonly address: string;
   readonly netns?: string;
@@ -58,10 +57,8 @@ export interface PublishedPort extends Frontend, ServicePolicy {
   readonly refusedCount: number;
 }
 
-/** Addresses of this node that one port listens on. */
 export const BIND_ADDRESSES_MAX = 64;
 
-/** Where the proxy listens for a published port. */
 export interface PortState extends Pick<Frontend, 'key' | 'serviceId'> {
   /** `::` stands for all addresses. */
   readonly openAt: readonly string[];
@@ -99,7 +96,6 @@ export interface ListenFailure {
   readonly errno: string;
 }
 
-/** The backend selected for a flow. */
 export interface ChosenBackend {
   readonly ticket: Ticket;
   readonly address: string;

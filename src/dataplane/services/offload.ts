@@ -60,7 +60,6 @@ export interface KernelFlow extends Required<Omit<OpenFlow, 'listener'>> {
 /** The port is as `packPort` gives it. */
 export type BlockedClient = { readonly port: number; readonly ageMs: number };
 
-/** Published ports and VIPs use the kernel path through this interface. */
 export interface FlowOffload {
   /** While this is true, flows of an earlier process may not be counted yet. */
   readonly isAdopting?: boolean;
@@ -82,7 +81,6 @@ export interface FlowOffload {
   blockedTargets(): readonly number[];
   /** Returns a sample of the last minute's attempts at ports to which the host's firewall has admitted no client since. */
   blockedClients(): readonly BlockedClient[];
-  /** Passes pending events to the balancers. */
   deliverEvents(): void;
   flows(isWanted: (service: FlowService) => boolean, countMax: number): KernelFlow[];
   /** The id of the map that `FindDetour` reads. */

@@ -102,7 +102,6 @@ const NODE_OBSTACLES = {
   maps_full: 'the BPF maps have no room for the port',
 } as const;
 
-/** What keeps a port off the kernel path on one node, whatever its labels. */
 export type KernelObstacle = keyof typeof NODE_OBSTACLES;
 
 export type PathChoice =

@@ -1,4 +1,5 @@
 import { unreachable } from '../../base/assert.js';
+import { MultiMap } from '../../base/collections.js';
 import type { Core } from '../../base/core.js';
 import { ROUND_FACTS_MAX } from '../wire/round.js';
 
@@ -12,7 +13,6 @@ const REQUESTS_MAX = 4;
  */
 const BURST_REQUESTS = 6;
 const PACE_MS = 150;
-/** Facts per request. */
 export const REQUEST_FACTS_MAX = ROUND_FACTS_MAX;
 /** A member holds a request for this time at most. It then answers with an empty list, which shows that it is alive. */
 export const HOLD_MS = 2000;
@@ -72,7 +72,6 @@ export interface Settled {
 /** The effects must be performed in this order. */
 export interface AcknowledgementReady {
   readonly requests: readonly AcknowledgementRequest[];
-  /** These waits are over. */
   readonly settled: readonly Settled[];
 }
 
@@ -82,7 +81,6 @@ interface Wait {
   readonly isPatient: boolean;
   readonly deadlineMs: number;
   readonly among: ReadonlySet<string> | undefined;
-  /** These members have not acknowledged all facts. */
   readonly missing: Set<string>;
 }
 
@@ -112,9 +110,8 @@ class Member {
 export class Acknowledgements implements Core<AcknowledgementInput, AcknowledgementReady> {
   readonly #waits = new Map<number, Wait>();
   /** Ids of the waits for each fact. */
-  readonly #waitsByFact = new Map<string, Set<number>>();
+  readonly #waitsByFact = new MultiMap<string, number>();
   readonly #members = new Map<string, Member>();
-  /** Member of each pending request. */
   readonly #memberOf = new Map<number, string>();
   /** These facts are in one request to each member at most. */
   readonly #optional = new Set<string>();
@@ -182,10 +179,7 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
     }
     this.#waits.set(id, wait);
     for (const fact of wait.optional) this.#optional.add(fact);
-    for (const fact of [...wait.facts, ...wait.optional]) {
-      const ids = this.#waitsByFact.get(fact) ?? new Set();
-      this.#waitsByFact.set(fact, ids.add(id));
-    }
+    for (const fact of [...wait.facts, ...wait.optional]) this.#waitsByFact.set(fact, id);
     for (const [name, member] of this.#members) include(wait, name, member);
   }
 
@@ -225,7 +219,7 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
     if (!needed.delete(fact)) return;
     unsent.delete(fact);
     known.add(fact);
-    for (const id of this.#waitsByFact.get(fact) ?? []) {
+    for (const id of this.#waitsByFact.get(fact)) {
       const wait = this.#waits.get(id);
       if (wait?.facts.every((each) => known.has(each))) wait.missing.delete(name);
     }
@@ -289,10 +283,8 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
     const { facts = [], optional = [] } = this.#waits.get(id) ?? {};
     this.#waits.delete(id);
     for (const fact of [...facts, ...optional]) {
-      const ids = this.#waitsByFact.get(fact);
-      ids?.delete(id);
-      if (ids === undefined || ids.size > 0) continue;
-      this.#waitsByFact.delete(fact);
+      this.#waitsByFact.set(fact, id, false);
+      if (this.#waitsByFact.has(fact)) continue;
       this.#optional.delete(fact);
       for (const { known, needed, unsent } of this.#members.values())
         for (const set of [known, needed, unsent]) set.delete(fact);

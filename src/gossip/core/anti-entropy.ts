@@ -17,19 +17,13 @@ const PAGE_BYTES = 256 * 1024;
 const PART_BYTES = 160;
 const PAGES_MAX = 16_384;
 
-export const EXCHANGE_LIMITS = {
-  /** Concurrent exchanges opened by other members. */
-  inboundMax: 32,
-  /** Timeout since the last message. */
-  idleMsMax: 5_000,
-};
-
-export type ExchangeLimits = Readonly<typeof EXCHANGE_LIMITS>;
+/** Concurrent exchanges opened by other members. */
+const INBOUND_MAX = 32;
+const IDLE_MS_MAX = 5_000;
 
 /** While this process is behind, messages may wait in the socket. A timeout is then postponed by this, up to the count. */
 const GRACE = { ms: 1_000, count: 25 };
 
-/** `complete`, or the reason for aborting. */
 type Outcome = 'complete' | 'closed' | 'timeout' | 'unexpected' | 'refused';
 
 export interface ExchangeEnd {
@@ -59,7 +53,6 @@ interface Session extends Pick<ExchangeEnd, 'exchange' | 'member' | 'initiator'>
   /** Expected message, besides pages and `more`. */
   expects: 'digests' | 'vectors' | 'pages';
   deadlineMs: number;
-  /** Counts how often the deadline was postponed. */
   graces: number;
   missing: MissingWrites[];
   /** The delta that the last page ended in, and the number of its events sent so far. */
@@ -83,20 +76,13 @@ interface Session extends Pick<ExchangeEnd, 'exchange' | 'member' | 'initiator'>
 export class AntiEntropy {
   readonly #table: RecordTable;
   readonly #onMerge: (merged: Merged, delta: Delta) => void;
-  readonly #limits: ExchangeLimits;
   readonly #sessions = new Map<number, Session>();
   readonly #messages: ExchangeReady['messages'][number][] = [];
   readonly #ends: ExchangeEnd[] = [];
 
-  /** @param onMerge Called for each received delta. */
-  constructor(
-    table: RecordTable,
-    onMerge: (merged: Merged, delta: Delta) => void,
-    limits: ExchangeLimits = EXCHANGE_LIMITS,
-  ) {
+  constructor(table: RecordTable, onMerge: (merged: Merged, delta: Delta) => void) {
     this.#table = table;
     this.#onMerge = onMerge;
-    this.#limits = limits;
   }
 
   get activeCount(): number {
@@ -111,7 +97,7 @@ export class AntiEntropy {
       member,
       initiator,
       expects: initiator ? 'vectors' : 'digests',
-      deadlineMs: nowMs + this.#limits.idleMsMax,
+      deadlineMs: nowMs + IDLE_MS_MAX,
       graces: 0,
       missing: [],
       unfinished: undefined,
@@ -123,13 +109,9 @@ export class AntiEntropy {
       partial: false,
     };
     this.#sessions.set(exchange, session);
-    if (initiator) {
-      this.#send(session, { kind: 'digests', topics: this.#table.digests() });
-      return;
-    }
-    let inbound = 0;
-    for (const each of this.#sessions.values()) inbound += each.initiator ? 0 : 1;
-    if (inbound > this.#limits.inboundMax) this.#end(session, 'refused');
+    const inbound = [...this.#sessions.values()].filter((each) => !each.initiator);
+    if (initiator) this.#send(session, { kind: 'digests', topics: this.#table.digests() });
+    else if (inbound.length > INBOUND_MAX) this.#end(session, 'refused');
   }
 
   /**
@@ -140,7 +122,7 @@ export class AntiEntropy {
   receive(exchange: number, message: ExchangeMessage, nowMs: number): string | undefined {
     const session = this.#sessions.get(exchange);
     if (session === undefined) return undefined;
-    session.deadlineMs = nowMs + this.#limits.idleMsMax;
+    session.deadlineMs = nowMs + IDLE_MS_MAX;
     const outcome = this.#receive(session, message, nowMs);
     if (outcome !== undefined) this.#end(session, outcome);
     return session.member;
@@ -160,11 +142,8 @@ export class AntiEntropy {
   }
 
   nextDeadlineMs(): number | undefined {
-    let nextMs: number | undefined;
-    for (const { deadlineMs } of this.#sessions.values()) {
-      if (nextMs === undefined || deadlineMs < nextMs) nextMs = deadlineMs;
-    }
-    return nextMs;
+    const deadlines = Array.from(this.#sessions.values(), ({ deadlineMs }) => deadlineMs);
+    return deadlines.length === 0 ? undefined : Math.min(...deadlines);
   }
 
   takeReady(): ExchangeReady {
@@ -200,7 +179,6 @@ export class AntiEntropy {
     return differing.length === 0 ? 'complete' : undefined;
   }
 
-  /** Returns the vectors of as many topics as fit into one message. */
   #vectorsOf(topics: readonly string[]): ExchangeMessage & { readonly kind: 'vectors' } {
     const vectors: TopicVector[] = [];
     let ownersLeft = VECTOR_OWNERS_MAX;
@@ -228,7 +206,6 @@ export class AntiEntropy {
     return outcomeOf(session);
   }
 
-  /** The owners whose writes the peer lacks. */
   #missingWrites({ topic, owners }: TopicVector): MissingWrites[] {
     const have = new Map(owners.map((version) => [version.owner, version]));
     return this.#table

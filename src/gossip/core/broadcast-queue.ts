@@ -1,3 +1,4 @@
+import { MultiMap } from '../../base/collections.js';
 import type { MemberId, MemberUpdate } from '../wire/update.js';
 import { overrides } from './update.js';
 
@@ -16,7 +17,7 @@ interface Broadcast {
  */
 export class BroadcastQueue {
   /** Current broadcasts by member. */
-  readonly #byMember = new Map<MemberId, Broadcast[]>();
+  readonly #byMember = new MultiMap<MemberId, Broadcast>();
   /** `#stacks[n]`: broadcasts sent n times, possibly with stale ones. */
   readonly #stacks: Broadcast[][] = [];
   #size = 0;
@@ -27,21 +28,16 @@ export class BroadcastQueue {
 
   /** Adds an update and removes those about the same member that it overrides. */
   put(update: MemberUpdate): void {
-    const kept: Broadcast[] = [];
-    for (const queued of this.#byMember.get(update.member) ?? []) {
+    for (const queued of this.#byMember.get(update.member))
       if (isReplacedBy(queued.update, update)) this.#discard(queued);
-      else kept.push(queued);
-    }
     const broadcast = { update, sentCount: 0, isStale: false };
-    kept.push(broadcast);
-    this.#byMember.set(update.member, kept);
+    this.#byMember.set(update.member, broadcast);
     this.#push(broadcast);
     this.#size += 1;
   }
 
   drop(member: MemberId): void {
-    for (const queued of this.#byMember.get(member) ?? []) this.#discard(queued);
-    this.#byMember.delete(member);
+    for (const queued of this.#byMember.get(member)) this.#discard(queued);
   }
 
   /**
@@ -75,20 +71,12 @@ export class BroadcastQueue {
       while (skipped.length > 0) stack.push(skipped.pop() as Broadcast);
       if (bytesMax - bytes < UPDATE_BYTES_MIN) break;
     }
-    for (const broadcast of taken) this.#countSent(broadcast, retransmitLimit);
-    return taken.map((broadcast) => broadcast.update);
-  }
-
-  #countSent(broadcast: Broadcast, retransmitLimit: number): void {
-    broadcast.sentCount += 1;
-    if (broadcast.sentCount < retransmitLimit) {
-      this.#push(broadcast);
-      return;
+    for (const broadcast of taken) {
+      broadcast.sentCount += 1;
+      if (broadcast.sentCount < retransmitLimit) this.#push(broadcast);
+      else this.#discard(broadcast);
     }
-    const left = this.#byMember.get(broadcast.update.member)?.filter((b) => b !== broadcast) ?? [];
-    if (left.length === 0) this.#byMember.delete(broadcast.update.member);
-    else this.#byMember.set(broadcast.update.member, left);
-    this.#size -= 1;
+    return taken.map((broadcast) => broadcast.update);
   }
 
   #push(broadcast: Broadcast): void {
@@ -102,6 +90,7 @@ export class BroadcastQueue {
 
   #discard(broadcast: Broadcast): void {
     broadcast.isStale = true;
+    this.#byMember.set(broadcast.update.member, broadcast, false);
     this.#size -= 1;
   }
 }

@@ -47,7 +47,6 @@ const LAN = {
   lateMs: 100,
 
   gossipIntervalMs: 200,
-  /** Members gossiped to per interval. */
   gossipFanout: 3,
   /** Each update is sent `retransmitMult` * ceil(log10(members + 1)) times. */
   retransmitMult: 4,
@@ -59,9 +58,7 @@ const LAN = {
   /** Interval of pings to other dead members. */
   reconnectSlowIntervalMs: 10_000,
   reconnectFastForMs: 300_000,
-  /** Dead members pinged per interval. */
   reconnectFanout: 3,
-  /** Dead and left members are forgotten after this time. */
   forgetAfterMs: 86_400_000,
 
   /** Interval of state syncs with a random member. */
@@ -91,12 +88,10 @@ const LAN = {
 
 export type SwimConfig = Readonly<typeof LAN>;
 
-export const lanConfig = (): SwimConfig => validated({ ...LAN });
-
-/** Distant sites: round trips of hundreds of milliseconds, bursts of loss. */
-export function wanConfig(): SwimConfig {
-  return validated({
-    ...LAN,
+export const PROFILES = {
+  lan: validated({}),
+  /** Distant sites: round trips of hundreds of milliseconds, bursts of loss. */
+  wan: validated({
     probeIntervalMs: 5_000,
     probeTimeoutMs: 3_000,
     watchIntervalMs: 5_000,
@@ -110,13 +105,9 @@ export function wanConfig(): SwimConfig {
     gossipToTheDeadMs: 60_000,
     syncIntervalMs: 60_000,
     syncRetryMs: 1_000,
-  });
-}
-
-/** All members on one machine: no loss, round trips below 1 ms. */
-export function localConfig(): SwimConfig {
-  return validated({
-    ...LAN,
+  }),
+  /** All members on one machine: no loss, round trips below 1 ms. */
+  local: validated({
     probeTimeoutMs: 200,
     exitCheckMs: 100,
     suspicionMult: 3,
@@ -124,18 +115,13 @@ export function localConfig(): SwimConfig {
     gossipIntervalMs: 100,
     retransmitMult: 2,
     syncIntervalMs: 15_000,
-  });
-}
-
-export type SwimProfile = 'lan' | 'wan' | 'local';
-
-export const PROFILES: Readonly<Record<SwimProfile, () => SwimConfig>> = {
-  lan: lanConfig,
-  wan: wanConfig,
-  local: localConfig,
+  }),
 };
 
-function validated(config: SwimConfig): SwimConfig {
+export type SwimProfile = keyof typeof PROFILES;
+
+function validated(differences: Partial<SwimConfig>): SwimConfig {
+  const config = { ...LAN, ...differences };
   assert(config.probeTimeoutMs < config.probeIntervalMs, 'probeTimeoutMs is below probeIntervalMs');
   assert(config.exitCheckMs < config.watchIntervalMs, 'exitCheckMs is below watchIntervalMs');
   assert(config.nackAtShare > 0 && config.nackAtShare < 1, 'a nack is sent before the timeout');

@@ -8,8 +8,6 @@ export const FLOOD_LIMITS = {
   sourcesMax: 1_024,
 };
 
-export type GossipFloodLimits = Readonly<typeof FLOOD_LIMITS>;
-
 const WINDOW_MS = 1_000;
 /** Windows for which a source of valid packets is trusted, up to twice that. */
 const TRUSTED_WINDOWS = 60;
@@ -24,24 +22,18 @@ const TRUSTED_SOURCES_MAX = 20_000;
  * indirect probes and gossip then use others.
  */
 export class FloodGuard {
-  readonly #limits: GossipFloodLimits;
   #windowStartMs = 0;
   #failures = 0;
   #failuresBefore = 0;
   #windows = 0;
-  /** Failures in the current window. */
   readonly #bySource = new Map<string, number>();
   #otherFailures = 0;
   #trusted = new Set<string>();
   #trustedBefore = new Set<string>();
 
-  constructor(limits: GossipFloodLimits) {
-    this.#limits = limits;
-  }
-
   allows(source: string, nowMs: number): boolean {
     this.#advance(nowMs);
-    const { failuresFree, failuresPerSourceMax, sourcesMax } = this.#limits;
+    const { failuresFree, failuresPerSourceMax, sourcesMax } = FLOOD_LIMITS;
     if (Math.max(this.#failures, this.#failuresBefore) < failuresFree) return true;
     const failures = this.#bySource.get(source);
     if (failures !== undefined) return failures < failuresPerSourceMax;
@@ -57,7 +49,7 @@ export class FloodGuard {
     this.#advance(nowMs);
     this.#failures += 1;
     const failures = this.#bySource.get(source);
-    if (failures !== undefined || this.#bySource.size < this.#limits.sourcesMax) {
+    if (failures !== undefined || this.#bySource.size < FLOOD_LIMITS.sourcesMax) {
       this.#bySource.set(source, (failures ?? 0) + 1);
     } else {
       this.#otherFailures += 1;

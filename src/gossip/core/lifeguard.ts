@@ -22,7 +22,6 @@ export class Awareness {
     this.#score = Math.min(this.#scoreMax, Math.max(0, this.#score + delta));
   }
 
-  /** Scales a timeout by the score. */
   scale(timeoutMs: number): number {
     return timeoutMs * (1 + this.#score);
   }
@@ -55,7 +54,6 @@ export function suspicionMs(
 /** Each member sends a silent host this many pings before it believes the report. */
 const SILENT_PINGS = 3;
 
-/** The suspicion of one member at one incarnation. */
 export class Suspicion {
   readonly #expected: number;
   readonly #msMin: number;
@@ -103,29 +101,17 @@ export class Suspicion {
 
   /** Returns the reporter named when the suspicion is gossiped. */
   get reporter(): MemberId | undefined {
-    for (const reporter of this.#exitReporters) return reporter;
-    for (const reporter of this.#reporters) return reporter;
-    return undefined;
+    return [...this.#exitReporters, ...this.#reporters][0];
   }
 
   /** @returns Whether the report is a new confirmation, to be gossiped. */
   confirm(reporter: MemberId, exited: boolean): boolean {
-    let isNew = false;
-    const exitReportersMax = this.#exitReportersMax;
-    if (
-      exited &&
-      this.#exitReporters.size < exitReportersMax &&
-      !this.#exitReporters.has(reporter)
-    ) {
-      this.#exitReporters.add(reporter);
-      isNew = true;
-    }
-    if (this.#reporters.size <= this.#expected && !this.#reporters.has(reporter)) {
-      this.#reporters.add(reporter);
-      this.#timeoutMs = this.#computeTimeoutMs();
-      isNew = true;
-    }
-    return isNew;
+    const count = () => this.#exitReporters.size + this.#reporters.size;
+    const before = count();
+    if (exited && !this.isExitConfirmed) this.#exitReporters.add(reporter);
+    if (this.#reporters.size <= this.#expected) this.#reporters.add(reporter);
+    this.#timeoutMs = this.#computeTimeoutMs();
+    return count() > before;
   }
 
   get isSilent(): boolean {
@@ -137,7 +123,6 @@ export class Suspicion {
     this.#silent ??= { left: SILENT_PINGS, atMs: nowMs, intervalMs };
   }
 
-  /** Limits the deadline to `atMs`. */
   capAt(atMs: number): void {
     this.#cappedAtMs = Math.min(this.#cappedAtMs, atMs);
   }

@@ -20,7 +20,6 @@ export interface KnownMember {
   rttMs: number | undefined;
   reachability: PeerReachability;
   readonly ringPosition: number;
-  /** Digest bucket. */
   readonly bucket: number;
   /** Position in the list that `random` draws from. */
   index: number;
@@ -37,7 +36,6 @@ export class MemberTable {
   readonly #suspects = new Set<KnownMember>();
   readonly #buckets: number[] = new Array(DIGEST_BUCKETS).fill(0);
   #metered: ReadonlySet<string> = new Set();
-  /** Counts the changes of the members that are on the ring. */
   #ringVersion = 0;
 
   /** Returns the members across a metered link, and this member if it is behind one. */
@@ -58,7 +56,6 @@ export class MemberTable {
     return this.#list.length;
   }
 
-  /** Returns number of alive and suspect members. */
   get activeCount(): number {
     return this.#list.length - this.#inactive.size;
   }
@@ -67,18 +64,12 @@ export class MemberTable {
     return this.#suspects;
   }
 
-  /** Returns dead and left members. */
   get inactive(): ReadonlySet<KnownMember> {
     return this.#inactive;
   }
 
   get members(): readonly KnownMember[] {
     return this.#list;
-  }
-
-  /** Returns one hash per bucket, without this member itself: see `digestWith`. */
-  get buckets(): readonly number[] {
-    return this.#buckets;
   }
 
   get(id: MemberId): KnownMember | undefined {
@@ -139,7 +130,6 @@ export class MemberTable {
     last.index = member.index;
   }
 
-  /** Returns the digest including this member's own update. */
   digestWith(own: MemberUpdate): number[] {
     const buckets = this.#buckets.slice();
     const bucket = bucketOf(own.member);
@@ -147,7 +137,6 @@ export class MemberTable {
     return buckets;
   }
 
-  /** Returns up to `count` distinct random members that match `wanted`. */
   random(count: number, prng: Prng, wanted: (member: KnownMember) => boolean): KnownMember[] {
     const found: KnownMember[] = [];
     if (this.#list.length === 0) return found;

@@ -42,7 +42,6 @@ export type SwimInput =
   | { readonly kind: 'connected'; readonly member: MemberId }
   /** Names the members across a metered link, and this member if it is behind one. */
   | { readonly kind: 'metered'; readonly members: ReadonlySet<string> }
-  /** This member has a new address. */
   | { readonly kind: 'move'; readonly endpoint: MemberEndpoint }
   /** `isRestart`: announces the exit of this process instead of a departure for good. */
   | { readonly kind: 'leave'; readonly isRestart?: boolean };
@@ -175,7 +174,6 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     this.#stateSync = new StateSync(config, this.#table, this.#out, prng, own);
   }
 
-  /** Returns updates about this member and all known ones. */
   updates(): MemberUpdate[] {
     return [this.#ownUpdate(), ...this.#table.members.map((member) => member.update)];
   }
@@ -518,7 +516,6 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
       requestMoves(this.#table, this.#stateSync, this.#prng);
   }
 
-  /** Starts a suspicion, or confirms the existing one. */
   #suspect(update: MemberUpdate, nowMs: number): void {
     const known = this.#table.get(update.member);
     let suspicion = known?.suspicion;
@@ -788,7 +785,6 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     return true;
   }
 
-  /** Sets the next deadline. */
   #schedule(nowMs: number): void {
     if (this.#isLeaving) {
       this.#deadlineMs = this.#leaveRepeatMs;
@@ -847,7 +843,6 @@ function isInactive(update: MemberUpdate): boolean {
   return update.state === 'dead' || update.state === 'left';
 }
 
-/** Returns whether `update` confirms the current suspicion. */
 function isConfirmation(update: MemberUpdate, known: MemberUpdate): boolean {
   return (
     update.state === 'suspect' &&

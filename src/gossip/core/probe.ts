@@ -34,14 +34,12 @@ const ROUND_TRIP_MS_MAX = 2_000;
  */
 export type ConnectResult = 'answered' | 'connected' | 'refused' | 'timeout';
 
-/** A member did not answer a probe. */
 export interface ProbeFailure {
   readonly member: MemberId;
   /** `exited`: its host refused a TCP connection. `silent`: its host has failed a silence test. */
   readonly evidence?: 'exited' | 'silent';
 }
 
-/** Measured by a direct probe. */
 export interface RoundTrip {
   readonly member: MemberId;
   readonly rttMs: number;
@@ -61,7 +59,6 @@ interface Probe {
   nacksMissing: number;
 }
 
-/** This member makes such a probe for another one. */
 interface Relay {
   readonly requester: GossipRoute;
   readonly requesterSeq: number;
@@ -108,7 +105,6 @@ export class Prober {
   #failed: Probe | undefined;
   readonly #relays = new Map<number, Relay>();
   readonly #checks = new Map<number, Check>();
-  readonly #checkedMembers = new Set<MemberId>();
   #nextProbeMs: number | undefined;
   #restFromMs = 0;
   #seq: number;
@@ -190,7 +186,8 @@ export class Prober {
   check(member: KnownMember, connectNow: boolean, nowMs: number): void {
     const id = member.update.member;
     if (!this.#mayConnect(member)) return;
-    if (this.#checkedMembers.has(id) || this.#checks.size >= this.#config.checksMax) return;
+    const isChecked = [...this.#checks.values()].some((check) => check.member === id);
+    if (isChecked || this.#checks.size >= this.#config.checksMax) return;
     const seq = this.#nextSeq();
     const timeoutAtMs = nowMs + this.#timeoutMs(member, this.#config.exitCheckMs, 1.5);
     const check: Check = {
@@ -201,7 +198,6 @@ export class Prober {
       refused: false,
     };
     this.#checks.set(seq, check);
-    this.#checkedMembers.add(id);
     this.stats.checks += 1;
     this.#sendPing(member, seq, nowMs, connectNow && !member.reachability.isDirect);
     if (connectNow) this.#connect(seq, check, member.update.endpoint);
@@ -256,7 +252,7 @@ export class Prober {
       return undefined;
     }
     const check = this.#checks.get(seq);
-    if (check !== undefined) return void this.#endCheck(seq, check);
+    if (check !== undefined) return void this.#checks.delete(seq);
     const probe = [this.#probe, this.#failed].find((one) => one?.seq === seq);
     if (probe === undefined) return undefined;
     if (probe === this.#probe) {
@@ -295,7 +291,7 @@ export class Prober {
         check.refused = true;
         return this.#confirmExit(seq, check);
       }
-      return void this.#endCheck(seq, check);
+      return void this.#checks.delete(seq);
     }
     const probe = this.#probe;
     if (probe?.seq !== seq) return undefined;
@@ -426,7 +422,6 @@ export class Prober {
     return undefined;
   }
 
-  /** The probe was answered. */
   #endProbe(probe: Probe): void {
     this.#probe = undefined;
     this.#nextProbeMs = probe.nextMs;
@@ -515,7 +510,7 @@ export class Prober {
         check.timeoutAtMs = undefined;
         const member = this.#table.get(check.member);
         if (member === undefined || !isActiveMember(member)) {
-          this.#endCheck(seq, check);
+          this.#checks.delete(seq);
           continue;
         }
         this.#onMissingAck(member, nowMs);
@@ -526,7 +521,7 @@ export class Prober {
         const failure = this.#confirmExit(seq, check);
         if (failure !== undefined) failures.push(failure);
       }
-      if (nowMs >= check.endMs) this.#endCheck(seq, check);
+      if (nowMs >= check.endMs) this.#checks.delete(seq);
     }
   }
 
@@ -551,13 +546,8 @@ export class Prober {
   /** Reports the exit when both conditions hold: no ack, and a refused connection. */
   #confirmExit(seq: number, check: Check): ProbeFailure | undefined {
     if (!check.refused || check.timeoutAtMs !== undefined) return undefined;
-    this.#endCheck(seq, check);
-    return { member: check.member, evidence: 'exited' };
-  }
-
-  #endCheck(seq: number, check: Check): void {
     this.#checks.delete(seq);
-    this.#checkedMembers.delete(check.member);
+    return { member: check.member, evidence: 'exited' };
   }
 
   /** The direct route is always tried: that shows when it works again. */

@@ -48,7 +48,6 @@ export class PeerReachability {
     return this.#misses === 0;
   }
 
-  /** Returns the member's endpoint outside its NAT, if that is known. */
   get mapping(): MemberEndpoint | undefined {
     return this.#observed ?? this.#reported;
   }

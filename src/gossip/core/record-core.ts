@@ -1,20 +1,15 @@
 import { unreachable } from '../../base/assert.js';
+import { addCount, sumOf } from '../../base/collections.js';
 import type { Core } from '../../base/core.js';
 import { Prng } from '../../base/prng.js';
 import { type Delta, DIRECTORY, eventBytes } from '../wire/record-delta.js';
 import type { ExchangeMessage } from '../wire/record-exchange.js';
 import type { RoundMessage } from '../wire/round.js';
 import type { AcknowledgementRequest } from './acknowledgements.js';
-import { AntiEntropy, EXCHANGE_LIMITS, type ExchangeEnd } from './anti-entropy.js';
+import { AntiEntropy, type ExchangeEnd } from './anti-entropy.js';
 import { Lag } from './lag.js';
 import { type DialTarget, RecordDialer, type RecordMember } from './record-dialer.js';
-import {
-  type Hash,
-  type Merged,
-  RECORD_LIMITS,
-  RecordTable,
-  type TopicChange,
-} from './record-table.js';
+import { type Hash, type Merged, RecordTable, type TopicChange } from './record-table.js';
 import { MESH_MEMBERS_MAX } from './rings.js';
 import { type RoundPayload, Rounds, type RoundsReady } from './rounds.js';
 
@@ -51,7 +46,6 @@ const GAP_RETRY_MS = 500;
 /** New records from an exchange start comparisons with this many members, after a random delay. */
 const RUMOR_FANOUT = 3;
 const RUMOR_MS = 150;
-/** Concurrent exchanges started by this node. */
 const OUTBOUND_MAX = 4;
 /** Shortest interval of exchanges started with the same member. */
 const REPEAT_MS = 100;
@@ -188,7 +182,6 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   /** Exchanges that timed out since the member's last message. */
   readonly #timeouts = new Map<string, number>();
   readonly #pendingBytes = new Map<string, number>();
-  /** Holds the time at which the pending writes of each topic are sent. */
   readonly #flushes = new Map<string, number>();
   readonly #counters = new Map<RecordCounter, number>();
   #members: ReadonlyMap<string, RecordMember> = new Map();
@@ -217,10 +210,10 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   constructor({ self, epoch, seed, hash }: RecordCoreConfig) {
     this.#self = self;
     this.#prng = new Prng(seed);
-    this.table = new RecordTable(self, epoch, hash, RECORD_LIMITS);
+    this.table = new RecordTable(self, epoch, hash);
     this.#dialer = new RecordDialer(self, this.#prng);
     const onMerge = (merged: Merged, delta: Delta) => this.#onMerge(merged, delta);
-    this.#exchanges = new AntiEntropy(this.table, onMerge, EXCHANGE_LIMITS);
+    this.#exchanges = new AntiEntropy(this.table, onMerge);
     this.#rounds = new Rounds(self, epoch % 2 ** 20, {
       takesRounds: (member) => this.table.takesRounds(member),
       isConnected: (member) => this.#dialer.isConnected(member),
@@ -609,9 +602,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
    * single timeout may only mean that the member is busy.
    */
   #onExchangeTimeout(member: string): void {
-    const timeouts = (this.#timeouts.get(member) ?? 0) + 1;
-    this.#timeouts.set(member, timeouts);
-    if (timeouts < TIMEOUTS_MAX) return;
+    if (addCount(this.#timeouts, member) < TIMEOUTS_MAX) return;
     this.#count('connections_stalled');
     this.#dialer.disconnect(member);
   }
@@ -660,7 +651,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
       }
       const more = this.#announce(topic);
       payloads.push(...more);
-      for (const { delta } of more) bytes += sizeOf(delta);
+      for (const { delta } of more) bytes += sumOf(delta.events, eventBytes);
     }
     this.#rounds.start(payloads, requests, this.#nowMs);
   }
@@ -671,7 +662,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#flushes.delete(topic);
     const delta = this.table.takeAnnouncement(topic);
     if (delta === undefined) return [];
-    if (sizeOf(delta) > GOSSIP_BYTES_MAX) {
+    if (sumOf(delta.events, eventBytes) > GOSSIP_BYTES_MAX) {
       this.#count('gossip_oversized');
       this.#onUndelivered(topic, this.#nowMs);
       return [];
@@ -728,10 +719,6 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   }
 
   #count(counter: RecordCounter, by = 1): void {
-    if (by > 0) this.#counters.set(counter, (this.#counters.get(counter) ?? 0) + by);
+    addCount(this.#counters, counter, by);
   }
-}
-
-function sizeOf({ events }: Delta): number {
-  return events.reduce((sum, event) => sum + eventBytes(event), 0);
 }

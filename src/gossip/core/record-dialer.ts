@@ -21,7 +21,6 @@ const SLOW_DIAL_MS = 10_000;
 const SLOW_RETRY_MS = { min: 8_000, max: 64_000 };
 /** The member with the greater id dials later, so that the two open one connection, not two. */
 const YIELD_MS = 500;
-/** How long an unwanted connection stays open. */
 const LINGER_MS = 30_000;
 
 export interface DialTarget {
@@ -48,7 +47,6 @@ class Link {
   wanted = false;
   state: 'idle' | 'dialing' | 'connected' = 'idle';
   attemptCount = 0;
-  /** The last dial started at this time. */
   dialedMs = 0;
   /** When to dial an idle wanted member, or to close a connected unwanted one. */
   deadlineMs = Number.POSITIVE_INFINITY;

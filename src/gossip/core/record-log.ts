@@ -59,7 +59,6 @@ export class RecordLog {
     return delta.epoch === log.epoch && delta.from <= log.seq ? 'fits' : 'gap';
   }
 
-  /** Number of live records after merging `delta`. */
   liveCountAfter(delta: Delta): number {
     const whole = delta.from === 0;
     let count = whole ? 0 : this.liveCount;

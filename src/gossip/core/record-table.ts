@@ -21,7 +21,6 @@ export interface GossipRecord {
   readonly suspended: boolean;
 }
 
-/** The owners whose records of a topic may have changed. */
 export interface TopicChange {
   readonly topic: string;
   readonly owners: readonly string[];
@@ -66,7 +65,6 @@ export type Merged =
   | 'keys_over_limit'
   | 'waiting_over_limit';
 
-/** A delta received before earlier ones. */
 interface PendingDelta {
   readonly delta: Delta;
   readonly receivedMs: number;
@@ -262,7 +260,6 @@ export class RecordTable {
     return delta && { topic, owner, ...delta };
   }
 
-  /** Returns whether `deltaFor` would return a delta. */
   knowsMore(topic: string, owner: string, have: OwnerVersion | undefined): boolean {
     const log = this.#topics.get(topic)?.logs.get(owner);
     if (log === undefined) return false;
@@ -300,7 +297,6 @@ export class RecordTable {
     return this.topics().map((topic) => ({ topic, digest: this.vectorDigest(topic) }));
   }
 
-  /** Returns the subscribed topics for which another node has a different digest. */
   differingTopics(theirs: readonly TopicDigest[]): readonly string[] {
     const differs = ({ topic, digest }: TopicDigest) =>
       this.has(topic) && !same(this.vectorDigest(topic), digest);
@@ -382,7 +378,6 @@ export class RecordTable {
     }
   }
 
-  /** Sets the owners whose records are suspended. */
   setSuspended(suspended: ReadonlySet<string>): void {
     const before = this.#suspended;
     this.#suspended = suspended;
@@ -397,7 +392,6 @@ export class RecordTable {
     }
   }
 
-  /** Removes expired tombstones and pending deltas. */
   sweep(nowMs: number): void {
     const beforeMs = nowMs - this.#limits.tombstoneMsMax;
     const recent = ({ receivedMs }: PendingDelta) => receivedMs > nowMs - this.#limits.pendingMsMax;

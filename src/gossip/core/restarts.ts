@@ -61,7 +61,6 @@ export interface RestartsReady {
 
 type Ping = Omit<Connect, 'endpoint'> & { readonly member: string };
 
-/** A member that SWIM does not list as alive. */
 class Absent {
   endpoint: MemberEndpoint;
   /** Start of the grace period. */
@@ -103,7 +102,6 @@ interface Probe {
  */
 export class Restarts implements Core<RestartsInput, RestartsReady> {
   readonly #probeMs: number;
-  /** Members that SWIM lists. */
   readonly #listed = new Set<string>();
   readonly #absent = new Map<string, Absent>();
   readonly #probes = new Map<number, Probe>();

@@ -55,7 +55,6 @@ export class RingWatch {
     return Number.isFinite(this.#heartbeatAtMs);
   }
 
-  /** Returns the next members on the ring, the nearest first. */
   get successors(): readonly KnownMember[] {
     this.#findNeighbors();
     return this.#successors;

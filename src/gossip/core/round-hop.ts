@@ -8,7 +8,6 @@ export class RoundHop {
   readonly request: RoundRequest;
   /** Holds the index of each child. */
   readonly children = new Map<string, number>();
-  /** These children have sent no report. */
   readonly unheard = new Set<string>();
   readonly #isKnown: Uint8Array;
   #unknownCount: number;

@@ -33,7 +33,6 @@ export interface RoundPayload {
   readonly receivers: readonly string[];
 }
 
-/** The origin of a round asks which of the facts hold on this node. */
 export interface RoundQuestion {
   readonly question: number;
   readonly origin: string;
@@ -196,7 +195,6 @@ export class Rounds {
     this.#start([], [], notified, nowMs);
   }
 
-  /** Returns whether another member runs and takes rounds. */
   #isReachable(id: string): boolean {
     return id !== this.#self && this.#isRunning(id) && this.#peers.takesRounds(id);
   }
@@ -338,7 +336,6 @@ export class Rounds {
     }
   }
 
-  /** Passes on what is known of a round, if the time for that has come. */
   #advance(round: number, running: Running, nowMs: number): void {
     const { hop, parent } = running;
     if (hop.isComplete) this.#running.delete(round);

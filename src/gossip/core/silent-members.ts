@@ -42,7 +42,6 @@ export class SilentMembers {
     return Array.from(this.#silent, (id) => ({ id, incarnation: this.incarnationOf(id) }));
   }
 
-  /** @returns Whether the member was added. */
   add({ id, incarnation }: SilentMember, nowMs: number): boolean {
     if (incarnation < this.incarnationOf(id)) return false;
     this.#incarnations.set(id, incarnation);
@@ -67,7 +66,6 @@ export class SilentMembers {
     return this.incarnationOf(this.#self) > before;
   }
 
-  /** Forgets the members that have died or left. */
   retain(isMember: (id: string) => boolean): void {
     for (const id of this.#incarnations.keys()) {
       if (id === this.#self || isMember(id)) continue;
@@ -76,7 +74,6 @@ export class SilentMembers {
     }
   }
 
-  /** Returns whether the list has changed since the last call. */
   takeHasChanged(): boolean {
     const hasChanged = this.#hasChanged;
     this.#hasChanged = false;

@@ -21,12 +21,10 @@ export function overrides(update: MemberUpdate, current: MemberUpdate): boolean 
   return port > current.endpoint.port;
 }
 
-/** Index of the digest bucket that includes the member. */
 export function bucketOf(member: string): number {
   return hashText(member, 0) & (DIGEST_BUCKETS - 1);
 }
 
-/** Position on the ring on which each member monitors its successor. */
 export function ringPositionOf(member: string): number {
   return hashText(member, 0x9e3779b9);
 }

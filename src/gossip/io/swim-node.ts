@@ -6,7 +6,7 @@ import { CoreDriver, nowMs } from '../../base/io/driver.js';
 import { newPrng } from '../../base/io/ids.js';
 import { canonicalAddress } from '../../base/ip-address.js';
 import { PROFILES, type SwimProfile } from '../core/config.js';
-import { FLOOD_LIMITS, FloodGuard } from '../core/flood-guard.js';
+import { FloodGuard } from '../core/flood-guard.js';
 import {
   type MembershipChange,
   type SwimInput,
@@ -76,7 +76,7 @@ export class SwimNode {
   readonly #emit: Emit;
   readonly #socket: Socket;
   readonly #cipher: PacketCipher;
-  readonly #guard = new FloodGuard(FLOOD_LIMITS);
+  readonly #guard = new FloodGuard();
   readonly #core: SwimMembership;
   readonly #driver: CoreDriver<SwimInput, SwimReady>;
   #indirect: ReadonlySet<string>;
@@ -123,7 +123,7 @@ export class SwimNode {
     this.#emit = emit;
     this.#socket = socket;
     this.#cipher = new PacketCipher(config.keys);
-    const swim = PROFILES[config.profile]();
+    const swim = PROFILES[config.profile];
     const identity = { id: config.self, endpoint: config.advertise };
     const prng = newPrng();
     this.#core = new SwimMembership(swim, identity, swim.packetBytesMax - ENCRYPTION_BYTES, prng);

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { lanConfig, localConfig, wanConfig } from '../../../src/gossip/core/config.js';
+import { PROFILES } from '../../../src/gossip/core/config.js';
 import {
   Awareness,
   Suspicion,
@@ -8,7 +8,7 @@ import {
 } from '../../../src/gossip/core/lifeguard.js';
 import type { MemberId } from '../../../src/gossip/wire/update.js';
 
-const lan = lanConfig();
+const lan = PROFILES.lan;
 
 t.test('the minimum suspicion timeout grows with the logarithm of the group size', async (t) => {
   const cases = [
@@ -99,8 +99,8 @@ t.test('the local health score is bounded and scales timeouts', async (t) => {
 });
 
 t.test('profiles override single settings of the LAN profile', async (t) => {
-  t.equal(wanConfig().probeIntervalMs, 5_000);
-  t.equal(wanConfig().membersMax, lan.membersMax);
-  t.equal(localConfig().probeTimeoutMs, 200);
-  t.equal(localConfig().probeIntervalMs, lan.probeIntervalMs);
+  t.equal(PROFILES.wan.probeIntervalMs, 5_000);
+  t.equal(PROFILES.wan.membersMax, lan.membersMax);
+  t.equal(PROFILES.local.probeTimeoutMs, 200);
+  t.equal(PROFILES.local.probeIntervalMs, lan.probeIntervalMs);
 });

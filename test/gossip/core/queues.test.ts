@@ -92,7 +92,7 @@ t.test('probes every member once per pass while members join and leave', async (
 });
 
 t.test('a flood throttles its sources and not the members', async (t) => {
-  const guard = new FloodGuard(FLOOD_LIMITS);
+  const guard = new FloodGuard();
   guard.succeeded('member');
   for (let i = 0; i < FLOOD_LIMITS.failuresFree - 1; i++) guard.failed('attacker', 10);
   t.ok(guard.allows('attacker', 10), 'no throttling below the limit');
@@ -108,7 +108,7 @@ t.test('a flood throttles its sources and not the members', async (t) => {
 });
 
 t.test('sources beyond the limit share one counter', async (t) => {
-  const guard = new FloodGuard(FLOOD_LIMITS);
+  const guard = new FloodGuard();
   guard.succeeded('member');
   for (let i = 0; i < 100_000; i++) guard.failed(`attacker ${i}`, 10);
   t.notOk(guard.allows('attacker 100001', 10));

@@ -31,7 +31,6 @@ import type { Removal } from './removals.js';
 export interface SharedAssignments {
   /** Rises when the swarm is recovered with older state; versions are ordered within an era. */
   readonly era: number;
-  /** Version of the cluster's state. */
   readonly version: number;
   readonly cluster: ClusterFacts;
   /** The first key encrypts, all keys decrypt. */
@@ -275,7 +274,6 @@ const putAll = <Row>(table: ReadonlyMap<unknown, Row>) => ({
   remove: [],
 });
 
-/** All assignments as a change from an empty state. */
 export function fullChange(assignments: AssignmentTables): AssignmentsChange {
   const { era, version, cluster, gossipKeys, networks, nodes, services } = assignments;
   return {

@@ -6,9 +6,7 @@ import type { ControlAddress } from '../../wire/model.js';
 const FORMER_MAX = 32;
 
 export interface KnownManagers {
-  /** The manager on this node. */
   readonly local: ControlAddress | undefined;
-  /** Managers in the assignments. */
   readonly listed: readonly ControlAddress[];
   /** The leader is one of `listed`. It is avoided because it has the most load. */
   readonly leader: ControlAddress | undefined;
@@ -64,7 +62,6 @@ export class ManagerChoice {
     this.#avoided = avoided && keyOf(avoided);
   }
 
-  /** Marks an address as tried in this round. */
   skip(remote: ControlAddress): void {
     this.#tried.add(keyOf(remote));
   }

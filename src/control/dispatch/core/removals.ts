@@ -32,7 +32,6 @@ export class Removals {
   /** Removals up to this version are unknown. */
   #floorVersion: number;
 
-  /** @param version Current version of the state. */
   constructor(version: number) {
     this.#floorVersion = version;
   }

@@ -64,12 +64,12 @@ export function refuseExpired(stream: Duplex, nowMs: number): void {
   setTimeout(() => stream.destroy(), GOODBYE_MS_MAX).unref();
 }
 
-/** The manager's side of one agent's session. */
 export class AgentSession {
   readonly nodeId: NodeId;
   readonly channel: Channel;
   readonly remoteAddress: string;
   readonly peer: PeerFacts | undefined;
+  readonly closing = new AbortController();
   /** 0 before the agent's `hello`. */
   number = 0;
   /** Shared assignments sent last; `undefined` before the `welcome`. */
@@ -90,7 +90,6 @@ export class AgentSession {
   /** Messages received since the `welcome`. */
   received = 0;
   #timeSentMs = Number.NEGATIVE_INFINITY;
-  #wake: (() => void) | undefined;
 
   constructor(
     nodeId: NodeId,
@@ -127,23 +126,6 @@ export class AgentSession {
     return false;
   }
 
-  /** Resolves after `timeoutMs`, or when the session closes. */
-  pause(timeoutMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = setTimeout(() => this.wake(), timeoutMs);
-      this.#wake = () => {
-        clearTimeout(timer);
-        this.#wake = undefined;
-        resolve();
-      };
-      if (this.channel.closed) this.wake();
-    });
-  }
-
-  wake(): void {
-    this.#wake?.();
-  }
-
   /** @param version Version of the state for `own`; `shared` may be older. */
   sendAll(version: number, shared: SharedAssignments, own: OwnAssignments): void {
     this.sentShared = shared;
@@ -153,7 +135,6 @@ export class AgentSession {
     this.#sendFrames(framesOf({ era: shared.era, version, ...fullOwnChange(own) }, false));
   }
 
-  /** Sends the result of `changeSince`. */
   sendSince(
     since: AssignmentsSince,
     version: number,

@@ -1,7 +1,9 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import { CoreDriver } from '../../../base/io/driver.js';
 import { isSameSet } from '../../../base/collections.js';
+import { Emitter } from '../../../base/emitter.js';
+import { CoreDriver } from '../../../base/io/driver.js';
+import { waitUntil } from '../../../base/io/wait-until.js';
 import type { Logger } from '../../../base/logger.js';
 import { heartbeatMsOf } from '../../../model/link-profile.js';
 import {
@@ -21,7 +23,7 @@ import { Channel } from '../../transport/channel.js';
 import type { CertificateRow } from '../../wire/certificate-model.js';
 import type { AttachmentRequest, KeyedAttachment, NodeRegistration } from '../../wire/model.js';
 import { UNSUPPORTED_REQUEST, type Unsupported } from '../../wire/newer.js';
-import { refusalOf } from '../../wire/refusal.js';
+import { NOT_NOW, refusalOf } from '../../wire/refusal.js';
 import type { TaskReport } from '../../wire/task-model.js';
 import {
   type AssignmentsSource,
@@ -72,7 +74,6 @@ type Request = Extract<AgentMessage, { readonly request: number }>;
 
 export interface DispatchBackend {
   readonly log: Logger;
-  /** This manager's node. */
   readonly self: NodeId;
   nowMs?(): number;
   source(): AssignmentsSource;
@@ -122,19 +123,6 @@ export interface StoreRowChange {
   readonly after: unknown;
 }
 
-export interface DispatcherStats {
-  readonly sessions: number;
-  /** Sessions that are not registered with the leader yet. */
-  readonly provisionalSessions: number;
-  /** Connections closed because of an invalid, excessive or missing message. */
-  readonly refusedSessions: number;
-  /** Agents rejected because this manager's state was older than theirs. */
-  readonly behind: number;
-  /** New sessions that needed all assignments, or only the changes since their last one. */
-  readonly fullSends: number;
-  readonly partialSends: number;
-}
-
 /**
  * The manager's side of all its agents' sessions: sends assignments and detects failed nodes. The
  * leader also monitors nodes that have no session with any reachable manager.
@@ -146,8 +134,8 @@ export class Dispatcher {
   readonly #all = new Set<AgentSession>();
   readonly #liveness: CoreDriver<LivenessInput, LivenessReady>;
   readonly #removals: Removals;
-  /** Connecting agents that wait for a newer state. */
-  readonly #waiters = new Set<() => void>();
+  /** The state has changed, or this dispatcher has closed. */
+  readonly #changed = new Emitter();
   #shared: SharedAssignments;
   /** Version of the state sent last. */
   #version: number;
@@ -167,6 +155,7 @@ export class Dispatcher {
   #leader: NodeId | undefined;
   #closed = false;
   #stale = false;
+  /** Sessions are refused for an invalid, excessive or missing message, and `behind` if the agent has newer state. */
   readonly #counts = { refusedSessions: 0, behind: 0, fullSends: 0, partialSends: 0 };
 
   constructor(backend: DispatchBackend) {
@@ -183,7 +172,7 @@ export class Dispatcher {
     this.#liveness.start();
   }
 
-  stats(): DispatcherStats {
+  stats() {
     let provisionalSessions = 0;
     for (const session of this.#sessions.values()) if (!session.isRegistered) provisionalSessions++;
     return { sessions: this.#sessions.size, provisionalSessions, ...this.#counts };
@@ -276,11 +265,10 @@ export class Dispatcher {
     // The leader is not stored in a row, so its changes come as an empty list.
     if (changes === undefined || changes.length === 0 || changes.some(isShared))
       this.#isSharedOutdated = true;
-    for (const wake of [...this.#waiters]) wake();
+    this.#changed.emit();
     this.#publishTimer ??= setTimeout(() => this.#publish(), this.#publishDelayMs());
   }
 
-  /** Ends the session of a removed node. */
   remove(nodeId: NodeId): void {
     const session = this.#sessions.get(nodeId);
     if (session !== undefined) this.#end(session, 'removed');
@@ -293,7 +281,7 @@ export class Dispatcher {
     clearTimeout(this.#publishTimer);
     clearTimeout(this.#membershipTimer);
     for (const session of this.#all) this.#end(session, 'closing');
-    for (const wake of [...this.#waiters]) wake();
+    this.#changed.emit();
   }
 
   #publishDelayMs(): number {
@@ -359,7 +347,7 @@ export class Dispatcher {
 
   #onClose(session: AgentSession): void {
     this.#all.delete(session);
-    session.wake();
+    session.closing.abort();
     const { nodeId, number } = session;
     if (this.#sessions.get(nodeId) !== session) return;
     this.#sessions.delete(nodeId);
@@ -464,25 +452,14 @@ export class Dispatcher {
   }
 
   /** Waits up to `CATCH_UP_MS_MAX` until the local state is not older than the agent's. */
-  #waitForVersion(era: number, version: number): Promise<boolean> {
+  async #waitForVersion(era: number, version: number): Promise<boolean> {
     const isReached = () => {
       const source = this.#backend.source();
       const own = source.era ?? 0;
       return own > era || (own === era && source.version >= version);
     };
-    if (isReached()) return Promise.resolve(true);
-    return new Promise((resolve) => {
-      const settle = (outcome: boolean) => {
-        clearTimeout(timer);
-        this.#waiters.delete(check);
-        resolve(outcome);
-      };
-      const check = () => {
-        if (this.#closed || isReached()) settle(!this.#closed);
-      };
-      const timer = setTimeout(() => settle(false), CATCH_UP_MS_MAX);
-      this.#waiters.add(check);
-    });
+    await waitUntil(() => this.#closed || isReached(), this.#changed.on, CATCH_UP_MS_MAX);
+    return isReached();
   }
 
   /** Retries until the registration is committed or the session closes. */
@@ -503,7 +480,9 @@ export class Dispatcher {
           break;
         }
         this.#backend.log.warn({ node: nodeId, err: error }, 'node registration failed: retrying');
-        await session.pause(REGISTER_RETRY_MS);
+        await delay(REGISTER_RETRY_MS, undefined, { signal: session.closing.signal }).catch(
+          () => {},
+        );
       }
     }
     session.isRegistering = false;
@@ -672,12 +651,6 @@ function routingOf(row: unknown): string | undefined {
 
 const chainOf = (row: unknown) => (row as CertificateRow | undefined)?.issued?.chainPem;
 
-/** Returns true for a service that was removed or is being removed. */
 function isHidden(row: unknown): boolean {
   return row === undefined || (row as ServiceObject).pendingDelete === true;
 }
-
-const NOT_NOW = {
-  detail: { code: 'SWARM_NO_MANAGER' },
-  message: 'the manager is not available: try again later',
-} as const;

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
+import { Emitter } from '../../../base/emitter.js';
 import { errorMessage } from '../../../base/error.js';
 import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
@@ -64,7 +65,6 @@ export interface SessionConfig {
   readonly seed: Uint8Array;
   /** Initial addresses; more are learned from the assignments. */
   readonly managers: readonly ControlAddress[];
-  /** The manager on this node, if any. */
   localManager?(): ControlAddress | undefined;
   /** Further addresses of managers, from gossip. */
   extraManagers?(): readonly ControlAddress[];
@@ -84,7 +84,6 @@ export interface SessionConfig {
 /** Why the session ended for good. */
 export type SessionEnd = 'removed' | 'left' | 'closed';
 
-/** Request messages without their number. */
 type Request =
   | { readonly kind: 'attach'; readonly wish: AttachmentRequest }
   | { readonly kind: 'detach'; readonly id: AttachmentId }
@@ -109,18 +108,20 @@ export class Session {
   readonly #prng = new Prng(randomBytes(4).readUInt32LE());
   readonly #backoff = new Backoff(RETRY_FIRST_MS, RETRY_MAX_MS, this.#prng);
   readonly #choice = new ManagerChoice(this.#prng);
-  readonly #listeners = new Set<() => void>();
-  readonly #endListeners = new Set<(end: SessionEnd) => void>();
-  readonly #reportListeners = new Set<(reports: readonly TaskReport[]) => void>();
+  readonly #changed = new Emitter();
+  /** Called after each change of `tables`, `connected` or `hasQuorum`. */
+  readonly onChange = this.#changed.on;
+  readonly #ended = new Emitter<[SessionEnd]>();
+  readonly #reported = new Emitter<[readonly TaskReport[]]>();
+  /** Called with reports that are committed. */
+  readonly onReported = this.#reported.on;
   readonly #pending = new Map<number, Pending>();
   readonly #cancel = new AbortController();
   readonly #reports = new TaskReports({
     send: async (reports) => {
       await this.#request({ kind: 'status', reports }, REQUEST_MS_MAX);
     },
-    committed: (reports) => {
-      for (const listener of this.#reportListeners) listener(reports);
-    },
+    committed: (reports) => this.#reported.emit(reports),
   });
   /** The assignments are from the disk, where secrets may be missing. */
   #lacksSecrets = false;
@@ -129,12 +130,9 @@ export class Session {
   #partial: AssignmentTables | undefined;
   #channel: Channel | undefined;
   #remote: ControlAddress | undefined;
-  /** Manager of the last session. */
   #lastRemote: ControlAddress | undefined;
-  /** The manager has accepted the session. */
   #isOpen = false;
   #openedAtMs = 0;
-  /** The manager has no quorum. */
   #isStale = false;
   #staleSinceMs: number | undefined;
   #stalePatienceMs = STALE_FIRST_MS;
@@ -160,7 +158,6 @@ export class Session {
   #remoteAddress: string | undefined;
   #problem = 'connecting';
   #failedRounds = 0;
-  /** Last logged cause of a failed connection. */
   #loggedCause: string | undefined;
 
   constructor(config: SessionConfig) {
@@ -182,7 +179,6 @@ export class Session {
     return this.#isOpen;
   }
 
-  /** Connected to a manager that has a quorum. */
   get hasQuorum(): boolean {
     return this.#isOpen && !this.#isStale;
   }
@@ -197,7 +193,6 @@ export class Session {
     return this.#remoteAddress;
   }
 
-  /** Returns why there is no session. */
   get problem(): string | undefined {
     return this.#isOpen ? undefined : this.#problem;
   }
@@ -227,12 +222,6 @@ export class Session {
     return this.#tables !== undefined && !this.#lacksSecrets;
   }
 
-  /** Called after each change of `tables`, `connected` or `hasQuorum`. */
-  onChange(listener: () => void): () => void {
-    this.#listeners.add(listener);
-    return () => this.#listeners.delete(listener);
-  }
-
   /** Called after each change of `hasQuorum`. */
   onQuorum(listener: (hasQuorum: boolean) => void): () => void {
     let previous = this.hasQuorum;
@@ -246,8 +235,7 @@ export class Session {
   /** Called once, when the session has ended for good; at once if it already has. */
   onEnd(listener: (end: SessionEnd) => void): () => void {
     if (this.#end !== undefined) listener(this.#end);
-    this.#endListeners.add(listener);
-    return () => this.#endListeners.delete(listener);
+    return this.#ended.on(listener);
   }
 
   /** Known addresses of managers, most likely ones first. */
@@ -295,12 +283,6 @@ export class Session {
     this.#reports.add(reports);
   }
 
-  /** Called with reports that are committed. */
-  onReported(listener: (reports: readonly TaskReport[]) => void): () => void {
-    this.#reportListeners.add(listener);
-    return () => this.#reportListeners.delete(listener);
-  }
-
   /** Leaves the swarm. The session ends even if this throws. @throws SwarmError as `attach`. */
   async leave(timeoutMs: number): Promise<void> {
     try {
@@ -320,7 +302,6 @@ export class Session {
     return this.#end === undefined ? this.#file.sync() : Promise.resolve(false);
   }
 
-  /** Sends the node's current description and addresses. */
   refreshRegistration(): void {
     this.#isRegistrationDue = !this.#isOpen;
     if (this.#isOpen)
@@ -343,12 +324,9 @@ export class Session {
     this.#cancel.abort();
     this.#reports.pause();
     this.#channel?.destroy();
-    for (const { timer, reject } of this.#pending.values()) {
-      clearTimeout(timer);
-      reject(noManager('the session has ended'));
-    }
-    this.#pending.clear();
-    for (const listener of this.#endListeners) listener(end);
+    for (const request of this.#pending.keys())
+      this.#take(request)?.reject(noManager('the session has ended'));
+    this.#ended.emit(end);
   }
 
   #known() {
@@ -414,7 +392,6 @@ export class Session {
     }
   }
 
-  /** Logs a cause only when it differs from the previous one. */
   #logFailure(remote: ControlAddress | undefined, error: unknown): void {
     const cause = errorMessage(error);
     this.#problem = remote === undefined ? cause : describeFailure(remote, error);
@@ -482,7 +459,7 @@ export class Session {
     this.#isOpen = false;
     this.#reports.pause();
     this.#channel = undefined;
-    if (wasOpen) this.#notify();
+    if (wasOpen) this.#changed.emit();
     const lastedMs = performance.now() - this.#openedAtMs;
     const isReopening = this.#isReopening;
     this.#isReopening = false;
@@ -537,10 +514,10 @@ export class Session {
         this.#onAssignments(message);
         break;
       case 'answer':
-        this.#settle(message.request, (pending) => pending.resolve(message.attachment));
+        this.#take(message.request)?.resolve(message.attachment);
         break;
       case 'refused':
-        this.#settle(message.request, (pending) => pending.reject(errorOf(message.refusal)));
+        this.#take(message.request)?.reject(errorOf(message.refusal));
         break;
       case 'goodbye':
         this.#onGoodbye(message);
@@ -560,7 +537,7 @@ export class Session {
     if (!isChange) return;
     clearTimeout(this.#timer);
     this.#beat();
-    this.#notify();
+    this.#changed.emit();
   }
 
   #onWelcome(): void {
@@ -575,7 +552,7 @@ export class Session {
     for (const [request, { message }] of this.#pending) this.#send({ request, ...message });
     if (this.#isRegistrationDue) this.refreshRegistration();
     this.#reports.resume();
-    this.#notify();
+    this.#changed.emit();
   }
 
   /** Sends heartbeats; closes the connection if nothing arrives or the manager has no quorum for too long. */
@@ -630,7 +607,7 @@ export class Session {
     this.#tables = after;
     this.#reports.keep(after.tasks);
     this.#file.write({ tables: after, manager: this.#lastRemote });
-    this.#notify();
+    this.#changed.emit();
   }
 
   #onGoodbye(goodbye: Extract<ManagerMessage, { kind: 'goodbye' }>): void {
@@ -664,31 +641,24 @@ export class Session {
     );
   }
 
-  #notify(): void {
-    for (const listener of this.#listeners) listener();
-  }
-
   #request(message: Request, timeoutMs: number): Promise<KeyedAttachment | undefined> {
     if (this.#end !== undefined) return Promise.reject(noManager('the session has ended'));
     if (this.#pending.size >= REQUESTS_MAX)
       return Promise.reject(noManager('too many requests are waiting: try again later'));
     const request = ++this.#lastRequest;
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => {
-        this.#pending.delete(request);
-        reject(this.timeoutError(timeoutMs));
-      }, timeoutMs);
+      const giveUp = () => this.#take(request)?.reject(this.timeoutError(timeoutMs));
+      const timer = setTimeout(giveUp, timeoutMs);
       this.#pending.set(request, { message, timer, resolve, reject });
       if (this.#isOpen) this.#send({ request, ...message });
     });
   }
 
-  #settle(request: number, settle: (pending: Pending) => void): void {
+  #take(request: number): Pending | undefined {
     const pending = this.#pending.get(request);
-    if (pending === undefined) return;
     this.#pending.delete(request);
-    clearTimeout(pending.timer);
-    settle(pending);
+    clearTimeout(pending?.timer);
+    return pending;
   }
 }
 

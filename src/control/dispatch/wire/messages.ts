@@ -120,7 +120,6 @@ const nodeEntrySchema = z.object({
   hasDataProcess: z.boolean().exactOptional(),
 });
 
-/** A node as assigned to all nodes. */
 export type NodeEntry = Parsed<typeof nodeEntrySchema>;
 
 const clusterFactsSchema = z.object({
@@ -235,7 +234,6 @@ const managerMessageSchema = z.discriminatedUnion('kind', [
 
 export type ManagerMessage = Parsed<typeof managerMessageSchema>;
 
-/** Returns `undefined` if `value` is no valid message. */
 export function parseAgentMessage(
   value: unknown,
   onUnknown?: OnUnknown,

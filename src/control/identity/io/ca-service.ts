@@ -8,7 +8,7 @@ import { digestsOf } from '../../transport/certificates.js';
 import { Channel, discardStream } from '../../transport/channel.js';
 import type { ControlAddress, NodeRegistration } from '../../wire/model.js';
 import { joinPem } from '../../wire/pem.js';
-import { refusalOf } from '../../wire/refusal.js';
+import { NOT_NOW, refusalOf } from '../../wire/refusal.js';
 import { graceRoots, trustBundle } from '../core/ca-state.js';
 import { peerIdOf } from '../core/peer-id.js';
 import { RecentKeys } from '../core/recent-keys.js';
@@ -57,7 +57,6 @@ export interface CaServerBackend {
   ): Promise<{ readonly nodeId: NodeId; readonly role: NodeRole }>;
   /** Returns `undefined` if the node does not exist. */
   member(node: NodeId): Promise<CaMember | undefined>;
-  /** Issues a node certificate with its intermediates from the current root CA. */
   issue(node: NodeId, role: NodeRole, publicKey: Uint8Array): Promise<IssuedNodeCertificate>;
 }
 
@@ -74,7 +73,6 @@ export type CaRefusal =
   /** Refused by the store. */
   | 'backend';
 
-/** A refusal with its reason for the statistics. */
 class Refused extends Error {
   readonly reason: CaRefusal;
   readonly node: NodeId | undefined;
@@ -87,11 +85,6 @@ class Refused extends Error {
     this.error = error;
   }
 }
-
-const NOT_NOW = {
-  detail: { code: 'SWARM_NO_MANAGER' },
-  message: 'the manager is not available: try again later',
-} as const;
 
 /** Serves `shoal-ca/1`: returns the root CAs, admits nodes with a join token, renews certificates. */
 export class CaServer {
@@ -126,7 +119,6 @@ export class CaServer {
     backend: 0,
   };
 
-  /** @param conversationMs Timeout of a connection. */
   constructor(backend: CaServerBackend, conversationMs = CONVERSATION_MS_MAX) {
     this.#backend = backend;
     this.#conversationMs = conversationMs;

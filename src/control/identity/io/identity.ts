@@ -19,7 +19,6 @@ import {
 import { peerIdOf } from '../core/peer-id.js';
 
 const SEED_BYTES = 32;
-/** This folder is in the data folder. */
 export const IDENTITY_FOLDER = 'identity';
 
 /** A node's private key, which never changes, and its current certificate. */
@@ -65,7 +64,6 @@ export function identityPath(dataDir: string): string {
   return join(dataDir, IDENTITY_FOLDER, 'identity.json');
 }
 
-/** Encrypts a key for storage. */
 export type Wrap = (bytes: Uint8Array) => Uint8Array;
 /** Decrypts a stored key; `undefined` if it was encrypted with another key. */
 export type Unwrap = (bytes: Uint8Array) => Uint8Array | undefined;
@@ -89,7 +87,6 @@ export async function saveIdentity(
   await writeFileAtomic(identityPath(dataDir), `${JSON.stringify(content, undefined, 2)}\n`);
 }
 
-/** An identity whose private key is still encrypted. */
 type LockedIdentity = { readonly locked: true };
 
 export interface IdentityLoadOptions {

@@ -1,4 +1,5 @@
 import { createPublicKey, sign, verify } from 'node:crypto';
+import { attempt } from '../../../base/attempt.js';
 import { privateKeyOf, rawPublicKeyOf, spkiOf } from '../../../base/io/ed25519.js';
 import { type CertificateRequest, requestStatement } from '../wire/ca-messages.js';
 
@@ -14,13 +15,9 @@ export function makeRequest(seed: Uint8Array, caDigest: string): CertificateRequ
 export function checkRequest(request: CertificateRequest, caDigest: string): Buffer | undefined {
   const raw = Buffer.from(request.publicKey, 'base64');
   if (raw.length !== KEY_BYTES) return undefined;
-  try {
-    const key = createPublicKey({ key: spkiOf(raw), format: 'der', type: 'spki' });
-    // The signed text has the canonical base64, whatever `request` contains.
-    const statement = Buffer.from(requestStatement(caDigest, raw.toString('base64')));
-    const proven = verify(null, statement, key, Buffer.from(request.proof, 'base64'));
-    return proven ? raw : undefined;
-  } catch {
-    return undefined;
-  }
+  // The signed text has the canonical base64, whatever `request` contains.
+  const statement = Buffer.from(requestStatement(caDigest, raw.toString('base64')));
+  const key = { key: spkiOf(raw), format: 'der', type: 'spki' } as const;
+  const proof = Buffer.from(request.proof, 'base64');
+  return attempt(() => verify(null, statement, createPublicKey(key), proof)) ? raw : undefined;
 }

@@ -19,7 +19,6 @@ export type PeerRefusal =
   /** The certificate was not issued by a trusted root CA, or is not a node's. */
   | 'foreign_ca'
   | 'wrong_cluster'
-  /** The node was removed from the swarm. */
   | 'removed'
   | 'expired'
   /** A worker or a demoted manager, where only managers are allowed. */

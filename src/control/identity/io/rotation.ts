@@ -1,5 +1,6 @@
-import { createPrivateKey, type KeyObject, type X509Certificate } from 'node:crypto';
+import { createPrivateKey, type X509Certificate } from 'node:crypto';
 import { assert } from '../../../base/assert.js';
+import { attempt } from '../../../base/attempt.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { ExternalCa } from '../../../model/swarm-model.js';
 import type { GivenRoot } from '../../../model/swarm-requests.js';
@@ -113,12 +114,9 @@ function periodOf(root: X509Certificate, atMs: number): string | undefined {
 }
 
 function keyProblemOf(root: X509Certificate, keyPem: string): string | undefined {
-  let key: KeyObject;
-  try {
-    key = createPrivateKey(keyPem);
-  } catch {
+  const key = attempt(() => createPrivateKey(keyPem));
+  if (key === undefined)
     return 'came with a key that cannot be read (it must be PEM, without a passphrase)';
-  }
   if (!canSign(key)) return 'has a key that is neither ECDSA (P-256, P-384, P-521) nor RSA';
   return root.checkPrivateKey(key) ? undefined : 'does not belong to the key';
 }

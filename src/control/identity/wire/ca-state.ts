@@ -1,7 +1,6 @@
 import * as z from 'zod';
 import type { Parsed } from '../../../base/parsed.js';
 
-/** A new root CA during a rotation. */
 const rotationSchema = z.object({
   rootPem: z.string(),
   /** PKCS #8. */
@@ -35,7 +34,6 @@ export type RetiredRoot = Parsed<typeof retiredSchema>;
 /** The swarm's CA, stored with the cluster's secrets. It is replaced as a whole, by compare-and-swap on the cluster's version. */
 export type CaState = Parsed<typeof caStateSchema>;
 
-/** Returns `undefined` if `value` is no valid CA state. */
 export function parseCaState(value: unknown): CaState | undefined {
   return caStateSchema.safeParse(value).data;
 }

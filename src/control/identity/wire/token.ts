@@ -10,7 +10,6 @@ export interface JoinToken {
   readonly secret: string;
 }
 
-/** Returns `undefined` if `text` is no join token. */
 export function parseJoinToken(text: string): JoinToken | undefined {
   const match = TOKEN.exec(text.trim());
   if (match === null) return undefined;

@@ -1,4 +1,3 @@
-/** Decides where tasks with devices go, and which units they reserve. */
 import {
   CDI_RESOURCE,
   hasDevice,

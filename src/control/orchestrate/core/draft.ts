@@ -52,7 +52,6 @@ export interface TaskOptions
   readonly predecessor?: Predecessor | undefined;
 }
 
-/** Node loads including the decisions of the current pass. */
 export class AssumedLoads {
   readonly #loads: NodeLoads;
   readonly #moves: (readonly [TaskObject | undefined, TaskObject | undefined])[] = [];

@@ -15,7 +15,6 @@ const FAILURES_MAX = 64;
  */
 type ActiveTasks = Map<ServiceId, Map<NodeLoad, number>>;
 
-/** A node with the tasks and reservations on it. */
 export class NodeLoad {
   node: NodeObject | undefined;
   /** Tasks desired to run or to complete. */
@@ -109,7 +108,6 @@ export class NodeLoad {
   }
 }
 
-/** Loads of all nodes, updated with each task change. */
 export class NodeLoads {
   readonly #loads = new Map<NodeId, NodeLoad>();
   readonly #active: ActiveTasks = new Map();
@@ -124,7 +122,6 @@ export class NodeLoads {
       if (load.node !== undefined) yield load as NodeLoad & { readonly node: NodeObject };
   }
 
-  /** Drops removed nodes without active tasks. */
   prune(isNode: (id: NodeId) => boolean): void {
     for (const [id, load] of this.#loads)
       if (load.node === undefined && load.activeTasks === 0 && !isNode(id)) this.#loads.delete(id);

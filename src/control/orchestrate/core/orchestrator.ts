@@ -54,14 +54,12 @@ const REFUSED_RETRY_MS = 5_000;
 
 export interface OrchestratorConfig {
   readonly newTaskId: () => TaskId;
-  /** Used by the `random` strategy. */
   readonly prng: Prng;
   /** Returns the Unix time for schedules. The default is the time of the step. */
   readonly wallMs?: () => number;
   readonly recoveredAtMs?: number;
 }
 
-/** A command group refused by the store. */
 export interface CommandRefusal {
   readonly group: CommandGroup;
   /** Shown as the error of the service's pending tasks. */
@@ -97,7 +95,6 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   readonly #dirtyNodes = new Set<NodeId>();
   /** These services have a task on each node. */
   readonly #global = new Set<ServiceId>();
-  /** Pending tasks. */
   readonly #pending = new Set<TaskId>();
   readonly #wakes = new Map<ServiceId, number>();
   readonly #firstSeenMs = new Map<TaskId, number>();
@@ -431,7 +428,6 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   }
 }
 
-/** One reconciliation of all changed services. */
 class Pass {
   readonly scope: DraftScope;
   readonly loads: AssumedLoads;

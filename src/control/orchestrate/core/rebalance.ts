@@ -23,7 +23,6 @@ const ROUNDS_MAX = 4;
 /** The computation yields between two questions to the scheduler, so that its caller can let other work run. */
 type Steps<Result> = Generator<void, Result, void>;
 
-/** The tasks of one service that may move. */
 interface Group {
   /** Stands for a new task of the service. */
   readonly template: TaskObject;

@@ -44,7 +44,6 @@ export class GroupScheduler {
   #stage: DecisionTree | undefined;
   #explanation: string | undefined;
 
-  /** @param task Any task of the group. */
   constructor(task: TaskObject, scope: SchedulerScope) {
     this.#scope = scope;
     this.#task = task;
@@ -99,7 +98,6 @@ export class GroupScheduler {
     return fits;
   }
 
-  /** @param id Limits the explanation to this node. */
   explain(id?: NodeId): string {
     if (id === undefined && this.#explanation !== undefined) return this.#explanation;
     const only = id === undefined ? undefined : this.#scope.loads.get(id);
@@ -179,7 +177,6 @@ function rankingOf(strategy: Strategy, task: TaskObject, scope: SchedulerScope):
 /** After a failure, thousands of services each lack a task or two. Sorting all nodes pays only for more tasks than this. */
 const SEARCHED_TASKS_MAX = 8;
 
-/** All branches of a tree share these. */
 interface TreeRules extends Pick<Filter, 'fits'>, Pick<TaskObject, 'serviceId'> {
   readonly ranking: Ranking;
   readonly isVacated: SchedulerScope['isVacated'];

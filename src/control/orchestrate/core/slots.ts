@@ -3,7 +3,6 @@ import type { Draft } from './draft.js';
 import { shouldRestart } from './restart.js';
 import { isWanted, type SlotKey, slotRows } from './task-state.js';
 
-/** An occupied slot of a service. */
 export interface Slot {
   readonly key: SlotKey;
   /** Oldest first. */

@@ -48,7 +48,6 @@ export type NodeObservation = Partial<
 
 type JoinTokens = ClusterObject['joinTokens'];
 
-/** Public part of the CA. */
 export type ClusterTrust = Pick<
   ClusterObject,
   'rootCaPem' | 'certIssuerSubject' | 'certIssuerPublicKey' | 'rootRotationInProgress'
@@ -82,7 +81,6 @@ export type CommandBody =
       readonly kind: 'cluster_update';
       readonly version: number;
       readonly spec: ClusterSpec;
-      /** Replaces the given tokens. */
       readonly joinTokens: Partial<JoinTokens>;
       /** Replaces the key; required when autolock is turned on. */
       readonly unlockKey?: string;
@@ -142,7 +140,6 @@ export type CommandBody =
       readonly kind: 'node_role';
       readonly nodeId: NodeId;
       readonly role: NodeRole;
-      /** Absent if the node is not a raft member. */
       readonly manager?: ManagerInfo;
     }
   /** Removes the node and revokes its certificate. */
@@ -159,7 +156,6 @@ export type CommandBody =
   | { readonly kind: 'ingress_create'; readonly id: NetworkId }
   /** Replaces the ingress network by one that overlaps no route. `ifUnused`: only if `shouldMoveIngress`. */
   | { readonly kind: 'ingress_move'; readonly id: NetworkId; readonly ifUnused: boolean }
-  /** Attaches the nodes that are not on the ingress network yet. */
   | { readonly kind: 'ingress_attach' }
   /** Attaches the tasks of HTTP proxies to the networks of the routes, and detaches them from others. */
   | { readonly kind: 'proxy_attach' }

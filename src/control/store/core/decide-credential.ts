@@ -6,7 +6,6 @@ import type { ReadonlyState, StoreChange } from './state.js';
 
 export const CREDENTIALS_MAX = 4_096;
 
-/** Returns the changes that remove the credentials for which `isVoid` holds. */
 export function dropCredentials(
   state: ReadonlyState,
   isVoid: (credential: Credential) => boolean,

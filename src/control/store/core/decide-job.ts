@@ -108,7 +108,6 @@ function findCurrent(state: ReadonlyState, command: CommandOf<'job_due' | 'job_r
   return isCurrent && job.schedule ? { row, job, before: job.schedule } : undefined;
 }
 
-/** Starts a run that a user has asked for. */
 export function runJob(state: ReadonlyState, { id, atMs }: CommandOf<'job_run'>): Decision {
   const row = state.row('service', id);
   if (row === undefined || row.pendingDelete === true) throw notFound('service', id);

@@ -90,7 +90,6 @@ export function removeNetwork(
   return deleteNetwork(state, network);
 }
 
-/** Deletes a network with its attachments. */
 export function deleteNetwork(state: ReadonlyState, network: NetworkObject): Decision {
   const holders = [...new Set(state.addressesOn(network.id).values())].sort();
   const changes: StoreChange[] = holders.flatMap((id) =>

@@ -54,13 +54,11 @@ export function isServicePinned(state: ReadonlyState, service: ServiceObject | u
   );
 }
 
-/** Returns the pin that is in force for a task. */
 export function findPinOfTask(state: ReadonlyState, task: TaskObject): Pin | undefined {
   const pin = findPin(state.row('pin', task.serviceName), task.slot);
   return pin && isServicePinned(state, state.row('service', task.serviceId)) ? pin : undefined;
 }
 
-/** Collects the changes of one service's pins. */
 class PinEdit {
   readonly #state: ReadonlyState;
   readonly #name: string;

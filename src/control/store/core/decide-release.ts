@@ -54,7 +54,6 @@ function listServices(state: ReadonlyState, stack: string): ServiceObject[] {
 const rowOf = (state: ReadonlyState, name: string): StackRow =>
   state.row('stack', name) ?? { name, version: 0, releases: [], chars: 0 };
 
-/** Deletes the row if it has nothing to keep. */
 function putRow(state: ReadonlyState, row: StackRow): StoreChange {
   const isEmpty = row.turn === undefined && !row.releases.at(-1)?.services.length;
   const after = isEmpty ? undefined : { ...row, version: state.version + 1 };

@@ -204,7 +204,6 @@ function withNewSpec(row: ServiceObject, spec: ServiceSpec): ServiceObject {
   };
 }
 
-/** Swaps the current and the previous spec. */
 function withSpecsSwapped(row: ServiceObject): ServiceObject {
   const specVersion = row.previousSpecVersion ?? row.version;
   return { ...withNewSpec(row, previousOf(row)), specVersion };
@@ -278,7 +277,6 @@ export function removeService(
   return serviceDecision(state, touched(state, row, command.atMs));
 }
 
-/** Deletes the row of a removed service without tasks. */
 export function purgeService(state: ReadonlyState, { id }: CommandOf<'service_purge'>): Decision {
   const row = state.row('service', id);
   if (row?.pendingDelete !== true || state.tasksOfService(id).size > 0) return { id, changes: [] };

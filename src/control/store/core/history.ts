@@ -49,7 +49,6 @@ export class History {
   #entries: HistoryItem[] = [];
   #trimAt = HISTORY_MAX + HISTORY_SLACK;
 
-  /** @returns The new changes that a shipped log should have. */
   add({ version, command, changes }: Omit<Applied, 'id'>, level: number): HistoryItem[] {
     if (command.kind === 'request_record')
       this.#entries.push(...command.items.map((item) => ({ version, ...item })));

@@ -18,7 +18,6 @@ import type {
 import type { KeyedAttachment } from '../../wire/model.js';
 import type { StoreRows, TableName } from './rows.js';
 
-/** Services that publish a port. */
 export interface Publishers {
   /** Several services may publish the same port on different floating addresses. */
   readonly ingress: ReadonlySet<ServiceId>;
@@ -36,7 +35,6 @@ export function countReplicas({ mode }: ServiceSpec): number {
   return mode.kind === 'replicated-job' ? mode.totalCompletions : 0;
 }
 
-/** An attachment, or a service with a virtual IP. */
 export type AddressUser = AttachmentId | ServiceId;
 
 const NO_ADDRESSES: ReadonlyMap<string, AddressUser> = new Map();
@@ -104,7 +102,6 @@ export abstract class Indexes {
     return { ingress: this.#ingressPorts.get(key), host: this.#hostPorts.get(key) };
   }
 
-  /** @param present Whether the row is added or removed. */
   protected index(table: TableName, row: StoreRows[TableName], present: boolean): void {
     if (table === 'attachment') this.#putAttachment(row as KeyedAttachment, present);
     if (table === 'task') this.#putTask(row as TaskObject, present);

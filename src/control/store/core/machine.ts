@@ -21,13 +21,11 @@ export interface CommandResult {
   readonly ids: readonly string[];
 }
 
-/** Stored result of a command. */
 type Outcome = { readonly ids: readonly string[] } | { readonly refusal: Refusal };
 
 /** Shared by all proposers. They retry within seconds; no leader commits more commands than this in that time. */
 const OUTCOMES_MAX = 4_096;
 
-/** A committed raft log entry. */
 export interface MachineEntry {
   readonly index: number;
   readonly data: Uint8Array;
@@ -50,7 +48,6 @@ export interface StoreMachineConfig {
 /** Called after each batch of log entries with all changes in order. */
 export type ChangeListener = (changes: readonly StoreChange[]) => void;
 
-/** Encodes a log entry. Its commands are applied in order, each with its own outcome. */
 export const encodeBatch: (commands: readonly BatchItem<Command>[]) => Uint8Array = encodeItems;
 
 /**

@@ -16,7 +16,6 @@ export type StoreChange = {
   };
 }[TableName];
 
-/** The whole state as data. */
 export interface StateSnapshot {
   readonly version: number;
   /** Missing tables are empty. */
@@ -67,7 +66,6 @@ export class State extends Indexes {
     return (this.#tables[table] as Map<string, StoreRows[Name]>).values();
   }
 
-  /** Returns the rows of those keys that exist, in the same order. */
   pick<Name extends TableName>(table: Name, keys: Iterable<string>): StoreRows[Name][] {
     return Array.from(keys, (key) => this.row(table, key)).filter((row) => row !== undefined);
   }
@@ -82,7 +80,6 @@ export class State extends Indexes {
     if (changes.length > 0) this.#version++;
   }
 
-  /** Undoes the latest commit. */
   revert(changes: readonly StoreChange[]): void {
     for (const change of changes.toReversed()) this.#put(change, false);
     if (changes.length > 0) this.#version--;

@@ -102,7 +102,6 @@ function parseSubnet(spec: SubnetSpec, ipv6: boolean): Cidr {
   return cidr;
 }
 
-/** Rejects an IP range, gateway or auxiliary address without a subnet. */
 function rejectWithoutSubnet(spec: SubnetSpec): void {
   if (spec.ipRange !== undefined) throw invalid(`no matching subnet for range ${spec.ipRange}`);
   if (spec.gateway !== undefined) throw invalid(`no matching subnet for gateway ${spec.gateway}`);

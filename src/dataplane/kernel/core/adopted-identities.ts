@@ -42,7 +42,6 @@ export class AdoptedIdentities {
     });
   }
 
-  /** Call this when no adopted backend is left. */
   clear(): void {
     this.#holders.clear();
   }

@@ -59,7 +59,6 @@ export class KernelPolicy {
   readonly #formerNames = new Map<number, string>();
   readonly #unwritten = new Map<string, Entry>();
   #generation: number;
-  /** Counts the writes that have failed. */
   refusals = 0;
 
   /** @param hash Gives each name a number above 0, and the same one in every process. */
@@ -101,7 +100,6 @@ export class KernelPolicy {
     this.#finish();
   }
 
-  /** Repeats the writes that have failed. */
   retry(): void {
     if (this.#unwritten.size > 0) this.#finish();
   }
@@ -112,7 +110,6 @@ export class KernelPolicy {
     this.#finish();
   }
 
-  /** Decodes the entries that were taken from `flow_counts`. */
   decodeCounts(entries: Iterable<readonly [Buffer, Buffer]>): CountedFlow[] {
     const nameOf = (number: number) =>
       this.#names.get(number)?.name ?? this.#formerNames.get(number) ?? UNKNOWN_IDENTITY;

@@ -17,7 +17,6 @@ type Entry<List extends 'fdbSet' | 'vtepsSet' | 'portsSet' | 'segmentsSet'> =
   TablesUpdate[List][number];
 type TableName = 'ports' | 'endpoints' | 'neighbors' | 'addresses';
 
-/** Holds the interface indexes of an attachment in the host's namespace. */
 export interface KernelPortLinks {
   readonly veth: number;
   readonly tap: number;
@@ -25,7 +24,6 @@ export interface KernelPortLinks {
   readonly isOnHost: boolean;
 }
 
-/** Describes how the host reaches a VTEP. */
 export interface UnderlayRoute {
   readonly mtuBytes: number;
   /** The route might choose another source address than the advertised one. */
@@ -108,7 +106,6 @@ export class KernelTables {
     if (entry !== undefined) this.#writeEndpoint(entry);
   }
 
-  /** Returns whether the port is the host's own attachment to the ingress network. */
   isEntry(index: number): boolean {
     const segment = this.#segments.get(this.#ports.get(index)?.vni ?? -1);
     return segment?.isIngress === true && this.#links.get(index)?.isOnHost === true;
@@ -144,7 +141,6 @@ export class KernelTables {
         if (addresses.has(this.#vteps.get(entry.vtep)?.address ?? '')) this.#writeEndpoint(entry);
   }
 
-  /** Deletes the entries of an earlier process that the tables have not confirmed. */
   settle(): void {
     for (const map of Object.values(this.#maps)) map.settle();
   }

@@ -163,7 +163,6 @@ export interface Compiled<MapName extends string> {
   readonly maps: readonly (readonly [number, MapName])[];
 }
 
-/** Returns the instructions, with the descriptors of their maps. */
 export function linkProgram<MapName extends string>(
   compiled: Compiled<MapName>,
   maps: Readonly<Record<MapName, BpfMap>>,

@@ -32,7 +32,6 @@ export class LaneLinks {
     this.#peers = new Mirror(programs.maps.lanes);
   }
 
-  /** Copies a predecessor's descriptors of the first `count` lanes. */
   inherit(inherited: Inherited, count: number): void {
     for (let lane = 0; lane < count && count > 1; lane++)
       for (const name of [tapOf(lane), socketOf(lane, 0), socketOf(lane, 1)])

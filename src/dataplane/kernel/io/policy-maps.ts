@@ -7,7 +7,6 @@ import type { Programs } from './programs.js';
 /** Adopted maps and their counts hold these numbers, so later versions must keep them. */
 const hashName = (name: string) => createHash('sha256').update(name).digest().readUIntBE(0, 6) || 1;
 
-/** Keeps the maps of policy, and reads the programs' counts of flows. */
 export class BpfPolicyMaps extends KernelPolicy {
   readonly #maps: Programs['maps'];
 

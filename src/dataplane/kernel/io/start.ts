@@ -28,7 +28,6 @@ export type Inherited = Readonly<Record<string, number>>;
 
 export const UPCALL_TAP = 'upcall TAP';
 
-/** A running kernel path owns these things. */
 export interface Started {
   readonly lock: Server;
   readonly programs: Programs;

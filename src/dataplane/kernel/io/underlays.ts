@@ -37,7 +37,6 @@ export class Underlays {
   /** The route that was looked up longest ago comes first. */
   readonly #routes = new Map<string, UnderlayRoute | undefined>();
   readonly #links = new Map<number, Link>();
-  /** Links that have tc filters of other programs. */
   readonly #filtered = new Set<number>();
   #source = NO_SOURCE;
 

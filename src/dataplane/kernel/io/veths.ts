@@ -47,7 +47,6 @@ export class Veths {
   readonly #programs: Programs;
   readonly #onAdopt: () => void;
   readonly #ports = new Map<string, KernelPortLinks & { readonly tag: string }>();
-  /** Holds the tags of the open ports and of those being opened. */
   readonly #tags = new Set<string>();
   readonly #namesToRemove: string[] = [];
   #removal: Promise<unknown> = Promise.resolve();

@@ -103,13 +103,11 @@ export type KernelCounters = Fields<'counters'>;
 
 export type KernelDrops = Readonly<Record<(typeof KERNEL_DROPS)[number], number>>;
 
-/** @param baseline Subtracted. */
 export function decodeCounters(perCpu: Buffer, baseline?: KernelCounters): KernelCounters {
   const names = Object.keys(STRUCTS.counters) as (keyof KernelCounters)[];
   return sumOverCpus(perCpu, MAPS.counters.valueBytes, names, baseline);
 }
 
-/** @param baseline Subtracted. */
 export function decodeDrops(perCpu: Buffer, baseline?: KernelDrops): KernelDrops {
   return sumOverCpus(perCpu, MAPS.drops.valueBytes, KERNEL_DROPS, baseline);
 }

@@ -36,7 +36,6 @@ export class NameDirectory {
   readonly #tasks = new MultiMap<string, NamedEndpoint>();
   /** Increases with each change. */
   version = 0;
-  /** Names that are invalid in DNS. */
   invalidCount = 0;
 
   /** Parameters as in `serviceNames`. */
@@ -45,7 +44,6 @@ export class NameDirectory {
     this.#orderSeed = orderSeed;
   }
 
-  /** Services and endpoints. */
   get size(): number {
     return this.#services.size + this.#endpoints.size;
   }

@@ -2,14 +2,12 @@ import { entryOf } from '../../../base/collections.js';
 import { canonicalAddress } from '../../../base/ip-address.js';
 import { isEncodableName } from '../wire/dns.js';
 
-/** An attachment or a service. */
 export interface NameEntry {
   readonly name: string;
   readonly aliases: readonly string[];
   readonly addresses: readonly string[];
   /** SRV queries are answered from this. */
   readonly srv?: SrvTargets;
-  /** The stack of a service. */
   readonly stack?: string;
 }
 
@@ -68,7 +66,6 @@ export interface NameHit {
   readonly v6: readonly string[];
 }
 
-/** What a resolver answers from. */
 export type Names = Pick<NameIndex, keyof NameIndex>;
 
 /** Indexes a name table. A name that exists on several networks has the addresses of all of them. */

@@ -24,7 +24,6 @@ const TCP_MESSAGE_BYTES_MAX = 65_535;
 
 export type DnsTransport = 'udp' | 'tcp';
 
-/** What to do with a client's message. */
 export type QueryOutcome =
   | { readonly kind: 'reply'; readonly message: Buffer; readonly rcode: Rcode }
   /** Ask the upstream servers; if they fail, reply with `failure`. */

@@ -2,12 +2,10 @@ import { groupBy } from '../../../base/collections.js';
 import { hashText } from '../../core/hash.js';
 import { canonicalName, type NamedPort, type NameEntry, type NetworkNames } from './name-table.js';
 
-/** A service on one network. */
 export interface NamedService {
   readonly id: string;
   readonly name: string;
   readonly stack?: string | undefined;
-  /** Additional names on this network. */
   readonly aliases: readonly string[];
   /** VIPs on this network; none: the name resolves to the tasks (`dnsrr`). */
   readonly vips: readonly string[];

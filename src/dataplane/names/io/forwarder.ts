@@ -8,7 +8,6 @@ import { isLameResponse, isResponseTo, messageId, withMessageId } from '../wire/
 import { frameMessage, MessageSplitter } from './stream-messages.js';
 
 const DNS_PORT = 53;
-/** Timeout of one attempt, ms. */
 const ATTEMPT_TIMEOUT_MS = 1_500;
 /** Passes through the list of upstream servers: datagrams may be lost. */
 const ROUNDS = 2;
@@ -20,7 +19,6 @@ export interface UpstreamResolver {
   readonly port: number;
 }
 
-/** Opens unconnected sockets for the family of a server's address. */
 export interface UpstreamSockets {
   udp(address: string): Promise<UdpSocket>;
   tcp(address: string): Socket;

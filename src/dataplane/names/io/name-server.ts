@@ -74,13 +74,13 @@ export class NameServer {
     forwardsWaiting: 0,
   };
 
-  private constructor(config: NameServerConfig, udp: UdpSocket, tcp: Server) {
+  private constructor({ names, ...config }: NameServerConfig, udp: UdpSocket, tcp: Server) {
     this.#udp = udp;
     this.#tcp = tcp;
     this.#config = config;
     this.#upstreams = config.requested?.servers ?? config.upstreams;
     this.#resolver = new Resolver(new Prng(config.seed), this.#upstreams.length > 0);
-    this.setNames(config.names);
+    this.setNames(names);
     this.#udp.on('message', (message, client) => this.#onDatagram(message, client));
     this.#tcp.on('connection', (socket) => this.#connections.add(socket));
     for (const socket of [udp, tcp])
@@ -101,7 +101,6 @@ export class NameServer {
     return server;
   }
 
-  /** Replaces the namespace's names for all further queries. */
   setNames(names: Names): void {
     this.#resolver.setNames(names);
     const omitted = names.omittedCount;

@@ -2,7 +2,6 @@
 const LENGTH_BYTES = 2;
 const MESSAGE_BYTES_MAX = 0xffff;
 
-/** Adds the length prefix. */
 export function frameMessage(message: Buffer): Buffer {
   const framed = Buffer.alloc(LENGTH_BYTES + message.length);
   framed.writeUInt16BE(message.length, 0);
@@ -15,7 +14,6 @@ export class MessageSplitter {
   readonly #bytesMax: number;
   #pending: Buffer = Buffer.alloc(0);
 
-  /** @param bytesMax Maximum length of one message. */
   constructor(bytesMax: number = MESSAGE_BYTES_MAX) {
     this.#bytesMax = bytesMax;
   }

@@ -3,7 +3,6 @@ import { frameMessage, MessageSplitter } from './stream-messages.js';
 
 /** Open connections; a further one evicts the one whose last query is the oldest. */
 const CONNECTIONS_MAX = 64;
-/** Time in which a connection must send a complete query, ms. */
 const QUERY_TIMEOUT_MS = 10_000;
 /** Size of one query; a typical one is a tenth of it. */
 const QUERY_BYTES_MAX = 4096;
@@ -75,7 +74,6 @@ export class DnsTcpConnections {
     for (const connection of this.#open) this.#end(connection);
   }
 
-  /** Answers one query of each ready connection, up to the limit per iteration. */
   #answerReady(): void {
     this.#iteration = undefined;
     for (let count = 0; count < QUERIES_PER_ITERATION; count++) {

@@ -42,7 +42,6 @@ const RECORD_BYTES_MIN = 11;
 const RCODES = { NOERROR: 0, FORMERR: 1, SERVFAIL: 2, NXDOMAIN: 3, NOTIMP: 4, BADVERS: 16 };
 export type Rcode = keyof typeof RCODES;
 
-/** A query with exactly one question. */
 export interface DnsQuery {
   /** Header and question as received. Replies repeat them bit by bit (0x20 randomization). */
   readonly head: Buffer;
@@ -159,7 +158,6 @@ export function encodeReply(
   return Buffer.concat([head, ...encoded]);
 }
 
-/** Encodes the reply to an invalid message. */
 export function encodeDnsError(error: DnsError): Buffer {
   const head = encodeHead(error.head.subarray(0, HEADER_BYTES), error.rcode, false);
   head.writeUInt16BE(0, 4);
@@ -236,7 +234,6 @@ export function messageId(message: Buffer): number {
   return message.readUInt16BE(0);
 }
 
-/** Copies a message with another id. */
 export function withMessageId(message: Buffer, id: number): Buffer {
   const copy = Buffer.from(message);
   copy.writeUInt16BE(id, 0);

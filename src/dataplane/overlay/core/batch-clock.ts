@@ -7,7 +7,6 @@ export class BatchClock {
     this.#now = now;
   }
 
-  /** Called before each batch. */
   reset(): void {
     this.#ms = Number.NaN;
   }

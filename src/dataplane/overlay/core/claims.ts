@@ -88,7 +88,6 @@ export function exclusionOf(
   return key === selfKey ? 'vtepClaimed' : undefined;
 }
 
-/** The FDB entry of an endpoint. @param port Its id, if the endpoint is local. */
 export function createFdbEntry(
   endpoint: Pick<LocalPort, 'identityMac'>,
   vtep: VtepKey,

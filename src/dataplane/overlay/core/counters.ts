@@ -91,7 +91,6 @@ export const OVERLAY_DROPS = [
 
 export type OverlayDrop = (typeof OVERLAY_DROPS)[number];
 
-/** Frames answered by the VTEP itself, by kind of answer. */
 export const OVERLAY_REPLIES = [
   'arp_reply',
   'neighbor_advertisement',
@@ -127,7 +126,6 @@ export const OVERLAY_TOTALS = [
   'vipFailures',
   /** Flows whose first response byte took longer than `RESPONSE_TIMEOUT_MS`. */
   'vipSilences',
-  /** Ejections of tasks by outlier detection. */
   'vipEjections',
   /** Table entries beyond a limit (`…_MAX`): should stay 0. */
   'tableRefusals',
@@ -145,7 +143,6 @@ export const OVERLAY_COUNTERS_LENGTH = TOTALS_AT + OVERLAY_TOTALS.length;
 const indexes = <Name extends string>(names: readonly Name[], at: number) =>
   Object.freeze(Object.fromEntries(names.map((name, i) => [name, at + i])) as Record<Name, number>);
 
-// Index of each counter in the block.
 export const DROP_INDEX = indexes(OVERLAY_DROPS, DROPS_AT);
 export const REPLY_INDEX = indexes(OVERLAY_REPLIES, REPLIES_AT);
 export const TOTAL_INDEX = indexes(OVERLAY_TOTALS, TOTALS_AT);
@@ -162,7 +159,6 @@ export function newOverlayCounters(isShared = true): Float64Array {
   return new Float64Array(isShared ? new SharedArrayBuffer(bytes) : new ArrayBuffer(bytes));
 }
 
-/** Increments the counters of one block. */
 export class CounterWriter {
   readonly #values: Float64Array;
 
@@ -180,19 +176,16 @@ export class CounterWriter {
     this.add(DROP_INDEX[reason], 1);
   }
 
-  /** A frame sent to another VTEP. */
   sent(bytes: number): void {
     this.add(TOTAL_INDEX.txFrames, 1);
     this.add(TOTAL_INDEX.txBytes, bytes);
   }
 
-  /** A frame received from another VTEP. */
   received(bytes: number): void {
     this.add(TOTAL_INDEX.rxFrames, 1);
     this.add(TOTAL_INDEX.rxBytes, bytes);
   }
 
-  /** A frame forwarded between two ports of this node. */
   local(bytes: number): void {
     this.add(TOTAL_INDEX.localFrames, 1);
     this.add(TOTAL_INDEX.localBytes, bytes);

@@ -35,7 +35,6 @@ export interface TablesUpdate {
   readonly backendsChanged: readonly BackendsChange[];
 }
 
-/** Changes some backends of a service in one segment. */
 export interface BackendsChange {
   readonly vni: number;
   readonly serviceId: string;

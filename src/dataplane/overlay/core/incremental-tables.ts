@@ -19,7 +19,6 @@ import { TableUsage } from './table-usage.js';
 import { type TablesChange, TableWriter } from './table-writer.js';
 import { type PortEntry, TABLE_LIMITS, type TableLimits, type VtepKey, vtepKey } from './tables.js';
 
-/** The inputs that describe this node. */
 export type NodeSettings = Pick<
   OverlayInputs,
   'self' | 'family' | 'underlayMtuBytes' | 'staticVteps'
@@ -27,7 +26,6 @@ export type NodeSettings = Pick<
 
 type Endpoint = OverlayInputs['endpoints'][number];
 
-/** The claims of one input, as they were added to a segment. */
 interface Placed {
   readonly segment: SegmentClaims | undefined;
   readonly claims: Claims;

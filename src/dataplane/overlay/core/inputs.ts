@@ -48,14 +48,12 @@ export interface LocalPort {
   readonly createdAtMs: number;
   /** May send from any MAC; default false. */
   readonly isTrusted?: boolean | undefined;
-  // `EndpointRecord` explains the following fields.
   readonly identityMac?: string | undefined;
   readonly service?: EndpointRecord['service'] | undefined;
   readonly state?: EndpointRecord['state'] | undefined;
   readonly isFailing?: true | undefined;
 }
 
-/** A service with virtual addresses. */
 export interface OverlayService {
   readonly id: string;
   /** Address literals, without prefix length. */
@@ -92,15 +90,12 @@ export interface OverlayInputs {
   readonly staticVteps: readonly StaticVtep[];
 }
 
-/** Returns counters of the entries that are left out of the tables, by reason. */
 export const noStats = () => ({
   /** Records of dead or departed nodes. */
   suspended: 0,
-  /** Records of nodes that are not members. */
   ownerUnknown: 0,
   /** Endpoints of networks without an endpoint on this node. */
   networkUnknown: 0,
-  /** Records whose VNI is not their network's. */
   vniMismatch: 0,
   /** Malformed addresses, and addresses outside the network's subnets. */
   addressInvalid: 0,
@@ -138,7 +133,6 @@ export function segmentMtuBytes(
   return Math.min(network.mtuBytes ?? ceiling, ceiling);
 }
 
-/** The segments of the networks that this node can carry, by network id. */
 export function planSegments({
   networks,
   underlayMtuBytes,
@@ -167,7 +161,6 @@ export function planSegments({
   return plans;
 }
 
-/** The valid underlay addresses of this node, up to their limit. */
 export function selectOwnAddresses(inputs: Pick<OverlayInputs, 'self' | 'ownAddresses'>) {
   const own = new Set([inputs.self.vtep.address, ...inputs.ownAddresses]);
   const ownAddresses = [...own]

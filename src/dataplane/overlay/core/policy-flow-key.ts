@@ -61,7 +61,6 @@ export class PolicyFlowKey {
   peerLow = 0;
   /** An IP protocol, with ICMPv6 as ICMP, or one of `SESSION_…`. */
   protocol = 0;
-  /** The local endpoint's port. */
   port = 0;
   /** For an echo this is its identifier. */
   peerPort = 0;

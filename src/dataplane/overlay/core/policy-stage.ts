@@ -39,7 +39,6 @@ export type SavedSession = SessionKey & {
 /** The tables never have this generation, so a session with it is evaluated at its next frame. */
 const STALE = 0;
 
-/** Says who evaluates the frames to a port. */
 export type PolicyEvaluator = 'thread' | 'kernel' | 'none';
 
 /**

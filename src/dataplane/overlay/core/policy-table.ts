@@ -29,7 +29,6 @@ class SegmentPolicy {
   }
 }
 
-/** Holds identities and policies, and decides new flows by them. */
 export class PolicyTable {
   /** The key is the VNI. */
   readonly #segments = new Map<number, SegmentPolicy>();

@@ -158,7 +158,6 @@ export function writeProhibited(batch: PacketBatch, offset: number, end: number)
   return writeError(batch, offset, end, PROHIBITED);
 }
 
-/** Length of the frame with an ICMP error about the IP packet at `offset`. */
 export function errorFrameBytes(view: DataView, offset: number, end: number): number {
   const packet = end - offset - ETHERNET_HEADER_BYTES;
   return isIpv4Frame(view, offset)

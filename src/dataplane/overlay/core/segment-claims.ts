@@ -57,7 +57,6 @@ export interface Task {
   readonly addresses: readonly string[];
 }
 
-/** The virtual addresses that a service claims in a segment. */
 type VipClaim = Omit<Vip, 'backends'>;
 
 /** The claim with precedence, among those that are eligible. */
@@ -158,7 +157,6 @@ export class SegmentClaims {
     this.#marked.vips.add(serviceId);
   }
 
-  /** Writes the marked entries. */
   write(writer: TableWriter): void {
     const { vni, plan } = this;
     if (plan === undefined) {
@@ -184,7 +182,6 @@ export class SegmentClaims {
     }
   }
 
-  /** Adds the claims that were not granted to `stats`. */
   countConflicts(stats: DeriveStats): void {
     stats.refused += Math.max(0, this.#byFloodedVtep.size - FLOOD_MAX);
     const addresses = [...this.#vips.values()].flatMap((claim) => claim.addresses);

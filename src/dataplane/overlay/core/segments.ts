@@ -22,14 +22,12 @@ import {
 } from './tables.js';
 import { ABSENT, WordTable } from './word-table.js';
 
-/** Rate limits of one segment. */
 export interface SegmentLimits extends FloodLimits {
   /** Generated ICMP errors. */
   readonly icmpPerSecond: number;
   readonly icmpBurst: number;
 }
 
-/** State of one segment in the packet thread. */
 export interface SegmentState {
   readonly slot: number;
   readonly vni: number;
@@ -150,7 +148,6 @@ export class SegmentTable {
     view.setInt32(at + 2, this.portMacLow[port] as number);
   }
 
-  /** Returns whether the MAC at `at` is the port's own. */
   isPortMac(port: number, view: DataView, at: number): boolean {
     return (
       view.getInt32(at + 2) === this.portMacLow[port] &&
@@ -166,12 +163,10 @@ export class SegmentTable {
     return this.#own.get(a, b, c, d, 0) !== ABSENT;
   }
 
-  /** Returns one of the four words of a VTEP's address. */
   vtepWord(vtep: number, word: number): number {
     return this.#vtepWords[vtep * 4 + word] as number;
   }
 
-  /** Returns whether the VTEP has this address. */
   isVtepAt(vtep: number, a: number, b: number, c: number, d: number): boolean {
     const words = this.#vtepWords;
     const at = vtep * 4;

@@ -3,14 +3,12 @@ import type { Claims } from './claims.js';
 import type { OverlayService } from './inputs.js';
 import type { TableLimits, VtepKey } from './tables.js';
 
-/** An input of the tables that takes room in them. */
 type TableDemand = OverlayService | { readonly claims: Claims };
 
 /** Counts the entries that inputs ask for, also those that they lose in a conflict. */
 export class TableUsage {
   readonly #limits: TableLimits;
   readonly #counts = { ports: 0, macs: 0, addresses: 0, vips: 0 };
-  /** The number of claims to each VTEP. */
   readonly #vteps = new Map<VtepKey, number>();
 
   constructor(limits: TableLimits) {

@@ -61,7 +61,6 @@ interface WrittenSegment extends SegmentHead {
   readonly vips: Map<string, Vip & { readonly backends: Map<string, VipBackend> }>;
 }
 
-/** The key of a VIP's row, with which those of its backends begin. */
 export const vipRowKey = ({ vni, serviceId }: VipId) => `${vni} ${serviceId}`;
 
 /** Holds the tables, and collects a row for each write that changes them. `undefined` removes an entry. */

@@ -5,17 +5,13 @@ import { formatMac, type Mac, macOf } from '../../wire/ethernet.js';
 // Limits over all segments. `IncrementalTables` decides what a full table refuses.
 export const FDB_ENTRIES_MAX = 65_536;
 export const NEIGHBORS_MAX = 131_072;
-/** Remote VTEPs. */
 export const VTEPS_MAX = 8_192;
-/** Segments on one node. */
 export const SEGMENTS_MAX = 4096;
-/** Local ports. */
 export const PORTS_MAX = 4_096;
 /** VTEPs that receive the broadcasts of one segment. */
 export const FLOOD_MAX = 1_024;
 /** Underlay addresses of this node. */
 export const OWN_ADDRESSES_MAX = 256;
-/** Virtual addresses. */
 export const VIPS_MAX = 16_384;
 
 export type TableLimits = typeof TABLE_LIMITS;
@@ -46,7 +42,6 @@ export function vtepKey({ address, udpPort }: VtepAddress): VtepKey {
   return `${address} ${udpPort}`;
 }
 
-/** Location of a MAC. */
 export interface FdbEntry {
   /** This node's own VTEP for local ports. */
   readonly vtep: VtepKey;
@@ -58,7 +53,6 @@ export interface FdbEntry {
   readonly identityMac?: Mac;
 }
 
-/** An endpoint's MAC in a segment, and the identity that it holds the MAC with. */
 export interface EndpointIdentity {
   readonly vni: number;
   readonly mac: number;

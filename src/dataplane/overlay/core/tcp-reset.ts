@@ -47,7 +47,6 @@ const TTL = 64;
 /** The 16 bits of data offset and flags: five words, no options. */
 const DATA_OFFSET = 0x5000;
 
-/** Length of the frame that `writeReset` generates. */
 export function resetFrameBytes({ words, to }: Reset): number {
   const ipBytes = isIpv4(words, to) ? IPV4_HEADER_BYTES : IPV6_HEADER_BYTES;
   return ETHERNET_HEADER_BYTES + ipBytes + TCP_HEADER_BYTES;

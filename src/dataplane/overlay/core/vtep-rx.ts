@@ -63,7 +63,6 @@ export class VtepRx {
     this.#counters = parts.counters;
   }
 
-  /** Called after the tables have changed. */
   forgetLookups(): void {
     this.#vni = -1;
     this.#sourceMacHigh = -1;

@@ -66,7 +66,6 @@ export class VtepTx {
     this.#arpNd = new ArpNdProxy(tables, counters);
   }
 
-  /** Called after the tables have changed. */
   forgetLookups(): void {
     this.#port = -1;
   }

@@ -1,7 +1,6 @@
 import { assert } from '../../../base/assert.js';
 import { mixHash } from '../../core/hash.js';
 
-/** Result of a look-up without a match. */
 export const ABSENT = -1;
 
 const FILL_MAX = 0.75;

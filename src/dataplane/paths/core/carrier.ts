@@ -35,7 +35,6 @@ const HELD_FRAMES_MAX = 16;
 const HELD_PATHS_MAX = 64;
 const TRAFFIC_REPORT_MS = 1000;
 
-/** Encrypts messages between this node and each member. */
 export interface EnvelopeCipher {
   readonly sessions: PathSessions;
   tagOf(node: string): number;
@@ -131,7 +130,6 @@ export class Carrier {
     return this.#finder.nextDeadlineMs();
   }
 
-  /** Returns the peer's advertised address. */
   addressOf(peer: string): string | undefined {
     return this.#finder.pathTo(peer)?.peer.address;
   }

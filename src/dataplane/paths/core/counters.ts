@@ -3,7 +3,6 @@ const NAMES = [
   'framesSent',
   'framesReceived',
   'framesFragmented',
-  /** These bytes were relayed for other nodes. */
   'bytesRelayed',
   /** Each uses one nonce. */
   'envelopesEncrypted',
@@ -12,7 +11,6 @@ const NAMES = [
   'noRouteDrops',
   /** The rate of the relay or of TCP was exceeded, or a queue was full. */
   'limitDrops',
-  /** The kernel refused to send the datagram. */
   'sendDrops',
 ] as const;
 

@@ -27,7 +27,6 @@ interface Pending {
   bytes: number;
 }
 
-/** Joins the fragments of messages, which may arrive in any order and more than once. */
 export class Reassembly {
   readonly #pending = new Map<string, Pending>();
 

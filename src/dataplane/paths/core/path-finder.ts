@@ -36,7 +36,6 @@ const RANDOM_RELAYS = 2;
 /** When a path fails or is direct again, this many others are checked. If this node is the cause, that spreads to all. */
 const SAMPLED_PATHS = 3;
 
-/** Describes this node. */
 export interface LocalNode {
   /** The advertised data path address, in canonical form. */
   readonly address: string;
@@ -76,7 +75,6 @@ export type PathInput =
   | { readonly kind: 'traffic'; readonly peer: string | undefined }
   /** Asks for one answer on the present route, which sets `Path.heardMs`. */
   | { readonly kind: 'ping'; readonly peer: string }
-  /** Searches for a larger MTU at once. */
   | { readonly kind: 'raise-mtu'; readonly peer: string }
   /** The peer's agent has no probes. */
   | { readonly kind: 'older'; readonly peer: string };
@@ -87,7 +85,6 @@ export interface PathReady {
   readonly updated: Set<Path>;
 }
 
-/** A running search. */
 interface Job {
   readonly search: RouteSearch | MtuSearch;
   /** The key is the id of the probe. */
@@ -117,7 +114,6 @@ export class PathFinder implements Core<PathInput, PathReady> {
   readonly #jobs = new Map<Path, Job>();
   local: LocalNode;
   #publicEndpoint: UdpEndpoint | undefined;
-  /** Caches the result of `#relays`. */
   #rankedRelays: readonly Path[] | undefined;
   #startAtMs = Number.POSITIVE_INFINITY;
   #nowMs = 0;

@@ -233,7 +233,6 @@ export class PathHandler implements PacketHandler {
     );
   }
 
-  /** Replaces a row by the frame's VXLAN datagram. */
   #setRow(batch: PacketBatch, row: number, frame: ReceivedFrame | undefined): undefined {
     const { counters } = this.#options;
     batch.rowFlags[row] = ROW_CONSUMED;
@@ -362,7 +361,6 @@ function countSegments(batch: PacketBatch, row: number, offset: number, length: 
   return 1 + Math.ceil(restBytes / (batch.rowGsoSize[row] as number));
 }
 
-/** Returns the source of the datagram that carried a row's envelope. */
 function readSource(
   { arena, view, rowSender }: PacketBatch,
   row: number,

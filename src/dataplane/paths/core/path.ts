@@ -23,7 +23,6 @@ export interface PeerEntry {
   readonly isLive: boolean;
 }
 
-/** Holds what another process needs to go on using a path. */
 export interface SavedPath
   extends Pick<Path, 'state' | 'route' | 'mtuBytes' | 'remote' | 'source' | 'fruitless' | 'rttMs'> {
   readonly peer: string;

@@ -59,7 +59,6 @@ interface Score {
  */
 export class RouteSearch {
   readonly mode: SearchMode;
-  /** `result` is set when the search has succeeded. */
   result: PathRoute | undefined;
   /** The current route has answered. */
   isConfirmed = false;
@@ -71,7 +70,6 @@ export class RouteSearch {
   #round = 0;
   #misses = 0;
 
-  /** @param loss The loss on the current route. */
   constructor(mode: SearchMode, current: PathRoute, loss: number, candidates: Candidates) {
     this.mode = mode;
     this.#current = current;

@@ -31,7 +31,6 @@ export function isSameRoute(a: PathRoute, b: PathRoute): boolean {
   return routeKey(a) === routeKey(b);
 }
 
-/** A probe that a search wants sent. */
 export interface RouteAttempt {
   readonly route: PathRoute;
   /** The probe is padded to an IP packet of this size. Without it, the probe has no padding. */

@@ -42,7 +42,6 @@ export type PathCommand =
   | { readonly kind: 'tcp-received'; readonly envelopes: readonly Uint8Array[] }
   | { readonly kind: 'tcp-taken'; readonly bytes: number };
 
-/** The packet thread sends these to the main thread. */
 export type PathEvent =
   | { readonly kind: 'path'; readonly path: PathReport }
   /** A peer has a new session, which `saved` includes. */
@@ -167,7 +166,6 @@ export class PathPlane {
     else this.#carrier.step(command, nowMs());
   }
 
-  /** Sets the number of lanes that peers may send on, and tells them at once. */
   announceLanes(count: number): void {
     if (count === this.cipher.sessions.lanes) return;
     this.cipher.sessions.lanes = count;
@@ -190,12 +188,10 @@ export class PathPlane {
     if (hop !== undefined) this.#hops?.prepare(hop, nowMs());
   }
 
-  /** Returns the time since the peer's last probe or answer. */
   silenceMs(peer: string): number {
     return nowMs() - (this.#carrier.heardMs(peer) ?? Number.NEGATIVE_INFINITY);
   }
 
-  /** Returns the current report of each peer. */
   reports(): PathReport[] {
     return this.#carrier.reports();
   }

@@ -2,10 +2,8 @@ import { MultiMap } from '../../../base/collections.js';
 import { deriveSessionKey, type EncryptionKeys, type PacketIo } from '../../io/index.js';
 import type { PathSessions } from '../core/sessions.js';
 
-/** New keys for one VTEP of the packet thread. */
 export interface PeerKeysUpdate {
   readonly index: number;
-  /** The id of the VTEP's node. */
   readonly peer: string;
   /** The pair keys. `undefined`: delete the keys. */
   readonly keys: EncryptionKeys | undefined;

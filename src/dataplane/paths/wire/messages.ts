@@ -35,7 +35,6 @@ export interface PathProbe {
   readonly isMetered: boolean;
   /** Shortest interval of routine probes that the sender accepts. */
   readonly intervalSeconds: number;
-  /** The sender's interface has this MTU. */
   readonly mtuBytes: number;
   /** The sender's data port outside its NAT. */
   readonly publicEndpoint: UdpEndpoint | undefined;
@@ -45,7 +44,6 @@ export interface PathProbe {
   readonly session?: SessionOffer;
 }
 
-/** Part of a message that exceeds the path MTU. */
 export interface Fragment {
   readonly kind: 'fragment';
   readonly id: number;

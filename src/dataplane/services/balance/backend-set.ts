@@ -8,16 +8,13 @@ export const BACKENDS_MAX = 1024;
 /** Only `ready` backends get new flows; `draining` ones keep theirs. */
 export type BackendState = 'starting' | 'ready' | 'draining';
 
-/** A reachable task, as passed to `BackendSet.change`. */
 export interface BackendEntry {
   /** Task id. */
   readonly key: string;
   readonly state: BackendState;
   /** The weight must be above 0. */
   readonly weight: number;
-  /** The task runs on this node. */
   readonly isLocal: boolean;
-  /** The task's active health checks fail. */
   readonly isFailing?: boolean | undefined;
 }
 
@@ -41,7 +38,6 @@ export class BackendSet {
   keyHash = new Int32Array(CAPACITY_MIN);
   /** When the backend became ready; `-Infinity` if it was in the first table. */
   readyAtMs = new Float64Array(CAPACITY_MIN);
-  /** Open flows. */
   active = new Int32Array(CAPACITY_MIN);
   /** Entries of the last change beyond `BACKENDS_MAX`. */
   refusedCount = 0;

@@ -141,7 +141,6 @@ export class Balancer {
     return this.#set.ready.length > 0;
   }
 
-  /** Returns whether a ready backend is neither ejected nor excluded by its check. */
   get hasHealthy(): boolean {
     return this.#set.ready.length > this.#outliers.ejectedCount + this.#outliers.failingCount;
   }
@@ -215,7 +214,6 @@ export class Balancer {
     return Array.from(slots, (slot) => this.keyOf(this.#set.ticketOf(slot)) as string);
   }
 
-  /** Returns whether the `candidates` are simply the ready backends. */
   get usesAllReady(): boolean {
     return !this.#config.preferLocal && this.counts.ejected === 0;
   }
@@ -289,7 +287,6 @@ export class Balancer {
       this.#outliers.timedOut(slot, this.#set.ready.length, nowMs, port);
   }
 
-  /** Reports that the backend accepted the flow. */
   connected(ticket: Ticket, latencyMs: number): void {
     const slot = this.#set.slotOf(ticket);
     if (slot === -1) return;
@@ -304,7 +301,6 @@ export class Balancer {
     if (slot !== -1) this.#outliers.failed(slot, this.#set.ready.length, nowMs);
   }
 
-  /** Reports the end of the flow. */
   ended(ticket: Ticket): void {
     const slot = this.#set.slotOf(ticket);
     if (slot === -1) return;
@@ -432,7 +428,6 @@ export class Balancer {
     }
   }
 
-  /** Returns whether the backend is available for the current choice. */
   #isOpen(slot: number): boolean {
     if (!this.#ignoreEjection && !this.#outliers.isOpen(slot, this.#nowMs)) return false;
     if (this.#localOnly) {

@@ -18,7 +18,6 @@ export interface OutlierConfig {
 /** Response timeout: from the client's first byte to the backend's (TCP). */
 export const RESPONSE_TIMEOUT_MS = 1000;
 
-/** Load balancing configuration of a service. */
 export interface BalanceConfig {
   readonly method: BalanceMethod;
   /** The key is the task's slot number. A slot without a weight has 1. */
@@ -34,7 +33,6 @@ export interface BalanceConfig {
   readonly outlier: OutlierConfig;
 }
 
-/** Longest duration of one ejection. */
 export const EJECTION_MS_MAX = 300_000;
 
 /** Round robin, as in Docker Swarm. */

@@ -24,7 +24,6 @@ export class Outliers {
   #ejectedAtMs = new Float64Array(0);
   /** 1 while a probation flow is open. */
   #isOnTrial = new Uint8Array(0);
-  /** Successful probation flows. */
   #passed = new Uint8Array(0);
   /** Response time that the backend was ejected for; 0 if it was ejected for failures. */
   #slowMs = new Float64Array(0);
@@ -79,14 +78,12 @@ export class Outliers {
     for (const slot of slots.slice(0, this.failingCount)) this.#isFailing[slot] = 1;
   }
 
-  /** Returns whether the backend may get a new flow. */
   isOpen(slot: number, nowMs: number): boolean {
     if (this.isFailing(slot)) return false;
     const untilMs = this.#ejectedUntilMs[slot] as number;
     return untilMs === 0 || (untilMs <= nowMs && this.#isOnTrial[slot] === 0);
   }
 
-  /** Called for each new flow. */
   chosen(slot: number): void {
     if (this.#ejectedUntilMs[slot] !== 0) this.#isOnTrial[slot] = 1;
   }
@@ -134,7 +131,6 @@ export class Outliers {
     return this.#pass(slot);
   }
 
-  /** Called when a flow ends. */
   ended(slot: number): void {
     this.#isOnTrial[slot] = 0;
   }
@@ -217,7 +213,6 @@ export class Outliers {
     return true;
   }
 
-  /** Resets the history of a slot. */
   forget(slot: number): void {
     if (this.#ejectedUntilMs[slot] !== 0) this.ejectedCount -= 1;
     this.#failures[slot] = 0;

@@ -19,7 +19,6 @@ const WINDOW_MS_MIN = 500;
 const WINDOW_MS_MAX = 8000;
 /** Backends with fewer responses are not evaluated. */
 const RESPONSES_MIN = 5;
-/** Interval between updates of the service's statistics. */
 const UPDATE_MS = 20;
 /** A backend must have been slow for this long: a single pause of a program delays flows started within less. */
 const SLOW_FOR_MS_MIN = 400;
@@ -211,7 +210,6 @@ export class ResponseTimes {
     return count;
   }
 
-  /** Starts a new window if the current one is complete. */
   #advanceWindow(nowMs: number): void {
     const readyCount = this.#backends.ready.length;
     const ageMs = nowMs - this.#windowStartMs;
@@ -223,7 +221,6 @@ export class ResponseTimes {
     this.#responses = 0;
   }
 
-  /** Clears counts of a slot that belong to outdated windows. */
   #advanceSlot(slot: number): void {
     const window = this.#windowOf[slot] as number;
     if (window === this.#window) return;

@@ -11,7 +11,6 @@ export class TaskSelection<Endpoint> {
   readonly #ids: string[] = [];
   #changed = new Set<string>();
 
-  /** Returns the ids of all tasks, sorted. */
   get ids(): readonly string[] {
     return this.#ids;
   }

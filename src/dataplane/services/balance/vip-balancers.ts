@@ -37,7 +37,6 @@ export class VipBalancers<Entry extends BackendEntry, Target> {
     return this.#vips.values();
   }
 
-  /** Adds a service, or replaces its configuration and backends. */
   set(
     set: VipId & { readonly balance: BalanceConfig; readonly backends: readonly Entry[] },
     nowMs: number,

@@ -4,7 +4,6 @@ import type { IngressEndpoint } from './published-ports.js';
 
 type Selection = TaskSelection<IngressEndpoint>;
 
-/** Changes some backends of all ports that a service publishes in ingress mode. */
 export interface TasksChange {
   readonly serviceId: string;
   /** Task ids. */
@@ -31,7 +30,6 @@ export class IngressTasks {
     this.#select(endpoint, true);
   }
 
-  /** Returns one endpoint of each task. */
   all(): IngressEndpoint[] {
     return [...this.#selections.values()].flatMap((selection) =>
       selection.ids.flatMap((id) => endpointOf(selection, id)),

@@ -33,7 +33,6 @@ export interface NodePortsOptions {
   readonly onUdpOpened?: (port: number, addresses: readonly string[]) => void;
 }
 
-/** A published port that is not open on this node. */
 export interface PortProblem extends PortName {
   /** Only a port in host mode has a task. */
   readonly taskId: string | undefined;
@@ -52,7 +51,6 @@ interface Entry {
   /** `state` is absent until the proxy has reported on the port. */
   state?: PortState;
   problem?: OpenFailure | undefined;
-  /** The kernel path was last given this description of the port. */
   service?: FlowService & { readonly backends: Map<string, FlowBackend> };
 }
 
@@ -148,7 +146,6 @@ export class NodePorts {
     return [...this.#entries.values()].every(({ state }) => state !== undefined);
   }
 
-  /** Returns the ports that are not open, with the reason. */
   problems(): readonly PortProblem[] {
     return [...this.#entries.values()].flatMap(({ port, problem }) => {
       if (problem === undefined) return [];
@@ -167,7 +164,6 @@ export class NodePorts {
     });
   }
 
-  /** Returns the kernel path's open flows of these listeners, at most `countMax`. */
   flows(listeners: ReadonlySet<number>, countMax: number): OpenFlow[] {
     const listenerOf = ({ balancer }: FlowService) => this.#listeners.get(balancer) ?? 0;
     const flows = this.offload?.flows((one) => listeners.has(listenerOf(one)), countMax) ?? [];

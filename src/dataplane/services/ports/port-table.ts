@@ -162,7 +162,6 @@ export class PortTable {
   #subnets: readonly [ipaddr.IPv4 | ipaddr.IPv6, number][] | undefined;
   #clientText = '';
   #nextNumber = 1;
-  /** Open flows on the kernel path. */
   offloadedCount = 0;
 
   /**
@@ -190,7 +189,6 @@ export class PortTable {
     );
   }
 
-  /** Replaces the published ports. */
   apply(ports: readonly PublishedPort[], nowMs: number): ListenerChanges {
     const wanted = new Map(ports.map((port) => [port.key, port]));
     const closed: number[] = [];
@@ -545,7 +543,6 @@ export class PortTable {
     this.#deleteIfUnused(listener);
   }
 
-  /** A closed listener is deleted with its last flow. */
   #deleteIfUnused(listener: Listener): void {
     if (countOpen(listener) === 0 && this.#byKey.get(listener.port.key) !== listener)
       this.#byNumber.delete(listener.number);

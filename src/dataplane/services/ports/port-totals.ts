@@ -1,4 +1,3 @@
-/** Adds up the counters that several processes have of the same published ports. */
 import { addCounts, MultiMap } from '../../../base/collections.js';
 import { PUBLISHED_PORTS_MAX } from '../../../model/service-model.js';
 import type { PortStats } from './port-table.js';

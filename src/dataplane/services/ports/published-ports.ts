@@ -11,7 +11,6 @@ import { type BalanceConfig, DEFAULT_BALANCE } from '../balance/config.js';
 import { balanceOfLabels } from '../balance/labels.js';
 import type { Backend, PortProtocol, PublishedPort } from '../model.js';
 
-/** The fields of a service that the ingress uses. */
 export interface IngressService {
   readonly id: string;
   readonly name: string;
@@ -145,7 +144,6 @@ function takeNumber(key: string, taken: Set<number>): number {
   }
 }
 
-/** Gives the ports in ingress mode their backends. */
 export function withTasks(
   ports: readonly PublishedPort[],
   endpoints: readonly IngressEndpoint[],

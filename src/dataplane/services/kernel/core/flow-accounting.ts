@@ -112,7 +112,6 @@ export class FlowAccounting {
     return this.#waiting.size > 0;
   }
 
-  /** Converts a time of the programs' clock to the balancers' clock. */
   msOf(nanoseconds: number): number {
     return nanoseconds / 1e6 - this.#originMs;
   }
@@ -211,7 +210,6 @@ export class FlowAccounting {
     this.#unplaced.clear();
   }
 
-  /** Notes that the sweep has found this flow in the maps. */
   confirm(flow: Flow): void {
     const entry = this.#entries.get(flow.id);
     if (entry !== undefined) entry.round = this.#round;
@@ -219,7 +217,6 @@ export class FlowAccounting {
     else if (flow.state === CONSTANTS.FLOW_ESTABLISHED) this.#adopt(flow.id, flow, flow.backend);
   }
 
-  /** Ends the flows that were not confirmed. */
   endSweep(): void {
     for (const [id, { round }] of this.#entries) if (round !== this.#round) this.end(id, 'closed');
   }

@@ -12,7 +12,6 @@ import type { ServiceRow, ServiceTables } from './service-tables.js';
 
 const { DO_ANSWER, DO_OPEN, DO_PROXY, DO_REOPEN, DO_SEND, FLOW_OPENING } = CONSTANTS;
 
-/** The failed backends of at most this many flows are remembered. */
 const RETRYING_MAX = 4096;
 /** A first datagram that is older than this is not sent again. */
 const RESEND_MS_MAX = 3000;

@@ -96,7 +96,6 @@ export class PortsFirewall {
     return this.#refused.has(port) ? 'output_dropped' : undefined;
   }
 
-  /** `FlowOffload.blockedClients` describes this call. */
   blockedClients(): BlockedClient[] {
     return (this.#state === 'unused' ? [] : FAMILIES).flatMap((family) => {
       const knocked = readElements(family, 'knocked');

@@ -5,7 +5,6 @@ import { addressWords } from '../../ports/client-address.js';
 /** Listens on all addresses, IPv4 and IPv6. */
 export const ANY_ADDRESS: readonly string[] = ['::'];
 
-/** An address of this node. */
 export interface OwnAddress {
   /** A link-local address has its zone: `fe80::1%eth0`. */
   readonly address: string;

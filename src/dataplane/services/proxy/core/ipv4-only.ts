@@ -37,7 +37,6 @@ export class Ipv4Only {
     dropOldest(this.#untilMs, this.#countMax);
   }
 
-  /** A connection over IPv6 succeeded. */
   accepted(backend: string): void {
     this.#untilMs.delete(backend);
   }

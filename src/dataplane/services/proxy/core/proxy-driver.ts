@@ -14,7 +14,6 @@ import type {
  */
 export interface ProxyDriver {
   readonly kind: 'portable' | 'native';
-  /** Open flows. */
   readonly flowCount: number;
   /**
    * Opens a listener at these addresses of the host, or moves it there; `::` includes IPv4. Open flows continue, except
@@ -32,13 +31,9 @@ export interface ProxyDriver {
   close(listener: number): void;
   /** Has UDP flows that must leave their backends select another one with their next datagram. */
   moveGone?(): void;
-  /** Dropped datagrams by reason. */
   datagramDrops?(): Readonly<Record<string, number>>;
-  /** Open flows of these listeners, at most `countMax`. */
   flows(listeners: ReadonlySet<number>, countMax: number): readonly OpenFlow[];
-  /** Resets TCP flows whose backends are gone. */
   resetGone(): void;
-  /** Passes pending events to the policy. */
   deliverEvents(): void;
   /** Also returns unused preselected backends. Must be called before the policy's backends change. */
   returnPreselected(): void;
@@ -53,7 +48,6 @@ export type TakeSocket = (
   port: number,
 ) => { readonly fd: number; readonly isIpv6: boolean } | undefined;
 
-/** The options of both drivers. */
 export interface ProxyDriverOptions {
   readonly takeSocket?: TakeSocket | undefined;
   readonly tcpFlowsMax?: number;

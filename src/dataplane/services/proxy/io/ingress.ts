@@ -29,7 +29,6 @@ export interface IngressOptions extends NodePortsOptions {
 
 interface OpenPort {
   port: PublishedPort;
-  /** The port should listen on these addresses. */
   addresses: readonly string[];
   omittedCount: number;
   /** `state` is absent until the first attempt to open the port has ended. */
@@ -222,7 +221,6 @@ export class Ingress {
     return port?.mode === 'ingress' && port.protocol === 'tcp';
   }
 
-  /** Resolves when each port is open or has failed to open. */
   async opened(): Promise<void> {
     for (const open of this.#ports.values()) while (open.isOpening) await setImmediate();
   }

@@ -18,7 +18,6 @@ export interface PortableOptions extends ProxyDriverOptions {
   readonly sockets: NamespaceSockets;
 }
 
-/** Sockets of published ports, by listener and address. */
 export class ListenSockets<Socket> {
   readonly #listeners = new Map<number, Map<string, Socket>>();
   readonly #closeSocket: (socket: Socket) => void;

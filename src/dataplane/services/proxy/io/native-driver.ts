@@ -62,7 +62,6 @@ export interface NativeDriverOptions extends ProxyDriverOptions {
   readonly binding: ProxyBinding;
   /** Default: 1; the agent uses `proxyThreads`. */
   readonly threads?: number;
-  /** See `ProxyOptions`. */
   readonly spliceAfterBytes?: number;
   readonly closingTimeoutMs?: number;
   readonly busyPollMicros?: number;
@@ -89,7 +88,6 @@ interface NativeFlow {
   ticket: Ticket | undefined;
 }
 
-/** State of the preselection for one port. */
 interface Preselection {
   size: number;
   /** Preselected backends may be left in the native queue. */

@@ -4,7 +4,6 @@ import type { PortableOptions } from './listen-sockets.js';
 import { TcpProxy } from './tcp-proxy.js';
 import { UdpProxy } from './udp-proxy.js';
 
-/** Relays flows on `node:net` and `node:dgram`. */
 export class PortableProxyDriver implements ProxyDriver {
   readonly kind = 'portable';
   readonly #tcp: TcpProxy;

@@ -95,7 +95,6 @@ type Source = 'client' | 'client-any-port' | 'node-ipv6' | 'node';
 
 const isAsClient = (source: Source) => source === 'client' || source === 'client-any-port';
 
-/** A client's connection and the one to its backend. */
 class TcpFlow {
   readonly #options: PortableOptions;
   readonly #ipv4Only: Ipv4Only;
@@ -148,7 +147,6 @@ class TcpFlow {
     };
   }
 
-  /** Connects to the next backend. */
   connect(): void {
     const { policy } = this.#options;
     const hold = policy.hold?.(this.listener);
@@ -227,7 +225,6 @@ class TcpFlow {
     });
   }
 
-  /** Ends the flow and resets both connections. */
   reset(end: FlowEnd): void {
     if (this.#end !== undefined) return;
     if (

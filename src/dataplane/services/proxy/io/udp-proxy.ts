@@ -20,7 +20,6 @@ const SWEEP_INTERVAL_MS = 2000;
  * over by then.
  */
 const FULL_IDLE_DIVISOR = 4;
-/** Minimum interval of evictions. */
 const EVICTION_INTERVAL_MS = 100;
 
 /**

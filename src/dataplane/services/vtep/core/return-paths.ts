@@ -51,7 +51,6 @@ const TIME_WAIT_MS = 60_000;
 
 const isOver = (state: number) => (state & CLOSED) === CLOSED || (state & RESET) !== 0;
 
-/** A return path for another process. */
 export interface SavedReturnPath {
   readonly vni: number;
   /** The `RETURN_WORDS`. */
@@ -198,7 +197,6 @@ export class ReturnPaths {
     table.lastMs[at] = nowMs - saved.idleMs;
   }
 
-  /** Returns whether the last packet opens a TCP connection. */
   get isSyn(): boolean {
     return (this.#flags & (TCP_SYN | TCP_ACK | TCP_RST)) === TCP_SYN;
   }

@@ -39,7 +39,6 @@ const MOVED_MAX = 32_767;
 
 type BackendMac = Pick<VipBackendTarget, 'macHigh' | 'macLow'>;
 
-/** A flow for another process. */
 export interface SavedVipFlow {
   readonly vni: number;
   /** The `FLOW_WORDS`, with the protocol alone in `SEGMENT_PROTOCOL`. */
@@ -52,7 +51,6 @@ export interface SavedVipFlow {
   readonly sequences: readonly [up: number, down: number];
 }
 
-/** Finds, creates and removes the flows of packets through VIPs. */
 export class VipFlows {
   readonly #packet: VipPacket;
   readonly #flows: FlowTable;

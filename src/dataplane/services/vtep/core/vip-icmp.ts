@@ -27,7 +27,6 @@ import { VipPacket } from './vip-packet.js';
 export class VipIcmp {
   readonly #packet: VipPacket;
   readonly #flows: FlowTable;
-  /** The packet quoted by the current error message. */
   readonly #quoted = new VipPacket();
 
   constructor(packet: VipPacket, flows: FlowTable) {
@@ -35,7 +34,6 @@ export class VipIcmp {
     this.#flows = flows;
   }
 
-  /** Returns whether the current packet is a whole ICMP message. */
   isComplete(): boolean {
     const { isFragment, transport, end } = this.#packet;
     return !isFragment && transport + 8 <= end;

@@ -69,7 +69,6 @@ export class VipPacket {
     return this.readAt(view, frame + ETHERNET_HEADER_BYTES, end, is4);
   }
 
-  /** Like `read`, for the IP header at `ip`. */
   readAt(view: DataView, ip: number, end: number, is4: boolean): boolean {
     this.ip = ip;
     this.is4 = is4;
@@ -118,7 +117,6 @@ export class VipPacket {
     return true;
   }
 
-  /** Copies the flow's words into `key`. */
   loadFlow(flows: FlowTable, flow: number): void {
     for (let at = 0; at < FLOW_WORDS; at++) this.key[at] = flows.word(flow, at);
   }

@@ -98,7 +98,6 @@ export class VipPlane implements VipStage {
     this.#fragments.expire(this.#clock.nowMs);
   }
 
-  /** Returns whether a flow waits for its backend's first byte. */
   get awaitsResponse(): boolean {
     return this.#tracker.awaitsResponse;
   }
