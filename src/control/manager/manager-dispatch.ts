@@ -104,19 +104,15 @@ export function dispatchBackend(
     },
     setState: async (nodeId, nodeState, stateMessage, ifSession) => {
       const before = state.row('node', nodeId)?.state;
-      try {
-        await group.propose({
-          kind: 'node_observe',
-          nodeId,
-          observation: { state: nodeState, stateMessage },
-          ifSession,
-        });
-        // The store ignores a report about an earlier session.
-        if (before !== nodeState && state.row('node', nodeId)?.state === nodeState)
-          log.info({ node: nodeId, state: nodeState, stateMessage }, 'node state changed');
-      } catch (error) {
-        log.warn({ node: nodeId, err: error }, 'node state not saved');
-      }
+      await group.propose({
+        kind: 'node_observe',
+        nodeId,
+        observation: { state: nodeState, stateMessage },
+        ifSession,
+      });
+      // The store ignores a report about an earlier session.
+      if (before !== nodeState && state.row('node', nodeId)?.state === nodeState)
+        log.info({ node: nodeId, state: nodeState, stateMessage }, 'node state changed');
     },
   };
 }
