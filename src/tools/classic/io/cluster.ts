@@ -54,6 +54,7 @@ interface Inspected {
   readonly claims: ContainerClaims;
   /** The create request, if the container has a rescheduling policy. */
   readonly body?: JsonValue;
+  isOutdated?: true;
 }
 
 const EMPTY: CachedNode = {
@@ -122,9 +123,10 @@ export class ClassicCluster {
     return [...this.#cache.values()].some(({ inspected }) => inspected.get(id)?.body);
   }
 
-  /** Invalidates the cached configuration of a container after an update. */
-  forgetClaims(nodeId: string, containerId: string): void {
-    this.#cache.get(nodeId)?.inspected.delete(containerId);
+  /** Has the next refresh inspect the container again. If its node fails first, it is rescheduled as it was. */
+  markOutdated(nodeId: string, containerId: string): void {
+    const entry = this.#cache.get(nodeId)?.inspected.get(containerId);
+    if (entry !== undefined) entry.isOutdated = true;
   }
 
   /**
@@ -193,7 +195,7 @@ export class ClassicCluster {
     const found = await mapConcurrently(list, INSPECTS_AT_ONCE, async (one) => {
       const id = asText(one['Id']);
       const entry = cached.get(id);
-      if (entry !== undefined) return [[id, entry] as const];
+      if (entry !== undefined && !entry.isOutdated) return [[id, entry] as const];
       const { status, json } = await requestJson(upstream, {
         path: `/containers/${id}/json`,
         timeoutMs: ANSWER_MS_MAX,

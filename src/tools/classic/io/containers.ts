@@ -38,12 +38,17 @@ export function containerRoutes(
     const { nodeId, id } = await locations.ofContainer(call.ref);
     const tail = call.verb === '' ? '' : `/${call.verb}`;
     const passed = forwardTo(cluster.upstream(nodeId), call, `/containers/${id}${tail}`);
-    if (!CHANGES.has(call.verb)) return passed;
+    const isUpdate = call.verb === 'update';
+    if (!isUpdate && !CHANGES.has(call.verb)) return passed;
     return {
       kind: 'raw',
       serve: async (request, response) => {
-        await passed.serve(request, response);
-        rescheduler.onContainerChange(id);
+        try {
+          await passed.serve(request, response);
+        } finally {
+          if (isUpdate) cluster.markOutdated(nodeId, id);
+          rescheduler.onContainerChange(id);
+        }
       },
     };
   };
@@ -80,11 +85,6 @@ export function containerRoutes(
       const name = splitNodeName(call.query.get('name') ?? '', cluster.members()).name;
       placer.requireFreeName(name, await cluster.refresh());
       return forwardToNode(call);
-    }),
-    classicRoute('POST', /^\/containers\/(?<ref>.+)\/(?<verb>update)$/, async (call) => {
-      const { nodeId, id } = await locations.ofContainer(call.ref);
-      cluster.forgetClaims(nodeId, id);
-      return forwardTo(cluster.upstream(nodeId), call, `/containers/${id}/update`);
     }),
     classicRoute('DELETE', /^\/containers\/(?<ref>.+)$/, forwardToNode),
     classicRoute(

@@ -57,7 +57,9 @@ class FakeEngine {
   #answer(asked: string, body: string): readonly [number, unknown] {
     const [, path = ''] = /^\w+ ([^?]*)/.exec(asked) ?? [];
     if (path === '/info') return [200, { Driver: 'vfs', Labels: ['storage=ssd'] }];
-    if (path === '/containers/json') return [200, this.containers];
+    if (path === '/containers/json')
+      return [200, this.containers.map((one) => ({ ...one, Labels: one.body['Labels'] }))];
+    if (path.endsWith('/update')) return [200, { Warnings: [] }];
     if (path === '/images/json')
       return [200, this.hasImage ? [{ Id: 'sha256:aa', RepoTags: ['app:1'], Created: 1 }] : []];
     if (path === '/images/create') {
@@ -317,4 +319,25 @@ t.test('an endpoint whose port is taken reschedules nothing', async (t) => {
   await t.rejects(ClassicServer.open({ host: '127.0.0.1', port: server.port }, 'none', second));
   await delay(1_200);
   t.equal(looks, 0);
+});
+
+t.test('an updated container is inspected again, and outlives a failure before that', async (t) => {
+  const { engines, problems, call } = await cluster(t);
+  const Env = ['reschedule:on-node-failure'];
+  await call('POST', '/containers/create?name=web', { Image: 'app:1', Env });
+  const isOnFirst = engines[0].containers.length > 0;
+  const [own, other] = isOnFirst ? engines : [engines[1], engines[0]];
+  const inspect = `GET /containers/${own.containers[0]?.Id}/json`;
+  // A rename reads all nodes first, to check the name.
+  const refresh = () => call('POST', '/containers/web/rename?name=free');
+  await refresh();
+  await call('POST', '/containers/web/update', {});
+  await refresh();
+  const updatedAt = own.asked.findLastIndex((one) => one.endsWith('/update'));
+  t.ok(own.asked.slice(updatedAt).includes(inspect), 'inspected after the update');
+
+  await call('POST', '/containers/web/update', {});
+  problems.set(isOnFirst ? 'node1' : 'node2', 'down');
+  for (let i = 0; i < 200 && other.containers.length === 0; i++) await delay(100);
+  t.match(other.containers, [{ Names: ['/web'] }], 'rescheduled');
 });
