@@ -30,8 +30,7 @@ napi_value array_from(napi_env env, const std::vector<std::vector<uint8_t>>& ite
 }
 
 /** segment(vnetHeaderAndFrame, vni): the datagrams. */
-napi_value segment(napi_env env, napi_callback_info info) {
-  Arguments args(env, info);
+EXPORTED("segment", segment) {
   const auto [data, length] = Bytes(env, args.values[0]);
   std::vector<std::vector<uint8_t>> datagrams;
   if (length < VNET_BYTES) return array_from(env, datagrams);
@@ -83,8 +82,7 @@ struct Collector final : FrameSink {
 };
 
 /** coalesce(datagrams, acceptsUdpGso): frames written to a port, with virtio-net headers. */
-napi_value coalesce(napi_env env, napi_callback_info info) {
-  Arguments args(env, info);
+EXPORTED("coalesce", coalesce) {
   uint32_t count = 0;
   napi_get_array_length(env, args.values[0], &count);
   if (count > FRAMES_MAX) return fail(env, "EINVAL", "too many datagrams");
@@ -110,8 +108,7 @@ napi_value coalesce(napi_env env, napi_callback_info info) {
 }
 
 /** checksum(bytes): the sum folded to 16 bits, in memory order. */
-napi_value checksum(napi_env env, napi_callback_info info) {
-  Arguments args(env, info);
+EXPORTED("checksum", checksum) {
   const auto [data, length] = Bytes(env, args.values[0]);
   return integer_value(env, fold(sum_bytes(data, length)));
 }
@@ -119,13 +116,4 @@ napi_value checksum(napi_env env, napi_callback_info info) {
 }  // namespace
 }  // namespace shoal
 
-NAPI_MODULE_INIT() {
-  using namespace shoal;
-  const Function functions[] = {
-      {"segment", segment},
-      {"coalesce", coalesce},
-      {"checksum", checksum},
-  };
-  export_functions(env, exports, functions);
-  return exports;
-}
+NAPI_MODULE_INIT() { return shoal::export_functions(env, exports); }

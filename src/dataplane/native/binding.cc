@@ -20,33 +20,25 @@ struct Handle {
   std::vector<napi_ref> references;
 };
 
-Handle* handle_of(napi_env env, napi_value value) {
-  void* handle = nullptr;
-  napi_get_value_external(env, value, &handle);
-  return static_cast<Handle*>(handle);
-}
-
 Driver* driver_of(napi_env env, napi_value value) {
-  Handle* handle = handle_of(env, value);
+  Handle* handle = external_of<Handle>(env, value);
   return handle == nullptr ? nullptr : handle->driver.get();
 }
 
 /** The keys that `openKeys` returned, which then live as long as the driver; null for another value. */
 Encryption* keep_keys(napi_env env, Handle* handle, napi_value value) {
-  void* keys = nullptr;
+  Encryption* keys = external_of<Encryption>(env, value);
   napi_ref reference;
-  if (napi_get_value_external(env, value, &keys) != napi_ok ||
-      napi_create_reference(env, value, 1, &reference) != napi_ok)
+  if (keys == nullptr || napi_create_reference(env, value, 1, &reference) != napi_ok)
     return nullptr;
   handle->references.push_back(reference);
-  return static_cast<Encryption*>(keys);
+  return keys;
 }
 
 void* memory_of(napi_env env, Handle* handle, napi_value array, size_t* length) {
-  napi_typedarray_type type;
   void* data = nullptr;
   *length = 0;
-  if (napi_get_typedarray_info(env, array, &type, length, &data, nullptr, nullptr) != napi_ok)
+  if (napi_get_typedarray_info(env, array, nullptr, length, &data, nullptr, nullptr) != napi_ok)
     return nullptr;
   napi_ref reference;
   if (napi_create_reference(env, array, 1, &reference) == napi_ok)
@@ -97,8 +89,7 @@ void destroy(napi_env env, void* data, void*) {
 }
 
 /** open(options): see `NativeOptions`. */
-napi_value open(napi_env env, napi_callback_info info) {
-  Arguments args(env, info);
+EXPORTED("open", open) {
   napi_value options = args.values[0];
   auto get = [&](const char* name) { return integer(env, property(env, options, name)); };
   DriverConfig config;
@@ -144,9 +135,8 @@ napi_value open(napi_env env, napi_callback_info info) {
 void stop_lane(void* handle) { static_cast<Handle*>(handle)->lane.reset(); }
 
 /** close(handle): closes all descriptors without waiting for garbage collection. */
-napi_value close_driver(napi_env env, napi_callback_info info) {
-  Arguments args(env, info);
-  Handle* handle = handle_of(env, args.values[0]);
+EXPORTED("close", close) {
+  Handle* handle = external_of<Handle>(env, args.values[0]);
   if (handle == nullptr) return nullptr;
   if (handle->lane) napi_remove_env_cleanup_hook(env, stop_lane, handle);
   stop_lane(handle);
@@ -154,27 +144,19 @@ napi_value close_driver(napi_env env, napi_callback_info info) {
   return nullptr;
 }
 
-/** Defines a function with the parameters `env`, `driver` and `args`. Throws if the driver is closed. */
-#define DRIVER_FUNCTION(name)                                                          \
-  napi_value name##_body(napi_env env, Driver* driver, const Arguments& args);         \
-  napi_value name(napi_env env, napi_callback_info info) {                             \
-    Arguments args(env, info);                                                         \
-    Driver* driver = args.count == 0 ? nullptr : driver_of(env, args.values[0]);       \
-    if (driver == nullptr) return fail(env, "ECLOSED", "the packet driver is closed"); \
-    return name##_body(env, driver, args);                                             \
-  }                                                                                    \
-  napi_value name##_body([[maybe_unused]] napi_env env, Driver* driver,                \
-                         [[maybe_unused]] const Arguments& args)
+#define DRIVER_FUNCTION(js_name, name)                                 \
+  EXPORTED_METHOD(js_name, name, Driver, driver, driver_of, "ECLOSED", \
+                  "the packet driver is closed")
 
-DRIVER_FUNCTION(wake_fd) { return integer_value(env, driver->wake_fd()); }
+DRIVER_FUNCTION("wakeFd", wake_fd) { return integer_value(env, driver->wake_fd()); }
 
-DRIVER_FUNCTION(receiver_fd) {
-  const Receiver* receiver = driver->receiver(integer32(env, args.values[1]) != 0);
+DRIVER_FUNCTION("receiverFd", receiver_fd) {
+  const Receiver* receiver = driver->receiver(args.integer(1) != 0);
   return receiver == nullptr ? nullptr : integer_value(env, receiver->fd());
 }
 
-DRIVER_FUNCTION(start_lane) {
-  Handle* handle = handle_of(env, args.values[0]);
+DRIVER_FUNCTION("startLane", start_lane) {
+  Handle* handle = external_of<Handle>(env, args.values[0]);
   auto lane = std::make_unique<Lane>(driver);
   if (lane->error() != 0)
     return fail(env, "ESYSTEM", std::string("pthread_create: ") + strerror(lane->error()));
@@ -183,106 +165,79 @@ DRIVER_FUNCTION(start_lane) {
   return nullptr;
 }
 
-DRIVER_FUNCTION(add_port) {
-  const int index = integer32(env, args.values[1]), fd = integer32(env, args.values[2]);
+DRIVER_FUNCTION("addPort", add_port) {
+  const int index = args.integer(1), fd = args.integer(2);
   driver->keys().change([=] { driver->add_port(index, fd); });
   return nullptr;
 }
 
-DRIVER_FUNCTION(remove_port) {
-  driver->remove_port(integer32(env, args.values[1]));
+DRIVER_FUNCTION("removePort", remove_port) {
+  driver->remove_port(args.integer(1));
   return nullptr;
 }
 
-DRIVER_FUNCTION(set_vtep) {
+DRIVER_FUNCTION("setVtep", set_vtep) {
   const Bytes addresses(env, args.values[2]);
   if (addresses.length != 32) return fail(env, "EINVAL", "two addresses must have 32 bytes");
-  const int index = integer32(env, args.values[1]);
-  const auto udp_port = static_cast<uint16_t>(integer32(env, args.values[3]));
+  const int index = args.integer(1);
+  const auto udp_port = static_cast<uint16_t>(args.integer(3));
   driver->keys().change([=, copy = std::vector<uint8_t>(addresses.data, addresses.data + 32)] {
     driver->set_vtep(index, copy.data(), copy.data() + 16, udp_port);
   });
   return nullptr;
 }
 
-DRIVER_FUNCTION(remove_vtep) {
-  const int index = integer32(env, args.values[1]);
+DRIVER_FUNCTION("removeVtep", remove_vtep) {
+  const int index = args.integer(1);
   driver->keys().change([=] { driver->remove_vtep(index); });
   return nullptr;
 }
 
-DRIVER_FUNCTION(carry_envelopes) {
-  Encryption* keys = keep_keys(env, handle_of(env, args.values[0]), args.values[1]);
+DRIVER_FUNCTION("carryEnvelopes", carry_envelopes) {
+  Encryption* keys = keep_keys(env, external_of<Handle>(env, args.values[0]), args.values[1]);
   if (keys == nullptr) return fail(env, "EINVAL", "invalid keys");
   driver->carry_envelopes(keys);
   return nullptr;
 }
 
-DRIVER_FUNCTION(add_sender) {
-  const auto raw_port = static_cast<uint16_t>(integer32(env, args.values[2]));
-  return integer_value(env, driver->add_sender(integer32(env, args.values[1]), raw_port));
+DRIVER_FUNCTION("addSender", add_sender) {
+  const auto raw_port = static_cast<uint16_t>(args.integer(2));
+  return integer_value(env, driver->add_sender(args.integer(1), raw_port));
 }
 
-DRIVER_FUNCTION(set_hop) {
+DRIVER_FUNCTION("setHop", set_hop) {
   const Bytes addresses(env, args.values[2]);
   if (addresses.length != 32) return fail(env, "EINVAL", "two addresses must have 32 bytes");
-  driver->set_hop(integer32(env, args.values[1]), addresses.data, addresses.data + 16,
-                  static_cast<uint16_t>(integer32(env, args.values[3])),
-                  integer32(env, args.values[4]), integer32(env, args.values[5]));
+  driver->set_hop(args.integer(1), addresses.data, addresses.data + 16,
+                  static_cast<uint16_t>(args.integer(3)), args.integer(4), args.integer(5));
   return nullptr;
 }
 
-DRIVER_FUNCTION(wait) { return integer_value(env, driver->wait(integer32(env, args.values[1]))); }
+DRIVER_FUNCTION("wait", wait) { return integer_value(env, driver->wait(args.integer(1))); }
 
-DRIVER_FUNCTION(read_ports) { return integer_value(env, driver->read_ports()); }
+DRIVER_FUNCTION("readPorts", read_ports) { return integer_value(env, driver->read_ports()); }
 
-DRIVER_FUNCTION(read_underlay) { return integer_value(env, driver->read_underlay()); }
+DRIVER_FUNCTION("readUnderlay", read_underlay) {
+  return integer_value(env, driver->read_underlay());
+}
 
-DRIVER_FUNCTION(perform_egress) {
-  driver->perform_egress(integer32(env, args.values[1]));
+DRIVER_FUNCTION("performEgress", perform_egress) {
+  driver->perform_egress(args.integer(1));
   return nullptr;
 }
 
-DRIVER_FUNCTION(perform_ingress) {
-  driver->perform_ingress(integer32(env, args.values[1]));
+DRIVER_FUNCTION("performIngress", perform_ingress) {
+  driver->perform_ingress(args.integer(1));
   return nullptr;
 }
 
-DRIVER_FUNCTION(finish_output) {
+DRIVER_FUNCTION("finishOutput", finish_output) {
   const Bytes to(env, args.values[2]);
-  const int output = integer32(env, args.values[1]);
+  const int output = args.integer(1);
   return integer_value(env, driver->finish_output(output, to.data, to.length));
 }
-
-#undef DRIVER_FUNCTION
 
 }  // namespace
 }  // namespace shoal
 
-NAPI_MODULE_INIT() {
-  using namespace shoal;
-  const Function functions[] = {
-      {"open", open},
-      {"close", close_driver},
-      {"wakeFd", wake_fd},
-      {"receiverFd", receiver_fd},
-      {"startLane", start_lane},
-      {"addPort", add_port},
-      {"removePort", remove_port},
-      {"setVtep", set_vtep},
-      {"removeVtep", remove_vtep},
-      {"carryEnvelopes", carry_envelopes},
-      {"addSender", add_sender},
-      {"setHop", set_hop},
-      {"wait", wait},
-      {"readPorts", read_ports},
-      {"readUnderlay", read_underlay},
-      {"performEgress", perform_egress},
-      {"performIngress", perform_ingress},
-      {"finishOutput", finish_output},
-  };
-  export_functions(env, exports, functions);
-  export_keys(env, exports);
-  export_proxy(env, exports);
-  return exports;
-}
+NAPI_MODULE_INIT() { return shoal::export_functions(env, exports); }

@@ -10,11 +10,18 @@ namespace shoal {
 constexpr size_t ARGUMENTS_MAX = 8;
 
 struct Arguments {
+  napi_env env;
   size_t count = ARGUMENTS_MAX;
   napi_value values[ARGUMENTS_MAX];
 
-  Arguments(napi_env env, napi_callback_info info) {
+  Arguments(napi_env env, napi_callback_info info) : env(env) {
     napi_get_cb_info(env, info, &count, values, nullptr, nullptr);
+  }
+
+  int32_t integer(size_t index) const {
+    int32_t result = 0;
+    napi_get_value_int32(env, values[index], &result);
+    return result;
   }
 };
 
@@ -41,10 +48,12 @@ inline int64_t integer(napi_env env, napi_value value) {
   return result;
 }
 
-inline int32_t integer32(napi_env env, napi_value value) {
-  int32_t result = 0;
-  napi_get_value_int32(env, value, &result);
-  return result;
+/** @returns Null if the value is no external. */
+template <typename Object>
+Object* external_of(napi_env env, napi_value value) {
+  void* object = nullptr;
+  napi_get_value_external(env, value, &object);
+  return static_cast<Object*>(object);
 }
 
 inline napi_value integer_value(napi_env env, int32_t value) {
@@ -59,22 +68,41 @@ inline napi_value property(napi_env env, napi_value object, const char* name) {
   return value;
 }
 
-struct Function {
+/** A function of the module. Each adds itself to a list when the library is loaded. */
+struct Export {
+  static inline const Export* first = nullptr;
   const char* name;
   napi_callback call;
+  const Export* next = first;
+
+  Export(const char* name, napi_callback call) : name(name), call(call) { first = this; }
 };
 
-template <size_t COUNT>
-void export_functions(napi_env env, napi_value exports, const Function (&functions)[COUNT]) {
-  for (const auto& [name, call] : functions) {
+inline napi_value export_functions(napi_env env, napi_value exports) {
+  for (const Export* one = Export::first; one != nullptr; one = one->next) {
     napi_value function;
-    napi_create_function(env, name, NAPI_AUTO_LENGTH, call, nullptr, &function);
-    napi_set_named_property(env, exports, name, function);
+    napi_create_function(env, one->name, NAPI_AUTO_LENGTH, one->call, nullptr, &function);
+    napi_set_named_property(env, exports, one->name, function);
   }
+  return exports;
 }
 
-/** These add the functions of keys-binding.cc and proxy-binding.cc to the module, which binding.cc defines. */
-void export_keys(napi_env env, napi_value exports);
-void export_proxy(napi_env env, napi_value exports);
+/** Defines a function that JavaScript calls by `js_name`, with the parameters `env` and `args`. */
+#define EXPORTED(js_name, name)                                                   \
+  napi_value name##_body(napi_env env, const Arguments& args);                    \
+  const Export name##_export(js_name, [](napi_env env, napi_callback_info info) { \
+    return name##_body(env, Arguments(env, info));                                \
+  });                                                                             \
+  napi_value name##_body([[maybe_unused]] napi_env env, [[maybe_unused]] const Arguments& args)
+
+/** Adds the parameter `object`, which `find` takes from the first argument. Without one, the function throws. */
+#define EXPORTED_METHOD(js_name, name, Type, object, find, code, message)                   \
+  napi_value name##_method(napi_env env, Type* object, const Arguments& args);              \
+  EXPORTED(js_name, name) {                                                                 \
+    Type* object = find(env, args.values[0]);                                               \
+    return object == nullptr ? fail(env, code, message) : name##_method(env, object, args); \
+  }                                                                                         \
+  napi_value name##_method([[maybe_unused]] napi_env env, Type* object,                     \
+                           [[maybe_unused]] const Arguments& args)
 
 }  // namespace shoal

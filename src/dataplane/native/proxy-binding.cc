@@ -58,8 +58,7 @@ std::string text_of(napi_env env, napi_value value) {
 
 /** proxyOpen({threads, flowsMax, datagramFlowsMax, datagramIdleMs, backendsMax, backlog,
  * spliceAfterBytes, busyPollMicros, responseTimeoutMs, closingTimeoutMs, onWake}) */
-napi_value proxy_open(napi_env env, napi_callback_info info) {
-  Arguments args(env, info);
+EXPORTED("proxyOpen", proxy_open) {
   napi_value options = args.values[0];
   auto get = [&](const char* name) { return integer(env, property(env, options, name)); };
   auto handle = std::make_unique<ProxyHandle>();
@@ -97,26 +96,17 @@ napi_value proxy_open(napi_env env, napi_callback_info info) {
   return external;
 }
 
-/** Defines a function with the parameters `env`, `proxy` and `args`. */
-#define PROXY_FUNCTION(name)                                                                 \
-  napi_value name##_body(napi_env env, Proxy* proxy, const Arguments& args);                 \
-  napi_value name(napi_env env, napi_callback_info info) {                                   \
-    Arguments args(env, info);                                                               \
-    void* data = nullptr;                                                                    \
-    if (args.count == 0 || napi_get_value_external(env, args.values[0], &data) != napi_ok || \
-        data == nullptr)                                                                     \
-      return fail(env, "EINVAL", "not a proxy");                                             \
-    return name##_body(env, static_cast<ProxyHandle*>(data)->proxy.get(), args);             \
-  }                                                                                          \
-  napi_value name##_body([[maybe_unused]] napi_env env, Proxy* proxy,                        \
-                         [[maybe_unused]] const Arguments& args)
+Proxy* proxy_of(napi_env env, napi_value value) {
+  ProxyHandle* handle = external_of<ProxyHandle>(env, value);
+  return handle == nullptr ? nullptr : handle->proxy.get();
+}
+
+#define PROXY_FUNCTION(js_name, name) \
+  EXPORTED_METHOD(js_name, name, Proxy, proxy, proxy_of, "EINVAL", "not a proxy")
 
 /** Stops the threads; remaining events can still be read. */
-napi_value proxy_stop(napi_env env, napi_callback_info info) {
-  Arguments args(env, info);
-  void* data = nullptr;
-  if (napi_get_value_external(env, args.values[0], &data) == napi_ok && data != nullptr)
-    stop_proxy(data);
+EXPORTED("proxyStop", proxy_stop) {
+  if (auto* handle = external_of<ProxyHandle>(env, args.values[0])) stop_proxy(handle);
   return nullptr;
 }
 
@@ -130,8 +120,8 @@ napi_value array_of(napi_env env, const std::vector<int32_t>& numbers) {
 }
 
 /** Calls `listen` with the valid addresses; the others get EADDRNOTAVAIL. */
-template <typename Listen>
-napi_value listen_at_all(napi_env env, const Arguments& args, Listen listen) {
+napi_value listen_at_all(napi_env env, const Arguments& args, Proxy* proxy,
+                         decltype(&Proxy::listen) listen) {
   napi_value addresses = args.values[3];
   uint32_t count = 0;
   napi_get_array_length(env, addresses, &count);
@@ -150,46 +140,40 @@ napi_value listen_at_all(napi_env env, const Arguments& args, Listen listen) {
     known.push_back(address);
     indices.push_back(i);
   }
-  const std::vector<int32_t> found = listen(known);
+  const std::vector<int32_t> found =
+      (proxy->*listen)(args.integer(1), static_cast<uint16_t>(args.integer(2)), known);
   for (size_t i = 0; i < found.size(); ++i) results[indices[i]] = found[i];
   return array_of(env, results);
 }
 
 /** proxyListen(handle, listener, port, addresses, inherited): for each address 0 or a negative errno. */
-PROXY_FUNCTION(proxy_listen) {
-  return listen_at_all(env, args, [&](const std::vector<ListenAddress>& addresses) {
-    return proxy->listen(integer32(env, args.values[1]),
-                         static_cast<uint16_t>(integer32(env, args.values[2])), addresses);
-  });
+PROXY_FUNCTION("proxyListen", proxy_listen) {
+  return listen_at_all(env, args, proxy, &Proxy::listen);
 }
 
-PROXY_FUNCTION(proxy_listen_datagrams) {
-  return listen_at_all(env, args, [&](const std::vector<ListenAddress>& addresses) {
-    return proxy->listen_datagrams(integer32(env, args.values[1]),
-                                   static_cast<uint16_t>(integer32(env, args.values[2])),
-                                   addresses);
-  });
+PROXY_FUNCTION("proxyListenDatagrams", proxy_listen_datagrams) {
+  return listen_at_all(env, args, proxy, &Proxy::listen_datagrams);
 }
 
-PROXY_FUNCTION(proxy_unlisten) {
-  return array_of(env, proxy->unlisten(integer32(env, args.values[1])));
+PROXY_FUNCTION("proxyUnlisten", proxy_unlisten) {
+  return array_of(env, proxy->unlisten(args.integer(1)));
 }
 
-PROXY_FUNCTION(proxy_unqueue_backends) {
-  return array_of(env, proxy->unqueue_backends(integer32(env, args.values[1])));
+PROXY_FUNCTION("proxyUnqueueBackends", proxy_unqueue_backends) {
+  return array_of(env, proxy->unqueue_backends(args.integer(1)));
 }
 
-PROXY_FUNCTION(proxy_queue_backends) {
-  const uint32_t count = static_cast<uint32_t>(integer32(env, args.values[3]));
+PROXY_FUNCTION("proxyQueueBackends", proxy_queue_backends) {
+  const uint32_t count = static_cast<uint32_t>(args.integer(3));
   const void* backends = bytes_of(env, args.values[2], count * sizeof(int32_t));
   if (backends == nullptr) return fail(env, "EINVAL", "backends is shorter than count");
-  proxy->queue_backends(integer32(env, args.values[1]), static_cast<const int32_t*>(backends),
-                        count, integer32(env, args.values[4]));
+  proxy->queue_backends(args.integer(1), static_cast<const int32_t*>(backends), count,
+                        args.integer(4));
   return nullptr;
 }
 
 /** proxySetBackend(handle, id, {address, port, netns, asClient, address6, proxyProtocol}) */
-PROXY_FUNCTION(proxy_set_backend) {
+PROXY_FUNCTION("proxySetBackend", proxy_set_backend) {
   napi_value about = args.values[2];
   auto number = [&](const char* name) { return integer(env, property(env, about, name)); };
   const auto* address =
@@ -204,36 +188,36 @@ PROXY_FUNCTION(proxy_set_backend) {
   if (address6 != nullptr)
     backend.address6 = Endpoint(address6, static_cast<uint16_t>(number("port")));
   backend.proxy_protocol = static_cast<int>(number("proxyProtocol"));
-  if (!proxy->set_backend(integer32(env, args.values[1]), std::move(backend)))
+  if (!proxy->set_backend(args.integer(1), std::move(backend)))
     return fail(env, "EINVAL", "backend id out of range");
   return nullptr;
 }
 
-PROXY_FUNCTION(proxy_remove_backend) {
-  proxy->remove_backend(integer32(env, args.values[1]));
+PROXY_FUNCTION("proxyRemoveBackend", proxy_remove_backend) {
+  proxy->remove_backend(args.integer(1));
   return nullptr;
 }
 
-PROXY_FUNCTION(proxy_assign_backends) {
-  const uint32_t count = static_cast<uint32_t>(integer32(env, args.values[2]));
+PROXY_FUNCTION("proxyAssignBackends", proxy_assign_backends) {
+  const uint32_t count = static_cast<uint32_t>(args.integer(2));
   const void* rows = bytes_of(env, args.values[1], count * 4 * sizeof(int32_t));
   if (rows == nullptr) return fail(env, "EINVAL", "rows is shorter than count");
   proxy->assign_backends(static_cast<const int32_t*>(rows), count);
   return nullptr;
 }
 
-PROXY_FUNCTION(proxy_reset_flows) {
-  proxy->reset_flows(integer32(env, args.values[1]));
+PROXY_FUNCTION("proxyResetFlows", proxy_reset_flows) {
+  proxy->reset_flows(args.integer(1));
   return nullptr;
 }
 
-PROXY_FUNCTION(proxy_move_flows) {
-  proxy->move_flows(integer32(env, args.values[1]));
+PROXY_FUNCTION("proxyMoveFlows", proxy_move_flows) {
+  proxy->move_flows(args.integer(1));
   return nullptr;
 }
 
 /** proxyDatagramDrops(handle, counts): fills one count per DatagramDrop. */
-PROXY_FUNCTION(proxy_datagram_drops) {
+PROXY_FUNCTION("proxyDatagramDrops", proxy_datagram_drops) {
   auto* counts =
       static_cast<double*>(bytes_of(env, args.values[1], DATAGRAM_DROPS * sizeof(double)));
   if (counts == nullptr) return fail(env, "EINVAL", "counts is too short");
@@ -243,39 +227,17 @@ PROXY_FUNCTION(proxy_datagram_drops) {
 }
 
 /** proxyReadEvents(handle, events, countMax): the number of events written. */
-PROXY_FUNCTION(proxy_read_events) {
-  const uint32_t count_max = static_cast<uint32_t>(integer32(env, args.values[2]));
+PROXY_FUNCTION("proxyReadEvents", proxy_read_events) {
+  const uint32_t count_max = static_cast<uint32_t>(args.integer(2));
   void* events = bytes_of(env, args.values[1], count_max * sizeof(Event));
   if (events == nullptr) return fail(env, "EINVAL", "events is shorter than countMax");
   const uint32_t count = proxy->read_events(static_cast<Event*>(events), count_max);
   return integer_value(env, static_cast<int32_t>(count));
 }
 
-PROXY_FUNCTION(proxy_flow_count) { return integer_value(env, proxy->flow_count()); }
-
-#undef PROXY_FUNCTION
-
-}  // namespace
-
-void export_proxy(napi_env env, napi_value exports) {
-  const Function functions[] = {
-      {"proxyOpen", proxy_open},
-      {"proxyStop", proxy_stop},
-      {"proxyListen", proxy_listen},
-      {"proxyListenDatagrams", proxy_listen_datagrams},
-      {"proxyUnlisten", proxy_unlisten},
-      {"proxyQueueBackends", proxy_queue_backends},
-      {"proxyUnqueueBackends", proxy_unqueue_backends},
-      {"proxySetBackend", proxy_set_backend},
-      {"proxyRemoveBackend", proxy_remove_backend},
-      {"proxyAssignBackends", proxy_assign_backends},
-      {"proxyResetFlows", proxy_reset_flows},
-      {"proxyMoveFlows", proxy_move_flows},
-      {"proxyDatagramDrops", proxy_datagram_drops},
-      {"proxyReadEvents", proxy_read_events},
-      {"proxyFlowCount", proxy_flow_count},
-  };
-  export_functions(env, exports, functions);
+PROXY_FUNCTION("proxyFlowCount", proxy_flow_count) {
+  return integer_value(env, proxy->flow_count());
 }
 
+}  // namespace
 }  // namespace shoal

@@ -284,10 +284,7 @@ DatagramFlow* DatagramRelay::find(DatagramPort* port, const DatagramKey& key) {
     report(EventKind::ACCEPTED, *flow)->set_client(client_of(*flow));
     return flow;
   }
-  if (events_.is_full()) return nullptr;
-  events_.add(EventKind::ACCEPTED, port->number, 0, 0, 0);
-  events_.add(EventKind::ENDED, port->number, 0, 0, 0)->detail =
-      static_cast<int32_t>(FlowEnd::LIMIT);
+  if (!events_.is_full()) events_.add_rejected(port->number);
   return nullptr;
 }
 

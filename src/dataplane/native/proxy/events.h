@@ -73,6 +73,11 @@ class EventQueue {
 
   // Called by the thread itself.
   Event* add(EventKind kind, int32_t listener, int32_t backend, int32_t slot, uint32_t generation);
+  /** Reports a flow that a limit has refused. */
+  void add_rejected(int32_t listener) {
+    add(EventKind::ACCEPTED, listener, 0, 0, 0);
+    add(EventKind::ENDED, listener, 0, 0, 0)->detail = static_cast<int32_t>(FlowEnd::LIMIT);
+  }
   /** Has the next `publish` wake JavaScript without delay. */
   void request_delivery() { is_urgent_ = true; }
   /** Above this limit only events that JavaScript must answer should be added. */

@@ -51,9 +51,7 @@ bool Proxy::open() {
 void Proxy::stop() {
   if (is_stopped_) return;
   is_stopped_ = true;
-  std::vector<int> numbers;
-  for (const auto& entry : listeners_) numbers.push_back(entry.first);
-  for (int number : numbers) unlisten(number);
+  while (!listeners_.empty()) unlisten(listeners_.begin()->first);
   for (auto& thread : threads_) thread->stop();
   if (datagrams_ != nullptr) datagrams_->stop();
 }

@@ -85,11 +85,9 @@ class ProxyThread {
   int timeout_millis(int64_t now_nanos) const;
   void on_event(uint64_t tag, uint32_t events);
   void execute(const Command& command);
-  void publish();
 
   void accept_from(int number, int listener_fd);
   void reject_one(int listener_fd, int number);
-  void report_rejected(int number);
   void start_flow(int fd, int32_t listener, const Endpoint& client, Listener* from);
   Flow* at(int32_t slot) const { return pool_.at(slot); }
   void request_backend(Flow* flow);

@@ -104,13 +104,13 @@ void ProxyThread::run() {
       for (const Command& command : mailbox_.take()) execute(command);
     expire_connecting(now_nanos_);
     expire_responses();
-    publish();
+    if (events_.publish(now_nanos_)) proxy_->wake();
   }
   // Connections accepted by another thread may still be waiting in the commands.
   for (const Command& command : mailbox_.take()) execute(command);
   for (int32_t slot = 0; slot < pool_.slot_count(); ++slot)
     if (at(slot)->state != FlowState::FREE) reset(at(slot), FlowEnd::BACKEND_GONE);
-  publish();
+  if (events_.publish(now_nanos_)) proxy_->wake();
 }
 
 /** Continues flows that used up their share of the last iteration. */
@@ -136,10 +136,7 @@ int ProxyThread::timeout_millis(int64_t now_nanos) const {
 void ProxyThread::on_event(uint64_t tag, uint32_t events) {
   if (tag & WAKE_BIT) return mailbox_.on_readable();
   const int32_t number = static_cast<int32_t>(tag & SLOT_MASK);
-  if (tag & LISTENER_BIT) {
-    accept_from(number, static_cast<int>(tag >> 32));
-    return;
-  }
+  if (tag & LISTENER_BIT) return accept_from(number, static_cast<int>(tag >> 32));
   Flow* flow = pool_.find(number, static_cast<uint32_t>(tag >> 32));
   if (flow == nullptr) return;
   const int side = tag & SIDE_BIT ? BACKEND : CLIENT;
@@ -174,10 +171,6 @@ void ProxyThread::execute(const Command& command) {
       is_stopping_ = true;
       return;
   }
-}
-
-void ProxyThread::publish() {
-  if (events_.publish(now_nanos_)) proxy_->wake();
 }
 
 Event* ProxyThread::report(EventKind kind, const Flow& flow) {
@@ -223,20 +216,13 @@ void ProxyThread::reject_one(int listener_fd, int number) {
   const int fd = accept4(listener_fd, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
   if (fd >= 0) close_with_reset(fd);
   spare_fd_ = open_spare();
-  report_rejected(number);
-}
-
-void ProxyThread::report_rejected(int number) {
-  Flow rejected;
-  rejected.listener = number;
-  report(EventKind::ACCEPTED, rejected);
-  report(EventKind::ENDED, rejected)->detail = static_cast<int32_t>(FlowEnd::LIMIT);
+  events_.add_rejected(number);
 }
 
 void ProxyThread::start_flow(int fd, int32_t number, const Endpoint& client, Listener* listener) {
   if (!proxy_->admit(client)) {
     close_with_reset(fd);
-    report_rejected(number);
+    events_.add_rejected(number);
     return;
   }
   Flow* flow = pool_.add();
