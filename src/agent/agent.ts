@@ -52,16 +52,12 @@ const EXIT_FINAL = 2;
 
 /** The exit code of the process: the first one requested. */
 class ExitCode {
-  readonly requested: Promise<number>;
   request!: (code: number) => void;
+  readonly requested = new Promise<number>((resolve) => {
+    this.request = resolve;
+  });
   /** Set by the fault `stop`: called instead of exiting. */
   restart: (() => Promise<never>) | undefined;
-
-  constructor() {
-    this.requested = new Promise((resolve) => {
-      this.request = resolve;
-    });
-  }
 }
 
 /**

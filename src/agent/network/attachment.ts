@@ -47,13 +47,8 @@ export function netnsOf(target: AttachTarget): string | undefined {
 
 export function matches({ saved, netns }: Attachment, request: DetachRequest): boolean {
   if (request.id !== undefined && !saved.id.startsWith(request.id)) return false;
-  if (
-    request.network !== undefined &&
-    request.network !== saved.networkName &&
-    request.network !== saved.networkId
-  ) {
-    return false;
-  }
+  const { network = saved.networkId } = request;
+  if (network !== saved.networkName && network !== saved.networkId) return false;
   if (request.netns !== undefined && netns !== netnsPathOf(request.netns)) return false;
   if (request.pid !== undefined && netns !== netnsPathOfPid(request.pid)) return false;
   return request.host !== true || saved.target.kind === 'host';

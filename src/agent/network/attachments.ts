@@ -122,13 +122,7 @@ export class Attachments {
   }
 
   attach(request: AttachRequest): Promise<LocalAttachment> {
-    return this.#queue(async () => {
-      try {
-        return viewAttachment(await this.#attach(request));
-      } catch (error) {
-        throw asRefusal(error);
-      }
-    });
+    return this.#queue(() => this.#attach(request)).then(viewAttachment, throwAsRefusal);
   }
 
   detach(request: DetachRequest): Promise<readonly LocalAttachment[]> {
@@ -487,7 +481,7 @@ function refuseLongNames(name: string, aliases: readonly string[]): void {
 }
 
 /** Turns errors of system calls into `SWARM_INVALID`, so that the API answers 400 instead of 500. */
-function asRefusal(error: unknown): unknown {
-  if (error instanceof SwarmError || !(error instanceof AgentError)) return error;
-  return invalidRequest(error.message);
+function throwAsRefusal(error: unknown): never {
+  if (error instanceof SwarmError || !(error instanceof AgentError)) throw error;
+  throw invalidRequest(error.message);
 }

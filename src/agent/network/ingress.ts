@@ -1,5 +1,5 @@
 import type { PortItem } from '../../api/index.js';
-import { addCounts, syncRows } from '../../base/collections.js';
+import { addCounts, setOrDelete, syncRows } from '../../base/collections.js';
 import { errorMessage } from '../../base/error.js';
 import { withoutPrefix } from '../../base/ip-address.js';
 import type { Assignments } from '../../control/index.js';
@@ -91,11 +91,7 @@ export class NodeIngress {
     if (subnets?.join() !== this.#subnets?.join()) this.#arePortsStale = true;
     this.#subnets = subnets;
     this.#view = view;
-    void this.#reconcile();
-  }
-
-  checkAttachment(): void {
-    void this.#reconcile();
+    void this.checkAttachment();
   }
 
   /** Derives the ports again if their inputs have changed, and sends all changed rows. */
@@ -109,8 +105,7 @@ export class NodeIngress {
     this.#inheritedTasks.delete(taskId);
     if (ports.length === 0 && !this.#hostPorts.has(taskId)) return;
     this.#arePortsStale = true;
-    if (ports.length === 0) this.#hostPorts.delete(taskId);
-    else this.#hostPorts.set(taskId, ports);
+    setOrDelete(this.#hostPorts, taskId, ports.length === 0 ? undefined : ports);
     if (this.#view !== undefined) this.flush();
   }
 
@@ -191,7 +186,7 @@ export class NodeIngress {
   }
 
   /** Makes the host's own attachment match the latest assignments. */
-  async #reconcile(): Promise<void> {
+  async checkAttachment(): Promise<void> {
     if (this.#isReconciling || this.#isClosed) return;
     const { missing, obsolete } = this.#differences();
     if (missing === undefined && obsolete.length === 0) return;
@@ -207,12 +202,12 @@ export class NodeIngress {
         });
       this.#isReconciling = false;
       // The assignments may have changed during the awaits.
-      void this.#reconcile();
+      void this.checkAttachment();
     } catch (error) {
       this.#isReconciling = false;
       if (this.#isClosed) return;
       this.#log.warn({ error: errorMessage(error) }, 'attaching to the ingress network failed');
-      this.#retryTimer = setTimeout(() => void this.#reconcile(), ATTACH_RETRY_MS).unref();
+      this.#retryTimer = setTimeout(() => void this.checkAttachment(), ATTACH_RETRY_MS).unref();
     }
   }
 
@@ -259,7 +254,9 @@ function transparentSubnets(
   view: IngressView,
   before: readonly string[] | undefined,
 ): readonly string[] | undefined {
-  const own = findHostAttachment(view);
+  const own = view.attachments.find(
+    ({ assigned, state }) => assigned?.purpose === 'ingress' && state === 'up',
+  );
   // The interface of the previous agent works until it is adopted.
   if (own === undefined) return before;
   const network = view.assignments.networks.find(({ id }) => id === own.saved.networkId);
@@ -267,12 +264,6 @@ function transparentSubnets(
   const hasIpv6 = own.transparentFamilies.includes('ipv6');
   const subnets = ingressSubnets(network.id, network.subnets);
   return subnets.filter((subnet) => hasIpv6 || !subnet.includes(':'));
-}
-
-function findHostAttachment({ attachments }: IngressView): Attachment | undefined {
-  return attachments.find(
-    ({ assigned, state }) => assigned?.purpose === 'ingress' && state === 'up',
-  );
 }
 
 function concernsIngress({ ports, labels }: ServiceEntry): boolean {

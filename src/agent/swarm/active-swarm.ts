@@ -84,6 +84,8 @@ export class ActiveSwarm implements SwarmParts {
   readonly data: DataClient;
   readonly dataplane: NodeDataplane;
   underlay: Underlay;
+  assignments: Assignments;
+  tasks: NodeTasks | undefined;
   readonly attachments: Attachments;
   readonly peers: PeerClient;
   readonly ingress: NodeIngress;
@@ -108,11 +110,8 @@ export class ActiveSwarm implements SwarmParts {
   readonly #subscriptions: Subscriptions;
   readonly #tables: TablePublisher;
   readonly #unsubscribe: (() => void)[] = [];
-  // biome-ignore lint/style/useReadonlyClassProperties: the static `open` assigns the field.
-  #tasks: NodeTasks | undefined;
   /** Shared by the ports that are added together. */
   #portsPublished: Promise<void> | undefined;
-  #assignments: Assignments;
   #isClosed = false;
 
   private constructor(options: ActiveSwarmOptions, gossip: Gossip, data: DataClient) {
@@ -122,20 +121,18 @@ export class ActiveSwarm implements SwarmParts {
     this.#options = options;
     this.session = session;
     this.gossip = gossip;
-    const dataplane = new NodeDataplane(data);
-    const host = new HostClient(data, state.attachments, () => avoidedByEgress(this.#assignments));
+    this.dataplane = new NodeDataplane(data);
+    this.host = new HostClient(data, state.attachments, () => avoidedByEgress(this.assignments));
     this.data = data;
-    this.dataplane = dataplane;
-    this.host = host;
     this.#links = new PortLinks(data);
-    this.#assignments = options.assignments;
-    dataplane.move(address);
+    this.assignments = options.assignments;
+    this.dataplane.move(address);
     this.encryption = new EncryptionReport({
       session,
       log,
       canEncrypt: data.facts.canEncrypt,
       staticVteps: config.staticVteps,
-      cluster: () => this.#assignments.cluster,
+      cluster: () => this.assignments.cluster,
       apply: async () => {
         this.#tables.publish();
         await Promise.all([data.applied(), this.attachments.lowerMtus()]);
@@ -153,7 +150,7 @@ export class ActiveSwarm implements SwarmParts {
     data.events.linkRecreated = (id) => this.attachments.onRecreated(id);
     data.events.flowFailed = (taskId) => gossip.check(this.#tables.nodeOfBackend(taskId) ?? '');
     data.events.floodLimited = (vni, limit) => {
-      const network = this.#assignments.networks.find((one) => one.vni === vni);
+      const network = this.assignments.networks.find((one) => one.vni === vni);
       if (network !== undefined) this.floods.add(network, limit);
     };
     this.underlay = {
@@ -167,8 +164,8 @@ export class ActiveSwarm implements SwarmParts {
       throttle: options.throttle,
       gossip,
       isManager: (id) =>
-        this.#assignments.nodes.some((node) => node.id === id && node.role === 'manager'),
-      managers: () => this.#assignments.cluster.managers,
+        this.assignments.nodes.some((node) => node.id === id && node.role === 'manager'),
+      managers: () => this.assignments.cluster.managers,
       readLog,
       docker,
       onEnvelopes: (envelopes) =>
@@ -193,7 +190,7 @@ export class ActiveSwarm implements SwarmParts {
       gossip,
       rows: data.inherited,
       isExpected: (id) =>
-        this.#assignments.nodes.some((node) => node.id === id && node.state !== 'down'),
+        this.assignments.nodes.some((node) => node.id === id && node.state !== 'down'),
       onMembers: () => this.#onMembers(),
       onRecords: (...change) => this.#tables.recordsChanged(...change),
     });
@@ -201,13 +198,13 @@ export class ActiveSwarm implements SwarmParts {
       state,
       log,
       links: this.#links,
-      host,
+      host: this.host,
       network: (reference) => {
-        const network = findNetwork(this.#assignments.networks, reference);
+        const network = findNetwork(this.assignments.networks, reference);
         return network && attachableNetwork(network, this.underlay, data.facts.canEncrypt);
       },
       mtuBytes: (id) => {
-        const network = findNetwork(this.#assignments.networks, id);
+        const network = findNetwork(this.assignments.networks, id);
         return network && segmentMtuBytes(network, this.underlay.mtuBytes, this.underlay.family);
       },
       session,
@@ -220,14 +217,14 @@ export class ActiveSwarm implements SwarmParts {
       records: gossip.records,
       log,
       identityOf: currentIdentityOf,
-      isIngress: (id) => findNetwork(this.#assignments.networks, id)?.spec.ingress === true,
-      confirmedAssignments: () => (session.isConfirmed ? this.#assignments : undefined),
+      isIngress: (id) => findNetwork(this.assignments.networks, id)?.spec.ingress === true,
+      confirmedAssignments: () => (session.isConfirmed ? this.assignments : undefined),
     });
     this.endpoints = new Endpoints(this.#view, this.#ownRecords);
     this.#gossipSync = new GossipSync(gossip, self, session);
     this.#subscriptions = new Subscriptions({
       records: gossip.records,
-      assignments: () => this.#assignments,
+      assignments: () => this.assignments,
       attachments: this.attachments,
       acknowledgements: this.acknowledgements,
       onExpired: () => this.#tables.schedule(),
@@ -237,10 +234,10 @@ export class ActiveSwarm implements SwarmParts {
       hostname: config.hostname,
       state,
       log,
-      assignments: () => this.#assignments,
+      assignments: () => this.assignments,
       onChange: () => {
         session.refreshRegistration();
-        this.ingress.checkAttachment();
+        void this.ingress.checkAttachment();
       },
     });
     this.ingress.mayAttach = (network) => this.routes.mayAttachHost(network);
@@ -253,14 +250,14 @@ export class ActiveSwarm implements SwarmParts {
       peers: this.peers,
       data,
       members: () => this.#view.members(),
-      assignments: () => this.#assignments,
+      assignments: () => this.assignments,
       underlay: () => this.underlay,
       ownAddresses,
       onRecordsAffected: (owner) => this.#tables.pathChanged(owner),
       onLabels: () => session.refreshRegistration(),
     });
     this.ownLinks = new OwnLinks([saved.advertise.address, address], () =>
-      this.paths.setLinkMtu(readMtuBytes(this.underlay.address, this.#assignments)),
+      this.paths.setLinkMtu(readMtuBytes(this.underlay.address, this.assignments)),
     );
     this.features = options.features.flatMap((feature) => feature.join?.(this) ?? []);
     this.egressTasks = new EgressTasks({
@@ -274,11 +271,11 @@ export class ActiveSwarm implements SwarmParts {
       underlay: this.underlay,
       staticVteps: config.staticVteps,
       ownAddresses,
-      assignments: () => this.#assignments,
+      assignments: () => this.assignments,
       gossip: this.#view,
       inherited: () => this.#ownRecords.inherited,
       attachments: this.attachments,
-      dataplane,
+      dataplane: this.dataplane,
       data,
       nameServersOf: (...endpoint) => this.#nameServersOf(...endpoint),
       paths: this.paths,
@@ -301,18 +298,10 @@ export class ActiveSwarm implements SwarmParts {
     swarm.#subscribe();
     await swarm.attachments.restore();
     for (const feature of swarm.features) await feature.beforeTasks?.();
-    swarm.#tasks = openTasks(swarm, options, (taskId) => swarm.#ownRecords.withdrawTask(taskId));
+    swarm.tasks = openTasks(swarm, options, (taskId) => swarm.#ownRecords.withdrawTask(taskId));
     swarm.encryption.start();
     void swarm.#markComplete();
     return swarm;
-  }
-
-  get tasks(): NodeTasks | undefined {
-    return this.#tasks;
-  }
-
-  get assignments(): Assignments {
-    return this.#assignments;
   }
 
   get identity(): NodeIdentity {
@@ -365,7 +354,7 @@ export class ActiveSwarm implements SwarmParts {
 
   /** Whether a container that is on exactly these networks gets external connectivity. */
   hasEgress(networkIds: readonly string[]): boolean {
-    return this.#options.config.outside !== 'none' && !areInternal(this.#assignments, networkIds);
+    return this.#options.config.outside !== 'none' && !areInternal(this.assignments, networkIds);
   }
 
   /** Stops the tasks, deletes the attachments, and announces the departure to the other members. */
@@ -378,9 +367,9 @@ export class ActiveSwarm implements SwarmParts {
   /** Stops the tasks, because the host shuts down. */
   async shutDown(): Promise<void> {
     for (const feature of this.features) await feature.beforeTasksStop?.();
-    await this.#tasks?.shutDown();
+    await this.tasks?.shutDown();
     // Without this report the managers wait for the node as for one whose link is down.
-    const isAwaited = this.session.hasQuorum && this.#assignments.nodes.length > 1;
+    const isAwaited = this.session.hasQuorum && this.assignments.nodes.length > 1;
     if (isAwaited) await this.session.reportShutdown(LEAVE_GOSSIP_MS).catch(() => {});
   }
 
@@ -399,8 +388,8 @@ export class ActiveSwarm implements SwarmParts {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     if (!forget) this.data.freeze();
     // Stop the tasks before the attachments go, because tasks may use the network while they stop.
-    if (forget) await this.#tasks?.leave(LEAVE_TASKS_MS);
-    else await this.#tasks?.close();
+    if (forget) await this.tasks?.leave(LEAVE_TASKS_MS);
+    else await this.tasks?.close();
     for (const feature of this.features) feature.close?.(forget);
     this.checks.close();
     this.routes.close();
@@ -432,18 +421,18 @@ export class ActiveSwarm implements SwarmParts {
     );
     // Members and assignments may have changed while the ports were opened, which takes seconds on a busy host.
     // Assignments first: they contain the grace periods of restarting members.
-    this.#onAssignments(this.session.assignments() ?? this.#assignments);
+    this.#onAssignments(this.session.assignments() ?? this.assignments);
     // A pass reads all members, and gossip reports the changes of a rack one by one.
     this.#unsubscribe.push(this.gossip.onMembers(oncePerTick(() => this.#onMembers())));
     this.#onMembers();
-    const networkIds = new Set(this.#assignments.networks.map(({ id }) => id));
+    const networkIds = new Set(this.assignments.networks.map(({ id }) => id));
     this.#ownRecords.restore(networkIds, this.underlay.address);
     this.paths.start();
   }
 
   #onAssignments(assignments: Assignments): void {
-    const { networks, nodes } = this.#assignments;
-    this.#assignments = assignments;
+    const { networks, nodes } = this.assignments;
+    this.assignments = assignments;
     this.#gossipSync.update(assignments);
     if (nodes !== assignments.nodes) this.paths.schedule();
     this.#subscriptions.update();
@@ -452,11 +441,9 @@ export class ActiveSwarm implements SwarmParts {
     this.host.reservePorts(reservedPorts(assignments, this.#options.config.gossipPort));
     if (networks !== assignments.networks)
       void this.attachments.reconcile(({ saved }) =>
-        this.#assignments.networks.some(({ id }) => id === saved.networkId),
+        this.assignments.networks.some(({ id }) => id === saved.networkId),
       );
-    const services = new Map<string, Assignments['services'][number]>(
-      assignments.services.map((one) => [one.id, one]),
-    );
+    const services = new Map(assignments.services.map((one) => [one.id as string, one]));
     this.attachments.updatePorts((id) => {
       const service = services.get(id);
       return service && toTargetPorts(service.ports);
@@ -490,7 +477,7 @@ export class ActiveSwarm implements SwarmParts {
   /** Whether the tables have the managers' assignments, this node's endpoints, and those of all nodes that are up. */
   #areTablesComplete(): boolean {
     if (!this.session.isConfirmed || this.#ownRecords.inherited.size > 0) return false;
-    const others = this.#assignments.nodes.filter(
+    const others = this.assignments.nodes.filter(
       ({ id, state }) => id !== this.identity.nodeId && state !== 'down',
     );
     return this.#tables.isCurrent && this.#view.isComplete(others.map(({ id }) => id));
@@ -543,7 +530,7 @@ export class ActiveSwarm implements SwarmParts {
       const record = buildEndpointRecord(
         attachment,
         this.underlay.address,
-        this.#assignments.cluster.dataPathPort,
+        this.assignments.cluster.dataPathPort,
       );
       this.#ownRecords.publish(saved.id, { netns, netnsId: saved.netnsId, record });
       if (attachment.assigned?.purpose === 'ingress') this.data.set('overlay', '', 'up');
@@ -581,13 +568,13 @@ export class ActiveSwarm implements SwarmParts {
       this.#options.state.attachments.find(({ id }) => id === attachmentId);
     if (saved?.container !== undefined)
       return { requested: saved.nameServers ?? [NAME_SERVER_ADDRESS], hasSecondAddress: true };
-    const task = this.#assignments.tasks.find(({ id }) => id === taskId);
+    const task = this.assignments.tasks.find(({ id }) => id === taskId);
     return { requested: saved?.nameServers ?? task?.spec.container.dns?.nameservers ?? [] };
   }
 
   #readLog(...query: Parameters<ReadTaskLog>): ReturnType<ReadTaskLog> {
-    if (this.#tasks === undefined)
+    if (this.tasks === undefined)
       throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'the node is still starting: try again');
-    return this.#tasks.logs(...query);
+    return this.tasks.logs(...query);
   }
 }

@@ -3,29 +3,34 @@ import type { NodeRegistration } from '../../control/index.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import { RUNTIME_PLUGIN } from '../../model/host-image.js';
 import { LINK_PROFILE_LABEL } from '../../model/link-profile.js';
-import type { NodeAvailability, NodeDevices, NodeEncryption } from '../../model/swarm-model.js';
+import type { NodeAvailability } from '../../model/swarm-model.js';
+import { discoveryLabel } from '../../tools/classic/index.js';
 import type { NodeAddresses } from '../host/addresses.js';
 import type { AgentConfig } from '../host/config.js';
 import type { StaticFacts } from '../host/facts.js';
+import type { StateFile } from '../host/state-file.js';
 import type { Runtimes } from '../tasks/runtimes.js';
+import type { ActiveSwarm } from './active-swarm.js';
+import { underlayRoutes } from './local-routes.js';
 
 const NANO = 1e9;
 
-type NodeRuntimes = Pick<Runtimes, 'kinds' | 'descriptions'>;
+interface RegisteredNode {
+  readonly config: AgentConfig;
+  readonly facts: StaticFacts;
+  readonly state: StateFile;
+  readonly runtimes: Runtimes;
+  readonly active: ActiveSwarm | undefined;
+}
 
 /** The description that this node sends to the managers. */
 export function registrationOf(
-  config: AgentConfig,
-  facts: StaticFacts & {
-    readonly routes: readonly string[];
-    readonly encryption?: NodeEncryption | undefined;
-    readonly devices?: NodeDevices | undefined;
-  },
-  runtimes: NodeRuntimes,
+  { config, facts, state, runtimes, active }: RegisteredNode,
   addresses: NodeAddresses,
   availability: NodeAvailability,
 ): NodeRegistration {
   const { genericResources = [] } = facts;
+  const encryption = active?.encryption.value;
   return {
     description: {
       hostname: config.hostname,
@@ -34,15 +39,17 @@ export function registrationOf(
       nanoCpus: facts.cpuCount * NANO,
       memoryBytes: facts.memoryBytes,
       ...(genericResources.length > 0 && { genericResources }),
-      ...(facts.devices && { devices: facts.devices }),
+      ...Object.assign({}, ...(active?.features.map((one) => one.describe?.()) ?? [])),
       engineVersion: FULL_VERSION,
       featureLevel: SUPPORTED_LEVEL,
-      routes: facts.routes,
-      ...(facts.encryption && { encryption: facts.encryption }),
+      routes: underlayRoutes(state),
+      ...(encryption && { encryption }),
       engineLabels: Object.assign(
         {},
         ...runtimes.descriptions.map(({ labels }) => labels),
         facts.labels,
+        ...Object.entries(state.discovery).map(([token, at]) => ({ [discoveryLabel(token)]: at })),
+        active?.paths.labels,
         config.linkProfile === 'wan' && { [LINK_PROFILE_LABEL]: config.linkProfile },
       ),
       plugins: pluginsOf(runtimes),
@@ -56,10 +63,7 @@ export function registrationOf(
 }
 
 /** The agent provides the network drivers; those of a container engine are not listed. */
-function pluginsOf({
-  kinds,
-  descriptions,
-}: NodeRuntimes): NodeRegistration['description']['plugins'] {
+function pluginsOf({ kinds, descriptions }: Runtimes) {
   const plugins = [
     ...['bridge', 'host', 'null', 'overlay'].map((name) => ({ type: 'Network', name })),
     ...kinds.map((name) => ({ type: RUNTIME_PLUGIN, name })),

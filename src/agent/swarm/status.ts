@@ -74,11 +74,6 @@ export function findWarnings(
   ].flat();
 }
 
-/** Returns the key `warnings` of the status, which `docker info` prints too. A manager knows the routes of all nodes. */
-export function warningsOf(swarm: SwarmParts): DetectedProblem[] {
-  return findWarnings(swarm, swarm.manager?.subnetConflicts());
-}
-
 /** Returns the answer to `shoal host show`. */
 export async function describeHost({
   host,

@@ -2,7 +2,6 @@ import type { InitRequest, JoinRequest, LocalSwarm } from '../../api/index.js';
 import { formatHostPort, type HostPort } from '../../base/host-port.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import { OperationQueue } from '../../base/io/operation-queue.js';
-import type { Throttle } from '../../base/io/throttle.js';
 import { waitAtMost } from '../../base/io/wait-at-most.js';
 import {
   foldersSetAside,
@@ -27,7 +26,6 @@ import {
   SwarmError,
 } from '../../model/swarm-error.js';
 import type { NodeAvailability } from '../../model/swarm-model.js';
-import { discoveryLabel } from '../../tools/classic/index.js';
 import { watchNodeAddresses } from '../host/address-watch.js';
 import {
   lacksAddress,
@@ -37,26 +35,22 @@ import {
   resolveAddresses,
   updateAddresses,
 } from '../host/addresses.js';
-import type { AgentConfig } from '../host/config.js';
 import type { StaticFacts } from '../host/facts.js';
 import { hostAddresses } from '../host/interfaces.js';
-import type { Log } from '../host/log.js';
-import type { SavedSwarm, StateFile } from '../host/state-file.js';
+import type { SavedSwarm } from '../host/state-file.js';
 import { inWorkingFamily } from '../host/working-family.js';
-import type { NodeDocker } from '../peers/peer-server.js';
-import type { AcceptCaller } from '../tasks/role-sockets.js';
 import type { Runtimes } from '../tasks/runtimes.js';
-import { ActiveSwarm } from './active-swarm.js';
+import { ActiveSwarm, type ActiveSwarmOptions } from './active-swarm.js';
 import { CloneGuard } from './clone-guard.js';
 import { describeDamage } from './damage.js';
 import { removeLeftovers } from './leftovers.js';
 import { LocalManager } from './local-manager.js';
-import { ingressHint, underlayRoutes } from './local-routes.js';
+import { ingressHint } from './local-routes.js';
 import { gossipAddress, watchManagers } from './manager-hints.js';
 import { isObsolete, ManagerRole } from './manager-role.js';
 import type { AgentHooks } from './node-feature.js';
 import { registrationOf } from './registration.js';
-import { describeDataPath, describeSwarm, NO_SWARM, warningsOf } from './status.js';
+import { describeDataPath, describeSwarm, findWarnings, NO_SWARM } from './status.js';
 import type { OwnNode, SwarmParts } from './swarm-view.js';
 
 /** Timeout for the first assignments, without which the data path cannot start. */
@@ -66,15 +60,10 @@ const JOIN_WAIT_MS = 20_000;
 const LEAVE_SESSION_MS = 2000;
 const ADDRESS_POLL_MS = 1000;
 
-export interface SwarmNodeOptions {
-  readonly config: AgentConfig;
+export interface SwarmNodeOptions
+  extends Pick<ActiveSwarmOptions, 'config' | 'log' | 'state' | 'docker' | 'throttle'> {
   readonly facts: StaticFacts;
-  readonly state: StateFile;
-  readonly log: Log;
   readonly onFatal: (error: Error) => void;
-  /** This node's Docker API, served to managers. */
-  readonly docker: NodeDocker & { readonly accept: AcceptCaller };
-  readonly throttle?: Throttle | undefined;
   readonly pinImage?: (image: string) => Promise<string>;
   /** The runtimes and the features are opened after the node, and before its first operation. */
   runtimes(): Runtimes;
@@ -423,7 +412,9 @@ export class SwarmNode implements OwnNode {
   /** Problems that need an operator, each with its remedy. */
   problems(): string[] {
     const { active } = this;
-    return [...(active ? warningsOf(active) : []), ...this.unusedState()].map(formatProblem);
+    // A manager knows the routes of all nodes.
+    const warnings = active ? findWarnings(active, active.manager?.subnetConflicts()) : [];
+    return [...warnings, ...this.unusedState()].map(formatProblem);
   }
 
   get failure() {
@@ -453,19 +444,9 @@ export class SwarmNode implements OwnNode {
   }
 
   #registration(addresses: NodeAddresses, availability: NodeAvailability): NodeRegistration {
-    const { config, facts, runtimes } = this.#options;
-    const groups = Object.entries(this.#options.state.discovery).map(([token, address]) => [
-      discoveryLabel(token),
-      address,
-    ]);
-    const grouped = {
-      ...facts,
-      labels: { ...facts.labels, ...Object.fromEntries(groups), ...this.active?.paths.labels },
-      routes: underlayRoutes(this.#options.state),
-      encryption: this.active?.encryption.value,
-      ...Object.assign({}, ...(this.active?.features.map((one) => one.describe?.()) ?? [])),
-    };
-    return registrationOf(config, grouped, runtimes(), addresses, availability);
+    const { config, facts, state, runtimes } = this.#options;
+    const node = { config, facts, state, runtimes: runtimes(), active: this.active };
+    return registrationOf(node, addresses, availability);
   }
 
   async #join(
@@ -513,7 +494,7 @@ export class SwarmNode implements OwnNode {
   }
 
   async #activate(saved: SavedSwarm, identity: NodeIdentity): Promise<void> {
-    const { config, log, state, docker, runtimes } = this.#options;
+    const { config, log, state, runtimes } = this.#options;
     let extraManagers = (): readonly HostPort[] => [];
     const session = await ManagerSession.open({
       identity,
@@ -532,9 +513,7 @@ export class SwarmNode implements OwnNode {
     try {
       const assignments = await session.firstAssignments(FIRST_ASSIGNMENTS_MS);
       const swarm = await ActiveSwarm.open({
-        config,
-        log,
-        state,
+        ...this.#options,
         saved,
         identity,
         manager: () => this.#local.manager,
@@ -542,8 +521,6 @@ export class SwarmNode implements OwnNode {
         assignments,
         runtimes: runtimes(),
         features: this.#options.features(),
-        throttle: this.#options.throttle,
-        docker,
       });
       this.#phase = { kind: 'active', swarm };
       // The registrations so far could not include what the swarm found while it opened.

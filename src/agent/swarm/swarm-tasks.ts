@@ -13,7 +13,7 @@ import type { Log } from '../host/log.js';
 import type { Attachments } from '../network/attachments.js';
 import { listHostModePorts } from '../network/ingress.js';
 import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
-import { EgressRuntime } from '../tasks/egress-runtime.js';
+import { withEgress } from '../tasks/egress-runtime.js';
 import type { EgressTasks } from '../tasks/egress-tasks.js';
 import { askTaskHooks, NodeTasks } from '../tasks/node-tasks.js';
 import type { AcceptCaller } from '../tasks/role-sockets.js';
@@ -88,7 +88,7 @@ export function openTasks(
     runtimes: runtimes.all.map((runtime) =>
       config.outside === 'none'
         ? runtime
-        : new EgressRuntime(runtime, swarm.host, swarm.egressTasks, countOverlays, log),
+        : withEgress(runtime, swarm.host, swarm.egressTasks, countOverlays, log),
     ),
     session: swarm.session,
     sockets: {

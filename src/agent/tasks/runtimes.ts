@@ -2,6 +2,7 @@ import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { attempt } from '../../base/attempt.js';
 import type { DescriptorLimits } from '../../base/descriptor-limits.js';
+import { Emitter } from '../../base/emitter.js';
 import { errorMessage } from '../../base/error.js';
 import {
   EngineRuntime,
@@ -29,7 +30,9 @@ export class Runtimes {
   readonly #log: Log;
   /** Kept while a runtime is away: without the engine's labels, tasks with constraints on them would be evicted. */
   readonly #descriptions = new Map<Runtime, RuntimeDescription>();
-  readonly #listeners = new Set<() => void>();
+  readonly #changed = new Emitter();
+  /** Calls a listener when `kinds` or `descriptions` may have changed. */
+  readonly onChange = this.#changed.on;
   #retry: NodeJS.Timeout | undefined;
   #isClosed = false;
 
@@ -47,11 +50,6 @@ export class Runtimes {
 
   get descriptions(): readonly RuntimeDescription[] {
     return [...this.#descriptions.values()];
-  }
-
-  /** Calls `listener` when `kinds` or `descriptions` may have changed. */
-  onChange(listener: () => void): void {
-    this.#listeners.add(listener);
   }
 
   /**
@@ -123,7 +121,7 @@ export class Runtimes {
         this.#retry = setTimeout(() => void this.#describe(), DESCRIBE_RETRY_MS).unref();
       }
     }
-    for (const listener of this.#listeners) listener();
+    this.#changed.emit();
   }
 }
 

@@ -192,15 +192,12 @@ export class TaskInterfaces implements TaskNetworks {
   #watchClients(netns: string): () => boolean {
     let closedBefore = 0;
     return () => {
-      try {
-        const { open, closed } = this.#deps.countClients(netns);
-        const hasNew = closed > closedBefore;
-        closedBefore = closed;
-        return open > 0 || hasNew;
-      } catch {
-        // The task has exited, which is handled elsewhere.
-        return false;
-      }
+      // The namespace is gone if the task has exited, which is handled elsewhere.
+      const { open = 0, closed = closedBefore } =
+        attempt(() => this.#deps.countClients(netns)) ?? {};
+      const hasNew = closed > closedBefore;
+      closedBefore = closed;
+      return open > 0 || hasNew;
     };
   }
 

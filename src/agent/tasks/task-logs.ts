@@ -1,6 +1,7 @@
 import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { TaskLogQuery, TaskLogRecord } from '../../api/index.js';
+import { chunks, groupBy } from '../../base/collections.js';
 import { errorMessage } from '../../base/error.js';
 import { abortWith } from '../../base/io/abort-with.js';
 import {
@@ -54,9 +55,8 @@ export async function* taskLogs(
   const stopping = new AbortController();
   // Each node that waits for a retry has a listener.
   setMaxListeners(0, stopping.signal);
-  const run = new LogRun(sources, query, abortWith(stopping, signal));
   try {
-    yield* run.read();
+    yield* new LogRun(sources, query, abortWith(stopping, signal)).read();
   } finally {
     stopping.abort();
   }
@@ -117,22 +117,18 @@ class LogRun {
   /** Starts reading new tasks. Ends the stream if no more lines can follow. */
   #update(): void {
     const tasks = this.#sources.tasks(this.#query);
-    // Tasks on the same node that need the same query.
-    const batches = new Map<string, Reading[]>();
+    const due: Reading[] = [];
     for (const task of tasks) {
       const reading =
         this.#readings.get(task.id) ?? newReading(task, this.#isFirstUpdate && hasLog(task));
       this.#readings.set(task.id, reading);
       reading.task = task;
-      if (reading.state !== 'pending' || !hasLog(task)) continue;
-      const key = `${task.nodeId} ${startOf(reading)}`;
-      batches.set(key, [...(batches.get(key) ?? []), reading]);
+      if (reading.state === 'pending' && hasLog(task)) due.push(reading);
     }
-    for (const readings of batches.values()) {
-      for (let at = 0; at < readings.length; at += LOG_TASKS_MAX) {
-        this.#background(this.#merge.add(this.#readNode(readings.slice(at, at + LOG_TASKS_MAX))));
-      }
-    }
+    // Tasks on the same node that need the same query are read together.
+    for (const readings of groupBy(due, (one) => `${one.task.nodeId} ${startOf(one)}`).values())
+      for (const batch of chunks(readings, LOG_TASKS_MAX))
+        this.#background(this.#merge.add(this.#readNode(batch)));
     this.#isFirstUpdate = false;
     if (this.#busyCount === 0 && !this.#mayContinue(tasks)) this.#merge.end();
   }

@@ -20,18 +20,19 @@ export async function handleMissingFields(
   const apiVersion = await client.apiVersion();
   const missing = missingFields(task, apiVersion);
   // The newest one comes last, so one upgrade is enough.
-  const needed = missing.findLast(({ otherwise }) => otherwise === 'reject');
+  const needed = missing.findLast(([, , , otherwise]) => otherwise === 'reject');
   if (needed !== undefined) {
+    const [option, api, docker] = needed;
     const { Version: version } = await client.call(engineVersionJson, { path: '/version' });
     throw rejected(
       writeReason('oldEngine', {
-        option: needed.name,
-        needed: `${needed.docker} (API ${needed.api})`,
+        option,
+        needed: `${docker} (API ${api})`,
         found: `${version} (API ${apiVersion})`,
       }),
     );
   }
-  for (const { name: field, api, otherwise } of missing) {
+  for (const [field, api, , otherwise] of missing) {
     if (otherwise === 'emulate') await createBindSources(task);
     else
       log.warn({ task: task.id, field, needs: api, apiVersion }, 'engine is too old for a field');

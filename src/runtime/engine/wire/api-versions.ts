@@ -2,24 +2,17 @@ import type { ContainerSpec, Mount } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 
 /** A field of `POST /containers/create` that an older engine would ignore without an error. */
-export interface VersionedField {
+export type VersionedField = readonly [
   /** A service's spec has this name for the option. */
-  readonly name: string;
+  name: string,
   /** The first version of the API that has it, and of Docker that has this API. */
-  readonly api: string;
-  readonly docker: string;
+  api: string,
+  docker: string,
   /**
    * What happens with an older engine. `reject`: the task would get other files or limits than requested. `warn`: it runs
    * correctly without the field. `emulate`: the agent does it in the engine's place.
    */
-  readonly otherwise: 'reject' | 'warn' | 'emulate';
-}
-
-type Row = readonly [
-  name: string,
-  api: string,
-  docker: string,
-  otherwise: VersionedField['otherwise'],
+  otherwise: 'reject' | 'warn' | 'emulate',
   isUsed: (spec: ContainerSpec, task: RuntimeTask) => unknown,
 ];
 
@@ -32,7 +25,7 @@ const anyMount = (has: (mount: Mount) => unknown) => (spec: ContainerSpec) =>
  * mount types and security options, need none either, because an engine refuses them.
  */
 // biome-ignore format: One row a line reads as a table.
-const FIELDS: readonly Row[] = [
+const FIELDS: readonly VersionedField[] = [
   ['Mounts', '1.25', '1.13', 'reject', ({ mounts = [], secrets = [], configs = [] }) => mounts.length + secrets.length + configs.length],
   ['Init', '1.25', '1.13', 'reject', ({ init }) => init],
   ['Resources.Limits.NanoCPUs', '1.25', '1.13', 'reject', (_, { resources }) => resources?.limits?.nanoCpus],
@@ -53,5 +46,5 @@ export function missingFields(task: RuntimeTask, apiVersion: string): VersionedF
   return FIELDS.filter(
     ([, api, , , isUsed]) =>
       minorVersion(api) > minorVersion(apiVersion) && Boolean(isUsed(task.container, task)),
-  ).map(([name, api, docker, otherwise]) => ({ name, api, docker, otherwise }));
+  );
 }
