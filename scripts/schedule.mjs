@@ -9,8 +9,8 @@ const JOBS = 3;
 const SPARE_JOBS = 2;
 const IDLE_SAMPLE_MS = 200;
 const IDLE_PROCESSORS_MIN = 0.3;
-/** These have a floor for throughput, which other labs would undercut. */
-const ALONE = ['test/e2e/interop.test.ts'];
+/** These have a floor for throughput or a limit for each request, which other labs would break. */
+const ALONE = ['test/e2e/interop.test.ts', 'test/e2e/chaos-life.test.ts'];
 
 async function idleProcessors() {
   const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0);

@@ -290,6 +290,7 @@ t.test('waiting goes on until the tasks of a service have proved to run', async 
   t.equal(wait([makeTask('running', 5)]), undefined);
   const slow = { spec: { ...spec, update: { parallelism: 1, monitorMs: 20_000 } } };
   t.match(wait([makeTask('running', 19)], 1, slow), monitored);
+  t.equal(wait([makeTask('running', -3600)], 1), undefined, 'a clock was ahead at its start');
   const now = { updatedAtMs: ago(0) };
   t.match(wait([{ ...old, specVersion: 0 }], 1, now), monitored, 'the update has not begun');
   t.match(wait([], 0, { ...now, spec: { ...spec, mode: { kind: 'global' } } }), monitored);

@@ -127,6 +127,9 @@ t.test('what is normal for a service is no problem', async (t) => {
     'it has run for long since it failed': [
       [makeTask('failed', 90), makeTask('failed', 80), makeTask('running', 70)],
     ],
+    'it has recovered while a clock was an hour ahead': [
+      [makeTask('failed', 90), makeTask('failed', 80), makeTask('running', -3600)],
+    ],
     'its engine has restarted, and has refused the first successor': [
       [
         makeTask('complete', 20, { error: 'the container was stopped through its engine' }),

@@ -34,6 +34,9 @@ const FILLING = 0.8;
 /** A slot has the tasks of one replica, or those of a global service on one node, newest first. */
 type Slot = readonly [TaskObject, ...TaskObject[]];
 
+/** A time far in the future is from a manager whose clock was ahead, and says nothing about an age. */
+const isWithin = (atMs: number, sinceMs: number, spanMs: number) =>
+  Math.abs(atMs - sinceMs) < spanMs;
 const endOf = ({ endedAtMs, status }: TaskObject) => endedAtMs ?? status.atMs;
 const lifeOf = (task: TaskObject) => endOf(task) - (task.runningAtMs ?? endOf(task));
 const isJobTask = ({ jobIteration }: TaskObject) => jobIteration !== undefined;
@@ -89,7 +92,7 @@ function isCrashing({ atMs }: RuleContext, service: ServiceFacts, slot: Slot): b
   // The series may begin with a task that has run for days.
   const livesMs = [last, before].map(lifeOf).filter((lifeMs) => lifeMs <= gapOf(last));
   const provenMs = Math.max(PROVEN_MS_MIN, 2 * Math.max(0, ...livesMs));
-  return next.status.state !== 'running' || atMs - (next.runningAtMs ?? atMs) < provenMs;
+  return next.status.state !== 'running' || isWithin(atMs, next.runningAtMs ?? atMs, provenMs);
 }
 
 /** The store keeps only the last few tasks of a slot, so the start of a long series is in the record of failures. */
@@ -373,11 +376,11 @@ export function describeProgress(
   const running = tasks.filter((task) => task.status.state === 'running' && !isJobTask(task));
   const { monitorMs } = stored ? resolveUpdate(stored.spec) : DOCKER_UPDATE;
   const isNew = ({ runningAtMs, status }: TaskObject) =>
-    atMs - (runningAtMs ?? status.atMs) < monitorMs;
+    isWithin(atMs, runningAtMs ?? status.atMs, monitorMs);
   // The leader needs a moment to begin an update, and to create the tasks of a global service.
   const isChanging =
     stored !== undefined &&
-    atMs - stored.updatedAtMs < DURATION_MS_MIN.placement &&
+    isWithin(atMs, stored.updatedAtMs, DURATION_MS_MIN.placement) &&
     (running.some((task) => !service.isCurrent(task)) ||
       (mode?.kind === 'global' && running.length === 0));
   const done = ended.filter(

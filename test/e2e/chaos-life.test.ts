@@ -1,0 +1,31 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { builtProgram } from '../../src/base/io/package-root.js';
+import { ALL_PAIRS } from '../chaos/life/plan.js';
+import { POSTGRES } from '../chaos/life/sources.js';
+import { scratch, skipUnless } from './support/lab.js';
+import { cannotRunNewcomer } from './support/newcomer.js';
+import { run } from './support/process.js';
+
+const skip =
+  cannotRunNewcomer ||
+  skipUnless('cc', 'docker-registry', 'nft', 'tcpdump') ||
+  (!POSTGRES && 'needs PostgreSQL');
+
+interface Report {
+  readonly text: string;
+  readonly pairs: readonly string[];
+}
+
+t.test('no judge objects to a short life', { skip, timeout: 840_000 }, async (t) => {
+  // Without this a run begins with an upgrade, which other labs test.
+  const covered = join(scratch(t), 'pairs.txt');
+  writeFileSync(covered, ALL_PAIRS.filter((pair) => pair.startsWith('upgrade+')).join('\n') + '\n');
+  const flags = ['--seed', '10', '--minutes', '0.6', '--shrink-minutes', '0', '--covered', covered];
+  const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), 'life', ...flags, '--json'];
+  const { code, stdout, stderr } = await run(argv, { timeoutMs: 780_000 });
+  const [report] = JSON.parse(stdout || '[]') as Report[];
+  t.equal(code, 0, report?.text ?? stderr);
+  t.ok(report?.pairs.length, 'faults have met operations');
+});
