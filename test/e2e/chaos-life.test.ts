@@ -21,7 +21,8 @@ interface Report {
 t.test('no judge objects to a short life', { skip, timeout: 840_000 }, async (t) => {
   // Without this a run begins with an upgrade, which other labs test.
   const covered = join(scratch(t), 'pairs.txt');
-  writeFileSync(covered, ALL_PAIRS.filter((pair) => pair.startsWith('upgrade+')).join('\n') + '\n');
+  const upgrades = ALL_PAIRS.filter((pair) => pair.startsWith('upgrade+'));
+  writeFileSync(covered, `${upgrades.join('\n')}\n`);
   const flags = ['--seed', '10', '--minutes', '0.6', '--shrink-minutes', '0', '--covered', covered];
   const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), 'life', ...flags, '--json'];
   const { code, stdout, stderr } = await run(argv, { timeoutMs: 780_000 });

@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
-import { issueOwnIdentity } from '../../../src/control/manager/manager-ca.js';
 import {
   forceNewGroup,
   type NodeIdentity,
@@ -13,6 +12,7 @@ import {
   saveSnapshotFile,
   settleRecovered,
 } from '../../../src/control/index.js';
+import { issueOwnIdentity } from '../../../src/control/manager/manager-ca.js';
 import type { SnapshotFile } from '../../../src/control/manager/recovery.js';
 import { networkSpec, REGISTRATION } from '../support.js';
 import { HOST, type ManagerHost, until, World } from './managers.js';

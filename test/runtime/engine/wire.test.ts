@@ -1,6 +1,7 @@
 import t from 'tap';
 import { imageParts } from '../../../src/runtime/engine/io/pull.js';
 import { containerJson, sandboxJson } from '../../../src/runtime/engine/wire/container-json.js';
+import { hasEndedWithSandbox, inspectJson } from '../../../src/runtime/engine/wire/inspect-json.js';
 import { pauseProgram } from '../../../src/runtime/engine/wire/pause-image.js';
 import {
   LineReader,
@@ -202,4 +203,22 @@ t.test('limits memory and swap as Docker does', async (t) => {
     { resources: { reservations: { memoryBytes: 200 } }, want: [none, none, none, none] },
   ])
     t.strictSame(limitsOf(resources), want, JSON.stringify(resources));
+});
+
+t.test('a task has ended with its sandbox only if the engine has stopped both', async (t) => {
+  const end = (second: number, Status = 'exited') =>
+    inspectJson.parse({
+      Id: 'c',
+      State: { Status, FinishedAt: `2026-01-01T00:00:${second}Z` },
+      Config: {},
+    });
+  for (const [name, task, sandbox, isSignalled, expected] of [
+    ['the engine stops', end(10), end(20), true, true],
+    ['it stops a slow task', end(59), end(20), true, true],
+    ['the next engine ends what a crash has left', end(20), end(20), false, true],
+    ['a user stops the task', end(10), end(10, 'running'), true, false],
+    ['the task had ended while the engine was away', end(10), end(40), false, false],
+    ['the sandbox was killed long before', end(50), end(10), false, false],
+  ] as const)
+    t.equal(hasEndedWithSandbox(task, sandbox, isSignalled), expected, name);
 });

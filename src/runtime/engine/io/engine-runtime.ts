@@ -572,10 +572,10 @@ export class EngineRuntime implements Runtime {
   async #readExit(id: TaskId, inspected: Inspected, reported: Reported): Promise<TaskExit> {
     const exit = readContainerExit(inspected);
     if (reported.isStopping) return exit;
-    const sandbox = await this.#inspect(sandboxName(id)).catch(ignoreMissing);
-    if (sandbox !== undefined && hasEndedWithSandbox(inspected, sandbox))
-      return { error: writeReason('engineRestarted'), ...exit };
     const isStopped = performance.now() - (reported.signalledAtMs ?? -Infinity) < SIGNAL_MEMORY_MS;
+    const sandbox = await this.#inspect(sandboxName(id)).catch(ignoreMissing);
+    if (sandbox !== undefined && hasEndedWithSandbox(inspected, sandbox, isStopped))
+      return { error: writeReason('engineRestarted'), ...exit };
     return isStopped ? { error: writeReason('engineStopped'), ...exit } : exit;
   }
 

@@ -108,11 +108,17 @@ export function readContainerExit({ State: state }: Inspected): TaskExit {
 }
 
 /** An engine signals all containers at once, and kills a sandbox 10 s later. */
-const SANDBOX_STOP_MS_MAX = 15_000;
+const SANDBOX_STOP_NS_MAX = 15e9;
 
-export const hasEndedWithSandbox = (task: Inspected, sandbox: Inspected): boolean =>
-  stateOf(sandbox) === 'exited' &&
-  Date.parse(sandbox.State.FinishedAt) - Date.parse(task.State.FinishedAt) < SANDBOX_STOP_MS_MAX;
+/** @param isSignalled The engine has asked the task to stop, which may take it long. */
+export function hasEndedWithSandbox(task: Inspected, sandbox: Inspected, isSignalled: boolean) {
+  const endNs = ({ State }: Inspected) => Number(parseNanos(State.FinishedAt));
+  const laterNs = endNs(sandbox) - endNs(task);
+  return (
+    stateOf(sandbox) === 'exited' &&
+    (isSignalled ? laterNs : Math.abs(laterNs)) < SANDBOX_STOP_NS_MAX
+  );
+}
 
 export function knownTask(inspected: Inspected, id: TaskId, netns: string | undefined): KnownTask {
   const { State: state, Config: config } = inspected;
