@@ -75,7 +75,9 @@ export class EraWatch {
     const { member, replica } = this.#manager.group;
     const proven = this.rivals.filter(({ era, nodeId, peerId }) => {
       const node = replica.state.row('node', nodeId);
-      return era > member.era && node?.spec.role === 'manager' && node.peerId === peerId;
+      // A promotion counts only once the node has joined this group.
+      const isManager = node?.spec.role === 'manager' && node.manager !== undefined;
+      return era > member.era && isManager && node.peerId === peerId;
     });
     return proven.sort((a, b) => b.era - a.era)[0];
   }

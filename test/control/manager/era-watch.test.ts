@@ -112,6 +112,16 @@ t.test('a demoted manager is only a rival, and a removed one not even that', asy
     await recover(host, undefined, { advertise: { ...healthy.remote, address: OTHER_HOST } });
     await untilRival(healthy);
     t.equal(healthy.manager.eras.successor, undefined);
+    const setRole = (role: 'manager' | 'worker') =>
+      world.manager.updateNode(host.id, world.manager.node(host.id)?.version ?? 0, {
+        ...node.spec,
+        role,
+      });
+    await setRole('manager');
+    await untilRival(healthy);
+    await untilRival(healthy);
+    t.equal(healthy.manager.eras.successor, undefined, 'nor after its promotion');
+    await setRole('worker');
     await world.manager.removeNode(host.id, true);
     await until('no rival', () => healthy.manager.eras.rivals.length === 0, WAIT_MS);
     t.equal(healthy.ended, 0);
