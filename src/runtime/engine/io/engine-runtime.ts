@@ -105,6 +105,7 @@ interface Reported {
   isStopping?: true;
   /** The engine last sent a signal that stops a program at this monotonic time, as it does before its own restart. */
   signalledAtMs?: number;
+  exit?: TaskExit;
 }
 
 const created = z.object({ Id: z.string(), Warnings: z.array(z.string()).nullish() });
@@ -256,8 +257,10 @@ export class EngineRuntime implements Runtime {
         if (inspected === undefined) return [];
         const state = stateOf(inspected);
         const before = this.#reported.get(id);
-        const hasJustEnded = state === 'exited' && before?.hasExited === false;
-        const exit = hasJustEnded && (await this.#readExit(id, inspected, before));
+        // The caller may discard this list, so the next one needs the same cause.
+        if (state === 'exited' && before?.hasExited === false)
+          before.exit = await this.#readExit(id, inspected, before);
+        const exit = state === 'exited' && this.#reportOf(id, inspected, true).exit;
         // The caller learns this state from the list; events report later changes only.
         if (state !== 'prepared') {
           this.#reportOf(id, inspected, state === 'exited').health = healthOf(inspected);
@@ -572,10 +575,11 @@ export class EngineRuntime implements Runtime {
   async #readExit(id: TaskId, inspected: Inspected, reported: Reported): Promise<TaskExit> {
     const exit = readContainerExit(inspected);
     if (reported.isStopping) return exit;
-    const isStopped = performance.now() - (reported.signalledAtMs ?? -Infinity) < SIGNAL_MEMORY_MS;
+    const { signalledAtMs = -Infinity } = reported;
     const sandbox = await this.#inspect(sandboxName(id)).catch(ignoreMissing);
-    if (sandbox !== undefined && hasEndedWithSandbox(inspected, sandbox, isStopped))
+    if (sandbox !== undefined && hasEndedWithSandbox(inspected, sandbox, signalledAtMs >= 0))
       return { error: writeReason('engineRestarted'), ...exit };
+    const isStopped = performance.now() - signalledAtMs < SIGNAL_MEMORY_MS;
     return isStopped ? { error: writeReason('engineStopped'), ...exit } : exit;
   }
 
