@@ -42,6 +42,7 @@ export class DataProcess {
   #predecessor: ProcessChannel<ProcessCalls> | undefined;
   #relayed = { bytes: 0, untilMs: 0 };
   #hasYielded = false;
+  #isClosing = false;
   isRetired = false;
 
   constructor(options: DataProcessOptions) {
@@ -165,6 +166,7 @@ export class DataProcess {
 
   /** Resets the proxy's connections. The links of tasks stay. */
   async close(): Promise<void> {
+    this.#isClosing = true;
     this.#standby?.dismiss();
     const network = this.#network;
     const isUnused = this.isOpen && !this.isNeeded;
@@ -217,6 +219,9 @@ export class DataProcess {
     if (settings.ingressDriver === 'auto') listeners.setOffload(network.dataplane.kernel?.flows);
     network.apply(applied);
     await network.dataplane.applied();
+    // The verifier takes its time while the predecessor still serves.
+    if (stopPredecessor !== undefined && this.rows.hasPorts)
+      network.dataplane.kernel?.programs.preloadPorts();
     raisePriority(process.pid);
     const state = await stopPredecessor?.(network);
     network.dataplane.restore(state ?? { paths: this.rows.one('savedPaths') });
@@ -234,7 +239,8 @@ export class DataProcess {
     const renewStandby = () => this.#replaceStandby(files, programs?.loaded ?? {}, 1);
     renewStandby();
     // The restart after a crash must not wait for the verifier.
-    if (programs !== undefined) programs.onLoaded = () => this.isOpen && renewStandby();
+    if (programs !== undefined)
+      programs.onLoaded = () => this.isOpen && !this.#isClosing && renewStandby();
   }
 
   #replaceStandby(journal: readonly [number, number], programs: PacketFds, nextStart: number) {

@@ -52,15 +52,20 @@ export class Standby {
     const { socketStem, journal, programs, nextStart, log } = this.#options;
     const { [INHERITED_VARIABLE]: _sockets, ...env } = process.env;
     const command = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
-    const child = spawn('/bin/sh', [...SHELL, ...command], {
-      detached: true,
-      env: { ...env, [RESTARTED_VARIABLE]: String(nextStart), ...packetFdsVariable(programs, 5) },
-      stdio: ['pipe', 'ignore', 'ignore', ...journal, ...Object.values(programs)],
-    });
-    child.on('error', ({ message }) =>
+    const child = attempt(() =>
+      spawn('/bin/sh', [...SHELL, ...command], {
+        detached: true,
+        env: { ...env, [RESTARTED_VARIABLE]: String(nextStart), ...packetFdsVariable(programs, 5) },
+        stdio: ['pipe', 'ignore', 'ignore', ...journal, ...Object.values(programs)],
+      }),
+    );
+    child?.on('error', ({ message }) =>
       log.warn({ error: message }, 'only the agent can restart the data process'),
     );
-    if (child.pid === undefined) return;
+    if (child?.pid === undefined) {
+      this.#retry = setTimeout(() => this.#start(), RETRY_MS).unref();
+      return;
+    }
     raisePriority(child.pid);
     (child.stdin as Socket).on('error', () => {});
     const marker = standbyMarker(socketStem, child.pid);

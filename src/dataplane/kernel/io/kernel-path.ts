@@ -175,7 +175,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   }
 
   /** Returns the programs' descriptors for a successor. */
-  get programs(): Pick<Programs, 'loaded' | 'onLoaded'> {
+  get programs(): Pick<Programs, 'loaded' | 'onLoaded' | 'preloadPorts'> {
     return this.#started.programs;
   }
 

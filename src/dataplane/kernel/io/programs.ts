@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { closeSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
+import { attempt } from '../../../base/attempt.js';
 import { errorMessage } from '../../../base/error.js';
 import { KERNEL_FLOWS } from '../../../model/kernel-flows.js';
 import type { HostItem } from '../../host/index.js';
@@ -117,6 +118,12 @@ export class Programs {
     const code = linkProgram(this.#bytecode[name], this.maps);
     this.#add(name, loadProgram(name, name === 'select_socket' ? 'socket-lookup' : 'tc', code));
     return this.fds[name];
+  }
+
+  /** A program that the kernel rejects is reported at its first use. */
+  preloadPorts(): void {
+    for (const name of ['from_outside', 'from_firewall'] as const)
+      attempt(() => this.loadLate(name));
   }
 
   /** Returns the item that keeps a program at the ingress of a link. */
