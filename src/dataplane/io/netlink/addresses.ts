@@ -34,7 +34,7 @@ export function encodeAddress(address: string): { family: number; bytes: Buffer 
  * detection they work at once.
  */
 export function setAddress(netlink: Netlink, index: number, cidr: string): Promise<void> {
-  return netlink.replace(`add address ${cidr}`, RTM.NEWADDR, encodeLinkAddress(index, cidr));
+  return netlink.upsert(`add address ${cidr}`, RTM.NEWADDR, encodeLinkAddress(index, cidr));
 }
 
 /**
@@ -50,7 +50,7 @@ export async function setFloatingAddress(
   lifetimeMs: number,
   isRenewal: boolean,
 ): Promise<void> {
-  await netlink[isRenewal ? 'replace' : 'create'](`add address ${address}`, RTM.NEWADDR, [
+  await netlink[isRenewal ? 'upsert' : 'create'](`add address ${address}`, RTM.NEWADDR, [
     ...encodeLinkAddress(index, address),
     attribute(IFA_CACHEINFO, u32(0, lifetimeMs / 1000, 0, 0)),
     attribute(IFA_RT_PRIORITY, u32(FLOATING_METRIC)),

@@ -129,7 +129,7 @@ function encodeRule(rule: RoutingRule): Buffer[] {
 
 /** Adds or replaces a route. */
 export function setRoute(netlink: Netlink, route: KernelRoute): Promise<void> {
-  return netlink.replace(`add route ${route.destination}`, RTM.NEWROUTE, encodeRoute(route));
+  return netlink.upsert(`add route ${route.destination}`, RTM.NEWROUTE, encodeRoute(route));
 }
 
 export function removeRoute(netlink: Netlink, route: KernelRoute): Promise<void> {
@@ -213,7 +213,7 @@ export function removeRule(netlink: Netlink, rule: RoutingRule): Promise<void> {
 /** Adds or replaces a permanent neighbour entry. */
 export function setNeighbor(netlink: Netlink, link: number, address: string, mac: string) {
   const parts = [...encodeNeighbor(link, address), attribute(NDA.LLADDR, macBytes(mac))];
-  return netlink.replace(`add neighbour ${address}`, RTM.NEWNEIGH, parts);
+  return netlink.upsert(`add neighbour ${address}`, RTM.NEWNEIGH, parts);
 }
 
 export function removeNeighbor(netlink: Netlink, link: number, address: string): Promise<void> {

@@ -106,7 +106,7 @@ export class Netlink {
   }
 
   /** Creates an object, or replaces it. */
-  replace(what: string, type: number, parts: readonly Buffer[]): Promise<void> {
+  upsert(what: string, type: number, parts: readonly Buffer[]): Promise<void> {
     return this.change(what, type, parts, NLM_F_CREATE | NLM_F_REPLACE);
   }
 
