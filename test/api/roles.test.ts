@@ -231,8 +231,11 @@ t.test('a deployer loses a service that an admin moves to another stack', async 
 
 t.test('a worker refuses every write of a deployer', async (t) => {
   const { ask, engine } = await openRoles(t, FakeBackend.worker());
-  for (const [name] of RULES.filter(([, { role }]) => role === 'deployer'))
-    t.match((await ask('deployer', requestFor(name, 'shop'))).text, 'not a swarm manager', name);
+  for (const [name] of RULES.filter(([, { role }]) => role === 'deployer')) {
+    const { status, text } = await ask('deployer', requestFor(name, 'shop'));
+    if (name.startsWith('HEAD ')) t.equal(status, 503, name);
+    else t.match(text, 'not a swarm manager', name);
+  }
   t.strictSame(engine.asked, []);
 });
 

@@ -105,6 +105,7 @@ interface Reported {
   isStopping?: true;
   /** The engine last sent a signal that stops a program at this monotonic time, as it does before its own restart. */
   signalledAtMs?: number;
+  sandboxSignalledAtMs?: number;
   exit?: TaskExit;
 }
 
@@ -146,9 +147,9 @@ export class EngineRuntime implements Runtime {
       },
       onEvent: ({ action, attributes }) => {
         const id = attributes[TASK_LABEL];
-        const reported = this.#reported.get(id as TaskId);
+        const reported = this.#reported.get(taskOf(attributes) as TaskId);
         if (reported && action === 'kill' && !RELOAD_SIGNALS.includes(attributes['signal'] ?? ''))
-          reported.signalledAtMs = performance.now();
+          reported[id === undefined ? 'sandboxSignalledAtMs' : 'signalledAtMs'] = performance.now();
         if (id !== undefined && CHANGES.test(action)) void this.#refresh(id as TaskId);
       },
       onLost: (reason) => {
@@ -577,7 +578,13 @@ export class EngineRuntime implements Runtime {
     if (reported.isStopping) return exit;
     const { signalledAtMs = -Infinity } = reported;
     const sandbox = await this.#inspect(sandboxName(id)).catch(ignoreMissing);
-    if (sandbox !== undefined && hasEndedWithSandbox(inspected, sandbox, signalledAtMs >= 0))
+    // An engine that shuts down still answers while the sandbox ignores its signal.
+    const areBothSignalled =
+      Math.abs((reported.sandboxSignalledAtMs ?? Infinity) - signalledAtMs) < SIGNAL_MEMORY_MS;
+    if (
+      areBothSignalled ||
+      (sandbox && hasEndedWithSandbox(inspected, sandbox, signalledAtMs >= 0))
+    )
       return { error: writeReason('engineRestarted'), ...exit };
     const isStopped = performance.now() - signalledAtMs < SIGNAL_MEMORY_MS;
     return isStopped ? { error: writeReason('engineStopped'), ...exit } : exit;
