@@ -84,9 +84,11 @@ t.test(
     await until('all flows are seen', WAIT_MS, async () => (await edgesOf()).length >= seen.length);
     t.strictSame(await edgesOf(), seen);
     t.strictSame(await edgesOf('service=shop_web&network=shop_default'), seen.slice(2));
-    await until('the audit is a problem', WAIT_MS, async () =>
-      (await problems()).some((text) => text.includes('outside')),
-    );
+    // Each node reports its own flows.
+    await until('the audits of both nodes are problems', WAIT_MS, async () => {
+      const texts = await problems();
+      return ['outside', 'shop_db'].every((word) => texts.some((text) => text.includes(word)));
+    });
     t.strictSame(await problems(), [
       'the policy of shop_api would deny flows from shop_web and to the outside',
       'the policy of shop_db would deny flows from shop_api',
