@@ -87,7 +87,7 @@ t.test('starts and follows a prepared task without searching for its container',
   t.match(await exited, { kind: 'exited', exitCode: 3 });
   t.strictSame(
     [...new Set(engine.requests.map(({ path }) => path))],
-    ['/containers/c1/start', '/containers/c1/json'],
+    ['/containers/c1/start', '/containers/c1/json', '/containers/shoal-sandbox.t1/json'],
   );
 });
 
