@@ -27,7 +27,7 @@ export interface Rival {
 }
 
 /**
- * Finds the other side of a recovery (ADR 13). A recovery tells nobody, and a majority of the former managers can go on
+ * Finds the other side of a recovery (ADR 13). A recovery notifies no node, and a majority of the former managers can go on
  * without noticing it. Each side misses the other's nodes, so a manager asks the nodes that it misses for their era.
  */
 export class EraWatch {

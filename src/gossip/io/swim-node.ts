@@ -42,7 +42,7 @@ export type SwimEvent =
   | { readonly kind: 'changes'; readonly changes: readonly MembershipChange[] }
   | { readonly kind: 'roundTrips'; readonly roundTrips: readonly RoundTrip[] }
   | { readonly kind: 'indirect'; readonly members: ReadonlySet<string> }
-  /** It is to be sent by a stream. */
+  /** A datagram that must travel by a stream instead of UDP. */
   | { readonly kind: 'datagram'; readonly member: MemberId; readonly datagram: Uint8Array };
 
 /** Gets the events of each input and timeout, and then `step`. */

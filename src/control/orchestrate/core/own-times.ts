@@ -16,7 +16,7 @@ export class OwnTimes {
   readonly #updates = new Map<ServiceId, { readonly storedMs: number; readonly ownMs: number }>();
   readonly #nodes = new Map<NodeId, number>();
 
-  /** Of the changes before this leader's time, only those with a time in the future are known to differ. */
+  /** A new leader has not seen the earlier changes, so it corrects only the times that lie in the future. */
   constructor(view: View, nowMs: number) {
     const isWrong = (atMs: number) => atMs > nowMs;
     for (const task of view.tasks()) this.#onTask(undefined, task, nowMs, isWrong);
