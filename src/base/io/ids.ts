@@ -1,7 +1,7 @@
 import { randomBytes, randomInt } from 'node:crypto';
 import { Prng } from '../prng.js';
 
-const ID_CHARS = 25;
+export const ID_CHARS = 25;
 
 /** A random id in Docker's format: 128 bits as 25 characters of `[0-9a-z]`. */
 export function newId<Id extends string>(): Id {

@@ -1,6 +1,9 @@
+import { mkdirSync, readdirSync } from 'node:fs';
 import t, { type Test } from 'tap';
+import { newId } from '../../../src/base/io/ids.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { EngineRuntime } from '../../../src/runtime/engine/index.js';
+import { SANDBOX_LABEL, TASK_LABEL } from '../../../src/runtime/engine/wire/container-json.js';
 import type { RuntimeTask } from '../../../src/runtime/index.js';
 import { FakeEngine } from '../../support/fake-engine.js';
 
@@ -112,4 +115,32 @@ t.test('waits for the engine, and negotiates the API version with each', async (
   engine.minApiVersion = '1.44';
   await engine.start();
   t.strictSame(await listed(), ['1.44'], 'a new engine that rejects the old version');
+});
+
+t.test('the first list removes the files of tasks without a container', async (t) => {
+  const [kept, partial, pruned, later] = [newId(), newId(), newId(), newId()];
+  const containers = [
+    { Id: 'c1', Labels: { [TASK_LABEL]: kept } },
+    { Id: 's2', Labels: { [SANDBOX_LABEL]: partial } },
+  ];
+  const inspected = { Id: 'c1', State: { Status: 'running' }, Config: {} };
+  const engine = new FakeEngine(({ path }) => ({
+    json: path === '/containers/json' ? containers : inspected,
+  }));
+  const make = (path: string) => mkdirSync(`${engine.dir}/${path}/0`, { recursive: true });
+  const read = (folder: string) => readdirSync(`${engine.dir}/${folder}`).sort();
+  const ofUser = '0123456789abcdef';
+  for (const id of [kept, partial, pruned]) make(`files/${id}`);
+  for (const id of [kept, pruned, newId(), ofUser]) make(`names/shoal-sandbox.${id}`);
+  const runtime = await openRuntime(t, engine);
+  await t.rejects(runtime.list());
+  t.equal(read('files').length, 3, 'an engine that is away may have them all');
+
+  await engine.start();
+  await runtime.list();
+  t.strictSame(read('files'), [kept, partial].sort());
+  t.strictSame(read('names'), [kept, ofUser].map((id) => `shoal-sandbox.${id}`).sort());
+  make(`files/${later}`);
+  await runtime.list();
+  t.ok(read('files').includes(later), 'a task that is being prepared keeps its files');
 });

@@ -1,5 +1,7 @@
+import { readdir } from 'node:fs/promises';
 import * as z from 'zod';
 import { errorMessage } from '../../../base/error.js';
+import { ID_CHARS } from '../../../base/io/ids.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { KeyedQueue } from '../../../base/io/operation-queue.js';
 import { WorkSlots } from '../../../base/io/work-slots.js';
@@ -132,6 +134,8 @@ export class EngineRuntime implements Runtime {
   readonly #prepared = new Map<TaskId, string>();
   /** The operations of a task run one by one, so events stay in order. */
   readonly #operations = new KeyedQueue<TaskId>();
+  /** The first list starts this removal, and every list awaits it, so no task is prepared meanwhile. */
+  #sweep: Promise<void> | undefined;
 
   constructor(config: EngineRuntimeConfig, log: Logger) {
     this.#config = config;
@@ -235,11 +239,28 @@ export class EngineRuntime implements Runtime {
         for (const containerId of await this.#containers(label, id))
           await this.#delete(containerId);
       }
-      await this.#files.remove(id);
-      await this.#names.remove(sandboxName(id));
+      await this.#removeFiles(id);
       this.#prepared.delete(id);
       this.#reported.delete(id);
     });
+  }
+
+  async #removeFiles(id: TaskId): Promise<void> {
+    await this.#files.remove(id);
+    await this.#names.remove(sandboxName(id));
+  }
+
+  /** Removes the files of tasks whose containers were pruned before this agent started. */
+  async #removeStrayFiles(kept: ReadonlySet<string>): Promise<void> {
+    for (const folder of [this.#config.filesDir, this.#names.root])
+      for (const name of await readdir(folder).catch(() => [])) {
+        const id = name.replace(SANDBOX_PREFIX, '') as TaskId;
+        // The sandboxes of `docker run` have shorter names, and their own records.
+        if (id.length !== ID_CHARS || kept.has(id)) continue;
+        await this.#removeFiles(id).catch((error: Error) =>
+          this.#log.warn({ task: id, error: error.message }, 'files of a task not removed'),
+        );
+      }
   }
 
   async list(): Promise<readonly KnownTask[]> {
@@ -253,6 +274,8 @@ export class EngineRuntime implements Runtime {
         if (labels[TASK_LABEL] === undefined) sandboxes.set(id, Id);
         else tasks.set(id, Id);
       }
+      this.#sweep ??= this.#removeStrayFiles(new Set([...tasks.keys(), ...sandboxes.keys()]));
+      await this.#sweep;
       const known = await mapConcurrently([...tasks], INSPECTS_MAX, async ([id, containerId]) => {
         const inspected = await this.#inspect(containerId).catch(ignoreMissing);
         if (inspected === undefined) return [];
@@ -611,7 +634,8 @@ export class EngineRuntime implements Runtime {
   }
 }
 
-const sandboxName = (id: TaskId) => `shoal-sandbox.${id}`;
+const SANDBOX_PREFIX = 'shoal-sandbox.';
+const sandboxName = (id: TaskId) => SANDBOX_PREFIX + id;
 
 function failedStart(error: unknown, inspected: Inspected | undefined): Error {
   if (!(error instanceof EngineError)) return error as Error;
