@@ -276,7 +276,7 @@ async function joinSwarm(
   const ids = hosts.map(({ nodeId }) => nodeId);
   const obstacle = await rollout.waitFor(async () => {
     const named = (await swarm.nodes()).filter(({ ID }) => ids.includes(ID));
-    return findUnready(named, ids);
+    return findUnready(named, hosts);
   });
   if (obstacle !== undefined) throw unfinished(`${obstacle}: see 'shoal doctor' on a manager`);
 }
@@ -291,9 +291,7 @@ async function promote(
   const setRole = (host: Host, Role: string) =>
     swarm.updateNode(host.nodeId, (spec) => ({ ...spec, Role }));
   for (const [at, host] of hosts.entries()) {
-    const before = await rollout.waitFor(async () =>
-      findUnready(await swarm.nodes(), [host.nodeId]),
-    );
+    const before = await rollout.waitFor(async () => findUnready(await swarm.nodes(), [host]));
     if (before !== undefined) throw unfinished(`${host.name} stays a worker, because ${before}`);
     await setRole(host, 'manager');
     const prober = probers.find((other) => other !== host);
@@ -317,7 +315,7 @@ async function promote(
 /** Raft also works over the connections that a manager opens itself, so being reachable there does not show an open port. */
 async function findUnreachable(swarm: Swarm, manager: Host, prober: Host | undefined) {
   const nodes = await swarm.nodes();
-  const unready = findUnready(nodes, [manager.nodeId]);
+  const unready = findUnready(nodes, [manager]);
   if (unready !== undefined || prober === undefined) return unready;
   const own = listManagerAddresses(nodes.filter(({ ID }) => ID === manager.nodeId));
   const probes = await prober.probe(own);
@@ -342,5 +340,8 @@ async function conclude(rollout: Rollout, swarm: Swarm, hosts: readonly Host[]):
     console.log(await swarm.remember([swarm.host, ...hosts]));
     console.log(`export SHOAL_HOST=${quoteWord(swarm.host.url)}`);
   }
-  if (!isWell) throw unfinished('the hosts are in the swarm, but doctor has found a failure');
+  if (!isWell)
+    throw unfinished(
+      "the hosts are in the swarm, but doctor has found a failure, which may be older or elsewhere: follow its remedy, and run 'shoal doctor'",
+    );
 }

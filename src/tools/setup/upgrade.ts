@@ -46,8 +46,8 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
     progress.event(`  ${nodeName(node)} (${host.name}): ${versionOf(node)} to ${one.version}`);
   rollout.warnOfPackages(packages);
 
-  const look = (ids: readonly string[]) => findSwarmObstacle(swarm, ids, flags);
-  const before = await rollout.waitFor(() => look([...packages.keys()].map((one) => one.nodeId)));
+  const look = (hosts: readonly Host[]) => findSwarmObstacle(swarm, hosts, flags);
+  const before = await rollout.waitFor(() => look([...packages.keys()]));
   if (before !== undefined)
     throw unfinished(
       `nothing was changed, because ${before}: see 'shoal status', and correct that or add --ignore-problems`,
@@ -132,8 +132,8 @@ async function find(rollout: Rollout, swarm: Swarm, node: NodeJson): Promise<Hos
 }
 
 /** The swarm is healthy as `shoal status --wait --ignore-warnings` means it. */
-async function findSwarmObstacle(swarm: Swarm, ids: readonly string[], flags: UpgradeFlags) {
-  const unready = findUnready(await swarm.nodes(), ids);
+async function findSwarmObstacle(swarm: Swarm, hosts: readonly Host[], flags: UpgradeFlags) {
+  const unready = findUnready(await swarm.nodes(), hosts);
   if (unready !== undefined || flags.ignoreProblems) return unready;
   return findObstacle(await readOverview(swarm.client), true);
 }
@@ -143,7 +143,7 @@ async function upgradeNode(
   rollout: Rollout,
   swarm: Swarm,
   { node, host, one }: { node: NodeJson; host: Host; one: Package },
-  look: (ids: readonly string[]) => Promise<string | undefined>,
+  look: (hosts: readonly Host[]) => Promise<string | undefined>,
 ): Promise<string | undefined> {
   // With autolock a manager starts locked, and the key cannot be asked for without a quorum.
   const { UnlockKey } = node.ManagerStatus
@@ -159,6 +159,6 @@ async function upgradeNode(
     if (UnlockKey !== '' && (await host.client.get('/info')).Swarm.LocalNodeState === 'locked')
       await host.client.call('POST', '/swarm/unlock', { UnlockKey });
     const now = await swarm.client.get(`/nodes/${node.ID}`);
-    return runsVersion(now, one.version) ? look([node.ID]) : `${nodeName(node)} is not back yet`;
+    return runsVersion(now, one.version) ? look([host]) : `${nodeName(node)} is not back yet`;
   });
 }

@@ -447,10 +447,14 @@ t.test('an upgrade keeps the order, and never goes back', async (t) => {
 
 t.test('a step waits for its nodes and for all managers', async (t) => {
   const nodes = [nodeOf('a', 'leader'), nodeOf('w', 'worker', '', 'down')];
-  t.equal(findUnready(nodes, ['a']), undefined);
-  t.equal(findUnready(nodes, ['w']), 'w is down');
-  t.equal(findUnready(nodes, ['x']), 'a node is not in the swarm');
-  t.equal(findUnready([...nodes, nodeOf('m', 'lost')], ['a']), 'the manager m is not reachable');
+  const hosts = (...ids: string[]) => ids.map((nodeId) => ({ nodeId, name: `root@${nodeId}` }));
+  t.equal(findUnready(nodes, hosts('a')), undefined);
+  t.equal(findUnready(nodes, hosts('w')), 'w is down');
+  t.equal(findUnready(nodes, hosts('a', 'x')), 'root@x is not in the swarm');
+  t.equal(
+    findUnready([...nodes, nodeOf('m', 'lost')], hosts('a')),
+    'the manager m is not reachable',
+  );
 });
 
 t.test('a package says what it is, or is refused', async (t) => {

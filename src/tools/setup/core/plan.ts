@@ -84,12 +84,14 @@ export function checkUpgrade(
   return [`must be upgraded after ${before.map(nodeName).join(', ')}: name those hosts too`];
 }
 
-/** Says which of these nodes, or which manager, is not yet in working order. */
+/** Says which of these hosts, or which manager, is not yet in working order. */
 export function findUnready(
   nodes: readonly NodeJson[],
-  ids: readonly string[],
+  hosts: readonly { readonly name: string; readonly nodeId: string }[],
 ): string | undefined {
-  if (ids.some((id) => !nodes.some(({ ID }) => ID === id))) return 'a node is not in the swarm';
+  const missing = hosts.find(({ nodeId }) => !nodes.some(({ ID }) => ID === nodeId));
+  if (missing !== undefined) return `${missing.name} is not in the swarm`;
+  const ids = hosts.map(({ nodeId }) => nodeId);
   const unready = nodes.find(({ ID, Status }) => ids.includes(ID) && Status.State !== 'ready');
   if (unready !== undefined) return `${nodeName(unready)} is ${unready.Status.State}`;
   const away = nodes.find(
