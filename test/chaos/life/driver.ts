@@ -91,7 +91,7 @@ export class Driver {
 
   async perform(step: Step): Promise<void> {
     const context = this.#describe(step);
-    const victim = step.victim === 'home' ? context.home : step.victim;
+    const victim = await this.#findVictim(step, context);
     const operation = findOperation(step.operation);
     const whole = { fromMs: Date.now(), untilMs: NEVER };
     const planned = { ...whole, probes: operation.interrupts?.(context) ?? [] };
@@ -160,6 +160,13 @@ export class Driver {
     return { via, subject, home, database, version: this.#version, serial: ++this.#serial };
   }
 
+  async #findVictim({ victim }: Step, { home, via }: Context): Promise<Host> {
+    if (victim === 'home') return home;
+    if (victim === 'leader') return (await this.#observers.findLeader()) ?? via;
+    if (victim === 'holder') return (await this.#observers.findHolder()) ?? via;
+    return victim;
+  }
+
   async #inject({ faults: names, offsetSeconds, faultSeconds }: Step, victim: Host): Promise<void> {
     const faults = names.map(findFault);
     const begins = faults.map((fault) => fault.begin(victim));
@@ -168,7 +175,7 @@ export class Driver {
     const lead = Math.max(0, offsetSeconds);
     this.script.push(`(${[`sleep ${lead}`, ...begins, `sleep ${pause}`, ...ends].join('; ')}) &`);
     if (offsetSeconds < 0) this.script.push(`sleep ${-offsetSeconds}`);
-    const change = async (lines: readonly string[], causes: readonly Fault[]) => {
+    const change = async (lines: readonly string[], causes: readonly Fault[], moreMs = 0) => {
       const failsMs = Math.max(0, ...causes.map((fault) => fault.failsMs ?? 0));
       const excuse = { probes: PROBES, fromMs: Date.now(), untilMs: NEVER };
       if (failsMs > 0) this.#seen.excuses.push(excuse);
@@ -176,13 +183,13 @@ export class Driver {
         const result = await this.#run(line);
         if (result.code !== 0) throw new Error(`the injector failed: ${lastLines(result)}`);
       }
-      excuse.untilMs = Date.now() + failsMs;
+      excuse.untilMs = Date.now() + moreMs + failsMs;
     };
     try {
       await delay(lead * 1000);
       this.#faults = { fromMs: Date.now(), untilMs: NEVER };
       this.#observers.avoided = victim;
-      await change(begins, faults);
+      await change(begins, faults, faults.some(({ isSilent }) => isSilent) ? pause * 1000 : 0);
       await delay(pause * 1000);
       await change(
         ends,

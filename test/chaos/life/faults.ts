@@ -1,5 +1,5 @@
 /** What the injector does, as commands on the laptop, and which failed requests each fault can explain. */
-import { type Host, LIST_PROCESSES } from './names.js';
+import { type Duty, type Host, LIST_PROCESSES } from './names.js';
 import { wireOf } from './site.js';
 
 export interface Fault {
@@ -10,6 +10,12 @@ export interface Fault {
   readonly failsMs?: number;
   /** Until they are back, so may requests to services that had tasks on no other host. */
   readonly stopsTasks?: true;
+  /** The fault does most harm on a host with one of these duties, so most steps choose such a host. */
+  readonly aimsAt?: readonly Duty[];
+  /** The fault lasts one of these numbers of seconds, if the usual ones do not fit. */
+  readonly seconds?: readonly number[];
+  /** The host stays healthy and keeps its share of the requests, so they may fail for as long as the fault lasts. */
+  readonly isSilent?: true;
   /** The fault has no host, and so can be added to one that has. */
   readonly isOutside?: true;
 }
@@ -49,15 +55,20 @@ export const FAULTS = {
     failsMs: LOST_HOST_MS,
     stopsTasks: true,
   },
-  'kill-agent': { begin: signalAgent('KILL') },
-  'freeze-agent': { begin: signalAgent('STOP'), end: signalAgent('CONT') },
-  'kill-data-process': { begin: signalDataProcess('KILL'), failsMs: 5_000 },
+  'kill-agent': { begin: signalAgent('KILL'), aimsAt: ['leader'] },
+  'freeze-agent': {
+    begin: signalAgent('STOP'),
+    end: signalAgent('CONT'),
+    aimsAt: ['leader', 'holder'],
+  },
+  'kill-data-process': { begin: signalDataProcess('KILL'), failsMs: 5_000, aimsAt: ['holder'] },
   'freeze-data-process': {
     begin: signalDataProcess('STOP'),
     end: signalDataProcess('CONT'),
     // A floating address stays for up to 10 s.
     failsMs: 10_000 + LOST_HOST_MS,
     stopsTasks: true,
+    aimsAt: ['holder'],
   },
   // Without `live-restore`, the next engine ends all containers.
   'kill-engine': { begin: signalEngine('KILL'), failsMs: 20_000, stopsTasks: true },
@@ -69,6 +80,16 @@ export const FAULTS = {
     stopsTasks: true,
   },
   'kill-tasks': { begin: signalTasks('KILL'), failsMs: 5_000, stopsTasks: true },
+  // No service has a health check, so only `status` can notice, and it has a minute for that.
+  'freeze-tasks': {
+    begin: signalTasks('STOP'),
+    end: signalTasks('CONT'),
+    failsMs: 5_000,
+    stopsTasks: true,
+    isSilent: true,
+    aimsAt: ['home'],
+    seconds: [8, 80],
+  },
   'fill-disk': {
     begin: (host) => `machine ${host} fill-disk`,
     end: (host) => `machine ${host} free-disk`,
@@ -78,8 +99,8 @@ export const FAULTS = {
     begin: (host) =>
       `machine ${host} 'nft "flush ruleset; table inet filter { chain input { type filter hook input priority 0; ct state invalid counter; }; }"'`,
   },
-  'clock-ahead': { begin: setClock(3_600), end: setClock(0) },
-  'clock-behind': { begin: setClock(-3_600), end: setClock(0) },
+  'clock-ahead': { begin: setClock(3_600), end: setClock(0), aimsAt: ['leader'] },
+  'clock-behind': { begin: setClock(-3_600), end: setClock(0), aimsAt: ['leader'] },
   'lose-registry': dropAtLaptop('registry', 5000),
   'lose-issuer': dropAtLaptop('issuer', 14_000),
   'lose-name-server': dropAtLaptop('names', 53),

@@ -83,6 +83,20 @@ t.test('truth: status agrees with a minute of failures, and with five of answers
   }
 });
 
+t.test('recovery: the backup may pause for a fault, but not for six minutes', async (t) => {
+  for (const [backups, judges] of [
+    [[20, 370], []],
+    [[20, 390], ['recovery']],
+    [[20], ['recovery']],
+  ] as const) {
+    const seen = new Observations();
+    for (const second of [0, 400]) ask(seen, 'udp', second, 'clock');
+    for (const second of backups)
+      seen.reports.push({ atMs: second * 1000, line: `backup ${second}` });
+    t.strictSame(listJudges(seen), judges, `${backups}`);
+  }
+});
+
 t.test('the judges and the clients import nothing of the product', async (t) => {
   for (const name of [
     'life/judges.ts',

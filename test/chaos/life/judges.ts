@@ -39,6 +39,8 @@ export class Observations {
 
 export const FAILING_MS = 60_000;
 export const WORKING_MS = 300_000;
+/** The longest fault, and then the time in which everything must work again. */
+const BACKUP_GAP_MS_MAX = 360_000;
 
 const overlaps = (
   { fromMs, untilMs }: Period,
@@ -128,12 +130,23 @@ function judgeTruth({ requests, statuses, disturbances }: Observations): string[
   return [...new Set(wrong)];
 }
 
+function judgeRecovery({ requests, reports }: Observations): string[] {
+  const backups = reports.filter(({ line }) => line.startsWith('backup')).map(({ atMs }) => atMs);
+  const [first, last] = [requests[0], requests.at(-1)];
+  if (first === undefined || last === undefined) return [];
+  const times = [first.startMs, ...backups, last.startMs];
+  return times
+    .filter((ms, i) => (times[i + 1] ?? ms) - ms > BACKUP_GAP_MS_MAX)
+    .map((ms) => `the scheduled backup has not run for six minutes after ${formatTime(ms)}`);
+}
+
 export function judgeAll(seen: Observations): Finding[] {
   const judges = {
     data: judgeData,
     isolation: judgeIsolation,
     service: judgeService,
     truth: judgeTruth,
+    recovery: judgeRecovery,
   };
   const judged = Object.entries(judges).flatMap(([judge, read]) =>
     read(seen).map((text) => ({ judge: judge as JudgeName, text })),

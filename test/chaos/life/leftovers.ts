@@ -30,6 +30,12 @@ export async function takeInventory(site: Site): Promise<Inventory> {
   return new Map((await Promise.all(lists)).flat());
 }
 
+/** Each step ends with the same replicas, so this number does not grow either. */
+export async function countRunning(site: Site): Promise<number> {
+  const counts = await Promise.all(HOSTS.map((host) => site.on(host, 'docker ps -q | wc -l')));
+  return counts.reduce((sum, count) => sum + Number(count), 0);
+}
+
 export const listLeftovers = (before: Inventory, after: Inventory): string[] =>
   [...after].flatMap(([name, count]) => {
     const first = before.get(name) ?? 0;

@@ -4,6 +4,9 @@ export const MANAGERS = ['a', 'b', 'c'] as const;
 export const WORKERS = ['d', 'e'] as const;
 export const HOSTS = [...MANAGERS, ...WORKERS] as const;
 export type Host = (typeof HOSTS)[number];
+/** When a step begins, one host has the database, one leads the managers, and one holds the floating address. */
+export const DUTIES = ['home', 'leader', 'holder'] as const;
+export type Duty = (typeof DUTIES)[number];
 
 /** The laptop is also the clients' host, the issuer, the name server, the registry and the router of `e`. */
 export const LAPTOP = '192.0.2.100';

@@ -6,7 +6,7 @@ import { builtProgram } from '../../../src/base/io/package-root.js';
 import type { Teardown } from '../../e2e/support/process.js';
 import { hasFailed, type Observations } from './judges.js';
 import type { RunLogs } from './logs.js';
-import { FLOATING, type Host, MANAGERS, PROBES, SECRET_TEXT, SHOP } from './names.js';
+import { FLOATING, HOSTS, type Host, MANAGERS, PROBES, SECRET_TEXT, SHOP } from './names.js';
 import type { Site } from './site.js';
 
 const STATUS_EVERY_MS = 10_000;
@@ -18,6 +18,18 @@ export interface Problem {
   readonly severity: string;
   readonly summary: string;
   readonly remedy: string;
+}
+
+/** The observers read these fields of Docker's nodes, services and tasks. */
+interface Listed {
+  readonly ID: string;
+  readonly Spec: { readonly Name: string };
+  readonly Description?: { readonly Hostname: Host };
+  readonly ManagerStatus?: { readonly Leader?: boolean };
+  readonly ServiceID?: string;
+  readonly NodeID?: string;
+  readonly Status?: { readonly State: string };
+  readonly DueAt?: string;
 }
 
 /** The hosts on which each service has running tasks. */
@@ -75,14 +87,32 @@ export class Observers {
   }
 
   async readPlacement(): Promise<Placement | undefined> {
-    const format = '{{.Name}} {{.Node}} {{.CurrentState}}';
-    const text = await this.#ask(`shoal service ps --format '${format}' $(shoal service ls -q)`);
-    if (text === undefined) return undefined;
-    this.#logs.add('commands', `the tasks are:\n${text}`);
+    const [nodes, services, tasks] = await Promise.all(
+      ['nodes', 'services', 'tasks'].map((path) => this.#list(path)),
+    );
+    if (!nodes || !services || !tasks) return undefined;
     const placement = new Map<string, Host[]>();
-    for (const [, service = '', host] of text.matchAll(/^([\w-]+)\.\S+ (\w) Running/gm))
-      placement.set(service, [...(placement.get(service) ?? []), host as Host]);
+    for (const { ID, Spec } of services) {
+      const hosts = tasks
+        .filter(({ ServiceID, Status }) => ServiceID === ID && Status?.State === 'running')
+        .flatMap(
+          ({ NodeID }) => nodes.find(({ ID }) => ID === NodeID)?.Description?.Hostname ?? [],
+        );
+      if (hosts.length > 0) placement.set(Spec.Name, hosts);
+    }
+    this.#logs.add('commands', `the tasks are on: ${[...placement].join('; ')}`);
     return placement;
+  }
+
+  async findLeader(): Promise<Host | undefined> {
+    const nodes = await this.#list('nodes');
+    return nodes?.find(({ ManagerStatus }) => ManagerStatus?.Leader)?.Description?.Hostname;
+  }
+
+  async findHolder(): Promise<Host | undefined> {
+    for (const host of HOSTS)
+      if (await this.#site.on(host, `ip -o address show to ${FLOATING}`)) return host;
+    return undefined;
   }
 
   /** @returns Whether the database has answered. */
@@ -98,7 +128,6 @@ export class Observers {
 
   async #pollStatus(): Promise<never> {
     const filter = encodeURIComponent('{"service":["data_backup"]}');
-    const listRuns = `${CURL} -m 10 'http://agent/tasks?filters=${filter}'`;
     for (;;) {
       await delay(STATUS_EVERY_MS, 0, { signal: this.#ending.signal });
       const startMs = Date.now();
@@ -107,9 +136,14 @@ export class Observers {
         .map(({ summary }) => summary);
       if (failures !== undefined)
         this.#seen.statuses.push({ startMs, endMs: Date.now(), failures });
-      for (const { ID, DueAt } of JSON.parse((await this.#ask(listRuns)) ?? '[]'))
+      for (const { ID, DueAt } of (await this.#list(`tasks?filters=${filter}`)) ?? [])
         if (DueAt !== undefined) this.#seen.dueTimeOfTask.set(ID, DueAt);
     }
+  }
+
+  async #list(path: string): Promise<readonly Listed[] | undefined> {
+    const text = await this.#ask(`${CURL} -m 10 'http://agent/${path}'`);
+    return text === undefined ? undefined : JSON.parse(text);
   }
 
   /** Runs a script at the console of the first host that answers as a manager. */

@@ -172,18 +172,23 @@ export const OPERATIONS = {
   'deploy-crashing': releaseBad('crash', /exit \(2\)/),
   'deploy-deaf': releaseBad('deaf', /not ready after/),
   'roll-back': {
-    commands: (c) => [
-      // An unchanged deployment makes no release, and a swarm that was upgraded has none.
-      release(c, `v${c.serial}`),
-      {
-        run: `${deployer(c)} stack history shop | grep -o '^[0-9]\\+' | tail -1 >release`,
-      },
-      release(c, `undone${c.serial}`),
-      {
-        run: `${deployer(c)} stack rollback --to $(cat release) --wait shop`,
-        serves: `v${c.serial}`,
-      },
-    ],
+    commands: (c) => {
+      const [first, second] = [`first${c.serial}`, `second${c.serial}`];
+      const readImage = `${deployer(c)} service inspect shop_web -f '{{.Spec.TaskTemplate.ContainerSpec.Image}}'`;
+      return [
+        release(c, first),
+        { run: `${readImage} >image` },
+        release(c, second),
+        release(c, second),
+        { run: `${deployer(c)} stack history shop | grep -o '^[0-9]\\+' | tail -1 >release` },
+        {
+          // A second rollback would undo the first, so a repetition deploys.
+          run: `now=$(${readImage}); if [ "$now" = "$(cat image)" ]; then ${deployShop(deployer(c), first)}; else ${deployer(c)} service rollback shop_web; fi`,
+          serves: first,
+        },
+        { run: `${deployer(c)} stack rollback --to $(cat release) --wait shop`, serves: second },
+      ];
+    },
   },
   rename: {
     commands: (c) => {

@@ -12,13 +12,13 @@ import {
 } from './plan.js';
 
 t.test(
-  'twenty seeds of thirteen steps cover all pairs, and each step can be read back',
+  'twenty seeds of fourteen steps cover all pairs, and each step can be read back',
   async (t) => {
     const covered = new Set<string>();
     const steps: Step[] = [];
     for (let seed = 1; seed <= 20; seed++) {
       const prng = new Prng(seed);
-      for (let index = 0; index < 13; index++) {
+      for (let index = 0; index < 14; index++) {
         const step = chooseStep(prng, covered, index === 0);
         if (index > 0 && step.operation === 'upgrade') t.fail('an upgrade is not the first step');
         for (const pair of listPairs(step)) covered.add(pair);

@@ -1,7 +1,7 @@
 /** Chooses steps. A step is one operation, and the faults that meet it. */
 import type { Prng } from '../../../src/base/prng.js';
 import { FAULT_NAMES, type FaultName, findFault } from './faults.js';
-import { HOSTS, type Host, MANAGERS } from './names.js';
+import { DUTIES, type Duty, HOSTS, type Host, MANAGERS } from './names.js';
 import { OPERATION_NAMES, type OperationName } from './operations.js';
 
 export interface Step {
@@ -10,8 +10,7 @@ export interface Step {
   readonly subject: Host;
   /** At most one of them has a host, because the swarm survives the loss of only one manager. */
   readonly faults: readonly FaultName[];
-  /** `home` is the node that has the database when the step begins. */
-  readonly victim: Host | 'home';
+  readonly victim: Host | Duty;
   /** The faults begin this long after the operation, or before it if the number is negative. */
   readonly offsetSeconds: number;
   readonly faultSeconds: number;
@@ -47,14 +46,16 @@ export function chooseStep(prng: Prng, covered: ReadonlySet<string>, isFirst: bo
   ].filter((name) => name !== undefined);
   const via = pick(MANAGERS);
   const subject = pick(HOSTS.filter((host) => host !== via));
+  const [first = pick(FAULT_NAMES), ...more] = faults;
+  const { aimsAt = DUTIES, seconds = FAULT_SECONDS } = findFault(first);
   return {
     operation,
     via,
     subject,
-    faults: faults.length > 0 ? faults : [pick(FAULT_NAMES)],
-    victim: pick([via, subject, 'home', pick(HOSTS), pick(HOSTS)] as const),
+    faults: [first, ...more],
+    victim: pick([via, subject, pick(HOSTS), pick(aimsAt), pick(aimsAt), pick(aimsAt)]),
     offsetSeconds: pick(OFFSET_SECONDS),
-    faultSeconds: pick(FAULT_SECONDS),
+    faultSeconds: pick(seconds),
     interruptSeconds: pick(INTERRUPT_SECONDS),
   };
 }
@@ -89,7 +90,7 @@ export function parseStep(text: string): Step {
       HOSTS.filter((host) => host !== via),
     ),
     faults: faults.map((fault) => among(fault, FAULT_NAMES)),
-    victim: among(values.victim, [...HOSTS, 'home']),
+    victim: among(values.victim, [...HOSTS, ...DUTIES]),
     offsetSeconds: readSeconds(values.after),
     faultSeconds: readSeconds(values.for),
     interruptSeconds: readSeconds(values.interrupt),

@@ -7,7 +7,7 @@ import type { Teardown } from '../../e2e/support/process.js';
 import { packReleased } from '../released.js';
 import { awaitAll, Driver, Stuck } from './driver.js';
 import { type Finding, formatTime, hasFailed, judgeAll, Observations } from './judges.js';
-import { type Inventory, listLeftovers, takeInventory } from './leftovers.js';
+import { countRunning, type Inventory, listLeftovers, takeInventory } from './leftovers.js';
 import { RunLogs } from './logs.js';
 import { Observers } from './observers.js';
 import { listRoleSetUp, listSetUp } from './operations.js';
@@ -92,8 +92,19 @@ async function checkLeftovers(site: Site, driver: Driver, before: Inventory): Pr
     'network rm backend',
   ];
   await driver.runAll(removals.map((words) => ({ run: `shoal -H ssh://root@a ${words}` })));
+  await awaitNone(async () => listLeftovers(before, await takeInventory(site)));
+}
+
+function checkRunning(site: Site, before: number): Promise<void> {
+  return awaitNone(async () => {
+    const count = await countRunning(site);
+    return count > before ? [`${count} running containers instead of ${before}`] : [];
+  });
+}
+
+async function awaitNone(list: () => Promise<readonly string[]>): Promise<void> {
   for (const endMs = Date.now() + LEFTOVERS_MS_MAX; ; await delay(2_000)) {
-    const leftovers = listLeftovers(before, await takeInventory(site));
+    const leftovers = await list();
     if (leftovers.length === 0) return;
     if (Date.now() > endMs) throw new Stuck('recovery', `left over: ${leftovers.join('; ')}`);
   }
@@ -121,11 +132,13 @@ export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunRes
       setUpLines = driver.script.length;
       observers.start();
       await driver.settle();
+      const running = await countRunning(site);
       for (const startMs = Date.now(); step && judgeAll(seen).length === 0; ) {
         steps.push(step);
         progress(`${steps.length}. ${formatStep(step)}`);
         logs.add('steps', formatStep(step));
         await driver.perform(step);
+        if (judgeAll(seen).length === 0) await checkRunning(site, running);
         if (judgeAll(seen).length === 0) options.onPassed?.(step);
         step = nextStep(steps.length, Date.now() - startMs);
       }

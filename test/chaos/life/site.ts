@@ -45,6 +45,7 @@ const ROUTER = `
 const SSH_CONFIG = `ConnectTimeout 10
 ServerAliveInterval 5
 KexAlgorithms curve25519-sha256
+Ciphers aes128-gcm@openssh.com
 Match originalhost ci-*
   IdentityFile ~/.ssh/ci
 Match originalhost viewer-*
