@@ -249,6 +249,7 @@ export class TaskTransitions {
     entry.userRestart = undefined;
     entry.earlyExit = undefined;
     const hasRun = entry.presence === 'running' || !isBefore(entry, 'starting');
+    const mayBeStopped = readReason('engineStopped', error) ?? readReason('endedUnseen', error);
     entry.presence = 'exited';
     entry.pid = 0;
     entry.pending = undefined;
@@ -262,7 +263,7 @@ export class TaskTransitions {
       !entry.isUnhealthy &&
       !readReason('engineRestarted', error)
     )
-      this.finish(entry, 'complete', nowMs, readReason('engineStopped', error) && error);
+      this.finish(entry, 'complete', nowMs, mayBeStopped && error);
     else {
       const reason = entry.unreadyError ?? exitMessage(exitCode, entry.isUnhealthy, error);
       this.#fail(entry, reason, nowMs, exitCode);

@@ -144,3 +144,47 @@ t.test('the first list removes the files of tasks without a container', async (t
   await runtime.list();
   t.ok(read('files').includes(later), 'a task that is being prepared keeps its files');
 });
+
+/** Returns a function that lists the error of a task. `states` has its container and its sandbox, and may change. */
+async function openEnded(t: Test, states: Record<string, object | undefined>) {
+  const engine = new FakeEngine(({ path }) => {
+    if (path === '/containers/json') return { json: [{ Id: 'c1', Labels: { [TASK_LABEL]: 't1' } }] };
+    const State = states[path === '/containers/c1/json' ? 'task' : 'sandbox'];
+    return State && { json: { Id: 'c1', State, Config: {} } };
+  });
+  await engine.start();
+  const runtime = await openRuntime(t, engine);
+  return async () => (await runtime.list())[0]?.error;
+}
+
+const RESTARTED = 'the container ended in a restart of its engine';
+const RUNNING = { Status: 'running' };
+const endAt = (second: number) => ({ Status: 'exited', FinishedAt: `2026-01-01T00:00:${second}Z` });
+
+t.test('a new agent reads from the sandbox why a task has ended', async (t) => {
+  for (const [name, sandbox, expected] of [
+    ['the engine has stopped both', endAt(40), RESTARTED],
+    ['the task was slow to stop', endAt(10), RESTARTED],
+    ['it ended by itself', RUNNING, undefined],
+    ['it ended long before the engine', endAt(59), undefined],
+    ['it has no sandbox', undefined, 'the container exited with 0 while its agent was away'],
+  ] as const) {
+    const listError = await openEnded(t, { task: endAt(30), sandbox });
+    t.equal(await listError(), expected, name);
+  }
+});
+
+t.test('each list has the cause of an exit as the first one found it', async (t) => {
+  for (const [sandbox, later, expected] of [
+    [endAt(40), RUNNING, RESTARTED],
+    [RUNNING, endAt(31), undefined],
+  ] as const) {
+    const states: Record<string, object> = { task: RUNNING, sandbox: RUNNING };
+    const listError = await openEnded(t, states);
+    await listError();
+    Object.assign(states, { task: endAt(30), sandbox });
+    t.equal(await listError(), expected);
+    states['sandbox'] = later;
+    t.equal(await listError(), expected);
+  }
+});

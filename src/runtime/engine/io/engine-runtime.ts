@@ -281,9 +281,11 @@ export class EngineRuntime implements Runtime {
         if (inspected === undefined) return [];
         const state = stateOf(inspected);
         const before = this.#reported.get(id);
-        // The caller may discard this list, so the next one needs the same cause.
-        if (state === 'exited' && before?.hasExited === false)
-          before.exit = await this.#readExit(id, inspected, before);
+        if (state === 'exited' && !before?.hasExited) {
+          const cause = await this.#readExit(id, inspected, before);
+          // The caller may discard this list, so the next one needs the same cause.
+          this.#reportOf(id, inspected, true).exit ??= cause;
+        }
         const exit = state === 'exited' && this.#reportOf(id, inspected, true).exit;
         // The caller learns this state from the list; events report later changes only.
         if (state !== 'prepared') {
@@ -589,26 +591,29 @@ export class EngineRuntime implements Runtime {
       this.#emit({ kind: 'health', id, health, output: healthOutputOf(inspected) });
     }
     if (state === 'exited' && !reported.hasExited) {
-      const exit = await this.#readExit(id, inspected, reported);
+      reported.exit = await this.#readExit(id, inspected, reported);
       reported.hasExited = true;
-      this.#emit({ kind: 'exited', id, ...exit });
+      this.#emit({ kind: 'exited', id, ...reported.exit });
     }
   }
 
-  /** A sandbox never ends by itself, so one that has ended with its task shows that the engine has stopped both. */
-  async #readExit(id: TaskId, inspected: Inspected, reported: Reported): Promise<TaskExit> {
+  /**
+   * A sandbox never ends by itself, so one that has ended with its task shows that the engine has stopped both.
+   *
+   * @param reported Absent if the task ended before this agent knew it. Nobody has seen the engine's signals then.
+   */
+  async #readExit(id: TaskId, inspected: Inspected, reported?: Reported): Promise<TaskExit> {
     const exit = readContainerExit(inspected);
-    if (reported.isStopping) return exit;
-    const { signalledAtMs = -Infinity } = reported;
+    if (reported?.isStopping) return exit;
+    const { signalledAtMs = -Infinity, sandboxSignalledAtMs = Infinity } = reported ?? {};
     const sandbox = await this.#inspect(sandboxName(id)).catch(ignoreMissing);
     // An engine that shuts down still answers while the sandbox ignores its signal.
-    const areBothSignalled =
-      Math.abs((reported.sandboxSignalledAtMs ?? Infinity) - signalledAtMs) < SIGNAL_MEMORY_MS;
-    if (
-      areBothSignalled ||
-      (sandbox && hasEndedWithSandbox(inspected, sandbox, signalledAtMs >= 0))
-    )
+    const areBothSignalled = Math.abs(sandboxSignalledAtMs - signalledAtMs) < SIGNAL_MEMORY_MS;
+    const mayBeSignalled = reported === undefined || signalledAtMs >= 0;
+    if (areBothSignalled || (sandbox && hasEndedWithSandbox(inspected, sandbox, mayBeSignalled)))
       return { error: writeReason('engineRestarted'), ...exit };
+    if (reported === undefined && sandbox === undefined && exit.exitCode === 0)
+      return { error: writeReason('endedUnseen'), ...exit };
     const isStopped = performance.now() - signalledAtMs < SIGNAL_MEMORY_MS;
     return isStopped ? { error: writeReason('engineStopped'), ...exit } : exit;
   }

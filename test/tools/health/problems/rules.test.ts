@@ -196,6 +196,20 @@ t.test('services that are short of tasks or crash', async (t) => {
   ]);
 });
 
+t.test('a replica that its engine may have stopped is missing, and does not crash', async (t) => {
+  const spec = { restart: { condition: 'on-failure' } } as const;
+  for (const [error, remedy] of [
+    ['the container was stopped through its engine', /update --force web/],
+    ['the container exited with 0 while its agent was away', /--restart-condition any web/],
+  ] as const) {
+    const facts = withTasks([makeTask('complete', 100, { error, spec })]);
+    t.strictSame(brief(facts), ['failure tasks_missing web']);
+    t.match(find(facts)[0], { summary: /starts no other/, remedy });
+    const twice = [13, 7].map((age) => makeTask('complete', age, { error }));
+    t.strictSame(brief(withTasks([...twice, makeTask('running', 1)])), []);
+  }
+});
+
 t.test('a service that stays below its replicas is named, whatever the reason', async (t) => {
   const container = { image: 'host', labels: { 'shoal.devices': '/dev/ttyUSB0' } };
   const unplugged = { spec: { container, restart: { condition: 'none' } } } as const;

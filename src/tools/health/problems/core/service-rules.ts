@@ -45,11 +45,16 @@ const isJobTask = ({ jobIteration }: TaskObject) => jobIteration !== undefined;
 const isWanted = ({ desiredState, status }: TaskObject) =>
   !isTerminal(status.state) && (!isTerminal(desiredState) || desiredState === 'complete');
 
-/** A task that exits with 0 has failed too if it is meant to run for ever. */
+const ENGINE_CAUSES = ['engineStopped', 'engineRestarted', 'endedUnseen'];
+const isEndedByEngine = ({ status }: TaskObject) =>
+  findCauses(status.error).some((cause) => ENGINE_CAUSES.includes(cause));
+
+/** A task that exits with 0 has failed too if it is meant to run for ever, or may not have ended by itself. */
 function hasFailed(task: TaskObject): boolean {
   const { state } = task.status;
   if (state !== 'complete') return state === 'failed' || state === 'rejected';
-  return !isJobTask(task) && (task.spec.restart?.condition ?? 'any') === 'any';
+  if (isJobTask(task)) return false;
+  return (task.spec.restart?.condition ?? 'any') === 'any' || isEndedByEngine(task);
 }
 
 function slotsOf({ tasks, stored }: ServiceFacts): Slot[] {
@@ -75,14 +80,11 @@ function failuresOf(service: ServiceFacts, slot: Slot): TaskObject[] {
   return end < 0 ? ended : ended.slice(0, end);
 }
 
-const ENGINE_CAUSES = ['engineStopped', 'engineRestarted'];
 const gapOf = ({ spec }: TaskObject) => SERIES_GAP_MS + firstDelayMs(spec.restart);
 
 function isCrashing({ atMs }: RuleContext, service: ServiceFacts, slot: Slot): boolean {
   // An engine that restarts stops its containers, and may refuse their first successors. No program has failed then.
-  const [last, before] = failuresOf(service, slot).filter(
-    ({ status }) => !findCauses(status.error).some((cause) => ENGINE_CAUSES.includes(cause)),
-  );
+  const [last, before] = failuresOf(service, slot).filter((task) => !isEndedByEngine(task));
   if (last === undefined || before === undefined || endOf(last) - endOf(before) > gapOf(last))
     return false;
   const next = slot.find(isWanted);

@@ -49,6 +49,11 @@ const ADVICE: readonly (readonly [readonly CauseCode[], Advice])[] = [
     ['engineStopped', 'engineRestarted'],
     () => "unless somebody has stopped it or restarted the engine, read the engine's log",
   ],
+  [
+    ['endedUnseen'],
+    (update) =>
+      `a restart of the engine may have stopped it: if it must always run, run ${update('--restart-condition any')}`,
+  ],
   [['outOfMemory'], (_, task, service) => adviseOnMemory(service, task)],
   [
     ['diskFull'],
