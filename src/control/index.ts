@@ -19,6 +19,7 @@ export { Manager } from './manager/manager.js';
 export * from './manager/manager-disk.js';
 export type { ManagerHooks } from './manager/manager-feature.js';
 export type {
+  LeaderClock,
   ManagerFeature,
   ManagerOptions,
   ManagerParts,

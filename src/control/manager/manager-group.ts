@@ -27,6 +27,7 @@ import {
   parseCaState,
   trustBundle,
 } from '../identity/index.js';
+import type { Orchestrator } from '../orchestrate/index.js';
 import type { DiskStorage, KeyStore, Member, RaftPurpose } from '../raft/index.js';
 import {
   type ClusterSecrets,
@@ -76,8 +77,14 @@ export interface ManagerOptions {
 
 export type ManagerParts = Pick<
   ManagerGroup,
-  'replica' | 'cluster' | 'options' | 'log' | 'nowMs' | 'propose' | 'proposeForCaller'
+  'replica' | 'cluster' | 'options' | 'log' | 'nowMs' | 'leaderClock' | 'propose' | 'proposeForCaller'
 >;
+
+/** The orchestrator's clock, and the stored times translated into it. */
+export interface LeaderClock {
+  readonly nowMs: () => number;
+  readonly times: Orchestrator['times'];
+}
 
 /** Called once for each manager that has the complete state. @param wake Asks for a call of `settle` soon. */
 export type ManagerFeature = (manager: ManagerParts, wake: () => void) => ManagerHooks;
@@ -118,6 +125,8 @@ export class ManagerGroup {
   readonly options: ManagerOptions;
   readonly vault: KeyStore;
   member: MemberFile;
+  /** Set while this manager runs the orchestrator. */
+  leaderClock: LeaderClock | undefined;
   readonly storage: DiskStorage;
   readonly leader: LeaderClient;
   readonly managerAuthorizer: PeerAuthorizer;

@@ -8,6 +8,7 @@ import { type ManagerHost, until, World } from '../../control/manager/managers.j
 import { networkSpec } from '../../control/support.js';
 
 const WAIT_MS = 60_000;
+const SKEW_MS = 1_800_000;
 const intervals = (errors: number) => Array.from({ length: 8 }, () => ({ requests: 100, errors }));
 
 t.test(
@@ -24,8 +25,10 @@ t.test(
       const asked = new Map<string, Set<string>>();
       let errors = 2;
       const windowsMs = new Map<string, number>();
+      let oldestMs = 0;
       const ask: AskErrorCounts = async (_node, updates) =>
-        updates.map(({ service, update, runningMs }) => {
+        updates.map(({ service, update, ageMs, runningMs }) => {
+          oldestMs = Math.max(oldestMs, ageMs, runningMs);
           windowsMs.set(service, runningMs);
           asked.set(service, (asked.get(service) ?? new Set<string>()).add(update));
           return { update, before: intervals(2), after: intervals(errors) };
@@ -87,6 +90,8 @@ t.test(
       await until('the leader asks', () => asked.has('web'), WAIT_MS);
       t.equal(web()?.updateStatus?.state, 'updating');
 
+      // The orchestrator's clock does not step, so the next proposals come from a clock that is behind it.
+      world.aheadMs = -SKEW_MS;
       const stack = { [NAMESPACE_LABEL]: 'shop' };
       const shop = await startUpdate('shop', { update: { monitorMs: 10 * WAIT_MS } }, stack);
       const startShop = () => {
@@ -98,8 +103,11 @@ t.test(
         return (windowsMs.get('shop') ?? 0) > 0;
       };
       await until('the new task of shop is judged', startShop, WAIT_MS);
+      world.aheadMs = 0;
       await startUpdate('db', { update: { failureAction: 'pause' } }, stack);
       await until('its database is away', () => windowsMs.get('shop') === 0, WAIT_MS);
+
+      t.ok(oldestMs < SKEW_MS / 2, 'ages do not depend on the clock of the proposer');
 
       await world.leader.closeManager();
       errors = 40;

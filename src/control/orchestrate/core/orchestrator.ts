@@ -86,7 +86,7 @@ export interface OrchestratorReady {
 export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> {
   readonly #config: OrchestratorConfig;
   readonly #view: View;
-  readonly #times: OwnTimes;
+  readonly times: OwnTimes;
   readonly #loads = new NodeLoads();
   readonly #dirty = new Set<ServiceId>();
   /** These services have tasks on nodes that have changed, and wait for their turn. */
@@ -115,7 +115,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   constructor(config: OrchestratorConfig, view: View, nowMs: number) {
     this.#config = config;
     this.#view = view;
-    this.#times = new OwnTimes(view, nowMs);
+    this.times = new OwnTimes(view, nowMs);
     for (const node of view.nodes()) {
       this.#loads.setNode(node.id, node);
       this.#dirtyNodes.add(node.id);
@@ -163,7 +163,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   }
 
   #onChange(change: ViewChange, nowMs: number): void {
-    this.#times.observe(change, nowMs);
+    this.times.observe(change, nowMs);
     switch (change.table) {
       case 'cluster':
         for (const { id } of this.#view.services()) this.#markDirty(id, nowMs);
@@ -328,7 +328,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         wallMs: this.#config.wallMs?.() ?? nowMs,
         recoveredAtMs: this.#config.recoveredAtMs ?? 0,
         newTaskId: this.#config.newTaskId,
-        times: this.#times,
+        times: this.times,
         firstSeenMs: (task) => this.#firstSeenMs.get(task.id) ?? nowMs,
         awayAtMs: this.#awayAtMs,
         returnedAtMs: this.#returnedAtMs,

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ManagerParts } from '../../../control/index.js';
+import type { LeaderClock, ManagerParts } from '../../../control/index.js';
 import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { hasHostName, resolveUpdate } from '../../../model/update-config.js';
@@ -87,7 +87,9 @@ export class UpdateWatch {
     if (this.#isRunning) return;
     this.#isRunning = true;
     for (let all = this.#listWatched(); all.length > 0; all = this.#listWatched()) {
-      const updates = all.map((service) => this.#describe(service));
+      // A new leader has its clock a moment after its election.
+      const clock = this.#group.leaderClock;
+      const updates = clock ? all.map((service) => this.#describe(service, clock)) : [];
       const nodeIds = this.#listProxyNodes();
       const roundMs = Math.max(INTERVAL_MS, ROUND_MS_PER_NODE * nodeIds.size);
       const roundEnd = delay(roundMs, undefined, { ref: false });
@@ -112,7 +114,9 @@ export class UpdateWatch {
   }
 
   #listTasks(service: ServiceObject) {
-    return listServiceTasks(this.#group.replica.state, service);
+    const { replica, leaderClock } = this.#group;
+    const tasks = listServiceTasks(replica.state, service);
+    return tasks.map((task) => leaderClock?.times.translateTask(task) ?? task);
   }
 
   #listProxyNodes(): Set<string> {
@@ -141,9 +145,9 @@ export class UpdateWatch {
     return upMs;
   }
 
-  #describe(service: ServiceObject): WatchedUpdate {
-    const nowMs = this.#group.nowMs();
-    const { startedAtMs = nowMs } = service.updateStatus ?? {};
+  #describe(service: ServiceObject, clock: LeaderClock): WatchedUpdate {
+    const nowMs = clock.nowMs();
+    const { startedAtMs = nowMs } = clock.times.translateService(service).updateStatus ?? {};
     const runningAtMs = this.#listTasks(service)
       .filter(({ specVersion }) => specVersion === service.specVersion)
       .reduce((firstMs, task) => Math.min(firstMs, task.runningAtMs ?? nowMs), nowMs);
