@@ -166,6 +166,18 @@ t.test(
   },
 );
 
+t.test('a preload leaves no work for the first port', { skip: skipWithoutBpf() }, async (t) => {
+  const names = ['from_outside', 'from_firewall'] as const;
+  const programs = new Programs(undefined, {}, BYTECODE, KERNEL_FLOWS.min);
+  t.teardown(() => programs.close());
+  let loads = 0;
+  programs.onLoaded = () => loads++;
+  programs.preloadPorts();
+  t.equal(loads, names.length);
+  for (const name of names) programs.filter(name, 'lo');
+  t.equal(loads, names.length);
+});
+
 t.test('the maps follow the memory, and a large host has them whole', async (t) => {
   const flowsOf = (mib: number) => chooseKernelFlows(mib * 2 ** 20);
   t.strictSame([128, 256, 480, 1900, 16_000, 1e6].map(flowsOf), [

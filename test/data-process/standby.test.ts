@@ -1,0 +1,25 @@
+import { closeSync, openSync, readdirSync } from 'node:fs';
+import t from 'tap';
+import { silentLogger } from '../../src/base/logger.js';
+import { Standby } from '../../src/data-process/standby.js';
+import { until } from '../support/until.js';
+
+t.test('a standby that could not start is tried again, unless it is dismissed', async (t) => {
+  const folder = t.testdir();
+  const fd = openSync('/dev/null', 'r');
+  const options = { journal: [fd, fd], programs: {}, nextStart: 1, log: silentLogger } as const;
+  // The kernel refuses to execute a program with such a long variable (E2BIG).
+  process.env['TOO_LONG'] = 'x'.repeat(4 << 20);
+  const all = ['dismissed', 'kept'].map(
+    (name) => new Standby({ ...options, socketStem: `${folder}/${name}` }),
+  );
+  delete process.env['TOO_LONG'];
+  t.teardown(() => {
+    for (const standby of all) standby.dismiss();
+    closeSync(fd);
+  });
+  t.strictSame(readdirSync(folder), []);
+  all[0]?.dismiss();
+  await until(() => readdirSync(folder).length > 0);
+  t.match(readdirSync(folder).join(), /^kept[^,]*\.standby$/);
+});
