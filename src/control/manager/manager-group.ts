@@ -77,7 +77,14 @@ export interface ManagerOptions {
 
 export type ManagerParts = Pick<
   ManagerGroup,
-  'replica' | 'cluster' | 'options' | 'log' | 'nowMs' | 'leaderClock' | 'propose' | 'proposeForCaller'
+  | 'replica'
+  | 'cluster'
+  | 'options'
+  | 'log'
+  | 'nowMs'
+  | 'leaderClock'
+  | 'propose'
+  | 'proposeForCaller'
 >;
 
 /** The orchestrator's clock, and the stored times translated into it. */

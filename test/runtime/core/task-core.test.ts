@@ -933,12 +933,15 @@ t.test('a task that exits with 0 in a restart of its engine has failed', async (
   t.same(node.takeReports(), [`failed: started (${error})`]);
 });
 
-t.test('a task that may have been stopped through its engine completes with that cause', async (t) => {
-  for (const error of [
-    'the container was stopped through its engine',
-    'the container exited with 0 while its agent was away',
-  ]) {
-    const node = runningTask().step({ kind: 'exited', id: ID, exitCode: 0, error });
-    t.same(node.takeReports(), [`complete: finished (${error})`]);
-  }
-});
+t.test(
+  'a task that may have been stopped through its engine completes with that cause',
+  async (t) => {
+    for (const error of [
+      'the container was stopped through its engine',
+      'the container exited with 0 while its agent was away',
+    ]) {
+      const node = runningTask().step({ kind: 'exited', id: ID, exitCode: 0, error });
+      t.same(node.takeReports(), [`complete: finished (${error})`]);
+    }
+  },
+);

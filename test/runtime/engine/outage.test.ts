@@ -148,7 +148,8 @@ t.test('the first list removes the files of tasks without a container', async (t
 /** Returns a function that lists the error of a task. `states` has its container and its sandbox, and may change. */
 async function openEnded(t: Test, states: Record<string, object | undefined>) {
   const engine = new FakeEngine(({ path }) => {
-    if (path === '/containers/json') return { json: [{ Id: 'c1', Labels: { [TASK_LABEL]: 't1' } }] };
+    if (path === '/containers/json')
+      return { json: [{ Id: 'c1', Labels: { [TASK_LABEL]: 't1' } }] };
     const State = states[path === '/containers/c1/json' ? 'task' : 'sandbox'];
     return State && { json: { Id: 'c1', State, Config: {} } };
   });
