@@ -19,10 +19,10 @@ export { Manager } from './manager/manager.js';
 export * from './manager/manager-disk.js';
 export type { ManagerHooks } from './manager/manager-feature.js';
 export type {
-  LeaderClock,
   ManagerFeature,
   ManagerOptions,
   ManagerParts,
+  OwnClock,
   RaftReport,
 } from './manager/manager-group.js';
 export * from './manager/manager-open.js';

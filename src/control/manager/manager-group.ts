@@ -77,18 +77,11 @@ export interface ManagerOptions {
 
 export type ManagerParts = Pick<
   ManagerGroup,
-  | 'replica'
-  | 'cluster'
-  | 'options'
-  | 'log'
-  | 'nowMs'
-  | 'leaderClock'
-  | 'propose'
-  | 'proposeForCaller'
+  'replica' | 'cluster' | 'options' | 'log' | 'nowMs' | 'ownClock' | 'propose' | 'proposeForCaller'
 >;
 
 /** The orchestrator's clock, and the stored times translated into it. */
-export interface LeaderClock {
+export interface OwnClock {
   readonly nowMs: () => number;
   readonly times: Orchestrator['times'];
 }
@@ -133,7 +126,7 @@ export class ManagerGroup {
   readonly vault: KeyStore;
   member: MemberFile;
   /** Set while this manager runs the orchestrator. */
-  leaderClock: LeaderClock | undefined;
+  ownClock: OwnClock | undefined;
   readonly storage: DiskStorage;
   readonly leader: LeaderClient;
   readonly managerAuthorizer: PeerAuthorizer;

@@ -104,14 +104,14 @@ export class LeaderOrchestrator {
       clock,
     );
     this.#leadership = { term, driver };
-    this.#group.leaderClock = { nowMs: clock, times: core.times };
+    this.#group.ownClock = { nowMs: clock, times: core.times };
     driver.start();
   }
 
   #stop(): void {
     this.#leadership?.driver.stop();
     this.#leadership = undefined;
-    this.#group.leaderClock = undefined;
+    this.#group.ownClock = undefined;
   }
 
   /** Returns a clock that is never earlier than existing tasks, so that creation times follow the order of creation. */

@@ -90,7 +90,7 @@ t.test(
       await until('the leader asks', () => asked.has('web'), WAIT_MS);
       t.equal(web()?.updateStatus?.state, 'updating');
 
-      // The orchestrator's clock does not step, so the next proposals come from a clock that is behind it.
+      // The start of the new task of shop is proposed by a clock that is behind.
       world.aheadMs = -SKEW_MS;
       const stack = { [NAMESPACE_LABEL]: 'shop' };
       const shop = await startUpdate('shop', { update: { monitorMs: 10 * WAIT_MS } }, stack);
@@ -104,6 +104,8 @@ t.test(
       };
       await until('the new task of shop is judged', startShop, WAIT_MS);
       world.aheadMs = 0;
+      windowsMs.clear();
+      await until('the leader asks again', () => windowsMs.has('shop'), WAIT_MS);
       await startUpdate('db', { update: { failureAction: 'pause' } }, stack);
       await until('its database is away', () => windowsMs.get('shop') === 0, WAIT_MS);
 

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { LeaderClock, ManagerParts } from '../../../control/index.js';
+import type { ManagerParts, OwnClock } from '../../../control/index.js';
 import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { hasHostName, resolveUpdate } from '../../../model/update-config.js';
@@ -88,7 +88,7 @@ export class UpdateWatch {
     this.#isRunning = true;
     for (let all = this.#listWatched(); all.length > 0; all = this.#listWatched()) {
       // A new leader has its clock a moment after its election.
-      const clock = this.#group.leaderClock;
+      const clock = this.#group.ownClock;
       const updates = clock ? all.map((service) => this.#describe(service, clock)) : [];
       const nodeIds = this.#listProxyNodes();
       const roundMs = Math.max(INTERVAL_MS, ROUND_MS_PER_NODE * nodeIds.size);
@@ -114,9 +114,9 @@ export class UpdateWatch {
   }
 
   #listTasks(service: ServiceObject) {
-    const { replica, leaderClock } = this.#group;
+    const { replica, ownClock } = this.#group;
     const tasks = listServiceTasks(replica.state, service);
-    return tasks.map((task) => leaderClock?.times.translateTask(task) ?? task);
+    return tasks.map((task) => ownClock?.times.translateTask(task) ?? task);
   }
 
   #listProxyNodes(): Set<string> {
@@ -145,7 +145,7 @@ export class UpdateWatch {
     return upMs;
   }
 
-  #describe(service: ServiceObject, clock: LeaderClock): WatchedUpdate {
+  #describe(service: ServiceObject, clock: OwnClock): WatchedUpdate {
     const nowMs = clock.nowMs();
     const { startedAtMs = nowMs } = clock.times.translateService(service).updateStatus ?? {};
     const runningAtMs = this.#listTasks(service)
