@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
+import { oneLine } from '../conformance/docker/expect.js';
 import { whyNoDockerd } from '../support/dockerd.js';
 import { skipUnless } from './support/lab.js';
 
@@ -36,5 +37,6 @@ async function assertStatements(t: Test, flag: string, least: number): Promise<v
   }[];
   const results = labs.flatMap((lab) => Object.entries(lab.results));
   t.ok(results.length > least, `${results.length} statements`);
-  for (const [id, result] of results) t.equal(result, 'as said', id);
+  // The summary of a run has only the name of a failed assertion.
+  for (const [id, result] of results) t.equal(result, 'as said', `${id}: ${oneLine(result)}`);
 }

@@ -104,10 +104,12 @@ export class ClassicTarget {
     return child;
   }
 
-  /** Starts another classic endpoint at node1. */
-  startManage(...args: string[]): void {
+  /** Starts another classic endpoint at node1. It ends with the returned process. */
+  startManage(...args: string[]): ChildProcess {
     const argv = [...SHOAL, 'swarm', 'manage', '--no-tls', ...args];
-    this.#spawn('node1', argv, this.lab.envOf('node1')).stdout.resume();
+    const child = this.#spawn('node1', argv, this.lab.envOf('node1'));
+    child.stdout.resume();
+    return child;
   }
 
   /** Starts a docker command that does not end. @returns A function that returns its output so far. */
@@ -455,12 +457,14 @@ export const CLASSIC_STATEMENTS: readonly Statement<ClassicTarget, State>[] = [
         t.shoal(node, 'swarm', 'join', '--addr', addr, discovery);
       mustMatch((await join(2, '10.9.9.2:2375')).stdout, /as 10\.9\.9\.2:2375/);
       const host = 'tcp://127.0.0.1:3378';
-      t.startManage('-H', host, discovery);
+      const manage = t.startManage('-H', host, discovery);
       const shows = (pattern: RegExp) => async () =>
         pattern.test((await t.plain(['info'], host)).stdout);
       await until('one node', 60, shows(/ Nodes: 1\n {2}node2: 10\.9\.9\.2:2375\n/));
       await join(3, '10.9.9.3:2375');
       await until('two nodes', 60, shows(/ Nodes: 2\n/));
+      // The group's endpoint would not see a replacement on node1, and reschedule node2's container once more.
+      manage.kill();
       const { stdout } = await t.shoal(1, 'swarm', 'list', discovery);
       must(stdout === '10.9.9.2:2375\n10.9.9.3:2375\n', oneLine(stdout));
     },
@@ -504,13 +508,18 @@ export const CLASSIC_STATEMENTS: readonly Statement<ClassicTarget, State>[] = [
     run: async (t) => {
       await t.lab.heal();
       await t.restartAgent('node2');
-      await until('node2 is healthy', 60, async () => !/Unhealthy/.test(await ok(t, 'info')));
-      await mustBeOn(t, 'glob', 'node2');
-      await until('one container is left', 60, async () => {
-        const all = await names(t, '-a');
-        return all.filter((name) => name.endsWith('/moves')).length === 1;
+      // Each request asks the nodes again, so one answer of a starting agent does not promise the next.
+      await until('node2 is healthy', 60, async () => {
+        const info = await ok(t, 'info');
+        must(!info.includes('Unhealthy'), /└ Error: .*/.exec(info)?.[0] ?? 'a node is unhealthy');
+        await mustBeOn(t, 'glob', 'node2');
+        return true;
       });
-      must(!(await names(t, '-a')).includes('node2/moves'), 'the old container still exists');
+      await until('only the replacement is left', 60, async () => {
+        const found = (await names(t, '-a')).filter((name) => name.endsWith('/moves'));
+        mustMatch(found.join(), /^node[13]\/moves$/, 'the list');
+        return true;
+      });
     },
   },
   {

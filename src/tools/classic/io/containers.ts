@@ -1,7 +1,13 @@
 import { type Filters, parseFilters } from '../../../api/core/filters.js';
 import { flagOf } from '../../../api/core/parameters.js';
 import { json, type Reply } from '../../../api/io/call.js';
-import { asNumber, asObject, asText, type JsonValue } from '../../../api/wire/json-values.js';
+import {
+  asList,
+  asNumber,
+  asObject,
+  asText,
+  type JsonValue,
+} from '../../../api/wire/json-values.js';
 import { splitNodeName } from '../core/node.js';
 import { byCreation, clusterContainer, clusterInspect } from '../wire/lists.js';
 import type { ClassicCluster } from './cluster.js';
@@ -118,12 +124,11 @@ async function listContainers(
   const engineFilters = [...filters].filter(([key]) => ENGINE_FILTERS.includes(key));
   if (engineFilters.length > 0) engineQuery.set('filters', filtersText(engineFilters));
   const answers = await cluster.requireAny({ path: withQuery('/containers/json', engineQuery) });
-  const current = answers.flatMap(({ origin, status, json: list }) =>
-    status === 200 && Array.isArray(list)
-      ? list.map((one) => ({ node: origin.name, one: clusterContainer(one, origin) }))
-      : [],
+  const lists = answers.filter(({ status }) => status === 200);
+  const current = lists.flatMap(({ origin, json: list }) =>
+    asList(list).map((one) => ({ node: origin.name, one: clusterContainer(one, origin) })),
   );
-  const answered = new Set(answers.map(({ origin }) => origin.id));
+  const answered = new Set(lists.map(({ origin }) => origin.id));
   const unreachable = all && engineFilters.length === 0 ? cluster.lost(answered) : [];
   const lost = unreachable.map(({ origin, one }) => ({
     node: origin.name,

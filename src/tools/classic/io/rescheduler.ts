@@ -87,10 +87,11 @@ export class Rescheduler {
 
   async #act(nodes: readonly ClassicNodeState[], nowMs: number): Promise<void> {
     const delayMs = this.#cluster.backend.isFirst() ? 0 : SECONDARY_DELAY_MS;
-    const { move, remove } = rescheduleOf(
-      nodes,
-      ({ id, hasFailed }) => hasFailed && nowMs - (this.#failedSinceMs.get(id) ?? nowMs) >= delayMs,
-    );
+    const { move, remove } = rescheduleOf(nodes, ({ id, hasFailed }) => {
+      // A node whose agent restarts has a problem, but no time of failure.
+      const sinceMs = this.#failedSinceMs.get(id);
+      return hasFailed && sinceMs !== undefined && nowMs - sinceMs >= delayMs;
+    });
     for (const one of move) await this.#move(one);
     for (const { node, container } of remove) {
       await this.#cluster.request(node.id, {

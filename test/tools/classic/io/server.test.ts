@@ -29,6 +29,7 @@ class FakeEngine {
   hasImage = true;
   canPull = true;
   isSilent = false;
+  isAway = false;
   readonly #server = createServer();
 
   constructor(t: Test, name: string) {
@@ -56,6 +57,7 @@ class FakeEngine {
 
   #answer(asked: string, body: string): readonly [number, unknown] {
     const [, path = ''] = /^\w+ ([^?]*)/.exec(asked) ?? [];
+    if (this.isAway) return [503, { message: 'the container engine cannot be reached' }];
     if (path === '/info') return [200, { Driver: 'vfs', Labels: ['storage=ssd'] }];
     if (path === '/containers/json')
       return [200, this.containers.map((one) => ({ ...one, Labels: one.body['Labels'] }))];
@@ -102,6 +104,7 @@ async function cluster(t: Test, strategy: ClassicStrategy = 'spread') {
       memoryBytes: 100,
       labels: {},
       isActive: true,
+      isRestarting: problems.get(name) === 'restarting',
       ...(problems.has(name) ? { problem: problems.get(name) ?? '' } : {}),
     }));
   const backend: ClassicBackend = {
@@ -245,13 +248,16 @@ t.test('lists containers of an unreachable node and places none on it', async (t
   for (const name of ['a', 'b'])
     await call('POST', `/containers/create?name=${name}`, { Image: 'app:1' });
   await call('GET', '/info');
-  problems.set('node2', 'gone');
   const lost = engines[1].containers[0]?.Names[0] ?? '';
-  const list = (await call('GET', '/containers/json?all=1')).json as {
-    Names: string[];
-    Status?: string;
-  }[];
-  t.match(list.find(({ Names }) => Names[0] === `/node2${lost}`)?.Status, 'Host Down');
+  const readStatus = async () => {
+    const { json } = await call('GET', '/containers/json?all=1');
+    const list = json as { Names: string[]; Status?: string }[];
+    return list.find(({ Names }) => Names[0] === `/node2${lost}`)?.Status;
+  };
+  engines[1].isAway = true;
+  t.equal(await readStatus(), 'Host Down', 'only the agent answers');
+  problems.set('node2', 'gone');
+  t.equal(await readStatus(), 'Host Down');
   t.match(await call('POST', `/containers${lost}/start`), {
     status: 500,
     json: { message: /running on unhealthy node node2$/ },
@@ -319,6 +325,20 @@ t.test('an endpoint whose port is taken reschedules nothing', async (t) => {
   await t.rejects(ClassicServer.open({ host: '127.0.0.1', port: server.port }, 'none', second));
   await delay(1_200);
   t.equal(looks, 0);
+});
+
+t.test('a container stays on a node whose agent restarts', async (t) => {
+  const { engines, problems, call } = await cluster(t);
+  const Env = ['reschedule:on-node-failure', 'constraint:node==~node2'];
+  await call('POST', '/containers/create?name=web', { Image: 'app:1', Env });
+  await call('GET', '/info');
+  problems.set('node2', 'restarting');
+  // The rescheduler reads all nodes within a second after the creation.
+  await delay(1_500);
+  t.strictSame(
+    engines.map(({ containers }) => containers.length),
+    [0, 1],
+  );
 });
 
 t.test('an updated container is inspected again, and outlives a failure before that', async (t) => {
