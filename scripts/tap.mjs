@@ -50,7 +50,8 @@ const LINE_LENGTH_MAX = 400;
 export async function runTests(files, options) {
   stopFilesAtSignals();
   await bundlePackages();
-  const copies = await writeTree();
+  const hasCopies = files.some((file) => resolve(root, file).startsWith(join(root, 'test/')));
+  const copies = hasCopies ? await writeTree() : new Map();
   const { COMPILER_FLAGS } = await import(
     new URL('../dist/src/base/io/memory-settings.js', import.meta.url).href
   );

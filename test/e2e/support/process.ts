@@ -113,12 +113,13 @@ export async function until<Value>(
   probe: () => Value | Promise<Value>,
 ): Promise<Exclude<Value, undefined | false>> {
   const deadlineMs = performance.now() + timeoutMs;
-  // Most probes start processes, which take processor time from the agents.
-  for (let pauseMs = 20; ; pauseMs = Math.min(1.5 * pauseMs, POLL_MS_MAX)) {
-    const isLast = performance.now() >= deadlineMs;
+  for (let pauseMs = 20; ; pauseMs *= 1.5) {
+    const startMs = performance.now();
     const value = await probe();
     if (value !== undefined && value !== false) return value as Exclude<Value, undefined | false>;
-    if (isLast) throw new Error(`not within ${timeoutMs} ms: ${what}`);
+    if (startMs >= deadlineMs) throw new Error(`not within ${timeoutMs} ms: ${what}`);
+    // Most probes start processes, which take processor time from the agents.
+    pauseMs = Math.min(Math.max(pauseMs, performance.now() - startMs), POLL_MS_MAX);
     await new Promise((done) => setTimeout(done, pauseMs));
   }
 }
