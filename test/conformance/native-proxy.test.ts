@@ -4,10 +4,10 @@ import {
   type NativeDriverOptions,
   NativeProxyDriver,
 } from '../../src/dataplane/services/proxy/index.js';
+import { freePort } from '../support/free-port.js';
 import {
   askUdp,
   endpoint,
-  freePort,
   inputs,
   type OpenDriver,
   openIngress,

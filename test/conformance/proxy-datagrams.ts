@@ -4,10 +4,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
 import { MOVE_GRACE_MS } from '../../src/dataplane/services/policy.js';
 import { proxyHeader } from '../../src/dataplane/services/proxy/wire/proxy-protocol.js';
+import { freePort } from '../support/free-port.js';
 import {
   askUdp,
   endpoint,
-  freePort,
   inputs,
   type OpenDriver,
   openIngress,

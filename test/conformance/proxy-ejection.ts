@@ -9,11 +9,11 @@ import {
 import type { FlowOffload } from '../../src/dataplane/services/offload.js';
 import { addPortStats } from '../../src/dataplane/services/ports/port-totals.js';
 import { PROTOCOL_TCP } from '../../src/dataplane/wire/ipv4.js';
+import { freePort } from '../support/free-port.js';
 import {
   backend,
   client,
   endpoint,
-  freePort,
   inputs,
   type OpenDriver,
   openIngress,

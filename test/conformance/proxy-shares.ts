@@ -1,13 +1,13 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import type { Test } from 'tap';
+import { freePort } from '../support/free-port.js';
 import {
   askUdp,
   backend,
   client,
   ending,
   endpoint,
-  freePort,
   inputs,
   type OpenDriver,
   openIngress,

@@ -2,12 +2,12 @@ import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
 import type { Test } from 'tap';
 import { proxyHeader } from '../../src/dataplane/services/proxy/wire/proxy-protocol.js';
+import { freePort } from '../support/free-port.js';
 import {
   backend,
   client,
   ending,
   endpoint,
-  freePort,
   inputs,
   isOpenAt,
   type OpenDriver,

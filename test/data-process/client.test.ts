@@ -17,12 +17,12 @@ import {
 } from '../../src/data-process/processes.js';
 import type { DataSettings } from '../../src/data-process/protocol.js';
 import { derivePublishedPorts } from '../../src/dataplane/services/ports/published-ports.js';
+import { freePort } from '../support/free-port.js';
 import {
   backend,
   client,
   ending,
   endpoint,
-  freePort,
   isOpenAt,
   refusal,
   udpBackend,

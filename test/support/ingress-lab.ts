@@ -17,16 +17,6 @@ import {
   PortableProxyDriver,
 } from '../../src/dataplane/services/proxy/index.js';
 
-/** A port that is currently free. */
-export async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '::');
-  await once(server, 'listening');
-  const address = server.address();
-  server.close();
-  await once(server, 'close');
-  return typeof address === 'object' ? (address?.port ?? 0) : 0;
-}
-
 /** The `reason` fields of logged warnings. */
 export const warnings: unknown[] = [];
 

@@ -5,7 +5,7 @@ import { buffer, text } from 'node:stream/consumers';
 import t from 'tap';
 import { openPullProxy } from '../../../src/agent/host/pull-proxy.js';
 import { Throttle } from '../../../src/base/io/throttle.js';
-import { freePort } from '../../support/ingress-lab.js';
+import { freePort } from '../../support/free-port.js';
 
 t.test('a throttle spaces bytes evenly and saves no credit while idle', async (t) => {
   const throttle = new Throttle(10_000);

@@ -6,12 +6,14 @@ import t, { type Test } from 'tap';
 import { askTask, NodeChecks } from '../../../src/agent/tasks/task-checks.js';
 import { openTcpClientInNetns } from '../../../src/dataplane/io/index.js';
 import { readCheck } from '../../../src/model/check-labels.js';
+import { freePort } from '../../support/free-port.js';
 
-async function listening(t: Test, server: Server, port = 0): Promise<number> {
+async function listening(t: Test, server: Server): Promise<number> {
+  const port = await freePort();
   server.listen(port, '127.0.0.1');
   await once(server, 'listening');
   t.teardown(() => server.close());
-  return (server.address() as { readonly port: number }).port;
+  return port;
 }
 
 /** Health checks in this namespace; `next` resolves with the next change of `isFailing`. */

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { createManager, forgetSwarm, loadIdentity } from '../../../src/control/index.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
+import { freePort } from '../../support/free-port.js';
 import { networkSpec, REGISTRATION, silent, withFolder } from '../support.js';
 import { attachRequest, filesBelow, HOST, until, World } from './managers.js';
 
@@ -140,9 +141,9 @@ t.test(
 
 t.test('a port in use is reported with its process, and leaves no files', async (t) => {
   await withFolder(async (dir) => {
-    const server = createServer().listen(0, HOST);
+    const port = await freePort();
+    const server = createServer().listen(port, HOST);
     await new Promise((resolve) => server.once('listening', resolve));
-    const { port } = server.address() as { port: number };
     const creation = {
       dataDir: dir,
       listen: { address: HOST, port },

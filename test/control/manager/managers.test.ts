@@ -2,6 +2,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { loadIdentity } from '../../../src/control/index.js';
+import { freePort } from '../../support/free-port.js';
 import { networkSpec } from '../support.js';
 import { overlaysOf, until, World } from './managers.js';
 
@@ -121,7 +122,7 @@ t.test('the other managers reconnect to a manager with a new address', async (t)
     if (moved === undefined) throw new Error('no follower');
     const { port } = moved.remote;
     await moved.close();
-    await moved.reopen(undefined, 0);
+    await moved.reopen(undefined, await freePort());
     t.not(moved.remote.port, port);
     await until('the members have the new address', () =>
       world.hosts.every((host) =>

@@ -23,6 +23,7 @@ import {
 import type { AttachmentRequest } from '../../../src/control/wire/model.js';
 import { HttpsManager } from '../../../src/features/https/manager.js';
 import type { ClusterSpec, NetworkObject, NodeId } from '../../../src/model/swarm-model.js';
+import { freePort } from '../../support/free-port.js';
 import { REGISTRATION } from '../support.js';
 
 export const HOST = '127.0.0.1';
@@ -204,7 +205,7 @@ export class World {
     try {
       const dataDir = join(dir, 'manager-0');
       const created = await createManager({
-        ...world.place(dataDir),
+        ...world.place(dataDir, await freePort()),
         clusterSpec: spec,
         node: world.registration,
       });
@@ -318,14 +319,14 @@ export class World {
   }
 
   /** Starts a manager on a node with a manager's certificate. */
-  becomeManager(
+  async becomeManager(
     dataDir: string,
     identity: NodeIdentity,
     remotes = () => this.remotes(),
     timeoutMs = 8_000,
   ): Promise<Manager> {
     return joinManagers({
-      ...this.place(dataDir),
+      ...this.place(dataDir, await freePort()),
       identity,
       remotes,
       signal: AbortSignal.timeout(timeoutMs),

@@ -5,6 +5,7 @@ import { loadIdentity } from '../../../src/control/index.js';
 import { certifiedRoleOf } from '../../../src/control/manager/manager-group.js';
 import type { ControlAddress } from '../../../src/control/wire/model.js';
 import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
+import { freePort } from '../../support/free-port.js';
 import { networkSpec } from '../support.js';
 import { HOST, type ManagerHost, overlaysOf, until, World } from './managers.js';
 
@@ -65,7 +66,7 @@ async function formerManagers(t: Test): Promise<ControlAddress[]> {
     createServer((socket) => socket.resetAndDestroy()),
     createServer((socket) => socket.on('error', () => {}).resume()),
   ];
-  await Promise.all(servers.map((server) => once(server.listen(0, HOST), 'listening')));
+  for (const server of servers) await once(server.listen(await freePort(), HOST), 'listening');
   const remotes = servers.map((one) => ({
     address: HOST,
     port: (one.address() as AddressInfo).port,

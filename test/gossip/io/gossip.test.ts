@@ -1,22 +1,12 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { type AddressInfo, createServer } from 'node:net';
 import t from 'tap';
 import { Gossip, type GossipKey, type GossipMember } from '../../../src/gossip/index.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
+import { freePort } from '../../support/free-port.js';
 
 const silent = { debug() {}, info() {}, warn() {}, error() {} };
 const key = (id: number): GossipKey => ({ id, secret: new Uint8Array(32).fill(id) });
-
-/** A port that is free for UDP and TCP. */
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  server.close();
-  await once(server, 'close');
-  return port;
-}
 
 async function openGossip(self: string, port: number, keys = [key(1)]): Promise<Gossip> {
   return await Gossip.open({
@@ -150,10 +140,10 @@ t.test('a flood of invalid packets does not make a member fail', async (t) => {
 });
 
 t.test('a port in use is an error that names the process', async (t) => {
-  const socket = createSocket('udp4').bind(0, '127.0.0.1');
+  const port = await freePort();
+  const socket = createSocket('udp4').bind(port, '127.0.0.1');
   await once(socket, 'listening');
   t.teardown(() => socket.close());
-  const { port } = socket.address();
   const error = await openGossip('a', port).then(
     () => undefined,
     (reason: unknown) => reason,

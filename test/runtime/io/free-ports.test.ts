@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import t from 'tap';
 import { FreePorts } from '../../../src/runtime/io/free-ports.js';
+import { freePort } from '../../support/free-port.js';
 
 t.test('skips ports that are open, allocated or reserved by the caller', async (t) => {
   const server = createServer().listen(0, '127.0.0.1');
@@ -21,7 +22,9 @@ t.test('skips ports that are open, allocated or reserved by the caller', async (
   });
 
   const ports = new FreePorts();
-  const allocated = await ports.take('tcp', new Set());
+  t.ok((await ports.take('tcp', new Set())) >= 32_768, 'an ephemeral port by default');
+  const allocated = await freePort();
+  t.equal(await ports.take('tcp', new Set(), allocated, allocated), allocated);
   await t.rejects(ports.take('tcp', new Set(), allocated, allocated), {
     message: /no free tcp port/,
   });

@@ -1,8 +1,8 @@
 import { request } from 'node:http';
-import { createServer } from 'node:net';
 import t from 'tap';
 import { Metrics } from '../../../src/base/io/metrics.js';
 import { serveMetrics } from '../../../src/tools/metrics/node/metrics-server.js';
+import { freePort } from '../../support/free-port.js';
 
 function get(port: number, path: string): Promise<{ status: number; body: string }> {
   return new Promise((resolve, reject) => {
@@ -16,14 +16,6 @@ function get(port: number, path: string): Promise<{ status: number; body: string
       .on('error', reject)
       .end();
   });
-}
-
-async function freePort(): Promise<number> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const { port } = server.address() as { port: number };
-  await new Promise((resolve) => server.close(resolve));
-  return port;
 }
 
 t.test('reads metrics when they are scraped', async (t) => {

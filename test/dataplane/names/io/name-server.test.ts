@@ -15,6 +15,7 @@ import {
   frameMessage,
   MessageSplitter,
 } from '../../../../src/dataplane/names/io/stream-messages.js';
+import { freePort } from '../../../support/free-port.js';
 import { cannotMakeNamespaces, makeNetns } from '../../../support/netns-fixture.js';
 import { decode, encode } from '../core/packets.js';
 
@@ -41,18 +42,12 @@ async function openHere(
   t: Teardown,
   upstreams: readonly string[] = [],
 ): Promise<{ server: NameServer; port: number }> {
-  for (let attempt = 0; ; attempt++) {
-    const port = 20_000 + Math.floor(Math.random() * 20_000);
-    try {
-      const tcpFd = openTcpListenerInNetns(undefined, '127.0.0.1', port);
-      const udpFd = openUdpInNetns(undefined, '127.0.0.1', port);
-      const server = await NameServer.open({ udpFd, tcpFd, names: NAMES, upstreams, seed: 1, log });
-      t.teardown(() => server.close());
-      return { server, port };
-    } catch (error) {
-      if (attempt === 5) throw error;
-    }
-  }
+  const port = await freePort();
+  const tcpFd = openTcpListenerInNetns(undefined, '127.0.0.1', port);
+  const udpFd = openUdpInNetns(undefined, '127.0.0.1', port);
+  const server = await NameServer.open({ udpFd, tcpFd, names: NAMES, upstreams, seed: 1, log });
+  t.teardown(() => server.close());
+  return { server, port };
 }
 
 async function askUdp(port: number, message: Buffer): Promise<Buffer> {

@@ -28,6 +28,7 @@ import { labelRefusal } from '../../../../src/model/label-problems.js';
 import { readLabel } from '../../../../src/model/labels.js';
 import { hasTool } from '../../../e2e/support/process.js';
 import { issue } from '../../../support/certificates.js';
+import { freePort } from '../../../support/free-port.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
 import { fc } from '../../../support/properties.js';
 
@@ -213,8 +214,8 @@ t.test('the check tells the proxy from other servers, stale records and silence'
     const isProxy = socket.localAddress === '127.0.0.1' && headers.host?.endsWith('.test');
     response.end(`${url.split('/').at(-1)}.${isProxy ? 'print' : 'other'}`);
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  const port = portOf(server);
+  const port = await freePort();
+  await once(server.listen(port, '127.0.0.1'), 'listening');
   const foreign = createServer((_, response) => void response.writeHead(404).end());
   await once(foreign.listen(port, '127.0.0.2'), 'listening');
   const { certificate: cert, key } = issue(t.testdir(), 'cdn');

@@ -2,7 +2,8 @@ import { Socket } from 'node:net';
 import t from 'tap';
 import type { ProxyPolicy } from '../../../../../src/dataplane/services/proxy/core/proxy-driver.js';
 import { PortableProxyDriver } from '../../../../../src/dataplane/services/proxy/io/portable-driver.js';
-import { backend, client, freePort, readAll } from '../../../../support/ingress-lab.js';
+import { freePort } from '../../../../support/free-port.js';
+import { backend, client, readAll } from '../../../../support/ingress-lab.js';
 
 const BACKEND = '127.0.0.2';
 

@@ -4,7 +4,8 @@ import t from 'tap';
 import { loadNative, nativeUnavailableReason } from '../../../../../src/dataplane/io/index.js';
 import { openTcpListenerInNetns } from '../../../../../src/dataplane/io/netns.js';
 import { NativeProxyDriver } from '../../../../../src/dataplane/services/proxy/index.js';
-import { client, ending, freePort, openIngress, readAll } from '../../../../support/ingress-lab.js';
+import { freePort } from '../../../../support/free-port.js';
+import { client, ending, openIngress, readAll } from '../../../../support/ingress-lab.js';
 import { cannotMakeNamespaces, inside, makeNetns } from '../../../../support/netns-fixture.js';
 import { until } from '../../../../support/until.js';
 

@@ -4,13 +4,8 @@ import t from 'tap';
 import { loadNative, nativeUnavailableReason } from '../../../../../src/dataplane/io/index.js';
 import { NativeProxyDriver } from '../../../../../src/dataplane/services/proxy/index.js';
 import { isRoot } from '../../../../support/driver-lab.js';
-import {
-  backend,
-  client,
-  freePort,
-  openIngress,
-  readAll,
-} from '../../../../support/ingress-lab.js';
+import { freePort } from '../../../../support/free-port.js';
+import { backend, client, openIngress, readAll } from '../../../../support/ingress-lab.js';
 
 const NETNS = `shi-${process.pid}`;
 const SERVER = `require('net').createServer((s) => s.end('there')).listen(80, '127.0.0.1', () => console.log('up'))`;
