@@ -1,5 +1,4 @@
 /** Starts, finds and ends the data processes of a data directory. */
-
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -21,6 +20,8 @@ import { bootId, startTimeOf } from '../base/io/process-stat.js';
 /** Preferred to the data directory, whose path may be too long for a socket, and whose disk may be full. */
 const SOCKET_FOLDER = '/run/shoal/proxy';
 const END_MS_MAX = 2000;
+/** A process that ends first hands its floating addresses over, for at most this long. */
+export const LEAVE_ADDRESSES_MS_MAX = 8000;
 /** The priority is above applications, but not so high that ksoftirqd (nice 0) starves and the NIC's ring overflows. */
 const NICENESS = -10;
 /** Number of inherited sockets, which start at descriptor 3. */
@@ -135,11 +136,12 @@ export async function spawnProxy(
 export async function endProxy(
   proxy: ProxyProcess,
   signals: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGKILL'],
+  extraMs = 0,
 ): Promise<void> {
   for (const signal of signals) {
     // The process may exit just before the signal.
     if (isRunning(proxy)) attempt(() => process.kill(proxy.pid, signal));
-    const endMs = performance.now() + END_MS_MAX;
+    const endMs = performance.now() + END_MS_MAX + (signal === 'SIGTERM' ? extraMs : 0);
     while (isRunning(proxy) && performance.now() < endMs) await delay(10);
   }
   for (const path of [proxy.socketPath, markerOf(proxy)]) rmSync(path, { force: true });
@@ -150,6 +152,6 @@ export async function endProxies(dataDir: string): Promise<void> {
     // Standbys come first, and a process replaces one that has ended.
     const found = [...findStandbys(dataDir), ...findProxies(dataDir)];
     if (found.length === 0) return;
-    await Promise.all(found.map((one) => endProxy(one)));
+    await Promise.all(found.map((one) => endProxy(one, undefined, LEAVE_ADDRESSES_MS_MAX)));
   }
 }

@@ -10,7 +10,7 @@ import { Journal } from './journal.js';
 import { Listeners } from './listeners.js';
 import { NodeNetwork, type ProcessContext } from './node-network.js';
 import { NonceCounter, nonceFile } from './nonce-counter.js';
-import { type PacketFds, raisePriority } from './processes.js';
+import { LEAVE_ADDRESSES_MS_MAX, type PacketFds, raisePriority } from './processes.js';
 import type { OpenRequest, ProcessCalls, ProcessStats } from './protocol.js';
 import { type AppliedChange, type DataRowChange, ROWS_FORMAT, Rows, type SetRow } from './rows.js';
 import { STARTS_MAX, Standby } from './standby.js';
@@ -19,8 +19,6 @@ import { STARTS_MAX, Standby } from './standby.js';
 const RELAY_LINGER_MS = 300_000;
 /** Each copy of the packet thread's state has what changed during the last, so little is left for the pause. */
 const EARLY_COPIES = 3;
-/** This time is enough for another node to take the floating addresses, and SIGKILL follows SIGTERM after two seconds. */
-const LEAVE_ADDRESSES_MS = 1200;
 
 export interface DataProcessOptions extends ProcessContext {
   readonly sockets: InheritedSockets;
@@ -170,7 +168,7 @@ export class DataProcess {
     this.#standby?.dismiss();
     const network = this.#network;
     const isUnused = this.isOpen && !this.isNeeded;
-    await network?.floating.leave(LEAVE_ADDRESSES_MS);
+    await network?.floating.leave(LEAVE_ADDRESSES_MS_MAX);
     await network?.floating.close(false);
     this.#hasYielded = true;
     await this.listeners.ingress.close();

@@ -9,6 +9,7 @@ import { InheritedSockets, listeningSockets } from '../dataplane/io/index.js';
 import { ProcessChannel } from './channel.js';
 import {
   INHERITED_VARIABLE,
+  LEAVE_ADDRESSES_MS_MAX,
   PACKET_FDS_VARIABLE,
   proxyProcess,
   spawnProxy,
@@ -30,8 +31,6 @@ const CHECK_INTERVAL_MS = 1000;
 const FIRST_AGENT_MS = 10_000;
 /** Log lines kept for the next agent. */
 const UNSENT_LINES_MAX = 32;
-/** Another node takes an address within a second. The rest of this time is for requests in progress. */
-const LEAVE_ADDRESSES_MS = 3000;
 const EXIT_BUG = 70;
 
 const settings: ProcessSettings = JSON.parse(process.argv[2] ?? '');
@@ -95,7 +94,7 @@ const calls = {
     if (!data.isNeeded) await close();
     return closed !== undefined;
   },
-  leaveAddresses: () => data.network.floating.leave(LEAVE_ADDRESSES_MS),
+  leaveAddresses: () => data.network.floating.leave(LEAVE_ADDRESSES_MS_MAX),
   spawn: (command) => {
     const packetFds = data.isOpen ? data.network.packetFds : {};
     const others = listeningSockets().filter((fd) => !Object.values(packetFds).includes(fd));

@@ -87,6 +87,22 @@ t.test('a planned move leaves no gap and no overlap, and the successor forwards'
   }
 });
 
+t.test('a handover lasts until the successor has announced, however slow that is', async (t) => {
+  for (const seed of seeds(5)) {
+    const { world, holder } = settle(seed, 2);
+    const next = world.hosts.find((host) => host !== holder) as SimHost;
+    const isHandingOver = () => holder.election?.candidates.get(A)?.isHandingOver === true;
+    change(holder, { isLeaving: true, isBusy: true });
+    t.ok(world.until(isHandingOver) < 1000);
+    world.until(() => next.election?.candidates.get(A)?.role === 'holding');
+    next.isFrozen = true;
+    t.equal(countViolations(world, 4000, isHandingOver), 0);
+    next.isFrozen = false;
+    t.ok(world.until(() => !isHandingOver()) < 1000);
+    t.ok(isOnly(world, next));
+  }
+});
+
 t.test('the address stays if no node is fitter, or only for a moment', async (t) => {
   const { world, holder } = settle(3);
   for (const host of world.hosts) change(host, { servedCount: 0, isDrained: true });

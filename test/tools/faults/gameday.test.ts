@@ -1,6 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import type { AgentClient } from '../../../src/cli/client/agent-client.js';
 import { CliError } from '../../../src/cli/error.js';
 import {
   judgeAssertion,
@@ -17,6 +18,7 @@ import {
   readScenario,
 } from '../../../src/tools/faults/gameday/scenario.js';
 import { expandSteps } from '../../../src/tools/faults/gameday/scenario-run.js';
+import { findHolder } from '../../../src/tools/faults/gameday/watch.js';
 import { pageHtml } from '../../../src/tools/page/index.js';
 import { scratch } from '../../e2e/support/lab.js';
 import { fuzzRuns } from '../../support/fuzz.js';
@@ -43,6 +45,18 @@ steps:
     { fault: 'pause $&"', after: '1000ms', for: '1000ms' },
     { fault: 'partition {node}', after: '0ms', for: '1000ms', flap: '200ms' },
   ]);
+});
+
+t.test('waits for the election of a holder, but not for an unknown address', async (t) => {
+  const seen = [[], [], ['b']];
+  const call = async () => ({
+    nodes: ['a', 'b'].map((name) => ({ name, id: `id-${name}` })),
+    addresses: [{ address: '192.0.2.10', holders: seen.shift() }],
+  });
+  const client = { call } as unknown as AgentClient;
+  await t.rejects(findHolder(client, 'http://192.0.2.99/'), /no node holds 192.0.2.99/);
+  t.equal(seen.length, 2, 'it has asked once');
+  t.equal(await findHolder(client, 'http://192.0.2.10/'), 'id-b');
 });
 
 t.test('names the line and the remedy of a mistake', async (t) => {

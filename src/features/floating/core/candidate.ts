@@ -77,6 +77,8 @@ export const rankOf = (node: string, subject: string) =>
 export class Candidate {
   role: 'standby' | 'claiming' | 'holding' = 'standby';
   inputs: CandidateInputs;
+  /** The node has yielded, and no successor has announced the address since, so the clients still send to this node. */
+  isHandingOver = false;
   readonly #self: string;
   readonly #out: CandidateOutbox;
   readonly #hearing: Hearing;
@@ -185,6 +187,7 @@ export class Candidate {
 
   /** Another host has said by ARP or neighbour discovery that it has the address. */
   onAnswer(mac: number, nowMs: number): void {
+    this.isHandingOver = false;
     const heardAgoMs = this.#holder?.mac === mac ? nowMs - this.#holder.heardMs : Infinity;
     if (this.role === 'holding') {
       if (heardAgoMs >= SILENCE_MS) this.#suspect(mac, nowMs);
@@ -316,6 +319,7 @@ export class Candidate {
   }
 
   #yield(nowMs: number): void {
+    this.isHandingOver = true;
     this.#lingersSinceMs = nowMs;
     this.#isIncumbent = false;
     this.#standBy(nowMs);

@@ -46,6 +46,8 @@ const RENEW_MS = 1500;
 /** After an error the node leaves the address to others for this long. */
 const RETRY_MS = 10_000;
 const LEAVE_POLL_MS = 20;
+/** A leaving node waits this long for a claim, and again for requests in progress once the clients have moved. */
+const LEAVE_GRACE_MS = 3000;
 
 export interface WantedAddress
   extends Pick<CandidateInputs, 'address' | 'mode' | 'servedCount' | 'isConfirmed'> {
@@ -159,12 +161,17 @@ export class FloatingAddresses {
     });
   }
 
-  /** Offers the addresses to other nodes, and takes none until `stay`. Resolves when they are gone, or after this time. */
+  /** Offers the addresses to other nodes, and takes none until `stay`. Resolves after the handover and its grace, within this time. */
   async leave(timeoutMs: number): Promise<void> {
-    const endMs = this.#isLeaving ? 0 : nowMs() + timeoutMs;
+    const lastMs = this.#isLeaving ? 0 : nowMs() + timeoutMs;
+    let endMs = nowMs() + LEAVE_GRACE_MS;
     this.#isLeaving = true;
     this.refresh();
-    while (this.#present.length > 0 && nowMs() < endMs) await delay(LEAVE_POLL_MS);
+    while (this.#present.length > 0 && nowMs() < Math.min(endMs, lastMs)) {
+      await delay(LEAVE_POLL_MS);
+      for (const { isHandingOver, wanted } of this.#election.candidates.values())
+        if (isHandingOver && wanted === 'parked') endMs = nowMs() + LEAVE_GRACE_MS;
+    }
   }
 
   stay(): void {

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import { canonicalAddress } from '../../../base/ip-address.js';
 import { AgentClient, refusalStatus } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
@@ -7,6 +8,7 @@ import type { RecordedChange } from '../core/recording.js';
 import type { FaultNode } from '../core/selectors.js';
 
 const TIMEOUT_MS = 5_000;
+const HOLDER_WAIT_MS = { poll: 250, max: 15_000 };
 
 /** Status 503 is expected of a node that a fault has stopped, so its advice to check the node is left out. */
 function describeSilence(error: Error): string {
@@ -20,14 +22,17 @@ export async function faultNodes(client: AgentClient): Promise<readonly FaultNod
 /** In a step this variable stands for the node that holds the floating address in the load's URL. */
 export const HOLDER_VARIABLE = '{holder}';
 
-/** @returns The id of the node, or of the first one in routed mode. @throws CliError */
+/** Waits for an election in progress. @returns The id of the node, or of the first one in routed mode. @throws CliError */
 export async function findHolder(client: AgentClient, url: string): Promise<string> {
   const host = new URL(url).hostname.replace(/^\[|\]$/g, '');
-  const { addresses = [], nodes } = await new SwarmApi(client).overview();
-  const { holders } = addresses.find(({ address }) => address === canonicalAddress(host)) ?? {};
-  const holder = nodes.find(({ name }) => holders?.includes(name));
-  if (holder !== undefined) return holder.id;
-  throw usage(`no node holds ${host} as a floating address: see 'shoal address ls'`);
+  for (const endMs = performance.now() + HOLDER_WAIT_MS.max; ; await delay(HOLDER_WAIT_MS.poll)) {
+    const { addresses = [], nodes } = await new SwarmApi(client).overview();
+    const { holders } = addresses.find(({ address }) => address === canonicalAddress(host)) ?? {};
+    const holder = nodes.find(({ name }) => holders?.includes(name));
+    if (holder !== undefined) return holder.id;
+    if (holders === undefined || performance.now() > endMs)
+      throw usage(`no node holds ${host} as a floating address: see 'shoal address ls'`);
+  }
 }
 
 /** Compares the swarm, as the connected manager sees it, with its state before the faults. */
