@@ -18,6 +18,8 @@ import { EVENT_TIMEOUT_MS, run, until } from './support/process.js';
 const skip = skipUnless('docker', 'nft', 'bash');
 const [WEB, SITE] = ['10.213.0.100', '10.213.0.101'];
 const MOVE_TABLES = /shoal_move_/;
+/** A data process that starts waits for the verifier, which takes long on a starved machine. */
+const START_TIMEOUT_MS = 3 * EVENT_TIMEOUT_MS;
 
 for (const ingressDriver of ['auto', 'portable'])
   t.test(`faults of the holder, with the ingress driver ${ingressDriver}`, { skip }, async (t) => {
@@ -42,7 +44,7 @@ for (const ingressDriver of ['auto', 'portable'])
     await untilAnswer(client, WEB, 'web');
     await untilAnswer(client, WEB, 'web', 'udp');
     const untilStandby = () =>
-      until('a standby is ready', EVENT_TIMEOUT_MS, async () => {
+      until('a standby is ready', START_TIMEOUT_MS, async () => {
         const { addresses, problems } = await readOverview(lab);
         return addresses?.[0]?.standbys.length === 1 && problems.length === 0;
       });
@@ -50,7 +52,13 @@ for (const ingressDriver of ['auto', 'portable'])
     await t.test('a new data process adopts the address', async (t) => {
       const holder = await untilHolder(lab, WEB);
       const end = await startLoad(t, client, WEB);
+      const before = await findDataProcesses(lab, holder);
       await lab.lab.replaceAgent(holder, { extraFlags: [...flags, '--ingress-threads', '3'] });
+      // The agent answers, and the overview is in order, while the former data process still serves.
+      await until('the new data process serves', START_TIMEOUT_MS, async () => {
+        const { proxies = [] } = await lab.status(holder);
+        return proxies.some(({ pid, retired }) => !retired && !before.includes(pid));
+      });
       await untilStandby();
       t.strictSame(await findHolders(lab, WEB), [holder]);
       t.match(await end(), { failures: { length: 0 }, lastingAnswers: 1 });

@@ -62,6 +62,8 @@ export interface Status {
     readonly reason: string;
     readonly underlayMtuBytes: number;
   };
+  /** The data processes are absent until the node has opened its data path. */
+  readonly proxies?: readonly { readonly pid: number; readonly retired: boolean }[];
   readonly members: readonly Member[];
   readonly paths: readonly PathStatus[];
   readonly networks: readonly NetworkStatus[];
