@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { BALANCE_METHODS } from '../src/dataplane/services/balance/config.js';
+import { BALANCE_METHODS } from '../src/model/labels.js';
 import { openHosts } from './ingress/hosts.js';
 import {
   DIRECT_UDP_OFFSET,

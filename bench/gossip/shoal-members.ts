@@ -4,7 +4,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 import { silentLogger } from '../../src/base/logger.js';
 import { Gossip } from '../../src/gossip/index.js';
-import { libp2pPeerId } from '../../src/gossip/io/record-plane.js';
+import { libp2pPeerId } from '../../src/gossip/io/libp2p-node.js';
 import { addressOf } from './cluster.js';
 
 const PORT = 7946;

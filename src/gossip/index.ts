@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { assert } from '../base/assert.js';
+import { oncePerTick } from '../base/io/once-per-tick.js';
 import { waitAtMost } from '../base/io/wait-at-most.js';
 import { canonicalAddress } from '../base/ip-address.js';
 import type { Logger } from '../base/logger.js';
@@ -12,24 +13,20 @@ import { type GossipMember, type GossipMemberChange, MemberList } from './io/mem
 import type { GossipKey } from './io/packet-cipher.js';
 import {
   RecordPlane,
-  type RecordPlaneStats,
+  type RecordPlaneConfig,
   type Records,
   type RoundChannel,
 } from './io/record-plane.js';
 import { Swim } from './io/swim.js';
-import type { SwimNodeStats } from './io/swim-node.js';
 import type { TunnelHandler } from './io/tunnel.js';
-import { isMemberId, type MemberState } from './wire/update.js';
+import { isMemberId } from './wire/update.js';
 
 export * from './core/acknowledgements.js';
 export type { RoundResult } from './core/rounds.js';
 export type { GossipMember, GossipMemberChange } from './io/member-list.js';
-export type { GossipKey } from './io/packet-cipher.js';
 export type { Records, RecordVersion, RoundChannel } from './io/record-plane.js';
 
-export interface GossipConfig {
-  /** Member id, 1 to 64 printable ASCII characters: the node's id. */
-  readonly self: string;
+export interface GossipConfig extends Pick<RecordPlaneConfig, 'self' | 'seed' | 'log'> {
   /** `0.0.0.0`, `::` (IPv4 and IPv6), or an address of this host. */
   readonly bindAddress: string;
   /** UDP for membership and TCP for records. */
@@ -40,19 +37,12 @@ export interface GossipConfig {
   readonly profile: SwimProfile;
   /** One to three keys. The first encrypts, all decrypt. */
   readonly keys: readonly GossipKey[];
-  /** 32-byte Ed25519 seed of the node's key; determines the libp2p peer id. */
-  readonly seed: Uint8Array;
-  readonly log: Logger;
-}
-
-export interface GossipStats extends SwimNodeStats {
-  /** Number of members by SWIM's state, including this one. */
-  readonly members: Readonly<Record<MemberState, number>>;
-  readonly records: RecordPlaneStats;
 }
 
 /** Cluster membership and failure detection (SWIM), and replicated records (libp2p gossipsub). */
 export class Gossip {
+  readonly records: Records;
+  readonly rounds: RoundChannel;
   readonly #config: GossipConfig;
   readonly #swim: Swim;
   readonly #members: MemberList;
@@ -61,7 +51,8 @@ export class Gossip {
   #links: MeteredLinks = { metered: new Set(), nearby: new Set() };
   #metered: ReadonlySet<string> = new Set();
   #isClosed = false;
-  #isUpdateScheduled = false;
+  /** Passes the members to the record plane, once per event loop iteration. */
+  readonly #scheduleUpdate = oncePerTick(() => this.#update(), setImmediate);
 
   /** @throws SwarmError SWARM_PORT_TAKEN, SWARM_BAD_ADDRESS */
   static async open(config: GossipConfig): Promise<Gossip> {
@@ -109,16 +100,10 @@ export class Gossip {
     this.#swim = swim;
     this.#members = members;
     this.#plane = plane;
+    this.records = plane.records;
+    this.rounds = plane.rounds;
     members.onChange(() => this.#scheduleUpdate());
     this.#scheduleUpdate();
-  }
-
-  get records(): Records {
-    return this.#plane.records;
-  }
-
-  get rounds(): RoundChannel {
-    return this.#plane.rounds;
   }
 
   /** Sets how a member behind NAT is asked whether its host is up. @param ping Never rejects. */
@@ -217,9 +202,10 @@ export class Gossip {
   }
 
   /** SWIM's statistics are a few seconds old at most. */
-  stats(): GossipStats {
+  stats() {
     return {
       ...this.#swim.stats(),
+      /** Includes this member. */
       members: this.#members.countByState(),
       records: this.#plane.stats(),
     };
@@ -255,17 +241,8 @@ export class Gossip {
     for (const id of isHub ? this.#metered : [member]) this.verify(id);
   }
 
-  /** Passes the members to the record plane, once per event loop iteration. */
-  #scheduleUpdate(): void {
-    if (this.#isUpdateScheduled) return;
-    this.#isUpdateScheduled = true;
-    setImmediate(() => {
-      this.#isUpdateScheduled = false;
-      if (!this.#isClosed) this.#update();
-    });
-  }
-
   #update(): void {
+    if (this.#isClosed) return;
     const members = this.#members.all();
     const metered = meteredMembers(this.#config.self, members, this.#links);
     if (metered.size + this.#metered.size > 0)

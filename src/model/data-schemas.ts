@@ -1,4 +1,4 @@
-/** `data-identity.ts` derives its types from these schemas. Nodes send some of them, so their sizes are limited. */
+/** `data-identity.ts` and `volumes.ts` derive their types from these schemas. Nodes send some, so their sizes are limited. */
 import * as z from 'zod';
 import { CLAIMS_MAX, VOLUME_RUNTIMES } from './data-values.js';
 
@@ -63,4 +63,27 @@ export const taskClaimsSchema = z.object({
     }),
   ),
   sharedWith: z.array(z.string()).exactOptional(),
+});
+
+export const nodeVolumesSchema = z.object({
+  volumes: z.array(
+    z.object({
+      name: z.string(),
+      runtime: z.enum(VOLUME_RUNTIMES),
+      labels: z.record(z.string(), z.string()),
+      isEmpty: z.boolean(),
+      mark: z.union([markSchema, z.enum(['damaged', 'unreadable'])]).optional(),
+      /** A driver or a mount option decides where the files are, so the agent cannot copy them. */
+      isForeign: z.boolean(),
+      /** These tasks and containers have the volume mounted, or may mount it at any moment. */
+      users: z.array(z.string()),
+    }),
+  ),
+  runtimes: z.array(z.enum(VOLUME_RUNTIMES)),
+  /** The node has a container engine that does not answer, so its volumes are unknown. */
+  isEngineAway: z.boolean().optional(),
+  /** The newest format that the node knows. Release 0.5 states none: it knows format 1, and keeps no marks. */
+  digestFormat: z.number().optional(),
+  /** The error says why the list is incomplete. */
+  error: z.string().optional(),
 });

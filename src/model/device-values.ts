@@ -19,6 +19,8 @@ export interface DeviceList {
 export type UnitRequest = number | 'all' | readonly string[];
 
 export const DEVICE_NAME_CHARS_MAX = 512;
+/** Nodes look for this many devices that services name. */
+export const NAMED_DEVICES_MAX = 1_024;
 const ENTRIES_MAX = 64;
 
 const KIND = /^[a-z][\w.-]{0,252}\/[a-z][\w.-]{0,62}$/i;

@@ -1,11 +1,9 @@
 /** What tasks ask of devices, and what nodes answer. */
-import type { DeviceList, UnitRequest } from './device-values.js';
+import { type DeviceList, NAMED_DEVICES_MAX, type UnitRequest } from './device-values.js';
 import { readLabel } from './labels.js';
 import type { TaskObject, TaskSpec } from './service-model.js';
 import type { NodeObject } from './swarm-model.js';
 
-/** Nodes look for this many devices that services name. */
-export const NAMED_DEVICES_MAX = 1_024;
 /** A task's assigned resources have this name for a CDI device, and the device's name as their value. */
 export const CDI_RESOURCE = 'cdi';
 

@@ -1,5 +1,7 @@
-/** The fields of a network's spec, from which `swarm-model.ts` derives their types. The schemas check types only. */
+/** The fields of a network, from which `swarm-model.ts` derives their types. The schemas check types only. */
 import * as z from 'zod';
+import { ENCRYPTION_PHASES } from './object-values.js';
+import { metaFields, networkIdSchema } from './value-schemas.js';
 
 const labels = z.record(z.string(), z.string());
 
@@ -23,4 +25,19 @@ export const networkSpecSchema = z.object({
   ipamDriver: z.string(),
   ipamOptions: labels,
   ipam: z.array(subnetSpecSchema),
+});
+
+export const networkSchema = z.object({
+  id: networkIdSchema,
+  ...metaFields,
+  spec: networkSpecSchema,
+  /** VXLAN network identifier, from 4096 (ingress) and 4097 (others). */
+  vni: z.int(),
+  subnets: z.array(subnetSpecSchema.extend({ gateway: z.string() })),
+  /** MTU set by the user; absent: derived from the underlay. */
+  mtuBytes: z.int().exactOptional(),
+  /** Encrypted on the underlay. */
+  isSealed: z.literal(true).exactOptional(),
+  /** Only a network that began without encryption has this. The last phase comes with `isSealed`. */
+  encryptionPhase: z.enum(ENCRYPTION_PHASES).exactOptional(),
 });

@@ -1,16 +1,9 @@
 import type { Parsed } from '../base/parsed.js';
-import type { TaskClaims, TaskData } from './data-identity.js';
-import type { Predecessor, TaskServing } from './readiness.js';
+import { TASK_STATES } from './object-values.js';
 import type { RunSpan } from './run-spans.js';
 import type * as schemas from './service-schemas.js';
-import type {
-  GenericResource,
-  Labels,
-  NodeId,
-  ObjectMeta,
-  ServiceId,
-  TaskId,
-} from './swarm-model.js';
+import type { Labels, ObjectMeta, ServiceId, TaskId } from './swarm-model.js';
+import type { taskSchema, taskStatusSchema } from './task-schemas.js';
 
 /**
  * Services and tasks, as in Docker. Durations are in milliseconds, with fractions because Docker uses nanoseconds. Absent
@@ -165,23 +158,7 @@ export interface ServiceObject extends ObjectMeta {
   readonly pendingDelete?: boolean;
 }
 
-/** The states are in order: a task never returns to an earlier one. */
-export const TASK_STATES = [
-  'new',
-  'pending',
-  'assigned',
-  'accepted',
-  'preparing',
-  'ready',
-  'starting',
-  'running',
-  'complete',
-  'shutdown',
-  'failed',
-  'rejected',
-  'remove',
-  'orphaned',
-] as const;
+export { TASK_STATES };
 export type TaskState = (typeof TASK_STATES)[number];
 
 const STATE_ORDER: ReadonlyMap<TaskState, number> = new Map(
@@ -198,64 +175,14 @@ export function isTerminal(state: TaskState): boolean {
   return compareTaskStates(state, 'running') > 0;
 }
 
-export type Health = 'none' | 'starting' | 'healthy' | 'unhealthy';
+export type TaskStatus = Parsed<typeof taskStatusSchema>;
+export type Health = NonNullable<TaskStatus['health']>;
 
-export interface TaskStatus {
-  readonly state: TaskState;
-  readonly atMs: number;
-  /** Progress, such as `started`, or the reason why the task is pending. */
-  readonly message: string;
-  /** Why the task failed or cannot be scheduled. */
-  readonly error?: string;
-  readonly container?: {
-    readonly id: string;
-    readonly pid: number;
-    /** Present after the container has exited. */
-    readonly exitCode?: number;
-  };
-  /** Ports published in host mode. */
-  readonly ports?: readonly (PortConfig & { readonly publishedPort: number })[];
-  readonly health?: Health;
-  /** Feature level 9. */
-  readonly data?: TaskData;
-  /** Feature level 9. It stays after the task has ended. */
-  readonly serving?: TaskServing;
-}
-
-export interface TaskObject extends ObjectMeta {
-  readonly id: TaskId;
-  readonly serviceId: ServiceId;
-  /** Name at the creation of the task. */
-  readonly serviceName: string;
-  readonly serviceLabels: Labels;
-  /** Replica number from 1; 0 in global modes. */
-  readonly slot: number;
-  /** Absent until the task is scheduled. */
-  readonly nodeId?: NodeId;
-  readonly spec: TaskSpec;
-  readonly specVersion: number;
-  readonly jobIteration?: number;
+export interface TaskObject extends Parsed<typeof taskSchema> {
   /** The run of a scheduled job to which the task belongs was due at this time. Only managers have it. */
   readonly dueMs?: number;
-  readonly desiredState: TaskState;
-  readonly status: TaskStatus;
-  /** If the desired state is `ready`: when it changes to `running` (restart delay), by the leader's clock. */
-  readonly startsAtMs?: number;
-  /** When the managers received the states `running` and a terminal one, by the leader's clock. */
-  readonly runningAtMs?: number;
-  readonly endedAtMs?: number;
   /** This task was created to take over from that one of its slot, which runs until then. */
   readonly movedFrom?: TaskId;
-  /** Allocated when the task is scheduled. */
-  readonly networks: readonly TaskNetwork[];
-  /** Ports of the service when the task was scheduled; the node opens those in `host` mode. */
-  readonly ports: readonly PortConfig[];
-  /** Named generic resources of the node that are reserved for the task. */
-  readonly assignedResources?: readonly GenericResource[];
-  /** What the node checks before it starts a pinned replica (feature level 9). */
-  readonly claims?: TaskClaims;
-  /** The task is not ready until it serves this too (feature level 9). */
-  readonly predecessor?: Predecessor;
 }
 
 /** Fields of a new task that the orchestrator chooses; the store copies the others from the service. */

@@ -1,6 +1,10 @@
-import type { Brand } from '../base/brand.js';
 import type { Parsed } from '../base/parsed.js';
-import type { networkSpecSchema, subnetSpecSchema } from './network-schemas.js';
+import type { networkSchema, networkSpecSchema, subnetSpecSchema } from './network-schemas.js';
+import type { selfDescriptionSchema } from './node-schemas.js';
+import type * as ids from './object-values.js';
+import type { genericResourceSchema } from './value-schemas.js';
+
+export * from './object-values.js';
 
 /**
  * Objects of the control plane and the API, as in Docker.
@@ -8,16 +12,6 @@ import type { networkSpecSchema, subnetSpecSchema } from './network-schemas.js';
  * `spec` is the desired state, stored as the user set it; all other fields are set by the swarm. Times are Unix times in
  * milliseconds. IP addresses are canonical text.
  */
-
-/** Ids are 25 characters of `[0-9a-z]`. */
-export type NodeId = Brand<string, 'NodeId'>;
-export type NetworkId = Brand<string, 'NetworkId'>;
-export type ClusterId = Brand<string, 'ClusterId'>;
-export type AttachmentId = Brand<string, 'AttachmentId'>;
-export type SecretId = Brand<string, 'SecretId'>;
-export type ConfigId = Brand<string, 'ConfigId'>;
-export type ServiceId = Brand<string, 'ServiceId'>;
-export type TaskId = Brand<string, 'TaskId'>;
 
 export type Labels = Readonly<Record<string, string>>;
 
@@ -36,7 +30,6 @@ export type NodeState = 'unknown' | 'down' | 'ready' | 'disconnected';
 export const NODE_LEFT_MESSAGE = 'the node left the swarm';
 /** `stateMessage` of a node that is down and has stopped its tasks. */
 export const NODE_SHUT_DOWN_MESSAGE = 'the host was shut down';
-export const ROUTES_MAX = 64;
 
 /** Desired state of a node, set by the operator. */
 export interface NodeSpec {
@@ -47,38 +40,13 @@ export interface NodeSpec {
 }
 
 /** A resource of a node that tasks reserve: a named unit, or a number of equal units. */
-export type GenericResource =
-  | { readonly kind: 'named'; readonly name: string; readonly value: string }
-  | { readonly kind: 'discrete'; readonly name: string; readonly value: number };
+export type GenericResource = Parsed<typeof genericResourceSchema>;
 
 /** A node reports only the devices that services name: paths, CDI names and CDI kinds. */
-export interface NodeDevices {
-  readonly present: readonly string[];
-  readonly missing: readonly string[];
-  /** Tasks can reserve these units of the named kinds. Each is the list of its CDI names. */
-  readonly units: readonly (readonly string[])[];
-}
+export type NodeDevices = NonNullable<NodeDescription['devices']>;
 
 /** Properties that a node reports when it joins and when they change. */
-export interface NodeDescription {
-  readonly hostname: string;
-  readonly os: string;
-  readonly architecture: string;
-  readonly nanoCpus: number;
-  readonly memoryBytes: number;
-  /** Such as `gpu`. */
-  readonly genericResources?: readonly GenericResource[];
-  readonly devices?: NodeDevices;
-  readonly engineVersion: string;
-  /** Highest supported feature level; read it with `levelOf`. */
-  readonly featureLevel?: number;
-  /** IPv4 destinations of the host's routes, in CIDR notation; absent from older nodes. */
-  readonly routes?: readonly string[];
-  /** Sent from feature level 5 on, and only if it is not empty. */
-  readonly encryption?: NodeEncryption;
-  readonly engineLabels: Labels;
-  /** Network drivers and other plugins, shown by `docker node inspect`. */
-  readonly plugins: readonly { readonly type: string; readonly name: string }[];
+export interface NodeDescription extends Parsed<typeof selfDescriptionSchema> {
   readonly trustRootPem: string;
   /** DER of the issuer's subject and public key, base64. */
   readonly certIssuerSubject: string;
@@ -86,17 +54,10 @@ export interface NodeDescription {
 }
 
 /** What a node reports about changes of encryption. */
-export interface NodeEncryption {
-  /** The swarm's `encryptionStep` that the node has applied and saved. */
-  readonly step?: number;
-  /** Its packet driver has no cipher. */
-  readonly isUnsupported?: true;
-  /** The VNIs in which it has static VTEPs. */
-  readonly staticVnis?: readonly number[];
-}
+export type NodeEncryption = NonNullable<NodeDescription['encryption']>;
 
 export interface NodeObject extends ObjectMeta {
-  readonly id: NodeId;
+  readonly id: ids.NodeId;
   readonly spec: NodeSpec;
   readonly description: NodeDescription;
   readonly state: NodeState;
@@ -117,7 +78,7 @@ export interface NodeObject extends ObjectMeta {
 }
 
 export interface NodeSession {
-  readonly manager: NodeId;
+  readonly manager: ids.NodeId;
   /** Incremented by the node at each connection attempt; the largest is the latest. */
   readonly number: number;
 }
@@ -148,35 +109,15 @@ export type SubnetSpec = Parsed<typeof subnetSpecSchema>;
 /** Desired state of a network, set by the user. An empty `ipam` allocates subnets from the default pool. */
 export type NetworkSpec = Parsed<typeof networkSpecSchema>;
 
-export interface Subnet extends SubnetSpec {
-  readonly gateway: string;
-}
+export type Subnet = NetworkObject['subnets'][number];
 
-/**
- * The phases of a running network's switch to encryption. Nodes accept plain and encrypted datagrams in the first two, and
- * send encrypted ones from the second on.
- */
-export const ENCRYPTION_PHASES = ['accepting', 'sending', 'switched'] as const;
-
-export interface NetworkObject extends ObjectMeta {
-  readonly id: NetworkId;
-  readonly spec: NetworkSpec;
-  /** VXLAN network identifier, from 4096 (ingress) and 4097 (others). */
-  readonly vni: number;
-  readonly subnets: readonly Subnet[];
-  /** MTU set by the user; absent: derived from the underlay. */
-  readonly mtuBytes?: number;
-  /** Encrypted on the underlay. */
-  readonly isSealed?: true;
-  /** Only a network that began without encryption has this. The last phase comes with `isSealed`. */
-  readonly encryptionPhase?: (typeof ENCRYPTION_PHASES)[number];
-}
+export type NetworkObject = Parsed<typeof networkSchema>;
 
 /** Addresses of an attached container or process; an attachment task in Docker. */
 export interface AttachmentObject extends ObjectMeta {
-  readonly id: AttachmentId;
-  readonly networkId: NetworkId;
-  readonly nodeId: NodeId;
+  readonly id: ids.AttachmentId;
+  readonly networkId: ids.NetworkId;
+  readonly nodeId: ids.NodeId;
   readonly name: string;
   readonly aliases: readonly string[];
   /** `10.0.1.5/24` and, with IPv6, `fd00::5/64`. */
@@ -219,7 +160,7 @@ export interface ExternalCa {
 }
 
 export interface ClusterObject extends ObjectMeta {
-  readonly id: ClusterId;
+  readonly id: ids.ClusterId;
   readonly spec: ClusterSpec;
   readonly defaultAddressPool: readonly string[];
   readonly subnetSize: number;
@@ -249,14 +190,14 @@ export interface SecretSpec {
 
 /** A secret without its content, which the API never returns. */
 export interface SecretObject extends ObjectMeta {
-  readonly id: SecretId;
+  readonly id: ids.SecretId;
   readonly spec: SecretSpec;
 }
 
 export type ConfigSpec = SecretSpec;
 
 export interface ConfigObject extends ObjectMeta {
-  readonly id: ConfigId;
+  readonly id: ids.ConfigId;
   readonly spec: ConfigSpec;
   /** Base64. */
   readonly data: string;

@@ -4,13 +4,12 @@ import type {
   AttachmentId,
   ClusterId,
   ConfigId,
-  GenericResource,
   NetworkId,
   NodeId,
   SecretId,
   ServiceId,
   TaskId,
-} from './swarm-model.js';
+} from './object-values.js';
 
 /** Largest text field accepted from a peer. */
 export const TEXT_CHARS_MAX = 4096;
@@ -32,7 +31,10 @@ export const configIdSchema = idSchema<ConfigId>();
 
 export const textSchema = z.string().max(TEXT_CHARS_MAX);
 
-export const genericResourceSchema: z.ZodType<GenericResource> = z.discriminatedUnion('kind', [
+/** The fields of `ObjectMeta`. */
+export const metaFields = { version: z.number(), createdAtMs: z.number(), updatedAtMs: z.number() };
+
+export const genericResourceSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('named'), name: textSchema, value: textSchema }),
   z.object({ kind: z.literal('discrete'), name: textSchema, value: z.number() }),
 ]);

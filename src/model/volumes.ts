@@ -1,7 +1,8 @@
 /** The answers of the routes that `shoal volume` uses. */
-import type { DataCopy, VolumeRuntime } from './data-identity.js';
+import type { Parsed } from '../base/parsed.js';
+import type { VolumeRuntime } from './data-identity.js';
+import type { nodeVolumesSchema } from './data-schemas.js';
 import type { Pin } from './pins.js';
-import type { Labels } from './swarm-model.js';
 
 /** An archive is unpacked into a volume with this prefix, and gets its name only when it is verified. */
 export const INCOMING_PREFIX = 'shoal-incoming-';
@@ -9,26 +10,8 @@ export const INCOMING_PREFIX = 'shoal-incoming-';
 /** Format 1 hashes every byte of a file. Format 2 leaves out blocks of zeros, so that holes cost no time. */
 export type DigestFormat = 1 | 2;
 
-export interface NodeVolume extends DataCopy {
-  readonly name: string;
-  readonly runtime: VolumeRuntime;
-  readonly labels: Labels;
-  /** A driver or a mount option decides where the files are, so the agent cannot copy them. */
-  readonly isForeign: boolean;
-  /** These tasks and containers have the volume mounted, or may mount it at any moment. */
-  readonly users: readonly string[];
-}
-
-export interface NodeVolumes {
-  readonly volumes: readonly NodeVolume[];
-  readonly runtimes: readonly VolumeRuntime[];
-  /** The node has a container engine that does not answer, so its volumes are unknown. */
-  readonly isEngineAway?: boolean | undefined;
-  /** The newest format that the node knows. Release 0.5 states none: it knows format 1, and keeps no marks. */
-  readonly digestFormat?: number | undefined;
-  /** The error says why the list is incomplete. */
-  readonly error?: string | undefined;
-}
+export type NodeVolumes = Parsed<typeof nodeVolumesSchema>;
+export type NodeVolume = NodeVolumes['volumes'][number];
 
 export interface SwarmVolumes {
   readonly nodes: readonly (NodeVolumes & { readonly id: string; readonly hostname: string })[];

@@ -134,7 +134,7 @@ t.test('names stay text, and certificates end with their time and their CA', asy
     const name = 'a, b+c\nOU=swarm-client\\0A "é" $(x)';
     t.equal(await port.ask(await issueUnlisted(manager, name)), `admin ${name}`);
     t.equal(await port.ask(await issueUnlisted(manager, name, 'server')), REFUSED);
-    const node = manager.identity;
+    const node = manager.group.identity;
     const viewer = await issue(manager, 'viewer');
     t.ok(readNodeCertificate(new X509Certificate(node.certPem), node.caPem));
     t.notOk(readNodeCertificate(new X509Certificate(viewer.certPem ?? ''), node.caPem));

@@ -171,7 +171,7 @@ export async function openRoles(t: Test, backend = FakeBackend.manager()) {
     },
   };
   const bare = await ApiServer.listen({ socketPath: join(folder, 'bare') }, dependencies);
-  const served = new Set(bare.routes().map(({ method, path }) => `${method} ${path}`));
+  const served = new Set(bare.routes.map(({ method, path }) => `${method} ${path}`));
   const rows: StackRow[] = [];
   if (backend.manager)
     for (const name of ['shop', 'blog'])

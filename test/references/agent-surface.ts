@@ -34,7 +34,7 @@ export async function readAgentSurface(): Promise<AgentSurface> {
   let routes: readonly ServedRoute[] = [];
   mock.method(ApiServer, 'listen', async (...args: Parameters<typeof listen>) => {
     const api = await listen(...args);
-    routes = api.routes();
+    routes = api.routes;
     await api.close();
     throw cutShort;
   });

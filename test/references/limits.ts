@@ -8,7 +8,7 @@ import { NODES_MAX } from '../../src/control/store/core/decide-node.js';
 import { ATTACHMENTS_PER_NODE_MAX, TASKS_MAX } from '../../src/control/store/core/limits.js';
 import { VIPS_MAX } from '../../src/dataplane/overlay/core/tables.js';
 import { PREFERENCES_MAX } from '../../src/model/constraint.js';
-import { NAMED_DEVICES_MAX } from '../../src/model/devices.js';
+import { NAMED_DEVICES_MAX } from '../../src/model/device-values.js';
 import { SWARM_ADDRESSES_MAX } from '../../src/model/floating-addresses.js';
 import { RULES_MAX } from '../../src/model/policy-rules.js';
 import { NODE_TASKS_MAX, PUBLISHED_PORTS_MAX } from '../../src/model/service-model.js';

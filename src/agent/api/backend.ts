@@ -115,7 +115,7 @@ export function createBackend(
       return attachment;
     },
     async detach(request) {
-      const removed = await active().detach(request);
+      const removed = await active().attachments.detach(request);
       for (const attachment of removed) emitAttachment('disconnect', attachment);
       return removed;
     },

@@ -45,7 +45,7 @@ export function createContainerBackend(
       };
     },
     restartTask: async (taskId, how) =>
-      (await node.active?.tasks?.restart(taskId as TaskId, how).catch(throwForApi)) ?? false,
+      (await node.active?.tasks?.worker.restart(taskId as TaskId, how).catch(throwForApi)) ?? false,
     node(nodeId) {
       const name =
         node.active?.assignments.nodes.find(({ id }) => id === nodeId)?.hostname ?? nodeId;

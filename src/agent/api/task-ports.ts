@@ -61,7 +61,7 @@ export function taskPortRoutes(node: OwnNode): Route[] {
 }
 
 function netnsOf(node: OwnNode, taskId: string): string {
-  const status = node.requireActive().tasks?.status(taskId as TaskId);
+  const status = node.requireActive().tasks?.worker.status(taskId as TaskId);
   const pid = status?.state === 'running' ? status.container?.pid : undefined;
   const netns = pid ? netnsPathOfPid(pid) : undefined;
   const identity = netns && currentIdentityOf(netns);

@@ -142,11 +142,6 @@ export interface ClassicConfig {
   readonly discovery?: string;
 }
 
-export interface TransferLimit {
-  readonly bytesPerSecond: number;
-  readonly pullProxyPort: number | undefined;
-}
-
 export interface AgentConfig extends Readonly<ReturnType<typeof fromKeys>> {
   /** One sentence for each value that is taken only because release 0.2 took it. */
   readonly warnings: readonly string[];
@@ -357,7 +352,7 @@ function fromKeys(keys: Parsed, configFile: string) {
   };
 }
 
-function transfersOf(keys: Parsed): TransferLimit | undefined {
+function transfersOf(keys: Parsed) {
   const { 'transfer-bytes-per-second': bytesPerSecond, 'pull-proxy-port': pullProxyPort } = keys;
   if (bytesPerSecond !== undefined) return { bytesPerSecond, pullProxyPort };
   if (pullProxyPort === undefined) return undefined;

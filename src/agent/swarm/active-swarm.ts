@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AttachRequest, DetachRequest, LocalAttachment } from '../../api/index.js';
+import type { AttachRequest, LocalAttachment } from '../../api/index.js';
 import { oncePerTick } from '../../base/io/once-per-tick.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
@@ -181,7 +181,7 @@ export class ActiveSwarm implements SwarmParts {
       records: gossip.records,
       rounds: gossip.rounds,
       areTablesCurrent: () => this.#tables.isCurrent,
-      tablesApplied: () => this.endpoints.followed().then(() => data.applied()),
+      tablesApplied: () => this.endpoints.followed.then(() => data.applied()),
       flowsTo: (taskIds) => this.ingress.flowsTo(taskIds),
       request: (...query) => this.peers.confirm(...query),
       log,
@@ -318,10 +318,6 @@ export class ActiveSwarm implements SwarmParts {
     if (this.gossip.members().length > 1) await delay(RECORD_HEAD_START_MS);
     await this.usable([attachment.networkId]);
     return attachment;
-  }
-
-  detach(request: DetachRequest): Promise<readonly LocalAttachment[]> {
-    return this.attachments.detach(request);
   }
 
   localAttachments(): readonly LocalAttachment[] {
@@ -510,7 +506,7 @@ export class ActiveSwarm implements SwarmParts {
     // A receiver that still knows the last holder of the address would judge the new endpoint as that one.
     const guarded = networkIds.filter((id) => this.#tables.hasPolicyOn(id));
     if (guarded.length > 0) await this.acknowledgements.published(guarded, IDENTITY_MS_MAX);
-    await Promise.all([this.data.applied(), this.endpoints.followed()]);
+    await Promise.all([this.data.applied(), this.endpoints.followed]);
   }
 
   async #addPort({ saved }: Attachment): Promise<void> {
@@ -575,6 +571,6 @@ export class ActiveSwarm implements SwarmParts {
   #readLog(...query: Parameters<ReadTaskLog>): ReturnType<ReadTaskLog> {
     if (this.tasks === undefined)
       throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'the node is still starting: try again');
-    return this.tasks.logs(...query);
+    return this.tasks.worker.logs(...query);
   }
 }

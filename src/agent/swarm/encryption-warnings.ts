@@ -1,31 +1,13 @@
 import { parseHostPort } from '../../base/host-port.js';
 import { isPublicAddress } from '../../base/ip-address.js';
-import type { NodeEntry } from '../../control/index.js';
 import { isSwitching, sendsEncrypted } from '../../model/encryption.js';
-import type { PathStatus } from '../../model/path-status.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import { createProblem } from '../../model/problem-texts.js';
-import type { NetworkObject, NodeEncryption } from '../../model/swarm-model.js';
+import type { NetworkObject } from '../../model/swarm-model.js';
+import type { SwarmView } from './swarm-view.js';
 
 /** The parts of a node that the warnings are made from. */
-export interface EncryptionFacts {
-  readonly assignments: {
-    readonly networks: readonly NetworkObject[];
-    readonly nodes: readonly Pick<NodeEntry, 'hostname' | 'dataPathAddress'>[];
-  };
-  readonly underlay: { readonly address: string };
-  readonly dataplane: {
-    readonly tables: {
-      readonly segments: ReadonlyMap<number, { readonly senders: readonly string[] }>;
-    };
-  };
-  readonly paths: {
-    list(): readonly Pick<PathStatus, 'transport' | 'endpoint'>[];
-    aliases(): ReadonlyMap<string, string>;
-  };
-  readonly manager: { encryptionWaits(): DetectedProblem[] } | undefined;
-  readonly encryption: { readonly obstacles: NodeEncryption };
-}
+export type EncryptionFacts = SwarmView<'underlay' | 'dataplane' | 'paths' | 'encryption'>;
 
 /** Names the networks and peers whose plain VXLAN goes to or from a public address. */
 export function plainPathWarnings(facts: EncryptionFacts): DetectedProblem[] {

@@ -9,7 +9,8 @@ export class Endpoints {
   readonly #view: GossipView;
   readonly #own: Pick<OwnRecords, 'list'>;
   readonly #decoded = new WeakMap<Uint8Array, EndpointRecord | undefined>();
-  #followed = Promise.resolve();
+  /** Resolves when the follower has applied the latest change. */
+  followed = Promise.resolve();
 
   constructor(view: GossipView, own: Pick<OwnRecords, 'list'>) {
     this.#view = view;
@@ -32,12 +33,7 @@ export class Endpoints {
   }
 
   changed(): void {
-    if (this.follower !== undefined) this.#followed = this.follower();
-  }
-
-  /** Resolves when the follower has applied the latest change. */
-  followed(): Promise<void> {
-    return this.#followed;
+    if (this.follower !== undefined) this.followed = this.follower();
   }
 
   #decode(value: Uint8Array): EndpointRecord | undefined {

@@ -23,22 +23,18 @@ export interface ManagerRoleOptions {
 /** Starts and stops the manager on this node when its role changes. */
 export class ManagerRole {
   readonly #options: ManagerRoleOptions;
-  #promoting = false;
+  isPromoting = false;
   #joining: AbortController | undefined;
 
   constructor(options: ManagerRoleOptions) {
     this.#options = options;
   }
 
-  get isPromoting(): boolean {
-    return this.#promoting;
-  }
-
   /** Applies role changes until the node leaves this swarm. */
   follow(swarm: Swarm, saved: SavedSwarm): void {
     const { local, isActive } = this.#options;
     swarm.session.onIdentity((identity) => {
-      local.manager?.useIdentity(identity);
+      local.manager?.group.useIdentity(identity);
       // Managers refuse a demoted node; until the attempt ends, it delays leaving and shutdown.
       if (identity.role !== 'manager') this.#joining?.abort();
       this.#promoteSoon(swarm, saved);
@@ -78,12 +74,12 @@ export class ManagerRole {
 
   #promoteSoon(swarm: Swarm, saved: SavedSwarm): void {
     if (swarm.identity.role !== 'manager' || this.#options.local.manager !== undefined) return;
-    if (this.#promoting) return;
-    this.#promoting = true;
+    if (this.isPromoting) return;
+    this.isPromoting = true;
     void this.#options
       .queue(() => this.#promote(swarm, saved))
       .finally(() => {
-        this.#promoting = false;
+        this.isPromoting = false;
       });
   }
 

@@ -135,7 +135,7 @@ export function describeDataPath(
     attachments: swarm.localAttachments(),
     records: swarm.recordStats(),
     counters: dataplane.counters,
-    tasks: Object.fromEntries(swarm.tasks?.stats().tasks ?? []),
+    tasks: Object.fromEntries(swarm.tasks?.worker.stats().tasks ?? []),
     names: swarm.nameStats(),
     proxies: swarm.data.processes(),
     ingress: {

@@ -51,7 +51,7 @@ export function openChecks(swarm: TaskSwarm, log: Log): NodeChecks {
     seed: randomInt(2 ** 32),
     checkOf: (serviceId, taskId) => {
       const service = findService(swarm, serviceId);
-      const { httpPort } = swarm.tasks?.status(taskId as TaskId)?.serving ?? {};
+      const { httpPort } = swarm.tasks?.worker.status(taskId as TaskId)?.serving ?? {};
       return service && readCheck(service.labels, service.ports, httpPort);
     },
     openIn: openTcpClientInNetns,

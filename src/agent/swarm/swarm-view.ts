@@ -1,5 +1,5 @@
 /** What features and tools see of the node that they run on. */
-import type { AttachRequest, DetachRequest, LocalAttachment, LocalSwarm } from '../../api/index.js';
+import type { AttachRequest, LocalAttachment, LocalSwarm } from '../../api/index.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
 import type { DataClient } from '../../data-process/client.js';
 import type { NameTotals } from '../../data-process/name-servers.js';
@@ -41,7 +41,7 @@ export interface SwarmParts {
   readonly dataplane: NodeDataplane;
   readonly underlay: Underlay;
   readonly paths: NodePaths;
-  readonly attachments: Pick<Attachments, 'list' | 'addAssigned' | 'removeAssigned'>;
+  readonly attachments: Pick<Attachments, 'list' | 'detach' | 'addAssigned' | 'removeAssigned'>;
   readonly endpoints: Endpoints;
   readonly ingress: NodeIngress;
   readonly host: HostClient;
@@ -58,7 +58,6 @@ export interface SwarmParts {
   readonly features: readonly FeatureReports[];
   /** Resolves when names resolve in the namespace and peers can reach it. */
   attach(request: AttachRequest): Promise<LocalAttachment>;
-  detach(request: DetachRequest): Promise<readonly LocalAttachment[]>;
   /** Resolves when new endpoints on these networks can resolve names and reach their peers. */
   usable(networkIds: readonly string[]): Promise<void>;
   /** Resolves when the data process has applied the rows that were set. */

@@ -11,8 +11,6 @@ import type { TemplateNode } from '../../model/templates.js';
 import {
   chooseRuntime,
   type DataCheck,
-  type LogRange,
-  type LogRecord,
   type PublishedTask,
   type ReadinessWatch,
   type Runtime,
@@ -78,7 +76,7 @@ export class NodeTasks {
     readCounters(this.#running(), this.#options.runtimes, this.#options.dataPathAddress()),
   );
   readonly #options: NodeTasksOptions;
-  readonly #worker: TaskWorker;
+  readonly worker: TaskWorker;
   readonly #socketMounts: SocketMounts;
   readonly #kinds: ReadonlySet<Runtime['kind']>;
   readonly #unsubscribe: readonly (() => void)[];
@@ -90,7 +88,7 @@ export class NodeTasks {
     const { runtimes, session, networks, publish, watch, node, log, dataDir, hooks } = options;
     this.#kinds = new Set(runtimes.map(({ kind }) => kind));
     this.#socketMounts = new SocketMounts(options.sockets, node, log);
-    this.#worker = TaskWorker.open(
+    this.worker = TaskWorker.open(
       { ...WORKER_CONFIG, journalPath: taskJournalPath(dataDir) },
       {
         runtimes,
@@ -117,27 +115,11 @@ export class NodeTasks {
     );
     this.#unsubscribe = [
       session.onAssignments((after) => this.#assign(after)),
-      session.onQuorum((hasQuorum) => this.#worker.setManagersReachable(hasQuorum)),
-      session.onReported((reports) => this.#worker.acknowledged(reports)),
+      session.onQuorum((hasQuorum) => this.worker.setManagersReachable(hasQuorum)),
+      session.onReported((reports) => this.worker.acknowledged(reports)),
     ];
     this.#assign(assignments);
-    this.#worker.setManagersReachable(session.hasQuorum);
-  }
-
-  logs(id: TaskId, query: LogRange, signal: AbortSignal): AsyncIterable<readonly LogRecord[]> {
-    return this.#worker.logs(id, query, signal);
-  }
-
-  restart(...request: Parameters<TaskWorker['restart']>): Promise<boolean> {
-    return this.#worker.restart(...request);
-  }
-
-  status(id: TaskId): ReturnType<TaskWorker['status']> {
-    return this.#worker.status(id);
-  }
-
-  stats(): ReturnType<TaskWorker['stats']> {
-    return this.#worker.stats();
+    this.worker.setManagersReachable(session.hasQuorum);
   }
 
   /** Returns a problem for each task that waits for its secrets from a manager, or has lost the agent's socket. */
@@ -145,7 +127,7 @@ export class NodeTasks {
     const { tasks } = this.#assignments;
     const running = this.#running().map(({ task }) => task);
     const waiting = tasks.flatMap((task) => {
-      const { message } = this.#worker.status(task.id) ?? {};
+      const { message } = this.worker.status(task.id) ?? {};
       const lacks = this.#lacks(task);
       if (lacks === undefined || message !== lacks) return [];
       return createProblem('task_blocked/waiting', { task: taskName(task), lacks });
@@ -157,7 +139,7 @@ export class NodeTasks {
   async close(): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     for (const hooks of this.#options.hooks) hooks.close?.();
-    await this.#worker.close();
+    await this.worker.close();
     this.#socketMounts.roles.update([]);
   }
 
@@ -178,14 +160,14 @@ export class NodeTasks {
   /** Stops all tasks; kills those that still run after `timeoutMs`. */
   async leave(timeoutMs: number): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
-    await this.#worker.leave(timeoutMs);
+    await this.worker.leave(timeoutMs);
     this.#socketMounts.roles.update([]);
     for (const hooks of this.#options.hooks) hooks.close?.();
   }
 
   #running(): CountedTask[] {
     return this.#assignments.tasks.flatMap((task) => {
-      const { state, container } = this.#worker.status(task.id) ?? {};
+      const { state, container } = this.worker.status(task.id) ?? {};
       if (state !== 'running') return [];
       return { task, pid: container?.pid ?? 0, runtime: this.#choose(task).runtime };
     });
@@ -212,13 +194,13 @@ export class NodeTasks {
         ...(lacks !== undefined && { lacks }),
       };
     });
-    this.#worker.assign(tasks, isConfirmed);
+    this.worker.assign(tasks, isConfirmed);
   }
 
   /** Below their feature level the managers have dropped the ports of the tasks, which the first update needs. */
   #reportServing({ tasks }: Assignments): void {
     const reports = tasks.flatMap(({ id }) => {
-      const status = this.#worker.status(id);
+      const status = this.worker.status(id);
       return status?.serving === undefined ? [] : { taskId: id, status };
     });
     this.#options.session.reportTasks(reports);

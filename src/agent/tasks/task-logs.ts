@@ -4,6 +4,7 @@ import type { TaskLogQuery, TaskLogRecord } from '../../api/index.js';
 import { chunks, groupBy } from '../../base/collections.js';
 import { errorMessage } from '../../base/error.js';
 import { abortWith } from '../../base/io/abort-with.js';
+import { oncePerTick } from '../../base/io/once-per-tick.js';
 import {
   compareTaskStates,
   isTerminal,
@@ -71,7 +72,12 @@ class LogRun {
   /** Nodes being read, including those waiting for a retry. */
   #busyCount = 0;
   #isFirstUpdate = true;
-  #isScheduled = false;
+  /** Updates once for all changes of this event loop turn. */
+  readonly #schedule = oncePerTick(() => {
+    if (this.#signal.aborted) return;
+    this.#update();
+    this.#forgetRemoved();
+  }, setImmediate);
 
   constructor(sources: TaskLogSources, query: TaskLogQuery, signal: AbortSignal) {
     this.#sources = sources;
@@ -92,18 +98,6 @@ class LogRun {
     } finally {
       unsubscribe();
     }
-  }
-
-  /** Updates once for all changes of this event loop turn. */
-  #schedule(): void {
-    if (this.#isScheduled) return;
-    this.#isScheduled = true;
-    setImmediate(() => {
-      this.#isScheduled = false;
-      if (this.#signal.aborted) return;
-      this.#update();
-      this.#forgetRemoved();
-    });
   }
 
   /** Forgets the tasks that the managers have removed, once the client has their last lines. */

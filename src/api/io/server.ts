@@ -112,7 +112,7 @@ interface FoundRoute {
 /** Docker's Engine API and Shoal's own routes, on a unix socket and TCP. */
 export class ApiServer {
   readonly #server: Server;
-  readonly #routes: ServedRoute[];
+  readonly routes: ServedRoute[];
   /** The router compiles code for each route, so it is built for the first path that has parameters. */
   #router: Router.Instance<Router.HTTPVersion.V1> | undefined;
   readonly #log: Logger;
@@ -168,7 +168,7 @@ export class ApiServer {
       ...classicRoutes(backend.classic),
     ].map((route) => this.#gateway.swarmRoute(route));
     const fallbacks = routesWithoutEngine().map((route) => this.#gateway.containerRoute(route));
-    this.#routes = [...ownRoutes, ...fallbacks];
+    this.routes = [...ownRoutes, ...fallbacks];
     this.#server = this.#createServer(containers === undefined ? REQUEST_TIMEOUT_MS : 0);
   }
 
@@ -191,10 +191,6 @@ export class ApiServer {
     const listener = await openTcp(this.accept.bind(this), address, security, this.#log, reject);
     this.#tcpListeners.push(listener);
     return listener;
-  }
-
-  routes(): ServedRoute[] {
-    return this.#routes;
   }
 
   /** Serves a connection. `caller` is asked at each request, and throws an ApiError for a revoked credential. */
@@ -361,11 +357,11 @@ export class ApiServer {
 
   #find(method: string, path: string): FoundRoute {
     const { route: inner, version } = splitVersion(path);
-    const exact = this.#routes.find((route) => route.path === inner && route.method === method);
+    const exact = this.routes.find((route) => route.path === inner && route.method === method);
     if (exact && !/[:*]/.test(inner)) return { route: exact, path: inner, version, params: {} };
     if (this.#router === undefined) {
       this.#router = Router({ maxParamLength: PARAM_LENGTH_MAX });
-      for (const route of this.#routes) this.#router.on(route.method, route.path, () => {}, route);
+      for (const route of this.routes) this.#router.on(route.method, route.path, () => {}, route);
     }
     const found = this.#router.find(method as Router.HTTPMethod, inner);
     if (found !== null) return { route: found.store, path: inner, version, params: found.params };

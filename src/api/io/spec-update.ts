@@ -11,11 +11,6 @@ const STATUS_COMMANDS = new Set([
 /** Status changes that may come between reading the version and writing the spec. */
 const ATTEMPTS_MAX = 5;
 
-interface Versioned {
-  readonly id: string;
-  readonly version: number;
-}
-
 /**
  * Updates an object's spec. The control plane compares the version that the client read with the current one,
  * which status changes raise too: an updater writes its progress some milliseconds after each update. So a
@@ -27,7 +22,7 @@ interface Versioned {
 export async function updateSpec<Result>(
   backend: ApiBackend,
   version: number,
-  find: () => Versioned | undefined,
+  find: () => { readonly id: string; readonly version: number } | undefined,
   update: (version: number) => Promise<Result>,
 ): Promise<Result> {
   for (let attempt = 1; ; attempt++) {

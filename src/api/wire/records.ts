@@ -1,3 +1,4 @@
+import type { FlowItem, ItemStatus } from '../../model/listings.js';
 import type { ObjectKind } from '../../model/swarm-error.js';
 import type {
   AttachmentObject,
@@ -108,24 +109,8 @@ export interface FlowsQuery {
 export interface FlowsAnswer {
   /** Number of flows, including those not listed. */
   readonly total: number;
-  readonly flows: readonly {
-    readonly client: string;
-    readonly clientPort: number;
-    /** `tcp/80` */
-    readonly port: string;
-    readonly serviceId: string;
-    readonly serviceName: string;
-    /** `taskId` is absent until the flow is assigned to a task. */
-    readonly taskId?: string;
-    /** The name has the form `web.2`. Agents before 0.5 do not send it. */
-    readonly taskName?: string;
-    /** The task's address and port. */
-    readonly backend?: string;
-    readonly ageMs: number;
-    /** The byte counts are absent if the driver counts bytes only at the end of a flow. */
-    readonly bytesUp?: number;
-    readonly bytesDown?: number;
-  }[];
+  /** `taskName` has the form `web.2`. Agents before 0.5 do not send it. */
+  readonly flows: readonly (FlowItem & { readonly taskName?: string })[];
 }
 
 /** A published port of this node, with its counters since it was opened. */
@@ -234,18 +219,7 @@ export interface ReloadResult {
 
 /** Lists what the agent keeps in the host's network namespace. */
 export interface HostAnswer {
-  readonly items: readonly {
-    readonly owner: string;
-    /** There are such items for each task or attachment. */
-    readonly isOfTask: boolean;
-    readonly kind: string;
-    readonly name: string;
-    readonly state: 'present' | 'missing';
-    readonly repairs: number;
-    /** Another program keeps undoing it. */
-    readonly isContested: boolean;
-    readonly error?: string;
-  }[];
+  readonly items: readonly ItemStatus[];
   /** Sentences about what this host does not offer. */
   readonly notes: readonly string[];
 }

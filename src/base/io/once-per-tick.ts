@@ -1,10 +1,10 @@
-/** Returns a function whose calls within one synchronous run lead to one call of `run`, directly after it. */
-export function oncePerTick(run: () => void): () => void {
+/** Returns a function whose calls lead to one call of `run` through `defer`: by default directly after the synchronous run. */
+export function oncePerTick(run: () => void, defer: (run: () => void) => unknown = queueMicrotask) {
   let isDue = false;
   return () => {
     if (isDue) return;
     isDue = true;
-    queueMicrotask(() => {
+    defer(() => {
       isDue = false;
       run();
     });

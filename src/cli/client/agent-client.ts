@@ -50,7 +50,8 @@ export class AgentClient {
   readonly #dialer: AgentDialer;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal | undefined;
-  #staleMs: number | undefined;
+  /** Says how long the manager had been without a quorum, if one of this client's answers was stale. */
+  staleMs: number | undefined;
 
   /**
    * @param socketPath A unix socket, or another form of `address.ts`.
@@ -62,11 +63,6 @@ export class AgentClient {
     this.#dialer = dialerOf(socketPath);
     this.#timeoutMs = timeoutMs;
     this.#signal = signal;
-  }
-
-  /** Says how long the manager had been without a quorum, if one of this client's answers was stale. */
-  get staleMs(): number | undefined {
-    return this.#staleMs;
   }
 
   /**
@@ -278,7 +274,7 @@ export class AgentClient {
   async #exchange(method: string, path: string, body?: unknown, headers: OutgoingHttpHeaders = {}) {
     return this.#send(this.#request(method, path, headers), body, (response) => {
       const staleMs = Number(response.headers['shoal-stale']);
-      if (staleMs >= 0) this.#staleMs = staleMs;
+      if (staleMs >= 0) this.staleMs = staleMs;
       for (const warning of response.headersDistinct['shoal-warning'] ?? [])
         console.error(`warning: ${printable(decodeURI(warning))}`);
       return this.#read(response);

@@ -26,7 +26,8 @@ export class Template {
   #chars = 0;
   #functions = FUNCTIONS;
   #variables: { readonly name: string; value: Value }[] = [];
-  #output = '';
+  /** Returns what the last run wrote, also if it failed. */
+  output = '';
 
   /** @throws TemplateError */
   constructor(source: string) {
@@ -37,14 +38,9 @@ export class Template {
   run(data: Value, functions: Functions = FUNCTIONS): string {
     this.#functions = functions;
     this.#variables = [{ name: '$', value: data }];
-    this.#output = '';
+    this.output = '';
     this.#runNodes(this.#nodes, data);
-    return this.#output;
-  }
-
-  /** Returns what the last run wrote, also if it failed. */
-  get output(): string {
-    return this.#output;
+    return this.output;
   }
 
   #runNodes(nodes: readonly Node[], dot: Value): Jump {
@@ -154,7 +150,7 @@ export class Template {
   #write(text: string): void {
     this.#step();
     this.#charge(text);
-    this.#output += text;
+    this.output += text;
   }
 
   #charge(value: Value): void {

@@ -84,7 +84,7 @@ export class EraWatch {
 
   async #askNode({ id, address, manager }: NodeObject): Promise<[NodeId, Rival][]> {
     const { group } = this.#manager;
-    const guess = manager?.address ?? formatHostPort({ address, port: group.port });
+    const guess = manager?.address ?? formatHostPort({ address, port: group.listener.port });
     for (const remote of group.addressesOf(id, guess)) {
       const answer = await askEra(remote, group.trust).catch(() => undefined);
       if (answer?.clusterId !== group.clusterId || answer.era === group.member.era) continue;

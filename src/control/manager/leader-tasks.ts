@@ -57,7 +57,7 @@ export class LeaderTasks {
     this.#group = group;
     this.#features = features;
     this.#stopChecks = addHousekeeping(() => this.#check());
-    this.#unwatch = group.replica.watch((changes) => {
+    this.#unwatch = group.replica.store.watch((changes) => {
       if (changes.some(({ table }) => WAKING_TABLES.has(table))) this.wake();
     });
   }

@@ -63,7 +63,6 @@ import {
   type ApiCertificateRequest,
   CaServer,
   issueApiCertificate,
-  type NodeIdentity,
   newJoinToken,
   publicTrust,
   readPeerCertificate,
@@ -177,7 +176,7 @@ export class Manager {
       },
     );
     this.#unsubscribe = [
-      replica.watch((changes) => {
+      replica.store.watch((changes) => {
         this.#dispatcher.changed(changes);
         if (changes.some(({ table }) => table === 'secrets')) this.#lock.update();
         for (const { table, key, after } of changes)
@@ -196,24 +195,11 @@ export class Manager {
     void this.#publishAddress();
   }
 
-  get port(): number {
-    return this.group.port;
-  }
-
-  get identity(): NodeIdentity {
-    return this.group.identity;
-  }
-
   /** Returns a feature's part of this manager, for the feature's routes and reports. */
   feature<Hooks extends ManagerHooks>(type: new (...args: never[]) => Hooks): Hooks {
     const found = this.#features.find((one): one is Hooks => one instanceof type);
     assert(found !== undefined, 'the manager has the feature');
     return found;
-  }
-
-  /** Sets the renewed certificate of this node. */
-  useIdentity(identity: NodeIdentity): void {
-    this.group.useIdentity(identity);
   }
 
   /** True after a while without a leader: roles in the local state may be out of date. */
@@ -374,7 +360,7 @@ export class Manager {
 
   /** Called after each log entry with its changes. @returns Unsubscribes. */
   onChange(listener: ChangeListener): () => void {
-    return this.group.replica.watch(listener);
+    return this.group.replica.store.watch(listener);
   }
 
   history(): readonly HistoryItem[] {

@@ -45,7 +45,7 @@ export class LeaderOrchestrator {
     this.#view = storeView(replica.state);
     this.#unsubscribe = [
       addHousekeeping(() => this.#check()),
-      replica.watch((changes) => {
+      replica.store.watch((changes) => {
         const relevant = viewChanges(changes);
         if (relevant.length > 0)
           this.#leadership?.driver.input({ kind: 'changes', changes: relevant });

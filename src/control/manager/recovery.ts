@@ -11,7 +11,7 @@ import { type NodeIdentity, parseCaState, publicTrust } from '../identity/index.
 import { forceMembership, type KeyStore, type Membership, readSnapshot } from '../raft/index.js';
 import { inspectSnapshot, ONLY_ROW, StoreMachine } from '../store/index.js';
 import { formatMemberContext } from '../wire/member-context.js';
-import type { ControlAddress, NodeRegistration } from '../wire/model.js';
+import type { NodeRegistration } from '../wire/model.js';
 import type { Manager } from './manager.js';
 import { issueOwnIdentity, nodeCreation } from './manager-ca.js';
 import {
@@ -21,7 +21,7 @@ import {
   readMember,
   writeMember,
 } from './manager-disk.js';
-import type { ManagerGroup } from './manager-group.js';
+import type { ManagerGroup, ManagerOptions } from './manager-group.js';
 
 /** Longest first line of a snapshot file. */
 const HEAD_BYTES_MAX = 4_096;
@@ -161,12 +161,9 @@ export function describeSnapshot({ head, data }: SnapshotFile) {
   };
 }
 
-export interface RecoveryOptions {
-  readonly dataDir: string;
-  readonly log: Logger;
+export interface RecoveryOptions extends Pick<ManagerOptions, 'dataDir' | 'log' | 'advertise'> {
   readonly vault: KeyStore;
   readonly nodeId: NodeId;
-  readonly advertise: ControlAddress;
 }
 
 const membersOf = (raftId: number, { nodeId, advertise }: RecoveryOptions): Membership => [

@@ -17,7 +17,6 @@ import {
 } from '../raft/index.js';
 import {
   type BatchItem,
-  type ChangeListener,
   type Command,
   type CommandResult,
   encodeBatch,
@@ -152,10 +151,6 @@ export class Replica {
 
   get status(): RaftNodeStatus {
     return this.raft.status();
-  }
-
-  watch(listener: ChangeListener): () => void {
-    return this.store.watch(listener);
   }
 
   /**

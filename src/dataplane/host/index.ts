@@ -1,8 +1,9 @@
+export type { ItemStatus } from '../../model/listings.js';
 export { EGRESS_BRIDGE } from './core/egress-items.js';
 export { type HostItem, isPlainName, isShoalLink, itemName } from './core/items.js';
 export { EgressBridge } from './io/egress-bridge.js';
 export { GUARD_OWNER, guardDataPort } from './io/guard.js';
-export { HostState, type ItemStatus } from './io/host-state.js';
+export { HostState } from './io/host-state.js';
 export { hasNftables, hasNftSampling } from './io/nftables.js';
 export { listOutsideAttempts } from './io/outside-attempts.js';
 export { acceptOnlyReplies, acceptReplies, stopAcceptingReplies } from './io/proxy-replies.js';

@@ -4,18 +4,12 @@ const TIMEOUT_MS = 10_000;
 /** Exit code of a program that is not installed, as in a shell. */
 export const NOT_INSTALLED = 127;
 
-export interface ProgramResult {
-  readonly code: number;
-  readonly stdout: string;
-  readonly stderr: string;
-}
-
 /** Runs a program to its end; never rejects. */
 export function runCommand(
   name: string,
   args: readonly string[],
   input = '',
-): Promise<ProgramResult> {
+): Promise<{ code: number; stdout: string; stderr: string }> {
   return new Promise((resolve) => {
     const options = { timeout: TIMEOUT_MS, killSignal: 'SIGKILL' } as const;
     const child = execFile(name, args, options, (error, stdout, stderr) => {

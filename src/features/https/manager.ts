@@ -35,7 +35,7 @@ export class HttpsManager implements ManagerHooks {
     this.#proxy = new ProxyReconciler(manager, wake);
     this.certificates = new HostCertificates(manager, directory);
     this.#orders = new LeaderCertificates(manager, this.certificates, challengePort);
-    manager.replica.watch((changes) => this.#proxy.note(changes));
+    manager.replica.store.watch((changes) => this.#proxy.note(changes));
   }
 
   checkService({ labels }: ServiceSpec, stored: Labels): void {

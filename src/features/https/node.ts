@@ -16,7 +16,7 @@ export const httpsOnNode: NodeFeature = {
     let own: ProxyRequests | undefined;
     node.onManager((manager) =>
       manager.feature(HttpsManager).watchUpdates(async (nodeId, updates) => {
-        if (nodeId === manager.identity.nodeId) return own?.countErrors(updates) ?? [];
+        if (nodeId === manager.group.nodeId) return own?.countErrors(updates) ?? [];
         const request = { method: 'POST', path: ERROR_COUNTS_PATH, json: { updates } } as const;
         const answer = await askAgent(nodes.upstream(nodeId), request, errorAnswer);
         return typeof answer === 'string' ? [] : answer.counts;

@@ -37,11 +37,6 @@ export interface RecordMember extends DialTarget {
   readonly state: MemberStatus;
 }
 
-export interface DialReady {
-  readonly dials: readonly DialTarget[];
-  readonly disconnects: readonly string[];
-}
-
 class Link {
   target: DialTarget | undefined;
   wanted = false;
@@ -186,7 +181,7 @@ export class RecordDialer {
     return nextMs === Number.POSITIVE_INFINITY ? undefined : nextMs;
   }
 
-  takeReady(): DialReady {
+  takeReady() {
     return { dials: this.#dials.splice(0), disconnects: this.#disconnects.splice(0) };
   }
 

@@ -27,14 +27,21 @@ export interface Hub extends DialTarget {
   readonly alternateAddress?: string | undefined;
 }
 
-export interface ConnectionsConfig {
+export interface ConnectionsOptions {
+  /** Member id, 1 to 64 printable ASCII characters: the node's id. */
   readonly self: string;
+  /** Address literal; `::` includes IPv4. */
   readonly bindAddress: string;
   readonly log: Logger;
+  /** The first connection to a member opened, or the last one closed. */
+  readonly onConnection?: (member: string, isOpen: boolean) => void;
+  /** A member does not answer at its address. */
+  readonly onUnreachable?: (member: string) => void;
+}
+
+export interface ConnectionsConfig extends ConnectionsOptions {
   input(input: Extract<RecordInput, { kind: 'connected' | 'disconnected' | 'pinned' }>): void;
   openCircuit(relay: string, target: string, signal: AbortSignal): Promise<Duplex>;
-  onConnection?(member: string, isOpen: boolean): void;
-  onUnreachable?(member: string): void;
 }
 
 /** A sequence of attempts to connect to one member. */

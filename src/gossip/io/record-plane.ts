@@ -27,14 +27,13 @@ import {
   VALUE_BYTES_MAX,
 } from '../wire/record-delta.js';
 import type { ExchangeDrop } from '../wire/record-exchange.js';
-import { Connections, type Hub } from './connections.js';
+import { Connections, type ConnectionsOptions, type Hub } from './connections.js';
 import { DatagramStreams } from './datagram-streams.js';
 import { ExchangeStream } from './exchange-stream.js';
 import { paceHeartbeat } from './heartbeat-pace.js';
 import {
   createLibp2pNode,
   type Libp2pNode,
-  libp2pPeerId,
   listenPort,
   STREAM_OPEN_MS_MAX,
   startNode,
@@ -44,10 +43,6 @@ import { Relay } from './relay.js';
 import { ROUND_PROTOCOL, RoundLinks } from './round-links.js';
 import { PORT_TUNNEL, REQUEST_TUNNEL, Tunnels } from './tunnel.js';
 
-export type { RecordMember } from '../core/record-core.js';
-export type { GossipRecord } from '../core/record-table.js';
-export { libp2pPeerId };
-
 const EXCHANGE_PROTOCOL = '/shoal/ae/1';
 const TOPIC_PREFIX = '/shoal/n/';
 /** Concurrent exchange streams per peer and direction, including those being closed. */
@@ -55,19 +50,11 @@ const EXCHANGE_STREAMS_MAX = 8;
 /** Up to this many subscribers receive own deltas directly instead of through the mesh. */
 const FLOOD_PEERS_MAX = 8;
 
-export interface RecordPlaneConfig {
-  readonly self: string;
+export interface RecordPlaneConfig extends ConnectionsOptions {
   /** 32-byte Ed25519 seed of the node's key; determines the peer id. */
   readonly seed: Uint8Array;
-  /** Address literal; `::` includes IPv4. */
-  readonly bindAddress: string;
   /** TCP port; 0 selects a free one. */
   readonly port: number;
-  readonly log: Logger;
-  /** The first connection to a member opened, or the last one closed. */
-  readonly onConnection?: (member: string, isOpen: boolean) => void;
-  /** A member does not answer at its address. */
-  readonly onUnreachable?: (member: string) => void;
   /** A SWIM datagram arrived by stream. */
   readonly onDatagram?: (datagram: Uint8Array) => void;
 }
@@ -133,16 +120,6 @@ export interface RoundChannelListener {
   onResult(result: RoundResult): void;
 }
 
-export interface RecordPlaneStats {
-  /** Counts by name: results of merges and exchanges, rejected peers, drop reasons. */
-  readonly counters: Readonly<Record<string, number>>;
-  readonly connections: number;
-  readonly topics: number;
-  readonly records: number;
-  readonly tombstones: number;
-  readonly tunnels: number;
-}
-
 type ShellCounter =
   | DeltaDrop
   | ExchangeDrop
@@ -174,7 +151,7 @@ export class RecordPlane {
   readonly datagrams: DatagramStreams;
   #roundListener: RoundChannelListener | undefined;
   #inboundExchanges = 0;
-  #port = 0;
+  port = 0;
 
   readonly records: Records = {
     subscribe: (topic) => this.#subscribe(topic),
@@ -254,10 +231,6 @@ export class RecordPlane {
     return plane;
   }
 
-  get port(): number {
-    return this.#port;
-  }
-
   /**
    * Sets the peer ids of all members of the cluster. Other peers are rejected and disconnected, and
    * their records removed.
@@ -284,8 +257,9 @@ export class RecordPlane {
     this.#driver.input({ kind: 'members', members });
   }
 
-  stats(): RecordPlaneStats {
-    const counters = {
+  /** `counters` are results of merges and exchanges, rejected peers and drop reasons, by name. */
+  stats() {
+    const counters: Readonly<Record<string, number>> = {
       ...Object.fromEntries([...this.#core.counters, ...this.#counters]),
       ...this.#connections.counters,
       ...this.#relay.counters,
@@ -333,7 +307,7 @@ export class RecordPlane {
       );
     }
     await startNode(node, port);
-    this.#port = listenPort(node);
+    this.port = listenPort(node);
     this.#driver.start();
   }
 

@@ -5,32 +5,16 @@ import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
-import { servingSchema } from '../../model/readiness.js';
-import {
-  compareTaskStates,
-  isTerminal,
-  TASK_STATES,
-  type TaskStatus,
-} from '../../model/service-model.js';
-import { openPortSchema } from '../../model/service-schemas.js';
+import { compareTaskStates, isTerminal, type TaskStatus } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
+import { taskStatusSchema } from '../../model/task-schemas.js';
 
 /** Combines status changes in quick succession into one write. */
 const WRITE_DELAY_MS = 200;
 /** The managers acknowledge the end of an attempt well within this time. */
 const ATTEMPT_DELAY_MS = 1_500;
 
-const status: z.ZodType<TaskStatus> = z.object({
-  state: z.enum(TASK_STATES),
-  atMs: z.number(),
-  message: z.string(),
-  error: z.string().exactOptional(),
-  container: z
-    .object({ id: z.string(), pid: z.number(), exitCode: z.number().exactOptional() })
-    .exactOptional(),
-  ports: z.array(openPortSchema).exactOptional(),
-  serving: servingSchema.exactOptional(),
-});
+const status: z.ZodType<TaskStatus> = taskStatusSchema.omit({ health: true, data: true });
 
 const schema = z.object({ schema: z.literal(1), tasks: z.record(z.string(), status) });
 

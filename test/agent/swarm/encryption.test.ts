@@ -10,7 +10,7 @@ import {
 import type { NetworkObject } from '../../../src/model/swarm-model.js';
 import { networkSpec, silent } from '../../control/support.js';
 
-function factsOf(own: string, peer: string, more: Partial<EncryptionFacts> = {}): EncryptionFacts {
+function factsOf(own: string, peer: string, more: object = {}): EncryptionFacts {
   const network = (name: string, vni: number, fields = {}) =>
     ({ spec: networkSpec(name), vni, ...fields }) as NetworkObject;
   return {
@@ -24,7 +24,7 @@ function factsOf(own: string, peer: string, more: Partial<EncryptionFacts> = {})
     manager: undefined,
     encryption: { obstacles: {} },
     ...more,
-  };
+  } as never;
 }
 
 t.test('plain VXLAN to or from a public address is named', async (t) => {

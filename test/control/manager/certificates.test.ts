@@ -55,13 +55,13 @@ t.test('a swarm restarts after all its certificates have expired', async (t) => 
     t.ok(created.identity.expiresAtMs < Date.now());
     const vault = await openVault(place.dataDir);
     const { manager } = await openManager({ ...place, identity: created.identity, vault });
-    t.ok(manager.identity.expiresAtMs > Date.now(), 'the manager renewed its certificate');
-    t.equal((await loadIdentity(place.dataDir))?.certPem, manager.identity.certPem);
+    t.ok(manager.group.identity.expiresAtMs > Date.now(), 'the manager renewed its certificate');
+    t.equal((await loadIdentity(place.dataDir))?.certPem, manager.group.identity.certPem);
 
     const dataDir = join(dir, 'worker');
     const joined = await startJoin({
       token: manager.cluster().joinTokens.worker,
-      remotes: [{ address: HOST, port: manager.port }],
+      remotes: [{ address: HOST, port: manager.group.listener.port }],
       node: REGISTRATION,
       dataDir,
       log: silent,
@@ -81,7 +81,7 @@ t.test('a swarm restarts after all its certificates have expired', async (t) => 
     t.ok(expired.expiresAtMs < Date.now());
     const session = await ManagerSession.open({
       identity: expired,
-      managers: [{ address: HOST, port: manager.port }],
+      managers: [{ address: HOST, port: manager.group.listener.port }],
       registration: () => REGISTRATION,
       dataDir,
       log: silent,

@@ -23,7 +23,7 @@ async function joinSkewed(
     ...world.place(world.folder('skewed')),
     node: REGISTRATION,
   });
-  const remotes = [{ address: HOST, port: manager.port }];
+  const remotes = [{ address: HOST, port: manager.group.listener.port }];
   await work(world.join(manager.cluster().joinTokens.worker, { remotes }).done).finally(() =>
     manager.close(),
   );

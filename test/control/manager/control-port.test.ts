@@ -8,7 +8,7 @@ import { HOST, until, World } from './managers.js';
 
 t.test('garbage on the control port does not disturb others', async (t) => {
   await World.run({}, async (world) => {
-    const { port } = world.manager;
+    const { port } = world.manager.group.listener;
     const sockets: Socket[] = [];
     for (let i = 0; i < 150; i++) {
       const socket = connect(port, HOST);
@@ -58,7 +58,7 @@ t.test('an invalid message closes only the session of its sender', async (t) => 
       new Promise<void>((resolve) => {
         const socket = connectTls(
           {
-            port: world.manager.port,
+            port: world.manager.group.listener.port,
             host: HOST,
             servername: 'swarm-manager',
             key: keyPem,
@@ -90,7 +90,7 @@ t.test('a request of a newer agent is refused, and its session opens', async (t)
   await World.run({}, async (world) => {
     const { identity } = await world.join(world.manager.cluster().joinTokens.worker).within(20_000);
     const { keyPem: key, certPem: cert, caPem: ca } = identity;
-    const socket = connectTls(world.manager.port, HOST, {
+    const socket = connectTls(world.manager.group.listener.port, HOST, {
       servername: 'swarm-manager',
       key,
       cert,

@@ -42,7 +42,7 @@ async function recover(
   host.setManager(manager);
   const own = {
     raftId: manager.group.member.raftId,
-    address: `${advertise.address}:${manager.port}`,
+    address: `${advertise.address}:${manager.group.listener.port}`,
   };
   await settleRecovered(manager.group, own, REGISTRATION);
 }

@@ -24,7 +24,7 @@ t.test('a worker joins, receives assignments, allocates addresses, and leaves', 
     t.match(manager.node(first.id)?.manager, {
       leader: true,
       reachability: 'reachable',
-      address: `${HOST}:${manager.port}`,
+      address: `${HOST}:${manager.group.listener.port}`,
     });
     t.equal((await loadIdentity(dataDir))?.nodeId, identity.nodeId);
 
@@ -177,7 +177,7 @@ t.test('a port in use is reported with its process, and leaves no files', async 
     );
     server.close();
     const { manager, identity } = await createManager(creation);
-    t.equal(manager.port, port);
+    t.equal(manager.group.listener.port, port);
     await manager.close();
     for (const { path, bytes } of await filesBelow(join(dir, 'control')))
       t.notOk(bytes.includes(identity.nodeId), `${path} is encrypted`);

@@ -114,7 +114,7 @@ export class ManagerHost {
 
   setManager(manager: Manager): void {
     this.#manager = manager;
-    this.#port = manager.port;
+    this.#port = manager.group.listener.port;
     manager.onEnd(() => this.ended++);
   }
 
@@ -131,7 +131,7 @@ export class ManagerHost {
     });
     session.onIdentity((identity) => {
       this.identity = identity;
-      this.#manager?.useIdentity(identity);
+      this.#manager?.group.useIdentity(identity);
     });
     this.#session = session;
     return session;

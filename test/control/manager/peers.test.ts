@@ -165,7 +165,7 @@ t.test('idle connections are closed, before and after the handshake', async (t) 
       [Buffer.alloc(0), Buffer.from([0x16, 0x03]), Buffer.from('GET / HTTP/1.1\r\n')].map(
         (bytes) =>
           new Promise<{ closed: Promise<void> }>((resolve) => {
-            const socket = connect(world.manager.port, HOST, () => {
+            const socket = connect(world.manager.group.listener.port, HOST, () => {
               if (bytes.length > 0) socket.write(bytes);
               resolve({ closed: new Promise((closed) => socket.once('close', () => closed())) });
             });

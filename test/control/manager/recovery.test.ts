@@ -28,7 +28,7 @@ async function optionsOf(world: World, host: ManagerHost) {
 
 async function settle(host: ManagerHost): Promise<void> {
   const { group } = host.manager;
-  const address = `${HOST}:${host.manager.port}`;
+  const address = `${HOST}:${host.manager.group.listener.port}`;
   await settleRecovered(group, { raftId: group.member.raftId, address }, REGISTRATION);
 }
 
@@ -92,7 +92,13 @@ t.test('incomplete and damaged snapshot files are rejected', async (t) => {
     const described = JSON.stringify(describeSnapshot(file));
     t.match(JSON.parse(described), {
       cluster: 'default',
-      nodes: [{ id: world.first.id, role: 'manager', manager: `${HOST}:${world.manager.port}` }],
+      nodes: [
+        {
+          id: world.first.id,
+          role: 'manager',
+          manager: `${HOST}:${world.manager.group.listener.port}`,
+        },
+      ],
       networks: [{ name: 'ingress' }, { name: 'mesh' }],
       secrets: ['tls-key'],
     });
@@ -182,7 +188,7 @@ t.test('a snapshot can be restored on a node outside the swarm, with a new node 
     );
     const { manager } = await openManager({ ...world.place(dataDir), identity, vault });
     try {
-      const address = `${HOST}:${manager.port}`;
+      const address = `${HOST}:${manager.group.listener.port}`;
       const { raftId } = manager.group.member;
       await settleRecovered(manager.group, { raftId, address }, REGISTRATION);
       t.equal(manager.cluster().id, world.manager.cluster().id);

@@ -1,7 +1,8 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import t from 'tap';
-import { Gossip, type GossipKey, type GossipMember } from '../../../src/gossip/index.js';
+import { Gossip, type GossipMember } from '../../../src/gossip/index.js';
+import type { GossipKey } from '../../../src/gossip/io/packet-cipher.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import { freePort } from '../../support/free-port.js';
 

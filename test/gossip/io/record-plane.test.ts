@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
 import { quantileOf } from '../../../src/base/quantile.js';
-import { libp2pPeerId } from '../../../src/gossip/io/record-plane.js';
+import { libp2pPeerId } from '../../../src/gossip/io/libp2p-node.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import { until } from '../../support/until.js';
 import { openPlane, Planes, seedOf, valueAt } from './planes.js';

@@ -211,7 +211,7 @@ class ControlWorld {
   }
 
   #watch(): void {
-    this.leader.replica.watch((changes) => {
+    this.leader.replica.store.watch((changes) => {
       for (const change of changes) {
         if (change.table === 'node')
           this.#ready +=

@@ -120,7 +120,7 @@ export class FleetManager implements Host {
     } as unknown as ManagerGroup;
     this.dispatcher = new Dispatcher(dispatchBackend(group, () => this.#leader()?.id));
     this.#parts = [this.dispatcher, new LeaderTasks(group), new LeaderOrchestrator(group)];
-    replica.watch((changes) => this.dispatcher.changed(changes));
+    replica.store.watch((changes) => this.dispatcher.changed(changes));
     replica.onRestored(() => this.dispatcher.changed());
     const check = () => {
       const reachable = this.#all.filter(({ side }) => side === this.side);

@@ -8,10 +8,9 @@ import {
 import type {
   AttachmentId,
   ConfigId,
-  Labels,
   SecretId,
+  SecretSpec,
   TaskId,
-  Templating,
 } from '../../../model/swarm-model.js';
 import { guardFromOldNodes } from '../../../model/task-socket.js';
 import type { AssignedCertificate } from '../../wire/certificate-model.js';
@@ -45,11 +44,7 @@ export const NO_OWN_ASSIGNMENTS: OwnAssignments = {
 
 interface BlobRow {
   readonly version: number;
-  readonly spec: {
-    readonly name: string;
-    readonly labels: Labels;
-    readonly templating?: Templating;
-  };
+  readonly spec: SecretSpec;
   readonly data: string;
 }
 

@@ -1,10 +1,12 @@
 import * as z from 'zod';
 import type { Parsed } from '../../../base/parsed.js';
+import { networkSchema } from '../../../model/network-schemas.js';
 import { serviceEntrySchema } from '../../../model/service-schemas.js';
 import {
   attachmentIdSchema,
   clusterIdSchema,
   configIdSchema,
+  metaFields,
   networkIdSchema,
   nodeIdSchema,
   secretIdSchema,
@@ -17,7 +19,6 @@ import {
   availabilitySchema,
   controlAddressSchema,
   type KeyedAttachment,
-  networkSchema,
   nodeStateSchema,
   portSchema,
   registrationSchema,
@@ -89,9 +90,7 @@ export type AgentMessage = Parsed<typeof agentMessageSchema>;
 
 const attachmentSchema: z.ZodType<KeyedAttachment> = z.object({
   id: attachmentIdSchema,
-  version: z.number(),
-  createdAtMs: z.number(),
-  updatedAtMs: z.number(),
+  ...metaFields,
   key: nameSchema,
   networkId: networkIdSchema,
   nodeId: nodeIdSchema,

@@ -79,7 +79,7 @@ export class AssumedLoads {
 export class Draft {
   readonly service: ServiceObject;
   readonly scope: DraftScope;
-  readonly tasks: Map<TaskId, TaskObject>;
+  readonly tasks = new Map<TaskId, TaskObject>();
   /** Tasks of nodes that are down, which are neither replaced nor updated now. */
   readonly kept = new Set<TaskId>();
   /** The key is the slot: see `setStandby`. */
@@ -101,7 +101,6 @@ export class Draft {
     this.scope = scope;
     this.pins = scope.view.pinsOf(service.spec.name);
     this.isPinned = isPinned(service.spec, this.pins);
-    this.tasks = new Map();
     for (const task of scope.view.tasksOfService(service.id)) {
       this.tasks.set(task.id, scope.times.translateTask(task));
       const { state, error } = task.status;

@@ -1,5 +1,6 @@
 import { addCount } from '../../../base/collections.js';
 import type { Logger } from '../../../base/logger.js';
+import type { ItemStatus } from '../../../model/listings.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { createProblem } from '../../../model/problem-texts.js';
 import { lockNamespace, withNetlink } from '../../io/index.js';
@@ -34,19 +35,6 @@ const SWEEP_LINKS_MAX = 64;
 const GENERAL_TOPICS: readonly Topic[] = ['links', 'rules', 'tables', 'chains', 'sysctls'];
 /** One log line names at most this many items, and so does the list of problems. */
 const NAMED_MAX = 8;
-
-/** A line of `shoal host show`. */
-export interface ItemStatus {
-  readonly owner: string;
-  readonly isOfTask: boolean;
-  readonly kind: ItemKind;
-  readonly name: string;
-  readonly state: 'present' | 'missing';
-  readonly repairs: number;
-  /** Another program keeps undoing it. */
-  readonly isContested: boolean;
-  readonly error?: string;
-}
 
 /** Computes an owner's items from what else the host has. */
 type Derive = (kernel: HostReader) => Promise<readonly HostItem[]>;

@@ -62,10 +62,8 @@ export interface OverlayService {
 }
 
 /** A configured VTEP that is no Shoal node (kernel VXLAN, a switch), in one segment. */
-export interface StaticVtep {
+export interface StaticVtep extends VtepAddress {
   readonly vni: number;
-  readonly address: string;
-  readonly udpPort: number;
   readonly macs: readonly string[];
   /** Whether it receives the segment's broadcast, unknown unicast and multicast frames. */
   readonly flood: boolean;

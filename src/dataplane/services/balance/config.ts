@@ -1,6 +1,5 @@
 import { type LabelValue, readLabel } from '../../../model/labels.js';
 
-export { BALANCE_METHODS } from '../../../model/labels.js';
 export type BalanceMethod = LabelValue<'shoal.balance'>;
 
 /** Outlier detection (passive health checks). */

@@ -2,6 +2,7 @@ import ipaddr from 'ipaddr.js';
 import { rangesInclude } from '../../../base/address-ranges.js';
 import { groupBy } from '../../../base/collections.js';
 import { formatHostPort } from '../../../base/host-port.js';
+import type { FlowItem } from '../../../model/listings.js';
 import {
   EXPECTED_MS,
   type FlowOutcome,
@@ -84,23 +85,6 @@ export interface PortStats extends Readonly<FlowTally>, PortName {
 /** Counters of a task since it became a backend of the port. */
 export interface BackendStats extends Pick<PortStats, 'active' | 'connects' | 'connectFailures'> {
   readonly taskId: string;
-}
-
-export interface FlowItem {
-  readonly client: string;
-  readonly clientPort: number;
-  /** `tcp/80`. */
-  readonly port: string;
-  readonly serviceId: string;
-  readonly serviceName: string;
-  /** `taskId` is absent while the flow has no backend, and after the task was removed. */
-  readonly taskId?: string;
-  /** The task's address and port. */
-  readonly backend?: string;
-  readonly ageMs: number;
-  /** The byte counts are absent if the driver counts bytes only at the end. */
-  readonly bytesUp?: number;
-  readonly bytesDown?: number;
 }
 
 type ListenerPort = { readonly listener: number; readonly port: PublishedPort };

@@ -56,17 +56,12 @@ export interface IngressInputs {
   readonly bind?: BindTo | undefined;
 }
 
-export interface DerivedPorts {
-  readonly ports: readonly PublishedPort[];
-  /** Log messages about ignored ports and labels. */
-  readonly problems: readonly string[];
-}
-
 /**
  * Derives the published ports of this node from scratch, so no state can be stale. If several services publish the same
- * port, the lowest id gets it; ports in ingress mode take precedence over host mode.
+ * port, the lowest id gets it; ports in ingress mode take precedence over host mode. `problems` are log messages about
+ * ignored ports and labels.
  */
-export function derivePublishedPorts(inputs: IngressInputs): DerivedPorts {
+export function derivePublishedPorts(inputs: IngressInputs) {
   const ports = new Map<string, PublishedPort>();
   const problems: string[] = [];
   const add = (port: PublishedPort) => {

@@ -51,7 +51,7 @@ export class HostCertificates {
   constructor(group: ManagerParts, directory: string) {
     this.#directory = directory;
     this.#group = group;
-    group.replica.watch((changes) => {
+    group.replica.store.watch((changes) => {
       if (changes.some(concernsSites)) this.#derived = undefined;
     });
   }

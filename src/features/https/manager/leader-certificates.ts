@@ -35,7 +35,7 @@ export class LeaderCertificates {
     this.#certificates = certificates;
     const { replica } = group;
     this.#unsubscribe = [
-      replica.watch((changes) => {
+      replica.store.watch((changes) => {
         if (!this.#isLeader() || !changes.some(({ table }) => WAKING_TABLES.has(table))) return;
         this.#soon ??= setTimeout(() => {
           this.#soon = undefined;

@@ -57,7 +57,7 @@ export class UpdateWatch {
       void this.#run();
     };
     this.#unsubscribe = [
-      replica.watch((changes) => {
+      replica.store.watch((changes) => {
         if (changes.some((one) => one.table === 'service' && isWatched(one.after as ServiceObject)))
           void this.#run();
       }),

@@ -41,7 +41,7 @@ function reportProxies(proxies: NodeProxies, { assignments, tasks }: SwarmView<'
   const nameOf = (id: string) => assignments.networks.find((one) => one.id === id)?.spec.name ?? id;
   const all = proxies.statuses().flatMap(({ taskId, status, unsettledMs }) => {
     const task = assignments.tasks.find(({ id }) => id === taskId);
-    const own = task && tasks?.status(task.id);
+    const own = task && tasks?.worker.status(task.id);
     if (task?.desiredState !== 'running' || own?.state !== 'running') return [];
     return {
       service: task.serviceName,

@@ -78,7 +78,7 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
   const list = async () => ({ isEngineAway: engine?.isAway, ...(await local.list()) });
   const survey = () => surveyVolumes(node.manager, nodes, list);
   const handover = new Handover(async (nodeId, volume, json) => {
-    if (nodeId === node.manager.identity.nodeId) return local.mark(volume, json);
+    if (nodeId === node.manager.group.nodeId) return local.mark(volume, json);
     const path = `${NODE_VOLUMES_PATH}/${volume.runtime}/${volume.name}/mark`;
     const request = { method: 'POST', path, json, timeoutMs: MARK_MS_MAX };
     const answer = await askAgent(nodes.upstream(nodeId), request, markAnswer);
@@ -184,7 +184,7 @@ function findTasks({ active }: OwnNode, { name, runtime }: VolumeId): string[] {
   return assignments.tasks
     .filter(({ spec }) => spec.container.mounts?.some(({ type }) => type === 'volume'))
     .filter(({ spec }) => isHostImage(spec.container.image) === (runtime === 'host'))
-    .filter(({ id, status }) => mayMount(tasks?.status(id) ?? status))
+    .filter(({ id, status }) => mayMount(tasks?.worker.status(id) ?? status))
     .filter((task) => expandContainer(task, facts).mounts?.some(({ source }) => source === name))
     .map(taskName);
 }

@@ -1,9 +1,7 @@
-import * as z from 'zod';
 import { askAgent, type SwarmNodes } from '../../../api/index.js';
 import { waitAtMost } from '../../../base/io/wait-at-most.js';
 import type { Manager } from '../../../control/index.js';
-import { markSchema } from '../../../model/data-schemas.js';
-import { VOLUME_RUNTIMES } from '../../../model/data-values.js';
+import { nodeVolumesSchema } from '../../../model/data-schemas.js';
 import { askNodes, type NoAnswer } from '../../../model/io/ask-nodes.js';
 import type { NodeVolumes, SwarmVolumes } from '../../../model/volumes.js';
 
@@ -15,25 +13,6 @@ const REASONS: Partial<Record<NoAnswer, string>> = {
   older: 'its agent is older than release 0.5',
 };
 
-const runtime = z.enum(VOLUME_RUNTIMES);
-const nodeVolumes = z.object({
-  volumes: z.array(
-    z.object({
-      name: z.string(),
-      runtime,
-      labels: z.record(z.string(), z.string()),
-      isEmpty: z.boolean(),
-      mark: z.union([markSchema, z.enum(['damaged', 'unreadable'])]).optional(),
-      isForeign: z.boolean(),
-      users: z.array(z.string()),
-    }),
-  ),
-  runtimes: z.array(runtime),
-  isEngineAway: z.boolean().optional(),
-  digestFormat: z.number().optional(),
-  error: z.string().optional(),
-});
-
 export const surveyPins = (manager: Manager) =>
   manager.pins().flatMap(({ service, pins }) => pins.map((pin) => ({ service, ...pin })));
 
@@ -43,14 +22,14 @@ export async function surveyVolumes(
   nodes: SwarmNodes,
   listLocal: () => Promise<NodeVolumes>,
 ): Promise<SwarmVolumes> {
-  const self = manager.identity.nodeId;
+  const self = manager.group.nodeId;
   const request = { path: NODE_VOLUMES_PATH, timeoutMs: ANSWER_MS_MAX };
   // The pins are read first, so that a task that starts during the survey makes their versions outdated.
   const pins = surveyPins(manager);
   const asked = await askNodes(
     manager.nodes(),
     async ({ id }) =>
-      id === self ? listLocal() : askAgent(nodes.upstream(id), request, nodeVolumes),
+      id === self ? listLocal() : askAgent(nodes.upstream(id), request, nodeVolumesSchema),
     { self, skipsDown: true },
   );
   const listed = asked.map(({ node: { id, description }, answer }) => ({

@@ -9,25 +9,14 @@ const SEEK_DATA = 3;
 /** Linux limits a value, and the list of names, to this size (xattr(7)). */
 const XATTR_BYTES_MAX = 65_536;
 
-export interface VolumeSys {
-  /** Returns a file's extended attributes, sorted by name. It does not follow a symbolic link. */
-  readAttributes(path: Buffer): [name: string, value: Buffer][];
-  /** Returns the first offset from `offset` on that may be no hole, or `undefined` if only a hole follows (lseek(2)). */
-  findData(fd: number, offset: number): number | undefined;
-  /** Swaps two folders atomically. */
-  exchange(a: string, b: string): void;
-  /** Writes everything on the folder's file system to the disk. */
-  syncFileSystem(path: string): Promise<void>;
-}
+let loaded: ReturnType<typeof load> | undefined;
 
-let loaded: Promise<VolumeSys> | undefined;
-
-export function loadSys(): Promise<VolumeSys> {
+export function loadSys() {
   loaded ??= load();
   return loaded;
 }
 
-async function load(): Promise<VolumeSys> {
+async function load() {
   const { default: koffi } = await import('koffi');
   const libc = koffi.load(null);
   const llistxattr = libc.func('llistxattr', 'long', ['void *', 'void *', 'size_t']);
@@ -42,7 +31,8 @@ async function load(): Promise<VolumeSys> {
     return Object.assign(new Error(`${code}: ${syscall} '${path}'`), { code, syscall });
   };
   return {
-    readAttributes(path) {
+    /** Returns a file's extended attributes, sorted by name. It does not follow a symbolic link. */
+    readAttributes(path: Buffer): [name: string, value: Buffer][] {
       const file = terminated(path);
       const length = Number(llistxattr(file, buffer, buffer.length));
       if (length < 0 && koffi.errno() === constants.errno.ENOTSUP) return [];
@@ -55,16 +45,19 @@ async function load(): Promise<VolumeSys> {
         return [name, Buffer.from(buffer.subarray(0, size))];
       });
     },
-    findData(fd, offset) {
+    /** Returns the first offset from `offset` on that may be no hole, or `undefined` if only a hole follows (lseek(2)). */
+    findData(fd: number, offset: number): number | undefined {
       const found = Number(lseek(fd, offset, SEEK_DATA));
       return found < 0 && koffi.errno() === constants.errno.ENXIO
         ? undefined
         : Math.max(found, offset);
     },
-    exchange(a, b) {
+    /** Swaps two folders atomically. */
+    exchange(a: string, b: string): void {
       if (renameat2(AT_FDCWD, a, AT_FDCWD, b, RENAME_EXCHANGE) < 0) throw failure('renameat2', b);
     },
-    async syncFileSystem(path) {
+    /** Writes everything on the folder's file system to the disk. */
+    async syncFileSystem(path: string): Promise<void> {
       const folder = await open(path, 'r');
       try {
         if ((await syncfs(folder.fd)) !== 0) throw new Error(`the disk failed to store ${path}`);

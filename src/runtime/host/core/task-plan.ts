@@ -43,19 +43,13 @@ export interface HostRuntimeFacts extends ViewFacts {
   readonly descriptors?: DescriptorLimits;
 }
 
-export interface TaskPlan {
-  readonly record: TaskRecord;
-  readonly records: readonly PlanRecord[];
-  readonly hostname: string;
-}
-
 /** @throws RuntimeError RUNTIME_REJECTED for an option that the host runtime does not support. */
 export function taskPlanOf(
   task: RuntimeTask,
   containerId: string,
   cgroups: CgroupPlan,
   facts: HostRuntimeFacts,
-): TaskPlan {
+) {
   const { container } = task;
   const hostname = hostnameOf(task, containerId, facts);
   const command = {

@@ -1,10 +1,3 @@
-export interface UserIdentity {
-  readonly uid: number;
-  readonly gid: number;
-  readonly groups: readonly number[];
-  readonly home: string;
-}
-
 const ID_MAX = 0xffff_fffe;
 
 const rows = (text: string) =>
@@ -33,7 +26,7 @@ export function resolveUser(
   extraGroups: readonly string[],
   passwd: string,
   group: string,
-): UserIdentity | string {
+) {
   const [userPart = '', groupPart] = user.split(':');
   const name = userPart === '' ? '0' : userPart;
   const users = rows(passwd);

@@ -34,6 +34,7 @@ const describeExit = ({ run: _, oomKilled, ...exit }: Exit): TaskExit =>
 
 /** A task and its supervisor. All state is in the task's folder, so a new agent can take over. */
 export class HostTask {
+  readonly id: TaskId;
   readonly record: TaskRecord;
   readonly folder: TaskFolder;
   readonly #shim: Shim;
@@ -45,7 +46,7 @@ export class HostTask {
   #exit: Exit | undefined;
   #health: (HealthChecks & { readonly run: number }) | undefined;
   #hasSupervisorExited = false;
-  #isClosed = false;
+  isClosed = false;
 
   constructor(
     shim: Shim,
@@ -55,6 +56,7 @@ export class HostTask {
     listener: (event: RuntimeEvent) => void,
   ) {
     this.#shim = shim;
+    this.id = record.id;
     this.record = record;
     this.folder = folder;
     this.#supervisor = supervisor;
@@ -66,14 +68,6 @@ export class HostTask {
     this.#start = folder.start();
     this.#exit = folder.exit();
     this.#checkHealth();
-  }
-
-  get id(): TaskId {
-    return this.record.id;
-  }
-
-  get isClosed(): boolean {
-    return this.#isClosed;
   }
 
   /** Result of the last run; `undefined` before the first run and while the task runs. */
@@ -189,7 +183,7 @@ export class HostTask {
   close(): void {
     this.#unwatch();
     this.#health?.stop();
-    this.#isClosed = true;
+    this.isClosed = true;
     this.#notify();
     this.#changes.clear();
   }
@@ -209,7 +203,7 @@ export class HostTask {
   #checkHealth(): void {
     const { running } = this;
     const { health: config } = this.record;
-    if (!hasHealthCheck(config) || this.#isClosed) return;
+    if (!hasHealthCheck(config) || this.isClosed) return;
     if (running !== undefined && running.run === this.#health?.run) return;
     this.#health?.stop();
     if (running === undefined) return;

@@ -52,7 +52,7 @@ export class BenchEndpoints {
     const target = { kind: 'pid', pid } as const;
     const { id, addresses } = await swarm.attach({ network, target, name, aliases: [] });
     // Fails if the agent has noticed the end of the namespace first.
-    onEnd(() => void swarm.detach({ id }).catch(() => {}));
+    onEnd(() => void swarm.attachments.detach({ id }).catch(() => {}));
     const address = addresses.find((cidr) => !cidr.includes(':'))?.split('/')[0];
     if (address === undefined) throw conflict('the network has no IPv4 subnet: choose another');
     return { ...facts, address };

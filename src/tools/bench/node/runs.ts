@@ -35,7 +35,7 @@ export class BenchRuns {
   async open(manager: Manager, ended: AbortSignal): Promise<RunAnswer> {
     ended.throwIfAborted();
     const id = randomBytes(4).toString('hex');
-    const run = `${manager.identity.nodeId}/${id}`;
+    const run = `${manager.group.nodeId}/${id}`;
     const labels = { [BENCH_LABEL]: run };
     this.#open.add(run);
     ended.addEventListener('abort', () => {
@@ -69,7 +69,7 @@ export class BenchRuns {
     });
     this.#awaySweeps = new Map(away.map(({ run }) => [run, (this.#awaySweeps.get(run) ?? 0) + 1]));
     await this.#removeObjects(manager, (run) =>
-      ownerOf(run) === manager.identity.nodeId
+      ownerOf(run) === manager.group.nodeId
         ? !this.#open.has(run)
         : (this.#awaySweeps.get(run) ?? 0) >= AWAY_SWEEPS,
     );

@@ -17,6 +17,7 @@ import {
   send,
   toApiRefusal,
 } from '../../../api/io/http.js';
+import type { ApiServer } from '../../../api/io/server.js';
 import { openTcp, type TcpListener } from '../../../api/io/tcp.js';
 import { splice } from '../../../api/io/upstream.js';
 import { badRequest } from '../../../api/wire/errors.js';
@@ -44,10 +45,7 @@ const ATTACH = /^\/containers\/(?<ref>.+)\/(?<verb>attach(?:\/ws)?)$/;
 const EXEC_START = /^\/exec\/(?<ref>[^/]+)\/start$/;
 
 /** This node's own API. */
-export interface ClassicFallback {
-  onRequest(request: IncomingMessage, response: ServerResponse): void;
-  onUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void;
-}
+export type ClassicFallback = Pick<ApiServer, 'onRequest' | 'onUpgrade'>;
 
 export interface ClassicServerOptions {
   readonly backend: ClassicBackend;

@@ -1,13 +1,11 @@
 import { nodeUpstream } from '../../../agent/api/containers.js';
-import { configureTls } from '../../../agent/api/tcp-listeners.js';
+import { configureTls, type TcpListenerOptions } from '../../../agent/api/tcp-listeners.js';
 import type { AgentConfig, ClassicConfig } from '../../../agent/host/config.js';
 import { connectUnix } from '../../../agent/host/engine.js';
 import type { StaticFacts } from '../../../agent/host/facts.js';
 import type { Log } from '../../../agent/host/log.js';
-import type { Reloader } from '../../../agent/host/reloader.js';
 import type { StateFile } from '../../../agent/host/state-file.js';
 import { ENGINE_PREFIX } from '../../../agent/peers/peer-protocol.js';
-import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import { HOP_HEADER, type Upstream } from '../../../api/index.js';
 import { formatHostPort } from '../../../base/host-port.js';
 import { Prng } from '../../../base/prng.js';
@@ -25,14 +23,10 @@ const NANO = 1e9;
 /** Port of the engine addresses shown to clients. Nodes are actually reached through tunnels. */
 export const ENGINE_PORT = 2376;
 
-export interface ClassicOptions {
-  readonly config: AgentConfig;
+export interface ClassicOptions extends Omit<TcpListenerOptions, 'api'> {
   readonly facts: StaticFacts;
-  readonly node: OwnNode;
   readonly state: StateFile;
   readonly docker: ClassicFallback;
-  readonly log: Log;
-  readonly reloader: Reloader;
   /** Open endpoints of this node, oldest first. The first one reschedules containers of failed nodes. */
   readonly endpoints: Set<symbol>;
 }
@@ -109,7 +103,7 @@ function classicBackend(
 ): ClassicBackend {
   return {
     get self() {
-      return node.manager.identity.nodeId;
+      return node.manager.group.nodeId;
     },
     members: () => node.manager.nodes().flatMap((one) => memberOf(one, discovery)),
     upstream: (id) =>
@@ -117,7 +111,7 @@ function classicBackend(
         ? localUpstream(config)
         : nodeUpstream(node, id, ENGINE_PREFIX),
     isFirst: () => {
-      const { nodeId } = node.manager.identity;
+      const { nodeId } = node.manager.group.identity;
       return (
         isFirst() &&
         node.manager.nodes().some(({ id, manager }) => id === nodeId && manager?.leader === true)

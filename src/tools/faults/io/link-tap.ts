@@ -58,6 +58,7 @@ export interface LinkTapOptions {
  * a redirect cannot leave that. It has no offloads, so the packets are as on the wire.
  */
 export class LinkTap {
+  readonly headerBytes: number;
   readonly #options: LinkTapOptions;
   readonly #addresses: Record<keyof typeof ETHERTYPE, Buffer>;
   /** These descriptors are closed together, and the TAP and the program end with them. */
@@ -72,8 +73,8 @@ export class LinkTap {
   private constructor(options: LinkTapOptions) {
     const { link, scopeNumber } = options;
     this.#options = options;
-    const headerBytes = link.framing === 'ethernet' ? ETHERNET_HEADER_BYTES : 0;
-    this.#link = { tapIndex: 0, headerBytes, scopeNumber };
+    this.headerBytes = link.framing === 'ethernet' ? ETHERNET_HEADER_BYTES : 0;
+    this.#link = { tapIndex: 0, headerBytes: this.headerBytes, scopeNumber };
     this.#addresses = {
       ipv4: encodeLinkLayerAddress(link.index, ETHERTYPE.ipv4),
       ipv6: encodeLinkLayerAddress(link.index, ETHERTYPE.ipv6),
@@ -90,10 +91,6 @@ export class LinkTap {
       await tap.close();
       throw error;
     }
-  }
-
-  get headerBytes(): number {
-    return this.#link.headerBytes;
   }
 
   renew(): void {

@@ -95,12 +95,12 @@ export function createMetrics(
     (swarm) => swarm.localAttachments().length,
   );
   gauge('shoal_tasks{state}', 'Tasks of this node by state.', (swarm) =>
-    byField(Object.fromEntries(swarm.tasks?.stats().tasks ?? [])),
+    byField(Object.fromEntries(swarm.tasks?.worker.stats().tasks ?? [])),
   );
   counter(
     'shoal_task_reports_total',
     'Task states reported to the managers.',
-    (swarm) => swarm.tasks?.stats().reports ?? 0,
+    (swarm) => swarm.tasks?.worker.stats().reports ?? 0,
   );
   counter(
     'shoal_acknowledgements_total',

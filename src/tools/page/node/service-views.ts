@@ -87,7 +87,10 @@ export function tasksOf(
 function knownTasks({ swarm }: Sources, id: string): readonly TaskObject[] {
   if (swarm.manager !== undefined) return swarm.manager.tasksOfService(id);
   const own = swarm.assignments.tasks.filter(({ serviceId }) => serviceId === id);
-  return own.map((task) => ({ ...task, status: swarm.tasks?.status(task.id) ?? task.status }));
+  return own.map((task) => ({
+    ...task,
+    status: swarm.tasks?.worker.status(task.id) ?? task.status,
+  }));
 }
 
 function countCell({ running, desired, completed }: ServiceOverview): Cell {

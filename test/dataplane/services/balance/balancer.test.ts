@@ -3,10 +3,8 @@ import {
   BACKENDS_MAX,
   NO_BACKEND,
 } from '../../../../src/dataplane/services/balance/backend-set.js';
-import {
-  BALANCE_METHODS,
-  DEFAULT_BALANCE,
-} from '../../../../src/dataplane/services/balance/config.js';
+import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
+import { BALANCE_METHODS } from '../../../../src/model/labels.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
 import { fc } from '../../../support/properties.js';
 import { balancerOf, client, entries, entry, pick, shares } from './support.js';

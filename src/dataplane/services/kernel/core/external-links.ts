@@ -5,8 +5,6 @@ interface HostLink {
   readonly name: string;
   readonly kind: string;
   readonly framing: string;
-  readonly mac: string | undefined;
-  readonly mtuBytes: number;
   readonly master: number | undefined;
 }
 

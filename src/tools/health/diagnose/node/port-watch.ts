@@ -19,17 +19,12 @@ const POLL_MS = 100;
 const PORTS_BYTES = 4;
 const HANDSHAKE = 'tcp flags & syn == syn';
 
-export interface PortWatch {
-  read(): Promise<Pick<Arrivals, 'drops' | 'offloaded' | 'untraced' | 'unserved'>>;
-  close(): Promise<void>;
-}
-
 /** @param address The node's own. @param published The TCP ports that are open there. */
 export async function watchPorts(
   swarm: SwarmView<'data'>,
   address: string,
   published: readonly number[],
-): Promise<PortWatch> {
+) {
   const before = await countFlows(swarm);
   const ingress = await withNetlink(undefined, (netlink) => findLink(netlink, INGRESS_IFNAME));
   const drops = new Map<string, { traffic: Traffic; drop: TracedDrop }>();
@@ -47,7 +42,7 @@ export async function watchPorts(
   });
   return {
     close: async () => stop?.(),
-    async read() {
+    async read(): Promise<Pick<Arrivals, 'drops' | 'offloaded' | 'untraced' | 'unserved'>> {
       const unserved = await findUnserved(swarm, address, published, before);
       const blockers = new Map<string, Promise<Blocker>>();
       const named = [...drops.values()].map(async ({ traffic, drop }) => {

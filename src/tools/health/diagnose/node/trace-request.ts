@@ -130,9 +130,10 @@ async function throughPort(
   request: TraceRequest,
 ): Promise<Traced> {
   const local = swarm.assignments.tasks.filter(
-    ({ id, serviceId }) => serviceId === service.id && swarm.tasks?.status(id)?.state === 'running',
+    ({ id, serviceId }) =>
+      serviceId === service.id && swarm.tasks?.worker.status(id)?.state === 'running',
   );
-  const ofHost = local.flatMap(({ id }) => swarm.tasks?.status(id)?.ports ?? []);
+  const ofHost = local.flatMap(({ id }) => swarm.tasks?.worker.status(id)?.ports ?? []);
   const published = [...service.ports, ...ofHost].find(
     ({ protocol, publishedPort }) =>
       protocol === 'tcp' && publishedPort === (request.port ?? publishedPort),
@@ -205,7 +206,7 @@ function findHeld({ data }: SwarmView<'data'>, addresses: readonly string[]): st
 
 /** Prefers an endpoint that the policy allows, and then one that is no task of the service. Without any it makes one. */
 async function openClient(
-  swarm: SwarmView<'attach' | 'attachments' | 'detach'>,
+  swarm: SwarmView<'attach' | 'attachments'>,
   service: ServiceEntry,
   request: TraceRequest,
   networks: readonly NetworkObject[],
@@ -245,7 +246,7 @@ async function openClient(
 }
 
 async function temporaryClient(
-  swarm: SwarmView<'attach' | 'detach'>,
+  swarm: SwarmView<'attach' | 'attachments'>,
   network: NetworkObject,
 ): Promise<Client> {
   // The holder of the namespace ends with its standard input, so also when the agent is killed.
@@ -262,7 +263,7 @@ async function temporaryClient(
       name: TEMPORARY.name,
       aliases: [],
     });
-    const close = () => swarm.detach({ id }).finally(() => holder.kill());
+    const close = () => swarm.attachments.detach({ id }).finally(() => holder.kill());
     const netns = netnsPathOfPid(pid);
     return { name: 'a temporary endpoint', netns, network, identity: TEMPORARY, close };
   } catch (error) {

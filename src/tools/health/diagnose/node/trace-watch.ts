@@ -25,7 +25,8 @@ function forTasks<Result>(
   const tasks = new Map<string, string>();
   // A task whose ports are all in host mode may have no endpoint.
   for (const task of swarm.assignments.tasks) {
-    const { container, ports } = (task.serviceId === id && swarm.tasks?.status(task.id)) || {};
+    const { container, ports } =
+      (task.serviceId === id && swarm.tasks?.worker.status(task.id)) || {};
     if (container?.pid && ports?.length) tasks.set(task.id, netnsPathOfPid(container.pid));
   }
   for (const { assigned, netns } of localEndpoints(swarm))

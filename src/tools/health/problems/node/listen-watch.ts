@@ -47,7 +47,7 @@ export class ListenWatch {
       .list()
       .flatMap(({ assigned, netns }) => {
         const task = byId.get(assigned?.service?.taskId ?? '');
-        const status = task && tasks?.status(task.id);
+        const status = task && tasks?.worker.status(task.id);
         const targets = task && assigned ? this.#targetsOf(assigned) : [];
         const waits =
           this.#isProbed && status?.state === 'starting' && status.health !== 'starting';

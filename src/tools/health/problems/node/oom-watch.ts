@@ -22,7 +22,7 @@ export class OomWatch {
     const [before, nowMs] = [this.#watched, performance.now()];
     this.#watched = new Map();
     const found = assignments.tasks.flatMap(({ id, runningAtMs }) => {
-      const { state, container, atMs = 0 } = tasks?.status(id) ?? {};
+      const { state, container, atMs = 0 } = tasks?.worker.status(id) ?? {};
       if (state !== 'running' || !container?.pid) return [];
       const key = `${id} ${container.pid}`;
       const cgroup = `/proc/${container.pid}/cgroup`;

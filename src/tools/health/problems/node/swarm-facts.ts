@@ -214,7 +214,7 @@ function listAddressUse(manager: NonNullable<SwarmView['manager']>): Facts['addr
 function localServices({ assignments, tasks: runtime }: SwarmView<'tasks'>): ServiceFacts[] {
   const tasks = assignments.tasks.map((one) => ({
     ...one,
-    status: runtime?.status(one.id) ?? one.status,
+    status: runtime?.worker.status(one.id) ?? one.status,
   }));
   const byService = groupBy(tasks, ({ serviceId }) => serviceId);
   return assignments.services.map(({ id, name, labels, ports }) => {

@@ -139,7 +139,7 @@ function checkManager({ manager, assignments }: SwarmView): DetectedProblem[] {
   const isOdd = others.length > 0 && stateCheck?.equal.length === 0;
   return [
     raft.readOnly ? createProblem('disk_full/paused') : [],
-    isOdd ? createProblem('state_differs', { nodeId: manager.identity.nodeId, others }) : [],
+    isOdd ? createProblem('state_differs', { nodeId: manager.group.nodeId, others }) : [],
     manager.eras.rivals
       .filter(({ sinceMs }) => performance.now() - sinceMs > STEP_DOWN_MS)
       .map(({ remote: { address }, era }) =>

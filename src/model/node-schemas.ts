@@ -1,0 +1,49 @@
+/** `swarm-model.ts` derives the type of a node's description from this schema. Nodes send it, so its sizes are limited. */
+import * as z from 'zod';
+import { DEVICE_NAME_CHARS_MAX, NAMED_DEVICES_MAX } from './device-values.js';
+import { ROUTES_MAX } from './object-values.js';
+import { genericResourceSchema, textSchema } from './value-schemas.js';
+
+const LIST_ENTRIES_MAX = 1024;
+
+const devices = z.array(z.string().max(DEVICE_NAME_CHARS_MAX)).max(NAMED_DEVICES_MAX);
+
+/** Lacks the certificate's fields, which the manager takes from the certificate itself. */
+export const selfDescriptionSchema = z.object({
+  hostname: textSchema,
+  os: textSchema,
+  architecture: textSchema,
+  nanoCpus: z.number().min(0),
+  memoryBytes: z.number().min(0),
+  /** Such as `gpu`. */
+  genericResources: z.array(genericResourceSchema).max(LIST_ENTRIES_MAX).exactOptional(),
+  devices: z
+    .object({
+      present: devices,
+      missing: devices,
+      /** Tasks can reserve these units of the named kinds. Each is the list of its CDI names. */
+      units: z.array(devices).max(NAMED_DEVICES_MAX),
+    })
+    .exactOptional(),
+  engineVersion: textSchema,
+  /** Highest supported feature level; read it with `levelOf`. */
+  featureLevel: z.int().min(1).exactOptional(),
+  /** IPv4 destinations of the host's routes, in CIDR notation; absent from older nodes. */
+  routes: z.array(z.string().max(64)).max(ROUTES_MAX).exactOptional(),
+  /** Sent from feature level 5 on, and only if it is not empty. */
+  encryption: z
+    .object({
+      /** The swarm's `encryptionStep` that the node has applied and saved. */
+      step: z.int().min(0).exactOptional(),
+      /** Its packet driver has no cipher. */
+      isUnsupported: z.literal(true).exactOptional(),
+      /** The VNIs in which it has static VTEPs. */
+      staticVnis: z.array(z.int()).max(LIST_ENTRIES_MAX).exactOptional(),
+    })
+    .exactOptional(),
+  engineLabels: z
+    .record(textSchema, textSchema)
+    .refine((labels) => Object.keys(labels).length <= LIST_ENTRIES_MAX),
+  /** Network drivers and other plugins, shown by `docker node inspect`. */
+  plugins: z.array(z.object({ type: textSchema, name: textSchema })).max(LIST_ENTRIES_MAX),
+});
