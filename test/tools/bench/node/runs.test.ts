@@ -17,7 +17,7 @@ t.test(
       config('other name', 'web', 'self'),
     ];
     const manager = {
-      identity: { nodeId: idOf('self') },
+      group: { nodeId: idOf('self') },
       node: (id: string) => ({ manager: {}, state: id === idOf('lost') ? 'down' : 'ready' }),
       services: () => [],
       networks: () => [],
