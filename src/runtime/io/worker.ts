@@ -361,6 +361,9 @@ export class TaskWorker {
     for (const id of changed.keys())
       if (backingOff.includes(id)) this.#journal.touchAttempt(id);
       else this.#journal.touch();
+    // The end of the sandbox follows, and a next agent without this status would take it for a restart of the engine.
+    if ([...changed].some(([id, { state }]) => state === 'complete' && !backingOff.includes(id)))
+      this.#journal.flush();
     // A crash loop forgets a task with each attempt, which can leave the journal with a later write.
     if (forgotten.length > 0 && backingOff.length === 0) this.#journal.touch();
     if (changed.size === 0) return;

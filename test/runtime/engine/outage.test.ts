@@ -168,6 +168,7 @@ t.test('a new agent reads from the sandbox why a task has ended', async (t) => {
     ['the task was slow to stop', endAt(10), RESTARTED],
     ['it ended by itself', RUNNING, undefined],
     ['it ended long before the engine', endAt(59), undefined],
+    ['the sandbox has no time', { ...endAt(40), FinishedAt: '0001-01-01T00:00:00Z' }, undefined],
     ['it has no sandbox', undefined, 'the container exited with 0 while its agent was away'],
   ] as const) {
     const listError = await openEnded(t, { task: endAt(30), sandbox });

@@ -178,6 +178,18 @@ t.test('remembers ended tasks after a restart, even if the runtime does not', as
   t.match(second.worker.status(ID), { state: 'complete', message: 'finished' });
 });
 
+t.test('a completion is in the journal when it is reported', async (t) => {
+  const { folder, runtime } = world(t);
+  const agent = new Agent(folder, runtime);
+  t.teardown(() => agent.worker.close());
+  agent.assign(taskObject());
+  await agent.reported('running');
+  runtime.exit(ID, 0);
+  await agent.reported('complete');
+  const { tasks } = JSON.parse(readFileSync(join(folder, 'tasks.json'), 'utf8'));
+  t.match(tasks[ID], { state: 'complete' });
+});
+
 t.test('replaces a corrupt journal', async (t) => {
   const { folder, runtime } = world(t);
   writeFileSync(join(folder, 'tasks.json'), '{"schema":1,"tasks":{"a":1}}');

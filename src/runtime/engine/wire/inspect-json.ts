@@ -114,8 +114,11 @@ const SANDBOX_STOP_NS_MAX = 15e9;
 export function hasEndedWithSandbox(task: Inspected, sandbox: Inspected, isSignalled: boolean) {
   const endNs = ({ State }: Inspected) => Number(parseNanos(State.FinishedAt));
   const laterNs = endNs(sandbox) - endNs(task);
+  // After a cut of the power, the sandbox may have no time of its end, or one of a clock that is behind.
+  const isUnknown = endNs(sandbox) < Number(parseNanos(task.State.StartedAt) ?? 0);
   return (
     stateOf(sandbox) === 'exited' &&
+    !isUnknown &&
     (isSignalled ? laterNs : Math.abs(laterNs)) < SANDBOX_STOP_NS_MAX
   );
 }
