@@ -26,6 +26,7 @@ const UNFIT_REMEDY = /--help$|^node rm (--force )?\w$|shared-with/;
 
 const SERVICES_OF_PROBE: Record<Probe, RegExp> = {
   page: /^(shop_web|shoal-http)$/,
+  slow: /^(shop_web|shoal-http)$/,
   order: /^(shop_web|shoal-http|data_db\d*)$/,
   blog: /^(blog_web|shoal-http)$/,
   knock: /^(blog_web|shoal-http)$/,
@@ -67,6 +68,7 @@ export class Driver {
   readonly #observers: Observers;
   readonly #log: (line: string) => void;
   readonly #logs: RunLogs;
+  readonly #ending = new AbortController();
   #placement: Placement = new Map();
   #version = 'v0';
   #serial = 0;
@@ -97,15 +99,25 @@ export class Driver {
     const planned = { ...whole, probes: operation.interrupts?.(context) ?? [] };
     const before = this.#placement;
     this.#seen.disturbances.push(whole);
-    this.#seen.excuses.push(planned);
+    // Which services the victim has had alone is known only afterwards.
+    const stopsTasks = step.faults.some((name) => findFault(name).stopsTasks);
+    const exposed = { ...whole, probes: stopsTasks ? [...PROBES] : [] };
+    this.#seen.excuses.push(planned, exposed);
     this.#faults = { ...whole };
     this.#interruptMs = step.interruptSeconds * 1000;
     const operate = async () => {
       await delay(Math.max(0, -step.offsetSeconds) * 1000);
+      const isUpgrade = step.operation === 'upgrade';
+      if (isUpgrade) this.#seen.upgradedAtMs = NEVER;
       await this.runAll(operation.commands(context));
+      if (isUpgrade) this.#seen.upgradedAtMs = Date.now();
       await this.#checkRoles(context);
     };
-    const outcomes = await Promise.allSettled([this.#inject(step, victim), operate()]);
+    const inject = async () => {
+      await this.#inject(step, victim);
+      exposed.untilMs = this.#faults.untilMs + RESTART_MS;
+    };
+    const outcomes = await Promise.allSettled([inject(), operate()]);
     this.script.push('wait');
     planned.untilMs = Date.now() + RESTART_MS;
     try {
@@ -114,12 +126,16 @@ export class Driver {
     } finally {
       whole.untilMs = Date.now();
       planned.untilMs = Math.min(planned.untilMs, whole.untilMs);
-      if (step.faults.some((name) => findFault(name).stopsTasks)) {
-        const probes = [before, this.#placement].flatMap((one) => listExposed(one, victim));
-        const untilMs = Math.min(whole.untilMs, this.#faults.untilMs + RESTART_MS);
-        this.#seen.excuses.push({ probes, fromMs: this.#faults.fromMs, untilMs });
-      }
+      if (stopsTasks)
+        exposed.probes = [before, this.#placement].flatMap((one) => listExposed(one, victim));
+      exposed.fromMs = this.#faults.fromMs;
+      exposed.untilMs = Math.min(whole.untilMs, this.#faults.untilMs + RESTART_MS);
     }
+  }
+
+  /** Lets a step that is under way begin no further command. */
+  abandon(): void {
+    this.#ending.abort();
   }
 
   async runAll(commands: readonly Command[]): Promise<void> {
@@ -129,7 +145,7 @@ export class Driver {
   /** Waits until clients get answers and `status` has no failure, and then reads the rows. */
   async settle(): Promise<void> {
     const startMs = Date.now();
-    for (; ; await delay(500)) {
+    for (; ; await delay(500, 0, { signal: this.#ending.signal })) {
       const failing = this.#observers.listFailing();
       const isLate = Date.now() > startMs + PATIENCE_MS;
       const wait = 'shoal -H ssh://root@a status --brief --wait --ignore-warnings --timeout 5s';
@@ -190,7 +206,7 @@ export class Driver {
       this.#faults = { fromMs: Date.now(), untilMs: NEVER };
       this.#observers.avoided = victim;
       await change(begins, faults, faults.some(({ isSilent }) => isSilent) ? pause * 1000 : 0);
-      await delay(pause * 1000);
+      await delay(pause * 1000, 0, { signal: this.#ending.signal });
       await change(
         ends,
         faults.filter(({ end }) => end),
@@ -266,6 +282,7 @@ export class Driver {
   }
 
   async #run(script: string, isQuiet = false, interruptMs = 0): Promise<Finished> {
+    this.#ending.signal.throwIfAborted();
     const startMs = Date.now();
     // The command `timeout` signals the whole group of processes, as a terminal does.
     const limit =

@@ -35,6 +35,8 @@ export class Observations {
   readonly dueTimeOfTask = new Map<string, string>();
   /** These need no further judgement, such as a secret text on the wire. */
   readonly findings: Finding[] = [];
+  /** Until this time nodes ran the last release, whose `status` misses clients that fail. */
+  upgradedAtMs = 0;
 }
 
 export const FAILING_MS = 60_000;
@@ -84,6 +86,7 @@ function judgeIsolation({ requests, versions }: Observations): string[] {
   const isRight = (request: Request) =>
     ({
       page: versions.some((one) => request.answer === `shop ${one.name}` && overlaps(one, request)),
+      slow: request.answer === 'slow',
       order: request.answer === `row ${request.id}`,
       blog: request.answer === 'blog',
       knock: request.answer === 'closed',
@@ -107,7 +110,7 @@ function judgeService({ requests, excuses }: Observations): string[] {
   );
 }
 
-function judgeTruth({ requests, statuses, disturbances }: Observations): string[] {
+function judgeTruth({ requests, statuses, disturbances, upgradedAtMs }: Observations): string[] {
   const firstMs = requests[0]?.startMs ?? Number.POSITIVE_INFINITY;
   const wrong = statuses.flatMap((status) => {
     const { startMs, endMs, failures } = status;
@@ -120,7 +123,7 @@ function judgeTruth({ requests, statuses, disturbances }: Observations): string[
         !disturbances.some((one) => overlaps(one, { startMs: startMs - WORKING_MS, endMs }));
       return isCalm ? [`all had worked for five minutes, and status said: ${failures[0]}`] : [];
     }
-    if (firstMs > startMs - FAILING_MS) return [];
+    if (Math.max(firstMs, upgradedAtMs) > startMs - FAILING_MS) return [];
     const recent = within(FAILING_MS);
     return PROBES.filter((probe) => {
       const own = recent.filter((request) => request.probe === probe);

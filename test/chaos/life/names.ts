@@ -24,8 +24,8 @@ export const SECRET_TEXT = 'for-the-shop-only';
 export const LIST_PROCESSES =
   'cat /sys/fs/cgroup/system.slice/shoal.service/cgroup.procs /sys/fs/cgroup/shoal-detached/cgroup.procs 2>/dev/null || true';
 
-/** `page` and `order` go to the shop, `blog` and `knock` to the blog, and `udp` to the clock. */
-export const PROBES = ['page', 'order', 'blog', 'knock', 'udp'] as const;
+/** `page`, `slow` and `order` go to the shop, `blog` and `knock` to the blog, and `udp` to the clock. */
+export const PROBES = ['page', 'slow', 'order', 'blog', 'knock', 'udp'] as const;
 export type Probe = (typeof PROBES)[number];
 
 /** Times are those of the laptop's clock, which no fault changes. */

@@ -15,6 +15,7 @@ import { formatStep, type Step } from './plan.js';
 import { PROXY_IMAGE, Site } from './site.js';
 
 const LEFTOVERS_MS_MAX = 120_000;
+const JUDGE_EVERY_MS = 5_000;
 
 export interface RunOptions {
   readonly isVerbose: boolean;
@@ -110,6 +111,12 @@ async function awaitNone(list: () => Promise<readonly string[]>): Promise<void> 
   }
 }
 
+/** A step may hang for minutes after a judge has objected, and the hosts' state is worth most at that moment. */
+async function untilFinding(seen: Observations, step: Promise<void>): Promise<void> {
+  const ended = step.then(() => true);
+  while (!(await Promise.race([ended, delay(JUDGE_EVERY_MS)])) && judgeAll(seen).length === 0);
+}
+
 export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunResult> {
   return withTeardown(async (t) => {
     const logs = new RunLogs(options.logs);
@@ -137,7 +144,7 @@ export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunRes
         steps.push(step);
         progress(`${steps.length}. ${formatStep(step)}`);
         logs.add('steps', formatStep(step));
-        await driver.perform(step);
+        await untilFinding(seen, driver.perform(step));
         if (judgeAll(seen).length === 0) await checkRunning(site, running);
         if (judgeAll(seen).length === 0) options.onPassed?.(step);
         step = nextStep(steps.length, Date.now() - startMs);
@@ -151,6 +158,7 @@ export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunRes
       seen.findings.push({ judge: error.judge, text: error.message });
     }
     const findings = judgeAll(seen);
+    driver.abandon();
     for (const { judge, text } of findings) logs.add('steps', `${judge}: ${text}`);
     hasPassed = findings.length === 0;
     const { requests } = seen;

@@ -75,6 +75,8 @@ const FILES: Readonly<Record<string, string>> = {
   'shop/web/www/cgi-bin/order': answerWithSql(
     `insert into orders values ($QUERY_STRING, '${SECRET_TEXT}') on conflict do nothing; select 'row $QUERY_STRING'`,
   ),
+  // The request is in progress for less than the 3 s that a shutdown gives it.
+  'shop/web/www/cgi-bin/slow': "#!/bin/sh\nsleep 2; printf '\\r\\nslow\\n'\n",
   'shop/web/www/cgi-bin/rows': answerWithSql('select id from orders'),
   'shop/clock/Dockerfile': `FROM ${TEST_IMAGE}\nCOPY name-task /\n`,
   'shop/compose.yml': `

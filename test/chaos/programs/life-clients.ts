@@ -47,7 +47,8 @@ function askByUdp(): Promise<string> {
 }
 
 const CLIENTS: Record<Probe, readonly [everyMs: number, ask: (id: number) => Promise<string>]> = {
-  page: [250, () => fetchText(SHOP, '/')],
+  page: [400, () => fetchText(SHOP, '/')],
+  slow: [1_000, () => fetchText(SHOP, '/cgi-bin/slow')],
   order: [1_000, (id) => fetchText(SHOP, `/cgi-bin/order?${id}`)],
   blog: [500, () => fetchText(BLOG, '/')],
   knock: [2_000, () => fetchText(BLOG, '/cgi-bin/knock')],
