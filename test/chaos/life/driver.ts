@@ -16,6 +16,8 @@ const PATIENCE_MS = 240_000;
 const REMEDY_AFTER_MS = 10_000;
 /** Without a fault, a database that an operation has stopped is back within this time of its last command. */
 const RESTART_MS = 60_000;
+/** The manual gives a holder that reaches no task 5 s to pass its address on. The rest is for a busy machine. */
+const STALE_OUTAGE_MS = 10_000;
 const REPEAT_PAUSE_MS = 1_500;
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -113,8 +115,12 @@ export class Driver {
       if (isUpgrade) this.#seen.upgradedAtMs = Date.now();
       await this.#checkRoles(context);
     };
+    const stale = { ...whole, probes: PROBES, outageMsMax: STALE_OUTAGE_MS };
+    if (!operation.keepsTasks && step.faults.some((name) => findFault(name).isStale))
+      this.#seen.excuses.push(stale);
     const inject = async () => {
       await this.#inject(step, victim);
+      stale.untilMs = this.#faults.untilMs + STALE_OUTAGE_MS;
       exposed.untilMs = this.#faults.untilMs + RESTART_MS;
     };
     const outcomes = await Promise.allSettled([inject(), operate()]);

@@ -16,6 +16,8 @@ export interface Fault {
   readonly seconds?: readonly number[];
   /** The host stays healthy and keeps its share of the requests, so they may fail for as long as the fault lasts. */
   readonly isSilent?: true;
+  /** The host does not learn that tasks stop or start, so single requests may fail while an operation replaces tasks. */
+  readonly isStale?: true;
   /** The fault has no host, and so can be added to one that has. */
   readonly isOutside?: true;
 }
@@ -59,6 +61,7 @@ export const FAULTS = {
   'freeze-agent': {
     begin: signalAgent('STOP'),
     end: signalAgent('CONT'),
+    isStale: true,
     aimsAt: ['leader', 'holder'],
   },
   'kill-data-process': { begin: signalDataProcess('KILL'), failsMs: 5_000, aimsAt: ['holder'] },

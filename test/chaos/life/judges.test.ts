@@ -66,6 +66,16 @@ t.test('service: an excuse has its probes and its time', async (t) => {
   }
 });
 
+t.test('service: an excuse for single requests does not cover an outage', async (t) => {
+  const seen = new Observations();
+  seen.excuses.push({ probes: ['udp'], fromMs: 0, untilMs: NEVER, outageMsMax: 10_000 });
+  ask(seen, 'udp', 1, 'clock');
+  ask(seen, 'udp', 10);
+  t.strictSame(listJudges(seen), []);
+  ask(seen, 'udp', 12);
+  t.strictSame(listJudges(seen), ['service']);
+});
+
 t.test('truth: status agrees with a minute of failures, and with five of answers', async (t) => {
   for (const [answer, second, failures, judges] of [
     [undefined, 59, [], []],

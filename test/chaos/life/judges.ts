@@ -14,6 +14,13 @@ export interface Period {
   untilMs: number;
 }
 
+/** Requests of these probes that overlap the period may fail. */
+export interface Excuse extends Period {
+  readonly probes: readonly Probe[];
+  /** A request is excused only if its probe has had an answer at most this long before it. */
+  readonly outageMsMax?: number;
+}
+
 export interface StatusSample {
   readonly startMs: number;
   readonly endMs: number;
@@ -23,8 +30,7 @@ export interface StatusSample {
 export class Observations {
   readonly requests: Request[] = [];
   readonly reports: TaskReport[] = [];
-  /** Requests of these probes that overlap the period may fail. */
-  readonly excuses: (Period & { readonly probes: readonly Probe[] })[] = [];
+  readonly excuses: Excuse[] = [];
   /** The shop may answer with this version during the period. */
   readonly versions: (Period & { readonly name: string })[] = [];
   /** An operation or a fault was under way. */
@@ -102,8 +108,20 @@ function judgeIsolation({ requests, versions }: Observations): string[] {
 export const hasFailed = ({ answer }: Request) => !answer;
 
 function judgeService({ requests, excuses }: Observations): string[] {
+  const followsAnswer = ({ probe, startMs }: Request, withinMs: number) =>
+    requests.some(
+      (one) =>
+        one.probe === probe &&
+        !hasFailed(one) &&
+        overlaps({ fromMs: startMs - withinMs, untilMs: startMs }, one),
+    );
   const isExcused = (request: Request) =>
-    excuses.some((excuse) => excuse.probes.includes(request.probe) && overlaps(excuse, request));
+    excuses.some(
+      (excuse) =>
+        excuse.probes.includes(request.probe) &&
+        overlaps(excuse, request) &&
+        (excuse.outageMsMax === undefined || followsAnswer(request, excuse.outageMsMax)),
+    );
   return summarize(
     'failed without a cause',
     requests.filter((request) => hasFailed(request) && !isExcused(request)),

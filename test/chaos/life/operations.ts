@@ -36,6 +36,8 @@ export interface Operation {
   commands(context: Context): readonly Command[];
   /** The database is not replicated, so these probes fail while the operation stops it. */
   interrupts?(context: Context): readonly Probe[];
+  /** The operation stops and starts no task. */
+  readonly keepsTasks?: true;
 }
 
 const admin = ({ via }: Pick<Context, 'via'>) => `shoal -H ssh://root@${via}`;
@@ -163,6 +165,7 @@ export const OPERATIONS = {
   },
   deploy: { commands: (c) => [release(c, `v${c.serial}`)] },
   'deploy-unchanged': {
+    keepsTasks: true,
     commands: (c) => [
       release(c, c.version),
       { run: deployAsAdmin(c, 'data') },
@@ -229,6 +232,7 @@ export const OPERATIONS = {
     interrupts: stopsDatabase,
   },
   prune: {
+    keepsTasks: true,
     commands: (c) =>
       [c.subject, c.home].map((host) => ({
         run: `ssh root@${host} 'docker system prune --all --force'`,
@@ -236,6 +240,7 @@ export const OPERATIONS = {
   },
   drain: { commands: (c) => [...drain(c), setAvailability(c, 'active')], interrupts: ifAtHome },
   'change-roles': {
+    keepsTasks: true,
     commands: (c) =>
       isManager(c.subject)
         ? [...setRole(c, c.subject, 'worker'), ...setRole(c, c.subject, 'manager')]
@@ -256,6 +261,7 @@ export const OPERATIONS = {
     interrupts: ifAtHome,
   },
   'rotate-ca': {
+    keepsTasks: true,
     commands: (c) => [
       { run: `${admin(c)} swarm ca >ca.pem` },
       {
@@ -265,6 +271,7 @@ export const OPERATIONS = {
     ],
   },
   'rotate-keys': {
+    keepsTasks: true,
     commands: (c) => [
       { run: `${admin(c)} swarm join-token -q worker >token` },
       {
