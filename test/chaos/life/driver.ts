@@ -18,6 +18,8 @@ const REMEDY_AFTER_MS = 10_000;
 const RESTART_MS = 60_000;
 /** The manual gives a holder that reaches no task 5 s to pass its address on. The rest is for a busy machine. */
 const STALE_OUTAGE_MS = 10_000;
+/** The clients see what a deployment has left, before the next command allows another version. */
+const SERVES_MS = 1_500;
 const REPEAT_PAUSE_MS = 1_500;
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -237,7 +239,10 @@ export class Driver {
         throw new Stuck('recovery', `'${run}' keeps failing: ${lastLines(result)}`);
       await this.#followRemedy(startMs);
     }
-    if (serves !== undefined) this.#keepOnly(serves);
+    if (serves !== undefined) {
+      this.#keepOnly(serves);
+      await delay(SERVES_MS);
+    }
     if (done !== undefined) await this.#confirm(run, done);
   }
 

@@ -85,7 +85,8 @@ services:
     build: web
     networks: [default, backend]
     volumes: [${PROGRAMS}]
-    stop_grace_period: 1s
+    # As a first process httpd ignores SIGTERM, where most servers end at once.
+    stop_signal: SIGKILL
     deploy:
       replicas: 3
       labels: {shoal.http.host: ${SHOP}, shoal.ready-timeout: 20s}
