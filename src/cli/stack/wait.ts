@@ -13,6 +13,8 @@ const POLL_MS = 200;
 /** This leaves an agent time to restart, and the managers to elect a leader. */
 const AWAY_MS_MAX = 60_000;
 const STALLED_MS = 15_000;
+/** A task with a long grace period, or on a node that is away, must not fail a deployment that works. */
+const REPLACED_MS_MAX = 30_000;
 
 /** Success means running tasks of the new spec, a requested rollback, or tasks that exit with 0. */
 type Expected = 'update' | 'rollback' | 'completion';
@@ -82,15 +84,43 @@ export async function waitConverged(
   expected: Expected,
 ): Promise<void> {
   let constraints: Promise<string> | undefined;
-  await poll(options, async () => {
-    const { name, state, text, isShort, isConstrained } = await readProgress(api, ref, expected);
+  const updated = await poll(options, async () => {
+    const progress = await readProgress(api, ref, expected);
+    const { service, name, state, text, isShort, isConstrained } = progress;
     if (state === 'rollback_started') return { text: `${name}: rolling back` };
     if (isConstrained) {
       constraints ??= nameConstraints(api, name);
       return { text: `${text}${await constraints}` };
     }
-    return isShort || state === 'updating' ? { text } : { text, result: true };
+    return isShort || state === 'updating' ? { text } : { text, result: service };
   });
+  await awaitReplaced([updated], () => api.tasks({ service: [updated.ID] }), options);
+}
+
+/** An update that starts first completes while the last task of the former version still runs, and may get requests. */
+export async function awaitReplaced(
+  services: readonly ServiceJson[],
+  listTasks: () => Promise<readonly TaskJson[]>,
+  options: WaitOptions,
+  limitMs = REPLACED_MS_MAX,
+): Promise<void> {
+  const starts = new Map(services.map((one) => [one.ID, one.UpdateStatus?.StartedAt ?? '']));
+  if (![...starts.values()].some(Boolean)) return;
+  const isReplaced = ({ ServiceID, CreatedAt, DesiredState, Status }: TaskJson) =>
+    DesiredState === 'shutdown' &&
+    Status.State === 'running' &&
+    Date.parse(CreatedAt) < Date.parse(starts.get(ServiceID) ?? '');
+  const endMs = performance.now() + limitMs;
+  const silent = { ...options, timeoutMs: Infinity, print: () => {}, onStalled: undefined };
+  const left = await poll(silent, async () => {
+    const result = (await listTasks()).find(isReplaced) ?? null;
+    return result && performance.now() < endMs ? { text: '' } : { text: '', result };
+  });
+  const name = services.find(({ ID }) => ID === left?.ServiceID)?.Spec.Name;
+  if (name === undefined) return;
+  (options.notify ?? options.print)(
+    printable(`${name}: a task of the former version still runs: see 'shoal service ps ${name}'`),
+  );
 }
 
 export async function awaitStopped(api: SwarmApi, name: string, options: WaitOptions, id?: string) {

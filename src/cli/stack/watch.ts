@@ -11,6 +11,7 @@ import type { StackService } from '../compose/convert.js';
 import { about, type CliError, specError } from '../error.js';
 import { readLastLines } from '../service/logs.js';
 import {
+  awaitReplaced,
   findFinalFailure,
   measureProgress,
   nameConstraints,
@@ -55,6 +56,8 @@ export class DeployWatch {
   #options = waitingFor(0);
   readonly #managerNowMs: () => number;
   readonly #watched: Watched[] = [];
+  /** The watched services at the last look. */
+  #services: readonly ServiceJson[] = [];
   /** These tasks had ended before the deployment, so their errors say nothing about it. */
   readonly #old = new Set<string>();
   /** All tasks that existed before the deployment. */
@@ -93,6 +96,7 @@ export class DeployWatch {
     const current = await this.#api.stackTasks(this.#stack, { '_up-to-date': ['true'] });
     const tasks = groupBy(current, (one) => one.ServiceID);
     const services = await this.#readServices();
+    this.#services = this.#watched.flatMap(({ name }) => services.get(name) ?? []);
     const verdicts: Verdict[] = [];
     for (const one of this.#watched) {
       const service = services.get(one.name);
@@ -122,6 +126,7 @@ export class DeployWatch {
       });
       open = await about(where, next);
     }
+    await awaitReplaced(this.#services, () => this.#api.stackTasks(this.#stack), this.#options);
   }
 
   /** Prints the progress of each service, and returns those that are not done. */

@@ -20,6 +20,8 @@ const RESTART_MS = 60_000;
 const STALE_OUTAGE_MS = 10_000;
 /** The clients see what a deployment has left, before the next command allows another version. */
 const SERVES_MS = 1_500;
+/** systemd replaces an agent that was frozen for long. */
+const AGENT_START_MS = 20_000;
 const REPEAT_PAUSE_MS = 1_500;
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -79,6 +81,8 @@ export class Driver {
   #faults: Period = { fromMs: 0, untilMs: 0 };
   #interruptMs = 0;
   #remedyAtMs = 0;
+  /** Until then a host may run, and send requests to, a version that was replaced. */
+  #staleUntilMs = 0;
 
   constructor(
     site: Site,
@@ -102,6 +106,7 @@ export class Driver {
     const whole = { fromMs: Date.now(), untilMs: NEVER };
     const planned = { ...whole, probes: operation.interrupts?.(context) ?? [] };
     const before = this.#placement;
+    this.#staleUntilMs = 0;
     this.#seen.disturbances.push(whole);
     // Which services the victim has had alone is known only afterwards.
     const stopsTasks = step.faults.some((name) => findFault(name).stopsTasks);
@@ -117,12 +122,10 @@ export class Driver {
       if (isUpgrade) this.#seen.upgradedAtMs = Date.now();
       await this.#checkRoles(context);
     };
-    const stale = { ...whole, probes: PROBES, outageMsMax: STALE_OUTAGE_MS };
     if (!operation.keepsTasks && step.faults.some((name) => findFault(name).isStale))
-      this.#seen.excuses.push(stale);
+      this.#excuseStaleHost(step);
     const inject = async () => {
       await this.#inject(step, victim);
-      stale.untilMs = this.#faults.untilMs + STALE_OUTAGE_MS;
       exposed.untilMs = this.#faults.untilMs + RESTART_MS;
     };
     const outcomes = await Promise.allSettled([inject(), operate()]);
@@ -182,6 +185,13 @@ export class Driver {
     const [database = '', [home = 'a'] = []] =
       [...this.#placement].find(([service]) => service.startsWith('data_db')) ?? [];
     return { via, subject, home, database, version: this.#version, serial: ++this.#serial };
+  }
+
+  #excuseStaleHost({ offsetSeconds, faultSeconds }: Step): void {
+    const fromMs = Date.now() + Math.max(0, offsetSeconds) * 1000;
+    const untilMs = fromMs + faultSeconds * 1000 + AGENT_START_MS;
+    this.#seen.excuses.push({ probes: PROBES, fromMs, untilMs, outageMsMax: STALE_OUTAGE_MS });
+    this.#staleUntilMs = untilMs;
   }
 
   async #findVictim({ victim }: Step, { home, via }: Context): Promise<Host> {
@@ -248,8 +258,9 @@ export class Driver {
 
   #keepOnly(version: string): void {
     this.#version = version;
+    const endMs = Math.max(Date.now(), this.#staleUntilMs);
     for (const period of this.#seen.versions)
-      if (period.name !== version) period.untilMs = Math.min(period.untilMs, Date.now());
+      if (period.name !== version) period.untilMs = Math.min(period.untilMs, endMs);
   }
 
   /** A fault may keep the check from running, so it counts only once the faults have ended. */

@@ -1,0 +1,40 @@
+import t from 'tap';
+import type { ServiceJson, TaskJson } from '../../../src/cli/client/docker-json.js';
+import { awaitReplaced, waitingFor } from '../../../src/cli/stack/wait.js';
+
+const at = (second: number) => `2026-01-01T00:00:${second}Z`;
+const WEB = { ID: 's1', Spec: { Name: 'web' }, UpdateStatus: { StartedAt: at(20) } } as ServiceJson;
+const REPLACED = {
+  ServiceID: 's1',
+  CreatedAt: at(10),
+  DesiredState: 'shutdown',
+  Status: { State: 'running' },
+};
+
+/** Each look gets the next task, and the last one stays. */
+async function wait(tasks: readonly object[], limitMs = 60_000, service = WEB) {
+  const notices: string[] = [];
+  let looks = 0;
+  const list = async () => [tasks[Math.min(looks++, tasks.length - 1)] as TaskJson];
+  const notify = (line: string) => void notices.push(line);
+  await awaitReplaced([service], list, { ...waitingFor(0), notify }, limitMs);
+  return { looks, notices };
+}
+
+t.test('a wait ends when the former version has stopped', async (t) => {
+  const ended = { ...REPLACED, Status: { State: 'shutdown' } };
+  t.strictSame(await wait([REPLACED, REPLACED, ended]), { looks: 3, notices: [] });
+});
+
+t.test('other tasks do not hold it', async (t) => {
+  for (const fields of [{ CreatedAt: at(30) }, { DesiredState: 'running' }, { ServiceID: 's2' }])
+    t.strictSame(await wait([{ ...REPLACED, ...fields }]), { looks: 1, notices: [] });
+  const { UpdateStatus: _status, ...created } = WEB;
+  t.strictSame(await wait([REPLACED], 60_000, created), { looks: 0, notices: [] });
+});
+
+t.test('a task that does not stop is named, and fails nothing', async (t) => {
+  t.strictSame((await wait([REPLACED], 0)).notices, [
+    "web: a task of the former version still runs: see 'shoal service ps web'",
+  ]);
+});
