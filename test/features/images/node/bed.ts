@@ -91,6 +91,7 @@ export interface BedNode {
   readonly engine: FakeEngine;
   readonly folder: string;
   readonly disk: { freeBytes: number };
+  readonly times: { answerMs: number };
   socket: string;
 }
 
@@ -208,6 +209,7 @@ export class Bed {
   }
 
   async #add(id: string, all: Readonly<Record<string, NodeOptions>>, answerMs: number) {
+    const times = { ...TIMES, answerMs, pauseMs: 20, progressMs: 10 };
     const options = all[id] ?? {};
     const { site, hasEngine = true, bytesPerSecond } = options;
     const { state } = this;
@@ -253,7 +255,7 @@ export class Bed {
         hasLeft: () => false,
         throttle: bytesPerSecond === undefined ? undefined : new Throttle(bytesPerSecond),
         log: silentLogger,
-        times: { ...TIMES, answerMs, pauseMs: 20, progressMs: 10 },
+        times,
       },
     });
     const api = await ApiServer.listen(
@@ -270,7 +272,7 @@ export class Bed {
       images.close();
       engine.server.close().closeAllConnections();
     });
-    this.#nodes.set(id, { exchange, engine, folder, disk, socket });
+    this.#nodes.set(id, { exchange, engine, folder, disk, times, socket });
   }
 }
 

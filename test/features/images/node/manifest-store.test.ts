@@ -15,8 +15,8 @@ const PIN = digestHex(digestOf(INDEX));
 const platform = 'linux/amd64';
 const A = { site: 'a' };
 
-async function open(t: Test, nodes: Readonly<Record<string, NodeOptions>>, answerMs?: number) {
-  const bed = await Bed.open(t, nodes, answerMs);
+async function open(t: Test, nodes: Readonly<Record<string, NodeOptions>>) {
+  const bed = await Bed.open(t, nodes);
   const registry = { reads: 0, refusals: 0 };
   const host = await listen(t, (incoming, response) => {
     if (++registry.reads <= registry.refusals) response.writeHead(429).end();
@@ -68,11 +68,15 @@ t.test('three nodes try a failing registry, and a lost node passes its turn on',
   await Promise.all(Object.keys(nodes).map(failing.pull));
   t.equal(failing.registry.reads, 3);
 
-  const { bed, image, pull, manifestsOf } = await open(t, nodes, 1500);
+  const { bed, image, pull, manifestsOf } = await open(t, nodes);
+  // Only the lost turn is short, because the same time limits the read of the registry.
+  const { times } = bed.node('m1');
+  times.answerMs = 1500;
   bed.state.assign('w1', image);
   t.match(await bed.ask('w1', 'm1', PEER_PATHS.pulled, { image, platform }), {
     body: { isYourTurn: true },
   });
+  times.answerMs = 30_000;
   await pull('m1');
   t.strictSame(readdirSync(manifestsOf('m1')), [PIN]);
 });
