@@ -17,15 +17,19 @@ export function utf8Bytes(text: string): number {
 /** Writes records of the wire and of files: big-endian integers, in a buffer that grows. */
 export class ByteWriter {
   #buffer: Buffer;
-  sizeBytes = 0;
+  #size = 0;
 
   constructor(sizeBytesHint = 256) {
     this.#buffer = Buffer.allocUnsafe(Math.max(sizeBytesHint, 16));
   }
 
+  get sizeBytes(): number {
+    return this.#size;
+  }
+
   u8(value: number): void {
     this.#reserve(1);
-    this.#buffer[this.sizeBytes++] = value;
+    this.#buffer[this.#size++] = value;
   }
 
   flag(value: boolean): void {
@@ -34,17 +38,17 @@ export class ByteWriter {
 
   u16(value: number): void {
     this.#reserve(2);
-    this.sizeBytes = this.#buffer.writeUInt16BE(value, this.sizeBytes);
+    this.#size = this.#buffer.writeUInt16BE(value, this.#size);
   }
 
   u32(value: number): void {
     this.#reserve(4);
-    this.sizeBytes = this.#buffer.writeUInt32BE(value, this.sizeBytes);
+    this.#size = this.#buffer.writeUInt32BE(value, this.#size);
   }
 
   u48(value: number): void {
     this.#reserve(6);
-    this.sizeBytes = this.#buffer.writeUIntBE(value, this.sizeBytes, 6);
+    this.#size = this.#buffer.writeUIntBE(value, this.#size, 6);
   }
 
   /** LEB128: seven bits a byte, least significant group first. */
@@ -52,16 +56,16 @@ export class ByteWriter {
     this.#reserve(VARINT_BYTES_MAX);
     let rest = value;
     while (rest >= 0x80) {
-      this.#buffer[this.sizeBytes++] = (rest % 0x80) | 0x80;
+      this.#buffer[this.#size++] = (rest % 0x80) | 0x80;
       rest = Math.floor(rest / 0x80);
     }
-    this.#buffer[this.sizeBytes++] = rest;
+    this.#buffer[this.#size++] = rest;
   }
 
   bytes(value: Uint8Array): void {
     this.#reserve(value.length);
-    this.#buffer.set(value, this.sizeBytes);
-    this.sizeBytes += value.length;
+    this.#buffer.set(value, this.#size);
+    this.#size += value.length;
   }
 
   /** A varint length, then the bytes. */
@@ -76,18 +80,18 @@ export class ByteWriter {
     assert(sizeBytes <= 0xff, 'the text fits its length byte');
     this.u8(sizeBytes);
     this.#reserve(sizeBytes);
-    this.sizeBytes += this.#buffer.write(text, this.sizeBytes, 'utf8');
+    this.#size += this.#buffer.write(text, this.#size, 'utf8');
   }
 
   /** Returns the written bytes as a view; don't use the writer afterwards. */
   finish(): Buffer {
-    return this.#buffer.subarray(0, this.sizeBytes);
+    return this.#buffer.subarray(0, this.#size);
   }
 
   #reserve(count: number): void {
-    if (this.sizeBytes + count <= this.#buffer.length) return;
-    const larger = Buffer.allocUnsafe(Math.max(this.#buffer.length * 2, this.sizeBytes + count));
-    this.#buffer.copy(larger, 0, 0, this.sizeBytes);
+    if (this.#size + count <= this.#buffer.length) return;
+    const larger = Buffer.allocUnsafe(Math.max(this.#buffer.length * 2, this.#size + count));
+    this.#buffer.copy(larger, 0, 0, this.#size);
     this.#buffer = larger;
   }
 }
@@ -100,7 +104,7 @@ export class ByteReader {
   readonly #source: Buffer;
   readonly #end: number;
   #offset: number;
-  failed = false;
+  #failed = false;
 
   constructor(source: Uint8Array, start = 0, end = source.length) {
     this.#source = Buffer.isBuffer(source)
@@ -110,14 +114,18 @@ export class ByteReader {
     this.#end = Math.min(end, source.length);
   }
 
+  get failed(): boolean {
+    return this.#failed;
+  }
+
   /** Returns true if every byte was read without an error. */
   get done(): boolean {
-    return !this.failed && this.#offset === this.#end;
+    return !this.#failed && this.#offset === this.#end;
   }
 
   /** Unread bytes: an upper bound for any count in the message. */
   get remaining(): number {
-    return this.failed ? 0 : this.#end - this.#offset;
+    return this.#failed ? 0 : this.#end - this.#offset;
   }
 
   u8(): number {
@@ -150,7 +158,7 @@ export class ByteReader {
     for (let i = 0; i < VARINT_BYTES_MAX; i++) {
       const byte = this.u8();
       value += (byte & 0x7f) * scale;
-      if (byte < 0x80) return this.failed || value > max ? this.fail() : value;
+      if (byte < 0x80) return this.#failed || value > max ? this.fail() : value;
       scale *= 0x80;
     }
     return this.fail();
@@ -181,7 +189,7 @@ export class ByteReader {
   list<Item>(count: number, countMax: number, read: () => Item | undefined): Item[] {
     const items: Item[] = [];
     if (count > countMax) this.fail();
-    while (items.length < count && !this.failed) {
+    while (items.length < count && !this.#failed) {
       const item = read();
       if (item === undefined) this.fail();
       else items.push(item);
@@ -199,13 +207,13 @@ export class ByteReader {
 
   /** Marks the input as malformed; decoders call it for values that make no sense. */
   fail(): 0 {
-    this.failed = true;
+    this.#failed = true;
     return 0;
   }
 
   #skip(count: number): boolean {
     if (count > this.remaining) {
-      this.failed = true;
+      this.#failed = true;
       return false;
     }
     this.#offset += count;

@@ -16,22 +16,26 @@ export class FrameDecoder {
   readonly #frameBytesMax: number;
   #chunks: Uint8Array[] = [];
   #buffered = 0;
-  broken = false;
+  #broken = false;
 
   constructor(frameBytesMax: number) {
     this.#frameBytesMax = frameBytesMax;
   }
 
+  get broken(): boolean {
+    return this.#broken;
+  }
+
   /** Adds received bytes. @returns The bodies of frames that are now complete. */
   push(chunk: Uint8Array): Uint8Array[] {
-    if (this.broken || chunk.length === 0) return [];
+    if (this.#broken || chunk.length === 0) return [];
     this.#chunks.push(chunk);
     this.#buffered += chunk.length;
     const bodies: Uint8Array[] = [];
     while (this.#buffered >= FRAME_HEADER_BYTES) {
       const bodyBytes = this.#peekLength();
       if (bodyBytes > this.#frameBytesMax) {
-        this.broken = true;
+        this.#broken = true;
         this.#chunks = [];
         this.#buffered = 0;
         break;

@@ -36,10 +36,9 @@ export class Engine implements Upstream {
   readonly #options: EngineOptions;
   readonly #log: Logger;
   readonly #listeners = new Set<() => void>();
-  /** `undefined` while no engine is configured and none has been found. */
-  socketPath: string | undefined;
-  apiVersion = API_VERSION;
-  isAway = true;
+  #socketPath: string | undefined;
+  #apiVersion = API_VERSION;
+  #isAway = true;
   #isClosed = false;
   #timer: NodeJS.Timeout | undefined;
 
@@ -47,7 +46,7 @@ export class Engine implements Upstream {
     this.#config = config;
     this.#options = options;
     this.#log = log;
-    this.socketPath = config.engineSocket;
+    this.#socketPath = config.engineSocket;
   }
 
   /** @returns `undefined` if the configuration rules an engine out. */
@@ -63,14 +62,27 @@ export class Engine implements Upstream {
     return engine;
   }
 
+  /** `undefined` while no engine is configured and none has been found. */
+  get socketPath(): string | undefined {
+    return this.#socketPath;
+  }
+
+  get apiVersion(): string {
+    return this.#apiVersion;
+  }
+
+  get isAway(): boolean {
+    return this.#isAway;
+  }
+
   /** Calls `listener` when the engine goes away, returns, or changes its API version. */
   onChange(listener: () => void): void {
     this.#listeners.add(listener);
   }
 
   async connect(signal: AbortSignal): Promise<Duplex> {
-    if (this.socketPath === undefined) throw new Error('none was found');
-    return connectUnix(this.socketPath, signal);
+    if (this.#socketPath === undefined) throw new Error('none was found');
+    return connectUnix(this.#socketPath, signal);
   }
 
   close(): void {
@@ -94,27 +106,28 @@ export class Engine implements Upstream {
     const version = await this.#ping(timeoutMs);
     if (this.#isClosed) return;
     this.#checkAfter(version === undefined ? 1 : PRESENT_FACTOR);
-    if (version === (this.isAway ? undefined : this.apiVersion)) return;
-    this.isAway = version === undefined;
-    this.apiVersion = version ?? this.apiVersion;
-    if (this.isAway) this.#warnAway();
-    else this.#log.info({ socket: this.socketPath, apiVersion: version }, 'container engine found');
+    if (version === (this.#isAway ? undefined : this.#apiVersion)) return;
+    this.#isAway = version === undefined;
+    this.#apiVersion = version ?? this.#apiVersion;
+    if (this.#isAway) this.#warnAway();
+    else
+      this.#log.info({ socket: this.#socketPath, apiVersion: version }, 'container engine found');
     for (const listener of this.#listeners) listener();
   }
 
   async #ping(timeoutMs: number): Promise<string | undefined> {
-    if (this.socketPath !== undefined) return apiVersionAt(this.socketPath, timeoutMs);
+    if (this.#socketPath !== undefined) return apiVersionAt(this.#socketPath, timeoutMs);
     for (const path of this.#options.sockets.filter(isOther(this.#config.socket))) {
       const version = await apiVersionAt(path, timeoutMs);
       if (version === undefined) continue;
-      this.socketPath = path;
+      this.#socketPath = path;
       return version;
     }
     return undefined;
   }
 
   #warnAway(): void {
-    this.#log.warn({ socket: this.socketPath }, 'container engine does not respond, retrying');
+    this.#log.warn({ socket: this.#socketPath }, 'container engine does not respond, retrying');
   }
 }
 

@@ -181,7 +181,7 @@ export class ActiveSwarm implements SwarmParts {
       records: gossip.records,
       rounds: gossip.rounds,
       areTablesCurrent: () => this.#tables.isCurrent,
-      tablesApplied: () => this.endpoints.followed.then(() => data.applied()),
+      tablesApplied: () => this.endpoints.followed().then(() => data.applied()),
       flowsTo: (taskIds) => this.ingress.flowsTo(taskIds),
       request: (...query) => this.peers.confirm(...query),
       log,
@@ -506,7 +506,7 @@ export class ActiveSwarm implements SwarmParts {
     // A receiver that still knows the last holder of the address would judge the new endpoint as that one.
     const guarded = networkIds.filter((id) => this.#tables.hasPolicyOn(id));
     if (guarded.length > 0) await this.acknowledgements.published(guarded, IDENTITY_MS_MAX);
-    await Promise.all([this.data.applied(), this.endpoints.followed]);
+    await Promise.all([this.data.applied(), this.endpoints.followed()]);
   }
 
   async #addPort({ saved }: Attachment): Promise<void> {

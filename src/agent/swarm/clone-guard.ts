@@ -16,14 +16,18 @@ export class CloneGuard {
   readonly #path: string;
   /** Differs after a reboot, and in a copy of the folder. */
   readonly #boot: string;
-  isDue: boolean;
+  #isDue: boolean;
 
   constructor(dataDir: string) {
     this.#dataDir = dataDir;
     this.#path = join(dataDir, BOOT_FILE);
     const { dev, ino } = statSync(dataDir);
     this.#boot = `${dev}:${ino} ${readOrEmpty('/proc/sys/kernel/random/boot_id')}`;
-    this.isDue = readOrEmpty(this.#path) !== this.#boot;
+    this.#isDue = readOrEmpty(this.#path) !== this.#boot;
+  }
+
+  get isDue(): boolean {
+    return this.#isDue;
   }
 
   /** Call when another agent has taken over the session. */
@@ -38,7 +42,7 @@ export class CloneGuard {
 
   /** @throws PreflightError PREFLIGHT_CLONED */
   async check(managers: readonly ControlAddress[], identity: NodeIdentity): Promise<void> {
-    if (!this.isDue) return;
+    if (!this.#isDue) return;
     const address = await findOtherAgent(managers, identity);
     if (address !== undefined) {
       const files = ['identity', 'agent.json', AGENT_ID_FILE].join(',');
@@ -50,7 +54,7 @@ export class CloneGuard {
   }
 
   #setDue(isDue: boolean): void {
-    this.isDue = isDue;
+    this.#isDue = isDue;
     try {
       if (isDue) rmSync(this.#path, { force: true });
       else writeFileSync(this.#path, this.#boot);

@@ -9,8 +9,7 @@ export class Endpoints {
   readonly #view: GossipView;
   readonly #own: Pick<OwnRecords, 'list'>;
   readonly #decoded = new WeakMap<Uint8Array, EndpointRecord | undefined>();
-  /** Resolves when the follower has applied the latest change. */
-  followed = Promise.resolve();
+  #followed = Promise.resolve();
 
   constructor(view: GossipView, own: Pick<OwnRecords, 'list'>) {
     this.#view = view;
@@ -33,7 +32,12 @@ export class Endpoints {
   }
 
   changed(): void {
-    if (this.follower !== undefined) this.followed = this.follower();
+    if (this.follower !== undefined) this.#followed = this.follower();
+  }
+
+  /** Resolves when the follower has applied the latest change. */
+  followed(): Promise<void> {
+    return this.#followed;
   }
 
   #decode(value: Uint8Array): EndpointRecord | undefined {

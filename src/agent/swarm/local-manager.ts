@@ -50,7 +50,7 @@ export class LocalManager {
   readonly #listeners = new Set<(manager: Manager) => void>();
   #vault: KeyStore | undefined;
   #unlockKey: string | undefined;
-  manager: Manager | undefined;
+  #manager: Manager | undefined;
   /** Whether this agent has run a manager on the store that is in the data folder. */
   #hasOpenedStore = false;
 
@@ -58,27 +58,31 @@ export class LocalManager {
     this.#options = options;
   }
 
+  get manager(): Manager | undefined {
+    return this.#manager;
+  }
+
   /** Calls `listener` with the current manager, if any, and with each later one. */
   onManager(listener: (manager: Manager) => void): void {
     this.#listeners.add(listener);
-    if (this.manager !== undefined) listener(this.manager);
+    if (this.#manager !== undefined) listener(this.#manager);
   }
 
   #setManager(manager: Manager): void {
-    this.manager = manager;
+    this.#manager = manager;
     this.#hasOpenedStore = true;
     for (const listener of this.#listeners) listener(manager);
   }
 
   /** The address by which this node connects to its own manager. */
   address(listen: HostPort): ControlAddress | undefined {
-    if (this.manager === undefined) return undefined;
-    return { ...listen, port: this.manager.group.listener.port };
+    if (this.#manager === undefined) return undefined;
+    return { ...listen, port: this.#manager.group.listener.port };
   }
 
   /** Options for saving the node's private key, which is encrypted like the log on a manager. */
   saveOptions(): ReturnType<typeof savedBy> {
-    return this.manager === undefined ? {} : savedBy(this.manager.group.vault);
+    return this.#manager === undefined ? {} : savedBy(this.#manager.group.vault);
   }
 
   /** Whether the log's keys are encrypted with an unlock key. */
@@ -187,8 +191,8 @@ export class LocalManager {
   }
 
   async close(): Promise<void> {
-    const manager = this.manager;
-    this.manager = undefined;
+    const manager = this.#manager;
+    this.#manager = undefined;
     await manager?.close();
   }
 

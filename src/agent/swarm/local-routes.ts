@@ -39,14 +39,18 @@ interface LocalRoutesOptions {
 export class LocalRoutes {
   readonly #options: LocalRoutesOptions;
   readonly #stopPolls: () => void;
-  routes: readonly string[];
+  #routes: readonly string[];
   #checked: Assignments['networks'] | undefined;
   #conflicts: readonly DetectedProblem[] = [];
 
   constructor(options: LocalRoutesOptions) {
     this.#options = options;
-    this.routes = underlayRoutes(options.state);
+    this.#routes = underlayRoutes(options.state);
     this.#stopPolls = addHousekeeping(() => this.refresh(), POLL_MS);
+  }
+
+  get routes(): readonly string[] {
+    return this.#routes;
   }
 
   /** Returns a problem for each network that overlaps a route, and logs the new ones. */
@@ -54,7 +58,7 @@ export class LocalRoutes {
     const { hostname, log, assignments } = this.#options;
     const { networks } = assignments();
     if (networks === this.#checked) return this.#conflicts;
-    const blocks = blocksOfNode({ hostname, address: '', routes: this.routes });
+    const blocks = blocksOfNode({ hostname, address: '', routes: this.#routes });
     const conflicts = networks.flatMap((network) => subnetConflict(network, blocks) ?? []);
     const logged = this.#conflicts.map(formatProblem);
     for (const problem of conflicts.map(formatProblem))
@@ -66,7 +70,7 @@ export class LocalRoutes {
 
   /** Returns false if an address of this network would cut the host off from its LAN or from a manager. */
   mayAttachHost(network: NetworkObject): boolean {
-    if (network.subnets.some(({ subnet }) => this.routes.includes(subnet))) return false;
+    if (network.subnets.some(({ subnet }) => this.#routes.includes(subnet))) return false;
     const own = this.#options.state.swarm?.advertise.address;
     const managers = this.#options
       .assignments()
@@ -82,8 +86,8 @@ export class LocalRoutes {
 
   refresh(): void {
     const routes = underlayRoutes(this.#options.state);
-    if (routes.join() !== this.routes.join()) {
-      this.routes = routes;
+    if (routes.join() !== this.#routes.join()) {
+      this.#routes = routes;
       this.#checked = undefined;
       this.#options.onChange();
     }

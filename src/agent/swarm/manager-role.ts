@@ -23,11 +23,15 @@ export interface ManagerRoleOptions {
 /** Starts and stops the manager on this node when its role changes. */
 export class ManagerRole {
   readonly #options: ManagerRoleOptions;
-  isPromoting = false;
+  #promoting = false;
   #joining: AbortController | undefined;
 
   constructor(options: ManagerRoleOptions) {
     this.#options = options;
+  }
+
+  get isPromoting(): boolean {
+    return this.#promoting;
   }
 
   /** Applies role changes until the node leaves this swarm. */
@@ -74,12 +78,12 @@ export class ManagerRole {
 
   #promoteSoon(swarm: Swarm, saved: SavedSwarm): void {
     if (swarm.identity.role !== 'manager' || this.#options.local.manager !== undefined) return;
-    if (this.isPromoting) return;
-    this.isPromoting = true;
+    if (this.#promoting) return;
+    this.#promoting = true;
     void this.#options
       .queue(() => this.#promote(swarm, saved))
       .finally(() => {
-        this.isPromoting = false;
+        this.#promoting = false;
       });
   }
 

@@ -72,8 +72,7 @@ export class NodePaths {
   readonly #streams: EnvelopeStreams;
   #local: LocalNode;
   #linkMtuBytes = Number.POSITIVE_INFINITY;
-  /** Returns the labels for this node's description. */
-  labels: Readonly<Record<string, string>> = {};
+  #labels: Readonly<Record<string, string>> = {};
   #labelTimer: NodeJS.Timeout | undefined;
   #scheduled: NodeJS.Immediate | undefined;
   #isClosed = false;
@@ -97,6 +96,11 @@ export class NodePaths {
       if (!this.#isClosed) this.#streams.send(peer, Buffer.from(bytes, 'base64'));
     };
     this.#sync();
+  }
+
+  /** Returns the labels for this node's description. */
+  get labels(): Readonly<Record<string, string>> {
+    return this.#labels;
   }
 
   list(): readonly PathStatus[] {
@@ -334,8 +338,8 @@ export class NodePaths {
       () => {
         this.#labelTimer = undefined;
         const labels = labelsOfPaths(this.list());
-        if (isDeepStrictEqual(labels, this.labels)) return;
-        this.labels = labels;
+        if (isDeepStrictEqual(labels, this.#labels)) return;
+        this.#labels = labels;
         this.#options.onLabels();
       },
       LABEL_DELAY_MS.base + LABEL_DELAY_MS.perNode * this.#peers.size * Math.random(),

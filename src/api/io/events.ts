@@ -48,7 +48,7 @@ function matches(filters: Filters, event: SwarmEvent): boolean {
 /** Serves `GET /events`, with `since` back to the agent's start at most. */
 export class EventStreams {
   readonly #backend: ApiBackend;
-  count = 0;
+  #open = 0;
   readonly #takeShare = shareLimit('event streams', EVENT_STREAMS_MAX);
 
   readonly #kept: SwarmEvent[] = [];
@@ -60,6 +60,10 @@ export class EventStreams {
       this.#kept.push(event);
       if (this.#kept.length > EVENTS_KEPT_MAX) this.#kept.shift();
     });
+  }
+
+  get count(): number {
+    return this.#open;
   }
 
   close(): void {
@@ -74,7 +78,7 @@ export class EventStreams {
       if (text === '' || timeMs !== undefined) return timeMs;
       throw badRequest(`invalid ${name}: ${text} is neither a time nor a duration`);
     });
-    if (this.count >= EVENT_STREAMS_MAX)
+    if (this.#open >= EVENT_STREAMS_MAX)
       throw unavailable(`too many event streams (limit: ${EVENT_STREAMS_MAX}): close one first`);
     const isPast = ({ atMs }: SwarmEvent) =>
       atMs >= (sinceMs ?? Infinity) && atMs <= (untilMs ?? Infinity);
@@ -83,7 +87,7 @@ export class EventStreams {
       open: (response, ended, more) => {
         this.#takeShare(call.caller, response);
         const others = more?.();
-        this.count += 1;
+        this.#open += 1;
         // The CLI waits for the response head.
         response.writeHead(200, { 'Content-Type': 'application/json' }).flushHeaders();
         for (const event of this.#kept)
@@ -99,7 +103,7 @@ export class EventStreams {
             ? undefined
             : setTimeout(end, Math.min(Math.max(untilMs - call.nowMs, 0), TIMER_MS_MAX));
         onAbort(ended, () => {
-          this.count -= 1;
+          this.#open -= 1;
           unsubscribe?.();
           clearTimeout(timer);
           response.end();

@@ -50,8 +50,7 @@ export class AgentClient {
   readonly #dialer: AgentDialer;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal | undefined;
-  /** Says how long the manager had been without a quorum, if one of this client's answers was stale. */
-  staleMs: number | undefined;
+  #staleMs: number | undefined;
 
   /**
    * @param socketPath A unix socket, or another form of `address.ts`.
@@ -63,6 +62,11 @@ export class AgentClient {
     this.#dialer = dialerOf(socketPath);
     this.#timeoutMs = timeoutMs;
     this.#signal = signal;
+  }
+
+  /** Says how long the manager had been without a quorum, if one of this client's answers was stale. */
+  get staleMs(): number | undefined {
+    return this.#staleMs;
   }
 
   /**
@@ -274,7 +278,7 @@ export class AgentClient {
   async #exchange(method: string, path: string, body?: unknown, headers: OutgoingHttpHeaders = {}) {
     return this.#send(this.#request(method, path, headers), body, (response) => {
       const staleMs = Number(response.headers['shoal-stale']);
-      if (staleMs >= 0) this.staleMs = staleMs;
+      if (staleMs >= 0) this.#staleMs = staleMs;
       for (const warning of response.headersDistinct['shoal-warning'] ?? [])
         console.error(`warning: ${printable(decodeURI(warning))}`);
       return this.#read(response);

@@ -26,8 +26,7 @@ export class Template {
   #chars = 0;
   #functions = FUNCTIONS;
   #variables: { readonly name: string; value: Value }[] = [];
-  /** Returns what the last run wrote, also if it failed. */
-  output = '';
+  #output = '';
 
   /** @throws TemplateError */
   constructor(source: string) {
@@ -38,9 +37,14 @@ export class Template {
   run(data: Value, functions: Functions = FUNCTIONS): string {
     this.#functions = functions;
     this.#variables = [{ name: '$', value: data }];
-    this.output = '';
+    this.#output = '';
     this.#runNodes(this.#nodes, data);
-    return this.output;
+    return this.#output;
+  }
+
+  /** Returns what the last run wrote, also if it failed. */
+  get output(): string {
+    return this.#output;
   }
 
   #runNodes(nodes: readonly Node[], dot: Value): Jump {
@@ -150,7 +154,7 @@ export class Template {
   #write(text: string): void {
     this.#step();
     this.#charge(text);
-    this.output += text;
+    this.#output += text;
   }
 
   #charge(value: Value): void {

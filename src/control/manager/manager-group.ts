@@ -143,7 +143,7 @@ export class ManagerGroup {
   #movedTo: string | undefined;
   /** Parsed last. */
   #ca: { readonly stored: unknown; readonly state: CaState } | undefined;
-  identity: NodeIdentity;
+  #identity: NodeIdentity;
   #services: Services | undefined;
   /** Resolves when no join request is running. */
   #joining: Promise<unknown> | undefined;
@@ -160,7 +160,7 @@ export class ManagerGroup {
     this.member = parts.member;
     this.storage = storage;
     this.replica = replica;
-    this.identity = parts.identity;
+    this.#identity = parts.identity;
     this.listener = listener;
     const { log } = options;
     this.stateChecks = new StateChecks({
@@ -287,11 +287,11 @@ export class ManagerGroup {
   }
 
   get nodeId(): NodeId {
-    return this.identity.nodeId;
+    return this.#identity.nodeId;
   }
 
   get clusterId(): ClusterId {
-    return this.identity.clusterId;
+    return this.#identity.clusterId;
   }
 
   /** Milliseconds since the Unix epoch. */
@@ -306,6 +306,10 @@ export class ManagerGroup {
 
   move(address: string): void {
     this.#movedTo = address;
+  }
+
+  get identity(): NodeIdentity {
+    return this.#identity;
   }
 
   get cluster(): ClusterObject {
@@ -326,13 +330,13 @@ export class ManagerGroup {
 
   /** PEM of all trusted root CAs. */
   get trust(): string {
-    const { caPem } = this.identity;
+    const { caPem } = this.#identity;
     if (this.replica.state.row('cluster', ONLY_ROW) === undefined) return caPem;
     return trustBundle(this.ca);
   }
 
   get credentials(): TlsCredentials {
-    const { keyPem, certPem } = this.identity;
+    const { keyPem, certPem } = this.#identity;
     return { keyPem, certPem, caPem: this.trust };
   }
 
@@ -354,7 +358,7 @@ export class ManagerGroup {
 
   /** Applies to new connections only. */
   useIdentity(identity: NodeIdentity): void {
-    this.identity = identity;
+    this.#identity = identity;
     this.listener.setCertificate(identity.keyPem, identity.certPem, identity.caPem);
   }
 

@@ -42,7 +42,7 @@ export interface ManagerSearchConfig {
  */
 export class ManagerSearch {
   readonly #config: ManagerSearchConfig;
-  found: readonly ControlAddress[] = [];
+  #found: readonly ControlAddress[] = [];
   /** Starts at random, so that the nodes of a swarm ask different members. */
   #cursor = Math.floor(Math.random() * 2 ** 20);
   #searches = 0;
@@ -54,11 +54,15 @@ export class ManagerSearch {
     this.#config = config;
   }
 
+  get found(): readonly ControlAddress[] {
+    return this.#found;
+  }
+
   /** Searches if the session has lacked a manager with a quorum for long enough. Call it regularly; it never rejects. */
   async check(nowMs: number): Promise<void> {
     const { session, isMetered } = this.#config;
     if (session.hasQuorum) {
-      this.found = [];
+      this.#found = [];
       this.#searches = 0;
       this.#pausedAtMs = undefined;
       return;
@@ -107,6 +111,6 @@ export class ManagerSearch {
     if (socket === undefined) return;
     socket.destroy();
     log.info({ remote }, 'manager found through another member');
-    this.found = [...this.found, remote].slice(-ADDRESSES_MAX);
+    this.#found = [...this.#found, remote].slice(-ADDRESSES_MAX);
   }
 }

@@ -38,7 +38,7 @@ export class Renewal {
   readonly #renewed = new Emitter<[NodeIdentity]>();
   readonly onIdentity = this.#renewed.on;
   #session: Session | undefined;
-  identity: NodeIdentity;
+  #identity: NodeIdentity;
   #renewing: Promise<void> | undefined;
   #saving: Promise<void> = Promise.resolve();
   #notBeforeMs = 0;
@@ -49,7 +49,7 @@ export class Renewal {
 
   constructor(config: RenewalConfig) {
     this.#config = config;
-    this.identity = config.identity;
+    this.#identity = config.identity;
   }
 
   /** Follows the assignments of `session` until it ends. Reopens it after each renewal. */
@@ -68,6 +68,10 @@ export class Renewal {
     });
   }
 
+  get identity(): NodeIdentity {
+    return this.#identity;
+  }
+
   /**
    * Credentials for a connection to `remote`, renewed first if due.
    * @throws SwarmError if the manager refuses the renewal.
@@ -75,15 +79,16 @@ export class Renewal {
   async credentials(remote: ControlAddress): Promise<NodeIdentity> {
     if (this.#reason() !== undefined && performance.now() >= this.#notBeforeMs)
       await this.#renew(remote);
-    return this.identity;
+    return this.#identity;
   }
 
   /** Renews if the manager's certificate is from a new root CA. @returns True if renewed. */
   async renewedFor(socket: TLSSocket, remote: ControlAddress): Promise<boolean> {
-    if (!showsNewRoot(this.identity, socket) || performance.now() < this.#notBeforeMs) return false;
-    const before = this.identity;
+    if (!showsNewRoot(this.#identity, socket) || performance.now() < this.#notBeforeMs)
+      return false;
+    const before = this.#identity;
     await this.#renew(remote);
-    return this.identity !== before;
+    return this.#identity !== before;
   }
 
   /** Resolves when a running renewal has finished. */
@@ -112,20 +117,20 @@ export class Renewal {
     const remotes = [...(current ? [current] : []), ...(this.#session?.managers() ?? [])];
     const remote = remotes[this.#attempt++ % Math.max(1, remotes.length)];
     if (remote === undefined) return;
-    const before = this.identity;
+    const before = this.#identity;
     try {
       await this.#renew(remote);
     } catch (error) {
       this.#config.log.warn({ remote, err: error }, 'certificate renewal refused');
     }
-    if (this.identity !== before) this.#attempt = 0;
+    if (this.#identity !== before) this.#attempt = 0;
   }
 
   #reason(): 'role' | 'root' | 'age' | undefined {
     const tables = this.#session?.tables;
-    const role = tables?.nodes.get(this.identity.nodeId)?.role;
+    const role = tables?.nodes.get(this.#identity.nodeId)?.role;
     const keepsRole = role === 'worker' && this.#config.isManager();
-    return renewalReason(this.identity, {
+    return renewalReason(this.#identity, {
       nowMs: this.#session?.clock.nowMs() ?? Date.now(),
       fraction: this.#fraction,
       role: keepsRole ? undefined : role,
@@ -136,12 +141,12 @@ export class Renewal {
   /** Trusts the root CAs in the assignments at once, before the certificate is renewed. */
   async #adoptRoots(): Promise<void> {
     const caPem = this.#session?.tables?.cluster.rootCaPem;
-    if (caPem === undefined || caPem === this.identity.caPem) return;
-    const adopted = adoptTrust(this.identity, caPem);
+    if (caPem === undefined || caPem === this.#identity.caPem) return;
+    const adopted = adoptTrust(this.#identity, caPem);
     if (adopted === undefined) return;
-    this.identity = adopted;
+    this.#identity = adopted;
     this.#saving = this.#saving.then(async () => {
-      if (this.identity !== adopted) return;
+      if (this.#identity !== adopted) return;
       await saveIdentity(this.#config.dataDir, adopted, this.#config.saveOptions());
     });
     await this.#saving.catch(() => {});
@@ -161,14 +166,14 @@ export class Renewal {
     try {
       // A pending save would overwrite the new certificate with the old one.
       await this.#saving.catch(() => {});
-      this.identity = await renewIdentity(this.identity, remote, dataDir, saveOptions());
-      const { expiresAtMs, role } = this.identity;
+      this.#identity = await renewIdentity(this.#identity, remote, dataDir, saveOptions());
+      const { expiresAtMs, role } = this.#identity;
       log.info({ expiresAtMs, role }, 'certificate renewed');
     } catch (error) {
       if (error instanceof SwarmError && error.code !== 'SWARM_NO_MANAGER') throw error;
       log.warn({ remote, err: error }, 'certificate renewal failed: retrying');
       return;
     }
-    if (!this.#stopped) this.#renewed.emit(this.identity);
+    if (!this.#stopped) this.#renewed.emit(this.#identity);
   }
 }

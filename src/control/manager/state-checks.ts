@@ -37,11 +37,15 @@ export interface StateChecksConfig {
 export class StateChecks {
   readonly #config: StateChecksConfig;
   #latest: { readonly index: number; readonly hashes: Promise<Hashes | undefined> } | undefined;
-  /** Returns the result of the last completed check. */
-  result: StateCheckResult | undefined;
+  #result: StateCheckResult | undefined;
 
   constructor(config: StateChecksConfig) {
     this.#config = config;
+  }
+
+  /** Returns the result of the last completed check. */
+  get result(): StateCheckResult | undefined {
+    return this.#result;
   }
 
   /** Cancels a check in progress. */
@@ -60,7 +64,7 @@ export class StateChecks {
     });
     const different = compared.filter(({ tables }) => tables.length > 0);
     const equal = compared.filter(({ tables }) => tables.length === 0).map(({ node }) => node);
-    this.result = { index, equal, different };
+    this.#result = { index, equal, different };
     for (const one of different)
       this.#config.log.error({ ...one, index }, 'state differs between managers');
   }

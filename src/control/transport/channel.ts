@@ -21,7 +21,7 @@ export class Channel {
   readonly #stream: Duplex;
   readonly #config: ChannelConfig;
   readonly #decoder: FrameDecoder;
-  closed = false;
+  #closed = false;
   #ending: NodeJS.Timeout | undefined;
 
   constructor(stream: Duplex, config: ChannelConfig) {
@@ -34,14 +34,18 @@ export class Channel {
     stream.once('close', () => this.#onClose());
   }
 
+  get closed(): boolean {
+    return this.#closed;
+  }
+
   /** @returns False if the connection is closed, also because the peer is too slow. */
   send(message: unknown): boolean {
-    return !this.closed && this.sendFrame(encodeControlFrame(message));
+    return !this.#closed && this.sendFrame(encodeControlFrame(message));
   }
 
   /** Sends a message that is already encoded, so that many channels can share one encoding. */
   sendFrame(frame: Uint8Array): boolean {
-    if (this.closed || this.#stream.writableEnded) return false;
+    if (this.#closed || this.#stream.writableEnded) return false;
     if (this.#stream.writableLength > SEND_BUFFER_BYTES_MAX) {
       this.destroy();
       return false;
@@ -55,7 +59,7 @@ export class Channel {
    * socket with unread data would send a reset, and the peer could lose the last message.
    */
   end(): void {
-    if (this.closed || this.#ending !== undefined) return;
+    if (this.#closed || this.#ending !== undefined) return;
     this.#ending = setTimeout(() => this.#stream.destroy(), ENDING_MS_MAX);
     this.#stream.end();
   }
@@ -67,15 +71,15 @@ export class Channel {
   #onData(chunk: Buffer): void {
     if (this.#ending !== undefined) return;
     for (const body of this.#decoder.push(chunk)) {
-      if (this.closed || this.#ending !== undefined) return;
+      if (this.#closed || this.#ending !== undefined) return;
       this.#config.onMessage(decodeJson(body));
     }
     if (this.#decoder.broken) this.destroy();
   }
 
   #onClose(): void {
-    if (this.closed) return;
-    this.closed = true;
+    if (this.#closed) return;
+    this.#closed = true;
     clearTimeout(this.#ending);
     this.#config.onClose();
   }

@@ -20,7 +20,11 @@ export class BroadcastQueue {
   readonly #byMember = new MultiMap<MemberId, Broadcast>();
   /** `#stacks[n]`: broadcasts sent n times, possibly with stale ones. */
   readonly #stacks: Broadcast[][] = [];
-  size = 0;
+  #size = 0;
+
+  get size(): number {
+    return this.#size;
+  }
 
   /** Adds an update and removes those about the same member that it overrides. */
   put(update: MemberUpdate): void {
@@ -29,7 +33,7 @@ export class BroadcastQueue {
     const broadcast = { update, sentCount: 0, isStale: false };
     this.#byMember.set(update.member, broadcast);
     this.#push(broadcast);
-    this.size += 1;
+    this.#size += 1;
   }
 
   drop(member: MemberId): void {
@@ -80,14 +84,14 @@ export class BroadcastQueue {
     const stack = this.#stacks[broadcast.sentCount] as Broadcast[];
     stack.push(broadcast);
     // Without recipients nothing is taken: remove stale broadcasts here.
-    if (stack.length <= 2 * this.size + STALE_SLACK) return;
+    if (stack.length <= 2 * this.#size + STALE_SLACK) return;
     this.#stacks[broadcast.sentCount] = stack.filter((queued) => !queued.isStale);
   }
 
   #discard(broadcast: Broadcast): void {
     broadcast.isStale = true;
     this.#byMember.set(broadcast.update.member, broadcast, false);
-    this.size -= 1;
+    this.#size -= 1;
   }
 }
 

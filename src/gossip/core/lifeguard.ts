@@ -8,18 +8,22 @@ import type { SwimConfig } from './config.js';
  */
 export class Awareness {
   readonly #scoreMax: number;
-  score = 0;
+  #score = 0;
 
   constructor(scoreMax: number) {
     this.#scoreMax = scoreMax;
   }
 
+  get score(): number {
+    return this.#score;
+  }
+
   change(delta: number): void {
-    this.score = Math.min(this.#scoreMax, Math.max(0, this.score + delta));
+    this.#score = Math.min(this.#scoreMax, Math.max(0, this.#score + delta));
   }
 
   scale(timeoutMs: number): number {
-    return timeoutMs * (1 + this.score);
+    return timeoutMs * (1 + this.#score);
   }
 }
 
@@ -59,7 +63,7 @@ export class Suspicion {
   /** These reporters had their TCP connection refused, so the process has exited. */
   readonly #exitReporters = new Set<MemberId>();
   readonly #exitReportersMax: number;
-  startMs: number;
+  #startMs: number;
   /** Each step of the core reads the deadlines of all suspicions, so this is not computed there. */
   #timeoutMs: number;
   /** Upper limit of the deadline, set by `capAt`. */
@@ -78,8 +82,12 @@ export class Suspicion {
     this.#msMax = this.#expected === 0 ? this.#msMin : config.suspicionMaxMult * this.#msMin;
     this.#exitReportersMax = Math.min(config.exitReportersCount, Math.max(1, membersCount));
     this.#lastPingTimeoutMs = config.probeTimeoutMs;
-    this.startMs = nowMs;
+    this.#startMs = nowMs;
     this.#timeoutMs = this.#computeTimeoutMs();
+  }
+
+  get startMs(): number {
+    return this.#startMs;
   }
 
   get isExitReported(): boolean {
@@ -121,7 +129,7 @@ export class Suspicion {
 
   /** Excludes a pause of this process from the timeout. */
   postpone(byMs: number): void {
-    this.startMs += byMs;
+    this.#startMs += byMs;
     this.#cappedAtMs += byMs;
     if (this.#lastPingMs !== undefined) this.#lastPingMs += byMs;
     if (this.#silent !== undefined) this.#silent.atMs += byMs;
@@ -147,7 +155,7 @@ export class Suspicion {
 
   /** Returns when to send the last ping, and after that, when to declare the member dead. */
   deadlineMs(): number {
-    const deathMs = Math.min(this.startMs + this.#timeoutMs, this.#cappedAtMs);
+    const deathMs = Math.min(this.#startMs + this.#timeoutMs, this.#cappedAtMs);
     if (this.isExitConfirmed) return deathMs;
     if (this.#silent !== undefined) return this.#silent.atMs;
     if (this.#lastPingMs === undefined) return deathMs - this.#lastPingTimeoutMs;

@@ -36,7 +36,7 @@ export class MemberTable {
   readonly #suspects = new Set<KnownMember>();
   readonly #buckets: number[] = new Array(DIGEST_BUCKETS).fill(0);
   #metered: ReadonlySet<string> = new Set();
-  ringVersion = 0;
+  #ringVersion = 0;
 
   /** Returns the members across a metered link, and this member if it is behind one. */
   get metered(): ReadonlySet<string> {
@@ -45,7 +45,11 @@ export class MemberTable {
 
   set metered(members: ReadonlySet<string>) {
     this.#metered = members;
-    this.ringVersion += 1;
+    this.#ringVersion += 1;
+  }
+
+  get ringVersion(): number {
+    return this.#ringVersion;
   }
 
   get size(): number {
@@ -84,7 +88,7 @@ export class MemberTable {
   ): KnownMember {
     let member = this.#byId.get(update.member);
     if (member === undefined || isActiveMember(member) !== (inactiveSinceMs === undefined))
-      this.ringVersion += 1;
+      this.#ringVersion += 1;
     if (member === undefined) {
       member = {
         update,

@@ -22,8 +22,7 @@ const MISSES_MAX = 3;
 export class PeerReachability {
   readonly #member: MemberId;
   readonly #advertised: MemberEndpoint;
-  /** Returns the source of its last datagram, unless that is the advertised endpoint. */
-  observed: MemberEndpoint | undefined;
+  #observed: MemberEndpoint | undefined;
   #reported: MemberEndpoint | undefined;
   /** One miss is enough for a route that has never worked. */
   #misses = MISSES_MAX - 1;
@@ -50,7 +49,7 @@ export class PeerReachability {
   }
 
   get mapping(): MemberEndpoint | undefined {
-    return this.observed ?? this.#reported;
+    return this.#observed ?? this.#reported;
   }
 
   /** Returns the routes for packets that are sent only once. */
@@ -70,14 +69,19 @@ export class PeerReachability {
     return [...(this.mapping ? [this.mapping] : []), streamRoute(this.#member)];
   }
 
+  /** Returns the source of its last datagram, unless that is the advertised endpoint. */
+  get observed(): MemberEndpoint | undefined {
+    return this.#observed;
+  }
+
   onPacket(source: GossipRoute): void {
     if (source.stream === undefined)
-      this.observed = sameEndpoint(source, this.#advertised) ? undefined : source;
+      this.#observed = sameEndpoint(source, this.#advertised) ? undefined : source;
   }
 
   onReport(mapping: MemberEndpoint): void {
     if (this.#reported !== undefined && !sameEndpoint(mapping, this.#reported))
-      this.observed = undefined;
+      this.#observed = undefined;
     this.#reported = mapping;
   }
 

@@ -109,7 +109,7 @@ export class RecordTable {
   #suspended: ReadonlySet<string> = new Set();
   readonly #epochMax: number;
   #epoch: number;
-  pendingCount = 0;
+  #pendingCount = 0;
 
   /**
    * @param epoch Higher than all earlier epochs of this owner: the wall clock at start, in
@@ -123,6 +123,10 @@ export class RecordTable {
     this.#hash = hash;
     this.#limits = limits;
     this.#openTopic(DIRECTORY);
+  }
+
+  get pendingCount(): number {
+    return this.#pendingCount;
   }
 
   /** The directory comes first, as it may invalidate records of other topics. */
@@ -506,7 +510,7 @@ export class RecordTable {
     const { owner } = pending.delta;
     const others = state.pending.get(owner) ?? [];
     const { pendingPerOwnerMax, pendingMax } = this.#limits;
-    if (others.length >= pendingPerOwnerMax || this.pendingCount >= pendingMax) {
+    if (others.length >= pendingPerOwnerMax || this.#pendingCount >= pendingMax) {
       return 'waiting_over_limit';
     }
     this.#setPending(state, owner, [...others, pending]);
@@ -526,11 +530,11 @@ export class RecordTable {
   #setPending(state: Topic, owner: string, deltas: PendingDelta[]): void {
     this.#dropPending(state, owner);
     if (deltas.length > 0) state.pending.set(owner, deltas);
-    this.pendingCount += deltas.length;
+    this.#pendingCount += deltas.length;
   }
 
   #dropPending(state: Topic, owner: string): void {
-    this.pendingCount -= state.pending.get(owner)?.length ?? 0;
+    this.#pendingCount -= state.pending.get(owner)?.length ?? 0;
     state.pending.delete(owner);
   }
 }

@@ -151,7 +151,7 @@ export class RecordPlane {
   readonly datagrams: DatagramStreams;
   #roundListener: RoundChannelListener | undefined;
   #inboundExchanges = 0;
-  port = 0;
+  #port = 0;
 
   readonly records: Records = {
     subscribe: (topic) => this.#subscribe(topic),
@@ -231,6 +231,10 @@ export class RecordPlane {
     return plane;
   }
 
+  get port(): number {
+    return this.#port;
+  }
+
   /**
    * Sets the peer ids of all members of the cluster. Other peers are rejected and disconnected, and
    * their records removed.
@@ -307,7 +311,7 @@ export class RecordPlane {
       );
     }
     await startNode(node, port);
-    this.port = listenPort(node);
+    this.#port = listenPort(node);
     this.#driver.start();
   }
 

@@ -125,14 +125,13 @@ export class Session {
   });
   /** The assignments are from the disk, where secrets may be missing. */
   #lacksSecrets = false;
-  /** The latest assignments; `undefined` before the first ones. */
-  tables: AssignmentTables | undefined;
+  #tables: AssignmentTables | undefined;
   /** New assignments of which more parts follow. */
   #partial: AssignmentTables | undefined;
   #channel: Channel | undefined;
   #remote: ControlAddress | undefined;
   #lastRemote: ControlAddress | undefined;
-  connected = false;
+  #isOpen = false;
   #openedAtMs = 0;
   #isStale = false;
   #staleSinceMs: number | undefined;
@@ -148,7 +147,7 @@ export class Session {
   #heartbeatMs = DEFAULT_HEARTBEAT_MS;
   #receivedAtMs = 0;
   #lastRequest = 0;
-  ended: SessionEnd | undefined;
+  #end: SessionEnd | undefined;
   /** Overrides the next wait before a connection. */
   #retryMs: number | undefined;
   #isReopening = false;
@@ -156,8 +155,7 @@ export class Session {
   #isRegistrationDue = false;
   #timer: NodeJS.Timeout | undefined;
   #responseTimer: NodeJS.Timeout | undefined;
-  /** IP address of the last manager that was connected; `remote` may be a name. */
-  remoteAddress: string | undefined;
+  #remoteAddress: string | undefined;
   #problem = 'connecting';
   #failedRounds = 0;
   #loggedCause: string | undefined;
@@ -171,28 +169,46 @@ export class Session {
   /** Loads the saved assignments, then connects in the background. Call once. */
   async start(): Promise<void> {
     const saved = await this.#file.read();
-    this.tables = saved?.tables;
+    this.#tables = saved?.tables;
     this.#lacksSecrets = saved !== undefined;
     this.#lastRemote = saved?.manager;
     void this.#connect();
   }
 
+  get connected(): boolean {
+    return this.#isOpen;
+  }
+
   get hasQuorum(): boolean {
-    return this.connected && !this.#isStale;
+    return this.#isOpen && !this.#isStale;
   }
 
   /** The manager of the current session. */
   get remote(): ControlAddress | undefined {
-    return this.connected ? this.#remote : undefined;
+    return this.#isOpen ? this.#remote : undefined;
+  }
+
+  /** IP address of the last manager that was connected; `remote` may be a name. */
+  get remoteAddress(): string | undefined {
+    return this.#remoteAddress;
   }
 
   get problem(): string | undefined {
-    return this.connected ? undefined : this.#problem;
+    return this.#isOpen ? undefined : this.#problem;
+  }
+
+  get ended(): SessionEnd | undefined {
+    return this.#end;
+  }
+
+  /** The latest assignments; `undefined` before the first ones. */
+  get tables(): AssignmentTables | undefined {
+    return this.#tables;
   }
 
   /** The latest era that this node knows. It never follows a manager of an earlier one. */
   get era(): number {
-    return Math.max(this.#announcedEra, this.tables?.era ?? 0);
+    return Math.max(this.#announcedEra, this.#tables?.era ?? 0);
   }
 
   /** Makes the next sessions go to the managers of a recovered swarm, of which one is at `remote`. */
@@ -203,7 +219,7 @@ export class Session {
 
   /** The assignments are from a manager, not only from the disk. */
   get isConfirmed(): boolean {
-    return this.tables !== undefined && !this.#lacksSecrets;
+    return this.#tables !== undefined && !this.#lacksSecrets;
   }
 
   /** Called after each change of `hasQuorum`. */
@@ -218,7 +234,7 @@ export class Session {
 
   /** Called once, when the session has ended for good; at once if it already has. */
   onEnd(listener: (end: SessionEnd) => void): () => void {
-    if (this.ended !== undefined) listener(this.ended);
+    if (this.#end !== undefined) listener(this.#end);
     return this.#ended.on(listener);
   }
 
@@ -236,12 +252,12 @@ export class Session {
 
   /** Closes a connection to this address, which its manager no longer has. */
   abandon(address: string): void {
-    if (address === this.remoteAddress) this.#channel?.destroy();
+    if (address === this.#remoteAddress) this.#channel?.destroy();
   }
 
   /** Leaves a manager at this address unless it responds at once. Gossip may be blocked where the session is not. */
   probe(address: string): void {
-    if (address !== this.remoteAddress || !this.connected) return;
+    if (address !== this.#remoteAddress || !this.#isOpen) return;
     this.#clearResponseTimer();
     this.#awaitResponse(DEAD_PROBE_MS);
     this.#send({ kind: 'heartbeat' });
@@ -283,12 +299,12 @@ export class Session {
 
   /** Resolves to true when the present assignments, or later ones, are on disk; to false if they cannot be written. */
   saved(): Promise<boolean> {
-    return this.ended === undefined ? this.#file.sync() : Promise.resolve(false);
+    return this.#end === undefined ? this.#file.sync() : Promise.resolve(false);
   }
 
   refreshRegistration(): void {
-    this.#isRegistrationDue = !this.connected;
-    if (this.connected)
+    this.#isRegistrationDue = !this.#isOpen;
+    if (this.#isOpen)
       this.#send({ kind: 'registration', registration: this.#config.registration() });
   }
 
@@ -302,8 +318,8 @@ export class Session {
   }
 
   #stop(end: SessionEnd): void {
-    if (this.ended !== undefined) return;
-    this.ended = end;
+    if (this.#end !== undefined) return;
+    this.#end = end;
     clearTimeout(this.#timer);
     this.#cancel.abort();
     this.#reports.pause();
@@ -315,7 +331,7 @@ export class Session {
 
   #known() {
     const { managers, localManager, extraManagers } = this.#config;
-    const cluster = this.tables?.cluster;
+    const cluster = this.#tables?.cluster;
     return {
       local: localManager?.call(this.#config),
       listed: cluster?.managers ?? [],
@@ -347,7 +363,7 @@ export class Session {
     }
     try {
       const credentials = await this.#config.credentials(remote);
-      if (this.ended !== undefined) return;
+      if (this.#end !== undefined) return;
       const isOnly = this.#choice.all(known).length === 1;
       const socket = await connectTls({
         remote,
@@ -362,13 +378,13 @@ export class Session {
         this.#choice.repeat(remote);
         return this.#retry(0);
       }
-      if (this.ended !== undefined) {
+      if (this.#end !== undefined) {
         socket.destroy();
         return;
       }
       this.#onConnected(socket, remote);
     } catch (error) {
-      if (this.ended !== undefined) return;
+      if (this.#end !== undefined) return;
       if (error instanceof SwarmError && error.code === 'SWARM_TOKEN_REFUSED')
         return this.#stop('removed');
       this.#logFailure(remote, error);
@@ -385,7 +401,7 @@ export class Session {
   }
 
   #retry(waitMs: number): void {
-    if (this.ended !== undefined) return;
+    if (this.#end !== undefined) return;
     this.#timer = setTimeout(() => void this.#connect(), this.#retryMs ?? waitMs);
     this.#retryMs = undefined;
   }
@@ -393,9 +409,9 @@ export class Session {
   #onConnected(socket: TLSSocket, remote: ControlAddress): void {
     this.#receivedAtMs = performance.now();
     // The manager sends all certificates again, so none remains that the node has lost meanwhile.
-    this.#partial = this.tables && { ...this.tables, certificates: new Map() };
+    this.#partial = this.#tables && { ...this.#tables, certificates: new Map() };
     this.#remote = remote;
-    this.remoteAddress = socket.remoteAddress;
+    this.#remoteAddress = socket.remoteAddress;
     this.#problem = describeFailure(remote, 'the session was closed');
     this.#channel = new Channel(socket, {
       receiveBytesMax: ASSIGNMENTS_BYTES_MAX,
@@ -404,7 +420,7 @@ export class Session {
     });
     this.#number = Math.max(this.#number + 1, Date.now());
     const { era, version } = this.#oldestAccepted();
-    const secrets = [...(this.tables?.secrets.values() ?? [])];
+    const secrets = [...(this.#tables?.secrets.values() ?? [])];
     this.#send({
       kind: 'hello',
       registration: this.#config.registration(),
@@ -421,9 +437,9 @@ export class Session {
   #oldestAccepted(): { readonly era: number; readonly version: number } {
     const sinceMs = this.#behindSinceMs;
     const acceptsAny = sinceMs !== undefined && performance.now() - sinceMs > BEHIND_MS_MAX;
-    return acceptsAny || this.tables?.era !== this.era
+    return acceptsAny || this.#tables?.era !== this.era
       ? { era: this.era, version: 0 }
-      : this.tables;
+      : this.#tables;
   }
 
   #timeOut(): void {
@@ -439,8 +455,8 @@ export class Session {
   #onClose(): void {
     this.#clearResponseTimer();
     clearTimeout(this.#timer);
-    const wasOpen = this.connected;
-    this.connected = false;
+    const wasOpen = this.#isOpen;
+    this.#isOpen = false;
     this.#reports.pause();
     this.#channel = undefined;
     if (wasOpen) this.#changed.emit();
@@ -484,7 +500,7 @@ export class Session {
     switch (message.kind) {
       case 'welcome':
         this.#onHeartbeat(message);
-        if (!this.connected) this.#onWelcome();
+        if (!this.#isOpen) this.#onWelcome();
         break;
       case 'heartbeat':
         this.#onHeartbeat(message);
@@ -511,7 +527,7 @@ export class Session {
 
   #onHeartbeat({ heartbeatMs, stale }: { heartbeatMs: number; stale: boolean }): void {
     this.#heartbeatMs = heartbeatMs;
-    const isChange = stale !== this.#isStale && this.connected;
+    const isChange = stale !== this.#isStale && this.#isOpen;
     this.#isStale = stale;
     if (!stale) {
       this.#staleSinceMs = undefined;
@@ -526,7 +542,7 @@ export class Session {
 
   #onWelcome(): void {
     clearTimeout(this.#timer);
-    this.connected = true;
+    this.#isOpen = true;
     this.#openedAtMs = performance.now();
     this.#lastRemote = this.#remote;
     this.#loggedCause = undefined;
@@ -570,7 +586,7 @@ export class Session {
   }
 
   #onAssignments(message: Extract<ManagerMessage, { kind: 'assignments' }>): void {
-    const before = message.reset ? undefined : (this.#partial ?? this.tables);
+    const before = message.reset ? undefined : (this.#partial ?? this.#tables);
     const after = applyAssignmentChange(before, message.change);
     if (after === undefined || !message.done) {
       this.#partial = after;
@@ -588,7 +604,7 @@ export class Session {
     }
     this.#behindSinceMs = undefined;
     this.#lacksSecrets = false;
-    this.tables = after;
+    this.#tables = after;
     this.#reports.keep(after.tasks);
     this.#file.write({ tables: after, manager: this.#lastRemote });
     this.#changed.emit();
@@ -604,7 +620,7 @@ export class Session {
     else if (reason === 'replaced') {
       // Before the welcome it only means that this host's clock went back.
       this.#number = Math.max(this.#number, number);
-      if (this.connected) {
+      if (this.#isOpen) {
         this.#config.log.error({}, 'another agent uses the identity of this node');
         this.#retryMs = REPLACED_RETRY_MS;
         this.#config.onReplaced?.();
@@ -626,7 +642,7 @@ export class Session {
   }
 
   #request(message: Request, timeoutMs: number): Promise<KeyedAttachment | undefined> {
-    if (this.ended !== undefined) return Promise.reject(noManager('the session has ended'));
+    if (this.#end !== undefined) return Promise.reject(noManager('the session has ended'));
     if (this.#pending.size >= REQUESTS_MAX)
       return Promise.reject(noManager('too many requests are waiting: try again later'));
     const request = ++this.#lastRequest;
@@ -634,7 +650,7 @@ export class Session {
       const giveUp = () => this.#take(request)?.reject(this.timeoutError(timeoutMs));
       const timer = setTimeout(giveUp, timeoutMs);
       this.#pending.set(request, { message, timer, resolve, reject });
-      if (this.connected) this.#send({ request, ...message });
+      if (this.#isOpen) this.#send({ request, ...message });
     });
   }
 

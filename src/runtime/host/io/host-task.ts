@@ -46,7 +46,7 @@ export class HostTask {
   #exit: Exit | undefined;
   #health: (HealthChecks & { readonly run: number }) | undefined;
   #hasSupervisorExited = false;
-  isClosed = false;
+  #isClosed = false;
 
   constructor(
     shim: Shim,
@@ -68,6 +68,10 @@ export class HostTask {
     this.#start = folder.start();
     this.#exit = folder.exit();
     this.#checkHealth();
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
   }
 
   /** Result of the last run; `undefined` before the first run and while the task runs. */
@@ -183,7 +187,7 @@ export class HostTask {
   close(): void {
     this.#unwatch();
     this.#health?.stop();
-    this.isClosed = true;
+    this.#isClosed = true;
     this.#notify();
     this.#changes.clear();
   }
@@ -203,7 +207,7 @@ export class HostTask {
   #checkHealth(): void {
     const { running } = this;
     const { health: config } = this.record;
-    if (!hasHealthCheck(config) || this.isClosed) return;
+    if (!hasHealthCheck(config) || this.#isClosed) return;
     if (running !== undefined && running.run === this.#health?.run) return;
     this.#health?.stop();
     if (running === undefined) return;
