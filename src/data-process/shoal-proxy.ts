@@ -223,7 +223,8 @@ if (isRestarted) {
   opened = data.restore([3, 4], Number(process.env[RESTARTED_VARIABLE]));
 }
 void opened.then(() => {
-  if (isRestarted) log.warn({ pid: process.pid }, 'data process restarted after a crash');
+  const tookMs = Math.round(performance.now());
+  if (isRestarted) log.warn({ pid: process.pid, tookMs }, 'data process restarted after a crash');
   createServer(serve).listen(socketPath, () =>
     rmSync(standbyMarker(settings.socketStem, process.pid), { force: true }),
   );
