@@ -317,7 +317,7 @@ export const CLASSIC_STATEMENTS: readonly Statement<ClassicTarget, State>[] = [
     says: 'soft constraints, globs, regular expressions, and invalid expressions',
     run: async (t) => {
       await start(t, 'soft', '-e', 'constraint:storage==~tape');
-      await start(t, 'glob', '-e', 'constraint:node==*2');
+      await start(t, 'glob', '-e', 'constraint:node==no*e2');
       await mustBeOn(t, 'glob', 'node2');
       await start(t, 'regex', '-e', 'constraint:node!=/node[12]/');
       await mustBeOn(t, 'regex', 'node3');
