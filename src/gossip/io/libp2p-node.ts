@@ -28,6 +28,8 @@ export const HANDSHAKE_MS_MAX = 15_000;
 export const STREAM_OPEN_MS_MAX = 60_000;
 /** yamux needs its first ping to size windows. TCP keepalive replaces the others. */
 const YAMUX_PING_INTERVAL_MS = 86_400_000;
+/** All tunnels that have waited for a dial open at once, and may arrive before libp2p listens. yamux allows ten. */
+const EARLY_STREAMS_MAX = 512;
 const MESSAGE_BYTES_MAX = 1 << 20;
 const MESSAGE_ID_BYTES = 16;
 
@@ -85,7 +87,11 @@ export async function createLibp2pNode({
       ),
     ],
     connectionEncrypters: [m.noise()],
-    streamMuxers: [guardedYamux(m.yamux({ keepAliveInterval: YAMUX_PING_INTERVAL_MS }))],
+    streamMuxers: [
+      guardedYamux(
+        m.yamux({ keepAliveInterval: YAMUX_PING_INTERVAL_MS, maxEarlyStreams: EARLY_STREAMS_MAX }),
+      ),
+    ],
     connectionManager: {
       maxConnections: CONNECTIONS_MAX,
       // High: SWIM's TCP probes use the same port, and many nodes may share a NAT address.

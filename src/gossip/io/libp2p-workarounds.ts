@@ -10,6 +10,7 @@ import type {
   StreamMuxerFactory,
   Transport,
 } from '@libp2p/interface';
+import { attempt } from '../../base/attempt.js';
 import { toError } from '../../base/error.js';
 
 /** `Promise.withResolvers` (ES2024), which libp2p needs at load time and Node 20 does not have. */
@@ -86,6 +87,12 @@ export function guardedYamux<Factory extends StreamMuxerFactory>(
     factory.createStreamMuxer = (connection) => {
       const muxer = createStreamMuxer(connection);
       guardMuxer(muxer as unknown as GuardedMuxer);
+      // yamux leaves the connection open after an error of either side. No stream would open, and no dial would replace it.
+      const abort = muxer.abort.bind(muxer);
+      muxer.abort = (error) => {
+        attempt(() => abort(error));
+        connection.abort(error);
+      };
       return muxer;
     };
     return factory;

@@ -23,7 +23,7 @@ async function openNode(id: string) {
 
 /** yamux measures the round-trip time some milliseconds after the connection opened. */
 interface Muxed {
-  readonly muxer: { readonly rtt: number };
+  readonly muxer: { readonly rtt: number; abort(error: Error): void };
 }
 
 t.test('a connection that closes while a stream opens does not end the process', async (t) => {
@@ -36,6 +36,32 @@ t.test('a connection that closes while a stream opens does not end the process',
   const opening = connection.newStream('/none/1');
   connection.abort(new Error('gone'));
   await t.rejects(opening, 'opening the stream fails');
+});
+
+t.test('streams that arrive with the end of the handshake are all served', async (t) => {
+  const [a, b] = [await openNode('a'), await openNode('b')];
+  t.teardown(() => Promise.all([a.stop(), b.stop()]));
+  const count = 60;
+  for (const node of [a, b]) await node.handle('/many/1', () => {}, { maxInboundStreams: count });
+  const opened = [a, b].map(async (node) => {
+    const [{ detail }] = await once(node, 'connection:open');
+    const streams = Array.from({ length: count }, () => detail.newStream('/many/1'));
+    return (await Promise.all(streams)).length;
+  });
+  await a.dial(await dialAddress('127.0.0.1', listenPort(b), b.peerId.toString()));
+  t.strictSame(await Promise.all(opened), [count, count]);
+});
+
+t.test('a connection ends on both sides with its multiplexer', async (t) => {
+  const [a, b] = [await openNode('a'), await openNode('b')];
+  t.teardown(() => Promise.all([a.stop(), b.stop()]));
+  const connection = await a.dial(
+    await dialAddress('127.0.0.1', listenPort(b), b.peerId.toString()),
+  );
+  await until(() => b.getConnections().length === 1);
+  (connection as unknown as Muxed).muxer.abort(new Error('too many early streams'));
+  t.equal(connection.status, 'aborted');
+  await t.resolves(until(() => a.getConnections().length + b.getConnections().length === 0));
 });
 
 t.test('the heartbeat slows down in silence, and returns with a subscriber', async (t) => {
