@@ -94,32 +94,38 @@ export async function waitConverged(
     }
     return isShort || state === 'updating' ? { text } : { text, result: service };
   });
-  await awaitReplaced([updated], () => api.tasks({ service: [updated.ID] }), options);
+  await awaitReplaced(api, [updated], () => api.tasks({ service: [updated.ID] }), options);
 }
 
 /** An update that starts first completes while the last task of the former version still runs, and may get requests. */
 export async function awaitReplaced(
+  api: Pick<SwarmApi, 'nodes'>,
   services: readonly ServiceJson[],
   listTasks: () => Promise<readonly TaskJson[]>,
   options: WaitOptions,
-  limitMs = REPLACED_MS_MAX,
 ): Promise<void> {
-  const starts = new Map(services.map((one) => [one.ID, one.UpdateStatus?.StartedAt ?? '']));
-  if (![...starts.values()].some(Boolean)) return;
-  const isReplaced = ({ ServiceID, CreatedAt, DesiredState, Status }: TaskJson) =>
-    DesiredState === 'shutdown' &&
-    Status.State === 'running' &&
-    Date.parse(CreatedAt) < Date.parse(starts.get(ServiceID) ?? '');
-  const endMs = performance.now() + limitMs;
+  const names = new Map(
+    services.flatMap(({ ID, Spec, UpdateStatus }) =>
+      UpdateStatus?.StartedAt ? [[ID, Spec.Name]] : [],
+    ),
+  );
+  if (names.size === 0) return;
+  const isReplaced = ({ ServiceID, DesiredState, Status }: TaskJson) =>
+    names.has(ServiceID) && DesiredState === 'shutdown' && Status.State === 'running';
+  const endMs = performance.now() + Math.min(REPLACED_MS_MAX, options.timeoutMs);
   const silent = { ...options, timeoutMs: Infinity, print: () => {}, onStalled: undefined };
   const left = await poll(silent, async () => {
-    const result = (await listTasks()).find(isReplaced) ?? null;
+    const replaced = (await listTasks()).filter(isReplaced);
+    // The tasks of a node that is down count as running for a day.
+    const nodes = replaced.length > 0 ? await api.nodes() : [];
+    const down = new Set(nodes.flatMap(({ ID, Status }) => (Status.State === 'down' ? ID : [])));
+    const result = replaced.find(({ NodeID = '' }) => !down.has(NodeID)) ?? null;
     return result && performance.now() < endMs ? { text: '' } : { text: '', result };
   });
-  const name = services.find(({ ID }) => ID === left?.ServiceID)?.Spec.Name;
+  const name = names.get(left?.ServiceID ?? '');
   if (name === undefined) return;
   (options.notify ?? options.print)(
-    printable(`${name}: a task of the former version still runs: see 'shoal service ps ${name}'`),
+    printable(`${name}: a task that was replaced still runs: see 'shoal service ps ${name}'`),
   );
 }
 

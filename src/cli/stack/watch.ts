@@ -126,7 +126,8 @@ export class DeployWatch {
       });
       open = await about(where, next);
     }
-    await awaitReplaced(this.#services, () => this.#api.stackTasks(this.#stack), this.#options);
+    const listTasks = () => this.#api.stackTasks(this.#stack);
+    await awaitReplaced(this.#api, this.#services, listTasks, this.#options);
   }
 
   /** Prints the progress of each service, and returns those that are not done. */

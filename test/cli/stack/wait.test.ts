@@ -2,22 +2,30 @@ import t from 'tap';
 import type { ServiceJson, TaskJson } from '../../../src/cli/client/docker-json.js';
 import { awaitReplaced, waitingFor } from '../../../src/cli/stack/wait.js';
 
-const at = (second: number) => `2026-01-01T00:00:${second}Z`;
-const WEB = { ID: 's1', Spec: { Name: 'web' }, UpdateStatus: { StartedAt: at(20) } } as ServiceJson;
+const NODES = [
+  { ID: 'n1', Status: { State: 'ready' } },
+  { ID: 'n2', Status: { State: 'down' } },
+];
+const WEB = {
+  ID: 's1',
+  Spec: { Name: 'web' },
+  UpdateStatus: { StartedAt: '2026-01-01T00:00:00Z' },
+} as ServiceJson;
 const REPLACED = {
   ServiceID: 's1',
-  CreatedAt: at(10),
+  NodeID: 'n1',
   DesiredState: 'shutdown',
   Status: { State: 'running' },
 };
 
 /** Each look gets the next task, and the last one stays. */
-async function wait(tasks: readonly object[], limitMs = 60_000, service = WEB) {
+async function wait(tasks: readonly object[], timeoutMs = 60_000, service = WEB) {
   const notices: string[] = [];
   let looks = 0;
   const list = async () => [tasks[Math.min(looks++, tasks.length - 1)] as TaskJson];
   const notify = (line: string) => void notices.push(line);
-  await awaitReplaced([service], list, { ...waitingFor(0), notify }, limitMs);
+  const api = { nodes: async () => NODES as never };
+  await awaitReplaced(api, [service], list, { ...waitingFor(timeoutMs), notify });
   return { looks, notices };
 }
 
@@ -27,7 +35,7 @@ t.test('a wait ends when the former version has stopped', async (t) => {
 });
 
 t.test('other tasks do not hold it', async (t) => {
-  for (const fields of [{ CreatedAt: at(30) }, { DesiredState: 'running' }, { ServiceID: 's2' }])
+  for (const fields of [{ NodeID: 'n2' }, { DesiredState: 'running' }, { ServiceID: 's2' }])
     t.strictSame(await wait([{ ...REPLACED, ...fields }]), { looks: 1, notices: [] });
   const { UpdateStatus: _status, ...created } = WEB;
   t.strictSame(await wait([REPLACED], 60_000, created), { looks: 0, notices: [] });
@@ -35,6 +43,6 @@ t.test('other tasks do not hold it', async (t) => {
 
 t.test('a task that does not stop is named, and fails nothing', async (t) => {
   t.strictSame((await wait([REPLACED], 0)).notices, [
-    "web: a task of the former version still runs: see 'shoal service ps web'",
+    "web: a task that was replaced still runs: see 'shoal service ps web'",
   ]);
 });
