@@ -99,7 +99,7 @@ export async function waitConverged(
 
 /** An update that starts first completes while the last task of the former version still runs, and may get requests. */
 export async function awaitReplaced(
-  api: Pick<SwarmApi, 'nodes'>,
+  api: SwarmApi,
   services: readonly ServiceJson[],
   listTasks: () => Promise<readonly TaskJson[]>,
   options: WaitOptions,
@@ -117,7 +117,7 @@ export async function awaitReplaced(
   const left = await poll(silent, async () => {
     const replaced = (await listTasks()).filter(isReplaced);
     // The tasks of a node that is down count as running for a day.
-    const nodes = replaced.length > 0 ? await api.nodes() : [];
+    const nodes = replaced.length > 0 ? await api.client.get('/nodes') : [];
     const down = new Set(nodes.flatMap(({ ID, Status }) => (Status.State === 'down' ? ID : [])));
     const result = replaced.find(({ NodeID = '' }) => !down.has(NodeID)) ?? null;
     return result && performance.now() < endMs ? { text: '' } : { text: '', result };

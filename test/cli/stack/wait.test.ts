@@ -24,7 +24,7 @@ async function wait(tasks: readonly object[], timeoutMs = 60_000, service = WEB)
   let looks = 0;
   const list = async () => [tasks[Math.min(looks++, tasks.length - 1)] as TaskJson];
   const notify = (line: string) => void notices.push(line);
-  const api = { nodes: async () => NODES as never };
+  const api = { client: { get: async () => NODES } } as never;
   await awaitReplaced(api, [service], list, { ...waitingFor(timeoutMs), notify });
   return { looks, notices };
 }
