@@ -4,7 +4,7 @@ import type { Finished } from '../../e2e/support/process.js';
 import { type Fault, findFault } from './faults.js';
 import type { JudgeName, Observations, Period } from './judges.js';
 import type { RunLogs } from './logs.js';
-import { type Host, PROBES, type Probe } from './names.js';
+import { type Host, MANAGERS, PROBES, type Probe } from './names.js';
 import type { Observers, Placement } from './observers.js';
 import { type Command, type Context, findOperation, listForbidden } from './operations.js';
 import type { Step } from './plan.js';
@@ -128,6 +128,8 @@ export class Driver {
       await this.#inject(step, victim);
       exposed.untilMs = this.#faults.untilMs + RESTART_MS;
     };
+    const stepEnd = new AbortController();
+    this.#watchNodes(step, [victim, ...(operation.stopsAgents?.(context) ?? [])], stepEnd.signal);
     const outcomes = await Promise.allSettled([inject(), operate()]);
     this.script.push('wait');
     planned.untilMs = Date.now() + RESTART_MS;
@@ -135,6 +137,7 @@ export class Driver {
       for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
       await this.settle();
     } finally {
+      stepEnd.abort();
       whole.untilMs = Date.now();
       planned.untilMs = Math.min(planned.untilMs, whole.untilMs);
       if (stopsTasks)
@@ -192,6 +195,12 @@ export class Driver {
     const untilMs = fromMs + faultSeconds * 1000 + AGENT_START_MS;
     this.#seen.excuses.push({ probes: PROBES, fromMs, untilMs, outageMsMax: STALE_OUTAGE_MS });
     this.#staleUntilMs = untilMs;
+  }
+
+  /** The witness is a manager that keeps its agent and its role, if there is one. */
+  #watchNodes({ via, subject }: Step, touched: readonly Host[], signal: AbortSignal): void {
+    const witness = MANAGERS.find((host) => host !== subject && !touched.includes(host)) ?? via;
+    void this.#observers.watchNodes(witness, touched, signal);
   }
 
   async #findVictim({ victim }: Step, { home, via }: Context): Promise<Host> {

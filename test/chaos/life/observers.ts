@@ -1,17 +1,20 @@
 /** Fills the observations: runs the clients, listens on the wire, and asks what a user can ask. */
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { get, type IncomingMessage } from 'node:http';
 import { createInterface } from 'node:readline';
+import { text as readText } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import type { Teardown } from '../../e2e/support/process.js';
-import { hasFailed, type Observations } from './judges.js';
+import { formatTime, hasFailed, type Observations } from './judges.js';
 import type { RunLogs } from './logs.js';
 import { FLOATING, HOSTS, type Host, MANAGERS, PROBES, SECRET_TEXT, SHOP } from './names.js';
 import type { Site } from './site.js';
 
 const STATUS_EVERY_MS = 10_000;
 const WORKS_FOR_MS = 2_500;
-const CURL = 'curl -sSf --unix-socket /run/shoal/docker.sock';
+const encodeFilter = (filter: object) => encodeURIComponent(JSON.stringify(filter));
 
 export interface Problem {
   readonly code: string;
@@ -81,7 +84,7 @@ export class Observers {
 
   /** This route has the list of `shoal status --json`, and costs no start of Node. */
   async listProblems(): Promise<readonly Problem[] | undefined> {
-    const text = await this.#ask(`${CURL} -m 30 http://agent/shoal/v1/problems`);
+    const text = await this.#ask('shoal/v1/problems', 30_000);
     this.#logs.add('problems', text ?? 'no manager has answered');
     return text === undefined ? undefined : JSON.parse(text).problems;
   }
@@ -115,6 +118,27 @@ export class Observers {
     return undefined;
   }
 
+  /** Reads a manager's events until `signal`, or until its agent ends. No node may go down but the `touched` ones. */
+  async watchNodes(witness: Host, touched: readonly Host[], signal: AbortSignal): Promise<void> {
+    const path = `events?filters=${encodeFilter({ type: ['node'] })}`;
+    try {
+      for await (const line of createInterface({
+        input: await this.#open(witness, path, signal),
+      })) {
+        const { name, 'state.new': state } = JSON.parse(line).Actor.Attributes;
+        if (state !== undefined) this.#logs.add('commands', `node ${name} is ${state}`);
+        if (state === 'down' && !touched.includes(name))
+          this.#seen.findings.push({
+            judge: 'truth',
+            text: `node ${name} was called down at ${formatTime(Date.now())}, and had no fault`,
+          });
+      }
+    } catch (error) {
+      if (!signal.aborted)
+        this.#logs.add('commands', `the events of ${witness} have ended: ${error}`);
+    }
+  }
+
   /** @returns Whether the database has answered. */
   async readRows(): Promise<boolean> {
     const startMs = Date.now();
@@ -127,7 +151,7 @@ export class Observers {
   }
 
   async #pollStatus(): Promise<never> {
-    const filter = encodeURIComponent('{"service":["data_backup"]}');
+    const filter = encodeFilter({ service: ['data_backup'] });
     for (;;) {
       await delay(STATUS_EVERY_MS, 0, { signal: this.#ending.signal });
       const startMs = Date.now();
@@ -142,19 +166,33 @@ export class Observers {
   }
 
   async #list(path: string): Promise<readonly Listed[] | undefined> {
-    const text = await this.#ask(`${CURL} -m 10 'http://agent/${path}'`);
+    const text = await this.#ask(path, 10_000);
     return text === undefined ? undefined : JSON.parse(text);
   }
 
-  /** Runs a script at the console of the first host that answers as a manager. */
-  async #ask(script: string): Promise<string | undefined> {
+  /** Asks the first host that answers as a manager. */
+  async #ask(path: string, limitMs: number): Promise<string | undefined> {
     const isAvoided = (host: Host) => Number(host === this.avoided);
+    const read = async (host: Host, path: string, limitMs: number) =>
+      readText(await this.#open(host, path, AbortSignal.timeout(limitMs)));
     for (const host of MANAGERS.toSorted((a, b) => isAvoided(a) - isAvoided(b))) {
-      const isManager = `${CURL} -m 5 -o /dev/null http://agent/swarm`;
-      const text = await this.#site.on(host, `${isManager}; ${script}`).catch(() => undefined);
+      const text = await read(host, 'swarm', 5_000)
+        .then(() => read(host, path, limitMs))
+        .catch(() => undefined);
       if (text !== undefined) return text;
     }
     return undefined;
+  }
+
+  async #open(host: Host, path: string, signal: AbortSignal): Promise<IncomingMessage> {
+    const socketPath = this.#site.findSocket(host);
+    const request = get({ socketPath, path: `/${path}`, agent: false, signal });
+    const [response] = await once(
+      request.on('error', () => {}),
+      'response',
+    );
+    if (response.statusCode !== 200) throw new Error(await readText(response));
+    return response;
   }
 
   #listenOnWire(): void {

@@ -36,6 +36,8 @@ export interface Operation {
   commands(context: Context): readonly Command[];
   /** The database is not replicated, so these probes fail while the operation stops it. */
   interrupts?(context: Context): readonly Probe[];
+  /** The operation takes the agents of these hosts away, so their nodes may go down. */
+  stopsAgents?(context: Context): readonly Host[];
   /** The operation stops and starts no task. */
   readonly keepsTasks?: true;
 }
@@ -251,6 +253,7 @@ export const OPERATIONS = {
     commands: (c) =>
       replaceNode(c, 'out=$(shoal swarm leave --force 2>&1) || echo "$out" | grep "in no swarm"'),
     interrupts: ifAtHome,
+    stopsAgents: ({ subject }) => [subject],
   },
   reinstall: {
     commands: (c) =>
@@ -259,6 +262,7 @@ export const OPERATIONS = {
         '[ ! -e /usr/local/bin/shoal ] || shoal uninstall && rm -rf /usr/local/bin/shoal /opt/shoal-releases /var/lib/shoal',
       ),
     interrupts: ifAtHome,
+    stopsAgents: ({ subject }) => [subject],
   },
   'rotate-ca': {
     keepsTasks: true,
@@ -303,6 +307,7 @@ export const OPERATIONS = {
         ...others.flatMap((host) => setRole(c, host, 'manager')),
       ];
     },
+    stopsAgents: () => MANAGERS,
   },
 } satisfies Record<string, Operation>;
 

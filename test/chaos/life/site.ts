@@ -136,6 +136,11 @@ export class Site {
     return this.#find(host).sh(script);
   }
 
+  /** Returns the path of one of a host's sockets on this machine. Throws if the host is off. */
+  findSocket(host: Host, path = '/run/shoal/docker.sock'): string {
+    return `/proc/${this.#find(host).system.pid}/root${path}`;
+  }
+
   #find(host: Host): SshHost {
     const found = this.#hosts.get(host);
     if (found === undefined) throw new Error(`there is no host ${host}`);
@@ -159,7 +164,7 @@ export class Site {
   }
 
   async fillRegistry(): Promise<void> {
-    const socket = `/proc/${this.#find('a').system.pid}/root/run/docker.sock`;
+    const socket = this.findSocket('a', '/run/docker.sock');
     importCaddyImage([socket], { image: PROXY_IMAGE });
     await must(['docker', '-H', `unix://${socket}`, 'import', this.#baseTar, BASE_IMAGE]);
     await until('the registry has the images', 60_000, () =>

@@ -1,7 +1,7 @@
 /** The clients of `life`. Prints one JSON line for each request and for each report of a task, until it is ended. */
 import { createSocket } from 'node:dgram';
 import { readFileSync } from 'node:fs';
-import { get } from 'node:https';
+import { request } from 'node:https';
 import { createServer } from 'node:net';
 import { createInterface } from 'node:readline';
 import { createSecureContext } from 'node:tls';
@@ -20,16 +20,19 @@ const TIMEOUT_MS = 8_000;
 const secureContext = createSecureContext({ ca: readFileSync(process.argv[2] ?? '') });
 const print = (value: object) => process.stdout.write(`${JSON.stringify(value)}\n`);
 
-function fetchText(servername: string, path: string): Promise<string> {
+/** A proxy may repeat a GET that has lost its task, but not a POST. */
+function fetchText(servername: string, path: string, method = 'GET'): Promise<string> {
   const signal = AbortSignal.timeout(TIMEOUT_MS);
-  const options = { host: FLOATING, servername, path, headers: { host: servername } };
+  const options = { host: FLOATING, servername, path, method, headers: { host: servername } };
   const tls = { agent: false, secureContext, signal };
   return new Promise((resolve, reject) => {
-    get({ ...options, ...tls }, async (response) => {
+    request({ ...options, ...tls }, async (response) => {
       const body = await response.toArray().then((parts) => parts.join('').trim(), reject);
       if (response.statusCode === 200) resolve(body ?? '');
       else reject(new Error(`status ${response.statusCode} ${body?.slice(0, 160)}`));
-    }).on('error', reject);
+    })
+      .on('error', reject)
+      .end();
   });
 }
 
@@ -48,8 +51,8 @@ function askByUdp(): Promise<string> {
 
 const CLIENTS: Record<Probe, readonly [everyMs: number, ask: (id: number) => Promise<string>]> = {
   page: [400, () => fetchText(SHOP, '/')],
-  slow: [1_000, () => fetchText(SHOP, '/cgi-bin/slow')],
-  order: [1_000, (id) => fetchText(SHOP, `/cgi-bin/order?${id}`)],
+  slow: [1_000, () => fetchText(SHOP, '/cgi-bin/slow', 'POST')],
+  order: [1_000, (id) => fetchText(SHOP, `/cgi-bin/order?${id}`, 'POST')],
   blog: [500, () => fetchText(BLOG, '/')],
   knock: [2_000, () => fetchText(BLOG, '/cgi-bin/knock')],
   udp: [250, askByUdp],

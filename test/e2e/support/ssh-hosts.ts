@@ -31,6 +31,13 @@ const NEW_HOST_KEY = `rm -f /etc/ssh/ssh_host_*
   ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key
   systemctl restart ssh`;
 
+/** containerd paces its garbage collector by the time of a collection. With a disk in memory it would wake each few ms. */
+const START_ENGINE = `mkdir -p /etc/docker /etc/containerd
+  echo '{"storage-driver": "vfs"}' >/etc/docker/daemon.json
+  printf '%s\\n' 'version = 2' 'disabled_plugins = ["io.containerd.grpc.v1.cri"]' \\
+    '[plugins."io.containerd.gc.v1.scheduler"]' 'pause_threshold = 0.0' >/etc/containerd/config.toml
+  systemctl enable --now docker`;
+
 export interface SshHost {
   /** This is its host name, which the laptop resolves. */
   readonly name: string;
@@ -89,7 +96,7 @@ export class SshHosts {
       for home in /root /home/admin; do mkdir $home/.ssh; echo '${userKey}' >$home/.ssh/authorized_keys; done
       echo '${SSHD_CONFIG}' >/etc/ssh/sshd_config
       ${NEW_HOST_KEY}
-      ${hasEngine ? `mkdir /etc/docker; echo '{"storage-driver": "vfs"}' >/etc/docker/daemon.json; systemctl enable --now docker` : ''}
+      ${hasEngine ? START_ENGINE : ''}
       cut -d' ' -f1,2 /etc/ssh/ssh_host_ed25519_key.pub`);
     await this.laptop.sh(
       `echo '${name},${address},${address6} ${hostKey}' >>/run/.ssh/known_hosts`,
