@@ -145,6 +145,7 @@ export class Driver {
       exposed.fromMs = this.#faults.fromMs;
       exposed.untilMs = Math.min(whole.untilMs, this.#faults.untilMs + RESTART_MS);
     }
+    await this.awaitBackup(this.#faults.untilMs);
   }
 
   /** Lets a step that is under way begin no further command. */
@@ -172,12 +173,12 @@ export class Driver {
     this.#placement = (await this.#observers.readPlacement()) ?? this.#placement;
   }
 
-  /** The schedule follows a corrected clock only after a minute, so the steps do not wait for this. */
-  async awaitBackup(): Promise<void> {
+  /** Waits for a backup after that time. The schedule follows a corrected clock only after a minute. */
+  async awaitBackup(sinceMs = Date.now()): Promise<void> {
     const startMs = Date.now();
     const hasRun = () =>
-      this.#seen.reports.some(({ atMs, line }) => atMs > startMs && line.startsWith('backup'));
-    for (; !hasRun(); await delay(500)) {
+      this.#seen.reports.some(({ atMs, line }) => atMs > sinceMs && line.startsWith('backup'));
+    for (; !hasRun(); await delay(500, 0, { signal: this.#ending.signal })) {
       if (Date.now() > startMs + PATIENCE_MS)
         throw new Stuck('recovery', 'the scheduled backup no longer runs');
       await this.#followRemedy(startMs);

@@ -30,7 +30,11 @@ export const ALL_PAIRS = OPERATION_NAMES.flatMap((operation) =>
   FAULT_NAMES.map((fault) => formatPair(operation, fault)),
 );
 
-/** Prefers the operation with the most pairs that are not covered, and then the faults of those pairs. */
+/** The first steps with a fault aim it, and let it outlast those timers, so that a short run has its worst case too. */
+const WORST_CASES = 2;
+const LONG_SECONDS_MIN = 30;
+
+/** Prefers the operation with the most pairs that are not covered, and among those pairs the rarest faults. */
 export function chooseStep(prng: Prng, covered: ReadonlySet<string>, isFirst: boolean): Step {
   const pick = <Item>(items: readonly Item[]) => items[prng.nextBelow(items.length)] as Item;
   const listMissing = (operation: OperationName) =>
@@ -39,7 +43,9 @@ export function chooseStep(prng: Prng, covered: ReadonlySet<string>, isFirst: bo
     .shuffle(OPERATION_NAMES.filter((name) => name !== 'upgrade'))
     .sort((a, b) => listMissing(b).length - listMissing(a).length);
   const operation = isFirst && listMissing('upgrade').length > 0 ? 'upgrade' : other;
-  const missing = prng.shuffle(listMissing(operation));
+  const countMet = (fault: FaultName) =>
+    OPERATION_NAMES.filter((name) => covered.has(formatPair(name, fault))).length;
+  const missing = prng.shuffle(listMissing(operation)).sort((a, b) => countMet(a) - countMet(b));
   const faults = [
     missing.find((name) => !findFault(name).isOutside),
     missing.find((name) => findFault(name).isOutside),
@@ -48,14 +54,16 @@ export function chooseStep(prng: Prng, covered: ReadonlySet<string>, isFirst: bo
   const subject = pick(HOSTS.filter((host) => host !== via));
   const [first = pick(FAULT_NAMES), ...more] = faults;
   const { aimsAt = DUTIES, seconds = FAULT_SECONDS } = findFault(first);
+  const isWorst = operation !== 'upgrade' && countMet(first) < WORST_CASES;
+  const aimed = pick(aimsAt);
   return {
     operation,
     via,
     subject,
     faults: [first, ...more],
-    victim: pick([via, subject, pick(HOSTS), pick(aimsAt), pick(aimsAt), pick(aimsAt)]),
+    victim: isWorst ? aimed : pick([via, subject, pick(HOSTS), aimed, aimed, aimed]),
     offsetSeconds: pick(OFFSET_SECONDS),
-    faultSeconds: pick(seconds),
+    faultSeconds: pick(seconds.filter((length) => !isWorst || length >= LONG_SECONDS_MIN)),
     interruptSeconds: pick(INTERRUPT_SECONDS),
   };
 }
