@@ -12,6 +12,7 @@ import { Prng } from '../../src/base/prng.js';
 import { skipUnless } from '../e2e/support/lab.js';
 import { cannotRunNewcomer } from '../e2e/support/newcomer.js';
 import { FAULT_NAMES } from './life/faults.js';
+import type { Finding } from './life/judges.js';
 import { OPERATION_NAMES } from './life/operations.js';
 import {
   ALL_PAIRS,
@@ -36,6 +37,7 @@ by the commands of a laptop, and the faults that meet it. Five judges read what 
   --minutes N       no step begins later than this after a seed's first one (default 15)
   --steps 'A B'     runs these steps instead, such as 'deploy drain+cut-link,subject=d,victim=a,after=1,for=30'
   --covered FILE    keeps the pairs of operation and fault that have passed; steps prefer the others. Runs can share it
+  --keep-going      goes on after a finding, as long as the steps can end
   --shrink-minutes N  time to look for a shorter list of steps that fails (default 20; 0: none)
   --logs FOLDER     gets a folder for each seed with its commands, and after a failure the requests and the hosts' state
   --verbose         print each command
@@ -55,6 +57,7 @@ function readFlags(args: string[]) {
       minutes: { type: 'string', default: '15' },
       steps: { type: 'string' },
       covered: { type: 'string' },
+      'keep-going': { type: 'boolean', default: false },
       'shrink-minutes': { type: 'string', default: '20' },
       logs: { type: 'string' },
       verbose: { type: 'boolean', default: false },
@@ -85,9 +88,11 @@ function readSteps(text: string): Step[] {
   }
 }
 
+const formatFinding = ({ judge, text }: Finding) => `${judge}: ${text}`;
+
 function describeFailure({ findings, steps, script }: RunResult): string[] {
   return [
-    ...findings.map(({ judge, text }) => `${judge}: ${text}`),
+    ...findings.map(formatFinding),
     `to repeat: npm run chaos -- life --steps '${steps.map(formatStep).join(' ')}'`,
     "these are its commands on the laptop, where 'machine' is a host's console and power switch:",
     ...script.map((line) => `  ${line}`),
@@ -129,17 +134,21 @@ export async function life(args: string[]): Promise<void> {
     const prng = new Prng(seed);
     const logs = flags.logs && join(flags.logs, `seed-${seed}-${process.pid}`);
     if (logs) mkdirSync(logs, { recursive: true });
-    const onPassed = (step: Step) => {
-      passed.push(...listPairs(step));
-      if (file) appendFileSync(file, `${listPairs(step).join('\n')}\n`);
+    const failed: string[] = [];
+    const onStep = (step: Step, findings: readonly Finding[]) => {
+      const pairs = listPairs(step);
+      (findings.length === 0 ? passed : failed).push(...pairs);
+      if (findings.length === 0 && file) appendFileSync(file, `${pairs.join('\n')}\n`);
+      if (flags['keep-going']) for (const finding of findings) progress(formatFinding(finding));
     };
     const options = { isVerbose: flags.verbose, logs };
     const first = await runLife(
       (index, elapsedMs) => {
         if (flags.steps !== undefined) return flags.steps[index];
-        return elapsedMs < flags.runMs ? chooseStep(prng, readCovered(), index === 0) : undefined;
+        const tried = new Set([...readCovered(), ...failed]);
+        return elapsedMs < flags.runMs ? chooseStep(prng, tried, index === 0) : undefined;
       },
-      { ...options, onPassed },
+      { ...options, onStep, keepsGoing: flags['keep-going'] },
     );
     const isGood = first.findings.length === 0;
     const covered = readCovered();

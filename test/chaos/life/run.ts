@@ -20,7 +20,10 @@ const JUDGE_EVERY_MS = 5_000;
 export interface RunOptions {
   readonly isVerbose: boolean;
   readonly logs: string | undefined;
-  readonly onPassed?: (step: Step) => void;
+  /** Only a step that cannot end stops the run. */
+  readonly keepsGoing?: boolean;
+  /** Gets the findings that are new or have grown. */
+  readonly onStep?: (step: Step, findings: readonly Finding[]) => void;
 }
 
 export interface RunResult {
@@ -112,9 +115,9 @@ async function awaitNone(list: () => Promise<readonly string[]>): Promise<void> 
 }
 
 /** A step may hang for minutes after a judge has objected, and the hosts' state is worth most at that moment. */
-async function untilFinding(seen: Observations, step: Promise<void>): Promise<void> {
+async function untilFinding(mustStop: () => boolean, step: Promise<void>): Promise<void> {
   const ended = step.then(() => true);
-  while (!(await Promise.race([ended, delay(JUDGE_EVERY_MS)])) && judgeAll(seen).length === 0);
+  while (!(await Promise.race([ended, delay(JUDGE_EVERY_MS)])) && !mustStop());
 }
 
 export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunResult> {
@@ -134,25 +137,28 @@ export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunRes
     const steps: Step[] = [];
     let step = nextStep(0, 0);
     let setUpLines = 0;
+    const mustStop = () => !options.keepsGoing && judgeAll(seen).length > 0;
+    const known = new Set<string>();
+    const takeNew = () => judgeAll(seen).filter(({ text }) => !known.has(text) && known.add(text));
     try {
       const inventory = await setUp(site, driver, step?.operation === 'upgrade');
       setUpLines = driver.script.length;
       observers.start();
       await driver.settle();
       const running = await countRunning(site);
-      for (const startMs = Date.now(); step && judgeAll(seen).length === 0; ) {
+      for (const startMs = Date.now(); step && !mustStop(); ) {
         steps.push(step);
         progress(`${steps.length}. ${formatStep(step)}`);
         logs.add('steps', formatStep(step));
-        await untilFinding(seen, driver.perform(step));
-        if (judgeAll(seen).length === 0) await checkRunning(site, running);
-        if (judgeAll(seen).length === 0) options.onPassed?.(step);
+        await untilFinding(mustStop, driver.perform(step));
+        if (!mustStop()) await checkRunning(site, running);
+        options.onStep?.(step, takeNew());
         step = nextStep(steps.length, Date.now() - startMs);
       }
-      if (judgeAll(seen).length === 0) await driver.awaitBackup();
+      if (!mustStop()) await driver.awaitBackup();
       observers.stop();
       if (!observers.hasSeenPlainText) throw new Error('the capture of the wire is empty');
-      if (judgeAll(seen).length === 0) await checkLeftovers(site, driver, inventory);
+      if (!mustStop()) await checkLeftovers(site, driver, inventory);
     } catch (error) {
       if (!(error instanceof Stuck)) throw error;
       seen.findings.push({ judge: error.judge, text: error.message });
