@@ -87,9 +87,23 @@ t.test('truth: status agrees with a minute of failures, and with five of answers
   ] as const) {
     const seen = new Observations();
     seen.excuses.push({ probes: ['udp'], fromMs: 0, untilMs: NEVER });
-    for (let i = 0; i <= second; i++) ask(seen, 'udp', i, answer);
+    for (let i = 0; i <= second + 10; i++) ask(seen, 'udp', i, answer);
     seen.statuses.push({ startMs: second * 1000, endMs: second * 1000, failures });
     t.strictSame(listJudges(seen), judges, `${answer} for ${second} s`);
+  }
+});
+
+t.test('truth: status may know the end of an outage before the next client does', async (t) => {
+  for (const [servedAt, judges] of [
+    [71, []],
+    [72, []],
+    [73, ['truth']],
+  ] as const) {
+    const seen = new Observations();
+    seen.excuses.push({ probes: ['udp'], fromMs: 0, untilMs: NEVER });
+    seen.statuses.push({ startMs: 70_500, endMs: 70_600, failures: [] });
+    for (let i = 0; i < 90; i++) ask(seen, 'udp', i, i < servedAt ? undefined : 'clock');
+    t.strictSame(listJudges(seen), judges, `served after ${servedAt} s`);
   }
 });
 

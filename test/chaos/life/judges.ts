@@ -1,5 +1,12 @@
 /** The judges read only what clients, commands and the wire have shown. They import nothing of the product. */
-import { PROBES, type Probe, type Request, type TaskReport } from './names.js';
+import {
+  PROBE_GAP_MS_MAX,
+  PROBES,
+  type Probe,
+  REQUEST_MS_MAX,
+  type Request,
+  type TaskReport,
+} from './names.js';
 
 export type JudgeName = 'data' | 'isolation' | 'service' | 'truth' | 'recovery';
 
@@ -130,19 +137,22 @@ function judgeService({ requests, excuses }: Observations): string[] {
 
 function judgeTruth({ requests, statuses, disturbances, upgradedAtMs }: Observations): string[] {
   const firstMs = requests[0]?.startMs ?? Number.POSITIVE_INFINITY;
+  const lastMs = requests.at(-1)?.endMs ?? 0;
   const wrong = statuses.flatMap((status) => {
     const { startMs, endMs, failures } = status;
     const before = (ms: number) => ({ fromMs: startMs - ms, untilMs: endMs });
-    const within = (ms: number) => requests.filter((request) => overlaps(before(ms), request));
     if (failures.length > 0) {
       const isCalm =
         firstMs <= startMs - WORKING_MS &&
-        !within(WORKING_MS).some(hasFailed) &&
+        !requests.some((request) => hasFailed(request) && overlaps(before(WORKING_MS), request)) &&
         !disturbances.some((one) => overlaps(one, { startMs: startMs - WORKING_MS, endMs }));
       return isCalm ? [`all had worked for five minutes, and status said: ${failures[0]}`] : [];
     }
     if (Math.max(firstMs, upgradedAtMs) > startMs - FAILING_MS) return [];
-    const recent = within(FAILING_MS);
+    // The outage may have ended between the last request and the sample, so the next requests must fail too.
+    if (lastMs < endMs + PROBE_GAP_MS_MAX + REQUEST_MS_MAX) return [];
+    const period = { ...before(FAILING_MS), untilMs: endMs + PROBE_GAP_MS_MAX };
+    const recent = requests.filter((request) => overlaps(period, request));
     return PROBES.filter((probe) => {
       const own = recent.filter((request) => request.probe === probe);
       return own.length > 0 && own.every(hasFailed);

@@ -28,6 +28,10 @@ export const LIST_PROCESSES =
 export const PROBES = ['page', 'slow', 'order', 'blog', 'knock', 'udp'] as const;
 export type Probe = (typeof PROBES)[number];
 
+/** Each probe asks at least this often, and gives up after that time. */
+export const PROBE_GAP_MS_MAX = 2_000;
+export const REQUEST_MS_MAX = 8_000;
+
 /** Times are those of the laptop's clock, which no fault changes. */
 export interface Request {
   readonly probe: Probe;

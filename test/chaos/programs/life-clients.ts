@@ -9,20 +9,21 @@ import {
   BLOG,
   FLOATING,
   LAPTOP,
+  PROBE_GAP_MS_MAX,
   PROBES,
   type Probe,
   REPORT_PORT,
+  REQUEST_MS_MAX,
   SHOP,
   UDP_PORT,
 } from '../life/names.js';
 
-const TIMEOUT_MS = 8_000;
 const secureContext = createSecureContext({ ca: readFileSync(process.argv[2] ?? '') });
 const print = (value: object) => process.stdout.write(`${JSON.stringify(value)}\n`);
 
 /** A proxy may repeat a GET that has lost its task, but not a POST. */
 function fetchText(servername: string, path: string, method = 'GET'): Promise<string> {
-  const signal = AbortSignal.timeout(TIMEOUT_MS);
+  const signal = AbortSignal.timeout(REQUEST_MS_MAX);
   const options = { host: FLOATING, servername, path, method, headers: { host: servername } };
   const tls = { agent: false, secureContext, signal };
   return new Promise((resolve, reject) => {
@@ -38,7 +39,7 @@ function fetchText(servername: string, path: string, method = 'GET'): Promise<st
 
 /** Each question is a new flow, and is not repeated. */
 function askByUdp(): Promise<string> {
-  const socket = createSocket({ type: 'udp4', signal: AbortSignal.timeout(TIMEOUT_MS) });
+  const socket = createSocket({ type: 'udp4', signal: AbortSignal.timeout(REQUEST_MS_MAX) });
   return new Promise<string>((resolve, reject) => {
     const end = (settle: () => void) => socket.close(settle).off('close', timeOut);
     const timeOut = () => reject(new Error('no answer'));
@@ -54,7 +55,7 @@ const CLIENTS: Record<Probe, readonly [everyMs: number, ask: (id: number) => Pro
   slow: [1_000, () => fetchText(SHOP, '/cgi-bin/slow', 'POST')],
   order: [1_000, (id) => fetchText(SHOP, `/cgi-bin/order?${id}`, 'POST')],
   blog: [500, () => fetchText(BLOG, '/')],
-  knock: [2_000, () => fetchText(BLOG, '/cgi-bin/knock')],
+  knock: [PROBE_GAP_MS_MAX, () => fetchText(BLOG, '/cgi-bin/knock')],
   udp: [250, askByUdp],
 };
 
