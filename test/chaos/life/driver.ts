@@ -6,7 +6,13 @@ import type { JudgeName, Observations, Period } from './judges.js';
 import type { RunLogs } from './logs.js';
 import { type Host, MANAGERS, PROBES, type Probe } from './names.js';
 import type { Observers, Placement } from './observers.js';
-import { type Command, type Context, findOperation, listForbidden } from './operations.js';
+import {
+  type Command,
+  type Context,
+  findOperation,
+  listForbidden,
+  type Operation,
+} from './operations.js';
 import type { Step } from './plan.js';
 import type { Site } from './site.js';
 
@@ -55,13 +61,15 @@ export async function awaitAll(parts: readonly Promise<void>[]): Promise<void> {
     if (outcome.status === 'rejected') throw outcome.reason;
 }
 
-const listExposed = (placement: Placement, victim: Host) =>
-  PROBES.filter((probe) =>
-    [...placement].some(
-      ([service, hosts]) =>
-        SERVICES_OF_PROBE[probe].test(service) && hosts.every((host) => host === victim),
-    ),
+/** Returns the probes that need a service whose only tasks are the victim's, apart from those that the operation stops. */
+function listExposed(placement: Placement, victim: Host, operation: Operation, context: Context) {
+  const services = [...placement].filter(
+    ([service, hosts]) =>
+      hosts.includes(victim) &&
+      hosts.every((host) => host === victim || operation.stopsFirst?.(context, service, host)),
   );
+  return PROBES.filter((probe) => services.some(([name]) => SERVICES_OF_PROBE[probe].test(name)));
+}
 
 const lastLines = ({ stdout, stderr }: Finished) =>
   `${stdout}${stderr}`.trim().split('\n').slice(-6).join(' | ').slice(-900);
@@ -141,7 +149,9 @@ export class Driver {
       whole.untilMs = Date.now();
       planned.untilMs = Math.min(planned.untilMs, whole.untilMs);
       if (stopsTasks)
-        exposed.probes = [before, this.#placement].flatMap((one) => listExposed(one, victim));
+        exposed.probes = [before, this.#placement].flatMap((one) =>
+          listExposed(one, victim, operation, context),
+        );
       exposed.fromMs = this.#faults.fromMs;
       exposed.untilMs = Math.min(whole.untilMs, this.#faults.untilMs + RESTART_MS);
     }

@@ -36,6 +36,8 @@ export interface Operation {
   commands(context: Context): readonly Command[];
   /** The database is not replicated, so these probes fail while the operation stops it. */
   interrupts?(context: Context): readonly Probe[];
+  /** The operation stops such a task before its replacement starts, so the service depends on its other tasks. */
+  stopsFirst?(context: Context, service: string, host: Host): boolean;
   /** The operation takes the agents of these hosts away, so their nodes may go down. */
   stopsAgents?(context: Context): readonly Host[];
   /** The operation stops and starts no task. */
@@ -47,7 +49,10 @@ const docker = ({ via }: Context) => `docker -H ssh://root@ci-${via}`;
 const deployer = ({ via }: Context) => `shoal -H ssh://root@ci-${via}`;
 const isManager = (host: Host) => MANAGERS.some((manager) => manager === host);
 const stopsDatabase = () => ['order'] as const;
-const ifAtHome = ({ subject, home }: Context) => (subject === home ? stopsDatabase() : []);
+const DRAINS: Omit<Operation, 'commands'> = {
+  interrupts: ({ subject, home }) => (subject === home ? stopsDatabase() : []),
+  stopsFirst: ({ subject }, _service, host) => host === subject,
+};
 
 const deployShop = (shoal: string, version: string) =>
   `printf ${version} >shop/web/version; ${shoal} stack deploy -c shop/compose.yml --wait shop`;
@@ -218,6 +223,7 @@ export const OPERATIONS = {
       ['shop_clock', 'shoal-http'].map((service) => ({
         run: `${admin(c)} service update --force --quiet ${service}`,
       })),
+    stopsFirst: (_context, service) => service === 'shop_clock',
   },
   'move-data': {
     commands: (c) => {
@@ -240,7 +246,7 @@ export const OPERATIONS = {
         run: `ssh root@${host} 'docker system prune --all --force'`,
       })),
   },
-  drain: { commands: (c) => [...drain(c), setAvailability(c, 'active')], interrupts: ifAtHome },
+  drain: { commands: (c) => [...drain(c), setAvailability(c, 'active')], ...DRAINS },
   'change-roles': {
     keepsTasks: true,
     commands: (c) =>
@@ -252,7 +258,7 @@ export const OPERATIONS = {
   'remove-and-add': {
     commands: (c) =>
       replaceNode(c, 'out=$(shoal swarm leave --force 2>&1) || echo "$out" | grep "in no swarm"'),
-    interrupts: ifAtHome,
+    ...DRAINS,
     stopsAgents: ({ subject }) => [subject],
   },
   reinstall: {
@@ -261,7 +267,7 @@ export const OPERATIONS = {
         c,
         '[ ! -e /usr/local/bin/shoal ] || shoal uninstall && rm -rf /usr/local/bin/shoal /opt/shoal-releases /var/lib/shoal',
       ),
-    interrupts: ifAtHome,
+    ...DRAINS,
     stopsAgents: ({ subject }) => [subject],
   },
   'rotate-ca': {
