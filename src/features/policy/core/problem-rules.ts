@@ -104,9 +104,9 @@ const refusedFlows =
  * quickly while an admitted one keeps its connections. A stranger is a client only of a service that admits no other.
  */
 function judgeDenial(context: RuleContext, problem: DetectedProblem): DetectedProblem {
-  const { nodes, services, atMs } = context;
+  const { nodes, nodeById, services, atMs } = context;
   const judged = services.find(({ name }) => name === problem.object?.name);
-  const { name, labels = {}, stored } = judged ?? {};
+  const { name, labels = {}, stored, tasks = [] } = judged ?? {};
   const all = nodes
     .flatMap(({ report }) => report?.guardedClients ?? [])
     .filter(({ service }) => service === name);
@@ -133,8 +133,13 @@ function judgeDenial(context: RuleContext, problem: DetectedProblem): DetectedPr
       ? [`egress ${id}`]
       : [],
   );
-  // A worker does not know whom the other nodes admit.
-  if (stored === undefined || cutOff.size <= served.size) return { ...problem, explains };
+  // Only the nodes of the tasks know whom they admit. A worker does not hear from them, and release 0.5 does not say.
+  const isKnown = tasks.some(
+    ({ nodeId = '', status }) =>
+      status.state === 'running' && nodeById.get(nodeId)?.report?.guardedClients !== undefined,
+  );
+  if (stored === undefined || !isKnown || cutOff.size <= served.size)
+    return { ...problem, explains };
   const share = `this cuts off ${cutOff.size} of its ${counted(cutOff.size + served.size, 'client')}: ${listWords([...cutOff])}`;
   return {
     ...problem,

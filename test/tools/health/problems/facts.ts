@@ -21,6 +21,8 @@ export const makeReport = (more: Partial<NodeReport> = {}): NodeReport => ({
   failingTasks: [],
   paths: [],
   ports: [],
+  // Release 0.5 reports only its failing ports.
+  ...(more.failingPorts === undefined && { outcomes: [] }),
   ...more,
 });
 

@@ -17,6 +17,7 @@ import {
   findProblems,
   type GuardedClient,
   listFailingPorts,
+  type NodeFacts,
   nodeReport,
   reportOutcomes,
   severityOf,
@@ -243,6 +244,7 @@ t.test('nodes share what they know of a port', async (t) => {
   const denied = reporting({ outcomes: failFor(25, 'denied') });
   t.strictSame(list({ 2: denied }, OLD), PORT_FAILS);
   t.strictSame(list({ 2: denied, 3: reporting({ outcomes: failFor(0, 'admitted') }) }, OLD), []);
+  t.strictSame(list({ 2: denied, 3: reporting({ failingPorts: [] }) }, OLD), [], 'beside 0.5');
   const both = [...failFor(25, 'reset'), ...failFor(25, 'reset', 'vip')];
   t.strictSame(list({ 2: reporting({ outcomes: both }) }, OLD), [
     'failure port_failing < service_failing',
@@ -272,6 +274,7 @@ t.test('a policy is a failure if it cuts off most clients', async (t) => {
   const since = { ageMs: 20_000 };
   const flow = { service: 'web', peer: 'a', isOutside: false, text: '', count: 9, since };
   const refusedFlows = [{ ...flow, verdict: 'denied', lastAgeMs: 0 } as const];
+  let receiver: Partial<NodeFacts> = reporting({ guardedClients: [] });
   /** Each client is `peer state [seconds since its last flow]`. */
   const judge = (accept: string, ...clients: string[]) => {
     const guardedClients = clients.map((text): GuardedClient => {
@@ -279,7 +282,10 @@ t.test('a policy is a failure if it cuts off most clients', async (t) => {
       return { service: 'web', peer, port: '80/tcp', state, lastAgeMs: 1000 * Number(seconds) };
     });
     const services = OLD.services.map((one) => ({ ...one, labels: { 'shoal.accept': accept } }));
-    return list({ 2: reporting({ refusedFlows, guardedClients }) }, { services })[0]?.split(' ')[0];
+    return list(
+      { 2: reporting({ refusedFlows, guardedClients }), 4: receiver },
+      { services },
+    )[0]?.split(' ')[0];
   };
   t.equal(judge('b', 'a denied', 'a revoked'), 'failure', 'the only client');
   t.equal(judge('none', 'a denied', 'a revoked'), 'failure', 'also by none');
@@ -289,6 +295,10 @@ t.test('a policy is a failure if it cuts off most clients', async (t) => {
   t.equal(judge('b', 'a denied', 'b admitted 3000'), 'note', 'a stranger');
   t.equal(judge('b', 'a denied', 'a revoked', 'b admitted'), 'note', 'one of two');
   t.equal(judge('b', 'a revoked'), 'note', 'a client that has stopped trying');
+  receiver = reporting({});
+  t.equal(judge('b', 'a denied'), 'note', 'the task is on a node of 0.5');
+  receiver = { report: undefined };
+  t.equal(judge('b', 'a denied'), 'note', "the task's agent is away");
 });
 
 t.test('a table is bounded, and keeps the ports that answer', async (t) => {

@@ -112,8 +112,9 @@ function judgeWay(
   // A denial is the label at work if it admits others, or has long guarded a port that only strangers try.
   const isUnproven = atMs - (service.stored?.updatedAtMs ?? 0) < UNPROVEN_MS;
   const isCutOff = !hasSeen(entries, 'admitted') && (isUnproven || hasSeen(entries, 'connected'));
-  // A worker does not know whom the other nodes admit.
-  if (!isCutOff || service.stored === undefined) excused.push('denied');
+  // A worker does not know whom the other nodes admit, and release 0.5 does not say.
+  const isMixed = context.nodes.some(({ report }) => report && report.outcomes === undefined);
+  if (!isCutOff || service.stored === undefined || isMixed) excused.push('denied');
   const startsMs = service.tasks.flatMap(({ runningAtMs }) => runningAtMs ?? []);
   const changedMs = startsMs.reduce((a, b) => Math.max(a, b), service.stored?.updatedAtMs ?? 0);
   // Failures before the last change say nothing about the service as it is now.
