@@ -201,10 +201,12 @@ export class Driver {
     return { via, subject, home, database, version: this.#version, serial: ++this.#serial };
   }
 
-  #excuseStaleHost({ offsetSeconds, faultSeconds }: Step): void {
+  #excuseStaleHost({ operation, offsetSeconds, faultSeconds }: Step): void {
     const fromMs = Date.now() + Math.max(0, offsetSeconds) * 1000;
     const untilMs = fromMs + faultSeconds * 1000 + AGENT_START_MS;
-    this.#seen.excuses.push({ probes: PROBES, fromMs, untilMs, outageMsMax: STALE_OUTAGE_MS });
+    // Release 0.5 takes the host for lost, and yet leaves the floating address there.
+    const outageMsMax = operation === 'upgrade' ? NEVER : STALE_OUTAGE_MS;
+    this.#seen.excuses.push({ probes: PROBES, fromMs, untilMs, outageMsMax });
     this.#staleUntilMs = untilMs;
   }
 
