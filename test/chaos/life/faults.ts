@@ -18,6 +18,8 @@ export interface Fault {
   readonly isSilent?: true;
   /** The host does not learn that tasks stop or start, so single requests may fail while an operation replaces tasks. */
   readonly isStale?: true;
+  /** The fault touches only this part of its host, and may fail no request. */
+  readonly onlyTouches?: 'agent' | 'engine' | 'firewall' | 'clock';
   /** The fault has no host, and so can be added to one that has. */
   readonly isOutside?: true;
 }
@@ -57,7 +59,7 @@ export const FAULTS = {
     failsMs: LOST_HOST_MS,
     stopsTasks: true,
   },
-  'kill-agent': { begin: signalAgent('KILL'), aimsAt: ['leader'] },
+  'kill-agent': { begin: signalAgent('KILL'), aimsAt: ['leader'], onlyTouches: 'agent' },
   'freeze-agent': {
     begin: signalAgent('STOP'),
     end: signalAgent('CONT'),
@@ -75,7 +77,11 @@ export const FAULTS = {
   },
   // Without `live-restore`, the next engine ends all containers.
   'kill-engine': { begin: signalEngine('KILL'), failsMs: 20_000, stopsTasks: true },
-  'freeze-engine': { begin: signalEngine('STOP'), end: signalEngine('CONT') },
+  'freeze-engine': {
+    begin: signalEngine('STOP'),
+    end: signalEngine('CONT'),
+    onlyTouches: 'engine',
+  },
   'stop-engine': {
     begin: (host) => `machine ${host} 'systemctl stop docker.socket docker'`,
     end: (host) => `machine ${host} 'systemctl reset-failed; systemctl start docker'`,
@@ -101,9 +107,20 @@ export const FAULTS = {
   'reload-firewall': {
     begin: (host) =>
       `machine ${host} 'nft "flush ruleset; table inet filter { chain input { type filter hook input priority 0; ct state invalid counter; }; }"'`,
+    onlyTouches: 'firewall',
   },
-  'clock-ahead': { begin: setClock(3_600), end: setClock(0), aimsAt: ['leader'] },
-  'clock-behind': { begin: setClock(-3_600), end: setClock(0), aimsAt: ['leader'] },
+  'clock-ahead': {
+    begin: setClock(3_600),
+    end: setClock(0),
+    aimsAt: ['leader'],
+    onlyTouches: 'clock',
+  },
+  'clock-behind': {
+    begin: setClock(-3_600),
+    end: setClock(0),
+    aimsAt: ['leader'],
+    onlyTouches: 'clock',
+  },
   'lose-registry': dropAtLaptop('registry', 5000),
   'lose-issuer': dropAtLaptop('issuer', 14_000),
   'lose-name-server': dropAtLaptop('names', 53),
@@ -112,3 +129,9 @@ export const FAULTS = {
 export type FaultName = keyof typeof FAULTS;
 export const FAULT_NAMES = Object.keys(FAULTS) as FaultName[];
 export const findFault = (name: FaultName): Fault => FAULTS[name];
+
+/** Faults can meet on one host if neither undoes the other, or excuses a request that the other has failed. */
+export function canJoin(first: FaultName, second: FaultName): boolean {
+  const [a, b] = [first, second].map((name) => findFault(name).onlyTouches);
+  return a !== undefined && b !== undefined && a !== b;
+}

@@ -27,9 +27,14 @@ t.test(
     }
     t.strictSame([...covered].sort(), ALL_PAIRS.toSorted());
     t.strictSame(steps.map(formatStep).map(parseStep), steps);
-    const hitsOneHost = ({ faults }: Step) =>
-      faults.filter((name) => !findFault(name).isOutside).length <= 1;
-    t.ok(steps.every(hitsOneHost));
+    const joined = steps
+      .map(({ faults }) => faults.map(findFault).filter(({ isOutside }) => !isOutside))
+      .filter((faults) => faults.length > 1);
+    t.ok(joined.length > 0);
+    t.notOk(
+      joined.flat().some(({ failsMs, stopsTasks, isStale }) => failsMs || stopsTasks || isStale),
+      'a fault that excuses requests comes alone',
+    );
   },
 );
 

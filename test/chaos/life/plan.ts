@@ -1,6 +1,6 @@
 /** Chooses steps. A step is one operation, and the faults that meet it. */
 import type { Prng } from '../../../src/base/prng.js';
-import { FAULT_NAMES, type FaultName, findFault } from './faults.js';
+import { canJoin, FAULT_NAMES, type FaultName, findFault } from './faults.js';
 import { DUTIES, type Duty, HOSTS, type Host, MANAGERS } from './names.js';
 import { OPERATION_NAMES, type OperationName } from './operations.js';
 
@@ -8,7 +8,7 @@ export interface Step {
   readonly operation: OperationName;
   readonly via: Host;
   readonly subject: Host;
-  /** At most one of them has a host, because the swarm survives the loss of only one manager. */
+  /** All that have a host have the same, because the swarm survives the loss of only one manager. */
   readonly faults: readonly FaultName[];
   readonly victim: Host | Duty;
   /** The faults begin this long after the operation, or before it if the number is negative. */
@@ -33,6 +33,7 @@ export const ALL_PAIRS = OPERATION_NAMES.flatMap((operation) =>
 /** The first steps with a fault aim it, and let it outlast those timers, so that a short run has its worst case too. */
 const WORST_CASES = 2;
 const LONG_SECONDS_MIN = 30;
+const HOST_FAULTS_MAX = 3;
 
 /** Prefers the operation with the most pairs that are not covered, and among those pairs the rarest faults. */
 export function chooseStep(prng: Prng, covered: ReadonlySet<string>, isFirst: boolean): Step {
@@ -46,21 +47,23 @@ export function chooseStep(prng: Prng, covered: ReadonlySet<string>, isFirst: bo
   const countMet = (fault: FaultName) =>
     OPERATION_NAMES.filter((name) => covered.has(formatPair(name, fault))).length;
   const missing = prng.shuffle(listMissing(operation)).sort((a, b) => countMet(a) - countMet(b));
-  const faults = [
-    missing.find((name) => !findFault(name).isOutside),
-    missing.find((name) => findFault(name).isOutside),
-  ].filter((name) => name !== undefined);
   const via = pick(MANAGERS);
   const subject = pick(HOSTS.filter((host) => host !== via));
-  const [first = pick(FAULT_NAMES), ...more] = faults;
+  const outside = missing.find((name) => findFault(name).isOutside);
+  const first = missing.find((name) => !findFault(name).isOutside) ?? outside ?? pick(FAULT_NAMES);
   const { aimsAt = DUTIES, seconds = FAULT_SECONDS } = findFault(first);
   const isWorst = operation !== 'upgrade' && countMet(first) < WORST_CASES;
   const aimed = pick(aimsAt);
+  const faults = [first];
+  for (const name of isWorst ? [] : missing)
+    if (faults.length < HOST_FAULTS_MAX && faults.every((one) => canJoin(one, name)))
+      faults.push(name);
+  if (outside !== undefined && outside !== first) faults.push(outside);
   return {
     operation,
     via,
     subject,
-    faults: [first, ...more],
+    faults,
     victim: isWorst ? aimed : pick([via, subject, pick(HOSTS), aimed, aimed, aimed]),
     offsetSeconds: pick(OFFSET_SECONDS),
     faultSeconds: pick(seconds.filter((length) => !isWorst || length >= LONG_SECONDS_MIN)),
