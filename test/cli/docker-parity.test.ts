@@ -328,6 +328,16 @@ t.test(
   },
 );
 
+t.test('a stack that is gone does not keep the next one from its removal', { skip }, async (t) => {
+  const clis = await both(t);
+  await populate(clis);
+  t.match(await clis.shoal('stack rm gone shop'), {
+    code: 1,
+    stderr: /nothing found in stack: gone/,
+  });
+  t.equal(clis.backend.serviceObjects.length, 2);
+});
+
 t.test('handles secrets and configs', async (t) => {
   const { shoal, must, folder, file, backend, socketPath } = await both(t);
   const binary = Buffer.from([0, 27, 13, 10, 0xff, 0xc3, 0xa9]);

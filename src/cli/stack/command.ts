@@ -17,6 +17,7 @@ import {
   withoutRepeats,
 } from '../compose/load.js';
 import { withLocation } from '../compose/locations.js';
+import { forEachArgument } from '../each.js';
 import { CliError, refusedWith, usage } from '../error.js';
 import {
   addOptions,
@@ -229,7 +230,7 @@ async function ps(name: string, flags: ListFlags): Promise<void> {
 
 async function remove(names: readonly string[], flags: StackFlags): Promise<void> {
   const api = new SwarmApi(clientOf(flags));
-  for (const name of names) {
+  await forEachArgument(names, async (name) => {
     const parts = {
       services: (await api.services(name)).map(({ ID, Spec }) => [ID, Spec.Name] as const),
       secrets: (await api.blobs('secrets', name)).map(({ ID, Spec }) => [ID, Spec.Name] as const),
@@ -242,7 +243,7 @@ async function remove(names: readonly string[], flags: StackFlags): Promise<void
         console.log(`Removing ${kind.slice(0, -1)} ${printable(object)}`);
         await api.remove(kind as keyof typeof parts, id);
       }
-  }
+  });
   if (flags.detach !== false) return;
   for (const name of names) await awaitStopped(api, name, waitingFor(WAIT_SECONDS * 1000));
 }
