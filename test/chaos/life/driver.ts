@@ -140,6 +140,7 @@ export class Driver {
     this.#watchNodes(step, [victim, ...(operation.stopsAgents?.(context) ?? [])], stepEnd.signal);
     const outcomes = await Promise.allSettled([inject(), operate()]);
     this.script.push('wait');
+    this.#interruptMs = 0;
     planned.untilMs = Date.now() + RESTART_MS;
     try {
       for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
