@@ -265,7 +265,8 @@ export const OPERATIONS = {
     commands: (c) =>
       replaceNode(
         c,
-        '[ ! -e /usr/local/bin/shoal ] || shoal uninstall && rm -rf /usr/local/bin/shoal /opt/shoal-releases /var/lib/shoal',
+        // Without its engine the command leaves containers, and says so. The operator then repeats it.
+        '[ ! -e /usr/local/bin/shoal ] || { out=$(shoal uninstall 2>&1); code=$?; echo "$out"; [ $code = 0 ] && ! echo "$out" | grep -q "are left"; } && rm -rf /usr/local/bin/shoal /opt/shoal-releases /var/lib/shoal',
       ),
     ...DRAINS,
     stopsAgents: ({ subject }) => [subject],
