@@ -331,11 +331,16 @@ t.test(
 t.test('a stack that is gone does not keep the next one from its removal', { skip }, async (t) => {
   const clis = await both(t);
   await populate(clis);
-  t.match(await clis.shoal('stack rm gone shop'), {
+  const { backend } = clis;
+  const removal = clis.shoal('stack rm --detach=false gone shop');
+  await until('the service is removed', () => backend.serviceObjects.length === 2);
+  const before = backend.freshened;
+  await until('the tasks are read twice', () => backend.freshened >= before + 2);
+  backend.taskObjects = [];
+  t.match(await removal, {
     code: 1,
-    stderr: /nothing found in stack: gone/,
+    stderr: /^shop: 2 still to stop\n.*nothing found in stack: gone/,
   });
-  t.equal(clis.backend.serviceObjects.length, 2);
 });
 
 t.test('handles secrets and configs', async (t) => {

@@ -230,6 +230,7 @@ async function ps(name: string, flags: ListFlags): Promise<void> {
 
 async function remove(names: readonly string[], flags: StackFlags): Promise<void> {
   const api = new SwarmApi(clientOf(flags));
+  const removed: string[] = [];
   await forEachArgument(names, async (name) => {
     const parts = {
       services: (await api.services(name)).map(({ ID, Spec }) => [ID, Spec.Name] as const),
@@ -243,9 +244,11 @@ async function remove(names: readonly string[], flags: StackFlags): Promise<void
         console.log(`Removing ${kind.slice(0, -1)} ${printable(object)}`);
         await api.remove(kind as keyof typeof parts, id);
       }
+    removed.push(name);
+  }).finally(async () => {
+    if (flags.detach !== false) return;
+    for (const name of removed) await awaitStopped(api, name, waitingFor(WAIT_SECONDS * 1000));
   });
-  if (flags.detach !== false) return;
-  for (const name of names) await awaitStopped(api, name, waitingFor(WAIT_SECONDS * 1000));
 }
 
 function showConfig(flags: FileFlags): void {
