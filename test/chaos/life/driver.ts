@@ -115,7 +115,10 @@ export class Driver {
     const planned = { ...whole, probes: operation.interrupts?.(context) ?? [] };
     const before = this.#placement;
     this.#staleUntilMs = 0;
-    this.#seen.disturbances.push(whole);
+    const victims = step.faults.some((name) => !findFault(name).isOutside) ? [victim] : [];
+    const hosts = [...victims, ...(operation.stopsAgents?.(context) ?? [])];
+    const disturbance = { ...whole, hosts };
+    this.#seen.disturbances.push(disturbance);
     // Which services the victim has had alone is known only afterwards.
     const stopsTasks = step.faults.some((name) => findFault(name).stopsTasks);
     const exposed = { ...whole, probes: stopsTasks ? [...PROBES] : [] };
@@ -136,8 +139,6 @@ export class Driver {
       await this.#inject(step, victim);
       exposed.untilMs = this.#faults.untilMs + RESTART_MS;
     };
-    const stepEnd = new AbortController();
-    this.#watchNodes(step, [victim, ...(operation.stopsAgents?.(context) ?? [])], stepEnd.signal);
     const outcomes = await Promise.allSettled([inject(), operate()]);
     this.script.push('wait');
     this.#interruptMs = 0;
@@ -146,15 +147,14 @@ export class Driver {
       for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
       await this.settle();
     } finally {
-      stepEnd.abort();
-      whole.untilMs = Date.now();
-      planned.untilMs = Math.min(planned.untilMs, whole.untilMs);
+      disturbance.untilMs = Date.now();
+      planned.untilMs = Math.min(planned.untilMs, disturbance.untilMs);
       if (stopsTasks)
         exposed.probes = [before, this.#placement].flatMap((one) =>
           listExposed(one, victim, operation, context),
         );
       exposed.fromMs = this.#faults.fromMs;
-      exposed.untilMs = Math.min(whole.untilMs, this.#faults.untilMs + RESTART_MS);
+      exposed.untilMs = Math.min(disturbance.untilMs, this.#faults.untilMs + RESTART_MS);
     }
     await this.awaitBackup(this.#faults.untilMs);
   }
@@ -209,12 +209,6 @@ export class Driver {
     const outageMsMax = operation === 'upgrade' ? NEVER : STALE_OUTAGE_MS;
     this.#seen.excuses.push({ probes: PROBES, fromMs, untilMs, outageMsMax });
     this.#staleUntilMs = untilMs;
-  }
-
-  /** The witness is a manager that keeps its agent and its role, if there is one. */
-  #watchNodes({ via, subject }: Step, touched: readonly Host[], signal: AbortSignal): void {
-    const witness = MANAGERS.find((host) => host !== subject && !touched.includes(host)) ?? via;
-    void this.#observers.watchNodes(witness, touched, signal);
   }
 
   async #findVictim({ victim }: Step, { home, via }: Context): Promise<Host> {

@@ -53,6 +53,20 @@ t.test('isolation: no fault excuses a wrong answer', async (t) => {
   }
 });
 
+t.test('truth: a node is down only during a step that has touched its host', async (t) => {
+  for (const [host, second, judges] of [
+    ['b', 5, []],
+    ['c', 5, ['truth']],
+    ['b', 1, ['truth']],
+    ['b', 9, ['truth']],
+  ] as const) {
+    const seen = new Observations();
+    seen.disturbances.push({ hosts: ['b'], fromMs: 2_000, untilMs: 8_000 });
+    seen.downs.push({ host, atMs: second * 1000 });
+    t.strictSame(listJudges(seen), judges, `${host} at ${second} s`);
+  }
+});
+
 t.test('service: an excuse has its probes and its time', async (t) => {
   for (const [probe, second, judges] of [
     ['order', 5, []],

@@ -1,5 +1,6 @@
 /** The judges read only what clients, commands and the wire have shown. They import nothing of the product. */
 import {
+  type Host,
   PROBE_GAP_MS_MAX,
   PROBES,
   type Probe,
@@ -40,8 +41,10 @@ export class Observations {
   readonly excuses: Excuse[] = [];
   /** The shop may answer with this version during the period. */
   readonly versions: (Period & { readonly name: string })[] = [];
-  /** An operation or a fault was under way. */
-  readonly disturbances: Period[] = [];
+  /** An operation or a fault was under way, and may have taken these hosts away. */
+  readonly disturbances: (Period & { readonly hosts: readonly Host[] })[] = [];
+  /** A manager has called this node down. */
+  readonly downs: { readonly host: Host; readonly atMs: number }[] = [];
   readonly statuses: StatusSample[] = [];
   /** Each is the database's rows, as read by a request that began at that time. */
   readonly readings: { readonly startMs: number; readonly ids: ReadonlySet<number> }[] = [];
@@ -135,7 +138,7 @@ function judgeService({ requests, excuses }: Observations): string[] {
   );
 }
 
-function judgeTruth({ requests, statuses, disturbances, upgradedAtMs }: Observations): string[] {
+function judgeStatus({ requests, statuses, disturbances, upgradedAtMs }: Observations): string[] {
   const firstMs = requests[0]?.startMs ?? Number.POSITIVE_INFINITY;
   const lastMs = requests.at(-1)?.endMs ?? 0;
   const wrong = statuses.flatMap((status) => {
@@ -161,6 +164,18 @@ function judgeTruth({ requests, statuses, disturbances, upgradedAtMs }: Observat
   return [...new Set(wrong)];
 }
 
+function judgeNodes({ downs, disturbances }: Observations): string[] {
+  const hasCause = (host: Host, atMs: number) =>
+    disturbances.some(
+      (one) => one.hosts.includes(host) && overlaps(one, { startMs: atMs, endMs: atMs }),
+    );
+  return downs
+    .filter(({ host, atMs }) => !hasCause(host, atMs))
+    .map(
+      ({ host, atMs }) => `node ${host} was called down at ${formatTime(atMs)}, and had no fault`,
+    );
+}
+
 function judgeRecovery({ requests, reports }: Observations): string[] {
   const backups = reports.filter(({ line }) => line.startsWith('backup')).map(({ atMs }) => atMs);
   const [first, last] = [requests[0], requests.at(-1)];
@@ -176,7 +191,7 @@ export function judgeAll(seen: Observations): Finding[] {
     data: judgeData,
     isolation: judgeIsolation,
     service: judgeService,
-    truth: judgeTruth,
+    truth: () => [...judgeStatus(seen), ...judgeNodes(seen)],
     recovery: judgeRecovery,
   };
   const judged = Object.entries(judges).flatMap(([judge, read]) =>

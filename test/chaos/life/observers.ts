@@ -7,12 +7,13 @@ import { text as readText } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import type { Teardown } from '../../e2e/support/process.js';
-import { formatTime, hasFailed, type Observations } from './judges.js';
+import { hasFailed, type Observations } from './judges.js';
 import type { RunLogs } from './logs.js';
 import { FLOATING, HOSTS, type Host, MANAGERS, PROBES, SECRET_TEXT, SHOP } from './names.js';
 import type { Site } from './site.js';
 
 const STATUS_EVERY_MS = 10_000;
+const RECONNECT_MS = 500;
 const WORKS_FOR_MS = 2_500;
 const encodeFilter = (filter: object) => encodeURIComponent(JSON.stringify(filter));
 
@@ -64,6 +65,7 @@ export class Observers {
       ('probe' in event ? this.#seen.requests : this.#seen.reports).push(event);
     });
     this.#listenOnWire();
+    for (const host of MANAGERS) void this.#watchNodes(host);
     void this.#pollStatus().catch((error) => {
       if (!this.#ending.signal.aborted) throw error;
     });
@@ -118,27 +120,6 @@ export class Observers {
     return undefined;
   }
 
-  /** Reads a manager's events until `signal`, or until its agent ends. No node may go down but the `touched` ones. */
-  async watchNodes(witness: Host, touched: readonly Host[], signal: AbortSignal): Promise<void> {
-    const path = `events?filters=${encodeFilter({ type: ['node'] })}`;
-    try {
-      for await (const line of createInterface({
-        input: await this.#open(witness, path, signal),
-      })) {
-        const { name, 'state.new': state } = JSON.parse(line).Actor.Attributes;
-        if (state !== undefined) this.#logs.add('commands', `node ${name} is ${state}`);
-        if (state === 'down' && !touched.includes(name))
-          this.#seen.findings.push({
-            judge: 'truth',
-            text: `node ${name} was called down at ${formatTime(Date.now())}, and had no fault`,
-          });
-      }
-    } catch (error) {
-      if (!signal.aborted)
-        this.#logs.add('commands', `the events of ${witness} have ended: ${error}`);
-    }
-  }
-
   /** @returns Whether the database has answered. */
   async readRows(): Promise<boolean> {
     const startMs = Date.now();
@@ -148,6 +129,24 @@ export class Observers {
     if (code === 0)
       this.#seen.readings.push({ startMs, ids: new Set(stdout.split('\n').map(Number)) });
     return code === 0;
+  }
+
+  /** Follows a host's events as a loop around `docker events` does. Only a manager has those of nodes. */
+  async #watchNodes(witness: Host): Promise<void> {
+    const path = `events?filters=${encodeFilter({ type: ['node'] })}`;
+    const { signal } = this.#ending;
+    for (; !signal.aborted; await delay(RECONNECT_MS))
+      try {
+        const input = await this.#open(witness, path, signal);
+        for await (const line of createInterface({ input })) {
+          const { name, 'state.new': state } = JSON.parse(line).Actor.Attributes;
+          if (state !== undefined)
+            this.#logs.add('commands', `${witness}: node ${name} is ${state}`);
+          if (state === 'down') this.#seen.downs.push({ host: name, atMs: Date.now() });
+        }
+      } catch {
+        // The agent is away.
+      }
   }
 
   async #pollStatus(): Promise<never> {
