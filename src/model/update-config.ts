@@ -22,7 +22,7 @@ export const DOCKER_UPDATE: EffectiveUpdate = {
 };
 
 /** A monitor period of an hour must not make an update take an hour for each replica. */
-const OVERLAP_MS_MAX = 30_000;
+export const OVERLAP_MS_MAX = 30_000;
 
 export const hasHostName = ({ labels }: Pick<ServiceSpec, 'labels'>) =>
   labels['shoal.http.host'] !== undefined;

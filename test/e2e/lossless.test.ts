@@ -150,11 +150,32 @@ t.test(
     await createEcho();
     await untilRunning('web', 4);
 
-    await t.test('no request fails while the service is updated and scaled', async (t) => {
-      const targets = lab.lab.nodes.map(({ address }) => `${address}:${PORT}`);
-      const options = { targets, rate: 100, keepAlive: 6, downloads: 3, downloadMs: 1000 };
+    /** @returns A function that ends the load, and asserts that no request has failed. */
+    const startLoad = (t: Test, options: object) => {
       const argv = [process.execPath, join(programs, 'http-load.js'), JSON.stringify(options)];
       const load = start(t, lab.lab.commandIn('node1', argv));
+      return async () => {
+        const { stdout, stderr } = await load.stop();
+        const report = JSON.parse(stdout || '{}') as LoadReport;
+        t.ok((report['new']?.count ?? 0) > 100, stderr);
+        for (const [kind, { count, failed, failures }] of Object.entries(report))
+          t.equal(
+            failed,
+            0,
+            `${kind}: ${failed} of ${count} requests failed: ${failures[0] ?? ''}`,
+          );
+      };
+    };
+
+    await t.test('no request fails while the service is updated and scaled', async (t) => {
+      const targets = lab.lab.nodes.map(({ address }) => `${address}:${PORT}`);
+      const stop = startLoad(t, {
+        targets,
+        rate: 100,
+        keepAlive: 6,
+        downloads: 3,
+        downloadMs: 1000,
+      });
       await docker('service', 'update', '--detach', '--force', 'web');
       await until('the update is completed', 60_000, async () => {
         const format = '{{if .UpdateStatus}}{{.UpdateStatus.State}}{{end}}';
@@ -162,11 +183,25 @@ t.test(
       });
       await docker('service', 'scale', '--detach', 'web=2');
       await untilRunning('web', 2);
-      const { stdout, stderr } = await load.stop();
-      const report = JSON.parse(stdout || '{}') as LoadReport;
-      t.ok((report['new']?.count ?? 0) > 100, stderr);
-      for (const [kind, { count, failed, failures }] of Object.entries(report))
-        t.equal(failed, 0, `${kind}: ${failed} of ${count} requests failed: ${failures[0] ?? ''}`);
+      await stop();
+    });
+
+    await t.test('no request fails while the node of the only replica is drained', async (t) => {
+      const startFirst = ['--update-order', 'start-first', '--update-monitor', '3s'];
+      await create('single', 8086, 1, ...startFirst, ...server);
+      await untilRunning('single', 1);
+      const findNode = () =>
+        docker('service', 'ps', '-f', 'desired-state=running', '--format', '{{.Node}}', 'single');
+      const home = await findNode();
+      const targets = lab.lab.nodes.map(({ address }) => `${address}:8086`);
+      const stop = startLoad(t, { targets, rate: 200, keepAlive: 0, downloads: 0 });
+      await docker('node', 'update', '--availability', 'drain', home);
+      await until('the task has moved', 60_000, async () => !(await findNode()).includes(home));
+      await untilRunning('single', 1);
+      await stop();
+      await docker('node', 'update', '--availability', 'active', home);
+      await docker('service', 'rm', 'single');
+      await untilRunning('echo', 3);
     });
 
     const client = await lab.addHost(t, `${CLIENT[0]}/16`, `${CLIENT[1]}/64`);

@@ -22,7 +22,7 @@ export class Checker {
   readonly #running = new Map<string, Map<TaskId, { task: TaskObject; node: SimNode }>>();
   /** Replacement tasks of slots that an update has stopped. */
   readonly #replaced = new Map<ServiceId, Map<string, TaskId>>();
-  /** Running tasks whose node had been down when another task of their slot was created; of a job, at any time. */
+  /** Running tasks whose node had been down, or with start-first drained, when another task of their slot was created; of a job, at any time. */
   readonly #standby = new Set<TaskId>();
   /** The original of each task that a move has created. The two may run together, and count as one. */
   readonly #moves = new Map<TaskId, TaskId>();
@@ -67,6 +67,8 @@ export class Checker {
       // The node may have returned while the command was committed.
       const wasDown = time.nowMs - (this.#downMs.get(nodeId) ?? -Infinity) < 1_000;
       if (wasDown || store.node(nodeId)?.state === 'down') this.#standby.add(id);
+      const isDrained = store.node(nodeId)?.spec.availability === 'drain';
+      if (isDrained && isStartFirst(store.service(task.serviceId))) this.#standby.add(id);
     }
   }
 

@@ -10,6 +10,7 @@ import { isAllowed, Outdated } from './outdated.js';
 import { shouldRestart } from './restart.js';
 import {
   isDown,
+  isDrained,
   isFinished,
   isInvalid,
   isOfIteration,
@@ -136,7 +137,8 @@ function withdraw(draft: Draft, replacements: readonly TaskObject[]): void {
 export function awaitsSite(draft: Draft, task: TaskObject): boolean {
   const original = draft.standby.get(keyOf(task));
   if (original === undefined || task.movedFrom !== undefined) return false;
-  if (!isDown(draft.nodeOf(original))) return true;
+  const home = draft.nodeOf(original);
+  if (!isDown(home)) return !isDrained(home);
   let firstMs: number | undefined;
   for (const [id, atMs] of draft.scope.returnedAtMs) {
     const node = atMs > task.createdAtMs ? draft.scope.view.node(id) : undefined;
@@ -148,7 +150,7 @@ export function awaitsSite(draft: Draft, task: TaskObject): boolean {
 function isCutOff(draft: Draft, task: TaskObject): boolean {
   const node = draft.nodeOf(task);
   if (node?.state !== 'down' || !isWanted(task) || isFinished(task)) return false;
-  const isGivenUp = node.spec.availability === 'drain' || node.stateMessage === NODE_LEFT_MESSAGE;
+  const isGivenUp = isDrained(node) || node.stateMessage === NODE_LEFT_MESSAGE;
   return !isGivenUp && !draft.isNoncompliant(task) && isAllowed(draft, node);
 }
 

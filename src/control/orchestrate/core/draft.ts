@@ -31,6 +31,8 @@ export interface DraftScope {
   readonly awayAtMs: ReadonlyMap<NodeId, number>;
   /** When nodes that were down under this leader returned. */
   readonly returnedAtMs: ReadonlyMap<NodeId, number>;
+  /** Since when this leader has known that nodes are drained. */
+  readonly drainedAtMs: ReadonlyMap<NodeId, number>;
   /** Tasks rejected by the constraint enforcer. */
   readonly noncompliant: ReadonlySet<TaskId>;
   /**

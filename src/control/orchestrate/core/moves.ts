@@ -2,7 +2,7 @@ import { isTerminal, type TaskObject } from '../../../model/service-model.js';
 import { resolveUpdate } from '../../../model/update-config.js';
 import type { Draft } from './draft.js';
 import { Outdated } from './outdated.js';
-import { isInvalid, isWanted } from './task-state.js';
+import { isDrained, isInvalid, isWanted } from './task-state.js';
 
 // The command `task_move` gives a running task a successor on another node. The leader ends each move from the tasks
 // alone, so it needs neither the client that asked nor the leader that saw it begin.
@@ -10,7 +10,7 @@ import { isInvalid, isWanted } from './task-state.js';
 /** A successor that does not run after this time is given up. The time allows for the pull of a large image. */
 const START_MS_MAX = 15 * 60_000;
 /** No event reports that the scheduler has found a fault with a pending task. */
-const PENDING_CHECK_MS = 500;
+export const PENDING_CHECK_MS = 500;
 
 /** Stops the original of each move that has succeeded, and the successor of each that has failed. Call before `settleCutOff`. */
 export function settleMoves(draft: Draft): void {
@@ -30,9 +30,8 @@ export function settleMoves(draft: Draft): void {
 
 /** Otherwise the original is stopped by the usual rules, and its successor becomes an ordinary task. */
 function mayContinue(draft: Draft, original: TaskObject): boolean {
-  const isDrained = draft.nodeOf(original)?.spec.availability === 'drain';
   const isRunning = isWanted(original) && original.status.state === 'running';
-  return isRunning && !isDrained && !draft.isNoncompliant(original);
+  return isRunning && !isDrained(draft.nodeOf(original)) && !draft.isNoncompliant(original);
 }
 
 function hasFailed(draft: Draft, task: TaskObject): boolean {

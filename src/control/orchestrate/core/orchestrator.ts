@@ -14,6 +14,7 @@ import { writeNoNode, writeReason } from '../../../model/task-reasons.js';
 import { hasHostName } from '../../../model/update-config.js';
 import { awaitsSite, settleCutOff } from './cut-off.js';
 import { AssumedLoads, Draft, type DraftScope } from './draft.js';
+import { settleDrains } from './drains.js';
 import { noncompliantTasks } from './enforcer.js';
 import { settleMoves } from './moves.js';
 import { isActive, NodeLoads } from './node-load.js';
@@ -32,7 +33,7 @@ import {
 } from './services.js';
 import { followHttpPorts } from './serving.js';
 import { slotsAwaitingStop, stopBlockingTasks } from './start-first.js';
-import { isDown, isFinished, isWanted, keyOf } from './task-state.js';
+import { isDown, isDrained, isFinished, isWanted, keyOf } from './task-state.js';
 import type { CommandGroup, View, ViewChange } from './view.js';
 
 /** Changes within this time are reconciled in one pass. */
@@ -100,6 +101,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   readonly #firstSeenMs = new Map<TaskId, number>();
   readonly #awayAtMs = new Map<NodeId, number>();
   readonly #returnedAtMs = new Map<NodeId, number>();
+  readonly #drainedAtMs = new Map<NodeId, number>();
   /** Services that had standby tasks in their last pass. */
   readonly #withStandby = new Set<ServiceId>();
   /** These keep tasks on nodes that are down. Their waits end together, so they are paced then too. */
@@ -121,6 +123,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       this.#dirtyNodes.add(node.id);
       // The last change of a node that is away is usually that of its state.
       if (isAway(node)) this.#awayAtMs.set(node.id, Math.min(node.updatedAtMs, nowMs));
+      if (isDrained(node)) this.#drainedAtMs.set(node.id, nowMs);
     }
     for (const task of view.tasks()) {
       this.#loads.change(undefined, task, nowMs);
@@ -225,6 +228,8 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   ): void {
     if (isAway(after)) this.#awayAtMs.set(id, this.#awayAtMs.get(id) ?? nowMs);
     else this.#awayAtMs.delete(id);
+    if (!isDrained(after)) this.#drainedAtMs.delete(id);
+    else if (!isDrained(before)) this.#drainedAtMs.set(id, nowMs);
     if (isDown(after)) this.#returnedAtMs.delete(id);
     else if (before?.state === 'down') this.#returnedAtMs.set(id, nowMs);
   }
@@ -332,6 +337,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         firstSeenMs: (task) => this.#firstSeenMs.get(task.id) ?? nowMs,
         awayAtMs: this.#awayAtMs,
         returnedAtMs: this.#returnedAtMs,
+        drainedAtMs: this.#drainedAtMs,
         noncompliant: this.#findNoncompliant(),
         budget: { left: TASKS_PER_PASS_MAX },
       },
@@ -468,6 +474,7 @@ function reconcile(draft: Draft): void {
   else {
     withdrawStranded(draft);
     settleMoves(draft);
+    settleDrains(draft);
     settleCutOff(draft);
     reap(draft, reconcileMode(draft, service));
     startReady(draft);

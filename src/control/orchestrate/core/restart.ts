@@ -105,6 +105,8 @@ function predecessorsDeadlineMs(
   let endMs = 0;
   for (const other of slots.get(keyOf(task)) ?? []) {
     if (isWanted(other) || isFinished(other) || isDown(draft.nodeOf(other))) continue;
+    // A task on standby does not stop before its replacement starts.
+    if (draft.standby.get(keyOf(other))?.id === other.id) continue;
     const graceMs = (other.spec.container.stopGracePeriodMs ?? 0) + STOP_MARGIN_MS;
     const limitMs = Math.max(PREDECESSOR_MS_MAX, graceMs);
     const sinceMs = Math.min(task.createdAtMs, draft.scope.firstSeenMs(task));

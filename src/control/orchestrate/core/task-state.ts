@@ -46,7 +46,11 @@ export function isFinished(task: TaskObject): boolean {
 
 /** Tasks must not run on this node (swarmkit's `InvalidNode`). */
 export function isInvalid(node: NodeObject | undefined): boolean {
-  return isDown(node) || node?.spec.availability === 'drain';
+  return isDown(node) || isDrained(node);
+}
+
+export function isDrained(node: NodeObject | undefined): boolean {
+  return node?.spec.availability === 'drain';
 }
 
 export function isDown(node: NodeObject | undefined): boolean {
