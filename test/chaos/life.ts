@@ -18,7 +18,6 @@ import {
   ALL_PAIRS,
   chooseStep,
   formatStep,
-  listPairs,
   parseStep,
   type Step,
   shrinkSteps,
@@ -134,11 +133,13 @@ export async function life(args: string[]): Promise<void> {
     const prng = new Prng(seed);
     const logs = flags.logs && join(flags.logs, `seed-${seed}-${process.pid}`);
     if (logs) mkdirSync(logs, { recursive: true });
+    const met: string[] = [];
     const failed: string[] = [];
-    const onStep = (step: Step, findings: readonly Finding[]) => {
-      const pairs = listPairs(step);
+    const onStep = (pairs: readonly string[], findings: readonly Finding[]) => {
+      met.push(...pairs);
       (findings.length === 0 ? passed : failed).push(...pairs);
-      if (findings.length === 0 && file) appendFileSync(file, `${pairs.join('\n')}\n`);
+      if (findings.length === 0 && file)
+        appendFileSync(file, pairs.map((pair) => `${pair}\n`).join(''));
       if (flags['keep-going']) for (const finding of findings) progress(formatFinding(finding));
     };
     const options = { isVerbose: flags.verbose, logs };
@@ -161,7 +162,7 @@ export async function life(args: string[]): Promise<void> {
       isGood,
       text,
       findings: first.findings,
-      pairs: first.steps.flatMap(listPairs),
+      pairs: met,
       missing,
     });
   }

@@ -28,6 +28,8 @@ const STALE_OUTAGE_MS = 10_000;
 const SERVES_MS = 1_500;
 /** systemd replaces an agent that was frozen for long. */
 const AGENT_START_MS = 20_000;
+/** A fault's command takes up to this long to have an effect. */
+const INJECT_MS = 1_000;
 const REPEAT_PAUSE_MS = 1_500;
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -77,6 +79,8 @@ const lastLines = ({ stdout, stderr }: Finished) =>
 export class Driver {
   /** These shell commands repeat the steps so far. */
   readonly script: string[] = [];
+  /** The operations of these steps had ended before their faults began. */
+  readonly missed = new Set<Step>();
   readonly #site: Site;
   readonly #seen: Observations;
   readonly #observers: Observers;
@@ -129,7 +133,9 @@ export class Driver {
       await delay(Math.max(0, -step.offsetSeconds) * 1000);
       const isUpgrade = step.operation === 'upgrade';
       if (isUpgrade) this.#seen.upgradedAtMs = NEVER;
+      const startMs = Date.now();
       await this.runAll(operation.commands(context));
+      if (Date.now() < startMs + step.offsetSeconds * 1000 + INJECT_MS) this.missed.add(step);
       if (isUpgrade) this.#seen.upgradedAtMs = Date.now();
       await this.#checkRoles(context);
     };

@@ -51,7 +51,7 @@ const isManager = (host: Host) => MANAGERS.some((manager) => manager === host);
 const stopsDatabase = () => ['order'] as const;
 const DRAINS: Omit<Operation, 'commands'> = {
   interrupts: ({ subject, home }) => (subject === home ? stopsDatabase() : []),
-  stopsFirst: ({ subject }, _service, host) => host === subject,
+  stopsFirst: ({ subject }, service, host) => host === subject && !service.endsWith('_web'),
 };
 
 const deployShop = (shoal: string, version: string) =>
@@ -323,8 +323,8 @@ export const OPERATION_NAMES = Object.keys(OPERATIONS) as OperationName[];
 export const findOperation = (name: OperationName): Operation => OPERATIONS[name];
 
 /** Each of these must fail, whatever else happens. */
-export const listForbidden = ({ via, database }: Context): string[] => [
+export const listForbidden = ({ via }: Context): string[] => [
   `shoal -H ssh://root@viewer-${via} swarm join-token -q manager | grep -v hidden`,
   `docker -H ssh://root@viewer-${via} service update --detach --label-add by=viewer shop_web`,
-  `docker -H ssh://root@ci-${via} service update --detach --label-add by=ci ${database}`,
+  `docker -H ssh://root@ci-${via} service update --detach --label-add by=ci data_backup`,
 ];

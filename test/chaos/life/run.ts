@@ -11,7 +11,7 @@ import { countRunning, type Inventory, listLeftovers, takeInventory } from './le
 import { RunLogs } from './logs.js';
 import { Observers } from './observers.js';
 import { listRoleSetUp, listSetUp } from './operations.js';
-import { formatStep, type Step } from './plan.js';
+import { formatStep, listPairs, type Step } from './plan.js';
 import { PROXY_IMAGE, Site } from './site.js';
 
 const LEFTOVERS_MS_MAX = 120_000;
@@ -22,8 +22,8 @@ export interface RunOptions {
   readonly logs: string | undefined;
   /** Only a step that cannot end stops the run. */
   readonly keepsGoing?: boolean;
-  /** Gets the findings that are new or have grown. */
-  readonly onStep?: (step: Step, findings: readonly Finding[]) => void;
+  /** Gets the pairs that have met in a step, and the findings that are new or have grown. */
+  readonly onStep?: (pairs: readonly string[], findings: readonly Finding[]) => void;
 }
 
 export interface RunResult {
@@ -152,7 +152,7 @@ export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunRes
         logs.add('steps', formatStep(step));
         await untilFinding(mustStop, driver.perform(step));
         if (!mustStop()) await checkRunning(site, running);
-        options.onStep?.(step, takeNew());
+        options.onStep?.(driver.missed.has(step) ? [] : listPairs(step), takeNew());
         step = nextStep(steps.length, Date.now() - startMs);
       }
       if (!mustStop()) await driver.awaitBackup();
