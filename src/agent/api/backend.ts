@@ -60,7 +60,7 @@ export function createBackend(
     });
 
   node.onManager((manager) =>
-    manager.onChange((changes) => {
+    manager.onNewChange((changes) => {
       for (const change of changes) {
         const event = eventOf(change, Date.now());
         if (event !== undefined) for (const listener of listeners) listener(event);

@@ -363,6 +363,13 @@ export class Manager {
     return this.group.replica.store.watch(listener);
   }
 
+  /** As `onChange`, but only for entries after the present log, which a manager may still be replaying after its start. */
+  async onNewChange(listener: ChangeListener): Promise<void> {
+    const { replica } = this.group;
+    await replica.waitApplied(replica.status.lastIndex, new AbortController().signal);
+    this.onChange(listener);
+  }
+
   history(): readonly HistoryItem[] {
     return this.group.replica.store.history();
   }

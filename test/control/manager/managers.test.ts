@@ -142,3 +142,28 @@ t.test('the other managers reconnect to a manager with a new address', async (t)
     );
   });
 });
+
+t.test(
+  'a manager that opens before it has replayed its log reports no old change as new',
+  async (t) => {
+    await World.run({}, async ({ first }) => {
+      const create = (name: string) => first.manager.createConfig({ name, labels: {} }, 'YQ==');
+      for (let i = 0; i < 300; i++) await create(`old-${i}`);
+      await first.close();
+      // The wait for the replay ends at once, and the clock makes each slice of it the last in its turn.
+      const timeout = t.capture(AbortSignal, 'timeout', () => AbortSignal.abort());
+      let nowMs = performance.now();
+      const clock = t.capture(performance, 'now', () => (nowMs += 20));
+      await first.reopen();
+      for (const stub of [timeout, clock]) stub.restore();
+      t.ok(first.manager.configs().length < 300, 'the replay is under way');
+      const names: unknown[] = [];
+      await first.manager.onNewChange((changes) => {
+        for (const { table, after } of changes)
+          if (table === 'config') names.push(after?.spec.name);
+      });
+      await create('new');
+      t.strictSame(names, ['new']);
+    });
+  },
+);
