@@ -3,11 +3,11 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import { skipUnless, TestLab } from './support/lab.js';
-import { must, start, until } from './support/process.js';
+import { must, run, start, until } from './support/process.js';
 
 /** For longer runs with faults: `npm run chaos -- ingress`. */
 
-const skip = skipUnless('docker', 'node', 'nft');
+const skip = skipUnless('curl', 'docker', 'node', 'nft');
 const programs = builtProgram('test/chaos/programs');
 const PORT = 8080;
 
@@ -187,9 +187,11 @@ t.test(
     });
 
     await t.test('no request fails while the node of the only replica is drained', async (t) => {
-      const startFirst = ['--update-order', 'start-first', '--update-monitor', '3s'];
+      const startFirst = ['--update-order', 'start-first', '--update-monitor', '6s'];
       await create('single', 8086, 1, ...startFirst, ...server);
-      await untilRunning('single', 1);
+      const url = `http://${lab.lab.node('node1').address}:8086/`;
+      const curl = lab.lab.commandIn('node1', ['curl', '-sf', '-m', '2', url]);
+      await until('it answers', 60_000, async () => (await run(curl)).code === 0);
       const findNode = () =>
         docker('service', 'ps', '-f', 'desired-state=running', '--format', '{{.Node}}', 'single');
       const home = await findNode();

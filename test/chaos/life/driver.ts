@@ -4,7 +4,7 @@ import type { Finished } from '../../e2e/support/process.js';
 import { type Fault, findFault } from './faults.js';
 import type { JudgeName, Observations, Period } from './judges.js';
 import type { RunLogs } from './logs.js';
-import { type Host, MANAGERS, PROBES, type Probe } from './names.js';
+import { type Host, PROBES, type Probe } from './names.js';
 import type { Observers, Placement } from './observers.js';
 import {
   type Command,
