@@ -8,6 +8,7 @@ import { promisify } from 'node:util';
 import * as z from 'zod';
 import { conflict, requestJson, type Upstream } from '../../../api/index.js';
 import { errorCode } from '../../../base/error.js';
+import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import type { VolumeRuntime } from '../../../model/data-identity.js';
 import { isVolumeName } from '../../../model/pins.js';
 import type { Labels } from '../../../model/swarm-model.js';
@@ -106,6 +107,10 @@ const containersJson = z.array(
       .nullish(),
   }),
 );
+const inspectedJson = z.object({ State: z.object({ Status: z.string() }) });
+const INSPECTS_MAX = 16;
+/** An inspection waits while its container starts or stops. */
+const INSPECT_MS_MAX = 2_000;
 const STOPPED_STATES = ['created', 'configured', 'exited', 'stopped', 'dead'];
 const TASK_LABEL = 'com.docker.swarm.task.id';
 
@@ -124,6 +129,15 @@ export function openEngineStore(engine: Upstream): VolumeStore {
   };
   const readContainers = async () => {
     const all = containersJson.parse(await call({ path: '/containers/json?all=1' }));
+    // Docker lists a container as running for ever if a full disk kept it from saving the exit. An inspection is right.
+    const running = all.filter(
+      ({ State, Mounts }) => State === 'running' && Mounts?.some(({ Name }) => Name),
+    );
+    await mapConcurrently(running, INSPECTS_MAX, async (container) => {
+      const request = { path: `/containers/${container.Id}/json`, timeoutMs: INSPECT_MS_MAX };
+      const { data } = inspectedJson.safeParse(await call(request).catch(() => undefined));
+      if (data?.State.Status === 'exited') container.State = 'exited';
+    });
     return (volume: string) => all.filter(({ Mounts }) => Mounts?.some((m) => m.Name === volume));
   };
   return {
