@@ -30,9 +30,14 @@ export async function takeInventory(site: Site): Promise<Inventory> {
   return new Map((await Promise.all(lists)).flat());
 }
 
+/** Docker goes on listing a container as running if its disk was full at the exit, so only those with a process count. */
+const COUNT_RUNNING = `for id in $(docker ps -q --no-trunc); do
+  head -1 /sys/fs/cgroup/*/*$id*/cgroup.procs 2>/dev/null || true
+done | wc -l`;
+
 /** Each step ends with the same replicas, so this number does not grow either. */
 export async function countRunning(site: Site): Promise<number> {
-  const counts = await Promise.all(HOSTS.map((host) => site.on(host, 'docker ps -q | wc -l')));
+  const counts = await Promise.all(HOSTS.map((host) => site.on(host, COUNT_RUNNING)));
   return counts.reduce((sum, count) => sum + Number(count), 0);
 }
 
