@@ -67,6 +67,19 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
     return lines;
   };
 
+  await t.test('obtains an image again that a prune has removed before its use', async (t) => {
+    const image = `shoal.invalid/web:${'a'.repeat(64)}`;
+    let copies = 0;
+    const obtain = async () => void (++copies > 1 && engine.docker('tag', TEST_IMAGE, image));
+    const imagePeers = { sharesPulls: false, obtain, afterPull: () => {} };
+    const other = new EngineRuntime({ ...config, owner: 'o3', imagePeers }, log);
+    t.teardown(() => other.close());
+    const task = taskOf('pruned', { image });
+    await other.prepare(task, never);
+    t.equal(copies, 2);
+    await other.remove(task.id);
+  });
+
   await t.test('tells the TCP ports that an image exposes', async (t) => {
     const made = engine.docker('create', TEST_IMAGE).trim();
     engine.docker('commit', '-c', 'EXPOSE 3000 53/udp', made, 'exposing:1');

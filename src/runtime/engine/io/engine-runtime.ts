@@ -80,6 +80,9 @@ const KILL_MS_MAX = 30_000;
 /** Events after which a task's state may differ; excludes the exec events of health checks. */
 const CHANGES = /^(?:start|die|stop|kill|oom|destroy|pause|unpause|health_status.*)$/;
 
+/** The words of Docker and of podman. */
+const IMAGE_MISSING = /no such image|image not known/i;
+
 /** SIGHUP, SIGUSR1 and SIGUSR2 make programs reload. */
 const RELOAD_SIGNALS = ['1', '10', '12'];
 /** A later exit is the program's own. */
@@ -186,7 +189,7 @@ export class EngineRuntime implements Runtime {
     signal: AbortSignal,
     onPull?: (progress?: string) => void,
   ): Promise<PreparedTask> {
-    return withRuntimeErrors(async () => {
+    const attempt = async () => {
       signal.throwIfAborted();
       this.#prepared.delete(task.id);
       const existing = await this.#container(TASK_LABEL, task.id);
@@ -200,7 +203,13 @@ export class EngineRuntime implements Runtime {
       const prepared = await this.#creations.run(() => this.#prepare(local, existing, signal));
       this.#prepared.set(task.id, prepared.containerId);
       return prepared;
-    });
+    };
+    // A prune can remove the image before its container is created.
+    return withRuntimeErrors(() =>
+      attempt().catch((error: Error) =>
+        IMAGE_MISSING.test(error.message) ? attempt() : Promise.reject(error),
+      ),
+    );
   }
 
   async start(id: TaskId): Promise<RunningTask> {
