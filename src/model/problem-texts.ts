@@ -236,7 +236,7 @@ export const createProblem = defineProblems({
   }),
   'engine_missing/away': (f: { socketPath: string }) => ({
     text: `the container engine at ${f.socketPath} does not answer`,
-    remedy: 'start it, or correct --engine-socket',
+    remedy: 'start it, restart it if it hangs, or correct --engine-socket',
   }),
   engine_old: (f: { apiVersion: string; wantedMinor: number }) => ({
     text: `the container engine has API ${f.apiVersion}, and ignores newer options of tasks`,
@@ -290,7 +290,8 @@ export const createProblem = defineProblems({
   }),
   'duplicate_address/endpoints': () => ({
     text: 'overlay endpoints share an address, and the newer ones are ignored',
-    remedy: "compare 'shoal network attachments' on the nodes, and attach the newer endpoint again",
+    remedy:
+      "after a restore, start the agents that are away; otherwise compare 'shoal network attachments' on the nodes, and attach the newer endpoint again",
   }),
   'subnet_overlap/network': (f: { name: string; subnet: string; other: string }) => ({
     text: `network ${f.name} (${f.subnet}) overlaps ${f.other}, so its tasks cannot reach those addresses`,

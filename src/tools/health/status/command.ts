@@ -149,8 +149,10 @@ async function showStatus(flags: StatusFlags): Promise<boolean> {
     return overview;
   };
   if (!wait || overview !== undefined) await printStatus(client, flags, getOverview);
-  if (waited.obstacle !== undefined)
-    throw unfinished(`not healthy after ${timeout}: ${waited.obstacle}`);
+  if (waited.obstacle !== undefined) {
+    const goal = overview && judgeHealth(overview) === 'healthy' ? 'settled' : 'healthy';
+    throw unfinished(`not ${goal} after ${timeout}: ${waited.obstacle}`);
+  }
   return !check || findProblem(await getOverview(), ignoreWarnings) === undefined;
 }
 

@@ -196,6 +196,12 @@ t.test('services that are short of tasks or crash', async (t) => {
   ]);
 });
 
+t.test('old failures do not return when a task that has worked is replaced', async (t) => {
+  const failures = [313, 307].map((age) => makeTask('failed', age, EXIT));
+  for (const state of ['assigned', 'running'] as const)
+    t.strictSame(brief(withTasks([...failures, makeTask('running', 300), makeTask(state, 1)])), []);
+});
+
 t.test('a replica that its engine may have stopped is missing, and does not crash', async (t) => {
   const spec = { restart: { condition: 'on-failure' } } as const;
   for (const [error, remedy] of [

@@ -94,7 +94,12 @@ function isCrashing({ atMs }: RuleContext, service: ServiceFacts, slot: Slot): b
   // The series may begin with a task that has run for days.
   const livesMs = [last, before].map(lifeOf).filter((lifeMs) => lifeMs <= gapOf(last));
   const provenMs = Math.max(PROVEN_MS_MIN, 2 * Math.max(0, ...livesMs));
-  return next.status.state !== 'running' || isWithin(atMs, next.runningAtMs ?? atMs, provenMs);
+  // A task that has worked since the failures ends their series, also if it is being replaced with its node.
+  const later = slot.filter((task) => task === next || task.createdAtMs > last.createdAtMs);
+  return !later.some(
+    ({ status, runningAtMs = atMs }) =>
+      status.state === 'running' && !isWithin(atMs, runningAtMs, provenMs),
+  );
 }
 
 /** The store keeps only the last few tasks of a slot, so the start of a long series is in the record of failures. */
