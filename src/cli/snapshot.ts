@@ -74,7 +74,10 @@ const listOf = (names: readonly string[]) => (names.length === 0 ? 'none' : name
 /** The contents of a snapshot as text. */
 export function formatSnapshot(snapshot: SnapshotInfo): string {
   const { clusterId, cluster, version, index, term, createdAt, sizeBytes } = snapshot;
-  const counts = Object.entries(snapshot.objects).filter(([, count]) => count > 0);
+  // The table `secrets` has the swarm's own keys, and `secret` those of users.
+  const counts = Object.entries(snapshot.objects).filter(
+    ([name, count]) => count > 0 && name !== 'secrets',
+  );
   const lines = [
     `Swarm:    ${clusterId}${cluster === undefined ? '' : ` (${cluster})`}`,
     `Taken:    ${createdAt}, at version ${version} (index ${index}, term ${term})`,
@@ -100,13 +103,12 @@ async function inspect(file: string, flags: SnapshotFlags): Promise<void> {
 
 /** The effects of a restore, printed before it starts. */
 export function explainRestore(snapshot: SnapshotInfo): string {
-  const managers = snapshot.nodes.filter(({ role }) => role === 'manager').length;
   return [
     formatSnapshot(snapshot),
     '',
     'Restoring this snapshot makes this node the only manager of that swarm:',
     '  - changes made after the snapshot are lost, and the swarm state of this node is replaced;',
-    `  - the ${managers} managers in the snapshot become workers; promote them again afterwards;`,
+    '  - the other managers in the snapshot become workers; promote them again afterwards;',
     '  - nodes reconnect if this node has the address of a manager they know; others must join again;',
     ...(snapshot.objects['credential']
       ? [

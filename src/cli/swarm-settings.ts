@@ -99,11 +99,13 @@ async function rotateCa(client: AgentClient, flags: CaFlags): Promise<void> {
     ...waitingFor(ROTATION_MS_MAX, flags.quiet),
     remedy: "the rotation goes on until each node is up or removed: see 'shoal node ls'",
   };
-  await poll(waiting, async () =>
-    (await client.get('/swarm')).RootRotationInProgress
-      ? { text: 'waiting for all nodes to renew their certificates' }
-      : { text: '', result: true },
-  );
+  await poll(waiting, async () => {
+    if (!(await client.get('/swarm')).RootRotationInProgress) return { text: '', result: true };
+    const away = (await client.get('/nodes')).filter(({ Status }) => Status.State !== 'ready');
+    const names = away.map(({ ID, Description }) => Description?.Hostname ?? ID).join(', ');
+    const text = 'waiting for all nodes to renew their certificates';
+    return { text: names === '' ? text : `${text}; not ready: ${names}` };
+  });
 }
 
 async function ca(flags: CaFlags): Promise<void> {

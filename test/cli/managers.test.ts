@@ -19,7 +19,7 @@ const described = {
   term: 2,
   createdAt: '2026-01-02T03:04:05.678Z',
   sizeBytes: 10515,
-  objects: { cluster: 1, node: 2, network: 0, secret: 1 },
+  objects: { cluster: 1, node: 2, network: 0, secret: 1, secrets: 1 },
   nodes: [
     { id: 'n1', hostname: 'alpha', role: 'manager', manager: '10.0.0.1:2377' },
     { id: 'n2', hostname: 'beta', role: 'worker' },
@@ -105,6 +105,25 @@ t.test('keeps the old snapshot if the download fails', async (t) => {
   const refused = await shoal(['snapshot', 'save', file, '--force', '--socket', agent.socket]);
   t.match(refused, { code: 1, stderr: 'shoal: locked\n' });
   t.equal(readFileSync(file, 'utf8'), 'old');
+});
+
+t.test('a rotation of the CA names the nodes that are not ready', async (t) => {
+  const nodes = ['ready', 'down'].map((State, i) => ({
+    ID: `n${i}`,
+    Description: { Hostname: `host${i}` },
+    Status: { State },
+  }));
+  let RootRotationInProgress = true;
+  const agent = await fakeAgent(t, ({ path }) => {
+    if (!path.endsWith('/nodes'))
+      return { status: 200, body: { Version: { Index: 1 }, Spec: {}, RootRotationInProgress } };
+    RootRotationInProgress = false;
+    return { status: 200, body: nodes };
+  });
+  t.match(await shoal(['swarm', 'ca', '--rotate', '--socket', agent.socket]), {
+    code: 0,
+    stderr: /certificates; not ready: host1\n/,
+  });
 });
 
 t.test('inspects a snapshot and restores it only with --force', async (t) => {

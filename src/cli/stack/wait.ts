@@ -97,7 +97,10 @@ export async function waitConverged(
   await awaitReplaced(api, [updated], () => api.tasks({ service: [updated.ID] }), options);
 }
 
-/** An update that starts first completes while the last task of the former version still runs, and may get requests. */
+/**
+ * An update that starts first completes while the last task of the former version still runs, and may get requests.
+ * After a scale to 0 the next command may need the volumes.
+ */
 export async function awaitReplaced(
   api: SwarmApi,
   services: readonly ServiceJson[],
@@ -105,13 +108,15 @@ export async function awaitReplaced(
   options: WaitOptions,
 ): Promise<void> {
   const names = new Map(
-    services.flatMap(({ ID, Spec, UpdateStatus }) =>
-      UpdateStatus?.StartedAt ? [[ID, Spec.Name]] : [],
-    ),
+    services
+      .filter((service) => service.UpdateStatus?.StartedAt || scaleOf(service) === 0)
+      .map(({ ID, Spec }) => [ID, Spec.Name]),
   );
   if (names.size === 0) return;
   const isReplaced = ({ ServiceID, DesiredState, Status }: TaskJson) =>
-    names.has(ServiceID) && DesiredState === 'shutdown' && Status.State === 'running';
+    names.has(ServiceID) &&
+    ['shutdown', 'remove'].includes(DesiredState) &&
+    Status.State === 'running';
   const endMs = performance.now() + Math.min(REPLACED_MS_MAX, options.timeoutMs);
   const silent = { ...options, timeoutMs: Infinity, print: () => {}, onStalled: undefined };
   const left = await poll(silent, async () => {
@@ -125,7 +130,7 @@ export async function awaitReplaced(
   const name = names.get(left?.ServiceID ?? '');
   if (name === undefined) return;
   (options.notify ?? options.print)(
-    printable(`${name}: a task that was replaced still runs: see 'shoal service ps ${name}'`),
+    printable(`${name}: an old task still runs: see 'shoal service ps ${name}'`),
   );
 }
 
@@ -155,7 +160,8 @@ export function measureProgress(
   );
   const mayEnd = expected === 'completion' || mayComplete(service);
   const converged = tasks.filter(
-    (task) => (!job && isRunning(task)) || (mayEnd && isComplete(task)),
+    (task) =>
+      (!job && isRunning(task) && task.DesiredState !== 'remove') || (mayEnd && isComplete(task)),
   );
   const wanted = tasks.filter((task) =>
     ['ready', 'running', 'complete'].includes(task.DesiredState),

@@ -8,7 +8,7 @@ const NODES = [
 ];
 const WEB = {
   ID: 's1',
-  Spec: { Name: 'web' },
+  Spec: { Name: 'web', Mode: { Replicated: { Replicas: 1 } } },
   UpdateStatus: { StartedAt: '2026-01-01T00:00:00Z' },
 } as ServiceJson;
 const REPLACED = {
@@ -34,6 +34,14 @@ t.test('a wait ends when the former version has stopped', async (t) => {
   t.strictSame(await wait([REPLACED, REPLACED, ended]), { looks: 3, notices: [] });
 });
 
+t.test('a scale to 0 waits until the task has stopped', async (t) => {
+  const Spec = { Name: 'db', Mode: { Replicated: { Replicas: 0 } } };
+  const removed = { ...REPLACED, DesiredState: 'remove' };
+  const tasks = [removed, { ...removed, Status: { State: 'shutdown' } }];
+  const service = { ID: 's1', Spec } as ServiceJson;
+  t.strictSame(await wait(tasks, 60_000, service), { looks: 2, notices: [] });
+});
+
 t.test('other tasks do not hold it', async (t) => {
   for (const fields of [{ NodeID: 'n2' }, { DesiredState: 'running' }, { ServiceID: 's2' }])
     t.strictSame(await wait([{ ...REPLACED, ...fields }]), { looks: 1, notices: [] });
@@ -43,6 +51,6 @@ t.test('other tasks do not hold it', async (t) => {
 
 t.test('a task that does not stop is named, and fails nothing', async (t) => {
   t.strictSame((await wait([REPLACED], 0)).notices, [
-    "web: a task that was replaced still runs: see 'shoal service ps web'",
+    "web: an old task still runs: see 'shoal service ps web'",
   ]);
 });
