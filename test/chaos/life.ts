@@ -1,4 +1,4 @@
-import { appendFileSync, existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import {
   countOf,
@@ -9,6 +9,7 @@ import {
 } from '../../bench/support/command-line.js';
 import { requireRoot } from '../../bench/support/tools.js';
 import { Prng } from '../../src/base/prng.js';
+import { decodeText } from '../../src/base/text-encoding.js';
 import { skipUnless } from '../e2e/support/lab.js';
 import { cannotRunNewcomer } from '../e2e/support/newcomer.js';
 import { FAULT_NAMES } from './life/faults.js';
@@ -35,17 +36,28 @@ by the commands of a laptop, and the faults that meet it. Five judges read what 
   --seed N          chooses the steps (default 1); FIRST-LAST runs several in turn
   --minutes N       no step begins later than this after a seed's first one (default 15)
   --steps 'A B'     runs these steps instead, such as 'deploy drain+cut-link,subject=d,victim=a,after=1,for=30'
-  --covered FILE    keeps the pairs of operation and fault that have passed; steps prefer the others. Runs can share it
+  --covered FILE    keeps the pairs that have passed, as lines such as drain+cut-link; steps prefer the others. Runs can share it
   --keep-going      goes on after a finding, as long as the steps can end
   --shrink-minutes N  time to look for a shorter list of steps that fails (default 20; 0: none)
   --logs FOLDER     gets a folder for each seed with its commands, and after a failure the requests and the hosts' state
   --verbose         print each command
   --json            print the results as JSON
 
+The hosts a, b and c are managers, d and e workers; e is behind NAT. A step is OPERATION[+FAULT...][,SETTING=VALUE...]:
+
+  via=a             the manager that gets the commands
+  subject=d         another host than that, which is drained, pruned, replaced, or given the data or another role
+  victim=b          the host of the faults, or: leader; holder, of the floating address; home, of the database
+  after=0           seconds from the beginning of the operation to that of the faults; negative: the faults come first
+  for=8             seconds that the faults last; kill-... and reload-firewall are single events
+  interrupt=0       the first command that runs for this many seconds gets SIGINT, and is repeated
+
 Operations: ${OPERATION_NAMES.join(', ')}
 Faults: ${FAULT_NAMES.join(', ')}
 
-Exit code 1: a judge has found something; 2: wrong arguments or a missing tool.
+The faults lose-... have no host, and clock-... step it by an hour. The set-up takes about a minute, and so does a step.
+
+Exit code 1: a judge has found something; 2: wrong arguments or a missing tool; 130: a signal.
 `;
 
 function readFlags(args: string[]) {
@@ -64,19 +76,48 @@ function readFlags(args: string[]) {
     },
     args,
   );
-  const [first = '', last = first] = values.seed.split('-');
+  const [, first = '', last = first] = /^(\d+)(?:-(\d+))?$/.exec(values.seed) ?? [];
+  if (first === '' || Number(last) < Number(first))
+    refuse(`--seed takes a whole number, or a rising range such as 1-20, not '${values.seed}'`);
+  const { covered, logs } = values;
+  if (covered !== undefined) checkPath('covered', covered, () => preparePairs(covered));
+  if (logs !== undefined) checkPath('logs', logs, () => mkdirSync(logs, { recursive: true }));
   const shrink = values['shrink-minutes'];
   return {
     ...values,
     firstSeed: countOf('seed', first),
-    lastSeed: countOf('seed', last, { min: Number(first) }),
+    lastSeed: Number(last),
     runMs: numberOf('minutes', values.minutes) * 60_000,
     shrinkMs: shrink === '0' ? 0 : numberOf('shrink-minutes', shrink) * 60_000,
     steps: values.steps === undefined ? undefined : readSteps(values.steps),
   };
 }
 
+/** A run takes many minutes before it writes its first result. */
+function checkPath(flag: string, path: string, use: () => unknown): void {
+  try {
+    use();
+  } catch (error) {
+    refuse(`--${flag} cannot use ${path} (${(error as Error).message}): name another path`);
+  }
+}
+
+/** Creates the file, or rewrites one that an editor has saved in a form to which no line can be added. */
+function preparePairs(file: string): void {
+  appendFileSync(file, '');
+  const bytes = readFileSync(file);
+  const decoded = decodeText(bytes);
+  if ('error' in decoded) throw new Error(decoded.error);
+  const pairs = decoded.text.split(/\s+/).filter(Boolean);
+  if (!pairs.every((pair) => /^[a-z-]+\+[a-z-]+$/.test(pair)))
+    throw new Error('it has other text than pairs');
+  if (formatPairs(pairs) !== bytes.toString()) writeFileSync(file, formatPairs(pairs));
+}
+
+const formatPairs = (pairs: readonly string[]) => pairs.map((pair) => `${pair}\n`).join('');
+
 function readSteps(text: string): Step[] {
+  if (text.trim() === '') refuse("--steps is empty: name an operation, such as 'deploy'");
   try {
     const steps = text.trim().split(/\s+/).map(parseStep);
     if (steps.slice(1).some(({ operation }) => operation === 'upgrade'))
@@ -138,8 +179,7 @@ export async function life(args: string[]): Promise<void> {
     const onStep = (pairs: readonly string[], findings: readonly Finding[]) => {
       met.push(...pairs);
       (findings.length === 0 ? passed : failed).push(...pairs);
-      if (findings.length === 0 && file)
-        appendFileSync(file, pairs.map((pair) => `${pair}\n`).join(''));
+      if (findings.length === 0 && file) appendFileSync(file, formatPairs(pairs));
       if (flags['keep-going']) for (const finding of findings) progress(formatFinding(finding));
     };
     const options = { isVerbose: flags.verbose, logs };
@@ -154,8 +194,9 @@ export async function life(args: string[]): Promise<void> {
     const isGood = first.findings.length === 0;
     const covered = readCovered();
     const missing = ALL_PAIRS.filter((pair) => !covered.has(pair));
-    const summary = `${first.steps.length} steps, ${first.requests} requests, ${first.failed} failed; ${ALL_PAIRS.length - missing.length} of ${ALL_PAIRS.length} pairs are covered`;
+    const summary = `${first.steps.length} steps, ${first.requests} requests, ${first.failed} failed${isGood ? ' with a cause' : ''}; ${ALL_PAIRS.length - missing.length} of ${ALL_PAIRS.length} pairs are covered`;
     const details = isGood ? [] : describeFailure(await shrink(first, options, flags.shrinkMs));
+    if (!isGood && logs) details.unshift(`the logs are in ${logs}`);
     const text = [summary, ...details].join('\n       ');
     results.add({
       name: `seed ${seed}`,

@@ -1,4 +1,4 @@
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
@@ -17,6 +17,25 @@ interface Report {
   readonly text: string;
   readonly pairs: readonly string[];
 }
+
+t.test('wrong flags are refused before any host boots', async (t) => {
+  const folder = scratch(t);
+  const notes = join(folder, 'notes');
+  writeFileSync(notes, 'my notes');
+  for (const flags of [
+    ['--covered', folder],
+    ['--covered', join(folder, 'none/pairs')],
+    ['--covered', notes],
+    ['--logs', notes],
+    ['--seed', '1.5'],
+    ['--seed', '5-2'],
+    ['--steps', ''],
+  ]) {
+    const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), 'life', ...flags];
+    t.match(await run(argv), { code: 2, stderr: new RegExp(`^chaos: ${flags[0]} .*\\n$`) });
+  }
+  t.equal(readFileSync(notes, 'utf8'), 'my notes');
+});
 
 t.test('no judge objects to a short life', { skip, timeout: 840_000 }, async (t) => {
   // Without this a run begins with an upgrade, which other labs test.

@@ -41,6 +41,8 @@ t.test(
 t.test('a step with a slip is refused with the choices', async (t) => {
   t.throws(() => parseStep('deplyo'), /'deplyo' instead of one of upgrade, deploy,/);
   t.throws(() => parseStep('deploy+cut-link,for=8s'), /'8s' instead of a number of seconds/);
+  t.throws(() => parseStep('deploy+cut-link,for=-5'), /seconds from 0 to 9999/);
+  t.throws(() => parseStep('deploy,via=a,via=b'), /a setting twice/);
   t.throws(() => parseStep('drain,via=a,subject=a'), /'a' instead of one of b, c, d, e/);
 });
 

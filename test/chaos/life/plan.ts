@@ -86,11 +86,16 @@ export function parseStep(text: string): Step {
     if (known.includes(name as Name)) return name as Name;
     throw new Error(`the step '${text}' has '${name}' instead of one of ${known.join(', ')}`);
   };
-  const readSeconds = (value: string) => {
-    if (/^-?\d{1,4}$/.test(value)) return Number(value);
-    throw new Error(`the step '${text}' has '${value}' instead of a number of seconds`);
+  const readSeconds = (value: string, min = 0) => {
+    if (/^-?\d{1,4}$/.test(value) && Number(value) >= min) return Number(value);
+    throw new Error(
+      `the step '${text}' has '${value}' instead of a number of seconds from ${min} to 9999`,
+    );
   };
-  for (const [key = '', value = ''] of settings.map((setting) => setting.split('=')))
+  const given = settings.map((setting) => setting.split('='));
+  if (new Set(given.map(([key]) => key)).size < given.length)
+    throw new Error(`the step '${text}' has a setting twice: give each once`);
+  for (const [key = '', value = ''] of given)
     values[among(key, Object.keys(defaults) as (keyof typeof defaults)[])] = value;
   const via = among(values.via, MANAGERS);
   return {
@@ -102,7 +107,7 @@ export function parseStep(text: string): Step {
     ),
     faults: faults.map((fault) => among(fault, FAULT_NAMES)),
     victim: among(values.victim, [...HOSTS, ...DUTIES]),
-    offsetSeconds: readSeconds(values.after),
+    offsetSeconds: readSeconds(values.after, -9999),
     faultSeconds: readSeconds(values.for),
     interruptSeconds: readSeconds(values.interrupt),
   };

@@ -89,28 +89,38 @@ async function setUp(site: Site, driver: Driver, isOld: boolean): Promise<Invent
   return inventory;
 }
 
-async function checkLeftovers(site: Site, driver: Driver, before: Inventory): Promise<void> {
+async function checkLeftovers(
+  site: Site,
+  driver: Driver,
+  seen: Observations,
+  before: Inventory,
+): Promise<void> {
   const removals = [
     'stack rm --detach=false shop blog data',
     'service rm shoal-http',
     'network rm backend',
   ];
   await driver.runAll(removals.map((words) => ({ run: `shoal -H ssh://root@a ${words}` })));
-  await awaitNone(async () => listLeftovers(before, await takeInventory(site)));
+  await awaitNone(seen, async () => listLeftovers(before, await takeInventory(site)));
 }
 
-function checkRunning(site: Site, before: number): Promise<void> {
-  return awaitNone(async () => {
+function checkRunning(site: Site, seen: Observations, before: number): Promise<void> {
+  return awaitNone(seen, async () => {
     const count = await countRunning(site);
     return count > before ? [`${count} running containers instead of ${before}`] : [];
   });
 }
 
-async function awaitNone(list: () => Promise<readonly string[]>): Promise<void> {
+async function awaitNone(
+  seen: Observations,
+  list: () => Promise<readonly string[]>,
+): Promise<void> {
   for (const endMs = Date.now() + LEFTOVERS_MS_MAX; ; await delay(2_000)) {
     const leftovers = await list();
     if (leftovers.length === 0) return;
-    if (Date.now() > endMs) throw new Stuck('recovery', `left over: ${leftovers.join('; ')}`);
+    if (Date.now() < endMs) continue;
+    seen.findings.push({ judge: 'recovery', text: `left over: ${leftovers.join('; ')}` });
+    return;
   }
 }
 
@@ -152,14 +162,14 @@ export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunRes
         progress(`${steps.length}. ${formatStep(step)}`);
         logs.add('steps', formatStep(step));
         await untilFinding(mustStop, driver.perform(step));
-        if (!mustStop()) await checkRunning(site, running);
+        if (!mustStop()) await checkRunning(site, seen, running);
         options.onStep?.(driver.missed.has(step) ? [] : listPairs(step), takeNew());
         step = nextStep(steps.length, Date.now() - startMs);
       }
       if (!mustStop()) await driver.awaitBackup();
       observers.stop();
       if (!observers.hasSeenPlainText) throw new Error('the capture of the wire is empty');
-      if (!mustStop()) await checkLeftovers(site, driver, inventory);
+      if (!mustStop()) await checkLeftovers(site, driver, seen, inventory);
     } catch (error) {
       if (!(error instanceof Stuck)) throw error;
       seen.findings.push({ judge: error.judge, text: error.message });

@@ -6,7 +6,7 @@ import { openEngineStore } from '../../../../src/features/volumes/storage/stores
 import { until } from '../../../e2e/support/process.js';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../../../support/dockerd.js';
 
-const options = { skip: whyNoDockerd(), timeout: 180_000 };
+const options = { skip: whyNoDockerd() ?? false, timeout: 180_000 };
 
 t.test('a container whose exit the engine could not save uses no volume', options, async (t) => {
   const engine = await Dockerd.raise();
