@@ -57,6 +57,8 @@ export class TaskEntry {
   netns: string | undefined;
   health: Health = 'none';
   isWired = false;
+  /** No earlier `start` has gone unanswered or found the container gone. */
+  isFirstStart = true;
   /** A `watch` of the present run has ended. */
   isWatched = false;
   serving: TaskServing | undefined;

@@ -157,12 +157,13 @@ export class TaskTransitions {
         if (isUnavailable) {
           // The process may run: a task that is to stop is stopped as if it did.
           entry.presence = shouldStop(entry) ? 'running' : 'prepared';
+          entry.isFirstStart = false;
           return;
         }
-        entry.presence = isGone ? 'absent' : 'exited';
+        // A prune removes containers that have not started, and leaves their sandboxes.
+        entry.presence = isGone ? 'partial' : 'exited';
         if (!isGone) this.kept.add(entry.id);
-        if (isGone && entry.restartsMs.length > 0)
-          this.#out.setState(entry, 'preparing', 'preparing');
+        if (isGone && mayPrepareAgain(entry)) this.#prepareAgain(entry);
         else this.#fail(entry, `starting container failed: ${error}`, nowMs, exitCode);
         return;
       case 'check':
@@ -198,6 +199,14 @@ export class TaskTransitions {
       default:
         unreachable(kind);
     }
+  }
+
+  /** The same prune may have removed the task's volumes, so they are checked again too. */
+  #prepareAgain(entry: TaskEntry): void {
+    entry.isFirstStart = false;
+    entry.dataCheck = 'none';
+    this.#out.unwire(entry);
+    this.#out.setState(entry, 'preparing', 'preparing');
   }
 
   #retryLater(entry: TaskEntry, error: string | undefined, nowMs: number): void {
@@ -306,6 +315,10 @@ export class TaskTransitions {
     this.kept.delete(entry.id);
   }
 }
+
+/** A task that may have run is not run twice, unless this node restarts it anyway. */
+const mayPrepareAgain = ({ isFirstStart, userRestart, restartsMs }: TaskEntry) =>
+  restartsMs.length > 0 || (isFirstStart && userRestart === undefined);
 
 /** Sets the time at which this node restarts an ended task if no manager is reachable. */
 export function planRestart(entry: TaskEntry, nowMs: number, ranMs = Infinity): void {

@@ -622,7 +622,25 @@ t.test('prepares a task again if the runtime has lost it before a restart', asyn
     action: 7,
     outcome: { kind: 'failed', error: 'no such task', isGone: true },
   });
-  t.strictSame(driven.takeActionKinds(), ['prepare']);
+  t.strictSame(driven.takeActionKinds(), ['unwire', 'prepare']);
+});
+
+t.test('a task whose container is pruned before its start is prepared once more', async (t) => {
+  const GONE: ActionOutcome = { kind: 'failed', error: 'no such task', isGone: true };
+  const prepare = (driven: Driven) => driven.answer('prepare', PREPARED).answer('wire', DONE);
+  const create = () => prepare(new Driven().assign(taskObject({ networks: MESH })));
+  t.equal(bringUp(create().answer('start', GONE)).takeReports().at(-1), 'running: started');
+
+  const twice = prepare(create().answer('start', GONE)).answer('start', GONE);
+  t.match(twice.takeReports().at(-1), /^failed.*no such task/);
+  t.equal(twice.takeActionKinds().at(-1), 'remove', 'its sandbox does not stay');
+
+  const unanswered = create()
+    .answer('start', { kind: 'failed', error: 'away', isUnavailable: true })
+    .step({ kind: 'found', runtime: 'host', tasks: [{ ...running, state: 'prepared' }] })
+    .pass(5000)
+    .answer('start', GONE);
+  t.match(unanswered.takeReports().at(-1), /^failed/, 'a task that may have run is not run again');
 });
 
 t.test('stops a task that has ended according to the managers', async (t) => {
