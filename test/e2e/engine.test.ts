@@ -126,6 +126,42 @@ t.test(
     };
     const json = async (...args: string[]) => JSON.parse(await must(...args));
 
+    await t.test('a task that waits for its start outlasts a prune of its container', async (t) => {
+      const flags = ['-d', '--no-resolve-image', '--network', 'mesh', '--restart-delay', '12s'];
+      await must(
+        'service',
+        'create',
+        ...flags,
+        '--stop-signal',
+        'KILL',
+        '--name',
+        'late',
+        TEST_IMAGE,
+      );
+      const findTask = (state: string) =>
+        until(`a task is ${state}`, 60_000, async () => {
+          const format = '{{.CurrentState}} {{.Name}}.{{.ID}}';
+          const { stdout } = await docker(
+            'service',
+            'ps',
+            '--no-trunc',
+            '--format',
+            format,
+            'late',
+          );
+          return new RegExp(`^${state} .* (\\S+)$`, 'm').exec(stdout)?.[1];
+        });
+      engine.docker('kill', await findTask('Running'));
+      const waiting = await findTask('Ready');
+      const id = engine.docker('inspect', '-f', '{{.Id}}', waiting);
+      t.match(engine.docker('container', 'prune', '--force'), id);
+      t.equal(await findTask('Running'), waiting);
+      t.match(await docker('exec', waiting, 'ip', 'link', 'show', 'eth0'), { code: 0 });
+      await must('exec', waiting, 'ping', '-c1', '-W5', 'tasks.late');
+      await must('service', 'rm', 'late');
+      await until('the engine has no containers', 40_000, () => engine.docker('ps', '-aq') === '');
+    });
+
     await t.test('pulls with the registry credentials of the service', async (t) => {
       const registry = Registry.open(`/proc/${engine.pid}/ns/net`, engine.imageTar);
       t.teardown(() => registry.close());
