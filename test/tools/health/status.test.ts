@@ -361,6 +361,13 @@ t.test('the command chooses its output and its exit code', async (t) => {
     stdout: /^Swarm is failing/,
     stderr: 'shoal: not healthy after 1s: the tasks of service1 keep failing\n',
   });
+  const services = healthy.services.map((service) => ({ ...service, isMonitored: true }));
+  answers = [{ ...healthy, services }];
+  t.match(await status('--wait', '--timeout', '1s', '--brief'), {
+    code: 1,
+    stdout: /^Swarm is healthy/,
+    stderr: /^shoal: not settled after 1s: service service1/,
+  });
   answers = [undefined, healthy];
   t.match(await status('--wait', '--check', '--brief'), { code: 0, stdout: /^Swarm is healthy/ });
   t.match(await status('--wait', '--timeout', '1s', '--socket', `${agent.socket}.none`), {
