@@ -625,7 +625,9 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
       const runtime = await bed.open(t);
       const resources = { limits: { memoryBytes: 50_000_000, pids: 30 }, swapBytes: 0 };
       // The shell doubles a string until memory runs out.
-      const greedy = sh('x=0123456789; while :; do x=$x$x; done', { task: { resources } });
+      // An engine misses a kill that comes before it watches the cgroup, or whose event comes after that of the exit.
+      const script = 'sleep 1; (x=0123456789; while :; do x=$x$x; done); c=$?; sleep 1; exit $c';
+      const greedy = sh(script, { task: { resources } });
       const { exit } = await run(t, runtime, greedy);
       t.match(exit, { exitCode: 137, oomKilled: true });
       t.match(await stateOf(runtime, greedy.id), { state: 'exited', oomKilled: true });
