@@ -361,7 +361,7 @@ t.test('the command chooses its output and its exit code', async (t) => {
     stdout: /^Swarm is failing/,
     stderr: 'shoal: not healthy after 1s: the tasks of service1 keep failing\n',
   });
-  const services = healthy.services.map((service) => ({ ...service, isMonitored: true }));
+  const services = healthy.services.map((service) => ({ ...service, isMonitored: true as const }));
   answers = [{ ...healthy, services }];
   t.match(await status('--wait', '--timeout', '1s', '--brief'), {
     code: 1,
