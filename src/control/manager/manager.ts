@@ -363,7 +363,7 @@ export class Manager {
     return this.group.replica.store.watch(listener);
   }
 
-  /** As `onChange`, but only for entries after the present log, which a manager may still be replaying after its start. */
+  /** Adds the listener once the present log is applied, so that it gets no change that a starting manager replays. */
   async onNewChange(listener: ChangeListener): Promise<void> {
     const { replica } = this.group;
     await replica.waitApplied(replica.status.lastIndex, new AbortController().signal);

@@ -10,7 +10,7 @@ import { isDown, isInvalid, isWanted, slotRows } from './task-state.js';
 /** A drain must end also if replacements keep failing. A new leader begins this time again. */
 const DRAIN_MS_MAX = 5 * 60_000;
 
-/** Puts such tasks on standby; the usual rules stop all others. Call after `settleMoves` and before `settleCutOff`. */
+/** Puts the start-first tasks of drained nodes on standby. Call after `settleMoves` and before `settleCutOff`. */
 export function settleDrains(draft: Draft): void {
   const { spec } = draft.service;
   if (draft.scope.drainedAtMs.size === 0 || spec.mode.kind !== 'replicated') return;
