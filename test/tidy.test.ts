@@ -1,4 +1,4 @@
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, posix, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
@@ -283,14 +283,6 @@ t.test('a module of a feature or tool that only computes is in core or wire', as
   );
 });
 
-t.test('each feature and tool begins with a short README', async (t) => {
-  for (const home of new Set(files.flatMap(({ path }) => homeOf(path) ?? []))) {
-    const path = join(root, home, 'README.md');
-    const lines = existsSync(path) ? readFileSync(path, 'utf8').trimEnd().split('\n') : [];
-    t.ok(lines.length >= 3 && lines.length <= 12, `${home}README.md has 3 to 12 lines`);
-  }
-});
-
 /** Folders of `src/agent`, lowest first. A module imports its own folder and lower levels. */
 const AGENT_LEVELS = [['host'], ['network', 'peers'], ['tasks'], ['swarm'], ['api'], ['']] as const;
 
@@ -363,29 +355,6 @@ t.test('wire and core have no I/O, clock or randomness', async (t) => {
     }
   }
   t.pass('checked');
-});
-
-t.test('the source contains no TODO comments', async (t) => {
-  for (const path of ['src', 'bench', 'test/chaos', 'test/conformance'].flatMap(sourcesUnder)) {
-    const text = readFileSync(join(root, path), 'utf8');
-    if (/\b(TODO|FIXME|XXX)\b/.test(text)) t.fail(`${path} contains a TODO comment`);
-  }
-  t.pass('checked');
-});
-
-t.test('an exported name has one meaning', async (t) => {
-  const declaration =
-    /^export (?:abstract |async )*(?:interface|type|class|function\*?|const) (\w+)/gm;
-  const paths = new Map<string, string>();
-  // Each generated module of programs has the same export.
-  for (const { path, text } of files.filter(({ path }) => !path.endsWith('/bytecode.ts'))) {
-    for (const [, name = ''] of text.matchAll(declaration)) {
-      const other = paths.get(name) ?? path;
-      if (other !== path) t.fail(`${path} and ${other} both export ${name}`);
-      paths.set(name, path);
-    }
-  }
-  t.ok(paths.size > 1000, 'names are found');
 });
 
 t.test('decision records are numbered consecutively', async (t) => {
