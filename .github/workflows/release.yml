@@ -1,4 +1,4 @@
-# Publishes a release when a tag such as v0.6.0 is pushed.
+# Publishes a release when a tag such as v0.7.0 is pushed.
 name: release
 
 on:
