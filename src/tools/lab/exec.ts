@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, readdirSync, readlinkSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { attempt } from '../../base/attempt.js';
-import { endProcess, parentPid, recordProcess } from './process.js';
+import { endProcess, parentPid, recordProcess, withDescendants } from './process.js';
 import { pidsIn } from './wire.js';
 
 /**
@@ -40,14 +40,3 @@ export async function endCommands(dir: string, namespaces: readonly string[]): P
 
 /** A process that has exited has none. */
 const utsNamespaceOf = (pid: number) => attempt(() => readlinkSync(`/proc/${pid}/ns/uts`)) ?? '';
-
-/** Descendants may have namespaces of their own, as those of `shoal run` do. */
-function withDescendants(pids: readonly number[]): Set<number> {
-  const found = new Set(pids);
-  if (found.size === 0) return found;
-  const all = readdirSync('/proc').map(Number).filter(Number.isInteger);
-  const parents = all.map((pid) => [pid, parentPid(pid)] as const);
-  for (const pid of found)
-    for (const [child, parent] of parents) if (parent === pid) found.add(child);
-  return found;
-}

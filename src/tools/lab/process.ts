@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { attempt } from '../../base/attempt.js';
 import { bootId, startTimeOf, statOf } from '../../base/io/process-stat.js';
@@ -14,6 +14,19 @@ export interface ProcessRecord {
 /** @returns 0 if the process has exited or has no parent. */
 export function parentPid(pid: number): number {
   return Number(statOf(pid)[1] ?? 0);
+}
+
+export const listPids = (): readonly number[] =>
+  readdirSync('/proc').map(Number).filter(Number.isInteger);
+
+/** Adds all descendants, including those that have moved to namespaces of their own. */
+export function withDescendants(pids: readonly number[]): Set<number> {
+  const found = new Set(pids);
+  if (found.size === 0) return found;
+  const parents = listPids().map((pid) => [pid, parentPid(pid)] as const);
+  for (const pid of found)
+    for (const [child, parent] of parents) if (parent === pid) found.add(child);
+  return found;
 }
 
 /** @returns `undefined` if the process has exited. */

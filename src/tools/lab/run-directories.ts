@@ -1,0 +1,32 @@
+/**
+ * Creates and removes the runtime directories of lab nodes and engines.
+ *
+ * They hold secrets, so their common parent is on a tmpfs. It must be mounted before any engine starts, because an
+ * engine's mount namespace may not see later mounts. All labs share the parent and the last one removes it, so both
+ * operations hold a lock on /run.
+ */
+import { execFileSync } from 'node:child_process';
+import { existsSync, rmSync } from 'node:fs';
+import { LAB_RUN_ROOT } from '../../base/io/run-directory.js';
+
+const CREATE = `umask 022; mkdir -p "$0"
+[ "$(stat -f -c %T "$0")" = tmpfs ] || mount -t tmpfs -o mode=755 shoal-lab "$0"
+mkdir -p "$1"`;
+const REMOVE_IF_EMPTY = `[ -d "$0" ] && [ -z "$(ls -A "$0")" ] || exit 0
+if mountpoint -q "$0"; then umount -l "$0"; fi
+rmdir --ignore-fail-on-non-empty "$0"`;
+
+function runLocked(script: string, ...args: readonly string[]): void {
+  execFileSync('flock', ['/run', 'sh', '-ec', script, LAB_RUN_ROOT, ...args], { stdio: 'pipe' });
+}
+
+/** @param path A direct child of `LAB_RUN_ROOT`. */
+export function createRunDir(path: string): void {
+  if (!existsSync(path)) runLocked(CREATE, path);
+}
+
+export function removeRunDirs(paths: readonly string[]): void {
+  const existing = paths.filter((path) => existsSync(path));
+  for (const path of existing) rmSync(path, { recursive: true, force: true, maxRetries: 5 });
+  if (existing.length > 0) runLocked(REMOVE_IF_EMPTY);
+}
