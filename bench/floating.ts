@@ -6,6 +6,7 @@ import { AgentClient } from '../src/cli/client/agent-client.js';
 import { Lab } from '../src/tools/lab/lab.js';
 import type { LabNode } from '../src/tools/lab/state.js';
 import { runIp } from '../src/tools/lab/tools.js';
+import { until } from '../test/support/until.js';
 import { countOf, interruption, progress, readOptions } from './support/command-line.js';
 import {
   describe,
@@ -16,7 +17,7 @@ import {
   versionOf,
   writeReport,
 } from './support/report.js';
-import { type Running, run, startIn, until } from './support/run.js';
+import { type Running, run, startIn } from './support/run.js';
 import { figureOf } from './support/statistics.js';
 import { requireRoot, requireTools } from './support/tools.js';
 
@@ -77,7 +78,7 @@ const findHolders = (lab: Lab, program: Program) =>
   );
 
 const untilSettled = (lab: Lab) =>
-  until('one node holds each address', WAIT_MS_MAX, () =>
+  until('one node holds each address', { timeoutMs: WAIT_MS_MAX, pollMs: 50 }, () =>
     (['shoal', 'keepalived'] as const).every((one) => findHolders(lab, one).length === 1),
   );
 

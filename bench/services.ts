@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { until } from '../test/support/until.js';
 import { openDocker } from './services/docker.js';
 import { openShoal } from './services/shoal.js';
 import {
@@ -9,8 +10,8 @@ import {
   createService,
   removeService,
   runningCount,
+  SWARM_WAIT,
   scaleService,
-  until,
   untilRunning,
   untilTasks,
   updateService,
@@ -148,7 +149,11 @@ async function update(swarm: BenchSwarm, id: string, note: Note): Promise<void> 
 /** Waits until the containers are gone too, so that their removal does not slow the other swarm. */
 async function remove(swarm: BenchSwarm, id: string): Promise<void> {
   await removeService(swarm.client, id);
-  await until('removal of the containers', async () => swarm.countContainers() === 0, 250);
+  await until(
+    'removal of the containers',
+    { ...SWARM_WAIT, pollMs: 250 },
+    async () => swarm.countContainers() === 0,
+  );
 }
 
 /** Creates the overlay, and lets each node run a first task. */

@@ -107,9 +107,13 @@ function buildTypeScript() {
   const stampFile = join(root, 'dist', '.stamp');
   const stamp = stampOf([
     ...filesUnder(join(root, 'src'), /\.(tsx?|css)$/),
-    ...['bench', 'test/chaos', 'test/conformance/docker'].flatMap((folder) =>
-      filesUnder(join(root, folder), /\.ts$/),
-    ),
+    ...[
+      'bench',
+      'test/chaos',
+      'test/conformance/docker',
+      'test/support',
+      'test/e2e/support',
+    ].flatMap((folder) => filesUnder(join(root, folder), /\.ts$/)),
     join(root, 'scripts/setup.mjs'),
     NOISE_SHIM,
     join(root, 'tsconfig.json'),

@@ -1,9 +1,10 @@
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../src/base/io/package-root.js';
-import { hasTool, must, run } from './e2e/support/process.js';
+import { must, run } from './e2e/support/process.js';
+import { skipUnless } from './support/prerequisites.js';
 
-const skip = !hasTool('g++') && 'needs g++';
+const skip = skipUnless('g++');
 const scripts = join(packageRoot(), 'scripts');
 const { formatNeeds, parseNeeds, unmetNeeds } = await import(
   join(scripts, 'package/libraries.mjs')

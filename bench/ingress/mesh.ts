@@ -1,13 +1,14 @@
 /** Paths whose backend is behind an overlay, on a second node. Each has hosts of its own. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { until } from '../../test/support/until.js';
 import { filteredVxlan, kernelVxlan } from '../overlay/paths.js';
 import { shoalPath } from '../overlay/shoal-path.js';
 import { encryptIngress } from '../support/ingress-network.js';
 import { OTHER } from '../support/other-build.js';
 import { ACCEPT_LABEL } from '../support/policy-rules.js';
 import { processesIn } from '../support/proc.js';
-import { run, startIn, tryRun, until } from '../support/run.js';
+import { run, startIn, tryRun } from '../support/run.js';
 import { compileLoad } from '../support/tools.js';
 import { addNetns, deleteNetns, joinByVeth, setOffloads } from '../support/wire.js';
 import { startHaproxy } from './haproxy.js';
@@ -174,7 +175,7 @@ export async function openShoalMesh(
         ? { client: outside, address: NODE_ADDRESS, port }
         : { client: overlay.client, address: vip, port: context.tcpPort };
     const request = `exec 3<>/dev/tcp/${target.address}/${target.port} && printf c%63s >&3 && test $(wc -c <&3) -gt 0`;
-    await until('the task answers', START_MS, () =>
+    await until('the task answers', { timeoutMs: START_MS, pollMs: 50 }, () =>
       tryRun('nsenter', ...inNetns(target.client, 'timeout', '2', 'bash', '-c', request)),
     );
     return {

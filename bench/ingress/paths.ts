@@ -3,9 +3,10 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { proxyThreads } from '../../src/dataplane/services/proxy/index.js';
+import { until } from '../../test/support/until.js';
 import type { Build } from '../support/other-build.js';
 import { childrenOf } from '../support/proc.js';
-import { type Running, run, startIn, tryRun, until } from '../support/run.js';
+import { type Running, run, startIn, tryRun } from '../support/run.js';
 import type { Tool } from '../support/tools.js';
 import type { WireMode } from '../support/wire.js';
 import { startHaproxy } from './haproxy.js';
@@ -261,7 +262,7 @@ async function started(
       '-c',
       isListening(about.port),
     );
-  await until(`${about.title} listens`, START_MS, isOpen);
+  await until(`${about.title} listens`, { timeoutMs: START_MS, pollMs: 50 }, isOpen);
   if (failure !== undefined) throw new Error(`${about.title}: ${failure}`);
   await delay(100);
   const pid = child.pid ?? 0;

@@ -1,8 +1,9 @@
 /** Other encrypting tunnels in user space. Applications run on the hosts themselves, which saves these paths a veth. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { until } from '../../test/support/until.js';
 import { versionOf } from '../support/report.js';
-import { outputOf, type Running, run, startIn, tryRun, until } from '../support/run.js';
+import { outputOf, type Running, run, startIn, tryRun } from '../support/run.js';
 import type { Tool } from '../support/tools.js';
 import { addNetns, deleteNetns, joinByVeth, setOffloads } from '../support/wire.js';
 import type { DataPath } from './paths.js';
@@ -48,10 +49,10 @@ async function connectWireguard(ends: readonly [End, End], dir: string, start: S
       ...['endpoint', `${peer.underlay}:${PORT}`],
     ];
     // `wg` deletes a socket that exists but does not listen yet.
-    await until('wireguard-go listens', START_MS, () =>
+    await until('wireguard-go listens', { timeoutMs: START_MS, pollMs: 50 }, () =>
       run('ip', 'netns', 'exec', netns, 'ss', '-xl').includes(`/${device}.sock`),
     );
-    await until('wireguard-go takes its settings', START_MS, () =>
+    await until('wireguard-go takes its settings', { timeoutMs: START_MS, pollMs: 50 }, () =>
       tryRun('ip', 'netns', 'exec', netns, 'wg', 'set', device, ...settings),
     );
     run('ip', '-n', netns, 'address', 'add', `${address}/24`, 'dev', device);
@@ -136,7 +137,7 @@ export async function vpnPath(prefix: string, name: VpnName, parent: string): Pr
     mkdirSync(dir);
     await VPNS[name].connect([client, server], dir, start);
     const onClient = ['netns', 'exec', client.netns];
-    await until(`${name} carries a ping`, START_MS, () =>
+    await until(`${name} carries a ping`, { timeoutMs: START_MS, pollMs: 50 }, () =>
       tryRun('ip', ...onClient, 'ping', '-c1', '-W1', server.address),
     );
     const features = run('ip', ...onClient, 'ethtool', '-k', client.device);

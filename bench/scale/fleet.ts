@@ -3,7 +3,8 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import type { Lab, LabNodeStatus } from '../../src/tools/lab/lab.js';
-import { changeService, until } from '../services/swarm.js';
+import { until } from '../../test/support/until.js';
+import { changeService, SWARM_WAIT } from '../services/swarm.js';
 import { progress } from '../support/command-line.js';
 import { run } from '../support/run.js';
 import type { GrowthOptions } from './growth.js';
@@ -90,10 +91,8 @@ export async function measureFleet(
   ];
   const client = new AgentClient(server.socket);
   const untilServices = (what: string, isDone: (services: ServiceJson[]) => boolean) =>
-    until(
-      what,
-      async () => isDone((await client.call('GET', '/services?status=true')) as ServiceJson[]),
-      POLL_MS,
+    until(what, { ...SWARM_WAIT, pollMs: POLL_MS }, async () =>
+      isDone((await client.call('GET', '/services?status=true')) as ServiceJson[]),
     );
 
   const read = () => ({

@@ -8,7 +8,8 @@ import { findProxies } from '../../src/data-process/processes.js';
 import { openTcpClientInNetns } from '../../src/dataplane/io/index.js';
 import { Lab, type LabNodeStatus } from '../../src/tools/lab/lab.js';
 import { netnsPath } from '../../src/tools/lab/tools.js';
-import { changeService, runningCount, until, untilTasks } from '../services/swarm.js';
+import { until } from '../../test/support/until.js';
+import { changeService, runningCount, SWARM_WAIT, untilTasks } from '../services/swarm.js';
 import { progress } from '../support/command-line.js';
 import { type Build, mainOf } from '../support/other-build.js';
 import { pssBytesOf, schedulerNanosOf } from '../support/proc.js';
@@ -187,7 +188,7 @@ async function updateUnderRequests({ client, manager }: GrownSwarm) {
       const update = await readUpdate();
       return update?.State === 'completed' && update.StartedAt !== earlier?.StartedAt;
     };
-    await until('update', isDone, POLL_MS);
+    await until('update', { ...SWARM_WAIT, pollMs: POLL_MS }, isDone);
   } finally {
     clearInterval(timer);
   }

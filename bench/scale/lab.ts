@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { until } from '../../test/support/until.js';
 import type { openShoal } from '../services/shoal.js';
-import { createService, until } from '../services/swarm.js';
+import { createService, SWARM_WAIT } from '../services/swarm.js';
 import { schedulerNanosOf } from '../support/proc.js';
 
 type Swarm = Awaited<ReturnType<typeof openShoal>>;
@@ -54,14 +55,14 @@ async function startAndStop(swarm: Swarm, count: number, networks: readonly stri
   };
   const startMs = await elapsedMs(async () => {
     await createService(swarm, 'many', count, [], networks);
-    await until('start of the tasks', areRunning, POLL_MS);
+    await until('start of the tasks', { ...SWARM_WAIT, pollMs: POLL_MS }, areRunning);
   });
   const stopMs = await elapsedMs(async () => {
     await client.call('DELETE', '/services/many');
     await until(
       'removal',
+      { ...SWARM_WAIT, pollMs: POLL_MS },
       async () => ((await client.call('GET', '/tasks')) as []).length === 0,
-      POLL_MS,
     );
   });
   await delay(CLEANUP_MS);

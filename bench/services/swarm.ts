@@ -1,5 +1,5 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentClient } from '../../src/cli/client/agent-client.js';
+import { until, type Wait } from '../../test/support/until.js';
 import { tryRun } from '../support/run.js';
 
 /** Both swarms run this container. */
@@ -59,38 +59,27 @@ interface ServiceJson {
   readonly UpdateStatus?: { readonly State: string; readonly StartedAt: string };
 }
 
-/** Polls until `isDone`. @throws Error after three minutes. */
-export async function until(
-  what: string,
-  isDone: () => Promise<boolean>,
-  pollMs = POLL_MS,
-): Promise<void> {
-  const endMs = performance.now() + TIMEOUT_MS;
-  while (!(await isDone())) {
-    if (performance.now() > endMs) throw new Error(`${what}: not within ${TIMEOUT_MS / 1000} s`);
-    await delay(pollMs);
-  }
-}
+export const SWARM_WAIT: Wait = { timeoutMs: TIMEOUT_MS, pollMs: POLL_MS };
 
 export function untilTasks(
   client: AgentClient,
   service: string,
   what: string,
   holds: (tasks: readonly TaskJson[]) => boolean,
-): Promise<void> {
+): Promise<true> {
   const filters = encodeURIComponent(JSON.stringify({ service: { [service]: true } }));
-  return until(what, async () =>
+  return until(what, SWARM_WAIT, async () =>
     holds((await client.call('GET', `/tasks?filters=${filters}`)) as TaskJson[]),
   );
 }
 
 /** Polls the count of running tasks, which costs the manager less than their list. */
-export function untilRunning(client: AgentClient, id: string, replicas: number): Promise<void> {
+export function untilRunning(client: AgentClient, id: string, replicas: number): Promise<true> {
   const isRunning = async () => {
     const services = (await client.call('GET', '/services?status=true')) as ServiceJson[];
     return services.find(({ ID }) => ID === id)?.ServiceStatus?.RunningTasks === replicas;
   };
-  return until('start of the tasks', isRunning, 2 * POLL_MS);
+  return until('start of the tasks', { ...SWARM_WAIT, pollMs: 2 * POLL_MS }, isRunning);
 }
 
 export function runningCount(tasks: readonly TaskJson[]): number {
@@ -156,7 +145,7 @@ export async function updateService(
       UpdateConfig: { ...UPDATE_CONFIG, Parallelism },
     };
   });
-  await until('update', async () => {
+  await until('update', SWARM_WAIT, async () => {
     const status = await readStatus();
     return status?.State === 'completed' && status.StartedAt !== earlier?.StartedAt;
   });
@@ -165,7 +154,7 @@ export async function updateService(
 /** Removes a service and waits until all its tasks are gone. */
 export async function removeService(client: AgentClient, id: string): Promise<void> {
   await client.call('DELETE', `/services/${id}`);
-  await until('removal', async () => {
+  await until('removal', SWARM_WAIT, async () => {
     const tasks = (await client.call('GET', '/tasks')) as { readonly ServiceID?: string }[];
     return !tasks.some(({ ServiceID }) => ServiceID === id);
   });

@@ -1,5 +1,4 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
-import { setTimeout as delay } from 'node:timers/promises';
 
 /** Runs a command to its end. @throws Error with its output if it fails. */
 export function run(command: string, ...args: string[]): string {
@@ -93,17 +92,4 @@ export function startIn(netns: string, timeoutMs: number, ...argv: string[]): Ru
     });
   });
   return { child, done };
-}
-
-/** Polls until `condition` holds. @throws Error after `timeoutMs`. */
-export async function until(
-  what: string,
-  timeoutMs: number,
-  condition: () => boolean,
-): Promise<void> {
-  const end = Date.now() + timeoutMs;
-  while (!condition()) {
-    if (Date.now() > end) throw new Error(`${what}: not within ${timeoutMs} ms`);
-    await delay(50);
-  }
 }

@@ -1,7 +1,8 @@
 import { spawnSync } from 'node:child_process';
-import { accessSync, constants, existsSync, mkdirSync, renameSync } from 'node:fs';
-import { basename, delimiter, isAbsolute, join } from 'node:path';
+import { mkdirSync, renameSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { packageRoot } from '../../src/base/io/package-root.js';
+import { skipUnless } from '../../test/support/prerequisites.js';
 import { refuse } from './command-line.js';
 
 /** Debian package of each program or file that a bench needs. */
@@ -45,20 +46,8 @@ const PACKAGES = {
 
 export type Tool = keyof typeof PACKAGES;
 
-function isInstalled(tool: Tool): boolean {
-  if (isAbsolute(tool)) return existsSync(tool);
-  return (process.env['PATH'] ?? '').split(delimiter).some((folder) => {
-    try {
-      accessSync(join(folder, tool), constants.X_OK);
-      return true;
-    } catch {
-      return false;
-    }
-  });
-}
-
 export function requireRoot(): void {
-  if (process.getuid?.() !== 0) refuse('needs root, to create network namespaces');
+  if (skipUnless('root')) refuse('needs root, to create network namespaces');
 }
 
 /** Tools of what a user can deselect. `hint` says how. */
@@ -72,7 +61,7 @@ export function whyMissing(
   tools: readonly Tool[],
   optional: Optional = { tools: [], hint: '' },
 ): string | undefined {
-  const missing = [...new Set([...tools, ...optional.tools])].filter((tool) => !isInstalled(tool));
+  const missing = [...new Set([...tools, ...optional.tools])].filter((tool) => skipUnless(tool));
   if (missing.length === 0) return undefined;
   const names = missing.map((tool) => basename(tool)).join(', ');
   const packages = [...new Set(missing.map((tool) => PACKAGES[tool]))].join(' ');

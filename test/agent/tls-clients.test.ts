@@ -20,7 +20,8 @@ import {
   type Role,
 } from '../../src/model/access.js';
 import { temporaryFolder } from '../api/harness.js';
-import { until, World } from '../control/manager/managers.js';
+import { MANAGER_WAIT, World } from '../control/manager/managers.js';
+import { until } from '../support/until.js';
 
 const HOUR_MS = 3_600_000;
 const REFUSED = 'refused';
@@ -30,7 +31,8 @@ function runSwarm(managers: number, featureLevel: number, work: (world: World) =
     await world.settled();
     for (const host of world.hosts) await host.openSession();
     const hasLevel = () => world.manager.cluster().featureLevel === featureLevel;
-    if (featureLevel === ACCESS_LEVEL) await until('the level is raised', hasLevel, 30_000);
+    if (featureLevel === ACCESS_LEVEL)
+      await until('the level is raised', { ...MANAGER_WAIT, timeoutMs: 30_000 }, hasLevel);
     await work(world);
   });
 }
@@ -88,7 +90,7 @@ async function listen(
     },
   });
   t.teardown(() => listener.close().then(stop));
-  await until('the port has a certificate', () => renewals >= (files ? 1 : 2));
+  await until('the port has a certificate', MANAGER_WAIT, () => renewals >= (files ? 1 : 2));
   const open = ({ certPem: cert, keyPem: key }: IssuedCredential, session?: Buffer) => {
     const shown = { cert, key, session, rejectUnauthorized: false };
     return connect({ ...address, port: listener.port, ...shown }).on('error', () => {});
@@ -106,7 +108,9 @@ t.test('a certificate has its role on all managers, until it is revoked', async 
       const sessions = await Promise.all(sockets.map((one) => once(one, 'session')));
       for (const socket of sockets) t.equal(await ask(socket), `${role} ${role}`);
       await manager.revokeCredential(made.id ?? '');
-      await until('the connections are closed', () => sockets.every((one) => one.destroyed));
+      await until('the connections are closed', MANAGER_WAIT, () =>
+        sockets.every((one) => one.destroyed),
+      );
       for (const [at, port] of ports.entries()) {
         const resumed = port.open(made, sessions[at]?.[0]);
         t.match(await ask(resumed), /is revoked/);
@@ -120,7 +124,11 @@ t.test('a certificate has its role on all managers, until it is revoked', async 
     const [watching, managing] = [port!.open(viewer), port!.open(admin)];
     await Promise.all([ask(watching), ask(managing)]);
     for (const host of world.hosts.slice(1)) await host.close();
-    await until('a manager without a quorum drops the viewer', () => watching.destroyed, 30_000);
+    await until(
+      'a manager without a quorum drops the viewer',
+      { ...MANAGER_WAIT, timeoutMs: 30_000 },
+      () => watching.destroyed,
+    );
     t.match(await port!.ask(viewer), /only a manager with a quorum/);
     t.equal(await ask(managing), 'admin admin');
     t.equal(await port!.ask(admin), 'admin admin', 'an admin can still recover the swarm');
@@ -141,7 +149,7 @@ t.test('names stay text, and certificates end with their time and their CA', asy
 
     const brief = port.open(await issue(manager, 'viewer', 4_000));
     t.equal(await ask(brief), 'viewer viewer');
-    await until('it has expired', () => brief.destroyed, 30_000);
+    await until('it has expired', { ...MANAGER_WAIT, timeoutMs: 30_000 }, () => brief.destroyed);
 
     const before = [viewer, await issue(manager, 'admin'), await issueUnlisted(manager)];
     const sockets = before.map((made) => port.open(made));
@@ -150,7 +158,11 @@ t.test('names stay text, and certificates end with their time and their CA', asy
     const { version, spec } = manager.cluster();
     await manager.updateCluster(version, spec, { rootCa: true });
     const during = await issue(manager, 'viewer');
-    await until('both CAs count', async () => (await port.ask(during)) === 'viewer viewer');
+    await until(
+      'both CAs count',
+      MANAGER_WAIT,
+      async () => (await port.ask(during)) === 'viewer viewer',
+    );
     t.equal(await port.ask(viewer), 'viewer viewer');
     t.strictSame(await Promise.all(sockets.map(ask)), [
       'viewer viewer',
@@ -158,7 +170,9 @@ t.test('names stay text, and certificates end with their time and their CA', asy
       'admin old',
     ]);
     await manager.removeNode(identity.nodeId, true);
-    await until('the old ones are closed', () => sockets.every((one) => one.destroyed), 30_000);
+    await until('the old ones are closed', { ...MANAGER_WAIT, timeoutMs: 30_000 }, () =>
+      sockets.every((one) => one.destroyed),
+    );
     for (const made of before) t.match(await port.ask(made), /^refused$|revoked|replaced/);
     t.equal(await port.ask(during), 'viewer viewer');
     t.match(manager.credentials(), { length: 1, 0: { id: during.id } });

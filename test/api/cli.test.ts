@@ -1,5 +1,6 @@
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import t from 'tap';
+import { skipUnless } from '../support/prerequisites.js';
 import { FakeBackend, TOKEN } from './fake-backend.js';
 import { serve, temporaryFolder } from './harness.js';
 
@@ -11,8 +12,7 @@ interface Run {
   readonly stderr: string;
 }
 
-const hasDocker = spawnSync('docker', ['--version']).status === 0;
-const skip = hasDocker ? false : 'no docker CLI is on the PATH';
+const skip = skipUnless('docker');
 
 type Teardown = Parameters<typeof serve>[0];
 

@@ -1,4 +1,4 @@
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, request } from 'node:http';
 import { connect, type Socket } from 'node:net';
@@ -13,6 +13,7 @@ import {
   type Upstream,
 } from '../../src/api/index.js';
 import { silentLogger } from '../../src/base/logger.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { taskObject } from '../support/tasks.js';
 import { until } from '../support/until.js';
 import { FakeBackend } from './fake-backend.js';
@@ -622,7 +623,7 @@ t.test('routes paths of half a megabyte in linear time', async (t) => {
 
 t.test(
   "the id of another node's task inspects as the task, and still reaches its container",
-  { skip: spawnSync('docker', ['--version']).status !== 0 && 'no docker CLI is on the PATH' },
+  { skip: skipUnless('docker') },
   async (t) => {
     const { node, socketPath } = await open(t);
     const env = { PATH: process.env['PATH'], HOME: temporaryFolder(t) };

@@ -1,10 +1,11 @@
-import { spawn, spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { ApiServer, type HostContainers } from '../../src/api/index.js';
 import { spanText } from '../../src/base/docker-units.js';
 import { silentLogger } from '../../src/base/logger.js';
 import type { TaskId } from '../../src/model/swarm-model.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { FakeBackend } from './fake-backend.js';
 import { call, temporaryFolder } from './harness.js';
 
@@ -169,45 +170,34 @@ t.test('lists tasks of the host runtime as containers', async (t) => {
   t.match(await ask('POST', `/containers/${NAME}/pause`), { status: 501 });
 });
 
-t.test(
-  'the docker CLI works with host tasks',
-  { skip: spawnSync('docker', ['--version']).status !== 0 && 'needs the docker CLI' },
-  async (t) => {
-    const { docker, host } = await open(t);
-    const listed = await docker(['ps', '--format', '{{.Names}} {{.Status}}']);
-    t.equal(listed.stdout, `${NAME} Up About a minute\n`);
-    const logs = await docker(['logs', '-t', NAME]);
-    t.equal(logs.stdout, '1970-01-01T00:00:01.000000001Z one\n');
-    t.equal(logs.stderr, '1970-01-01T00:00:02.000000000Z two\n');
-    const plain = await docker(['exec', NAME, 'say', 'hi']);
-    t.strictSame(plain, { code: 42, stdout: 'say hi <>\n', stderr: 'complaint\n' });
-    const piped = await docker(['exec', '-i', ID.slice(0, 8), 'cat'], 'some input');
-    t.strictSame(piped, { code: 42, stdout: 'cat <some input>\n', stderr: 'complaint\n' });
-    t.match((await docker(['exec', '-d', NAME, 'later'])).code, 0);
-    t.match(
-      (
-        await docker([
-          'stats',
-          '--no-stream',
-          '--format',
-          '{{.Name}} {{.MemUsage}} {{.PIDs}}',
-          NAME,
-        ])
-      ).stdout,
-      /^web\.1\.task1 4KiB \/ 0B 3\n/,
-    );
-    t.match((await docker(['top', NAME])).stdout, /sleep 9/);
-    t.equal((await docker(['port', NAME])).stdout, '53/udp -> 0.0.0.0:5353\n53/udp -> [::]:5353\n');
-    t.match(
-      (await docker(['ps', '--format', '{{.Ports}}'])).stdout,
-      '0.0.0.0:5353->53/udp, [::]:5353->53/udp',
-    );
-    t.match((await docker(['inspect', NAME, '--format', '{{.State.Status}}'])).stdout, 'running\n');
-    t.equal((await docker(['kill', NAME])).code, 0);
-    t.equal((await docker(['rm', '-f', NAME])).code, 0);
-    t.strictSame(host.done, ['stop SIGKILL 0', 'remove']);
-  },
-);
+t.test('the docker CLI works with host tasks', { skip: skipUnless('docker') }, async (t) => {
+  const { docker, host } = await open(t);
+  const listed = await docker(['ps', '--format', '{{.Names}} {{.Status}}']);
+  t.equal(listed.stdout, `${NAME} Up About a minute\n`);
+  const logs = await docker(['logs', '-t', NAME]);
+  t.equal(logs.stdout, '1970-01-01T00:00:01.000000001Z one\n');
+  t.equal(logs.stderr, '1970-01-01T00:00:02.000000000Z two\n');
+  const plain = await docker(['exec', NAME, 'say', 'hi']);
+  t.strictSame(plain, { code: 42, stdout: 'say hi <>\n', stderr: 'complaint\n' });
+  const piped = await docker(['exec', '-i', ID.slice(0, 8), 'cat'], 'some input');
+  t.strictSame(piped, { code: 42, stdout: 'cat <some input>\n', stderr: 'complaint\n' });
+  t.match((await docker(['exec', '-d', NAME, 'later'])).code, 0);
+  t.match(
+    (await docker(['stats', '--no-stream', '--format', '{{.Name}} {{.MemUsage}} {{.PIDs}}', NAME]))
+      .stdout,
+    /^web\.1\.task1 4KiB \/ 0B 3\n/,
+  );
+  t.match((await docker(['top', NAME])).stdout, /sleep 9/);
+  t.equal((await docker(['port', NAME])).stdout, '53/udp -> 0.0.0.0:5353\n53/udp -> [::]:5353\n');
+  t.match(
+    (await docker(['ps', '--format', '{{.Ports}}'])).stdout,
+    '0.0.0.0:5353->53/udp, [::]:5353->53/udp',
+  );
+  t.match((await docker(['inspect', NAME, '--format', '{{.State.Status}}'])).stdout, 'running\n');
+  t.equal((await docker(['kill', NAME])).code, 0);
+  t.equal((await docker(['rm', '-f', NAME])).code, 0);
+  t.strictSame(host.done, ['stop SIGKILL 0', 'remove']);
+});
 
 t.test('formats durations like Docker', async (t) => {
   const cases = [

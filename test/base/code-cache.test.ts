@@ -14,10 +14,11 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import { scratch } from '../cli/shoal.js';
+import { skipUnless } from '../support/prerequisites.js';
 
 const NODE = Number.parseInt(process.versions.node, 10);
 const NOBODY = 65534;
-const skip = process.getuid?.() !== 0 && 'needs root';
+const skip = skipUnless('root');
 
 /** Returns a folder with the built launcher, beside a bundle that prints a text. */
 function makeProgram(t: Test) {

@@ -10,8 +10,8 @@ import {
 import { requireRoot } from '../../bench/support/tools.js';
 import { Prng } from '../../src/base/prng.js';
 import { decodeText } from '../../src/base/text-encoding.js';
-import { skipUnless } from '../e2e/support/lab.js';
 import { cannotRunNewcomer } from '../e2e/support/newcomer.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { FAULT_NAMES } from './life/faults.js';
 import type { Finding } from './life/judges.js';
 import { OPERATION_NAMES } from './life/operations.js';
@@ -162,7 +162,7 @@ async function shrink(failed: RunResult, options: RunOptions, limitMs: number): 
 export async function life(args: string[]): Promise<void> {
   const flags = readFlags(args);
   requireRoot();
-  const lack = cannotRunNewcomer || skipUnless('cc', 'docker-registry', 'nft', 'tcpdump');
+  const lack = cannotRunNewcomer || skipUnless('lab', 'cc', 'docker-registry', 'nft', 'tcpdump');
   if (lack || !POSTGRES) refuse(`${lack || 'needs PostgreSQL'}: run 'npm run test:tools'`);
   const file = flags.covered;
   const passed: string[] = [];

@@ -5,9 +5,10 @@ import { builtProgram } from '../../src/base/io/package-root.js';
 import type { Lab } from '../../src/tools/lab/lab.js';
 import { addLabHost } from '../e2e/support/lab-host.js';
 import { run } from '../e2e/support/process.js';
-import { CADDY_IMAGE, importCaddyImage, whyNoCaddy } from '../support/caddy.js';
-import { Dockerd, whyNoDockerd } from '../support/dockerd.js';
-import { Pebble, whyNoPebble } from '../support/pebble.js';
+import { CADDY_IMAGE, importCaddyImage } from '../support/caddy.js';
+import { Dockerd } from '../support/dockerd.js';
+import { Pebble } from '../support/pebble.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { type Pace, SHOP_HOST, Shop, type VersionName } from './releases/shop.js';
 import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results, withLab } from './test-lab.js';
 
@@ -48,8 +49,8 @@ export async function releases(args: string[]): Promise<void> {
     readOptions(HELP, COMMON_OPTIONS, args),
     VERSIONS,
   );
-  const lack = whyNoDockerd() ?? whyNoPebble() ?? whyNoCaddy();
-  if (lack !== undefined) refuse(lack);
+  const lack = skipUnless('engine', 'acme', 'caddy');
+  if (lack) refuse(lack);
   const results = new Results(json);
   const endings: (() => unknown)[] = [];
   const owner = { teardown: (ending: () => unknown) => endings.unshift(ending) };

@@ -1,9 +1,9 @@
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { countOf, numberOf, readOptions, refuse } from '../../bench/support/command-line.js';
 import { compileLoad, requireRoot, requireTools } from '../../bench/support/tools.js';
 import { BUILD_INFO } from '../../src/base/io/build-info.js';
 import { SUPPORTED_LEVEL } from '../../src/model/feature-level.js';
+import { until } from '../support/until.js';
 import { bodyOf, call, closeConnections } from './api.js';
 import type { LoadReport } from './programs/http-load.js';
 import { buildReleased, hasReleasedSource, RELEASES } from './released.js';
@@ -86,19 +86,17 @@ interface Node {
 }
 
 /** Polls until `look` gives a value that `holds`. */
-async function until<Value>(
+async function untilValue<Value>(
   what: string,
   look: () => Promise<Value | undefined>,
   holds: (value: Value) => boolean,
 ): Promise<Value> {
-  const endMs = performance.now() + WAIT_MS_MAX;
-  for (;;) {
-    const value = await look();
-    if (value !== undefined && holds(value)) return value;
-    if (performance.now() > endMs)
-      throw new Error(`timed out until ${what}: ${JSON.stringify(value)?.slice(0, 2000)}`);
-    await delay(150);
-  }
+  let value: Value | undefined;
+  const explain = () => JSON.stringify(value ?? null).slice(0, 2000);
+  return until(what, { timeoutMs: WAIT_MS_MAX, pollMs: 150, explain }, async () => {
+    value = await look();
+    return value !== undefined && holds(value) && value;
+  });
 }
 
 class Upgrades {
@@ -173,7 +171,7 @@ class Upgrades {
     await this.#test.docker(
       ...['service', 'create', '--detach', '--name', name, '--mode', 'global-job', 'host', 'true'],
     );
-    await until(
+    await untilValue(
       `all nodes have run ${name}`,
       () => this.#get<Task[]>('node1', `/tasks?filters={"service":["${name}"]}`),
       (tasks) => tasks.filter(({ Status }) => Status.State === 'complete').length === NODES.length,
@@ -182,7 +180,7 @@ class Upgrades {
 
   async #untilVersion(version: string, count: number): Promise<void> {
     const runsIt = ({ Description }: Node) => Description.Engine.EngineVersion.startsWith(version);
-    await until(
+    await untilValue(
       `${count} nodes run ${version}`,
       () => this.#get<Node[]>('node1', '/nodes'),
       (nodes) => nodes.filter(runsIt).length === count,
@@ -229,7 +227,7 @@ class Upgrades {
     const isBack = ({ Status, ManagerStatus }: Node) =>
       Status.State === 'ready' && ManagerStatus?.Reachability !== 'unreachable';
     for (const manager of MANAGERS)
-      await until(
+      await untilValue(
         `${manager} lists ${node} as ready`,
         () => this.#get<Node[]>(manager, '/nodes'),
         (nodes) => nodes.every(isBack),
@@ -257,7 +255,7 @@ class Upgrades {
         for (const name of text.match(/^node\d/gm) ?? []) answered.add(name);
         return [...answered];
       };
-      await until(
+      await untilValue(
         `all tasks answer through ${node}`,
         look,
         ({ length }) => length === NODES.length,
@@ -271,7 +269,7 @@ class Upgrades {
       (await this.#get<Task[]>('node1', '/tasks'))
         ?.filter(({ Status }) => Status.State === 'running')
         .map(({ ID, Status }) => `${ID} ${Status.ContainerStatus?.PID}`);
-    return until(`${count} tasks run`, look, ({ length }) => length === count);
+    return untilValue(`${count} tasks run`, look, ({ length }) => length === count);
   }
 
   async #countReplaced(before: readonly string[]): Promise<number> {
@@ -281,7 +279,7 @@ class Upgrades {
 
   async #untilLevel(node: string, oldManagers: number): Promise<void> {
     const level = oldManagers > 0 ? 1 : SUPPORTED_LEVEL;
-    await until(
+    await untilValue(
       `the feature level is ${level}, held back by ${oldManagers} managers`,
       async () => (await this.#get<Status>(node, '/shoal/v1/status'))?.featureLevel,
       ({ current, heldBackBy }) => current === level && heldBackBy.length === oldManagers,
@@ -289,7 +287,7 @@ class Upgrades {
   }
 
   async #untilStatesEqual(): Promise<void> {
-    await until(
+    await untilValue(
       'the managers have the same state',
       async () => (await this.#get<Status>('node1', '/shoal/v1/status'))?.raft?.stateCheck,
       ({ equal }) => equal.length === MANAGERS.length - 1,

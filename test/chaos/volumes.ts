@@ -1,7 +1,8 @@
 import { countOf, progress, readOptions, refuse } from '../../bench/support/command-line.js';
 import { Prng } from '../../src/base/prng.js';
 import type { Lab } from '../../src/tools/lab/lab.js';
-import { Dockerd, whyNoDockerd } from '../support/dockerd.js';
+import { Dockerd } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { closeConnections } from './api.js';
 import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results, withLab } from './test-lab.js';
 import { maybeKill, OPERATIONS, saveSnapshot } from './volumes/operations.js';
@@ -67,8 +68,8 @@ export async function volumes(args: string[]): Promise<void> {
   const { cases, driver, keep, json } = commonFlags(values, NAMES);
   const prng = new Prng(countOf('seed', values.seed));
   const plan = planOperations(cases, countOf('operations', values.operations), prng);
-  const lack = whyNoDockerd() ?? (POSTGRES ? undefined : 'needs PostgreSQL');
-  if (lack !== undefined) refuse(lack);
+  const lack = skipUnless('engine') || (POSTGRES ? undefined : 'needs PostgreSQL');
+  if (lack) refuse(lack);
   const results = new Results(json);
   const engines = new Map<string, Dockerd>();
   const startAgents = async (lab: Lab) => {

@@ -7,10 +7,11 @@ import { readBashLine } from '../../src/cli/completion/bash-words.js';
 import { expectedAt } from '../../src/cli/completion/candidates.js';
 import { installCompletion, uninstallCompletion } from '../../src/cli/completion/scripts.js';
 import { makeProgram } from '../../src/cli/program.js';
-import { skipUnless } from '../e2e/support/lab.js';
 import { fuzzRuns } from '../support/fuzz.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { fc } from '../support/properties.js';
-import { fakeAgent, scratch, shoalCommand, startRunner, until } from './shoal.js';
+import { until } from '../support/until.js';
+import { CLI_WAIT, fakeAgent, scratch, shoalCommand, startRunner } from './shoal.js';
 
 /** A label can give a stack any name. */
 const ODD = `odd $(touch ran) \`touch ran\` 'a' "b" c:d=e !f \\ *;`;
@@ -141,43 +142,47 @@ const TYPED = [
 ] as const;
 
 for (const [name, [start, load]] of Object.entries(SHELLS))
-  t.test(`${name} completes on a terminal`, { skip: skipUnless(name, 'script') }, async (t) => {
-    const home = scratch(t);
-    installCompletion(home);
-    writeFileSync(join(home, 'compose.yml'), '');
-    // This `shoal` completes as the real one, and only records other command lines.
-    const recorder = `#!/bin/sh
+  t.test(
+    `${name} completes on a terminal`,
+    { skip: skipUnless('lab', name, 'script') },
+    async (t) => {
+      const home = scratch(t);
+      installCompletion(home);
+      writeFileSync(join(home, 'compose.yml'), '');
+      // This `shoal` completes as the real one, and only records other command lines.
+      const recorder = `#!/bin/sh
 [ "$1" = __complete ] && exec ${shoalCommand.join(' ')} "$@"
 printf '%s\\n' "$@" END >>${home}/lines`;
-    writeFileSync(join(home, 'shoal'), recorder, { mode: 0o755 });
-    writeFileSync(join(home, 'lines'), '');
-    // With this folder, fish does not start a job that reads all man pages.
-    mkdirSync(join(home, '.local/share/fish/generated_completions'), { recursive: true });
-    const env = {
-      HOME: home,
-      PATH: `${home}:${process.env['PATH']}`,
-      TERM: 'vt100',
-      XDG_CONFIG_HOME: join(home, 'etc'),
-      SHOAL_SOCKET: (await agent(t)).socket,
-    };
-    const terminal = spawn('script', ['-qc', start, '/dev/null'], { cwd: home, env });
-    t.teardown(() => terminal.kill('SIGKILL'));
-    let screen = '';
-    terminal.stdout.on('data', (bytes) => {
-      screen += bytes;
-    });
-    const lines = () => readFileSync(join(home, 'lines'), 'utf8').split('\nEND\n').slice(0, -1);
-    const enter = async (text: string) => {
-      const count = lines().length;
-      terminal.stdin.write(`${text}\n`);
-      await until(`${name} runs ${text}`, () => lines().length > count);
-      return lines().at(-1)?.split('\n');
-    };
-    await enter(`${load}; shoal ready`);
-    for (const [text, wanted] of TYPED) t.strictSame(await enter(`shoal ${text}`), wanted, text);
-    t.notOk(existsSync(join(home, 'ran')), 'no name was executed');
-    t.notMatch(screen, /no agent/);
-    // The shell writes its history when it ends.
-    terminal.stdin.write('exit\n');
-    await once(terminal, 'exit');
-  });
+      writeFileSync(join(home, 'shoal'), recorder, { mode: 0o755 });
+      writeFileSync(join(home, 'lines'), '');
+      // With this folder, fish does not start a job that reads all man pages.
+      mkdirSync(join(home, '.local/share/fish/generated_completions'), { recursive: true });
+      const env = {
+        HOME: home,
+        PATH: `${home}:${process.env['PATH']}`,
+        TERM: 'vt100',
+        XDG_CONFIG_HOME: join(home, 'etc'),
+        SHOAL_SOCKET: (await agent(t)).socket,
+      };
+      const terminal = spawn('script', ['-qc', start, '/dev/null'], { cwd: home, env });
+      t.teardown(() => terminal.kill('SIGKILL'));
+      let screen = '';
+      terminal.stdout.on('data', (bytes) => {
+        screen += bytes;
+      });
+      const lines = () => readFileSync(join(home, 'lines'), 'utf8').split('\nEND\n').slice(0, -1);
+      const enter = async (text: string) => {
+        const count = lines().length;
+        terminal.stdin.write(`${text}\n`);
+        await until(`${name} runs ${text}`, CLI_WAIT, () => lines().length > count);
+        return lines().at(-1)?.split('\n');
+      };
+      await enter(`${load}; shoal ready`);
+      for (const [text, wanted] of TYPED) t.strictSame(await enter(`shoal ${text}`), wanted, text);
+      t.notOk(existsSync(join(home, 'ran')), 'no name was executed');
+      t.notMatch(screen, /no agent/);
+      // The shell writes its history when it ends.
+      terminal.stdin.write('exit\n');
+      await once(terminal, 'exit');
+    },
+  );

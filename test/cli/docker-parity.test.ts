@@ -11,7 +11,8 @@ import type { TaskId } from '../../src/model/swarm-model.js';
 import { AT_MS } from '../api/fake-backend.js';
 import { serve } from '../api/harness.js';
 import { run } from '../e2e/support/process.js';
-import { fakeAgent, scratch, shoalCommand, startRunner, until } from './shoal.js';
+import { until } from '../support/until.js';
+import { CLI_WAIT, fakeAgent, scratch, shoalCommand, startRunner } from './shoal.js';
 
 // The docker CLI and `shoal` get the same command lines, and talk to the same API server.
 
@@ -320,9 +321,9 @@ t.test(
       t.equal(await must(line, shoal), (await must(line)).replace(/ +\|/, ' |'), line);
     }
     const removal = shoal('stack rm --detach=false shop');
-    await until('the service is removed', () => backend.serviceObjects.length === 2);
+    await until('the service is removed', CLI_WAIT, () => backend.serviceObjects.length === 2);
     const before = backend.freshened;
-    await until('the tasks are read twice', () => backend.freshened >= before + 2);
+    await until('the tasks are read twice', CLI_WAIT, () => backend.freshened >= before + 2);
     backend.taskObjects = [];
     t.match(await removal, { code: 0, stderr: /^shop: 2 still to stop\n$/ });
   },
@@ -333,9 +334,9 @@ t.test('a stack that is gone does not keep the next one from its removal', { ski
   await populate(clis);
   const { backend } = clis;
   const removal = clis.shoal('stack rm --detach=false gone shop');
-  await until('the service is removed', () => backend.serviceObjects.length === 2);
+  await until('the service is removed', CLI_WAIT, () => backend.serviceObjects.length === 2);
   const before = backend.freshened;
-  await until('the tasks are read twice', () => backend.freshened >= before + 2);
+  await until('the tasks are read twice', CLI_WAIT, () => backend.freshened >= before + 2);
   backend.taskObjects = [];
   t.match(await removal, {
     code: 1,

@@ -10,11 +10,11 @@ import { buffer } from 'node:stream/consumers';
 import t from 'tap';
 import { chooseAddress, environmentFor, parseAgentAddress } from '../../src/cli/client/address.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { startOnTerminal } from './pty.js';
-import { scratch, shoal, startShoal, type Teardown, until } from './shoal.js';
+import { CLI_WAIT, scratch, shoal, startShoal, type Teardown } from './shoal.js';
 import { cannotRunSshd, setUpSshd } from './sshd.js';
-
-const hasDocker = spawnSync('docker', ['--version']).status === 0;
 
 /** The docker CLI writes the contexts. */
 function createContexts(t: Teardown, hosts: Readonly<Record<string, string>>) {
@@ -50,7 +50,7 @@ t.test('the address comes from the first setting that is there', async (t) => {
   });
 });
 
-t.test("docker's contexts", { skip: !hasDocker && 'needs docker' }, async (t) => {
+t.test("docker's contexts", { skip: skipUnless('docker') }, async (t) => {
   const paths: string[] = [];
   const engine = createServer((request, response) => {
     paths.push(request.url ?? '');
@@ -117,7 +117,7 @@ t.test('over ssh', { skip: cannotRunSshd }, async (t) => {
   await once(agent.listen(socket), 'listening');
   const hangUp = async () => {
     for (const pid of sshd.connections()) process.kill(pid);
-    await until('logout', () => sshd.connections().length === 0);
+    await until('logout', CLI_WAIT, () => sshd.connections().length === 0);
   };
   t.teardown(() => hangUp().then(() => agent.close()));
   const address = `ssh://root@node${socket}`;
@@ -145,7 +145,7 @@ t.test('over ssh', { skip: cannotRunSshd }, async (t) => {
     await t.rejects(client.upload('/full', Readable.from([large])), /no space/, 'an early answer');
     await t.rejects(download('/cut'), { code: 'CLI_UNREACHABLE' }, 'a truncated answer');
     await t.rejects(new AgentClient(address, 50).call('GET', '/hang'), /no response within/);
-    await until('the agent sees the end', () => hanging === 0);
+    await until('the agent sees the end', CLI_WAIT, () => hanging === 0);
     t.equal(sshd.logins(), 1);
   });
 
@@ -154,7 +154,7 @@ t.test('over ssh', { skip: cannotRunSshd }, async (t) => {
       code: 'CLI_UNREACHABLE',
       message: /^the ssh connection to root@node ended/,
     });
-    await until('the request', () => hanging === 1);
+    await until('the request', CLI_WAIT, () => hanging === 1);
     await hangUp();
     await failed;
     t.strictSame(await client.call('GET', '/nodes'), []);
@@ -167,14 +167,14 @@ t.test('over ssh', { skip: cannotRunSshd }, async (t) => {
       stdout: /^ID +NAME/,
     });
     const { child } = startShoal(['-H', address, 'secret', 'inspect', 'x'], env);
-    await until('the request', () => hanging === 1);
+    await until('the request', CLI_WAIT, () => hanging === 1);
     child.kill('SIGKILL');
-    await until('logout', () => sshd.connections().length === 0);
+    await until('logout', CLI_WAIT, () => sshd.connections().length === 0);
   });
 
   await t.test('on a terminal, ssh asks whether to trust a new host', async (t) => {
     const terminal = startOnTerminal(t, `$SHOAL -H ssh://stranger${socket} secret ls`, env);
-    await until('the question', () => terminal.output().includes('(yes/no'));
+    await until('the question', CLI_WAIT, () => terminal.output().includes('(yes/no'));
     terminal.type('yes\n');
     t.match(await terminal.finished, { code: 0, output: /^ID +NAME/m });
   });

@@ -4,10 +4,19 @@ import { promisify } from 'node:util';
 import t from 'tap';
 import { exitCodeOfSignal } from '../../src/cli/foreground.js';
 import { formatHosts } from '../../src/cli/run/sandbox.js';
-import { cannotMakeNamespaces } from '../support/netns-fixture.js';
-import { fakeAgent, root, shoal, shoalCommand, startShoal, type Teardown, until } from './shoal.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import {
+  CLI_WAIT,
+  fakeAgent,
+  root,
+  shoal,
+  shoalCommand,
+  startShoal,
+  type Teardown,
+} from './shoal.js';
 
-const skip = cannotMakeNamespaces;
+const skip = skipUnless('root');
 const execute = promisify(execFile);
 
 /** Answers attach requests without attaching, and records the namespaces of the targets. */
@@ -110,7 +119,7 @@ t.test('forwards each signal once', { skip }, async (t) => {
     child.stdout?.on('data', (text) => {
       out += text;
     });
-    await until('the command runs', () => out.includes('ready'));
+    await until('the command runs', CLI_WAIT, () => out.includes('ready'));
     child.kill(signal);
     const { code, stdout } = await finished;
     t.match({ code, stdout }, { code: 9, stdout: 'ready\ngot 1\n' }, signal);
@@ -142,7 +151,11 @@ t.test('kills the command when shoal is killed', { skip }, async (t) => {
   await new Promise((done) => child.stdout?.once('data', done));
   child.kill('SIGKILL');
   await finished;
-  await until('the command has exited', () => !existsSync(`/proc/${agent.pids[0]}/ns/net`));
+  await until(
+    'the command has exited',
+    CLI_WAIT,
+    () => !existsSync(`/proc/${agent.pids[0]}/ns/net`),
+  );
   t.pass('gone');
 });
 
@@ -154,7 +167,7 @@ t.test('does not start the command after an early signal', { skip }, async (t) =
     return { status: 201, body: { id: 'x', networkName: 'mesh', name: 'n', addresses: [] } };
   });
   const { child, finished } = startShoal(['run', '--socket', agent.socket, ...sh('echo started')]);
-  await until('the agent is asked', () => asked);
+  await until('the agent is asked', CLI_WAIT, () => asked);
   child.kill('SIGTERM');
   const { code, stdout } = await finished;
   t.match({ code, stdout }, { code: 143, stdout: '' });

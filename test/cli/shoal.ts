@@ -5,6 +5,7 @@ import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import type { Wait } from '../support/until.js';
 
 export const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 
@@ -98,17 +99,7 @@ export async function fakeAgent(
   return { socket, calls };
 }
 
-/** Polls `condition`; fails after 30 s. */
-export async function until(
-  what: string,
-  condition: () => boolean | Promise<boolean>,
-): Promise<void> {
-  const deadlineMs = performance.now() + 30_000;
-  while (!(await condition())) {
-    if (performance.now() > deadlineMs) throw new Error(`not within 30 s: ${what}`);
-    await new Promise((done) => setTimeout(done, 20));
-  }
-}
+export const CLI_WAIT: Wait = { timeoutMs: 30_000, pollMs: 20 };
 
 /** Returns a quicker `shoal` for many command lines. They run in one process, so the caller awaits each before the next. */
 export function startRunner(

@@ -14,7 +14,8 @@ import {
 } from '../../src/cli/client/ssh-words.js';
 import { CliError } from '../../src/cli/error.js';
 import { fc } from '../support/properties.js';
-import { scratch, until } from './shoal.js';
+import { until } from '../support/until.js';
+import { CLI_WAIT, scratch } from './shoal.js';
 import { cannotRunSshd, setUpSshd } from './sshd.js';
 
 t.test('destinations become arguments of ssh', async (t) => {
@@ -105,7 +106,7 @@ t.test('with a real sshd', { skip: cannotRunSshd }, async (t) => {
     session.stdin.end();
     t.equal((await session.exit).code, 0);
     t.equal(sshd.logins(), 1);
-    await until('logout', () => sshd.connections().length === 0);
+    await until('logout', CLI_WAIT, () => sshd.connections().length === 0);
   });
 
   await t.test('a joined session keeps the output that is unread when ssh exits', async (t) => {

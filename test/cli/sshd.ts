@@ -2,12 +2,12 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { quoteWords } from '../../src/base/shell-words.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { scratch, shoalCommand, type Teardown } from './shoal.js';
 
 const [SSH, SSHD] = ['/usr/bin/ssh', '/usr/sbin/sshd'];
 
-export const cannotRunSshd =
-  (process.getuid?.() !== 0 || !existsSync(SSH) || !existsSync(SSHD)) && 'needs root, ssh and sshd';
+export const cannotRunSshd = skipUnless('root', SSH, SSHD);
 
 export interface Sshd {
   readonly folder: string;

@@ -1,8 +1,9 @@
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
+import { skipUnless } from '../support/prerequisites.js';
 import { fakeAgent, shoal } from './shoal.js';
 
 const run = promisify(execFile);
@@ -177,9 +178,7 @@ t.test('the help and the manual name the same exit codes of exec', async (t) => 
     );
 });
 
-const docker = spawnSync('docker', ['--version']).status === 0;
-
-t.test('installs the docker CLI plugin', { skip: !docker && 'no docker CLI' }, async (t) => {
+t.test('installs the docker CLI plugin', { skip: skipUnless('docker') }, async (t) => {
   const agent = await manager(t);
   const config = t.testdir({});
   const installed = await shoal(['plugin', 'install', '--dir', join(config, 'cli-plugins')]);

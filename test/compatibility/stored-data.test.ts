@@ -4,8 +4,9 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t, { type Test } from 'tap';
 import { curl } from '../e2e/support/https.js';
-import { labFolder, skipUnless, TestLab } from '../e2e/support/lab.js';
-import { until } from '../e2e/support/process.js';
+import { labFolder, TestLab } from '../e2e/support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 
 /**
  * The data folder of a single manager, written by each release: two networks, a secret, a config, a node label, a
@@ -36,7 +37,7 @@ async function checkAdditionsOf05(t: Test, lab: TestLab): Promise<void> {
 for (const release of ['0.1', '0.2', '0.5'])
   t.test(
     `a data folder of ${release} opens whole`,
-    { skip: skipUnless('tar', 'caddy', 'curl') },
+    { skip: skipUnless('lab', 'tar', 'caddy', 'curl') },
     async (t) => {
       const lab = new TestLab(labFolder(t));
       await lab.lab.raise({ nodes: 1 });

@@ -9,7 +9,8 @@ import { makeProgram } from '../../src/cli/program.js';
 import { labelWarnings } from '../../src/model/label-problems.js';
 import type { LabelScope } from '../../src/model/labels.js';
 import { PROBLEMS } from '../../src/model/problem-codes.js';
-import { skipUnless, TestLab } from '../e2e/support/lab.js';
+import { TestLab } from '../e2e/support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
 
 /**
  * What a program written against a released version uses: commands, configuration, API, labels, metrics. A missing item
@@ -104,7 +105,7 @@ t.test('labels and their values are taken without a warning', async (t) => {
     for (const labels of sets) t.strictSame(labelWarnings(scope as LabelScope, labels), []);
 });
 
-t.test('an agent serves the routes, labels and metrics', { skip: skipUnless() }, async (t) => {
+t.test('an agent serves the routes, labels and metrics', { skip: skipUnless('lab') }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 1 });
   for (const [at, Labels] of ofAll(({ serviceLabels }) => serviceLabels).entries())
     await lab.call('node1', 'POST', '/services/create', {

@@ -46,7 +46,7 @@ interface Setup {
 export function encryptionConformance(
   t: Test,
   bed: PacketIoBed,
-  until: (what: string, t: Test, holds: () => boolean | Promise<boolean>) => Promise<void>,
+  expectSoon: (what: string, t: Test, holds: () => boolean | Promise<boolean>) => Promise<unknown>,
 ): void {
   const ours = testKey(1);
   const theirs = testKey(2);
@@ -80,10 +80,10 @@ export function encryptionConformance(
     for (const [i, length] of [60, 61, 590, 1436].entries()) {
       const out = testFrame(`secret out ${length}`, length);
       port.send(out);
-      await until(`${length} bytes out`, t, () => has(peer, ours, out));
+      await expectSoon(`${length} bytes out`, t, () => has(peer, ours, out));
       const back = testFrame(`secret in ${length}`, length);
       peer.send(encryptWith(theirs, BigInt(i), vxlan(VNI, back)));
-      await until(`${length} bytes in`, t, () => holds(port, back));
+      await expectSoon(`${length} bytes in`, t, () => holds(port, back));
       t.equal((await driver.report()).lastKeyVtep, 7, 'the sender is identified by its key');
     }
     const payloads = peer.received().map(({ payload }) => payload);
@@ -96,7 +96,7 @@ export function encryptionConformance(
       'counters are consecutive from the first allowed one',
     );
     peer.send(vxlan(VNI, testFrame('plain')));
-    await until('unencrypted datagrams are received, too', t, () =>
+    await expectSoon('unencrypted datagrams are received, too', t, () =>
       holds(port, testFrame('plain')),
     );
     t.equal((await driver.report()).lastKeyVtep, -1, 'and marked as such');
@@ -106,7 +106,7 @@ export function encryptionConformance(
     const { driver, peer, port } = await open(t);
     const good = encryptWith(theirs, 1n, vxlan(VNI, testFrame('good', 100)));
     peer.send(good);
-    await until('the valid datagram', t, () => holds(port, testFrame('good', 100)));
+    await expectSoon('the valid datagram', t, () => holds(port, testFrame('good', 100)));
     const changed = [1, 2, 3, 4, 11, 12, 30, good.length - 17, good.length - 1].map((at) => {
       const copy = encryptWith(theirs, BigInt(100 + at), vxlan(VNI, testFrame('bad', 100)));
       copy[at] = (copy[at] ?? 0) ^ 1;
@@ -126,7 +126,7 @@ export function encryptionConformance(
     for (const [name, datagrams] of cases) {
       const before = (await driver.stats())[name];
       for (const datagram of datagrams) peer.send(datagram);
-      await until(`${name} grows`, t, async () => {
+      await expectSoon(`${name} grows`, t, async () => {
         const { [name]: after } = await driver.stats();
         return after === before + datagrams.length;
       });
@@ -134,7 +134,9 @@ export function encryptionConformance(
     t.equal((await driver.report()).rows, rows, 'none of them reached the handler');
     t.notOk(holds(port, testFrame('bad', 100)));
     peer.send(longer);
-    await until('the next valid datagram arrives', t, () => holds(port, testFrame('longer', 100)));
+    await expectSoon('the next valid datagram arrives', t, () =>
+      holds(port, testFrame('longer', 100)),
+    );
     t.equal((await driver.report()).faults, 0);
   });
 
@@ -145,18 +147,18 @@ export function encryptionConformance(
     const newest = (1n << 62n) + 63n;
     for (const n of [10n, 9n, 11n, newest, newest - 1n, newest - 64n, newest - 8127n]) {
       send(n);
-      await until(`${n} arrives`, t, () => holds(port, frame(n)));
+      await expectSoon(`${n} arrives`, t, () => holds(port, frame(n)));
     }
     const { openReplayedDrops } = await driver.stats();
     for (const n of [newest - 8128n, newest - 64n, 12n]) send(n);
-    await until(
+    await expectSoon(
       'old and replayed datagrams are dropped',
       t,
       async () => (await driver.stats()).openReplayedDrops === openReplayedDrops + 3,
     );
     t.notOk(holds(port, frame(newest - 8128n)));
     send((1n << 64n) - 1n);
-    await until('the highest counter', t, () => holds(port, frame((1n << 64n) - 1n)));
+    await expectSoon('the highest counter', t, () => holds(port, frame((1n << 64n) - 1n)));
   });
 
   t.test('refuses counters up to the replay marks, under any index', async (t) => {
@@ -165,15 +167,19 @@ export function encryptionConformance(
     const send = (n: bigint) => peer.send(encryptWith(theirs, n, vxlan(VNI, frame(n))));
     t.same(await driver.replayMarks(), []);
     send(FIRST);
-    await until('the first arrives', t, () => holds(port, frame(FIRST)));
+    await expectSoon('the first arrives', t, () => holds(port, frame(FIRST)));
     const marks = await driver.replayMarks();
     await driver.removeVtep(7);
     await driver.setKeys(9, { encrypt: ours, decrypt: [testKey(3), theirs] });
     await driver.setReplayMarks(JSON.parse(JSON.stringify(marks)));
     t.same(await driver.replayMarks(), marks);
     for (const step of [0n, -1n, -100n, -9000n, 70n, 1n, -2n]) send(FIRST + step);
-    await until('newer ones arrive', t, () => holds(port, frame(FIRST + 1n)));
-    await until('the others do not', t, async () => (await driver.stats()).openReplayedDrops === 5);
+    await expectSoon('newer ones arrive', t, () => holds(port, frame(FIRST + 1n)));
+    await expectSoon(
+      'the others do not',
+      t,
+      async () => (await driver.stats()).openReplayedDrops === 5,
+    );
   });
 
   t.test('changes keys under traffic and still decrypts datagrams in flight', async (t) => {
@@ -181,29 +187,31 @@ export function encryptionConformance(
     const send = (key: EncryptionKey, n: bigint, label: string) =>
       peer.send(encryptWith(key, n, vxlan(VNI, testFrame(label))));
     send(theirs, 5n, 'old');
-    await until('with the old key', t, () => holds(port, testFrame('old')));
+    await expectSoon('with the old key', t, () => holds(port, testFrame('old')));
     const next: EncryptionKeys = {
       encrypt: testKey(11),
       decrypt: [testKey(12), theirs, testKey(13)],
     };
     await driver.setKeys(7, next);
     port.send(testFrame('out'));
-    await until('encrypted with the new key', t, () => has(peer, next.encrypt, testFrame('out')));
+    await expectSoon('encrypted with the new key', t, () =>
+      has(peer, next.encrypt, testFrame('out')),
+    );
     send(theirs, 4n, 'late');
     send(testKey(12), 1n, 'new');
     send(testKey(13), 1n, 'early');
     for (const label of ['late', 'new', 'early'])
-      await until(`${label} arrives`, t, () => holds(port, testFrame(label)));
+      await expectSoon(`${label} arrives`, t, () => holds(port, testFrame(label)));
     const { openReplayedDrops, openUnknownKeyDrops } = await driver.stats();
     send(theirs, 5n, 'again');
-    await until(
+    await expectSoon(
       'the old key keeps its replay window',
       t,
       async () => (await driver.stats()).openReplayedDrops === openReplayedDrops + 1,
     );
     await driver.setKeys(7, { encrypt: testKey(11), decrypt: [testKey(12)] });
     send(theirs, 6n, 'too late');
-    await until(
+    await expectSoon(
       'the old key was removed',
       t,
       async () => (await driver.stats()).openUnknownKeyDrops === openUnknownKeyDrops + 1,
@@ -215,25 +223,27 @@ export function encryptionConformance(
     const drops = async () => (await driver.stats()).sealDrops;
     const before = await drops();
     port.send(testFrame('no keys'));
-    await until('drops without keys are counted', t, async () => (await drops()) > before);
+    await expectSoon('drops without keys are counted', t, async () => (await drops()) > before);
     await driver.allowNonces(FIRST, 2);
     await driver.setKeys(7, keys);
     port.send(testFrame('one'));
-    await until('one', t, () => has(peer, ours, testFrame('one')));
+    await expectSoon('one', t, () => has(peer, ours, testFrame('one')));
     await driver.setKeys(7, undefined);
     await driver.setKeys(7, keys);
     port.send(testFrame('two'));
-    await until('two, with a key that was set again', t, () => has(peer, ours, testFrame('two')));
+    await expectSoon('two, with a key that was set again', t, () =>
+      has(peer, ours, testFrame('two')),
+    );
     const used = await drops();
     port.send(testFrame('three'));
-    await until('a third nonce is not allowed', t, async () => (await drops()) > used);
+    await expectSoon('a third nonce is not allowed', t, async () => (await drops()) > used);
     await driver.allowNonces(FIRST, 1000);
     port.send(testFrame('four'));
-    await until('after more nonces are allowed', t, () => has(peer, ours, testFrame('four')));
+    await expectSoon('after more nonces are allowed', t, () => has(peer, ours, testFrame('four')));
     const raised = FIRST + 2n ** 48n;
     await driver.allowNonces(raised, 1000);
     port.send(testFrame('raised'));
-    await until('in a higher range', t, () => has(peer, ours, testFrame('raised')));
+    await expectSoon('in a higher range', t, () => has(peer, ours, testFrame('raised')));
     const counters = peer.received().map(({ payload }) => counterOf(payload));
     t.equal(new Set(counters).size, counters.length, 'all nonces differ');
     t.ok(counters.includes(raised), 'a key moves to the new range');
@@ -242,7 +252,7 @@ export function encryptionConformance(
     await driver.setVtep(7, peer);
     const last = await drops();
     port.send(testFrame('five'));
-    await until('removing a VTEP removes its keys', t, async () => (await drops()) > last);
+    await expectSoon('removing a VTEP removes its keys', t, async () => (await drops()) > last);
     t.notOk(
       peer.received().some(({ payload }) => payload[0] !== 0x53),
       'nothing was sent unencrypted',
@@ -261,12 +271,12 @@ export function encryptionConformance(
       const counter = BigInt(port.received().length + 1);
       const label = `by ${vtep} at ${counter}`;
       peer.send(encryptWith(key, counter, vxlan(VNI, testFrame(label))));
-      await until(label, t, () => holds(port, testFrame(label)));
+      await expectSoon(label, t, () => holds(port, testFrame(label)));
       t.equal((await driver.report()).lastKeyVtep, vtep);
     }
     await driver.removeVtep(8);
     peer.send(encryptWith(theirs, 99n, vxlan(VNI, testFrame('the other key still works'))));
-    await until('the other key still works', t, () =>
+    await expectSoon('the other key still works', t, () =>
       holds(port, testFrame('the other key still works')),
     );
   });
@@ -277,14 +287,14 @@ export function encryptionConformance(
       testFrame(`burst ${i}.`, i % 8 === 7 ? 300 : 1400),
     );
     for (const frame of burst) port.send(frame);
-    await until('all are sent', t, () => peer.received().length >= burst.length);
+    await expectSoon('all are sent', t, () => peer.received().length >= burst.length);
     const got = peer.received().map(({ payload }) => decryptWith(ours, payload).subarray(8));
     const sent = got.filter((frame) => frame.toString('hex', 12, 14) === '88b5');
     t.ok(sent.every((frame, i) => frame.equals(burst[i] as Buffer)));
     for (const [i, frame] of burst.entries())
       peer.send(encryptWith(theirs, BigInt(i), vxlan(VNI, frame)));
     const came = () => port.received().filter((frame) => frame.toString('hex', 12, 14) === '88b5');
-    await until('all are received', t, () => came().length >= burst.length);
+    await expectSoon('all are received', t, () => came().length >= burst.length);
     t.ok(came().every((frame, i) => frame.equals(burst[i] as Buffer)));
   });
 
@@ -302,7 +312,9 @@ export function encryptionConformance(
       peer.send(bytes);
     }
     peer.send(encryptWith(theirs, 3n, vxlan(VNI, testFrame('after them'))));
-    await until('the next valid datagram arrives', t, () => holds(port, testFrame('after them')));
+    await expectSoon('the next valid datagram arrives', t, () =>
+      holds(port, testFrame('after them')),
+    );
     t.equal((await driver.report()).faults, 0);
   });
 }

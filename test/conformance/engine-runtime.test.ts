@@ -2,11 +2,12 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
 import { EngineRuntime } from '../../src/runtime/engine/index.js';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { type RuntimeFeature, runtimeConformance } from './runtime.js';
 
-const reason = whyNoDockerd();
-if (reason !== undefined) t.plan(0, reason);
+const reason = skipUnless('engine');
+if (reason) t.plan(0, reason);
 else {
   const engine = await Dockerd.raise();
   // A tmpfs that the engine sees too, although it runs in another mount namespace.

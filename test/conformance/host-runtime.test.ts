@@ -1,9 +1,10 @@
 import t from 'tap';
 import { hostRuntimeBed } from '../support/host-runtime-bed.js';
-import { cannotMakeNamespaces } from '../support/netns-fixture.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { runtimeConformance } from './runtime.js';
 
-if (cannotMakeNamespaces) t.plan(0, cannotMakeNamespaces);
+const skip = skipUnless('root');
+if (skip) t.plan(0, skip);
 else {
   runtimeConformance(
     t,

@@ -1,6 +1,6 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import type { Test } from 'tap';
 import type { PacketIoStats } from '../../src/dataplane/core/packet-io.js';
+import { until } from '../support/until.js';
 import { encryptionConformance } from './encryption.js';
 import {
   isTest,
@@ -15,18 +15,14 @@ const DEADLINE_MS = 8_000;
 
 /** Contract of `PacketIo`, run against every implementation. */
 export function packetIoConformance(t: Test, bed: PacketIoBed): void {
-  const until = async (what: string, t: Test, holds: () => boolean | Promise<boolean>) => {
-    const deadlineMs = Date.now() + DEADLINE_MS;
-    while (Date.now() < deadlineMs) {
-      await bed.settle();
-      if (await holds()) {
-        t.pass(what);
-        return;
-      }
-      await delay(5);
-    }
-    t.fail(`${what}: not within ${DEADLINE_MS} ms`);
-  };
+  const expectSoon = (what: string, t: Test, holds: () => boolean | Promise<boolean>) =>
+    t.resolves(
+      until(what, { timeoutMs: DEADLINE_MS, pollMs: 5 }, async () => {
+        await bed.settle();
+        return holds();
+      }),
+      what,
+    );
   const frames = (port: TestPort) => port.received().filter(isTest);
   const holds = (port: TestPort, frame: Buffer) => frames(port).some((got) => got.equals(frame));
   const payloads = (peer: TestPeer) =>
@@ -43,7 +39,7 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
     for (const length of [60, 61, 590, 1464]) {
       const frame = testFrame(`out ${length}`, length);
       port.send(frame);
-      await until(`${length} bytes`, t, () => has(peer, vxlan(0xabcdef, frame)));
+      await expectSoon(`${length} bytes`, t, () => has(peer, vxlan(0xabcdef, frame)));
     }
   });
 
@@ -55,7 +51,7 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
     for (const length of [60, 61, 590, 1464]) {
       const frame = testFrame(`in ${length}`, length);
       peer.send(vxlan(7, frame));
-      await until(`${length} bytes`, t, () => holds(port, frame));
+      await expectSoon(`${length} bytes`, t, () => holds(port, frame));
     }
     const { lastSender, faults } = await driver.report();
     const mapped = peer.address
@@ -76,10 +72,10 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
     });
     const out = testFrame('six out', 200);
     port.send(out);
-    await until('out', t, () => has(peer, vxlan(9, out)));
+    await expectSoon('out', t, () => has(peer, vxlan(9, out)));
     const back = testFrame('six in', 200);
     peer.send(vxlan(9, back));
-    await until('in', t, () => holds(port, back));
+    await expectSoon('in', t, () => holds(port, back));
     t.match((await driver.report()).lastSender, /^fd/);
   });
 
@@ -94,13 +90,15 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
       vnis: { 200: [{ to: 'port', index: 2 }] },
     });
     first.send(testFrame('first'));
-    await until('the first port sends to the VTEP', t, () =>
+    await expectSoon('the first port sends to the VTEP', t, () =>
       has(peer, vxlan(100, testFrame('first'))),
     );
     second.send(testFrame('second'));
-    await until('the second port sends to the first', t, () => holds(first, testFrame('second')));
+    await expectSoon('the second port sends to the first', t, () =>
+      holds(first, testFrame('second')),
+    );
     peer.send(vxlan(200, testFrame('third')));
-    await until('VNI 200 is delivered to the second port', t, () =>
+    await expectSoon('VNI 200 is delivered to the second port', t, () =>
       holds(second, testFrame('third')),
     );
     t.notOk(holds(first, testFrame('third')));
@@ -129,7 +127,7 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
     for (let i = 0; i < 20; i++) port.send(testFrame(`flood ${i}`, 100 + i));
     for (let i = 0; i < 20; i++) {
       const frame = testFrame(`flood ${i}`, 100 + i);
-      await until(
+      await expectSoon(
         `frame ${i} at all four destinations`,
         t,
         () =>
@@ -158,8 +156,8 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
       vnis: {},
     });
     port.send(testFrame('question'));
-    await until('to the port', t, () => holds(port, answer));
-    await until('to the VTEP', t, () => has(peer, vxlan(5, notice)));
+    await expectSoon('to the port', t, () => holds(port, answer));
+    await expectSoon('to the VTEP', t, () => has(peer, vxlan(5, notice)));
   });
 
   t.test('changes the address of a VTEP, and counts drops after its removal', async (t) => {
@@ -170,15 +168,15 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
     await driver.wire({ ports: { 0: [{ to: 'vtep', index: 4, vni: 1 }] }, vnis: {} });
     await driver.setVtep(4, before);
     port.send(testFrame('one'));
-    await until('the first address', t, () => has(before, vxlan(1, testFrame('one'))));
+    await expectSoon('the first address', t, () => has(before, vxlan(1, testFrame('one'))));
     await driver.setVtep(4, after);
     port.send(testFrame('two'));
-    await until('the second address', t, () => has(after, vxlan(1, testFrame('two'))));
+    await expectSoon('the second address', t, () => has(after, vxlan(1, testFrame('two'))));
     t.notOk(has(before, vxlan(1, testFrame('two'))));
     const { datagramSendDrops } = await driver.stats();
     await driver.removeVtep(4);
     port.send(testFrame('three'));
-    await until(
+    await expectSoon(
       'the drop is counted',
       t,
       async () => (await driver.stats()).datagramSendDrops > datagramSendDrops,
@@ -192,21 +190,21 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
     const first = await driver.addPort(6);
     await driver.wire({ ports: {}, vnis: { 3: [{ to: 'port', index: 6 }] } });
     peer.send(vxlan(3, testFrame('early')));
-    await until('it works', t, () => holds(first, testFrame('early')));
+    await expectSoon('it works', t, () => holds(first, testFrame('early')));
     await driver.removePort(6);
     await driver.removePort(6);
     await driver.removePort(77);
-    await until('the device was removed', t, () => !first.exists());
+    await expectSoon('the device was removed', t, () => !first.exists());
     const { portWriteDrops } = await driver.stats();
     peer.send(vxlan(3, testFrame('lost')));
-    await until(
+    await expectSoon(
       'the drop is counted',
       t,
       async () => (await driver.stats()).portWriteDrops > portWriteDrops,
     );
     const second = await driver.addPort(6);
     peer.send(vxlan(3, testFrame('late')));
-    await until('the new port works', t, () => holds(second, testFrame('late')));
+    await expectSoon('the new port works', t, () => holds(second, testFrame('late')));
     t.notOk(holds(second, testFrame('lost')));
   });
 
@@ -221,19 +219,19 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
       vnis: { 1: [{ to: 'port', index: 0 }], 2: [{ to: 'port', index: 1 }] },
     });
     removed.send(testFrame('before'));
-    await until('both work', t, () => has(peer, vxlan(1, testFrame('before'))));
+    await expectSoon('both work', t, () => has(peer, vxlan(1, testFrame('before'))));
     await removed.kill();
     const { portWriteDrops } = await driver.stats();
     peer.send(vxlan(1, testFrame('to the removed port')));
     peer.send(vxlan(2, testFrame('to the other port')));
-    await until('the other port still receives', t, () =>
+    await expectSoon('the other port still receives', t, () =>
       holds(other, testFrame('to the other port')),
     );
     other.send(testFrame('from the other port'));
-    await until('the other port still sends', t, () =>
+    await expectSoon('the other port still sends', t, () =>
       has(peer, vxlan(2, testFrame('from the other port'))),
     );
-    await until(
+    await expectSoon(
       'the drop is counted',
       t,
       async () => (await driver.stats()).portWriteDrops > portWriteDrops,
@@ -254,10 +252,10 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
       testFrame(`burst ${i}.`, 60 + ((i * 7) % 1400)),
     );
     for (const frame of burst) port.send(frame);
-    await until('all are sent', t, () => payloads(peer).length >= burst.length);
+    await expectSoon('all are sent', t, () => payloads(peer).length >= burst.length);
     t.ok(payloads(peer).every(({ payload }, i) => payload.subarray(8).equals(burst[i] as Buffer)));
     for (const frame of burst) peer.send(vxlan(1, frame));
-    await until('all are received', t, () => frames(port).length >= burst.length);
+    await expectSoon('all are received', t, () => frames(port).length >= burst.length);
     t.ok(frames(port).every((frame, i) => frame.equals(burst[i] as Buffer)));
   });
 
@@ -268,7 +266,7 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
     const port = await driver.addPort(0);
     await driver.wire({ ports: { 0: [{ to: 'vtep', index: 0, vni: 1 }] }, vnis: {} });
     for (let i = 0; i < 64; i++) port.send(testFrame(`flow ${i}`, 60, i % 16));
-    await until('all arrive', t, () => payloads(peer).length >= 64);
+    await expectSoon('all arrive', t, () => payloads(peer).length >= 64);
     const portsOf = new Map<number, Set<number>>();
     for (const { payload, fromPort } of payloads(peer)) {
       const flow = payload[22] ?? 0;
@@ -285,7 +283,9 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
     await driver.wire({ ports: {}, vnis: { 1: [{ to: 'port', index: 0 }] } });
     for (const length of [0, 1, 7, 8, 9, 21]) peer.send(Buffer.alloc(length, 8));
     peer.send(vxlan(1, testFrame('after them')));
-    await until('the next valid datagram arrives', t, () => holds(port, testFrame('after them')));
+    await expectSoon('the next valid datagram arrives', t, () =>
+      holds(port, testFrame('after them')),
+    );
     t.equal((await driver.report()).faults, 0);
   });
 
@@ -303,9 +303,13 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
       port.send(testFrame(`count ${i}`, 100));
       peer.send(vxlan(1, testFrame(`count ${i}`, 100)));
     }
-    await until('all arrive', t, () => frames(port).length >= 10 && payloads(peer).length >= 10);
+    await expectSoon(
+      'all arrive',
+      t,
+      () => frames(port).length >= 10 && payloads(peer).length >= 10,
+    );
     // Includes frames that the kernel sends on its own.
-    await until('all are counted', t, async () => {
+    await expectSoon('all are counted', t, async () => {
       const after = await driver.stats();
       const grew = (name: keyof PacketIoStats) => after[name] - before[name];
       return (
@@ -329,17 +333,17 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
     const port = await driver.addPort(0);
     await driver.wire({ ports: {}, vnis: { 1: [{ to: 'port', index: 0 }] } });
     peer.send(vxlan(1, testFrame('before')));
-    await until('it works', t, () => holds(port, testFrame('before')));
+    await expectSoon('it works', t, () => holds(port, testFrame('before')));
     await driver.stop();
     await driver.stop();
-    await until('the device was removed', t, () => !port.exists());
+    await expectSoon('the device was removed', t, () => !port.exists());
     peer.send(vxlan(1, testFrame('after')));
     const again = await bed.open(t);
     const second = await again.addPort(0);
     await again.wire({ ports: {}, vnis: { 1: [{ to: 'port', index: 0 }] } });
     peer.send(vxlan(1, testFrame('anew')));
-    await until('a second driver works', t, () => holds(second, testFrame('anew')));
+    await expectSoon('a second driver works', t, () => holds(second, testFrame('anew')));
   });
 
-  encryptionConformance(t, bed, until);
+  encryptionConformance(t, bed, expectSoon);
 }

@@ -1,6 +1,8 @@
 import t from 'tap';
-import { isRoot, namespaceBed } from '../support/driver-lab.js';
+import { namespaceBed } from '../support/driver-lab.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { packetIoConformance } from './packet-io.js';
 
-if (isRoot) packetIoConformance(t, namespaceBed(t, 'portable'));
-else t.plan(0, 'needs root on Linux');
+const skip = skipUnless('root');
+if (!skip) packetIoConformance(t, namespaceBed(t, 'portable'));
+else t.plan(0, skip);

@@ -26,8 +26,8 @@ import type {
   RuntimeTask,
 } from '../../src/runtime/core/runtime.js';
 import { RuntimeError } from '../../src/runtime/core/runtime-error.js';
-import { until } from '../e2e/support/process.js';
 import { itemsOf } from '../support/blocks.js';
+import { until } from '../support/until.js';
 
 /** Adapts the suite to an implementation. */
 export interface RuntimeBed {

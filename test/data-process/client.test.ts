@@ -27,8 +27,11 @@ import {
   refusal,
   udpBackend,
 } from '../support/ingress-lab.js';
-import { enterNewNetns, cannotMakeNamespaces as skip } from '../support/netns-fixture.js';
+import { enterNewNetns } from '../support/netns-fixture.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
+
+const skip = skipUnless('root');
 
 if (!skip) enterNewNetns();
 const TASKS = ['127.0.0.2', '127.0.0.3', '127.0.0.4'];

@@ -2,9 +2,11 @@ import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'no
 import { join } from 'node:path';
 import t from 'tap';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { scratch, shoalArgv, skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, shoalArgv } from './support/lab.js';
 import { Netns } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, type Teardown, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS, type Teardown } from './support/process.js';
 
 /** Prints the datagrams of an abstract unix socket, in place of systemd. */
 const RECEIVER = String.raw`
@@ -31,7 +33,7 @@ const printed = (read: () => string, pattern: RegExp) =>
 
 t.test(
   'reports to systemd and reloads its configuration',
-  { skip: skipUnless('perl') },
+  { skip: skipUnless('lab', 'perl') },
   async (t) => {
     const { dir, netns, socket, configure, agent } = await makeHost(t);
     const systemd = netns.start(t, ['perl', '-e', RECEIVER]);
@@ -92,7 +94,7 @@ t.test(
 
 t.test(
   'a failed start names cause and remedy; only a wrong configuration exits with 2',
-  { skip: skipUnless('unshare') },
+  { skip: skipUnless('lab', 'unshare') },
   async (t) => {
     const { dir, netns, agent } = await makeHost(t);
     const disk = join(dir, 'disk');
@@ -129,7 +131,7 @@ t.test(
 
 t.test(
   '--replace stops the running agent only for a valid configuration',
-  { skip: skipUnless() },
+  { skip: skipUnless('lab') },
   async (t) => {
     const { netns, socket, agent } = await makeHost(t);
     const old = netns.start(t, [...agent, '--replace']);

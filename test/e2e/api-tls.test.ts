@@ -1,10 +1,12 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, run, start, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, shoalArgv, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, run, start } from './support/process.js';
 
-const skip = skipUnless('docker');
+const skip = skipUnless('lab', 'docker');
 
 t.test(
   'the API over TLS requires a client certificate of the swarm',

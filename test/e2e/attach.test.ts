@@ -1,13 +1,15 @@
 import { existsSync } from 'node:fs';
 import t, { type Test } from 'tap';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { refused, succeeded } from './support/assertions.js';
-import { type Attached, hostOf, shared, shoalArgv, skipUnless, TestLab } from './support/lab.js';
+import { type Attached, hostOf, shared, shoalArgv, TestLab } from './support/lab.js';
 import { Netns } from './support/netns.js';
-import { type Finished, must, start, until } from './support/process.js';
+import { type Finished, must, start } from './support/process.js';
 
 /** Attaches namespaces, processes and hosts to overlay networks with the `shoal` command. */
 
-const skip = skipUnless('dig', 'getent', 'setpriv');
+const skip = skipUnless('lab', 'ping', 'dig', 'getent', 'setpriv');
 const sharedLab = shared(async () => {
   const lab = await TestLab.up(t, { nodes: 2 });
   await lab.createNetwork('mesh', { IPAM: { Config: [{ Subnet: '10.50.0.0/24' }] } });

@@ -4,10 +4,12 @@ import t, { type Test } from 'tap';
 import { EGRESS_BRIDGE } from '../../src/dataplane/host/index.js';
 import { readResult, resultLabel } from '../../src/tools/bench/cli/result.js';
 import { BENCHES, type BenchName } from '../../src/tools/bench/core/metrics.js';
-import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { must, run, start, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, shoalArgv, TestLab } from './support/lab.js';
+import { must, run, start } from './support/process.js';
 
-const skip = skipUnless('nft', 'pgrep', 'g++');
+const skip = skipUnless('lab', 'nft', 'pgrep', 'g++');
 const WAIT_MS = 90_000;
 /** Light, because other tests share the machine. */
 const LIMIT = ['--bandwidth', '20Mbit'];

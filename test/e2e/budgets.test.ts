@@ -8,11 +8,13 @@ import { updateService } from '../../bench/services/swarm.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { findProxies } from '../../src/data-process/processes.js';
 import { skipWithoutBpf } from '../support/bpf.js';
-import { driver, scratch, skipUnless, TestLab } from './support/lab.js';
-import { must, start, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { driver, scratch, TestLab } from './support/lab.js';
+import { must, start } from './support/process.js';
 
 const skip =
-  skipUnless('strace', 'python3') ||
+  skipUnless('lab', 'strace', 'python3') ||
   skipWithoutBpf() ||
   (!['auto', 'kernel'].includes(driver) && 'counts the kernel path');
 const PORT = 8080;

@@ -1,11 +1,12 @@
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
-import { skipUnless, TestLab } from './support/lab.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { TestLab } from './support/lab.js';
 import { must } from './support/process.js';
 import { SourceFolder } from './support/source-folder.js';
 
-const skip = whyNoDockerd() ?? skipUnless('docker');
+const skip = skipUnless('engine');
 const MB = 1_000_000;
 const NODES = 6;
 

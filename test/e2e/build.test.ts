@@ -5,12 +5,13 @@ import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import type { ServiceJson, TaskJson } from '../../src/cli/client/docker-json.js';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
-import { scratch, skipUnless, TestLab } from './support/lab.js';
-import { until } from './support/process.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, TestLab } from './support/lab.js';
 import { SourceFolder } from './support/source-folder.js';
 
-const skip = whyNoDockerd() ?? skipUnless('docker');
+const skip = skipUnless('engine');
 const MB = 1_000_000;
 
 const compose = (more = '') => `

@@ -5,10 +5,13 @@ import t from 'tap';
 import type { CertificateStatus } from '../../src/features/https/core/certificate-status.js';
 import type { ProblemList } from '../../src/tools/health/problems/index.js';
 import { Pebble } from '../support/pebble.js';
-import { scratch, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, must } from './support/process.js';
 
 const skip = skipUnless(
+  'lab',
   'caddy',
   'pebble',
   'pebble-challtestsrv',

@@ -1,12 +1,12 @@
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import type { CaseResult } from '../chaos/test-lab.js';
-import { skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { run } from './support/process.js';
 
 t.test(
   'short outages and the loss of a manager move no task',
-  { skip: skipUnless('ss') },
+  { skip: skipUnless('lab', 'ss') },
   async (t) => {
     const program = builtProgram('test/chaos/chaos.js');
     const argv = [process.execPath, program, 'hiccups', '--short', '--json'];

@@ -4,13 +4,14 @@ import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import { ALL_PAIRS } from '../chaos/life/plan.js';
 import { POSTGRES } from '../chaos/life/sources.js';
-import { scratch, skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { scratch } from './support/lab.js';
 import { cannotRunNewcomer } from './support/newcomer.js';
 import { run } from './support/process.js';
 
 const skip =
   cannotRunNewcomer ||
-  skipUnless('cc', 'docker-registry', 'nft', 'tcpdump') ||
+  skipUnless('lab', 'cc', 'docker-registry', 'nft', 'tcpdump') ||
   (!POSTGRES && 'needs PostgreSQL');
 
 interface Report {

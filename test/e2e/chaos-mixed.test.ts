@@ -1,6 +1,6 @@
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
-import { skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { run } from './support/process.js';
 
 /** This plan freezes an agent, and meanwhile gives the addresses that it knows to the tasks of other services. */
@@ -12,12 +12,22 @@ interface Report {
   readonly wrong: number;
 }
 
-t.test('no answer comes from another service', { skip: skipUnless('ss', 'cc') }, async (t) => {
-  const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), 'mixed', ...FLAGS, '--json'];
-  // Long enough for the program to remove its lab itself.
-  const { code, stdout, stderr } = await run(argv, { timeoutMs: 110_000 });
-  const [report] = JSON.parse(stdout || '[]') as Report[];
-  t.equal(code, 0, report?.text ?? stderr);
-  t.equal(report?.wrong, 0);
-  t.ok((report?.right ?? 0) > 100, 'the clients got answers');
-});
+t.test(
+  'no answer comes from another service',
+  { skip: skipUnless('lab', 'ss', 'cc') },
+  async (t) => {
+    const argv = [
+      process.execPath,
+      builtProgram('test/chaos/chaos.js'),
+      'mixed',
+      ...FLAGS,
+      '--json',
+    ];
+    // Long enough for the program to remove its lab itself.
+    const { code, stdout, stderr } = await run(argv, { timeoutMs: 110_000 });
+    const [report] = JSON.parse(stdout || '[]') as Report[];
+    t.equal(code, 0, report?.text ?? stderr);
+    t.equal(report?.wrong, 0);
+    t.ok((report?.right ?? 0) > 100, 'the clients got answers');
+  },
+);

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
-import { skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { run } from './support/process.js';
 
 const SECONDS = 25;
@@ -16,7 +16,7 @@ interface Report {
 
 t.test(
   'no write is lost or done twice while leaders are killed',
-  { skip: skipUnless() },
+  { skip: skipUnless('lab') },
   async (t) => {
     const flags = ['--minutes', String(SECONDS / 60), '--power-cut', '--no-targets', '--json'];
     const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), ...flags];

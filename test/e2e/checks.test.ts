@@ -1,9 +1,11 @@
 import t from 'tap';
-import { skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS } from './support/process.js';
 import { checkedService, resultsOf, ServiceProbe, untilReached } from './support/service-probe.js';
 
-const skip = skipUnless('docker', 'curl', 'dig');
+const skip = skipUnless('lab', 'docker', 'curl', 'dig');
 
 t.test('ports, VIPs and names exclude an unhealthy task until it recovers', { skip }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 3 });

@@ -1,11 +1,12 @@
 import t from 'tap';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { refused, succeeded } from './support/assertions.js';
-import { skipUnless, TestLab } from './support/lab.js';
-import { until } from './support/process.js';
+import { TestLab } from './support/lab.js';
 
 /** The docker CLI, connected to agents that are not in a swarm at first. */
 
-const skip = skipUnless('docker');
+const skip = skipUnless('lab', 'docker');
 const MANAGER_ADDRESS = '10.213.0.11';
 
 const INACTIVE =

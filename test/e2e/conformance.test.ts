@@ -4,19 +4,18 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import { oneLine } from '../conformance/docker/expect.js';
-import { whyNoDockerd } from '../support/dockerd.js';
-import { skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
 
 t.test(
   'the docker CLI works with a swarm as documented',
-  { skip: skipUnless('docker', 'curl') },
+  { skip: skipUnless('lab', 'docker', 'curl') },
   (t) => assertStatements(t, '--no-classic', 30),
 );
 
 /** Takes a minute, with three Docker engines. */
 t.test(
   'the docker CLI works with a classic swarm as documented',
-  { skip: whyNoDockerd() ?? skipUnless('docker') },
+  { skip: skipUnless('engine') },
   (t) => assertStatements(t, '--only-classic', 15),
 );
 

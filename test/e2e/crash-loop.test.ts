@@ -1,8 +1,9 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless, TestLab } from './support/lab.js';
-import { until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { TestLab } from './support/lab.js';
 
 interface Task {
   readonly ID: string;
@@ -13,7 +14,7 @@ t.setTimeout(300_000);
 
 t.test(
   'the attempts of a crash loop stay off the disk',
-  { skip: skipUnless('docker') },
+  { skip: skipUnless('lab', 'docker') },
   async (t) => {
     const lab = await TestLab.up(t, { nodes: 1 });
     const { dataDir } = lab.lab.node('node1');

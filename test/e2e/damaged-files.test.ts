@@ -4,12 +4,13 @@ import { join } from 'node:path';
 import t from 'tap';
 import { endProxies } from '../../src/data-process/processes.js';
 import { agentRuns } from '../../src/tools/lab/agent.js';
-import { scratch, shared, skipUnless, TestLab } from './support/lab.js';
-import { until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, shared, TestLab } from './support/lab.js';
 
 /** A single manager whose stored files are damaged or lost: it says so, and no remedy destroys its state. */
 
-const skip = skipUnless('docker');
+const skip = skipUnless('lab', 'docker');
 const root = t;
 const SECRET = { Name: 'key', Data: 'eA==' };
 

@@ -7,12 +7,14 @@ import { skipWithoutBpf } from '../support/bpf.js';
 import { PacketSocket } from '../support/driver-lab.js';
 import { ethernet } from '../support/frames.js';
 import { fuzzRuns } from '../support/fuzz.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { randomFrame, type Station } from '../support/random-frames.js';
-import { hostOf, skipUnless, TestLab } from './support/lab.js';
+import { until } from '../support/until.js';
+import { hostOf, TestLab } from './support/lab.js';
 import { Netns } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, must, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS, must } from './support/process.js';
 
-const skip = skipUnless() || skipWithoutBpf();
+const skip = skipUnless('lab') || skipWithoutBpf();
 const UNKNOWN = { mac: '02:00:00:00:00:99', ip: '10.61.0.99', ip6: 'fd00:61::99' };
 const PLACES = [
   ['node1', 11],

@@ -2,11 +2,13 @@ import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'nod
 import { join } from 'node:path';
 import t from 'tap';
 import { stringify } from 'yaml';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
-import { driver, labFolder, scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { must, run, start, until } from './support/process.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { driver, labFolder, scratch, shoalArgv, TestLab } from './support/lab.js';
+import { must, run, start } from './support/process.js';
 
-const skip = whyNoDockerd() ?? skipUnless('docker', 'losetup');
+const skip = skipUnless('engine', 'losetup');
 const WAIT_MS = 60_000;
 const PSEUDO_TERMINAL = `
 import os, sys, time

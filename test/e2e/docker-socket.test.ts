@@ -2,11 +2,13 @@ import { cpSync, mkdirSync, readFileSync, realpathSync, statSync, writeFileSync 
 import { join } from 'node:path';
 import t from 'tap';
 import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
-import { scratch, skipUnless, TestLab } from './support/lab.js';
-import { hasTool, must, run, until } from './support/process.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, TestLab } from './support/lab.js';
+import { must, run } from './support/process.js';
 
-const skip = whyNoDockerd() ?? skipUnless('docker', 'curl');
+const skip = skipUnless('engine', 'curl');
 const WAIT_MS = 60_000;
 const TRAEFIK_IMAGE = 'shoal-test/traefik:3';
 
@@ -182,7 +184,7 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
     });
   });
 
-  const noTraefik = !hasTool('traefik') && 'needs traefik';
+  const noTraefik = skipUnless('traefik');
   await t.test('Traefik follows the swarm across a restart', { skip: noTraefik }, async (t) => {
     const root = join(dir, 'traefik');
     const program = realpathSync((await must(['which', 'traefik'])).trim());
@@ -222,7 +224,7 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
   });
 });
 
-t.test("a socket's role", { skip: skipUnless('curl'), timeout: 900_000 }, async (t) => {
+t.test("a socket's role", { skip: skipUnless('lab', 'curl'), timeout: 900_000 }, async (t) => {
   const released = hasReleasedSource('0.5') && buildReleased('0.5');
   const lab = await TestLab.up(t, { nodes: 2, managers: 1 });
   const shoal = async (...args: string[]) => {

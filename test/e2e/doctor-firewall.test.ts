@@ -6,12 +6,23 @@ import t from 'tap';
 import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
 import { openUdpInNetns } from '../../src/dataplane/io/index.js';
 import { netnsPath } from '../../src/tools/lab/tools.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { commandsOf, differences, findingsOf } from './support/diagnose.js';
-import { scratch, shoalArgv, skipUnless } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must, until } from './support/process.js';
+import { scratch, shoalArgv } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, must } from './support/process.js';
 import { Topology } from './support/topology.js';
 
-const skip = skipUnless('nft', 'iptables', 'python3', 'docker', 'prlimit', 'setpriv', 'getent');
+const skip = skipUnless(
+  'lab',
+  'nft',
+  'iptables',
+  'python3',
+  'docker',
+  'prlimit',
+  'setpriv',
+  'getent',
+);
 const FEW_FILES = /^warning descriptor_limit a: .* only 1024 files.* => raise its hard limit/;
 
 /** Opens connections, keeps them open, and then needs an answer on each. */

@@ -3,13 +3,15 @@ import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { differences, findingsOf } from './support/diagnose.js';
-import { scratch, shoalArgv, skipUnless } from './support/lab.js';
+import { scratch, shoalArgv } from './support/lab.js';
 import { Netns } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, must, run, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS, must, run } from './support/process.js';
 import { Topology } from './support/topology.js';
 
-const skip = skipUnless('g++', 'faketime', 'python3', 'unshare');
+const skip = skipUnless('lab', 'g++', 'faketime', 'python3', 'unshare');
 const NO_AGENT = /^warning agent_down .*start 'shoal agent'/;
 const SLOW_FLUSH = '#include <unistd.h>\nint fdatasync(int) { return usleep(150000); }';
 const LISTEN =

@@ -1,11 +1,13 @@
 import t, { type Test } from 'tap';
 import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { BROKEN_CARD, differences, findingsOf } from './support/diagnose.js';
-import { driver, shoalArgv, skipUnless } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must, start, until } from './support/process.js';
+import { driver, shoalArgv } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, must, start } from './support/process.js';
 import { Topology } from './support/topology.js';
 
-const skip = skipUnless('nft', 'ethtool', 'python3', 'docker');
+const skip = skipUnless('lab', 'nft', 'ethtool', 'python3', 'docker');
 
 /** SIGUSR2 sets the agent's clock two hours ahead. */
 const CLOCK = `data:text/javascript,const {now}=Date;process.on('SIGUSR2',()=>{Date.now=()=>now()+72e5})`;

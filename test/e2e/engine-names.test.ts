@@ -5,11 +5,13 @@ import { join } from 'node:path';
 import dns from 'dns-packet';
 import t from 'tap';
 import { openTcpListenerInNetns, openUdpInNetns } from '../../src/dataplane/io/index.js';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { scratch, shoalArgv } from './support/lab.js';
-import { must, run, start, until } from './support/process.js';
+import { must, run, start } from './support/process.js';
 
-const skip = whyNoDockerd() ?? false;
+const skip = skipUnless('engine');
 const TIMEOUT_MS = 60_000;
 
 /** Prints what a program finds out about its names and network; `/etc/hosts` as pairs of address and name. */

@@ -1,11 +1,13 @@
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
-import { shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { start, until } from './support/process.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { shoalArgv, TestLab } from './support/lab.js';
+import { start } from './support/process.js';
 
-const skip = whyNoDockerd() ?? skipUnless('docker');
+const skip = skipUnless('engine', 'ping');
 
 t.test('nodes with container engines', { skip, timeout: 240_000 }, async (t) => {
   const engines = await Promise.all([Dockerd.raise(), Dockerd.raise()]);

@@ -1,8 +1,10 @@
 import t from 'tap';
 import type { ProblemList } from '../../src/tools/health/problems/index.js';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS } from './support/process.js';
 
 const WAIT_MS = 4 * EVENT_TIMEOUT_MS;
 /** The child fills the memory, and the first process exits with 0 at SIGTERM, as Caddy does. */
@@ -10,7 +12,7 @@ const SCRIPT = 'trap "exit 0" TERM; tail /dev/zero; sleep 999 & wait';
 
 t.test(
   'what status says of containers',
-  { skip: whyNoDockerd() ?? false, timeout: 300_000 },
+  { skip: skipUnless('engine'), timeout: 300_000 },
   async (t) => {
     const engine = await Dockerd.raise();
     t.teardown(() => engine.remove());

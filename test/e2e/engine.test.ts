@@ -1,13 +1,15 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { Registry } from '../support/registry.js';
+import { until } from '../support/until.js';
 import { scratch, shoalArgv } from './support/lab.js';
 import { Netns } from './support/netns.js';
-import { run, start, until } from './support/process.js';
+import { run, start } from './support/process.js';
 
-const skip = whyNoDockerd() ?? false;
+const skip = skipUnless('engine');
 
 t.test(
   'the API socket serves the swarm and a container engine',

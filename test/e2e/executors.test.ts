@@ -5,11 +5,13 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import t, { type Test } from 'tap';
 import { skipWithoutBpf } from '../support/bpf.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { connectIn, datagramsIn, GREETER, GREETER_PORTS, nodesOf } from './support/flow-clients.js';
-import { hostOf, shared, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { hostOf, shared, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS } from './support/process.js';
 
-const skip = skipUnless('nft') || skipWithoutBpf();
+const skip = skipUnless('lab', 'nft') || skipWithoutBpf();
 const CLIENT = ['10.213.0.200', 'fd00:213::200'] as const;
 /** The drivers of each node, and the executors that they give it. */
 const NODES = [

@@ -13,10 +13,12 @@ import type { FaultList, FaultRequest } from '../../src/tools/faults/index.js';
 import { commandLineOf, parentPid } from '../../src/tools/lab/process.js';
 import { pidsIn } from '../../src/tools/lab/wire.js';
 import { skipWithoutBpf } from '../support/bpf.js';
-import { scratch, shared, shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { must, run, start, type Teardown, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, shared, shoalArgv, TestLab } from './support/lab.js';
+import { must, run, start, type Teardown } from './support/process.js';
 
-const skip = skipUnless('docker', 'tc') || skipWithoutBpf();
+const skip = skipUnless('lab', 'ping', 'docker', 'tc') || skipWithoutBpf();
 const WAIT_MS = 60_000;
 /** The managers use these drivers. node4 is the worker. */
 const DRIVERS = ['kernel', 'native', 'portable'];

@@ -6,12 +6,14 @@ import type { PortItem } from '../../src/api/index.js';
 import { endProxies } from '../../src/data-process/processes.js';
 import { inNetnsOrHere, lockNamespace, openPlainTap } from '../../src/dataplane/io/index.js';
 import { skipWithoutBpf } from '../support/bpf.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from './support/flow-clients.js';
-import { shared, skipUnless, TestLab } from './support/lab.js';
+import { shared, TestLab } from './support/lab.js';
 import { Netns } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, must, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS, must } from './support/process.js';
 
-const skip = skipUnless('nft', 'tc', 'ss') || skipWithoutBpf();
+const skip = skipUnless('lab', 'nft', 'tc', 'ss') || skipWithoutBpf();
 const SECOND_ADDRESSES = ['10.213.0.100', 'fd00:213::100'];
 
 interface Status {

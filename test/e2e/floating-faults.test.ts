@@ -2,6 +2,8 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { ADDRESS_PREFIX_BITS } from '../../src/tools/lab/state.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import {
   echoService,
   findDataProcesses,
@@ -12,10 +14,10 @@ import {
   untilAnswer,
   untilHolder,
 } from './support/floating.js';
-import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, run, until } from './support/process.js';
+import { scratch, shoalArgv, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, run } from './support/process.js';
 
-const skip = skipUnless('docker', 'nft', 'bash');
+const skip = skipUnless('lab', 'docker', 'nft', 'bash');
 const [WEB, SITE] = ['10.213.0.100', '10.213.0.101'];
 const MOVE_TABLES = /shoal_move_/;
 /** A data process that starts waits for the verifier, which takes long on a starved machine. */

@@ -2,6 +2,8 @@ import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'n
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import {
   askEcho,
   describeAddress,
@@ -11,12 +13,12 @@ import {
   readOverview,
   untilAnswer,
 } from './support/floating.js';
-import { scratch, skipUnless, TestLab } from './support/lab.js';
+import { scratch, TestLab } from './support/lab.js';
 import { Netns } from './support/netns.js';
-import { start, type Teardown, until } from './support/process.js';
+import { start, type Teardown } from './support/process.js';
 
 const FRR = '/usr/lib/frr';
-const skip = skipUnless('docker', 'bird') || (!existsSync(`${FRR}/bgpd`) && 'needs frr');
+const skip = skipUnless('lab', 'docker', 'bird') || (!existsSync(`${FRR}/bgpd`) && 'needs frr');
 const ADDRESSES = ['198.51.100.10', '2001:db8:100::10'];
 const [ROUTER, ROUTER6] = ['10.213.0.1', 'fd00:213::1'];
 const BGP_MS_MAX = 60_000;

@@ -1,4 +1,6 @@
 import t from 'tap';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import {
   askEcho,
   describeAddress,
@@ -11,10 +13,10 @@ import {
   untilAnswer,
   untilHolder,
 } from './support/floating.js';
-import { skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS } from './support/process.js';
 
-const skip = skipUnless('docker', 'nft', 'bash');
+const skip = skipUnless('lab', 'docker', 'nft', 'bash');
 const [WEB, WEB6, MAIL, CLIENT] = ['10.213.0.100', 'fd00:213::100', '10.213.0.101', '10.213.0.200'];
 
 /**

@@ -4,9 +4,11 @@ import t from 'tap';
 import { parse } from 'yaml';
 import type { SwarmFlows } from '../../src/features/policy/index.js';
 import type { ProblemList } from '../../src/tools/health/problems/index.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { openBrowser, serveUi } from './support/browser.js';
-import { shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { start, until } from './support/process.js';
+import { shoalArgv, TestLab } from './support/lab.js';
+import { start } from './support/process.js';
 
 const WAIT_MS = 60_000;
 
@@ -31,7 +33,7 @@ while True: threading.Thread(target=serve, args=[server.accept()[0]]).start()
 
 t.test(
   'a stack is observed, gets its rules, and is locked',
-  { skip: skipUnless('docker', 'python3', 'chromium') },
+  { skip: skipUnless('lab', 'docker', 'python3', 'chromium') },
   async (t) => {
     const lab = await TestLab.up(t, { nodes: 2 });
     const [program, base, override] = ['program.py', 'shop.yml', 'policy.yml'].map((name) =>

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
-import { skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { run } from './support/process.js';
 
 const FLAGS =
@@ -8,7 +8,7 @@ const FLAGS =
 
 t.test(
   'clients notice neither a restart, nor an upgrade, nor a crash of the agent',
-  { skip: skipUnless('docker', 'cc', 'nft') },
+  { skip: skipUnless('lab', 'docker', 'cc', 'nft') },
   async (t) => {
     const argv = [
       process.execPath,

@@ -2,11 +2,12 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { ACCOUNT, appArgv, curl, grpcArgv } from './support/https.js';
-import { skipUnless, TestLab } from './support/lab.js';
-import { until } from './support/process.js';
+import { TestLab } from './support/lab.js';
 
-const skip = skipUnless('caddy', 'curl');
+const skip = skipUnless('lab', 'caddy', 'curl');
 
 t.test('names are protected, and gRPC drains', { skip, timeout: 360_000 }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 2 });

@@ -4,11 +4,12 @@ import { join } from 'node:path';
 import t from 'tap';
 import { ProxyFiles } from '../../src/features/https/node/proxy-files.js';
 import { issue } from '../support/certificates.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { appArgv, curl } from './support/https.js';
-import { skipUnless, TestLab } from './support/lab.js';
-import { until } from './support/process.js';
+import { TestLab } from './support/lab.js';
 
-const skip = skipUnless('caddy', 'curl', 'openssl');
+const skip = skipUnless('lab', 'caddy', 'curl', 'openssl');
 
 const stackOf = (name: string, labels: string, more = '') => `
 services:

@@ -4,15 +4,17 @@ import { join } from 'node:path';
 import t from 'tap';
 import type { RouteStatus } from '../../src/features/https/wire/route-status.js';
 import type { ProblemList } from '../../src/tools/health/problems/index.js';
-import { CADDY_IMAGE, findCaddies, importCaddyImage, whyNoCaddy } from '../support/caddy.js';
-import { Dockerd, whyNoDockerd } from '../support/dockerd.js';
-import { Pebble, whyNoPebble } from '../support/pebble.js';
+import { CADDY_IMAGE, findCaddies, importCaddyImage } from '../support/caddy.js';
+import { Dockerd } from '../support/dockerd.js';
+import { Pebble } from '../support/pebble.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { appArgv, curl, startLoad } from './support/https.js';
-import { shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { must, until } from './support/process.js';
+import { shoalArgv, TestLab } from './support/lab.js';
+import { must } from './support/process.js';
 
 const tooOld = () => (findCaddies()[0]?.keepsWebSockets ? undefined : 'needs Caddy 2.7 or later');
-const skip = whyNoDockerd() ?? whyNoPebble() ?? whyNoCaddy() ?? tooOld() ?? skipUnless();
+const skip = skipUnless('engine', 'acme', 'caddy') || tooOld() || skipUnless('lab');
 const WAIT_MS = 90_000;
 const [SHOP, CHAT, BLOG] = ['shop.example.test', 'chat.example.test', 'blog.example.test'];
 

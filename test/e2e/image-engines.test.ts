@@ -24,10 +24,12 @@ import { formatBuiltImage } from '../../src/model/images.js';
 import { EngineImages } from '../../src/runtime/index.js';
 import { createImage, digestOf, type TestImage } from '../features/images/node/fake-engine.js';
 import { indexOf, listen, MANIFEST_TYPE, manifestOf } from '../features/images/node/registries.js';
-import { Dockerd, whyNoDockerd } from '../support/dockerd.js';
+import { Dockerd } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { toolFolder } from '../support/tools.js';
-import { scratch, skipUnless } from './support/lab.js';
-import { must, until } from './support/process.js';
+import { until } from '../support/until.js';
+import { scratch } from './support/lab.js';
+import { must } from './support/process.js';
 
 const { signal } = new AbortController();
 const { PATH } = process.env;
@@ -71,7 +73,7 @@ const saveLayers = async (engine: LocalEngine, name: string) =>
     async (saved) => saved.layers,
   );
 
-const skip = whyNoDockerd() ?? needsTool('docker-current') ?? skipUnless('zstd');
+const skip = skipUnless('engine') || needsTool('docker-current') || skipUnless('lab', 'zstd');
 t.test("current Docker with containerd's store", { skip, timeout: 180_000 }, async (t) => {
   process.env['PATH'] = `${toolFolder('docker-current')}/bin:${PATH}`;
   const dockerd = await Dockerd.raise(['--feature', 'containerd-snapshotter=true']);
@@ -156,7 +158,7 @@ t.test("current Docker with containerd's store", { skip, timeout: 180_000 }, asy
 });
 
 for (const tool of [undefined, 'podman-5']) {
-  const skip = (tool && needsTool(tool)) ?? skipUnless('podman');
+  const skip = (tool && needsTool(tool)) ?? skipUnless('lab', 'podman');
   t.test(
     `${tool ?? "Debian's podman"} builds, saves and pins`,
     { skip, timeout: 120_000 },

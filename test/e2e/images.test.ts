@@ -17,11 +17,13 @@ import {
 } from '../../src/model/images.js';
 import { netnsPath } from '../../src/tools/lab/tools.js';
 import { startRegistry } from '../features/images/node/registries.js';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
-import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { must, run, until } from './support/process.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, shoalArgv, TestLab } from './support/lab.js';
+import { must, run } from './support/process.js';
 
-const skip = whyNoDockerd() ?? skipUnless('docker', 'docker-registry');
+const skip = skipUnless('engine', 'docker-registry');
 const REGISTRY = '127.0.0.1:5000';
 const LAYER_BYTES = 3_000_000;
 

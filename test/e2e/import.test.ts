@@ -3,12 +3,14 @@ import { join } from 'node:path';
 import t from 'tap';
 import type { PortItem } from '../../src/api/index.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { datagramsIn } from './support/flow-clients.js';
-import { scratch, shoalArgv, skipUnless } from './support/lab.js';
-import { must, run, start, until } from './support/process.js';
+import { scratch, shoalArgv } from './support/lab.js';
+import { must, run, start } from './support/process.js';
 
-const skip = whyNoDockerd() ?? skipUnless('curl', 'nft', 'iptables');
+const skip = skipUnless('engine', 'curl', 'nft', 'iptables');
 
 t.test('takes over a Docker Swarm on the same host and engine', { skip }, async (t) => {
   const engine = await Dockerd.raise();

@@ -1,10 +1,12 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless, TestLab } from './support/lab.js';
-import { run, start, type Teardown, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { TestLab } from './support/lab.js';
+import { run, start, type Teardown } from './support/process.js';
 
-const skip = skipUnless('docker', 'curl', 'python3', 'getent');
+const skip = skipUnless('lab', 'ping', 'docker', 'curl', 'python3', 'getent');
 
 /** Responds over HTTP and UDP with its slot and version. Finishes pending requests on SIGTERM. */
 const SERVER = `
@@ -254,7 +256,7 @@ t.test('published ports, VIPs and names of services', { skip }, async (t) => {
 
   await t.test(
     'a task calls its clients back',
-    { skip: process.env['SHOAL_E2E_DRIVER'] === 'portable' || skipUnless('nft') },
+    { skip: process.env['SHOAL_E2E_DRIVER'] === 'portable' || skipUnless('lab', 'ping', 'nft') },
     async (t) => {
       await services.docker(
         ...[
@@ -300,40 +302,44 @@ t.test('published ports, VIPs and names of services', { skip }, async (t) => {
     });
   });
 
-  await t.test('a published port opens nothing else', { skip: skipUnless('nft') }, async (t) => {
-    const { lab } = services;
-    await lab.createNetwork('inner', { Internal: true });
-    // The constraint that no node meets later keeps the first task, while the update adds a port.
-    const order = ['--update-order', 'start-first'];
-    await services.create('inner', '--network', 'inner', '--publish', '8082:80', ...order);
-    await services.untilConverged('inner', '1/1');
-    const id = (await services.docker('service', 'ps', '-q', 'inner')).trim();
-    const [task] = JSON.parse(await services.docker('inspect', id));
-    const enter = ['nsenter', `--net=/proc/${task.Status.ContainerStatus.PID}/ns/net`];
-    await until(
-      'the port is served',
-      10_000,
-      async () => (await services.curl('node2', 'http://127.0.0.1:8082/')) === '1 1',
-    );
-    t.equal((await run([...enter, 'ip', 'route', 'show', 'default'])).stdout, '', 'no way out');
-    const host = /\d+(\.\d+){3}/.exec(
-      await services.in('node1', 'ip', '-4', '-br', 'address', 'show', 'shoal-ingress'),
-    )?.[0];
-    const timedOut = { code: 28 };
-    t.match(
-      await run([...enter, 'curl', '-s', '--max-time', '0.5', `http://${host}:8080/`]),
-      timedOut,
-    );
+  await t.test(
+    'a published port opens nothing else',
+    { skip: skipUnless('lab', 'ping', 'nft') },
+    async (t) => {
+      const { lab } = services;
+      await lab.createNetwork('inner', { Internal: true });
+      // The constraint that no node meets later keeps the first task, while the update adds a port.
+      const order = ['--update-order', 'start-first'];
+      await services.create('inner', '--network', 'inner', '--publish', '8082:80', ...order);
+      await services.untilConverged('inner', '1/1');
+      const id = (await services.docker('service', 'ps', '-q', 'inner')).trim();
+      const [task] = JSON.parse(await services.docker('inspect', id));
+      const enter = ['nsenter', `--net=/proc/${task.Status.ContainerStatus.PID}/ns/net`];
+      await until(
+        'the port is served',
+        10_000,
+        async () => (await services.curl('node2', 'http://127.0.0.1:8082/')) === '1 1',
+      );
+      t.equal((await run([...enter, 'ip', 'route', 'show', 'default'])).stdout, '', 'no way out');
+      const host = /\d+(\.\d+){3}/.exec(
+        await services.in('node1', 'ip', '-4', '-br', 'address', 'show', 'shoal-ingress'),
+      )?.[0];
+      const timedOut = { code: 28 };
+      t.match(
+        await run([...enter, 'curl', '-s', '--max-time', '0.5', `http://${host}:8080/`]),
+        timedOut,
+      );
 
-    const update = ['--publish-add', '8083:81/udp', '--constraint-add', 'node.hostname==none'];
-    await services.docker('service', 'update', '--detach', ...update, 'inner');
-    const answer = () => services.udp('node2', lab.lab.node('node1').address, 8083);
-    t.equal(
-      await until('the new port is served', 30_000, async () => (await answer()) || false),
-      '1 1',
-    );
-    await services.docker('service', 'rm', 'inner');
-  });
+      const update = ['--publish-add', '8083:81/udp', '--constraint-add', 'node.hostname==none'];
+      await services.docker('service', 'update', '--detach', ...update, 'inner');
+      const answer = () => services.udp('node2', lab.lab.node('node1').address, 8083);
+      t.equal(
+        await until('the new port is served', 30_000, async () => (await answer()) || false),
+        '1 1',
+      );
+      await services.docker('service', 'rm', 'inner');
+    },
+  );
 
   await t.test('no request fails while the service is scaled', async (t) => {
     const { count, failures, slowestMs } = await services.withLoad(t, 'node2', 8080, async () => {

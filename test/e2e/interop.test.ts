@@ -2,9 +2,11 @@ import { statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { LabUpOptions } from '../../src/tools/lab/lab.js';
-import { type Endpoint, scratch, skipUnless, TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { type Endpoint, scratch, TestLab } from './support/lab.js';
 import type { Netns } from './support/netns.js';
-import { must, type Teardown, until } from './support/process.js';
+import { must, type Teardown } from './support/process.js';
 import { formatRate, type IperfResult, iperf, iperfUntil } from './support/tcp.js';
 
 /**
@@ -12,7 +14,7 @@ import { formatRate, type IperfResult, iperf, iperfUntil } from './support/tcp.j
  * transferred one by one as on a physical link.
  */
 
-const skip = skipUnless('bridge', 'ethtool', 'iperf3', 'tcpdump', 'tshark');
+const skip = skipUnless('lab', 'ping', 'bridge', 'ethtool', 'iperf3', 'tcpdump', 'tshark');
 const VNI = 4097;
 const KERNEL_MAC = '02:42:0a:32:00:c8';
 const KERNEL_OVERLAY_ADDRESS = '10.50.0.200';

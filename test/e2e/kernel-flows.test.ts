@@ -23,6 +23,8 @@ import {
 } from '../../src/dataplane/kernel/io/bpf.js';
 import { decode, loadedMapName, MAPS } from '../../src/dataplane/kernel/wire/layout.js';
 import { clearDecapsulationFlags, instruction, OPCODES, skipWithoutBpf } from '../support/bpf.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import {
   connectIn,
   datagramsIn,
@@ -31,11 +33,11 @@ import {
   greetingOf,
   nodesOf,
 } from './support/flow-clients.js';
-import { hostOf, shared, skipUnless, TestLab } from './support/lab.js';
+import { hostOf, shared, TestLab } from './support/lab.js';
 import { Netns } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, must, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS, must } from './support/process.js';
 
-const skip = skipUnless('nft', 'ethtool', 'tc') || skipWithoutBpf();
+const skip = skipUnless('lab', 'nft', 'ethtool', 'tc') || skipWithoutBpf();
 const CLIENT = ['10.213.0.200', 'fd00:213::200'] as const;
 const BOTH = ['node1', 'node2'];
 

@@ -4,20 +4,14 @@ import t, { type Test } from 'tap';
 import { endProxies } from '../../src/data-process/processes.js';
 import type { ProblemList } from '../../src/tools/health/problems/index.js';
 import { clearDecapsulationFlags, fillEndpoints, skipWithoutBpf } from '../support/bpf.js';
-import {
-  type Endpoint,
-  hostOf,
-  scratch,
-  shared,
-  shoalArgv,
-  skipUnless,
-  TestLab,
-} from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { type Endpoint, hostOf, scratch, shared, shoalArgv, TestLab } from './support/lab.js';
 import { lostOf } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, must, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS, must } from './support/process.js';
 import { EchoStream } from './support/tcp.js';
 
-const skip = skipUnless('ethtool', 'tc', 'g++') || skipWithoutBpf();
+const skip = skipUnless('lab', 'ping', 'ethtool', 'tc', 'g++') || skipWithoutBpf();
 
 const SERVER = `
 require('net').createServer((s) => s.on('error', () => {}).pipe(s)).listen(7008, '::', () => console.log('ready'));

@@ -1,7 +1,8 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import t from 'tap';
-import { skipUnless, TestLab } from './support/lab.js';
-import { until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { TestLab } from './support/lab.js';
 
 /** Unique on this machine, to find the processes. */
 const SECONDS = 8_000_000 + process.pid;
@@ -19,7 +20,7 @@ function running(...argv: readonly string[]): readonly string[] {
   });
 }
 
-t.test('taking a lab down ends its tasks', { skip: skipUnless('docker') }, async (t) => {
+t.test('taking a lab down ends its tasks', { skip: skipUnless('lab', 'docker') }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 1 });
   const sleep = ['sleep', String(SECONDS)];
   const create = ['service', 'create', '--detach', '--replicas', '3', '--name', 'still'];

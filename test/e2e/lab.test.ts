@@ -1,17 +1,12 @@
 import { existsSync } from 'node:fs';
 import t from 'tap';
 import { netnsNames } from '../../src/tools/lab/tools.js';
-import { labFolder, scratch, shoalArgv, skipUnless } from './support/lab.js';
-import {
-  type Finished,
-  type Running,
-  run,
-  start,
-  type Teardown,
-  until,
-} from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { labFolder, scratch, shoalArgv } from './support/lab.js';
+import { type Finished, type Running, run, start, type Teardown } from './support/process.js';
 
-const skip = skipUnless('pgrep');
+const skip = skipUnless('lab', 'ping', 'pgrep');
 
 const lab = (dir: string, ...args: readonly string[]): Promise<Finished> =>
   run([...shoalArgv, 'lab', ...withDir(dir, args)], { timeoutMs: 60_000 });

@@ -2,9 +2,11 @@ import t, { type Test } from 'tap';
 import type { EncryptionStatus } from '../../src/model/encryption.js';
 import { skipWithoutBpf } from '../support/bpf.js';
 import { PacketSocket } from '../support/driver-lab.js';
-import { skipUnless, TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { TestLab } from './support/lab.js';
 import type { Netns } from './support/netns.js';
-import { must, until } from './support/process.js';
+import { must } from './support/process.js';
 import { iperf } from './support/tcp.js';
 
 const THREADS = [4, 3, 1];
@@ -44,7 +46,7 @@ function startFlows(t: Test, from: Netns, address: string) {
   };
 }
 
-const skip = skipUnless('iperf3') || skipWithoutBpf();
+const skip = skipUnless('lab', 'ping', 'iperf3') || skipWithoutBpf();
 
 t.test('several threads encrypt', { skip }, async (t) => {
   const flagsOf = (threads: number | undefined) => ['--encryption-threads', String(threads)];

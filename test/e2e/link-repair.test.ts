@@ -2,10 +2,12 @@ import { readFileSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import t, { type Test } from 'tap';
 import { skipWithoutBpf } from '../support/bpf.js';
-import { hostOf, shared, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must, run, start, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { hostOf, shared, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, must, run, start } from './support/process.js';
 
-const skip = skipUnless('tc', 'nft', 'g++') || skipWithoutBpf();
+const skip = skipUnless('lab', 'tc', 'nft', 'g++') || skipWithoutBpf();
 
 const SERVER = `require('net').createServer((s) => s.on('error', () => {}).pipe(s)).listen(80, '::');`;
 const ECHO_BYTES = 200_000;

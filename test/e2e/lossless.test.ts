@@ -2,12 +2,14 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
-import { skipUnless, TestLab } from './support/lab.js';
-import { must, run, start, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { TestLab } from './support/lab.js';
+import { must, run, start } from './support/process.js';
 
 /** For longer runs with faults: `npm run chaos -- ingress`. */
 
-const skip = skipUnless('curl', 'docker', 'node', 'nft');
+const skip = skipUnless('lab', 'curl', 'docker', 'node', 'nft');
 const programs = builtProgram('test/chaos/programs');
 const PORT = 8080;
 

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
 import {
   ALL_REACHABLE,
   changeAddress,
@@ -9,7 +9,7 @@ import {
   untilManagers,
 } from './support/managers.js';
 
-const skip = skipUnless('docker');
+const skip = skipUnless('lab', 'docker');
 
 t.test('managers change their addresses one at a time', { skip }, async (t) => {
   const lab = await managersUp(t);

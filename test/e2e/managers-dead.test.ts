@@ -1,11 +1,12 @@
 import t from 'tap';
-import { skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { ALL_REACHABLE, MANAGERS, managersUp, untilManagers } from './support/managers.js';
 import { lostOf, sentOf } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS } from './support/process.js';
 import { checkedService, ServiceProbe, untilReached } from './support/service-probe.js';
 
-const skip = skipUnless('docker', 'dig', 'curl');
+const skip = skipUnless('lab', 'ping', 'docker', 'dig', 'curl');
 const WORKERS = ['node4', 'node5', 'node6'] as const;
 
 t.test(

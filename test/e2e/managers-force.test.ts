@@ -1,9 +1,10 @@
 import t from 'tap';
-import { skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { listNodes, managersUp, untilDocker } from './support/managers.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS } from './support/process.js';
 
-const skip = skipUnless('docker');
+const skip = skipUnless('lab', 'docker');
 
 t.test('force-new-cluster restores the swarm from one manager', { skip }, async (t) => {
   const lab = await managersUp(t);

@@ -1,11 +1,13 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless, type TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import type { TestLab } from './support/lab.js';
 import { ALL_REACHABLE, MANAGERS, managersUp, untilManagers } from './support/managers.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS } from './support/process.js';
 
-const skip = skipUnless('docker');
+const skip = skipUnless('lab', 'docker');
 const LOCKED = /Swarm is encrypted and needs to be unlocked before it can be used/;
 
 /** Restarts a manager after a crash, and waits until it is locked. */

@@ -1,5 +1,7 @@
 import t from 'tap';
-import { skipUnless, type TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import type { TestLab } from './support/lab.js';
 import {
   ALL_REACHABLE,
   listNodes,
@@ -7,9 +9,9 @@ import {
   managersUp,
   untilManagers,
 } from './support/managers.js';
-import { EVENT_TIMEOUT_MS, run, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS, run } from './support/process.js';
 
-const skip = skipUnless('docker', 'curl');
+const skip = skipUnless('lab', 'docker', 'curl');
 const NO_LEADER =
   "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
 

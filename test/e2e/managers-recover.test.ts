@@ -1,9 +1,10 @@
 import t from 'tap';
-import { skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { managersUp, untilDocker, untilLeads } from './support/managers.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS } from './support/process.js';
 
-const skip = skipUnless('docker');
+const skip = skipUnless('lab', 'docker');
 
 t.test('recover --force continues with the last manager', { skip }, async (t) => {
   const lab = await managersUp(t);

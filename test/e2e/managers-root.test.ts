@@ -1,5 +1,6 @@
 import t from 'tap';
-import { skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import {
   ALL_REACHABLE,
   MANAGERS,
@@ -7,9 +8,9 @@ import {
   untilDocker,
   untilManagers,
 } from './support/managers.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS } from './support/process.js';
 
-const skip = skipUnless('docker');
+const skip = skipUnless('lab', 'docker');
 
 t.test('rotates the root CA without downtime', { skip }, async (t) => {
   const lab = await managersUp(t);

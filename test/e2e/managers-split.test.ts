@@ -1,10 +1,12 @@
 import { join } from 'node:path';
 import t from 'tap';
-import { scratch, skipUnless, TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, TestLab } from './support/lab.js';
 import { untilDocker, untilManagers } from './support/managers.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS } from './support/process.js';
 
-const skip = skipUnless('docker');
+const skip = skipUnless('lab', 'docker');
 
 t.test('former managers that start together follow the restored swarm', { skip }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 4, managers: 3 });

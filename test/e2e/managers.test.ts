@@ -1,5 +1,7 @@
 import t from 'tap';
-import { skipUnless, TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { TestLab } from './support/lab.js';
 import {
   ALL_REACHABLE,
   leaderOf,
@@ -9,9 +11,9 @@ import {
   untilLeads,
   untilManagers,
 } from './support/managers.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS } from './support/process.js';
 
-const skip = skipUnless('docker', 'curl');
+const skip = skipUnless('lab', 'docker', 'curl');
 
 t.test('any manager promotes and demotes nodes', { skip }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 3 });

@@ -3,10 +3,12 @@ import { join } from 'node:path';
 import t from 'tap';
 import { parse } from 'yaml';
 import { packageRoot } from '../../src/base/io/package-root.js';
-import { scratch, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, run, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, run } from './support/process.js';
 
-const skip = skipUnless('promtool', 'docker', 'python3');
+const skip = skipUnless('lab', 'promtool', 'docker', 'python3');
 const ALERTS = join(packageRoot(), 'packaging/monitoring/alerts.yml');
 const DASHBOARD = join(packageRoot(), 'packaging/monitoring/dashboard.json');
 

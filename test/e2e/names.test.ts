@@ -1,9 +1,10 @@
 import t from 'tap';
-import { skipUnless, TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { TestLab } from './support/lab.js';
 import type { Netns } from './support/netns.js';
-import { until } from './support/process.js';
 
-const skip = skipUnless('docker', 'dig', 'curl');
+const skip = skipUnless('lab', 'docker', 'dig', 'curl');
 /** Replicas: their addresses do not fit into a datagram of 512 bytes. */
 const MANY = 40;
 const SERVER = `require('http').createServer((_, response) => {

@@ -5,12 +5,14 @@ import { BUILD_INFO } from '../../src/base/io/build-info.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { unitText } from '../../src/cli/install.js';
 import { serveFolder } from '../support/file-server.js';
-import { scratch, skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch } from './support/lab.js';
 import { Machine } from './support/machine.js';
 import { createHome } from './support/newcomer.js';
-import { must, run, until } from './support/process.js';
+import { must, run } from './support/process.js';
 
-const skip = skipUnless('dpkg', 'deb-systemd-helper', 'g++', 'curl', 'nft', 'setpriv');
+const skip = skipUnless('lab', 'dpkg', 'deb-systemd-helper', 'g++', 'curl', 'nft', 'setpriv');
 const out = scratch(t);
 if (!skip) {
   const script = join(packageRoot(), 'scripts/package.mjs');

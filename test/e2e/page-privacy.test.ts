@@ -5,13 +5,15 @@ import t, { type Test } from 'tap';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import type { ServiceJson, TaskJson } from '../../src/cli/client/docker-json.js';
 import { VIEW_PATH, VIEWS } from '../../src/tools/page/index.js';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
-import { skipUnless, TestLab } from './support/lab.js';
-import { must, until } from './support/process.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { TestLab } from './support/lab.js';
+import { must } from './support/process.js';
 
 /** Services with a marker in all that is private fail in many ways; no client without a login finds the marker. */
 
-const skip = skipUnless('curl') || whyNoDockerd() || false;
+const skip = skipUnless('curl', 'engine');
 const MARK = 'hunter2';
 const bind = (Source: string) => ({ Mounts: [{ Type: 'bind', Source, Target: '/mnt' }] });
 

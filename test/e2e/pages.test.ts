@@ -2,13 +2,15 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { pageHtml, VIEW_PATH, VIEWS } from '../../src/tools/page/index.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { FLOW_GRAPHS } from '../tools/page/flow-graphs.js';
 import { openBrowser, serveUi } from './support/browser.js';
 import { FIND_GRAPH_FAULTS } from './support/graph-faults.js';
-import { scratch, skipUnless, TestLab } from './support/lab.js';
-import { must, start, until } from './support/process.js';
+import { scratch, TestLab } from './support/lab.js';
+import { must, start } from './support/process.js';
 
-const skip = skipUnless('chromium', 'curl', 'busybox');
+const skip = skipUnless('lab', 'chromium', 'curl', 'busybox');
 const HOME = 'http://127.0.0.1:9477/';
 const MARKUP = `</script><!--<img src=x onerror="alert('x')">&amp;`;
 const HOSTILE = `${MARKUP}\x1b[2J\n\u202e`;

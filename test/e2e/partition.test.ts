@@ -1,12 +1,14 @@
 import t, { type Test } from 'tap';
-import { type Endpoint, shared, shoalArgv, skipUnless, type TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { type Endpoint, shared, shoalArgv, type TestLab } from './support/lab.js';
 import { allReach, meshUp, NODES, type NodeName } from './support/mesh.js';
 import { lostOf, Netns, sentOf } from './support/netns.js';
-import { run, until } from './support/process.js';
+import { run } from './support/process.js';
 
 /** Each side of a partition keeps working. Within 3 s of healing, all endpoints reach each other and all tables agree. */
 const HEALED_MS_MAX = 3000;
-const skip = skipUnless();
+const skip = skipUnless('lab', 'ping');
 
 class Cluster {
   readonly lab: TestLab;

@@ -1,5 +1,6 @@
 import t from 'tap';
-import { driver, skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { driver } from './support/lab.js';
 import {
   addEchoEndpoint,
   echo,
@@ -11,7 +12,7 @@ import { Topology } from './support/topology.js';
 
 t.test(
   'workers with one address behind three NATs, each with another driver',
-  { skip: skipUnless('nft', 'python3'), timeout: 240_000 },
+  { skip: skipUnless('lab', 'ping', 'nft', 'python3'), timeout: 240_000 },
   async (t) => {
     const lab = await Topology.build(t, {
       nodes: ['m'],

@@ -1,6 +1,8 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { driver, hostOf, skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { driver, hostOf } from './support/lab.js';
 import {
   addEchoEndpoint,
   echo,
@@ -9,7 +11,7 @@ import {
   untilPath,
   untilServedBy,
 } from './support/paths.js';
-import { must, until } from './support/process.js';
+import { must } from './support/process.js';
 import { EchoStream } from './support/tcp.js';
 import { Topology } from './support/topology.js';
 
@@ -17,7 +19,7 @@ t.jobs = 2;
 
 t.test(
   'small MTUs and blocked ports',
-  { skip: skipUnless('nft', 'python3', 'curl'), timeout: 280_000 },
+  { skip: skipUnless('lab', 'ping', 'nft', 'python3', 'curl'), timeout: 280_000 },
   async (t) => {
     const lab = await Topology.build(t, {
       nodes: ['a', 'b'],
@@ -104,7 +106,7 @@ t.test(
 
 t.test(
   'a data port that another overlay holds is named, and another can be used',
-  { skip: skipUnless() },
+  { skip: skipUnless('lab', 'ping') },
   async (t) => {
     const lab = await Topology.build(t, { nodes: ['a', 'b'] });
     await lab.ip('a', 'link add other up type vxlan id 7 dstport 4789 dev eth0');

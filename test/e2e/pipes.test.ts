@@ -7,12 +7,14 @@ import t from 'tap';
 import { mapConcurrently } from '../../src/base/io/map-concurrently.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { makeProgram } from '../../src/cli/program.js';
-import { scratch, shared, shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { launch, run, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, shared, shoalArgv, TestLab } from './support/lab.js';
+import { launch, run } from './support/process.js';
 
 /** Commands whose output goes to a pipe: one that is full, one whose reader exits, and a full disk. */
 
-const skip = skipUnless('bash');
+const skip = skipUnless('lab', 'bash');
 const PIPE_BYTES = 65_536;
 const LOG_LINES = 30_000;
 const SERVICES = 30;

@@ -4,10 +4,12 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { findProxies } from '../../src/data-process/processes.js';
-import { type Endpoint, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { type Endpoint, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS } from './support/process.js';
 
-const skip = skipUnless('python3');
+const skip = skipUnless('lab', 'python3');
 const NODES = ['node1', 'node2'];
 const NETWORKS = ['plain', 'encrypted'];
 

@@ -1,8 +1,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, start, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, start } from './support/process.js';
 
 const CONVERGED_MS_MAX = 90_000;
 
@@ -52,7 +54,7 @@ services:
     deploy: {placement: {constraints: [node.hostname==node3]}}
 `;
 
-const skip = skipUnless('docker', 'python3', 'nginx', 'redis-server', 'curl');
+const skip = skipUnless('lab', 'ping', 'docker', 'python3', 'nginx', 'redis-server', 'curl');
 
 t.test('a stack goes from open to locked without a failed request', { skip }, async (t) => {
   t.setTimeout(240_000);

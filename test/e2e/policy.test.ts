@@ -1,10 +1,12 @@
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { type Endpoint, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, start, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { type Endpoint, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, start } from './support/process.js';
 
-const skip = skipUnless('docker', 'python3', 'nmap', 'nft');
+const skip = skipUnless('lab', 'docker', 'python3', 'nmap', 'nft');
 const UPDATE_MS_MAX = 90_000;
 /** A task reaches its own node at this address of the egress bridge. */
 const GATEWAY = '172.31.0.1';

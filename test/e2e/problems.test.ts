@@ -8,12 +8,14 @@ import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import type { DoctorReport } from '../../src/tools/health/diagnose/cli/doctor.js';
 import type { Overview, Problem, ProblemList } from '../../src/tools/health/problems/index.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { findCommands } from '../support/remedies.js';
-import { driver, labFolder, scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
+import { until } from '../support/until.js';
+import { driver, labFolder, scratch, shoalArgv, TestLab } from './support/lab.js';
 import { Bed, CASES, type Case, SERVER } from './support/problem-cases.js';
-import { EVENT_TIMEOUT_MS, must, run, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS, must, run } from './support/process.js';
 
-const skip = skipUnless('promtool', 'python3', 'nft', 'script', 'setpriv');
+const skip = skipUnless('lab', 'promtool', 'python3', 'nft', 'script', 'setpriv');
 const words = process.env['SHOAL_TEST_PROBLEMS']?.split(' ');
 const chosen = Object.entries(CASES).filter(([name, { code, isQuick }]) =>
   words ? words.some((word) => word === 'all' || `${name} ${code}`.includes(word)) : isQuick,

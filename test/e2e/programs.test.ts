@@ -1,18 +1,22 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import {
-  type Finished,
-  must,
-  type Running,
-  start,
-  type Teardown,
-  until,
-} from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, shoalArgv, TestLab } from './support/lab.js';
+import { type Finished, must, type Running, start, type Teardown } from './support/process.js';
 import { formatRate, type IperfResult, iperfUntil } from './support/tcp.js';
 
-const skip = skipUnless('iperf3', 'redis-server', 'redis-cli', 'redis-benchmark', 'nginx', 'curl');
+const skip = skipUnless(
+  'lab',
+  'ping',
+  'iperf3',
+  'redis-server',
+  'redis-cli',
+  'redis-benchmark',
+  'nginx',
+  'curl',
+);
 
 /** Large enough for TCP windows to open fully. */
 const FILE_BYTES = process.env['SHOAL_E2E_FULL'] === '1' ? 1 << 30 : 1 << 28;

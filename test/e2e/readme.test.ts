@@ -3,12 +3,14 @@ import { dirname, join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import type { TaskJson } from '../../src/cli/client/docker-json.js';
-import { labFolder, scratch, skipUnless, TestLab } from './support/lab.js';
-import { must, run, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { labFolder, scratch, TestLab } from './support/lab.js';
+import { must, run } from './support/process.js';
 
 /** The first commands of the README, and what a host task of that lab can see. */
 
-const skip = skipUnless('curl', 'docker', 'openssl');
+const skip = skipUnless('lab', 'curl', 'docker', 'openssl');
 const ANSWER = /^Hello from task (hi\.\d) on (node\d)\. Your address is ([\d.]+)\.\n$/;
 const WARNING = /service \w+ publishes a port and runs as root.*--user nobody/;
 

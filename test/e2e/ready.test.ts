@@ -2,11 +2,13 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { appArgv, curl } from './support/https.js';
-import { shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { run, until } from './support/process.js';
+import { shoalArgv, TestLab } from './support/lab.js';
+import { run } from './support/process.js';
 
-const skip = skipUnless('caddy', 'curl');
+const skip = skipUnless('lab', 'caddy', 'curl');
 const CLIENT = `let failed = 0, ok = 0;
 process.on('SIGTERM', () => { console.log(JSON.stringify({ failed, ok })); process.exit(); });
 const options = { host: process.argv[1], method: 'POST', headers: { host: 'shop.test' }, agent: false };

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { endTasks } from '../../src/tools/lab/agent.js';
-import { skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import {
   ALL_REACHABLE,
   MANAGERS,
@@ -8,13 +9,13 @@ import {
   untilAddresses,
   untilManagers,
 } from './support/managers.js';
-import { must, run, until } from './support/process.js';
+import { must, run } from './support/process.js';
 
 const SERVER = "require('http').createServer((_, response) => response.end('up')).listen(80)";
 
 t.test(
   'the swarm returns after all nodes boot without network',
-  { skip: skipUnless('docker', 'curl') },
+  { skip: skipUnless('lab', 'docker', 'curl') },
   async (t) => {
     const lab = await managersUp(t);
     const ip = (node: string, ...lines: string[]) =>

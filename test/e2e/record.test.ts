@@ -3,13 +3,15 @@ import { join } from 'node:path';
 import t from 'tap';
 import { type HistoryItem, RECORD_MESSAGE } from '../../src/model/history.js';
 import { VIEW_PATH } from '../../src/tools/page/index.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { succeeded } from './support/assertions.js';
-import { scratch, skipUnless, TestLab } from './support/lab.js';
-import { run, until } from './support/process.js';
+import { scratch, TestLab } from './support/lab.js';
+import { run } from './support/process.js';
 
 const WAIT_MS = 90_000;
 const NAME = 'ci-of-shop';
-const skip = skipUnless('docker', 'curl');
+const skip = skipUnless('lab', 'docker', 'curl');
 
 t.test('the record says who did what', { skip, timeout: 400_000 }, async (t) => {
   const extraFlags = ['--tls-address', '0.0.0.0:2376', '--metrics-address', '127.0.0.1:9477'];

@@ -2,13 +2,14 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { StackHistory } from '../../src/model/releases.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { succeeded } from './support/assertions.js';
-import { scratch, skipUnless, TestLab } from './support/lab.js';
-import { until } from './support/process.js';
+import { scratch, TestLab } from './support/lab.js';
 
 const WAIT_MS = 60_000;
 
-t.test('the releases of a stack', { skip: skipUnless(), timeout: 300_000 }, async (t) => {
+t.test('the releases of a stack', { skip: skipUnless('lab'), timeout: 300_000 }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 1 });
   const folder = scratch(t);
   const [runs, gate] = [join(folder, 'runs'), join(folder, 'gate')];

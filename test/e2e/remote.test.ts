@@ -4,10 +4,12 @@ import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { quoteWords } from '../../src/base/shell-words.js';
 import { cannotRunSshd, setUpSshd } from '../cli/sshd.js';
-import { shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must, run, start, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { shoalArgv, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, must, run, start } from './support/process.js';
 
-const skip = skipUnless('docker', 'curl', 'script') || cannotRunSshd;
+const skip = skipUnless('lab', 'docker', 'curl', 'script') || cannotRunSshd;
 
 const STACK = `
 services:

@@ -1,9 +1,11 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS } from './support/process.js';
 
-const skip = skipUnless('docker');
+const skip = skipUnless('lab', 'docker');
 
 function isRunning(pid: string): boolean {
   try {

@@ -1,12 +1,14 @@
 import { existsSync } from 'node:fs';
 import t from 'tap';
-import { type Status, shared, skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { type Status, shared } from './support/lab.js';
 import { meshUp } from './support/mesh.js';
 import { lostOf, type Netns, sentOf } from './support/netns.js';
-import { must, until } from './support/process.js';
+import { must } from './support/process.js';
 import { EchoStream } from './support/tcp.js';
 
-const skip = skipUnless('dig', 'docker');
+const skip = skipUnless('lab', 'ping', 'dig', 'docker');
 
 const sharedMesh = shared(() => meshUp(t));
 

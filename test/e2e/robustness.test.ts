@@ -1,12 +1,14 @@
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
-import { shared, skipUnless, type TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { shared, type TestLab } from './support/lab.js';
 import { meshUp, NODES, type NodeName } from './support/mesh.js';
 import { receivedOf, sentOf } from './support/netns.js';
-import { must, until } from './support/process.js';
+import { must } from './support/process.js';
 import { formatRate, iperf } from './support/tcp.js';
 
-const skip = skipUnless('iperf3', 'dig');
+const skip = skipUnless('lab', 'ping', 'iperf3', 'dig');
 const VNI = 4097;
 
 /** With a host on the underlay that is not a node. */

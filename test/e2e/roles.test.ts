@@ -4,12 +4,14 @@ import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { quoteWords } from '../../src/base/shell-words.js';
 import { cannotRunSshd, setUpSshd } from '../cli/sshd.js';
-import { CADDY_IMAGE, importCaddyImage, whyNoCaddy } from '../support/caddy.js';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
-import { shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { run, until } from './support/process.js';
+import { CADDY_IMAGE, importCaddyImage } from '../support/caddy.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { shoalArgv, TestLab } from './support/lab.js';
+import { run } from './support/process.js';
 
-const skip = whyNoDockerd() || whyNoCaddy() || skipUnless('docker', 'curl') || cannotRunSshd;
+const skip = skipUnless('engine', 'caddy', 'curl') || cannotRunSshd;
 
 const readme = readFileSync(join(packageRoot(), 'README.md'), 'utf8');
 /** The lab has no issuer of certificates. */

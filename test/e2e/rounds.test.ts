@@ -2,10 +2,12 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
-import { skipUnless, TestLab } from './support/lab.js';
-import { run, start, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { TestLab } from './support/lab.js';
+import { run, start } from './support/process.js';
 
-const skip = skipUnless('docker', 'node', 'curl');
+const skip = skipUnless('lab', 'docker', 'node', 'curl');
 const programs = builtProgram('test/chaos/programs');
 const PORT = 8080;
 /** This is more than the members that are all connected to each other, so some must relay. */

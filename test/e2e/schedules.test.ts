@@ -1,12 +1,13 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { driver, scratch, skipUnless, TestLab } from './support/lab.js';
-import { until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { driver, scratch, TestLab } from './support/lab.js';
 
 const WAIT_MS = 60_000;
 
-t.test('a scheduled job in a lab', { skip: skipUnless(), timeout: 240_000 }, async (t) => {
+t.test('a scheduled job in a lab', { skip: skipUnless('lab'), timeout: 240_000 }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 3, managers: 3 });
   const folder = scratch(t);
   const [log, broken, file] = ['runs', 'broken', 'compose.yml'].map((name) =>

@@ -1,8 +1,10 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { driver, type Endpoint, scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, hasTool, must, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { driver, type Endpoint, scratch, shoalArgv, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, must } from './support/process.js';
 
 const FLOATING = ['10.9.0.200', 'fd09::200'] as const;
 
@@ -34,7 +36,7 @@ for _ in range(40): s.sendto(bytes(60000), ('239.1.2.3', 7000))
 
 t.test(
   'overlays as images expect them',
-  { skip: skipUnless('docker', 'python3', 'getent') },
+  { skip: skipUnless('lab', 'ping', 'docker', 'python3', 'getent') },
   async (t) => {
     // The two nodes cover both paths: kernel and userspace, where the kernel allows.
     const lab = await TestLab.up(t, { nodes: 2 }, (index) =>
@@ -102,7 +104,7 @@ t.test(
 
     await t.test(
       "the data port is closed on the host's own attachments",
-      { skip: skipUnless('nft') },
+      { skip: skipUnless('lab', 'ping', 'nft') },
       async (t) => {
         const guarded = async () => {
           const rules = await must(
@@ -129,7 +131,7 @@ t.test(
 
     await t.test(
       'keepalived moves a floating address',
-      { skip: !hasTool('keepalived') && 'needs keepalived' },
+      { skip: skipUnless('keepalived') },
       async (t) => {
         const dir = scratch(t);
         const keepalived = ({ netns }: Endpoint, priority: number) => {

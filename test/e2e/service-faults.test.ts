@@ -8,8 +8,10 @@ import { SwarmApi } from '../../src/cli/client/swarm-api.js';
 import { openUdpInNetns } from '../../src/dataplane/io/index.js';
 import { addFaults, removeFaults } from '../../src/tools/faults/cli.js';
 import { skipWithoutBpf } from '../support/bpf.js';
-import { hostOf, skipUnless, TestLab } from './support/lab.js';
-import { must, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { hostOf, TestLab } from './support/lab.js';
+import { must } from './support/process.js';
 
 const WAIT_MS = 60_000;
 const ECHO_PORT = 7;
@@ -53,7 +55,7 @@ async function ping({ socket }: Task, address: string, count: number, waitMs = Q
 
 t.test(
   'a fault between services follows their tasks, on every kind of path',
-  { skip: skipUnless('python3') || skipWithoutBpf() },
+  { skip: skipUnless('lab', 'python3') || skipWithoutBpf() },
   async (t) => {
     const drivers = ['kernel', 'native'];
     const lab = await TestLab.up(t, { nodes: 2 }, (i) => ['--data-path-driver', drivers[i]!]);

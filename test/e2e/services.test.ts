@@ -1,10 +1,11 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { scratch, skipUnless, TestLab } from './support/lab.js';
-import { until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, TestLab } from './support/lab.js';
 
-const skip = skipUnless('docker', 'python3');
+const skip = skipUnless('lab', 'docker', 'python3');
 const TIMEOUT_MS = 30_000;
 /** Prints a line, and exits immediately on SIGTERM. */
 const GREET = 'trap "exit 0" TERM; echo hello from $0; while :; do sleep 0.1; done';

@@ -4,13 +4,15 @@ import { join } from 'node:path';
 import t from 'tap';
 import { packOwnProgram } from '../../src/tools/setup/package.js';
 import { hasReleasedSource, packReleased } from '../chaos/released.js';
-import { scratch, skipUnless } from './support/lab.js';
-import { start, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch } from './support/lab.js';
+import { start } from './support/process.js';
 import { cannotRunSshHosts, SshHosts } from './support/ssh-hosts.js';
 
 const skip =
   cannotRunSshHosts ||
-  skipUnless('nft', 'tc') ||
+  skipUnless('lab', 'nft', 'tc') ||
   (!hasReleasedSource('0.5') && 'needs the git history');
 const SELECT = 'export SHOAL_HOST=ssh://root@a';
 

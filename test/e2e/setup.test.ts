@@ -1,8 +1,9 @@
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { quoteWord } from '../../src/base/shell-words.js';
-import { skipUnless } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { EVENT_TIMEOUT_MS } from './support/process.js';
 import { cannotRunSshHosts, SshHosts } from './support/ssh-hosts.js';
 
 t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
@@ -116,7 +117,7 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
 
   await t.test(
     'commands need no setting, and skip a lost manager',
-    { skip: skipUnless('nft') },
+    { skip: skipUnless('lab', 'nft') },
     async (t) => {
       const list = "shoal node ls --format '{{.Hostname}}'";
       await a.sh(

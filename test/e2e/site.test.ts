@@ -3,8 +3,10 @@ import { join } from 'node:path';
 import t from 'tap';
 import type { TaskJson } from '../../src/cli/client/docker-json.js';
 import { endTasks } from '../../src/tools/lab/agent.js';
-import { scratch, shoalArgv, skipUnless } from './support/lab.js';
-import { run, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, shoalArgv } from './support/lab.js';
+import { run } from './support/process.js';
 import { Topology } from './support/topology.js';
 
 const SITE = ['e1', 'e2'];
@@ -12,7 +14,7 @@ const WAIT_MS = 90_000;
 
 t.test(
   'a site runs by itself',
-  { skip: skipUnless('docker', 'curl', 'nft', 'busybox') },
+  { skip: skipUnless('lab', 'docker', 'curl', 'nft', 'busybox') },
   async (t) => {
     const lab = await Topology.build(t, { nodes: ['m'], sites: { router: { nodes: SITE } } });
     const docker = (line: string) => lab.dockerMust('m', ...line.split(' '));

@@ -1,11 +1,12 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { type Endpoint, skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import type { Endpoint } from './support/lab.js';
 import { allReach } from './support/mesh.js';
-import { until } from './support/process.js';
 import { Topology } from './support/topology.js';
 
-const skip = skipUnless('docker', 'nft', 'sysctl');
+const skip = skipUnless('lab', 'ping', 'docker', 'nft', 'sysctl');
 const TIMEOUT_MS = 45_000;
 const NODES = ['hub', 'open', 'nat1', 'nat2', 'tcp'];
 const TASK = 'seq 2000; echo done; exec sleep 1000';

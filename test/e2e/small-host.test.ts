@@ -3,10 +3,12 @@ import t from 'tap';
 import { hasMemoryGroups, MemoryGroup } from '../../bench/support/memory-group.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { skipWithoutBpf } from '../support/bpf.js';
-import { scratch, skipUnless, TestLab } from './support/lab.js';
-import { until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, TestLab } from './support/lab.js';
 
-const skip = skipUnless() || skipWithoutBpf() || (!hasMemoryGroups() && 'needs memory cgroups');
+const skip =
+  skipUnless('lab') || skipWithoutBpf() || (!hasMemoryGroups() && 'needs memory cgroups');
 const TASKS = 10;
 
 t.setTimeout(300_000);

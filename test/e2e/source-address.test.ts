@@ -1,9 +1,11 @@
 import t from 'tap';
 import { skipWithoutBpf } from '../support/bpf.js';
-import { type Endpoint, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { type Endpoint, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, must } from './support/process.js';
 
-const skip = skipUnless('g++') || skipWithoutBpf();
+const skip = skipUnless('lab', 'ping', 'g++') || skipWithoutBpf();
 
 const DRIVERS = ['kernel', 'native', 'portable'];
 const FAMILIES = [

@@ -1,12 +1,14 @@
 import { mkdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { succeeded } from './support/assertions.js';
 import { scratch, shoalArgv } from './support/lab.js';
-import { must, run, start, until } from './support/process.js';
+import { must, run, start } from './support/process.js';
 
-const skip = whyNoDockerd() ?? false;
+const skip = skipUnless('engine');
 const TIMEOUT_MS = 90_000;
 const WITH_ENTRYPOINT = 'shoal-test/entrypoint:1';
 const NO_MKDIR = {

@@ -8,11 +8,13 @@ import { copyFileSync, existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
-import { scratch, skipUnless } from './support/lab.js';
-import { must, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch } from './support/lab.js';
+import { must } from './support/process.js';
 import { cannotBootSystemd, SystemdHost } from './support/systemd-host.js';
 
-const skip = skipUnless('dpkg', 'g++', 'setpriv', 'pivot_root') || cannotBootSystemd;
+const skip = skipUnless('lab', 'dpkg', 'g++', 'setpriv', 'pivot_root') || cannotBootSystemd;
 const image = process.env['SHOAL_TEST_IMAGE'] ?? '/';
 const oldDeb = process.env['SHOAL_TEST_OLD_DEB'];
 const hasEngine = ['usr/sbin/dockerd', 'bin/busybox'].every((path) =>

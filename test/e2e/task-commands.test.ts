@@ -5,8 +5,10 @@ import { buffer, text } from 'node:stream/consumers';
 import t from 'tap';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { findRunningTask } from '../../src/cli/service/running-task.js';
-import { shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must, run, start, type Teardown, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { shoalArgv, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, must, run, start, type Teardown } from './support/process.js';
 
 const [ECHO, DIGEST, FLOOD, REPORT] = [7000, 7001, 7002, 7003];
 /** The last port is bound to the task's overlay address, and the others to its loopback. */
@@ -46,7 +48,7 @@ for wanted, act in [(b'40 100', lambda: resize(fd, 50, 120)), (b'50 120', lambda
     act()
 print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))`;
 
-const skip = skipUnless('python3');
+const skip = skipUnless('lab', 'python3');
 
 t.test('exec, port-forward and rebalance', { skip, timeout: 240_000 }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 2 });

@@ -1,10 +1,12 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless, TestLab } from './support/lab.js';
-import { run, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { TestLab } from './support/lab.js';
+import { run } from './support/process.js';
 
-const skip = skipUnless('docker', 'python3');
+const skip = skipUnless('lab', 'docker', 'python3');
 const TIMEOUT_MS = 30_000;
 
 interface TaskEntry {

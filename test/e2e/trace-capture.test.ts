@@ -1,10 +1,12 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must, start, type Teardown, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { shoalArgv, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, must, start, type Teardown } from './support/process.js';
 
-const skip = skipUnless('docker', 'python3', 'tshark', 'tcpdump', 'nft');
+const skip = skipUnless('lab', 'ping', 'docker', 'python3', 'tshark', 'tcpdump', 'nft');
 
 t.test('trace and capture', { skip }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 3 }, (index) =>

@@ -8,10 +8,11 @@ import { quoteWords } from '../../src/base/shell-words.js';
 import { importCaddyImage } from '../support/caddy.js';
 import { TEST_IMAGE } from '../support/dockerd.js';
 import { Pebble } from '../support/pebble.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { importProgramImage } from '../support/program-image.js';
-import { scratch, skipUnless } from './support/lab.js';
+import { until } from '../support/until.js';
+import { scratch } from './support/lab.js';
 import { cannotRunNewcomer, raiseBuilder } from './support/newcomer.js';
-import { until } from './support/process.js';
 import { LAPTOP_ADDRESS, SshHosts } from './support/ssh-hosts.js';
 
 const NAME = 'shop.example.org';
@@ -39,7 +40,7 @@ t.test('other output is noticed', async (t) => {
   for (const expected of [['c', 'x'], ['a'], ['d']]) t.notOk(shows('x\na 1\nc\n', expected));
 });
 
-const skip = cannotRunNewcomer || skipUnless('redis-server');
+const skip = cannotRunNewcomer || skipUnless('lab', 'redis-server');
 
 t.test('the tutorial works as it is written', { skip, timeout: 900_000 }, async (t) => {
   const site = await SshHosts.boot(t);

@@ -1,10 +1,12 @@
 import { join } from 'node:path';
 import t from 'tap';
 import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, run, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, shoalArgv, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, run } from './support/process.js';
 
-const skip = skipUnless('curl') || (!hasReleasedSource('0.5') && 'needs the git history');
+const skip = skipUnless('lab', 'curl') || (!hasReleasedSource('0.5') && 'needs the git history');
 
 t.test('release 0.5 refuses restricted credentials', { skip, timeout: 240_000 }, async (t) => {
   const command = [process.execPath, join(buildReleased('0.5'), 'dist/main.js')];

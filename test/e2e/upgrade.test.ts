@@ -1,7 +1,7 @@
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import { hasReleasedSource, RELEASES } from '../chaos/released.js';
-import { skipUnless } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { run } from './support/process.js';
 
 const RESULTS = {
@@ -14,7 +14,8 @@ const RESULTS = {
 
 for (const release of RELEASES) {
   const skip =
-    skipUnless('docker', 'curl', 'c++') || (!hasReleasedSource(release) && 'needs the git history');
+    skipUnless('lab', 'docker', 'curl', 'c++') ||
+    (!hasReleasedSource(release) && 'needs the git history');
 
   t.test(`a rolling upgrade from ${release} under load`, { skip }, async (t) => {
     const flags = ['upgrade', '--only', 'release', '--from', release, '--rate', '50', '--json'];

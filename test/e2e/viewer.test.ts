@@ -4,13 +4,15 @@ import t from 'tap';
 import { AGENT_RULES, ENGINE_RULES, type RouteRule } from '../../src/api/core/route-table.js';
 import { NAMESPACE_LABEL } from '../../src/model/service-model.js';
 import { VIEWS } from '../../src/tools/page/core/page.js';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { succeeded } from './support/assertions.js';
-import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { run, until } from './support/process.js';
+import { scratch, shoalArgv, TestLab } from './support/lab.js';
+import { run } from './support/process.js';
 
 const MARKER = 'planted';
-const skip = whyNoDockerd() ?? skipUnless('docker', 'curl');
+const skip = skipUnless('engine', 'curl');
 
 t.test('roles on nodes with an engine and without', { skip, timeout: 400_000 }, async (t) => {
   const engine = await Dockerd.raise();

@@ -1,8 +1,10 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { start, until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { shoalArgv, TestLab } from './support/lab.js';
+import { start } from './support/process.js';
 
 const REPLICAS = 3;
 /** Requests per second. A timeout is detected after a second, and five of them take another quarter at this rate. */
@@ -62,7 +64,7 @@ function requestsIn(output: string): LoadRequest[] {
 
 t.test(
   'a VIP ejects a task that hangs until it recovers',
-  { skip: skipUnless('docker', 'python3') },
+  { skip: skipUnless('lab', 'docker', 'python3') },
   async (t) => {
     const lab = await TestLab.up(t, { nodes: 2 });
     await lab.createNetwork('mesh');

@@ -3,15 +3,17 @@ import { join } from 'node:path';
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import type { CaseResult } from '../chaos/test-lab.js';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
-import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { run, start, until } from './support/process.js';
+import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, shoalArgv, TestLab } from './support/lab.js';
+import { run, start } from './support/process.js';
 import { createVolumeUser } from './support/volumes.js';
 
 const VERSIONS = '/usr/lib/postgresql';
 const [version] = existsSync(VERSIONS) ? readdirSync(VERSIONS) : [];
 const bin = `${VERSIONS}/${version}/bin`;
-const skip = whyNoDockerd() ?? (skipUnless('psql') || (!version && 'needs PostgreSQL'));
+const skip = skipUnless('engine') || skipUnless('lab', 'psql') || (!version && 'needs PostgreSQL');
 
 /** No image can be pulled, so the container gets the host's programs. PostgreSQL checks its folder's owner and mode. */
 const COMPOSE = `

@@ -1,11 +1,12 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { scratch, skipUnless, TestLab } from './support/lab.js';
-import { until } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { scratch, TestLab } from './support/lab.js';
 import { createVolumeUser } from './support/volumes.js';
 
-const skip = skipUnless('tar');
+const skip = skipUnless('lab', 'tar');
 
 t.test(
   'a replica stays with its volume, and moves with it',

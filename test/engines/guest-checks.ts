@@ -1,7 +1,7 @@
 // What hosts of namespaces cannot show: the controllers of cgroup 2, another kernel, and a reboot.
 import type { Test } from 'tap';
 import type { Load } from '../../src/tools/health/top/load.js';
-import { until } from '../e2e/support/process.js';
+import { until } from '../support/until.js';
 import { GUEST_TIMEOUT_MS, type Guest } from './guest.js';
 import { PUBLISHED_PORT } from './shop.js';
 import type { Suite } from './suite.js';

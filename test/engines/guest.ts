@@ -1,11 +1,13 @@
 // A whole host under qemu, with its own kernel and control groups. Its only network device is a tap on a laptop's bridge.
-import { scratch, skipUnless } from '../e2e/support/lab.js';
+import { scratch } from '../e2e/support/lab.js';
 import type { Machine } from '../e2e/support/machine.js';
-import { must, type Running, start, type Teardown, until } from '../e2e/support/process.js';
+import { must, type Running, start, type Teardown } from '../e2e/support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { ensureGuestImage } from './guest-image.js';
 
 export const cannotBootGuest =
-  skipUnless('qemu-system-x86_64', 'mmdebstrap', 'mke2fs') ||
+  skipUnless('lab', 'qemu-system-x86_64', 'mmdebstrap', 'mke2fs') ||
   (process.arch !== 'x64' && 'needs x64');
 
 /** Limit for anything that the guest does: emulation makes programs about twenty times slower. */

@@ -11,17 +11,18 @@ import { basename, dirname, join, resolve } from 'node:path';
 import type { Test } from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { BUILDER_IMAGE } from '../../src/tools/setup/supply.js';
-import { scratch, skipUnless } from '../e2e/support/lab.js';
+import { scratch } from '../e2e/support/lab.js';
 import { cannotRunNewcomer, openShop, raiseBuilder } from '../e2e/support/newcomer.js';
 import { must } from '../e2e/support/process.js';
 import { SshHosts } from '../e2e/support/ssh-hosts.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { toolFolder } from '../support/tools.js';
 
 /** tap changes the object that it gets. */
 export const installOptions = () => ({
   skip:
     cannotRunNewcomer ||
-    skipUnless('aarch64-linux-gnu-g++', 'script') ||
+    skipUnless('lab', 'aarch64-linux-gnu-g++', 'script') ||
     (!toolFolder('node-26') && 'needs node-26'),
   timeout: 900_000,
 });

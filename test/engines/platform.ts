@@ -4,9 +4,10 @@ import { join } from 'node:path';
 import t from 'tap';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { addNode } from '../../scripts/package/tree.mjs';
-import { scratch, skipUnless } from '../e2e/support/lab.js';
+import { scratch } from '../e2e/support/lab.js';
 import { must, type Teardown } from '../e2e/support/process.js';
 import { SshHosts } from '../e2e/support/ssh-hosts.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { TOOLS_CACHE } from '../support/tools.js';
 import { BUILDER_SOCKET, type Engine } from './engines.js';
 import { cannotRunSuite, runSuite } from './suite.js';
@@ -23,7 +24,7 @@ const SOCKETS = { docker: '/run/docker.sock', podman: '/run/podman/podman.sock' 
 
 export function testPlatform(name: string, { engine, info, node }: Platform): void {
   const tools = node === undefined ? [] : [`node-${node}`];
-  const skip = cannotRunSuite(...engine.tools, ...tools) || skipUnless(engine.program);
+  const skip = cannotRunSuite(...engine.tools, ...tools) || skipUnless('lab', engine.program);
   t.test(name, { skip, timeout: 900_000 }, async (t) => {
     const program = node === undefined ? process.execPath : join(TOOLS_CACHE, ...tools, 'bin/node');
     const site = await SshHosts.boot(t, program);

@@ -1,8 +1,7 @@
 // One scenario for all engines and Nodes. It acts as a user does: from the laptop, and by scripts on the hosts.
 import type { Test } from 'tap';
 import { quoteWord, quoteWords } from '../../src/base/shell-words.js';
-import { scratch, skipUnless } from '../e2e/support/lab.js';
-import { until } from '../e2e/support/process.js';
+import { scratch } from '../e2e/support/lab.js';
 import {
   cannotRunSshHosts,
   LAPTOP_ADDRESS,
@@ -10,9 +9,11 @@ import {
   type SshHost,
   type SshHosts,
 } from '../e2e/support/ssh-hosts.js';
-import { CADDY_IMAGE, importCaddyImage, whyNoCaddy } from '../support/caddy.js';
-import { type Pebble, whyNoPebble } from '../support/pebble.js';
+import { CADDY_IMAGE, importCaddyImage } from '../support/caddy.js';
+import type { Pebble } from '../support/pebble.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { TOOLS_CACHE, toolFolder } from '../support/tools.js';
+import { until } from '../support/until.js';
 import { BUILDER_SOCKET, DOCKER_20, type Engine, INSTALL_PLUGINS } from './engines.js';
 import { OUTSIDE_NAMES, REGISTRY, STOP_REGISTRY, startInternet } from './internet.js';
 import { PUBLISHED_PORT, SECRET, SHOP_NAME, writeShop } from './shop.js';
@@ -54,9 +55,7 @@ export function cannotRunSuite(...tools: readonly string[]): string | false {
   const missing = ['docker-cli-29', ...tools].filter((name) => toolFolder(name) === undefined);
   return (
     cannotRunSshHosts ||
-    skipUnless('busybox', 'docker', 'dockerd', 'docker-registry') ||
-    whyNoPebble() ||
-    whyNoCaddy() ||
+    skipUnless('lab', 'busybox', 'docker', 'dockerd', 'docker-registry', 'acme', 'caddy') ||
     (missing.length > 0 && `needs ${missing.join(', ')}: run npm run test:tools`)
   );
 }

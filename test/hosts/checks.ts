@@ -1,5 +1,6 @@
 /** The rows of the matrix. */
-import { must, until } from '../e2e/support/process.js';
+import { must } from '../e2e/support/process.js';
+import { until } from '../support/until.js';
 import { type Addresses, INSIDE, OUTSIDE, type Site } from './site.js';
 import { PORTS } from './swarm.js';
 import { type Client, expectClosed, reach, SERVER_PORT, taskOn } from './traffic.js';

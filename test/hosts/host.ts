@@ -2,8 +2,9 @@ import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { Machine } from '../e2e/support/machine.js';
-import { launch, must, type Running, run, type Teardown, until } from '../e2e/support/process.js';
+import { launch, must, type Running, run, type Teardown } from '../e2e/support/process.js';
 import { keepLog } from '../support/logs.js';
+import { until } from '../support/until.js';
 
 /** Programs start slowly on a busy machine. */
 export const START_TIMEOUT_MS = 90_000;

@@ -2,8 +2,8 @@
 
 import { existsSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import { skipUnless } from '../e2e/support/lab.js';
 import { keepLog } from '../support/logs.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { type Check, hostChecks, runChecks, swarmChecks, type Traits, works } from './checks.js';
 import { SETUPS, type Setup } from './setups.js';
 import { buildSite, HOST, INSIDE } from './site.js';
@@ -26,7 +26,7 @@ if (unknown !== undefined) {
 
 for (const name of names) {
   const setup = SETUPS[name]!;
-  const skip = skipUnless(...PROGRAMS, ...setup.programs);
+  const skip = skipUnless('lab', 'ping', ...PROGRAMS, ...setup.programs);
   t.test(name, { skip }, (t) => testSetup(t, name, setup));
 }
 

@@ -1,4 +1,4 @@
-import { until } from '../e2e/support/process.js';
+import { until } from '../support/until.js';
 import { type Host, START_TIMEOUT_MS } from './host.js';
 import type { Site } from './site.js';
 import { SERVER_PORT, serverCommand } from './traffic.js';

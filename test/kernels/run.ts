@@ -9,7 +9,7 @@ import { root } from '../../scripts/setup.mjs';
 import { testFilesOf } from '../../scripts/suites.mjs';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { runTests } from '../../scripts/tap.mjs';
-import { hasTool } from '../e2e/support/process.js';
+import { findProgram } from '../support/prerequisites.js';
 import { consoleFile, inGuest } from './machine.js';
 import { fetchKernel } from './packages.js';
 import { PLATFORMS } from './platforms.js';
@@ -20,9 +20,11 @@ const CACHE = join(root, '.shoal/kernels');
 const TIMEOUT_SECONDS = 3600;
 
 function checkHost(tools: Readonly<Record<string, string>>): void {
-  if (process.arch !== 'x64' || !hasTool('apt-get'))
+  if (process.arch !== 'x64' || !findProgram('apt-get'))
     throw new Error('the guests need the programs of this host: run it on Debian 12 for amd64');
-  const missing = Object.entries(tools).flatMap(([tool, name]) => (hasTool(tool) ? [] : [name]));
+  const missing = Object.entries(tools).flatMap(([tool, name]) =>
+    findProgram(tool) ? [] : [name],
+  );
   if (missing.length > 0)
     throw new Error(`programs are missing: run 'apt-get install ${missing.join(' ')}'`);
 }

@@ -5,7 +5,8 @@ import t, { type Test } from 'tap';
 import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from '../e2e/support/flow-clients.js';
 import { hostOf, shared, TestLab } from '../e2e/support/lab.js';
 import { receivedOf } from '../e2e/support/netns.js';
-import { EVENT_TIMEOUT_MS, must, until } from '../e2e/support/process.js';
+import { EVENT_TIMEOUT_MS, must } from '../e2e/support/process.js';
+import { until } from '../support/until.js';
 import { measureGrowth, readSlab } from './slab.js';
 import { type Host, type Site, useBond, useVlan, useWireGuard } from './underlays.js';
 

@@ -7,7 +7,8 @@ import { nativePart } from '../../src/base/io/package-root.js';
 import { type PauseArchitecture, pauseProgram } from '../../src/runtime/engine/wire/pause-image.js';
 import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from '../e2e/support/flow-clients.js';
 import { hostOf, scratch, shared, TestLab } from '../e2e/support/lab.js';
-import { EVENT_TIMEOUT_MS, must, start, until } from '../e2e/support/process.js';
+import { EVENT_TIMEOUT_MS, must, start } from '../e2e/support/process.js';
+import { until } from '../support/until.js';
 
 const ECHO_BYTES = 200_000;
 const FLAGS = ['--encryption-threads', '2'];

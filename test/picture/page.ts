@@ -2,13 +2,14 @@
 import { join } from 'node:path';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { openBrowser, serveUi } from '../e2e/support/browser.js';
-import { skipUnless, TestLab } from '../e2e/support/lab.js';
+import { TestLab } from '../e2e/support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
 
 const WIDTH_PX = 1000;
 const CRASH =
   'echo "reading /etc/billing.conf"; echo "error: cannot connect to db:5432" >&2; exit 1';
 
-const obstacle = skipUnless('chromium');
+const obstacle = skipUnless('lab', 'chromium');
 if (obstacle) throw new Error(`The picture ${obstacle}.`);
 const teardowns: (() => unknown)[] = [];
 const t = { teardown: (end: () => unknown) => void teardowns.unshift(end) };

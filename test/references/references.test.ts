@@ -3,11 +3,11 @@ import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import type { Route } from '../../src/api/index.js';
-import { skipUnless } from '../e2e/support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { updateLimits } from './limits.js';
 import { listProblems, listRoutes, replaceTable, UNDESCRIBED } from './tables.js';
 
-t.test('the generated references are current', { skip: skipUnless() }, async (t) => {
+t.test('the generated references are current', { skip: skipUnless('lab') }, async (t) => {
   const program = fileURLToPath(new URL('update.ts', import.meta.url));
   const args = [...process.execArgv, program, '--check'];
   const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });

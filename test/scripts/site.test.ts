@@ -4,11 +4,14 @@ import { pathToFileURL } from 'node:url';
 import { chromium } from 'playwright-core';
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
-import { scratch, skipUnless } from '../e2e/support/lab.js';
+import { scratch } from '../e2e/support/lab.js';
 import { must } from '../e2e/support/process.js';
+import { skipUnless } from '../support/prerequisites.js';
 
 const { toolFolder } = await import(new URL('../../scripts/tool-paths.mjs', import.meta.url).href);
-const skip = (toolFolder('mdbook') === undefined && skipUnless('mdbook')) || skipUnless('chromium');
+const skip =
+  (toolFolder('mdbook') === undefined && skipUnless('lab', 'mdbook')) ||
+  skipUnless('lab', 'chromium');
 
 t.test('the manual is a site', { skip, timeout: 300_000 }, async (t) => {
   const site = scratch(t);

@@ -1,7 +1,8 @@
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { run, until } from '../e2e/support/process.js';
+import { run } from '../e2e/support/process.js';
+import { until } from '../support/until.js';
 
 const RUNNER = new URL('../../scripts/tap.mjs', import.meta.url).href;
 const MAIN = `const { runTests } = await import('${RUNNER}');

@@ -30,10 +30,6 @@ export function findCaddies(): Caddy[] {
     .sort((a, b) => b.version.localeCompare(a.version, 'en', { numeric: true }));
 }
 
-export function whyNoCaddy(): string | undefined {
-  return findCaddies().length === 0 ? 'needs caddy' : undefined;
-}
-
 /** Gives each engine an image with the real Caddy, laid out like the official one. The default is the newest Caddy. */
 export function importCaddyImage(
   engineSockets: readonly string[],

@@ -13,14 +13,6 @@ import {
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 
-/** Why an engine cannot run here; `undefined` if it can. */
-export function whyNoDockerd(): string | undefined {
-  if (process.getuid?.() !== 0) return 'needs root';
-  for (const program of ['dockerd', 'containerd', 'docker', 'busybox'])
-    if (spawnSync('which', [program]).status !== 0) return `needs ${program}`;
-  return undefined;
-}
-
 export const TEST_IMAGE = 'shoal-test/busybox:1';
 
 /** A Docker engine with its own folder, socket, network and mount namespaces, and one image that contains busybox. */

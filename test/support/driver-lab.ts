@@ -12,10 +12,9 @@ import type { OverlayStats } from '../../src/dataplane/overlay/core/counters.js'
 import type { PacketIoBed, TestDatagram, TestPort } from '../conformance/packet-io-bed.js';
 import type { PatchReport } from '../conformance/patch-panel.js';
 import type { DriverCommand, DriverHostOptions } from './driver-host.js';
-import { cannotMakeNamespaces, inside, ip, linkByVeth } from './netns-fixture.js';
+import { inside, ip, linkByVeth } from './netns-fixture.js';
 
 export const UDP_PORT = 4789;
-export const isRoot = cannotMakeNamespaces === false;
 
 interface Teardown {
   teardown(work: () => unknown): unknown;

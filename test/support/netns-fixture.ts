@@ -3,10 +3,6 @@ import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import koffi from 'koffi';
 
-/** Why tests with namespaces cannot run here, for tap's `skip`. */
-export const cannotMakeNamespaces: string | false =
-  process.platform === 'linux' && process.getuid?.() === 0 ? false : 'needs root on Linux';
-
 export function ip(...args: string[]): string {
   return execFileSync('ip', args, { encoding: 'utf8', stdio: 'pipe' });
 }

@@ -2,14 +2,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Netns } from '../e2e/support/netns.js';
-import {
-  hasTool,
-  must,
-  type Running,
-  start,
-  type Teardown,
-  until,
-} from '../e2e/support/process.js';
+import { must, type Running, start, type Teardown } from '../e2e/support/process.js';
+import { until } from './until.js';
 
 export interface PebbleOptions {
   /** Pebble and its DNS server run in this namespace, or else in that of the test. */
@@ -32,13 +26,6 @@ export interface PebbleOptions {
 
 const PORTS = { acme: 14_000, management: 15_000, dns: 8053, dnsManagement: 8055 } as const;
 const START_MS = 30_000;
-
-export function whyNoPebble(): string | undefined {
-  const missing = ['pebble', 'pebble-challtestsrv', 'openssl', 'curl'].filter(
-    (one) => !hasTool(one),
-  );
-  return missing.length === 0 ? undefined : `needs ${missing.join(', ')}`;
-}
 
 /**
  * Runs Let's Encrypt's test issuer with a DNS server, which knows only the names of `setAddresses` and forwards nothing.

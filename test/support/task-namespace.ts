@@ -1,4 +1,4 @@
-import { spawn, spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import {
   addClientRoutes,
@@ -8,13 +8,10 @@ import {
   filterIngressLink,
   type TargetPorts,
 } from '../../src/dataplane/io/index.js';
-import { cannotMakeNamespaces, inside, makeNetns } from './netns-fixture.js';
+import { inside, makeNetns } from './netns-fixture.js';
+import { skipUnless } from './prerequisites.js';
 
-export const cannotMakeTask: string | false =
-  cannotMakeNamespaces ||
-  (['nft', 'python3'].every((program) => spawnSync(program, ['--version']).status === 0)
-    ? false
-    : 'needs nft and python3');
+export const cannotMakeTask: string | false = skipUnless('root', 'nft', 'python3');
 
 const VTEP_MAC = '02:42:ff:ff:ff:01';
 const TASK_MAC = '02:42:ff:ff:ff:05';

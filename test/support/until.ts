@@ -1,21 +1,54 @@
-import { setTimeout as delay } from 'node:timers/promises';
+import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
+
+export interface Wait {
+  readonly timeoutMs: number;
+  /** A fixed pause between probes; 0 is one turn of the event loop. By default the pause grows from 20 to 250 ms. */
+  readonly pollMs?: number;
+  /** Describes the last observed state, for the timeout's message. */
+  readonly explain?: () => string;
+}
+
+export class WaitTimeout extends Error {}
+
+type Probe<Value> = () => Value | Promise<Value>;
+type Result<Value> = Promise<Exclude<Value, undefined | false>>;
+
+const BACKOFF_MS_MIN = 20;
+const BACKOFF_MS_MAX = 250;
+/** Longer than two rounds of anti-entropy (13 s each), which deliver what gossip loses on a busy machine. */
+const TIMEOUT_MS_DEFAULT = 30_000;
 
 /**
- * Polls a condition that costs little. The default timeout is longer than two rounds of anti-entropy (13 s each), which
- * deliver what gossip loses on a busy machine.
+ * Polls `probe` in real time until it returns neither `undefined` nor `false`, and returns that value. An error thrown by
+ * the probe ends the wait. The last probe starts after the deadline, so a stalled test process causes no timeout.
  *
- * @returns The time taken in milliseconds.
- * @throws After the timeout, with the source of the condition.
+ * @param wait A number is the timeout in milliseconds.
+ * @throws WaitTimeout
  */
+export function until<Value>(what: string, wait: number | Wait, probe: Probe<Value>): Result<Value>;
+/** Short form for a cheap condition: polls every 2 ms, and quotes the condition's source on timeout. */
+export function until(holds: Probe<boolean>, timeoutMs?: number): Promise<true>;
 export async function until(
-  holds: () => boolean | Promise<boolean>,
-  timeoutMs = 30_000,
-): Promise<number> {
-  const startMs = performance.now();
-  while (!(await holds())) {
-    if (performance.now() - startMs > timeoutMs)
-      throw new Error(`not within ${timeoutMs} ms: ${holds}`);
-    await delay(2);
+  ...args: [string, number | Wait, Probe<unknown>] | [Probe<boolean>, (number | undefined)?]
+): Promise<unknown> {
+  if (args.length !== 3) {
+    const [holds, timeoutMs = TIMEOUT_MS_DEFAULT] = args;
+    return until(String(holds), { timeoutMs, pollMs: 2 }, holds);
   }
-  return performance.now() - startMs;
+  const [what, wait, probe] = args;
+  const { timeoutMs, pollMs, explain }: Wait =
+    typeof wait === 'number' ? { timeoutMs: wait } : wait;
+  const deadlineMs = performance.now() + timeoutMs;
+  for (let backoffMs = BACKOFF_MS_MIN; ; backoffMs *= 1.5) {
+    const startMs = performance.now();
+    const value = await probe();
+    if (value !== undefined && value !== false) return value;
+    if (startMs >= deadlineMs) {
+      const state = explain?.();
+      throw new WaitTimeout(`not within ${timeoutMs} ms: ${what}${state ? `: ${state}` : ''}`);
+    }
+    // Pause at least as long as the probe took: most probes start processes, which take CPU time from the agents.
+    backoffMs = Math.min(Math.max(backoffMs, performance.now() - startMs), BACKOFF_MS_MAX);
+    await (pollMs === 0 ? nextTurn() : delay(pollMs ?? backoffMs));
+  }
 }

@@ -1,4 +1,4 @@
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { request as requestTls } from 'node:https';
@@ -14,6 +14,7 @@ import {
 import { issueNodeCertificate } from '../../../src/control/identity/io/authority.js';
 import { CLIENT_NAME } from '../../../src/control/wire/protocol.js';
 import type { ClusterId, NodeId } from '../../../src/model/swarm-model.js';
+import { skipUnless } from '../../support/prerequisites.js';
 import { serve, temporaryFolder } from '../harness.js';
 
 const NOW_MS = Date.now();
@@ -161,8 +162,7 @@ t.test('accepts all clients without TLS, and frees the port on close', async (t)
   t.equal(await ping(), 'ECONNREFUSED');
 });
 
-const skip =
-  spawnSync('docker', ['--version']).status === 0 ? false : 'no docker CLI is on the PATH';
+const skip = skipUnless('docker');
 
 t.test('the docker CLI connects by TLS, and fails without its certificate', { skip }, async (t) => {
   const { api } = await serve(t);

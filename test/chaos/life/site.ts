@@ -5,18 +5,12 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/io/package-root.js';
 import { scratch } from '../../e2e/support/lab.js';
-import {
-  launch,
-  must,
-  type Running,
-  start,
-  type Teardown,
-  until,
-} from '../../e2e/support/process.js';
+import { launch, must, type Running, start, type Teardown } from '../../e2e/support/process.js';
 import { type SshHost, SshHosts } from '../../e2e/support/ssh-hosts.js';
 import { importCaddyImage } from '../../support/caddy.js';
 import { Dockerd } from '../../support/dockerd.js';
 import { Pebble } from '../../support/pebble.js';
+import { until } from '../../support/until.js';
 import { BLOG, FLOATING, HOSTS, type Host, LAPTOP, REGISTRY, SHOP } from './names.js';
 import { BASE_IMAGE, writeSources } from './sources.js';
 

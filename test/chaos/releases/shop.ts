@@ -3,8 +3,9 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { packageRoot } from '../../../src/base/io/package-root.js';
-import { type Finished, must, start, type Teardown, until } from '../../e2e/support/process.js';
+import { type Finished, must, start, type Teardown } from '../../e2e/support/process.js';
 import { TEST_IMAGE } from '../../support/dockerd.js';
+import { until } from '../../support/until.js';
 import type { CaseResult } from '../test-lab.js';
 
 export const SHOP_HOST = 'shop.example.org';

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Prng } from '../../../src/base/prng.js';
-import { until } from '../../e2e/support/process.js';
+import { until } from '../../support/until.js';
 import { settle, untilWaits } from './remedies.js';
 import { MANAGER, PATIENCE_MS, type Site, VOLUME, WORKERS } from './site.js';
 

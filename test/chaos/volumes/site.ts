@@ -15,8 +15,9 @@ import { findProxies } from '../../../src/data-process/processes.js';
 import type { LabDriver } from '../../../src/tools/lab/agent.js';
 import type { Lab } from '../../../src/tools/lab/lab.js';
 import { formSwarm } from '../../../src/tools/lab/swarm.js';
-import { launch, run, until } from '../../e2e/support/process.js';
+import { launch, run } from '../../e2e/support/process.js';
 import { type Dockerd, TEST_IMAGE } from '../../support/dockerd.js';
+import { until } from '../../support/until.js';
 import type { TestLab } from '../test-lab.js';
 import { Judge } from './judge.js';
 

@@ -8,13 +8,13 @@ import { packageRoot } from '../../../src/base/io/package-root.js';
 import { Lab } from '../../../src/tools/lab/lab.js';
 import { keepLabLogs } from '../../support/logs.js';
 import {
+  expectWithin,
   must,
   mustMatch,
   mustRefuse,
   mustSucceed,
   oneLine,
   type Statement,
-  until,
 } from './expect.js';
 
 const NODES = ['node1', 'node2', 'node3'];
@@ -247,7 +247,7 @@ export const CLASSIC_STATEMENTS: readonly Statement<ClassicTarget, State>[] = [
       await start(t, 'more', '-e', 'constraint:node==node2');
       const host = 'tcp://127.0.0.1:3377';
       t.startManage('--strategy', 'binpack', '-H', host);
-      await until('the second endpoint responds', 60, async () =>
+      await expectWithin('the second endpoint responds', 60, async () =>
         /Strategy: binpack/.test((await t.plain(['info'], host)).stdout),
       );
       await t.plain(['run', '-d', '--name', 'packed', IMAGE], host);
@@ -393,7 +393,7 @@ export const CLASSIC_STATEMENTS: readonly Statement<ClassicTarget, State>[] = [
     run: async (t) => {
       for (const node of ['node2', 'node3'])
         await start(t, `on-${node}`, '--net', 'mesh', '-e', `constraint:node==${node}`);
-      await until('one container reaches the other', 60, async () => {
+      await expectWithin('one container reaches the other', 60, async () => {
         const ping = ['exec', 'on-node2', 'ping', '-c', '1', '-W', '2', 'on-node3'];
         return (await t.docker(ping)).code === 0;
       });
@@ -419,7 +419,7 @@ export const CLASSIC_STATEMENTS: readonly Statement<ClassicTarget, State>[] = [
     run: async (t) => {
       const flags = ['--detach', '--no-resolve-image', '--name', 'simple', '-p', '8000:5000'];
       await ok(t, 'service', 'create', ...flags, IMAGE);
-      await until('the task is listed', 60, async () => {
+      await expectWithin('the task is listed', 60, async () => {
         const format = '{{.Names}}|{{.Ports}}';
         const list = await ok(t, 'ps', '--format', format, '--filter', 'name=simple');
         return /^node[123]\/simple\.1\.[a-z0-9]{25}\|$/.test(list);
@@ -433,7 +433,7 @@ export const CLASSIC_STATEMENTS: readonly Statement<ClassicTarget, State>[] = [
     run: async (t) => {
       const format = '{{index .Actor.Attributes "node.name"}}';
       const output = t.follow('events', '--filter', 'event=die', '--format', format);
-      await until('events of all nodes', 60, async () => {
+      await expectWithin('events of all nodes', 60, async () => {
         for (const node of NODES)
           await ok(t, 'run', '--rm', '-e', `constraint:node==${node}`, IMAGE, 'true');
         return NODES.every((node) => output().includes(node));
@@ -460,9 +460,9 @@ export const CLASSIC_STATEMENTS: readonly Statement<ClassicTarget, State>[] = [
       const manage = t.startManage('-H', host, discovery);
       const shows = (pattern: RegExp) => async () =>
         pattern.test((await t.plain(['info'], host)).stdout);
-      await until('one node', 60, shows(/ Nodes: 1\n {2}node2: 10\.9\.9\.2:2375\n/));
+      await expectWithin('one node', 60, shows(/ Nodes: 1\n {2}node2: 10\.9\.9\.2:2375\n/));
       await join(3, '10.9.9.3:2375');
-      await until('two nodes', 60, shows(/ Nodes: 2\n/));
+      await expectWithin('two nodes', 60, shows(/ Nodes: 2\n/));
       // The group's endpoint would not see a replacement on node1, and reschedule node2's container once more.
       manage.kill();
       const { stdout } = await t.shoal(1, 'swarm', 'list', discovery);
@@ -478,7 +478,7 @@ export const CLASSIC_STATEMENTS: readonly Statement<ClassicTarget, State>[] = [
       await mustBeOn(t, 'moves', 'node2');
       await t.lab.partition(['node2']);
       await t.lab.stopAgent('node2', 'SIGKILL');
-      await until('node2 is unhealthy', 60, async () =>
+      await expectWithin('node2 is unhealthy', 60, async () =>
         /node2: \S+\n {3}└ Status: Unhealthy\n/.test(await ok(t, 'info')),
       );
       mustMatch(await ok(t, 'ps', '-a'), /Host Down +.*node2\//);
@@ -498,7 +498,7 @@ export const CLASSIC_STATEMENTS: readonly Statement<ClassicTarget, State>[] = [
     id: 'S1-19',
     says: 'reschedule:on-node-failure then starts the container on another node',
     run: (t) =>
-      until('the container runs on another node', 60, async () =>
+      expectWithin('the container runs on another node', 60, async () =>
         (await names(t)).some((name) => /^node[13]\/moves$/.test(name)),
       ),
   },
@@ -509,13 +509,13 @@ export const CLASSIC_STATEMENTS: readonly Statement<ClassicTarget, State>[] = [
       await t.lab.heal();
       await t.restartAgent('node2');
       // Each request asks the nodes again, so one answer of a starting agent does not promise the next.
-      await until('node2 is healthy', 60, async () => {
+      await expectWithin('node2 is healthy', 60, async () => {
         const info = await ok(t, 'info');
         must(!info.includes('Unhealthy'), /└ Error: .*/.exec(info)?.[0] ?? 'a node is unhealthy');
         await mustBeOn(t, 'glob', 'node2');
         return true;
       });
-      await until('only the replacement is left', 60, async () => {
+      await expectWithin('only the replacement is left', 60, async () => {
         const found = (await names(t, '-a')).filter((name) => name.endsWith('/moves'));
         mustMatch(found.join(), /^node[13]\/moves$/, 'the list');
         return true;
@@ -528,7 +528,7 @@ export const CLASSIC_STATEMENTS: readonly Statement<ClassicTarget, State>[] = [
     run: async (t) => {
       const before = (await names(t, '-a')).toSorted();
       await t.restartAgent('node1');
-      await until('the same containers are listed', 60, async () => {
+      await expectWithin('the same containers are listed', 60, async () => {
         const now = (await t.docker(['ps', '-a', '--format', '{{.Names}}'])).stdout;
         return now.trim().split('\n').toSorted().join() === before.join();
       });

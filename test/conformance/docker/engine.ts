@@ -4,13 +4,13 @@ import { API_VERSION } from '../../../src/api/index.js';
 import { packageRoot } from '../../../src/base/io/package-root.js';
 import { type EngineTarget, IMAGE } from './engine-target.js';
 import {
+  expectWithin,
   must,
   mustMatch,
   mustRefuse,
   mustSucceed,
   oneLine,
   type Statement,
-  until,
 } from './expect.js';
 
 interface State {
@@ -35,7 +35,7 @@ const tasksOf = (t: EngineTarget) =>
 const containersOf = (t: EngineTarget) => t.docker('ps -q --filter name=s_web');
 
 async function mustServe(t: EngineTarget, replicas: number): Promise<void> {
-  await until(`${replicas} tasks serve the published port`, 60, async () => {
+  await expectWithin(`${replicas} tasks serve the published port`, 60, async () => {
     const tasks = await tasksOf(t);
     must(tasks.match(/^Running/gm)?.length === replicas, oneLine(tasks));
     must(
@@ -60,7 +60,7 @@ async function mustAnswerWithoutEngine(t: EngineTarget): Promise<void> {
 }
 
 const mustWait = (t: EngineTarget) =>
-  until('a task waits for an engine', 20, async () => {
+  expectWithin('a task waits for an engine', 20, async () => {
     mustMatch(await tasksOf(t), /^Pending.*no container engine/m);
     return true;
   });
@@ -68,7 +68,9 @@ const mustWait = (t: EngineTarget) =>
 async function mustShowEvent(t: EngineTarget, { events }: State, name: string): Promise<void> {
   await t.docker(`run --rm --name ${name} ${IMAGE} true`);
   const event = new RegExp(`container die .*name=${name}`);
-  await until('docker events shows a container', 10, async () => event.test(events?.() ?? ''));
+  await expectWithin('docker events shows a container', 10, async () =>
+    event.test(events?.() ?? ''),
+  );
 }
 
 async function mustPass(t: EngineTarget, ...argv: string[]): Promise<void> {
@@ -118,7 +120,7 @@ export const engineStatements = (
       await t.engine.start({ flags: ['--live-restore'] });
       await mustServe(t, 2);
       await mustShowEvent(t, state, 'restarted');
-      await until('the container is on its overlay again', 20, () =>
+      await expectWithin('the container is on its overlay again', 20, () =>
         t.docker('exec kept ping -c1 -W1 kept'),
       );
       await t.docker('rm -f kept');
@@ -147,7 +149,7 @@ export const engineStatements = (
       await t.engine.stop();
       // The minimum of Docker 29.0; configurable since Docker 25.
       await t.engine.start({ program: newerDockerd, env: { DOCKER_MIN_API_VERSION: '1.44' } });
-      await until(
+      await expectWithin(
         'the agent offers the new versions',
         20,
         async () => (await version()) === `${API_VERSION}/1.44`,

@@ -1,4 +1,4 @@
-import { setTimeout as delay } from 'node:timers/promises';
+import { until, WaitTimeout } from '../../support/until.js';
 
 /** The swarm behaves differently than the statement. */
 export class Difference extends Error {}
@@ -31,24 +31,23 @@ export function mustMatch(text: string, pattern: RegExp, what = 'output'): void 
 }
 
 /** Polls until `look` returns something other than false and undefined. @throws Difference with its last reason. */
-export async function until<Value>(
+export async function expectWithin<Value>(
   what: string,
   seconds: number,
   look: () => Promise<Value | false | undefined>,
 ): Promise<Value> {
-  const end = Date.now() + seconds * 1000;
-  for (;;) {
-    let reason = '';
-    try {
-      const value = await look();
-      if (value !== false && value !== undefined) return value;
-    } catch (error) {
+  let reason = '';
+  const wait = { timeoutMs: seconds * 1000, pollMs: POLL_MS, explain: () => reason };
+  return until(what, wait, () => {
+    reason = '';
+    return look().catch((error: unknown) => {
       if (!(error instanceof Difference)) throw error;
-      reason = `: ${error.message}`;
-    }
-    if (Date.now() > end) throw new Difference(`${what}: not within ${seconds} s${reason}`);
-    await delay(POLL_MS);
-  }
+      reason = error.message;
+      return undefined;
+    });
+  }).catch((error: unknown) => {
+    throw error instanceof WaitTimeout ? new Difference(error.message) : error;
+  });
 }
 
 /** Standard output of a docker command. @throws Difference if the command fails. */

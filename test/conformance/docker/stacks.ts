@@ -2,7 +2,7 @@ import { statSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import type { Finished } from '../../../bench/support/run.js';
 import { containerOf } from '../../../src/cli/client/docker-json.js';
-import { must, mustMatch, type Statement, until } from './expect.js';
+import { expectWithin, must, mustMatch, type Statement } from './expect.js';
 import type { StackTarget } from './stack-target.js';
 
 /** Keys of a service that runs until it is stopped. */
@@ -36,7 +36,7 @@ async function objectsOf({ api }: StackTarget, stack: string): Promise<string> {
 }
 
 const untilLogged = (target: StackTarget, service: string, pattern: RegExp) =>
-  until(`log of ${service}`, 45, async () => {
+  expectWithin(`log of ${service}`, 45, async () => {
     mustMatch(await target.docker('service', 'logs', '--raw', service), pattern);
     return true;
   });
@@ -139,7 +139,7 @@ services:
       update_config: {order: start-first, failure_action: rollback}}}`;
       await target.deploy('rb', file(0), '--wait');
       await target.deploy('rb', file(1));
-      await until(
+      await expectWithin(
         'rollback',
         45,
         async () => (await target.api.service('rb_a')).UpdateStatus?.State === 'rollback_completed',
@@ -219,7 +219,7 @@ services:
       );
       const connect = async (host: string) =>
         (await target.swarm.curl(1, `http://${host}:9000/`)).code;
-      await until('answer on loopback', 45, async () => (await connect('127.0.0.1')) === 0);
+      await expectWithin('answer on loopback', 45, async () => (await connect('127.0.0.1')) === 0);
       mustEqual(await connect(address), 7, "curl's exit code for the node's address");
     },
   },

@@ -1,11 +1,11 @@
 import {
+  expectWithin,
   must,
   mustMatch,
   mustRefuse,
   mustSucceed,
   oneLine,
   type Statement,
-  until,
 } from './expect.js';
 import type { SwarmTarget } from './target.js';
 
@@ -72,7 +72,7 @@ const running = (list: readonly Task[]) =>
   list.filter(({ desired, current }) => desired === 'Running' && current.startsWith('Running'));
 
 const untilRunning = (target: SwarmTarget, service: string, count: number) =>
-  until(`${count} tasks of ${service} run`, 30, async () => {
+  expectWithin(`${count} tasks of ${service} run`, 30, async () => {
     const list = running(await tasks(target, service));
     return list.length === count && list;
   });
@@ -95,7 +95,7 @@ async function responses(
 
 /** Waits until `count` connections through each node reach `count` tasks. */
 const untilBalanced = (target: SwarmTarget, port: number, count: number) =>
-  until(`${count} connections reach ${count} tasks`, 15, async () => {
+  expectWithin(`${count} connections reach ${count} tasks`, 15, async () => {
     for (const node of [1, 2, 3]) {
       const url = `http://${target.node(node).address}:${port}/`;
       const names = await responses(target, node, url, count);
@@ -105,7 +105,7 @@ const untilBalanced = (target: SwarmTarget, port: number, count: number) =>
   });
 
 const untilUpdate = (target: SwarmTarget, state: RegExp, onPoll: () => Promise<void>) =>
-  until(`update status ${state.source}`, 90, async () => {
+  expectWithin(`update status ${state.source}`, 90, async () => {
     await onPoll();
     const format = '{{.UpdateStatus.State}}';
     return state.test(await docker(target, 'service', 'inspect', '-f', format, 'web'));
@@ -160,7 +160,7 @@ export const STATEMENTS: readonly Statement<SwarmTarget, State>[] = [
     id: 'S0-04',
     says: 'node ls: columns, star, Leader, empty manager status of workers, Ready',
     run: (t) =>
-      until('three nodes are Ready', 20, async () => {
+      expectWithin('three nodes are Ready', 20, async () => {
         const [header = [], ...rows] = rowsOf(await docker(t, 'node', 'ls'));
         must(
           header.join() === 'ID,HOSTNAME,STATUS,AVAILABILITY,MANAGER STATUS,ENGINE VERSION',
@@ -248,7 +248,7 @@ export const STATEMENTS: readonly Statement<SwarmTarget, State>[] = [
     run: async (t) => {
       for (const node of [1, 2, 3])
         for (const host of ['127.0.0.1', t.node(node).address])
-          await until(`${host}:8080 at node ${node}`, 10, () =>
+          await expectWithin(`${host}:8080 at node ${node}`, 10, () =>
             responses(t, node, `http://${host}:8080/`, 1),
           );
     },
@@ -298,7 +298,7 @@ export const STATEMENTS: readonly Statement<SwarmTarget, State>[] = [
     id: 'S3-13',
     says: 'service logs prints the lines of all tasks, prefixed with task and node',
     run: (t) =>
-      until('logs of five tasks', 15, async () => {
+      expectWithin('logs of five tasks', 15, async () => {
         const out = await docker(t, 'service', 'logs', 'web');
         const slots = new Set(
           [...out.matchAll(/^web\.(\d)\.[a-z0-9]{12}@\S+ +\| /gm)].map(([, slot]) => slot),
@@ -356,7 +356,7 @@ export const STATEMENTS: readonly Statement<SwarmTarget, State>[] = [
     run: async (t) => {
       const flags = ['--mode', 'replicated-job', '--replicas', '3', '--max-concurrent', '2'];
       await create(t, 'job', ...flags, ...t.workload.job);
-      await until('three tasks are complete', 30, async () => {
+      await expectWithin('three tasks are complete', 30, async () => {
         const list = await tasks(t, 'job');
         return list.length === 3 && list.every(({ current }) => current.startsWith('Complete'));
       });
@@ -368,7 +368,7 @@ export const STATEMENTS: readonly Statement<SwarmTarget, State>[] = [
     run: async (t) => {
       const flags = ['--restart-delay', '200ms', '--restart-max-attempts', '2'];
       await create(t, 'bad', ...flags, ...t.workload.failing);
-      await until('three attempts failed', 30, async () => {
+      await expectWithin('three attempts failed', 30, async () => {
         const list = await tasks(t, 'bad');
         return (
           list.length === 3 &&
@@ -385,7 +385,7 @@ export const STATEMENTS: readonly Statement<SwarmTarget, State>[] = [
     says: 'a task that fits on no node shows the reason',
     run: async (t) => {
       await create(t, 'nowhere', '--constraint', 'node.labels.zone==mars', ...t.workload.sleep);
-      await until('the reason is shown', 15, async () => {
+      await expectWithin('the reason is shown', 15, async () => {
         const [task] = await tasks(t, 'nowhere');
         return /no suitable node \(scheduling constraints not satisfied on 3 nodes\)/.test(
           task?.error ?? '',
@@ -447,13 +447,17 @@ export const STATEMENTS: readonly Statement<SwarmTarget, State>[] = [
         ...[...files, '--restart-condition', 'none', t.workload.images[0]],
         ...['sh', '-c', 'cat /run/secrets/sec /etc/shoal-cfg; echo; sleep 100000'],
       );
-      await until('the task has read both', 30, async () =>
+      await expectWithin('the task has read both', 30, async () =>
         /hushplain/.test(await docker(t, 'service', 'logs', '--raw', 'reader')),
       );
       const remove = ['secret', 'rm', 'sec'];
       await refused(t, 1, /secret 'sec' is in use by the following service: reader/, ...remove);
       await docker(t, 'service', 'rm', 'reader');
-      await until('the secret is removed', 15, async () => (await t.docker(1, remove)).code === 0);
+      await expectWithin(
+        'the secret is removed',
+        15,
+        async () => (await t.docker(1, remove)).code === 0,
+      );
     },
   },
   {
@@ -469,7 +473,7 @@ export const STATEMENTS: readonly Statement<SwarmTarget, State>[] = [
           ? 'for i in 1 2 3 4; do curl -s -m 5 http://db/; done; getent ahostsv4 tasks.db | sort -u; sleep 100000'
           : 'for i in 1 2 3 4; do wget -qO- http://db/; done; nslookup tasks.db; sleep 100000';
       await create(t, 'asker', ...attached, image, 'sh', '-c', script);
-      await until('two tasks respond through the VIP', 30, async () => {
+      await expectWithin('two tasks respond through the VIP', 30, async () => {
         const out = await docker(t, 'service', 'logs', '--raw', 'asker');
         const names = new Set(out.split('\n').filter((line) => /^[0-9a-z-]{4,}$/.test(line)));
         return names.size === 2;
@@ -540,7 +544,7 @@ export const STATEMENTS: readonly Statement<SwarmTarget, State>[] = [
     run: async (t) => {
       const name = await secondNode(t);
       await docker(t, 'node', 'update', '--availability', 'drain', name);
-      await until('the node has no tasks', 30, async () => {
+      await expectWithin('the node has no tasks', 30, async () => {
         const list = running(await tasks(t, 'simple'));
         return list.length === 3 && list.every(({ node }) => node !== name);
       });
@@ -558,7 +562,7 @@ export const STATEMENTS: readonly Statement<SwarmTarget, State>[] = [
       const others = list.filter(({ node }) => !node.endsWith('3')).map(({ id }) => id);
       const leave = ['swarm', 'leave'];
       mustSucceed(leave, await t.docker(3, leave));
-      const now = await until('six tasks run on two nodes', 40, async () => {
+      const now = await expectWithin('six tasks run on two nodes', 40, async () => {
         const live = running(await tasks(t, 'simple'));
         return live.length === 6 && live.every(({ node }) => !node.endsWith('3')) && live;
       });
@@ -577,7 +581,7 @@ export const STATEMENTS: readonly Statement<SwarmTarget, State>[] = [
     id: 'node-rm',
     says: 'the node that left is Down and can be removed',
     run: async (t) => {
-      const down = await until('the node is Down', 40, async () =>
+      const down = await expectWithin('the node is Down', 40, async () =>
         rowsOf(await docker(t, 'node', 'ls')).find((row) => row.includes('Down')),
       );
       await docker(t, 'node', 'rm', down[1] ?? '');

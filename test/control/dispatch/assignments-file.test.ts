@@ -9,8 +9,9 @@ import {
 } from '../../../src/control/dispatch/io/assignments-file.js';
 import type { AssignedTask } from '../../../src/control/wire/task-model.js';
 import { taskObject } from '../../support/tasks.js';
+import { until } from '../../support/until.js';
 import { nodeId, silent } from '../support.js';
-import { Cluster, until } from './cluster-support.js';
+import { Cluster, DISPATCH_WAIT } from './cluster-support.js';
 
 const task = (id: string, more: Partial<AssignedTask> = {}): AssignedTask => ({
   ...taskObject({ id }),
@@ -23,7 +24,7 @@ t.test('only the progress of a crash loop is saved late', async (t) => {
   await Cluster.run(1, async (cluster) => {
     cluster.join(nodeId('a'));
     const session = await cluster.agent(nodeId('a'));
-    await until('assigned', () => session.isConfirmed);
+    await until('assigned', DISPATCH_WAIT, () => session.isConfirmed);
     const empty = session.tables as AssignmentTables;
     const tablesOf = (version: number, ...tasks: AssignedTask[]): AssignmentTables => ({
       ...empty,
@@ -79,7 +80,7 @@ t.test('only the progress of a crash loop is saved late', async (t) => {
     const [write] = timers().filter(({ args }) => args[1] === 30_000);
     t.equal(savedVersion(), 3);
     (write!.args[0] as () => void)();
-    await until('an attempt that goes on is saved', () => savedVersion() === 5);
+    await until('an attempt that goes on is saved', DISPATCH_WAIT, () => savedVersion() === 5);
     await file.flushed();
   });
 });

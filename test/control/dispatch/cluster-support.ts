@@ -18,18 +18,13 @@ import type { ControlAddress } from '../../../src/control/wire/model.js';
 import type { TaskReport } from '../../../src/control/wire/task-model.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import type { AttachmentId, NodeId } from '../../../src/model/swarm-model.js';
+import type { Wait } from '../../support/until.js';
 import { issueIdentity } from '../identity/world.js';
 import { CLUSTER_SPEC, clusterCreate, node, nodeId, REGISTRATION, silent } from '../support.js';
 
 export const HOST = '127.0.0.1';
 
-export async function until(what: string, holds: () => boolean, timeoutMs = 8_000): Promise<void> {
-  const endMs = Date.now() + timeoutMs;
-  while (!holds()) {
-    if (Date.now() > endMs) throw new Error(`not within ${timeoutMs} ms: ${what}`);
-    await sleep(5);
-  }
-}
+export const DISPATCH_WAIT: Wait = { timeoutMs: 8_000, pollMs: 5 };
 
 /** Committed commands; each manager applies them in order. */
 export class Log {

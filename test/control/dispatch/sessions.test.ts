@@ -3,8 +3,9 @@ import t from 'tap';
 import { newId } from '../../../src/base/io/ids.js';
 import type { AttachmentId } from '../../../src/model/swarm-model.js';
 import { NODE_SHUT_DOWN_MESSAGE } from '../../../src/model/swarm-model.js';
+import { until } from '../../support/until.js';
 import { attachmentId, networkId, networkSpec, nodeId } from '../support.js';
-import { Cluster, HOST, until } from './cluster-support.js';
+import { Cluster, DISPATCH_WAIT, HOST } from './cluster-support.js';
 
 const a = nodeId('a');
 
@@ -15,7 +16,11 @@ t.test(
       await Cluster.run(3, async (cluster) => {
         cluster.join(a);
         const session = await cluster.agent(a);
-        await until('the assignments arrive', () => session.tables?.nodes.size === 4);
+        await until(
+          'the assignments arrive',
+          DISPATCH_WAIT,
+          () => session.tables?.nodes.size === 4,
+        );
         // The end of a session that is younger than a second is followed by a backoff.
         await sleep(1_000);
         const first = cluster.managerOf(session);
@@ -23,7 +28,7 @@ t.test(
         const states = new Set<string>();
         const startMs = performance.now();
         await cluster.stop(first, kind);
-        await until('another manager serves the agent', () => {
+        await until('another manager serves the agent', DISPATCH_WAIT, () => {
           const row = cluster.log.state.row('node', a);
           states.add(row?.state ?? '');
           return row?.session?.manager !== first.id && session.connected;
@@ -38,7 +43,11 @@ t.test(
           'only changes were sent',
         );
         cluster.log.commit({ kind: 'network_create', id: networkId(1), spec: networkSpec('n') });
-        await until('the new network arrives', () => session.tables?.networks.size === 1);
+        await until(
+          'the new network arrives',
+          DISPATCH_WAIT,
+          () => session.tables?.networks.size === 1,
+        );
       });
     }
   },
@@ -55,7 +64,7 @@ t.test('a reconnecting agent learns what was added and removed while it was offl
     ];
     if (first === undefined || second === undefined) throw new Error('no managers');
     const near = await cluster.agent(a, { localManager: () => first.remote });
-    await until('the assignments arrive', () => near.tables?.nodes.size === 4);
+    await until('the assignments arrive', DISPATCH_WAIT, () => near.tables?.nodes.size === 4);
     log.commit({ kind: 'network_create', id: networkId(1), spec: networkSpec('one') });
     log.commit({ kind: 'network_create', id: networkId(2), spec: networkSpec('two') });
     const held = await near.attach({
@@ -65,8 +74,8 @@ t.test('a reconnecting agent learns what was added and removed while it was offl
       name: 'x',
       aliases: [],
     });
-    await until('both networks arrive', () => near.tables?.networks.size === 2);
-    await until('the attachment arrives', () => near.tables?.attachments.size === 1);
+    await until('both networks arrive', DISPATCH_WAIT, () => near.tables?.networks.size === 2);
+    await until('the attachment arrives', DISPATCH_WAIT, () => near.tables?.attachments.size === 1);
     t.equal(near.remote?.port, first.remote.port, 'prefers the local manager');
     await near.close();
     log.commit({ kind: 'network_remove', ref: networkId(2) });
@@ -77,7 +86,11 @@ t.test('a reconnecting agent learns what was added and removed while it was offl
     log.commit({ kind: 'node_remove', nodeId: nodeId('b'), force: true });
     const far = await cluster.agent(a, { localManager: () => second.remote });
     t.equal(far.tables?.networks.size, 2, 'from disk');
-    await until('the changes arrive', () => far.tables?.networks.has(networkId(3)) === true);
+    await until(
+      'the changes arrive',
+      DISPATCH_WAIT,
+      () => far.tables?.networks.has(networkId(3)) === true,
+    );
     t.strictSame([...(far.tables?.networks.keys() ?? [])].sort(), [networkId(1), networkId(3)]);
     t.equal(far.tables?.attachments.size, 0);
     t.notOk(far.tables?.nodes.has(nodeId('b')));
@@ -91,10 +104,10 @@ t.test('an agent rejects a manager with an older state than its own', async (t) 
     const [late, good] = cluster.managers;
     if (late === undefined || good === undefined) throw new Error('no managers');
     const first = await cluster.agent(a, { localManager: () => good.remote });
-    await until('connected', () => first.connected);
+    await until('connected', DISPATCH_WAIT, () => first.connected);
     late.cut = true;
     cluster.log.commit({ kind: 'network_create', id: networkId(1), spec: networkSpec('n') });
-    await until('the network arrives', () => first.tables?.networks.size === 1);
+    await until('the network arrives', DISPATCH_WAIT, () => first.tables?.networks.size === 1);
     await first.close();
     // Tries the outdated local manager first, then the other.
     const again = await cluster.agent(a, { localManager: () => late.remote });
@@ -102,7 +115,7 @@ t.test('an agent rejects a manager with an older state than its own', async (t) 
     again.onChange(() => {
       smallest = Math.min(smallest, again.tables?.networks.size ?? 0);
     });
-    await until('connected', () => again.connected);
+    await until('connected', DISPATCH_WAIT, () => again.connected);
     t.equal(cluster.managerOf(again).id, good.id);
     t.equal(late.dispatcher.stats().behind, 1);
     await again.close();
@@ -115,7 +128,7 @@ t.test('an agent rejects a manager with an older state than its own', async (t) 
     third.onChange(() => {
       smallest = Math.min(smallest, third.tables?.networks.size ?? 0);
     });
-    await until('connected', () => third.connected);
+    await until('connected', DISPATCH_WAIT, () => third.connected);
     t.equal(cluster.managerOf(third).id, late.id);
     t.equal(smallest, 1);
   });
@@ -127,7 +140,7 @@ t.test('without a quorum a session is provisional until it can be registered', a
     cluster.log.commit({ kind: 'network_create', id: networkId(1), spec: networkSpec('n') });
     cluster.log.quorum = false;
     const session = await cluster.agent(a);
-    await until('the network arrives', () => session.tables?.networks.size === 1);
+    await until('the network arrives', DISPATCH_WAIT, () => session.tables?.networks.size === 1);
     t.ok(session.connected && !session.hasQuorum);
     t.equal(cluster.log.state.row('node', a)?.state, 'unknown');
     const startMs = performance.now();
@@ -138,9 +151,10 @@ t.test('without a quorum a session is provisional until it can be registered', a
     cluster.log.quorum = true;
     await until(
       'the session is registered',
+      DISPATCH_WAIT,
       () => cluster.log.state.row('node', a)?.state === 'ready',
     );
-    await until('the agent is notified', () => session.hasQuorum);
+    await until('the agent is notified', DISPATCH_WAIT, () => session.hasQuorum);
     t.match(await session.attach(request), { key: 'k' });
   });
 });
@@ -149,23 +163,29 @@ t.test('an agent leaves a manager without quorum after three seconds', async (t)
   await Cluster.run(3, async (cluster) => {
     cluster.join(a);
     const session = await cluster.agent(a);
-    await until('registered', () => session.hasQuorum);
+    await until('registered', DISPATCH_WAIT, () => session.hasQuorum);
     const first = cluster.managerOf(session);
     first.cut = true;
     first.dispatcher.setManagers(false, new Set());
-    await until('the agent is notified', () => !session.hasQuorum, 500);
+    await until(
+      'the agent is notified',
+      { ...DISPATCH_WAIT, timeoutMs: 500 },
+      () => !session.hasQuorum,
+    );
     const startMs = performance.now();
     await until(
       'another manager serves the agent',
+      DISPATCH_WAIT,
       () => session.connected && session.remote?.port !== first.remote.port,
     );
     const tookMs = performance.now() - startMs;
     t.ok(tookMs > 2_500 && tookMs < 6_000, `${tookMs} ms`);
     await until(
       'the new session is registered',
+      DISPATCH_WAIT,
       () => cluster.log.state.row('node', a)?.session?.manager !== first.id,
     );
-    await until('with a quorum', () => session.hasQuorum);
+    await until('with a quorum', DISPATCH_WAIT, () => session.hasQuorum);
   });
 });
 
@@ -177,7 +197,7 @@ t.test(
       async (cluster) => {
         cluster.join(a);
         const session = await cluster.agent(a);
-        await until('registered', () => session.hasQuorum);
+        await until('registered', DISPATCH_WAIT, () => session.hasQuorum);
         const first = cluster.managerOf(session);
         session.probe(HOST);
         // The answer to the probe comes before this one.
@@ -187,6 +207,7 @@ t.test(
         session.probe(HOST);
         await until(
           'another manager serves the agent',
+          DISPATCH_WAIT,
           () => session.hasQuorum && cluster.managerOf(session) !== first,
         );
       },
@@ -199,7 +220,7 @@ t.test('a node that reports its shutdown is down, although its session is open',
   await Cluster.run(1, async (cluster) => {
     cluster.join(a);
     const session = await cluster.agent(a);
-    await until('registered', () => session.hasQuorum);
+    await until('registered', DISPATCH_WAIT, () => session.hasQuorum);
     await session.reportShutdown(8_000);
     await session.detach(newId());
     t.match(cluster.log.state.row('node', a), {
@@ -216,11 +237,11 @@ t.test('a manager that does not know a new node yet does not report it as remove
     manager.cut = true;
     cluster.join(a);
     const session = await cluster.agent(a);
-    await until('rejected twice', () => manager.dispatcher.stats().behind > 1);
+    await until('rejected twice', DISPATCH_WAIT, () => manager.dispatcher.stats().behind > 1);
     t.equal(session.ended, undefined);
     manager.cut = false;
     manager.apply();
-    await until('accepted', () => session.connected);
+    await until('accepted', DISPATCH_WAIT, () => session.connected);
   });
 });
 
@@ -228,11 +249,11 @@ t.test('any manager tells a removed node that it was removed', async () => {
   await Cluster.run(2, async (cluster) => {
     cluster.join(a);
     const session = await cluster.agent(a);
-    await until('connected', () => session.connected);
+    await until('connected', DISPATCH_WAIT, () => session.connected);
     cluster.log.commit({ kind: 'node_remove', nodeId: a, force: true });
-    await until('the session ends', () => session.ended === 'removed');
+    await until('the session ends', DISPATCH_WAIT, () => session.ended === 'removed');
     const again = await cluster.agent(a);
-    await until('the next session ends too', () => again.ended === 'removed');
+    await until('the next session ends too', DISPATCH_WAIT, () => again.ended === 'removed');
   });
 });
 
@@ -246,9 +267,10 @@ t.test('an agent is accepted after the clock of its host went back', async () =>
       observation: { session: { manager: nodeId('m0'), number } },
     });
     const session = await cluster.agent(a);
-    await until('connected', () => session.connected);
+    await until('connected', DISPATCH_WAIT, () => session.connected);
     await until(
       'registered with a higher number',
+      DISPATCH_WAIT,
       () => cluster.log.state.row('node', a)?.session?.number === number + 1,
     );
   });
@@ -260,10 +282,10 @@ t.test('of two agents with the same identity the later one keeps the session', a
     const [x, y] = cluster.managers;
     if (x === undefined || y === undefined) throw new Error('no managers');
     const first = await cluster.agent(a, { localManager: () => x.remote });
-    await until('the first is connected', () => first.connected);
+    await until('the first is connected', DISPATCH_WAIT, () => first.connected);
     const second = await cluster.agent(a, { localManager: () => y.remote });
-    await until('the second is connected', () => second.connected);
-    await until('the first is disconnected', () => !first.connected);
+    await until('the second is connected', DISPATCH_WAIT, () => second.connected);
+    await until('the first is disconnected', DISPATCH_WAIT, () => !first.connected);
     // An ordinary retry would come within this time.
     await sleep(300);
     t.ok(second.connected);
@@ -283,20 +305,24 @@ t.test('an agent finds managers with new addresses through gossip, and saves the
       return extra;
     };
     const session = await cluster.agent(a, { extraManagers });
-    await until('connected', () => session.connected);
+    await until('connected', DISPATCH_WAIT, () => session.connected);
     await cluster.stop(old);
     const moved = await cluster.start(old.id);
     rounds = 0;
-    await until('the known addresses have failed', () => rounds >= 2);
+    await until('the known addresses have failed', DISPATCH_WAIT, () => rounds >= 2);
     t.notOk(session.connected);
     extra.push(moved.remote);
-    await until('connected again', () => session.connected);
+    await until('connected again', DISPATCH_WAIT, () => session.connected);
     const listed = () => session.tables?.cluster.managers ?? [];
-    await until('the new address arrives', () => listed()[0]?.port === moved.remote.port);
+    await until(
+      'the new address arrives',
+      DISPATCH_WAIT,
+      () => listed()[0]?.port === moved.remote.port,
+    );
     t.strictSame(listed(), [moved.remote]);
     await session.close();
     const again = await cluster.agent(a, { managers: [{ address: HOST, port: 1 }] });
-    await until('connected with the saved address', () => again.connected);
+    await until('connected with the saved address', DISPATCH_WAIT, () => again.connected);
   });
 });
 
@@ -305,7 +331,7 @@ t.test('a node receives its new role; `reopen` connects to the same manager', as
     cluster.join(a);
     const session = await cluster.agent(a);
     const role = () => session.tables?.nodes.get(a)?.role;
-    await until('the assignments arrive', () => role() === 'worker');
+    await until('the assignments arrive', DISPATCH_WAIT, () => role() === 'worker');
     const row = cluster.log.state.row('node', a);
     if (row === undefined) throw new Error('no node');
     cluster.log.commit({
@@ -314,11 +340,11 @@ t.test('a node receives its new role; `reopen` connects to the same manager', as
       version: row.version,
       spec: { ...row.spec, role: 'manager' },
     });
-    await until('the new role arrives', () => role() === 'manager');
+    await until('the new role arrives', DISPATCH_WAIT, () => role() === 'manager');
     const { port } = cluster.managerOf(session).remote;
     session.reopen();
-    await until('disconnected', () => !session.connected);
-    await until('connected again', () => session.connected);
+    await until('disconnected', DISPATCH_WAIT, () => !session.connected);
+    await until('connected again', DISPATCH_WAIT, () => session.connected);
     t.equal(session.remote?.port, port);
   });
 });
@@ -329,7 +355,7 @@ t.test('assignments survive the loss of all managers and a restart of the agent'
     async (cluster) => {
       cluster.join(a);
       const session = await cluster.agent(a);
-      await until('connected', () => session.connected);
+      await until('connected', DISPATCH_WAIT, () => session.connected);
       cluster.log.commit({ kind: 'network_create', id: networkId(1), spec: networkSpec('n') });
       cluster.log.commit({
         kind: 'attachment_create',
@@ -337,7 +363,11 @@ t.test('assignments survive the loss of all managers and a restart of the agent'
         nodeId: a,
         request: { key: 'k', network: networkId(1), addresses: [], name: 'x', aliases: [] },
       });
-      await until('the attachment arrives', () => session.tables?.attachments.size === 1);
+      await until(
+        'the attachment arrives',
+        DISPATCH_WAIT,
+        () => session.tables?.attachments.size === 1,
+      );
       const ids = cluster.managers.map(({ id }) => id);
       for (const manager of [...cluster.managers]) await cluster.stop(manager, 'kill');
       // The outage lasts more than three heartbeat periods.
@@ -348,7 +378,7 @@ t.test('assignments survive the loss of all managers and a restart of the agent'
       for (const id of ids) extra.push((await cluster.start(id)).remote);
       await session.close();
       const back = await cluster.agent(a, { managers: extra });
-      await until('connected again', () => back.connected);
+      await until('connected again', DISPATCH_WAIT, () => back.connected);
       t.equal(back.tables?.attachments.size, 1);
     },
     300,

@@ -5,9 +5,10 @@ import { ASSIGNMENTS_NAME } from '../../../src/control/dispatch/index.js';
 import { AssignmentsFile } from '../../../src/control/dispatch/io/assignments-file.js';
 import { ONLY_ROW } from '../../../src/control/store/index.js';
 import type { TaskState, TaskStatus } from '../../../src/model/service-model.js';
+import { until } from '../../support/until.js';
 import { secretId, serviceId, serviceSpec, taskId } from '../store/core/commands.js';
 import { CLUSTER_SPEC, networkId, networkSpec, nodeId, silent } from '../support.js';
-import { Cluster, type Log, until } from './cluster-support.js';
+import { Cluster, DISPATCH_WAIT, type Log } from './cluster-support.js';
 
 const a = nodeId('a');
 const SECRET = Buffer.from('do not tell').toString('base64');
@@ -52,9 +53,9 @@ t.test('tasks arrive with their secrets, which are not saved in plain text', asy
     cluster.join(a);
     const dataDir = join(t.testdirName, 'agent');
     const first = await cluster.agent(a, { dataDir });
-    await until('connected', () => first.connected);
+    await until('connected', DISPATCH_WAIT, () => first.connected);
     deploy(log, 1);
-    await until('the task arrives', () => first.tables?.tasks.size === 1);
+    await until('the task arrives', DISPATCH_WAIT, () => first.tables?.tasks.size === 1);
     t.match(first.tables?.tasks.get(taskId(1)), { registryAuth: 'credentials' });
     t.equal(first.tables?.secrets.get(secretId(1))?.data, SECRET);
     t.match([...(first.tables?.services.values() ?? [])], [{ name: 'web' }]);
@@ -68,6 +69,7 @@ t.test('tasks arrive with their secrets, which are not saved in plain text', asy
     t.ok(second.tables?.tasks.has(taskId(1)), 'from the disk');
     await until(
       'the secret arrives',
+      DISPATCH_WAIT,
       () => second.isConfirmed && second.tables?.secrets.size === 1,
     );
     t.equal(
@@ -76,10 +78,14 @@ t.test('tasks arrive with their secrets, which are not saved in plain text', asy
       'only the secrets were sent again',
     );
     log.commit({ kind: 'task_desired', id: taskId(1), desiredState: 'shutdown' });
-    await until('the unused secret is dropped', () => second.tables?.secrets.size === 0);
+    await until(
+      'the unused secret is dropped',
+      DISPATCH_WAIT,
+      () => second.tables?.secrets.size === 0,
+    );
     log.commit({ kind: 'service_remove', id: serviceId(1) });
     log.commit({ kind: 'task_remove', id: taskId(1) });
-    await until('the task is removed', () => second.tables?.tasks.size === 0);
+    await until('the task is removed', DISPATCH_WAIT, () => second.tables?.tasks.size === 0);
     t.equal(second.tables?.services.size, 0);
   });
   t.testdir();
@@ -121,10 +127,10 @@ t.test('nodes save secrets as the labels say, and until no task needs them', asy
       ],
     ] as const) {
       const session = await cluster.agent(a, { dataDir });
-      await until('connected', () => session.isConfirmed && session.hasQuorum);
+      await until('connected', DISPATCH_WAIT, () => session.isConfirmed && session.hasQuorum);
       change();
       const { version } = log.state;
-      await until(what, () => (session.tables?.version ?? 0) >= version);
+      await until(what, DISPATCH_WAIT, () => (session.tables?.version ?? 0) >= version);
       await session.close();
       const { encryptedSecrets } = JSON.parse(
         await readFile(join(dataDir, ASSIGNMENTS_NAME), 'utf8'),
@@ -142,28 +148,30 @@ t.test('reports are batched, in order, and repeated to the next manager', async 
     cluster.join(a);
     deploy(log, 3);
     const session = await cluster.agent(a);
-    await until('the tasks arrive', () => session.tables?.tasks.size === 3);
+    await until('the tasks arrive', DISPATCH_WAIT, () => session.tables?.tasks.size === 3);
     const state = (n: number) => log.state.row('task', taskId(n))?.status.state;
     session.reportTasks([{ taskId: taskId(1), status: status('accepted') }]);
-    await until('committed', () => state(1) === 'accepted');
+    await until('committed', DISPATCH_WAIT, () => state(1) === 'accepted');
     for (const what of ['preparing', 'starting', 'running'] as const)
       for (const n of [1, 2, 3]) session.reportTasks([{ taskId: taskId(n), status: status(what) }]);
     session.reportTasks([{ taskId: taskId(9), status: status('running') }]);
-    await until('all are committed', () => [1, 2, 3].every((n) => state(n) === 'running'));
+    await until('all are committed', DISPATCH_WAIT, () =>
+      [1, 2, 3].every((n) => state(n) === 'running'),
+    );
     const first = cluster.managerOf(session);
     t.equal(first.reports.length, 2, 'one message for all reports during the first');
     session.reportTasks([
       { taskId: taskId(2), status: status('failed', { error: 'e'.repeat(9_999) }) },
     ]);
-    await until('committed', () => state(2) === 'failed');
+    await until('committed', DISPATCH_WAIT, () => state(2) === 'failed');
     log.commit({ kind: 'task_remove', id: taskId(3) });
-    await until('the removal arrives', () => session.tables?.tasks.size === 2);
+    await until('the removal arrives', DISPATCH_WAIT, () => session.tables?.tasks.size === 2);
     const { port } = first.remote;
     await cluster.stop(first, 'kill');
     const isServed = () => session.remote !== undefined && session.remote.port !== port;
-    await until('another manager serves the agent', isServed);
+    await until('another manager serves the agent', DISPATCH_WAIT, isServed);
     const next = cluster.managerOf(session);
-    await until('reports arrive', () => next.reports.length > 0);
+    await until('reports arrive', DISPATCH_WAIT, () => next.reports.length > 0);
     t.strictSame(
       next.reports.flatMap(({ reports }) => reports.map((one) => [one.taskId, one.status.state])),
       [
@@ -180,13 +188,21 @@ t.test('a report that was not committed is repeated', async (t) => {
     cluster.join(a);
     deploy(log, 1);
     const session = await cluster.agent(a);
-    await until('the task arrives', () => session.tables?.tasks.size === 1);
+    await until('the task arrives', DISPATCH_WAIT, () => session.tables?.tasks.size === 1);
     log.quorum = false;
     session.reportTasks([{ taskId: taskId(1), status: status('running') }]);
-    await until('a report arrives', () => (cluster.managers[0]?.reports.length ?? 0) > 0);
-    await until('its commit fails', () => log.refusals > 0);
+    await until(
+      'a report arrives',
+      DISPATCH_WAIT,
+      () => (cluster.managers[0]?.reports.length ?? 0) > 0,
+    );
+    await until('its commit fails', DISPATCH_WAIT, () => log.refusals > 0);
     log.quorum = true;
-    await until('committed', () => log.state.row('task', taskId(1))?.status.state === 'running');
+    await until(
+      'committed',
+      DISPATCH_WAIT,
+      () => log.state.row('task', taskId(1))?.status.state === 'running',
+    );
     t.pass('committed');
   });
 });
@@ -197,14 +213,14 @@ t.test('a node receives its own assignments with the shared ones, and no others'
     const b = nodeId('b');
     for (const id of [a, b]) cluster.join(id);
     const [one, other] = [await cluster.agent(a), await cluster.agent(b)];
-    await until('both are connected', () => one.connected && other.connected);
+    await until('both are connected', DISPATCH_WAIT, () => one.connected && other.connected);
     // Updates arrive in order, so none is under way once both have the last change.
     log.commit({ kind: 'network_create', id: networkId(2), spec: networkSpec('last') });
     const haveNetworks = (size: number) =>
       [one, other].every(({ tables }) => tables?.networks.size === size);
-    await until('the first assignments arrive', () => haveNetworks(1));
+    await until('the first assignments arrive', DISPATCH_WAIT, () => haveNetworks(1));
     log.commit({ kind: 'network_remove', ref: networkId(2) });
-    await until('the last change arrives', () => haveNetworks(0));
+    await until('the last change arrives', DISPATCH_WAIT, () => haveNetworks(0));
     let updates = 0;
     other.onChange(() => updates++);
     const seen: string[] = [];
@@ -214,15 +230,15 @@ t.test('a node receives its own assignments with the shared ones, and no others'
     });
     log.commit({ kind: 'network_create', id: networkId(1), spec: networkSpec('n') });
     deploy(log, 1);
-    await until('the task arrives', () => one.tables?.tasks.size === 1);
+    await until('the task arrives', DISPATCH_WAIT, () => one.tables?.tasks.size === 1);
     t.strictSame(seen, ['1 networks, 1 tasks'], 'both in one update');
-    await until('the other node is updated', () => updates === 1);
+    await until('the other node is updated', DISPATCH_WAIT, () => updates === 1);
     run(log, 2);
     log.commit({
       kind: 'task_status',
       reports: [{ taskId: taskId(1), status: status('running') }],
     });
-    await until('the second task arrives', () => one.tables?.tasks.size === 2);
+    await until('the second task arrives', DISPATCH_WAIT, () => one.tables?.tasks.size === 2);
     t.equal(updates, 1);
     t.equal(other.tables?.tasks.size, 0);
   });

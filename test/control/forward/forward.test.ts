@@ -11,8 +11,9 @@ import {
 import { encodeControlFrame } from '../../../src/control/wire/frame.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import { fc } from '../../support/properties.js';
+import { until } from '../../support/until.js';
 import { silent } from '../support.js';
-import { echo, ME, OTHER, Pair, until } from './support.js';
+import { echo, FORWARD_WAIT, ME, OTHER, Pair } from './support.js';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 const COMMAND = { kind: 'network_remove', ref: 'x', atMs: 1 };
@@ -55,7 +56,7 @@ t.test('requests are pipelined; responses arrive in any order', async (t) => {
   const answers = Array.from({ length: 300 }, (_, n) =>
     pair.client.propose(`d${n}`, { ...COMMAND, ref: `r${n}` }, SOON),
   );
-  await until('all requests arrive', () => server.requests.length === 300);
+  await until('all requests arrive', FORWARD_WAIT, () => server.requests.length === 300);
   t.strictSame(server.requests[17]?.command, { ...COMMAND, ref: 'r17' });
   t.strictSame(
     server.requests.map(({ dedupe }) => dedupe),
@@ -79,11 +80,11 @@ t.test('unanswered requests are limited; further ones are queued', async (t) => 
   const answers = Array.from({ length: 1_500 }, (_, n) =>
     pair.client.propose(`d${n}`, COMMAND, SOON),
   );
-  await until('the limit is reached', () => server.requests.length === 1_024);
+  await until('the limit is reached', FORWARD_WAIT, () => server.requests.length === 1_024);
   t.match(pair.client.stats(), { outstanding: 1_024, waiting: 476 });
   for (const { answer } of server.requests.splice(0, 100)) answer({ kind: 'unknown' });
-  await until('queued requests follow', () => server.requests.length === 1_024);
-  await until('all requests are answered', () => {
+  await until('queued requests follow', FORWARD_WAIT, () => server.requests.length === 1_024);
+  await until('all requests are answered', FORWARD_WAIT, () => {
     for (const { answer } of server.requests.splice(0)) answer({ kind: 'unknown' });
     return pair.client.stats().waiting === 0 && pair.client.stats().outstanding === 0;
   });
@@ -96,9 +97,9 @@ t.test('large requests are limited by size; oversized ones are refused', async (
   const pair = new Pair(server.propose);
   const large = { ...COMMAND, ref: 'x'.repeat(3 << 20) };
   const answers = [1, 2, 3, 4].map((n) => pair.client.propose(`d${n}`, large, SOON));
-  await until('two requests arrive', () => server.requests.length === 2);
+  await until('two requests arrive', FORWARD_WAIT, () => server.requests.length === 2);
   t.match(pair.client.stats(), { outstanding: 2, waiting: 2 });
-  await until('all requests are answered', () => {
+  await until('all requests are answered', FORWARD_WAIT, () => {
     for (const { answer } of server.requests.splice(0)) answer({ kind: 'unknown' });
     return pair.client.stats().outstanding === 0;
   });
@@ -114,7 +115,7 @@ t.test('a lost connection fails sent requests and keeps queued ones', async (t) 
   const server = stalled();
   const pair = new Pair(server.propose);
   const sent = pair.client.propose('sent', COMMAND, SOON);
-  await until('the request arrives', () => server.requests.length === 1);
+  await until('the request arrives', FORWARD_WAIT, () => server.requests.length === 1);
   pair.dialError = new Error('refused');
   pair.cut();
   t.match(await sent, { kind: 'unanswered', sent: true });
@@ -123,9 +124,9 @@ t.test('a lost connection fails sent requests and keeps queued ones', async (t) 
     kind: 'unanswered',
     sent: false,
   });
-  await until('reconnects', () => pair.dials >= 3);
+  await until('reconnects', FORWARD_WAIT, () => pair.dials >= 3);
   pair.dialError = undefined;
-  await until('the queued request arrives', () => server.requests.length === 2);
+  await until('the queued request arrives', FORWARD_WAIT, () => server.requests.length === 2);
   t.equal(server.requests[1]?.dedupe, 'waits');
   server.requests[1]?.answer({ kind: 'unknown' });
   t.match(await waits, { kind: 'unknown' });
@@ -136,7 +137,7 @@ t.test('a connection without pongs is closed; a slow response is awaited', async
   const server = stalled();
   const pair = new Pair(server.propose, {}, 150);
   const slow = pair.client.propose('slow', COMMAND, SOON);
-  await until('the request arrives', () => server.requests.length === 1);
+  await until('the request arrives', FORWARD_WAIT, () => server.requests.length === 1);
   // The response takes more than twice as long as a connection may be silent.
   await new Promise((resolve) => setTimeout(resolve, 400));
   server.requests[0]?.answer({ kind: 'unknown' });
@@ -163,11 +164,11 @@ t.test('cancelled requests are dropped on both sides', async (t) => {
   const cancel = new AbortController();
   const call = pair.client.call('wait', null, { ...SOON, signal: cancel.signal });
   const proposal = pair.client.propose('d', COMMAND, { ...SOON, signal: cancel.signal });
-  await until('the request arrives', () => server.requests.length === 1);
+  await until('the request arrives', FORWARD_WAIT, () => server.requests.length === 1);
   cancel.abort();
   t.match(await call, { kind: 'unanswered', sent: true, reason: 'cancelled' });
   t.match(await proposal, { kind: 'unanswered', sent: true });
-  await until('the method is aborted', () => aborted);
+  await until('the method is aborted', FORWARD_WAIT, () => aborted);
   server.requests[0]?.answer({ kind: 'unknown' });
   t.match(await pair.client.propose('e', COMMAND, { timeoutMs: 20 }), { kind: 'unanswered' });
   t.match(pair.client.stats(), { outstanding: 0, waiting: 0, connected: true });
@@ -224,7 +225,7 @@ t.test(
     };
     const first = connect();
     const second = connect();
-    await until('the first is closed', first.closed);
+    await until('the first is closed', FORWARD_WAIT, first.closed);
     t.notOk(second.closed());
     const other = connect(OTHER);
     const ask = encodeControlFrame({ kind: 'call', request: 1, method: 'x', params: null });
@@ -236,12 +237,12 @@ t.test(
       const bad = connect();
       bad.near.write(ask);
       bad.near.write(bytes);
-      await until('closed', bad.closed);
+      await until('closed', FORWARD_WAIT, bad.closed);
     }
     t.notOk(other.closed());
     t.match(server.stats(), { connections: 1, refusedConnections: 2 });
     server.close();
-    await until('all are closed', other.closed);
+    await until('all are closed', FORWARD_WAIT, other.closed);
   },
 );
 
@@ -252,7 +253,7 @@ t.test('a duplicate request number closes the connection', async (t) => {
   server.accept(far, ME);
   const frame = encodeControlFrame({ kind: 'propose', request: 1, dedupe: 'd', command: COMMAND });
   near.write(Buffer.concat([frame, frame]));
-  await until('closed', () => far.destroyed);
+  await until('closed', FORWARD_WAIT, () => far.destroyed);
   t.equal(waiting.requests.length, 1);
 });
 
@@ -279,7 +280,7 @@ t.test('a request of a newer kind is refused, and the connection stays', async (
   server.accept(far, ME);
   for (const message of [{ kind: 'later' }, { kind: 'later', request: 4 }, { kind: 'ping' }])
     near.write(encodeControlFrame(message));
-  await until('the ping is answered', () => received.includes('pong'));
+  await until('the ping is answered', FORWARD_WAIT, () => received.includes('pong'));
   t.match(received, /"refused","request":4,.*SWARM_UNSUPPORTED/);
   server.close();
 });

@@ -10,8 +10,9 @@ import { proposeOutcome } from '../../../src/control/forward/io/local-calls.js';
 import type { ProposeOutcome } from '../../../src/control/forward/wire/messages.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import type { NodeId } from '../../../src/model/swarm-model.js';
+import { until } from '../../support/until.js';
 import { nodeId, silent } from '../support.js';
-import { Pair, until } from './support.js';
+import { FORWARD_WAIT, Pair } from './support.js';
 
 const A = nodeId('a');
 const B = nodeId('b');
@@ -61,7 +62,7 @@ class World {
       methods: methods('me'),
       clientOf: (place) => this.#pair(place.nodeId).client,
       waitApplied: async (index) => {
-        await until(`${index} is applied`, () => this.appliedIndex >= index);
+        await until(`${index} is applied`, FORWARD_WAIT, () => this.appliedIndex >= index);
       },
       noLeaderMsMax: 150,
       proposeMsMax: 1_000,
@@ -145,7 +146,7 @@ t.test('a request without response is sent to the next leader', async (t) => {
     world.scripts['a'] = ['never'];
     world.scripts['me'] = ['never'];
     const done = world.client.propose(COMMAND);
-    await until('the request arrives', () => world.requests.length === 1);
+    await until('the request arrives', FORWARD_WAIT, () => world.requests.length === 1);
     world.elect(undefined);
     world.elect(at(B));
     t.match(await done, { index: 1 });
@@ -201,7 +202,7 @@ t.test(
     const lost = new World(at(A));
     lost.scripts['a'] = ['never'];
     const done = lost.client.propose(COMMAND);
-    await until('the request arrives', () => lost.requests.length === 1);
+    await until('the request arrives', FORWARD_WAIT, () => lost.requests.length === 1);
     lost.pair('a').dialError = new Error('gone');
     lost.pair('a').cut();
     lost.elect(undefined);
@@ -219,15 +220,15 @@ t.test('a proposal resolves when it is applied locally', async (t) => {
   const world = new World(at(A), {
     waitApplied: () => {
       isWaiting = true;
-      return until('applied', () => world.appliedIndex >= 99);
+      return until('applied', FORWARD_WAIT, () => world.appliedIndex >= 99);
     },
   });
   let answered = false;
   const done = world.client.propose(COMMAND).then(() => {
     answered = true;
   });
-  await until('committed', () => world.committed.size === 1);
-  await until('the client has the response', () => isWaiting);
+  await until('committed', FORWARD_WAIT, () => world.committed.size === 1);
+  await until('the client has the response', FORWARD_WAIT, () => isWaiting);
   await setImmediate();
   t.notOk(answered);
   world.appliedIndex = 99;
@@ -248,7 +249,11 @@ t.test('only repeatable calls are retried after a lost response', async (t) => {
   const once = world.client.callLeader('whoami', null, { timeoutMs: 100 });
   await t.rejects(once, { code: 'SWARM_OUTCOME_UNKNOWN' });
   const again = world.client.callLeader('whoami', null, { timeoutMs: 2_000, repeatable: true });
-  await until('the request is sent', () => world.pair('a').client.stats().outstanding === 1);
+  await until(
+    'the request is sent',
+    FORWARD_WAIT,
+    () => world.pair('a').client.stats().outstanding === 1,
+  );
   world.pair('a').cut();
   t.equal(await again, 'a');
   world.close();

@@ -1,17 +1,11 @@
 import { type Duplex, duplexPair } from 'node:stream';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { ForwardClient } from '../../../src/control/forward/io/client.js';
 import type { ForwardMethod, Propose } from '../../../src/control/forward/io/local-calls.js';
 import { ForwardServer } from '../../../src/control/forward/io/server.js';
+import type { Wait } from '../../support/until.js';
 import { nodeId, silent } from '../support.js';
 
-export async function until(what: string, holds: () => boolean, timeoutMs = 5_000): Promise<void> {
-  const endMs = Date.now() + timeoutMs;
-  while (!holds()) {
-    if (Date.now() > endMs) throw new Error(`not within ${timeoutMs} ms: ${what}`);
-    await sleep(2);
-  }
-}
+export const FORWARD_WAIT: Wait = { timeoutMs: 5_000, pollMs: 2 };
 
 export const ME = nodeId('me');
 export const OTHER = nodeId('other');

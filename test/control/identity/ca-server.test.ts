@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto';
 import { connect as connectTcp } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { createServer, type TLSSocket } from 'node:tls';
 import t from 'tap';
 import {
@@ -19,13 +18,11 @@ import { ask, connectTls } from '../../../src/control/transport/connect.js';
 import { encodeControlFrame } from '../../../src/control/wire/frame.js';
 import { ALPN_CA } from '../../../src/control/wire/protocol.js';
 import type { NodeId } from '../../../src/model/swarm-model.js';
+import { until, type Wait } from '../../support/until.js';
 import { REGISTRATION } from '../support.js';
 import { CaWorld, clusterId, codeOf, DAY_MS, HOST } from './world.js';
 
-async function until(what: string, holds: () => boolean): Promise<void> {
-  for (const endMs = Date.now() + 20_000; !holds(); await sleep(5))
-    if (Date.now() > endMs) throw new Error(`timed out: ${what}`);
-}
+const WAIT: Wait = { timeoutMs: 20_000, pollMs: 5 };
 
 async function dial(world: CaWorld): Promise<TLSSocket> {
   const common = { remote: world.remote, alpn: ALPN_CA, timeoutMs: 20_000 };
@@ -218,7 +215,7 @@ t.test('a joining node sends its token only to the CA that the token names', asy
     const cancel = new AbortController();
     const between = Object.create(world, { remote: { value: { address: HOST, port } } }) as CaWorld;
     const attempt = codeOf(between.join(world.tokens.worker, { signal: cancel.signal }));
-    await until('two attempts', () => received.length >= 4);
+    await until('two attempts', WAIT, () => received.length >= 4);
     cancel.abort();
     t.equal(await attempt, 'SWARM_NO_MANAGER');
     t.strictSame(
@@ -241,7 +238,7 @@ t.test('slow clients time out and do not delay others', async (t) => {
     t.equal((await world.joined()).role, 'worker', 'meanwhile');
     await closed;
     clearInterval(drip);
-    await until('all connections are closed', () => world.ca.stats().conversations === 0);
+    await until('all connections are closed', WAIT, () => world.ca.stats().conversations === 0);
     t.match(world.ca.stats(), { timeouts: 1, abandoned: 0, joins: 1 });
     const silent = connectTcp(world.remote.port, HOST);
     await new Promise((resolve) => silent.once('connect', resolve));
@@ -257,7 +254,7 @@ t.test('oversized, invalid and premature requests close the connection', async (
       const closed = new Promise<void>((resolve) => socket.once('close', () => resolve()));
       socket.write(bytes);
       await closed;
-      await until('the connection is closed', () => world.ca.stats().conversations === 0);
+      await until('the connection is closed', WAIT, () => world.ca.stats().conversations === 0);
     };
     await send(Buffer.from('0004000100', 'hex'));
     t.match(world.ca.stats(), { abandoned: 1, malformed: 0 }, 'one byte over the limit');
@@ -278,10 +275,10 @@ t.test('connections per address are limited', async (t) => {
   await CaWorld.run(async (world) => {
     const sockets = await Promise.all(Array.from({ length: 130 }, () => dial(world)));
     for (const socket of sockets) socket.resume();
-    await until('excess connections are closed', () => world.ca.stats().overflows === 2);
+    await until('excess connections are closed', WAIT, () => world.ca.stats().overflows === 2);
     t.equal(world.ca.stats().conversations, 128);
     for (const socket of sockets) socket.destroy();
-    await until('all connections are closed', () => world.ca.stats().conversations === 0);
+    await until('all connections are closed', WAIT, () => world.ca.stats().conversations === 0);
     t.match(world.ca.stats(), { abandoned: 128 });
     t.equal((await world.joined()).role, 'worker');
   });

@@ -27,6 +27,7 @@ import {
 } from '../../../src/control/identity/wire/token.js';
 import { digestOf, readNodeCertificate } from '../../../src/control/transport/certificates.js';
 import type { ClusterId } from '../../../src/model/swarm-model.js';
+import { skipUnless } from '../../support/prerequisites.js';
 import { fc } from '../../support/properties.js';
 import { nodeId, withFolder } from '../support.js';
 
@@ -169,7 +170,7 @@ t.test('a CA with a custom key id can issue certificates', async (t) => {
   t.equal(new x509.X509Certificate(certPem).issuer, ca.subject);
 });
 
-const withoutOpenssl = spawnSync('openssl', ['version']).status !== 0 && 'openssl is not installed';
+const withoutOpenssl = skipUnless('openssl');
 
 t.test('openssl verifies the certificates', { skip: withoutOpenssl }, async (t) => {
   await withFolder(async (dir) => {

@@ -22,6 +22,7 @@ import {
 import { readNodeCertificate } from '../../../src/control/transport/certificates.js';
 import { pemBlocks } from '../../../src/control/wire/pem.js';
 import type { NodeRole } from '../../../src/model/swarm-model.js';
+import { skipUnless } from '../../support/prerequisites.js';
 import { fc } from '../../support/properties.js';
 import { nodeId, withFolder } from '../support.js';
 import { clusterId, DAY_MS } from './world.js';
@@ -170,7 +171,7 @@ t.test('retired root CAs are dropped after a year, or when there are more than f
   t.notOk(JSON.stringify(model.state.retired).includes('PRIVATE'), 'without private keys');
 });
 
-const withoutOpenssl = spawnSync('openssl', ['version']).status !== 0 && 'openssl is not installed';
+const withoutOpenssl = skipUnless('openssl');
 
 t.test(
   'openssl verifies a new certificate with an old root CA',

@@ -1,7 +1,8 @@
 import t from 'tap';
 import type { NodeIdentity } from '../../../src/control/index.js';
+import { until } from '../../support/until.js';
 import { networkSpec } from '../support.js';
-import { attachRequest, until, World } from './managers.js';
+import { attachRequest, MANAGER_WAIT, World } from './managers.js';
 
 t.test('an agent starts without a manager, and reconnects when it restarts', async (t) => {
   await World.run({}, async (world) => {
@@ -10,11 +11,12 @@ t.test('an agent starts without a manager, and reconnects when it restarts', asy
     await session.attach(attachRequest(network.id, 'a', { key: 'a' }));
     await until(
       'the attachment arrives',
+      MANAGER_WAIT,
       () => session.assignments()?.attachments.some(({ key }) => key === 'a') === true,
     );
     const { remote } = world.first;
     await world.first.close();
-    await until('disconnected', () => !session.connected);
+    await until('disconnected', MANAGER_WAIT, () => !session.connected);
     await t.rejects(session.attach(attachRequest(network.id, 'b'), 100), {
       code: 'SWARM_NO_MANAGER',
     });
@@ -36,7 +38,11 @@ t.test('an agent starts without a manager, and reconnects when it restarts', asy
     await world.first.reopen();
     t.equal(world.manager.node(world.first.id)?.state, 'ready');
     t.strictSame((await pending).addresses, ['10.0.1.3/24'], 'requested while disconnected');
-    await until('the node is ready', () => world.manager.node(identity.nodeId)?.state === 'ready');
+    await until(
+      'the node is ready',
+      MANAGER_WAIT,
+      () => world.manager.node(identity.nodeId)?.state === 'ready',
+    );
     t.equal(
       (await alone.attach(attachRequest(network.id, 'a', { key: 'a' }))).addresses[0],
       '10.0.1.2/24',
@@ -55,9 +61,9 @@ t.test('a removed node is notified, and its certificate is rejected', async (t) 
       end = reason;
     });
     await world.manager.removeNode(identity.nodeId, true);
-    await until('the node is notified', () => end === 'removed');
+    await until('the node is notified', MANAGER_WAIT, () => end === 'removed');
     const again = await world.session(identity, dataDir);
-    await until('the next session ends too', () => again.ended === 'removed');
+    await until('the next session ends too', MANAGER_WAIT, () => again.ended === 'removed');
     await t.rejects(world.manager.removeNode(world.first.id, true), {
       code: 'SWARM_PRECONDITION',
       message: /is a cluster manager/,
@@ -75,7 +81,7 @@ t.test(
         await worker.session.close();
         for (const state of ['alive', 'dead'] as const)
           world.manager.reportMembership(new Map([[nodeId, state]]));
-        await until('it is down', () => world.manager.node(nodeId)?.state === 'down');
+        await until('it is down', MANAGER_WAIT, () => world.manager.node(nodeId)?.state === 'down');
         t.match(world.manager.node(nodeId)?.stateMessage, /gossip reports the node as failed/);
       }
     });
@@ -94,12 +100,17 @@ t.test(
         await world.manager.updateCluster(version, { ...spec, dispatcherHeartbeatMs });
         await until(
           'the new interval arrives',
+          MANAGER_WAIT,
           () => second.session.assignments()?.cluster.heartbeatMs === dispatcherHeartbeatMs,
         );
       };
       await first.session.close();
       world.manager.reportMembership(new Map([[first.identity.nodeId, 'dead']]));
-      await until('the first is down', () => state(first.identity) === 'down', 1_000);
+      await until(
+        'the first is down',
+        { ...MANAGER_WAIT, timeoutMs: 1_000 },
+        () => state(first.identity) === 'down',
+      );
       t.match(
         world.manager.node(first.identity.nodeId)?.stateMessage,
         /gossip reports the node as failed/,
@@ -109,15 +120,24 @@ t.test(
       const reportedMs = performance.now();
       await until(
         'the probe times out unless answered',
+        MANAGER_WAIT,
         () => performance.now() - reportedMs > 1_300,
       );
       t.equal(state(second.identity), 'ready', 'it responds on its session');
       world.manager.reportMembership(new Map());
       await second.session.close();
-      await until('the second is down', () => state(second.identity) === 'down', 2_000);
+      await until(
+        'the second is down',
+        { ...MANAGER_WAIT, timeoutMs: 2_000 },
+        () => state(second.identity) === 'down',
+      );
       t.equal(world.manager.node(second.identity.nodeId)?.stateMessage, 'heartbeat failure');
       const back = await world.session(second.identity, second.dataDir);
-      await until('ready again', () => state(second.identity) === 'ready' && back.connected);
+      await until(
+        'ready again',
+        MANAGER_WAIT,
+        () => state(second.identity) === 'ready' && back.connected,
+      );
     });
   },
 );
@@ -128,17 +148,18 @@ t.test('gossip keys rotate after 12 hours', async (t) => {
     const ids = () => session.assignments()?.gossipKeys.map(({ id }) => id);
     t.strictSame(ids(), [0, 1]);
     world.aheadMs = 12 * 3_600_000;
-    await until('the new keys arrive', () => ids()?.join() === '1,0,2');
+    await until('the new keys arrive', MANAGER_WAIT, () => ids()?.join() === '1,0,2');
     const node = world.manager.node(identity.nodeId);
     if (node === undefined) throw new Error('no node');
     await world.manager.updateNode(node.id, node.version, { ...node.spec, availability: 'drain' });
     await until(
       'the update arrives',
+      MANAGER_WAIT,
       () => session.assignments()?.nodes.find(({ id }) => id === node.id)?.availability === 'drain',
     );
     await world.first.close();
     await world.first.reopen();
-    await until('connected again', () => session.connected);
+    await until('connected again', MANAGER_WAIT, () => session.connected);
     t.strictSame(ids(), [1, 0, 2]);
     t.equal(world.manager.node(node.id)?.spec.availability, 'drain');
   });

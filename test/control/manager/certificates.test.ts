@@ -12,8 +12,9 @@ import {
   openManager,
   openVault,
 } from '../../../src/control/index.js';
+import { until } from '../../support/until.js';
 import { REGISTRATION, silent, withFolder } from '../support.js';
-import { HOST, startJoin, until, World } from './managers.js';
+import { HOST, MANAGER_WAIT, startJoin, World } from './managers.js';
 
 const DAY_MS = 86_400_000;
 
@@ -28,15 +29,15 @@ t.test('an old certificate is renewed when the session opens', async (t) => {
       expiresAtMs: Date.now() + DAY_MS,
     };
     const renewing = await world.session(aged, dataDir);
-    await until('connected', () => renewing.connected);
+    await until('connected', MANAGER_WAIT, () => renewing.connected);
     t.not(renewing.identity.certPem, identity.certPem);
     t.equal(renewing.identity.nodeId, identity.nodeId);
     t.equal(renewing.identity.peerId, identity.peerId, 'the key is kept');
     t.equal((await loadIdentity(dataDir))?.certPem, renewing.identity.certPem);
     await world.manager.removeNode(identity.nodeId, true);
-    await until('the session ends', () => renewing.ended === 'removed');
+    await until('the session ends', MANAGER_WAIT, () => renewing.ended === 'removed');
     const rejected = await world.session(aged, dataDir);
-    await until('the renewal is refused', () => rejected.ended === 'removed');
+    await until('the renewal is refused', MANAGER_WAIT, () => rejected.ended === 'removed');
   });
 });
 
@@ -86,7 +87,7 @@ t.test('a swarm restarts after all its certificates have expired', async (t) => 
       dataDir,
       log: silent,
     });
-    await until('connected', () => session.connected);
+    await until('connected', MANAGER_WAIT, () => session.connected);
     t.ok(session.identity.expiresAtMs > Date.now());
     await session.close();
     await manager.close();

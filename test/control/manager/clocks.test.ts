@@ -7,8 +7,9 @@ import {
 import { createManager, type joinSwarm } from '../../../src/control/index.js';
 import { connectTls } from '../../../src/control/transport/connect.js';
 import { Listener } from '../../../src/control/transport/listener.js';
+import { until } from '../../support/until.js';
 import { REGISTRATION, silent } from '../support.js';
-import { HOST, until, World } from './managers.js';
+import { HOST, MANAGER_WAIT, World } from './managers.js';
 
 const DAY_MS = 86_400_000;
 
@@ -64,10 +65,14 @@ t.test(
       await world.manager.removeNode(removed.identity.nodeId, true);
       world.aheadMs = 1000 * DAY_MS;
       const session = await world.session(kept.identity, kept.dataDir);
-      await until('connected', () => session.connected, 30_000);
+      await until('connected', { ...MANAGER_WAIT, timeoutMs: 30_000 }, () => session.connected);
       t.ok(session.identity.expiresAtMs > Date.now() + world.aheadMs);
       const refused = await world.session(removed.identity, removed.dataDir);
-      await until('refused', () => refused.ended === 'removed', 30_000);
+      await until(
+        'refused',
+        { ...MANAGER_WAIT, timeoutMs: 30_000 },
+        () => refused.ended === 'removed',
+      );
     }),
 );
 

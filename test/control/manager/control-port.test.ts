@@ -3,8 +3,9 @@ import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import t from 'tap';
 import { encodeControlFrame } from '../../../src/control/wire/frame.js';
+import { until } from '../../support/until.js';
 import { REGISTRATION } from '../support.js';
-import { HOST, until, World } from './managers.js';
+import { HOST, MANAGER_WAIT, World } from './managers.js';
 
 t.test('garbage on the control port does not disturb others', async (t) => {
   await World.run({}, async (world) => {
@@ -41,6 +42,7 @@ t.test('garbage on the control port does not disturb others', async (t) => {
     for (const socket of sockets) socket.destroy();
     await until(
       'all connections are closed',
+      MANAGER_WAIT,
       () => world.manager.stats().listener.handshakes === 0,
     );
     const { listener } = world.manager.stats();
@@ -111,7 +113,9 @@ t.test('a request of a newer agent is refused, and its session opens', async (t)
         version: 0,
       }),
     );
-    await until('the session is open', () => received.includes('welcome'), 20_000);
+    await until('the session is open', { ...MANAGER_WAIT, timeoutMs: 20_000 }, () =>
+      received.includes('welcome'),
+    );
     t.match(received, /"refused","request":4,.*SWARM_UNSUPPORTED/);
     socket.destroy();
   });

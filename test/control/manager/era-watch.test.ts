@@ -14,8 +14,9 @@ import {
 } from '../../../src/control/index.js';
 import { issueOwnIdentity } from '../../../src/control/manager/manager-ca.js';
 import type { SnapshotFile } from '../../../src/control/manager/recovery.js';
+import { until } from '../../support/until.js';
 import { networkSpec, REGISTRATION } from '../support.js';
-import { HOST, type ManagerHost, until, World } from './managers.js';
+import { HOST, MANAGER_WAIT, type ManagerHost, World } from './managers.js';
 
 const OTHER_HOST = '127.0.0.2';
 const WAIT_MS = 30_000;
@@ -49,9 +50,17 @@ async function recover(
 
 /** Waits until a whole check of `host` has seen a rival. */
 async function untilRival(host: ManagerHost): Promise<void> {
-  await until('a rival is seen', () => host.manager.eras.rivals.length > 0, WAIT_MS);
+  await until(
+    'a rival is seen',
+    { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+    () => host.manager.eras.rivals.length > 0,
+  );
   const seen = host.manager.eras.rivals[0];
-  await until('the next check has run', () => host.manager.eras.rivals[0] !== seen, WAIT_MS);
+  await until(
+    'the next check has run',
+    { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+    () => host.manager.eras.rivals[0] !== seen,
+  );
 }
 
 for (const how of ['restore', 'own log'] as const)
@@ -64,7 +73,9 @@ for (const how of ['restore', 'own log'] as const)
       await Promise.all((file ? world.hosts : [host]).map((one) => one.close()));
       await recover(host, file);
       if (file) await Promise.all(former.map((one) => one.reopen()));
-      await until('both have ended', () => former.every(({ ended }) => ended > 0), WAIT_MS);
+      await until('both have ended', { ...MANAGER_WAIT, timeoutMs: WAIT_MS }, () =>
+        former.every(({ ended }) => ended > 0),
+      );
       for (const { manager } of former)
         t.match(manager.eras.successor, { nodeId: host.id, era: eraOf(host), remote: host.remote });
       t.equal(host.ended, 0);
@@ -88,7 +99,11 @@ t.test("the CA's key alone deposes no manager", async (t) => {
     };
     for (const [name, identity] of Object.entries(identities)) {
       await host.close();
-      await until('no rival', () => healthy.manager.eras.rivals.length === 0, WAIT_MS);
+      await until(
+        'no rival',
+        { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+        () => healthy.manager.eras.rivals.length === 0,
+      );
       await recover(host, file, { identity });
       await untilRival(healthy);
       t.equal(healthy.manager.eras.successor, undefined, name);
@@ -106,7 +121,7 @@ t.test('a demoted manager is only a rival, and a removed one not even that', asy
     const node = world.manager.node(host.id);
     if (node === undefined) throw new Error('no node');
     await world.manager.updateNode(host.id, node.version, { ...node.spec, role: 'worker' });
-    await until('demoted', () => world.manager.node(host.id)?.manager === undefined);
+    await until('demoted', MANAGER_WAIT, () => world.manager.node(host.id)?.manager === undefined);
     // A worker is asked at the control port of the asking manager.
     Object.assign(healthy.manager.group.options, { addressHint: () => OTHER_HOST });
     await recover(host, undefined, { advertise: { ...healthy.remote, address: OTHER_HOST } });
@@ -123,7 +138,11 @@ t.test('a demoted manager is only a rival, and a removed one not even that', asy
     t.equal(healthy.manager.eras.successor, undefined, 'nor after its promotion');
     await setRole('worker');
     await world.manager.removeNode(host.id, true);
-    await until('no rival', () => healthy.manager.eras.rivals.length === 0, WAIT_MS);
+    await until(
+      'no rival',
+      { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+      () => healthy.manager.eras.rivals.length === 0,
+    );
     t.equal(healthy.ended, 0);
   });
 });
@@ -137,18 +156,34 @@ t.test('of two restores of one snapshot, agents keep to the later one', async (t
     const late = await world.worker();
     await Promise.all(world.hosts.map((one) => one.close()));
     await recover(first, file);
-    await until('the agent follows', () => session.tables?.era === eraOf(first), WAIT_MS);
-    await until('the later node has ended', () => late.session.ended === 'removed', WAIT_MS);
+    await until(
+      'the agent follows',
+      { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+      () => session.tables?.era === eraOf(first),
+    );
+    await until(
+      'the later node has ended',
+      { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+      () => late.session.ended === 'removed',
+    );
     t.equal(late.session.era, eraOf(first), 'it knows that a recovery has removed it');
 
     await first.close();
     await recover(second, file);
-    await until('the agent follows', () => session.tables?.era === eraOf(second), WAIT_MS);
+    await until(
+      'the agent follows',
+      { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+      () => session.tables?.era === eraOf(second),
+    );
     await second.close();
     await first.reopen();
     await first.manager.removeNode(session.identity.nodeId, true);
     const refusals = () => world.logged(/before the latest recovery/).length;
-    await until('the agent has met the earlier one', () => refusals() > 0, WAIT_MS);
+    await until(
+      'the agent has met the earlier one',
+      { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+      () => refusals() > 0,
+    );
     t.equal(session.ended, undefined, 'which cannot remove it');
   });
 });
@@ -159,11 +194,15 @@ t.test('an agent never returns to an earlier era, however long it waits', async 
     session.enterEra(1, { address: HOST, port: 1 });
     session.reopen();
     const refusals = () => world.manager.stats().dispatcher.behind;
-    await until('refused', () => refusals() > 1, WAIT_MS);
+    await until('refused', { ...MANAGER_WAIT, timeoutMs: WAIT_MS }, () => refusals() > 1);
     const now = performance.now.bind(performance);
     t.teardown(t.capture(performance, 'now', () => now() + 60_000).restore);
     const before = refusals();
-    await until('refused again', () => refusals() > before + 1 || session.connected, 3 * WAIT_MS);
+    await until(
+      'refused again',
+      { ...MANAGER_WAIT, timeoutMs: 3 * WAIT_MS },
+      () => refusals() > before + 1 || session.connected,
+    );
     t.notOk(session.connected);
   });
 });

@@ -4,8 +4,9 @@ import t from 'tap';
 import { createManager, forgetSwarm, loadIdentity } from '../../../src/control/index.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import { freePort } from '../../support/free-port.js';
+import { until } from '../../support/until.js';
 import { networkSpec, REGISTRATION, silent, withFolder } from '../support.js';
-import { attachRequest, filesBelow, HOST, until, World } from './managers.js';
+import { attachRequest, filesBelow, HOST, MANAGER_WAIT, World } from './managers.js';
 
 t.test('a worker joins, receives assignments, allocates addresses, and leaves', async (t) => {
   await World.run({}, async (world) => {
@@ -29,13 +30,18 @@ t.test('a worker joins, receives assignments, allocates addresses, and leaves', 
     t.equal((await loadIdentity(dataDir))?.nodeId, identity.nodeId);
 
     const network = await manager.createNetwork(networkSpec('mesh'));
-    await until('the network arrives', () => session.assignments()?.networks.length === 2);
+    await until(
+      'the network arrives',
+      MANAGER_WAIT,
+      () => session.assignments()?.networks.length === 2,
+    );
     const assignments = session.assignments();
     t.equal(assignments?.gossipKeys.length, 2);
     t.equal(assignments?.gossipKeys[0]?.secret.length, 32);
     t.strictSame(assignments?.cluster.managers, [first.remote]);
     await until(
       'both sessions have both nodes',
+      MANAGER_WAIT,
       () => session.assignments()?.nodes.length === 2 && own.assignments()?.nodes.length === 2,
     );
     t.match(
@@ -63,6 +69,7 @@ t.test('a worker joins, receives assignments, allocates addresses, and leaves', 
     );
     await until(
       'the attachment arrives',
+      MANAGER_WAIT,
       () => session.assignments()?.attachments.some(({ key }) => key === 'one') === true,
     );
     await t.rejects(manager.removeNetwork('mesh'), { code: 'SWARM_IN_USE' });
@@ -79,7 +86,11 @@ t.test('a worker joins, receives assignments, allocates addresses, and leaves', 
     await own.detach(wanted.id);
     await own.detach(wanted.id);
     await manager.removeNetwork('mesh');
-    await until('the removal arrives', () => own.assignments()?.networks.length === 1);
+    await until(
+      'the removal arrives',
+      MANAGER_WAIT,
+      () => own.assignments()?.networks.length === 1,
+    );
     await forgetSwarm(dataDir);
     t.equal(await loadIdentity(dataDir), undefined);
   });

@@ -3,8 +3,9 @@ import { StateChecks } from '../../../src/control/manager/state-checks.js';
 import { inspectSnapshot } from '../../../src/control/store/index.js';
 import { levelOf, SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
 import type { NodeState } from '../../../src/model/swarm-model.js';
+import { until } from '../../support/until.js';
 import { networkSpec, nodeId, silent } from '../support.js';
-import { type ManagerHost, until, World } from './managers.js';
+import { MANAGER_WAIT, type ManagerHost, World } from './managers.js';
 
 const WAIT_MS = 30_000;
 
@@ -50,10 +51,14 @@ t.test('feature level', async (t) => {
       await upgrade(other);
       await until(
         'the worker knows',
+        { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
         () => levelOf(worker.session.assignments()?.cluster) === SUPPORTED_LEVEL,
-        WAIT_MS,
       );
-      await until('applied', () => levelOf(manager.cluster()) === SUPPORTED_LEVEL, WAIT_MS);
+      await until(
+        'applied',
+        { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+        () => levelOf(manager.cluster()) === SUPPORTED_LEVEL,
+      );
       t.strictSame(manager.levelObstacles(), []);
       t.equal(schema(), 11);
     });
@@ -72,11 +77,19 @@ t.test('feature level', async (t) => {
 
     await t.test('managers report a different state after a snapshot', async (t) => {
       const check = () => manager.stats().stateCheck;
-      await until('the states are equal', () => check()?.equal.length === 1, WAIT_MS);
+      await until(
+        'the states are equal',
+        { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+        () => check()?.equal.length === 1,
+      );
       Object.assign(await other.manager.createNetwork(networkSpec('mesh')), { vni: 1 });
       await world.settled();
       await world.leader.manager.group.replica.raft.snapshot();
-      await until('the states differ', () => check()?.equal.length === 0, WAIT_MS);
+      await until(
+        'the states differ',
+        { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+        () => check()?.equal.length === 0,
+      );
       t.strictSame(check()?.different, [{ node: other.id, tables: ['network'] }]);
       t.equal(world.logged(/state differs between managers/)[0]?.level, 'error');
     });

@@ -3,8 +3,16 @@ import { copyFile, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { type KeyStore, openVault, RaftStorageError } from '../../../src/control/index.js';
+import { until } from '../../support/until.js';
 import { networkSpec } from '../support.js';
-import { filesBelow, type ManagerHost, overlaysOf, refusalOf, until, World } from './managers.js';
+import {
+  filesBelow,
+  MANAGER_WAIT,
+  type ManagerHost,
+  overlaysOf,
+  refusalOf,
+  World,
+} from './managers.js';
 
 /** Secrets that must not appear in any file. */
 function secretsIn(world: World, planted: string): Map<string, string> {
@@ -75,7 +83,7 @@ t.test('no secret of the swarm is stored or logged unencrypted', async (t) => {
     await world.manager.group.replica.raft.snapshot();
     await check('in a snapshot');
     await change(world, true);
-    await until('all are locked', () =>
+    await until('all are locked', MANAGER_WAIT, () =>
       world.hosts.every((host) => host.manager.group.vault.autolock),
     );
     await check('with a lock');
@@ -99,10 +107,14 @@ t.test('autolock: enable, rotate the key, disable', async (t) => {
     await change(world, true);
     const first = world.manager.unlockKey() ?? '';
     t.match(first, /^SWMKEY-1-/);
-    await until('both disks are locked with the key', async () =>
+    await until('both disks are locked with the key', MANAGER_WAIT, async () =>
       (await Promise.all(world.hosts.map((host) => opensWith(host, first)))).every(Boolean),
     );
-    await until('the private keys are encrypted', async () => (await seedsOnDisk()) === 0);
+    await until(
+      'the private keys are encrypted',
+      MANAGER_WAIT,
+      async () => (await seedsOnDisk()) === 0,
+    );
 
     const [, other] = world.hosts;
     if (other === undefined) throw new Error('no second manager');
@@ -127,7 +139,7 @@ t.test('autolock: enable, rotate the key, disable', async (t) => {
     const second = world.manager.unlockKey() ?? '';
     t.not(second, first);
     for (const host of world.hosts) {
-      await until('the new key unlocks it', () => opensWith(host, second));
+      await until('the new key unlocks it', MANAGER_WAIT, () => opensWith(host, second));
       t.equal(await opensWith(host, first), false, 'the old key does not');
     }
     await Promise.all(world.hosts.map((host) => host.close()));
@@ -138,9 +150,10 @@ t.test('autolock: enable, rotate the key, disable', async (t) => {
     await change(world, false);
     t.equal(world.manager.unlockKey(), undefined);
     for (const host of world.hosts)
-      await until('unlocked', async () => !(await keysOnDisk(host)).locked);
+      await until('unlocked', MANAGER_WAIT, async () => !(await keysOnDisk(host)).locked);
     await until(
       'the private keys are stored unencrypted again',
+      MANAGER_WAIT,
       async () => (await seedsOnDisk()) === 2,
     );
     await other.close();
@@ -157,14 +170,14 @@ t.test('managers that join or return to a locked swarm are locked', async (t) =>
     await change(world, true);
     const key = world.manager.unlockKey() ?? '';
     const fourth = await world.joinAsManager();
-    await until('the new manager is locked', () => opensWith(fourth, key));
-    await until('its private key is encrypted', async () =>
+    await until('the new manager is locked', MANAGER_WAIT, () => opensWith(fourth, key));
+    await until('its private key is encrypted', MANAGER_WAIT, async () =>
       (await filesBelow(fourth.dataDir)).every(
         ({ bytes }) => !bytes.includes(Buffer.from(fourth.identity.seed).toString('base64')),
       ),
     );
     await third.reopen();
-    await until('the returning manager is locked', () => opensWith(third, key));
+    await until('the returning manager is locked', MANAGER_WAIT, () => opensWith(third, key));
     t.ok(await third.manager.createNetwork(networkSpec('mesh')));
   });
 });

@@ -5,7 +5,8 @@ import { ForwardServer } from '../../../src/control/forward/io/server.js';
 import { createAuthority, type NodeIdentity } from '../../../src/control/identity/index.js';
 import { connectManager } from '../../../src/control/manager/manager-connection.js';
 import type { ControlAddress } from '../../../src/control/wire/model.js';
-import { echo, ME, OTHER, until } from '../forward/support.js';
+import { until } from '../../support/until.js';
+import { echo, FORWARD_WAIT, ME, OTHER } from '../forward/support.js';
 import { issueIdentity } from '../identity/world.js';
 import { nodeId, silent } from '../support.js';
 
@@ -72,6 +73,7 @@ t.test('connects only to the manager with the expected node id', async (t) => {
   other.close();
   await until(
     'the connection is closed',
+    FORWARD_WAIT,
     () => !clients.of({ nodeId: OTHER, address: other.remote }).stats().connected,
   );
   moved = await serve(await issueIdentity(authority, OTHER, 'manager'));

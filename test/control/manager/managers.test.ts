@@ -3,8 +3,9 @@ import { join } from 'node:path';
 import t from 'tap';
 import { loadIdentity } from '../../../src/control/index.js';
 import { freePort } from '../../support/free-port.js';
+import { until } from '../../support/until.js';
 import { networkSpec } from '../support.js';
-import { overlaysOf, until, World } from './managers.js';
+import { MANAGER_WAIT, overlaysOf, World } from './managers.js';
 
 t.test('three managers replicate the state; each reads its own writes', async (t) => {
   await World.run({ managers: 3 }, async (world) => {
@@ -49,11 +50,13 @@ t.test('committed writes survive the failure of the leader', async (t) => {
       for (let i = 0; writing; i++)
         written.push((await follower.manager.createNetwork(networkSpec(`n${i}`))).id);
     })();
-    await until('some writes are committed', () => written.length >= 3);
+    await until('some writes are committed', MANAGER_WAIT, () => written.length >= 3);
     await before.close();
-    await until('a new leader is elected', () => world.running.some((host) => host.isLeader));
+    await until('a new leader is elected', MANAGER_WAIT, () =>
+      world.running.some((host) => host.isLeader),
+    );
     const count = written.length;
-    await until('writes continue', () => written.length >= count + 3);
+    await until('writes continue', MANAGER_WAIT, () => written.length >= count + 3);
     writing = false;
     await writer;
     for (const host of world.running) {
@@ -65,8 +68,8 @@ t.test('committed writes survive the failure of the leader', async (t) => {
       );
       t.equal(known.size, written.length, 'each write was applied once');
     }
-    await until('the agent is connected to another manager', () => session.connected);
-    await until('the old leader is shown as unreachable', () => {
+    await until('the agent is connected to another manager', MANAGER_WAIT, () => session.connected);
+    await until('the old leader is shown as unreachable', MANAGER_WAIT, () => {
       const view = world.leader.manager.node(before.id)?.manager;
       return view?.reachability === 'unreachable' && !view.leader;
     });
@@ -74,10 +77,12 @@ t.test('committed writes survive the failure of the leader', async (t) => {
     await before.reopen();
     await until(
       'the old leader has caught up',
+      MANAGER_WAIT,
       () => overlaysOf(before.manager).length === written.length,
     );
     await until(
       'the old leader is shown as reachable',
+      MANAGER_WAIT,
       () => world.leader.manager.node(before.id)?.manager?.reachability === 'reachable',
     );
     t.equal(world.leader.manager.stats().raft.members.length, 3);
@@ -101,10 +106,12 @@ t.test('a manager that lost its disk rejoins as a new member of the same node', 
     const members = () => world.leader.manager.stats().raft.members;
     await until(
       'the old member is removed',
+      MANAGER_WAIT,
       () => members().length === 3 && members().every(({ id }) => (id as number) !== raftId),
     );
     await until(
       'the node has the raft id of the new member',
+      MANAGER_WAIT,
       () =>
         world.leader.manager.group.replica.state.row('node', lost.id)?.manager?.raftId ===
         lost.manager.group.member.raftId,
@@ -124,14 +131,14 @@ t.test('the other managers reconnect to a manager with a new address', async (t)
     await moved.close();
     await moved.reopen(undefined, await freePort());
     t.not(moved.remote.port, port);
-    await until('the members have the new address', () =>
+    await until('the members have the new address', MANAGER_WAIT, () =>
       world.hosts.every((host) =>
         host.manager
           .stats()
           .raft.members.some(({ context }) => context.includes(`:${moved.remote.port}`)),
       ),
     );
-    await until('reachable', () =>
+    await until('reachable', MANAGER_WAIT, () =>
       world.hosts.every(
         (host) => host.manager.node(moved.id)?.manager?.reachability === 'reachable',
       ),

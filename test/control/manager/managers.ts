@@ -2,7 +2,6 @@ import { randomUUID } from 'node:crypto';
 import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import {
   type ControlAddress,
   createManager,
@@ -24,22 +23,12 @@ import type { AttachmentRequest } from '../../../src/control/wire/model.js';
 import { HttpsManager } from '../../../src/features/https/manager.js';
 import type { ClusterSpec, NetworkObject, NodeId } from '../../../src/model/swarm-model.js';
 import { freePort } from '../../support/free-port.js';
+import { until, type Wait } from '../../support/until.js';
 import { REGISTRATION } from '../support.js';
 
 export const HOST = '127.0.0.1';
 
-/** Polls until `holds` returns true. */
-export async function until(
-  what: string,
-  holds: () => boolean | Promise<boolean>,
-  timeoutMs = 8_000,
-): Promise<void> {
-  const endMs = performance.now() + timeoutMs;
-  while (!(await holds())) {
-    if (performance.now() > endMs) throw new Error(`not within ${timeoutMs} ms: ${what}`);
-    await pause(10);
-  }
-}
+export const MANAGER_WAIT: Wait = { timeoutMs: 8_000, pollMs: 10 };
 
 /** Networks except the ingress network, which every swarm has. */
 export function overlaysOf(manager: Manager): NetworkObject[] {
@@ -283,8 +272,8 @@ export class World {
   }
 
   /** Resolves when all running managers have the same leader. */
-  settled(): Promise<void> {
-    return until('all managers have the same leader', () => {
+  settled(): Promise<true> {
+    return until('all managers have the same leader', MANAGER_WAIT, () => {
       const leaders = new Set(this.running.map((host) => host.manager.stats().raft.leader));
       const [leader] = leaders;
       return leaders.size === 1 && leader !== 0 && this.running.some((host) => host.isLeader);

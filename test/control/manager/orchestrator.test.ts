@@ -1,6 +1,7 @@
 import t from 'tap';
 import type { ServiceSpec } from '../../../src/model/service-model.js';
-import { until, World } from './managers.js';
+import { until } from '../../support/until.js';
+import { MANAGER_WAIT, World } from './managers.js';
 
 function serviceSpec(name: string, replicas: number, more: Partial<ServiceSpec> = {}): ServiceSpec {
   return {
@@ -20,6 +21,7 @@ t.test('the leader creates and schedules tasks, also after a restart', async (t)
     const tasks = () => world.manager.tasksOfService(id);
     await until(
       'all tasks are assigned',
+      MANAGER_WAIT,
       () => tasks().every(({ nodeId }) => nodeId) && tasks().length === 4,
     );
     t.strictSame(
@@ -37,7 +39,7 @@ t.test('the leader creates and schedules tasks, also after a restart', async (t)
       auth: {},
       authFrom: 'spec',
     });
-    await until('two tasks are added', () => tasks().length === 6);
+    await until('two tasks are added', MANAGER_WAIT, () => tasks().length === 6);
     t.ok(
       before.every((task) => tasks().some((now) => now.id === task)),
       'no task was replaced',
@@ -45,7 +47,7 @@ t.test('the leader creates and schedules tasks, also after a restart', async (t)
 
     await world.manager.removeService(id);
     // No agent runs the tasks, so they stay with the desired state `remove`.
-    await until('all tasks are to be removed', () =>
+    await until('all tasks are to be removed', MANAGER_WAIT, () =>
       tasks().every((task) => task.desiredState === 'remove'),
     );
   });
@@ -63,7 +65,7 @@ t.test('a task that cannot be scheduled shows the reason', async (t) => {
       {},
     );
     const task = () => world.manager.tasksOfService(id)[0];
-    await until('the reason is shown', () => task()?.status.error !== undefined);
+    await until('the reason is shown', MANAGER_WAIT, () => task()?.status.error !== undefined);
     t.match(task(), {
       status: {
         state: 'pending',
@@ -77,6 +79,6 @@ t.test('a task that cannot be scheduled shows the reason', async (t) => {
       availability: 'active',
       labels: { zone: 'mars' },
     });
-    await until('the task is assigned', () => task()?.nodeId === world.first.id);
+    await until('the task is assigned', MANAGER_WAIT, () => task()?.nodeId === world.first.id);
   });
 });

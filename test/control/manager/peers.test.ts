@@ -20,8 +20,9 @@ import {
   ALPN_RAFT_SNAPSHOT,
 } from '../../../src/control/wire/protocol.js';
 import type { ClusterId } from '../../../src/model/swarm-model.js';
+import { until } from '../../support/until.js';
 import { networkSpec } from '../support.js';
-import { HOST, until, World } from './managers.js';
+import { HOST, MANAGER_WAIT, World } from './managers.js';
 
 const MANAGER_PROTOCOLS = [ALPN_RAFT, ALPN_RAFT_SNAPSHOT, ALPN_FORWARD];
 const DAY_MS = 86_400_000;
@@ -121,7 +122,7 @@ t.test('every protocol rejects the certificate of a removed node', async (t) => 
     await session.close();
     await world.manager.removeNode(identity.nodeId, true);
     const again = await world.session(identity, dataDir);
-    await until('the session ends', () => again.ended === 'removed');
+    await until('the session ends', MANAGER_WAIT, () => again.ended === 'removed');
     t.equal(again.assignments()?.version, session.assignments()?.version, 'no new assignments');
     const socket = await connectAs(world, ALPN_CA, identity);
     const publicKey = Buffer.from(rawPublicKeyOf(identity.seed)).toString('base64');

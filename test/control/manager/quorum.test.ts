@@ -1,6 +1,7 @@
 import t from 'tap';
+import { until } from '../../support/until.js';
 import { networkSpec } from '../support.js';
-import { overlaysOf, until, World } from './managers.js';
+import { MANAGER_WAIT, overlaysOf, World } from './managers.js';
 
 /** Creates a network. After a restart without quorum the last log entry is not known to be committed, hence the second write. */
 async function write(world: World): Promise<void> {
@@ -63,7 +64,9 @@ t.test('without a quorum a manager serves its local state and refuses changes', 
     // The agent keeps its assignments.
     t.equal(session.assignments()?.networks.length, 2);
     await others[0]?.reopen();
-    await until('there is a leader again', () => world.running.some((host) => host.isLeader));
+    await until('there is a leader again', MANAGER_WAIT, () =>
+      world.running.some((host) => host.isLeader),
+    );
     t.equal(await single.manager.fresh(), undefined);
     t.ok(
       await single.manager.createNetwork(networkSpec('refused')),
@@ -81,6 +84,7 @@ t.test('a demotion that would lose the quorum is refused', async (t) => {
     await offline.close();
     await until(
       'shown as unreachable',
+      MANAGER_WAIT,
       () => leader.manager.node(offline.id)?.manager?.reachability === 'unreachable',
     );
     const demote = async (id: string) => {
@@ -90,8 +94,16 @@ t.test('a demotion that would lose the quorum is refused', async (t) => {
     };
     await t.rejects(demote(online.id), { message: /loss of quorum/ });
     await demote(offline.id);
-    await until('removed from the group', () => leader.manager.stats().raft.members.length === 2);
-    await until('shown as a worker', () => leader.manager.node(offline.id)?.manager === undefined);
+    await until(
+      'removed from the group',
+      MANAGER_WAIT,
+      () => leader.manager.stats().raft.members.length === 2,
+    );
+    await until(
+      'shown as a worker',
+      MANAGER_WAIT,
+      () => leader.manager.node(offline.id)?.manager === undefined,
+    );
     t.ok(await online.manager.createNetwork(networkSpec('after')));
   });
 });

@@ -1,7 +1,8 @@
 import t from 'tap';
 import type { RequestItem } from '../../../src/model/history.js';
 import { runAsRequest } from '../../../src/model/io/writing-request.js';
-import { until, World } from './managers.js';
+import { until } from '../../support/until.js';
+import { MANAGER_WAIT, World } from './managers.js';
 
 const WAIT_MS = 60_000;
 const actor = { by: 'ci\u202e', role: 'admin', via: 'certificate', on: 'a' } as const;
@@ -19,7 +20,11 @@ t.test('the record outlasts an outage, and is logged once', { timeout: 180_000 }
   await World.run({ managers: 2, featureLevel: 9 }, async (world) => {
     await world.settled();
     const [leader, follower] = [world.leader, world.followers[0]!];
-    await until('level 9', () => follower.manager.cluster().featureLevel === 9, WAIT_MS);
+    await until(
+      'level 9',
+      { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+      () => follower.manager.cluster().featureLevel === 9,
+    );
     const create = (name: string) => follower.manager.createConfig({ name, labels: {} }, 'eA==');
     const request = { actor, isRecorded: false };
     const { afterwards } = await runAsRequest(request, async () => {
@@ -34,11 +39,19 @@ t.test('the record outlasts an outage, and is logged once', { timeout: 180_000 }
     await t.rejects(create('refused'));
     await leader.reopen();
     const findExecs = () => leader.manager.wholeHistory().filter(({ kind }) => kind === 'exec');
-    await until('the exec is in the history', () => findExecs().length > 0, WAIT_MS);
+    await until(
+      'the exec is in the history',
+      { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+      () => findExecs().length > 0,
+    );
 
     await Promise.all(world.hosts.map((host) => host.close()));
     await Promise.all(world.hosts.map((host) => host.reopen()));
-    await until('a quorum', async () => (await leader.manager.fresh()) === undefined, WAIT_MS);
+    await until(
+      'a quorum',
+      { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+      async () => (await leader.manager.fresh()) === undefined,
+    );
     t.match(findExecs(), { length: 1, 0: exec });
     const configs = leader.manager.wholeHistory().filter(({ kind }) => kind === 'config_create');
     t.match(configs, [actor, { name: 'later', by: 'shoal', role: undefined }]);

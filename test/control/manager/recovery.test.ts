@@ -16,8 +16,9 @@ import {
   storedEra,
 } from '../../../src/control/index.js';
 import { ACCESS_LEVEL, ADMIN_RIGHTS } from '../../../src/model/access.js';
+import { until } from '../../support/until.js';
 import { networkSpec, REGISTRATION } from '../support.js';
-import { HOST, type ManagerHost, overlaysOf, refusalOf, until, World } from './managers.js';
+import { HOST, MANAGER_WAIT, type ManagerHost, overlaysOf, refusalOf, World } from './managers.js';
 
 /** Options of a recovery. The manager must be closed. */
 async function optionsOf(world: World, host: ManagerHost) {
@@ -51,14 +52,14 @@ t.test('one of three managers continues alone with its state', async (t) => {
     t.equal(survivor.manager.stats().raft.members.length, 1);
     t.equal(overlaysOf(survivor.manager)[0]?.spec.name, 'mesh', 'includes the last write');
     t.equal(await survivor.manager.fresh(), undefined);
-    await until('the other managers are workers', () =>
+    await until('the other managers are workers', MANAGER_WAIT, () =>
       [back, lost].every(({ id }) => {
         const node = survivor.manager.node(id);
         return node?.spec.role === 'worker' && node.manager === undefined;
       }),
     );
     const { id } = await survivor.manager.createNetwork(networkSpec('after'));
-    await until('the agent has the new state', () =>
+    await until('the agent has the new state', MANAGER_WAIT, () =>
       Boolean(session.connected && session.assignments()?.networks.some((net) => net.id === id)),
     );
     t.equal(survivor.manager.node(identity.nodeId)?.state, 'ready');
@@ -142,7 +143,7 @@ t.test('a restored snapshot replaces the state, also on agents', async (t) => {
     await host.manager.createNetwork(networkSpec('undone'));
     const hasNetwork = (name: string) =>
       session.assignments()?.networks.some(({ spec }) => spec.name === name) === true;
-    await until('the network arrives', () => hasNetwork('undone'));
+    await until('the network arrives', MANAGER_WAIT, () => hasNetwork('undone'));
     await Promise.all(world.hosts.map((one) => one.close()));
 
     const era = await storedEra(host.dataDir);
@@ -150,21 +151,21 @@ t.test('a restored snapshot replaces the state, also on agents', async (t) => {
     const member = await restoreGroup(await optionsOf(world, host), file, era + 2 * Date.now());
     t.ok(member.era > 1.9 * Date.now(), 'later than every known era, whatever the clock says');
     await host.reopen();
-    await until('leader', () => host.isLeader);
+    await until('leader', MANAGER_WAIT, () => host.isLeader);
     await settle(host);
     t.strictSame(
       overlaysOf(host.manager).map(({ spec }) => spec.name),
       ['kept'],
     );
     t.equal(host.manager.node(other.id)?.spec.role, 'worker');
-    await until('the agent has the restored state', () => !hasNetwork('undone'));
+    await until('the agent has the restored state', MANAGER_WAIT, () => !hasNetwork('undone'));
     t.ok(hasNetwork('kept'));
     t.ok(await host.manager.createNetwork(networkSpec('anew')));
 
     // The restored state survives a restart.
     await host.close();
     await host.reopen();
-    await until('leader again', () => host.isLeader);
+    await until('leader again', MANAGER_WAIT, () => host.isLeader);
     t.equal(overlaysOf(host.manager).length, 2);
   });
 });
@@ -228,8 +229,8 @@ t.test('a credential that is newer than a restored state does not count as revok
     await host.openSession();
     await until(
       'the level is raised',
+      { ...MANAGER_WAIT, timeoutMs: 30_000 },
       () => host.manager.cluster().featureLevel === ACCESS_LEVEL,
-      30_000,
     );
     const issue = async (name: string) =>
       (await host.manager.createCredential({ ...ADMIN_RIGHTS, kind: 'ssh', name })).id ?? '';
@@ -245,7 +246,7 @@ t.test('a credential that is newer than a restored state does not count as revok
     await removeState(host.dataDir);
     await restoreGroup(await optionsOf(world, host), monday, 0);
     await host.reopen();
-    await until('leader', () => host.isLeader);
+    await until('leader', MANAGER_WAIT, () => host.isLeader);
     await settle(host);
     await host.manager.revokeCredential(revoked);
     while (save().head.version <= friday.head.version) await issue('later');

@@ -6,8 +6,9 @@ import { certifiedRoleOf } from '../../../src/control/manager/manager-group.js';
 import type { ControlAddress } from '../../../src/control/wire/model.js';
 import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
 import { freePort } from '../../support/free-port.js';
+import { until } from '../../support/until.js';
 import { networkSpec } from '../support.js';
-import { HOST, type ManagerHost, overlaysOf, until, World } from './managers.js';
+import { HOST, MANAGER_WAIT, type ManagerHost, overlaysOf, World } from './managers.js';
 
 /** Closes a demoted manager, as its agent does. */
 async function becomeWorker(host: ManagerHost): Promise<void> {
@@ -33,7 +34,11 @@ t.test('a promoted worker gets a manager certificate and joins the managers', as
     );
     t.equal(world.manager.stats().raft.members.length, 1);
     await setRole(world, identity.nodeId, 'manager');
-    await until('the certificate is renewed', () => session.identity.role === 'manager');
+    await until(
+      'the certificate is renewed',
+      MANAGER_WAIT,
+      () => session.identity.role === 'manager',
+    );
     t.equal((await loadIdentity(dataDir))?.role, 'manager');
     t.equal(session.identity.peerId, identity.peerId, 'the key is kept');
     const manager = await world.becomeManager(dataDir, session.identity);
@@ -43,6 +48,7 @@ t.test('a promoted worker gets a manager certificate and joins the managers', as
       t.equal(overlaysOf(world.manager).length, 1);
       await until(
         'the agent has both addresses',
+        MANAGER_WAIT,
         () => session.assignments()?.cluster.managers.length === 2,
       );
     } finally {
@@ -55,7 +61,11 @@ t.test('a promoted worker gets a manager certificate and joins the managers', as
 async function promoteWorker(world: World) {
   const { identity, session, dataDir } = await world.worker();
   await setRole(world, identity.nodeId, 'manager');
-  await until('the certificate is renewed', () => session.identity.role === 'manager');
+  await until(
+    'the certificate is renewed',
+    MANAGER_WAIT,
+    () => session.identity.role === 'manager',
+  );
   return { identity: session.identity, dataDir };
 }
 
@@ -111,6 +121,7 @@ t.test('the state checks in the log do not interrupt a join', async (t) => {
     const manager = await world.becomeManager(dataDir, identity);
     await until(
       'the new manager has compared its state',
+      MANAGER_WAIT,
       () => manager.stats().stateCheck?.equal.length === 1,
     );
     await manager.close();
@@ -127,15 +138,16 @@ t.test('a demoted manager leaves the group and gets a worker certificate', async
     await session.firstAssignments(5_000);
     const asManager = host.identity;
     await setRole(world, host.id, 'worker');
-    await until('the manager is notified', () => host.ended === 1);
+    await until('the manager is notified', MANAGER_WAIT, () => host.ended === 1);
     const members = () => world.leader.manager.stats().raft.members;
-    await until('removed from the group', () => members().length === 2);
+    await until('removed from the group', MANAGER_WAIT, () => members().length === 2);
     await becomeWorker(host);
     await until(
       'shown as a worker',
+      MANAGER_WAIT,
       () => world.leader.manager.node(host.id)?.manager === undefined,
     );
-    await until('the certificate is renewed', () => host.identity.role === 'worker');
+    await until('the certificate is renewed', MANAGER_WAIT, () => host.identity.role === 'worker');
     t.equal((await loadIdentity(host.dataDir))?.role, 'worker');
     t.equal(host.identity.peerId, asManager.peerId);
     t.ok(await world.leader.manager.createNetwork(networkSpec('after')));
@@ -152,14 +164,17 @@ t.test('a demoted leader transfers its leadership first', async (t) => {
     await world.settled();
     const { leader } = world;
     await setRole(world, leader.id, 'worker');
-    await until('the manager is notified', () => leader.ended === 1);
+    await until('the manager is notified', MANAGER_WAIT, () => leader.ended === 1);
     await leader.close();
-    await until('a new leader is elected', () => world.running.some((host) => host.isLeader));
+    await until('a new leader is elected', MANAGER_WAIT, () =>
+      world.running.some((host) => host.isLeader),
+    );
     await until(
       'removed from the group',
+      MANAGER_WAIT,
       () => world.leader.manager.stats().raft.members.length === 2,
     );
-    await until('shown as a worker', () => {
+    await until('shown as a worker', MANAGER_WAIT, () => {
       const row = world.leader.manager.group.replica.state.row('node', leader.id);
       return row !== undefined && certifiedRoleOf(row) === 'worker';
     });
@@ -172,18 +187,26 @@ t.test('a manager that missed a promotion follows the promoted leader', async (t
     const { identity, session, dataDir } = await world.worker();
     await world.settled();
     const absent = world.followers[0]!;
-    await until('it knows the worker', () => absent.manager.node(identity.nodeId) !== undefined);
+    await until(
+      'it knows the worker',
+      MANAGER_WAIT,
+      () => absent.manager.node(identity.nodeId) !== undefined,
+    );
     // Its state survives the restart without a leader.
     await absent.manager.group.replica.raft.snapshot();
     await absent.close();
     await setRole(world, identity.nodeId, 'manager');
-    await until('the certificate is renewed', () => session.identity.role === 'manager');
+    await until(
+      'the certificate is renewed',
+      MANAGER_WAIT,
+      () => session.identity.role === 'manager',
+    );
     const promoted = await world.becomeManager(dataDir, session.identity);
     try {
       await world.leader.manager.group.replica.raft.transferLeadership(promoted.stats().raft.id);
       await promoted.createNetwork(networkSpec('mesh'));
       await absent.reopen();
-      await until('it has caught up', () => overlaysOf(absent.manager).length === 1);
+      await until('it has caught up', MANAGER_WAIT, () => overlaysOf(absent.manager).length === 1);
       t.equal(absent.manager.stats().raft.leader, promoted.stats().raft.id);
     } finally {
       await promoted.close();
@@ -206,10 +229,12 @@ t.test('a manager that leaves no longer counts for the quorum', async (t) => {
     t.equal(await leader.manager.leaveGroup(), true);
     await until(
       'a new leader is elected',
+      MANAGER_WAIT,
       () => world.followers.length === 2 && world.leader !== leader,
     );
     await until(
       'removed from the group',
+      MANAGER_WAIT,
       () => world.leader.manager.stats().raft.members.length === 2,
     );
     await leader.close();
@@ -229,10 +254,12 @@ t.test('the certificate of a removed manager is rejected at once', async (t) => 
     await setRole(world, host.id, 'worker');
     await until(
       'removed from the group',
+      MANAGER_WAIT,
       () => world.leader.manager.stats().raft.members.length === 2,
     );
     await until(
       'shown as a worker',
+      MANAGER_WAIT,
       () => world.leader.manager.node(host.id)?.manager === undefined,
     );
     await world.leader.manager.removeNode(host.id, true);

@@ -1,13 +1,14 @@
 import t from 'tap';
+import { until } from '../../support/until.js';
 import { networkSpec } from '../support.js';
-import { overlaysOf, until, World } from './managers.js';
+import { MANAGER_WAIT, overlaysOf, World } from './managers.js';
 
 t.test('the root CA is replaced without interruption', async (t) => {
   await World.run({ managers: 3 }, async (world) => {
     await world.settled();
     for (const host of world.hosts) await (await host.openSession()).firstAssignments(5_000);
     const workers = [await world.worker(), await world.worker()];
-    await until('all nodes are ready', () =>
+    await until('all nodes are ready', MANAGER_WAIT, () =>
       world.manager.nodes().every((node) => node.state === 'ready'),
     );
     const before = world.manager.cluster();
@@ -22,7 +23,7 @@ t.test('the root CA is replaced without interruption', async (t) => {
 
     const { version, spec } = before;
     await world.hostAt(1).manager.updateCluster(version, spec, { rootCa: true });
-    await until('the rotation has finished', () =>
+    await until('the rotation has finished', MANAGER_WAIT, () =>
       world.hosts.every(({ manager }) => {
         const { rootRotationInProgress, rootCaPem } = manager.cluster();
         return !rootRotationInProgress && rootCaPem !== before.rootCaPem;
@@ -38,8 +39,10 @@ t.test('the root CA is replaced without interruption', async (t) => {
       ...world.hosts.map((s) => s.identity),
     ];
     for (const identity of nodes) t.equal(identity.issuer.publicKey, certIssuerPublicKey);
-    await until('all are connected', () => workers.every(({ session }) => session.connected));
-    await until('all nodes trust only the new root CA', () =>
+    await until('all are connected', MANAGER_WAIT, () =>
+      workers.every(({ session }) => session.connected),
+    );
+    await until('all nodes trust only the new root CA', MANAGER_WAIT, () =>
       workers.every(({ session }) => session.identity.caPem === rootCaPem),
     );
 
@@ -49,10 +52,13 @@ t.test('the root CA is replaced without interruption', async (t) => {
     await world.join(joinTokens.worker).within(5_000);
     const { leader } = world;
     await leader.close();
-    await until('a new leader is elected', () => world.running.some((host) => host.isLeader));
+    await until('a new leader is elected', MANAGER_WAIT, () =>
+      world.running.some((host) => host.isLeader),
+    );
     await leader.reopen();
     await until(
       'the old leader has caught up',
+      MANAGER_WAIT,
       () => overlaysOf(leader.manager).length === written.length,
     );
     t.ok(await leader.manager.createNetwork(networkSpec('after')));

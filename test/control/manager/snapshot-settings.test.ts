@@ -1,7 +1,8 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { until, World } from './managers.js';
+import { until } from '../../support/until.js';
+import { MANAGER_WAIT, World } from './managers.js';
 
 t.test("takes and keeps snapshots as the swarm's spec says", async (t) => {
   await World.run({ managers: 1 }, async (world) => {
@@ -17,7 +18,7 @@ t.test("takes and keeps snapshots as the swarm's spec says", async (t) => {
       await world.manager.updateCluster(version, { ...spec, raft });
       for (let taken = 0; taken < count; taken++) {
         const newest = indexes().at(-1);
-        await until('a snapshot is taken', async () => {
+        await until('a snapshot is taken', MANAGER_WAIT, async () => {
           await world.manager.createSecret({ name: `s${secrets++}`, labels: {} }, 'c2VjcmV0');
           return indexes().at(-1) !== newest;
         });

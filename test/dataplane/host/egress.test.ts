@@ -1,20 +1,14 @@
-import { spawn, spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import {
-  cannotMakeNamespaces,
-  inside,
-  linkByVeth,
-  makeNetns,
-} from '../../support/netns-fixture.js';
+import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.js';
+import { findProgram, skipUnless } from '../../support/prerequisites.js';
 
 const AGENT = fileURLToPath(new URL('./host-agent.js', import.meta.url));
-const pathOf = (program: string) =>
-  spawnSync('sh', ['-c', `command -v ${program}`], { encoding: 'utf8' }).stdout.trim();
 
 /** The programs that a host has, and the files that provide them. */
 const iptablesOf = (variant: string) =>
@@ -53,16 +47,13 @@ for own, source, sport, netns, target, dport in json.loads(sys.argv[2]):
 `;
 
 for (const [name, programs] of Object.entries(HOSTS)) {
-  const missing = ['python3', 'nft', ...programs.map(([, file]) => file)].find(
-    (one) => pathOf(one) === '',
-  );
-  const skip = cannotMakeNamespaces || (missing !== undefined && `needs ${missing}`);
+  const skip = skipUnless('root', 'python3', 'nft', ...programs.map(([, file]) => file));
 
   t.test(`a task cannot speak as a node: ${name}`, { skip }, async (t) => {
     const bin = mkdtempSync(join(tmpdir(), 'shoal-bin-'));
     t.teardown(() => rmSync(bin, { recursive: true }));
     for (const [program, file] of [...programs, ['ip', 'ip']])
-      symlinkSync(pathOf(file), join(bin, program));
+      symlinkSync(findProgram(file)!, join(bin, program));
     const [host, peer, task] = [makeNetns(t), makeNetns(t), makeNetns(t)];
     const agent = (...args: string[]) =>
       t.equal(

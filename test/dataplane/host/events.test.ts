@@ -2,14 +2,15 @@ import t from 'tap';
 import { type HostEvent, watchHost } from '../../../src/dataplane/host/io/events.js';
 import { inNetnsOrHere } from '../../../src/dataplane/io/index.js';
 import { Netns } from '../../e2e/support/netns.js';
-import { EVENT_TIMEOUT_MS, until } from '../../e2e/support/process.js';
-import { cannotMakeNamespaces } from '../../support/netns-fixture.js';
+import { EVENT_TIMEOUT_MS } from '../../e2e/support/process.js';
+import { skipUnless } from '../../support/prerequisites.js';
+import { until } from '../../support/until.js';
 
 for (const [state, count] of [
   ['stale', 0],
   ['permanent', 1],
 ] as const)
-  t.test(`the kernel drops a ${state} neighbour`, { skip: cannotMakeNamespaces }, async (t) => {
+  t.test(`the kernel drops a ${state} neighbour`, { skip: skipUnless('root') }, async (t) => {
     const netns = await Netns.make(t);
     const on = (line: string) => netns.must(['sh', '-ec', line]);
     await on(`ip link add eth0 type veth; ip link set eth0 addrgenmode none up

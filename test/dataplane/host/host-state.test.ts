@@ -4,14 +4,12 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
-import { cannotMakeNamespaces, inside, linkByVeth } from '../../support/netns-fixture.js';
+import { inside, linkByVeth } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
 import { until } from '../../support/until.js';
 import { makeSite, reaches, shell } from './site.js';
 
-const missing = ['nft', 'iptables-nft', 'iptables-legacy', 'ping'].find(
-  (program) => spawnSync(program, ['-V']).error !== undefined,
-);
-const skip = cannotMakeNamespaces || (missing !== undefined && `needs ${missing}`);
+const skip = skipUnless('root', 'nft', 'iptables-nft', 'iptables-legacy', 'ping');
 const hasIpv6Egress = existsSync('/proc/sys/net/ipv6/conf/all/force_forwarding');
 const OUTSIDE = ['192.0.2.2', '10.1.0.2', ...(hasIpv6Egress ? ['2001:db8:1::2'] : [])];
 const { SEED } = process.env;

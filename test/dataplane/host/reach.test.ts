@@ -4,11 +4,11 @@ import { createInterface } from 'node:readline';
 import t from 'tap';
 import { findReachRule } from '../../../src/features/policy/index.js';
 import { REACH_RULES } from '../../../src/model/policy-rules.js';
-import { hasTool } from '../../e2e/support/process.js';
-import { cannotMakeNamespaces, inside } from '../../support/netns-fixture.js';
+import { inside } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
 import { makeSite, reaches, shell } from './site.js';
 
-const skip = cannotMakeNamespaces || (!['nft', 'python3'].every(hasTool) && 'needs nft, python3');
+const skip = skipUnless('root', 'nft', 'python3');
 
 /** Echoes TCP and UDP on the ports 80 and 81. */
 const SERVER = `

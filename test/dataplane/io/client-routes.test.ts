@@ -1,7 +1,10 @@
 import t from 'tap';
 import { addClientRoutes } from '../../../src/dataplane/io/client-routes.js';
 import { configureLink } from '../../../src/dataplane/io/link.js';
-import { makeNetns, cannotMakeNamespaces as skip } from '../../support/netns-fixture.js';
+import { makeNetns } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
+
+const skip = skipUnless('root');
 
 const MAC = '02:53:48:4f:41:4c';
 

@@ -1,7 +1,6 @@
 /** Lanes on the loopback device. Socket pairs stand for their TAPs, and the test for the programs. */
 import { createDecipheriv } from 'node:crypto';
 import { closeSync } from 'node:fs';
-import { setTimeout as delay } from 'node:timers/promises';
 import koffi from 'koffi';
 import t, { type Test } from 'tap';
 import type { EncryptionKeys, ReplayMark } from '../../../src/dataplane/core/encryption.js';
@@ -25,6 +24,7 @@ import {
 import { decode, encode, offsetsOf, sizeOf } from '../../../src/dataplane/kernel/wire/layout.js';
 import { addressWords } from '../../../src/dataplane/services/ports/client-address.js';
 import { countLanes } from '../../../src/model/lanes.js';
+import { until, type Wait } from '../../support/until.js';
 
 const binding = loadNative()!;
 const skip = binding === undefined && nativeUnavailableReason();
@@ -50,13 +50,7 @@ function readOne(fd: number): Buffer | undefined {
   return length < 0 ? undefined : buffer.subarray(0, length);
 }
 
-async function waitFor<Value>(read: () => Value | undefined | false): Promise<Value> {
-  for (;;) {
-    const value = read();
-    if (value) return value;
-    await delay(1);
-  }
-}
+const WAIT: Wait = { timeoutMs: 30_000, pollMs: 1 };
 
 /** A node whose packet thread never runs, so all that happens is independent of it. */
 class LaneNode {
@@ -103,7 +97,7 @@ class LaneNode {
     const header = encode('lane_header', { vtep: [...addressWords(LOOPBACK)], vni: VNI << 8 });
     const bytes = Buffer.concat([Buffer.alloc(VNET_HEADER_BYTES), header, frame]);
     calls().send(this.taps[lane]![1], bytes, bytes.length, 0);
-    return waitFor(() => readOne(this.wire));
+    return until('a packet arrives', WAIT, () => readOne(this.wire));
   }
 
   /** Several datagrams arrive as one train, which the first of them steers. */
@@ -114,7 +108,9 @@ class LaneNode {
   }
 
   async delivered(lane: number) {
-    const bytes = (await waitFor(() => readOne(this.taps[lane]![1]!))).subarray(VNET_HEADER_BYTES);
+    const bytes = (
+      await until('a packet arrives', WAIT, () => readOne(this.taps[lane]![1]!))
+    ).subarray(VNET_HEADER_BYTES);
     return { header: decode('lane_header', bytes), frame: bytes.subarray(sizeOf('lane_header')) };
   }
 }
@@ -167,10 +163,10 @@ t.test('a datagram is accepted once, and only by its lane', { skip }, async (t) 
     frame: frameOf(1),
   });
   receiver.receive(datagram);
-  await waitFor(() => receiver.stats(2).openReplayedDrops === 1);
+  await until(() => receiver.stats(2).openReplayedDrops === 1);
 
   receiver.receive(Buffer.concat([Buffer.of(0x61), datagram.subarray(1)]));
-  await waitFor(() => receiver.stats(1).openBadTagDrops === 1);
+  await until(() => receiver.stats(1).openBadTagDrops === 1);
   receiver.receive(await sender.encrypt(1, frameOf(2)), datagram);
   receiver.receive(await sender.encrypt(1, frameOf(3)));
   for (const n of [2, 3])
@@ -193,7 +189,7 @@ t.test('a stalled lane stops no other, and no change of keys', { skip }, async (
   while (Number(calls().send(own, frameOf(0), 100, 0)) > 0) filling++;
   fcntl(own, F_SETFL, 0);
   receiver.receive(await sender.encrypt(1, frameOf(1)));
-  await waitFor(() => receiver.stats(1).datagramsOpened === 1);
+  await until(() => receiver.stats(1).datagramsOpened === 1);
 
   sender.lanes.setKeys(PEER, keysOf('a', 'b', 2));
   receiver.lanes.setKeys(PEER, keysOf('b', 'a', 2));
@@ -216,7 +212,7 @@ t.test('a lane reads the largest frame whole', { skip }, async (t) => {
   const node = new LaneNode(t, 2, keysOf('a', 'b'));
   const bytes = Buffer.alloc(VNET_HEADER_BYTES + sizeOf('lane_header') + 14 + 65_535);
   calls().send(node.taps[1]![1], bytes, bytes.length, 0);
-  const read = await waitFor(() => node.stats(1).portBytesRead);
+  const read = await until('the lane reads', WAIT, () => node.stats(1).portBytesRead || undefined);
   t.equal(read, bytes.length - VNET_HEADER_BYTES);
 });
 

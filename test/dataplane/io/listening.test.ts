@@ -8,7 +8,8 @@ import {
   listeningPorts,
   listeningPortsIn,
 } from '../../../src/dataplane/io/socket-table.js';
-import { cannotMakeNamespaces, inside, makeNetns } from '../../support/netns-fixture.js';
+import { inside, makeNetns } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
 
 t.test('reads listening ports from /proc/net, except on loopback', async (t) => {
   const table = [
@@ -24,7 +25,7 @@ t.test('reads listening ports from /proc/net, except on loopback', async (t) => 
   t.strictSame([...listeningPortsIn('', '0A')], []);
 });
 
-t.test('sock_diag finds the listeners of /proc/net', { skip: cannotMakeNamespaces }, async (t) => {
+t.test('sock_diag finds the listeners of /proc/net', { skip: skipUnless('root') }, async (t) => {
   const netns = makeNetns(t);
   netns.ip('link', 'set', 'lo', 'up');
   for (const cidr of ['10.0.0.1/24', 'fd00::1/64']) netns.ip('addr', 'add', cidr, 'dev', 'lo');

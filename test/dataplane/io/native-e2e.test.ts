@@ -16,13 +16,10 @@ import {
   type Teardown,
 } from '../../support/native-lab.js';
 import { inside, ip } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
 
-const isRoot = process.platform === 'linux' && process.getuid?.() === 0;
-const skip = !isRoot
-  ? 'needs root on Linux'
-  : loadNative() === undefined
-    ? nativeUnavailableReason()
-    : false;
+const skip =
+  skipUnless('root', 'ping') || (loadNative() === undefined && nativeUnavailableReason());
 
 const IP_HEADERS_BYTES = 20 + 8;
 const ETHERNET_HEADERS_IPV6_BYTES = 40 + 8;

@@ -14,8 +14,11 @@ import {
   encodeNetlinkMessage,
 } from '../../../src/dataplane/io/netlink/message.js';
 import { withNetlink } from '../../../src/dataplane/io/netlink/socket.js';
-import { makeNetns, cannotMakeNamespaces as skip } from '../../support/netns-fixture.js';
+import { makeNetns } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
 import { fc } from '../../support/properties.js';
+
+const skip = skipUnless('root');
 
 t.test('attributes survive encoding; truncated and random bytes never throw', async (t) => {
   const property = fc.property(

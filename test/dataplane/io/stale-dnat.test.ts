@@ -1,16 +1,11 @@
-import { spawnSync } from 'node:child_process';
 import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import t from 'tap';
 import { openUdpInNetns, StaleDnat } from '../../../src/dataplane/io/index.js';
-import {
-  cannotMakeNamespaces,
-  inside,
-  linkByVeth,
-  makeNetns,
-} from '../../support/netns-fixture.js';
+import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
 
-const skip = cannotMakeNamespaces || (spawnSync('nft', ['-v']).status !== 0 && 'needs nft');
+const skip = skipUnless('root', 'nft');
 
 const FAMILIES = [
   { nft: 'ip', at: (n: number) => `10.0.0.${n}`, prefix: '/24', flags: [] },

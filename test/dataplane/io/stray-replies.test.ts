@@ -1,15 +1,12 @@
-import { spawnSync } from 'node:child_process';
 import { generateKeyPairSync } from 'node:crypto';
 import t, { type Test } from 'tap';
 import { inside } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
 import { ask, cannotMakeTask, configure, makeTask, serve } from '../../support/task-namespace.js';
 
 const SUBSTITUTE = /^(169\.254\.95\.\d+|fd53:686f:616c::\w+)$/;
 const CLIENTS = ['198.51.100.7', '2001:db8::7'];
-const cannotMakeTunnel =
-  cannotMakeTask ||
-  (spawnSync('sh', ['-c', 'command -v wg-quick && command -v wireguard-go']).status !== 0 &&
-    'needs wg-quick and wireguard-go');
+const cannotMakeTunnel = cannotMakeTask || skipUnless('wg-quick', 'wireguard-go');
 
 type Bed = Awaited<ReturnType<typeof makeTask>>;
 

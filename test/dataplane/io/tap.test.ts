@@ -14,9 +14,10 @@ import {
 } from '../../../src/dataplane/io/netns.js';
 import { SysError } from '../../../src/dataplane/io/sys.js';
 import { openTap, VNET_HEADER_BYTES } from '../../../src/dataplane/io/tap.js';
-import { cannotMakeNamespaces, makeNetns } from '../../support/netns-fixture.js';
+import { makeNetns } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
 
-const skip = cannotMakeNamespaces;
+const skip = skipUnless('root');
 
 function errorOf(work: () => unknown): SysError {
   try {

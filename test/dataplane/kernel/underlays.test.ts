@@ -2,13 +2,13 @@ import t from 'tap';
 import { inNetnsOrHere } from '../../../src/dataplane/io/index.js';
 import { Underlays } from '../../../src/dataplane/kernel/io/underlays.js';
 import { Netns } from '../../e2e/support/netns.js';
-import { cannotMakeNamespaces } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
 
 const VTEPS = Array.from({ length: 40 }, (_, i) => `10.9.0.${10 + i}`);
 
 t.test(
   'routes that change without an event are found in turn',
-  { skip: cannotMakeNamespaces },
+  { skip: skipUnless('root') },
   async (t) => {
     const netns = await Netns.make(t);
     const on = (line: string) => netns.must(['sh', '-ec', line]);

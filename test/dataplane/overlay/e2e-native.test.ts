@@ -1,8 +1,9 @@
 import t from 'tap';
 import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
-import { isRoot } from '../../support/driver-lab.js';
 import { overlayEndToEnd } from '../../support/overlay-e2e.js';
+import { skipUnless } from '../../support/prerequisites.js';
 
-if (!isRoot) t.plan(0, 'needs root on Linux');
+const skip = skipUnless('root');
+if (skip) t.plan(0, skip);
 else if (loadNative() === undefined) t.plan(0, nativeUnavailableReason());
 else overlayEndToEnd('native');

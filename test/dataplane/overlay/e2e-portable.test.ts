@@ -1,6 +1,7 @@
 import t from 'tap';
-import { isRoot } from '../../support/driver-lab.js';
 import { overlayEndToEnd } from '../../support/overlay-e2e.js';
+import { skipUnless } from '../../support/prerequisites.js';
 
-if (isRoot) overlayEndToEnd('portable');
-else t.plan(0, 'needs root on Linux');
+const skip = skipUnless('root');
+if (!skip) overlayEndToEnd('portable');
+else t.plan(0, skip);

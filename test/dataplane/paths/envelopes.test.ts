@@ -16,6 +16,7 @@ import {
 import { keysOf, PathsWorld } from '../../sim/paths-world.js';
 import { bytes, checksum, ethernet, ipv4, viewOf } from '../../support/frames.js';
 import { fuzzRuns } from '../../support/fuzz.js';
+import { skipUnless } from '../../support/prerequisites.js';
 
 const body = bytes('aabb');
 const MESSAGES: readonly (readonly [PathMessage, string])[] = [
@@ -222,7 +223,7 @@ t.test('the MSS of a SYN is lowered, with a valid checksum', async (t) => {
 
 t.test(
   'envelopes leave from the data port, which another socket holds',
-  { skip: process.getuid?.() !== 0 && 'needs root' },
+  { skip: skipUnless('root') },
   async (t) => {
     for (const [type, address] of [
       ['udp4', '127.0.0.1'],

@@ -28,14 +28,14 @@ import {
 } from '../../../src/dataplane/paths/wire/messages.js';
 import { keysOf } from '../../sim/paths-world.js';
 import { fuzzRuns } from '../../support/fuzz.js';
+import { skipUnless } from '../../support/prerequisites.js';
 import { fc } from '../../support/properties.js';
 import { loadSegmentsAddon } from '../../support/segments-addon.js';
 import { frames, superFrame, TCP, VNET_BYTES, VXLAN_BYTES } from '../../support/super-frames.js';
 
 const native = loadNative();
 const segments = loadSegmentsAddon();
-const skip =
-  native === undefined ? nativeUnavailableReason() : process.getuid?.() !== 0 && 'needs root';
+const skip = native === undefined ? nativeUnavailableReason() : skipUnless('root');
 /** `far` is reached through `near`, and `other` directly. The position is the index of the VTEP. */
 const PEERS = ['near', 'far', 'other'] as const;
 type PeerName = (typeof PEERS)[number];

@@ -1,8 +1,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { chromium } from 'playwright-core';
+import { until } from '../../support/until.js';
 import { scratch, shoalArgv, type TestLab } from './lab.js';
-import { start, type Teardown, until } from './process.js';
+import { start, type Teardown } from './process.js';
 
 const TIMEOUT_MS = 90_000;
 

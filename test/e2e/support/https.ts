@@ -1,7 +1,8 @@
 import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/io/package-root.js';
+import { until } from '../../support/until.js';
 import type { Netns } from './netns.js';
-import { type Teardown, until } from './process.js';
+import type { Teardown } from './process.js';
 
 const fixture = (name: string) => join(packageRoot(), 'test/fixtures', name);
 

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { builtProgram } from '../../../src/base/io/package-root.js';
@@ -8,21 +8,14 @@ import type { PathStatus } from '../../../src/model/path-status.js';
 import { Lab, type LabUpOptions } from '../../../src/tools/lab/lab.js';
 import { nodesByName } from '../../../src/tools/lab/swarm.js';
 import { keepLabLogs } from '../../support/logs.js';
+import { until } from '../../support/until.js';
 import { addLabHost } from './lab-host.js';
 import { Netns } from './netns.js';
-import { type Finished, hasTool, run, type Teardown, until } from './process.js';
+import { type Finished, run, type Teardown } from './process.js';
 
 const program = builtProgram('main.js');
 
 export const shoalArgv: readonly string[] = [process.execPath, program];
-
-/** Why a lab cannot run here, for tap's `skip`. */
-export function skipUnless(...tools: readonly string[]): string | false {
-  if (process.platform !== 'linux' || process.getuid?.() !== 0) return 'needs root on Linux';
-  if (!existsSync(program)) return 'needs a build';
-  const missing = ['ip', 'nsenter', 'ping', ...tools].filter((tool) => !hasTool(tool));
-  return missing.length === 0 ? false : `needs ${missing.join(', ')}`;
-}
 
 export interface Member {
   readonly id: string;

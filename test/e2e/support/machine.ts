@@ -1,6 +1,7 @@
 import { dirname } from 'node:path';
+import { until } from '../../support/until.js';
 import { scratch } from './lab.js';
-import { EVENT_TIMEOUT_MS, must, start, type Teardown, until } from './process.js';
+import { EVENT_TIMEOUT_MS, must, start, type Teardown } from './process.js';
 
 const BOOT = `
   mount -t tmpfs changes "$0"

@@ -1,5 +1,6 @@
+import { until } from '../../support/until.js';
 import { TestLab } from './lab.js';
-import { EVENT_TIMEOUT_MS, must, type Teardown, until } from './process.js';
+import { EVENT_TIMEOUT_MS, must, type Teardown } from './process.js';
 
 export const MANAGERS = ['node1', 'node2', 'node3'] as const;
 export const ALL_REACHABLE = ['Leader', 'Reachable', 'Reachable'] as const;

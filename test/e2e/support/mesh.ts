@@ -1,5 +1,6 @@
+import { until } from '../../support/until.js';
 import { type Endpoint, TestLab } from './lab.js';
-import { type Teardown, until } from './process.js';
+import type { Teardown } from './process.js';
 
 export const NODES = ['node1', 'node2', 'node3'] as const;
 export type NodeName = (typeof NODES)[number];

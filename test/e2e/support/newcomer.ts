@@ -4,15 +4,15 @@ import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/io/package-root.js';
 import { quoteWords } from '../../../src/base/shell-words.js';
 import { type Pace, SHOP_HOST, Shop } from '../../chaos/releases/shop.js';
-import { CADDY_IMAGE, importCaddyImage, whyNoCaddy } from '../../support/caddy.js';
-import { Dockerd, whyNoDockerd } from '../../support/dockerd.js';
-import { Pebble, whyNoPebble } from '../../support/pebble.js';
+import { CADDY_IMAGE, importCaddyImage } from '../../support/caddy.js';
+import { Dockerd } from '../../support/dockerd.js';
+import { Pebble } from '../../support/pebble.js';
+import { skipUnless } from '../../support/prerequisites.js';
 import { scratch } from './lab.js';
 import { must, type Teardown } from './process.js';
 import { cannotRunSshHosts, LAPTOP_ADDRESS, type SshHost, type SshHosts } from './ssh-hosts.js';
 
-export const cannotRunNewcomer =
-  cannotRunSshHosts || whyNoDockerd() || whyNoPebble() || whyNoCaddy() || false;
+export const cannotRunNewcomer = cannotRunSshHosts || skipUnless('engine', 'acme', 'caddy');
 
 /** Both macOS and a small Linux have these programs, but for docker, git and npm. */
 const PROGRAMS = `cat chmod cp curl cut dirname docker env git grep gzip head ln mkdir mktemp mv npm readlink rm sed

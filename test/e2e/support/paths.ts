@@ -1,8 +1,9 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { PathStatus } from '../../../src/model/path-status.js';
 import type { LabUpOptions } from '../../../src/tools/lab/lab.js';
+import { until } from '../../support/until.js';
 import type { Endpoint } from './lab.js';
-import { EVENT_TIMEOUT_MS, run, type Teardown, until } from './process.js';
+import { EVENT_TIMEOUT_MS, run, type Teardown } from './process.js';
 import type { Topology } from './topology.js';
 
 export const PATH_TIMEOUT_MS = 3 * EVENT_TIMEOUT_MS;

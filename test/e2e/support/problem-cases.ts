@@ -11,8 +11,9 @@ import type {
 } from '../../../src/tools/health/problems/index.js';
 import type { LabUpOptions } from '../../../src/tools/lab/lab.js';
 import { Pebble } from '../../support/pebble.js';
+import { until } from '../../support/until.js';
 import { driver, scratch, shoalArgv, type TestLab } from './lab.js';
-import { EVENT_TIMEOUT_MS, must, run, start, type Teardown, until } from './process.js';
+import { EVENT_TIMEOUT_MS, must, run, start, type Teardown } from './process.js';
 
 export interface Case {
   readonly code: ProblemCode;

@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { keepLog } from '../../support/logs.js';
 
 /** A test, or the file's root test. */
@@ -28,7 +28,6 @@ export interface Running {
 }
 
 const TIMEOUT_MS_DEFAULT = 30_000;
-const POLL_MS_MAX = 250;
 
 /** Limit for events that usually take two seconds; tests share a busy machine. */
 export const EVENT_TIMEOUT_MS = 20_000;
@@ -104,26 +103,4 @@ export async function must(argv: readonly string[], options: RunOptions = {}): P
   const { code, signal, stdout, stderr } = await run(argv, options);
   if (code === 0) return stdout;
   throw new Error(`${argv.join(' ')}: exit ${code ?? signal}: ${stderr || stdout}`);
-}
-
-/** Polls `probe` until it returns neither `undefined` nor `false`. @returns That value. */
-export async function until<Value>(
-  what: string,
-  timeoutMs: number,
-  probe: () => Value | Promise<Value>,
-): Promise<Exclude<Value, undefined | false>> {
-  const deadlineMs = performance.now() + timeoutMs;
-  for (let pauseMs = 20; ; pauseMs *= 1.5) {
-    const startMs = performance.now();
-    const value = await probe();
-    if (value !== undefined && value !== false) return value as Exclude<Value, undefined | false>;
-    if (startMs >= deadlineMs) throw new Error(`not within ${timeoutMs} ms: ${what}`);
-    // Most probes start processes, which take processor time from the agents.
-    pauseMs = Math.min(Math.max(pauseMs, performance.now() - startMs), POLL_MS_MAX);
-    await new Promise((done) => setTimeout(done, pauseMs));
-  }
-}
-
-export function hasTool(name: string): boolean {
-  return spawnSync('sh', ['-c', `command -v ${name}`], { stdio: 'ignore' }).status === 0;
 }

@@ -1,6 +1,7 @@
+import { until } from '../../support/until.js';
 import type { TestLab } from './lab.js';
 import type { Netns } from './netns.js';
-import { EVENT_TIMEOUT_MS, run, until } from './process.js';
+import { EVENT_TIMEOUT_MS, run } from './process.js';
 
 /** Detects failures within a second. The long timeout avoids false ones on a busy machine. */
 const CHECK = [

@@ -1,10 +1,11 @@
-import { scratch, shoalArgv, skipUnless } from './lab.js';
+import { skipUnless } from '../../support/prerequisites.js';
+import { scratch, shoalArgv } from './lab.js';
 import { Machine } from './machine.js';
 import { type Finished, must, run, type Teardown } from './process.js';
 import { cannotBootSystemd, SystemdHost } from './systemd-host.js';
 
 export const cannotRunSshHosts =
-  skipUnless('ssh', 'sshd', 'sudo', 'setpriv', 'pivot_root') || cannotBootSystemd;
+  skipUnless('lab', 'ssh', 'sshd', 'sudo', 'setpriv', 'pivot_root') || cannotBootSystemd;
 
 export const LAPTOP_ADDRESS = '192.0.2.100';
 export const LAPTOP_ADDRESS6 = '2001:db8::100';

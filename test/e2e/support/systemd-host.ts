@@ -9,8 +9,10 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { keepLog } from '../../support/logs.js';
+import { skipUnless } from '../../support/prerequisites.js';
+import { until } from '../../support/until.js';
 import { scratch } from './lab.js';
-import { launch, must, type Running, type Teardown, until } from './process.js';
+import { launch, must, type Running, type Teardown } from './process.js';
 
 const BOOT_MS_MAX = 90_000;
 
@@ -20,8 +22,7 @@ const CGROUPS = ['/sys/fs/cgroup', '/sys/fs/cgroup/unified'].find((folder) =>
 );
 
 export const cannotBootSystemd =
-  (CGROUPS === undefined && 'needs cgroup v2') ||
-  (!existsSync('/lib/systemd/systemd') && 'needs systemd');
+  (CGROUPS === undefined && 'needs cgroup v2') || skipUnless('/lib/systemd/systemd');
 
 /**
  * Makes the disk, an overlay in memory, and boots it again and again. Only the journal stays enabled: other units, such as

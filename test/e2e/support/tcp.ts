@@ -1,5 +1,6 @@
+import { until } from '../../support/until.js';
 import type { Netns } from './netns.js';
-import { type Running, type Teardown, until } from './process.js';
+import type { Running, Teardown } from './process.js';
 
 const SERVER = `
 require('node:net').createServer((s) => { s.pipe(s); s.on('error', () => {}); }).listen(7007, '::', () => console.log('listening'));

@@ -2,8 +2,9 @@ import { join } from 'node:path';
 import type { LabUpOptions } from '../../../src/tools/lab/lab.js';
 import { type LabNode, prefixOf, readState, writeState } from '../../../src/tools/lab/state.js';
 import { netnsPath, runIp } from '../../../src/tools/lab/tools.js';
+import { until } from '../../support/until.js';
 import { driver, hostOf, labFolder, TestLab } from './lab.js';
-import { EVENT_TIMEOUT_MS, must, type Teardown, until } from './process.js';
+import { EVENT_TIMEOUT_MS, must, type Teardown } from './process.js';
 
 export interface SitePlan {
   /** Their addresses end with 1, 2, … */

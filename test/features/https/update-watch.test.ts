@@ -4,8 +4,9 @@ import { HttpsManager } from '../../../src/features/https/manager.js';
 import { levelOf, SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
 import { NAMESPACE_LABEL, type ServiceSpec } from '../../../src/model/service-model.js';
 import { readReason } from '../../../src/model/task-reasons.js';
-import { type ManagerHost, until, World } from '../../control/manager/managers.js';
+import { MANAGER_WAIT, type ManagerHost, World } from '../../control/manager/managers.js';
 import { networkSpec } from '../../control/support.js';
+import { until } from '../../support/until.js';
 
 const WAIT_MS = 60_000;
 const SKEW_MS = 1_800_000;
@@ -16,10 +17,8 @@ t.test(
   async (t) => {
     await World.run({ managers: 3, featureLevel: SUPPORTED_LEVEL }, async (world) => {
       const levelAt = ({ manager }: ManagerHost) => levelOf(manager.cluster());
-      await until(
-        'the level is raised',
-        () => world.hosts.every((host) => levelAt(host) === SUPPORTED_LEVEL),
-        WAIT_MS,
+      await until('the level is raised', { ...MANAGER_WAIT, timeoutMs: WAIT_MS }, () =>
+        world.hosts.every((host) => levelAt(host) === SUPPORTED_LEVEL),
       );
       const { identity, session } = await world.worker();
       const asked = new Map<string, Set<string>>();
@@ -52,18 +51,14 @@ t.test(
         {},
       );
       const task = () => manager.tasksOfService(proxy.id)[0];
-      await until(
-        'the proxy runs',
-        () => {
-          const { id, nodeId, status } = task() ?? {};
-          if (id && nodeId)
-            session.reportTasks([
-              { taskId: id, status: { state: 'running', atMs: Date.now(), message: '' } },
-            ]);
-          return status?.state === 'running';
-        },
-        WAIT_MS,
-      );
+      await until('the proxy runs', { ...MANAGER_WAIT, timeoutMs: WAIT_MS }, () => {
+        const { id, nodeId, status } = task() ?? {};
+        if (id && nodeId)
+          session.reportTasks([
+            { taskId: id, status: { state: 'running', atMs: Date.now(), message: '' } },
+          ]);
+        return status?.state === 'running';
+      });
       const startUpdate = async (name: string, more = {}, labels = {}) => {
         const spec = specOf(
           name,
@@ -71,7 +66,11 @@ t.test(
           more,
         );
         const { id } = await manager.createService(spec, {});
-        await until('it has a task', () => manager.tasksOfService(id).length > 0, WAIT_MS);
+        await until(
+          'it has a task',
+          { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+          () => manager.tasksOfService(id).length > 0,
+        );
         const next = {
           ...spec,
           task: { ...spec.task, container: { image: 'host', args: ['new'] } },
@@ -80,14 +79,16 @@ t.test(
         await manager.updateService(id, manager.service(id)?.version ?? 0, change);
         await until(
           'it is updated',
+          { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
           () => manager.service(id)?.updateStatus !== undefined,
-          WAIT_MS,
         );
         return () => manager.service(id);
       };
       const own = await startUpdate('own', { update: { failureAction: 'pause' } });
       const web = await startUpdate('web');
-      await until('the leader asks', () => asked.has('web'), WAIT_MS);
+      await until('the leader asks', { ...MANAGER_WAIT, timeoutMs: WAIT_MS }, () =>
+        asked.has('web'),
+      );
       t.equal(web()?.updateStatus?.state, 'updating');
 
       // The start of the new task of shop is proposed by a clock that is behind.
@@ -102,18 +103,32 @@ t.test(
             session.reportTasks([{ taskId: one.id, status }]);
         return (windowsMs.get('shop') ?? 0) > 0;
       };
-      await until('the new task of shop is judged', startShop, WAIT_MS);
+      await until(
+        'the new task of shop is judged',
+        { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+        startShop,
+      );
       world.aheadMs = 0;
       windowsMs.clear();
-      await until('the leader asks again', () => windowsMs.has('shop'), WAIT_MS);
+      await until('the leader asks again', { ...MANAGER_WAIT, timeoutMs: WAIT_MS }, () =>
+        windowsMs.has('shop'),
+      );
       await startUpdate('db', { update: { failureAction: 'pause' } }, stack);
-      await until('its database is away', () => windowsMs.get('shop') === 0, WAIT_MS);
+      await until(
+        'its database is away',
+        { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+        () => windowsMs.get('shop') === 0,
+      );
 
       t.ok(oldestMs < SKEW_MS / 2, 'ages do not depend on the clock of the proposer');
 
       await world.leader.closeManager();
       errors = 40;
-      await until('it is rolled back', () => web()?.previousSpec === undefined, WAIT_MS);
+      await until(
+        'it is rolled back',
+        { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
+        () => web()?.previousSpec === undefined,
+      );
       t.equal(web()?.spec.task.container.args, undefined);
       t.strictSame(readReason('serverErrors', web()?.updateStatus?.message), {
         after: '40%',

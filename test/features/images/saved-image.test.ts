@@ -14,8 +14,8 @@ import {
   parseBuiltImage,
 } from '../../../src/model/images.js';
 import { temporaryFolder } from '../../api/harness.js';
-import { hasTool } from '../../e2e/support/process.js';
 import { fuzzRuns } from '../../support/fuzz.js';
+import { skipUnless } from '../../support/prerequisites.js';
 import { createImage, digestOf, saveImage } from './node/fake-engine.js';
 
 const root = temporaryFolder(t);
@@ -73,27 +73,31 @@ t.test('plain and compressed archives give the same blobs, which GNU tar gets ba
   t.equal(decodeTarHeader(encodeTarHeader('huge', 0o644, 2 ** 34 + 1))?.bytes, 2 ** 34 + 1);
 });
 
-t.test('zstd is read in all its forms, and damage ends', { skip: !hasTool('zstd') }, async (t) => {
-  const zstd = (input: Buffer, ...flags: string[]) =>
-    execFileSync('zstd', ['-c', ...flags], { input });
-  const text = Buffer.from(Array.from({ length: 50_000 }, (_, at) => at * at).join());
-  const zeros = Buffer.alloc(3 << 20);
-  const layer = Buffer.concat([text, zeros]);
-  const read = (...frames: Buffer[]) =>
-    unpack(saveImage({ ...createImage([layer]), layers: [Buffer.concat(frames)] }), 5000);
-  const skippable = Buffer.from('532a4d1800000000'.repeat(5000), 'hex');
-  const whole = zstd(layer);
-  for (const frames of [
-    [whole],
-    [zstd(layer, '--long=27', '--no-check')],
-    [skippable, zstd(text), zstd(Buffer.alloc(0)), zstd(zeros), skippable],
-  ])
-    t.equal((await read(...frames)).blobs.get(digestOf(layer))?.bytes, layer.length);
-  for (const at of [4, 9, 1000, whole.length - 4]) {
-    await t.rejects(read(whole.subarray(0, at)), `cut at ${at}`);
-    await t.rejects(read(Buffer.from(whole).fill(0xff, at, at + 4)), `changed at ${at}`);
-  }
-});
+t.test(
+  'zstd is read in all its forms, and damage ends',
+  { skip: skipUnless('zstd') },
+  async (t) => {
+    const zstd = (input: Buffer, ...flags: string[]) =>
+      execFileSync('zstd', ['-c', ...flags], { input });
+    const text = Buffer.from(Array.from({ length: 50_000 }, (_, at) => at * at).join());
+    const zeros = Buffer.alloc(3 << 20);
+    const layer = Buffer.concat([text, zeros]);
+    const read = (...frames: Buffer[]) =>
+      unpack(saveImage({ ...createImage([layer]), layers: [Buffer.concat(frames)] }), 5000);
+    const skippable = Buffer.from('532a4d1800000000'.repeat(5000), 'hex');
+    const whole = zstd(layer);
+    for (const frames of [
+      [whole],
+      [zstd(layer, '--long=27', '--no-check')],
+      [skippable, zstd(text), zstd(Buffer.alloc(0)), zstd(zeros), skippable],
+    ])
+      t.equal((await read(...frames)).blobs.get(digestOf(layer))?.bytes, layer.length);
+    for (const at of [4, 9, 1000, whole.length - 4]) {
+      await t.rejects(read(whole.subarray(0, at)), `cut at ${at}`);
+      await t.rejects(read(Buffer.from(whole).fill(0xff, at, at + 4)), `changed at ${at}`);
+    }
+  },
+);
 
 t.test('a damaged archive is refused, or gives only blobs that match their digests', async (t) => {
   const whole = saveImage(image, true);

@@ -5,6 +5,7 @@ import { Gossip, type GossipMember } from '../../../src/gossip/index.js';
 import type { GossipKey } from '../../../src/gossip/io/packet-cipher.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import { freePort } from '../../support/free-port.js';
+import { until } from '../../support/until.js';
 
 const silent = { debug() {}, info() {}, warn() {}, error() {} };
 const key = (id: number): GossipKey => ({ id, secret: new Uint8Array(32).fill(id) });
@@ -23,15 +24,6 @@ async function openGossip(self: string, port: number, keys = [key(1)]): Promise<
   });
 }
 
-async function until(what: string, deadlineMs: number, test: () => boolean): Promise<number> {
-  const startMs = performance.now();
-  while (!test()) {
-    if (performance.now() - startMs > deadlineMs) throw new Error(`timeout: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
-  return performance.now() - startMs;
-}
-
 const stateOf = (gossip: Gossip, id: string): GossipMember['state'] | undefined =>
   gossip.members().find((member) => member.id === id)?.state;
 
@@ -43,7 +35,7 @@ const allAlive = (members: readonly Gossip[]) =>
 /** Waits until each member has sent two more probes. Statistics are up to one second old. */
 async function probeTwice(members: readonly Gossip[]): Promise<void> {
   const before = members.map((gossip) => gossip.stats().swim.probes);
-  await until('two probes of each member', 15_000, () =>
+  await until('two probes of each member', { timeoutMs: 15_000, pollMs: 10 }, () =>
     members.every((gossip, i) => gossip.stats().swim.probes >= (before[i] as number) + 2),
   );
 }
@@ -57,7 +49,7 @@ t.test('members join, rotate keys, detect a closed member and one that leaves', 
   const seed = { address: '127.0.0.1', port: ports[0] };
   b.join([seed]);
   c.join([seed]);
-  t.comment(`joined after ${Math.round(await until('join', 5_000, () => allAlive([a, b, c])))} ms`);
+  await until('join', { timeoutMs: 5_000, pollMs: 10 }, () => allAlive([a, b, c]));
 
   // All members must know a key before the first one encrypts with it.
   for (const keys of [[key(1), key(2)], [key(2), key(1)], [key(2)]]) {
@@ -68,18 +60,17 @@ t.test('members join, rotate keys, detect a closed member and one that leaves', 
   t.ok(allAlive([a, b, c]), 'the key rotation fails no member');
 
   await c.close();
-  const deadMs = await until('c dead', 5_000, () =>
+  await until('c dead', { timeoutMs: 5_000, pollMs: 10 }, () =>
     [a, b].every((gossip) => stateOf(gossip, 'c') === 'dead'),
   );
-  t.comment(`closed member dead on all others after ${Math.round(deadMs)} ms`);
 
   c = await openGossip('c', ports[2], [key(2)]);
   c.join([seed]);
-  await until('c returned', 5_000, () => allAlive([a, b, c]));
+  await until('c returned', { timeoutMs: 5_000, pollMs: 10 }, () => allAlive([a, b, c]));
 
   await b.leave(2_000);
   const left = () => [a, c].every((gossip) => stateOf(gossip, 'b') === 'left');
-  t.comment(`leave received after ${Math.round(await until('b left', 2_000, left))} ms`);
+  await until('b left', { timeoutMs: 2_000, pollMs: 10 }, left);
 });
 
 t.test('a blocked main thread misses no probe', async (t) => {
@@ -91,7 +82,7 @@ t.test('a blocked main thread misses no probe', async (t) => {
   ]);
   t.teardown(() => Promise.all([a, b, c].map((gossip) => gossip.close())));
   for (const gossip of [b, c]) gossip.join([{ address: '127.0.0.1', port: ports[0] }]);
-  await until('join', 10_000, () => allAlive([a, b, c]));
+  await until('join', { timeoutMs: 10_000, pollMs: 10 }, () => allAlive([a, b, c]));
 
   const changes: string[] = [];
   for (const gossip of [a, b, c])
@@ -103,7 +94,11 @@ t.test('a blocked main thread misses no probe', async (t) => {
     while (performance.now() < endMs);
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
-  await until('new statistics', 5_000, () => a.stats().swim.probes >= probes + 3);
+  await until(
+    'new statistics',
+    { timeoutMs: 5_000, pollMs: 10 },
+    () => a.stats().swim.probes >= probes + 3,
+  );
   t.strictSame(changes, []);
   t.equal(a.stats().swim.probesFailed, probesFailed);
   t.comment(`late timers in the worker: ${a.stats().swim.lateWakes}`);
@@ -119,7 +114,7 @@ t.test('a flood of invalid packets does not make a member fail', async (t) => {
     await Promise.all([a.close(), b.close()]);
   });
   b.join([{ address: '127.0.0.1', port: ports[0] }]);
-  await until('join', 5_000, () => allAlive([a, b]));
+  await until('join', { timeoutMs: 5_000, pollMs: 10 }, () => allAlive([a, b]));
   const changes: string[] = [];
   a.onMembers(({ member }) => changes.push(`${member.id} ${member.state}`));
 
@@ -133,7 +128,11 @@ t.test('a flood of invalid packets does not make a member fail', async (t) => {
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
   const drops = () => a.stats().drops;
-  await until('packets without the version byte', 5_000, () => drops().seal_version > 1_000);
+  await until(
+    'packets without the version byte',
+    { timeoutMs: 5_000, pollMs: 10 },
+    () => drops().seal_version > 1_000,
+  );
   t.ok(drops().seal_broken > 100, 'packets that fail authentication are counted');
   t.ok(drops().source_throttled > 100, 'then their source is throttled before decryption');
   t.strictSame(changes, []);
@@ -177,11 +176,15 @@ t.test(
     t.teardown(() => Promise.all([a.close(), b.close()]));
     a.setExpected(new Map([['b', { endpoint, graceMs: 60_000 }]]));
     a.join([endpoint]);
-    await until('join', 10_000, () => allAlive([a, b]));
+    await until('join', { timeoutMs: 10_000, pollMs: 10 }, () => allAlive([a, b]));
     const states: string[] = [];
     a.onMembers(({ member }) => member.id === 'b' && states.push(member.state));
     await b.announceRestart(2_000);
-    await until('the announcement', 10_000, () => stateOf(a, 'b') === 'restarting');
+    await until(
+      'the announcement',
+      { timeoutMs: 10_000, pollMs: 10 },
+      () => stateOf(a, 'b') === 'restarting',
+    );
     a.setExpected(new Map([['b', { endpoint, graceMs: 0 }]]));
     t.strictSame(states, ['restarting', 'dead']);
   },

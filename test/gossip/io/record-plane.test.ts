@@ -109,10 +109,9 @@ t.test('latency of a write to eight planes', async (t) => {
   for (let i = 0; i < 40; i++) {
     const owner = ids[i % ids.length] ?? 'a';
     planes.get(owner).records.publish(NET, 'key', bytes(`${i}`));
-    const ms = await until(() =>
-      ids.every((id) => valueAt(planes.get(id), NET, owner, 'key') === `${i}`),
-    );
-    tookMs.push(ms);
+    const startMs = performance.now();
+    await until(() => ids.every((id) => valueAt(planes.get(id), NET, owner, 'key') === `${i}`));
+    tookMs.push(performance.now() - startMs);
   }
   tookMs.sort((a, b) => a - b);
   const at = (share: number) => quantileOf(tookMs, share).toFixed(1);
@@ -132,8 +131,9 @@ t.test('replicates many large records', async (t) => {
   const both = () => planes.get('a').records.digest(NET) === planes.get('b').records.digest(NET);
   await t.resolves(until(both, 20_000));
   planes.get('c').records.subscribe(NET);
-  const ms = await until(() => agree(planes, NET, 1_000), 20_000);
-  t.comment(`4 MB to a late subscriber: ${ms.toFixed(0)} ms`);
+  const startMs = performance.now();
+  await until(() => agree(planes, NET, 1_000), 20_000);
+  t.comment(`4 MB to a late subscriber: ${(performance.now() - startMs).toFixed(0)} ms`);
   t.throws(() => planes.get('a').records.publish(NET, 'k', Buffer.alloc(4097)), SwarmError);
   t.throws(() => planes.get('a').records.publish(NET, '', bytes('v')), SwarmError);
   const fill = () => {

@@ -6,7 +6,8 @@ import type { TaskId } from '../../../src/model/swarm-model.js';
 import { EngineRuntime } from '../../../src/runtime/engine/index.js';
 import type { RuntimeEvent, RuntimeTask } from '../../../src/runtime/index.js';
 import { itemsOf } from '../../support/blocks.js';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../../support/dockerd.js';
+import { Dockerd, TEST_IMAGE } from '../../support/dockerd.js';
+import { skipUnless } from '../../support/prerequisites.js';
 import { until } from '../../support/until.js';
 
 const never = new AbortController().signal;
@@ -32,7 +33,7 @@ function taskOf(
 
 const shell = (script: string) => ({ command: ['sh', '-c'], args: [script] });
 
-const skip = whyNoDockerd() ?? false;
+const skip = skipUnless('engine');
 
 t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
   const engine = await Dockerd.raise();

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
 import { openHostRuntime } from '../../../src/runtime/index.js';
-import { cannotMakeNamespaces } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
 
 const root = dirname(dirname(dirname(dirname(fileURLToPath(import.meta.url)))));
 const CGROUP = `shl-crash-${process.pid}`;
@@ -88,7 +88,8 @@ function cgroupsLeft(): string[] {
   return parents.map((name) => join(folder, name, CGROUP)).filter((path) => existsSync(path));
 }
 
-if (cannotMakeNamespaces) t.plan(0, cannotMakeNamespaces);
+const skip = skipUnless('root');
+if (skip) t.plan(0, skip);
 else {
   t.setTimeout(240_000);
   t.test('an agent killed at any step loses no task and leaves nothing behind', async (t) => {

@@ -6,10 +6,10 @@ import { TaskFolders } from '../../../src/runtime/host/io/task-folders.js';
 import { openHostRuntime, type Runtime } from '../../../src/runtime/index.js';
 import { newTaskId } from '../../conformance/runtime.js';
 import { scratch } from '../../e2e/support/lab.js';
-import { cannotMakeNamespaces } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
 import { until } from '../../support/until.js';
 
-const skip = cannotMakeNamespaces;
+const skip = skipUnless('root');
 const { signal } = new AbortController();
 
 /** Starts a script as an attempt of a crash loop. The script has an anonymous volume if it names `/shl-data`. */

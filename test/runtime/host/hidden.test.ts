@@ -19,8 +19,8 @@ import type { ContainerSpec } from '../../../src/model/service-model.js';
 import type { ConfigId, SecretId, TaskId } from '../../../src/model/swarm-model.js';
 import { openHostRuntime } from '../../../src/runtime/index.js';
 import { newTaskId } from '../../conformance/runtime.js';
-import { until } from '../../e2e/support/process.js';
-import { cannotMakeNamespaces } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
+import { until } from '../../support/until.js';
 
 const never = new AbortController().signal;
 const FILE = { uid: '0', gid: '0', mode: 0o444 };
@@ -105,7 +105,7 @@ const survey = (root: string) => `
   for fd in /proc/[0-9]*/fd/*; do [ -d $fd ] && echo folder $fd; done; :`;
 
 for (const shim of ['native', 'portable'] as const) {
-  const options = { skip: cannotMakeNamespaces };
+  const options = { skip: skipUnless('root') };
 
   t.test(`${shim}: private paths stay hidden when they are made anew`, options, async (t) => {
     const { root, put, replace, runtime, start, exec } = await makeHost(t, shim);

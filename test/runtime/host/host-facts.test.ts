@@ -2,8 +2,9 @@ import { chmodSync, chownSync, mkdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { checkBindSources, hostFactsOf } from '../../../src/runtime/host/io/host-facts.js';
+import { skipUnless } from '../../support/prerequisites.js';
 
-const skip = process.getuid?.() === 0 ? false : 'needs root';
+const skip = skipUnless('root');
 
 t.test('gives a new volume the owner and mode of the directory it covers', { skip }, async (t) => {
   const dir = t.testdir();

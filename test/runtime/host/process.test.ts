@@ -3,8 +3,9 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { usageOfProcesses } from '../../../src/runtime/host/io/process.js';
+import { skipUnless } from '../../support/prerequisites.js';
 
-const skip = process.getuid?.() === 0 ? false : 'needs root';
+const skip = skipUnless('root');
 
 t.test('a task without a control group is measured through its processes', { skip }, async (t) => {
   // The subshell has ended when the line is printed, so its time counts only through its parent.

@@ -6,12 +6,13 @@ import type { TaskId } from '../../../src/model/swarm-model.js';
 import { type Runtime, stopForShutdown } from '../../../src/runtime/index.js';
 import { newTaskId } from '../../conformance/runtime.js';
 import { scratch } from '../../e2e/support/lab.js';
-import { EVENT_TIMEOUT_MS, until } from '../../e2e/support/process.js';
+import { EVENT_TIMEOUT_MS } from '../../e2e/support/process.js';
 import { hostRuntimeBed } from '../../support/host-runtime-bed.js';
-import { cannotMakeNamespaces } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
 import { taskObject } from '../../support/tasks.js';
+import { until } from '../../support/until.js';
 
-const skip = cannotMakeNamespaces;
+const skip = skipUnless('root');
 const parentOf = (pid: number) =>
   Number(/^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
 const hasExited = (pid: number) => !existsSync(`/proc/${pid}/ns/net`);

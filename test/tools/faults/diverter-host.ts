@@ -16,7 +16,7 @@ import {
 import { onReadable } from '../../../src/tools/faults/io/sys.js';
 import { readDestination } from '../../../src/tools/faults/wire/packet.js';
 import { parseFault } from '../../../src/tools/faults/wire/syntax.js';
-import { until } from '../../e2e/support/process.js';
+import { until } from '../../support/until.js';
 
 const PEERS = ['10.0.0.2', '10.1.0.2', 'fd00::2', 'fd01::2'];
 const AFFECTED = 4789;

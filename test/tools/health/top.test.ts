@@ -7,7 +7,8 @@ import { computeLoad, takeSample } from '../../../src/tools/health/top/load.js';
 import { TopView } from '../../../src/tools/health/top/view.js';
 import { changeAt, makeOverview, NOW_MS } from '../../cli/overviews.js';
 import { startOnTerminal } from '../../cli/pty.js';
-import { fakeAgent, shoal, until } from '../../cli/shoal.js';
+import { CLI_WAIT, fakeAgent, shoal } from '../../cli/shoal.js';
+import { until } from '../../support/until.js';
 
 const makeUsage = (slot: number, service = 'service1'): NodeUsage => ({
   intervalMs: 1000,
@@ -214,10 +215,10 @@ t.test('the terminal is restored whatever ends the view', async (t) => {
   const end = async ([how, code]: [string, number]) => {
     const { env, state } = await startAgent(t);
     const terminal = startOnTerminal(t, script, env);
-    await until('the view is drawn', () => terminal.output().includes('q quit'));
+    await until('the view is drawn', CLI_WAIT, () => terminal.output().includes('q quit'));
     if (how === 'q') {
       state.fault = 'away';
-      await until('the view outlasts its agent', () =>
+      await until('the view outlasts its agent', CLI_WAIT, () =>
         terminal.output().includes('Not up to date: the agent is starting'),
       );
     }

@@ -4,11 +4,12 @@ import { join } from 'node:path';
 import t from 'tap';
 import { Lab } from '../../../src/tools/lab/lab.js';
 import { netnsNames } from '../../../src/tools/lab/tools.js';
-import { type Finished, root, scratch, shoal, startShoal, until } from '../../cli/shoal.js';
-import { cannotMakeNamespaces, makeNetns } from '../../support/netns-fixture.js';
+import { CLI_WAIT, type Finished, root, scratch, shoal, startShoal } from '../../cli/shoal.js';
+import { makeNetns } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
+import { until } from '../../support/until.js';
 
-const isBuilt = existsSync(join(root, 'dist/main.js'));
-const skip = cannotMakeNamespaces || (isBuilt ? false : 'needs a build');
+const skip = skipUnless('lab', 'ping');
 
 t.test('attaches a namespace and runs a command that reaches it by name', { skip }, async (t) => {
   const prefix = `shl-${randomBytes(3).toString('hex')}`;
@@ -54,7 +55,7 @@ t.test('attaches a namespace and runs a command that reaches it by name', { skip
   await post('/networks/create', { Name: 'mesh', Driver: 'overlay', Attachable: true });
 
   const blue = makeNetns(t);
-  await until('node1 knows the network', async () => {
+  await until('node1 knows the network', CLI_WAIT, async () => {
     const attached = await inNode(
       'node1',
       'network',
@@ -103,7 +104,7 @@ t.test('removes an interrupted lab', { skip }, async (t) => {
   child.stderr?.on('data', (text) => {
     said += text;
   });
-  await until('agents are starting', () => said.includes('starting the agent of node1'));
+  await until('agents are starting', CLI_WAIT, () => said.includes('starting the agent of node1'));
   const prefix = /namespaces (shoal-\w+)-/.exec(said)?.[1] ?? 'none';
   t.teardown(() => new Lab({ dir, prefix }).down());
   child.kill('SIGINT');

@@ -7,10 +7,11 @@ import { Lab, type LabUpOptions } from '../../../src/tools/lab/lab.js';
 import { isLabProcessRunning, recordProcess } from '../../../src/tools/lab/process.js';
 import { parseGroups, planLab, planNode, prefixOf } from '../../../src/tools/lab/state.js';
 import { netnsNames } from '../../../src/tools/lab/tools.js';
-import { scratch, shoal, type Teardown, until } from '../../cli/shoal.js';
-import { cannotMakeNamespaces } from '../../support/netns-fixture.js';
+import { CLI_WAIT, scratch, shoal, type Teardown } from '../../cli/shoal.js';
+import { skipUnless } from '../../support/prerequisites.js';
+import { until } from '../../support/until.js';
 
-const skip = cannotMakeNamespaces;
+const skip = skipUnless('root');
 
 /** A lab that is removed after the test. */
 function makeLab(t: Teardown): { lab: Lab; prefix: string; dir: string } {
@@ -67,8 +68,8 @@ function reaches(lab: Lab, from: string, address: string): boolean {
 }
 
 /** Retries, because packets may be delayed on a busy machine. */
-function untilReaches(lab: Lab, from: string, address: string): Promise<void> {
-  return until(`${from} reaches ${address}`, () => reaches(lab, from, address));
+function untilReaches(lab: Lab, from: string, address: string): Promise<true> {
+  return until(`${from} reaches ${address}`, CLI_WAIT, () => reaches(lab, from, address));
 }
 
 t.test('connects all nodes with each other, not with other networks', { skip }, async (t) => {
@@ -110,7 +111,7 @@ t.test('partitions the network into groups and heals it', { skip }, async (t) =>
   t.notOk(reach().across, 'completing the lab does not heal it');
   await lab.heal();
   // Neighbor resolution that failed just before is retried after a second.
-  await until('all is joined', () => Object.values(reach()).every(Boolean));
+  await until('all is joined', CLI_WAIT, () => Object.values(reach()).every(Boolean));
   t.strictSame((await lab.status()).partition, []);
 });
 
@@ -120,7 +121,7 @@ t.test('recreates missing namespaces and adds nodes', { skip }, async (t) => {
   execFileSync('ip', ['netns', 'delete', `${prefix}-node2`]);
   t.match((await lab.status()).nodes[1], { state: 'gone' });
   t.throws(() => lab.commandIn('node2', ['true']), /namespace of node2 does not exist/);
-  await until('the kernel took the veth down', () => {
+  await until('the kernel took the veth down', CLI_WAIT, () => {
     const links = execFileSync('ip', ['-n', `${prefix}-wire`, '-o', 'link'], { encoding: 'utf8' });
     return !links.includes('p-node2');
   });
@@ -212,7 +213,7 @@ t.test('stops agents missing in the state file', { skip }, async (t) => {
   const unrecorded = enter([...(options.command ?? []), ...flags]);
   const users = enter(['sleep', '60']);
   t.teardown(() => users.kill('SIGKILL'));
-  await until('the unrecorded agent responds', () => existsSync(node.socket));
+  await until('the unrecorded agent responds', CLI_WAIT, () => existsSync(node.socket));
   const ended = new Promise((done) => unrecorded.once('exit', done));
   await lab.down();
   await ended;
@@ -247,7 +248,7 @@ t.test(
     unshare --net --uts sleep 60 &
     echo $$ $! $daemon >${file}.new && mv ${file}.new ${file}; wait`;
     const command = shoal(['lab', 'exec', 'node1', '--dir', dir, '--', 'sh', '-c', script]);
-    await until('the command runs', () => existsSync(file));
+    await until('the command runs', CLI_WAIT, () => existsSync(file));
     const pids = [...readFileSync(file, 'utf8').split(' '), users.pid].map(Number);
     const running = () => pids.filter((pid) => recordProcess(pid) !== undefined);
     t.equal(running().length, 4);
@@ -356,5 +357,5 @@ t.test('recognises a process during execve', { skip }, async (t) => {
   while (performance.now() < endMs) if (!isLabProcessRunning(record, words)) missed += 1;
   t.equal(missed, 0);
   child.kill('SIGKILL');
-  await until('the process has exited', () => !isLabProcessRunning(record, words));
+  await until('the process has exited', CLI_WAIT, () => !isLabProcessRunning(record, words));
 });

@@ -12,6 +12,7 @@ import type {
   RaftPurpose,
 } from '../../../../src/control/raft/io/raft-node-config.js';
 import { MemoryDisk, MemoryStorage } from '../../../support/memory-storage.js';
+import { until, type Wait } from '../../../support/until.js';
 import { Pipe } from './pipe.js';
 
 export const idOf = (n: number): RaftId => n as RaftId;
@@ -19,20 +20,7 @@ export const idOf = (n: number): RaftId => n as RaftId;
 const quiet = () => {};
 export const silentLog = { debug: quiet, info: quiet, warn: quiet, error: quiet };
 
-/** Polls until `check` returns a value other than undefined or false, for at most `withinMs`. */
-export async function until<T>(
-  what: string,
-  check: () => T | undefined | false,
-  withinMs = 10_000,
-): Promise<T> {
-  const deadline = performance.now() + withinMs;
-  for (;;) {
-    const value = check();
-    if (value !== undefined && value !== false) return value;
-    if (performance.now() > deadline) throw new Error(`timeout after ${withinMs} ms: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 2));
-  }
-}
+export const RAFT_WAIT: Wait = { timeoutMs: 10_000, pollMs: 2 };
 
 /** One turn of the event loop. */
 async function turns(count: number): Promise<void> {
@@ -130,7 +118,7 @@ export class Cluster {
     await this.leader();
     await Promise.all(rest.map((id) => this.start(id)));
     for (const id of rest) await node.addVoter(idOf(id), `host-${id}`);
-    await until('all members are connected', () =>
+    await until('all members are connected', RAFT_WAIT, () =>
       this.up.every(({ running }) => {
         const { leader, members, peers } = running.status();
         const connected = peers.filter((peer) => peer.connected).length;
@@ -236,28 +224,21 @@ export class Cluster {
 
   /** The leader, according to a majority of the running members, once it accepts proposals. */
   async leader(withinMs = 10_000, except?: RaftId): Promise<Host> {
-    return await until(
-      'a leader is elected',
-      () =>
-        this.up.find(({ id, node }) => {
-          const status = node?.status();
-          return id !== except && status?.role === 'leader' && status.leaderReady;
-        }),
-      withinMs,
+    return await until('a leader is elected', { ...RAFT_WAIT, timeoutMs: withinMs }, () =>
+      this.up.find(({ id, node }) => {
+        const status = node?.status();
+        return id !== except && status?.role === 'leader' && status.leaderReady;
+      }),
     );
   }
 
   /** Waits until all running members have applied the same commands. */
   async settled(withinMs = 10_000): Promise<void> {
-    await until(
-      'all members have the same state',
-      () => {
-        const indexes = this.up.map(({ node }) => node?.status().appliedIndex ?? -1);
-        const commits = this.up.map(({ node }) => node?.status().commitIndex ?? -2);
-        return new Set([...indexes, ...commits]).size === 1;
-      },
-      withinMs,
-    );
+    await until('all members have the same state', { ...RAFT_WAIT, timeoutMs: withinMs }, () => {
+      const indexes = this.up.map(({ node }) => node?.status().appliedIndex ?? -1);
+      const commits = this.up.map(({ node }) => node?.status().commitIndex ?? -2);
+      return new Set([...indexes, ...commits]).size === 1;
+    });
   }
 
   async #dial(

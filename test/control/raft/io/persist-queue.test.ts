@@ -2,7 +2,8 @@ import t, { type Test } from 'tap';
 import type { RaftPersist } from '../../../../src/control/raft/core/types.js';
 import { PersistQueue } from '../../../../src/control/raft/io/persist-queue.js';
 import { MemoryDisk, MemoryStorage } from '../../../support/memory-storage.js';
-import { until } from './cluster.js';
+import { until } from '../../../support/until.js';
+import { RAFT_WAIT } from './cluster.js';
 
 let lastId = 0;
 
@@ -43,24 +44,24 @@ t.test('messages without a write wait for earlier writes only', async (t) => {
   t.strictSame(durable, [first], 'immediately');
   const ids = [write(1), write(), write(2), write()];
   t.strictSame(durable, [first]);
-  await until('all are durable', () => durable.length === 5);
+  await until('all are durable', RAFT_WAIT, () => durable.length === 5);
   t.strictSame(durable, [first, ...ids]);
 });
 
 t.test('a full disk delays writes without loss or reordering', async (t) => {
   const { disk, durable, full, subject, write } = writer(t);
   const before = write(1);
-  await until('durable', () => durable.length === 1);
+  await until('durable', RAFT_WAIT, () => durable.length === 1);
   disk.full = true;
   const ids = [write(2), write(3)];
-  await until('full', () => subject.full);
+  await until('full', RAFT_WAIT, () => subject.full);
   ids.push(write(4), write(), write(), write(), write(5));
   const flushes = disk.flushes;
-  await until('a write is retried', () => disk.flushes > flushes);
+  await until('a write is retried', RAFT_WAIT, () => disk.flushes > flushes);
   t.strictSame(durable, [before]);
   disk.full = false;
-  await until('the disk has space again', () => !subject.full);
-  await until('all are durable', () => durable.at(-1) === ids.at(-1));
+  await until('the disk has space again', RAFT_WAIT, () => !subject.full);
+  await until('all are durable', RAFT_WAIT, () => durable.at(-1) === ids.at(-1));
   t.strictSame(full, [true, false]);
   t.strictSame(
     disk.entries.map(({ index }) => index),
@@ -79,7 +80,7 @@ t.test('a disk failure is final', async (t) => {
   disk.failure = new Error('broken');
   write(1);
   write(2);
-  await until('the failure is reported', () => failures.length > 0);
+  await until('the failure is reported', RAFT_WAIT, () => failures.length > 0);
   disk.failure = undefined;
   write(3);
   await new Promise((resolve) => setImmediate(resolve));

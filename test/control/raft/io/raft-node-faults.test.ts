@@ -1,6 +1,7 @@
 import t, { type Test } from 'tap';
 import { RaftError } from '../../../../src/control/raft/core/errors.js';
-import { Cluster, type Host, ListMachine, until } from './cluster.js';
+import { until } from '../../../support/until.js';
+import { Cluster, type Host, ListMachine, RAFT_WAIT } from './cluster.js';
 
 const bytes = (text: string) => Buffer.from(text);
 
@@ -58,7 +59,7 @@ t.test('a disk failure stops the member', async (t) => {
   await cluster.settled();
   leader.disk.failure = new Error('input/output error');
   const proposal = codeOf(leader.running.propose(bytes('x')));
-  await until('it stops', () => leader.fatal !== undefined);
+  await until('it stops', RAFT_WAIT, () => leader.fatal !== undefined);
   t.equal(leader.fatal?.message, 'input/output error');
   t.equal(await proposal, 'RAFT_OUTCOME_UNKNOWN');
   t.equal(await codeOf(leader.running.propose(bytes('y'))), 'RAFT_CLOSED');
@@ -77,9 +78,13 @@ t.test('a follower with a failed disk acknowledges nothing', async (t) => {
   cluster.kill(two.id);
   one.disk.failure = new Error('input/output error');
   const outcome = codeOf(leader.running.propose(bytes('x')));
-  await until('it stops', () => one.fatal !== undefined);
+  await until('it stops', RAFT_WAIT, () => one.fatal !== undefined);
   one.life.alive = false;
-  await until('the leader has no quorum', () => leader.running.status().role !== 'leader');
+  await until(
+    'the leader has no quorum',
+    RAFT_WAIT,
+    () => leader.running.status().role !== 'leader',
+  );
   t.equal(leader.running.status().commitIndex < leader.running.status().lastIndex, true);
   t.equal(await outcome, 'RAFT_OUTCOME_UNKNOWN');
 });
@@ -97,7 +102,7 @@ t.test(
     t.match(await outcome, /^(fulfilled|RAFT_LOST|RAFT_OUTCOME_UNKNOWN)$/);
     for (let i = 0; i < 20; i++) await next.running.propose(bytes(`c${i}`));
     leader.disk.full = false;
-    await until('it writes again', () => !leader.running.status().readOnly);
+    await until('it writes again', RAFT_WAIT, () => !leader.running.status().readOnly);
     await cluster.settled();
     t.strictSame(leader.machine.commands, next.machine.commands);
     t.equal(leader.fatal, undefined);
@@ -112,12 +117,12 @@ t.test('a single member with a full disk refuses proposals and loses none', asyn
   await leader.running.propose(bytes('before'));
   leader.disk.full = true;
   const caught = leader.running.propose(bytes('caught'));
-  await until('it is read-only', () => leader.running.status().readOnly);
+  await until('it is read-only', RAFT_WAIT, () => leader.running.status().readOnly);
   t.equal(await codeOf(leader.running.propose(bytes('refused'))), 'RAFT_READ_ONLY');
   await leader.running.read();
   leader.disk.full = false;
   await caught;
-  await until('it accepts proposals again', () => !leader.running.status().readOnly);
+  await until('it accepts proposals again', RAFT_WAIT, () => !leader.running.status().readOnly);
   await leader.running.propose(bytes('after'));
   t.strictSame(leader.machine.commands, ['before', 'caught', 'after']);
 });
@@ -129,7 +134,7 @@ t.test('an exception in the state machine stops the member', async (t) => {
     throw new Error('test bug');
   };
   void codeOf(leader.running.propose(bytes('x')));
-  await until('it stops', () => leader.fatal !== undefined);
+  await until('it stops', RAFT_WAIT, () => leader.fatal !== undefined);
   t.equal(leader.fatal?.message, 'test bug');
 });
 
@@ -152,7 +157,7 @@ t.test('an isolated leader steps down, and follows the new leader afterwards', a
   await cluster.settled();
   const rest = others(cluster, leader);
   for (const host of rest) cluster.part(leader.id, host.id);
-  await until('it steps down', () => leader.running.status().role !== 'leader');
+  await until('it steps down', RAFT_WAIT, () => leader.running.status().role !== 'leader');
   const next = await cluster.leader(10_000, leader.id);
   await next.running.propose(bytes('x'));
   t.equal(await codeOf(leader.running.read()), 'RAFT_NO_LEADER');
@@ -181,12 +186,12 @@ t.test(
     const leader = await cluster.leader();
     await cluster.settled();
     block(500);
-    await until('a warning', () => warnings.length === 1);
+    await until('a warning', RAFT_WAIT, () => warnings.length === 1);
     t.ok((warnings[0] as { stalledMs: number }).stalledMs >= 300);
     t.equal(leader.running.status().stalls, 1);
     t.equal(leader.running.status().role, 'leader');
     block(1_300);
-    await until('a warning', () => warnings.length === 2);
+    await until('a warning', RAFT_WAIT, () => warnings.length === 2);
     await cluster.leader(2_000, leader.id);
   },
 );
@@ -215,7 +220,11 @@ t.test('applying many entries after a restart does not block the event loop', as
   }
   // 200 ms of work in slices of 10 ms; fewer on a busy machine.
   t.ok(seen.size >= 8, `${seen.size} slices`);
-  await until('all entries are applied', () => cluster.host(1).machine.commands.length === count);
+  await until(
+    'all entries are applied',
+    RAFT_WAIT,
+    () => cluster.host(1).machine.commands.length === count,
+  );
   t.strictSame(
     cluster.host(1).machine.commands,
     Array.from({ length: count }, (_, i) => `${i}`),
@@ -228,11 +237,11 @@ t.test('a member removed while it is down is not dialled any more', async (t) =>
   const gone = others(cluster, leader)[0] as Host;
   cluster.kill(gone.id);
   await leader.running.changeMembers({ kind: 'remove', id: gone.id });
-  await until('it is forgotten', () =>
+  await until('it is forgotten', RAFT_WAIT, () =>
     leader.running.status().peers.every(({ id }) => id !== gone.id),
   );
   const { dials } = cluster;
   const later = performance.now() + 1_200;
-  await until('some time has passed', () => performance.now() > later);
+  await until('some time has passed', RAFT_WAIT, () => performance.now() > later);
   t.equal(cluster.dials, dials);
 });

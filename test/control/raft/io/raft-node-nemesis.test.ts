@@ -2,7 +2,8 @@ import t from 'tap';
 import { Prng } from '../../../../src/base/prng.js';
 import { RaftError } from '../../../../src/control/raft/core/errors.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
-import { Cluster, type Host, type ListMachine, until } from './cluster.js';
+import { until } from '../../../support/until.js';
+import { Cluster, type Host, type ListMachine, RAFT_WAIT } from './cluster.js';
 
 const MEMBERS = [1, 2, 3, 4, 5];
 const CLIENTS = 6;
@@ -167,7 +168,7 @@ t.test('clients get correct results under random faults', async (t) => {
     `${acknowledged.size} acknowledged, ${unknown.size} unknown, ${never.size} refused, ${reads} reads, ${restores} restores`,
   );
   t.ok(acknowledged.size > 50, 'commands are acknowledged');
-  await until('nothing is pending', () =>
+  await until('nothing is pending', RAFT_WAIT, () =>
     cluster.up.every(({ running }) => running.status().proposals === 0),
   );
 });

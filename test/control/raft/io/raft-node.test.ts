@@ -1,7 +1,8 @@
 import t, { type Test } from 'tap';
 import { RaftError } from '../../../../src/control/raft/core/errors.js';
 import type { RaftNode } from '../../../../src/control/raft/io/raft-node.js';
-import { Cluster, type Host, idOf, until } from './cluster.js';
+import { until } from '../../../support/until.js';
+import { Cluster, type Host, idOf, RAFT_WAIT } from './cluster.js';
 
 const bytes = (text: string) => Buffer.from(text);
 
@@ -64,7 +65,11 @@ t.test('a follower refuses proposals and returns the leader', async (t) => {
   const cluster = await three(t);
   const leader = await cluster.leader();
   const follower = others(cluster, leader)[0] as Host;
-  await until('it follows the leader', () => follower.running.status().leader === leader.id);
+  await until(
+    'it follows the leader',
+    RAFT_WAIT,
+    () => follower.running.status().leader === leader.id,
+  );
   const { detail } = await rejection(follower.running.propose(bytes('x')));
   t.strictSame(detail, { code: 'RAFT_NOT_LEADER', leader: leader.id });
 });
@@ -104,7 +109,7 @@ t.test('a read without a leader waits for the next one', async (t) => {
   const leader = await cluster.leader();
   const acknowledged = `${await leader.running.propose(bytes('x'))}`;
   const [one] = others(cluster, leader) as [Host];
-  await until('it follows the leader', () => one.running.status().leader === leader.id);
+  await until('it follows the leader', RAFT_WAIT, () => one.running.status().leader === leader.id);
   cluster.kill(leader.id);
   // The leader's process has ended, so the election starts at once.
   await one.running.read();
@@ -134,14 +139,14 @@ t.test('acknowledged commands survive repeated leader failures', async (t) => {
   const clients = ['a', 'b', 'c', 'd'].map(client);
   for (let round = 0; round < 4; round++) {
     const before = acknowledged.length;
-    await until('progress', () => acknowledged.length > before + 20);
+    await until('progress', RAFT_WAIT, () => acknowledged.length > before + 20);
     const leader = await cluster.leader();
     cluster.kill(leader.id);
     await cluster.leader(10_000, leader.id);
     await cluster.start(leader.id);
   }
   const before = acknowledged.length;
-  await until('more commands are acknowledged', () => acknowledged.length > before + 20);
+  await until('more commands are acknowledged', RAFT_WAIT, () => acknowledged.length > before + 20);
   running = false;
   await Promise.all(clients);
   await cluster.settled();
@@ -171,7 +176,7 @@ t.test("the end of a leader's process is detected before the election timeout", 
   const cluster = await three(t, { electionTimeoutMs: 1_500, heartbeatMs: 50 });
   const first = await cluster.leader();
   await cluster.settled();
-  await until('connections', () =>
+  await until('connections', RAFT_WAIT, () =>
     cluster.up.every(({ running }) => running.status().peers.every((peer) => peer.connected)),
   );
   const start = performance.now();
@@ -187,7 +192,11 @@ t.test('leadership is transferred to the requested member', async (t) => {
   const target = others(cluster, leader)[1] as Host;
   const pending = Array.from({ length: 50 }, (_, i) => leader.running.propose(bytes(`c${i}`)));
   await leader.running.transferLeadership(target.id);
-  await until('the target is the leader', () => target.running.status().role === 'leader');
+  await until(
+    'the target is the leader',
+    RAFT_WAIT,
+    () => target.running.status().role === 'leader',
+  );
   t.equal(leader.running.status().leader, target.id);
   const outcomes = await Promise.allSettled(pending);
   await target.running.propose(bytes('after'));

@@ -1,7 +1,8 @@
 import t, { type Test } from 'tap';
 import { closedError, RaftError } from '../../../../src/control/raft/core/errors.js';
 import { Reads } from '../../../../src/control/raft/io/reads.js';
-import { until } from './cluster.js';
+import { until } from '../../../support/until.js';
+import { RAFT_WAIT } from './cluster.js';
 
 function reads(t: Test, timeoutMs = 200) {
   const asked: number[] = [];
@@ -58,7 +59,7 @@ t.test('a read waits until its index is applied', async (t) => {
 t.test('a round without a reply is repeated with a new number', async (t) => {
   const { subject, asked, outcomes, add } = reads(t);
   add('a');
-  await until('another round', () => asked.length === 2);
+  await until('another round', RAFT_WAIT, () => asked.length === 2);
   subject.onAnswer(7, 1, 5);
   await turn();
   t.strictSame(outcomes, [], 'a reply to the old number is ignored');
@@ -72,7 +73,7 @@ t.test('a read without a leader fails after its timeout', async (t) => {
   add('a');
   const refuse = setInterval(() => subject.onAnswer(asked.at(-1) as number, undefined, 5), 5);
   t.teardown(() => clearInterval(refuse));
-  await until('it fails', () => outcomes.length === 1);
+  await until('it fails', RAFT_WAIT, () => outcomes.length === 1);
   t.strictSame(outcomes, ['a RAFT_NO_LEADER']);
   t.ok(asked.length > 3);
   t.equal(subject.count, 0);

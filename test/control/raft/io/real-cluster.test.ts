@@ -14,7 +14,8 @@ import {
   RaftNode,
   type RaftPurpose,
 } from '../../../../src/control/raft/index.js';
-import { idOf, ListMachine, silentLog, until } from './cluster.js';
+import { until } from '../../../support/until.js';
+import { idOf, ListMachine, RAFT_WAIT, silentLog } from './cluster.js';
 
 const NAME = 'manager';
 const PROTOCOLS: Readonly<Record<RaftPurpose, string>> = { log: 'log', snapshot: 'snapshot' };
@@ -152,10 +153,12 @@ async function realCluster(t: Test): Promise<readonly [RealHost, RealHost, RealH
 }
 
 const leaderAmong = (hosts: readonly RealHost[]) =>
-  until('a leader is elected', () => hosts.find(({ node }) => node?.status().leaderReady));
+  until('a leader is elected', RAFT_WAIT, () =>
+    hosts.find(({ node }) => node?.status().leaderReady),
+  );
 
 const settled = (hosts: readonly RealHost[]) =>
-  until('all members have the same state', () => {
+  until('all members have the same state', RAFT_WAIT, () => {
     const up = hosts.filter(({ node }) => node !== undefined);
     const indexes = up.map(({ node }) => node?.status().appliedIndex);
     const commits = up.map(({ node }) => node?.status().commitIndex);

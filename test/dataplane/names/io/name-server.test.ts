@@ -1,4 +1,4 @@
-import { execFile, execFileSync, spawnSync } from 'node:child_process';
+import { execFile, execFileSync } from 'node:child_process';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
@@ -16,11 +16,11 @@ import {
   MessageSplitter,
 } from '../../../../src/dataplane/names/io/stream-messages.js';
 import { freePort } from '../../../support/free-port.js';
-import { cannotMakeNamespaces, makeNetns } from '../../../support/netns-fixture.js';
+import { makeNetns } from '../../../support/netns-fixture.js';
+import { skipUnless } from '../../../support/prerequisites.js';
 import { decode, encode } from '../core/packets.js';
 
-const hasDig = spawnSync('dig', ['-v']).status === 0;
-const skip = cannotMakeNamespaces || (hasDig ? false : 'needs dig');
+const skip = skipUnless('root', 'dig');
 const linuxOnly = process.platform === 'linux' ? false : 'needs Linux';
 const log = silentLogger;
 

@@ -7,17 +7,12 @@ import {
 } from '../../../../src/dataplane/names/io/stream-messages.js';
 import { type Ask, DnsTcpConnections } from '../../../../src/dataplane/names/io/tcp-connections.js';
 import { fc } from '../../../support/properties.js';
+import { until, type Wait } from '../../../support/until.js';
 
 type Teardown = { teardown(work: () => unknown): unknown };
 const SOON_MS = 10_000;
 
-async function until(what: string, holds: () => boolean): Promise<void> {
-  const endMs = performance.now() + SOON_MS;
-  while (!holds()) {
-    if (performance.now() > endMs) throw new Error(`timeout: ${what}`);
-    await new Promise((done) => setImmediate(done));
-  }
-}
+const WAIT: Wait = { timeoutMs: SOON_MS, pollMs: 0 };
 
 interface Bed {
   readonly connections: DnsTcpConnections;
@@ -44,7 +39,7 @@ async function makeBed(t: Teardown, ask: Ask, queryTimeoutMs?: number): Promise<
     const socket = connect(port, '127.0.0.1');
     socket.on('error', () => undefined);
     t.teardown(() => socket.destroy());
-    await until('accepted', () => accepted > before);
+    await until('accepted', WAIT, () => accepted > before);
     return socket;
   };
   return { connections, open };
@@ -113,10 +108,10 @@ t.test('closes no other connection, whatever bytes a client sends', async (t) =>
     socket.end();
     sent += 1;
     asking.write(query(sent));
-    await until('the other client is answered', () => answers.length === sent);
+    await until('the other client is answered', WAIT, () => answers.length === sent);
   }
   t.ok(connections.counters.queriesOversized > 0, 'some announced oversized queries');
-  await until('the others are closed', () => connections.size === 1);
+  await until('the others are closed', WAIT, () => connections.size === 1);
 });
 
 t.test('evicts the least recently active connection at the limit', async (t) => {
@@ -126,22 +121,22 @@ t.test('evicts the least recently active connection at the limit', async (t) => 
   const idle: Socket[] = [];
   for (let count = 1; count < 64; count++) idle.push(await open());
   first.write(query(1));
-  await until('answered', () => answers.length === 1);
+  await until('answered', WAIT, () => answers.length === 1);
   t.equal(connections.counters.connectionsEvicted, 0);
 
   for (let count = 0; count < 200; count++) {
     const late = await open();
     const heard = answersOf(late);
     late.write(query(count));
-    await until('a new client is answered', () => heard.length === 1);
+    await until('a new client is answered', WAIT, () => heard.length === 1);
     if (count % 10 === 0) {
       first.write(query(2));
-      await until('the active client is answered', () => answers.length === 2 + count / 10);
+      await until('the active client is answered', WAIT, () => answers.length === 2 + count / 10);
     }
     t.ok(connections.size <= 64);
   }
   t.equal(connections.counters.connectionsEvicted, 200);
-  await until('idle connections are closed', () =>
+  await until('idle connections are closed', WAIT, () =>
     idle.every((socket) => socket.destroyed || isClosed(socket.resume())),
   );
   t.notOk(first.destroyed);
@@ -165,7 +160,7 @@ t.test('closes connections that send no complete query in time', async (t) => {
   const answers = answersOf(busy);
   const asking = setInterval(() => busy.write(query(2)), 20);
   t.teardown(() => clearInterval(asking));
-  await until('all three are closed', () => connections.counters.connectionsExpired === 3);
+  await until('all three are closed', WAIT, () => connections.counters.connectionsExpired === 3);
   t.ok(answers.length > 3, 'the active client continues');
   t.notOk(busy.destroyed);
   t.equal(connections.size, 1);
@@ -176,7 +171,7 @@ t.test('closes a connection that announces an oversized query', async (t) => {
   const socket = await open();
   const answers = answersOf(socket);
   socket.write(Buffer.concat([query(1), Buffer.from([0xff, 0xff, 0, 0])]));
-  await until('closed', () => socket.destroyed);
+  await until('closed', WAIT, () => socket.destroyed);
   t.strictSame(answers, [1], 'the query before it is answered');
   t.equal(connections.counters.queriesOversized, 1);
 });
@@ -195,7 +190,7 @@ t.test('pauses a client that does not read its replies', async (t) => {
   socket.write(Buffer.concat(Array.from({ length: COUNT }, (_, at) => query(at))));
   socket.pause();
   let last = -1;
-  await until('paused', () => {
+  await until('paused', WAIT, () => {
     const isPaused = asked > 0 && asked === last;
     last = asked;
     return isPaused;
@@ -203,13 +198,13 @@ t.test('pauses a client that does not read its replies', async (t) => {
   const other = await open();
   const heard = answersOf(other);
   other.write(query(1));
-  await until('another client is answered', () => heard.length === 1);
+  await until('another client is answered', WAIT, () => heard.length === 1);
   // The replies have 320 MB, of which the kernel buffers some.
   t.ok(asked < COUNT / 4, `${asked} of ${COUNT} answered`);
 
   const answers = answersOf(socket);
   socket.resume();
-  await until('all are answered once the client reads', () => answers.length === COUNT);
+  await until('all are answered once the client reads', WAIT, () => answers.length === COUNT);
   t.ok(
     answers.every((number, at) => number === at),
     'in order',
@@ -225,15 +220,15 @@ t.test('limits queries that wait for upstream servers per connection', async (t)
   const socket = await open();
   const answers = answersOf(socket);
   socket.write(Buffer.concat(Array.from({ length: 100 }, (_, at) => query(at))));
-  await until('the limit is reached', () => waiting.length === 16);
+  await until('the limit is reached', WAIT, () => waiting.length === 16);
   const other = await open();
   other.write(query(1));
-  await until('another client’s query is forwarded', () => waiting.length === 17);
+  await until('another client’s query is forwarded', WAIT, () => waiting.length === 17);
   t.equal(waiting.length, 17, 'no further one of the first client');
   for (let done = 0; answers.length < 100; done++) {
-    await until('a query is forwarded', () => waiting.length > done);
+    await until('a query is forwarded', WAIT, () => waiting.length > done);
     waiting[done]?.();
-    await until('its reply arrives', () => answers.length >= Math.min(done, 100));
+    await until('its reply arrives', WAIT, () => answers.length >= Math.min(done, 100));
   }
   t.equal(answers.length, 100);
 });
@@ -248,7 +243,7 @@ t.test('serves clients round-robin', async (t) => {
   for (const socket of [greedy, modest]) socket.resume();
   greedy.write(Buffer.concat(Array.from({ length: 2000 }, () => query(1))));
   modest.write(query(2));
-  await until('all queries arrive', () => order.length === 2001);
+  await until('all queries arrive', WAIT, () => order.length === 2001);
   t.ok(order.indexOf(2) < 1000, `after ${order.indexOf(2)} queries of the other client`);
 });
 
@@ -257,6 +252,6 @@ t.test('answers a client that has sent FIN', async (t) => {
   const socket = await open();
   const answers = answersOf(socket);
   socket.end(Buffer.concat([query(1), query(2)]));
-  await until('both queries are answered', () => answers.length === 2);
-  await until('closed', () => connections.size === 0);
+  await until('both queries are answered', WAIT, () => answers.length === 2);
+  await until('closed', WAIT, () => connections.size === 0);
 });

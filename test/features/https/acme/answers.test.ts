@@ -26,10 +26,10 @@ import {
 } from '../../../../src/features/https/acme/wire/messages.js';
 import { labelRefusal } from '../../../../src/model/label-problems.js';
 import { readLabel } from '../../../../src/model/labels.js';
-import { hasTool } from '../../../e2e/support/process.js';
 import { issue } from '../../../support/certificates.js';
 import { freePort } from '../../../support/free-port.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
+import { skipUnless } from '../../../support/prerequisites.js';
 import { fc } from '../../../support/properties.js';
 
 const { signal } = new AbortController();
@@ -129,7 +129,7 @@ t.test(
   },
 );
 
-t.test('a broken issuer gives errors with a reason', { skip: !hasTool('openssl') }, async (t) => {
+t.test('a broken issuer gives errors with a reason', { skip: skipUnless('openssl') }, async (t) => {
   const [certFile = '', keyFile = ''] = ['cert', 'key'].map((name) => join(t.testdirName, name));
   t.testdir();
   const flags =

@@ -10,13 +10,15 @@ import { AcmeClient } from '../../../../src/features/https/acme/io/client.js';
 import { HttpsManager } from '../../../../src/features/https/manager.js';
 import { SUPPORTED_LEVEL } from '../../../../src/model/feature-level.js';
 import type { Labels } from '../../../../src/model/swarm-model.js';
-import { until as poll, World } from '../../../control/manager/managers.js';
+import { World } from '../../../control/manager/managers.js';
 import { serviceSpec } from '../../../control/store/core/commands.js';
 import { networkSpec } from '../../../control/support.js';
-import { Pebble, type PebbleOptions, whyNoPebble } from '../../../support/pebble.js';
+import { Pebble, type PebbleOptions } from '../../../support/pebble.js';
+import { skipUnless } from '../../../support/prerequisites.js';
+import { until, type Wait } from '../../../support/until.js';
 
-const skip = whyNoPebble() ?? false;
-const until = (what: string, holds: () => boolean) => poll(what, holds, 40_000);
+const skip = skipUnless('acme');
+const ACME_WAIT: Wait = { timeoutMs: 40_000, pollMs: 10 };
 const newLoopback = () => `127.${randomInt(1, 255)}.${randomInt(256)}.${randomInt(1, 255)}`;
 
 class Bed {
@@ -65,7 +67,11 @@ class Bed {
           serviceSpec('proxy', { labels: { 'shoal.http.proxy': 'true' }, task }),
           {},
         );
-        await until('the task is assigned', () => session.assignments()?.tasks.length === 1);
+        await until(
+          'the task is assigned',
+          ACME_WAIT,
+          () => session.assignments()?.tasks.length === 1,
+        );
         const status = { state: 'running', atMs: Date.now(), message: '' } as const;
         session.reportTasks(
           session.assignments()?.tasks.map(({ id }) => ({ taskId: id, status })) ?? [],
@@ -105,6 +111,7 @@ class Bed {
   async untilNew(name: string, before = this.assigned(name)) {
     await until(
       `${name} has a new certificate`,
+      ACME_WAIT,
       () => (this.assigned(name) ?? before)?.chainPem !== before?.chainPem,
     );
     return this.assigned(name) ?? { id: name, chainPem: '', keyPem: '' };
@@ -131,7 +138,7 @@ t.test(
       const other = await world.worker();
       bed.held = [];
       const id = await bed.deploy(name);
-      await until('pebble validates', () => bed.held?.length !== 0);
+      await until('pebble validates', ACME_WAIT, () => bed.held?.length !== 0);
       await world.leader.closeManager();
       for (const answer of bed.held.splice(0)) answer();
       bed.held = undefined;
@@ -145,7 +152,7 @@ t.test(
       t.equal(other.session.assignments()?.certificates.size, 0);
 
       await bed.manager.removeService(id);
-      await until('the service is gone', () => bed.status(name) === undefined);
+      await until('the service is gone', ACME_WAIT, () => bed.status(name) === undefined);
       await bed.deploy(name);
       t.equal(bed.status(name)?.isDue, false);
       t.match(pebble.count(), { accounts: 1, orders: 1, certificates: 1 });
@@ -175,6 +182,7 @@ t.test(
       );
       await until(
         'the node has dropped the key',
+        ACME_WAIT,
         () => restarted.assignments()?.certificates.size === 0,
       );
     });
@@ -198,7 +206,7 @@ t.test(
     ]);
     await bed.run(1, {}, async () => {
       const fails = async (name: string, reason: RegExp) => {
-        await until(`${name} fails with ${reason}`, () =>
+        await until(`${name} fails with ${reason}`, ACME_WAIT, () =>
           reason.test(bed.status(name)?.failure?.reason ?? ''),
         );
         t.pass(bed.status(name)?.failure?.reason ?? '');
@@ -276,13 +284,17 @@ t.test('rotations deactivate the old account, also under a later leader', { skip
     await certificates().rotate();
     const { pending } = await certificates().rotate();
     t.match(pending, { length: 1, 0: { issuer: pebble.directory, isInUse: true } });
-    await until('the failure is stored', () =>
+    await until('the failure is stored', ACME_WAIT, () =>
       /self.signed/.test(certificates().pendingDeactivations()[0]?.reason ?? ''),
     );
     await world.leader.closeManager();
     await world.settled();
     await bed.setLabels(pebble.labels);
-    await until('the issuer confirms', () => certificates().pendingDeactivations().length === 0);
+    await until(
+      'the issuer confirms',
+      ACME_WAIT,
+      () => certificates().pendingDeactivations().length === 0,
+    );
     await t.rejects(client.placeOrder(account, 'shop.test'), /^unauthorized.*deactivated/);
     await t.resolves(client.deactivate(held), 'a repetition counts as confirmed');
     await bed.untilNew('shop.test', first);

@@ -6,13 +6,14 @@ import { listServedSites } from '../../../../src/features/https/core/served-site
 import type { RoutedService } from '../../../../src/features/https/model/http-routes.js';
 import type { NetworkId, ServiceId } from '../../../../src/model/swarm-model.js';
 import { ACCOUNT, appArgv, curl, grpcArgv } from '../../../e2e/support/https.js';
-import { scratch, skipUnless } from '../../../e2e/support/lab.js';
+import { scratch } from '../../../e2e/support/lab.js';
 import { Netns } from '../../../e2e/support/netns.js';
-import { until } from '../../../e2e/support/process.js';
 import { findCaddies } from '../../../support/caddy.js';
 import { issue } from '../../../support/certificates.js';
+import { skipUnless } from '../../../support/prerequisites.js';
+import { until } from '../../../support/until.js';
 
-const skip = skipUnless('caddy', 'curl', 'openssl');
+const skip = skipUnless('lab', 'caddy', 'curl', 'openssl');
 const [OFFICE, CDN, STRANGER] = ['127.0.1.7', '127.0.2.7', '127.0.3.7'];
 const [OFFICE_V6, STRANGER_V6] = ['2001:db8:1::7', '2001:db8:3::7'];
 const ALLOWED = '127.0.1.0/24,2001:db8:1::/48';

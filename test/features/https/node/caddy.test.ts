@@ -10,13 +10,14 @@ import type { RoutedService } from '../../../../src/features/https/model/http-ro
 import { loadCaddyConfig, prepareReload } from '../../../../src/features/https/node/caddy-admin.js';
 import type { NetworkId, ServiceId } from '../../../../src/model/swarm-model.js';
 import { appArgv, curl } from '../../../e2e/support/https.js';
-import { scratch, skipUnless } from '../../../e2e/support/lab.js';
+import { scratch } from '../../../e2e/support/lab.js';
 import { Netns } from '../../../e2e/support/netns.js';
-import { until } from '../../../e2e/support/process.js';
 import { findCaddies } from '../../../support/caddy.js';
 import { issue } from '../../../support/certificates.js';
+import { skipUnless } from '../../../support/prerequisites.js';
+import { until } from '../../../support/until.js';
 
-const skip = skipUnless('caddy', 'curl', 'openssl', 'ss');
+const skip = skipUnless('lab', 'caddy', 'curl', 'openssl', 'ss');
 
 function service(host: string, port: number, more = {}, network = 'net'): RoutedService {
   const http = Object.entries({ host, port, ...more });

@@ -16,13 +16,14 @@ import type { NetworkId, ServiceId } from '../../../../src/model/swarm-model.js'
 import type { TaskNetworks } from '../../../../src/runtime/index.js';
 import { taskOf } from '../../../control/orchestrate/objects.js';
 import { curl } from '../../../e2e/support/https.js';
-import { scratch, skipUnless } from '../../../e2e/support/lab.js';
+import { scratch } from '../../../e2e/support/lab.js';
 import { Netns } from '../../../e2e/support/netns.js';
-import { until } from '../../../e2e/support/process.js';
 import { type Caddy, findCaddies } from '../../../support/caddy.js';
 import { issue } from '../../../support/certificates.js';
+import { skipUnless } from '../../../support/prerequisites.js';
+import { until } from '../../../support/until.js';
 
-const skip = skipUnless('caddy', 'curl', 'openssl');
+const skip = skipUnless('lab', 'caddy', 'curl', 'openssl');
 const WAIT_MS = 60_000;
 const APP = join(packageRoot(), 'test/fixtures/awkward-app.mjs');
 const NETWORK = 'net' as NetworkId;

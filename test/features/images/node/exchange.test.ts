@@ -9,7 +9,7 @@ import type { Call } from '../../../../src/api/index.js';
 import { PEER_PATHS } from '../../../../src/features/images/wire/protocol.js';
 import type { Caller } from '../../../../src/model/access.js';
 import { digestHex, formatBuiltImage, UPLOAD_PATHS } from '../../../../src/model/images.js';
-import { until } from '../../../e2e/support/process.js';
+import { until } from '../../../support/until.js';
 import { Bed } from './bed.js';
 import { createImage, digestOf } from './fake-engine.js';
 

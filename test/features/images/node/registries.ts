@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { call, temporaryFolder } from '../../../api/harness.js';
-import { until } from '../../../e2e/support/process.js';
+import { until } from '../../../support/until.js';
 import { digestOf, type TestImage } from './fake-engine.js';
 
 export const MANIFEST_TYPE = 'application/vnd.oci.image.manifest.v1+json';

@@ -12,8 +12,8 @@ import {
 } from '../../../../src/features/images/node/registry.js';
 import { followChain } from '../../../../src/features/images/wire/manifests.js';
 import { temporaryFolder } from '../../../api/harness.js';
-import { hasTool } from '../../../e2e/support/process.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
+import { skipUnless } from '../../../support/prerequisites.js';
 import { createImage, digestOf } from './fake-engine.js';
 import {
   encodeLogin,
@@ -94,7 +94,7 @@ t.test("names are read as an engine reads them, and a login is only its registry
 for (const needsLogin of [false, true])
   t.test(
     `the real registry ${needsLogin ? 'with' : 'without'} htpasswd`,
-    { skip: !hasTool('docker-registry') },
+    { skip: skipUnless('docker-registry') },
     async (t) => {
       const { socket: socketPath } = await startRegistry(t, needsLogin);
       const host = await listen(t, (incoming, response) => {
@@ -194,7 +194,7 @@ t.test('a broken registry gives a reason', async (t) => {
 
 t.test(
   "a secure registry is verified with the engine's certificates",
-  { skip: !hasTool('openssl') },
+  { skip: skipUnless('openssl') },
   async (t) => {
     const folder = temporaryFolder(t);
     const [keyPath, certPath] = [join(folder, 'key'), join(folder, 'cert')];

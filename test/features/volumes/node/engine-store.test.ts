@@ -3,10 +3,11 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
 import { openEngineStore } from '../../../../src/features/volumes/storage/stores.js';
-import { until } from '../../../e2e/support/process.js';
-import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../../../support/dockerd.js';
+import { Dockerd, TEST_IMAGE } from '../../../support/dockerd.js';
+import { skipUnless } from '../../../support/prerequisites.js';
+import { until } from '../../../support/until.js';
 
-const options = { skip: whyNoDockerd() ?? false, timeout: 180_000 };
+const options = { skip: skipUnless('engine'), timeout: 180_000 };
 
 t.test('a container whose exit the engine could not save uses no volume', options, async (t) => {
   const engine = await Dockerd.raise();

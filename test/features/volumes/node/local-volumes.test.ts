@@ -1,4 +1,4 @@
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import {
   existsSync,
   mkdirSync,
@@ -23,10 +23,10 @@ import {
 } from '../../../../src/features/volumes/storage/local-volumes.js';
 import { openHostStore } from '../../../../src/features/volumes/storage/stores.js';
 import { parseArchiveHead } from '../../../../src/model/volumes.js';
-import { until } from '../../../e2e/support/process.js';
+import { skipUnless } from '../../../support/prerequisites.js';
+import { until } from '../../../support/until.js';
 
-const hasTools = ['setfattr', 'setfacl'].every((tool) => spawnSync('which', [tool]).status === 0);
-const skip = process.getuid?.() !== 0 ? 'needs root' : !hasTools && 'needs attr and acl';
+const skip = skipUnless('root', 'setfattr', 'setfacl');
 const never = () => new AbortController().signal;
 const idOf = (name: string) => ({ name, runtime: 'host' }) as const;
 

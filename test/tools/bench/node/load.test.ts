@@ -1,12 +1,13 @@
 import { existsSync } from 'node:fs';
 import t from 'tap';
 import { nativePart } from '../../../../src/base/io/package-root.js';
-import { skipUnless } from '../../../e2e/support/lab.js';
 import { Netns } from '../../../e2e/support/netns.js';
-import { until } from '../../../e2e/support/process.js';
+import { skipUnless } from '../../../support/prerequisites.js';
+import { until } from '../../../support/until.js';
 
 const program = nativePart('shoal-load');
-const skip = skipUnless('python3') || (!existsSync(program) && 'needs the load generator');
+const skip =
+  skipUnless('lab', 'ping', 'python3') || (!existsSync(program) && 'needs the load generator');
 const KEY = '0123456789abcdef';
 
 /** Sends random messages, half of them with the key. Prints how many replies lack it. */

@@ -5,8 +5,8 @@ import {
   parseIptables,
 } from '../../../../src/tools/health/diagnose/index.js';
 import { commandsOf } from '../../../e2e/support/diagnose.js';
-import { skipUnless } from '../../../e2e/support/lab.js';
 import { Netns } from '../../../e2e/support/netns.js';
+import { skipUnless } from '../../../support/prerequisites.js';
 
 const HOST = '192.0.2.1';
 const [STRANGER, FRIEND] = ['192.0.2.7', '192.0.2.8'];
@@ -60,7 +60,7 @@ const CASES: Record<string, readonly [readonly string[], RegExp]> = {
   ],
 };
 
-const skip = skipUnless('iptables', 'curl');
+const skip = skipUnless('lab', 'iptables', 'curl');
 
 t.test('the printed rules close in INPUT what DOCKER-USER closes', { skip }, async (t) => {
   const [host, client] = [await Netns.make(t), await Netns.make(t)];

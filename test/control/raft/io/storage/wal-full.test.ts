@@ -11,6 +11,7 @@ import {
 } from '../../../../../src/control/raft/io/storage/disk-storage.js';
 import type { StorageWrite } from '../../../../../src/control/raft/io/storage/storage.js';
 import { errno, MemoryFiles } from '../../../../support/memory-files.js';
+import { skipUnless } from '../../../../support/prerequisites.js';
 import { SILENT, TestKeys } from '../../../../support/storage-model.js';
 
 const SEGMENT_BYTES = 8_192;
@@ -156,7 +157,7 @@ t.test('fails to create a log on a full disk', async (t) => {
   await t.rejects(openOn(files), { code: 'RAFT_STORAGE_FULL' });
 });
 
-const skip = process.getuid?.() === 0 ? false : 'mounting needs root';
+const skip = skipUnless('root');
 
 t.test('a real full file system', { skip }, async (t) => {
   const dir = mkdtempSync(join(tmpdir(), 'shoal-full-'));

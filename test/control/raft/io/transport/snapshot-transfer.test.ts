@@ -4,7 +4,8 @@ import {
   encodeHello,
   encodeSnapshotFrame,
 } from '../../../../../src/control/raft/io/transport/frames.js';
-import { Cluster, type Host, idOf, until } from '../cluster.js';
+import { until } from '../../../../support/until.js';
+import { Cluster, type Host, idOf, RAFT_WAIT } from '../cluster.js';
 import { Pipe } from '../pipe.js';
 
 /** A third of a chunk, so that a few commands make several chunks. */
@@ -38,7 +39,7 @@ t.test('takes a snapshot after enough entries, and compacts the log', async (t) 
   const leader = await cluster.leader();
   for (let i = 0; i < 200; i++) await leader.running.propose(Buffer.from(`c${i}`));
   const { storage } = leader;
-  await until('compacted', () => (storage?.compactedIndex ?? 0) > 30);
+  await until('compacted', RAFT_WAIT, () => (storage?.compactedIndex ?? 0) > 30);
   const { saved, lastIndex } = leader.running.status().snapshots;
   t.ok(saved >= 1 && saved <= 5, `${saved} snapshots`);
   t.ok((storage?.compactedIndex ?? 0) <= lastIndex - 10, 'entries are kept for slow followers');
@@ -92,7 +93,7 @@ t.test('a member that needs compacted entries gets a snapshot, then the log', as
   const { leader, late } = await leftBehind(cluster, 20);
   await cluster.start(late.id);
   // Before the comparisons, which block the thread that all members share.
-  await until('the sender reports success', () =>
+  await until('the sender reports success', RAFT_WAIT, () =>
     cluster.up.some(({ running }) => running.status().snapshots.sending.sent > 0),
   );
   await cluster.settled();
@@ -141,7 +142,7 @@ t.test('a receiver resumes the transfer after a restart', async (t) => {
     };
   };
   await cluster.start(late.id);
-  await until('a part has arrived', () => pipe?.mode === 'stuck');
+  await until('a part has arrived', RAFT_WAIT, () => pipe?.mode === 'stuck');
   cluster.onLine = undefined;
   await cluster.close(late.id);
   (pipe as unknown as Pipe).cut();
@@ -163,7 +164,7 @@ t.test('replication to the others continues while a snapshot is blocked', async 
     };
   };
   await cluster.start(late.id);
-  await until('the transfer is blocked', () => pipe?.mode === 'stuck');
+  await until('the transfer is blocked', RAFT_WAIT, () => pipe?.mode === 'stuck');
   const { term } = leader.running.status();
   for (let i = 0; i < 50; i++) await leader.running.propose(Buffer.from(`m${i}`));
   t.equal(late.running.status().leader, leader.id, 'it still receives heartbeats');
@@ -190,7 +191,7 @@ t.test('a new leader sends its own snapshot if the old one dies during the trans
     };
   };
   await cluster.start(late.id);
-  await until('the leader is killed', () => seen);
+  await until('the leader is killed', RAFT_WAIT, () => seen);
   await cluster.leader(10_000, leader.id);
   await cluster.settled();
   t.strictSame(late.machine.commands, other.machine.commands);
@@ -208,6 +209,7 @@ t.test('a second snapshot waits until the first one is stored in the log', async
   const sending = () => leader.running.status().snapshots.sending;
   await until(
     'the first snapshot is received',
+    RAFT_WAIT,
     () => received(late).received === 1 && sending().sent === 1,
   );
   // The log write is blocked, and the leader compacts the entries that follow the snapshot.
@@ -216,10 +218,10 @@ t.test('a second snapshot waits until the first one is stored in the log', async
   await leader.running.snapshot();
   const before = offers;
   cluster.part(leader.id, late.id, false);
-  await until('a second snapshot is offered', () => offers > before);
+  await until('a second snapshot is offered', RAFT_WAIT, () => offers > before);
   // Without the wait it would arrive within a few turns.
   const later = performance.now() + 300;
-  await until('some time has passed', () => performance.now() > later);
+  await until('some time has passed', RAFT_WAIT, () => performance.now() > later);
   t.equal(received(late).received, 1);
   late.disk.full = false;
   await cluster.settled();
@@ -293,8 +295,8 @@ t.test('rejects damaged chunks and chunks with a wrong offset', async (t) => {
     target.running.accept(pipe.b, 'snapshot', leader.id);
     pipe.a.write(encodeHello({ from: leader.id, to: target.id }));
     for (const frame of frames) pipe.a.write(frame);
-    await until('it is rejected', () => received(target).failed === before.failed + 1);
-    await until('the connection is closed', () => !pipe.alive);
+    await until('it is rejected', RAFT_WAIT, () => received(target).failed === before.failed + 1);
+    await until('the connection is closed', RAFT_WAIT, () => !pipe.alive);
   }
   t.equal(received(target).received, 0);
   t.equal(target.machine.restores, 0);
@@ -321,7 +323,7 @@ t.test('rejects a snapshot from a former leader', async (t) => {
       digest: new Uint8Array(32),
     }),
   );
-  await until('the connection is closed', () => !pipe.alive);
+  await until('the connection is closed', RAFT_WAIT, () => !pipe.alive);
   const refusal = encodeSnapshotFrame({ kind: 'reject', reason: 'stale' });
   t.ok(Buffer.concat(answers).includes(Buffer.from(refusal)));
 });

@@ -8,7 +8,8 @@ import {
   FRAME_BYTES_MAX,
 } from '../../../../../src/control/raft/io/transport/frames.js';
 import { RaftTransport } from '../../../../../src/control/raft/io/transport/transport.js';
-import { idOf, until } from '../cluster.js';
+import { until } from '../../../../support/until.js';
+import { idOf, RAFT_WAIT } from '../cluster.js';
 import { Pipe } from '../pipe.js';
 
 const SILENCE_MS = 300;
@@ -113,7 +114,7 @@ t.test('delivers messages in order, including those sent while dialling', async 
   one.transport.setMembers(members);
   one.send(heartbeat(1, 2, 1), heartbeat(1, 2, 2));
   one.send(heartbeat(1, 2, 3));
-  await until('all arrived', () => two.received.length === 3);
+  await until('all arrived', RAFT_WAIT, () => two.received.length === 3);
   t.strictSame(
     two.received.map((message) => message.kind === 'heartbeat' && message.readRound),
     [1, 2, 3],
@@ -125,9 +126,9 @@ t.test('a node without known members replies on the accepted connection', async 
   const { one, two } = pair(t);
   one.transport.setMembers(members);
   one.send(heartbeat(1, 2));
-  await until('the message arrived', () => two.received.length === 1);
+  await until('the message arrived', RAFT_WAIT, () => two.received.length === 1);
   two.send(heartbeat(2, 1));
-  await until('the reply arrived', () => one.received.length === 1);
+  await until('the reply arrived', RAFT_WAIT, () => one.received.length === 1);
   t.equal(two.dials, 0);
 });
 
@@ -135,9 +136,9 @@ t.test('splits large batches into several frames', async (t) => {
   const { one, two } = pair(t);
   one.transport.setMembers(members);
   one.send(heartbeat(1, 2));
-  await until('connected', () => two.received.length === 1);
+  await until('connected', RAFT_WAIT, () => two.received.length === 1);
   one.send(...Array.from({ length: 8 }, () => append(1, 2, 1 << 20)));
-  await until('all arrived', () => two.received.length === 9);
+  await until('all arrived', RAFT_WAIT, () => two.received.length === 9);
   t.strictSame(two.transport.dropped, {});
 });
 
@@ -145,18 +146,18 @@ t.test('a peer that does not read: limits the backlog and reports lost messages'
   const { one, two, pipes } = pair(t);
   one.transport.setMembers(members);
   one.send(heartbeat(1, 2));
-  await until('connected', () => two.received.length === 1);
+  await until('connected', RAFT_WAIT, () => two.received.length === 1);
   const pipe = pipes[0] as Pipe;
   pipe.mode = 'stuck';
   for (let i = 0; i < 100; i++) one.send(append(1, 2, 256 << 10));
   t.ok(pipe.a.writableLength < 5 << 20, `${pipe.a.writableLength} bytes buffered`);
   t.ok((one.transport.dropped.slow_peer ?? 0) > 50);
   t.ok(one.losses > 50);
-  await until('the connection times out', () => !pipe.alive || pipe.a.destroyed);
+  await until('the connection times out', RAFT_WAIT, () => !pipe.alive || pipe.a.destroyed);
   t.equal(one.transport.dropped.silent, 1);
-  await until('dialled again', () => pipes.length === 2);
+  await until('dialled again', RAFT_WAIT, () => pipes.length === 2);
   one.send(heartbeat(1, 2, 7));
-  await until('a message arrives', () =>
+  await until('a message arrives', RAFT_WAIT, () =>
     two.received.some((message) => message.kind === 'heartbeat' && message.readRound === 7),
   );
 });
@@ -165,11 +166,11 @@ t.test('detects a dead connection by missing replies', async (t) => {
   const { one, two, pipes } = pair(t);
   one.transport.setMembers(members);
   one.send(heartbeat(1, 2));
-  await until('connected', () => two.received.length === 1);
+  await until('connected', RAFT_WAIT, () => two.received.length === 1);
   (pipes[0] as Pipe).mode = 'lost';
   one.send(heartbeat(1, 2));
   const start = performance.now();
-  await until('dialled again', () => pipes.length === 2);
+  await until('dialled again', RAFT_WAIT, () => pipes.length === 2);
   t.ok(performance.now() - start >= SILENCE_MS - 50);
   t.equal(one.transport.dropped.silent, 1);
 });
@@ -178,9 +179,9 @@ t.test('keeps an idle connection open', async (t) => {
   const { one, two, pipes } = pair(t);
   one.transport.setMembers(members);
   one.send(heartbeat(1, 2));
-  await until('connected', () => two.received.length === 1);
+  await until('connected', RAFT_WAIT, () => two.received.length === 1);
   const until3 = performance.now() + 3 * SILENCE_MS;
-  await until('some time has passed', () => performance.now() > until3);
+  await until('some time has passed', RAFT_WAIT, () => performance.now() > until3);
   t.equal(pipes.length, 1);
   t.strictSame(one.transport.dropped, {});
 });
@@ -189,19 +190,19 @@ t.test('reports a peer as gone if its process ended, not if it is unreachable', 
   const { one, two, pipes } = pair(t);
   one.transport.setMembers(members);
   one.send(heartbeat(1, 2));
-  await until('connected', () => two.received.length === 1);
+  await until('connected', RAFT_WAIT, () => two.received.length === 1);
   one.answer = () => new Promise(() => {});
   pipes[0]?.cut();
-  await until('lost', () => one.losses === 1);
+  await until('lost', RAFT_WAIT, () => one.losses === 1);
   t.strictSame(one.gone, [], 'a timeout proves nothing');
   const connect = pair(t);
   connect.one.transport.setMembers(members);
   connect.one.send(heartbeat(1, 2));
-  await until('connected', () => connect.two.received.length === 1);
+  await until('connected', RAFT_WAIT, () => connect.two.received.length === 1);
   connect.one.answer = refused;
   connect.pipes[0]?.cut();
-  await until('gone', () => connect.one.gone.length === 1);
-  await until('several more attempts', () => connect.one.dials > 4);
+  await until('gone', RAFT_WAIT, () => connect.one.gone.length === 1);
+  await until('several more attempts', RAFT_WAIT, () => connect.one.dials > 4);
   t.equal(connect.one.gone.length, 1, 'reported once');
 });
 
@@ -209,7 +210,7 @@ t.test('a peer that was never connected is not reported as gone', async (t) => {
   const one = new Side(t, 1);
   one.answer = refused;
   one.transport.setMembers(members);
-  await until('several attempts', () => one.dials > 3);
+  await until('several attempts', RAFT_WAIT, () => one.dials > 3);
   t.strictSame(one.gone, []);
 });
 
@@ -218,11 +219,11 @@ t.test('a peer that connects is dialled without backoff', async (t) => {
   const answer = one.answer;
   one.answer = () => Promise.reject(new Error('unreachable'));
   one.transport.setMembers(members);
-  await until('several attempts', () => one.dials >= 5);
+  await until('several attempts', RAFT_WAIT, () => one.dials >= 5);
   one.answer = answer;
   two.transport.setMembers(members);
   const start = performance.now();
-  await until('dialled', () => pipes.length === 1);
+  await until('dialled', RAFT_WAIT, () => pipes.length === 1);
   t.ok(performance.now() - start < 200, 'shorter than the backoff');
 });
 
@@ -230,9 +231,9 @@ t.test('dials again after an address change', async (t) => {
   const { one, two, pipes } = pair(t);
   one.transport.setMembers(members);
   one.send(heartbeat(1, 2));
-  await until('connected', () => two.received.length === 1);
+  await until('connected', RAFT_WAIT, () => two.received.length === 1);
   one.transport.setMembers(members.map((member) => ({ ...member, context: 'elsewhere' })));
-  await until('dialled again', () => pipes.length === 2);
+  await until('dialled again', RAFT_WAIT, () => pipes.length === 2);
   t.notOk(pipes[0]?.alive);
 });
 
@@ -247,9 +248,9 @@ for (const [what, bytes, counter] of frames)
     const pipe = incoming(side, idOf(2));
     pipe.a.write(encodeHello({ from: idOf(2), to: idOf(1) }));
     for (const frame of encodeFrames([heartbeat(2, 1)])) pipe.a.write(frame);
-    await until('a valid frame arrives', () => side.received.length === 1);
+    await until('a valid frame arrives', RAFT_WAIT, () => side.received.length === 1);
     pipe.a.write(bytes());
-    await until('the connection is closed', () => !pipe.alive);
+    await until('the connection is closed', RAFT_WAIT, () => !pipe.alive);
     t.strictSame(side.transport.dropped, { [counter]: 1 });
     t.equal(side.received.length, 1);
   });
@@ -271,7 +272,7 @@ for (const [what, bytes, counter] of hellos)
     const pipe = incoming(side, idOf(2));
     pipe.a.write(bytes);
     for (const frame of encodeFrames([heartbeat(2, 1)])) pipe.a.write(frame);
-    await until('the connection is closed', () => !pipe.alive);
+    await until('the connection is closed', RAFT_WAIT, () => !pipe.alive);
     t.equal(side.transport.dropped[counter as 'wrong_hello'], 1);
     t.strictSame(side.received, []);
   });
@@ -279,8 +280,12 @@ for (const [what, bytes, counter] of hellos)
 t.test('connections without a hello are limited, and closed after a while', async (t) => {
   const side = new Side(t, 1);
   const pipes = Array.from({ length: 70 }, () => incoming(side));
-  await until('some are rejected', () => (side.transport.dropped.too_many_connections ?? 0) === 6);
-  await until('all are closed', () => pipes.every((pipe) => !pipe.alive));
+  await until(
+    'some are rejected',
+    RAFT_WAIT,
+    () => (side.transport.dropped.too_many_connections ?? 0) === 6,
+  );
+  await until('all are closed', RAFT_WAIT, () => pipes.every((pipe) => !pipe.alive));
   t.equal(side.transport.dropped.late_hello, 64);
 });
 
@@ -297,7 +302,7 @@ t.test('ignores messages with another sender, and snapshot messages', async (t) 
   };
   const messages = [heartbeat(3, 1), heartbeat(2, 4), snapshot, heartbeat(2, 1, 9)];
   for (const frame of encodeFrames(messages)) pipe.a.write(frame);
-  await until('the valid message arrives', () => side.received.length > 0);
+  await until('the valid message arrives', RAFT_WAIT, () => side.received.length > 0);
   t.match(side.received, [{ kind: 'heartbeat', readRound: 9 }]);
   t.equal(side.transport.dropped.misdirected_message, 3);
 });
@@ -306,9 +311,9 @@ t.test('a newer connection of a peer replaces the older one', async (t) => {
   const side = new Side(t, 1);
   const [first, second] = [incoming(side, idOf(2)), incoming(side, idOf(2))] as const;
   first.a.write(encodeHello({ from: idOf(2), to: idOf(1) }));
-  await until('connected', () => side.transport.connectedTo(idOf(2)));
+  await until('connected', RAFT_WAIT, () => side.transport.connectedTo(idOf(2)));
   second.a.write(encodeHello({ from: idOf(2), to: idOf(1) }));
-  await until('the first connection is closed', () => !first.alive);
+  await until('the first connection is closed', RAFT_WAIT, () => !first.alive);
   side.send(heartbeat(1, 2));
   t.ok(second.alive);
   t.strictSame(side.transport.dropped, { replaced: 1 });
@@ -327,6 +332,6 @@ t.test('messages of a newer version are dropped, and the connection stays', asyn
   pipe.a.write(encodeHello({ from: idOf(2), to: idOf(1) }));
   pipe.a.write(Buffer.from([0, 0, 0, 3, 2, 1, 0, 0, 0, 0, 3, 1, 1, 99]));
   for (const frame of encodeFrames([heartbeat(2, 1)])) pipe.a.write(frame);
-  await until('the next frame arrives', () => side.received.length === 1);
+  await until('the next frame arrives', RAFT_WAIT, () => side.received.length === 1);
   t.equal(side.transport.dropped.unsupported_message, 2);
 });

@@ -6,11 +6,12 @@ import { openTcpListenerInNetns } from '../../../../../src/dataplane/io/netns.js
 import { NativeProxyDriver } from '../../../../../src/dataplane/services/proxy/index.js';
 import { freePort } from '../../../../support/free-port.js';
 import { client, ending, openIngress, readAll } from '../../../../support/ingress-lab.js';
-import { cannotMakeNamespaces, inside, makeNetns } from '../../../../support/netns-fixture.js';
+import { inside, makeNetns } from '../../../../support/netns-fixture.js';
+import { skipUnless } from '../../../../support/prerequisites.js';
 import { until } from '../../../../support/until.js';
 
 const binding = loadNative();
-const skip = cannotMakeNamespaces || (binding === undefined && nativeUnavailableReason());
+const skip = skipUnless('root') || (binding === undefined && nativeUnavailableReason());
 
 t.test(
   'ends a half-closed flow only if its task is unreachable',

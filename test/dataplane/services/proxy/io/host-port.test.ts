@@ -3,15 +3,16 @@ import { once } from 'node:events';
 import t from 'tap';
 import { loadNative, nativeUnavailableReason } from '../../../../../src/dataplane/io/index.js';
 import { NativeProxyDriver } from '../../../../../src/dataplane/services/proxy/index.js';
-import { isRoot } from '../../../../support/driver-lab.js';
 import { freePort } from '../../../../support/free-port.js';
 import { backend, client, openIngress, readAll } from '../../../../support/ingress-lab.js';
+import { skipUnless } from '../../../../support/prerequisites.js';
 
 const NETNS = `shi-${process.pid}`;
 const SERVER = `require('net').createServer((s) => s.end('there')).listen(80, '127.0.0.1', () => console.log('up'))`;
 
 const binding = loadNative();
-if (!isRoot) t.plan(0, 'needs root on Linux');
+const skip = skipUnless('root');
+if (skip) t.plan(0, skip);
 else if (binding === undefined) t.plan(0, nativeUnavailableReason());
 else
   t.test('connects to a task in its namespace and to others outside', async (t) => {
