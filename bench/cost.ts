@@ -1,13 +1,6 @@
-import { closeSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { closeSync, readFileSync, rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { PausedClient, UNITS, type Unit } from './cost/client.js';
-import { KINDS, type Lane } from './cost/kinds.js';
-import { type Costs, enableStatistics, HeldPrograms } from './cost/programs.js';
-import { captureArrivals, timeArrivals } from './cost/test-runs.js';
-import { findBusyThreads, listThreads, readThreads, sumThreads } from './cost/threads.js';
-import type { MeshContext } from './ingress/mesh.js';
+import { makeTempDir } from '../test/support/cleanup/index.js';
 import {
   countOf,
   interruption,
@@ -15,12 +8,18 @@ import {
   numberOf,
   progress,
   readOptions,
-} from './support/command-line.js';
+} from '../test/support/command-line.js';
+import { requireRoot, requireTools } from '../test/support/require-tools.js';
+import { tryRun } from '../test/support/run.js';
+import { PausedClient, UNITS, type Unit } from './cost/client.js';
+import { KINDS, type Lane } from './cost/kinds.js';
+import { type Costs, enableStatistics, HeldPrograms } from './cost/programs.js';
+import { captureArrivals, timeArrivals } from './cost/test-runs.js';
+import { findBusyThreads, listThreads, readThreads, sumThreads } from './cost/threads.js';
+import type { MeshContext } from './ingress/mesh.js';
 import { readBuild } from './support/other-build.js';
 import { describe, machineInfo, ownVersions, printTable, writeReport } from './support/report.js';
-import { tryRun } from './support/run.js';
 import { figureOf, formatPairedRatio, pairRatio, quantileOf } from './support/statistics.js';
-import { requireRoot, requireTools } from './support/tools.js';
 
 type Kind = keyof typeof KINDS;
 const KIND_NAMES = Object.keys(KINDS) as Kind[];
@@ -192,7 +191,7 @@ async function main(): Promise<number> {
   requireRoot();
   requireTools(['ip', 'nsenter', 'sysctl', 'ethtool', 'cc', 'taskset', 'tc']);
   const signal = interruption();
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-cost-'));
+  const dir = makeTempDir('shoal-bench-cost-');
   const lifetimeMs = (600 + 8 * rounds * (seconds + 0.1)) * 1000;
   const context = {
     dir,

@@ -1,6 +1,3 @@
-import { mkdtempSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { statOf } from '../src/base/io/process-stat.js';
 import { quantileOf } from '../src/base/quantile.js';
@@ -8,8 +5,9 @@ import { AgentClient } from '../src/cli/client/agent-client.js';
 import { formatTable } from '../src/cli/output.js';
 import { addFaults, removeFaults } from '../src/tools/faults/cli.js';
 import { Lab } from '../src/tools/lab/lab.js';
+import { makeTempDir } from '../test/support/cleanup/index.js';
+import { interruption, progress, readOptions } from '../test/support/command-line.js';
 import { attachNode, measureStream, type StreamEnd } from './faults/stream.js';
-import { interruption, progress, readOptions } from './support/command-line.js';
 
 readOptions(
   `Usage: shoal bench faults
@@ -25,7 +23,7 @@ const DRIVERS = ['kernel', 'native', 'portable'] as const;
 const TOLERANCE = 0.1;
 
 const signal = interruption();
-const lab = new Lab({ dir: mkdtempSync(join(tmpdir(), 'shoal-faults-')) });
+const lab = new Lab({ dir: makeTempDir('shoal-faults-') });
 const rows: { what: string; asked: number; measured: readonly number[] }[] = [];
 const record = (what: string, asked: number, ...measured: number[]) =>
   rows.push({ what, asked, measured });

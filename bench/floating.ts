@@ -1,13 +1,16 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { AgentClient } from '../src/cli/client/agent-client.js';
 import { Lab } from '../src/tools/lab/lab.js';
 import type { LabNode } from '../src/tools/lab/state.js';
 import { runIp } from '../src/tools/lab/tools.js';
+import { makeTempDir } from '../test/support/cleanup/index.js';
+import { countOf, interruption, progress, readOptions } from '../test/support/command-line.js';
+import { addNetns } from '../test/support/netns.js';
+import { requireRoot, requireTools } from '../test/support/require-tools.js';
+import { type Running, run, startIn } from '../test/support/run.js';
 import { until } from '../test/support/until.js';
-import { countOf, interruption, progress, readOptions } from './support/command-line.js';
 import {
   describe,
   formatFigure,
@@ -17,9 +20,7 @@ import {
   versionOf,
   writeReport,
 } from './support/report.js';
-import { type Running, run, startIn } from './support/run.js';
 import { figureOf } from './support/statistics.js';
-import { requireRoot, requireTools } from './support/tools.js';
 
 const HELP = `shoal bench floating: the outage of a floating address after its host is lost, beside keepalived
 
@@ -86,7 +87,7 @@ async function addClient(lab: Lab): Promise<string> {
   const wire = wireOf(lab.node('node1'));
   // With the lab's prefix it is removed with the lab.
   const netns = `${wire}-client`;
-  run('ip', 'netns', 'add', netns);
+  addNetns(netns, 'down');
   await runIp(wire, [
     `link add p-client type veth peer name eth0 netns ${netns}`,
     'link set p-client master br0 up',
@@ -130,7 +131,7 @@ async function main(): Promise<void> {
   const rounds = countOf('rounds', values.rounds, { min: 1, max: 100 });
   requireRoot();
   requireTools(['ip', 'nsenter', 'keepalived']);
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-floating-'));
+  const dir = makeTempDir('shoal-floating-');
   const lab = new Lab({ dir });
   const daemons: Running[] = [];
   const outagesMs: Record<Program, number[]> = { shoal: [], keepalived: [] };

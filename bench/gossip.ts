@@ -1,6 +1,5 @@
 import { fileURLToPath } from 'node:url';
 import { MEMORY_FLAGS } from '../src/base/io/memory-settings.js';
-import { Cluster } from './gossip/cluster.js';
 import {
   countOf,
   interruption,
@@ -8,7 +7,10 @@ import {
   numberOf,
   progress,
   readOptions,
-} from './support/command-line.js';
+} from '../test/support/command-line.js';
+import { compileGo } from '../test/support/compile.js';
+import { requireRoot, requireTools } from '../test/support/require-tools.js';
+import { Cluster } from './gossip/cluster.js';
 import {
   describe,
   type Figures,
@@ -21,7 +23,6 @@ import {
   writeReport,
 } from './support/report.js';
 import { quantileOf, ratioOf } from './support/statistics.js';
-import { compileGo, requireRoot, requireTools } from './support/tools.js';
 
 const HELP = `shoal bench gossip: failure detection and propagation compared with serf and memberlist
 

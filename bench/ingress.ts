@@ -1,8 +1,18 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { BALANCE_METHODS } from '../src/model/labels.js';
+import { makeTempDir } from '../test/support/cleanup/index.js';
+import {
+  countOf,
+  interruption,
+  namesOf,
+  numberOf,
+  progress,
+  readOptions,
+} from '../test/support/command-line.js';
+import { compileLoad } from '../test/support/compile.js';
+import { requireRoot, requireTools } from '../test/support/require-tools.js';
+import { type Running, startIn } from '../test/support/run.js';
 import { openHosts } from './ingress/hosts.js';
 import {
   DIRECT_UDP_OFFSET,
@@ -13,14 +23,6 @@ import {
   UNITS,
 } from './ingress/measure.js';
 import { PATHS, type PathContext, type PathName, type ProxyPath } from './ingress/paths.js';
-import {
-  countOf,
-  interruption,
-  namesOf,
-  numberOf,
-  progress,
-  readOptions,
-} from './support/command-line.js';
 import { findOtherBuild, OTHER } from './support/other-build.js';
 import {
   describe,
@@ -34,7 +36,6 @@ import {
   versionOf,
   writeReport,
 } from './support/report.js';
-import { type Running, startIn } from './support/run.js';
 import {
   dropIntervals,
   mapValues,
@@ -42,7 +43,6 @@ import {
   type PairedRatios,
   pairRatio,
 } from './support/statistics.js';
-import { compileLoad, requireRoot, requireTools } from './support/tools.js';
 
 const PATH_NAMES = Object.keys(PATHS) as PathName[];
 const DEFAULT_PATHS = PATH_NAMES.filter(
@@ -198,7 +198,7 @@ async function main(): Promise<number> {
     hint: 'select other proxies with --paths',
   });
   const tools: Tools = { tcp: compileLoad('tcp-load'), udp: compileLoad('udp-load') };
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-ingress-'));
+  const dir = makeTempDir('shoal-bench-ingress-');
   const hosts = openHosts(`shi${process.pid}`);
   const paths: ProxyPath[] = [];
   const servers: Running[] = [];

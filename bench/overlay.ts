@@ -1,7 +1,20 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import { makeTempDir } from '../test/support/cleanup/index.js';
+import {
+  countOf,
+  interruption,
+  namesOf,
+  numberOf,
+  progress,
+  readOptions,
+  refuse,
+} from '../test/support/command-line.js';
+import { compileLoad } from '../test/support/compile.js';
+import { addNetns, deleteNetns } from '../test/support/netns.js';
+import { processesIn, pssBytesOf } from '../test/support/proc.js';
+import { requireRoot, requireTools, type Tool, whyMissing } from '../test/support/require-tools.js';
+import { run } from '../test/support/run.js';
 import { bareCipher, CIPHERS, isCipher } from './overlay/cipher.js';
 import {
   idlePercent,
@@ -22,18 +35,8 @@ import {
   shoalPath,
 } from './overlay/shoal-path.js';
 import { isVpn, VPNS, vpnPath } from './overlay/vpn-paths.js';
-import {
-  countOf,
-  interruption,
-  namesOf,
-  numberOf,
-  progress,
-  readOptions,
-  refuse,
-} from './support/command-line.js';
 import { findOtherBuild, OTHER } from './support/other-build.js';
 import type { Panel } from './support/plot.js';
-import { processesIn, pssBytesOf } from './support/proc.js';
 import {
   describe,
   type Figures,
@@ -46,9 +49,7 @@ import {
   versionOf,
   writeReport,
 } from './support/report.js';
-import { run } from './support/run.js';
-import { compileLoad, requireRoot, requireTools, type Tool, whyMissing } from './support/tools.js';
-import { addNetns, deleteNetns, type Gro, type WireMode } from './support/wire.js';
+import type { Gro, WireMode } from './support/wire.js';
 
 const HELP = `shoal bench overlay: the overlay compared with a bare veth and the kernel's vxlan, in one run
 
@@ -279,7 +280,7 @@ async function main(): Promise<number> {
   if (pathNames.length + groupNames.length === 0)
     refuse('no path can run these loads: select others with --paths');
   const tool = compileLoad('udp-load');
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-'));
+  const dir = makeTempDir('shoal-bench-');
   const prefix = `sb${process.pid}`;
   const subjects: Subjects = { paths: [], groups: [], ciphers: [] };
   const { paths, groups, ciphers } = subjects;

@@ -1,13 +1,8 @@
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Cluster, Load } from './raft/cluster.js';
-import { fillMegabytes } from './raft/cluster.js';
-import { measureDisk } from './raft/disk.js';
-import { compileEtcdLoad, ETCD_TOOLS, EtcdCluster } from './raft/etcd.js';
-import { ShoalCluster } from './raft/shoal.js';
-import { type StoreFigures, StoreSwarm } from './raft/store.js';
+import { makeTempDir } from '../test/support/cleanup/index.js';
 import {
   countOf,
   interruption,
@@ -15,7 +10,14 @@ import {
   numberOf,
   progress,
   readOptions,
-} from './support/command-line.js';
+} from '../test/support/command-line.js';
+import { requireTools } from '../test/support/require-tools.js';
+import type { Cluster, Load } from './raft/cluster.js';
+import { fillMegabytes } from './raft/cluster.js';
+import { measureDisk } from './raft/disk.js';
+import { compileEtcdLoad, ETCD_TOOLS, EtcdCluster } from './raft/etcd.js';
+import { ShoalCluster } from './raft/shoal.js';
+import { type StoreFigures, StoreSwarm } from './raft/store.js';
 import {
   describe,
   formatFigure,
@@ -28,7 +30,6 @@ import {
   writeReport,
 } from './support/report.js';
 import { type Figure, figureOf, ratioOf } from './support/statistics.js';
-import { requireTools } from './support/tools.js';
 
 const HELP = `shoal bench raft: the managers' replicated log compared with etcd, in one run and on one disk
 
@@ -300,7 +301,7 @@ async function main(): Promise<number> {
   });
   const etcdLoad = isWithEtcd ? compileEtcdLoad() : '';
   if (options.prof !== undefined) mkdirSync(options.prof, { recursive: true });
-  const dir = mkdtempSync(join(options.dir, 'shoal-bench-raft-'));
+  const dir = makeTempDir('shoal-bench-raft-', options.dir);
   const signal = interruption();
   const run = new Run(options, etcdLoad, dir, signal);
   try {

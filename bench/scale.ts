@@ -1,14 +1,6 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { rmSync } from 'node:fs';
 import { entryOf } from '../src/base/collections.js';
-import { SimulatedNode } from './scale/changes.js';
-import { measureFleet } from './scale/fleet.js';
-import { createGrowthLab, GROWTH_NODES_MIN, measureGrowth } from './scale/growth.js';
-import { measureNetworks, measureRest, measureTasks, type Note } from './scale/lab.js';
-import { measureLinks } from './scale/links.js';
-import { measureTaskCost } from './scale/task-cost.js';
-import { openShoal } from './services/shoal.js';
+import { makeTempDir } from '../test/support/cleanup/index.js';
 import {
   countOf,
   interruption,
@@ -16,7 +8,15 @@ import {
   numberOf,
   progress,
   readOptions,
-} from './support/command-line.js';
+} from '../test/support/command-line.js';
+import { requireRoot, requireTools } from '../test/support/require-tools.js';
+import { SimulatedNode } from './scale/changes.js';
+import { measureFleet } from './scale/fleet.js';
+import { createGrowthLab, GROWTH_NODES_MIN, measureGrowth } from './scale/growth.js';
+import { measureNetworks, measureRest, measureTasks, type Note } from './scale/lab.js';
+import { measureLinks } from './scale/links.js';
+import { measureTaskCost } from './scale/task-cost.js';
+import { openShoal } from './services/shoal.js';
 import { readBuild } from './support/other-build.js';
 import {
   describe,
@@ -27,7 +27,6 @@ import {
   writeReport,
 } from './support/report.js';
 import { figureOf } from './support/statistics.js';
-import { requireRoot, requireTools } from './support/tools.js';
 
 const HELP = `shoal bench scale: the cost of changes in large swarms, and of an agent at rest
 
@@ -112,7 +111,7 @@ async function measureLab(
   requireRoot();
   requireTools(['ip', 'nsenter']);
   progress('starting three nodes');
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-scale-'));
+  const dir = makeTempDir('shoal-bench-scale-');
   const opening = openShoal(`sc${process.pid % 10_000}`, dir);
   const close = () =>
     opening
@@ -136,7 +135,7 @@ async function measureSizes(
   requireTools(['ip', 'nsenter', 'ss', 'busybox']);
   for (const count of options.nodes) {
     if (process.exitCode !== undefined) return;
-    const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-scale-'));
+    const dir = makeTempDir('shoal-bench-scale-');
     const lab = createGrowthLab(dir);
     const ending = new AbortController();
     const measuring = measure(lab, count, { ...options, signal: ending.signal }, (metric, value) =>
@@ -157,7 +156,7 @@ async function measureBuilds(
 ): Promise<void> {
   requireRoot();
   requireTools(['ip', 'nsenter', 'busybox']);
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-scale-'));
+  const dir = makeTempDir('shoal-bench-scale-');
   const figures = await measureTaskCost(part, dir, { ...options, signal: interruption() }).finally(
     () => rmSync(dir, { recursive: true, force: true }),
   );

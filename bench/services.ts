@@ -1,7 +1,8 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import { makeTempDir } from '../test/support/cleanup/index.js';
+import { countOf, namesOf, progress, readOptions } from '../test/support/command-line.js';
+import { requireRoot, requireTools } from '../test/support/require-tools.js';
 import { until } from '../test/support/until.js';
 import { openDocker } from './services/docker.js';
 import { openShoal } from './services/shoal.js';
@@ -16,7 +17,6 @@ import {
   untilTasks,
   updateService,
 } from './services/swarm.js';
-import { countOf, namesOf, progress, readOptions } from './support/command-line.js';
 import { ENGINE_TOOLS } from './support/docker-engine.js';
 import {
   describe,
@@ -34,7 +34,6 @@ import {
   type PairedRatio,
   pairRatio,
 } from './support/statistics.js';
-import { requireRoot, requireTools } from './support/tools.js';
 
 const HELP = `shoal bench services: services of a swarm compared with Docker Swarm, in one run
 
@@ -253,7 +252,7 @@ async function main(): Promise<number> {
   const options = readFlags();
   requireRoot();
   requireTools(['ip', 'nsenter', ...ENGINE_TOOLS]);
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-services-'));
+  const dir = makeTempDir('shoal-bench-services-');
   const prefix = `sb${process.pid % 10_000}`;
   const swarms: BenchSwarm[] = [];
   // A signal makes the running measurement fail, which closes the swarms too.

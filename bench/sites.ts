@@ -1,16 +1,22 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { AgentClient } from '../src/cli/client/agent-client.js';
 import type { LabDriver } from '../src/tools/lab/agent.js';
 import { Lab } from '../src/tools/lab/lab.js';
 import { netnsPath, runIp } from '../src/tools/lab/tools.js';
-import { countOf, interruption, namesOf, progress, readOptions } from './support/command-line.js';
+import { makeTempDir } from '../test/support/cleanup/index.js';
+import {
+  countOf,
+  interruption,
+  namesOf,
+  progress,
+  readOptions,
+} from '../test/support/command-line.js';
+import { addNetns } from '../test/support/netns.js';
+import { requireRoot, requireTools } from '../test/support/require-tools.js';
+import { outputOf, run, startIn } from '../test/support/run.js';
+import { blockAllBetterThan, untilTransport } from '../test/support/transports.js';
 import { machineInfo, printTable, writeReport } from './support/report.js';
-import { outputOf, run, startIn } from './support/run.js';
-import { requireRoot, requireTools } from './support/tools.js';
-import { blockAllBetterThan, untilTransport } from './support/transports.js';
 
 const HELP = `shoal bench sites: address changes, blocked data ports, and the traffic of idle workers
 
@@ -41,7 +47,7 @@ async function withSwarm(
   lastProfile: string,
   measure: (lab: Lab, endpoints: readonly Endpoint[]) => Promise<void>,
 ): Promise<void> {
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-sites-'));
+  const dir = makeTempDir('shoal-sites-');
   const lab = new Lab({ dir });
   try {
     await lab.raise();
@@ -53,7 +59,7 @@ async function withSwarm(
     const endpoints = lab.nodes.map(async (node) => {
       // With the lab's prefix, so that it is removed with the lab.
       const netns = `${node.netns}-app`;
-      run('ip', 'netns', 'add', netns);
+      addNetns(netns, 'down');
       // Tasks on an IPv4 network send no router solicitations either.
       run('ip', 'netns', 'exec', netns, 'sysctl', 'net.ipv6.conf.default.router_solicitations=0');
       const target = { kind: 'netns', path: netnsPath(netns) };

@@ -1,13 +1,21 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { packageRoot } from '../src/base/io/package-root.js';
 import { Lab } from '../src/tools/lab/lab.js';
-import { countOf, interruption, namesOf, progress, readOptions } from './support/command-line.js';
-import { MemoryGroup } from './support/memory-group.js';
+import { makeTempDir } from '../test/support/cleanup/index.js';
+import {
+  countOf,
+  interruption,
+  namesOf,
+  progress,
+  readOptions,
+} from '../test/support/command-line.js';
+import { MemoryGroup } from '../test/support/memory-group.js';
+import { cpuMsOf, endedChildrenCpuMs, processesIn } from '../test/support/proc.js';
+import { requireRoot } from '../test/support/require-tools.js';
+import { run } from '../test/support/run.js';
 import { type Build, readBuild } from './support/other-build.js';
-import { cpuMsOf, endedChildrenCpuMs, processesIn } from './support/proc.js';
 import {
   describe,
   formatFigure,
@@ -16,9 +24,7 @@ import {
   printTable,
   writeReport,
 } from './support/report.js';
-import { run } from './support/run.js';
 import { figureOf, formatPairedRatio, pairRatio } from './support/statistics.js';
-import { requireRoot } from './support/tools.js';
 
 const PARTS = ['commands', 'nodes', 'memory'];
 
@@ -46,7 +52,7 @@ const cleanUps = new Set<() => Promise<void>>();
 
 /** Returns a lab that is not started. */
 function planLab() {
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-start-'));
+  const dir = makeTempDir('shoal-start-');
   const lab = new Lab({ dir: join(dir, 'lab') });
   const down = async () => {
     if (!cleanUps.delete(down)) return;

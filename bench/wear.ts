@@ -1,15 +1,21 @@
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, mkdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { packageRoot } from '../src/base/io/package-root.js';
 import { AgentClient } from '../src/cli/client/agent-client.js';
 import { Lab } from '../src/tools/lab/lab.js';
-import { countOf, interruption, namesOf, progress, readOptions } from './support/command-line.js';
+import { makeTempDir } from '../test/support/cleanup/index.js';
+import {
+  countOf,
+  interruption,
+  namesOf,
+  progress,
+  readOptions,
+} from '../test/support/command-line.js';
+import { requireRoot, requireTools } from '../test/support/require-tools.js';
+import { outputOf, run, tryRun } from '../test/support/run.js';
 import { DockerEngine, ENGINE_TOOLS, makeRootfs } from './support/docker-engine.js';
 import { describe, machineInfo, ownVersions, printTable, writeReport } from './support/report.js';
-import { outputOf, run, tryRun } from './support/run.js';
-import { requireRoot, requireTools } from './support/tools.js';
 
 const HELP = `shoal bench wear: the bytes that a crash loop writes to an ext4 disk
 
@@ -105,7 +111,7 @@ async function measure(client: AgentClient, disks: readonly Disk[], rounds: numb
 }
 
 async function runCase(name: Case, rounds: number) {
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-wear-'));
+  const dir = makeTempDir('shoal-wear-');
   const lab = new Lab({ dir });
   const disks: Disk[] = [];
   let engine: DockerEngine | undefined;

@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { attempt } from '../../src/base/attempt.js';
-import { type Running, startIn } from '../support/run.js';
-import { compileLoad } from '../support/tools.js';
+import { compileLoad } from '../../test/support/compile.js';
+import { type Running, startIn } from '../../test/support/run.js';
 import type { Lane } from './kinds.js';
 
 /** The modes of `tcp-load`, and the counters of /proc/net/snmp whose sum is the number of units. */

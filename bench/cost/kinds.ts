@@ -1,9 +1,10 @@
 /** The kinds of traffic. Each is a lab of two nodes, with a client at the first and a server on the second. */
+
+import { childrenOf, processesIn } from '../../test/support/proc.js';
+import { startIn } from '../../test/support/run.js';
 import { type Entry, type MeshContext, openShoalMesh, serverArgv } from '../ingress/mesh.js';
 import type { ProxyPath } from '../ingress/paths.js';
 import { type ShoalPathName, shoalPath } from '../overlay/shoal-path.js';
-import { childrenOf, processesIn } from '../support/proc.js';
-import { startIn } from '../support/run.js';
 
 export interface Lane extends Pick<ProxyPath, 'client' | 'address' | 'port' | 'pids' | 'close'> {
   /** The namespaces of the nodes. */

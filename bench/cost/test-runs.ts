@@ -1,6 +1,7 @@
 /** Times a lab's tc programs with BPF_PROG_TEST_RUN, on the frames of one request and its answer. */
-import { outputOf, run, startIn } from '../support/run.js';
-import { compileLoad } from '../support/tools.js';
+
+import { compileLoad } from '../../test/support/compile.js';
+import { outputOf, run, startIn } from '../../test/support/run.js';
 import type { Costs } from './programs.js';
 
 const CAPTURE_MS = 100;

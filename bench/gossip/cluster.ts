@@ -3,8 +3,9 @@ import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 import { entryOf } from '../../src/base/collections.js';
-import { schedulerNanosOf } from '../support/proc.js';
-import { run, tryRun } from '../support/run.js';
+import { addNetns, deleteNetns } from '../../test/support/netns.js';
+import { schedulerNanosOf } from '../../test/support/proc.js';
+import { run } from '../../test/support/run.js';
 
 /** A process for each of 200 members would need more memory than most machines have. */
 const MEMBERS_PER_PROCESS = 25;
@@ -37,8 +38,7 @@ export class Cluster {
 
   /** @param victims The last members have a process each, for `fail`. */
   async start(argv: readonly string[], total: number, victims: number): Promise<void> {
-    run('ip', 'netns', 'add', this.#netns);
-    run('ip', '-n', this.#netns, 'link', 'set', 'lo', 'up');
+    addNetns(this.#netns);
     while (this.#running.length < total) {
       const others = total - victims - this.#running.length;
       this.#spawn(argv, Math.max(1, Math.min(MEMBERS_PER_PROCESS, others)), total);
@@ -93,7 +93,7 @@ export class Cluster {
 
   close(): void {
     for (const child of this.#processes) child.kill('SIGKILL');
-    tryRun('ip', 'netns', 'delete', this.#netns);
+    deleteNetns(this.#netns);
   }
 
   #spawn(argv: readonly string[], count: number, total: number): void {

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Running, startIn } from '../support/run.js';
+import { type Running, startIn } from '../../test/support/run.js';
 import type { PathContext } from './paths.js';
 
 export function startHaproxy(

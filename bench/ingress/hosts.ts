@@ -1,5 +1,6 @@
-import { run } from '../support/run.js';
-import { addNetns, deleteNetns, joinByVeth, setOffloads, type WireMode } from '../support/wire.js';
+import { addNetns, deleteNetns } from '../../test/support/netns.js';
+import { run } from '../../test/support/run.js';
+import { joinByVeth, setOffloads, type WireMode } from '../support/wire.js';
 
 /** Backends are addresses of one host. */
 const BACKENDS = 3;
@@ -21,7 +22,7 @@ export function openHosts(prefix: string): Hosts {
   const all = [client, node, back];
   const close = () => all.forEach(deleteNetns);
   try {
-    all.forEach(addNetns);
+    for (const name of all) addNetns(name);
     joinByVeth(
       { netns: client, device: 'eth0', address: '10.91.1.2/24' },
       { netns: node, device: 'eth0', address: '10.91.1.1/24' },

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { progress } from '../support/command-line.js';
-import { busySeconds, rssBytesOf, schedulerNanosOf } from '../support/proc.js';
-import { startIn } from '../support/run.js';
+import { progress } from '../../test/support/command-line.js';
+import { busySeconds, rssBytesOf, schedulerNanosOf } from '../../test/support/proc.js';
+import { startIn } from '../../test/support/run.js';
 import type { Hosts } from './hosts.js';
 import type { ProxyPath } from './paths.js';
 

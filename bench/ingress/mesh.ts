@@ -1,16 +1,17 @@
 /** Paths whose backend is behind an overlay, on a second node. Each has hosts of its own. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { compileLoad } from '../../test/support/compile.js';
+import { encryptIngress } from '../../test/support/ingress-network.js';
+import { addNetns, deleteNetns } from '../../test/support/netns.js';
+import { processesIn } from '../../test/support/proc.js';
+import { run, startIn, tryRun } from '../../test/support/run.js';
 import { until } from '../../test/support/until.js';
 import { filteredVxlan, kernelVxlan } from '../overlay/paths.js';
 import { shoalPath } from '../overlay/shoal-path.js';
-import { encryptIngress } from '../support/ingress-network.js';
 import { OTHER } from '../support/other-build.js';
 import { ACCEPT_LABEL } from '../support/policy-rules.js';
-import { processesIn } from '../support/proc.js';
-import { run, startIn, tryRun } from '../support/run.js';
-import { compileLoad } from '../support/tools.js';
-import { addNetns, deleteNetns, joinByVeth, setOffloads } from '../support/wire.js';
+import { joinByVeth, setOffloads } from '../support/wire.js';
 import { startHaproxy } from './haproxy.js';
 import type { PathContext, ProxyPath } from './paths.js';
 

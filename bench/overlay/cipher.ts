@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import koffi from 'koffi';
 import { packageRoot } from '../../src/base/io/package-root.js';
-import { run } from '../support/run.js';
+import { run } from '../../test/support/run.js';
 import type { Round } from './measure.js';
 
 /** A full frame of an encrypted network on a link of 1,500 bytes, with its VXLAN header. */

@@ -1,7 +1,7 @@
 import { availableParallelism } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
-import { busySeconds, processesIn, schedulerNanosOf } from '../support/proc.js';
-import { run, startIn } from '../support/run.js';
+import { busySeconds, processesIn, schedulerNanosOf } from '../../test/support/proc.js';
+import { run, startIn } from '../../test/support/run.js';
 import type { DataPath } from './paths.js';
 
 /** Results of one round on one path; NaN if a measurement failed. */

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { startIn } from '../support/run.js';
+import { startIn } from '../../test/support/run.js';
 import type { Endpoint } from './shoal-path.js';
 
 export const MULTICAST_RECEIVERS = 3;

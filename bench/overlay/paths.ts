@@ -1,13 +1,7 @@
+import { addNetns, deleteNetns } from '../../test/support/netns.js';
+import { run } from '../../test/support/run.js';
 import { loadNftRules } from '../support/policy-rules.js';
-import { run } from '../support/run.js';
-import {
-  addNetns,
-  deleteNetns,
-  type Gro,
-  joinByVeth,
-  setOffloads,
-  type WireMode,
-} from '../support/wire.js';
+import { type Gro, joinByVeth, setOffloads, type WireMode } from '../support/wire.js';
 
 /** A network path between an application on each of two hosts. */
 export interface DataPath {

@@ -6,15 +6,16 @@ import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { countLanes } from '../../src/model/lanes.js';
 import type { LabDriver } from '../../src/tools/lab/agent.js';
 import { Lab } from '../../src/tools/lab/lab.js';
-import { type Build, mainOf, OTHER } from '../support/other-build.js';
-import { ACCEPT_LABEL, CLIENT_NAME } from '../support/policy-rules.js';
+import { addNetns } from '../../test/support/netns.js';
 import {
   blockAllBetterThan,
   readTransports,
   type Transport,
   untilTransport,
-} from '../support/transports.js';
-import { addNetns, type Gro, setOffloads, type WireMode } from '../support/wire.js';
+} from '../../test/support/transports.js';
+import { type Build, mainOf, OTHER } from '../support/other-build.js';
+import { ACCEPT_LABEL, CLIENT_NAME } from '../support/policy-rules.js';
+import { type Gro, setOffloads, type WireMode } from '../support/wire.js';
 import type { DataPath } from './paths.js';
 
 interface Attached {

@@ -1,11 +1,12 @@
 /** Other encrypting tunnels in user space. Applications run on the hosts themselves, which saves these paths a veth. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { addNetns, deleteNetns } from '../../test/support/netns.js';
+import type { Tool } from '../../test/support/require-tools.js';
+import { outputOf, type Running, run, startIn, tryRun } from '../../test/support/run.js';
 import { until } from '../../test/support/until.js';
 import { versionOf } from '../support/report.js';
-import { outputOf, type Running, run, startIn, tryRun } from '../support/run.js';
-import type { Tool } from '../support/tools.js';
-import { addNetns, deleteNetns, joinByVeth, setOffloads } from '../support/wire.js';
+import { joinByVeth, setOffloads } from '../support/wire.js';
 import type { DataPath } from './paths.js';
 
 /** WireGuard's default; an encrypted network of Shoal has 1,422. */
@@ -128,7 +129,7 @@ export async function vpnPath(prefix: string, name: VpnName, parent: string): Pr
     daemons.push(daemon);
   };
   try {
-    hosts.forEach(addNetns);
+    for (const name of hosts) addNetns(name);
     joinByVeth(
       { netns: client.netns, device: 'eth0', address: `${client.underlay}/24` },
       { netns: server.netns, device: 'eth0', address: `${server.underlay}/24` },

@@ -3,8 +3,9 @@ import { closeSync, mkdirSync, openSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import { cpuMsOf, rssBytesOf } from '../support/proc.js';
-import { compileGo, GO_PATH, type Tool } from '../support/tools.js';
+import { compileGo, GO_PATH } from '../../test/support/compile.js';
+import { cpuMsOf, rssBytesOf } from '../../test/support/proc.js';
+import type { Tool } from '../../test/support/require-tools.js';
 import {
   type Cluster,
   FILL_COUNT,

@@ -11,7 +11,7 @@ import {
   rawPublicKeyOf,
 } from '../../src/control/identity/index.js';
 import type { ClusterId, NodeId } from '../../src/model/swarm-model.js';
-import { cpuMsOf, rssBytesOf } from '../support/proc.js';
+import { cpuMsOf, rssBytesOf } from '../../test/support/proc.js';
 import {
   type Cluster,
   fillMegabytes,

@@ -22,7 +22,7 @@ import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
 import { PolicyRows } from '../../src/features/policy/node/policy-rows.js';
 import { RecordCore, type RecordInput } from '../../src/gossip/core/record-core.js';
 import { decodeGossip, encodeGossip } from '../../src/gossip/wire/record-delta.js';
-import { memoryMaps } from './memory-maps.js';
+import { memoryMaps } from '../../test/support/memory-maps.js';
 
 const NETWORK = 'network';
 const VNI = 4097;

@@ -3,10 +3,10 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import type { Lab, LabNodeStatus } from '../../src/tools/lab/lab.js';
+import { progress } from '../../test/support/command-line.js';
+import { run } from '../../test/support/run.js';
 import { until } from '../../test/support/until.js';
 import { changeService, SWARM_WAIT } from '../services/swarm.js';
-import { progress } from '../support/command-line.js';
-import { run } from '../support/run.js';
 import type { GrowthOptions } from './growth.js';
 import type { Note } from './lab.js';
 

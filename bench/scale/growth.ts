@@ -8,12 +8,12 @@ import { findProxies } from '../../src/data-process/processes.js';
 import { openTcpClientInNetns } from '../../src/dataplane/io/index.js';
 import { Lab, type LabNodeStatus } from '../../src/tools/lab/lab.js';
 import { netnsPath } from '../../src/tools/lab/tools.js';
+import { progress } from '../../test/support/command-line.js';
+import { pssBytesOf, schedulerNanosOf } from '../../test/support/proc.js';
+import { run } from '../../test/support/run.js';
 import { until } from '../../test/support/until.js';
 import { changeService, runningCount, SWARM_WAIT, untilTasks } from '../services/swarm.js';
-import { progress } from '../support/command-line.js';
 import { type Build, mainOf } from '../support/other-build.js';
-import { pssBytesOf, schedulerNanosOf } from '../support/proc.js';
-import { run } from '../support/run.js';
 import type { Note } from './lab.js';
 
 /** The manager, two nodes with tasks, and a worker without any. */

@@ -4,10 +4,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { Lab } from '../../src/tools/lab/lab.js';
+import { progress } from '../../test/support/command-line.js';
+import { familyCpuMsOf, processesIn } from '../../test/support/proc.js';
 import { removeService, untilRunning, updateService } from '../services/swarm.js';
-import { progress } from '../support/command-line.js';
 import { type Build, mainOf } from '../support/other-build.js';
-import { familyCpuMsOf, processesIn } from '../support/proc.js';
 import { type Figures, measureRounds, printFigures, printRatios } from '../support/report.js';
 import { pairRatio } from '../support/statistics.js';
 

@@ -1,9 +1,10 @@
 import { join } from 'node:path';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
+import { addNetns, deleteNetns } from '../../test/support/netns.js';
+import { childrenOf, familyCpuMsOf, rssBytesOf } from '../../test/support/proc.js';
+import { run, tryRun } from '../../test/support/run.js';
 import { DockerEngine, makeRootfs } from '../support/docker-engine.js';
-import { childrenOf, familyCpuMsOf, rssBytesOf } from '../support/proc.js';
-import { run, tryRun } from '../support/run.js';
-import { addNetns, deleteNetns, joinByVeth } from '../support/wire.js';
+import { joinByVeth } from '../support/wire.js';
 import { type BenchSwarm, isServingIn, WEB_TASK } from './swarm.js';
 
 const NODES = [1, 2, 3] as const;

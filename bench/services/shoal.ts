@@ -2,8 +2,8 @@ import { join } from 'node:path';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { findProxies } from '../../src/data-process/processes.js';
 import { Lab } from '../../src/tools/lab/lab.js';
+import { familyCpuMsOf, rssBytesOf } from '../../test/support/proc.js';
 import { DockerEngine, makeRootfs } from '../support/docker-engine.js';
-import { familyCpuMsOf, rssBytesOf } from '../support/proc.js';
 import { killAll } from './docker.js';
 import { type BenchSwarm, isServingIn, WEB_TASK } from './swarm.js';
 

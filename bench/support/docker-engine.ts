@@ -11,9 +11,9 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { childrenOf } from './proc.js';
-import { run, tryRun } from './run.js';
-import type { Tool } from './tools.js';
+import { childrenOf } from '../../test/support/proc.js';
+import type { Tool } from '../../test/support/require-tools.js';
+import { run, tryRun } from '../../test/support/run.js';
 
 export const ENGINE_TOOLS: readonly Tool[] = ['dockerd', 'containerd', 'docker', 'busybox'];
 

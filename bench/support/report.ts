@@ -4,7 +4,7 @@ import { cpus, release, totalmem } from 'node:os';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { ratioCell } from '../../src/tools/bench/cli/report.js';
 import { type Block, type Page, pageHtml } from '../../src/tools/page/index.js';
-import { progress } from './command-line.js';
+import { progress } from '../../test/support/command-line.js';
 import { type Panel, plotSvg } from './plot.js';
 import { type Figure, figureOf, formatPairedRatio, type PairedRatios } from './statistics.js';
 

@@ -1,4 +1,4 @@
-import { run, tryRun } from './run.js';
+import { run } from '../../test/support/run.js';
 
 /**
  * How the veth between two hosts treats large packets.
@@ -16,15 +16,6 @@ export function setOffloads(netns: string, device: string, mode: WireMode, gro: 
   const value = mode === 'wire' ? 'off' : 'on';
   const features = ['tso', value, 'gso', value, 'tx-udp-segmentation', value, 'gro', gro];
   run('nsenter', `--net=/run/netns/${netns}`, '--', 'ethtool', '-K', device, ...features);
-}
-
-export function addNetns(name: string): void {
-  run('ip', 'netns', 'add', name);
-  run('ip', '-n', name, 'link', 'set', 'lo', 'up');
-}
-
-export function deleteNetns(name: string): void {
-  tryRun('ip', 'netns', 'del', name);
 }
 
 interface VethEnd {

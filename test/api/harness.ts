@@ -1,9 +1,9 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { type IncomingHttpHeaders, request } from 'node:http';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ApiServer } from '../../src/api/index.js';
 import { silentLogger } from '../../src/base/logger.js';
+import { makeTempDir } from '../support/cleanup/index.js';
 import { FakeBackend } from './fake-backend.js';
 
 export interface Answer {
@@ -18,7 +18,7 @@ export interface Answer {
 type Teardown = { teardown(hook: () => unknown): void };
 
 export function temporaryFolder(t: Teardown): string {
-  const folder = mkdtempSync(join(tmpdir(), 'shoal-api-'));
+  const folder = makeTempDir('shoal-api-');
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   return folder;
 }

@@ -1,13 +1,13 @@
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { readBuildInfo } from '../../src/base/io/build-info.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
+import { makeTempDir } from '../support/cleanup/index.js';
 
 t.test('a build records its commit', async (t) => {
-  const checkout = mkdtempSync(join(tmpdir(), 'shoal-build-'));
+  const checkout = makeTempDir('shoal-build-');
   t.teardown(() => rmSync(checkout, { recursive: true }));
   const env = { ...process.env, GIT_COMMITTER_DATE: '1700000000 +0000' };
   const sh = (line: string) =>

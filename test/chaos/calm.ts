@@ -5,17 +5,19 @@ import { loadavg } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import { countOf, numberOf, progress, readOptions } from '../../bench/support/command-line.js';
-import { execute } from '../../bench/support/run.js';
-import { requireRoot, requireTools } from '../../bench/support/tools.js';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import type { Overview } from '../../src/tools/health/problems/index.js';
 import type { Lab } from '../../src/tools/lab/lab.js';
 import { netnsPath, runIp } from '../../src/tools/lab/tools.js';
+import { ownProcesses } from '../support/cleanup/index.js';
+import { countOf, numberOf, progress, readOptions } from '../support/command-line.js';
+import { requireRoot, requireTools } from '../support/require-tools.js';
+import { execute } from '../support/run.js';
 import { bodyOf, call, closeConnections } from './api.js';
 import { CalmJudge } from './calm/judge.js';
 import { CalmStack, listOutsideTargets, peerArgv } from './calm/stack.js';
-import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results, withLab } from './test-lab.js';
+import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
+import { withLab } from './with-lab.js';
 
 const POLL_MS = 3000;
 const ANSWER_MS_MAX = 15_000;
@@ -59,7 +61,8 @@ function readFlags(args: string[]) {
 }
 
 /** Runs this program again in a mount namespace of its own. In its own session it gets each signal only once. */
-async function runInOwnMounts(): Promise<void> {
+async function runInOwnMounts(keep: boolean): Promise<void> {
+  if (!keep) ownProcesses();
   const shell = ['sh', '-c', MOUNT_SCRIPT, 'sh', ...process.argv];
   const child = spawn('unshare', ['--mount', '--propagation', 'slave', ...shell], {
     detached: true,
@@ -158,7 +161,7 @@ export async function calm(args: string[]): Promise<void> {
   const { driver, keep, json, runMs, busy } = readFlags(args);
   requireRoot();
   requireTools(['caddy', 'unshare', 'nsenter']);
-  if (process.env[IN_OWN_MOUNTS] === undefined) return runInOwnMounts();
+  if (process.env[IN_OWN_MOUNTS] === undefined) return runInOwnMounts(keep);
   const judge: CalmJudge = new CalmJudge((text) => {
     const time = new Date().toTimeString().slice(0, 8);
     progress(`${time} ${text} [${judge.describeClients()}; load ${loadavg()[0]?.toFixed(1)}]`);

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { progress } from '../../bench/support/command-line.js';
 import type { Prng } from '../../src/base/prng.js';
 import type { Lab } from '../../src/tools/lab/lab.js';
+import { progress } from '../support/command-line.js';
 import { call, type Reply } from './api.js';
 import type { Probe } from './clients.js';
 

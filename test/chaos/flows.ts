@@ -1,6 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { countOf, numberOf, readOptions } from '../../bench/support/command-line.js';
-import { requireRoot, requireTools } from '../../bench/support/tools.js';
+import type { TestLab } from '../e2e/support/lab.js';
+import { countOf, numberOf, readOptions } from '../support/command-line.js';
+import { requireRoot, requireTools } from '../support/require-tools.js';
+import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
+import { programPath, runAttached, runProgram } from './lab-programs.js';
 import type {
   EvenOptions,
   EvenResult,
@@ -9,16 +12,8 @@ import type {
   IdleOptions,
   IdleResult,
 } from './programs/flow-client.js';
-import {
-  type CaseResult,
-  COMMON_HELP,
-  COMMON_OPTIONS,
-  commonFlags,
-  programPath,
-  Results,
-  type TestLab,
-  withLab,
-} from './test-lab.js';
+import { docker, findVip, untilRunning } from './services.js';
+import { withLab } from './with-lab.js';
 
 const HELP = `npm run chaos -- flows: a service of six tasks on three nodes, with many, evicted and idle connections
 
@@ -45,20 +40,22 @@ const EVICTING_FLOWS_MAX = 600_000;
 const EVICTED_APART_MS_MAX = 50;
 
 async function createService(test: TestLab): Promise<void> {
-  await test.docker('network', 'create', '--driver', 'overlay', '--attachable', 'mesh');
-  await test.docker(
+  await docker(test, 'network', 'create', '--driver', 'overlay', '--attachable', 'mesh');
+  await docker(
+    test,
     ...['service', 'create', '--detach', '--name', 'web', '--replicas', String(REPLICAS)],
     ...['--env', 'SLOT={{.Task.Slot}}', '--network', 'mesh'],
     ...['--publish', `${SLOT_PORT}:80`, '--publish', `${ECHO_PORT}:81`],
     ...['host', process.execPath, programPath('flow-server')],
   );
-  await test.untilRunning('web', REPLICAS);
+  await untilRunning(test, 'web', REPLICAS);
 }
 
 async function even(test: TestLab, { connections }: Flags): Promise<CaseResult[]> {
   const results: CaseResult[] = [];
   for (const algorithm of ALGORITHMS) {
-    await test.docker(
+    await docker(
+      test,
       'service',
       'update',
       '-d',
@@ -76,7 +73,7 @@ async function even(test: TestLab, { connections }: Flags): Promise<CaseResult[]
       concurrency: CONCURRENCY,
       hasManyAddresses,
     };
-    const result = await test.program<EvenResult>('node1', CLIENT, options);
+    const result = await runProgram<EvenResult>(test, 'node1', CLIENT, options);
     const { tasks, failed, tookMs } = result;
     const counts = Object.values(tasks);
     const mean = (connections - failed) / REPLICAS;
@@ -91,11 +88,11 @@ async function even(test: TestLab, { connections }: Flags): Promise<CaseResult[]
 }
 
 async function evict(test: TestLab): Promise<CaseResult[]> {
-  const target = `${await test.vipOf('web', 'mesh')}:81`;
+  const target = `${await findVip(test, 'web', 'mesh')}:81`;
   const options: EvictOptions = { mode: 'evict', target, flows: EVICTING_FLOWS_MAX };
-  const result = await test.attached<EvictResult>('node1', 'mesh', CLIENT, options);
+  const result = await runAttached<EvictResult>(test, 'node1', 'mesh', CLIENT, options);
   await delay(1_000);
-  const log = await test.docker('service', 'logs', '--raw', 'web');
+  const log = await docker(test, 'service', 'logs', '--raw', 'web');
   const atServer = log.split('\n').find((line) => line.startsWith('ECONNRESET'));
   const apartMs =
     atServer === undefined || result.reset === null
@@ -110,10 +107,10 @@ async function idle(test: TestLab, { idleMinutes }: Flags): Promise<CaseResult[]
   const addresses = test.lab.nodes.flatMap(({ address, address6 }) => [address, address6 ?? []]);
   const targets = ['127.0.0.1', ...addresses.flat()].map((address) => `${address}:${ECHO_PORT}`);
   const options: IdleOptions = { mode: 'idle', minutes: idleMinutes, targets };
-  const ofVip: IdleOptions = { ...options, targets: [`${await test.vipOf('web', 'mesh')}:81`] };
+  const ofVip: IdleOptions = { ...options, targets: [`${await findVip(test, 'web', 'mesh')}:81`] };
   const results = await Promise.all([
-    test.program<readonly IdleResult[]>('node1', CLIENT, options),
-    test.attached<readonly IdleResult[]>('node1', 'mesh', CLIENT, ofVip),
+    runProgram<readonly IdleResult[]>(test, 'node1', CLIENT, options),
+    runAttached<readonly IdleResult[]>(test, 'node1', 'mesh', CLIENT, ofVip),
   ]);
   return results.flat().map(({ target, ms, error }) => ({
     name: `idle ${target}`,

@@ -1,9 +1,13 @@
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import { countOf, progress, readOptions } from '../../bench/support/command-line.js';
-import { requireRoot, requireTools } from '../../bench/support/tools.js';
-import { programPath, Results, type TestLab, withLab } from './test-lab.js';
+import type { TestLab } from '../e2e/support/lab.js';
+import { countOf, progress, readOptions } from '../support/command-line.js';
+import { requireRoot, requireTools } from '../support/require-tools.js';
+import { Results } from './cases.js';
+import { programPath } from './lab-programs.js';
+import { docker } from './services.js';
+import { withLab } from './with-lab.js';
 
 const SAMPLES = 40;
 /** The store's history and the dispatcher's list of removals, which have an entry for each task, are full by then. */
@@ -40,14 +44,14 @@ async function readHeapBytes(test: TestLab): Promise<number> {
 }
 
 async function measure(test: TestLab, total: number): Promise<Sample[]> {
-  await test.docker('swarm', 'update', '--snapshot-interval', '1000', '--task-history-limit', '3');
-  await test.docker('network', 'create', '--driver', 'overlay', '--opt', 'encrypted', 'net');
+  await docker(test, 'swarm', 'update', '--snapshot-interval', '1000', '--task-history-limit', '3');
+  await docker(test, 'network', 'create', '--driver', 'overlay', '--opt', 'encrypted', 'net');
   let starts = 0;
   let startedAtMs = performance.now();
   for (const [name, flags] of Object.entries(SERVICES)) {
     const create = ['service', 'create', '--detach', '--no-resolve-image', '--name', name];
     const task = ['--restart-delay', '1ms', 'host', 'sh', '-c', 'echo started; exit 1'];
-    await test.docker(...create, ...flags, ...task);
+    await docker(test, ...create, ...flags, ...task);
     const follower = spawn('docker', ['service', 'logs', '--follow', '--raw', name], {
       env: { ...process.env, ...test.lab.envOf('node1') },
       stdio: ['ignore', 'pipe', 'ignore'],

@@ -1,23 +1,19 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { countOf, progress, readOptions } from '../../bench/support/command-line.js';
-import { compileLoad, requireRoot, requireTools } from '../../bench/support/tools.js';
 import { findProxies } from '../../src/data-process/processes.js';
 import type { Lab } from '../../src/tools/lab/lab.js';
 import { runIp } from '../../src/tools/lab/tools.js';
+import type { TestLab } from '../e2e/support/lab.js';
+import { makeTempDir } from '../support/cleanup/index.js';
+import { countOf, progress, readOptions } from '../support/command-line.js';
+import { compileLoad } from '../support/compile.js';
+import { requireRoot, requireTools } from '../support/require-tools.js';
 import { bodyOf, call, closeConnections } from './api.js';
-import {
-  type CaseResult,
-  COMMON_HELP,
-  COMMON_OPTIONS,
-  commonFlags,
-  failuresIn,
-  Results,
-  type TestLab,
-  withLab,
-} from './test-lab.js';
+import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
+import { failuresIn, startHttpLoad } from './lab-programs.js';
+import { docker } from './services.js';
+import { withLab } from './with-lab.js';
 
 const PORT = 8080;
 const MANAGERS = ['node1', 'node2', 'node3'];
@@ -144,7 +140,8 @@ class Swarm {
     for (const [name, options] of Object.entries(SERVICES)) {
       const program = name === 'web' ? `${compileLoad('http-task')} 80` : 'sleep 86400';
       const script = `trap '${note('stop')}; kill $!; exit 1' TERM; ${note('start')}; ${program} & wait`;
-      await this.#test.docker(
+      await docker(
+        this.#test,
         ...['service', 'create', '--detach', '--name', name, '--env', me, ...options],
         ...['host', 'sh', '-c', script],
       );
@@ -197,7 +194,13 @@ class Swarm {
     const names = ['web', 'eager'].filter((name) => !has(name));
     if (names.length === 0) return;
     const scale = (count: number) =>
-      this.#test.docker('service', 'scale', '--detach', ...names.map((name) => `${name}=${count}`));
+      docker(
+        this.#test,
+        'service',
+        'scale',
+        '--detach',
+        ...names.map((name) => `${name}=${count}`),
+      );
     await scale(0);
     await this.untilCalm(NODES.length * (Object.keys(SERVICES).length - names.length));
     await scale(NODES.length);
@@ -233,7 +236,7 @@ async function runTrial(test: TestLab, swarm: Swarm, trial: Trial, isLast: boole
   const movable = swarm.running().filter((task) => task.node === victim && mayMove(task));
   const { length } = swarm.notes();
   // Sessions that have just carried a change are the last to notice a silence.
-  await test.docker('service', 'update', '--detach', '--label-add', `trial=${Date.now()}`, 'web');
+  await docker(test, 'service', 'update', '--detach', '--label-add', `trial=${Date.now()}`, 'web');
   const resume = await interrupt(test.lab, kind, victim);
   await delay(seconds * 1000).finally(resume);
   const returnedMs = performance.now();
@@ -261,14 +264,13 @@ export async function hiccups(args: string[]): Promise<void> {
   requireRoot();
   requireTools(['ip', 'ss', 'nsenter', 'docker']);
   const results = new Results(json);
-  const folder = mkdtempSync(join(tmpdir(), 'shoal-hiccups-'));
-  process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
+  const folder = makeTempDir('shoal-hiccups-');
   await withLab({ nodes: NODES.length, managers: MANAGERS.length, driver, keep }, async (test) => {
     const swarm = new Swarm(test, join(folder, 'notes'));
     await swarm.create();
     await swarm.untilCalm();
     const targets = NODES.map((name) => `${test.address(name)}:${PORT}`);
-    const load = await test.startLoad({ targets, rate: 100, keepAlive: 4 });
+    const load = await startHttpLoad(test, { targets, rate: 100, keepAlive: 4 });
     for (const [i, trial] of trials.entries()) {
       progress(`trial ${i + 1} of ${trials.length}: ${trial.join(' ')}`);
       results.add(await runTrial(test, swarm, trial, i === trials.length - 1));

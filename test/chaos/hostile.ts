@@ -1,19 +1,20 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { numberOf, readOptions } from '../../bench/support/command-line.js';
-import { rssBytesOf } from '../../bench/support/proc.js';
-import { compileLoad, requireRoot, requireTools } from '../../bench/support/tools.js';
-import type { HostileOptions, HostileResult, InnerAddress } from './programs/hostile-client.js';
+import type { TestLab } from '../e2e/support/lab.js';
+import { numberOf, readOptions } from '../support/command-line.js';
+import { compileLoad } from '../support/compile.js';
+import { rssBytesOf } from '../support/proc.js';
+import { requireRoot, requireTools } from '../support/require-tools.js';
+import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
 import {
-  type CaseResult,
-  COMMON_HELP,
-  COMMON_OPTIONS,
-  commonFlags,
   programPath,
-  Results,
   type RunningLoad,
-  type TestLab,
-  withLab,
-} from './test-lab.js';
+  runAttached,
+  runProgram,
+  startHttpLoad,
+} from './lab-programs.js';
+import type { HostileOptions, HostileResult, InnerAddress } from './programs/hostile-client.js';
+import { docker, untilRunning } from './services.js';
+import { withLab } from './with-lab.js';
 
 const CLIENT = 'hostile-client';
 const REPLICAS = 3;
@@ -46,11 +47,15 @@ type Distribute<Options> = Options extends unknown ? Omit<Options, 'host' | 'por
 
 /** An attack on the published ports of node2, from node3. */
 const onPort = (test: TestLab, port: number, options: Distribute<HostileOptions>) =>
-  test.program<HostileResult>('node3', CLIENT, { host: test.address('node2'), port, ...options });
+  runProgram<HostileResult>(test, 'node3', CLIENT, {
+    host: test.address('node2'),
+    port,
+    ...options,
+  });
 
 /** An attack on the resolver of an overlay network, from a program attached at node2. */
 const onResolver = (test: TestLab, options: Distribute<HostileOptions>) =>
-  test.attached<HostileResult>('node2', 'mesh', CLIENT, {
+  runAttached<HostileResult>(test, 'node2', 'mesh', CLIENT, {
     host: '127.0.0.11',
     port: 53,
     ...options,
@@ -78,13 +83,13 @@ async function ingressOf(test: TestLab): Promise<{
   const vni = `{{index .Options "com.docker.network.driver.overlay.vxlanid_list"}}`;
   const links = await test.on('node2', 'ip', '-j', 'addr', 'show', 'shoal-ingress');
   const [link] = JSON.parse(links) as [IpLink];
-  const ids = await test.docker('service', 'ps', '--quiet', '--no-trunc', 'web');
+  const ids = await docker(test, 'service', 'ps', '--quiet', '--no-trunc', 'web');
   const tasks = JSON.parse(
-    await test.docker('inspect', '--type', 'task', ...ids.split('\n')),
+    await docker(test, 'inspect', '--type', 'task', ...ids.split('\n')),
   ) as TaskJson[];
-  const node3 = await test.docker('node', 'inspect', '--format', '{{.ID}}', 'node3');
+  const node3 = await docker(test, 'node', 'inspect', '--format', '{{.ID}}', 'node3');
   return {
-    vni: Number(await test.docker('network', 'inspect', '--format', vni, 'ingress')),
+    vni: Number(await docker(test, 'network', 'inspect', '--format', vni, 'ingress')),
     node2: {
       address: link.addr_info.find(({ family }) => family === 'inet')?.local ?? '',
       mac: link.address,
@@ -103,7 +108,8 @@ async function ingressOf(test: TestLab): Promise<{
 
 /** Runs the client as a task of another service with published ports. */
 async function asTask(test: TestLab, options: HostileOptions): Promise<HostileResult> {
-  await test.docker(
+  await docker(
+    test,
     ...['service', 'create', '--detach', '--name', 'hostile', '--restart-condition', 'none'],
     ...['--publish', '8070:5353/udp'],
     ...['host', process.execPath, programPath(CLIENT), JSON.stringify(options)],
@@ -111,12 +117,12 @@ async function asTask(test: TestLab, options: HostileOptions): Promise<HostileRe
   try {
     for (let tries = 0; tries < 60; tries += 1) {
       await delay(500);
-      const output = await test.docker('service', 'logs', '--raw', 'hostile');
+      const output = await docker(test, 'service', 'logs', '--raw', 'hostile');
       if (output.includes('}')) return JSON.parse(output) as HostileResult;
     }
     throw new Error('the hostile task did not end');
   } finally {
-    await test.docker('service', 'rm', 'hostile');
+    await docker(test, 'service', 'rm', 'hostile');
   }
 }
 
@@ -211,19 +217,20 @@ Exit code 1: an attack had an effect; 2: wrong arguments or a missing tool.
 `;
 
 async function createService(test: TestLab): Promise<void> {
-  await test.docker('network', 'create', '--driver', 'overlay', '--attachable', 'mesh');
-  await test.docker(
+  await docker(test, 'network', 'create', '--driver', 'overlay', '--attachable', 'mesh');
+  await docker(
+    test,
     ...['service', 'create', '--detach', '--name', 'web', '--replicas', String(REPLICAS)],
     ...['--network', 'mesh', '--publish', `${HTTP_PORT}:80`],
     ...['--publish', `${UDP_PORT}:${TASK_UDP_PORT}/udp`],
     ...['host', process.execPath, programPath('http-server'), '80', String(TASK_UDP_PORT)],
   );
-  await test.untilRunning('web', REPLICAS);
+  await untilRunning(test, 'web', REPLICAS);
 }
 
 function startRegularClients(test: TestLab): Promise<RunningLoad> {
   const address = test.address('node2');
-  return test.startLoad({
+  return startHttpLoad(test, {
     targets: [`${address}:${HTTP_PORT}`],
     rate: REGULAR_RATE,
     keepAlive: 10,

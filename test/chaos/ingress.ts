@@ -1,19 +1,16 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { countOf, numberOf, readOptions } from '../../bench/support/command-line.js';
-import { compileLoad, requireRoot, requireTools } from '../../bench/support/tools.js';
 import type { LabDriver } from '../../src/tools/lab/agent.js';
+import type { TestLab } from '../e2e/support/lab.js';
+import { countOf, numberOf, readOptions } from '../support/command-line.js';
+import { compileLoad } from '../support/compile.js';
+import { requireRoot, requireTools } from '../support/require-tools.js';
 import { bodyOf, call, closeConnections } from './api.js';
+import { COMMON_HELP, COMMON_OPTIONS, commonFlags } from './cases.js';
+import { failuresIn, type RunningLoad, startHttpLoad } from './lab-programs.js';
 import type { LoadOptions, LoadReport, RequestRecord } from './programs/http-load.js';
-import {
-  COMMON_HELP,
-  COMMON_OPTIONS,
-  commonFlags,
-  failuresIn,
-  type RunningLoad,
-  type TestLab,
-  withLab,
-} from './test-lab.js';
+import { docker } from './services.js';
+import { withLab } from './with-lab.js';
 
 const PORT = 8080;
 const REPLICAS = 6;
@@ -52,7 +49,8 @@ class Service {
   }
 
   async create(...options: string[]): Promise<void> {
-    await this.#test.docker(
+    await docker(
+      this.#test,
       ...['service', 'create', '--detach', '--name', 'web', '--replicas', String(REPLICAS)],
       ...['--env', 'SLOT={{.Task.Slot}}', '--publish', `${PORT}:80`, ...options],
       ...['host', compileLoad('http-task'), '80'],
@@ -98,7 +96,7 @@ class Service {
   }
 
   async #change(...command: string[]): Promise<void> {
-    await this.#test.docker(...command);
+    await docker(this.#test, ...command);
     await delay(500);
     await this.untilConverged();
   }
@@ -114,7 +112,7 @@ class Service {
   }
 
   async scale(replicas: number): Promise<void> {
-    await this.#test.docker('service', 'scale', '--detach', `web=${replicas}`);
+    await docker(this.#test, 'service', 'scale', '--detach', `web=${replicas}`);
     await this.untilConverged(replicas);
   }
 
@@ -124,14 +122,15 @@ class Service {
 
   /** Processes of the service's tasks on a node. */
   async pidsOn(node: string): Promise<number[]> {
-    const ids = await this.#test.docker(
+    const ids = await docker(
+      this.#test,
       ...['service', 'ps', '--no-trunc', '-q', '--filter', `node=${node}`],
       ...['--filter', 'desired-state=running', 'web'],
     );
     const pids: number[] = [];
     for (const id of ids.split('\n').filter((text) => text !== '')) {
       const format = '{{.Status.ContainerStatus.PID}}';
-      const pid = await this.#test.docker('inspect', '--type', 'task', '--format', format, id);
+      const pid = await docker(this.#test, 'inspect', '--type', 'task', '--format', format, id);
       if (Number(pid) > 1) pids.push(Number(pid));
     }
     return pids;
@@ -249,7 +248,7 @@ function startLoad(
   more: Partial<LoadOptions> = {},
 ): Promise<RunningLoad> {
   const targets = nodes.map((name) => `${test.address(name)}:${PORT}`);
-  return test.startLoad({ targets, rate, keepAlive: 20, downloads: 6, downloadMs, ...more });
+  return startHttpLoad(test, { targets, rate, keepAlive: 20, downloads: 6, downloadMs, ...more });
 }
 
 interface IngressStatus {

@@ -1,17 +1,12 @@
 import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import {
-  countOf,
-  numberOf,
-  progress,
-  readOptions,
-  refuse,
-} from '../../bench/support/command-line.js';
-import { requireRoot } from '../../bench/support/tools.js';
 import { Prng } from '../../src/base/prng.js';
 import { decodeText } from '../../src/base/text-encoding.js';
 import { cannotRunNewcomer } from '../e2e/support/newcomer.js';
+import { countOf, numberOf, progress, readOptions, refuse } from '../support/command-line.js';
 import { skipUnless } from '../support/prerequisites.js';
+import { requireRoot } from '../support/require-tools.js';
+import { Results } from './cases.js';
 import { FAULT_NAMES } from './life/faults.js';
 import type { Finding } from './life/judges.js';
 import { OPERATION_NAMES } from './life/operations.js';
@@ -25,7 +20,6 @@ import {
 } from './life/plan.js';
 import { type RunOptions, type RunResult, runLife } from './life/run.js';
 import { POSTGRES } from './life/sources.js';
-import { Results } from './test-lab.js';
 
 const HELP = `npm run chaos -- life: all features together under faults, judged from outside
 

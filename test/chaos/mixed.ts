@@ -1,20 +1,14 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { countOf, progress, readOptions, refuse } from '../../bench/support/command-line.js';
-import { requireRoot, requireTools } from '../../bench/support/tools.js';
+import type { TestLab } from '../e2e/support/lab.js';
+import { countOf, progress, readOptions, refuse } from '../support/command-line.js';
+import { requireRoot, requireTools } from '../support/require-tools.js';
 import { closeConnections } from './api.js';
+import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
 import { Clients } from './mixed/clients.js';
 import { checkNoLeftovers, takeBaseline } from './mixed/leftovers.js';
 import { createPlan, describeStep, type Plan, STEPS_MAX } from './mixed/plan.js';
 import { retry, Swarm, WAIT_MS_MAX } from './mixed/swarm.js';
-import {
-  type CaseResult,
-  COMMON_HELP,
-  COMMON_OPTIONS,
-  commonFlags,
-  Results,
-  type TestLab,
-  withLab,
-} from './test-lab.js';
+import { withLab } from './with-lab.js';
 
 const STEPS_DEFAULT = 20;
 /** The next step follows when the service has its replicas, or after this time. */

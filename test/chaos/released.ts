@@ -1,8 +1,8 @@
 import { accessSync, existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { run, tryRun } from '../../bench/support/run.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { must } from '../e2e/support/process.js';
+import { run, tryRun } from '../support/run.js';
 
 /** The commits of the oldest release from which a swarm can be upgraded, and of the latest. */
 const COMMITS = { '0.1': 'd3df048', '0.5': 'ced4fe4' } as const;

@@ -1,16 +1,17 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { progress, readOptions, refuse } from '../../bench/support/command-line.js';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import type { Lab } from '../../src/tools/lab/lab.js';
 import { addLabHost } from '../e2e/support/lab-host.js';
 import { run } from '../e2e/support/process.js';
 import { CADDY_IMAGE, importCaddyImage } from '../support/caddy.js';
+import { progress, readOptions, refuse } from '../support/command-line.js';
 import { Dockerd } from '../support/dockerd.js';
 import { Pebble } from '../support/pebble.js';
 import { skipUnless } from '../support/prerequisites.js';
+import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
 import { type Pace, SHOP_HOST, Shop, type VersionName } from './releases/shop.js';
-import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results, withLab } from './test-lab.js';
+import { withLab } from './with-lab.js';
 
 const VERSIONS: readonly VersionName[] = [
   'crash',

@@ -1,9 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { countOf, numberOf, progress, readOptions } from '../../bench/support/command-line.js';
-import { requireRoot, requireTools } from '../../bench/support/tools.js';
-import { untilTransport } from '../../bench/support/transports.js';
 import type { Lab } from '../../src/tools/lab/lab.js';
+import type { TestLab } from '../e2e/support/lab.js';
+import { countOf, numberOf, progress, readOptions } from '../support/command-line.js';
+import { requireRoot, requireTools } from '../support/require-tools.js';
+import { untilTransport } from '../support/transports.js';
 import { closeConnections } from './api.js';
+import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
 import {
   BROADCASTS_PER_SECOND,
   BUSY_REPLY_MS,
@@ -21,15 +23,7 @@ import {
   runningTasks,
   untilComplete,
 } from './restart/swarm.js';
-import {
-  type CaseResult,
-  COMMON_HELP,
-  COMMON_OPTIONS,
-  commonFlags,
-  Results,
-  type TestLab,
-  withLab,
-} from './test-lab.js';
+import { withLab } from './with-lab.js';
 
 const HELP = `npm run chaos -- restart: connections, requests, datagrams and name look-ups while agents restart
 

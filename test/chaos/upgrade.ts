@@ -1,22 +1,18 @@
 import { join } from 'node:path';
-import { countOf, numberOf, readOptions, refuse } from '../../bench/support/command-line.js';
-import { compileLoad, requireRoot, requireTools } from '../../bench/support/tools.js';
 import { BUILD_INFO } from '../../src/base/io/build-info.js';
 import { SUPPORTED_LEVEL } from '../../src/model/feature-level.js';
+import type { TestLab } from '../e2e/support/lab.js';
+import { countOf, numberOf, readOptions, refuse } from '../support/command-line.js';
+import { compileLoad } from '../support/compile.js';
+import { requireRoot, requireTools } from '../support/require-tools.js';
 import { until } from '../support/until.js';
 import { bodyOf, call, closeConnections } from './api.js';
+import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
+import { failuresIn, startHttpLoad } from './lab-programs.js';
 import type { LoadReport } from './programs/http-load.js';
 import { buildReleased, hasReleasedSource, RELEASES } from './released.js';
-import {
-  type CaseResult,
-  COMMON_HELP,
-  COMMON_OPTIONS,
-  commonFlags,
-  failuresIn,
-  Results,
-  type TestLab,
-  withLab,
-} from './test-lab.js';
+import { docker } from './services.js';
+import { withLab } from './with-lab.js';
 
 const PORT = 8080;
 /** In the order of their upgrade. The first leader is in the middle, so that either version may lead the other. */
@@ -109,7 +105,8 @@ class Upgrades {
   }
 
   async createService(): Promise<void> {
-    await this.#test.docker(
+    await docker(
+      this.#test,
       ...['service', 'create', '--detach', '--name', 'web', '--mode', 'global'],
       ...['--env', 'SLOT={{.Node.Hostname}}', '--publish', `${PORT}:80`, '--restart-delay', '0s'],
       ...['host', compileLoad('http-task'), '80'],
@@ -122,11 +119,11 @@ class Upgrades {
     const reports: LoadReport[] = [];
     for (const [position, node] of MANAGERS.entries()) {
       const report = await this.#underLoad(node, async () => {
-        await this.#test.docker('node', 'update', '--availability', 'drain', node);
+        await docker(this.#test, 'node', 'update', '--availability', 'drain', node);
         await this.#untilTasks(NODES.length - 1);
         await this.#test.lab.stopAgent(node);
         await this.#start(node);
-        await this.#test.docker('node', 'update', '--availability', 'active', node);
+        await docker(this.#test, 'node', 'update', '--availability', 'active', node);
       });
       reports.push(report);
       await this.#untilLevel(node, MANAGERS.length - 1 - position);
@@ -168,7 +165,8 @@ class Upgrades {
   }
 
   async #runJob(name: string): Promise<void> {
-    await this.#test.docker(
+    await docker(
+      this.#test,
       ...['service', 'create', '--detach', '--name', name, '--mode', 'global-job', 'host', 'true'],
     );
     await untilValue(
@@ -210,7 +208,7 @@ class Upgrades {
     work: (nowMs: () => number) => Promise<void>,
   ): Promise<LoadReport> {
     const targets = NODES.filter((node) => node !== spared).map((node) => this.#target(node));
-    const load = await this.#test.startLoad({ targets, rate: this.#flags.rate });
+    const load = await startHttpLoad(this.#test, { targets, rate: this.#flags.rate });
     try {
       await work(() => load.nowMs());
       await this.#untilServing();

@@ -1,13 +1,14 @@
-import { countOf, progress, readOptions, refuse } from '../../bench/support/command-line.js';
 import { Prng } from '../../src/base/prng.js';
 import type { Lab } from '../../src/tools/lab/lab.js';
+import { countOf, progress, readOptions, refuse } from '../support/command-line.js';
 import { Dockerd } from '../support/dockerd.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { closeConnections } from './api.js';
-import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results, withLab } from './test-lab.js';
+import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
 import { maybeKill, OPERATIONS, saveSnapshot } from './volumes/operations.js';
 import { settle } from './volumes/remedies.js';
 import { MANAGER, POSTGRES, Site, WORKERS } from './volumes/site.js';
+import { withLab } from './with-lab.js';
 
 type Operation = keyof typeof OPERATIONS;
 const NAMES = Object.keys(OPERATIONS) as Operation[];

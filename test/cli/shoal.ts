@@ -1,10 +1,10 @@
 import { type ChildProcess, fork, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { makeTempDir } from '../support/cleanup/index.js';
 import type { Wait } from '../support/until.js';
 
 export const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
@@ -68,7 +68,7 @@ export type Teardown = { teardown(work: () => unknown): unknown };
 
 /** A temporary folder, removed after the test. */
 export function scratch(t: Teardown): string {
-  const folder = mkdtempSync(join(tmpdir(), 'shl-'));
+  const folder = makeTempDir('shl-');
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   return folder;
 }

@@ -1,6 +1,5 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage } from 'node:http';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { parse } from 'yaml';
@@ -18,6 +17,7 @@ import { type DeployOptions, deployStack } from '../../src/cli/stack/deploy.js';
 import { findMissingImages } from '../../src/cli/stack/missing-images.js';
 import { rollBackStack } from '../../src/cli/stack/releases.js';
 import { loadDeploySteps } from '../../src/features/cli.js';
+import { makeTempDir } from '../support/cleanup/index.js';
 
 type Json = Record<string, unknown>;
 
@@ -96,7 +96,7 @@ const nameOf = (one: Json) => String((one['Spec'] as Json | undefined)?.['Name']
 async function fakeApi(t: Test): Promise<{ swarm: FakeSwarm; api: SwarmApi }> {
   const swarm = new FakeSwarm();
   // Socket paths are limited to 107 bytes.
-  const folder = mkdtempSync(join(tmpdir(), 'shoal-stack-'));
+  const folder = makeTempDir('shoal-stack-');
   const socket = join(folder, 's');
   const textOf = async (request: IncomingMessage) => {
     let text = '';

@@ -1,7 +1,8 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
 import { EngineRuntime } from '../../src/runtime/engine/index.js';
+import { makeTempDir } from '../support/cleanup/index.js';
 import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { type RuntimeFeature, runtimeConformance } from './runtime.js';
@@ -11,7 +12,7 @@ if (reason) t.plan(0, reason);
 else {
   const engine = await Dockerd.raise();
   // A tmpfs that the engine sees too, although it runs in another mount namespace.
-  const filesDir = mkdtempSync('/dev/shm/shoal-files-');
+  const filesDir = makeTempDir('shoal-files-', '/dev/shm');
   t.teardown(async () => {
     await engine.remove();
     rmSync(filesDir, { recursive: true, force: true });

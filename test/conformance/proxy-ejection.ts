@@ -1,5 +1,4 @@
 import type { Test } from 'tap';
-import { memoryMaps } from '../../bench/scale/memory-maps.js';
 import { CONSTANTS, encode } from '../../src/dataplane/kernel/wire/layout.js';
 import { FlowAccounting } from '../../src/dataplane/services/kernel/core/flow-accounting.js';
 import {
@@ -19,6 +18,7 @@ import {
   openIngress,
   readAll,
 } from '../support/ingress-lab.js';
+import { memoryMaps } from '../support/memory-maps.js';
 import { until } from '../support/until.js';
 
 const [GOOD, BAD] = ['127.0.0.2', '127.0.0.3'] as const;

@@ -1,13 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
-import {
-  existsSync,
-  mkdtempSync,
-  readFileSync,
-  readlinkSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'tap';
@@ -27,6 +20,7 @@ import type {
 } from '../../src/runtime/core/runtime.js';
 import { RuntimeError } from '../../src/runtime/core/runtime-error.js';
 import { itemsOf } from '../support/blocks.js';
+import { makeTempDir } from '../support/cleanup/index.js';
 import { until } from '../support/until.js';
 
 /** Adapts the suite to an implementation. */
@@ -554,7 +548,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
 
   testWith('mounts', 'mounts folders, persistent volumes and tmpfs', async (t) => {
     const runtime = await bed.open(t);
-    const folder = mkdtempSync(join(tmpdir(), 'shl-mount-'));
+    const folder = makeTempDir('shl-mount-');
     t.teardown(() => rmSync(folder, { recursive: true }));
     writeFileSync(join(folder, 'given'), 'from outside\n');
     const volume = `suite${randomBytes(6).toString('hex')}`;

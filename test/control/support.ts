@@ -1,6 +1,4 @@
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { rm } from 'node:fs/promises';
 import { silentLogger } from '../../src/base/logger.js';
 import type { Command, CommandBody } from '../../src/control/store/core/command.js';
 import { decide } from '../../src/control/store/core/decide.js';
@@ -15,12 +13,13 @@ import type {
   NodeId,
   NodeObject,
 } from '../../src/model/swarm-model.js';
+import { makeTempDir } from '../support/cleanup/index.js';
 import { pluginsWith } from './orchestrate/objects.js';
 
 export { silentLogger as silent };
 
 export async function withFolder<T>(work: (dir: string) => Promise<T>): Promise<T> {
-  const dir = await mkdtemp(join(tmpdir(), 'shc-'));
+  const dir = makeTempDir('shc-');
   try {
     return await work(dir);
   } finally {

@@ -1,9 +1,8 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
-import { getPriority, tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { getPriority } from 'node:os';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
 import { ProcessChannel } from '../../src/data-process/channel.js';
@@ -17,6 +16,7 @@ import {
 } from '../../src/data-process/processes.js';
 import type { DataSettings } from '../../src/data-process/protocol.js';
 import { derivePublishedPorts } from '../../src/dataplane/services/ports/published-ports.js';
+import { makeTempDir } from '../support/cleanup/index.js';
 import { freePort } from '../support/free-port.js';
 import {
   backend,
@@ -38,7 +38,7 @@ const TASKS = ['127.0.0.2', '127.0.0.3', '127.0.0.4'];
 
 /** A data directory, and a service whose tasks echo on TCP and UDP. */
 async function makeHost(t: Test, labels = {}) {
-  const dataDir = mkdtempSync(join(tmpdir(), 'shoal-proxy-'));
+  const dataDir = makeTempDir('shoal-proxy-');
   const clients: DataClient[] = [];
   t.teardown(async () => {
     for (const proxy of clients) await proxy.close(false);

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
-import type { CaseResult } from '../chaos/test-lab.js';
+import type { CaseResult } from '../chaos/cases.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { run } from './support/process.js';
 

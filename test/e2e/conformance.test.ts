@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import { oneLine } from '../conformance/docker/expect.js';
+import { ownProcesses } from '../support/cleanup/index.js';
 import { skipUnless } from '../support/prerequisites.js';
 
 t.test(
@@ -29,6 +30,7 @@ async function assertStatements(t: Test, flag: string, least: number): Promise<v
     '--json',
     json,
   ];
+  ownProcesses();
   const child = spawn(process.execPath, argv, { stdio: 'ignore' });
   await new Promise((resolve) => child.once('close', resolve));
   const labs = JSON.parse(readFileSync(json, 'utf8')) as {

@@ -1,13 +1,11 @@
-/** `npm run test:problems [-- WORD…]` runs all cases, or those whose name or code has one of the words. */
-import { spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmdirSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import type { DoctorReport } from '../../src/tools/health/diagnose/cli/doctor.js';
 import type { Overview, Problem, ProblemList } from '../../src/tools/health/problems/index.js';
+import { makeTempDir } from '../support/cleanup/index.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { findCommands } from '../support/remedies.js';
 import { until } from '../support/until.js';
@@ -202,12 +200,8 @@ async function check(t: Test, one: Case): Promise<void> {
 
 await t.test('a healthy swarm under load has no problem', { skip }, async (t) => {
   if (chosen.some(([, { code }]) => code === 'disk_full')) {
-    const disk = mkdtempSync(join(tmpdir(), 'she-disk-'));
+    const disk = makeTempDir('she-disk-');
     await must(['mount', '-t', 'tmpfs', '-o', 'size=160m,nr_inodes=3000,mode=700', 'none', disk]);
-    process.on('exit', () => {
-      spawnSync('umount', ['-l', disk]);
-      rmdirSync(disk);
-    });
     mkdirSync(lab.dir, { recursive: true });
     symlinkSync(disk, join(lab.dir, 'node4'));
   }

@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import t from 'tap';
-import { hasMemoryGroups, MemoryGroup } from '../../bench/support/memory-group.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { skipWithoutBpf } from '../support/bpf.js';
+import { hasMemoryGroups, MemoryGroup } from '../support/memory-group.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { scratch, TestLab } from './support/lab.js';

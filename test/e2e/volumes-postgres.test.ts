@@ -2,7 +2,7 @@ import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
-import type { CaseResult } from '../chaos/test-lab.js';
+import type { CaseResult } from '../chaos/cases.js';
 import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';

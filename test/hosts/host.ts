@@ -1,8 +1,9 @@
-import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { packageRoot } from '../../src/base/io/package-root.js';
+import { removeCgroup } from '../../src/tools/lab/cgroups.js';
 import { Machine } from '../e2e/support/machine.js';
 import { launch, must, type Running, run, type Teardown } from '../e2e/support/process.js';
+import { own } from '../support/cleanup/index.js';
 import { keepLog } from '../support/logs.js';
 import { until } from '../support/until.js';
 
@@ -40,7 +41,12 @@ export class Host {
 
   /** @param hasCgroups Whether it sees the real host's control groups, which a container engine needs. */
   static async boot(t: Teardown, name: string, hasCgroups = false): Promise<Host> {
-    if (hasCgroups) t.teardown(removeCgroups);
+    if (hasCgroups) {
+      own('cgroup', CGROUP);
+      t.teardown(() =>
+        until('the cgroups are removed', START_TIMEOUT_MS, () => removeCgroup(CGROUP)),
+      );
+    }
     const host = new Host(await Machine.boot(t, boot(name, hasCgroups)));
     t.teardown(() => t.passing?.() === false && keepLog(name, host.outputOf('agent')));
     return host;
@@ -98,13 +104,4 @@ export class Host {
   #argv(script: string): string[] {
     return ['setpriv', '--bounding-set=-sys_module', ...this.#machine.argv(script)];
   }
-}
-
-async function removeCgroups(): Promise<void> {
-  const script = `for group in /sys/fs/cgroup/{,*/}${CGROUP}; do [ ! -d $group ] || find $group -depth -type d -delete; done`;
-  await until(
-    'the control groups are removed',
-    START_TIMEOUT_MS,
-    () => spawnSync('bash', ['-ec', script]).status === 0,
-  );
 }

@@ -1,6 +1,5 @@
 // `npm run test:kernels`: runs the data path's tests on Debian's kernels under qemu, each file in a guest of its own.
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
@@ -9,6 +8,7 @@ import { root } from '../../scripts/setup.mjs';
 import { testFilesOf } from '../../scripts/suites.mjs';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { runTests } from '../../scripts/tap.mjs';
+import { makeTempDir } from '../support/cleanup/index.js';
 import { findProgram } from '../support/prerequisites.js';
 import { consoleFile, inGuest } from './machine.js';
 import { fetchKernel } from './packages.js';
@@ -57,8 +57,7 @@ function prepare(scratch: string) {
   }
 }
 
-const scratch = mkdtempSync(join(tmpdir(), 'shoal-kernels-'));
-process.on('exit', () => rmSync(scratch, { recursive: true, force: true }));
+const scratch = makeTempDir('shoal-kernels-');
 const { files, board, kernels, grep, jobs } = prepare(scratch);
 for (const kernel of kernels) {
   rmSync(consoleFile(kernel), { force: true });

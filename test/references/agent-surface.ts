@@ -1,5 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { mock } from 'node:test';
 import { runAgent } from '../../src/agent/agent.js';
@@ -7,6 +6,7 @@ import { parseConfig } from '../../src/agent/host/config.js';
 import { ApiServer } from '../../src/api/index.js';
 import type { ServedRoute } from '../../src/api/io/call.js';
 import { type MetricSource, Metrics } from '../../src/base/io/metrics.js';
+import { makeTempDir } from '../support/cleanup/index.js';
 
 export interface AgentSurface {
   readonly metrics: readonly MetricSource[];
@@ -18,7 +18,7 @@ export interface AgentSurface {
  * short once the API listens, so the agent opens no port and leaves the host's network alone. It needs root.
  */
 export async function readAgentSurface(): Promise<AgentSurface> {
-  const folder = mkdtempSync(join(tmpdir(), 'shoal-references-'));
+  const folder = makeTempDir('shoal-references-');
   const config = parseConfig(
     {},
     {

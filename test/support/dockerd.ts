@@ -4,7 +4,6 @@ import {
   cpSync,
   existsSync,
   mkdirSync,
-  mkdtempSync,
   readFileSync,
   rmSync,
   symlinkSync,
@@ -12,6 +11,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { makeTempDir } from './cleanup/index.js';
 
 export const TEST_IMAGE = 'shoal-test/busybox:1';
 
@@ -27,7 +27,7 @@ export class Dockerd {
   private constructor(flags: readonly string[]) {
     this.#flags = flags;
     // In memory, because engines sync to disk often.
-    this.dir = mkdtempSync('/dev/shm/shoal-dockerd-');
+    this.dir = makeTempDir('shoal-dockerd-', '/dev/shm');
     this.socket = join(this.dir, 'docker.sock');
     this.cgroup = `/shoal-dockerd-${process.pid}`;
   }

@@ -12,6 +12,7 @@ import type { OverlayStats } from '../../src/dataplane/overlay/core/counters.js'
 import type { PacketIoBed, TestDatagram, TestPort } from '../conformance/packet-io-bed.js';
 import type { PatchReport } from '../conformance/patch-panel.js';
 import type { DriverCommand, DriverHostOptions } from './driver-host.js';
+import { addNetns, deleteNetns } from './netns.js';
 import { inside, ip, linkByVeth } from './netns-fixture.js';
 
 export const UDP_PORT = 4789;
@@ -26,9 +27,8 @@ let made = 0;
 export function makeNetns(t: Teardown, what: string, isQuiet: boolean): string {
   made += 1;
   const name = `sho-${process.pid.toString(36)}-${made}${what}`;
-  ip('netns', 'add', name);
-  t.teardown(() => ip('netns', 'delete', name));
-  ip('-n', name, 'link', 'set', 'lo', 'up');
+  addNetns(name);
+  t.teardown(() => deleteNetns(name));
   if (isQuiet) inside(name, 'sysctl', '-qw', 'net.ipv6.conf.default.disable_ipv6=1');
   return name;
 }

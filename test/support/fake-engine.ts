@@ -1,7 +1,8 @@
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import { join } from 'node:path';
+import { makeTempDir } from './cleanup/index.js';
 
 export interface EngineRequest {
   /** Without the version. */
@@ -17,7 +18,7 @@ type Answer = (
 
 /** A Docker Engine API socket that can be stopped and started again, with scripted answers. */
 export class FakeEngine {
-  readonly dir = mkdtempSync('/dev/shm/shoal-fake-engine-');
+  readonly dir = makeTempDir('shoal-fake-engine-', '/dev/shm');
   readonly socketPath = join(this.dir, 'sock');
   readonly requests: EngineRequest[] = [];
   /** Newest and oldest supported API version. */

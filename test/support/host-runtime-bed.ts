@@ -1,10 +1,9 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { rmSync } from 'node:fs';
 import type { Test } from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
 import { openHostRuntime } from '../../src/runtime/index.js';
 import type { RuntimeBed, RuntimeFeature } from '../conformance/runtime.js';
+import { makeTempDir } from './cleanup/index.js';
 
 const descriptors = { soft: 700, hard: 900 };
 
@@ -18,7 +17,7 @@ export function hostRuntimeBed(
   const dataDirOf = (t: Test): string => {
     const known = folders.get(t);
     if (known !== undefined) return known;
-    const folder = mkdtempSync(join(tmpdir(), 'shl-runtime-'));
+    const folder = makeTempDir('shl-runtime-');
     folders.set(t, folder);
     t.teardown(async () => {
       const last = await openHostRuntime({ dataDir: folder, log: silentLogger, shim });

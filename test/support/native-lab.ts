@@ -5,6 +5,7 @@ import type { PacketIoStats } from '../../src/dataplane/core/packet-io.js';
 import { readStats, STATS_FIELDS } from '../../src/dataplane/io/stats.js';
 import { openTap } from '../../src/dataplane/io/tap.js';
 import type { NativeHostOptions } from './native-host.js';
+import { addNetns, deleteNetns } from './netns.js';
 import { inside, ip, linkByVeth } from './netns-fixture.js';
 
 export const VNI = 42;
@@ -45,9 +46,8 @@ export function makeLab(
   const hosts = [name('a'), name('b')] as const;
   const apps = [name('x'), name('y')] as const;
   for (const netns of [...hosts, ...apps]) {
-    ip('netns', 'add', netns);
-    t.teardown(() => ip('netns', 'delete', netns));
-    ip('-n', netns, 'link', 'set', 'lo', 'up');
+    addNetns(netns);
+    t.teardown(() => deleteNetns(netns));
   }
   const addresses = options.ipv6
     ? (['fd00::1', 'fd00::2'] as const)

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import koffi from 'koffi';
+import { addNetns, deleteNetns } from './netns.js';
 
 export function ip(...args: string[]): string {
   return execFileSync('ip', args, { encoding: 'utf8', stdio: 'pipe' });
@@ -29,8 +30,8 @@ export function makeNetns(t: { teardown(work: () => void): unknown }): {
   readonly ip: (...args: string[]) => string;
 } {
   const name = `shl-${randomBytes(4).toString('hex')}`;
-  ip('netns', 'add', name);
-  t.teardown(() => ip('netns', 'delete', name));
+  addNetns(name, 'down');
+  t.teardown(() => deleteNetns(name));
   return { name, path: `/run/netns/${name}`, ip: (...args) => ip('-n', name, ...args) };
 }
 

@@ -1,8 +1,8 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Netns } from '../e2e/support/netns.js';
 import { must, type Running, start, type Teardown } from '../e2e/support/process.js';
+import { makeTempDir } from './cleanup/index.js';
 import { until } from './until.js';
 
 export interface PebbleOptions {
@@ -45,7 +45,7 @@ export class Pebble {
   }
 
   static async start(t: Teardown, options: PebbleOptions): Promise<Pebble> {
-    const folder = mkdtempSync(join(tmpdir(), 'shoal-pebble-'));
+    const folder = makeTempDir('shoal-pebble-');
     t.teardown(() => rmSync(folder, { recursive: true, force: true }));
     const pebble = new Pebble(options, folder);
     await pebble.#start(t);

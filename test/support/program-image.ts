@@ -1,7 +1,7 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, mkdirSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { makeTempDir } from './cleanup/index.js';
 
 export interface ProgramImage {
   readonly image: string;
@@ -19,7 +19,7 @@ export function importProgramImage(
   engineSockets: readonly string[],
   { image, program, path, folders = [], files = {}, changes }: ProgramImage,
 ): void {
-  const folder = mkdtempSync(join(tmpdir(), 'shoal-image-'));
+  const folder = makeTempDir('shoal-image-');
   try {
     const root = join(folder, 'root');
     const copy = (from: string, to: string) => {

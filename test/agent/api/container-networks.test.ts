@@ -1,12 +1,12 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import type { ContainerSwarm } from '../../../src/agent/api/container-interfaces.js';
 import { EngineNetworks } from '../../../src/agent/api/container-networks.js';
 import { openLog } from '../../../src/agent/host/log.js';
 import type { Attachment } from '../../../src/agent/network/attachment.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import { taskObject } from '../../support/tasks.js';
 
 const unused = () => {
@@ -16,7 +16,7 @@ const backend = { attach: unused, detach: unused };
 
 t.test('saves the new name of a container that was renamed while it was stopped', async (t) => {
   // Paths of unix sockets are limited to 107 bytes, which those of `t.testdir` exceed.
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-'));
+  const dir = makeTempDir('shoal-');
   const file = join(dir, 'containers.json');
   const id = 'c'.repeat(64);
   const wishes = [{ networkId: 'n1', networkName: 'mesh', aliases: [] }];

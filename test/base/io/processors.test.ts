@@ -1,8 +1,8 @@
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
 import { usableProcessors } from '../../../src/base/io/processors.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 
 const V1 = '4:memory:/m\n3:cpuset:/\n2:cpu,cpuacct:/a\n0::/\n';
 const v1 = (quota: string) => ({
@@ -22,7 +22,7 @@ const CASES: [what: string, cgroup: string, files: Record<string, string>, usabl
 
 for (const [what, cgroup, files, usable] of CASES)
   t.test(what, async (t) => {
-    const root = mkdtempSync(join(tmpdir(), 'shoal-processors-'));
+    const root = makeTempDir('shoal-processors-');
     t.teardown(() => rmSync(root, { recursive: true }));
     const write = (path: string, text: string) => {
       mkdirSync(dirname(join(root, path)), { recursive: true });

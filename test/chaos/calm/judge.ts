@@ -1,7 +1,7 @@
 import { entryOf } from '../../../src/base/collections.js';
 import type { Overview } from '../../../src/tools/health/problems/index.js';
+import type { CaseResult } from '../cases.js';
 import type { PeerCounts } from '../programs/calm-peer.js';
-import type { CaseResult } from '../test-lab.js';
 import { STRAY_TARGET } from './stack.js';
 
 /** A run in which more polls or requests fail was no healthy one, and proves nothing. */

@@ -1,9 +1,9 @@
 /** One run: boots a site, sets up the swarm, performs steps until a judge objects, and removes everything. */
 import type { EventEmitter } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
-import { progress } from '../../../bench/support/command-line.js';
 import { quoteWords } from '../../../src/base/shell-words.js';
 import type { Teardown } from '../../e2e/support/process.js';
+import { progress } from '../../support/command-line.js';
 import { packReleased } from '../released.js';
 import { awaitAll, Driver, Stuck } from './driver.js';
 import { type Finding, formatTime, hasFailed, judgeAll, Observations } from './judges.js';
@@ -58,22 +58,14 @@ async function withTeardown<Result>(work: (t: Teardown) => Promise<Result>): Pro
     progress(`ending the run: ${cause instanceof Error ? cause.stack : cause}`);
     void end().finally(() => process.exit(cause instanceof Error ? 1 : 130));
   };
-  // The labs' own listeners exit at once, before any teardown.
   const emitter: EventEmitter = process;
   const events = ['SIGINT', 'SIGTERM', 'SIGHUP', 'uncaughtException'];
-  const others = events.map((event) => [event, emitter.rawListeners(event)] as const);
-  for (const [event, listeners] of others) {
-    emitter.on(event, interrupt);
-    for (const listener of listeners) emitter.off(event, listener as () => void);
-  }
+  for (const event of events) emitter.on(event, interrupt);
   try {
     return await work({ teardown: (undo) => registered.push(undo) });
   } finally {
     await end();
-    for (const [event, listeners] of others) {
-      for (const listener of listeners) emitter.on(event, listener as () => void);
-      emitter.off(event, interrupt);
-    }
+    for (const event of events) emitter.off(event, interrupt);
   }
 }
 

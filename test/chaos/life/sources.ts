@@ -1,7 +1,7 @@
 /** The files on the laptop: the stack `shop`, which a deployer builds, and `data` and `blog`, which an admin deploys. */
 import { chmodSync, cpSync, existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { compileLoad } from '../../../bench/support/tools.js';
+import { compileLoad } from '../../support/compile.js';
 import { TEST_IMAGE } from '../../support/dockerd.js';
 import {
   BLOG,

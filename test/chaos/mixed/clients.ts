@@ -3,8 +3,10 @@ import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { netnsPath, runIp } from '../../../src/tools/lab/tools.js';
+import type { TestLab } from '../../e2e/support/lab.js';
+import { addNetns } from '../../support/netns.js';
+import { programPath } from '../lab-programs.js';
 import type { Answer, Request } from '../programs/name-client.js';
-import { programPath, type TestLab } from '../test-lab.js';
 import { NODES, type NodeName, type Service } from './plan.js';
 import { clientNetns, type Swarm, TASK_PORT } from './swarm.js';
 
@@ -74,8 +76,7 @@ export class Clients {
   static async start(test: TestLab, swarm: Swarm, onWrong: (text: string) => void) {
     const wire = test.lab.node('node1').netns.replace(/node1$/, 'wire');
     await runIp(wire, [`address add ${OUTSIDE_CIDR} dev br0`]);
-    const additions = NODES.map((node) => `netns add ${clientNetns(test, node)}`);
-    await runIp(undefined, additions);
+    for (const node of NODES) addNetns(clientNetns(test, node), 'down');
     const addresses = NODES.map((node) => test.address(node));
     const clients = NODES.flatMap((node) => [
       new Client(`on ${node}`, test.lab.node(node).netns, ['127.0.0.1']),

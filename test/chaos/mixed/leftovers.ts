@@ -7,7 +7,7 @@ import { loadedMapName, MAPS } from '../../../src/dataplane/kernel/wire/layout.j
 import { commandLineOf } from '../../../src/tools/lab/process.js';
 import { netnsPath, runTool } from '../../../src/tools/lab/tools.js';
 import { pidsIn } from '../../../src/tools/lab/wire.js';
-import type { TestLab } from '../test-lab.js';
+import type { TestLab } from '../../e2e/support/lab.js';
 import { NODES, type NodeName } from './plan.js';
 import { clientNetns } from './swarm.js';
 

@@ -1,11 +1,11 @@
 /** Performs the steps of a plan on a lab. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { compileLoad } from '../../../bench/support/tools.js';
 import { findProxies, isRunning } from '../../../src/data-process/processes.js';
 import type { LabDriver } from '../../../src/tools/lab/agent.js';
 import { netnsPath } from '../../../src/tools/lab/tools.js';
+import type { TestLab } from '../../e2e/support/lab.js';
+import { compileLoad } from '../../support/compile.js';
 import { call, outcomeOf, type WriteOutcome } from '../api.js';
-import type { TestLab } from '../test-lab.js';
 import {
   connectedNodes,
   type Fault,

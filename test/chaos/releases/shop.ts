@@ -6,7 +6,7 @@ import { packageRoot } from '../../../src/base/io/package-root.js';
 import { type Finished, must, start, type Teardown } from '../../e2e/support/process.js';
 import { TEST_IMAGE } from '../../support/dockerd.js';
 import { until } from '../../support/until.js';
-import type { CaseResult } from '../test-lab.js';
+import type { CaseResult } from '../cases.js';
 
 export const SHOP_HOST = 'shop.example.org';
 const PATH = '/cart/';

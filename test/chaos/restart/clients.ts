@@ -1,9 +1,12 @@
-import { outputOf } from '../../../bench/support/run.js';
-import { compileLoad } from '../../../bench/support/tools.js';
 import { netnsPath } from '../../../src/tools/lab/tools.js';
+import type { TestLab } from '../../e2e/support/lab.js';
+import { compileLoad } from '../../support/compile.js';
+import { outputOf } from '../../support/run.js';
+import type { CaseResult } from '../cases.js';
+import { startProgram } from '../lab-programs.js';
 import type { BroadcastOptions, StreamReport } from '../programs/broadcast-stream.js';
 import type { OpenFlowsOptions, OpenFlowsReport } from '../programs/open-flows.js';
-import { type CaseResult, startProgram, type TestLab } from '../test-lab.js';
+import { findVip } from '../services.js';
 import { addEndpoint, PORTS, taskAddresses } from './swarm.js';
 
 export const CLIENTS = ['outside', 'vip', 'direct', 'proxy', 'broadcast'] as const;
@@ -98,8 +101,8 @@ async function findTargets(
     };
   return {
     netns,
-    web: [await test.vipOf('web', 'mesh')],
-    echo: [await test.vipOf('echo', 'mesh')],
+    web: [await findVip(test, 'web', 'mesh')],
+    echo: [await findVip(test, 'echo', 'mesh')],
     names: { web: 1, 'tasks.echo': lab.nodes.length },
   };
 }

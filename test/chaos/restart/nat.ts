@@ -1,7 +1,8 @@
-import { outputOf } from '../../../bench/support/run.js';
 import type { Lab } from '../../../src/tools/lab/lab.js';
 import { ADDRESS_PREFIX_BITS, readState, writeState } from '../../../src/tools/lab/state.js';
 import { runIp } from '../../../src/tools/lab/tools.js';
+import { addNetns } from '../../support/netns.js';
+import { outputOf } from '../../support/run.js';
 
 /**
  * Puts each node but the first behind a router of its own, before the agents start. The router takes the node's link and
@@ -15,7 +16,7 @@ export async function hideWorkers(lab: Lab, ports: readonly number[]): Promise<v
     // The lab removes all namespaces with its prefix.
     const router = `${state.prefix}-router${i + 1}`;
     const [gateway, address] = [`192.168.${i + 1}.1`, `192.168.${i + 1}.2`];
-    await runIp(undefined, [`netns add ${router}`]);
+    addNetns(router, 'down');
     await runIp(node.netns, [`link set eth0 netns ${router}`]);
     await runIp(router, [
       'link set eth0 name wan',

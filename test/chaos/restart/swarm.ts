@@ -1,11 +1,13 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { encryptIngress } from '../../../bench/support/ingress-network.js';
-import { outputOf } from '../../../bench/support/run.js';
-import { compileLoad } from '../../../bench/support/tools.js';
 import { AgentClient } from '../../../src/cli/client/agent-client.js';
 import { netnsPath } from '../../../src/tools/lab/tools.js';
+import type { TestLab } from '../../e2e/support/lab.js';
+import { compileLoad } from '../../support/compile.js';
+import { encryptIngress } from '../../support/ingress-network.js';
+import { addNetns } from '../../support/netns.js';
 import { bodyOf, call } from '../api.js';
-import { programPath, type TestLab } from '../test-lab.js';
+import { programPath } from '../lab-programs.js';
+import { docker } from '../services.js';
 
 /** The services listen on these ports and publish them. */
 export const PORTS = { web: 80, echo: 81 } as const;
@@ -94,7 +96,7 @@ export async function dataProcessOf(test: TestLab, node: string): Promise<number
 export async function addEndpoint({ lab }: TestLab, node: string, name: string) {
   // The lab removes all namespaces with its prefix.
   const netns = `${lab.node(node).netns}-${name}`;
-  await outputOf(['ip', 'netns', 'add', netns]);
+  addNetns(netns, 'down');
   const body = { network: 'mesh', target: { kind: 'netns', path: netnsPath(netns) }, aliases: [] };
   const agent = new AgentClient(lab.node(node).socket, WAIT_MS_MAX);
   const made = await agent.call('POST', '/shoal/v1/attachments', body);
@@ -104,9 +106,19 @@ export async function addEndpoint({ lab }: TestLab, node: string, name: string) 
 export async function createServices(test: TestLab, isEncrypted: boolean): Promise<void> {
   if (isEncrypted) await encryptIngress(new AgentClient(test.lab.node('node1').socket));
   const options = isEncrypted ? ['--opt', 'encrypted'] : [];
-  await test.docker('network', 'create', '--driver', 'overlay', '--attachable', ...options, 'mesh');
+  await docker(
+    test,
+    'network',
+    'create',
+    '--driver',
+    'overlay',
+    '--attachable',
+    ...options,
+    'mesh',
+  );
   const create = (name: keyof typeof PORTS, ...rest: string[]) =>
-    test.docker(
+    docker(
+      test,
       ...['service', 'create', '--detach', '--name', name, '--network', 'mesh', '--mode', 'global'],
       ...['--env', 'SLOT={{.Node.Hostname}}', '--publish', `${PORTS[name]}:${PORTS[name]}`],
       ...rest,

@@ -1,6 +1,7 @@
 /** The operator reads the problem of a waiting replica, and takes the way out that keeps the newest data. */
-import { progress } from '../../../bench/support/command-line.js';
+
 import type { Problem, ProblemList } from '../../../src/tools/health/problems/wire/overview.js';
+import { progress } from '../../support/command-line.js';
 import { until } from '../../support/until.js';
 import { bodyOf, call } from '../api.js';
 import { PATIENCE_MS, type Site, VOLUME } from './site.js';

@@ -9,16 +9,16 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { progress } from '../../../bench/support/command-line.js';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import { findProxies } from '../../../src/data-process/processes.js';
 import type { LabDriver } from '../../../src/tools/lab/agent.js';
 import type { Lab } from '../../../src/tools/lab/lab.js';
 import { formSwarm } from '../../../src/tools/lab/swarm.js';
+import type { TestLab } from '../../e2e/support/lab.js';
 import { launch, run } from '../../e2e/support/process.js';
+import { progress } from '../../support/command-line.js';
 import { type Dockerd, TEST_IMAGE } from '../../support/dockerd.js';
 import { until } from '../../support/until.js';
-import type { TestLab } from '../test-lab.js';
 import { Judge } from './judge.js';
 
 export const MANAGER = 'node1';

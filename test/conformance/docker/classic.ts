@@ -1,12 +1,12 @@
 import { type ChildProcess, spawn } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { DockerEngine, makeRootfs } from '../../../bench/support/docker-engine.js';
-import { execute, type Finished } from '../../../bench/support/run.js';
 import { packageRoot } from '../../../src/base/io/package-root.js';
 import { Lab } from '../../../src/tools/lab/lab.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import { keepLabLogs } from '../../support/logs.js';
+import { execute, type Finished } from '../../support/run.js';
 import {
   expectWithin,
   must,
@@ -24,7 +24,7 @@ const IMAGE = 'shoal-test/busybox:1';
 /** Three nodes with a Docker engine each; node1 is the manager and serves the classic API on port 3376. */
 export class ClassicTarget {
   readonly name = 'shoal';
-  readonly #dir = mkdtempSync(join(tmpdir(), 'shoal-classic-'));
+  readonly #dir = makeTempDir('shoal-classic-');
   readonly lab = new Lab({ dir: join(this.#dir, 'lab'), prefix: `sk${process.pid % 10_000}` });
   readonly #engines: DockerEngine[] = [];
   readonly #running: ChildProcess[] = [];

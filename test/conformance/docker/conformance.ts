@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
-import { progress, readOptions, refuse } from '../../../bench/support/command-line.js';
 import { ENGINE_TOOLS } from '../../../bench/support/docker-engine.js';
-import { requireRoot, requireTools, whyMissing } from '../../../bench/support/tools.js';
+import { progress, readOptions, refuse } from '../../support/command-line.js';
+import { requireRoot, requireTools, whyMissing } from '../../support/require-tools.js';
 import { CLASSIC_STATEMENTS, ClassicTarget } from './classic.js';
 import { engineStatements } from './engine.js';
 import { EngineTarget } from './engine-target.js';

@@ -1,11 +1,12 @@
 import { type ChildProcess, spawn } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { DockerEngine, makeRootfs } from '../../../bench/support/docker-engine.js';
-import { execute, type Finished } from '../../../bench/support/run.js';
 import { packageRoot } from '../../../src/base/io/package-root.js';
 import { Lab } from '../../../src/tools/lab/lab.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import { keepLabLogs } from '../../support/logs.js';
+import { execute, type Finished } from '../../support/run.js';
 import { mustSucceed } from './expect.js';
 
 export const IMAGE = 'shoal-test/busybox:1';
@@ -18,7 +19,7 @@ const SHARE_SECRETS =
 export class EngineTarget {
   readonly name = 'shoal';
   /** On a tmpfs, so that the agent mounts none for secrets, which the engine would not see. */
-  readonly #dir = mkdtempSync('/dev/shm/shoal-engine-');
+  readonly #dir = makeTempDir('shoal-engine-', '/dev/shm');
   readonly #prefix = `sg${process.pid % 10_000}`;
   readonly #lab = new Lab({ dir: join(this.#dir, 'lab'), prefix: this.#prefix });
   readonly #running: ChildProcess[] = [];

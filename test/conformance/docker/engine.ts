@@ -1,7 +1,7 @@
 import { join } from 'node:path';
-import { type Tool, whyMissing } from '../../../bench/support/tools.js';
 import { API_VERSION } from '../../../src/api/index.js';
 import { packageRoot } from '../../../src/base/io/package-root.js';
+import { type Tool, whyMissing } from '../../support/require-tools.js';
 import { type EngineTarget, IMAGE } from './engine-target.js';
 import {
   expectWithin,

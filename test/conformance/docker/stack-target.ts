@@ -1,10 +1,10 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { execute, type Finished } from '../../../bench/support/run.js';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import { AgentClient } from '../../../src/cli/client/agent-client.js';
 import { SwarmApi } from '../../../src/cli/client/swarm-api.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
+import { execute, type Finished } from '../../support/run.js';
 import { must, mustSucceed, oneLine } from './expect.js';
 import { labTarget, type SwarmTarget } from './target.js';
 
@@ -14,7 +14,7 @@ export class StackTarget {
   readonly swarm: SwarmTarget;
   readonly api: SwarmApi;
   readonly #socket: string;
-  readonly #folder = mkdtempSync(join(tmpdir(), 'shoal-stacks-'));
+  readonly #folder = makeTempDir('shoal-stacks-');
 
   static async open(): Promise<StackTarget> {
     return new StackTarget(await labTarget({ nodes: 1, swarm: true }));

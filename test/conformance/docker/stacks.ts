@@ -1,7 +1,7 @@
 import { statSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
-import type { Finished } from '../../../bench/support/run.js';
 import { containerOf } from '../../../src/cli/client/docker-json.js';
+import type { Finished } from '../../support/run.js';
 import { expectWithin, must, mustMatch, type Statement } from './expect.js';
 import type { StackTarget } from './stack-target.js';
 

@@ -1,9 +1,8 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { execute, type Finished } from '../../../bench/support/run.js';
+import { rmSync } from 'node:fs';
 import { Lab } from '../../../src/tools/lab/lab.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import { keepLabLogs } from '../../support/logs.js';
+import { execute, type Finished } from '../../support/run.js';
 
 interface TargetNode {
   /** `DOCKER_HOST` of the node. */
@@ -30,7 +29,7 @@ export class SwarmTarget {
   readonly nodes: readonly TargetNode[];
   readonly workload: Workload;
   readonly #close: () => Promise<void>;
-  readonly #config = mkdtempSync(join(tmpdir(), 'shoal-conformance-'));
+  readonly #config = makeTempDir('shoal-conformance-');
 
   constructor(
     name: string,
@@ -81,7 +80,7 @@ const IMAGE_SERVER =
 
 /** A lab, by default of three agents that are in no swarm yet. */
 export async function labTarget(shape = { nodes: 3, swarm: false }): Promise<SwarmTarget> {
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-conformance-lab-'));
+  const dir = makeTempDir('shoal-conformance-lab-');
   const lab = new Lab({ dir, prefix: `sc${process.pid % 10_000}` });
   const close = async () => {
     keepLabLogs(lab.dir);

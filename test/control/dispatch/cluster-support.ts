@@ -1,5 +1,4 @@
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
@@ -18,6 +17,7 @@ import type { ControlAddress } from '../../../src/control/wire/model.js';
 import type { TaskReport } from '../../../src/control/wire/task-model.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import type { AttachmentId, NodeId } from '../../../src/model/swarm-model.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import type { Wait } from '../../support/until.js';
 import { issueIdentity } from '../identity/world.js';
 import { CLUSTER_SPEC, clusterCreate, node, nodeId, REGISTRATION, silent } from '../support.js';
@@ -238,7 +238,7 @@ export class Cluster {
     work: (cluster: Cluster) => Promise<void>,
     heartbeatMs = 5_000,
   ): Promise<void> {
-    const dir = await mkdtemp(join(tmpdir(), 'shd-'));
+    const dir = makeTempDir('shd-');
     const cluster = new Cluster(dir, await createAuthority(Date.now()));
     try {
       const create = clusterCreate();

@@ -1,7 +1,6 @@
 import { randomBytes } from 'node:crypto';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import type { AddressInfo, Socket } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import type { Logger } from '../../../src/base/logger.js';
@@ -32,6 +31,7 @@ import { connectTls } from '../../../src/control/transport/connect.js';
 import { ALPN_CA, ALPN_DISPATCH } from '../../../src/control/wire/protocol.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../src/model/swarm-model.js';
 import type { GivenRoot } from '../../../src/model/swarm-requests.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import { nodeId, REGISTRATION } from '../support.js';
 
 export const DAY_MS = 86_400_000;
@@ -107,7 +107,7 @@ export class CaWorld {
   }
 
   static async run(work: (world: CaWorld) => Promise<void>, conversationMs?: number) {
-    const dir = await mkdtemp(join(tmpdir(), 'shi-'));
+    const dir = makeTempDir('shi-');
     const state = initialCaState(await createAuthority(Date.now()));
     const world = new CaWorld(dir, state, conversationMs);
     world.newTokens();

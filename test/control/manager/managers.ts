@@ -1,6 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import {
   type ControlAddress,
@@ -22,6 +21,7 @@ import {
 import type { AttachmentRequest } from '../../../src/control/wire/model.js';
 import { HttpsManager } from '../../../src/features/https/manager.js';
 import type { ClusterSpec, NetworkObject, NodeId } from '../../../src/model/swarm-model.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import { freePort } from '../../support/free-port.js';
 import { until, type Wait } from '../../support/until.js';
 import { REGISTRATION } from '../support.js';
@@ -189,7 +189,7 @@ export class World {
     { managers = 1, spec = {}, ...options }: WorldOptions,
     work: (world: World) => Promise<void>,
   ): Promise<void> {
-    const dir = await mkdtemp(join(tmpdir(), 'shm-'));
+    const dir = makeTempDir('shm-');
     const world = new World(dir, options);
     try {
       const dataDir = join(dir, 'manager-0');

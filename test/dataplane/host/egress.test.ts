@@ -1,10 +1,10 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.js';
 import { findProgram, skipUnless } from '../../support/prerequisites.js';
 
@@ -50,7 +50,7 @@ for (const [name, programs] of Object.entries(HOSTS)) {
   const skip = skipUnless('root', 'python3', 'nft', ...programs.map(([, file]) => file));
 
   t.test(`a task cannot speak as a node: ${name}`, { skip }, async (t) => {
-    const bin = mkdtempSync(join(tmpdir(), 'shoal-bin-'));
+    const bin = makeTempDir('shoal-bin-');
     t.teardown(() => rmSync(bin, { recursive: true }));
     for (const [program, file] of [...programs, ['ip', 'ip']])
       symlinkSync(findProgram(file)!, join(bin, program));

@@ -1,10 +1,9 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { rmSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
 import { type HostItem, HostState } from '../../../src/dataplane/host/index.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 
 /** Its link does not exist, so nothing is written to the kernel. */
 const ITEM: HostItem = {
@@ -24,7 +23,7 @@ t.test('an owner that declares again during a derivation', async (t) => {
     ['does not get them after it has given them up', (host) => host.want('a', []), []],
   ];
   for (const [name, declare, expected] of cases) {
-    const dataDir = mkdtempSync(join(tmpdir(), 'shoal-host-'));
+    const dataDir = makeTempDir('shoal-host-');
     t.teardown(() => rmSync(dataDir, { recursive: true }));
     const host = new HostState(dataDir, silentLogger);
     await host.follow('a', [], async () => {

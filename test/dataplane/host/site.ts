@@ -1,10 +1,9 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { rmSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.js';
 
 const AGENT = fileURLToPath(new URL('./host-agent.js', import.meta.url));
@@ -32,7 +31,7 @@ const SNAPSHOT = `
  */
 export async function makeSite(t: Teardown) {
   const [host, client, server, task] = [makeNetns(t), makeNetns(t), makeNetns(t), makeNetns(t)];
-  const dataDir = mkdtempSync(join(tmpdir(), 'shoal-host-'));
+  const dataDir = makeTempDir('shoal-host-');
   t.teardown(() => rmSync(dataDir, { recursive: true }));
   for (const one of [host, client, server, task])
     shell(

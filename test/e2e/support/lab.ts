@@ -1,17 +1,19 @@
-import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import { AgentClient } from '../../../src/cli/client/agent-client.js';
 import type { PathStatus } from '../../../src/model/path-status.js';
 import { Lab, type LabUpOptions } from '../../../src/tools/lab/lab.js';
 import { nodesByName } from '../../../src/tools/lab/swarm.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import { keepLabLogs } from '../../support/logs.js';
 import { until } from '../../support/until.js';
 import { addLabHost } from './lab-host.js';
 import { Netns } from './netns.js';
-import { type Finished, run, type Teardown } from './process.js';
+import { type Finished, must, run, type Teardown } from './process.js';
+
+/** The clients of a chaos run may take this long. */
+const COMMAND_MS_MAX = 2 * 60 * 60_000;
 
 const program = builtProgram('main.js');
 
@@ -99,27 +101,6 @@ export const driver = (process.env['SHOAL_E2E_DRIVER'] ?? 'auto') as NonNullable
   LabUpOptions['driver']
 >;
 
-const labs = new Set<string>();
-const folders = new Set<string>();
-
-// Teardowns do not run if the test process is killed by a signal.
-process.on('exit', () => {
-  for (const dir of labs) {
-    keepLabLogs(dir);
-    spawnSync(process.execPath, [program, 'lab', 'down', '--dir', dir], { stdio: 'ignore' });
-  }
-  for (const folder of folders) removeFolder(folder);
-});
-for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGALRM'] as const) {
-  process.once(signal, () => process.exit(1));
-}
-
-function makeFolder(): string {
-  const folder = mkdtempSync(join(tmpdir(), 'she-'));
-  folders.add(folder);
-  return folder;
-}
-
 /** A data process outlives its agent, and may write a file while the folder is removed. */
 function removeFolder(folder: string, retries = 10): void {
   try {
@@ -128,25 +109,22 @@ function removeFolder(folder: string, retries = 10): void {
     if (retries === 0 || (error as NodeJS.ErrnoException).code !== 'ENOTEMPTY') throw error;
     removeFolder(folder, retries - 1);
   }
-  folders.delete(folder);
 }
 
 /** A folder for the duration of the test. Its path is short enough for Unix sockets. */
 export function scratch(t: Teardown): string {
-  const folder = makeFolder();
+  const folder = makeTempDir('she-');
   t.teardown(() => removeFolder(folder));
   return folder;
 }
 
 /** The folder of a lab that is removed after the test, even if it started only partially. */
 export function labFolder(t: Teardown): string {
-  const parent = makeFolder();
+  const parent = makeTempDir('she-');
   const dir = join(parent, 'lab');
-  labs.add(dir);
   t.teardown(async () => {
     if (t.passing?.() === false) keepLabLogs(dir);
     await new Lab({ dir }).down();
-    labs.delete(dir);
     removeFolder(parent);
   });
   return dir;
@@ -156,8 +134,11 @@ export function labFolder(t: Teardown): string {
 export class TestLab {
   readonly lab: Lab;
   readonly dir: string;
+  /** Aborts when `withLab` begins to remove the lab: no agent may be started afterwards. */
+  readonly ending: AbortSignal;
 
-  constructor(dir: string) {
+  constructor(dir: string, ending: AbortSignal = new AbortController().signal) {
+    this.ending = ending;
     this.dir = dir;
     this.lab = new Lab({ dir });
   }
@@ -177,6 +158,16 @@ export class TestLab {
     }
     await made.lab.up(all);
     return made;
+  }
+
+  address(node: string): string {
+    return this.lab.node(node).address;
+  }
+
+  /** Runs a command in a node's namespace, connected to its agent. Throws if it fails. @returns Its trimmed output. */
+  async on(node: string, ...command: readonly string[]): Promise<string> {
+    const options = { env: this.lab.envOf(node), timeoutMs: COMMAND_MS_MAX };
+    return (await must(this.lab.commandIn(node, command), options)).trim();
   }
 
   call(node: string, method: 'GET' | 'POST' | 'DELETE', path: string, body?: unknown) {

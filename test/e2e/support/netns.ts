@@ -1,5 +1,5 @@
-import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
+import { addNetns, deleteNetns } from '../../support/netns.js';
 import {
   type Finished,
   launch,
@@ -20,13 +20,6 @@ export interface PingOptions {
   readonly dontFragment?: boolean;
 }
 
-const existing = new Set<string>();
-
-// Teardowns do not run if the test process is killed by a signal.
-process.on('exit', () => {
-  for (const name of existing) spawnSync('ip', ['netns', 'delete', name], { stdio: 'ignore' });
-});
-
 /** A network namespace, in place of an application's host. */
 export class Netns {
   readonly name: string;
@@ -38,9 +31,8 @@ export class Netns {
   /** Deleted after the test. */
   static async make(t: Teardown): Promise<Netns> {
     const netns = new Netns(`she-${randomBytes(4).toString('hex')}`);
-    existing.add(netns.name);
     t.teardown(() => netns.remove());
-    await must(['ip', 'netns', 'add', netns.name]);
+    addNetns(netns.name, 'down');
     return netns;
   }
 
@@ -49,8 +41,7 @@ export class Netns {
   }
 
   async remove(): Promise<void> {
-    if (!existing.delete(this.name)) return;
-    await run(['ip', 'netns', 'delete', this.name]);
+    deleteNetns(this.name);
   }
 
   argv(command: readonly string[]): readonly string[] {

@@ -1,4 +1,5 @@
 import { type ChildProcess, spawn } from 'node:child_process';
+import { ownProcesses } from '../../support/cleanup/index.js';
 import { keepLog } from '../../support/logs.js';
 
 /** A test, or the file's root test. */
@@ -56,6 +57,7 @@ export function start(t: Teardown, argv: readonly string[], options: RunOptions 
 
 /** Starts a program that the caller stops. */
 export function launch(argv: readonly string[], options: RunOptions = {}): Running {
+  ownProcesses();
   const [program = '', ...args] = argv;
   const child = spawn(program, args, {
     env: { ...cleanEnv(), ...options.env },

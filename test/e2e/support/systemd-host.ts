@@ -1,13 +1,7 @@
-import {
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  rmdirSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { removeCgroup } from '../../../src/tools/lab/cgroups.js';
+import { own } from '../../support/cleanup/index.js';
 import { keepLog } from '../../support/logs.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { until } from '../../support/until.js';
@@ -97,8 +91,10 @@ export class SystemdHost {
    * @param packages Appears as `/packages`.
    */
   static async boot(t: Teardown, image: string, packages: string): Promise<SystemdHost> {
-    const own = /^0::(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1] ?? '/';
-    const cgroup = join(CGROUPS ?? '', own, `shoal-test-${process.pid}-${++bootedCount}`);
+    const parent = /^0::(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1] ?? '/';
+    const name = join(parent, `shoal-test-${process.pid}-${++bootedCount}`);
+    const cgroup = join(CGROUPS ?? '', name);
+    own('cgroup', name);
     mkdirSync(cgroup);
     const env = { DIR: scratch(t), IMAGE: image, PACKAGES: packages, CGROUP: cgroup, BOOT };
     const unshare = ['unshare', '--pid', '--mount-proc', '--net', '--uts', '--kill-child'];
@@ -109,7 +105,7 @@ export class SystemdHost {
     t.teardown(async () => {
       if (t.passing?.() === false) await keepJournals(host);
       await firmware.stop('SIGKILL');
-      await until('the control groups are removed', BOOT_MS_MAX, () => removeCgroup(cgroup));
+      await until('the control groups are removed', BOOT_MS_MAX, () => removeCgroup(name));
     });
     await host.#booted();
     return host;
@@ -183,17 +179,5 @@ export class SystemdHost {
       if (this.#firmware.child.exitCode !== null) throw new Error(this.#firmware.output());
       return await this.sh('systemctl is-active multi-user.target').catch(() => undefined);
     });
-  }
-}
-
-/** @returns False while it has processes. */
-function removeCgroup(folder: string): boolean {
-  try {
-    for (const entry of readdirSync(folder, { withFileTypes: true }))
-      if (entry.isDirectory()) removeCgroup(join(folder, entry.name));
-    rmdirSync(folder);
-    return true;
-  } catch {
-    return !existsSync(folder);
   }
 }

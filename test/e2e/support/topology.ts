@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import type { LabUpOptions } from '../../../src/tools/lab/lab.js';
 import { type LabNode, prefixOf, readState, writeState } from '../../../src/tools/lab/state.js';
 import { netnsPath, runIp } from '../../../src/tools/lab/tools.js';
+import { addNetns } from '../../support/netns.js';
 import { until } from '../../support/until.js';
 import { driver, hostOf, labFolder, TestLab } from './lab.js';
 import { EVENT_TIMEOUT_MS, must, type Teardown } from './process.js';
@@ -195,9 +196,8 @@ export class Topology extends TestLab {
   }
 
   async #addNamespace(host: string): Promise<void> {
-    await must(['ip', 'netns', 'add', this.#netns(host)]);
+    addNetns(this.#netns(host));
     await this.#sysctl(host, 'net.ipv6.conf.default.accept_dad=0');
-    await this.ip(host, 'link set lo up');
   }
 
   /** @returns The addresses of the new link. */

@@ -1,4 +1,4 @@
-import { existsSync, mkdtempSync, readlinkSync, rmSync } from 'node:fs';
+import { existsSync, readlinkSync, rmSync } from 'node:fs';
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
 import type { ContainerSpec } from '../../../src/model/service-model.js';
@@ -6,6 +6,7 @@ import type { TaskId } from '../../../src/model/swarm-model.js';
 import { EngineRuntime } from '../../../src/runtime/engine/index.js';
 import type { RuntimeEvent, RuntimeTask } from '../../../src/runtime/index.js';
 import { itemsOf } from '../../support/blocks.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import { Dockerd, TEST_IMAGE } from '../../support/dockerd.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { until } from '../../support/until.js';
@@ -39,7 +40,7 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
   const engine = await Dockerd.raise();
   t.teardown(() => engine.remove());
   // A tmpfs that the engine sees too, although it runs in another mount namespace.
-  const filesDir = mkdtempSync('/dev/shm/shoal-files-');
+  const filesDir = makeTempDir('shoal-files-', '/dev/shm');
   t.teardown(() => rmSync(filesDir, { recursive: true, force: true }));
   const config = {
     socketPath: engine.socket,

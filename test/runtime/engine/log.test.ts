@@ -1,7 +1,6 @@
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
@@ -9,6 +8,7 @@ import { readLog } from '../../../src/runtime/engine/io/engine-log.js';
 import { EngineLogPosition, restQuery } from '../../../src/runtime/engine/wire/log-position.js';
 import type { LogRecord } from '../../../src/runtime/index.js';
 import { itemsOf } from '../../support/blocks.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import { fc } from '../../support/properties.js';
 
@@ -73,7 +73,7 @@ t.test('the second request excludes what tail and since excluded', async (t) => 
 });
 
 t.test('reads the rest of a log when the engine cuts off the first request', async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-log-'));
+  const dir = makeTempDir('shoal-log-');
   t.teardown(() => rmSync(dir, { recursive: true }));
   const lines = Array.from({ length: 50 }, (_, i) => {
     const text = Buffer.from(`2026-11-27T02:18:57.${String(i >> 1).padStart(9, '0')}Z line ${i}\n`);

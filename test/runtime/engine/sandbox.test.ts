@@ -1,15 +1,15 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
 import { findSandbox, startSandbox } from '../../../src/runtime/engine/io/sandbox.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 
 t.test('identifies the process of a sandbox by its command line', async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-sandbox-'));
+  const dir = makeTempDir('shoal-sandbox-');
   const child = spawn('sleep', ['1000']);
   t.teardown(() => {
     child.kill();

@@ -1,11 +1,11 @@
 import { spawn } from 'node:child_process';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
 import { openHostRuntime } from '../../../src/runtime/index.js';
+import { makeTempDir, own } from '../../support/cleanup/index.js';
 import { skipUnless } from '../../support/prerequisites.js';
 
 const root = dirname(dirname(dirname(dirname(fileURLToPath(import.meta.url)))));
@@ -93,7 +93,8 @@ if (skip) t.plan(0, skip);
 else {
   t.setTimeout(240_000);
   t.test('an agent killed at any step loses no task and leaves nothing behind', async (t) => {
-    const dataDir = mkdtempSync(join(tmpdir(), 'shl-crash-'));
+    own('cgroup', CGROUP);
+    const dataDir = makeTempDir('shl-crash-');
     t.teardown(() => rmSync(dataDir, { recursive: true, force: true }));
     const whole = await runAgent(dataDir, 0);
     const steps = Number(/^steps (\d+)$/.exec(whole.at(-1) ?? '')?.[1]);

@@ -3,7 +3,6 @@ import {
   chmodSync,
   existsSync,
   mkdirSync,
-  mkdtempSync,
   readFileSync,
   renameSync,
   rmSync,
@@ -11,7 +10,6 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { createServer } from 'node:net';
-import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
@@ -19,6 +17,7 @@ import type { ContainerSpec } from '../../../src/model/service-model.js';
 import type { ConfigId, SecretId, TaskId } from '../../../src/model/swarm-model.js';
 import { openHostRuntime } from '../../../src/runtime/index.js';
 import { newTaskId } from '../../conformance/runtime.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { until } from '../../support/until.js';
 
@@ -27,7 +26,7 @@ const FILE = { uid: '0', gid: '0', mode: 0o444 };
 
 /** A host whose private files contain `PRIVATE`. */
 async function makeHost(t: Test, shim: 'native' | 'portable', moreFiles: readonly string[] = []) {
-  const root = mkdtempSync(join(tmpdir(), 'shl-hidden-'));
+  const root = makeTempDir('shl-hidden-');
   chmodSync(root, 0o755);
   const put = (name: string, text: string) => {
     const path = join(root, name);

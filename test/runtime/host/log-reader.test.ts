@@ -1,18 +1,11 @@
-import {
-  appendFileSync,
-  mkdtempSync,
-  readdirSync,
-  rmSync,
-  truncateSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { appendFileSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import type { LogRange, LogRecord } from '../../../src/runtime/core/runtime.js';
 import { type LogSource, readLogs } from '../../../src/runtime/host/io/log-reader.js';
 import { parseLogRecord } from '../../../src/runtime/host/wire/log-record.js';
 import { itemsOf } from '../../support/blocks.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import { fc } from '../../support/properties.js';
 
 const never = new AbortController().signal;
@@ -77,7 +70,7 @@ class Source implements LogSource {
   readonly #listeners = new Set<() => void>();
 
   constructor(t: { teardown(work: () => void): unknown }) {
-    this.folder = { logPath: mkdtempSync(join(tmpdir(), 'shl-log-')) };
+    this.folder = { logPath: makeTempDir('shl-log-') };
     t.teardown(() => rmSync(this.folder.logPath, { recursive: true, force: true }));
   }
 

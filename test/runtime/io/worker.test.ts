@@ -1,5 +1,4 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
@@ -13,6 +12,7 @@ import {
   type WorkerTaskReport,
 } from '../../../src/runtime/io/worker.js';
 import { itemsOf } from '../../support/blocks.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
 import { FakeRuntime } from '../../support/fake-runtime.js';
 import { MESH, taskId, taskObject } from '../../support/tasks.js';
 
@@ -94,7 +94,7 @@ class Agent {
 }
 
 function world(t: Test): { readonly folder: string; readonly runtime: FakeRuntime } {
-  const folder = mkdtempSync(join(tmpdir(), 'worker-'));
+  const folder = makeTempDir('worker-');
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   return { folder, runtime: new FakeRuntime() };
 }

@@ -1,8 +1,7 @@
 import 'reflect-metadata';
 import { KeyObject, webcrypto } from 'node:crypto';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect, createServer, type Server, type TLSSocket } from 'node:tls';
 import t, { type Test } from 'tap';
@@ -14,6 +13,7 @@ import {
   RaftNode,
   type RaftPurpose,
 } from '../../../../src/control/raft/index.js';
+import { makeTempDir } from '../../../support/cleanup/index.js';
 import { until } from '../../../support/until.js';
 import { idOf, ListMachine, RAFT_WAIT, silentLog } from './cluster.js';
 
@@ -131,7 +131,7 @@ class RealHost {
 
 async function realCluster(t: Test): Promise<readonly [RealHost, RealHost, RealHost]> {
   const tls = await makeCertificate();
-  const root = await mkdtemp(join(tmpdir(), 'shoal-raft-'));
+  const root = makeTempDir('shoal-raft-');
   const hosts = [1, 2, 3].map((id) => new RealHost(join(root, `${id}`), tls));
   t.teardown(async () => {
     await Promise.all(hosts.map((host) => host.close()));

@@ -1,6 +1,5 @@
 import { deepStrictEqual as same } from 'node:assert';
 import t from 'tap';
-import { memoryMaps } from '../../../../bench/scale/memory-maps.js';
 import { Prng } from '../../../../src/base/prng.js';
 import { encode } from '../../../../src/dataplane/kernel/wire/layout.js';
 import { Balancer } from '../../../../src/dataplane/services/balance/balancer.js';
@@ -9,6 +8,7 @@ import { KernelVips } from '../../../../src/dataplane/services/kernel/core/kerne
 import { ServiceTables } from '../../../../src/dataplane/services/kernel/core/service-tables.js';
 import type { FlowService } from '../../../../src/dataplane/services/offload.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
+import { memoryMaps } from '../../../support/memory-maps.js';
 
 function open(isIncremental: boolean) {
   const maps = memoryMaps();

@@ -1,13 +1,13 @@
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { loadCaddyConfig } from '../../../../src/features/https/node/caddy-admin.js';
+import { makeTempDir } from '../../../support/cleanup/index.js';
 
 t.test('a refusal above the limit keeps a text', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'shoal-admin-'));
+  const folder = makeTempDir('shoal-admin-');
   const socket = join(folder, 'admin.sock');
   const server = createServer((_request, response) => response.writeHead(400).end('x'.repeat(1e5)));
   await once(server.listen(socket), 'listening');

@@ -7,6 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { call, temporaryFolder } from '../../../api/harness.js';
+import { ownProcesses } from '../../../support/cleanup/index.js';
 import { until } from '../../../support/until.js';
 import { digestOf, type TestImage } from './fake-engine.js';
 
@@ -73,6 +74,7 @@ export async function startRegistry(t: Test, needsLogin: boolean) {
     ...(needsLogin && { auth: { htpasswd: { realm: 'test', path } } }),
   };
   writeFileSync(join(folder, 'config.yml'), JSON.stringify(config));
+  ownProcesses();
   const child = spawn('docker-registry', ['serve', join(folder, 'config.yml')], {
     stdio: 'ignore',
   });

@@ -3,13 +3,11 @@ import {
   existsSync,
   linkSync,
   mkdirSync,
-  mkdtempSync,
   readFileSync,
   rmSync,
   statSync,
   writeFileSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { DataGuard } from '../../../../src/features/volumes/storage/data-guard.js';
@@ -20,6 +18,7 @@ import {
   findOtherWriter,
   type TaskClaim,
 } from '../../../../src/model/data-identity.js';
+import { makeTempDir } from '../../../support/cleanup/index.js';
 
 const ID = { name: 'data', runtime: 'host' } as const;
 const NEW: TaskClaim = { ...ID, generation: 0, isOpen: true };
@@ -40,7 +39,7 @@ const createUse = (more: Partial<DataUse> = {}): DataUse => ({
 
 /** Returns a node on whose volume one task has run, and the claim that the store then has. */
 async function begin(t: Test) {
-  const dir = mkdtempSync(join(tmpdir(), 'shi-'));
+  const dir = makeTempDir('shi-');
   const root = join(dir, 'volumes/data');
   mkdirSync(join(root, '_data'), { recursive: true });
   writeFileSync(join(root, '_data/rows'), '1');

@@ -2,14 +2,12 @@ import { execFileSync } from 'node:child_process';
 import {
   existsSync,
   mkdirSync,
-  mkdtempSync,
   readdirSync,
   readFileSync,
   renameSync,
   statSync,
   writeFileSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
@@ -23,6 +21,7 @@ import {
 } from '../../../../src/features/volumes/storage/local-volumes.js';
 import { openHostStore } from '../../../../src/features/volumes/storage/stores.js';
 import { parseArchiveHead } from '../../../../src/model/volumes.js';
+import { makeTempDir } from '../../../support/cleanup/index.js';
 import { skipUnless } from '../../../support/prerequisites.js';
 import { until } from '../../../support/until.js';
 
@@ -31,7 +30,7 @@ const never = () => new AbortController().signal;
 const idOf = (name: string) => ({ name, runtime: 'host' }) as const;
 
 function begin(t: Test) {
-  const dir = mkdtempSync(join(tmpdir(), 'shv-'));
+  const dir = makeTempDir('shv-');
   t.teardown(() => execFileSync('rm', ['-rf', dir]));
   for (const name of ['volumes', 'outside']) mkdirSync(join(dir, name));
   const users: string[] = [];

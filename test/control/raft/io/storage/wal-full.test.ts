@@ -1,7 +1,6 @@
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmdirSync } from 'node:fs';
+import { rmdirSync } from 'node:fs';
 import { rm, statfs, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import type { LogEntry, RaftId } from '../../../../../src/control/raft/core/types.js';
@@ -10,6 +9,7 @@ import {
   openRaftStorage,
 } from '../../../../../src/control/raft/io/storage/disk-storage.js';
 import type { StorageWrite } from '../../../../../src/control/raft/io/storage/storage.js';
+import { makeTempDir } from '../../../../support/cleanup/index.js';
 import { errno, MemoryFiles } from '../../../../support/memory-files.js';
 import { skipUnless } from '../../../../support/prerequisites.js';
 import { SILENT, TestKeys } from '../../../../support/storage-model.js';
@@ -160,7 +160,7 @@ t.test('fails to create a log on a full disk', async (t) => {
 const skip = skipUnless('root');
 
 t.test('a real full file system', { skip }, async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), 'shoal-full-'));
+  const dir = makeTempDir('shoal-full-');
   execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=256k', 'tmpfs', dir]);
   t.teardown(() => {
     execFileSync('umount', ['-l', dir]);

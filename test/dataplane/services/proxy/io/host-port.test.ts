@@ -1,10 +1,11 @@
-import { execFileSync, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import t from 'tap';
 import { loadNative, nativeUnavailableReason } from '../../../../../src/dataplane/io/index.js';
 import { NativeProxyDriver } from '../../../../../src/dataplane/services/proxy/index.js';
 import { freePort } from '../../../../support/free-port.js';
 import { backend, client, openIngress, readAll } from '../../../../support/ingress-lab.js';
+import { addNetns, deleteNetns } from '../../../../support/netns.js';
 import { skipUnless } from '../../../../support/prerequisites.js';
 
 const NETNS = `shi-${process.pid}`;
@@ -16,9 +17,8 @@ if (skip) t.plan(0, skip);
 else if (binding === undefined) t.plan(0, nativeUnavailableReason());
 else
   t.test('connects to a task in its namespace and to others outside', async (t) => {
-    execFileSync('ip', ['netns', 'add', NETNS]);
-    t.teardown(() => execFileSync('ip', ['netns', 'delete', NETNS]));
-    execFileSync('ip', ['-n', NETNS, 'link', 'set', 'lo', 'up']);
+    addNetns(NETNS);
+    t.teardown(() => deleteNetns(NETNS));
     const path = `/run/netns/${NETNS}`;
     const server = spawn('nsenter', [`--net=${path}`, '--', process.execPath, '-e', SERVER]);
     t.teardown(() => server.kill('SIGKILL'));

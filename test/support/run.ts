@@ -1,4 +1,5 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { ownProcesses } from './cleanup/index.js';
 
 /** Runs a command to its end. @throws Error with its output if it fails. */
 export function run(command: string, ...args: string[]): string {
@@ -34,6 +35,7 @@ export function execute(
   [program = '', ...args]: readonly string[],
   { env = {}, input = '', timeoutMs = 120_000 }: ExecuteOptions = {},
 ): Promise<Finished> {
+  ownProcesses();
   return new Promise((resolve) => {
     const child = spawn(program, args, { env: { ...process.env, ...env }, timeout: timeoutMs });
     let stdout = '';

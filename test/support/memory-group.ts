@@ -8,6 +8,7 @@ import {
 } from 'node:fs';
 import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { own } from './cleanup/index.js';
 import { run } from './run.js';
 
 const ROOT = '/sys/fs/cgroup';
@@ -60,6 +61,7 @@ export class MemoryGroup {
     copyFileSync(process.execPath, copy);
     run('sync', copy);
     run('dd', `if=${copy}`, 'iflag=nocache', 'count=0', 'status=none');
+    own('cgroup', basename(dir));
     mkdirSync(this.#folder);
     if (existsSync(this.#path(files.swap))) writeFileSync(this.#path(files.swap), '0');
     if (limitMib !== undefined) writeFileSync(this.#path(files.limit), String(limitMib * MIB));

@@ -1,0 +1,155 @@
+/** `node reaper.js LEDGER`: removes what the ledger's owner has left. Product modules load only when they are needed. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, readdirSync, readlinkSync, rmSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { attempt } from '../../../src/base/attempt.js';
+import { readOrEmpty } from '../../../src/base/io/read-or-empty.js';
+import { listCgroupPids, removeCgroup } from '../../../src/tools/lab/cgroups.js';
+import {
+  isLabProcessRunning,
+  type ProcessRecord,
+  recordProcess,
+  withDescendants,
+} from '../../../src/tools/lab/process.js';
+import { keepLabLogs } from '../logs.js';
+import { until } from '../until.js';
+import { listOwnedPids, listResources, listSubdirectories, type Resource } from './ledger.js';
+
+const KILL_TIMEOUT_MS = 20_000;
+/** How far below an owned directory labs and host runtimes are found. */
+const SEARCH_DEPTH = 3;
+
+const [, , ledger = ''] = process.argv;
+if (ledger === '') throw new Error('usage: reaper.js LEDGER');
+// The reader of our output may have been killed together with the owner.
+process.stderr.on('error', () => {});
+
+const listPaths = (kind: Resource['kind']): readonly string[] =>
+  listResources(ledger).flatMap((resource) => (resource.kind === kind ? [resource.path] : []));
+
+const listTree = (dir: string, depth: number): readonly string[] => [
+  dir,
+  ...(depth > 0 ? listSubdirectories(dir) : []).flatMap((child) => listTree(child, depth - 1)),
+];
+
+const findDirectoriesWith = (...names: readonly string[]): readonly string[] =>
+  listPaths('directory')
+    .flatMap((dir) => listTree(dir, SEARCH_DEPTH))
+    .filter((dir) => names.every((name) => existsSync(join(dir, name))));
+
+/** A failure is reported, and does not stop the remaining cleanup. */
+async function removeEach(
+  paths: readonly string[],
+  remove: (path: string) => unknown,
+): Promise<void> {
+  for (const path of paths)
+    try {
+      await remove(path);
+    } catch (error) {
+      process.stderr.write(`cannot clean up ${path}: ${error}\n`);
+      process.exitCode = 1;
+    }
+}
+
+/** Repeats until no process is left, because they may fork meanwhile. */
+async function killAll(list: () => readonly number[]): Promise<void> {
+  let alive: readonly ProcessRecord[] = [];
+  const explain = () => alive.map(({ pid }) => pid).join(', ');
+  await until('processes exit', { timeoutMs: KILL_TIMEOUT_MS, explain }, () => {
+    const pids = new Set([...list(), ...listRunning(alive)]);
+    for (const spared of [process.pid, process.ppid]) pids.delete(spared);
+    alive = recordAll(pids);
+    for (const { pid } of alive) attempt(() => process.kill(pid, 'SIGKILL'));
+    return alive.length === 0;
+  });
+}
+
+const recordAll = (pids: Iterable<number>): readonly ProcessRecord[] =>
+  [...pids].flatMap((pid) => recordProcess(pid) ?? []);
+
+const listRunning = (records: readonly ProcessRecord[]): readonly number[] =>
+  records.filter((record) => isLabProcessRunning(record, [])).map(({ pid }) => pid);
+
+const readNetns = (pid: number): string | undefined =>
+  attempt(() => readlinkSync(`/proc/${pid}/ns/net`));
+
+async function removeLab(dir: string): Promise<void> {
+  const { Lab } = await import('../../../src/tools/lab/lab.js');
+  attempt(() => keepLabLogs(dir));
+  // A node's data directory may be a mount point, which `down` cannot delete.
+  await new Lab({ dir }).down().catch(() => {
+    unmountBelow(dir);
+    return new Lab({ dir }).down();
+  });
+}
+
+async function removeEngine(dir: string): Promise<void> {
+  const { LabEngine } = await import('../../../src/tools/lab/engine.js');
+  unmountBelow(dir);
+  await new LabEngine({ dir }).remove();
+}
+
+/** Tasks and data processes are designed to outlive their agent, and have environments of their own. */
+async function removeHostTasks(dataDir: string): Promise<void> {
+  const { endProxies } = await import('../../../src/data-process/processes.js');
+  const { silentLogger } = await import('../../../src/base/logger.js');
+  const { openHostRuntime } = await import('../../../src/runtime/index.js');
+  if (basename(dataDir) === 'host') await endProxies(dirname(dataDir));
+  const runtime = await openHostRuntime({ dataDir, log: silentLogger });
+  try {
+    await Promise.all((await runtime.list()).map(({ id }) => runtime.remove(id)));
+  } finally {
+    await runtime.close();
+  }
+}
+
+async function removeNetns(path: string): Promise<void> {
+  const ip = (verb: string) =>
+    execFileSync('ip', ['netns', verb, basename(path)], { encoding: 'utf8' });
+  await killAll(() => ip('pids').split('\n').filter(Boolean).map(Number));
+  ip('delete');
+}
+
+async function killCgroup(cgroup: string): Promise<void> {
+  await killAll(() => listCgroupPids(cgroup));
+  await until('the cgroup is empty', KILL_TIMEOUT_MS, () => removeCgroup(cgroup));
+}
+
+/** @throws If a mount remains: deleting the directory would then delete the files behind a bind mount. */
+function unmountBelow(dir: string): void {
+  const listMounts = () =>
+    readOrEmpty('/proc/self/mounts')
+      .split('\n')
+      .map((line) => line.split(' ')[1] ?? '')
+      .map((path) =>
+        path.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8))),
+      )
+      .filter((path) => `${path}/`.startsWith(`${dir}/`));
+  for (const path of listMounts().reverse()) spawnSync('umount', ['--lazy', path]);
+  if (listMounts().length > 0) throw new Error(`still mounted: ${listMounts().join(', ')}`);
+}
+
+function removeDirectory(dir: string): void {
+  for (const device of attempt(() => readdirSync('/sys/block')) ?? [])
+    if (readOrEmpty(`/sys/block/${device}/loop/backing_file`).startsWith(`${dir}/`))
+      spawnSync('losetup', ['--detach', `/dev/${device}`]);
+  unmountBelow(dir);
+  rmSync(dir, { recursive: true, force: true, maxRetries: 10 });
+}
+
+// Recorded first: a descendant with its own environment cannot be found once its parent has exited.
+const family = recordAll(withDescendants(listOwnedPids(ledger)));
+// Processes in our network namespace drive the labs, and would restart what we remove. Engines run in other
+// namespaces, and must stay alive to remove their containers.
+await removeEach([ledger], () =>
+  killAll(() => listOwnedPids(ledger).filter((pid) => readNetns(pid) === readNetns(process.pid))),
+);
+await removeEach(findDirectoriesWith('lab.json'), removeLab);
+await removeEach(listPaths('engine').filter(existsSync), removeEngine);
+await removeEach([ledger], () =>
+  killAll(() => [...withDescendants([...listOwnedPids(ledger), ...listRunning(family)])]),
+);
+await removeEach(findDirectoriesWith('tasks', 'trash'), removeHostTasks);
+await removeEach([...new Set(listPaths('netns'))].filter(existsSync), removeNetns);
+await removeEach(listPaths('cgroup'), killCgroup);
+await removeEach([...listPaths('directory').filter(existsSync), ledger], removeDirectory);

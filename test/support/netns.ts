@@ -1,0 +1,16 @@
+import { netnsExists, netnsPath } from '../../src/tools/lab/tools.js';
+import { own } from './cleanup/index.js';
+import { run, tryRun } from './run.js';
+
+/** Creates a named network namespace. It is deleted, with its processes, at the latest when this process ends. */
+export function addNetns(name: string, loopback: 'up' | 'down' = 'up'): void {
+  // Owning an existing namespace would delete somebody else's.
+  if (netnsExists(name)) throw new Error(`the network namespace ${name} already exists`);
+  own('netns', netnsPath(name));
+  run('ip', 'netns', 'add', name);
+  if (loopback === 'up') run('ip', '-n', name, 'link', 'set', 'lo', 'up');
+}
+
+export function deleteNetns(name: string): void {
+  tryRun('ip', 'netns', 'del', name);
+}
