@@ -332,13 +332,39 @@ function compile(cxx, flags, sources, folder) {
 }
 
 /**
+ * Compiles the changed sources and links `target`. Returns false after printing the compiler's errors.
+ *
+ * @param {{ cxx: string, sources: string[] } & Pick<NativePart, 'flags' | 'variants'>} recipe
+ * @param {string} target
+ */
+export function buildBinary({ cxx, sources, flags, variants }, target) {
+  const common = ['-std=c++17', '-fno-exceptions', '-Wall', '-Wextra', '-Werror=return-type'];
+  const objects = compile(cxx, [...common, ...flags], sources, `${target}.objects`);
+  const partial = `${target}.${process.pid}`;
+  const isBuilt =
+    objects !== undefined &&
+    variants.some((linkFlags, i) => {
+      const stderr = i === variants.length - 1 ? 2 : 'ignore';
+      const args = [...objects, ...linkFlags, '-o', partial];
+      return spawnSync(cxx, args, { cwd: root, stdio: ['ignore', stderr, stderr] }).status === 0;
+    });
+  // Renamed into place: processes that have the old file mapped keep it.
+  if (isBuilt) renameSync(partial, target);
+  else rmSync(partial, { force: true });
+  return isBuilt;
+}
+
+/** @param {string} folder Relative to the checkout. */
+export const listCppSources = (folder) => filesUnder(join(root, folder), /\.cc$/);
+
+/**
  * Returns the built file, or undefined if it cannot be built.
  *
  * @param {NativePart} part
  * @param {string} [cross] GNU triplet of another architecture.
  */
 export function buildNative({ folder, output, what, flags, variants, fallback }, cross) {
-  const sources = filesUnder(join(root, folder), /\.cc$/);
+  const sources = listCppSources(folder);
   if (sources.length === 0 || process.platform !== 'linux') return;
   const target = join(root, 'build', cross ?? '', output);
   const stampFile = `${target}.stamp`;
@@ -350,23 +376,10 @@ export function buildNative({ folder, output, what, flags, variants, fallback },
     return;
   }
   report(`building ${what}`);
-  const common = ['-std=c++17', '-fno-exceptions', '-Wall', '-Wextra', '-Werror=return-type'];
-  const objects = compile(cxx, [...common, ...flags], sources, `${target}.objects`);
-  const partial = `${target}.${process.pid}`;
-  const isBuilt =
-    objects !== undefined &&
-    variants.some((linkFlags, i) => {
-      const stderr = i === variants.length - 1 ? 2 : 'ignore';
-      const args = [...objects, ...linkFlags, '-o', partial];
-      return spawnSync(cxx, args, { cwd: root, stdio: ['ignore', stderr, stderr] }).status === 0;
-    });
-  if (!isBuilt) {
-    rmSync(partial, { force: true });
+  if (!buildBinary({ cxx, sources, flags, variants }, target)) {
     report(`cannot build ${what}: ${fallback}`);
     return;
   }
-  // Renamed into place: processes that have the old file mapped keep it.
-  renameSync(partial, target);
   writeFileSync(stampFile, stamp);
   return target;
 }

@@ -5,10 +5,10 @@
 #include <memory>
 #include <vector>
 
-#include "napi-util.h"
-#include "packets/checksum.h"
-#include "packets/coalesce.h"
-#include "packets/segment.h"
+#include "../../src/dataplane/native/napi-util.h"
+#include "../../src/dataplane/native/packets/checksum.h"
+#include "../../src/dataplane/native/packets/coalesce.h"
+#include "../../src/dataplane/native/packets/segment.h"
 
 namespace shoal {
 namespace {

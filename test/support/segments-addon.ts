@@ -16,8 +16,10 @@ interface SegmentsAddon {
   checksum(bytes: Uint8Array): number;
 }
 
-const NATIVE = 'src/dataplane/native';
-const SOURCES = ['checksum', 'coalesce', 'segment'].map((name) => `${NATIVE}/packets/${name}.cc`);
+export const SEGMENTS_SOURCES = [
+  'test/support/segments-addon.cc',
+  ...['checksum', 'coalesce', 'segment'].map((name) => `src/dataplane/native/packets/${name}.cc`),
+];
 /** The native driver is built with the same optimization. */
 const FLAGS = ['-std=c++17', '-fno-exceptions', '-O3', '-fPIC', '-fvisibility=hidden', '-shared'];
 
@@ -25,9 +27,10 @@ const FLAGS = ['-std=c++17', '-fno-exceptions', '-O3', '-fPIC', '-fvisibility=hi
 export const SEGMENTS_ADDON = 'segments.node';
 
 export function compileSegmentsAddon(compiler: string, output: string): void {
-  const includes = ['-I', NATIVE, '-I', 'node_modules/node-api-headers/include'];
-  const sources = ['test/support/segments-addon.cc', ...SOURCES];
-  execFileSync(compiler, [...FLAGS, ...includes, ...sources, '-o', output], { cwd: packageRoot() });
+  const includes = ['-I', 'node_modules/node-api-headers/include'];
+  execFileSync(compiler, [...FLAGS, ...includes, ...SEGMENTS_SOURCES, '-o', output], {
+    cwd: packageRoot(),
+  });
 }
 
 /** Compiles and loads the addon. Returns `undefined` where the native driver is not built. */
