@@ -255,7 +255,9 @@ void Driver::write_to_port(const BatchMemory& batch, int output) {
   if (offload.flags == 0) header = VnetHeader{0, GSO_NONE, 0, 0, 0, 0};
   const uint32_t length = static_cast<uint32_t>(batch.out_length[output]);
   if (offload.gso_type != GSO_NONE) {
-    const uint32_t tcp_header = (batch.arena[offset + offload.checksum_start + 12] >> 4) * 4u;
+    // A short UDP frame ends before TCP's data offset. The kernel validates the header that it gets.
+    const uint32_t at = offload.checksum_start + 12u;
+    const uint32_t tcp_header = at < length ? (batch.arena[offset + at] >> 4) * 4u : 0;
     const bool udp = (offload.gso_type & ~GSO_ECN) == GSO_UDP;
     header.header_length = static_cast<uint16_t>(offload.checksum_start + (udp ? 8 : tcp_header));
   }

@@ -139,8 +139,8 @@ struct Products {
 
   /** Multiplies two blocks by the powers at `index` and `index + 1`. */
   VECTOR_INLINE void add(const Tables& tables, size_t index, Vector blocks) {
-    const Vector powers = load_vector(tables.powers[0] + index * BLOCK_BYTES);
-    const Vector folded_powers = load_vector(tables.folded_powers[0] + index * BLOCK_BYTES);
+    const Vector powers = load_vector(tables.powers + index * BLOCK_BYTES);
+    const Vector folded_powers = load_vector(tables.folded_powers + index * BLOCK_BYTES);
     low ^= _mm256_clmulepi64_epi128(blocks, powers, 0x00);
     high ^= _mm256_clmulepi64_epi128(blocks, powers, 0x11);
     middle ^=
@@ -204,8 +204,8 @@ VECTOR_CODE void fill_tables(const uint8_t* secret, Tables* tables) {
   Block power = (_mm_slli_epi64(key, 1) | _mm_srli_epi64(_mm_slli_si128(key, 8), 63)) ^
                 (overflow & _mm_set_epi64x(static_cast<int64_t>(POLYNOMIAL), 1));
   for (int i = VectorGcm::POWERS - 1; i >= 0; --i) {
-    store_block(tables->powers[i], power);
-    store_block(tables->folded_powers[i], power ^ swap_halves(power));
+    store_block(tables->powers + i * BLOCK_BYTES, power);
+    store_block(tables->folded_powers + i * BLOCK_BYTES, power ^ swap_halves(power));
     power = multiply_by_hash_key(*tables, power);
   }
 }

@@ -35,9 +35,9 @@ class VectorGcm {
   struct Tables {
     alignas(16) uint8_t round_keys[ROUNDS + 1][16];
     /** The powers of the hash key from the highest to the first, then a block of zeros. */
-    alignas(16) uint8_t powers[POWERS + 1][16];
+    alignas(16) uint8_t powers[(POWERS + 1) * 16];
     /** Each power's two halves added up, for Karatsuba's multiplication. */
-    alignas(16) uint8_t folded_powers[POWERS + 1][16];
+    alignas(16) uint8_t folded_powers[(POWERS + 1) * 16];
   };
 
  private:
