@@ -1,6 +1,7 @@
 import t from 'tap';
 import type { ServiceObject, TaskObject } from '../../src/model/service-model.js';
 import type { AttachmentId, NetworkId, NodeId, TaskId } from '../../src/model/swarm-model.js';
+import { startStopwatch } from '../sim/fleet/thread-time.js';
 import { networkObject, nodeObject } from './fake-backend.js';
 import { call as request, serve } from './harness.js';
 
@@ -310,7 +311,7 @@ t.test('stops reading logs when a follower disconnects', async (t) => {
   await gone;
 });
 
-t.test('lists ten thousand tasks within seconds, and converts a task only once', async (t) => {
+t.test('lists ten thousand tasks cheaply, and converts a task only once', async (t) => {
   const { call, backend, service } = await withWeb(t);
   backend.taskObjects = Array.from({ length: 10_000 }, (_, at) =>
     taskObject(service, at + 1, { id: String(at).padStart(25, 't') as TaskId }),
@@ -319,9 +320,9 @@ t.test('lists ten thousand tasks within seconds, and converts a task only once',
   Object.defineProperty(backend.taskObjects[0], 'version', { get: () => ++reads });
   const timed = async () => {
     reads = 0;
-    const startedMs = performance.now();
+    const cpuMs = startStopwatch();
     const { bytes } = await call('GET', '/tasks');
-    return { ms: performance.now() - startedMs, bytes: bytes.length, reads };
+    return { ms: cpuMs(), bytes: bytes.length, reads };
   };
   const first = await timed();
   const second = await timed();
@@ -329,7 +330,7 @@ t.test('lists ten thousand tasks within seconds, and converts a task only once',
   t.ok(first.reads > 0);
   t.has(second, { bytes: first.bytes, reads: 0 }, 'the second list comes from the cache');
   t.ok(first.bytes > 3_000_000);
-  t.ok(second.ms < 2_000 && first.ms < 4_000, 'even on a busy machine');
+  t.ok(second.ms < 2_000 && first.ms < 4_000, 'the CPU time rules out quadratic work');
 });
 
 t.test('a verbose network has its services, addresses and tasks', async (t) => {

@@ -73,19 +73,23 @@ export function shareConformance(t: Test, driver: SmallDriver): void {
   t.test('evicts idle UDP flows when the table is full', async (t) => {
     const [published, target] = [await freePort(), await freePort()];
     await udpBackend(t, '127.0.0.2', target);
-    const idleMs = 8_000;
+    const idleMs = 10_000;
+    // An older flow in a proxy with free slots outlives the evicted one, so the idle timeout was not the cause.
+    const controlPort = await freePort();
+    const control = openIngress(t, driver({ udpIdleTimeoutMs: 0.8 * idleMs }));
+    control.update(inputs('udp', controlPort, target, [endpoint('127.0.0.2')]));
+    await askUdp(await udpClient(t), 'a', controlPort);
     const ingress = openIngress(t, driver({ udpFlowsMax: 2, udpIdleTimeoutMs: idleMs }));
     ingress.update(inputs('udp', published, target, [endpoint('127.0.0.2')]));
     const [idle, busy] = [await udpClient(t, '127.0.0.9'), await udpClient(t, '127.0.0.10')];
     await askUdp(idle, 'a', published);
-    const sinceMs = performance.now();
     await askUdp(busy, 'b', published);
     const keeps = setInterval(() => busy.send('c', published, '127.0.0.1'), 50);
     t.teardown(() => clearInterval(keeps));
     const next = await udpClient(t, '127.0.0.11');
     next.setMaxListeners(0);
     t.equal(await askUdp(next, 'd', published), '127.0.0.2 d');
-    t.ok(performance.now() - sinceMs < idleMs, 'before the idle timeout');
+    t.equal(control.stats().ports[0]?.active, 1, 'before the idle timeout');
     t.ok((ingress.stats().ports[0]?.ends.limit ?? 0) > 0, 'only after some time');
     t.equal(ingress.stats().ports[0]?.active, 2);
   });
@@ -95,7 +99,6 @@ export function shareConformance(t: Test, driver: SmallDriver): void {
     await udpBackend(t, '127.0.0.2', target);
     const ingress = openIngress(t, driver({ udpFlowsMax: 4, udpIdleTimeoutMs: 8_000 }));
     ingress.update(inputs('udp', published, target, [endpoint('127.0.0.2')]));
-    const sinceMs = performance.now();
     for (const from of ['127.0.0.9', '127.0.0.10'])
       await askUdp(await udpClient(t, from), 'a', published);
     const busy = await udpClient(t, '127.0.0.10');
@@ -105,7 +108,7 @@ export function shareConformance(t: Test, driver: SmallDriver): void {
     const next = await udpClient(t, '127.0.0.10');
     next.setMaxListeners(0);
     t.equal(await askUdp(next, 'b', published), '127.0.0.2 b');
-    t.ok(performance.now() - sinceMs < 8_000, 'before the idle timeout');
+    // The other client's flow is the oldest, so the idle timeout would have ended it first.
     t.equal(ingress.stats().ports[0]?.active, 3, 'its busy flow and the other client’s stay');
   });
 }

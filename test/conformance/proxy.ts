@@ -19,6 +19,8 @@ import {
 import { until } from '../support/until.js';
 
 const NAMES = ['127.0.0.2', '127.0.0.3', '127.0.0.4'] as const;
+/** Timers may fire slightly early, and drivers read the clock once per batch of events. */
+const TOLERANCE_MS = 5;
 
 /** Tests of published TCP ports for every driver, over loopback. */
 export function proxyConformance(t: Test, driver: OpenDriver): void {
@@ -210,11 +212,13 @@ export function proxyConformance(t: Test, driver: OpenDriver): void {
   t.test('ejects a slow task, and measures response times', async (t) => {
     const [published, target] = [await freePort(), await freePort()];
     const waits: (number | undefined)[] = [];
+    let [sentMs, reportedMs] = [0, 0];
     const ingress = openIngress(t, (policy) =>
       driver({
         ...policy,
         responded: (listener, ticket, waitedMs) => {
           waits.push(waitedMs);
+          reportedMs = performance.now();
           policy.responded(listener, ticket, waitedMs);
         },
       }),
@@ -228,15 +232,21 @@ export function proxyConformance(t: Test, driver: OpenDriver): void {
     const ask = async () => {
       const socket = await client(t, published);
       await new Promise((resolve) => setTimeout(resolve, 50));
+      sentMs = performance.now();
       socket.end('x');
       return readAll(socket);
     };
-    const first = await Promise.all([ask(), ask()]);
-    t.strictSame(first.sort(), ['late', 'quick']);
-    await until(() => waits.length === 2);
-    const [quickMs = -1, lateMs = -1] = waits.map(Number).sort((a, b) => a - b);
-    t.ok(quickMs >= 0 && quickMs < 200, `quick: ${quickMs} ms`);
-    t.ok(lateMs >= 245 && lateMs < 900, `late: ${lateMs} ms, counted from the client’s data`);
+    // The proxy's measurement lies between the task's delay and what the client observed, however slow the machine is.
+    const replies: string[] = [];
+    for (const index of [0, 1]) {
+      const reply = await ask();
+      replies.push(reply);
+      await until(() => waits.length > index);
+      const waitedMs = Number(waits[index]);
+      t.ok(waitedMs >= (reply === 'late' ? 250 - TOLERANCE_MS : 0), `${reply}: ${waitedMs} ms`);
+      t.ok(waitedMs <= reportedMs - sentMs + TOLERANCE_MS, 'counted from the client’s data');
+    }
+    t.strictSame(replies.sort(), ['late', 'quick']);
 
     const asking = setInterval(() => void ask(), 10);
     t.teardown(() => clearInterval(asking));

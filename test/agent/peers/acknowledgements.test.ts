@@ -12,11 +12,12 @@ import type { AcknowledgementRequest } from '../../../src/gossip/core/acknowledg
 import type { RoundChannel } from '../../../src/gossip/index.js';
 import { fc } from '../../support/properties.js';
 import { until } from '../../support/until.js';
+import { useVirtualClock, type VirtualClock } from '../../support/virtual-clock.js';
 
 const log = openLog({ logLevel: 'silent' } as never);
 const never = new AbortController().signal;
 
-/** Node `a`, whose records and flows the test sets. */
+/** Node `a`, whose records and flows the test sets. It puts the test on virtual time. */
 class Node {
   readonly versions = new Map<string, { epoch: number; seq: number }>();
   readonly topics = new Set(['net']);
@@ -28,8 +29,10 @@ class Node {
   areTablesCurrent = true;
   onApplied: () => void = () => {};
   readonly acknowledgements: NodeAcknowledgements;
+  readonly #clock: VirtualClock;
 
   constructor(t: Test, request: AcknowledgementDependencies['request'] = async () => []) {
+    this.#clock = useVirtualClock(t);
     this.acknowledgements = new NodeAcknowledgements({
       self: 'a',
       records: {
@@ -65,10 +68,10 @@ class Node {
 
   /** Resolves to whether the drain has ended before its timeout. */
   async drain(drainMs: number, more: Partial<Drain> = {}): Promise<boolean> {
-    const startMs = performance.now();
+    const startMs = this.#clock.nowMs;
     const drain = { taskId: 't1', topics: ['net'], confirmMs: 10_000, hasClients: () => false };
     await this.acknowledgements.drained({ ...drain, drainMs, ...more });
-    return performance.now() - startMs < drainMs;
+    return this.#clock.nowMs - startMs < drainMs;
   }
 
   set(owner: string, seq: number, epoch = 1): void {

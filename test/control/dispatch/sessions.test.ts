@@ -4,6 +4,7 @@ import { newId } from '../../../src/base/io/ids.js';
 import type { AttachmentId } from '../../../src/model/swarm-model.js';
 import { NODE_SHUT_DOWN_MESSAGE } from '../../../src/model/swarm-model.js';
 import { until } from '../../support/until.js';
+import { useVirtualClock } from '../../support/virtual-clock.js';
 import { attachmentId, networkId, networkSpec, nodeId } from '../support.js';
 import { Cluster, DISPATCH_WAIT, HOST } from './cluster-support.js';
 
@@ -12,6 +13,7 @@ const a = nodeId('a');
 t.test(
   'an agent connects to another manager within a second, and its node stays ready',
   async (t) => {
+    const clock = useVirtualClock(t, { hasRealIo: true });
     for (const kind of ['goodbye', 'kill'] as const) {
       await Cluster.run(3, async (cluster) => {
         cluster.join(a);
@@ -26,14 +28,14 @@ t.test(
         const first = cluster.managerOf(session);
         t.equal(cluster.log.state.row('node', a)?.session?.manager, first.id);
         const states = new Set<string>();
-        const startMs = performance.now();
+        const startMs = clock.nowMs;
         await cluster.stop(first, kind);
         await until('another manager serves the agent', DISPATCH_WAIT, () => {
           const row = cluster.log.state.row('node', a);
           states.add(row?.state ?? '');
           return row?.session?.manager !== first.id && session.connected;
         });
-        t.ok(performance.now() - startMs < 1_000, `${performance.now() - startMs} ms`);
+        t.ok(clock.nowMs - startMs < 1_000, `${clock.nowMs - startMs} ms`);
         t.strictSame([...states], ['ready']);
         const next = cluster.managerOf(session);
         t.not(next.id, first.id);
@@ -135,6 +137,7 @@ t.test('an agent rejects a manager with an older state than its own', async (t) 
 });
 
 t.test('without a quorum a session is provisional until it can be registered', async (t) => {
+  const clock = useVirtualClock(t, { hasRealIo: true });
   await Cluster.run(2, async (cluster) => {
     cluster.join(a);
     cluster.log.commit({ kind: 'network_create', id: networkId(1), spec: networkSpec('n') });
@@ -143,10 +146,10 @@ t.test('without a quorum a session is provisional until it can be registered', a
     await until('the network arrives', DISPATCH_WAIT, () => session.tables?.networks.size === 1);
     t.ok(session.connected && !session.hasQuorum);
     t.equal(cluster.log.state.row('node', a)?.state, 'unknown');
-    const startMs = performance.now();
+    const startMs = clock.nowMs;
     const request = { key: 'k', network: networkId(1), addresses: [], name: 'x', aliases: [] };
     await t.rejects(session.attach(request), { code: 'SWARM_NO_QUORUM' });
-    t.ok(performance.now() - startMs < 2_000, 'rejected without waiting for a timeout');
+    t.ok(clock.nowMs - startMs < 2_000, 'rejected without waiting for a timeout');
     t.equal(cluster.managerOf(session).dispatcher.stats().provisionalSessions, 1);
     cluster.log.quorum = true;
     await until(
@@ -160,6 +163,7 @@ t.test('without a quorum a session is provisional until it can be registered', a
 });
 
 t.test('an agent leaves a manager without quorum after three seconds', async (t) => {
+  const clock = useVirtualClock(t, { hasRealIo: true });
   await Cluster.run(3, async (cluster) => {
     cluster.join(a);
     const session = await cluster.agent(a);
@@ -172,13 +176,13 @@ t.test('an agent leaves a manager without quorum after three seconds', async (t)
       { ...DISPATCH_WAIT, timeoutMs: 500 },
       () => !session.hasQuorum,
     );
-    const startMs = performance.now();
+    const startMs = clock.nowMs;
     await until(
       'another manager serves the agent',
       DISPATCH_WAIT,
       () => session.connected && session.remote?.port !== first.remote.port,
     );
-    const tookMs = performance.now() - startMs;
+    const tookMs = clock.nowMs - startMs;
     t.ok(tookMs > 2_500 && tookMs < 6_000, `${tookMs} ms`);
     await until(
       'the new session is registered',

@@ -11,6 +11,7 @@ import type { ProposeOutcome } from '../../../src/control/forward/wire/messages.
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import type { NodeId } from '../../../src/model/swarm-model.js';
 import { until } from '../../support/until.js';
+import { useVirtualClock } from '../../support/virtual-clock.js';
 import { nodeId, silent } from '../support.js';
 import { FORWARD_WAIT, Pair } from './support.js';
 
@@ -186,11 +187,12 @@ t.test('a hint to another leader is followed once', async (t) => {
 t.test(
   'without a leader a request fails after a timeout; the error tells whether it was sent',
   async (t) => {
+    const clock = useVirtualClock(t);
     const none = new World(undefined);
-    const startMs = performance.now();
+    const startMs = clock.nowMs;
     t.equal(await play(none), 'SWARM_NO_QUORUM');
-    const tookMs = performance.now() - startMs;
-    t.ok(tookMs >= 149 && tookMs < 900, `${tookMs} ms`);
+    const tookMs = clock.nowMs - startMs;
+    t.equal(tookMs, 150);
     t.equal(none.committed.size, 0);
 
     const late = new World(undefined);
@@ -307,3 +309,21 @@ t.test('a client can be closed while it connects', async (t) => {
   t.match(await answer, { kind: 'unanswered', sent: false });
   t.ok(cancelled);
 });
+
+t.test(
+  'by default a write fails after 5 s without a leader, and after 15 s with a silent one',
+  async (t) => {
+    const clock = useVirtualClock(t);
+    const defaults = { noLeaderMsMax: undefined, proposeMsMax: undefined, attemptMsMax: undefined };
+    for (const [leader, code, seconds] of [
+      [undefined, 'SWARM_NO_QUORUM', 5],
+      [at(A), 'SWARM_OUTCOME_UNKNOWN', 15],
+    ] as const) {
+      const world = new World(leader, defaults);
+      world.scripts['a'] = Array(50).fill('never');
+      const startMs = clock.nowMs;
+      t.equal(await play(world), code);
+      t.equal(Math.floor((clock.nowMs - startMs) / 1_000), seconds);
+    }
+  },
+);

@@ -1,6 +1,7 @@
 import t from 'tap';
 import type { NodeIdentity } from '../../../src/control/index.js';
 import { until } from '../../support/until.js';
+import { useVirtualClock } from '../../support/virtual-clock.js';
 import { networkSpec } from '../support.js';
 import { attachRequest, MANAGER_WAIT, World } from './managers.js';
 
@@ -91,6 +92,7 @@ t.test(
 t.test(
   'a node without a session is down when gossip reports it, or after three heartbeats',
   async (t) => {
+    const clock = useVirtualClock(t, { hasRealIo: true });
     await World.run({}, async (world) => {
       const first = await world.worker();
       const second = await world.worker();
@@ -117,11 +119,11 @@ t.test(
       );
       await setHeartbeat(200);
       world.manager.reportMembership(new Map([[second.identity.nodeId, 'dead']]));
-      const reportedMs = performance.now();
+      const reportedMs = clock.nowMs;
       await until(
         'the probe times out unless answered',
         MANAGER_WAIT,
-        () => performance.now() - reportedMs > 1_300,
+        () => clock.nowMs - reportedMs > 1_300,
       );
       t.equal(state(second.identity), 'ready', 'it responds on its session');
       world.manager.reportMembership(new Map());

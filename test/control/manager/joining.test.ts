@@ -5,6 +5,7 @@ import { createManager, forgetSwarm, loadIdentity } from '../../../src/control/i
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import { freePort } from '../../support/free-port.js';
 import { until } from '../../support/until.js';
+import { useVirtualClock } from '../../support/virtual-clock.js';
 import { networkSpec, REGISTRATION, silent, withFolder } from '../support.js';
 import { attachRequest, filesBelow, HOST, MANAGER_WAIT, World } from './managers.js';
 
@@ -97,15 +98,17 @@ t.test('a worker joins, receives assignments, allocates addresses, and leaves', 
 });
 
 t.test('join tokens: wrong, rotated, malformed, of another swarm, for managers', async (t) => {
+  const clock = useVirtualClock(t, { hasRealIo: true });
   await World.run({}, async (world) => {
     const { manager } = world;
     const { worker, manager: managerToken } = manager.cluster().joinTokens;
-    const startedMs = performance.now();
+    const startedMs = clock.nowMs;
     await t.rejects(world.join(`${worker.slice(0, -4)}0000`).within(5_000), {
       code: 'SWARM_TOKEN_REFUSED',
     });
-    const tookMs = performance.now() - startedMs;
+    const tookMs = clock.nowMs - startedMs;
     t.ok(tookMs < 1_000, `refused after ${tookMs} ms`);
+    t.strictSame(world.logged(/join failed: retrying/), [], 'a refusal is not retried');
     await t.rejects(world.join('nonsense').done, { code: 'SWARM_TOKEN_MALFORMED' });
     const foreign = `${worker.slice(0, 9)}0aaaaaa${worker.slice(16)}`;
     await t.rejects(world.join(foreign).within(5_000), {

@@ -21,6 +21,7 @@ import {
 } from '../../../src/control/wire/protocol.js';
 import type { ClusterId } from '../../../src/model/swarm-model.js';
 import { until } from '../../support/until.js';
+import { useVirtualClock } from '../../support/virtual-clock.js';
 import { networkSpec } from '../support.js';
 import { HOST, MANAGER_WAIT, World } from './managers.js';
 
@@ -80,6 +81,7 @@ async function certified(
 }
 
 t.test('protocols between managers accept only managers of this swarm', async (t) => {
+  useVirtualClock(t, { hasRealIo: true });
   await World.run({}, async (world) => {
     const worker = await world.worker();
     const removed = await world.worker();

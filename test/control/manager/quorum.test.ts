@@ -1,5 +1,6 @@
 import t from 'tap';
 import { until } from '../../support/until.js';
+import { useVirtualClock } from '../../support/virtual-clock.js';
 import { networkSpec } from '../support.js';
 import { MANAGER_WAIT, overlaysOf, World } from './managers.js';
 
@@ -35,6 +36,7 @@ t.test('after a restart of all managers each has its state before there is a lea
 });
 
 t.test('without a quorum a manager serves its local state and refuses changes', async (t) => {
+  const clock = useVirtualClock(t, { hasRealIo: true });
   await World.run({ managers: 3 }, async (world) => {
     await world.settled();
     await write(world);
@@ -47,16 +49,16 @@ t.test('without a quorum a manager serves its local state and refuses changes', 
 
     t.equal(overlaysOf(single.manager)[0]?.spec.name, 'mesh');
     t.equal(single.manager.cluster().spec.name, 'default');
-    let startMs = performance.now();
+    let startMs = clock.nowMs;
     const first = await single.manager.fresh();
-    t.ok(performance.now() - startMs < 3_000, 'bounded time');
+    t.ok(clock.nowMs - startMs < 3_000, 'bounded time');
     t.type(first, 'number', 'returns the age of the state');
-    startMs = performance.now();
+    startMs = clock.nowMs;
     await t.rejects(single.manager.createNetwork(networkSpec('refused')), {
       code: 'SWARM_NO_QUORUM',
       message: /no leader/,
     });
-    const tookMs = performance.now() - startMs;
+    const tookMs = clock.nowMs - startMs;
     t.ok(tookMs < 7_000, `refused after ${Math.round(tookMs)} ms`);
     t.ok(((await single.manager.fresh()) ?? 0) > (first ?? 0), 'the age increases');
     t.equal(single.manager.nodes().filter((node) => node.manager?.leader === true).length, 0);

@@ -7,6 +7,7 @@ import type { ControlAddress } from '../../../src/control/wire/model.js';
 import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
 import { freePort } from '../../support/free-port.js';
 import { until } from '../../support/until.js';
+import { useVirtualClock } from '../../support/virtual-clock.js';
 import { networkSpec } from '../support.js';
 import { HOST, MANAGER_WAIT, type ManagerHost, overlaysOf, World } from './managers.js';
 
@@ -246,6 +247,7 @@ t.test('a manager that leaves no longer counts for the quorum', async (t) => {
 });
 
 t.test('the certificate of a removed manager is rejected at once', async (t) => {
+  const clock = useVirtualClock(t, { hasRealIo: true });
   await World.run({ managers: 3 }, async (world) => {
     await world.settled();
     const [host] = world.followers;
@@ -264,9 +266,9 @@ t.test('the certificate of a removed manager is rejected at once', async (t) => 
     );
     await world.leader.manager.removeNode(host.id, true);
     // Open connections of the removed manager are closed, too.
-    const startMs = performance.now();
+    const startMs = clock.nowMs;
     await t.rejects(host.manager.createNetwork(networkSpec('refused')));
-    t.ok(performance.now() - startMs < 16_000);
+    t.ok(clock.nowMs - startMs < 16_000);
     t.notOk(overlaysOf(world.leader.manager).some(({ spec }) => spec.name === 'refused'));
   });
 });

@@ -70,7 +70,7 @@ t.test('members join, rotate keys, detect a closed member and one that leaves', 
 
   await b.leave(2_000);
   const left = () => [a, c].every((gossip) => stateOf(gossip, 'b') === 'left');
-  await until('b left', { timeoutMs: 2_000, pollMs: 10 }, left);
+  await until(left);
 });
 
 t.test('a blocked main thread misses no probe', async (t) => {
@@ -122,19 +122,19 @@ t.test('a flood of invalid packets does not make a member fail', async (t) => {
   forged.writeUInt8(0x51, 0);
   forged.writeUInt8(1, 1);
   const garbage = Buffer.alloc(200, 9);
-  const endMs = performance.now() + 1_500;
-  while (performance.now() < endMs) {
-    for (let i = 0; i < 50; i++) flood.send(i % 2 === 0 ? forged : garbage, ports[0], '127.0.0.1');
-    await new Promise((resolve) => setTimeout(resolve, 5));
-  }
   const drops = () => a.stats().drops;
-  await until(
-    'packets without the version byte',
-    { timeoutMs: 5_000, pollMs: 10 },
-    () => drops().seal_version > 1_000,
-  );
-  t.ok(drops().seal_broken > 100, 'packets that fail authentication are counted');
-  t.ok(drops().source_throttled > 100, 'then their source is throttled before decryption');
+  const { probes } = a.stats().swim;
+  const wait = { timeoutMs: 30_000, pollMs: 5, explain: () => JSON.stringify(drops()) };
+  await until('the flood has lasted two probes, and each kind of drop is counted', wait, () => {
+    for (let i = 0; i < 50; i++) flood.send(i % 2 === 0 ? forged : garbage, ports[0], '127.0.0.1');
+    const { seal_version, seal_broken, source_throttled } = drops();
+    return (
+      a.stats().swim.probes >= probes + 2 &&
+      seal_version > 1_000 &&
+      seal_broken > 100 &&
+      source_throttled > 100
+    );
+  });
   t.strictSame(changes, []);
   t.equal(stateOf(b, 'a'), 'alive');
 });

@@ -257,15 +257,29 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
   await t.test('stops by signal, and by SIGKILL after the grace period', async (t) => {
     const id = 'stubborn' as TaskId;
     await runtime.prepare(
-      taskOf(id, shell('trap "echo no" TERM; while :; do sleep 0.1; done')),
+      taskOf(id, shell('trap "echo no" TERM; echo trapped; while :; do sleep 0.1; done')),
       never,
     );
     const { pid } = await runtime.start(id);
     t.ok(pid > 0);
-    const startedMs = performance.now();
-    await runtime.stop(id, { graceMs: 700 });
-    const tookMs = performance.now() - startedMs;
-    t.ok(tookMs >= 700 && tookMs < 10_000, `${tookMs} ms`);
+    await until(async () => (await linesOf(id)).length === 1);
+    // The test fires the grace period's timer itself, so nothing else can end the container.
+    const graceMs = 3_600_000;
+    const timers = t.capture(globalThis, 'setTimeout', setTimeout);
+    const stopped = runtime.stop(id, { graceMs });
+    const expire = await until(
+      'the grace period starts',
+      30_000,
+      () => timers.calls.find(({ args }) => args[1] === graceMs)?.args[0],
+    );
+    timers.restore();
+    await until(async () => (await linesOf(id)).length === 2);
+    t.notOk(
+      events.some((event) => event.id === id && event.kind === 'exited'),
+      'the container survives SIGTERM',
+    );
+    expire();
+    await stopped;
     t.match(
       events.find((event) => event.id === id && event.kind === 'exited'),
       { exitCode: 137 },

@@ -52,12 +52,14 @@ export class VirtualTime {
   #current: Process = {};
   #done: (() => void) | undefined;
 
-  constructor() {
+  constructor(epochMs = EPOCH_MS) {
     const timer = (repeats: boolean) => (run: () => void, ms: number) => {
       const process = this.#current;
       return new Timer((act) => this.after(Math.max(1, ms), process, act), run, repeats);
     };
-    const clear = (one: unknown) => one instanceof Timer && one.cancel();
+    const clearReal = clearTimeout;
+    const clear = (one?: Timer | NodeJS.Timeout) =>
+      one instanceof Timer ? one.cancel() : clearReal(one);
     const fakes = {
       setTimeout: timer(false),
       setInterval: timer(true),
@@ -71,7 +73,7 @@ export class VirtualTime {
     const { now } = Date;
     Object.assign(globalThis, fakes);
     performance.now = () => this.nowMs;
-    Date.now = () => EPOCH_MS + Math.floor(this.nowMs);
+    Date.now = () => epochMs + Math.floor(this.nowMs);
     this.#restore = () => {
       Object.assign(globalThis, Object.fromEntries(real));
       Reflect.deleteProperty(performance, 'now');
@@ -96,13 +98,23 @@ export class VirtualTime {
     const startMs = this.nowMs;
     while (!isDone()) {
       if (this.nowMs >= startMs + forMs) return Number.NaN;
-      const untilMs = this.nowMs + 50;
-      while (this.#scheduler.step(untilMs)) {
-        await new Promise((resolve) => nextTurn(resolve));
-        this.#done?.();
-      }
+      await this.advance(50);
     }
     return this.nowMs - startMs;
+  }
+
+  /** Runs the timers that become due within `ms`. */
+  async advance(ms: number): Promise<void> {
+    const untilMs = this.nowMs + ms;
+    while (this.#scheduler.step(untilMs)) {
+      await new Promise((resolve) => nextTurn(resolve));
+      this.#done?.();
+    }
+  }
+
+  /** Advances the clock without running timers; those that became due run late. */
+  stall(ms: number): void {
+    this.#scheduler.nowMs += ms;
   }
 
   close(): void {

@@ -55,11 +55,11 @@ export class Scheduler {
   step(untilMs: number): boolean {
     const next = this.#events[0];
     if (next === undefined || next.atMs > untilMs) {
-      this.nowMs = untilMs;
+      this.nowMs = Math.max(this.nowMs, untilMs);
       return false;
     }
     this.#pop();
-    this.nowMs = next.atMs;
+    this.nowMs = Math.max(this.nowMs, next.atMs);
     if (++this.#count > this.#eventsMax) throw new Violation('too many events: busy loop');
     next.act();
     return true;

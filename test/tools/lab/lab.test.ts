@@ -47,7 +47,7 @@ createServer((request, response) => {
     response.end(JSON.stringify(nodes));
   });
 }).listen(socket);
-process.on('SIGTERM', () => process.exit(0));
+process.on('SIGTERM', () => { require('node:fs').writeFileSync(__filename + '.terminated-' + process.pid, ''); process.exit(0); });
 `;
 
 function standIn(dir: string): LabUpOptions {
@@ -193,9 +193,11 @@ t.test('starts agents, forms a swarm and stops the agents', { skip }, async (t) 
   t.match((await lab.status()).nodes, [{ pid: pids[0] }, { state: 'ready' }]);
   const ran = await lab.status();
   await lab.signalAgent('node1', 'SIGSTOP');
-  const beganMs = performance.now();
   await lab.down();
-  t.ok(performance.now() - beganMs < 9_000, 'a stopped process also exits on SIGTERM');
+  t.ok(
+    existsSync(join(dir, '..', `stand-in.cjs.terminated-${pids[0]}`)),
+    'a stopped process also exits on SIGTERM',
+  );
   for (const { pid } of ran.nodes) t.notOk(existsSync(`/proc/${pid}`), `${pid} has exited`);
 });
 

@@ -1,6 +1,7 @@
 import t, { type Test } from 'tap';
 import { RaftError } from '../../../../src/control/raft/core/errors.js';
 import { until } from '../../../support/until.js';
+import { useVirtualClock } from '../../../support/virtual-clock.js';
 import { Cluster, type Host, ListMachine, RAFT_WAIT } from './cluster.js';
 
 const bytes = (text: string) => Buffer.from(text);
@@ -19,11 +20,6 @@ const codeOf = (promise: Promise<unknown>) =>
     () => 'fulfilled',
     (error: unknown) => (error instanceof RaftError ? error.code : String(error)),
   );
-
-function block(ms: number): void {
-  const until = performance.now() + ms;
-  while (performance.now() < until);
-}
 
 t.test(
   'a follower that reads nothing neither delays the leader nor grows its memory',
@@ -152,6 +148,7 @@ t.test('pending proposals are limited', async (t) => {
 });
 
 t.test('an isolated leader steps down, and follows the new leader afterwards', async (t) => {
+  const clock = useVirtualClock(t);
   const cluster = await three(t);
   const leader = await cluster.leader();
   await cluster.settled();
@@ -161,16 +158,17 @@ t.test('an isolated leader steps down, and follows the new leader afterwards', a
   const next = await cluster.leader(10_000, leader.id);
   await next.running.propose(bytes('x'));
   t.equal(await codeOf(leader.running.read()), 'RAFT_NO_LEADER');
-  const start = performance.now();
+  const start = clock.nowMs;
   for (const host of rest) cluster.part(leader.id, host.id, false);
   await cluster.settled();
-  t.ok(performance.now() - start < 4_000);
+  t.ok(clock.nowMs - start < 4_000);
   t.strictSame(leader.machine.commands, ['x']);
 });
 
 t.test(
   'a stalled leader logs a warning, and transfers leadership after a stall of one second',
   async (t) => {
+    const clock = useVirtualClock(t);
     const warnings: object[] = [];
     const quiet = () => {};
     const log = {
@@ -185,18 +183,19 @@ t.test(
     const cluster = await three(t, { log, electionTimeoutMs: 2_000, heartbeatMs: 100 });
     const leader = await cluster.leader();
     await cluster.settled();
-    block(500);
+    clock.stall(500);
     await until('a warning', RAFT_WAIT, () => warnings.length === 1);
     t.ok((warnings[0] as { stalledMs: number }).stalledMs >= 300);
     t.equal(leader.running.status().stalls, 1);
     t.equal(leader.running.status().role, 'leader');
-    block(1_300);
+    clock.stall(1_300);
     await until('a warning', RAFT_WAIT, () => warnings.length === 2);
     await cluster.leader(2_000, leader.id);
   },
 );
 
 t.test('applying many entries after a restart does not block the event loop', async (t) => {
+  const clock = useVirtualClock(t);
   const count = 5_000;
   const cluster = new Cluster();
   t.teardown(() => cluster.closeAll());
@@ -209,7 +208,7 @@ t.test('applying many entries after a restart does not block the event loop', as
     ListMachine.prototype.apply = apply;
   });
   ListMachine.prototype.apply = function (this: ListMachine, entry) {
-    block(0.04);
+    clock.stall(0.04);
     return apply.call(this, entry);
   };
   const seen = new Set<number>();
@@ -218,7 +217,7 @@ t.test('applying many entries after a restart does not block the event loop', as
     await new Promise((resolve) => setImmediate(resolve));
     seen.add(node.status().appliedIndex);
   }
-  // 200 ms of work in slices of 10 ms; fewer on a busy machine.
+  // 200 ms of work in slices of 10 ms.
   t.ok(seen.size >= 8, `${seen.size} slices`);
   await until(
     'all entries are applied',

@@ -2,6 +2,7 @@ import t, { type Test } from 'tap';
 import { RaftError } from '../../../../src/control/raft/core/errors.js';
 import type { RaftNode } from '../../../../src/control/raft/io/raft-node.js';
 import { until } from '../../../support/until.js';
+import { useVirtualClock } from '../../../support/virtual-clock.js';
 import { Cluster, type Host, idOf, RAFT_WAIT } from './cluster.js';
 
 const bytes = (text: string) => Buffer.from(text);
@@ -53,12 +54,13 @@ t.test('proposals of one turn share a flush', async (t) => {
 });
 
 t.test('a single proposal is not delayed by a timer', async (t) => {
+  const clock = useVirtualClock(t);
   const cluster = await three(t);
   const leader = await cluster.leader();
-  const start = performance.now();
+  const start = clock.nowMs;
   for (let i = 0; i < 100; i++) await leader.running.propose(bytes('x'));
-  const each = (performance.now() - start) / 100;
-  t.ok(each < 20, `${each.toFixed(2)} ms each, far less than a heartbeat interval`);
+  const each = (clock.nowMs - start) / 100;
+  t.ok(each < 1, `${each} ms each, less than the shortest timer`);
 });
 
 t.test('a follower refuses proposals and returns the leader', async (t) => {
@@ -95,16 +97,18 @@ t.test('a read on any member sees all commands acknowledged before', async (t) =
 });
 
 t.test('reads without a quorum fail after about an election timeout', async (t) => {
+  const clock = useVirtualClock(t);
   const cluster = await three(t);
   const leader = await cluster.leader();
   for (const host of others(cluster, leader)) cluster.kill(host.id);
-  const start = performance.now();
+  const start = clock.nowMs;
   const { code } = await rejection(leader.running.read());
   t.equal(code, 'RAFT_NO_LEADER');
-  t.ok(performance.now() - start < 2_000);
+  t.ok(clock.nowMs - start < 2_000);
 });
 
 t.test('a read without a leader waits for the next one', async (t) => {
+  useVirtualClock(t);
   const cluster = await three(t, { electionTimeoutMs: 400 });
   const leader = await cluster.leader();
   const acknowledged = `${await leader.running.propose(bytes('x'))}`;
@@ -173,16 +177,17 @@ t.test('all members restart from their storage', async (t) => {
 });
 
 t.test("the end of a leader's process is detected before the election timeout", async (t) => {
+  const clock = useVirtualClock(t);
   const cluster = await three(t, { electionTimeoutMs: 1_500, heartbeatMs: 50 });
   const first = await cluster.leader();
   await cluster.settled();
   await until('connections', RAFT_WAIT, () =>
     cluster.up.every(({ running }) => running.status().peers.every((peer) => peer.connected)),
   );
-  const start = performance.now();
+  const start = clock.nowMs;
   cluster.kill(first.id);
   await cluster.leader(10_000, first.id);
-  const tookMs = Math.round(performance.now() - start);
+  const tookMs = Math.round(clock.nowMs - start);
   t.ok(tookMs < 1_400, `${tookMs} ms`);
 });
 
@@ -208,14 +213,15 @@ t.test('leadership is transferred to the requested member', async (t) => {
 });
 
 t.test('a leader transfers leadership when closing, and settles its proposals', async (t) => {
+  const clock = useVirtualClock(t);
   const cluster = await three(t, { electionTimeoutMs: 1_000 });
   const leader = await cluster.leader();
   const pending = Promise.allSettled(
     Array.from({ length: 20 }, (_, i) => leader.running.propose(bytes(`c${i}`))),
   );
-  const start = performance.now();
+  const start = clock.nowMs;
   await cluster.close(leader.id);
-  t.ok(performance.now() - start < 1_500);
+  t.ok(clock.nowMs - start < 1_000, 'the transfer does not run into its timeout');
   await pending;
   await cluster.leader(900, leader.id);
   t.equal(

@@ -8,6 +8,7 @@ import {
 import { type Ask, DnsTcpConnections } from '../../../../src/dataplane/names/io/tcp-connections.js';
 import { fc } from '../../../support/properties.js';
 import { until, type Wait } from '../../../support/until.js';
+import { useVirtualClock } from '../../../support/virtual-clock.js';
 
 type Teardown = { teardown(work: () => unknown): unknown };
 const SOON_MS = 10_000;
@@ -143,6 +144,7 @@ t.test('evicts the least recently active connection at the limit', async (t) => 
 });
 
 t.test('closes connections that send no complete query in time', async (t) => {
+  useVirtualClock(t, { hasRealIo: true });
   const { connections, open } = await makeBed(t, echo, 1000);
   const half = await open();
   half.write(query(1).subarray(0, 10));

@@ -5,6 +5,7 @@ import {
   encodeSnapshotFrame,
 } from '../../../../../src/control/raft/io/transport/frames.js';
 import { until } from '../../../../support/until.js';
+import { useVirtualClock } from '../../../../support/virtual-clock.js';
 import { Cluster, type Host, idOf, RAFT_WAIT } from '../cluster.js';
 import { Pipe } from '../pipe.js';
 
@@ -231,6 +232,7 @@ t.test('a second snapshot waits until the first one is stored in the log', async
 });
 
 t.test('a sender without a final reply times out', async (t) => {
+  const clock = useVirtualClock(t);
   const cluster = await three(t);
   const { leader, late } = await leftBehind(cluster, 5);
   let lines = 0;
@@ -242,9 +244,9 @@ t.test('a sender without a final reply times out', async (t) => {
     };
   };
   await cluster.start(late.id);
-  const start = performance.now();
+  const start = clock.nowMs;
   await cluster.settled();
-  t.ok(performance.now() - start < 6_000);
+  t.ok(clock.nowMs - start < 6_000);
   t.equal(lines, 2);
   t.strictSame(late.machine.commands, leader.machine.commands);
 });

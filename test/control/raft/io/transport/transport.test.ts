@@ -9,6 +9,7 @@ import {
 } from '../../../../../src/control/raft/io/transport/frames.js';
 import { RaftTransport } from '../../../../../src/control/raft/io/transport/transport.js';
 import { until } from '../../../../support/until.js';
+import { useVirtualClock } from '../../../../support/virtual-clock.js';
 import { idOf, RAFT_WAIT } from '../cluster.js';
 import { Pipe } from '../pipe.js';
 
@@ -163,25 +164,27 @@ t.test('a peer that does not read: limits the backlog and reports lost messages'
 });
 
 t.test('detects a dead connection by missing replies', async (t) => {
+  const clock = useVirtualClock(t);
   const { one, two, pipes } = pair(t);
   one.transport.setMembers(members);
   one.send(heartbeat(1, 2));
   await until('connected', RAFT_WAIT, () => two.received.length === 1);
   (pipes[0] as Pipe).mode = 'lost';
   one.send(heartbeat(1, 2));
-  const start = performance.now();
+  const start = clock.nowMs;
   await until('dialled again', RAFT_WAIT, () => pipes.length === 2);
-  t.ok(performance.now() - start >= SILENCE_MS - 50);
+  t.ok(clock.nowMs - start >= SILENCE_MS - 50);
   t.equal(one.transport.dropped.silent, 1);
 });
 
 t.test('keeps an idle connection open', async (t) => {
+  const clock = useVirtualClock(t);
   const { one, two, pipes } = pair(t);
   one.transport.setMembers(members);
   one.send(heartbeat(1, 2));
   await until('connected', RAFT_WAIT, () => two.received.length === 1);
-  const until3 = performance.now() + 3 * SILENCE_MS;
-  await until('some time has passed', RAFT_WAIT, () => performance.now() > until3);
+  const until3 = clock.nowMs + 3 * SILENCE_MS;
+  await until('some time has passed', RAFT_WAIT, () => clock.nowMs > until3);
   t.equal(pipes.length, 1);
   t.strictSame(one.transport.dropped, {});
 });
@@ -215,6 +218,7 @@ t.test('a peer that was never connected is not reported as gone', async (t) => {
 });
 
 t.test('a peer that connects is dialled without backoff', async (t) => {
+  const clock = useVirtualClock(t);
   const { one, two, pipes } = pair(t);
   const answer = one.answer;
   one.answer = () => Promise.reject(new Error('unreachable'));
@@ -222,9 +226,9 @@ t.test('a peer that connects is dialled without backoff', async (t) => {
   await until('several attempts', RAFT_WAIT, () => one.dials >= 5);
   one.answer = answer;
   two.transport.setMembers(members);
-  const start = performance.now();
+  const start = clock.nowMs;
   await until('dialled', RAFT_WAIT, () => pipes.length === 1);
-  t.ok(performance.now() - start < 200, 'shorter than the backoff');
+  t.ok(clock.nowMs - start < 200, 'shorter than the backoff');
 });
 
 t.test('dials again after an address change', async (t) => {
