@@ -1,45 +1,141 @@
-// Decides when each test file starts.
+// Decides when each test file starts, and estimates how long a set of files takes.
+//
+// All files wait in one queue, longest first. Labs mostly wait on timers but need the CPU in bursts, so a fixed number of
+// them runs at all times. Other files start only when the labs leave CPU time idle.
 import { cpus } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
-import { kindOf } from './suites.mjs';
 
-/** More labs side by side would slow each other until their timeouts expire. */
+/** These run regardless of load. More busy labs would slow each other until their timeouts expire. */
 const JOBS = 3;
-/** These start a file only while processors are idle. */
-const SPARE_JOBS = 2;
+/** The limit including the files that fill idle time. */
+const JOBS_MAX = 6;
 const IDLE_SAMPLE_MS = 200;
-const IDLE_PROCESSORS_MIN = 0.3;
-/** These have a floor for throughput or a limit for each request, which other labs would break. */
-const ALONE = ['test/e2e/interop.test.ts', 'test/e2e/chaos-life.test.ts'];
+const IDLE_CORES_MIN = 0.3;
+/** When only labs are left, one more may start if this many cores were idle on average over this many samples. */
+const EXTRA_LAB = { idleCores: 1, samples: 25 };
+/** Estimates assume two cores, which the queue keeps 90 % busy. */
+const USABLE_CORES = 1.8;
 
-async function idleProcessors() {
-  const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0);
+/**
+ * @typedef {object} Job
+ * @property {string} file
+ * @property {'exclusive' | 'lab' | 'io' | 'compute'} load An exclusive lab tolerates only compute jobs beside it. Those
+ * never wait on real time, so they can run at low priority.
+ * @property {number} wallSeconds
+ * @property {number} cpuSeconds
+ */
+
+/** @param {Job} job */
+const isExclusive = ({ load }) => load === 'exclusive';
+/** @param {Job} job */
+const isLab = (job) => job.load === 'lab' || isExclusive(job);
+/** @param {readonly number[]} values */
+const sum = (values) => values.reduce((total, value) => total + value, 0);
+
+/**
+ * Exclusive labs go first, while there are no other files to wait for.
+ *
+ * @param {readonly Job[]} jobs
+ */
+export const orderQueue = (jobs) =>
+  jobs.toSorted(
+    (a, b) => Number(isExclusive(b)) - Number(isExclusive(a)) || b.wallSeconds - a.wallSeconds,
+  );
+
+/**
+ * Returns the job to start now, if any.
+ *
+ * @param {readonly Job[]} queue
+ * @param {readonly Job[]} running
+ * @param {readonly number[]} idleCores One sample per interval since the last start.
+ * @param {number} [fixedJobs] Runs this many files at a time, regardless of load.
+ */
+export function chooseNext(queue, running, idleCores, fixedJobs) {
+  const hasExclusive = running.some(isExclusive);
+  if (fixedJobs !== undefined)
+    return running.length < fixedJobs && !hasExclusive ? queue[0] : undefined;
+  const hasRoom = running.length < JOBS_MAX && (idleCores.at(-1) ?? 0) >= IDLE_CORES_MIN;
+  if (hasExclusive) return hasRoom ? queue.find(({ load }) => load === 'compute') : undefined;
+  const lab = queue.find(isLab);
+  const labCount = running.filter(isLab).length;
+  if (lab !== undefined && labCount < JOBS) return lab;
+  const filler = queue.find((job) => !isLab(job));
+  if (filler !== undefined) return running.length < JOBS || hasRoom ? filler : undefined;
+  const recent = idleCores.slice(-EXTRA_LAB.samples);
+  const isQuiet =
+    recent.length === EXTRA_LAB.samples && sum(recent) / recent.length >= EXTRA_LAB.idleCores;
+  return hasRoom && isQuiet && labCount === JOBS ? lab : undefined;
+}
+
+async function sampleIdleCores() {
+  const idleMs = () => sum(cpus().map(({ times }) => times.idle));
   const [beforeMs, startMs] = [idleMs(), performance.now()];
   await delay(IDLE_SAMPLE_MS);
   return (idleMs() - beforeMs) / (performance.now() - startMs);
 }
 
 /**
- * Files that wait for processes and timers start first; those that only compute fill their pauses.
- *
- * @param {readonly string[]} files
- * @param {number | undefined} jobs A fixed number of files at a time.
- * @param {(file: string) => Promise<void>} run
+ * @param {readonly Job[]} jobs
+ * @param {number | undefined} fixedJobs
+ * @param {(file: string, isLowPriority: boolean) => Promise<void>} run
  */
-export async function schedule(files, jobs, run) {
-  const waiting = new Set(files);
-  /** @param {ReturnType<typeof kindOf>[]} kinds @param {boolean} isSpare */
-  const work = async (kinds, isSpare) => {
-    for (const file of kinds.flatMap((kind) => files.filter((each) => kindOf(each) === kind))) {
-      while (isSpare && waiting.has(file) && (await idleProcessors()) < IDLE_PROCESSORS_MIN);
-      if (waiting.delete(file)) await run(file);
+export async function schedule(jobs, fixedJobs, run) {
+  const queue = orderQueue(jobs);
+  /** @type {Map<Job, Promise<void>>} */
+  const running = new Map();
+  /** @type {number[]} */
+  let idleCores = [];
+  while (queue.length > 0) {
+    const others = [...running.keys()];
+    const job = chooseNext(queue, others, idleCores, fixedJobs);
+    if (job === undefined) {
+      const sample = await Promise.race([sampleIdleCores(), ...running.values()]);
+      if (sample !== undefined) idleCores.push(sample);
+      continue;
     }
-  };
-  for (const file of ALONE) if (waiting.delete(file)) await run(file);
-  await Promise.all([
-    ...Array.from({ length: jobs ?? JOBS }, () => work(['lab', 'io', 'simulation', 'pure'], false)),
-    ...Array.from({ length: jobs === undefined ? SPARE_JOBS : 0 }, () =>
-      work(['simulation', 'pure', 'io'], true),
-    ),
-  ]);
+    queue.splice(queue.indexOf(job), 1);
+    idleCores = [];
+    const done = run(job.file, job.load === 'compute' && others.some(isLab));
+    running.set(
+      job,
+      done.then(() => void running.delete(job)),
+    );
+  }
+  await Promise.all(running.values());
+}
+
+/**
+ * Estimates a run on two idle cores from its tightest constraint: CPU time, lab slots, all slots, or the longest file.
+ *
+ * @param {readonly Job[]} jobs
+ */
+export function estimateSeconds(jobs) {
+  const wall = (/** @type {readonly Job[]} */ some) => some.map((job) => job.wallSeconds);
+  const shared = jobs.filter((job) => !isExclusive(job));
+  return (
+    sum(wall(jobs.filter(isExclusive))) +
+    Math.max(
+      sum(shared.map((job) => job.cpuSeconds)) / USABLE_CORES,
+      sum(wall(shared.filter(isLab))) / JOBS,
+      sum(wall(shared)) / (JOBS_MAX - 1),
+      ...wall(shared),
+    )
+  );
+}
+
+/**
+ * Adds optional jobs to the required ones, cheapest first, while the estimate stays within the budget.
+ *
+ * @param {readonly Job[]} required
+ * @param {readonly Job[]} optional
+ * @param {number} budgetSeconds
+ * @param {(job: Job) => number} [value] A job of twice the value may cost twice as much.
+ */
+export function fillBudget(required, optional, budgetSeconds, value = () => 1) {
+  const price = (/** @type {Job} */ job) =>
+    Math.max(job.cpuSeconds / USABLE_CORES, job.wallSeconds / JOBS_MAX) / value(job);
+  const chosen = [...required];
+  for (const job of optional.toSorted((a, b) => price(a) - price(b)))
+    if (estimateSeconds([...chosen, job]) <= budgetSeconds) chosen.push(job);
+  return chosen;
 }

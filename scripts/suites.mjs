@@ -1,7 +1,23 @@
 // Decides which command runs a test file, and which tests may be skipped in CI.
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
+import { fillBudget } from './schedule.mjs';
 import { root } from './setup.mjs';
+import { readCosts, SAMPLE_SUFFIX } from './test-costs.mjs';
+
+/** `npm test` may take seven minutes, including its start and the error of the estimate. */
+const USUAL_BUDGET_SECONDS = 390;
+/** A file that takes longer than this is not cheap, even if the budget has room for it. */
+const CHEAP_WALL_SECONDS_MAX = 45;
+/** For files without a row in `test/costs.tsv`. These put a new file into `npm test`, unless it is a lab. */
+const DEFAULT_COSTS = {
+  pure: { wallSeconds: 1, cpuSeconds: 1 },
+  io: { wallSeconds: 3, cpuSeconds: 1 },
+  simulation: { wallSeconds: 2, cpuSeconds: 2 },
+  lab: { wallSeconds: 60, cpuSeconds: 25 },
+};
+/** These limit the time of each request, which other labs would break. */
+const EXCLUSIVE_LABS = ['test/e2e/interop.test.ts', 'test/e2e/chaos-life.test.ts'];
 
 /** The labs of `npm test`: the README's first example, and a short one of each plane. */
 export const SHORT_LABS = {
@@ -70,24 +86,70 @@ function importsIo(file) {
 
 /** @param {string} path A file or folder. */
 export function testFilesOf(path) {
+  return statSync(resolve(root, path)).isDirectory()
+    ? findFiles(path, '.test.ts')
+    : [relative(root, resolve(root, path))];
+}
+
+/** @param {string} path @param {string} suffix */
+export function findFiles(path, suffix) {
   const full = resolve(root, path);
-  if (!statSync(full).isDirectory()) return [relative(root, full)];
   return readdirSync(full, { encoding: 'utf8', recursive: true })
-    .filter((name) => name.endsWith('.test.ts'))
+    .filter((name) => name.endsWith(suffix))
     .map((name) => relative(root, join(full, name)))
     .sort();
 }
 
-/** @param {string} file */
-const isUsual = (file) =>
-  ['pure', 'simulation'].includes(kindOf(file)) || Object.values(SHORT_LABS).includes(file);
+/** Returns whether a file can run with fewer seeds. @param {string} file */
+export const hasSample = (file) =>
+  /^import .*\/support\/seeds\.js';$/m.test(readFileSync(resolve(root, file), 'utf8'));
 
-/** @satisfies {Record<string, (file: string) => boolean>} */
-const SUITES = {
-  quick: (file) => kindOf(file) === 'pure',
-  usual: isUsual,
-  long: (file) => !isUsual(file),
-};
+/** Returns whether a file needs builds of older releases, which take minutes. @param {string} file */
+export const needsReleases = (file) => /^test\/e2e\/.*upgrade/.test(file);
 
-/** @param {keyof typeof SUITES} suite */
-export const listSuite = (suite) => testFilesOf('test').filter(SUITES[suite]);
+/** @param {string} file @returns {import('./schedule.mjs').Job['load']} */
+function classifyLoad(file) {
+  const kind = kindOf(file);
+  if (kind === 'lab') return EXCLUSIVE_LABS.includes(file) ? 'exclusive' : 'lab';
+  return kind === 'simulation' || !importsIo(file) ? 'compute' : 'io';
+}
+
+/**
+ * @param {readonly string[]} files
+ * @returns {import('./schedule.mjs').Job[]}
+ */
+export function toJobs(files, { isSample = false, costs = readCosts() } = {}) {
+  return files.map((file) => {
+    const load = classifyLoad(file);
+    const sample = isSample ? costs.get(file + SAMPLE_SUFFIX) : undefined;
+    const { wallSeconds, cpuSeconds } = sample ?? costs.get(file) ?? DEFAULT_COSTS[kindOf(file)];
+    // At low priority, wall time only reflects how busy the labs were.
+    return { file, load, cpuSeconds, wallSeconds: load === 'compute' ? cpuSeconds : wallSeconds };
+  });
+}
+
+/**
+ * `usual` has the short labs, the simulations that can run a sample of their seeds, and as many other files as fit its
+ * budget, cheapest first. `long` has everything that `usual` omits or only samples.
+ *
+ * @param {'quick' | 'usual' | 'long' | 'all'} suite
+ */
+export function listSuite(suite, costs = readCosts()) {
+  const files = testFilesOf('test');
+  if (suite === 'all') return files;
+  if (suite === 'quick') return files.filter((file) => kindOf(file) === 'pure');
+  const jobs = toJobs(files, { isSample: true, costs });
+  const required = jobs.filter(
+    ({ file }) => Object.values(SHORT_LABS).includes(file) || hasSample(file),
+  );
+  const cheap = jobs.filter(
+    (job) =>
+      !required.includes(job) &&
+      job.wallSeconds <= CHEAP_WALL_SECONDS_MAX &&
+      !needsReleases(job.file),
+  );
+  const usual = new Set(fillBudget(required, cheap, USUAL_BUDGET_SECONDS).map(({ file }) => file));
+  return files.filter((file) =>
+    suite === 'usual' ? usual.has(file) : !usual.has(file) || hasSample(file),
+  );
+}

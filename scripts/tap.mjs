@@ -1,24 +1,31 @@
 // Runs test files, each in a process of its own, and summarizes their TAP output.
 import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { basename, join, relative, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { schedule } from './schedule.mjs';
 import { root } from './setup.mjs';
-import { ALLOWED_SKIPS, kindOf } from './suites.mjs';
-import { addToTally, printSummary, readTally } from './tally.mjs';
+import { ALLOWED_SKIPS, hasSample, kindOf, toJobs } from './suites.mjs';
+import { addToTally } from './tally.mjs';
 import { readTap } from './tap-output.mjs';
+import { recordCost, SAMPLE_SUFFIX } from './test-costs.mjs';
+import { measureCpu } from './test-cpu.mjs';
 import { bundlePackages } from './test-loader/packages.mjs';
 import { withSourcePaths, writeTree } from './test-loader/tree.mjs';
+import {
+  haltIfStopping,
+  lowerPriority,
+  stopChildrenOnSignal,
+  supervise,
+  TEARDOWN_SECONDS,
+} from './test-processes.mjs';
+import { printSummary } from './test-summary.mjs';
 import { buildTestPath } from './tool-paths.mjs';
 
 const LOADER = new URL('./test-loader/typescript.mjs', import.meta.url).href;
 const RUN_COPY = join(root, 'scripts/test-loader/run-copy.mjs');
 const TIMEOUT_SECONDS = 900;
-/** After its timeout, a file has this long to remove what it created. */
-const TEARDOWN_SECONDS = 60;
 /** Labs share processors, and may fail by that. More failed labs than these in one run are no accident. */
 const REPEATS_MAX = 2;
 const LOG_LINES_MAX = 25;
@@ -31,13 +38,16 @@ const LINE_LENGTH_MAX = 400;
  * @property {Record<string, string>} [env]
  * @property {boolean} [isVerbose] Prints the whole output, not only failures.
  * @property {boolean} [mayRepeatLabs] Runs a failed lab once more, alone.
+ * @property {boolean} [isSample] Runs simulations with fewer seeds.
+ * @property {boolean} [recordsCosts] Records the cost of each file that ran completely and passed.
+ * @property {readonly string[]} [notes] Lines for the summary.
  * @property {readonly Machine[]} [machines] Every file runs on each of them, instead of this one.
  *
  * @typedef {object} Machine
  * @property {string} name
  * @property {(command: string[], env: Record<string, string>) => string[]} wrap Returns the command line that runs a command there.
  *
- * @typedef {import('./tally.mjs').Result} Result
+ * @typedef {import('./test-summary.mjs').Result} Result
  */
 
 /**
@@ -48,7 +58,7 @@ const LINE_LENGTH_MAX = 400;
  * @returns {Promise<number>} Exit code.
  */
 export async function runTests(files, options) {
-  stopFilesAtSignals();
+  stopChildrenOnSignal();
   await bundlePackages();
   const hasCopies = files.some((file) => resolve(root, file).startsWith(join(root, 'test/')));
   const copies = hasCopies ? await writeTree() : new Map();
@@ -57,7 +67,8 @@ export async function runTests(files, options) {
   );
   const PATH = buildTestPath();
   /** @param {string} file @param {Machine} [machine] */
-  const run = (file, machine) => {
+  const run = async (file, machine, isLowPriority = false) => {
+    await haltIfStopping();
     const path = resolve(root, file);
     const copy = copies.get(path);
     const loader = copy === undefined ? [`--import=${LOADER}`] : [RUN_COPY, copy];
@@ -70,44 +81,47 @@ export async function runTests(files, options) {
     const env = {
       TAP_TIMEOUT: String(options.timeoutSeconds ?? TIMEOUT_SECONDS),
       SHOAL_TEST_LOGS: logs,
+      SHOAL_TEST_SEEDS: options.isSample ? 'sample' : 'all',
       ...options.env,
     };
     const name = machine === undefined ? file : `${file} on ${machine.name}`;
     const argv = machine?.wrap(command, env) ?? command;
-    return runFile(name, argv, logs, { ...options, env: { PATH, ...env } });
+    const result = await runFile(name, argv, logs, {
+      ...options,
+      isLowPriority,
+      env: { PATH, ...env },
+    });
+    if (options.recordsCosts) recordIfComplete(result, options.isSample);
+    return result;
   };
   /** @type {Result[]} */
   const results = [];
   for (const machine of options.machines ?? [undefined])
     await schedule(
-      files,
+      toJobs(files, options),
       options.jobs,
-      async (file) => void results.push(await run(file, machine)),
+      async (file, isLowPriority) => void results.push(await run(file, machine, isLowPriority)),
     );
   for (const first of options.mayRepeatLabs ? chooseRepeats(results) : []) {
     process.stdout.write(`repeating ${first.name} alone\n`);
     results[results.indexOf(first)] = { ...(await run(first.name)), earlierFailure: first.failure };
   }
   addToTally(results);
-  return printSummary(results);
+  return printSummary(results, options.notes);
 }
 
 /** @param {readonly Result[]} results */
-function chooseRepeats(results) {
-  const spent = readTally().filter(({ earlierFailure }) => earlierFailure).length;
-  const labs = results.filter(({ name, failed }) => failed > 0 && kindOf(name) === 'lab');
-  return labs.slice(0, Math.max(0, REPEATS_MAX - spent));
-}
+const chooseRepeats = (results) =>
+  results.filter(({ name, failed }) => failed > 0 && kindOf(name) === 'lab').slice(0, REPEATS_MAX);
 
-/** @type {Set<import('node:child_process').ChildProcess>} */
-const running = new Set();
-
-/** A signal to the runner alone would leave its files running, and with them labs and guests. */
-function stopFilesAtSignals() {
-  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'])
-    process.once(signal, () => {
-      for (const child of running) child.kill();
-      process.exit(1);
+/** A file that failed or skipped tests would look cheaper than it is. @param {Result} result */
+function recordIfComplete({ name, failed, skipped, wallSeconds, cpuSeconds }, isSample = false) {
+  const allowed = ALLOWED_SKIPS[name];
+  const isComplete = failed === 0 && skipped.every((text) => allowed && text.endsWith(allowed));
+  if (isComplete && cpuSeconds !== undefined)
+    recordCost(isSample && hasSample(name) ? name + SAMPLE_SUFFIX : name, {
+      wallSeconds,
+      cpuSeconds,
     });
 }
 
@@ -115,14 +129,14 @@ function stopFilesAtSignals() {
  * @param {string} file
  * @param {string[]} command
  * @param {string} logs The folder into which the file's labs copy their logs.
- * @param {Options} options
+ * @param {Options & { isLowPriority: boolean }} options
  * @returns {Promise<Result>}
  */
 async function runFile(
   file,
   [program = '', ...args],
   logs,
-  { timeoutSeconds = TIMEOUT_SECONDS, env, isVerbose },
+  { timeoutSeconds = TIMEOUT_SECONDS, env, isVerbose, isLowPriority },
 ) {
   const startMs = performance.now();
   // With extra certificates, Node parses all root certificates at each start. Tests reach no public server.
@@ -136,14 +150,16 @@ async function runFile(
     env: { ...inherited, SHOAL_ACME_DIRECTORY: 'none', ...env },
     stdio: ['ignore', 'pipe', 'inherit'],
     timeout: timeoutSeconds && (timeoutSeconds + TEARDOWN_SECONDS) * 1000,
+    detached: isLowPriority,
     killSignal: 'SIGKILL',
   });
-  running.add(child);
-  const [lines, [code, signal]] = await Promise.all([linesOf(child.stdout), once(child, 'close')]);
-  running.delete(child);
+  if (isLowPriority) lowerPriority(child);
+  const finishMeasuring = measureCpu(child.pid ?? -1);
+  const [lines, status] = await Promise.all([linesOf(child.stdout), supervise(child)]);
+  const wallMs = Math.round(performance.now() - startMs);
   const { passed, failed, skips, failures, isComplete } = readTap(lines);
-  if (failed === 0 && (code !== 0 || !isComplete))
-    failures.push(`ended unexpectedly (exit ${code ?? signal})`, ...lines.slice(-10));
+  if (failed === 0 && (status !== 0 || !isComplete))
+    failures.push(`ended unexpectedly (exit ${status})`, ...lines.slice(-10));
   // tap reports the tests that `--grep` leaves out as skipped.
   const isStrict = process.env['CI'] === 'true' && env?.['TAP_GREP'] === undefined;
   const forbidden = skips.filter(({ reason }) => isStrict && reason !== ALLOWED_SKIPS[file]);
@@ -151,13 +167,15 @@ async function runFile(
   failures.push(...forbidden.map(({ text }) => `a skip is a failure here: ${text}`));
   const [failure] = failures;
   if (failure === undefined) rmSync(logs, { recursive: true, force: true });
-  const heading = `${failure ? 'FAIL' : 'ok  '} ${file} # time=${Math.round(performance.now() - startMs)}ms`;
+  const heading = `${failure ? 'FAIL' : 'ok  '} ${file} # time=${wallMs}ms`;
   const shown = [heading, ...(isVerbose ? lines : failures), ...readLogEnds(logs)];
   process.stdout.write(`${shown.join('\n    ')}\n`);
   return {
     name: file,
     passed,
     failed: failedCount,
+    wallSeconds: wallMs / 1000,
+    cpuSeconds: finishMeasuring(lines),
     skipped: skips.filter((skip) => !forbidden.includes(skip)).map(({ text }) => text),
     ...(failure && { failure: failure.trim().slice(0, LINE_LENGTH_MAX) }),
   };

@@ -1,5 +1,5 @@
-// `node scripts/test-prepare.mjs`: builds all that a run of the tests would build first. `.ci/run` calls it while it waits
-// for the downloads of `npm run test:tools`.
+// `node scripts/test-prepare.mjs`: builds all that a run of the tests would build first. `.ci/run` calls it beside
+// the checks.
 import { buildReleases } from './releases.mjs';
 import { setup } from './setup.mjs';
 import { bundlePackages } from './test-loader/packages.mjs';

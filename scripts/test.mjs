@@ -1,12 +1,13 @@
 // `npm test [-- FILES…]`: builds and runs the tests.
 import { parseArgs } from 'node:util';
 import { buildReleases } from './releases.mjs';
+import { estimateSeconds, orderQueue } from './schedule.mjs';
 import { setup } from './setup.mjs';
-import { listSuite, testFilesOf } from './suites.mjs';
+import { listSuite, needsReleases, testFilesOf, toJobs } from './suites.mjs';
 import { runTests } from './tap.mjs';
 
 const USAGE =
-  'npm test -- [--quick] [--long] [--grep PATTERN] [--jobs N] [--timeout SECONDS] [--verbose] [FILE or FOLDER…]';
+  'npm test -- [--quick] [--long] [--all] [--list] [--grep PATTERN] [--jobs N] [--timeout SECONDS] [--verbose] [FILE or FOLDER…]';
 
 function readArguments() {
   try {
@@ -18,21 +19,28 @@ function readArguments() {
         timeout: { type: 'string', short: 't' },
         quick: { type: 'boolean', default: false },
         long: { type: 'boolean', default: false },
+        all: { type: 'boolean', default: false },
+        list: { type: 'boolean', default: false },
         verbose: { type: 'boolean', default: false },
       },
     });
-    const { grep, jobs, long, quick, timeout, verbose } = values;
+    const { all, grep, jobs, list, long, quick, timeout, verbose } = values;
     if (!/^[1-9]\d*$/.test(jobs ?? '1') || !/^\d+$/.test(timeout ?? '0'))
       throw new Error('--jobs and --timeout take whole numbers');
+    const isUsual = !(quick || long || all) && positionals.length === 0;
     const files = [
       ...positionals.flatMap(testFilesOf),
       ...(quick ? listSuite('quick') : []),
       ...(long ? listSuite('long') : []),
-      ...(quick || long || positionals.length > 0 ? [] : listSuite('usual')),
+      ...(all ? listSuite('all') : []),
+      ...(isUsual ? listSuite('usual') : []),
     ];
     return {
       files: [...new Set(files)],
       mayRepeatLabs: positionals.length === 0,
+      isListing: list,
+      isSample: isUsual,
+      recordsCosts: !grep,
       isVerbose: verbose,
       ...(grep && { env: { TAP_GREP: grep.join('\n') } }),
       ...(jobs && { jobs: Number(jobs) }),
@@ -44,7 +52,16 @@ function readArguments() {
   }
 }
 
-const { files, ...options } = readArguments();
-setup();
-if (files.some((file) => /^test\/e2e\/.*upgrade/.test(file))) await buildReleases();
-process.exitCode = await runTests(files, options);
+const { files, isListing, ...options } = readArguments();
+const queue = orderQueue(toJobs(files, options));
+if (isListing)
+  for (const { file, load, wallSeconds } of queue)
+    console.log(`${wallSeconds.toFixed(1).padStart(6)} s  ${load.padEnd(9)}  ${file}`);
+console.log(
+  `files: ${files.length}, estimated at ${(estimateSeconds(queue) / 60).toFixed(1)} minutes on two idle cores`,
+);
+if (!isListing) {
+  setup();
+  if (files.some(needsReleases)) await buildReleases();
+  process.exitCode = await runTests(files, options);
+}

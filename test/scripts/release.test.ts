@@ -1,6 +1,5 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { NODE_MAJOR } from '../../scripts/package/node.mjs';
 import { BUILDER_IMAGE } from '../../src/tools/setup/supply.js';
 import { run } from '../e2e/support/process.js';

@@ -1,15 +1,70 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
-import { ALLOWED_SKIPS, listSuite, SHORT_LABS, testFilesOf } from '../../scripts/suites.mjs';
+import { estimateSeconds } from '../../scripts/schedule.mjs';
+import {
+  ALLOWED_SKIPS,
+  hasSample,
+  kindOf,
+  listSuite,
+  SHORT_LABS,
+  testFilesOf,
+  toJobs,
+} from '../../scripts/suites.mjs';
+import { readCosts } from '../../scripts/test-costs.mjs';
 
-t.test('the two commands of CI run every test file once', async (t) => {
-  t.strictSame([...listSuite('usual'), ...listSuite('long')].sort(), testFilesOf('test'));
-  t.match(readFileSync('.ci/run', 'utf8'), /^npm test .*^npm run test:labs /ms);
+const cost = (seconds: number) => ({
+  wallSeconds: seconds,
+  cpuSeconds: seconds,
+  source: 'measured',
+});
+const usual = listSuite('usual');
+
+t.test('CI runs every test file', async (t) => {
+  t.strictSame(listSuite('all'), testFilesOf('test'));
+  t.match(readFileSync('.ci/run', 'utf8'), /\nCI=true exec npm test --silent -- --all\n$/);
+});
+
+t.test('--long runs exactly what npm test omits or samples', async (t) => {
+  const complete = usual.filter((file) => !hasSample(file));
+  t.strictSame([...complete, ...listSuite('long')].sort(), testFilesOf('test'));
+});
+
+t.test('the estimate for npm test is within seven minutes', async (t) => {
+  t.ok(estimateSeconds(toJobs(usual, { isSample: true })) <= 420);
+});
+
+t.test('cost decides the tier of every kind of file', async (t) => {
+  const isUsualAt = (file: string, seconds: number) =>
+    listSuite('usual', readCosts().set(file, cost(seconds))).includes(file);
+  for (const file of [
+    'test/model/cron.test.ts',
+    'test/api/roles.test.ts',
+    'test/e2e/names.test.ts',
+  ])
+    t.strictSame([isUsualAt(file, 0.1), isUsualAt(file, 100)], [true, false], file);
+  t.equal(isUsualAt(SHORT_LABS.readme, 100), true, 'a short lab always runs');
+  t.equal(isUsualAt('test/e2e/upgrade.test.ts', 0.1), false, 'no older release is built');
+});
+
+t.test('an unmeasured file is in npm test unless it is a lab', async (t) => {
+  for (const file of ['test/api/roles.test.ts', 'test/e2e/names.test.ts']) {
+    const costs = readCosts();
+    costs.delete(file);
+    t.equal(listSuite('usual', costs).includes(file), kindOf(file) !== 'lab', file);
+  }
+});
+
+t.test('a sample of seeds has its own cost', async (t) => {
+  const file = 'test/sim/raft.test.ts';
+  const costs = new Map([
+    [file, cost(50)],
+    [`${file}#sample`, cost(10)],
+  ]);
+  t.equal(toJobs([file], { costs })[0]?.cpuSeconds, 50);
+  t.equal(toJobs([file], { costs, isSample: true })[0]?.cpuSeconds, 10);
 });
 
 t.test('the lists name only what exists', async (t) => {
-  const usual = listSuite('usual');
   for (const file of Object.values(SHORT_LABS)) t.ok(usual.includes(file), file);
   for (const [file, reason] of Object.entries(ALLOWED_SKIPS))
     t.ok(readFileSync(file, 'utf8').includes(reason), reason);

@@ -1,10 +1,10 @@
-import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { run } from '../e2e/support/process.js';
-import { until } from '../support/until.js';
 
 const RUNNER = new URL('../../scripts/tap.mjs', import.meta.url).href;
+const PROCESSES = new URL('test-processes.mjs', RUNNER).href;
 const MAIN = `const { runTests } = await import('${RUNNER}');
 process.exitCode = await runTests(process.argv.slice(1), { mayRepeatLabs: true });`;
 
@@ -31,19 +31,34 @@ t.test('reports every way in which a test file fails', async (t) => {
   t.match(stdout, /^2 passed, 6 failed$/m);
 });
 
-t.test('a signal to the runner reaches the file that runs', async (t) => {
+t.test('after a signal the runner waits for cleanup, and starts no more files', async (t) => {
   const folder = t.testdir({
-    'waits.ts': `import { writeFileSync } from 'node:fs';
-const timer = setTimeout(() => {}, 60_000);
-process.once('SIGTERM', () => { writeFileSync(process.argv[1].replace(/waits.ts/, 'stopped'), ''); clearTimeout(timer); });
-process.kill(process.ppid, 'SIGTERM');`,
+    'waits.ts': `const runner = process.ppid;
+setTimeout(() => {}, 60_000);
+process.once('SIGTERM', () => {
+  process.kill(runner, 'SIGINT');
+  setTimeout(() => { console.error('runner is waiting:', process.ppid === runner); process.exit(); }, 500);
+});
+process.kill(runner, 'SIGINT');`,
+    'next.ts': "console.error('started');",
   });
-  const argv = [process.execPath, '--input-type=module', '-e', MAIN, join(folder, 'waits.ts')];
+  const main = MAIN.replace('mayRepeatLabs: true', 'jobs: 1');
+  const paths = ['waits.ts', 'next.ts'].map((name) => join(folder, name));
+  const argv = [process.execPath, '--input-type=module', '-e', main, ...paths];
   const { code, stdout, stderr } = await run(argv, { timeoutMs: 120_000 });
-  t.same({ code, stdout, stderr }, { code: 1, stdout: '', stderr: '' });
-  await t.resolves(
-    until('the file has stopped', 30_000, () => existsSync(join(folder, 'stopped'))),
-  );
+  t.strictSame({ code, stdout }, { code: 1, stdout: '' });
+  t.match(stderr, /^interrupted: .*\nrunner is waiting: true\n$/);
+});
+
+t.test('a child that ignores the signal is killed after the grace period', async (t) => {
+  const main = `import { spawn } from 'node:child_process';
+const { stopChildrenOnSignal, supervise } = await import('${PROCESSES}');
+stopChildrenOnSignal(0.1);
+await supervise(spawn('sh', ['-c', 'trap "" TERM; kill $PPID; exec sleep 200', 'stubborn'], { stdio: 'inherit' }));`;
+  const argv = [process.execPath, '--input-type=module', '-e', main];
+  const { code, stderr } = await run(argv, { timeoutMs: 120_000 });
+  t.equal(code, 1);
+  t.match(stderr, /\nkilled before its cleanup finished: stubborn\n$/);
 });
 
 const runFiles = (paths: readonly string[], env: Record<string, string>) =>
@@ -76,11 +91,11 @@ const runs = process.argv[1] + '.runs';
 appendFileSync(runs, 'x');
 keepLog('node1', 'early\\n' + 'line\\n'.repeat(100) + 'last words\\n');
 console.log(readFileSync(runs).length === 1 ? 'not ok 1 - too slow\\n1..1' : 'ok 1\\n1..1');`;
-  const e2e = { 'a.ts': failsOnce, 'b.ts': failsOnce, 'c.ts': failsOnce };
+  const e2e = { 'a.ts': failsOnce, 'b.ts': failsOnce, 'c.ts': failsOnce, 'd.ts': failsOnce };
   const folder = t.testdir({ test: { e2e, 'unit.ts': failsOnce } });
   const path = (name: string) => join(folder, 'test', `${name}.ts`);
   const runCommand = async (...names: string[]) => {
-    const ended = await runFiles(names.map(path), { SHOAL_TEST_TALLY: join(folder, 'tally') });
+    const ended = await runFiles(names.map(path), {});
     for (const [kept] of ended.stdout.matchAll(/\.shoal\/failed\/[^/]+/g))
       rmSync(kept, { recursive: true });
     return ended;
@@ -95,10 +110,10 @@ console.log(readFileSync(runs).length === 1 ? 'not ok 1 - too slow\\n1..1' : 'ok
   t.equal(first.stdout.match(/last words/g)?.length, 1, 'only the failed attempt shows its log');
   t.notMatch(first.stdout, /early/);
 
-  t.match(await runCommand('unit', 'e2e/b', 'e2e/c'), {
+  t.match(await runCommand('unit', 'e2e/b', 'e2e/c', 'e2e/d'), {
     code: 1,
-    stdout: /\n1 passed, 2 failed\n$/,
+    stdout: /\n2 passed, 2 failed\n$/,
   });
   t.equal(countRuns('unit'), 1);
-  t.equal(countRuns('e2e/b') + countRuns('e2e/c'), 3);
+  t.equal(countRuns('e2e/b') + countRuns('e2e/c') + countRuns('e2e/d'), 5);
 });

@@ -1,0 +1,46 @@
+// The parts of `npm run test:release`. Each should take at most 45 minutes on two idle cores.
+import { basename } from 'node:path';
+import { findFiles } from './suites.mjs';
+
+/** @typedef {Record<string, string[]>} Parts Node's arguments, by the name of the part. */
+
+/** @param {string[]} args */
+const chaos = (...args) => ['scripts/run.mjs', 'test/chaos/chaos.js', ...args];
+/** @param {string[]} args */
+const kernels = (...args) => [
+  '--import=./scripts/test-loader/typescript.mjs',
+  'test/kernels/run.ts',
+  ...args,
+];
+
+/** @type {Parts} */
+const COMMANDS = {
+  ci: ['scripts/test.mjs', '--all'],
+  hosts: ['scripts/test-hosts.mjs'],
+  problems: ['scripts/test-problems.mjs'],
+  'kernel-6.1': kernels('--kernel', '6.1'),
+  'kernel-6.12': kernels('--kernel', '6.12'),
+  'kernel-arm64': kernels('--arch', 'arm64'),
+  'soak-volumes': chaos('volumes'),
+  'soak-releases': chaos('releases'),
+  'soak-calm-1': chaos('calm', '--busy', '4', '--minutes', '30'),
+  'soak-calm-2': chaos('calm', '--busy', '4', '--minutes', '30'),
+  'soak-hiccups': chaos('hiccups'),
+  'soak-heap': chaos('heap'),
+  'soak-life': chaos('life', '--seed', '1', '--shrink-minutes', '0'),
+};
+
+/**
+ * Returns the commands above, and a part for each `NAME.release.ts` under `test`.
+ *
+ * @returns {Parts}
+ */
+export function listParts() {
+  const parts = { ...COMMANDS };
+  for (const file of findFiles('test', '.release.ts')) {
+    const name = basename(file, '.release.ts');
+    if (name in parts) throw new Error(`two release parts are named ${name}: rename ${file}`);
+    parts[name] = ['scripts/test.mjs', '--timeout=3600', file];
+  }
+  return parts;
+}
