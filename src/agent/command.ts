@@ -18,7 +18,8 @@ const FLAGS = {
   '--allow-faults': "let managers disrupt this node with 'shoal fault' and 'shoal gameday'",
   '--hostname <name>': "name of this node (default: the host's name)",
   '--log-level <level>': 'trace, debug, info, warn, error or silent (default: info)',
-  '--log-file <file>': 'append the log to a file instead of standard output',
+  '--log-file <file>':
+    "file to append the log to, or '-' for standard output (default: standard output)",
   '--outside <mode>':
     "external connectivity of tasks by NAT to the node's address: auto or none (default: auto)",
   '--outside-subnet <cidr>':

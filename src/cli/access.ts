@@ -1,11 +1,12 @@
 import { createHash } from 'node:crypto';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { attempt } from '../base/attempt.js';
 import { quoteWords } from '../base/shell-words.js';
 import { type Credential, hasExpired } from '../model/access.js';
 import { parseAgentAddress, SOCKET_DEFAULT } from './client/address.js';
 import type { ShoalCommand } from './command-tree.js';
+import { readText } from './compose/read-text.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
 import { addOptions, clientOf, type FlagValues, repeatable, type SocketFlags } from './flags.js';
@@ -23,6 +24,7 @@ type IssueFlags = FlagValues<typeof COMMON_FLAGS> & { readonly role: string };
 
 /** The type and the key of a line in an OpenSSH `.pub` file. */
 const PUBLIC_KEY = /^(?:ssh|ecdsa|sk)-[\w.@-]+ [A-Za-z0-9+/]+={0,2}(?=\s|$)/;
+const PUBLIC_KEY_BYTES_MAX = 1 << 20;
 
 const describeHolder = ({ name, role, stack = [], grant = [] }: IssueFlags) => ({
   name,
@@ -56,9 +58,12 @@ ${id ? `To revoke it: shoal access revoke ${shortId(id)}` : 'Only a rotation of 
 }
 
 async function addSshKey(file: string, flags: IssueFlags): Promise<void> {
-  const [key] = PUBLIC_KEY.exec(attempt(() => readFileSync(file, 'utf8')) ?? '') ?? [];
-  if (key === undefined)
-    throw usage(`cannot read a public key from '${file}': name a file such as id_ed25519.pub`);
+  const text = attempt(() => readText(file, PUBLIC_KEY_BYTES_MAX, false)) ?? '';
+  const [key] = PUBLIC_KEY.exec(text.trimStart()) ?? [];
+  if (key === undefined) {
+    const source = file === '-' ? 'standard input' : `'${file}'`;
+    throw usage(`cannot read a public key from ${source}: give a file such as id_ed25519.pub`);
+  }
   const client = clientOf(flags);
   const endpoint = parseAgentAddress(client.socketPath, process.env);
   const path = endpoint.kind === 'tcp' ? SOCKET_DEFAULT : endpoint.path;
@@ -108,7 +113,8 @@ export function addAccessCommands(program: ShoalCommand): void {
     .description('Add ssh keys with a role, and list and revoke keys and certificates');
   const sshKey = access
     .command('ssh-key')
-    .argument('<file>', 'public key')
+    .argument('<file>', "public key, or '-' for standard input")
+    .acceptsDash('text-input', '<file>')
     .description('Give an ssh key a role, and print its line for authorized_keys')
     .requiredOption(...ROLE_FLAG);
   addOptions(sshKey, COMMON_FLAGS)

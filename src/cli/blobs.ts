@@ -4,7 +4,7 @@ import { readReason } from '../model/task-reasons.js';
 import type { BlobCollection } from './client/docker-json.js';
 import { query, SwarmApi } from './client/swarm-api.js';
 import type { ShoalCommand } from './command-tree.js';
-import { readBytes } from './compose/read-text.js';
+import { inputName, readBytes } from './compose/read-text.js';
 import { removeEach } from './each.js';
 import { CliError, specError, usage } from './error.js';
 import { clientOf, collect, mappingOf, type SocketFlags } from './flags.js';
@@ -32,7 +32,7 @@ function readData(file: string | undefined, { driver }: CreateFlags): string {
     throw usage("the content is missing: give a file, or '-' for standard input");
   const bytes = readBytes(file, FILE_BYTES_MAX, false);
   if (bytes.length > 0) return bytes.toString('base64');
-  throw specError(file === '-' ? 'standard input' : file, 'is empty: give at least one byte');
+  throw specError(inputName(file), 'is empty: give at least one byte');
 }
 
 /** Collects the values of `--label`, and refuses the keys that the docker CLI refuses. */
@@ -113,6 +113,7 @@ export function addBlobCommands(program: ShoalCommand): void {
       .command('create')
       .argument('<name>')
       .argument('[file]', "file with the content, or '-' for standard input")
+      .acceptsDash('text-input', '<file>')
       .description(`Create a ${noun}`)
       .option('-l, --label <key=value>', 'label; repeatable', collectLabel)
       .option(

@@ -10,6 +10,9 @@ export const SOCKET_FLAG = [
   'unix socket or URL of the agent (default: $SHOAL_SOCKET, $SHOAL_HOST, $DOCKER_HOST, /run/shoal/docker.sock or the swarm of node add)',
 ] as const;
 
+/** The standard stream that `-` stands for. Binary data is never read from a terminal or written to one. */
+export type DashMeaning = 'text-input' | 'binary-input' | 'text-output' | 'binary-output';
+
 const SWITCH = /^(--[^=]+)=(?:(true|1)|false|0)$/i;
 
 /** This command also takes docker's `--flag=true` and `--flag=false` for each flag without a value. */
@@ -19,6 +22,9 @@ export class ShoalCommand extends Command {
 
   /** The number that the action has returned, if any. */
   exitCode: number | undefined;
+
+  /** What `acceptsDash` has declared, by argument or flag. */
+  readonly dashMeanings = new Map<string, DashMeaning>();
 
   override createCommand(name?: string): ShoalCommand {
     return new ShoalCommand(name);
@@ -31,6 +37,16 @@ export class ShoalCommand extends Command {
 
   examples(...lines: readonly string[]): this {
     return this.notes(['Examples:', ...lines].join('\n  '));
+  }
+
+  /**
+   * Declares that the action handles `-` for these paths. `checkPathArguments` rejects it for all others.
+   *
+   * @param names Long flags and arguments, such as `--out` and `<file>`.
+   */
+  acceptsDash(meaning: DashMeaning, ...names: readonly string[]): this {
+    for (const name of names) this.dashMeanings.set(name, meaning);
+    return this;
   }
 
   /** @param work It may return the exit code. */

@@ -1,8 +1,5 @@
-import { accessSync, constants, statSync } from 'node:fs';
 import { isIP } from 'node:net';
-import { dirname } from 'node:path';
 import type { Command } from 'commander';
-import { attempt } from '../base/attempt.js';
 import { parseDurationMs } from '../base/duration.js';
 import { splitPair } from '../base/split-pair.js';
 import { chooseAddress } from './client/address.js';
@@ -97,17 +94,6 @@ const LABEL_PATTERN = /^[a-zA-Z0-9_]([a-zA-Z0-9_.-]{0,251}[a-zA-Z0-9_])?$/;
 export function checkName(flag: string, name: string): void {
   if (LABEL_PATTERN.test(name)) return;
   throw usage(`${flag} must be a host name of letters, digits, '-', '_' and '.', not '${name}'`);
-}
-
-/** Throws a usage error unless a report can be written to `path`. */
-export function checkWritable(path: string): void {
-  const isWritable = attempt(() => {
-    const existing = statSync(path, { throwIfNoEntry: false });
-    accessSync(existing ? path : `${dirname(path)}/`, constants.W_OK);
-    return /[^/]$/.test(path) && !existing?.isDirectory();
-  });
-  if (isWritable) return;
-  throw usage(`cannot write '${path}': name a file in a folder that exists and is writable`);
 }
 
 /** Returns the milliseconds of a duration such as `30s`. Throws a usage error unless it is between the two bounds. */

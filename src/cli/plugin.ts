@@ -52,7 +52,7 @@ export function addPluginCommands(program: ShoalCommand): void {
       mkdirSync(folder, { recursive: true });
       // Same as the first line of `bin/shoal`, which the plugin bypasses.
       const start = `export SHOAL_STARTED_NOFILE="$(ulimit -Sn)"`;
-      const exec = `exec ${quote(process.execPath)} ${quote(program)} "$@"`;
+      const exec = `exec ${quote(process.execPath)} -- ${quote(program)} "$@"`;
       writeFileSync(path, `#!/bin/sh\n${start}\n${exec}\n`);
       chmodSync(path, 0o755);
       console.log(`Installed ${path}: try 'docker shoal status'`);

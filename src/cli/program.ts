@@ -8,6 +8,7 @@ import { addClientCommands } from './client-commands.js';
 import { ShoalCommand } from './command-tree.js';
 import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, exitCodeOf, explainSystemError, usage } from './error.js';
 import { arrangeHelp, expandHelp, SUMMARY } from './help.js';
+import { checkPathArguments } from './path-arguments.js';
 import { pluginArguments } from './plugin.js';
 import { addHostFlags, takeHostFlags } from './remote/host-flags.js';
 import { checkPlace, followRoles } from './remote/places.js';
@@ -55,6 +56,7 @@ export async function runCommands(line: readonly string[], add: AddCommands): Pr
     argv = expandHelp(program, argv);
     // The advice may name a command of another module.
     if (unknownWord(program, argv) !== undefined) checkCommand(await buildProgram([], add), argv);
+    program.hook('preAction', (_, command) => checkPathArguments(command));
     program.hook('preAction', (_, command) => checkPlace(command, address, words));
     program.hook('postAction', (_, command) => {
       exitCode = (command as ShoalCommand).exitCode ?? EXIT_OK;
@@ -141,6 +143,7 @@ export async function addAgentCommand(program: ShoalCommand, argv: readonly stri
   const { addAgentFlags, runAgentCommand } = await import('../agent/command.js');
   addAgentFlags(agent);
   agent
+    .acceptsDash('text-output', '--log-file')
     .examples(
       'shoal agent',
       'shoal agent --data-dir /srv/shoal --socket /run/shoal/docker.sock --log-level debug',

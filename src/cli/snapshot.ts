@@ -6,15 +6,20 @@ import {
   openSync,
   renameSync,
   rmSync,
+  statSync,
 } from 'node:fs';
 import { resolve } from 'node:path';
+import { Readable, Writable } from 'node:stream';
 import type { describeSnapshot } from '../control/index.js';
+import { SNAPSHOT_FILE_BYTES_MAX } from '../model/snapshot-limit.js';
 import { isOnThisHost } from './client/address.js';
 import type { AgentClient } from './client/agent-client.js';
 import type { ShoalCommand } from './command-tree.js';
-import { CliError, usage } from './error.js';
+import { inputName, readBytes } from './compose/read-text.js';
+import { CliError, specError, usage } from './error.js';
 import { clientOf, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
+import { checkReplaceable, pipeArchive, printBeside } from './output-file.js';
 
 /** A restore restarts the manager before it answers. */
 const TIMEOUT_MS = 120_000;
@@ -25,49 +30,91 @@ type SnapshotFlags = SocketFlags<'force' | 'json'>;
 /** Contents of a snapshot file, as reported by the agent. */
 export type SnapshotInfo = ReturnType<typeof describeSnapshot>;
 
-/** Writes to a temporary file, which replaces `file` when complete. */
-async function save(file: string, flags: SnapshotFlags): Promise<void> {
-  const path = resolve(file);
+/** Returns the size in bytes. */
+async function download(sink: Writable, flags: SnapshotFlags): Promise<number> {
+  let size = 0;
+  let shown = 0;
+  await clientOf(flags, TIMEOUT_MS).download('/shoal/v1/snapshot', sink, (bytes) => {
+    size = bytes;
+    if (bytes - shown < PROGRESS_BYTES) return;
+    shown = bytes;
+    console.error(`snapshot: ${Math.floor(bytes / PROGRESS_BYTES)} MiB`);
+  });
+  return size;
+}
+
+/** Buffers the snapshot, so that a failed download never sends a partial backup down the pipe. */
+async function saveToStdout(flags: SnapshotFlags): Promise<number> {
+  const chunks: Buffer[] = [];
+  const sink = new Writable({
+    write(chunk: Buffer, _encoding, done) {
+      chunks.push(chunk);
+      done();
+    },
+  });
+  const size = await download(sink, flags);
+  for (const chunk of chunks) await pipeArchive('the snapshot', chunk);
+  return size;
+}
+
+/** Writes to a temporary file, which replaces `path` when complete. */
+async function saveToFile(path: string, flags: SnapshotFlags): Promise<number> {
+  checkReplaceable(path);
   if (existsSync(path) && flags.force !== true)
     throw usage(`${path} exists: use --force to overwrite it`);
   const partial = `${path}.partial`;
-  let size = 0;
-  let shown = 0;
   try {
     rmSync(partial, { force: true });
     // The file reaches the disk before the rename: a snapshot must survive a power failure.
     const sink = createWriteStream(partial, { fd: openSync(partial, 'wx', 0o600), flush: true });
-    await clientOf(flags, TIMEOUT_MS).download('/shoal/v1/snapshot', sink, (bytes) => {
-      size = bytes;
-      if (bytes - shown < PROGRESS_BYTES) return;
-      shown = bytes;
-      console.error(`snapshot: ${Math.floor(bytes / PROGRESS_BYTES)} MiB`);
-    });
+    const size = await download(sink, flags);
     chmodSync(partial, 0o600);
     renameSync(partial, path);
+    return size;
   } catch (error) {
     rmSync(partial, { force: true });
     throw error;
   }
-  console.log(
-    `${path}: ${size} bytes; contains all secrets of the swarm unencrypted: store it safely`,
+}
+
+async function save(file: string, flags: SnapshotFlags): Promise<void> {
+  const target = file === '-' ? 'standard output' : resolve(file);
+  const size = await (file === '-' ? saveToStdout(flags) : saveToFile(target, flags));
+  printBeside(
+    [file],
+    `${target}: ${size} bytes; contains all secrets of the swarm unencrypted: store it safely`,
   );
 }
 
-/** An agent on this host reads the file itself, as those before 0.5 must. */
-async function send(client: AgentClient, verb: 'inspect' | 'restore', file: string) {
-  const path = resolve(file);
-  if (!existsSync(path)) throw usage(`no such file: ${path}`);
+/** The absolute path of a regular file, or the contents of a pipe, which are buffered because a restore sends them twice. */
+type SnapshotSource = string | Buffer;
+
+function openSnapshot(file: string): SnapshotSource {
+  if (file !== '-') {
+    const path = resolve(file);
+    if (!existsSync(path)) throw usage(`no such file: ${path}`);
+    if (statSync(path).isFile()) return path;
+  }
+  const bytes = readBytes(file, SNAPSHOT_FILE_BYTES_MAX, false);
+  if (bytes.length > 0) return bytes;
+  throw specError(inputName(file), "is empty: give the output of 'shoal snapshot save'");
+}
+
+/** An agent on this host reads a regular file itself, because agents before 0.5 accept no upload. */
+async function send(client: AgentClient, verb: 'inspect' | 'restore', source: SnapshotSource) {
   const route = `/shoal/v1/snapshot/${verb}`;
-  if (isOnThisHost(client.socketPath)) return client.call('POST', route, { path });
-  const answer = await client.upload(`${route}?upload=true`, createReadStream(path));
+  const isPath = typeof source === 'string';
+  if (isPath && isOnThisHost(client.socketPath))
+    return client.call('POST', route, { path: source });
+  const body = isPath ? createReadStream(source) : Readable.from(source);
+  const answer = await client.upload(`${route}?upload=true`, body);
   if (answer !== undefined) return answer;
   const detail = { code: 'CLI_UNREACHABLE', socket: client.socketPath } as const;
   throw new CliError(detail, "the agent's answer was cut off: see 'shoal status'");
 }
 
-const inspectAt = (client: AgentClient, file: string) =>
-  send(client, 'inspect', file) as Promise<SnapshotInfo>;
+const inspectAt = (client: AgentClient, source: SnapshotSource) =>
+  send(client, 'inspect', source) as Promise<SnapshotInfo>;
 
 const listOf = (names: readonly string[]) => (names.length === 0 ? 'none' : names.join(', '));
 
@@ -96,7 +143,7 @@ export function formatSnapshot(snapshot: SnapshotInfo): string {
 }
 
 async function inspect(file: string, flags: SnapshotFlags): Promise<void> {
-  const described = await inspectAt(clientOf(flags, TIMEOUT_MS), file);
+  const described = await inspectAt(clientOf(flags, TIMEOUT_MS), openSnapshot(file));
   if (flags.json) printJson(described);
   else console.log(formatSnapshot(described));
 }
@@ -121,10 +168,11 @@ export function explainRestore(snapshot: SnapshotInfo): string {
 
 async function restore(file: string, flags: SnapshotFlags): Promise<void> {
   const client = clientOf(flags, TIMEOUT_MS);
-  const described = await inspectAt(client, file);
+  const source = openSnapshot(file);
+  const described = await inspectAt(client, source);
   console.error(explainRestore(described));
   if (flags.force !== true) throw usage('nothing changed: use --force to restore the snapshot');
-  const done = (await send(client, 'restore', file)) as { readonly nodeId?: string };
+  const done = (await send(client, 'restore', source)) as { readonly nodeId?: string };
   if (flags.json) printJson(done);
   else
     console.log(
@@ -138,18 +186,21 @@ export function addSnapshotCommands(program: ShoalCommand): void {
     .description('Save and restore the state of the swarm');
   snapshot
     .command('save')
-    .argument('<file>')
+    .argument('<file>', "file to write, or '-' for standard output")
+    .acceptsDash('binary-output', '<file>')
     .description('Save the state of the swarm to a file (on a running manager)')
     .option('--force', 'overwrite an existing file')
     .notes('The file contains all secrets unencrypted; only its owner can read it.')
     .examples(
       'shoal snapshot save /var/backups/swarm.snapshot',
       'shoal snapshot save --force swarm.snapshot',
+      'shoal snapshot save - | gpg --encrypt --recipient ops > swarm.snapshot.gpg',
     )
     .agentAction(save);
   snapshot
     .command('inspect')
-    .argument('<file>')
+    .argument('<file>', "snapshot file, or '-' for standard input")
+    .acceptsDash('binary-input', '<file>')
     .description('Show the contents of a snapshot file, without secret values')
     .option('--json', 'print JSON')
     .examples(
@@ -159,7 +210,8 @@ export function addSnapshotCommands(program: ShoalCommand): void {
     .agentAction(inspect);
   snapshot
     .command('restore')
-    .argument('<file>')
+    .argument('<file>', "snapshot file, or '-' for standard input")
+    .acceptsDash('binary-input', '<file>')
     .description('Restore a snapshot, with this node as the only manager')
     .option('--force', 'restore instead of only showing the effects')
     .option('--json', 'print JSON')
@@ -167,6 +219,7 @@ export function addSnapshotCommands(program: ShoalCommand): void {
     .examples(
       'shoal snapshot restore swarm.snapshot',
       'shoal snapshot restore swarm.snapshot --force',
+      'gpg --decrypt swarm.snapshot.gpg | shoal snapshot restore - --force',
     )
     .agentAction(restore);
 }

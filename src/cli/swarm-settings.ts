@@ -73,8 +73,11 @@ export async function changeSwarm(
 
 const CA_FLAGS = [
   ['--rotate', 'replace the root CA, all node certificates and the join tokens'],
-  ['--ca-cert <file>', 'new root certificate as PEM (default: a generated one)'],
-  ['--ca-key <file>', 'private key of --ca-cert'],
+  [
+    '--ca-cert <file>',
+    "new root certificate as PEM, or '-' for standard input (default: a generated one)",
+  ],
+  ['--ca-key <file>', "private key of --ca-cert, or '-' for standard input"],
   CERT_EXPIRY_FLAG,
   ['-d, --detach', 'do not wait for the nodes to renew their certificates'],
   ['-q, --quiet', 'print nothing during and after a rotation'],
@@ -119,6 +122,7 @@ async function ca(flags: CaFlags): Promise<void> {
 
 export function addCaCommand(swarm: ShoalCommand): void {
   addOptions(swarm.command('ca'), CA_FLAGS)
+    .acceptsDash('text-input', '--ca-cert', '--ca-key')
     .description("Print or replace the swarm's root certificate")
     .agentAction(ca);
 }

@@ -13,8 +13,8 @@ const built = join(root, 'dist/main.js');
 
 /** The built command, or the sources if there is no build, which takes a second longer per call. */
 export const shoalCommand: readonly string[] = existsSync(built)
-  ? [process.execPath, built]
-  : [process.execPath, ...process.execArgv, join(root, 'src/main.ts')];
+  ? [process.execPath, '--', built]
+  : [process.execPath, ...process.execArgv, '--', join(root, 'src/main.ts')];
 
 export interface Finished {
   readonly code: number | null;

@@ -1,4 +1,4 @@
-import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
@@ -107,20 +107,25 @@ t.test('a laptop uses a swarm', { skip, timeout: 900_000 }, async (t) => {
       'shoal snapshot save s; shoal snapshot inspect s; shoal snapshot restore --force s';
     const restored = await sh(`${hidden} '${steps}'`);
     t.match(restored, /^Networks: .*shop_default.*^restored: /ms);
+    t.match(await sh('shoal snapshot save - | shoal snapshot inspect -'), /^Swarm: /);
     t.match(await attempt('shoal snapshot inspect compose.yml'), { code: 1, stderr: /snapshot/ });
     t.match(await attempt(`shoal import --dry-run --from ${socket}`), { stderr: /the same swarm/ });
   });
 
   await t.test('benchmarks and game days run', async (t) => {
     await sh('shoal status --wait');
-    await sh('shoal bench mesh --seconds 0.2 --bandwidth 50Mbit --html mesh.html');
-    t.ok(statSync(file('mesh.html')).size > 0);
+    await sh('shoal bench mesh --seconds 0.2 --bandwidth 50Mbit --html - >mesh.html');
+    t.match(readFileSync(file('mesh.html'), 'utf8'), /^<!doctype html>/i);
     const step = '{fault: delay 5ms node2, for: 1s, run: shoal node ls -q >nodes}';
     writeFileSync(
       file('day.yml'),
       `name: day\nsteps: [${step}]\nexpect: [requests.success >= 50%]`,
     );
-    t.match(await sh('shoal gameday day.yml'), /passed/);
+    t.match(await attempt('shoal gameday day.yml --markdown -'), {
+      code: 0,
+      stdout: /^# /,
+      stderr: /passed/,
+    });
     t.match(readFileSync(file('nodes'), 'utf8'), /^(\w{25}\n){2}$/);
   });
 

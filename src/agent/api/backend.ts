@@ -13,6 +13,7 @@ import { errorMessage } from '../../base/error.js';
 import { describeSnapshot, parseSnapshotFile, saveSnapshotFile } from '../../control/index.js';
 import { type DriverInfo, dataPathDriverName } from '../../data-process/driver-info.js';
 import { formatProblem } from '../../model/problem-texts.js';
+import { SNAPSHOT_FILE_BYTES_MAX } from '../../model/snapshot-limit.js';
 import { invalidRequest } from '../../model/swarm-error.js';
 import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.js';
 import type { StaticFacts } from '../host/facts.js';
@@ -175,8 +176,6 @@ function driverOf({ node, plannedDriver }: BackendOptions): HostFacts['dataPathD
 
 /** Time that a read waits for the node to return to its swarm. */
 const RETURN_MS_MAX = 5_000;
-/** Snapshots are loaded into memory. */
-const SNAPSHOT_BYTES_MAX = 1 << 30;
 
 const readSnapshot = (file: string | AsyncIterable<Uint8Array>) =>
   typeof file === 'string' ? readSnapshotFile(file) : receiveSnapshot(file);
@@ -186,16 +185,16 @@ async function receiveSnapshot(upload: AsyncIterable<Uint8Array>): Promise<Uint8
   let size = 0;
   for await (const chunk of upload) {
     size += chunk.length;
-    if (size <= SNAPSHOT_BYTES_MAX) chunks.push(chunk);
+    if (size <= SNAPSHOT_FILE_BYTES_MAX) chunks.push(chunk);
   }
-  if (size <= SNAPSHOT_BYTES_MAX) return Buffer.concat(chunks);
+  if (size <= SNAPSHOT_FILE_BYTES_MAX) return Buffer.concat(chunks);
   throw invalidRequest('the file is too large for a snapshot');
 }
 
 async function readSnapshotFile(path: string): Promise<Uint8Array> {
   try {
     const { size } = await stat(path);
-    if (size <= SNAPSHOT_BYTES_MAX) return await readFile(path);
+    if (size <= SNAPSHOT_FILE_BYTES_MAX) return await readFile(path);
   } catch (error) {
     throw invalidRequest(`${path} cannot be read: ${errorMessage(error)}`);
   }

@@ -318,7 +318,7 @@ function fromKeys(keys: Parsed, configFile: string) {
     socketGroup: keys['socket-group'],
     hostname: keys.hostname,
     logLevel: keys['log-level'],
-    logFile: keys['log-file'],
+    logFile: keys['log-file'] === '-' ? undefined : keys['log-file'],
     engineSocket: keys['engine-socket'],
     outside: keys.outside,
     outsideSubnet: keys['outside-subnet'],

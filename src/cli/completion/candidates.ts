@@ -1,6 +1,7 @@
 import type { Argument, Command, Option } from 'commander';
 import { findSubcommand, pathOf, resolveCommand, ShoalCommand } from '../command-tree.js';
 import { FilterOption } from '../format/filters.js';
+import { placeholderName, takesPath } from '../path-arguments.js';
 
 // Completion follows the command tree. The name of an argument or of a flag's value says what it takes, so a new command
 // with `<service>` or `--node <name>` is completed without a change here.
@@ -25,7 +26,6 @@ export interface Expected {
 }
 
 const NOTHING: Expected = { candidates: [] };
-const FILE = /^(?:file|path|dir|folder|scenario)\b/;
 /** A description lists the values if it ends like "role: worker or manager". */
 const CHOICES = /(?:^|: )((?:[a-z-]{1,20}, ){0,12}[a-z-]{1,20} or [a-z-]{1,20})$/;
 
@@ -99,9 +99,8 @@ const namesOfKind = (kind: CompletionKind, suffix = ''): Expected => ({
 
 function expectedValue(command: Command, slot: Argument | Option, typed: string): Expected {
   if (slot instanceof FilterOption) return expectedFilter(slot, typed);
-  const isFlag = 'flags' in slot;
-  const name = isFlag ? (/[<[]([^>\]]{1,40})/.exec(slot.flags)?.[1] ?? '') : slot.name();
-  if (FILE.test(name) || name === 'command') return { ...NOTHING, isFile: true };
+  const name = placeholderName(slot);
+  if (takesPath(slot) || name === 'command') return { ...NOTHING, isFile: true };
   const kind = KINDS.find(
     (one) => one === /^[a-z]+/.exec(name)?.[0] || one === slot.name().replace(/-(?:add|rm)$/, ''),
   );

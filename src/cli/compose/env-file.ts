@@ -12,7 +12,7 @@ import {
 } from './interpolate.js';
 import { aboutKey } from './locations.js';
 import type { ComposeService } from './model.js';
-import { readText } from './read-text.js';
+import { inputName, readText } from './read-text.js';
 
 const ENV_BYTES_MAX = 1 << 20;
 
@@ -83,9 +83,9 @@ export function readLabels(
 function readSpending({ path, required }: EnvFile, budget: Budget): string {
   const text = readText(path, ENV_BYTES_MAX, !required);
   // An optional file may not exist, and an error must not name it then.
-  budget.spendFile(text === '' ? '' : path, text.length);
+  budget.spendFile(text === '' ? '' : inputName(path), text.length);
   // Comments are cheap, but each other line may become a value.
-  budget.spend(path, text.match(/^[ \t]*[^#\s]/gm)?.length ?? 0, 0);
+  budget.spend(inputName(path), text.match(/^[ \t]*[^#\s]/gm)?.length ?? 0, 0);
   return text;
 }
 
@@ -105,10 +105,11 @@ function addEnvFile(
   outer: Variables,
   { budget, warn }: EnvFileReading,
 ): readonly string[] {
-  const shell = metered(outer, budget, file.path);
-  const variables = metered((name) => outer(name) ?? values.get(name), budget, file.path);
+  const source = inputName(file.path);
+  const shell = metered(outer, budget, source);
+  const variables = metered((name) => outer(name) ?? values.get(name), budget, source);
   const differing: string[] = [];
-  for (const entry of parseEnvFile(readSpending(file, budget), file.path, warn)) {
+  for (const entry of parseEnvFile(readSpending(file, budget), source, warn)) {
     const { name, template, literal, where } = entry;
     const value =
       template === undefined ? shell(name) : interpolate(template, variables, where, warn);
@@ -126,7 +127,7 @@ export function readRawEnvFile(
   { path, required }: EnvFile,
   outer: Variables,
 ): ReadonlyMap<string, string> {
-  return parseRaw(readText(path, ENV_BYTES_MAX, !required), path, outer);
+  return parseRaw(readText(path, ENV_BYTES_MAX, !required), inputName(path), outer);
 }
 
 function parseRaw(source: string, path: string, outer: Variables): ReadonlyMap<string, string> {

@@ -8,6 +8,12 @@ import { specError } from '../error.js';
 const FIRST_READ_BYTES = 16_384;
 const PIPE_RETRY_MS = 10;
 
+/** Standard input can be consumed only once, but a command may read a file repeatedly, as `stack deploy` does with `--env-file`. */
+let standardInput: Buffer | undefined;
+
+/** Names an input file in messages. */
+export const inputName = (path: string): string => (path === '-' ? 'standard input' : path);
+
 /**
  * Reads a text file, or standard input for `-`. @param optional Returns an empty text if there is no such file.
  *
@@ -16,17 +22,23 @@ const PIPE_RETRY_MS = 10;
 export function readText(path: string, bytesMax: number, optional: boolean): string {
   const decoded = decodeText(readBytes(path, bytesMax, optional));
   if ('text' in decoded) return decoded.text;
-  throw specError(decoded.line ? `${path}:${decoded.line}` : path, decoded.error);
+  const name = inputName(path);
+  throw specError(decoded.line ? `${name}:${decoded.line}` : name, decoded.error);
 }
 
 /** Reads a file as `readText` does, but does not decode it. */
 export function readBytes(path: string, bytesMax: number, optional: boolean): Buffer {
-  const name = path === '-' ? 'standard input' : path;
+  const name = inputName(path);
   let bytes: Buffer;
   let fd = 0;
   try {
-    if (path !== '-') fd = openSync(path, 'r');
-    bytes = readUpTo(fd, bytesMax + 1);
+    if (path === '-') {
+      standardInput ??= readUpTo(fd, bytesMax + 1);
+      bytes = standardInput;
+    } else {
+      fd = openSync(path, 'r');
+      bytes = readUpTo(fd, bytesMax + 1);
+    }
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     // Python's virtual environments are often folders with the name `.env`.

@@ -13,10 +13,10 @@ import {
 import { specError } from '../error.js';
 import type { EnvFileReading } from './env-file.js';
 import { isTree, type Layer } from './merge.js';
-import { readText } from './read-text.js';
+import { inputName, readText } from './read-text.js';
 import { DEPTH_MAX, TOO_DEEP, YamlTree } from './yaml-tree.js';
 
-const COMPOSE_BYTES_MAX = 4 << 20;
+export const COMPOSE_BYTES_MAX = 4 << 20;
 
 const INTEGER = { tag: 'tag:yaml.org,2002:int', default: true } as const;
 const INTEGER_TAGS: readonly ScalarTag[] = [
@@ -32,7 +32,7 @@ const YAML_ERRORS: Partial<Record<YAMLError['code'], string>> = {
 };
 
 export function nameOfFile(path: string): string {
-  if (path === '-') return 'standard input';
+  if (path === '-') return inputName(path);
   const near = relative('.', path);
   return near.startsWith('..') ? path : near;
 }

@@ -163,7 +163,10 @@ const WAITING_FLAGS = [
 
 export function addServiceCommands(program: ShoalCommand): void {
   const service = program.command('service').description('Manage services');
-  addOptions(service.command('create'), [...CREATE_FLAGS, ...WAITING_FLAGS])
+  addOptions(service.command('create').acceptsDash('text-input', '--env-file'), [
+    ...CREATE_FLAGS,
+    ...WAITING_FLAGS,
+  ])
     .argument('<image>', "image, or 'host' to run a command of the host without a container")
     .argument('[command...]', 'command and arguments')
     .passThroughOptions()

@@ -64,7 +64,7 @@ export const CREATE_FLAGS = [
   repeatable('-l, --label <key=value>', 'service label'),
   repeatable('--container-label <key=value>', 'container label'),
   repeatable('-e, --env <key=value>', 'environment variable'),
-  repeatable('--env-file <path>', 'file with environment variables'),
+  repeatable('--env-file <path>', "file with environment variables, or '-' for standard input"),
   repeatable('--mount <mount>', 'mount, such as type=bind,source=/a,target=/b,readonly'),
   repeatable('--network <network>', 'network: NAME, or name=NAME,alias=ALIAS'),
   repeatable(

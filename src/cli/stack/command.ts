@@ -53,7 +53,7 @@ const FILE_FLAGS = [
   ),
   repeatable(
     '--env-file <path>',
-    "file with variables, instead of '.env' next to the compose file",
+    "file with variables, or '-' for standard input (default: '.env' next to the compose file)",
   ),
   repeatable('--profile <name>', 'profile to enable'),
   ['--build', "apply 'build' also in services whose image can be pulled"],
@@ -269,7 +269,10 @@ function warnAsDeployment(loaded: LoadedCompose): void {
 
 export function addStackCommands(program: ShoalCommand): void {
   const stack = program.command('stack').description('Manage stacks defined by compose files');
-  addOptions(stack.command('deploy'), FILE_FLAGS)
+  addOptions(
+    stack.command('deploy').acceptsDash('text-input', '--compose-file', '--env-file'),
+    FILE_FLAGS,
+  )
     .alias('up')
     .argument('<stack>', 'name of the stack')
     .description('Deploy a new stack or update an existing stack')
@@ -335,7 +338,10 @@ other services that run once do not run again.`)
     .description('Remove stacks with their services, secrets, configs and networks')
     .option('-d, --detach', 'do not wait for the tasks to end (default); --detach=false waits')
     .agentAction(remove);
-  addOptions(stack.command('config'), FILE_FLAGS)
+  addOptions(
+    stack.command('config').acceptsDash('text-input', '--compose-file', '--env-file'),
+    FILE_FLAGS,
+  )
     .description('Print the final compose file after merging, interpolation and validation')
     .option('--skip-interpolation', 'do not interpolate variables')
     .action(showConfig);

@@ -208,9 +208,10 @@ export function addSuggestCommand(policy: ShoalCommand): void {
     .option('--stack <name>', 'only the services of this stack')
     .option(
       '-c, --compose-file <path>',
-      "the stack's file, to take its version and services; repeatable",
+      "the stack's file, to take its version and services, or '-' for standard input; repeatable",
       collect,
     )
+    .acceptsDash('text-input', '--compose-file')
     .option('--since <duration>', 'use only the flows of this time, up to 1h (default: 1h)')
     .option('--audit', 'only report what enforce would deny, in services that enforce nothing yet')
     .option('--denied', 'allow also the flows that were denied')

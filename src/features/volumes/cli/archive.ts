@@ -1,4 +1,4 @@
-import { createReadStream, createWriteStream, rmSync, statSync } from 'node:fs';
+import { createReadStream, createWriteStream, existsSync, rmSync, statSync } from 'node:fs';
 import { open, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { pipeline, type Readable } from 'node:stream';
@@ -7,8 +7,8 @@ import { PRIVATE_FILE_MODE, syncFolder } from '../../../base/io/durable-files.js
 import { peek } from '../../../base/io/peek.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { usage } from '../../../cli/error.js';
-import { checkWritable } from '../../../cli/flags.js';
 import { exitCodeOfSignal } from '../../../cli/foreground.js';
+import { checkReplaceable, checkWritable } from '../../../cli/output-file.js';
 import { ARCHIVE_HEAD_BYTES, parseArchiveHead, type SwarmVolumes } from '../../../model/volumes.js';
 import {
   type Choice,
@@ -32,7 +32,6 @@ export async function exportVolume(
 ): Promise<void> {
   const [name, options] = resolveReplica(all, reference, flags);
   if (file !== '-') checkOutput(file, options.force === true);
-  else if (process.stdout.isTTY) throw usage('an archive is binary: name a file, or use a pipe');
   const { node, volume } = locate(all, name, options);
   const source = new RemoteVolume(client, node, volume);
   const summary = await source.summarize(chooseFormat(all.nodes));
@@ -43,10 +42,8 @@ export async function exportVolume(
 
 function checkOutput(file: string, mayOverwrite: boolean): void {
   checkWritable(file);
-  const existing = statSync(file, { throwIfNoEntry: false });
-  if (existing?.isFile() === false)
-    throw usage(`'${file}' is not a regular file: give - and redirect the output`);
-  if (existing !== undefined && !mayOverwrite)
+  checkReplaceable(file);
+  if (existsSync(file) && !mayOverwrite)
     throw usage(`'${file}' exists: name another file, or give --force`);
 }
 
@@ -116,7 +113,6 @@ export async function importVolume(
 }
 
 function openInput(file: string): Readable {
-  if (file === '-' && process.stdin.isTTY) throw usage('name a file, or pipe an archive into -');
   if (file === '-') return process.stdin;
   if (statSync(file, { throwIfNoEntry: false })?.isDirectory() !== false)
     throw usage(`'${file}' is not a file: name an archive of 'shoal volume export'`);

@@ -69,7 +69,8 @@ export function addVolumeCommands(program: ShoalCommand): void {
     'shoal volume export shop_db - | gzip > db.tar.gz',
   ])
     .argument('<volume>', 'name of the volume, or a replica such as db.1 that has one')
-    .argument('<file>', 'archive to write; - is the standard output')
+    .argument('<file>', "archive to write, or '-' for standard output")
+    .acceptsDash('binary-output', '<file>')
     .option(...NODE_FLAG)
     .addOption(createRuntimeOption())
     .option('-f, --force', 'overwrite the file');
@@ -77,7 +78,8 @@ export function addVolumeCommands(program: ShoalCommand): void {
     'shoal volume import --node node2 shop_db db.tar',
   ])
     .argument('<volume>', 'name of the volume, which need not exist')
-    .argument('<file>', 'tar archive, which may be compressed with gzip; - is the standard input')
+    .argument('<file>', "tar archive, optionally compressed with gzip, or '-' for standard input")
+    .acceptsDash('binary-input', '<file>')
     .option('--node <node>', 'node of the volume (default: the one where it is pinned or exists)')
     .addOption(createRuntimeOption())
     .option(...REPLACE_FLAG)

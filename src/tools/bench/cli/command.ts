@@ -83,9 +83,14 @@ function addSwarmBenches(parent: ShoalCommand): void {
         .option('-y, --yes', 'do not ask before sending more than 10 GB');
     const list = metrics.map(({ name, title, unit }) => `  ${name.padEnd(13)}${title} [${unit}]`);
     command
-      .option('--json [file]', 'print JSON, or write it to a file')
-      .option('--html <file>', 'write a page with plots')
-      .option('--compare <file>', 'compare with the JSON of an earlier run')
+      .option('--json [file]', "write JSON to a file, or '-' for standard output (the default)")
+      .option('--html <file>', "write a page with plots to a file, or '-' for standard output")
+      .option(
+        '--compare <file>',
+        "JSON of an earlier run to compare with, or '-' for standard input",
+      )
+      .acceptsDash('text-output', '--json', '--html')
+      .acceptsDash('text-input', '--compare')
       .option('--expect <conditions>', 'exit with 1 unless every row meets them', collect)
       .notes(['Metrics:', ...list].join('\n'))
       .examples(

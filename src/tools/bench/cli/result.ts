@@ -1,7 +1,7 @@
 import * as z from 'zod';
 import { parseJson } from '../../../base/json.js';
 import { printable } from '../../../base/printable.js';
-import { readText } from '../../../cli/compose/read-text.js';
+import { inputName, readText } from '../../../cli/compose/read-text.js';
 import { usage } from '../../../cli/error.js';
 import { BENCH_NAMES, type BenchName } from '../core/metrics.js';
 import { distribution, type TrialResult } from '../wire/protocol.js';
@@ -76,7 +76,7 @@ export const percentOf = (part: number | undefined, whole: number | undefined) =
 export function readResult(path: string, bench: BenchName): Result {
   const json = parseJson(readText(path, FILE_BYTES_MAX, false));
   if (z.object({ format: z.int().gt(RESULT_FORMAT) }).safeParse(json).success)
-    throw usage(`${path} was written by a newer version of shoal: upgrade this one`);
+    throw usage(`${inputName(path)} was written by a newer version of shoal: upgrade this one`);
   const { data, error } = result.safeParse(json);
   if (data?.bench === bench) return data;
   const field = error?.issues[0]?.path.join('.');
@@ -86,6 +86,6 @@ export function readResult(path: string, bench: BenchName): Result {
       ? `invalid ${printable(field)}`
       : 'not a JSON object';
   throw usage(
-    `${path} is no result of this benchmark (${cause}): give --compare a file from 'shoal bench ${bench} --json'`,
+    `${inputName(path)} is no result of this benchmark (${cause}): give --compare a file from 'shoal bench ${bench} --json'`,
   );
 }

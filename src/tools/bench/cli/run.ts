@@ -1,10 +1,10 @@
-import { writeFileSync } from 'node:fs';
 import { FULL_VERSION } from '../../../base/io/build-info.js';
 import { untilAborted } from '../../../base/io/until-aborted.js';
 import { printable, printableJson } from '../../../base/printable.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../../../cli/error.js';
-import { checkWritable, clientOf } from '../../../cli/flags.js';
+import { clientOf } from '../../../cli/flags.js';
 import { stopOnSignals } from '../../../cli/foreground.js';
+import { checkWritable, printBeside, writeTextOutput } from '../../../cli/output-file.js';
 import { askUser } from '../../../cli/prompt.js';
 import { formatNumber, pageHtml } from '../../page/index.js';
 import { BENCHES, type BenchName } from '../core/metrics.js';
@@ -29,17 +29,18 @@ export async function runSwarmBench(bench: BenchName, flags: BenchFlags): Promis
   if (!flags.failover && expectations.some(({ metric }) => metric.name === 'failover'))
     throw usage('--expect: failover is measured only with --failover');
   const earlier = flags.compare === undefined ? undefined : readResult(flags.compare, bench);
-  for (const path of [flags.json, flags.html]) if (typeof path === 'string') checkWritable(path);
+  const jsonPath = flags.json === true ? '-' : flags.json;
+  for (const path of [jsonPath, flags.html]) if (typeof path === 'string') checkWritable(path);
 
   const { result, failure } = await measure(bench, flags);
   const verdicts = expectations.map((expectation) => judgeExpectation(expectation, result.rows));
   const report = new Report(result, verdicts, earlier);
   const units = Object.fromEntries(BENCHES[bench].metrics.map(({ name, unit }) => [name, unit]));
   const json = printableJson({ ...result, units, verdicts });
-  console.log(flags.json === true ? json : report.text());
-  if (flags.json === true) for (const { text } of report.notices()) console.error(printable(text));
-  if (typeof flags.json === 'string') writeFileSync(flags.json, `${json}\n`);
-  if (flags.html !== undefined) writeFileSync(flags.html, pageHtml(report.page()));
+  if (jsonPath === '-') for (const { text } of report.notices()) console.error(printable(text));
+  else printBeside([flags.html], report.text());
+  if (typeof jsonPath === 'string') writeTextOutput(jsonPath, `${json}\n`);
+  if (flags.html !== undefined) writeTextOutput(flags.html, pageHtml(report.page()));
   if (failure !== undefined) return exitCodeOf(failure);
   return report.notices().some(({ tone }) => tone === 'bad') ? EXIT_FAILURE : EXIT_OK;
 }

@@ -25,7 +25,8 @@ export function addGamedayCommand(program: ShoalCommand): void {
   program
     .command('gameday')
     .description('Run scenarios of faults under load, and check assertions')
-    .argument('[scenario...]', 'files, or names of shipped scenarios')
+    .argument('[scenario...]', "files, names of shipped scenarios, or '-' for standard input")
+    .acceptsDash('text-input', '<scenario>')
     .option('--list', 'list the shipped scenarios')
     .option('--print', 'print the scenario and exit')
     .option('--check', 'check the scenario against the swarm and exit')
@@ -36,8 +37,9 @@ export function addGamedayCommand(program: ShoalCommand): void {
     )
     .option('--service <name>', 'watch the tasks of this service')
     .option('--short', 'shorten each fault to 2s')
-    .option('--html <file>', 'write a report with plots')
-    .option('--markdown <file>', 'write a report in Markdown')
+    .option('--html <file>', "write a report with plots to a file, or '-' for standard output")
+    .option('--markdown <file>', "write a report in Markdown to a file, or '-' for standard output")
+    .acceptsDash('text-output', '--html', '--markdown')
     .option('--json', 'print JSON')
     .addHelpText('after', HELP)
     .agentAction(async (names, flags) => (await import('./gameday.js')).runGameday(names, flags));

@@ -1,13 +1,15 @@
-import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { FULL_VERSION } from '../../../base/io/build-info.js';
 import { printable } from '../../../base/printable.js';
 import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
+import { readText } from '../../../cli/compose/read-text.js';
+import { COMPOSE_BYTES_MAX } from '../../../cli/compose/yaml-file.js';
 import { EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../../../cli/error.js';
-import { checkWritable, clientOf, type SocketFlags } from '../../../cli/flags.js';
+import { clientOf, type SocketFlags } from '../../../cli/flags.js';
 import { stopOnSignals } from '../../../cli/foreground.js';
 import { formatTable, printJson } from '../../../cli/output.js';
+import { checkWritable, printBeside, writeTextOutput } from '../../../cli/output-file.js';
 import { GAMEDAY_SERVICE } from '../../../model/fault-names.js';
 import { pageHtml } from '../../page/index.js';
 import { removeFaults } from '../cli.js';
@@ -51,7 +53,7 @@ export async function runGameday(
   if (flags.print)
     return print(
       paths
-        .map((path) => readFileSync(path, 'utf8'))
+        .map((path) => readText(path, COMPOSE_BYTES_MAX, false))
         .join('---\n')
         .trimEnd(),
     );
@@ -159,7 +161,10 @@ async function report(
   if (flags.json)
     printJson({ startedAt, version: FULL_VERSION, scenarios: outcomes.map(reportJson) });
   else if (rows.length > 0)
-    console.log(formatTable(['SCENARIO', 'ASSERTION', 'MEASURED', 'RESULT'], rows));
+    printBeside(
+      [flags.html, flags.markdown],
+      formatTable(['SCENARIO', 'ASSERTION', 'MEASURED', 'RESULT'], rows),
+    );
   for (const { scenario, verdicts, stoppedBy } of outcomes)
     for (const text of [
       ...failureReasons(verdicts),
@@ -171,8 +176,8 @@ async function report(
     nodes,
     `${startedAt}, ${nodes.length} nodes, shoal ${FULL_VERSION}${flags.short ? ', short form' : ''}`,
   );
-  if (flags.markdown !== undefined) writeFileSync(flags.markdown, pageMarkdown(page));
-  if (flags.html !== undefined) writeFileSync(flags.html, pageHtml(page));
+  if (flags.markdown !== undefined) writeTextOutput(flags.markdown, pageMarkdown(page));
+  if (flags.html !== undefined) writeTextOutput(flags.html, pageHtml(page));
 }
 
 function print(text: string): number {

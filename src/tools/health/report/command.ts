@@ -12,20 +12,18 @@ import { encodeTar } from '../../../base/tar.js';
 import { chooseAddress } from '../../../cli/client/address.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { CliError, usage } from '../../../cli/error.js';
-import {
-  addOptions,
-  checkWritable,
-  type FlagValues,
-  parseDurationFlag,
-} from '../../../cli/flags.js';
-import { write } from '../../../cli/standard-streams.js';
+import { addOptions, type FlagValues, parseDurationFlag } from '../../../cli/flags.js';
+import { checkWritable, pipeArchive, printBeside } from '../../../cli/output-file.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
 import { counted, listWords } from '../problems/index.js';
 import { redactLog } from './core/redact.js';
 import { type Gathered, gatherReport } from './gather.js';
 
 const REPORT_FLAGS = [
-  ['--out <file>', "file to create, or '-' (default: shoal-report-TIME.tar.gz)"],
+  [
+    '--out <file>',
+    "file to create, or '-' for standard output (default: shoal-report-TIME.tar.gz)",
+  ],
   ['--timeout <duration>', 'time after which the report is written as it is', '1m'],
 ] as const;
 type ReportFlags = FlagValues<typeof REPORT_FLAGS>;
@@ -79,8 +77,6 @@ async function writeNewFile(path: string, bytes: Uint8Array): Promise<void> {
 }
 
 function checkOutput(path: string): void {
-  if (path === '-' && process.stdout.isTTY)
-    throw usage('the archive is binary: redirect the output, or give --out FILE');
   if (path === '-') return;
   checkWritable(path);
   if (lstatSync(path, { throwIfNoEntry: false }) !== undefined)
@@ -105,7 +101,7 @@ async function report(flags: ReportFlags): Promise<void> {
     ...[...files].sort(([a], [b]) => compareText(a, b)),
   ].map(([name, content]) => ({ name: `${folder}/${name}`, mode: 0o600, content }));
   const archive = gzipSync(encodeTar(tarFiles, now.getTime()));
-  if (out === '-') await write(process.stdout, archive);
+  if (out === '-') await pipeArchive('the report', archive);
   else await writeNewFile(out, archive);
   const asked = counted(answered.length + unanswered.size, 'node');
   const lines = [
@@ -115,11 +111,12 @@ async function report(flags: ReportFlags): Promise<void> {
     !isWholeSwarm && 'A report on the whole swarm needs a manager.',
     'It has no secrets, but names and addresses: read it before you publish it.',
   ].flatMap((line) => (line === false ? [] : printable(line)));
-  (out === '-' ? console.error : console.log)(lines.join('\n'));
+  printBeside([out], lines.join('\n'));
 }
 
 export function addReportCommand(program: ShoalCommand): void {
   addOptions(program.command('report'), REPORT_FLAGS)
+    .acceptsDash('binary-output', '--out')
     .description('Write an archive for a bug report, from all nodes and without secrets')
     .notes(CONTENTS)
     .examples('shoal report', 'shoal report --out outage.tar.gz --timeout 5m')

@@ -142,8 +142,6 @@ export function readCaptureFlags(flags: CaptureFlags) {
   const durationMs = Math.ceil(parseDuration(flags.for, '--for') / 1e6);
   if (durationMs === 0 || durationMs > CAPTURE_MS_MAX)
     throw usage(`--for must be from 1ms to 1h, not '${flags.for}'`);
-  if (flags.out === '-' && process.stdout.isTTY)
-    throw usage('a capture is binary: pipe it into a program, or give a file');
   const snapBytes = wholeNumber('--snap-length', flags.snapLength, SNAP_BYTES_MAX);
   const request: CaptureRequest = {
     network: flags.network,

@@ -33,7 +33,7 @@ export function addDiagnoseCommands(program: ShoalCommand): void {
         'as',
       ]),
     )
-    .option('--http <path>', 'also send an HTTP GET request')
+    .option('--http <url-path>', 'also send an HTTP GET request')
     .option('--json', 'print JSON')
     .examples('shoal trace web --from node2', 'shoal trace web:8080 --published --http /health')
     .agentAction(async (service, flags) => (await import('./trace.js')).trace(service, flags));
@@ -43,8 +43,9 @@ export function addDiagnoseCommands(program: ShoalCommand): void {
     .requiredOption('--network <name>', 'the overlay network')
     .option(
       '-w, --out <file>',
-      'file to write, or - for standard output (default: shoal-TIME.pcapng)',
+      "file to write, or '-' for standard output (default: shoal-TIME.pcapng)",
     )
+    .acceptsDash('binary-output', '--out')
     .option(...NODES_FLAG)
     .option('--endpoint <name>', 'only at this service, task or attachment; repeatable', collect)
     .option('--filter <expression>', 'pcap filter; needs tcpdump on this host')

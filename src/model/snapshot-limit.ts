@@ -1,0 +1,2 @@
+/** Size limit of a snapshot file, which the agent and the CLI hold in memory. */
+export const SNAPSHOT_FILE_BYTES_MAX = 1 << 30;
