@@ -18,6 +18,7 @@ export interface BindTo {
   readonly interfaces: ReadonlySet<string>;
 }
 
+/** @param address Four 32-bit words; an IPv4 address is IPv4-mapped. */
 export function rangesInclude(ranges: readonly AddressRange[], address: Int32Array): boolean {
   const isV4 = address[0] === 0 && address[1] === 0 && address[2] === 0xffff;
   return ranges.some(

@@ -23,6 +23,7 @@ export function isSlipOf(word: string, known: string): boolean {
   return editDistance(a, b) <= 1 || sorted(a) === sorted(b);
 }
 
+/** Levenshtein distance. */
 function editDistance(a: string, b: string): number {
   let above = Array.from({ length: b.length + 1 }, (_, j) => j);
   for (let i = 0; i < a.length; i++) {

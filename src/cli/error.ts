@@ -35,6 +35,7 @@ export type CliErrorDetail =
   /** Stopped by a signal; `exitCode` is 128 plus its number. */
   | { readonly code: 'CLI_INTERRUPTED'; readonly exitCode: number };
 
+/** An expected failure of a `shoal` command, printed as one line without a stack trace. */
 export class CliError extends AgentError<CliErrorDetail> {}
 
 export function usage(message: string): CliError {

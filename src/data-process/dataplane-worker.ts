@@ -121,6 +121,7 @@ export interface WorkerAnswers {
   readonly stop: PacketState;
 }
 
+/** Messages from the packet thread to the main thread. */
 export type DataplaneReport =
   | {
       readonly kind: 'ready';

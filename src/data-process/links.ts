@@ -90,6 +90,7 @@ export class Links {
     await Promise.all(Array.from(links, (one) => this.#steps.run(() => adoptOne(one), one[0])));
   }
 
+  /** Connects a link to its port, if both exist. */
   connect(id: string): void {
     const { dataplane, indexOf } = this.#options;
     const [index, open] = [indexOf(id), this.#open.get(id)];
@@ -143,6 +144,7 @@ export class Links {
     await Promise.all(Array.from(this.#open, ([id, { link }]) => this.delete(id, link, true)));
   }
 
+  /** Resolves when no link operation is in progress. */
   idle(): Promise<void> {
     return this.#steps.idle();
   }

@@ -79,6 +79,7 @@ export class Listeners {
     return this.#hasPortsRow && this.ingress.ports.isApplied;
   }
 
+  /** Call before the first port is published, and again with `undefined` before the kernel path closes. */
   setOffload(offload: KernelFlows | undefined): void {
     this.offload = offload;
     this.ingress.setOffload(offload);

@@ -3,6 +3,7 @@ import { NameDirectory, NameView } from '../dataplane/names/index.js';
 import type { NameServers } from './name-servers.js';
 import type { AppliedChange, Rows, RowTypes } from './rows.js';
 
+/** Turns row changes into the DNS names that each network namespace can resolve. */
 export class NameRows {
   readonly #servers: Pick<NameServers, 'set'>;
   readonly #orderSeed: number;

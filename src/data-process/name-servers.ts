@@ -37,6 +37,7 @@ export interface NameTotals {
   readonly refusals: Readonly<Record<string, number>>;
 }
 
+/** The cumulative counters of one resolver, without its gauges. */
 function countersOf(stats: NameServerStats): Readonly<Record<string, number>> {
   const { drops, names: _names, connections: _now, forwardsWaiting: _waiting, ...rest } = stats;
   return { ...rest, ...drops };

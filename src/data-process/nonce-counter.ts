@@ -71,6 +71,7 @@ export class NonceCounter {
     return this.#first;
   }
 
+  /** Number of reserved counters, starting at `first`. */
   get count(): number {
     return this.#count;
   }

@@ -118,6 +118,7 @@ interface LastingCalls {
 
 /** The agent repeats a call whose process has crashed, so all must be idempotent. */
 export interface ProcessCalls extends LastingCalls {
+  /** Opens the data path, unless it is already open. */
   open(request: OpenRequest): Promise<{ facts: NetworkFacts; paths: readonly PathReport[] }>;
   /** Resolves when the changes are in effect. */
   update(changes: readonly DataRowChange[]): Promise<void>;
@@ -177,6 +178,7 @@ export const OVERLAPPING_CALLS: readonly (keyof ProcessCalls)[] = [
 
 export interface AgentCalls {
   log(level: 'debug' | 'info' | 'warn' | 'error', fields: object, message: string): void;
+  /** Delivers the final counters of a retired process. */
   finished(stats: ProcessStats): void;
   factsChanged(facts: NetworkFacts): void;
   path(report: PathReport): void;

@@ -117,6 +117,7 @@ export interface RowTypes extends AgentRowTypes, OwnRowTypes {}
 
 export type RowTable = keyof RowTypes;
 
+/** Sets a row, or deletes it if `row` is `undefined`. */
 export type SetRow = <T extends RowTable>(
   table: T,
   key: string,
@@ -141,6 +142,7 @@ export type AppliedChange = {
   };
 }[RowTable];
 
+/** An in-memory copy of the data process's tables, which can apply changes and be diffed against another copy. */
 export class Rows {
   readonly #tables = new Map<RowTable, Map<string, unknown>>();
 
@@ -173,6 +175,7 @@ export class Rows {
       : ({ table, key, row, before } as AppliedChange);
   }
 
+  /** The changes that turn `before` into these rows. */
   changesFrom(before = new Rows()): DataRowChange[] {
     const deleted = before.#all().filter(({ table, key }) => !this.of(table).has(key));
     const changed = this.#all().filter(({ table, key, row }) => {

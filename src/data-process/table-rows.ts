@@ -1,3 +1,5 @@
+// Overlay tables are stored as rows that refer to VTEPs and ports by key; each process assigns its own indexes.
+// The rows of two agents therefore differ only where their tables do.
 import { assert } from '../base/assert.js';
 import { entryOf, MultiMap } from '../base/collections.js';
 import { type PolicyUpdate, type TablesUpdate, vipRowKey } from '../dataplane/overlay/index.js';

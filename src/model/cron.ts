@@ -86,6 +86,7 @@ export interface Calendar {
   readonly timezone: string;
 }
 
+/** Returns the first due time after `afterMs`, or `undefined` if there is none. */
 export function findNextDueMs(
   { pattern, timezone }: Calendar,
   afterMs: number,

@@ -58,6 +58,7 @@ const OUTCOMES = ['connected', 'answered', 'admitted', ...FAILED_OPENINGS, ...FA
 const noCounts = () =>
   Object.fromEntries(OUTCOMES.map((outcome) => [outcome, 0])) as Record<FlowOutcome, number>;
 
+/** Counts flow outcomes, both in total and in a sliding window of time slices. */
 export class OutcomeTally {
   readonly totals = noCounts();
   /** The newest slice comes first. */

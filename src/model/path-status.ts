@@ -6,6 +6,7 @@ export const PATH_STATES = ['direct', 'relayed', 'unreachable', 'unknown'] as co
 
 /** The data path from this node to another one: an entry of `paths` in `GET /shoal/v1/status`. */
 export interface PathStatus {
+  /** Id of the other node. */
   readonly node: string;
   readonly hostname: string;
   readonly state: (typeof PATH_STATES)[number];

@@ -91,6 +91,7 @@ export type ObjectKind =
   | 'config'
   | 'credential';
 
+/** A rejected or failed swarm operation. Its `code` is part of the public API. */
 export class SwarmError extends AgentError<SwarmErrorDetail> {}
 
 export const invalidRequest = (message: string) =>

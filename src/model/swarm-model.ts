@@ -74,6 +74,7 @@ export interface NodeObject extends ObjectMeta {
   readonly observedRole?: NodeRole;
   /** Present if the node is a member of the raft group. */
   readonly manager?: ManagerInfo;
+  /** Absent if the node has no session. */
   readonly session?: NodeSession;
 }
 

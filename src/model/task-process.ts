@@ -70,6 +70,7 @@ export interface TaskExit {
   readonly oomKilled?: boolean;
 }
 
+/** The current or most recent run of a task. */
 export interface TaskRun extends Partial<TaskExit> {
   readonly state: 'prepared' | 'running' | 'exited';
   readonly pid: number;

@@ -43,6 +43,7 @@ import { listHostPorts, localTask } from './local-tasks.js';
 const TASK_LABEL = 'com.docker.shoal.task';
 /** Events after which a container's interfaces may have to change. Podman says `remove` for `destroy`. */
 const RELEVANT_EVENTS = /^(?:start|die|destroy|remove|rename)$/;
+/** Network modes in which the container shares its namespace. */
 const SHARED_NAMESPACE = /^(?:host$|container:)/;
 const RETRY_MS = 30_000;
 

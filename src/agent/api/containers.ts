@@ -18,6 +18,7 @@ import { DOCKER_PREFIX } from '../peers/peer-protocol.js';
 import { type OwnNode, requireSwarm } from '../swarm/swarm-view.js';
 import { listHostPorts, localTask } from './local-tasks.js';
 
+/** Shorter references are not matched against prefixes of ids. */
 const PREFIX_CHARS_MIN = 6;
 
 /** Locates containers for the Docker API: in the engine, the host runtime, or on another node. */

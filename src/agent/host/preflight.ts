@@ -19,6 +19,7 @@ type PreflightCode =
   /** Another agent uses the same data directory. */
   | 'PREFLIGHT_LOCKED';
 
+/** The host does not meet a requirement for running the agent. */
 export class PreflightError extends AgentError<{ readonly code: PreflightCode }> {
   /** The requirements that `shoal doctor` checks without an agent have one. */
   readonly problem: DetectedProblem | undefined;

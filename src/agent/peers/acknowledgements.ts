@@ -85,6 +85,7 @@ export interface AcknowledgementDependencies {
   areTablesCurrent(): boolean;
   /** Resolves when the packet thread and the proxy use the tables published last. */
   tablesApplied(): Promise<void>;
+  /** Returns the number of open connections from this node to each task. */
   flowsTo(taskIds: readonly string[]): Promise<readonly number[]>;
   /** Resolves to those of the facts that hold on a node that takes no rounds. */
   readonly request: PeerClient['confirm'];
@@ -348,6 +349,7 @@ export class NodeAcknowledgements {
     setTimeout(() => isBehind() && records.sync(peer), OVERDUE_MS).unref();
   }
 
+  /** Resolves when new tables are published, or after `timeoutMs`. */
   #tablesChanged(timeoutMs: number): Promise<void> {
     return new Promise((resolve) => {
       const wake = () => {

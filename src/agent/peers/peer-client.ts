@@ -30,6 +30,7 @@ export interface PeerClientOptions {
   readonly readLog: ReadTaskLog;
 }
 
+/** Sends requests to the agents of other nodes. */
 export class PeerClient {
   readonly #options: PeerClientOptions;
   readonly #closing = new AbortController();

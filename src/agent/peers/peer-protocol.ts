@@ -4,6 +4,7 @@ import { REQUEST_FACTS_MAX } from '../../gossip/index.js';
 
 /** HTTP requests between the nodes of a swarm, sent through tunnels of the gossip layer. */
 
+/** Maximum number of tasks in one log request. */
 export const LOG_TASKS_MAX = 1_000;
 export const LOGS_PATH = '/logs';
 export const FACTS_PATH = '/facts';

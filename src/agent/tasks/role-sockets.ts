@@ -14,6 +14,7 @@ const CONNECTIONS_MAX = 128;
 
 export type AcceptCaller = (socket: Socket, caller: () => Caller) => void;
 
+/** Owns the per-task API sockets, and keeps them in sync with the node's tasks. */
 export class RoleSockets {
   readonly #folder: string;
   readonly #accept: AcceptCaller;

@@ -86,6 +86,7 @@ export interface ApiBackend {
   publishedPorts(): Promise<readonly PortItem[]>;
   /** @throws SwarmError outside a swarm. */
   hostState(): Promise<HostAnswer>;
+  /** Returns the metrics in the Prometheus text format. */
   metrics(): Promise<string>;
 
   /** The swarm's whole state as this manager has it, secrets included. */

@@ -94,6 +94,7 @@ export function matchesLabels(filters: Filters, key: string, labels: Labels): bo
   });
 }
 
+/** @throws ApiError if a value is not in `allowed`. */
 export function requireValues(filters: Filters, key: string, allowed: readonly string[]): void {
   for (const value of filters.get(key) ?? []) {
     if (!allowed.includes(value)) throw invalid(`'${key}=[${value}]'`);

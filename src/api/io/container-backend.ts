@@ -38,6 +38,7 @@ export interface RemoteContainer {
   readonly task?: TaskObject;
 }
 
+/** Presents the host runtime's tasks as containers. */
 export interface HostContainers extends TaskInsight {
   list(): Promise<readonly HostContainer[]>;
   logs(taskId: TaskId, query: LogRange, signal: AbortSignal): AsyncIterable<readonly LogRecord[]>;

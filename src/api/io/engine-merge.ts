@@ -90,6 +90,7 @@ const mergesOf = ({ apiVersion, hasOverlay, forward }: MergeOptions): Record<str
     merged(await route.handle(call), await pruneLocalNetworks(engine, call), mergedPrune),
 });
 
+/** Oldest API version that both this agent and the engine support. */
 function oldestVersion(engineVersion: unknown): string {
   const theirs = String(asObject(engineVersion)['MinAPIVersion'] ?? API_VERSION_MIN);
   return compareApiVersions(theirs, API_VERSION_MIN) > 0 ? theirs : API_VERSION_MIN;
@@ -145,6 +146,7 @@ async function pruneLocalNetworks(engine: Upstream, call: Call): Promise<unknown
   return { NetworksDeleted: deleted };
 }
 
+/** Tries the swarm's networks, then the engine's local ones. */
 async function swarmNetworkFirst(
   route: ServedRoute,
   call: Call,

@@ -18,8 +18,10 @@ export const EVENT_STREAMS_MAX = 64;
 /** Unsent data after which a slow client is disconnected. */
 export const EVENT_BACKLOG_BYTES_MAX = 1024 * 1024;
 
+/** Number of past events that are retained for `since`. */
 export const EVENTS_KEPT_MAX = 256;
 
+/** Maximum delay of `setTimeout`. */
 const TIMER_MS_MAX = 0x7fff_ffff;
 
 const EVENT_FILTERS = [
@@ -51,6 +53,7 @@ export class EventStreams {
   #open = 0;
   readonly #takeShare = shareLimit('event streams', EVENT_STREAMS_MAX);
 
+  /** Past events, oldest first. */
   readonly #kept: SwarmEvent[] = [];
   readonly #unsubscribe: (() => void) | undefined;
 

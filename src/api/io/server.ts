@@ -104,6 +104,7 @@ export interface ApiDependencies {
 
 interface FoundRoute {
   readonly route: ServedRoute;
+  /** The request path, without the API version prefix. */
   readonly path: string;
   readonly version: string;
   readonly params: RouteMatch['params'];

@@ -17,6 +17,7 @@ import { watchClose } from './long-operation.js';
 
 /** Another server of Docker's API: this host's engine, or the agent of another node. */
 export interface Upstream {
+  /** Identifies the upstream in error messages. */
   readonly name: string;
   /** `nodeId` is absent for this host's engine. */
   readonly nodeId?: string;

@@ -47,6 +47,7 @@ export const pointerTo = <Value, Json>({ schema, write }: Codec<Value, Json>) =>
   write: (value: Value | undefined) => (value === undefined ? undefined : write(value)),
 });
 
+/** Codec for a list that is omitted when empty. */
 export const sliceOf = <Value, Json>({ schema, write }: Codec<Value, Json>) => ({
   schema: fields.nonEmptyList(schema),
   write: (values: readonly Value[] | undefined) => list(values)?.map(write),

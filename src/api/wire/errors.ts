@@ -37,6 +37,7 @@ const CONTROL_STATUS = {
 };
 export type ControlStatus = keyof typeof CONTROL_STATUS;
 
+/** A request that the API layer rejects. Its detail determines the HTTP status. */
 export class ApiError extends AgentError<ApiErrorDetail> {}
 
 export const badRequest = (message: string) => new ApiError({ code: 'API_BAD_REQUEST' }, message);

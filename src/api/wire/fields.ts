@@ -71,6 +71,7 @@ type Present<T> = {
   readonly [K in keyof T as IsOptional<T[K]> extends true ? K : never]?: NonNullable<T[K]>;
 } & { readonly [K in keyof T as IsOptional<T[K]> extends true ? never : K]: T[K] };
 
+/** Drops the members that are `undefined` or `null`. */
 export function withoutAbsent<T extends object>(members: T): Present<T> {
   const present = Object.entries(members).filter(([, value]) => value != null);
   return Object.fromEntries(present) as Present<T>;
@@ -86,6 +87,7 @@ export const optionalWhole = withDefault(whole, undefined);
 export const nonZero = optionalWhole.transform((value) => (value === 0 ? undefined : value));
 const NS_PER_MS = 1_000_000;
 const toMs = (ns: number | undefined) => (ns === undefined ? undefined : ns / NS_PER_MS);
+/** Converts nanoseconds to fractional milliseconds. */
 export const nonZeroDuration = nonZero.transform(toMs);
 export const optionalDuration = optionalWhole.transform(toMs);
 

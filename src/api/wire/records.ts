@@ -47,6 +47,7 @@ export interface LocalSwarm {
   readonly nodeAddress: string;
   /** The reason for state `error` or `pending`; otherwise empty. */
   readonly error: string;
+  /** Whether this node is a manager. */
   readonly controlAvailable: boolean;
   readonly requiresEncryption?: boolean;
   /** This node is a manager that cannot serve requests yet. */
@@ -117,9 +118,11 @@ export interface FlowsAnswer {
 export interface PortItem {
   readonly serviceId: string;
   readonly serviceName: string;
+  /** Protocol and port, such as `tcp/80`. */
   readonly port: string;
   readonly newFlows: number;
   readonly openFlows: number;
+  /** Refused flows by reason. */
   readonly refused: Readonly<Record<string, number>>;
   readonly connects: number;
   readonly failedConnects: number;

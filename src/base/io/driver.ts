@@ -36,6 +36,7 @@ export class CoreDriver<Input, Ready> {
     this.input({ kind: 'timeout' });
   }
 
+  /** Steps the core and performs its effects. Reentrant calls are queued and handled in order. */
   input(input: Input | { readonly kind: 'timeout' }): void {
     if (this.#stopped) return;
     this.#queue.push(input);

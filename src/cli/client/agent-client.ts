@@ -45,6 +45,7 @@ export function ignoreNotFound(error: unknown): undefined {
   if (!isNotFound(error)) throw error;
 }
 
+/** HTTP client for an agent's API over a unix socket, TCP or ssh. Failed requests become a `CliError`. */
 export class AgentClient {
   readonly socketPath: string;
   readonly #dialer: AgentDialer;

@@ -78,6 +78,7 @@ export type TaskJson = Received<ReturnType<typeof taskJson>, InTask | InPort>;
 
 type InTemplate = 'ContainerSpec' | 'Image' | 'SecretName' | 'ConfigName' | keyof PlatformJson;
 type Attachments = Received<NonNullable<WrittenSpec['TaskTemplate']['Networks']>, 'Target'>;
+/** `ServiceSpecJson` is a type alias, because an interface would not be assignable to `Json`. */
 export type ServiceSpecJson = Received<Omit<WrittenSpec, 'TaskTemplate' | 'Mode'>, InPort> & {
   readonly Name: string;
   readonly TaskTemplate: Received<Omit<WrittenSpec['TaskTemplate'], 'Networks'>, InTemplate> & {

@@ -31,6 +31,7 @@ function ofStack(stack: string): RequestFilters {
   return { label: [`${NAMESPACE_LABEL}=${stack}`] };
 }
 
+/** Typed wrappers around the API calls for a swarm's objects. */
 export class SwarmApi {
   /** A feature calls its own routes through it. */
   readonly client: AgentClient;

@@ -3,6 +3,7 @@ import type { Budget } from './budget.js';
 
 export type Warn = (message: string) => void;
 
+/** Looks up a variable; `undefined` if it is not set. */
 export type Variables = (name: string) => string | undefined;
 
 const NAME = /^[_a-zA-Z][_a-zA-Z0-9]*/;

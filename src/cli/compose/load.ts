@@ -134,6 +134,7 @@ const profilesOf = (variables: Variables) =>
     ?.split(',')
     .flatMap((one) => one.trim() || []) ?? [];
 
+/** Drops services whose profiles are not active. */
 function withProfiles(file: ComposeFile, names: readonly string[]): ComposeFile {
   const active = new Set(names);
   const services = Object.entries(file.services)

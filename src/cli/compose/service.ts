@@ -39,6 +39,7 @@ export function convertNetworks(service: ComposeService): NonNullable<ComposeSer
   return Object.keys(networks).length > 0 || networkModeOf(service) ? networks : { default: null };
 }
 
+/** Converts one service of a compose file to a Docker API service spec. */
 export class ServiceConverter {
   readonly #name: string;
   readonly #service: ComposeService;

@@ -32,6 +32,7 @@ export async function awaitFreeStack(api: SwarmApi, stack: string, options: Wait
   return history;
 }
 
+/** A held deploy lock on a stack. It is a lease, which expires if the client fails to release it. */
 export class DeployTurn {
   /** The managers refuse the writes of this client once the turn is lost. */
   readonly api: SwarmApi;

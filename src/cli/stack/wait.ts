@@ -134,6 +134,7 @@ export async function awaitReplaced(
   );
 }
 
+/** Waits until all tasks of the stack have ended, or only the tasks of service `id`. */
 export async function awaitStopped(api: SwarmApi, name: string, options: WaitOptions, id?: string) {
   await poll({ ...options, remedy: `see 'shoal stack ps ${name}'` }, async () => {
     const tasks = (await api.stackTasks(name)).filter((one) => !id || one.ServiceID === id);

@@ -48,6 +48,7 @@ interface Verdict {
 const identify = ({ ID, Spec }: ServiceJson) => JSON.stringify({ ID, ...Spec, Mode: undefined });
 const describeEnd = ({ Status }: TaskJson) => Status.Err || 'the task has exited with 0';
 
+/** Watches the services and tasks of one deployment until it has converged or failed. */
 export class DeployWatch {
   /** Set once the deployment is known to have failed. */
   failure: { readonly error: CliError; readonly result: ReleaseResult } | undefined;

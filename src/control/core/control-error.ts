@@ -7,4 +7,5 @@ export type ControlErrorDetail =
   /** A retry does not help: a newer version wrote the file. */
   | { readonly code: 'CONTROL_STORE_SCHEMA'; readonly file: string; readonly schema: number };
 
+/** An expected failure in the control plane, identified by its `code`. */
 export class ControlError extends AgentError<ControlErrorDetail> {}

@@ -102,6 +102,7 @@ const joinSchema = z.object({
   featureLevel: z.int().min(1).exactOptional(),
 });
 
+/** State of one manager's log, to compare managers before a recovery. */
 export type RaftReport = ReturnType<ManagerGroup['raftReport']>;
 
 /** A demoted manager keeps a manager's certificate until it has left the raft group. */

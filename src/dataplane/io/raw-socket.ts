@@ -26,6 +26,7 @@ const PACKET_BYTES_MAX = 65_536 + 64;
 const DRAIN_PACKETS_MAX = 20_000;
 const PACKETS_PER_TURN = 256;
 
+/** A classic BPF program. Each instruction is: opcode, jump if true, jump if false, operand. */
 type Filter = readonly Instruction[];
 
 export interface RawPacket {

@@ -13,6 +13,7 @@ export type SysErrorDetail =
   /** A change of links, routes or firewall rules failed; `output` is the tool's error output. */
   | { readonly code: 'LINK_CHANGE_FAILED'; readonly output: string };
 
+/** A failed system call, network namespace lookup, or change to links, routes or firewall rules. */
 export class SysError extends AgentError<SysErrorDetail> {}
 
 const ERRNO_NAMES = new Map(

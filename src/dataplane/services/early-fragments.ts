@@ -39,6 +39,7 @@ export class EarlyFragments<Context> {
     this.expire(nowMs);
   }
 
+  /** Removes and returns the buffered frames of a packet. */
   take(name: string): readonly Buffer[] {
     const frames = this.#packets.get(name)?.frames ?? [];
     this.#packets.delete(name);

@@ -60,6 +60,7 @@ export interface KernelFlow extends Required<Omit<OpenFlow, 'listener'>> {
 /** The port is as `packPort` gives it. */
 export type BlockedClient = { readonly port: number; readonly ageMs: number };
 
+/** The interface through which published ports and VIPs use the kernel path. */
 export interface FlowOffload {
   /** While this is true, flows of an earlier process may not be counted yet. */
   readonly isAdopting?: boolean;

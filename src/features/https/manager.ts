@@ -19,6 +19,7 @@ import { isProxy, isProxyTask } from './model/http-routes.js';
 export const httpsOnManager: ManagerFeature = (manager, wake) =>
   new HttpsManager(manager, wake, process.env['SHOAL_ACME_DIRECTORY'] ?? 'letsencrypt');
 
+/** The manager's side of HTTPS: validates service labels, and assigns certificates to proxy tasks. */
 export class HttpsManager implements ManagerHooks {
   readonly certificates: HostCertificates;
   readonly #manager: ManagerParts;

@@ -81,6 +81,7 @@ interface Wait {
   readonly isPatient: boolean;
   readonly deadlineMs: number;
   readonly among: ReadonlySet<string> | undefined;
+  /** Members that have not acknowledged all facts yet. */
   readonly missing: Set<string>;
 }
 

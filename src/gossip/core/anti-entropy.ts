@@ -53,6 +53,7 @@ interface Session extends Pick<ExchangeEnd, 'exchange' | 'member' | 'initiator'>
   /** Expected message, besides pages and `more`. */
   expects: 'digests' | 'vectors' | 'pages';
   deadlineMs: number;
+  /** Number of times that the deadline was extended. */
   graces: number;
   missing: MissingWrites[];
   /** The delta that the last page ended in, and the number of its events sent so far. */

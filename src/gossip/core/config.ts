@@ -47,6 +47,7 @@ const LAN = {
   lateMs: 100,
 
   gossipIntervalMs: 200,
+  /** Members gossiped to per interval. */
   gossipFanout: 3,
   /** Each update is sent `retransmitMult` * ceil(log10(members + 1)) times. */
   retransmitMult: 4,
@@ -58,7 +59,9 @@ const LAN = {
   /** Interval of pings to other dead members. */
   reconnectSlowIntervalMs: 10_000,
   reconnectFastForMs: 300_000,
+  /** Dead members pinged per interval. */
   reconnectFanout: 3,
+  /** Dead and left members are forgotten after this time. */
   forgetAfterMs: 86_400_000,
 
   /** Interval of state syncs with a random member. */
@@ -86,6 +89,7 @@ const LAN = {
   seedsMax: 64,
 };
 
+/** Intervals, timeouts and limits of SWIM. The profiles `wan` and `local` are derived from `lan`. */
 export type SwimConfig = Readonly<typeof LAN>;
 
 export const PROFILES = {

@@ -54,6 +54,7 @@ export function suspicionMs(
 /** Each member sends a silent host this many pings before it believes the report. */
 const SILENT_PINGS = 3;
 
+/** The suspicion of one member at one incarnation. Confirmations from other members shorten its timeout. */
 export class Suspicion {
   readonly #expected: number;
   readonly #msMin: number;
@@ -123,6 +124,7 @@ export class Suspicion {
     this.#silent ??= { left: SILENT_PINGS, atMs: nowMs, intervalMs };
   }
 
+  /** Limits the deadline to `atMs`. */
   capAt(atMs: number): void {
     this.#cappedAtMs = Math.min(this.#cappedAtMs, atMs);
   }

@@ -36,6 +36,7 @@ export class MemberTable {
   readonly #suspects = new Set<KnownMember>();
   readonly #buckets: number[] = new Array(DIGEST_BUCKETS).fill(0);
   #metered: ReadonlySet<string> = new Set();
+  /** Incremented when the ring's membership changes. */
   #ringVersion = 0;
 
   /** Returns the members across a metered link, and this member if it is behind one. */
@@ -56,6 +57,7 @@ export class MemberTable {
     return this.#list.length;
   }
 
+  /** Number of alive and suspect members. */
   get activeCount(): number {
     return this.#list.length - this.#inactive.size;
   }
@@ -64,6 +66,7 @@ export class MemberTable {
     return this.#suspects;
   }
 
+  /** Members that are dead or have left. */
   get inactive(): ReadonlySet<KnownMember> {
     return this.#inactive;
   }
@@ -137,6 +140,7 @@ export class MemberTable {
     return buckets;
   }
 
+  /** Returns up to `count` distinct random members that match `wanted`. */
   random(count: number, prng: Prng, wanted: (member: KnownMember) => boolean): KnownMember[] {
     const found: KnownMember[] = [];
     if (this.#list.length === 0) return found;

@@ -516,6 +516,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
       requestMoves(this.#table, this.#stateSync, this.#prng);
   }
 
+  /** Starts a suspicion, or confirms the existing one. */
   #suspect(update: MemberUpdate, nowMs: number): void {
     const known = this.#table.get(update.member);
     let suspicion = known?.suspicion;

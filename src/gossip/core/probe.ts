@@ -59,6 +59,7 @@ interface Probe {
   nacksMissing: number;
 }
 
+/** An indirect probe that this member performs on behalf of another. */
 interface Relay {
   readonly requester: GossipRoute;
   readonly requesterSeq: number;

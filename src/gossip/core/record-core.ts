@@ -46,6 +46,7 @@ const GAP_RETRY_MS = 500;
 /** New records from an exchange start comparisons with this many members, after a random delay. */
 const RUMOR_FANOUT = 3;
 const RUMOR_MS = 150;
+/** Concurrent exchanges started by this node. */
 const OUTBOUND_MAX = 4;
 /** Shortest interval of exchanges started with the same member. */
 const REPEAT_MS = 100;
@@ -182,6 +183,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   /** Exchanges that timed out since the member's last message. */
   readonly #timeouts = new Map<string, number>();
   readonly #pendingBytes = new Map<string, number>();
+  /** When the pending writes of each topic are due to be sent. */
   readonly #flushes = new Map<string, number>();
   readonly #counters = new Map<RecordCounter, number>();
   #members: ReadonlyMap<string, RecordMember> = new Map();

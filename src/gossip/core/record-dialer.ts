@@ -21,6 +21,7 @@ const SLOW_DIAL_MS = 10_000;
 const SLOW_RETRY_MS = { min: 8_000, max: 64_000 };
 /** The member with the greater id dials later, so that the two open one connection, not two. */
 const YIELD_MS = 500;
+/** How long an unwanted connection stays open. */
 const LINGER_MS = 30_000;
 
 export interface DialTarget {

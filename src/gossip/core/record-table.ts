@@ -65,6 +65,7 @@ export type Merged =
   | 'keys_over_limit'
   | 'waiting_over_limit';
 
+/** A delta that arrived out of order, and waits for its predecessors. */
 interface PendingDelta {
   readonly delta: Delta;
   readonly receivedMs: number;
@@ -392,6 +393,7 @@ export class RecordTable {
     }
   }
 
+  /** Removes expired tombstones and pending deltas. */
   sweep(nowMs: number): void {
     const beforeMs = nowMs - this.#limits.tombstoneMsMax;
     const recent = ({ receivedMs }: PendingDelta) => receivedMs > nowMs - this.#limits.pendingMsMax;

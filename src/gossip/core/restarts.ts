@@ -61,6 +61,7 @@ export interface RestartsReady {
 
 type Ping = Omit<Connect, 'endpoint'> & { readonly member: string };
 
+/** A member that SWIM does not list as alive. */
 class Absent {
   endpoint: MemberEndpoint;
   /** Start of the grace period. */

@@ -55,6 +55,7 @@ export class RingWatch {
     return Number.isFinite(this.#heartbeatAtMs);
   }
 
+  /** The next members on the ring, nearest first. */
   get successors(): readonly KnownMember[] {
     this.#findNeighbors();
     return this.#successors;

@@ -45,6 +45,7 @@ export function neighboursOn(ring: number, self: string, others: readonly string
   return first && last ? [first.id, last.id] : [];
 }
 
+/** Returns the neighbours of each member on the first `rings` rings. */
 export function ringNeighbours(ids: readonly string[], rings: number): Map<string, string[]> {
   const neighbours = new Map<string, string[]>();
   for (let ring = 0; ring < rings; ring++) {

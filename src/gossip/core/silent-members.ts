@@ -42,6 +42,7 @@ export class SilentMembers {
     return Array.from(this.#silent, (id) => ({ id, incarnation: this.incarnationOf(id) }));
   }
 
+  /** @returns Whether the member was added. */
   add({ id, incarnation }: SilentMember, nowMs: number): boolean {
     if (incarnation < this.incarnationOf(id)) return false;
     this.#incarnations.set(id, incarnation);
@@ -74,6 +75,7 @@ export class SilentMembers {
     }
   }
 
+  /** Returns whether the list has changed since the last call. */
   takeHasChanged(): boolean {
     const hasChanged = this.#hasChanged;
     this.#hasChanged = false;

@@ -25,6 +25,7 @@ export function bucketOf(member: string): number {
   return hashText(member, 0) & (DIGEST_BUCKETS - 1);
 }
 
+/** Position on the ring on which each member monitors its successor. */
 export function ringPositionOf(member: string): number {
   return hashText(member, 0x9e3779b9);
 }

@@ -58,6 +58,7 @@ function ringOf(keys: readonly GossipKey[]): KeyRing {
   return { primaryId: first.id, primary: byId.get(first.id) as KeyObject, byId };
 }
 
+/** Encrypts and authenticates gossip datagrams. It accepts several keys, to allow key rotation. */
 export class PacketCipher {
   #ring: KeyRing;
   readonly #nonce = randomBytes(NONCE_BYTES);

@@ -59,6 +59,7 @@ export type DropReason =
   /** The source sent many invalid packets during a flood, see `FloodGuard`. */
   | 'source_throttled';
 
+/** Cumulative counters, except for the gauges `awareness` and `broadcastsQueued`. */
 export type SwimNodeStats = ReturnType<SwimNode['stats']>;
 
 const DATAGRAM_BYTES_MAX = 1_500;

@@ -9,6 +9,7 @@ export type RuntimeErrorDetail =
   /** The container engine does not run at present: try again later. */
   | { readonly code: 'RUNTIME_UNAVAILABLE' };
 
+/** An expected failure of a task runtime, identified by its `code`. */
 export class RuntimeError extends AgentError<RuntimeErrorDetail> {}
 
 export function rejected(message: string): RuntimeError {

@@ -130,6 +130,7 @@ export interface PreparedTask {
 
 export interface RunningTask {
   readonly containerId: string;
+  /** In the host's PID namespace. */
   readonly pid: number;
   /** `none`: neither the service nor the image has a health check. */
   readonly health: Health;

@@ -49,6 +49,7 @@ export const ENDED_KEPT_MAX = 500;
 export const KEPT_TASKS_MAX = NODE_TASKS_MAX + 2 * ENDED_KEPT_MAX;
 
 export interface TaskCoreConfig {
+  /** Maximum number of concurrent preparations. */
   readonly preparesMax: number;
   /** A longer preparation no longer counts towards `preparesMax`; neither does one that pulls an image. */
   readonly prepareSlotMs: number;

@@ -148,6 +148,10 @@ export type ActionDraft =
 
 export type AnsweredAction = Action & ActionDraft;
 
+/**
+ * Each action except `cancel` and `unwire` completes with one `done` input; a task has at most one such action
+ * in progress.
+ */
 export type TaskAction =
   | AnsweredAction
   /** Aborts the `prepare` of the same number, which may still be answered. */

@@ -53,6 +53,7 @@ export class TaskJournal {
     this.#acknowledged.add(status);
   }
 
+  /** Schedules a write, unless one is already pending. */
   touch(): void {
     this.#timer ??= setTimeout(() => this.flush(), WRITE_DELAY_MS);
   }

@@ -118,6 +118,7 @@ export class TaskWorker {
   readonly #driver: CoreDriver<Exclude<TaskInput, { kind: 'timeout' }>, TaskReady>;
   readonly #journal: TaskJournal;
   readonly #statuses = new Map<TaskId, TaskStatus>();
+  /** Preparations in progress, by action number. */
   readonly #preparing = new Map<number, AbortController>();
   readonly #watches = new Map<TaskId, AbortController>();
   readonly #unsubscribe: (() => void)[] = [];

@@ -32,6 +32,7 @@ const SSH_LABEL = 'shoal.ssh';
 const SSH_LABEL_SINCE = '0.5.0';
 const UPDATE_ATTEMPTS_MAX = 3;
 
+/** The swarm that `node add` or `node upgrade` acts on, accessed through one of its managers. */
 export class Swarm {
   readonly client: AgentClient;
   /** The manager's host, if ssh leads to it. */

@@ -36,6 +36,7 @@ export const excess = (what: string, ...grants: Grant[]): Excess[] => [{ what, g
 
 export const stackOf = (labels: Labels = {}) => labels[NAMESPACE_LABEL];
 
+/** Decides which stacks and names a deployer owns, and which scope violations its grants do not cover. */
 export class DeployerScope {
   readonly rights: Rights;
   readonly swarm: SwarmObjects;

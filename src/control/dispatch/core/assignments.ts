@@ -274,6 +274,7 @@ const putAll = <Row>(table: ReadonlyMap<unknown, Row>) => ({
   remove: [],
 });
 
+/** All assignments as a change from an empty state. */
 export function fullChange(assignments: AssignmentTables): AssignmentsChange {
   const { era, version, cluster, gossipKeys, networks, nodes, services } = assignments;
   return {

@@ -62,6 +62,7 @@ export class ManagerChoice {
     this.#avoided = avoided && keyOf(avoided);
   }
 
+  /** Marks an address as tried in this round. */
   skip(remote: ControlAddress): void {
     this.#tried.add(keyOf(remote));
   }

@@ -6,6 +6,7 @@ import type { AssignmentTables } from './assignments.js';
 const isStopped = (task: AssignedTask) => compareTaskStates(task.desiredState, 'shutdown') >= 0;
 const isToRun = (task: AssignedTask) => task.desiredState !== 'ready' && !isStopped(task);
 
+/** Returns the keys of the rows that were added, replaced or removed. */
 function changedIds<Id>(before: ReadonlyMap<Id, unknown>, after: ReadonlyMap<Id, unknown>): Id[] {
   if (before === after) return [];
   return [...before.keys(), ...after.keys()].filter((id) => before.get(id) !== after.get(id));

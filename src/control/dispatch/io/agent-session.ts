@@ -64,6 +64,7 @@ export function refuseExpired(stream: Duplex, nowMs: number): void {
   setTimeout(() => stream.destroy(), GOODBYE_MS_MAX).unref();
 }
 
+/** The manager's side of one agent's dispatch session, including the assignments that it last sent. */
 export class AgentSession {
   readonly nodeId: NodeId;
   readonly channel: Channel;
@@ -135,6 +136,7 @@ export class AgentSession {
     this.#sendFrames(framesOf({ era: shared.era, version, ...fullOwnChange(own) }, false));
   }
 
+  /** Sends the delta that `changeSince` has computed. */
   sendSince(
     since: AssignmentsSince,
     version: number,

@@ -651,6 +651,7 @@ function routingOf(row: unknown): string | undefined {
 
 const chainOf = (row: unknown) => (row as CertificateRow | undefined)?.issued?.chainPem;
 
+/** Returns true for a service that was removed or is being removed. */
 function isHidden(row: unknown): boolean {
   return row === undefined || (row as ServiceObject).pendingDelete === true;
 }

@@ -193,6 +193,7 @@ export class Session {
     return this.#remoteAddress;
   }
 
+  /** Explains why there is no session. */
   get problem(): string | undefined {
     return this.#isOpen ? undefined : this.#problem;
   }
@@ -392,6 +393,7 @@ export class Session {
     }
   }
 
+  /** Logs a cause only when it differs from the previous one. */
   #logFailure(remote: ControlAddress | undefined, error: unknown): void {
     const cause = errorMessage(error);
     this.#problem = remote === undefined ? cause : describeFailure(remote, error);

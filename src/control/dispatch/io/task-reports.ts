@@ -43,18 +43,21 @@ export class TaskReports {
     this.#schedule(0);
   }
 
+  /** Call when a session opens: the latest status of every task is sent again. */
   resume(): void {
     this.#isOpen = true;
     for (const id of this.#latest.keys()) this.#unsent.add(id);
     this.#schedule(0);
   }
 
+  /** Call when the session closes. Reports are held until `resume`. */
   pause(): void {
     this.#isOpen = false;
     clearTimeout(this.#timer);
     this.#timer = undefined;
   }
 
+  /** Forgets all tasks except the assigned ones. */
   keep(assigned: ReadonlyMap<TaskId, unknown>): void {
     for (const id of this.#latest.keys()) {
       if (assigned.has(id)) continue;

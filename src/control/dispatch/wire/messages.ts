@@ -233,6 +233,7 @@ const managerMessageSchema = z.discriminatedUnion('kind', [
 
 export type ManagerMessage = Parsed<typeof managerMessageSchema>;
 
+/** Returns `undefined` if `value` is not a valid message. */
 export function parseAgentMessage(
   value: unknown,
   onUnknown?: OnUnknown,

@@ -138,6 +138,7 @@ export interface IssuedNodeCertificate {
   readonly caPem: string;
 }
 
+/** Issues a node certificate from the issuing root CA, with its intermediates appended. */
 export async function issueCertificate(
   state: CaState,
   request: NodeCertificateRequest,
@@ -268,6 +269,7 @@ function nameOf(x509: X509, attributes: readonly (readonly [string, string])[]):
   return new x509.Name(attributes.map(([type, value]) => ({ [type]: [{ utf8String: value }] })));
 }
 
+/** Subject and public key of the first certificate in `caPem`. */
 export async function issuerFacts(caPem: string): Promise<IssuerFacts> {
   const x509 = await loadX509();
   const { raw } = new X509Certificate(caPem);
@@ -289,6 +291,7 @@ export async function publicTrust(state: CaState) {
   };
 }
 
+/** Generates a join token for the first certificate in `caPem`. */
 export function newJoinToken(caPem: string): string {
   const caDigest = digestOf(caPem);
   assert(caDigest !== undefined, 'the CA certificate is valid');

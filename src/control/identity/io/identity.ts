@@ -64,6 +64,7 @@ export function identityPath(dataDir: string): string {
   return join(dataDir, IDENTITY_FOLDER, 'identity.json');
 }
 
+/** Encrypts a key for storage. */
 export type Wrap = (bytes: Uint8Array) => Uint8Array;
 /** Decrypts a stored key; `undefined` if it was encrypted with another key. */
 export type Unwrap = (bytes: Uint8Array) => Uint8Array | undefined;
@@ -87,6 +88,7 @@ export async function saveIdentity(
   await writeFileAtomic(identityPath(dataDir), `${JSON.stringify(content, undefined, 2)}\n`);
 }
 
+/** An identity whose private key is still encrypted. */
 type LockedIdentity = { readonly locked: true };
 
 export interface IdentityLoadOptions {

@@ -57,6 +57,7 @@ export type CertificateRequest = Parsed<typeof requestSchema>;
 export type CaRequest = Parsed<typeof caRequestSchema>;
 export type CaReply = Parsed<typeof caReplySchema>;
 
+/** Returns `undefined` if `value` is not a valid request. */
 export function parseCaRequest(value: unknown): CaRequest | undefined {
   return caRequestSchema.safeParse(value).data;
 }

@@ -34,6 +34,7 @@ export type RetiredRoot = Parsed<typeof retiredSchema>;
 /** The swarm's CA, stored with the cluster's secrets. It is replaced as a whole, by compare-and-swap on the cluster's version. */
 export type CaState = Parsed<typeof caStateSchema>;
 
+/** Returns `undefined` if `value` is not a valid CA state. */
 export function parseCaState(value: unknown): CaState | undefined {
   return caStateSchema.safeParse(value).data;
 }

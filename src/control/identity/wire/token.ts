@@ -10,6 +10,7 @@ export interface JoinToken {
   readonly secret: string;
 }
 
+/** Returns `undefined` if `text` is not a join token. */
 export function parseJoinToken(text: string): JoinToken | undefined {
   const match = TOKEN.exec(text.trim());
   if (match === null) return undefined;

@@ -54,6 +54,7 @@ export interface TaskOptions
   readonly predecessor?: Predecessor | undefined;
 }
 
+/** Applies the uncommitted decisions of the current pass to the node loads, until `undo` reverts them. */
 export class AssumedLoads {
   readonly #loads: NodeLoads;
   readonly #moves: (readonly [TaskObject | undefined, TaskObject | undefined])[] = [];

@@ -15,6 +15,7 @@ const FAILURES_MAX = 64;
  */
 type ActiveTasks = Map<ServiceId, Map<NodeLoad, number>>;
 
+/** The tasks, resource reservations and host ports on one node, as the scheduler sees them. */
 export class NodeLoad {
   node: NodeObject | undefined;
   /** Tasks desired to run or to complete. */
@@ -108,6 +109,7 @@ export class NodeLoad {
   }
 }
 
+/** The loads of all nodes, updated incrementally with each task change. */
 export class NodeLoads {
   readonly #loads = new Map<NodeId, NodeLoad>();
   readonly #active: ActiveTasks = new Map();
@@ -122,6 +124,7 @@ export class NodeLoads {
       if (load.node !== undefined) yield load as NodeLoad & { readonly node: NodeObject };
   }
 
+  /** Drops removed nodes without active tasks. */
   prune(isNode: (id: NodeId) => boolean): void {
     for (const [id, load] of this.#loads)
       if (load.node === undefined && load.activeTasks === 0 && !isNode(id)) this.#loads.delete(id);

@@ -434,6 +434,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   }
 }
 
+/** One reconciliation of all changed services. */
 class Pass {
   readonly scope: DraftScope;
   readonly loads: AssumedLoads;

@@ -44,6 +44,7 @@ export class GroupScheduler {
   #stage: DecisionTree | undefined;
   #explanation: string | undefined;
 
+  /** @param task Any task of the group. */
   constructor(task: TaskObject, scope: SchedulerScope) {
     this.#scope = scope;
     this.#task = task;
@@ -98,6 +99,7 @@ export class GroupScheduler {
     return fits;
   }
 
+  /** @param id Limits the explanation to this node. */
   explain(id?: NodeId): string {
     if (id === undefined && this.#explanation !== undefined) return this.#explanation;
     const only = id === undefined ? undefined : this.#scope.loads.get(id);

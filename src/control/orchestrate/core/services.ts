@@ -60,6 +60,7 @@ function* inFillOrder(draft: Draft, vacant: ReadonlyMap<SlotKey, readonly TaskOb
   for (let slot = 1; ; slot++) yield slot;
 }
 
+/** Runs one task on each node that satisfies the constraints. */
 export function reconcileGlobal(draft: Draft): ReadonlySet<TaskId> {
   const { view } = draft.scope;
   for (const rows of slotRows(draft).values())
@@ -95,6 +96,7 @@ export function reconcileGlobal(draft: Draft): ReadonlySet<TaskId> {
   return update(draft, updatable, frozen);
 }
 
+/** Runs a job to `totalCompletions` completed tasks, up to `maxConcurrent` at a time. */
 export function reconcileReplicatedJob(
   draft: Draft,
   { maxConcurrent, totalCompletions }: { maxConcurrent: number; totalCompletions: number },
@@ -123,6 +125,7 @@ export function reconcileReplicatedJob(
     fillSlot(draft, { slot }, after.get(slot) ?? []);
 }
 
+/** Runs a job once on every node. */
 export function reconcileGlobalJob(draft: Draft): void {
   stopPreviousIterations(draft);
   for (const rows of slotRows(draft).values())

@@ -20,6 +20,7 @@ const AFTER_DELAY_MS = 1_000;
 
 type Config = EffectiveUpdate & { readonly overlapMs: number };
 
+/** Progress of a rolling update in one slot. */
 interface Progress {
   readonly slot: Slot;
   readonly isOutdated: boolean;
@@ -70,6 +71,7 @@ function configOf({ service: { spec, updateStatus }, isPinned }: Draft): Config 
   return { ...config, overlapMs: chooseOverlapMs(spec, kind, config) };
 }
 
+/** Stops the other tasks of a slot once an up-to-date one has taken over. */
 function stopSuperseded(draft: Draft, slot: Slot, outdated: Outdated, config: Config): void {
   if (slot.live.length < 2) return;
   const current = slot.live.filter((task) => !outdated.has(task));
@@ -178,6 +180,7 @@ function replaceSlot(
 
 type StopReason = 'rollbackPaused' | 'updateRolledBack' | 'updatePaused';
 
+/** Pauses or rolls back the update if too many new tasks have failed. */
 function stopOnFailures(
   draft: Draft,
   progress: readonly Progress[],

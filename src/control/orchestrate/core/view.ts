@@ -48,4 +48,5 @@ export type OrchestrateCommand =
   | ReconcileCommand
   | { readonly kind: 'task_status'; readonly id: TaskId; readonly status: TaskStatus };
 
+/** Commands committed in one transaction. */
 export type CommandGroup = readonly OrchestrateCommand[];

@@ -19,6 +19,7 @@ export type RaftStorageErrorDetail =
   /** Disk full; nothing was changed. Retry when there is space. */
   | { readonly code: 'RAFT_STORAGE_FULL'; readonly file: string };
 
+/** A failure to read or write Raft's persistent state. */
 export class RaftStorageError extends AgentError<RaftStorageErrorDetail> {}
 
 export function corrupt(file: string, offsetBytes: number, what: string): RaftStorageError {
@@ -80,6 +81,7 @@ export type RaftErrorDetail =
   /** Not retryable: the stored snapshot is missing, or too old for the stored log. */
   | { readonly code: 'RAFT_SNAPSHOT_MISSING'; readonly damage?: string };
 
+/** A Raft operation that was rejected or could not complete. */
 export class RaftError extends AgentError<RaftErrorDetail> {}
 
 export function closedError(): RaftError {

@@ -36,4 +36,5 @@ export const MEMBERSHIP = codec.define<Membership>((writer, members) => {
 }, MEMBERS.read);
 
 export const encodeMembers = (members: Membership): Uint8Array => codec.encode(MEMBERSHIP, members);
+/** Returns `undefined` if malformed, or if an id occurs twice. */
 export const decodeMembers = (bytes: Uint8Array) => codec.decode(MEMBERSHIP, bytes);

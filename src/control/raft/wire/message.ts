@@ -44,6 +44,7 @@ export function messageBytes(message: RaftMessage): number {
   return MESSAGE_BYTES + (message.kind === 'append' ? entriesBytes(message.entries) : 0);
 }
 
+/** @param messages At most `MESSAGES_MAX`. */
 export function encodeMessages(messages: readonly RaftMessage[]): Uint8Array {
   assert(messages.length <= MESSAGES_MAX, 'at most MESSAGES_MAX messages');
   const writer = new ByteWriter(messages.reduce((sum, m) => sum + messageBytes(m), 8));

@@ -140,6 +140,7 @@ export type CommandBody =
       readonly kind: 'node_role';
       readonly nodeId: NodeId;
       readonly role: NodeRole;
+      /** Absent if the node is not a raft member. */
       readonly manager?: ManagerInfo;
     }
   /** Removes the node and revokes its certificate. */

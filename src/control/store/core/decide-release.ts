@@ -54,6 +54,7 @@ function listServices(state: ReadonlyState, stack: string): ServiceObject[] {
 const rowOf = (state: ReadonlyState, name: string): StackRow =>
   state.row('stack', name) ?? { name, version: 0, releases: [], chars: 0 };
 
+/** Writes the stack's row, or deletes it if the deploy lock is free and its last release has no services. */
 function putRow(state: ReadonlyState, row: StackRow): StoreChange {
   const isEmpty = row.turn === undefined && !row.releases.at(-1)?.services.length;
   const after = isEmpty ? undefined : { ...row, version: state.version + 1 };

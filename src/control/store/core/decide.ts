@@ -146,6 +146,7 @@ export function decide(state: ReadonlyState, command: SingleCommand): Decision {
   return withReleases(state, withPins(state, decision, command.atMs), command);
 }
 
+/** An applied command, alone or part of a transaction. */
 export interface Applied extends Decision {
   readonly command: SingleCommand;
   /** Version of the state after the command. */

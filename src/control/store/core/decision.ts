@@ -6,6 +6,7 @@ import { notFound, refuse } from './refuse.js';
 import type { StoreRows, TableName } from './rows.js';
 import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
 
+/** Changes in order, and the id of the command's main object. */
 export interface Decision {
   readonly changes: readonly StoreChange[];
   readonly id: string;

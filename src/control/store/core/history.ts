@@ -49,6 +49,7 @@ export class History {
   #entries: HistoryItem[] = [];
   #trimAt = HISTORY_MAX + HISTORY_SLACK;
 
+  /** @returns The new entries to include in a shipped log. */
   add({ version, command, changes }: Omit<Applied, 'id'>, level: number): HistoryItem[] {
     if (command.kind === 'request_record')
       this.#entries.push(...command.items.map((item) => ({ version, ...item })));

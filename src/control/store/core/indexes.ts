@@ -102,6 +102,7 @@ export abstract class Indexes {
     return { ingress: this.#ingressPorts.get(key), host: this.#hostPorts.get(key) };
   }
 
+  /** @param present Whether the row is added or removed. */
   protected index(table: TableName, row: StoreRows[TableName], present: boolean): void {
     if (table === 'attachment') this.#putAttachment(row as KeyedAttachment, present);
     if (table === 'task') this.#putTask(row as TaskObject, present);

@@ -48,6 +48,7 @@ export interface StoreMachineConfig {
 /** Called after each batch of log entries with all changes in order. */
 export type ChangeListener = (changes: readonly StoreChange[]) => void;
 
+/** Encodes a log entry. Its commands are applied in order, each with its own outcome. */
 export const encodeBatch: (commands: readonly BatchItem<Command>[]) => Uint8Array = encodeItems;
 
 /**

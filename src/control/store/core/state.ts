@@ -66,6 +66,7 @@ export class State extends Indexes {
     return (this.#tables[table] as Map<string, StoreRows[Name]>).values();
   }
 
+  /** Returns the rows of those keys that exist, in the same order. */
   pick<Name extends TableName>(table: Name, keys: Iterable<string>): StoreRows[Name][] {
     return Array.from(keys, (key) => this.row(table, key)).filter((row) => row !== undefined);
   }
@@ -80,6 +81,7 @@ export class State extends Indexes {
     if (changes.length > 0) this.#version++;
   }
 
+  /** Undoes a commit, which must be the most recent one. */
   revert(changes: readonly StoreChange[]): void {
     for (const change of changes.toReversed()) this.#put(change, false);
     if (changes.length > 0) this.#version--;

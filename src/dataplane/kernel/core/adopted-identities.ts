@@ -42,6 +42,7 @@ export class AdoptedIdentities {
     });
   }
 
+  /** Call when no adopted backend is left. */
   clear(): void {
     this.#holders.clear();
   }

@@ -59,6 +59,7 @@ export class KernelPolicy {
   readonly #formerNames = new Map<number, string>();
   readonly #unwritten = new Map<string, Entry>();
   #generation: number;
+  /** Number of failed map writes. */
   refusals = 0;
 
   /** @param hash Gives each name a number above 0, and the same one in every process. */
@@ -100,6 +101,7 @@ export class KernelPolicy {
     this.#finish();
   }
 
+  /** Retries the map writes that failed. */
   retry(): void {
     if (this.#unwritten.size > 0) this.#finish();
   }

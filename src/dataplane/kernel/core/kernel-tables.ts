@@ -17,6 +17,7 @@ type Entry<List extends 'fdbSet' | 'vtepsSet' | 'portsSet' | 'segmentsSet'> =
   TablesUpdate[List][number];
 type TableName = 'ports' | 'endpoints' | 'neighbors' | 'addresses';
 
+/** Interface indexes of an attachment, in the host's namespace. */
 export interface KernelPortLinks {
   readonly veth: number;
   readonly tap: number;
@@ -106,6 +107,7 @@ export class KernelTables {
     if (entry !== undefined) this.#writeEndpoint(entry);
   }
 
+  /** Returns whether the port is the host's own attachment to the ingress network. */
   isEntry(index: number): boolean {
     const segment = this.#segments.get(this.#ports.get(index)?.vni ?? -1);
     return segment?.isIngress === true && this.#links.get(index)?.isOnHost === true;
@@ -141,6 +143,7 @@ export class KernelTables {
         if (addresses.has(this.#vteps.get(entry.vtep)?.address ?? '')) this.#writeEndpoint(entry);
   }
 
+  /** Deletes the entries inherited from an earlier process that the current tables have not confirmed. */
   settle(): void {
     for (const map of Object.values(this.#maps)) map.settle();
   }

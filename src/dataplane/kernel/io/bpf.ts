@@ -95,6 +95,7 @@ function possibleCpus(): number {
   );
 }
 
+/** Accesses a BPF map through its file descriptor, with keys and values as raw bytes. */
 export class BpfMap implements ByteMap {
   readonly fd: number;
   readonly #keyBytes: number;
@@ -163,6 +164,7 @@ export interface Compiled<MapName extends string> {
   readonly maps: readonly (readonly [number, MapName])[];
 }
 
+/** Returns the program's instructions with the file descriptors of its maps patched in. */
 export function linkProgram<MapName extends string>(
   compiled: Compiled<MapName>,
   maps: Readonly<Record<MapName, BpfMap>>,

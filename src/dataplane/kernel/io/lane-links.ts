@@ -32,6 +32,7 @@ export class LaneLinks {
     this.#peers = new Mirror(programs.maps.lanes);
   }
 
+  /** Duplicates the previous process's file descriptors for the first `count` lanes. */
   inherit(inherited: Inherited, count: number): void {
     for (let lane = 0; lane < count && count > 1; lane++)
       for (const name of [tapOf(lane), socketOf(lane, 0), socketOf(lane, 1)])

@@ -7,6 +7,7 @@ import type { Programs } from './programs.js';
 /** Adopted maps and their counts hold these numbers, so later versions must keep them. */
 const hashName = (name: string) => createHash('sha256').update(name).digest().readUIntBE(0, 6) || 1;
 
+/** Maintains the BPF maps for network policy, and reads the flow counts that the programs record. */
 export class BpfPolicyMaps extends KernelPolicy {
   readonly #maps: Programs['maps'];
 

@@ -47,6 +47,7 @@ export class Veths {
   readonly #programs: Programs;
   readonly #onAdopt: () => void;
   readonly #ports = new Map<string, KernelPortLinks & { readonly tag: string }>();
+  /** Tags of the ports that are open or being opened. */
   readonly #tags = new Set<string>();
   readonly #namesToRemove: string[] = [];
   #removal: Promise<unknown> = Promise.resolve();

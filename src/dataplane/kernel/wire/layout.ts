@@ -103,11 +103,13 @@ export type KernelCounters = Fields<'counters'>;
 
 export type KernelDrops = Readonly<Record<(typeof KERNEL_DROPS)[number], number>>;
 
+/** Sums the per-CPU counters and subtracts `baseline`. */
 export function decodeCounters(perCpu: Buffer, baseline?: KernelCounters): KernelCounters {
   const names = Object.keys(STRUCTS.counters) as (keyof KernelCounters)[];
   return sumOverCpus(perCpu, MAPS.counters.valueBytes, names, baseline);
 }
 
+/** Sums the per-CPU drop counts and subtracts `baseline`. */
 export function decodeDrops(perCpu: Buffer, baseline?: KernelDrops): KernelDrops {
   return sumOverCpus(perCpu, MAPS.drops.valueBytes, KERNEL_DROPS, baseline);
 }

@@ -44,6 +44,7 @@ export class NameDirectory {
     this.#orderSeed = orderSeed;
   }
 
+  /** Number of services and endpoints. */
   get size(): number {
     return this.#services.size + this.#endpoints.size;
   }

@@ -3,6 +3,7 @@ import { frameMessage, MessageSplitter } from './stream-messages.js';
 
 /** Open connections; a further one evicts the one whose last query is the oldest. */
 const CONNECTIONS_MAX = 64;
+/** A connection must send a complete query within this time. */
 const QUERY_TIMEOUT_MS = 10_000;
 /** Size of one query; a typical one is a tenth of it. */
 const QUERY_BYTES_MAX = 4096;
@@ -74,6 +75,7 @@ export class DnsTcpConnections {
     for (const connection of this.#open) this.#end(connection);
   }
 
+  /** Serves the ready connections round-robin, one query each, up to the limit per event-loop iteration. */
   #answerReady(): void {
     this.#iteration = undefined;
     for (let count = 0; count < QUERIES_PER_ITERATION; count++) {

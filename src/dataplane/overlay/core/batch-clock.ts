@@ -7,6 +7,7 @@ export class BatchClock {
     this.#now = now;
   }
 
+  /** Call before each batch, to discard the cached time. */
   reset(): void {
     this.#ms = Number.NaN;
   }

@@ -159,6 +159,7 @@ export function newOverlayCounters(isShared = true): Float64Array {
   return new Float64Array(isShared ? new SharedArrayBuffer(bytes) : new ArrayBuffer(bytes));
 }
 
+/** Increments one block of the overlay's packet counters. */
 export class CounterWriter {
   readonly #values: Float64Array;
 

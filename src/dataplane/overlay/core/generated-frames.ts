@@ -9,6 +9,7 @@ import { ABSENT } from './word-table.js';
 /** Generated frames are never fragments, so it keeps no state. */
 const flows = new FlowHasher();
 
+/** Sends frames that the packet core generates itself, and that therefore have no row in the received batch. */
 export class GeneratedFrames {
   readonly #tables: SegmentTable;
   readonly #counters: CounterWriter;
@@ -37,6 +38,7 @@ export class GeneratedFrames {
     this.#counters.sent(length);
   }
 
+  /** @returns False if the batch has no room for the frame. */
   sendReset(
     batch: PacketBatch,
     segment: SegmentState,

@@ -109,6 +109,7 @@ export const noStats = () => ({
   refused: 0,
 });
 
+/** Counts of the entries that were left out of the tables, by reason. */
 export type DeriveStats = ReturnType<typeof noStats>;
 
 /** Subnets that the endpoints' addresses must belong to. */

@@ -39,6 +39,7 @@ export type SavedSession = SessionKey & {
 /** The tables never have this generation, so a session with it is evaluated at its next frame. */
 const STALE = 0;
 
+/** Where the policy is evaluated for frames to a port. */
 export type PolicyEvaluator = 'thread' | 'kernel' | 'none';
 
 /**

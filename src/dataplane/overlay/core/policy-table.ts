@@ -29,6 +29,7 @@ class SegmentPolicy {
   }
 }
 
+/** Holds the endpoint identities and policies of each network, and decides whether a new flow is allowed. */
 export class PolicyTable {
   /** The key is the VNI. */
   readonly #segments = new Map<number, SegmentPolicy>();

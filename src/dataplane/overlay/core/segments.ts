@@ -22,6 +22,7 @@ import {
 } from './tables.js';
 import { ABSENT, WordTable } from './word-table.js';
 
+/** Rate limits of one segment. */
 export interface SegmentLimits extends FloodLimits {
   /** Generated ICMP errors. */
   readonly icmpPerSecond: number;

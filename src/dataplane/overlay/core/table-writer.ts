@@ -61,6 +61,7 @@ interface WrittenSegment extends SegmentHead {
   readonly vips: Map<string, Vip & { readonly backends: Map<string, VipBackend> }>;
 }
 
+/** The key of a VIP's row, which is also the key prefix of its backends' rows. */
 export const vipRowKey = ({ vni, serviceId }: VipId) => `${vni} ${serviceId}`;
 
 /** Holds the tables, and collects a row for each write that changes them. `undefined` removes an entry. */

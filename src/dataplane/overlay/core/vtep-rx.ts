@@ -63,6 +63,7 @@ export class VtepRx {
     this.#counters = parts.counters;
   }
 
+  /** Invalidates the cached lookups. Call after every change to the tables. */
   forgetLookups(): void {
     this.#vni = -1;
     this.#sourceMacHigh = -1;

@@ -66,6 +66,7 @@ export class VtepTx {
     this.#arpNd = new ArpNdProxy(tables, counters);
   }
 
+  /** Invalidates the cached lookups. Call after every change to the tables. */
   forgetLookups(): void {
     this.#port = -1;
   }

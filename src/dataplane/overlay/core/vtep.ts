@@ -10,6 +10,7 @@ import { VtepRx } from './vtep-rx.js';
 import { VtepTx } from './vtep-tx.js';
 
 export interface VtepConfig {
+  /** These limits apply to each segment. */
   readonly limits: SegmentLimits;
   /** Must be unpredictable to endpoints, which choose the addresses that are hashed. */
   readonly hashSeed: number;

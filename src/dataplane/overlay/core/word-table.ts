@@ -1,6 +1,7 @@
 import { assert } from '../../../base/assert.js';
 import { mixHash } from '../../core/hash.js';
 
+/** Returned by a lookup that finds no entry. */
 export const ABSENT = -1;
 
 const FILL_MAX = 0.75;

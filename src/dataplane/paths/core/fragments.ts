@@ -27,6 +27,7 @@ interface Pending {
   bytes: number;
 }
 
+/** Reassembles messages from fragments, which may arrive out of order or duplicated. */
 export class Reassembly {
   readonly #pending = new Map<string, Pending>();
 

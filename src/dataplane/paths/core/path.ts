@@ -23,6 +23,7 @@ export interface PeerEntry {
   readonly isLive: boolean;
 }
 
+/** The state that another process needs to take over a path. */
 export interface SavedPath
   extends Pick<Path, 'state' | 'route' | 'mtuBytes' | 'remote' | 'source' | 'fruitless' | 'rttMs'> {
   readonly peer: string;

@@ -59,6 +59,7 @@ interface Score {
  */
 export class RouteSearch {
   readonly mode: SearchMode;
+  /** Set once the search has succeeded. */
   result: PathRoute | undefined;
   /** The current route has answered. */
   isConfirmed = false;

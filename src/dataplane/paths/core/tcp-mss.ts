@@ -68,6 +68,7 @@ export function clampMss(
     adjustChecksum(view, tcp + TCP_CHECKSUM_OFFSET, (~before & 0xffff) + view.getUint16(at, isOdd));
 }
 
+/** Returns the offset of the option's value, or -1. */
 function findMss(view: DataView, options: number, end: number): number {
   for (let at = options; at + OPTION_MSS_BYTES <= end; ) {
     const kind = view.getUint8(at);

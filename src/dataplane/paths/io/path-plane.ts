@@ -42,6 +42,7 @@ export type PathCommand =
   | { readonly kind: 'tcp-received'; readonly envelopes: readonly Uint8Array[] }
   | { readonly kind: 'tcp-taken'; readonly bytes: number };
 
+/** Messages from the packet thread to the main thread. */
 export type PathEvent =
   | { readonly kind: 'path'; readonly path: PathReport }
   /** A peer has a new session, which `saved` includes. */
@@ -166,6 +167,7 @@ export class PathPlane {
     else this.#carrier.step(command, nowMs());
   }
 
+  /** Sets the number of lanes that peers may send on, and announces it immediately. */
   announceLanes(count: number): void {
     if (count === this.cipher.sessions.lanes) return;
     this.cipher.sessions.lanes = count;
@@ -188,6 +190,7 @@ export class PathPlane {
     if (hop !== undefined) this.#hops?.prepare(hop, nowMs());
   }
 
+  /** Time since the peer was last heard from; `Infinity` if never. */
   silenceMs(peer: string): number {
     return nowMs() - (this.#carrier.heardMs(peer) ?? Number.NEGATIVE_INFINITY);
   }

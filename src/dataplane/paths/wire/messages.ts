@@ -35,6 +35,7 @@ export interface PathProbe {
   readonly isMetered: boolean;
   /** Shortest interval of routine probes that the sender accepts. */
   readonly intervalSeconds: number;
+  /** MTU of the sender's interface. */
   readonly mtuBytes: number;
   /** The sender's data port outside its NAT. */
   readonly publicEndpoint: UdpEndpoint | undefined;

@@ -38,6 +38,7 @@ export class BackendSet {
   keyHash = new Int32Array(CAPACITY_MIN);
   /** When the backend became ready; `-Infinity` if it was in the first table. */
   readyAtMs = new Float64Array(CAPACITY_MIN);
+  /** Number of open flows, by slot. */
   active = new Int32Array(CAPACITY_MIN);
   /** Entries of the last change beyond `BACKENDS_MAX`. */
   refusedCount = 0;

@@ -141,6 +141,7 @@ export class Balancer {
     return this.#set.ready.length > 0;
   }
 
+  /** Returns whether a ready backend is neither ejected nor excluded by its check. */
   get hasHealthy(): boolean {
     return this.#set.ready.length > this.#outliers.ejectedCount + this.#outliers.failingCount;
   }
@@ -214,6 +215,7 @@ export class Balancer {
     return Array.from(slots, (slot) => this.keyOf(this.#set.ticketOf(slot)) as string);
   }
 
+  /** Returns whether the `candidates` are simply the ready backends. */
   get usesAllReady(): boolean {
     return !this.#config.preferLocal && this.counts.ejected === 0;
   }
@@ -287,6 +289,7 @@ export class Balancer {
       this.#outliers.timedOut(slot, this.#set.ready.length, nowMs, port);
   }
 
+  /** Reports that the backend accepted the flow. */
   connected(ticket: Ticket, latencyMs: number): void {
     const slot = this.#set.slotOf(ticket);
     if (slot === -1) return;
@@ -301,6 +304,7 @@ export class Balancer {
     if (slot !== -1) this.#outliers.failed(slot, this.#set.ready.length, nowMs);
   }
 
+  /** Reports the end of the flow. */
   ended(ticket: Ticket): void {
     const slot = this.#set.slotOf(ticket);
     if (slot === -1) return;

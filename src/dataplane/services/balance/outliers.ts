@@ -24,6 +24,7 @@ export class Outliers {
   #ejectedAtMs = new Float64Array(0);
   /** 1 while a probation flow is open. */
   #isOnTrial = new Uint8Array(0);
+  /** Number of successful probation flows, by slot. */
   #passed = new Uint8Array(0);
   /** Response time that the backend was ejected for; 0 if it was ejected for failures. */
   #slowMs = new Float64Array(0);
@@ -78,12 +79,14 @@ export class Outliers {
     for (const slot of slots.slice(0, this.failingCount)) this.#isFailing[slot] = 1;
   }
 
+  /** Whether the backend may get a new flow. Once its ejection has expired, it gets one trial flow at a time. */
   isOpen(slot: number, nowMs: number): boolean {
     if (this.isFailing(slot)) return false;
     const untilMs = this.#ejectedUntilMs[slot] as number;
     return untilMs === 0 || (untilMs <= nowMs && this.#isOnTrial[slot] === 0);
   }
 
+  /** Call for each new flow. For an ejected backend, this starts a trial. */
   chosen(slot: number): void {
     if (this.#ejectedUntilMs[slot] !== 0) this.#isOnTrial[slot] = 1;
   }
@@ -131,6 +134,7 @@ export class Outliers {
     return this.#pass(slot);
   }
 
+  /** Call when a flow ends, so that the next trial can start. */
   ended(slot: number): void {
     this.#isOnTrial[slot] = 0;
   }

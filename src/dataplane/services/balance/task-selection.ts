@@ -11,6 +11,7 @@ export class TaskSelection<Endpoint> {
   readonly #ids: string[] = [];
   #changed = new Set<string>();
 
+  /** Returns the ids of all tasks, sorted. */
   get ids(): readonly string[] {
     return this.#ids;
   }

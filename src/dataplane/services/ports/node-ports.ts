@@ -51,6 +51,7 @@ interface Entry {
   /** `state` is absent until the proxy has reported on the port. */
   state?: PortState;
   problem?: OpenFailure | undefined;
+  /** The description of the port that the kernel path last received. */
   service?: FlowService & { readonly backends: Map<string, FlowBackend> };
 }
 
@@ -164,6 +165,7 @@ export class NodePorts {
     });
   }
 
+  /** Returns the kernel path's open flows of these listeners, at most `countMax`. */
   flows(listeners: ReadonlySet<number>, countMax: number): OpenFlow[] {
     const listenerOf = ({ balancer }: FlowService) => this.#listeners.get(balancer) ?? 0;
     const flows = this.offload?.flows((one) => listeners.has(listenerOf(one)), countMax) ?? [];

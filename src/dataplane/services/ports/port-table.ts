@@ -173,6 +173,7 @@ export class PortTable {
     );
   }
 
+  /** Replaces the published ports. */
   apply(ports: readonly PublishedPort[], nowMs: number): ListenerChanges {
     const wanted = new Map(ports.map((port) => [port.key, port]));
     const closed: number[] = [];
@@ -527,6 +528,7 @@ export class PortTable {
     this.#deleteIfUnused(listener);
   }
 
+  /** Deletes a closed listener once its last flow has ended. */
   #deleteIfUnused(listener: Listener): void {
     if (countOpen(listener) === 0 && this.#byKey.get(listener.port.key) !== listener)
       this.#byNumber.delete(listener.number);

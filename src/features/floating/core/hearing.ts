@@ -72,6 +72,7 @@ export class Receipts {
     if (node < this.#self) this.#isSender = false;
   }
 
+  /** Returns whether a receipt is due, and clears the deadline if so. */
   takeDue(nowMs: number): boolean {
     if (nowMs < this.dueMs) return false;
     this.dueMs = Infinity;

@@ -74,6 +74,7 @@ export function encodeTaskProbe(
   return frame;
 }
 
+/** Decodes the reply to a SYN with this sequence number; `undefined` for any other frame. */
 export function decodeTaskAnswer(frame: Uint8Array, sequence: number) {
   const view = new DataView(frame.buffer, frame.byteOffset, frame.length);
   if (frame.length < FRAME_BYTES || decodeIpv4Header(view, IP, frame.length) !== IPV4_HEADER_BYTES)

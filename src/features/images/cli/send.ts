@@ -44,6 +44,7 @@ const isLost = (error: unknown) => error instanceof CliError && error.code === '
 
 const refusal = (message: string) => refusedWith(409, message);
 
+/** Uploads images to the client's manager, skipping the blobs that it already has. */
 export class ImageSender {
   readonly #client: AgentClient;
   readonly #options: SendOptions;

@@ -33,6 +33,7 @@ export class WrongContent extends Error {
   }
 }
 
+/** The disk has too little free space to store an image. */
 export class DiskFull extends Error {}
 
 export interface Incoming {

@@ -52,6 +52,7 @@ export interface FetchOrder {
   readonly pull?: ((signal: AbortSignal) => Promise<void>) | undefined;
 }
 
+/** One in-progress download of an image from other nodes. */
 export class Fetch {
   progress = writeReason('imageSought');
   readonly #parts: FetchParts;

@@ -69,6 +69,7 @@ export class ManifestStore {
     return pending;
   }
 
+  /** Waits at most `holdMs` for the image's manifests, if they are in flight. */
   async settle(image: string): Promise<void> {
     const pending = this.#pending.get(pinOf(image));
     if (pending !== undefined) await waitAtMost(this.#swarm.times.holdMs, pending);

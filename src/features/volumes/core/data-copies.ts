@@ -25,6 +25,7 @@ export function judgeNode(pin: Pin, node: VolumeNode, only?: string): DataWait |
 
 export interface CopyFacts {
   readonly volume: string;
+  /** The node's host name. */
   readonly node: string;
   readonly state: 'empty' | 'superseded' | 'present' | 'unknown';
   readonly usedAtMs?: number | undefined;

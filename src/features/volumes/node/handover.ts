@@ -29,6 +29,7 @@ type Request = PinChange & { readonly only?: string };
 
 type Store = Pick<Manager, 'cluster' | 'services' | 'node' | 'pins' | 'pinsOf' | 'changePins'>;
 
+/** Commits pin changes, then marks the volume copies that a replica left behind as superseded. */
 export class Handover {
   readonly #ask: AskMark;
   #superseded = new Set<string>();

@@ -33,6 +33,7 @@ export interface DataGuardOptions {
   readonly log: Pick<Log, 'warn'>;
 }
 
+/** Keeps a task from starting on outdated volume data, or beside another writer. */
 export class DataGuard {
   readonly #options: DataGuardOptions;
   readonly #marks: Marks;

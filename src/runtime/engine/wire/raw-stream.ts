@@ -22,6 +22,7 @@ export interface RawFrame {
   readonly data: Buffer;
 }
 
+/** Incrementally splits Docker's multiplexed stdout and stderr stream into frames. */
 export class RawStreamReader {
   #rest: Buffer = Buffer.alloc(0);
 

@@ -22,6 +22,7 @@ import { resolveUser } from './users.js';
 import { type ViewFacts, viewPlanOf } from './view.js';
 
 const PATH_DEFAULT = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
+/** Limit on the number of a command's arguments, and of its environment variables. */
 export const STRINGS_MAX = 4000;
 /** The kernel's limit for one argument or variable. */
 const STRING_BYTES_MAX = 131_071;

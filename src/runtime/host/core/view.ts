@@ -61,6 +61,7 @@ export interface ViewFacts {
   readonly rootEntries: ReadonlySet<string>;
   /** Their folders exist and are named without links; none lies in another. */
   readonly hidden: HiddenPaths;
+  /** Returns a volume's directory, creating it if necessary. */
   readonly volumeFolder: (mount: Mount) => string;
 }
 

@@ -19,6 +19,7 @@ export interface LogSource {
   onChange(listener: () => void): () => void;
 }
 
+/** File number and byte offset in a task's log. */
 interface Position {
   readonly file: number;
   readonly offset: number;

@@ -28,6 +28,7 @@ interface Path {
   of(row: ResultRow): Figures | undefined;
 }
 
+/** Renders a benchmark result as text or as a page with plots. */
 export class Report {
   readonly #result: Result;
   readonly #earlier: Result | undefined;

@@ -90,6 +90,7 @@ export const QUANTILES = {
   max: 1,
 } as const;
 
+/** Latencies in milliseconds. */
 export const distribution = z.record(
   z.enum(Object.keys(QUANTILES) as (keyof typeof QUANTILES)[]),
   z.number(),

@@ -5,6 +5,7 @@ import { type ClassicCluster, type ClassicNodeState, clusterRefusal } from './cl
 const LOCATIONS_MAX = 8_192;
 const FULL_ID = /^[0-9a-f]{64}$/;
 
+/** Finds and caches the node on which a container or exec instance lives. */
 export class ContainerLocations {
   readonly #cluster: ClassicCluster;
   /** Node id by container or exec id, oldest first. Entries never change: neither moves between nodes. */

@@ -15,6 +15,7 @@ export interface ClassicCall {
   readonly version: string;
   readonly query: URLSearchParams;
   body(): Promise<unknown>;
+  /** Aborts when the client disconnects. */
   readonly disconnected: AbortSignal;
 }
 

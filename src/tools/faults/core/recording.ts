@@ -72,6 +72,7 @@ export function successPercent(samples: readonly RequestSample[]): number | unde
     : (100 * (samples.length - failures(samples).length)) / samples.length;
 }
 
+/** Returns a quantile of the successful samples' latencies. */
 export function latencyMs(samples: readonly RequestSample[], quantile: number): number | undefined {
   const sorted = Float64Array.from(
     samples.filter(({ error }) => error === undefined),

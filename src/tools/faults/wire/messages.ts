@@ -139,6 +139,7 @@ export const controlSchema = z.discriminatedUnion('op', [
 ]);
 export type Control = z.infer<typeof controlSchema>;
 
+/** Messages from the agent to the injector. */
 export type InjectorRequest =
   | Control
   | { readonly op: 'hello'; readonly pid: number }

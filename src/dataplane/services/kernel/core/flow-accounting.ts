@@ -112,6 +112,7 @@ export class FlowAccounting {
     return this.#waiting.size > 0;
   }
 
+  /** Converts a timestamp from the BPF programs' clock to the balancers' clock. */
   msOf(nanoseconds: number): number {
     return nanoseconds / 1e6 - this.#originMs;
   }
@@ -210,6 +211,7 @@ export class FlowAccounting {
     this.#unplaced.clear();
   }
 
+  /** Records that the current sweep found this flow in the maps. */
   confirm(flow: Flow): void {
     const entry = this.#entries.get(flow.id);
     if (entry !== undefined) entry.round = this.#round;
@@ -217,6 +219,7 @@ export class FlowAccounting {
     else if (flow.state === CONSTANTS.FLOW_ESTABLISHED) this.#adopt(flow.id, flow, flow.backend);
   }
 
+  /** Ends the flows that this sweep did not confirm. */
   endSweep(): void {
     for (const [id, { round }] of this.#entries) if (round !== this.#round) this.end(id, 'closed');
   }

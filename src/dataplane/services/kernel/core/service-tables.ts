@@ -8,6 +8,7 @@ import type { FlowMaps } from './flow-store.js';
 /** Published ports beyond this share of the frontends stay with the proxy, so that all VIPs fit. */
 const PUBLISHED_SHARE = 0.75;
 
+/** One service on the kernel path, with a record of what has been written to the BPF maps for it. */
 export class ServiceRow {
   service: FlowService;
   /** The key is the backend's number, by which the programs know it. */

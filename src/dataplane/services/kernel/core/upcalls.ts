@@ -12,6 +12,7 @@ import type { ServiceRow, ServiceTables } from './service-tables.js';
 
 const { DO_ANSWER, DO_OPEN, DO_PROXY, DO_REOPEN, DO_SEND, FLOW_OPENING } = CONSTANTS;
 
+/** Maximum number of flows whose failed backends are remembered. */
 const RETRYING_MAX = 4096;
 /** A first datagram that is older than this is not sent again. */
 const RESEND_MS_MAX = 3000;

@@ -159,6 +159,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
     return this.#firewall.blockedTargets();
   }
 
+  /** Passes the pending events to the accounting. @returns Whether there were any. */
   deliverEvents(): boolean {
     const { accounting } = this.#parts;
     const nowMs = performance.now();

@@ -32,7 +32,9 @@ export interface ProxyDriver {
   /** Has UDP flows that must leave their backends select another one with their next datagram. */
   moveGone?(): void;
   datagramDrops?(): Readonly<Record<string, number>>;
+  /** Open flows of these listeners, at most `countMax`. */
   flows(listeners: ReadonlySet<number>, countMax: number): readonly OpenFlow[];
+  /** Resets TCP flows whose backends are gone. */
   resetGone(): void;
   deliverEvents(): void;
   /** Also returns unused preselected backends. Must be called before the policy's backends change. */

@@ -222,6 +222,7 @@ export class Ingress {
     return port?.mode === 'ingress' && port.protocol === 'tcp';
   }
 
+  /** Resolves when each port is open or has failed to open. */
   async opened(): Promise<void> {
     for (const open of this.#ports.values()) while (open.isOpening) await setImmediate();
   }

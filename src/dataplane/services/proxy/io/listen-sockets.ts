@@ -18,6 +18,7 @@ export interface PortableOptions extends ProxyDriverOptions {
   readonly sockets: NamespaceSockets;
 }
 
+/** Tracks the listening sockets of published ports, by listener and address. */
 export class ListenSockets<Socket> {
   readonly #listeners = new Map<number, Map<string, Socket>>();
   readonly #closeSocket: (socket: Socket) => void;

@@ -4,6 +4,7 @@ import type { PortableOptions } from './listen-sockets.js';
 import { TcpProxy } from './tcp-proxy.js';
 import { UdpProxy } from './udp-proxy.js';
 
+/** Proxies published ports with `node:net` and `node:dgram`, as the fallback for the native driver. */
 export class PortableProxyDriver implements ProxyDriver {
   readonly kind = 'portable';
   readonly #tcp: TcpProxy;

@@ -95,6 +95,7 @@ type Source = 'client' | 'client-any-port' | 'node-ipv6' | 'node';
 
 const isAsClient = (source: Source) => source === 'client' || source === 'client-any-port';
 
+/** A client's connection and the one to its backend. */
 class TcpFlow {
   readonly #options: PortableOptions;
   readonly #ipv4Only: Ipv4Only;
@@ -225,6 +226,7 @@ class TcpFlow {
     });
   }
 
+  /** Ends the flow and resets both connections. */
   reset(end: FlowEnd): void {
     if (this.#end !== undefined) return;
     if (

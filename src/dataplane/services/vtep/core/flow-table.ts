@@ -160,6 +160,7 @@ export class FlowTable {
     this.#chain(flow, key);
   }
 
+  /** @param side `CLIENT_SIDE` or `BACKEND_SIDE`. */
   hasFin(flow: number, side: number): boolean {
     return ((this.ends[flow] as number) & SENT_FIN & side) !== 0;
   }

@@ -51,6 +51,7 @@ const TIME_WAIT_MS = 60_000;
 
 const isOver = (state: number) => (state & CLOSED) === CLOSED || (state & RESET) !== 0;
 
+/** A return path, serialized for handover to another process. */
 export interface SavedReturnPath {
   readonly vni: number;
   /** The `RETURN_WORDS`. */

@@ -14,6 +14,7 @@ export interface SavedFlows {
   readonly sessions?: readonly SavedSession[];
 }
 
+/** The overlay's packet core, extended with the stages for VIPs and external clients. */
 export class ServiceVtep extends Vtep<VipPlane, IngressClients> {
   /** @param config `vipFlowsMax` is a power of 2; its default is `VIP_FLOWS_MAX`. */
   constructor(

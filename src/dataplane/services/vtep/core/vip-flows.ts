@@ -39,6 +39,7 @@ const MOVED_MAX = 32_767;
 
 type BackendMac = Pick<VipBackendTarget, 'macHigh' | 'macLow'>;
 
+/** A flow, serialized for handover to another process. */
 export interface SavedVipFlow {
   readonly vni: number;
   /** The `FLOW_WORDS`, with the protocol alone in `SEGMENT_PROTOCOL`. */
@@ -51,6 +52,7 @@ export interface SavedVipFlow {
   readonly sequences: readonly [up: number, down: number];
 }
 
+/** Connection tracking for VIPs: finds, creates and removes the flow that a packet belongs to. */
 export class VipFlows {
   readonly #packet: VipPacket;
   readonly #flows: FlowTable;

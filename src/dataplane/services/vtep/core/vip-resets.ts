@@ -22,6 +22,7 @@ import {
 } from './flow-table.js';
 import type { VipPacket } from './vip-packet.js';
 
+/** Sends TCP resets for connections through VIPs. */
 export class VipResets {
   readonly #packet: VipPacket;
   readonly #flows: FlowTable;

@@ -58,6 +58,7 @@ export function dueTimeMs({ issued, requests }: CertificateRow, directory: strin
   return issued?.directory === directory && issued.requests >= requests ? renewalTimeMs(issued) : 0;
 }
 
+/** Returns the orders that still count towards a rate limit. */
 export function keepCounted(orders: readonly CountedOrder[], nowMs: number): CountedOrder[] {
   const windowOf = ({ isFinalized }: CountedOrder) => (isFinalized ? WEEK_MS : ACCOUNT_WINDOW_MS);
   return orders

@@ -32,6 +32,7 @@ export interface AcmeErrorDetail {
   readonly retryAfterMs?: number | undefined;
 }
 
+/** A failed request to an ACME server. */
 export class AcmeError extends AgentError<AcmeErrorDetail> {}
 
 export const acmeError = (reason: string, detail: Omit<AcmeErrorDetail, 'code'> = {}) =>

@@ -75,6 +75,7 @@ type Patch<Row> = { readonly [Key in keyof Row]?: Row[Key] | undefined };
 const patch = <Row extends object>(row: Row, changes: Patch<Row>) =>
   withoutUndefined({ ...row, ...changes }) as unknown as Row;
 
+/** Obtains and renews certificates by ACME, on the leader. */
 export class Issuance {
   readonly #host: IssuanceHost;
   readonly #memory: IssuanceMemory = { checkedAtMs: new Map(), polled: new Map() };

@@ -33,6 +33,7 @@ const createWatches = (swarm: SwarmParts) => ({
   memory: new OomWatch(),
 });
 
+/** Collects the health information that only this node has, for problem detection. */
 export class NodeReporter {
   readonly #sources: ReportSources;
   readonly #watches = new WeakMap<SwarmParts, ReturnType<typeof createWatches>>();
