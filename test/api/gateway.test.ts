@@ -249,7 +249,7 @@ t.test('hides sandboxes and merges networks and info', async (t) => {
     Containers: 4,
     ContainersRunning: 2,
     ContainersStopped: 2,
-    Swarm: { LocalNodeState: 'active' },
+    Swarm: { LocalNodeState: /^active$/ },
     Plugins: { Network: ['bridge', 'overlay'] },
   });
 });
@@ -512,7 +512,7 @@ t.test("answers with the swarm's part while the engine is away", async (t) => {
     const { engine, ask } = await open(t, undefined, { isAway });
     if (!isAway) engine.close();
     t.match((await ask('GET', '/info')).body, {
-      Swarm: { LocalNodeState: 'active' },
+      Swarm: { LocalNodeState: /^active$/ },
       Warnings: [/the container engine does not respond/],
     });
     t.match(await ask('POST', '/networks/create', { Name: 'o', Driver: 'overlay' }), {

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { managerStarting } from '../../src/model/swarm-error.js';
 import type { AttachmentId, AttachmentObject } from '../../src/model/swarm-model.js';
+import { exactly } from '../support/exactly.js';
 import { AT_MS, FakeBackend, networkObject } from './fake-backend.js';
 import { serve } from './harness.js';
 
@@ -105,7 +106,7 @@ t.test('passes init, join and leave to the backend', async (t) => {
   const init = await call('POST', '/swarm/init', { AdvertiseAddr: '10.0.0.1' });
   t.equal(init.status, 200);
   t.equal(init.body, backend.local.nodeId, 'a bare string');
-  t.match(backend.asked[0], ['init', { advertiseAddress: '10.0.0.1', subnetSize: 24 }]);
+  t.match(backend.asked[0], exactly(['init', { advertiseAddress: '10.0.0.1', subnetSize: 24 }]));
   t.equal((await call('POST', '/swarm/leave')).status, 503);
   const leave = await call('POST', '/swarm/leave?force=1');
   t.equal(leave.status, 200);
@@ -117,7 +118,7 @@ t.test('passes init, join and leave to the backend', async (t) => {
   ]);
   const join = { RemoteAddrs: ['10.0.0.1:2377'], JoinToken: 'SWMTKN-1-x', ListenAddr: '' };
   t.equal((await call('POST', '/swarm/join', join)).status, 200);
-  t.match(backend.asked.at(-1), ['join', { remoteAddresses: ['10.0.0.1:2377'] }]);
+  t.match(backend.asked.at(-1), exactly(['join', { remoteAddresses: exactly(['10.0.0.1:2377']) }]));
 });
 
 t.test('swarm update passes the version and the secrets to rotate', async (t) => {
@@ -171,7 +172,10 @@ t.test('updates and removes a node by its full id', async (t) => {
   const id = backend.nodeObjects[1]?.id;
   const spec = { Labels: { z: 'a' }, Role: 'worker', Availability: 'drain' };
   t.equal((await call('POST', '/nodes/mn2/update?version=9', spec)).status, 200);
-  t.match(backend.asked[0], ['updateNode', id, 9, { availability: 'drain', labels: { z: 'a' } }]);
+  t.match(
+    backend.asked[0],
+    exactly(['updateNode', id, 9, { availability: 'drain', labels: { z: 'a' } }]),
+  );
   t.equal((await call('POST', '/nodes/mn2/update?version=9', spec)).status, 500);
   t.equal((await call('DELETE', '/nodes/mn2')).status, 400);
   t.equal((await call('DELETE', '/nodes/mn2?force=1')).status, 200);
@@ -225,12 +229,15 @@ t.test('creates, lists, inspects, removes and prunes networks', async (t) => {
       },
     },
     Options: { 'com.docker.network.driver.overlay.vxlanid_list': '4097' },
-    Peers: [{ Name: 'manager00000', IP: '192.168.78.11' }],
+    Peers: exactly([{ Name: 'manager00000', IP: '192.168.78.11' }]),
   });
   const verbose = await call('GET', '/networks/ov1?verbose=true');
   t.match(verbose.body, {
     Services: {
-      '': { VIP: /^$/, Tasks: [{ EndpointIP: '10.0.1.5', Info: { 'Host IP': '192.168.78.11' } }] },
+      '': {
+        VIP: /^$/,
+        Tasks: exactly([{ EndpointIP: '10.0.1.5', Info: { 'Host IP': '192.168.78.11' } }]),
+      },
     },
   });
   t.match(messageOf((await call('DELETE', '/networks/ov1')).body), /is in use by task att0/);
@@ -304,7 +311,7 @@ t.test('a worker shows networks that only its tasks use', async (t) => {
       container: 'cc',
     },
   ];
-  t.match((await call('GET', '/networks')).body, [{ Name: 'ov1' }]);
+  t.match((await call('GET', '/networks')).body, exactly([{ Name: 'ov1' }]));
   t.match((await call('GET', '/networks/ov1')).body, {
     Containers: { cc: { Name: 'web.1.t1', EndpointID: 'a1', IPv4Address: '10.0.1.5/24' } },
   });
@@ -327,7 +334,7 @@ t.test('lists nodes with an attachment as peers', async (t) => {
   ];
   t.match((await call('GET', '/networks/ov1')).body, {
     Containers: null,
-    Peers: [{ Name: 'worker000000', IP: '192.168.78.12' }],
+    Peers: exactly([{ Name: 'worker000000', IP: '192.168.78.12' }]),
   });
 });
 
@@ -342,7 +349,7 @@ t.test("shoal's own routes attach, list and detach", async (t) => {
   };
   const attached = await call('POST', '/shoal/v1/attachments', wish);
   t.equal(attached.status, 201);
-  t.match(attached.body, { networkName: 'ov1', name: 'a', aliases: ['b'], state: 'up' });
+  t.match(attached.body, { networkName: 'ov1', name: 'a', aliases: exactly(['b']), state: 'up' });
   t.same((await call('GET', '/shoal/v1/attachments')).body, [attached.body]);
   const { id } = attached.body as { id: string };
   t.same((await call('DELETE', `/shoal/v1/attachments/${id}`)).body, [attached.body]);

@@ -2,6 +2,7 @@ import t from 'tap';
 import type { ServiceObject, TaskObject } from '../../src/model/service-model.js';
 import type { AttachmentId, NetworkId, NodeId, TaskId } from '../../src/model/swarm-model.js';
 import { startStopwatch } from '../sim/fleet/thread-time.js';
+import { exactly } from '../support/exactly.js';
 import { networkObject, nodeObject } from './fake-backend.js';
 import { call as request, serve } from './harness.js';
 
@@ -87,7 +88,7 @@ t.test('replaces network names by ids, except predefined networks', async (t) =>
     body: { message: 'network nope not found' },
   });
   t.equal((await call('POST', '/services/create', { ...on('host'), Name: 'h' })).status, 201);
-  t.match(backend.serviceObjects[1]?.spec.task.networks, [{ target: 'host' }]);
+  t.match(backend.serviceObjects[1]?.spec.task.networks, exactly([{ target: 'host' }]));
   const old = { ...BODY, Name: 'old', Networks: [{ Target: 'front' }] };
   t.equal((await call('POST', '/v1.24/services/create', old)).status, 201);
   t.strictSame(backend.serviceObjects[2]?.spec.task.networks, [
@@ -132,7 +133,8 @@ t.test('update passes the version and the source of credentials', async (t) => {
     status: 200,
     body: { Warnings: null },
   });
-  t.match(backend.asked[0]?.[3], { rollback: true, auth: {}, authFrom: 'spec' });
+  t.match(backend.asked[0]?.[3], { rollback: true, authFrom: /^spec$/ });
+  t.strictSame((backend.asked[0]![3] as { auth: unknown }).auth, {});
 });
 
 t.test("returns store errors in the control plane's format", async (t) => {
@@ -176,7 +178,10 @@ t.test("removes fields that the client's API version lacks", async (t) => {
   t.strictSame([oldest?.placement, oldest?.resources], [{}, { limits: {} }]);
   t.strictSame(older?.container, { image: 'host', health: {}, sysctls: { a: 'b' } });
   t.strictSame(older?.placement, { maxReplicas: 1 });
-  t.match(present?.container, { health: { startIntervalMs: 5 }, capabilityAdd: ['CAP_X'] });
+  t.match(present?.container, {
+    health: { startIntervalMs: 5 },
+    capabilityAdd: exactly(['CAP_X']),
+  });
   const job = { ...BODY, Name: 'd', Mode: { GlobalJob: {} } };
   t.equal((await call('POST', '/v1.40/services/create', job)).status, 400);
 });
@@ -236,11 +241,15 @@ t.test('updates cached JSON when a task or its network changes', async (t) => {
   backend.networkObjects = [network];
   backend.taskObjects = [taskObject(service, 1, { networks: [at] })];
   const look = async () => (await call('GET', `/tasks/${backend.taskObjects[0]?.id}`)).body;
-  t.match(await look(), { NetworksAttachments: [{ Network: { Spec: { Name: 'front' } } }] });
+  t.match(await look(), {
+    NetworksAttachments: exactly([{ Network: { Spec: { Name: 'front' } } }]),
+  });
   backend.networkObjects = [{ ...network, spec: { ...spec, name: 'back' } }];
-  t.match(await look(), { NetworksAttachments: [{ Network: { Spec: { Name: 'back' } } }] });
+  t.match(await look(), {
+    NetworksAttachments: exactly([{ Network: { Spec: { Name: 'back' } } }]),
+  });
   backend.networkObjects = [];
-  t.match(await look(), { NetworksAttachments: [{ Network: { ID: network.id } }] });
+  t.match(await look(), { NetworksAttachments: exactly([{ Network: { ID: network.id } }]) });
   backend.taskObjects = [
     taskObject(service, 1, { networks: [at], status: { state: 'failed', atMs: 2, message: 'm' } }),
   ];

@@ -1,4 +1,5 @@
 import t from 'tap';
+import { exactly } from '../support/exactly.js';
 import { History } from './history.js';
 
 t.test('accepts a linearizable history', async (t) => {
@@ -15,28 +16,34 @@ t.test('accepts a linearizable history', async (t) => {
 t.test('finds lost, duplicate and changed objects', async (t) => {
   const history = new History();
   history.addObject('a', { kind: 'create', data: 'x' }, 1, 'done');
-  t.match(history.checkFinal(new Map()), [/^lost: a was acknowledged and does not exist$/]);
-  t.match(history.checkFinal(new Map([['a', ['x', 'x']]])), [/^a exists 2 times$/]);
-  t.match(history.checkFinal(new Map([['a', ['z']]])), [/^a contains z, acknowledged was x$/]);
+  t.match(
+    history.checkFinal(new Map()),
+    exactly([/^lost: a was acknowledged and does not exist$/]),
+  );
+  t.match(history.checkFinal(new Map([['a', ['x', 'x']]])), exactly([/^a exists 2 times$/]));
+  t.match(
+    history.checkFinal(new Map([['a', ['z']]])),
+    exactly([/^a contains z, acknowledged was x$/]),
+  );
   history.refuse('c', 'no leader');
   const found = new Map([
     ['a', ['x']],
     ['c', ['x']],
   ]);
-  t.match(history.checkFinal(found), [/^c exists although it was refused: no leader$/]);
+  t.match(history.checkFinal(found), exactly([/^c exists although it was refused: no leader$/]));
 });
 
 t.test('finds an object that was created twice', async (t) => {
   const history = new History();
   for (const callMs of [1, 5])
     history.addObject('a', { kind: 'create', data: 'x' }, callMs, 'done');
-  t.match(history.checkFinal(new Map([['a', ['x']]])), [/^a was acknowledged 2 times$/]);
-  t.match(history.checkOrder(), [/^object a: violation/]);
+  t.match(history.checkFinal(new Map([['a', ['x']]])), exactly([/^a was acknowledged 2 times$/]));
+  t.match(history.checkOrder(), exactly([/^object a: violation/]));
 });
 
 t.test('finds a lost update: two swaps from the same value', async (t) => {
   const history = new History();
   history.addRegister('r', { kind: 'swap', from: '-', to: '1' }, 1, 'done');
   history.addRegister('r', { kind: 'swap', from: '-', to: '2' }, 2, 'done');
-  t.match(history.checkOrder(), [/^register r: violation/]);
+  t.match(history.checkOrder(), exactly([/^register r: violation/]));
 });

@@ -206,7 +206,7 @@ t.test('gives a pipe the tables of release 0.2', async (t) => {
     (await must(line)).split('\n').map((row) => row.split(/ {3,}/).slice(1));
   const image = 'docker.io/library/nginx:1';
   const ports = '*:53->53/udp, *:8080->80/tcp, *:8081->81/tcp, *:8082->82/tcp';
-  t.match((await cells('service ls'))[3], ['web', 'replicated', /^\d\/\d$/, image, ports]);
+  t.match((await cells('service ls'))[3], ['web', /^replicated$/, /^\d\/\d$/, image, ports]);
   const [header, task] = await cells('service ps web');
   t.strictSame(header, ['NAME', 'IMAGE', 'NODE', 'DESIRED STATE', 'CURRENT STATE', 'ERROR']);
   t.equal(task?.[1], image);

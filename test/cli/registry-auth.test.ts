@@ -74,8 +74,8 @@ t.test('prefers DOCKER_AUTH_CONFIG, and falls back to the file', async (t) => {
     password: 'e:1',
     serveraddress: 'a.test',
   });
-  t.match(loginOf('me/x', config, variable({ auth }, HUB)), { username: 'env' });
-  t.match(loginOf('a.test/x', { credsStore: 'absent' }, variable({ auth })), { username: 'env' });
+  t.match(loginOf('me/x', config, variable({ auth }, HUB)), { username: /^env$/ });
+  t.match(loginOf('a.test/x', { credsStore: 'absent' }, variable({ auth })), { username: /^env$/ });
   for (const other of [variable({ auth }), '', '{}']) {
     t.match(loginOf('b.test/x', config, other), { username: 'file' });
     t.strictSame(warnings, []);

@@ -7,6 +7,7 @@ import { LogDemultiplexer, splitDetails } from '../../src/cli/service/logs.js';
 import { serviceSpec } from '../../src/cli/service/spec.js';
 import { isSame, removalWarnings, updatedSpec } from '../../src/cli/service/update.js';
 import { parseFields } from '../../src/cli/service/values.js';
+import { exactly } from '../support/exactly.js';
 import { fc } from '../support/properties.js';
 
 const created = (flags: Partial<ServiceFlags>, args: readonly string[] = []) =>
@@ -141,17 +142,17 @@ t.test('updates only the given fields', async (t) => {
     Mode: { Replicated: { Replicas: 4 } },
     UpdateConfig: { Parallelism: 2, Delay: 1e9, Order: 'start-first' },
     EndpointSpec: {
-      Ports: [
+      Ports: exactly([
         { TargetPort: 80, PublishedPort: 8081 },
         { TargetPort: 90, PublishedPort: 9000 },
-      ],
+      ]),
     },
     TaskTemplate: {
       ForceUpdate: 1,
-      ContainerSpec: { Image: 'img:1', Args: ['new'], Env: ['A=3', 'C=4'] },
+      ContainerSpec: { Image: 'img:1', Args: exactly(['new']), Env: exactly(['A=3', 'C=4']) },
       Resources: { Limits: { NanoCPUs: 1e9, MemoryBytes: 2 ** 30 } },
-      Placement: { Constraints: [] },
-      Networks: [{ Target: 'front' }, { Target: 'back' }],
+      Placement: { Constraints: exactly([]) },
+      Networks: exactly([{ Target: 'front' }, { Target: 'back' }]),
     },
   });
   t.notOk('b' in (after['Labels'] as Json));

@@ -71,7 +71,7 @@ for (const release of ['0.1', '0.2', '0.5'])
         },
         PreviousSpec: { TaskTemplate: { ContainerSpec: { Env: env } } },
         Endpoint: { Ports: [{ PublishedPort: 8080, TargetPort: 80 }] },
-        UpdateStatus: { State: 'completed' },
+        UpdateStatus: { State: /^completed$/ },
       });
       t.match(await get('/services?status=true&filters={"name":["once"]}'), [
         { ServiceStatus: { CompletedTasks: 1 } },

@@ -675,7 +675,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     await runtime.prepare(task, never);
     t.match(await runtime.start(task.id), { health: 'starting' });
     await until(1);
-    t.match(await stateOf(runtime, task.id), { health: 'healthy' });
+    t.match(await stateOf(runtime, task.id), { health: /^healthy$/ });
     rmSync(flag);
     await until(2);
     writeFileSync(flag, '');

@@ -128,7 +128,7 @@ t.test(
           {
             Spec: {
               Labels: { ...labels, team: 'a', 'shoal.policy': 'enforce' },
-              TaskTemplate: { Placement: { Constraints: [/node/] } },
+              TaskTemplate: { Placement: { Constraints: [/^node\./] } },
             },
           },
           `${tool} merges the labels of ${name}`,

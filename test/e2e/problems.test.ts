@@ -6,6 +6,7 @@ import { packageRoot } from '../../src/base/io/package-root.js';
 import type { DoctorReport } from '../../src/tools/health/diagnose/cli/doctor.js';
 import type { Overview, Problem, ProblemList } from '../../src/tools/health/problems/index.js';
 import { makeTempDir } from '../support/cleanup/index.js';
+import { exactly } from '../support/exactly.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { findCommands } from '../support/remedies.js';
 import { until } from '../support/until.js';
@@ -228,14 +229,18 @@ await t.test('a healthy swarm under load has no problem', { skip }, async (t) =>
   t.strictSame(seen, [], 'not during a start, nor during a rolling update');
 
   const overview = (await lab.call('node1', 'GET', '/shoal/v1/overview')) as Overview;
-  t.match(overview, { scope: 'swarm', unanswered: [], services: [{ running: 4, desired: 4 }] });
+  t.match(overview, {
+    scope: 'swarm',
+    unanswered: exactly([]),
+    services: [{ running: 4, desired: 4 }],
+  });
   t.match(overview.ports, [{ port: 'tcp/8080', service: 'web', targetPort: 80 }]);
   t.ok(overview.ports[0]!.flows >= 100);
   t.strictSame(
     overview.nodes.map(({ paths }) => paths.length),
     [3, 3, 3, 3],
   );
-  t.match(await lab.call('node4', 'GET', '/shoal/v1/problems'), { scope: 'node', node: 'node4' });
+  t.match(await lab.call('node4', 'GET', '/shoal/v1/problems'), { scope: /^node$/, node: 'node4' });
   scrapes.push({ text: await scrape('node1') });
 });
 

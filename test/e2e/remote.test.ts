@@ -63,7 +63,7 @@ t.test('a laptop uses a swarm', { skip, timeout: 900_000 }, async (t) => {
     t.match(await sh('shoal status'), /shop_web/);
     t.match(await sh('shoal top nodes --once'), /node2/);
     t.match((await attempt('shoal doctor')).stdout, /Examined 2 nodes/);
-    t.match(await sh('shoal trace shop_web:8080 --published'), /node/);
+    t.match(await sh('shoal trace shop_web:8080 --published'), /node\d/);
     t.match(await sh('shoal report --out report.tgz'), /from 2 of 2 nodes/);
     t.equal(sshd.logins(), 6);
     t.equal(await sh("shoal __complete zsh service ps 'shop_w'"), 'words\nshop_web\n');

@@ -98,7 +98,7 @@ t.test('services, jobs and stacks with the docker CLI', { skip, timeout: 240_000
     t.equal(after.filter((row) => ids.has(row[0] ?? '')).length, 0, 'all tasks are replaced');
     const [service] = JSON.parse(await must('service', 'inspect', 'web'));
     t.match(service, {
-      UpdateStatus: { State: 'completed' },
+      UpdateStatus: { State: /^completed$/ },
       PreviousSpec: { Name: 'web' },
       Spec: { Labels: { a: 'b', c: 'd' } },
     });
@@ -194,7 +194,7 @@ configs: { conf: { file: ./password } }
     await untilReplicas(lab, 'st_talk', '2/2');
     t.match(await must('stack', 'ls'), /^st +1/m);
     t.match(rowsOf(await must('stack', 'services', 'st')), [
-      [String, 'st_talk', 'replicated', '2/2', 'host:latest'],
+      [String, 'st_talk', /^replicated$/, '2/2', 'host:latest'],
     ]);
     t.equal(rowsOf(await must('stack', 'ps', 'st')).length, 2);
     await until('the task has read the secret', TIMEOUT_MS, async () =>

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { readCheck } from '../../src/model/check-labels.js';
 import { labelRefusal } from '../../src/model/label-problems.js';
+import { exactly } from '../support/exactly.js';
 import { fc } from '../support/properties.js';
 
 const PORTS = [
@@ -33,10 +34,7 @@ t.test('parses a check; the default port is the first published TCP port', async
   t.match(readCheck(labels, []), {
     port: 81,
     path: '/health?full',
-    status: [
-      [200, 200],
-      [301, 303],
-    ],
+    status: exactly([exactly([200, 200]), exactly([301, 303])]),
     fall: 10,
   });
 });

@@ -4,6 +4,7 @@ import { formatDueTime } from '../../src/cli/format/runs.js';
 import { CRON_PATTERN, findLastDueMs, findNextDueMs, TIME_ZONE } from '../../src/model/cron.js';
 import { readCalendar } from '../../src/model/job-schedule.js';
 import { labelRefusal, labelWarnings } from '../../src/model/label-problems.js';
+import { exactly } from '../support/exactly.js';
 
 function listDue(pattern: string, timezone: string, from: string, count: number): string[] {
   let atMs = Date.parse(from);
@@ -104,7 +105,7 @@ t.test('another dialect is refused, and goes on with a warning if it is stored',
     const labels = { 'shoal.schedule': pattern };
     t.match(labelRefusal('service', labels), dialect, pattern);
     t.equal(labelRefusal('service', labels, labels), undefined);
-    t.match(labelWarnings('service', labels), [dialect]);
+    t.match(labelWarnings('service', labels), exactly([dialect]));
     t.equal(readCalendar(labels).pattern, pattern);
   }
   const refuse = (pattern: string) => labelRefusal('service', { 'shoal.schedule': pattern });

@@ -14,6 +14,7 @@ import {
   readLabel,
 } from '../../src/model/labels.js';
 import { MULTICAST_OPTION } from '../../src/model/multicast-limit.js';
+import { exactly } from '../support/exactly.js';
 
 const SCOPES: readonly LabelScope[] = [
   'service',
@@ -106,15 +107,16 @@ t.test(
   async (t) => {
     for (const { name, scopes, syntax, default: valid } of TABLE) {
       for (const scope of SCOPES.filter((one) => !scopes.includes(one)))
-        t.match(labelWarnings(scope, { [name]: '?' }), [`label ${name} has no effect on`]);
+        t.match(labelWarnings(scope, { [name]: '?' }), exactly([`label ${name} has no effect on`]));
       for (const scope of scopes) {
         if (valid !== undefined) t.strictSame(labelWarnings(scope, { [name]: ` ${valid} ` }), []);
         if (syntax.parse('?') === undefined)
-          t.match(labelWarnings(scope, { [name]: '?' }), [
-            syntax.explain?.('?') ?? `it must be ${syntax.wanted}`,
-          ]);
+          t.match(
+            labelWarnings(scope, { [name]: '?' }),
+            exactly([syntax.explain?.('?') ?? `it must be ${syntax.wanted}`]),
+          );
         for (const typo of [name.slice(0, -1), name.toUpperCase(), `${name.replaceAll('-', '_')}_`])
-          t.match(labelWarnings(scope, { [typo]: '' }), [`did you mean ${name} (`], typo);
+          t.match(labelWarnings(scope, { [typo]: '' }), exactly([`did you mean ${name} (`]), typo);
       }
     }
   },
@@ -194,7 +196,7 @@ t.test('a misspelt prefix gives a warning, and that of another program does not'
   for (const name of LABEL_NAMES)
     for (const prefix of ['shaol.', 'shol.', 'shoall.', 'Shoel.', 'shoal-', 'shoal_', 'SHOAL/']) {
       const typo = name.replace('shoal.', prefix);
-      t.match(labelWarnings('service', { [typo]: '' }), [`did you mean ${name} (`], typo);
+      t.match(labelWarnings('service', { [typo]: '' }), exactly([`did you mean ${name} (`]), typo);
     }
   const foreign = ['shop.rate', 'local.bind', 'goal.check', 'shaol.team', 'bind', '.bind'];
   t.strictSame(labelWarnings('service', Object.fromEntries(foreign.map((key) => [key, '']))), []);

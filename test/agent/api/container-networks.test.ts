@@ -123,7 +123,7 @@ t.test("shows a task's first network instead of its hidden sandbox", async (t) =
   const [listed] = await networks.addToList([
     { Labels, HostConfig: { NetworkMode: 'container:0' } },
   ]);
-  t.match(listed, { Ports: [{ PrivatePort: 80, PublicPort: 8080, Type: 'tcp' }, { IP: '::' }] });
+  t.match(listed, { Ports: [{ PrivatePort: 80, PublicPort: 8080, Type: /^tcp$/ }, { IP: '::' }] });
   t.equal((listed as { Ports: unknown[] }).Ports.length, 2, 'those of publish mode host');
   t.same(await shown('task2', 'container:0123'), ['default', 'default']);
   t.same(await shown('task2', 'host'), ['host', 'host']);

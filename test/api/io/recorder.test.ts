@@ -77,7 +77,7 @@ t.test('an access has one entry and one line, without its query', async (t) => {
     length: 3,
     0: { ...who, kind: 'snapshot_download', note: /^GET \/shoal\/v1\/snapshot$/ },
     1: { ...who, kind: 'join_tokens_read' },
-    2: { by: 'local', via: 'socket', kind: 'write', note: 'POST /shoal/v1/reload' },
+    2: { by: 'local', via: /^socket$/, kind: 'write', note: 'POST /shoal/v1/reload' },
   });
   t.strictSame(lines, items);
 });

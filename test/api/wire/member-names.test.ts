@@ -3,6 +3,7 @@ import { connectRequest, requestedEndpoints } from '../../../src/api/wire/engine
 import { engineRequest } from '../../../src/api/wire/member-names.js';
 import { readNetworkSpec } from '../../../src/api/wire/network-requests.js';
 import { readServiceSpec } from '../../../src/api/wire/service-requests.js';
+import { exactly } from '../../support/exactly.js';
 import { call, serve } from '../harness.js';
 
 /** The value with the first letter of each member name in lower case, as some Python clients send it. */
@@ -79,7 +80,7 @@ t.test('finds the overlays of a container in any letter case', async (t) => {
       ['Front', { aliases: ['db'], ip: undefined }],
     ],
   );
-  t.match(create, { HostConfig: { binds: ['/a:/a'] } });
+  t.match(create, { HostConfig: { binds: exactly(['/a:/a']) } });
   const connect = engineRequest({
     container: 'c1',
     endpointConfig: { ipamConfig: { ipv4address: '10.0.1.9' } },

@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
+import { exactly } from '../../support/exactly.js';
 import { judgeAll, Observations } from './judges.js';
 import type { Probe } from './names.js';
 
@@ -22,7 +23,10 @@ t.test('data: a row counts if it was acknowledged before the reading began', asy
   seen.readings.push({ startMs: 5_000, ids: new Set([1, 2]) });
   t.strictSame(judgeAll(seen), []);
   seen.readings.push({ startMs: 10_000, ids: new Set([1, 9]) });
-  t.match(judgeAll(seen), [{ judge: 'data', text: /^1 of 'order' were acknowledged and lost/ }]);
+  t.match(
+    judgeAll(seen),
+    exactly([{ judge: 'data', text: /^1 of 'order' were acknowledged and lost/ }]),
+  );
 });
 
 t.test('data: a due time runs once, also if two tasks have it', async (t) => {
@@ -30,7 +34,7 @@ t.test('data: a due time runs once, also if two tasks have it', async (t) => {
   for (const task of ['x', 'y']) seen.reports.push({ atMs: 0, line: `backup ${task}` });
   t.strictSame(judgeAll(seen), []);
   for (const task of ['x', 'y']) seen.dueTimeOfTask.set(task, 'noon');
-  t.match(judgeAll(seen), [{ judge: 'data', text: /backup of noon/ }]);
+  t.match(judgeAll(seen), exactly([{ judge: 'data', text: /backup of noon/ }]));
 });
 
 t.test('isolation: no fault excuses a wrong answer', async (t) => {

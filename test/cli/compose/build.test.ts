@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { containerOf } from '../../../src/cli/client/docker-json.js';
 import { formatCompose, loadCompose, toStack } from '../../../src/cli/compose/load.js';
+import { exactly } from '../../support/exactly.js';
 
 type Files = Parameters<Test['testdir']>[0];
 
@@ -117,10 +118,10 @@ secrets: {s: {content: x}}`,
     t.strictSame(builds, {}, build);
     t.equal(containerOf(stack.services[0]?.spec ?? {})['Image'], 'app');
     t.equal(stack.secrets.length, 1);
-    t.match(warnings, [/web\.build is ignored: .* --build/, /web\.platform is ignored/]);
+    t.match(warnings, exactly([/web\.build is ignored: .* --build/, /web\.platform is ignored/]));
   }
   const { builds, warnings } = load(t, compose('.'), { buildsAll: true });
-  t.match(builds.web, { platforms: ['linux/arm64'], tags: ['app'] });
+  t.match(builds.web, { platforms: exactly(['linux/arm64']), tags: exactly(['app']) });
   t.strictSame(builds, { web: builds.web, worker: builds.web }, 'its image is built for all');
   t.strictSame(warnings, []);
 });

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { parseEnvFile } from '../../../src/cli/compose/env-file.js';
 import { interpolate } from '../../../src/cli/compose/interpolate.js';
+import { exactly } from '../../support/exactly.js';
 
 /** Parsed values with variables substituted from `outer`; `undefined` for bare names. */
 function valuesOf(text: string, outer: Readonly<Record<string, string>> = {}) {
@@ -71,6 +72,6 @@ t.test('names the line of a malformed entry', async (t) => {
   t.throws(parse('=1'), { message: /app\.env:1/ });
   t.match(valuesOf('A="x"y\nB=1'), {
     values: { A: 'x', B: '1' },
-    warnings: ['app.env:1: text after the closing quote of A is ignored'],
+    warnings: exactly(['app.env:1: text after the closing quote of A is ignored']),
   });
 });

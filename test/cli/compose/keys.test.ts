@@ -7,6 +7,7 @@ import type { Json } from '../../../src/cli/client/docker-json.js';
 import { formatCompose, loadCompose, toStack } from '../../../src/cli/compose/load.js';
 import { isTree } from '../../../src/cli/compose/merge.js';
 import { CliError } from '../../../src/cli/error.js';
+import { exactly } from '../../support/exactly.js';
 
 const folder = t.testdir({
   'a.env': 'A="1"',
@@ -290,7 +291,7 @@ t.test("converts Compose's own spellings", async (t) => {
     own: 'key',
   });
   t.match(convert('ports: ["53:53/UDP", {target: 1, protocol: Tcp}]').spec['EndpointSpec'], {
-    Ports: [{ Protocol: /^udp$/ }, { Protocol: /^tcp$/ }],
+    Ports: exactly([{ Protocol: /^udp$/ }, { Protocol: /^tcp$/ }]),
   });
 });
 
@@ -307,7 +308,7 @@ t.test('a network with a local driver becomes an overlay', async (t) => {
       [Driver, Options, (IPAM as Json | undefined)?.['Config']],
       ['overlay', undefined, addresses],
     );
-    t.match(warnings, [warning]);
+    t.match(warnings, exactly([warning]));
   }
 });
 
@@ -320,7 +321,7 @@ t.test('COMPOSE_PROJECT_NAME is the name of the stack unless it is set', async (
   t.strictSame(nameOf(`name: file\n${text}`, { stack: 'st' }), ['st', 0]);
   t.strictSame(nameOf(text, { stack: 'st', path: 'named/c.yml' }), ['given', 0]);
   t.strictSame(nameOf(`name: \${N:-My.App}\n${text}`, {}), ['myapp', 1], 'without a stack');
-  t.match(nameOf(text, {}), [/keys/, 1], "else the folder's name");
+  t.match(nameOf(text, {}), exactly([/keys/, 1]), "else the folder's name");
 });
 
 t.test('a service whose completion is awaited is not restarted after it', async (t) => {

@@ -8,6 +8,7 @@ import { formatCompose, loadCompose, toStack } from '../../../src/cli/compose/lo
 import { checkCompose } from '../../../src/cli/compose/model.js';
 import { parseBytes, parseDuration } from '../../../src/cli/compose/units.js';
 import { CliError } from '../../../src/cli/error.js';
+import { exactly } from '../../support/exactly.js';
 import { fc } from '../../support/properties.js';
 
 type Files = Readonly<Record<string, string>>;
@@ -121,18 +122,18 @@ t.test("converts a stack to Docker's API", async (t) => {
     ],
   });
   t.match(web['EndpointSpec'], {
-    Ports: [
-      { Protocol: 'tcp', TargetPort: 80, PublishedPort: 8090, PublishMode: 'ingress' },
+    Ports: exactly([
+      { Protocol: /^tcp$/, TargetPort: 80, PublishedPort: 8090, PublishMode: 'ingress' },
       { Protocol: 'udp', TargetPort: 6000, PublishedPort: 5000, PublishMode: 'ingress' },
       { Protocol: 'udp', TargetPort: 6001, PublishedPort: 5001, PublishMode: 'ingress' },
-      { Protocol: 'tcp', TargetPort: 81, PublishedPort: 8091, PublishMode: 'host' },
-    ],
+      { Protocol: /^tcp$/, TargetPort: 81, PublishedPort: 8091, PublishMode: 'host' },
+    ]),
   });
   t.match(web['TaskTemplate'], {
-    Networks: [
-      { Target: 'st_back', Aliases: ['web'] },
-      { Target: 'st_front', Aliases: ['web'] },
-    ],
+    Networks: exactly([
+      { Target: 'st_back', Aliases: exactly(['web']) },
+      { Target: 'st_front', Aliases: exactly(['web']) },
+    ]),
     Resources: { Limits: { NanoCPUs: 5e8, MemoryBytes: 50 << 20, Pids: 9 } },
   });
   t.match(web['UpdateConfig'], { Parallelism: 0, Delay: 5e8, Order: 'start-first' });
@@ -141,8 +142,11 @@ t.test("converts a stack to Docker's API", async (t) => {
     stack.networks.map(({ name }) => name),
     ['st_back', 'st_front'],
   );
-  t.match(stack.configs, [{ name: 'st_c', content: { kind: 'text', text: 'hello ${NOT}' } }]);
-  t.match(stack.secrets, [{ content: { kind: 'file', path: join(folder, 'sec.txt') } }]);
+  t.match(
+    stack.configs,
+    exactly([{ name: 'st_c', content: { kind: 'text', text: 'hello ${NOT}' } }]),
+  );
+  t.match(stack.secrets, exactly([{ content: { kind: 'file', path: join(folder, 'sec.txt') } }]));
 });
 
 t.test('prefers environment variables to .env', async (t) => {
@@ -175,12 +179,12 @@ t.test('extends services of other files, with paths relative to their file', asy
   });
   t.match(containerOf(specOf(stack, 'web')), {
     Image: 'one',
-    Env: ['A=1', 'B=3'],
-    CapabilityAdd: ['NET_ADMIN'],
-    Mounts: [
+    Env: exactly(['A=1', 'B=3']),
+    CapabilityAdd: exactly(['NET_ADMIN']),
+    Mounts: exactly([
       { Source: join(folder, 'other'), Target: '/here' },
       { Source: join(folder, 'mine'), Target: '/mine' },
-    ],
+    ]),
   });
   t.strictSame(stack.services[1]?.dependsOn, [{ service: 'st_db', condition: 'service_started' }]);
 });
@@ -198,9 +202,9 @@ services: {web: {image: a, ports: ["80:80"], command: [one], labels: {k: 1}}}`,
     { paths: ['compose.yml', 'over.yml'] },
   );
   const web = specOf(stack, 'web');
-  t.match(containerOf(web), { Image: 'b', Args: ['two'], Labels: { k: '2' } });
-  t.match(web['EndpointSpec'], { Ports: [{ TargetPort: 80 }, { TargetPort: 81 }] });
-  t.match(containerOf(specOf(stack, 'db')), { Env: ['PASS=word'] });
+  t.match(containerOf(web), { Image: 'b', Args: exactly(['two']), Labels: { k: '2' } });
+  t.match(web['EndpointSpec'], { Ports: exactly([{ TargetPort: 80 }, { TargetPort: 81 }]) });
+  t.match(containerOf(specOf(stack, 'db')), { Env: exactly(['PASS=word']) });
 });
 
 t.test('orders services by dependency', async (t) => {
@@ -233,11 +237,14 @@ t.test('warns about unsupported keys', async (t) => {
     'compose.yml':
       'services: {a: {image: x, userns_mode: host, container_name: me, ports: ["127.0.0.1:80:80"]}}',
   });
-  t.match(warnings.toSorted(), [
-    /^ignored, and not needed in a swarm: container_name/,
-    /a\.ports: published only on 127\.0\.0\.1 of each node, by the label shoal\.bind/,
-    /a\.userns_mode is ignored: not supported for services/,
-  ]);
+  t.match(
+    warnings.toSorted(),
+    exactly([
+      /^ignored, and not needed in a swarm: container_name/,
+      /a\.ports: published only on 127\.0\.0\.1 of each node, by the label shoal\.bind/,
+      /a\.userns_mode is ignored: not supported for services/,
+    ]),
+  );
 });
 
 t.test('binds published ports to the addresses in the file', async (t) => {
@@ -401,7 +408,7 @@ t.test('env_file values follow the Compose specification, or are raw', async (t)
     'RAW="quoted" # kept',
     'SINGLE=$literal',
   ]);
-  t.match(warnings, [/a\.env: 'docker stack deploy' reads SINGLE literally/]);
+  t.match(warnings, exactly([/a\.env: 'docker stack deploy' reads SINGLE literally/]));
 });
 
 /** Task template of a service with the given keys. */
@@ -547,11 +554,14 @@ t.test('skips an optional dependency that is not defined', async (t) => {
 t.test('warns about ignored volumes, runtimes and addresses', async (t) => {
   const text =
     'services: {a: {image: x, volumes_from: [b], runtime: nvidia, networks: {default: {ipv4_address: 10.0.0.9}}}}';
-  t.match(stackOf(t, { 'compose.yml': text }).warnings, [
-    /runtime is ignored: .* use gpus/,
-    /volumes_from is ignored/,
-    /ipv4_address is ignored/,
-  ]);
+  t.match(
+    stackOf(t, { 'compose.yml': text }).warnings,
+    exactly([
+      /runtime is ignored: .* use gpus/,
+      /volumes_from is ignored/,
+      /ipv4_address is ignored/,
+    ]),
+  );
 });
 
 t.test('errors name the file and line of the key', async (t) => {

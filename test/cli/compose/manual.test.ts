@@ -5,6 +5,7 @@ import { packageRoot } from '../../../src/base/io/package-root.js';
 import { loadCompose, toStack } from '../../../src/cli/compose/load.js';
 import { labelWarnings } from '../../../src/model/label-problems.js';
 import type { Labels } from '../../../src/model/swarm-model.js';
+import { exactly } from '../../support/exactly.js';
 
 const folder = t.testdir({});
 const SERVICE = 'services:\n  web:\n    image: nginx\n';
@@ -42,5 +43,8 @@ t.test("the manual's compose files are read without an error or a warning", asyn
   );
   t.ok(examples.length > 25, 'examples are found');
   for (const { page, text } of examples) t.strictSame(listWarnings(text), [], page);
-  t.match(listWarnings(completeFile('        shoal.htp.host: a.example.org\n') ?? ''), [/unknown/]);
+  t.match(
+    listWarnings(completeFile('        shoal.htp.host: a.example.org\n') ?? ''),
+    exactly([/unknown/]),
+  );
 });

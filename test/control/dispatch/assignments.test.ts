@@ -28,6 +28,7 @@ import { ASSIGNMENTS_BYTES_MAX, encodeControlFrame } from '../../../src/control/
 import type { AssignedTask } from '../../../src/control/wire/task-model.js';
 import type { TaskState, TaskStatus } from '../../../src/model/service-model.js';
 import type { NetworkObject, NodeId, NodeObject } from '../../../src/model/swarm-model.js';
+import { exactly } from '../../support/exactly.js';
 import { fc } from '../../support/properties.js';
 import { configId, secretId, serviceId, serviceSpec, taskId } from '../store/core/commands.js';
 import {
@@ -391,7 +392,7 @@ t.test('a status reported by the node is not sent back to it', async (t) => {
   );
   for (const command of commandsOf(bench, 'desire', 1)) bench.do(command);
   const over = assignmentsOf(bench, after);
-  t.match(diffOwn(after, over)?.tasks?.put, [{ desiredState: 'shutdown' }]);
+  t.match(diffOwn(after, over)?.tasks?.put, exactly([{ desiredState: 'shutdown' }]));
   t.equal(over.secrets.size, 0, 'secrets of stopped tasks are dropped');
 });
 

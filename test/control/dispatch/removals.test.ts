@@ -1,5 +1,6 @@
 import t from 'tap';
 import { Removals } from '../../../src/control/dispatch/core/removals.js';
+import { exactly } from '../../support/exactly.js';
 import { attachmentId, networkId, nodeId } from '../support.js';
 
 const network = (n: number) => ({ table: 'network', id: networkId(n) }) as const;
@@ -10,7 +11,7 @@ t.test('returns removals after a version, and nothing for versions before the st
   removals.add({ table: 'attachment', id: attachmentId(1), nodeId: nodeId(1) }, 12);
   t.equal(removals.since(9, nodeId(1)), undefined, 'earlier removals are unknown');
   t.equal(removals.since(10, nodeId(1))?.length, 2);
-  t.match(removals.since(11, nodeId(1)), [{ table: 'attachment', nodeId: nodeId(1) }]);
+  t.match(removals.since(11, nodeId(1)), exactly([{ table: 'attachment', nodeId: nodeId(1) }]));
   t.strictSame(removals.since(12, nodeId(1)), []);
   t.match(removals.since(10, nodeId(2)), { length: 1, 0: network(1) }, 'without those of others');
   removals.reset(20);

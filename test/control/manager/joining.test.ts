@@ -20,12 +20,12 @@ t.test('a worker joins, receives assignments, allocates addresses, and leaves', 
       address: HOST,
       dataPathAddress: HOST,
       peerId: identity.peerId,
-      spec: { role: 'worker', availability: 'active' },
+      spec: { role: 'worker', availability: /^active$/ },
       description: { trustRootPem: manager.cluster().rootCaPem },
     });
     t.match(manager.node(first.id)?.manager, {
       leader: true,
-      reachability: 'reachable',
+      reachability: /^reachable$/,
       address: `${HOST}:${manager.group.listener.port}`,
     });
     t.equal((await loadIdentity(dataDir))?.nodeId, identity.nodeId);
@@ -174,7 +174,7 @@ t.test('a port in use is reported with its process, and leaves no files', async 
     t.match((error as SwarmError).detail, {
       code: 'SWARM_PORT_TAKEN',
       port,
-      protocol: 'tcp',
+      protocol: /^tcp$/,
       by: new RegExp(`process ${process.pid} `),
     });
     t.equal(await loadIdentity(dir), undefined);

@@ -92,7 +92,7 @@ t.test('incomplete and damaged snapshot files are rejected', async (t) => {
     t.match(file.head, { clusterId: world.manager.cluster().id, era: 0, schema: 1 });
     const described = JSON.stringify(describeSnapshot(file));
     t.match(JSON.parse(described), {
-      cluster: 'default',
+      cluster: /^default$/,
       nodes: [
         {
           id: world.first.id,

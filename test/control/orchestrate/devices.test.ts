@@ -3,6 +3,7 @@ import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator
 import type { ServiceMode } from '../../../src/model/service-model.js';
 import type { Labels, NodeDevices, NodeId, ServiceId } from '../../../src/model/swarm-model.js';
 import { ClusterWorld } from '../../sim/cluster/world.js';
+import { exactly } from '../../support/exactly.js';
 import { nodeOf } from './objects.js';
 
 const SERIAL = { 'shoal.devices': '/dev/ttyUSB0:/dev/modem' };
@@ -125,7 +126,7 @@ t.test('no two tasks reserve one GPU, under any of its names', async (t) => {
   swarm.announce('a', gpus(3));
   t.strictSame(swarm.tasks('one'), ['a 0', 'a 2', full], 'a rewritten CDI file stops no task');
   const other = { 'shoal.gpus': '1', 'shoal.gpus.kind': 'other.com/gpu' };
-  t.match(swarm.create('other', other).tasks('other'), [/missing device other.com\/gpu/]);
+  t.match(swarm.create('other', other).tasks('other'), exactly([/missing device other.com\/gpu/]));
 });
 
 t.test('a reservation outlives a CDI file with other indexes', async (t) => {
@@ -142,7 +143,7 @@ t.test('replugging uses up no restart attempts', async (t) => {
   for (let replugs = 0; replugs < 4; replugs++) {
     t.strictSame(swarm.tasks('modem'), ['a']);
     swarm.announce('a', lacks('/dev/ttyUSB0'));
-    t.match(swarm.tasks('modem'), [/missing device/]);
+    t.match(swarm.tasks('modem'), exactly([/missing device/]));
     swarm.announce('a', has('/dev/ttyUSB0'));
   }
 });

@@ -5,6 +5,7 @@ import { connectTimeoutMs, type KernelObstacle } from '../../../src/dataplane/se
 import { NodePorts } from '../../../src/dataplane/services/ports/node-ports.js';
 import { PortTable } from '../../../src/dataplane/services/ports/port-table.js';
 import { derivePublishedPorts } from '../../../src/dataplane/services/ports/published-ports.js';
+import { exactly } from '../../support/exactly.js';
 
 const OPEN = { key: 'tcp/80', serviceId: 's1', openAt: ['::'], omittedCount: 0 };
 const PORT = { protocol: 'tcp', publishedPort: 80, targetPort: 8080 };
@@ -67,7 +68,7 @@ t.test('a port has a problem until the proxy reports it open for its own service
   const taken = { ...OPEN, openAt: [], failure: { address: '::', errno: 'EADDRINUSE' } };
   ports.setState(taken);
   ports.setState({ ...OPEN, serviceId: 'earlier' });
-  t.match(messages(), [/in use on this node by nginx/]);
+  t.match(messages(), exactly([/in use on this node by nginx/]));
   ports.setState(OPEN);
   t.strictSame(messages(), []);
 });

@@ -16,6 +16,7 @@ import { labelRefusal } from '../../../src/model/label-problems.js';
 import type { Labels } from '../../../src/model/swarm-model.js';
 import { serviceSpec } from '../../control/store/core/commands.js';
 import { ACCOUNT } from '../../e2e/support/https.js';
+import { exactly } from '../../support/exactly.js';
 
 const HOST = { 'shoal.http.host': 'a.example' };
 
@@ -118,10 +119,14 @@ t.test('a misspelt or misplaced protection is refused', async (t) => {
     protectionRefusal(specOf({ ...HOST, 'shoal.http.path': '/a', 'shop.auth': '' })),
     undefined,
   );
-  t.match(protectionWarnings(specOf({ ...HOST, 'shoal.rate': '1/s' })), [
-    'no effect on a host name',
-  ]);
-  t.match(lostProtectionWarnings('web', { ...HOST, ...auth }, HOST), ['lost shoal.http.auth']);
+  t.match(
+    protectionWarnings(specOf({ ...HOST, 'shoal.rate': '1/s' })),
+    exactly(['no effect on a host name']),
+  );
+  t.match(
+    lostProtectionWarnings('web', { ...HOST, ...auth }, HOST),
+    exactly(['lost shoal.http.auth']),
+  );
 });
 
 t.test('the list of routes has a column for access only if a route needs it', async (t) => {

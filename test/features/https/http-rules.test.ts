@@ -9,6 +9,7 @@ import {
   findProblems,
   type NodeReport,
 } from '../../../src/tools/health/problems/index.js';
+import { exactly } from '../../support/exactly.js';
 import {
   ago,
   makeFacts,
@@ -105,14 +106,18 @@ t.test('a name without a certificate says why', async (t) => {
 
 t.test('a missing proxy is one problem, with its cause', async (t) => {
   const obstacle = "port '80' is already in use by service 'nginx'";
-  t.match(problemsOf(factsOf({}, { obstacle }, { services: [web] })), [
-    { code: 'http_proxy_missing', summary: obstacle, remedy: 'shoal.http.proxy=true' },
-  ]);
+  t.match(
+    problemsOf(factsOf({}, { obstacle }, { services: [web] })),
+    exactly([{ code: 'http_proxy_missing', summary: obstacle, remedy: 'shoal.http.proxy=true' }]),
+  );
   t.strictSame(problemsOf(factsOf({}, {}, { services: [web] })), [], 'the leader gets a moment');
   const error = 'No such image: caddy:2.11';
   const failing = proxyWith(makeTask('rejected', 9, { error }), makeTask('rejected', 4, { error }));
   const facts = factsOf({}, {}, { services: [web, failing] });
-  t.match(problemsOf(facts), { length: 1, 0: { effects: ['http_proxy_missing'], summary: error } });
+  t.match(problemsOf(facts), {
+    length: 1,
+    0: { effects: exactly(['http_proxy_missing']), summary: error },
+  });
   t.match(stateOf(facts), error);
 });
 
@@ -123,7 +128,10 @@ t.test('a proxy without its routes is a problem after a while', async (t) => {
     [{ failure: { kind: 'silent', error: 'ENOENT' } }, 'does not answer'],
     [{ missingNetworks: ['shop_default'] }, 'not attached to network shop_default'],
   ] satisfies [Partial<Proxy>, string][]) {
-    t.match(problemsOf(factsOf(caddy(more))), [{ code: 'http_proxy_unconfigured', summary }]);
+    t.match(
+      problemsOf(factsOf(caddy(more))),
+      exactly([{ code: 'http_proxy_unconfigured', summary }]),
+    );
     t.match(stateOf(factsOf(caddy(more))), summary);
     t.strictSame(problemsOf(factsOf(caddy({ ...more, since: { ageMs: 2000 } }))), []);
   }
@@ -136,25 +144,31 @@ t.test('a wrong port is a problem with the right one as its remedy', async (t) =
     ...caddy(),
     deafRoutes: [{ service: 'web', listensOn: [], since: { ageMs: 40_000 }, ...more }],
   });
-  t.match(problemsOf(factsOf(deaf({ listensOn: [3000] }))), [
-    { code: 'route_unserved', summary: 'listen on 3000', remedy: 'shoal.http.port=3000 web' },
-  ]);
-  t.match(problemsOf(factsOf(deaf({ onLoopback: [80] }))), [{ remedy: '0.0.0.0:80' }]);
+  t.match(
+    problemsOf(factsOf(deaf({ listensOn: [3000] }))),
+    exactly([
+      { code: 'route_unserved', summary: 'listen on 3000', remedy: 'shoal.http.port=3000 web' },
+    ]),
+  );
+  t.match(problemsOf(factsOf(deaf({ onLoopback: [80] }))), exactly([{ remedy: '0.0.0.0:80' }]));
   const afterUpdate = (seconds: number) => {
     const updated = makeService(web.tasks, 1, { updatedAtMs: ago(seconds) });
     const services = [updated, proxyWith(makeTask('running', 100))];
     return problemsOf(factsOf(deaf({ listensOn: [3000] }), {}, { services }));
   };
-  t.match(afterUpdate(20), [{ sinceMs: ago(20) }], 'the update may have set the port');
-  t.match(afterUpdate(90), [{ sinceMs: ago(40) }]);
+  t.match(afterUpdate(20), exactly([{ sinceMs: ago(20) }]), 'the update may have set the port');
+  t.match(afterUpdate(90), exactly([{ sinceMs: ago(40) }]));
   const routes = [ROUTE, { ...ROUTE, host: 'admin.example', port: 9001 }];
   const labels = { 'shoal.http.port-by-name': 'admin.example=9001' };
   const services = [{ ...web, labels }, proxyWith(makeTask('running', 100))];
-  t.match(listHttpRoutes(factsOf(deaf({ listensOn: [80, 9000] }), { routes }, { services })), [
-    { state: 'served' },
-    {
-      state: 'unserved',
-      reason: /9001, .* 80 and 9000: correct the label shoal.http.port-by-name/,
-    },
-  ]);
+  t.match(
+    listHttpRoutes(factsOf(deaf({ listensOn: [80, 9000] }), { routes }, { services })),
+    exactly([
+      { state: /^served$/ },
+      {
+        state: 'unserved',
+        reason: /9001, .* 80 and 9000: correct the label shoal.http.port-by-name/,
+      },
+    ]),
+  );
 });

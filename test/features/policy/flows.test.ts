@@ -18,6 +18,7 @@ import {
   SERIES_MAX,
 } from '../../../src/features/policy/index.js';
 import { FLOW_FILE, FlowFile } from '../../../src/features/policy/node/flow-recorder.js';
+import { exactly } from '../../support/exactly.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import { fc } from '../../support/properties.js';
 import { makeAnswer, makeEdge, NOW_MS } from './edges.js';
@@ -126,7 +127,7 @@ t.test('a clock that was set back hides no flow', async (t) => {
   restored.add([flow('a', 1)], 0, nowMs + 1000);
   t.match(readAll(restored, nowMs + 1000), {
     coveredMs: 6000,
-    edges: [{ count: 2, firstAgeMs: 1000 }],
+    edges: exactly([{ count: 2, firstAgeMs: 1000 }]),
   });
 });
 
@@ -193,7 +194,7 @@ t.test('sums the nodes, puts denials first, and names what is missing', async (t
     open: 4,
     firstMs: NOW_MS - 9000,
     lastMs: NOW_MS,
-    nodes: ['a', 'b'],
+    nodes: exactly(['a', 'b']),
   });
   t.equal(new Set(flows.map(formatEdgeKey)).size, 2);
   t.strictSame(

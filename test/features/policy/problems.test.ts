@@ -5,6 +5,7 @@ import { checkPolicies, findUnprotected } from '../../../src/features/policy/nod
 import type { Labels } from '../../../src/model/swarm-model.js';
 import { checkedSwarmOf } from '../../../src/tools/health/diagnose/node/policy-check.js';
 import { findProblems, type RefusedFlow } from '../../../src/tools/health/problems/index.js';
+import { exactly } from '../../support/exactly.js';
 import {
   ago,
   makeFacts,
@@ -40,14 +41,14 @@ t.test('the refused flows of one service on all nodes are one problem', async (t
     0: {
       code: 'policy_audit',
       severity: 'warning',
-      nodes: ['node4', 'node5'],
+      nodes: exactly(['node4', 'node5']),
       summary: 'the policy of db would deny flows from web and to the outside',
       remedy:
         /--service db'; if they are wanted, allow them in shoal.accept and shoal.reach of db$/,
-      evidence: [
+      evidence: exactly([
         'web to db at 5432/tcp: 4 flows, the last 1 s ago',
         /192.0.2.99 at 443\/tcp: seen 5 s ago/,
-      ],
+      ]),
     },
     1: {
       code: 'policy_denied',
@@ -137,7 +138,11 @@ t.test('status and check know the networks that the proxy joins', async (t) => {
     ['shoal-http', '192.0.2.1:443', 'allowed'],
     ['agent', '192.0.2.1:443', 'allowed'],
   ] as const)
-    t.match(checkFlow(checkedSwarmOf(swarm.assignments), from, to), { rulings: [{ verdict }] }, to);
+    t.match(
+      checkFlow(checkedSwarmOf(swarm.assignments), from, to),
+      { rulings: exactly([{ verdict }]) },
+      to,
+    );
 });
 
 t.test('an automatic rollback says what it has done to the policy', async (t) => {
@@ -162,17 +167,17 @@ t.test('an automatic rollback says what it has done to the policy', async (t) =>
   t.match(find({}, rule), {
     severity: 'warning',
     summary: /rolled back together with its network policy$/,
-    evidence: [
+    evidence: exactly([
       /a new task failed/,
       /change of shoal.accept$/,
       /incoming flows from enforce to off/,
-    ],
+    ]),
   });
   t.match(find({ 'shoal.accept': 'any' }, rule), { severity: 'note', summary: /policy$/ });
   t.match(find({}, { 'shoal.docker-socket': 'viewer' }), {
     severity: 'warning',
     summary: /together with its socket's role$/,
-    evidence: [/a new task failed/, /viewer is undone, so the socket has all rights/],
+    evidence: exactly([/a new task failed/, /viewer is undone, so the socket has all rights/]),
   });
   t.match(find({}, rule, 'rollback_paused')?.evidence.join(), /from enforce to off/);
 });

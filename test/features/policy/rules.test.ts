@@ -26,6 +26,7 @@ import {
 } from '../../../src/model/policy-rules.js';
 import { NAMESPACE_LABEL } from '../../../src/model/service-model.js';
 import type { Labels } from '../../../src/model/swarm-model.js';
+import { exactly } from '../../support/exactly.js';
 
 const accept = (text: string) => ACCEPT_RULES.parse(text)?.map(formatAcceptRule);
 const reach = (text: string) => REACH_RULES.parse(text)?.map(formatReachRule);
@@ -263,10 +264,16 @@ t.test('an update that drops the labels of policy gives a warning', async (t) =>
     { networks: [], swarm: rule },
     { networks: [], swarm: reach },
   ]) {
-    t.match(lostPolicyWarnings('db', {}, mode('audit'), defaults), [/from enforce to audit/]);
+    t.match(
+      lostPolicyWarnings('db', {}, mode('audit'), defaults),
+      exactly([/from enforce to audit/]),
+    );
     t.strictSame(lostPolicyWarnings('db', {}, rule, defaults), []);
   }
-  t.match(weakerDefaultWarnings(rule, {}), [/^the swarm's default .* from enforce to off/]);
+  t.match(
+    weakerDefaultWarnings(rule, {}),
+    exactly([/^the swarm's default .* from enforce to off/]),
+  );
   t.strictSame(weakerDefaultWarnings(mode('audit'), rule), []);
 });
 
@@ -276,6 +283,6 @@ t.test('a rule on the network host gives a warning', async (t) => {
     const spec = { name: 'web', labels: { 'shoal.reach': 'none' }, mode: { kind: 'global' }, task };
     return serviceWarnings(spec as never, []);
   };
-  t.match(warnings('host'), [/shoal.reach has no effect on the network host/]);
+  t.match(warnings('host'), exactly([/shoal.reach has no effect on the network host/]));
   t.strictSame(warnings('mesh'), []);
 });

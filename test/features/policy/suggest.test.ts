@@ -13,6 +13,7 @@ import {
 } from '../../../src/features/policy/index.js';
 import { NAMESPACE_LABEL } from '../../../src/model/service-model.js';
 import type { Labels } from '../../../src/model/swarm-model.js';
+import { exactly } from '../../support/exactly.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import { fc } from '../../support/properties.js';
 import { makeAnswer, makeEdge, NOW_MS } from './edges.js';
@@ -174,7 +175,10 @@ t.test('no suggestion opens what is enforced, and --audit denies nothing new', a
   const locked = suggestLabels('shop_db', [], makeLabels({ 'shoal.accept': 'api' }), {
     audit: true,
   });
-  t.match(locked, { labels: { 'shoal.policy': 'enforce' }, notes: [/keeps the mode enforce/] });
+  t.match(locked, {
+    labels: { 'shoal.policy': 'enforce' },
+    notes: exactly([/keeps the mode enforce/]),
+  });
   const onHost = { ...makeLabels(), networksOf: new Map([['shop_db', ['host']]]) };
   t.strictSame(suggestLabels('shop_db', [], onHost).labels, {});
 });
@@ -243,7 +247,7 @@ t.test('finds rules that name nothing, and labels in the wrong place', async (t)
   );
   t.match(
     flaws.map(({ name, text, remedy, isMistake }) => `${isMistake} ${name}: ${text}; ${remedy}`),
-    [
+    exactly([
       /^true shop_api: shoal.accept is a label of its containers/,
       /^true shop_agent: it is on the network host, where shoal.reach cannot protect it/,
       /^true shop_db: the rule 'apu:1\/tcp' names no service that exists; did you mean api\?/,
@@ -252,7 +256,7 @@ t.test('finds rules that name nothing, and labels in the wrong place', async (t)
       /^true shop_db: .* names no stack that exists; did you mean shop\?/,
       /^true swarm: .* did you mean shop_web\?/,
       /^true swarm: the rule 'all' names no service that exists; did you mean any\?/,
-    ],
+    ]),
   );
   t.equal(flaws.length, 8);
 });

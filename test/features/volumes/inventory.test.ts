@@ -2,6 +2,7 @@ import t from 'tap';
 import { chooseVolumeNode, listRows, locate } from '../../../src/features/volumes/cli/inventory.js';
 import { moveVolumes } from '../../../src/features/volumes/cli/move.js';
 import { chooseFormat } from '../../../src/features/volumes/cli/transfer.js';
+import { exactly } from '../../support/exactly.js';
 
 const node = (id: string, more = {}) => ({ id, hostname: id, volumes: [], runtimes: [], ...more });
 const pin = { service: 'db', slot: 1, nodeId: 'a', hostname: 'a', data: ['data'], version: 1 };
@@ -13,7 +14,7 @@ t.test('the volumes of an engine that does not answer are unknown, not missing',
     [false, 'missing', /has no volume/],
   ] as const) {
     const all = swarm(node('a', { isEngineAway }), node('b'));
-    t.match(listRows(all, false), [{ name: 'data', state }]);
+    t.match(listRows(all, false), exactly([{ name: 'data', state }]));
     t.throws(() => locate(all, 'data', {}), refusal);
     await t.rejects(moveVolumes(undefined as never, all, ['db.1', 'b'], {}), refusal);
   }

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { readCheck } from '../../../src/model/check-labels.js';
 import { CHECKS_AT_ONCE_MAX, TaskChecks } from '../../../src/runtime/core/task-checks.js';
+import { exactly } from '../../support/exactly.js';
 import { fc } from '../../support/properties.js';
 
 const PORTS = [{ protocol: 'tcp', targetPort: 80 }];
@@ -44,10 +45,13 @@ t.test(
     checks.step({ kind: 'tasks', tasks: [{ id: 'a', check }] }, 0);
     const results = [false, false, true, false, false, false, true, false, true, true];
     const { changes, started } = play(checks, 10_500, () => results.shift() ?? true);
-    t.match(changes, [
-      { id: 'a', isFailing: true, nowMs: started[5] as number },
-      { id: 'a', isFailing: false, nowMs: started[9] as number },
-    ]);
+    t.match(
+      changes,
+      exactly([
+        { id: 'a', isFailing: true, nowMs: started[5] as number },
+        { id: 'a', isFailing: false, nowMs: started[9] as number },
+      ]),
+    );
     for (const [i, atMs] of started.slice(1).entries()) {
       const betweenMs = atMs - (started[i] as number);
       t.ok(betweenMs >= 900 && betweenMs <= 1100, `${betweenMs} ms`);

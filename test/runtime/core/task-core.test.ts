@@ -10,6 +10,7 @@ import type {
   RuntimeAssignment,
   TaskAction,
 } from '../../../src/runtime/core/task-input.js';
+import { exactly } from '../../support/exactly.js';
 import { MESH, taskId, taskObject } from '../../support/tasks.js';
 
 const CONFIG = { preparesMax: 2, prepareSlotMs: 10_000, isolatedMs: 10_000 };
@@ -213,7 +214,7 @@ t.test('drains and stops an unhealthy task, which then has failed', async (t) =>
   driven.step({ kind: 'health', id: ID, health: 'unhealthy' });
   t.strictSame(driven.takeActionKinds(), ['drain']);
   driven.step({ kind: 'done', id: ID, action: 5, outcome: DONE });
-  t.match(driven.actions, [{ kind: 'stop', signal: 'SIGINT', graceMs: 3000 }]);
+  t.match(driven.actions, exactly([{ kind: 'stop', signal: 'SIGINT', graceMs: 3000 }]));
   driven.step({ kind: 'exited', id: ID, exitCode: 130 }).answer('stop', DONE);
   t.strictSame(driven.takeReports(), [
     'failed: started (task: non-zero exit (130): unhealthy container)',
@@ -251,7 +252,7 @@ t.test('repeats a stop that hangs without a grace period', async (t) => {
   driven.answer('drain', DONE);
   driven.takeActionKinds();
   driven.pass(20_000);
-  t.match(driven.actions, [{ kind: 'stop', graceMs: 0 }]);
+  t.match(driven.actions, exactly([{ kind: 'stop', graceMs: 0 }]));
   t.strictSame(driven.takeReports(), []);
 });
 
@@ -394,7 +395,11 @@ t.test('takes over a running task without restarting it', async (t) => {
   const container = { id: 'c1', pid: 42 };
   const remembered = new Map([[ID, { state: 'running' as const, message: 'started', container }]]);
   const driven = new Driven([running], remembered).assign(taskObject({ networks: MESH }));
-  t.match(driven.actions, [{ kind: 'wire', endpoint: 'ready' }], 'only recreates its interfaces');
+  t.match(
+    driven.actions,
+    exactly([{ kind: 'wire', endpoint: 'ready' }]),
+    'only recreates its interfaces',
+  );
   driven.answer('wire', DONE);
   t.equal(driven.actions.length, 1);
   t.strictSame(driven.takeReports(), ['running: started'], 'status unchanged');
@@ -405,7 +410,7 @@ t.test('continues the drain of a task that the previous agent was stopping', asy
   const task = taskObject({ networks: MESH, desiredState: 'shutdown' });
   const adopt = () => new Driven([running], remembered).assign(task);
   const driven = adopt();
-  t.match(driven.actions, [{ kind: 'wire', endpoint: 'draining' }]);
+  t.match(driven.actions, exactly([{ kind: 'wire', endpoint: 'draining' }]));
   driven.answer('wire', DONE).answer('drain', DONE);
   t.strictSame(driven.takeActionKinds(), ['wire', 'drain', 'stop']);
   const unattached = adopt().answer('wire', failed('no')).pass(5000);
@@ -561,7 +566,7 @@ t.test(
         bringUp(driven.step({ kind: 'assignments', tasks, isConfirmed: false }).pass(10_000));
         t.match(
           driven.actions.filter(({ kind }) => kind === 'wire'),
-          [{ netns: '/run/netns/1' }],
+          exactly([{ netns: '/run/netns/1' }]),
         );
         t.match(driven.reports.at(-1), /^running/, `${state}, ${found.length} found`);
       }
@@ -659,7 +664,7 @@ t.test('detects missed events from the list of a runtime', async (t) => {
   });
   t.strictSame(driven.takeReports(), ['failed: started (task: non-zero exit (9))']);
   const lost = runningTask().step({ kind: 'found', runtime: 'host', tasks: [] });
-  t.match(lost.takeReports(), [/^failed: started \(the task disappeared/]);
+  t.match(lost.takeReports(), exactly([/^failed: started \(the task disappeared/]));
 });
 
 t.test('reports host ports of a running task', async (t) => {
@@ -683,7 +688,11 @@ t.test('chooses host ports without a number, and keeps them', async (t) => {
   const chosen = { ...port, publishedPort: 40_000 };
   const task = taskObject({ ports: [port, named, { ...port, publishMode: 'ingress' }] });
   const driven = new Driven().assign(task).answer('prepare', PREPARED).answer('start', STARTED);
-  t.match(driven.actions.at(-1), { kind: 'choose', ports: [port], taken: new Set(['tcp/8081']) });
+  t.match(driven.actions.at(-1), {
+    kind: 'choose',
+    ports: exactly([port]),
+    taken: new Set(['tcp/8081']),
+  });
   t.notMatch(driven.takeReports(), [/^running/], 'not running without its ports');
   driven.answer('choose', failed('no free port')).pass(1000);
   t.match(driven.takeReports().at(-1), /^starting: .*no free port/);
@@ -724,7 +733,7 @@ t.test('limits assigned tasks and kept exited tasks', async (t) => {
     exitCode: 0,
   }));
   const full = new Driven(many).assign(...many.map(({ id }) => taskObject({ id })));
-  t.match(full.actions, [{ kind: 'remove', id: taskId('t0x') }]);
+  t.match(full.actions, exactly([{ kind: 'remove', id: taskId('t0x') }]));
   t.equal(full.actions.length, 1);
 });
 
@@ -768,7 +777,7 @@ t.test('reports why tasks wait for a runtime that was never listed', async (t) =
   t.strictSame(node.reports, ['accepted: accepted', 'accepted: accepted (no engine)']);
   node.step({ kind: 'found', runtime: 'engine', tasks: [] });
   t.equal(node.reports.at(-1), 'preparing: preparing');
-  t.match(node.actions, [{ kind: 'prepare', runtime: 'engine' }]);
+  t.match(node.actions, exactly([{ kind: 'prepare', runtime: 'engine' }]));
 });
 
 t.test(
@@ -791,7 +800,7 @@ t.test('a task that waits for a registry frees its preparation slot', async (t) 
   const driven = new Driven().assign(...['a', 'b', 'c'].map((id) => taskObject({ id })));
   t.strictSame(driven.takeActionKinds(), ['prepare', 'prepare']);
   driven.step({ kind: 'pulling', id: taskId('a') });
-  t.match(driven.actions, [{ kind: 'prepare', id: taskId('c') }]);
+  t.match(driven.actions, exactly([{ kind: 'prepare', id: taskId('c') }]));
 });
 
 t.test('the progress of an image is reported when it changes', async (t) => {
@@ -812,20 +821,20 @@ t.test('a user restarts a task in its container', async (t) => {
   const exited = { kind: 'exited', id: ID, exitCode: 131 } as const;
 
   const driven = restarting();
-  t.match(driven.actions, [{ kind: 'stop', signal: 'SIGQUIT', graceMs: 3000 }]);
+  t.match(driven.actions, exactly([{ kind: 'stop', signal: 'SIGQUIT', graceMs: 3000 }]));
   driven.step(exited).answer('stop', DONE);
   t.ok(driven.core.isRestarting(ID));
   driven.answer('start', { ...STARTED, pid: 43 });
   t.notOk(driven.core.isRestarting(ID));
   t.strictSame(driven.takeActionKinds(), ['stop', 'start'], 'it keeps its interfaces');
   t.strictSame(driven.takeReports(), ['running: started'], 'managers see no end');
-  t.match(driven.step(exited).takeReports(), [/^failed: .*non-zero exit \(131\)/]);
+  t.match(driven.step(exited).takeReports(), exactly([/^failed: .*non-zero exit \(131\)/]));
 
   const refused = restarting().answer('stop', failed('invalid signal')).pass(60_000);
   t.strictSame([refused.takeActionKinds(), refused.takeReports()], [['stop'], []], 'it goes on');
 
   const crashed = restarting().step(exited).answer('stop', failed('busy'));
-  t.match(crashed.takeReports(), [/^failed: .*non-zero exit \(131\)/]);
+  t.match(crashed.takeReports(), exactly([/^failed: .*non-zero exit \(131\)/]));
 
   const unwanted = restarting().assign(taskObject({ networks: MESH, desiredState: 'shutdown' }));
   unwanted.step(exited).answer('stop', DONE);
@@ -840,7 +849,7 @@ t.test('a user restarts a task in its container', async (t) => {
     .step(exited)
     .answer('stop', DONE)
     .answer('start', failed('no program'));
-  t.match(broken.takeReports(), [/^failed: .*no program/]);
+  t.match(broken.takeReports(), exactly([/^failed: .*no program/]));
   t.notOk(broken.core.isRestarting(ID));
 });
 
@@ -926,8 +935,11 @@ t.test('a watched task', async (t) => {
       new Driven([running], new Map([[ID, { ...saved, message: '' }]]))
         .assign(watched)
         .answer('wire', DONE).actions;
-    t.match(adopt({ state: 'starting' }), [{ endpoint: 'starting' }, { isAdopted: false }]);
-    t.match(adopt({ state: 'running' }), [{ endpoint: 'ready' }, { isAdopted: true }]);
+    t.match(
+      adopt({ state: 'starting' }),
+      exactly([{ endpoint: 'starting' }, { isAdopted: false }]),
+    );
+    t.match(adopt({ state: 'running' }), exactly([{ endpoint: 'ready' }, { isAdopted: true }]));
     t.equal(adopt({ state: 'running', serving }).length, 1);
   });
 });

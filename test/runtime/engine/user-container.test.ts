@@ -6,6 +6,7 @@ import {
   userPorts,
   userSandboxJson,
 } from '../../../src/runtime/engine/wire/user-container.js';
+import { exactly } from '../../support/exactly.js';
 
 type Json = Readonly<Record<string, unknown>>;
 const isOverlay = (ref: string) => ref === 'mesh';
@@ -43,14 +44,14 @@ t.test('splits a container request between the container and its sandbox', async
   const id = 'e2624ded07f9a11922b53ef7bc7981a8';
   t.match(userSandboxJson(sandboxOptions, { id, owner: 'o', image: 'pause:1' }), {
     Image: 'pause:1',
-    Cmd: [id],
+    Cmd: exactly([id]),
     Hostname: 'box',
     Labels: { 'com.docker.shoal.sandbox': id },
     HostConfig: {
       NetworkMode: 'none',
-      Dns: ['127.0.0.12'],
-      DnsOptions: ['attempts:2'],
-      ExtraHosts: ['db:10.0.0.9'],
+      Dns: exactly(['127.0.0.12']),
+      DnsOptions: exactly(['attempts:2']),
+      ExtraHosts: exactly(['db:10.0.0.9']),
       Sysctls: { 'net.core.somaxconn': '9' },
     },
   });
@@ -123,19 +124,23 @@ t.test('shows requested options, addresses and ports', async (t) => {
   };
   const sandbox = { SandboxKey: 'k', Networks: { none: {}, bridge: { NetworkID: 'b' } } };
   const shown = shownInspect(inspected, container, sandbox) as typeof inspected;
+  t.strictSame(Reflect.get(shown.Config, 'ExposedPorts'), { '80/tcp': {} });
   t.match(shown, {
     Id: 'c',
-    Config: { Image: 'web:1', Hostname: 'box', ExposedPorts: { '80/tcp': {} } },
-    HostConfig: { NetworkMode: 'mesh', AutoRemove: true, Dns: ['10.0.0.1'] },
+    Config: { Image: 'web:1', Hostname: 'box' },
+    HostConfig: { NetworkMode: 'mesh', AutoRemove: true, Dns: exactly(['10.0.0.1']) },
     NetworkSettings: {
       SandboxKey: 'k',
-      Ports: { '80/tcp': [{ HostIp: '0.0.0.0', HostPort: '8080' }, { HostIp: '::' }] },
+      Ports: { '80/tcp': exactly([{ HostIp: '0.0.0.0', HostPort: '8080' }, { HostIp: '::' }]) },
       Networks: { bridge: { NetworkID: 'b' }, mesh },
     },
   });
   t.notOk('none' in shown.NetworkSettings.Networks);
   t.match(shownInList({ Id: 'c', HostConfig: { NetworkMode: 'container:sb' } }, container), {
-    Ports: [{ IP: '0.0.0.0', PrivatePort: 80, PublicPort: 8080, Type: 'tcp' }, { IP: '::' }],
+    Ports: exactly([
+      { IP: '0.0.0.0', PrivatePort: 80, PublicPort: 8080, Type: /^tcp$/ },
+      { IP: '::' },
+    ]),
     HostConfig: { NetworkMode: 'mesh' },
     NetworkSettings: { Networks: { mesh } },
   });

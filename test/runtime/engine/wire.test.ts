@@ -10,6 +10,7 @@ import {
 } from '../../../src/runtime/engine/wire/raw-stream.js';
 import type { RuntimeTask } from '../../../src/runtime/index.js';
 import { parseNanos } from '../../../src/runtime/wire/timestamp.js';
+import { exactly } from '../../support/exactly.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import { fc } from '../../support/properties.js';
 
@@ -122,19 +123,19 @@ t.test('splits the options of a task between its container and its sandbox', asy
   const container = containerJson(task, 'o', 'sb', [{ source: '/f/0', target: '/run/secrets/x' }]);
   t.match(container, {
     Image: 'web:1',
-    Cmd: ['serve'],
+    Cmd: exactly(['serve']),
     StopSignal: 'SIGQUIT',
     Labels: { a: 'b', 'com.docker.shoal.task': 't1', 'com.docker.shoal.owner': 'o' },
-    Healthcheck: { Test: ['NONE'], Interval: 1_500_000 },
+    Healthcheck: { Test: exactly(['NONE']), Interval: 1_500_000 },
     HostConfig: {
       NetworkMode: 'container:sb',
       Memory: 5,
       NanoCpus: 6,
       PidsLimit: 7,
       LogConfig: { Type: 'local', Config: { 'max-size': '1m' } },
-      SecurityOpt: ['seccomp=unconfined', 'no-new-privileges=true'],
+      SecurityOpt: exactly(['seccomp=unconfined', 'no-new-privileges=true']),
       Sysctls: { 'kernel.msgmax': '1' },
-      Mounts: [
+      Mounts: exactly([
         {
           Type: 'volume',
           Source: 'v',
@@ -143,7 +144,7 @@ t.test('splits the options of a task between its container and its sandbox', asy
           VolumeOptions: { NoCopy: true },
         },
         { Type: 'bind', Source: '/f/0', Target: '/run/secrets/x', ReadOnly: true },
-      ],
+      ]),
     },
   });
   for (const name of ['Hostname', 'Entrypoint', 'Env']) t.notOk(name in container, name);
@@ -154,12 +155,12 @@ t.test('splits the options of a task between its container and its sandbox', asy
     );
   t.match(sandboxJson(task, 'o', 'pause:1', 'h1'), {
     Hostname: 'h1',
-    Cmd: ['t1'],
+    Cmd: exactly(['t1']),
     HostConfig: {
       NetworkMode: 'none',
-      Dns: ['127.0.0.11'],
-      DnsOptions: ['ndots:2'],
-      ExtraHosts: ['db:10.0.0.9', 'data:10.0.0.9', 'h1:10.0.1.5'],
+      Dns: exactly(['127.0.0.11']),
+      DnsOptions: exactly(['ndots:2']),
+      ExtraHosts: exactly(['db:10.0.0.9', 'data:10.0.0.9', 'h1:10.0.1.5']),
       Sysctls: { 'net.core.somaxconn': '9' },
     },
   });
@@ -177,7 +178,7 @@ t.test('splits the options of a task between its container and its sandbox', asy
   );
   t.match(containerJson({ ...task, network: 'host' }, 'o', undefined, []), {
     Hostname: 'h1',
-    HostConfig: { NetworkMode: 'host', Dns: ['10.0.0.1'] },
+    HostConfig: { NetworkMode: 'host', Dns: exactly(['10.0.0.1']) },
   });
 });
 

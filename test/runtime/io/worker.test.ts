@@ -175,7 +175,7 @@ t.test('remembers ended tasks after a restart, even if the runtime does not', as
   second.assign(taskObject(), taskObject({ id: 'other' }));
   await second.reported('running', taskId('other'));
   t.strictSame(runtime.running(), [taskId('other')]);
-  t.match(second.worker.status(ID), { state: 'complete', message: 'finished' });
+  t.match(second.worker.status(ID), { state: /^complete$/, message: 'finished' });
 });
 
 t.test('a completion is in the journal when it is reported', async (t) => {
@@ -187,7 +187,7 @@ t.test('a completion is in the journal when it is reported', async (t) => {
   runtime.exit(ID, 0);
   await agent.reported('complete');
   const { tasks } = JSON.parse(readFileSync(join(folder, 'tasks.json'), 'utf8'));
-  t.match(tasks[ID], { state: 'complete' });
+  t.match(tasks[ID], { state: /^complete$/ });
 });
 
 t.test('replaces a corrupt journal', async (t) => {

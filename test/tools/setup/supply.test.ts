@@ -10,6 +10,7 @@ import { ARCHITECTURES } from '../../../src/tools/setup/core/checks.js';
 import type { Package } from '../../../src/tools/setup/package.js';
 import { BUILDER_IMAGE, supplyPackages } from '../../../src/tools/setup/supply.js';
 import { scratch } from '../../cli/shoal.js';
+import { exactly } from '../../support/exactly.js';
 import { serveFolder } from '../../support/file-server.js';
 
 /** The running program cannot serve this architecture. */
@@ -64,7 +65,7 @@ t.test("a release's file is taken only with its listed checksum", async (t) => {
     process.env['SHOAL_RELEASE_URL'] = address;
     publish(NEED.fileName, tarball);
     const [one] = await find();
-    t.has(one, { version: '0.6.0', architecture: OTHER.name, missingParts: [] });
+    t.has(one, { version: '0.6.0', architecture: OTHER.name, missingParts: exactly([]) });
     t.strictSame((await one?.pack())?.bytes, tarball);
     await t.rejects(
       find(DEB),

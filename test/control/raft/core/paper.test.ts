@@ -1,4 +1,5 @@
 import t from 'tap';
+import { exactly } from '../../../support/exactly.js';
 import { Group, raftId } from '../group.js';
 import { append, ask, heartbeat, logOf, Single } from './single.js';
 
@@ -37,9 +38,15 @@ t.test('5.1: a request with a stale term is rejected', async (t) => {
   const member = new Single([1, 2, 3], { hardState: { term: 5 } });
   member.hear(2, 4, append([0, 0], logOf(4)));
   t.equal(member.raft.lastIndex, 0);
-  t.match(member.takeSent(), [{ to: 2, term: 5, body: { kind: 'append_reply', accepted: false } }]);
+  t.match(
+    member.takeSent(),
+    exactly([{ to: 2, term: 5, body: { kind: 'append_reply', accepted: false } }]),
+  );
   member.hear(2, 4, ask('vote', 9, 4));
-  t.match(member.takeSent(), [{ to: 2, term: 5, body: { kind: 'vote_reply', granted: false } }]);
+  t.match(
+    member.takeSent(),
+    exactly([{ to: 2, term: 5, body: { kind: /^vote_reply$/, granted: false } }]),
+  );
   t.equal(member.status.leader, 0);
 });
 
@@ -192,9 +199,14 @@ t.test('5.3: the leader appends a command and replicates it', async (t) => {
   leader.propose('x');
   t.equal(leader.raft.lastIndex, 2);
   const sent = leader.takeSent();
-  t.match(sent, [{ to: 2 }, { to: 3 }]);
+  t.match(sent, exactly([{ to: 2 }, { to: 3 }]));
   for (const { body } of sent)
-    t.match(body, { kind: 'append', prevIndex: 1, prevTerm: 1, entries: [{ index: 2, term: 1 }] });
+    t.match(body, {
+      kind: 'append',
+      prevIndex: 1,
+      prevTerm: 1,
+      entries: exactly([{ index: 2, term: 1 }]),
+    });
 });
 
 t.test('5.3: an entry is committed once it is on a majority', async (t) => {
@@ -401,12 +413,15 @@ t.test('figure 2: term, vote and log are durable before a reply is sent', async 
   member.hear(2, 1, append([0, 0], logOf(1)));
   t.strictSame(member.takeSent(), [], 'no reply yet');
   member.flush();
-  t.match(member.takeSent(), [{ body: { kind: 'append_reply', accepted: true, index: 1 } }]);
+  t.match(
+    member.takeSent(),
+    exactly([{ body: { kind: 'append_reply', accepted: true, index: 1 } }]),
+  );
 
   member.hear(3, 2, ask('vote', 1, 1, true));
   t.strictSame(member.takeSent(), [], 'no vote yet');
   member.flush();
-  t.match(member.takeSent(), [{ body: { kind: 'vote_reply', granted: true } }]);
+  t.match(member.takeSent(), exactly([{ body: { kind: /^vote_reply$/, granted: true } }]));
 });
 
 t.test('figure 2: a vote in the current term is durable before it is sent', async (t) => {

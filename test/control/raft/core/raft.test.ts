@@ -3,6 +3,7 @@ import { raftConfig } from '../../../../src/control/raft/core/config.js';
 import { Raft } from '../../../../src/control/raft/core/raft.js';
 import type { RaftRestart } from '../../../../src/control/raft/core/types.js';
 import { encodeMembers } from '../../../../src/control/raft/wire/members.js';
+import { exactly } from '../../../support/exactly.js';
 import { Group, membersOf, raftId } from '../group.js';
 import { append, heartbeat, logOf, Single } from './single.js';
 
@@ -122,7 +123,7 @@ t.test('answers heartbeats without waiting for the disk', async (t) => {
   const member = new Single([1, 2, 3]);
   member.hear(2, 1, append([0, 0], logOf(1)));
   member.hear(2, 1, heartbeat(0, 3));
-  t.match(member.takeSent(), [{ body: { kind: 'heartbeat_reply', readRound: 3 } }]);
+  t.match(member.takeSent(), exactly([{ body: { kind: 'heartbeat_reply', readRound: 3 } }]));
 });
 
 t.test('after a stall, a pending leader message is handled before the timeout', async (t) => {
@@ -155,7 +156,7 @@ t.test('a full disk: refuses proposals, does not campaign, and transfers leaders
   group.elect(1);
   group.step(1, { kind: 'read_only', on: true });
   group.propose(1, 'x');
-  t.match(group.member(1).proposals, [{ refused: 'transferring' }]);
+  t.match(group.member(1).proposals, exactly([{ refused: 'transferring' }]));
   group.settle();
   t.equal(group.raft(2).status().role, 'leader');
   t.equal(group.raft(1).status().readOnly, true);
@@ -173,9 +174,9 @@ t.test('a single voter with a full disk remains leader and refuses proposals', a
   group.run(1);
   group.step(1, { kind: 'read_only', on: true });
   group.propose(1, 'x');
-  t.match(group.member(1).proposals, [{ refused: 'read_only' }]);
+  t.match(group.member(1).proposals, exactly([{ refused: 'read_only' }]));
   group.step(1, { kind: 'read', request: 1 });
-  t.match(group.member(1).reads, [{ request: 1, index: 1 }]);
+  t.match(group.member(1).reads, exactly([{ request: 1, index: 1 }]));
 });
 
 t.test(

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { assert } from '../../../../src/base/assert.js';
+import { exactly } from '../../../support/exactly.js';
 import { Group, raftId } from '../group.js';
 import { append, ask, heartbeat, logOf, Single } from './single.js';
 
@@ -33,15 +34,15 @@ t.test(
     const transferee = new Single([1, 2, 3]);
     transferee.hear(2, 1, heartbeat());
     transferee.hear(2, 1, { kind: 'timeout_now' });
-    t.match(transferee.status, { role: 'candidate', term: 2 });
+    t.match(transferee.status, { role: /^candidate$/, term: 2 });
     transferee.flush();
-    t.match(transferee.takeSent().at(-1)?.body, { kind: 'vote', transfer: true });
+    t.match(transferee.takeSent().at(-1)?.body, { kind: /^vote$/, transfer: true });
 
     const voter = new Single([1, 2, 3]);
     voter.hear(2, 1, heartbeat());
     voter.hear(3, 2, ask('vote', 0, 0, true));
     voter.flush();
-    t.match(voter.takeSent().at(-1)?.body, { kind: 'vote_reply', granted: true });
+    t.match(voter.takeSent().at(-1)?.body, { kind: /^vote_reply$/, granted: true });
   },
 );
 
@@ -54,11 +55,11 @@ t.test('3.10: a transfer is aborted after an election timeout', async (t) => {
   leader.nowMs = 499;
   leader.hear(2, 1, { kind: 'heartbeat_reply', readRound: 0 });
   leader.propose('early');
-  t.match(leader.last?.proposals, [{ refused: 'transferring' }]);
+  t.match(leader.last?.proposals, exactly([{ refused: 'transferring' }]));
   leader.nowMs = 500;
   leader.step({ kind: 'timeout' });
   leader.propose('late');
-  t.match(leader.last?.proposals, [{ index: 2 }]);
+  t.match(leader.last?.proposals, exactly([{ index: 2 }]));
 });
 
 t.test('3.10: learners, non-members and the leader itself are no valid targets', async (t) => {
@@ -114,10 +115,13 @@ t.test('4.1: a change waits until the previous one is committed', async (t) => {
     });
   remove(3);
   remove(2);
-  t.match(group.member(1).proposals, [
-    { token: 3, index: 2 },
-    { token: 2, refused: 'members_busy' },
-  ]);
+  t.match(
+    group.member(1).proposals,
+    exactly([
+      { token: 3, index: 2 },
+      { token: 2, refused: 'members_busy' },
+    ]),
+  );
   group.settle();
   remove(2);
   t.match(group.member(1).proposals.at(-1), { token: 2, index: 3 });
@@ -130,10 +134,10 @@ t.test(
     leader.lead(2);
     const change = { kind: 'remove', id: raftId(3) } as const;
     leader.step({ kind: 'propose_members', token: 1, change });
-    t.match(leader.last?.proposals, [{ refused: 'members_busy' }]);
+    t.match(leader.last?.proposals, exactly([{ refused: 'members_busy' }]));
     leader.accept(2, 3);
     leader.step({ kind: 'propose_members', token: 2, change });
-    t.match(leader.last?.proposals, [{ token: 2, index: 4 }]);
+    t.match(leader.last?.proposals, exactly([{ token: 2, index: 4 }]));
   },
 );
 
@@ -146,7 +150,7 @@ t.test(
     t.equal(member.raft.lastIndex, 1);
     member.hear(8, 2, ask('vote', 5, 1, true));
     member.flush();
-    t.match(member.takeSent().at(-1), { to: 8, body: { kind: 'vote_reply', granted: true } });
+    t.match(member.takeSent().at(-1), { to: 8, body: { kind: /^vote_reply$/, granted: true } });
   },
 );
 
@@ -386,18 +390,28 @@ t.test('9.6: a pre-vote changes no term or vote', async (t) => {
   asker.wake();
   t.match(asker.status, { role: 'pre_candidate', term: 3 });
   t.equal(asker.last?.persist, undefined);
-  t.match(asker.takeSent(), [
-    { to: 2, term: 4, body: { kind: 'pre_vote' } },
-    { to: 3, term: 4 },
-  ]);
+  t.match(
+    asker.takeSent(),
+    exactly([
+      { to: 2, term: 4, body: { kind: 'pre_vote' } },
+      { to: 3, term: 4 },
+    ]),
+  );
 
   const asked = new Single([1, 2, 3], { hardState: { term: 3, vote: raftId(3) } });
   asked.hear(2, 4, ask('pre_vote', 0, 0));
   t.equal(asked.status.term, 3);
   t.equal(asked.last?.persist, undefined);
-  t.match(asked.takeSent(), [{ to: 2, term: 4, body: { kind: 'pre_vote_reply', granted: true } }]);
+  t.match(
+    asked.takeSent(),
+    exactly([{ to: 2, term: 4, body: { kind: 'pre_vote_reply', granted: true } }]),
+  );
   asked.hear(3, 4, ask('pre_vote', 0, 0));
-  t.match(asked.takeSent(), [{ to: 3, body: { granted: true } }], 'any number of candidates');
+  t.match(
+    asked.takeSent(),
+    exactly([{ to: 3, body: { granted: true } }]),
+    'any number of candidates',
+  );
 });
 
 t.test('9.6: a member that would not win does not increment its term', async (t) => {
@@ -423,9 +437,10 @@ t.test('9.6: replies to an earlier pre-vote do not count', async (t) => {
 t.test('9.6: a pre-candidate of an earlier term learns the current term', async (t) => {
   const member = new Single([1, 2, 3], { hardState: { term: 5 } });
   member.hear(2, 3, ask('pre_vote', 0, 0));
-  t.match(member.takeSent(), [
-    { to: 2, term: 5, body: { kind: 'pre_vote_reply', granted: false } },
-  ]);
+  t.match(
+    member.takeSent(),
+    exactly([{ to: 2, term: 5, body: { kind: 'pre_vote_reply', granted: false } }]),
+  );
 });
 
 t.test(
@@ -436,7 +451,7 @@ t.test(
     leader.accept(2, 1);
     leader.takeSent();
     leader.propose('x');
-    t.match(leader.takeSent(), [{ to: 2, body: { kind: 'append' } }]);
+    t.match(leader.takeSent(), exactly([{ to: 2, body: { kind: 'append' } }]));
     leader.accept(2, 2);
     t.equal(leader.status.commitIndex, 1, 'durable on one member of three');
     leader.flush();
@@ -460,11 +475,14 @@ t.test('10.2.2: appends are pipelined', async (t) => {
   leader.accept(2, 1);
   leader.takeSent();
   for (const text of ['a', 'b', 'c']) leader.propose(text);
-  t.match(leader.takeSent(), [
-    { body: { prevIndex: 1, entries: [{ index: 2 }] } },
-    { body: { prevIndex: 2, entries: [{ index: 3 }] } },
-    { body: { prevIndex: 3, entries: [{ index: 4 }] } },
-  ]);
+  t.match(
+    leader.takeSent(),
+    exactly([
+      { body: { prevIndex: 1, entries: exactly([{ index: 2 }]) } },
+      { body: { prevIndex: 2, entries: exactly([{ index: 3 }]) } },
+      { body: { prevIndex: 3, entries: exactly([{ index: 4 }]) } },
+    ]),
+  );
 });
 
 t.test('10.2.2: commands proposed together share an append and a write', async (t) => {
@@ -476,5 +494,8 @@ t.test('10.2.2: commands proposed together share an append and a write', async (
     leader.raft.step({ kind: 'propose', token: 0, data: Buffer.from(text) }, leader.nowMs);
   const ready = leader.take();
   t.equal(ready.persist?.entries.length, 3);
-  t.match(leader.takeSent(), [{ body: { entries: [{ index: 2 }, { index: 3 }, { index: 4 }] } }]);
+  t.match(
+    leader.takeSent(),
+    exactly([{ body: { entries: exactly([{ index: 2 }, { index: 3 }, { index: 4 }]) } }]),
+  );
 });

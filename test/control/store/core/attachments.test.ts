@@ -14,6 +14,7 @@ import type {
 } from '../../../../src/model/service-model.js';
 import { compareTaskStates, isTerminal } from '../../../../src/model/service-model.js';
 import type { NetworkId } from '../../../../src/model/swarm-model.js';
+import { exactly } from '../../../support/exactly.js';
 import { fc } from '../../../support/properties.js';
 import {
   attachmentId,
@@ -87,13 +88,21 @@ t.test('creates the ingress network once and attaches every node', async (t) => 
   t.match(bench.state.row('network', networkId('i')), {
     spec: { name: 'ingress', ingress: true, attachable: false },
     vni: 4096,
-    subnets: [{ subnet: '10.0.0.0/24' }],
+    subnets: exactly([{ subnet: '10.0.0.0/24' }]),
   });
   const rows = [...bench.state.rows('attachment')];
-  t.match(rows, [
-    { nodeId: nodeId(1), key: 'ingress', name: 'ingress-host', addresses: ['10.0.0.2/24'] },
-    { nodeId: nodeId(2), key: 'ingress', addresses: ['10.0.0.3/24'] },
-  ]);
+  t.match(
+    rows,
+    exactly([
+      {
+        nodeId: nodeId(1),
+        key: 'ingress',
+        name: 'ingress-host',
+        addresses: exactly(['10.0.0.2/24']),
+      },
+      { nodeId: nodeId(2), key: 'ingress', addresses: exactly(['10.0.0.3/24']) },
+    ]),
+  );
   const { version } = bench.state;
   bench.do({ kind: 'ingress_create', id: networkId('j') });
   bench.do({ kind: 'ingress_attach' });
@@ -224,21 +233,24 @@ t.test('attaches a task when it is assigned and releases it when it ends', async
   bench.do(create(1, 'web', { ...on(1), endpoint: { mode: 'vip', ports: [port(80)] } }));
   run(bench, 1, 1, 2);
   const { networks } = task(bench, 1);
-  t.match(networks, [
-    { networkId: networkId('i'), addresses: ['10.0.0.5/24'], aliases: [] },
-    {
-      networkId: networkId(1),
-      addresses: ['10.0.1.3/24'],
-      aliases: ['db'],
-      mac: '02:42:0a:00:01:03',
-    },
-  ]);
+  t.match(
+    networks,
+    exactly([
+      { networkId: networkId('i'), addresses: exactly(['10.0.0.5/24']), aliases: exactly([]) },
+      {
+        networkId: networkId(1),
+        addresses: exactly(['10.0.1.3/24']),
+        aliases: exactly(['db']),
+        mac: '02:42:0a:00:01:03',
+      },
+    ]),
+  );
   t.match(bench.state.row('attachment', networks[1]?.attachmentId ?? ''), {
     key: `task:${taskId(1)}:${networkId(1)}`,
     nodeId: nodeId(2),
     name: `web.1.${taskId(1)}`,
-    aliases: ['db'],
-    addresses: ['10.0.1.3/24'],
+    aliases: exactly(['db']),
+    addresses: exactly(['10.0.1.3/24']),
   });
   bench.do({
     kind: 'task_status',
@@ -250,7 +262,7 @@ t.test('attaches a task when it is assigned and releases it when it ends', async
   run(bench, 2, 1, 1);
   t.match(
     task(bench, 2).networks[1]?.addresses,
-    ['10.0.1.4/24'],
+    exactly(['10.0.1.4/24']),
     'does not reuse the address just released',
   );
   bench.do({ kind: 'task_remove', id: taskId(2) });

@@ -3,6 +3,7 @@ import { describeEncryption } from '../../../../src/control/store/core/decide-en
 import { secretsOf } from '../../../../src/control/store/core/decision.js';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
 import type { NodeDescription, NodeState } from '../../../../src/model/swarm-model.js';
+import { exactly } from '../../../support/exactly.js';
 import { Bench, networkId, networkSpec, node, nodeId } from '../../support.js';
 
 const REQUIRE = { kind: 'encryption_update', required: true, networks: [] } as const;
@@ -54,7 +55,7 @@ t.test('a node that would lose traffic refuses or holds a switch while it is up'
     report(2, description, 'down');
     t.equal(advance(), 'sending');
     t.equal(advance(), 'sending');
-    t.match(status().pending, [/^the encryption of network net1 waits for node host1: /]);
+    t.match(status().pending, exactly([/^the encryption of network net1 waits for node host1: /]));
     confirm(1);
     t.equal(advance(), 'switched');
     confirm(1);

@@ -7,6 +7,7 @@ import type { Actor, HistoryItem } from '../../../../src/model/history.js';
 import { describeOrigin } from '../../../../src/model/releases.js';
 import { NAMESPACE_LABEL, type ServiceSpec } from '../../../../src/model/service-model.js';
 import { listChangedSettings } from '../../../../src/model/spec-changes.js';
+import { exactly } from '../../../support/exactly.js';
 import { clusterCreate } from '../../support.js';
 import { ACTOR, secretId, serviceId, serviceSpec } from './commands.js';
 
@@ -97,11 +98,14 @@ t.test('floods displace no change, and a snapshot keeps the same entries', async
     request('refuse', { ...ACTOR, role: 'viewer' });
   }
   const all = machine.wholeHistory();
-  t.match(all.slice(0, 3), [
-    { kind: 'service_create', by: 'ann' },
-    { action: 'access', by: 'ann' },
-    { fields: ['environment'] },
-  ]);
+  t.match(
+    all.slice(0, 3),
+    exactly([
+      { kind: 'service_create', by: 'ann' },
+      { action: 'access', by: 'ann' },
+      { fields: exactly(['environment']) },
+    ]),
+  );
   t.equal(all.length, 3 + 10_000 + 2_000 + 500);
   t.equal(logged.length, 2, 'a write without effect has no line');
   t.equal(machine.history().length, 10_000);

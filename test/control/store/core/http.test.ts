@@ -251,7 +251,7 @@ t.test('the leader creates a proxy for the first route, and follows the swarm la
   const made = settle() as ServiceSpec;
   t.match(made, {
     name: 'shoal-http',
-    mode: { kind: 'global' },
+    mode: { kind: /^global$/ },
     task: { container: { image: 'host' } },
   });
   const container = { ...made.task.container, image: 'mine' };

@@ -8,6 +8,7 @@ import {
 } from '../../../../src/control/store/core/machine.js';
 import { ONLY_ROW, type StoreChange } from '../../../../src/control/store/core/state.js';
 import { SwarmError } from '../../../../src/model/swarm-error.js';
+import { exactly } from '../../../support/exactly.js';
 import { fc } from '../../../support/properties.js';
 import { clusterCreate, networkId, networkSpec, node, nodeId } from '../../support.js';
 import { anyCommand, secretId } from './commands.js';
@@ -194,11 +195,11 @@ t.test('stops at corrupt entries and entries of newer versions', async (t) => {
     const good = bytesOf(machine);
     t.strictSame(machine.apply({ index: 7, data }), []);
     t.strictSame(give(machine, ['', net(1)]), [], 'later entries are not applied');
-    t.match(fatal, [{ code }]);
+    t.match(fatal, exactly([{ code }]));
     t.equal(fatal.length, 1);
     t.throws(() => machine.capture(), { code });
     machine.restore(good);
-    t.match(give(machine, ['', net(1)]), [{ id: networkId(1) }]);
+    t.match(give(machine, ['', net(1)]), exactly([{ id: networkId(1) }]));
   }
 });
 
@@ -224,10 +225,13 @@ t.test('notifies listeners once per batch, and of the changes made by a restore'
   const { state } = machine;
   machine.restore(bytesOf(other));
   t.equal(machine.state, state, 'the state is the same object');
-  t.match(notified[1], [
-    { table: 'network', key: networkId(4), before: undefined },
-    { table: 'network', key: networkId(1), after: undefined },
-  ]);
+  t.match(
+    notified[1],
+    exactly([
+      { table: 'network', key: networkId(4), before: undefined },
+      { table: 'network', key: networkId(1), after: undefined },
+    ]),
+  );
   t.equal(notified[1]?.length, 2);
   stop();
   give(machine, ['', net(5)]);
@@ -334,21 +338,24 @@ t.test('records changes, times and initiators in the history, but no secrets', a
   );
   const notified = machine.history().map(({ atMs: _, ...entry }) => entry);
   const host = { objectKind: 'node', id: nodeId(1), name: 'host' };
-  t.match(notified, [
-    {
-      version: 1,
-      kind: 'cluster_create',
-      action: 'create',
-      objectKind: 'cluster',
-      name: 'default',
-    },
-    { version: 2, kind: 'node_create', action: 'create', ...host, by: 'node a' },
-    { version: 3, kind: 'network_create', objectKind: 'network', name: 'net1', by: 'node a' },
-    { version: 4, kind: 'gossip_keys_rotate', action: 'update', objectKind: 'cluster' },
-    { version: 5, kind: 'node_observe', ...host, note: 'ready → down (heartbeat failure)' },
-    { version: 7, kind: 'secret_create', objectKind: 'secret', name: 'sec1' },
-    { version: 8, kind: 'network_remove', action: 'remove', name: 'net1' },
-  ]);
+  t.match(
+    notified,
+    exactly([
+      {
+        version: 1,
+        kind: 'cluster_create',
+        action: 'create',
+        objectKind: 'cluster',
+        name: /^default$/,
+      },
+      { version: 2, kind: 'node_create', action: 'create', ...host, by: 'node a' },
+      { version: 3, kind: 'network_create', objectKind: 'network', name: 'net1', by: 'node a' },
+      { version: 4, kind: 'gossip_keys_rotate', action: 'update', objectKind: 'cluster' },
+      { version: 5, kind: 'node_observe', ...host, note: 'ready → down (heartbeat failure)' },
+      { version: 7, kind: 'secret_create', objectKind: 'secret', name: 'sec1' },
+      { version: 8, kind: 'network_remove', action: 'remove', name: 'net1' },
+    ]),
+  );
   t.equal(notified.length, 7, 'omits the refused command and the session change');
   t.notMatch(JSON.stringify(notified), /hush|aHVz/);
 });

@@ -7,6 +7,7 @@ import {
 import type { PinClaim } from '../../../../src/model/data-identity.js';
 import { listIdentified, type Pin, toMounting } from '../../../../src/model/pins.js';
 import type { TaskObject } from '../../../../src/model/service-model.js';
+import { exactly } from '../../../support/exactly.js';
 
 const version = { id: 'x', generation: 0, starts: 1 };
 /** Both helpers take mounts as `name:/target`. */
@@ -96,5 +97,8 @@ t.test('a late report does not undo a choice', async (t) => {
     createTask('a:/d', { versions: [{ ...version, name: 'a', generation, starts: 5 }] });
   const chosen = choose(createPin('a:/d'), 'a:/d');
   t.strictSame(recordStart(chosen, report(0)), chosen);
-  t.match(recordStart(chosen, report(1)).claims, [{ version: { generation: 1, starts: 5 } }]);
+  t.match(
+    recordStart(chosen, report(1)).claims,
+    exactly([{ version: { generation: 1, starts: 5 } }]),
+  );
 });

@@ -3,6 +3,7 @@ import type { CommandBody } from '../../../../src/control/store/core/command.js'
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
 import { listData, listVolumesAtRisk } from '../../../../src/model/pins.js';
 import type { Mount, ServiceSpec, TaskState } from '../../../../src/model/service-model.js';
+import { exactly } from '../../../support/exactly.js';
 import { Bench, node, nodeId } from '../../support.js';
 import { serviceId, serviceSpec, taskId } from './commands.js';
 
@@ -52,7 +53,7 @@ const moveTo = (n: number, copiedVersion = 0): CommandBody => ({
 
 t.test('the first assignment pins a replica, and one to another node has no effect', async (t) => {
   const { bench, assign, pin } = begin();
-  t.match(pin(), { slot: 1, nodeId: nodeId(1), data: ['data'] });
+  t.match(pin(), { slot: 1, nodeId: nodeId(1), data: exactly(['data']) });
   assign(2, 2);
   bench.do({ kind: 'task_assign', id: taskId(2), nodeId: nodeId(2), status: status('assigned') });
   t.equal(bench.state.row('task', taskId(2))?.nodeId, undefined);
@@ -88,7 +89,7 @@ t.test('a label from an older release takes effect when the level rises', async 
   t.equal(pin(), undefined);
   t.match(levelRefusal(bench.state, release)?.message, /needs feature level 7/);
   bench.do({ kind: 'cluster_level', level: 7 });
-  t.match(pin(), { nodeId: nodeId(1), data: ['data'] });
+  t.match(pin(), { nodeId: nodeId(1), data: exactly(['data']) });
 });
 
 t.test('only mounts with data of one node count', async (t) => {

@@ -318,7 +318,7 @@ t.test('pauses an update that cannot be rolled back', async (t) => {
     spec,
     specVersion,
     updateStatus: {
-      state: 'paused',
+      state: /^paused$/,
       message: `the spec before cannot be used any more: port '8080' is already in use by service 'other' (${serviceId(2)}) as an ingress port`,
     },
   });

@@ -7,6 +7,7 @@ import {
   isResponseTo,
   questionEnd,
 } from '../../../../src/dataplane/names/wire/dns.js';
+import { exactly } from '../../../support/exactly.js';
 import { fc } from '../../../support/properties.js';
 
 const runs = 500 * Number(process.env['FUZZ_FACTOR'] ?? 1);
@@ -174,13 +175,20 @@ t.test('encodes replies that dns-packet decodes', async (t) => {
     ),
   );
   t.match(reply, { id: 7, type: 'response', rcode: 'NOERROR' });
-  t.match(reply.questions, [{ name: 'Web', type: 'A' }], 'the case of the question is kept');
-  t.match(reply.answers, [
-    { name: 'Web', type: 'A', ttl: 2, data: '10.0.0.2' },
-    { name: 'Web', type: 'AAAA', data: 'fd00::2' },
-    { name: 'Web', type: 'PTR', data: 'web.mesh' },
-  ]);
-  t.match(reply.additionals, [{ type: 'OPT', udpPayloadSize: 4096 }]);
+  t.match(
+    reply.questions,
+    exactly([{ name: 'Web', type: 'A' }]),
+    'the case of the question is kept',
+  );
+  t.match(
+    reply.answers,
+    exactly([
+      { name: 'Web', type: 'A', ttl: 2, data: '10.0.0.2' },
+      { name: 'Web', type: 'AAAA', data: 'fd00::2' },
+      { name: 'Web', type: 'PTR', data: 'web.mesh' },
+    ]),
+  );
+  t.match(reply.additionals, exactly([{ type: 'OPT', udpPayloadSize: 4096 }]));
 });
 
 t.test('omits records that do not fit and sets TC', async (t) => {

@@ -4,6 +4,7 @@ import type { PublishedPort } from '../../../../src/dataplane/services/model.js'
 import { PortTable } from '../../../../src/dataplane/services/ports/port-table.js';
 import { OPEN_ACCESS, readAccess } from '../../../../src/model/access-labels.js';
 import { EXPECTED_MS, packPort } from '../../../../src/model/outcomes.js';
+import { exactly } from '../../../support/exactly.js';
 
 function port(extra: Partial<PublishedPort> = {}, tasks: readonly string[] = ['a', 'b']) {
   return {
@@ -43,7 +44,11 @@ t.test('keeps listener and round-robin position across updates', async (t) => {
   const listener = first.opened[0]?.listener ?? 0;
   const one = chosen(core, listener, '::ffff:192.0.2.1', 4000, [], 0);
   t.match(one, { port: 8080 });
-  t.match(core.apply([port()], 1), { closed: [], opened: [], kept: [{ listener }] });
+  t.match(core.apply([port()], 1), {
+    closed: exactly([]),
+    opened: exactly([]),
+    kept: exactly([{ listener }]),
+  });
   const two = chosen(core, listener, '192.0.2.1', 4001, [], 1);
   t.strictSame(new Set([one?.address, two?.address]), new Set(['10.0.0.1', '10.0.0.2']));
 });
@@ -89,20 +94,23 @@ t.test('counts by port and task', async (t) => {
   core.released(listener, again);
   core.accepted(listener, 0);
   core.ended(listener, 'closed', 10, 20, 0);
-  t.match(core.stats(), [
-    {
-      key: 'tcp/80',
-      accepted: 2,
-      active: 1,
-      bytesUp: 10,
-      bytesDown: 20,
-      connects: 1,
-      connectMsTotal: 4,
-      connectFailures: 1,
-      ends: { closed: 1, no_backend: 0 },
-      backends: { known: 2, ready: 2, ejected: 0 },
-    },
-  ]);
+  t.match(
+    core.stats(),
+    exactly([
+      {
+        key: 'tcp/80',
+        accepted: 2,
+        active: 1,
+        bytesUp: 10,
+        bytesDown: 20,
+        connects: 1,
+        connectMsTotal: 4,
+        connectFailures: 1,
+        ends: { closed: 1, no_backend: 0 },
+        backends: { known: 2, ready: 2, ejected: 0 },
+      },
+    ]),
+  );
   const tasks = core.stats()[0]?.tasks ?? [];
   t.strictSame(
     tasks.map(({ connects, connectFailures }) => connects * 10 + connectFailures).sort(),
@@ -301,7 +309,7 @@ t.test('a firewall fails clients only within an hour after it has admitted one',
   core.offloadView(listener)?.counters.opened?.(1000);
   t.match(core.countBlocked(clients, 9000), {
     length: 1,
-    0: { subject: 's1', slices: [{ counts: { blocked: 2 } }] },
+    0: { subject: 's1', slices: exactly([{ counts: { blocked: 2 } }]) },
   });
   t.strictSame(core.countBlocked(clients, 1000 + EXPECTED_MS), [], 'one that stays closed');
 });

@@ -5,6 +5,7 @@ import {
   type IngressEndpoint,
   type IngressService,
 } from '../../../../src/dataplane/services/ports/published-ports.js';
+import { exactly } from '../../../support/exactly.js';
 import { fc } from '../../../support/properties.js';
 
 const web: IngressService = {
@@ -98,7 +99,7 @@ t.test('derives ports in host mode, and reports conflicts', async (t) => {
       ['tcp/9000', 'host', 'agent'],
     ],
   );
-  t.match(ports[1]?.backends, [{ key: 't1', netns: '/run/netns/x', isLocal: true }]);
+  t.match(ports[1]?.backends, exactly([{ key: 't1', netns: '/run/netns/x', isLocal: true }]));
   t.strictSame(problems, [
     'port tcp/80 of service late not opened: already published by service web',
     'port tcp/80 of service agent not opened: already published by service web',
@@ -128,8 +129,8 @@ t.test('reports proxy-v1 for UDP ports', async (t) => {
     endpoints: [],
     hostPorts: [],
   });
-  t.match(ports, [{ clientAddress: 'proxy-v1' }]);
-  t.match(problems, [/proxy-v1 does not support UDP: use proxy-v2$/]);
+  t.match(ports, exactly([{ clientAddress: 'proxy-v1' }]));
+  t.match(problems, exactly([/proxy-v1 does not support UDP: use proxy-v2$/]));
 });
 
 t.test('does not depend on the order of its inputs', async () => {

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
+import { exactly } from '../../../support/exactly.js';
 import { arp, checksum, ethernet, ipv4, ipv6, solicitation } from '../../../support/frames.js';
 import { endpointOf, macOfEndpoint, NETWORK_ID, portOf } from '../../../support/overlay.js';
 import { UNREADY_CASES } from '../../../support/unready-tasks.js';
@@ -451,10 +452,10 @@ t.test('keeps idle connections for days; resets evicted ones towards both ends',
   const sent = bench.egress('port-1', syn(4010)).map(({ frame }) => readFrame(frame));
   t.match(
     sent.filter(({ flags }) => (flags & RST) !== 0),
-    [
+    exactly([
       { from: VIP, toPort: 4000, sequence: 501, isSound: true },
       { from: '10.0.1.1', fromPort: 4000, sequence: 103, isSound: true },
-    ],
+    ]),
   );
   t.equal(bench.stats.totals.vipEvictions, 1);
   t.equal(sent.filter(({ flags }) => flags === SYN).length, 1, 'the new connection is forwarded');

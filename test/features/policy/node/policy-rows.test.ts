@@ -17,6 +17,7 @@ import {
 import { PolicyRows } from '../../../../src/features/policy/node/policy-rows.js';
 import { NAMESPACE_LABEL, type ServiceEntry } from '../../../../src/model/service-model.js';
 import type { Labels, NetworkObject } from '../../../../src/model/swarm-model.js';
+import { exactly } from '../../../support/exactly.js';
 import { endpointOf } from '../../../support/overlay.js';
 
 const VNI = 4097;
@@ -177,7 +178,7 @@ t.test('the cost follows the change', async (t) => {
   t.equal(node.write(), 1, 'a rule');
   node.setService('shop_s201', { [NAMESPACE_LABEL]: 'shop' });
   t.equal(node.write(), 1, 'a service that a rule names');
-  t.match(node.policyOf('shop_s200'), { rules: [{ source: 'service:shop_s201' }] });
+  t.match(node.policyOf('shop_s200'), { rules: exactly([{ source: 'service:shop_s201' }]) });
 });
 
 t.test('an address that two records claim has the identity that the FDB has', async (t) => {
@@ -196,11 +197,11 @@ t.test('a task is protected before its service is known, and after it is removed
   node.tasks.push({ serviceName: 'db', serviceLabels: { 'shoal.accept': 'old' } });
   node.setTask('me', 1, 'db');
   node.write();
-  t.match(node.policyOf('db'), { mode: 'enforce', rules: [{ source: 'service:old' }] });
+  t.match(node.policyOf('db'), { mode: 'enforce', rules: exactly([{ source: 'service:old' }]) });
   node.setService('db', { 'shoal.accept': 'new' });
   node.setService('db', undefined);
   node.write();
-  t.match(node.policyOf('db'), { rules: [{ source: 'service:new' }] });
+  t.match(node.policyOf('db'), { rules: exactly([{ source: 'service:new' }]) });
   t.ok(node.policy.hasPolicyOn('net'));
   node.setTask('me', 1, undefined);
   node.write();
@@ -213,5 +214,6 @@ t.test('on the ingress network a protected task accepts only the nodes', async (
   node.setService('db', { 'shoal.accept': 'any' });
   node.setTask('me', 1, 'db');
   node.write();
-  t.hasStrict(node.policyOf('db'), { rules: [{ source: 'ingress' }], vips: [] });
+  t.hasStrict(node.policyOf('db'), { rules: [{ source: 'ingress' }] });
+  t.strictSame(node.policyOf('db')?.vips, []);
 });

@@ -262,7 +262,7 @@ t.test('lists containers of an unreachable node and places none on it', async (t
     status: 500,
     json: { message: /running on unhealthy node node2$/ },
   });
-  t.match((await call('GET', '/info')).json, { Containers: 2, SystemStatus: [] });
+  t.match((await call('GET', '/info')).json, { Containers: 2, SystemStatus: Array });
   problems.set('node1', 'gone too');
   t.match(await call('POST', '/containers/create', { Image: 'app:1' }), {
     json: { message: 'No healthy node available in the cluster' },

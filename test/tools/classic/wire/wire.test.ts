@@ -16,6 +16,7 @@ import {
   clusterVolumes,
   mergeImages,
 } from '../../../../src/tools/classic/wire/lists.js';
+import { exactly } from '../../../support/exactly.js';
 import { fc } from '../../../support/properties.js';
 import { containerOf, nodeOf } from '../core/nodes.js';
 
@@ -38,15 +39,18 @@ t.test('moves scheduling expressions from the environment to labels', async (t) 
   });
   if (typeof parsed === 'string') throw new Error(parsed);
   t.match(parsed.body, {
-    Env: ['A=constraint:x==y', 'B=1'],
+    Env: exactly(['A=constraint:x==y', 'B=1']),
     Labels: {
       mine: 'yes',
       'com.docker.swarm.constraints': '["node==node1","storage==ssd"]',
       'com.docker.swarm.affinities': '["container!=~web"]',
     },
   });
-  t.match(parsed.requirements.constraints, [{ key: 'node' }, { key: 'storage' }]);
-  t.match(parsed.requirements.affinities, [{ key: 'container', isEqual: false, isSoft: true }]);
+  t.match(parsed.requirements.constraints, exactly([{ key: /^node$/ }, { key: 'storage' }]));
+  t.match(
+    parsed.requirements.affinities,
+    exactly([{ key: 'container', isEqual: false, isSoft: true }]),
+  );
 });
 
 t.test('rejects malformed expressions with the classic Swarm’s messages', async (t) => {
@@ -168,7 +172,7 @@ t.test('combines the lists of all engines', async (t) => {
   t.match(inspected, {
     Name: '/web',
     Node: { ID: 'i1', IP: '10.0.0.1', Addr: '10.0.0.1:2376', Name: 'node1', Cpus: 2 },
-    NetworkSettings: { Ports: { '80/tcp': [{ HostIp: '10.0.0.1' }], '81/tcp': null } },
+    NetworkSettings: { Ports: { '80/tcp': exactly([{ HostIp: '10.0.0.1' }]), '81/tcp': null } },
   });
   t.match(
     mergeImages([
@@ -178,7 +182,7 @@ t.test('combines the lists of all engines', async (t) => {
         { Id: 'b', Created: 2 },
       ],
     ]),
-    [{ Id: 'b' }, { Id: 'a', RepoTags: ['x:1', 'y:1'] }],
+    exactly([{ Id: 'b' }, { Id: 'a', RepoTags: exactly(['x:1', 'y:1']) }]),
   );
   const value = {
     Volumes: [

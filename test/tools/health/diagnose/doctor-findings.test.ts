@@ -6,6 +6,7 @@ import {
   type Facts,
   findProblems,
 } from '../../../../src/tools/health/problems/index.js';
+import { exactly } from '../../../support/exactly.js';
 import {
   cut,
   down,
@@ -118,8 +119,8 @@ t.test('doctor does not send its reader to doctor again', async (t) => {
     no_leader: makeFacts({ 1: reporting({ cutOff }) }, { staleMs: 20_000 }),
   })) {
     const { problems, findings } = examine(facts);
-    t.match(problems, [{ code, remedy: /'shoal doctor/ }]);
-    t.match(findings, [{ cause: code, remedy: /^(?!.*shoal (?:doctor|status))/ }]);
+    t.match(problems, exactly([{ code, remedy: /'shoal doctor/ }]));
+    t.match(findings, exactly([{ cause: code, remedy: /^(?!.*shoal (?:doctor|status))/ }]));
     if (code === 'packet_loss')
       t.strictSame(findings[0]?.evidence, ['7 of 24 probes from node2 to node1 were lost']);
   }

@@ -20,6 +20,7 @@ import {
   type TraceObservations,
   toDoctorForm,
 } from '../../../../src/tools/health/diagnose/index.js';
+import { exactly } from '../../../support/exactly.js';
 
 const causes = (found: readonly (DetectedProblem | DoctorEntry)[]) =>
   found
@@ -127,8 +128,8 @@ t.test('similar symptoms are told apart', async (t) => {
   t.equal(losing(/segmented|full/), 'failure path_mtu');
   t.equal(losing(/./), 'failure overlay_broken');
   const all = () => true;
-  t.match(pairFindings(pair(all, 'ETIMEDOUT')), [{ text: /replies are lost/ }]);
-  t.match(pairFindings(pair(all, 'ECONNREFUSED')), [{ text: /refuses connections/ }]);
+  t.match(pairFindings(pair(all, 'ETIMEDOUT')), exactly([{ text: /replies are lost/ }]));
+  t.match(pairFindings(pair(all, 'ECONNREFUSED')), exactly([{ text: /refuses connections/ }]));
   t.equal(
     causes(pairFindings(pair(all, 'ETIMEDOUT', 'nat', { beforeFirewall: [], behindFirewall: [] }))),
     'note nat',

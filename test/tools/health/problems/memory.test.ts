@@ -1,6 +1,7 @@
 import t from 'tap';
 import { findOomEvents } from '../../../../src/runtime/index.js';
 import { findProblems } from '../../../../src/tools/health/problems/index.js';
+import { exactly } from '../../../support/exactly.js';
 import { makeFacts, makeService, makeTask, reporting } from './facts.js';
 
 t.test("the counter of kills is found in a task's own control group", async (t) => {
@@ -42,15 +43,15 @@ t.test('kills in the running tasks of a service are one warning', async (t) => {
   const services = [makeService([one, two], 2)];
   t.match(
     findProblems(makeFacts({ 4: kills(one.id, 20), 5: kills(two.id, 3) }, { services })).problems,
-    [
+    exactly([
       {
         code: 'processes_killed',
         severity: 'warning',
         object: { kind: 'service', name: 'web' },
-        evidence: ['it has ended 23 in the last 20 s, on node4 and node5'],
+        evidence: exactly(['it has ended 23 in the last 20 s, on node4 and node5']),
         remedy: "'shoal service update --limit-memory 80M web'",
       },
-    ],
+    ]),
   );
   t.strictSame(findProblems(makeFacts({ 4: kills('replaced', 20) }, { services })).problems, []);
 });

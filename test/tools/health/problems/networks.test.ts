@@ -1,5 +1,6 @@
 import t from 'tap';
 import { findProblems } from '../../../../src/tools/health/problems/index.js';
+import { exactly } from '../../../support/exactly.js';
 import { makeFacts } from './facts.js';
 
 const problemsOf = (name: string, used: number, total = 253) => {
@@ -19,10 +20,10 @@ t.test('a network is noted from four fifths of its addresses on', async (t) => {
       summary: 'network back: 203 of its 253 IPv4 addresses are in use',
     },
   });
-  t.match(problemsOf('back', 16, 13), [{ severity: 'note', summary: /16 of its 16/ }]);
+  t.match(problemsOf('back', 16, 13), exactly([{ severity: 'note', summary: /16 of its 16/ }]));
 });
 
 t.test('only a full ingress network is a warning', async (t) => {
-  t.match(problemsOf('ingress', 252), [{ severity: 'note', remedy: /--ingress/ }]);
-  t.match(problemsOf('ingress', 253), [{ severity: 'warning' }]);
+  t.match(problemsOf('ingress', 252), exactly([{ severity: 'note', remedy: /--ingress/ }]));
+  t.match(problemsOf('ingress', 253), exactly([{ severity: 'warning' }]));
 });

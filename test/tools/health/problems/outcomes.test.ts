@@ -23,6 +23,7 @@ import {
   severityOf,
 } from '../../../../src/tools/health/problems/index.js';
 import { findObstacle } from '../../../../src/tools/health/status/command.js';
+import { exactly } from '../../../support/exactly.js';
 import { ago, makeFacts, makeReport, makeService, makeTask, reporting } from './facts.js';
 
 type Step = readonly [afterMs: number, apply: (tally: OutcomeTally, nowMs: number) => void];
@@ -265,7 +266,7 @@ t.test('a report is valid, and tells a manager of release 0.5 of failing ports',
   const outcomes = failFor(100, 'unreachable');
   const ports = [{ key: 'tcp/8080', serviceId: 'web', serviceName: 'web' }];
   const failingPorts = listFailingPorts(outcomes, ports);
-  t.match(failingPorts, [{ port: 'tcp/8080', service: 'web' }]);
+  t.match(failingPorts, exactly([{ port: 'tcp/8080', service: 'web' }]));
   t.ok(nodeReport.safeParse(makeReport({ outcomes, failingPorts })).success);
   t.strictSame(listFailingPorts(failFor(100, 'denied'), ports), []);
 });

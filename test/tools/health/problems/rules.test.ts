@@ -18,6 +18,7 @@ import {
   type ReportedFault,
 } from '../../../../src/tools/health/problems/index.js';
 import { CASES } from '../../../e2e/support/problem-cases.js';
+import { exactly } from '../../../support/exactly.js';
 import {
   ago,
   cut,
@@ -189,7 +190,10 @@ t.test('services that are short of tasks or crash', async (t) => {
     t.match(find(facts)[0]?.summary, summary);
   }
   const waiting = { ...makeTask('ready', 6), desiredState: 'ready', startsAtMs: ago(-34) } as const;
-  t.match(find(withTasks([...loop, waiting], 1))[0]?.evidence, [/; next attempt in 34 s$/]);
+  t.match(
+    find(withTasks([...loop, waiting], 1))[0]?.evidence,
+    exactly([/; next attempt in 34 s$/]),
+  );
   const { spec } = makeService([]).stored as ServiceObject;
   t.strictSame(brief(withTasks([], 0, { spec: { ...spec, mode: { kind: 'global' } } })), [
     'failure tasks_missing web',
@@ -231,21 +235,26 @@ t.test('a service that stays below its replicas is named, whatever the reason', 
     [[], /^web runs 0 of 1 task$/],
   ];
   for (const [tasks, summary] of cases)
-    t.match(find(withTasks(tasks)), [{ code: 'tasks_missing', severity: 'failure', summary }]);
+    t.match(
+      find(withTasks(tasks)),
+      exactly([{ code: 'tasks_missing', severity: 'failure', summary }]),
+    );
 
   const { spec } = makeService([]).stored as ServiceObject;
   const global = { ...spec, mode: { kind: 'global' }, task: { container } } as const;
   const history = [makeTask('failed', 90, { slot: 0 }), makeTask('shutdown', 60, { slot: 0 })];
-  t.match(find(withTasks(history, 0, { spec: global })), [
-    { summary: 'web runs no task: no suitable node has /dev/ttyUSB0' },
-  ]);
+  t.match(
+    find(withTasks(history, 0, { spec: global })),
+    exactly([{ summary: 'web runs no task: no suitable node has /dev/ttyUSB0' }]),
+  );
 
   const ahead = withTasks([makeTask('pending', -86_400, { error: NO_NODE })]);
   const { problems, firstSeen } = findProblems(ahead);
   t.strictSame(problems, []);
-  t.match(findProblems({ ...ahead, atMs: NOW_MS + 300_000 }, firstSeen).problems, [
-    { summary: /^web runs 0 of 1 task: no suitable node/ },
-  ]);
+  t.match(
+    findProblems({ ...ahead, atMs: NOW_MS + 300_000 }, firstSeen).problems,
+    exactly([{ summary: /^web runs 0 of 1 task: no suitable node/ }]),
+  );
 });
 
 t.test('a schedule that does not complete its runs is named', async (t) => {
@@ -257,13 +266,18 @@ t.test('a schedule that does not complete its runs is named', async (t) => {
     return find(withTasks([], 0, { spec: { ...spec, labels, mode: { kind: 'global-job' } }, job }));
   };
   t.strictSame(judge({ isRunning: true, replacedRuns: 1 }), []);
-  t.match(judge({ isRunning: true, replacedRuns: 2 }), [
-    { code: 'run_failed', summary: /^the last 2 runs of web did not complete/ },
-  ]);
-  t.match(judge({ handledMs: ago(-3_000) }), [{ code: 'run_late', summary: /has no run before/ }]);
-  t.match(judge({ skippedMs: ago(5), ranSpans: [[ago(9), ago(-9)]] }), [
-    { code: 'run_late', evidence: [/had its run before/] },
-  ]);
+  t.match(
+    judge({ isRunning: true, replacedRuns: 2 }),
+    exactly([{ code: 'run_failed', summary: /^the last 2 runs of web did not complete/ }]),
+  );
+  t.match(
+    judge({ handledMs: ago(-3_000) }),
+    exactly([{ code: 'run_late', summary: /has no run before/ }]),
+  );
+  t.match(
+    judge({ skippedMs: ago(5), ranSpans: [[ago(9), ago(-9)]] }),
+    exactly([{ code: 'run_late', evidence: exactly([/had its run before/]) }]),
+  );
 });
 
 t.test('the remedy for a failed task names the flag that mends it', async (t) => {
@@ -320,13 +334,19 @@ t.test('a task that does not listen on its target port is found without a client
   };
   t.strictSame([deaf(9, [], [80]), deaf(29, [], []), deaf(29, [], [9229])], [[], [], []]);
   for (const listensOn of [[], [9100]])
-    t.match(deaf(11, listensOn, [80]), [
-      { severity: 'failure', summary: /only at the loopback/, remedy: /^let .* 0\.0\.0\.0:80;/ },
-    ]);
+    t.match(
+      deaf(11, listensOn, [80]),
+      exactly([
+        { severity: 'failure', summary: /only at the loopback/, remedy: /^let .* 0\.0\.0\.0:80;/ },
+      ]),
+    );
   const nowhere = { summary: /listen on no TCP port$/, remedy: /--publish-rm 8080:80 web/ };
-  t.match(deaf(31, [], []), [{ ...nowhere, code: 'wrong_target_port', severity: 'warning' }]);
-  t.match(deaf(301, [], []), [{ ...nowhere, severity: 'failure' }]);
-  t.match(deaf(5, [], [], FAILING), [{ ...nowhere, code: 'port_failing' }]);
+  t.match(
+    deaf(31, [], []),
+    exactly([{ ...nowhere, code: 'wrong_target_port', severity: 'warning' }]),
+  );
+  t.match(deaf(301, [], []), exactly([{ ...nowhere, severity: 'failure' }]));
+  t.match(deaf(5, [], [], FAILING), exactly([{ ...nowhere, code: 'port_failing' }]));
 });
 
 t.test('a problem has its true start, or says that it was first seen', async (t) => {
@@ -522,9 +542,10 @@ t.test(
       paths: [makePath(4, { state: 'relayed', cause: 'port_blocked' })],
     });
     const services = [makeService([makeTask('running', 900)])];
-    t.match(find(makeFacts({ 1: blocked, 2: blocked }, { services }))[0]?.evidence, [
-      /end at node4, whose firewall may close .* published port 8080$/,
-    ]);
+    t.match(
+      find(makeFacts({ 1: blocked, 2: blocked }, { services }))[0]?.evidence,
+      exactly([/end at node4, whose firewall may close .* published port 8080$/]),
+    );
     t.strictSame(find(makeFacts({ 1: blocked }, { services }))[0]?.evidence, []);
   },
 );
@@ -557,8 +578,11 @@ t.test('a remedy quotes only constraints that a shell leaves as they are', async
 t.test('a node that misses one request is named, but is no problem yet', async (t) => {
   const facts = makeFacts({ 4: { answer: 'none', report: undefined } });
   const first = findProblems({ ...facts, atMs: ago(10) });
-  t.match(buildOverview(facts, first.problems), { problems: { length: 0 }, unanswered: ['node4'] });
-  t.match(findProblems(facts, first.firstSeen).problems, [{ code: 'node_silent' }]);
+  t.match(buildOverview(facts, first.problems), {
+    problems: { length: 0 },
+    unanswered: exactly(['node4']),
+  });
+  t.match(findProblems(facts, first.firstSeen).problems, exactly([{ code: 'node_silent' }]));
 });
 
 t.test('a reader without a login gets no text of users or hosts', async (t) => {
@@ -606,7 +630,7 @@ t.test('a replica that waits for its data has a remedy beside that of its node',
     ['is drained', /--availability active.*shoal volume move web\.1/],
     ['was removed', /shoal volume pin web\.1/],
   ] as const)
-    t.match(find(withTasks([makeTask('pending', 60, waits(why))])), [{ remedy }], why);
+    t.match(find(withTasks([makeTask('pending', 60, waits(why))])), exactly([{ remedy }]), why);
 });
 
 t.test('a replica that waits for one volume shows the copies of all', async (t) => {
@@ -665,14 +689,17 @@ t.test('nodes with the same host name are told apart', async (t) => {
   };
   t.strictSame(brief(factsWith({})), ['failure node_unreachable node1 (n4)'], 'on another host');
   const reinstalled = factsWith({ address: '192.0.2.1', state: 'disconnected' });
-  t.match(find(reinstalled), [
-    {
-      severity: 'warning',
-      code: 'node_unreachable',
-      nodes: ['node1 (n4)'],
-      remedy: "run 'shoal node rm --force n4'",
-    },
-  ]);
+  t.match(
+    find(reinstalled),
+    exactly([
+      {
+        severity: 'warning',
+        code: 'node_unreachable',
+        nodes: exactly(['node1 (n4)']),
+        remedy: "run 'shoal node rm --force n4'",
+      },
+    ]),
+  );
   const { nodes, node } = buildOverview(reinstalled, []);
   t.strictSame(
     nodes.filter(({ name }) => name === node).map(({ id }) => id),
@@ -698,7 +725,8 @@ t.test('a task that is not ready says what it lacks', async (t) => {
 t.test('a wrong target port is not older than the last update', async (t) => {
   const deafTasks = [{ service: 'web', listensOn: [81], since: { ageMs: 500_000 } }];
   const services = [makeService([makeTask('running', 500)], 1, { updatedAtMs: ago(20) })];
-  t.match(find(makeFacts({ 4: reporting({ deafTasks }) }, { services })), [
-    { code: 'wrong_target_port', sinceMs: ago(20) },
-  ]);
+  t.match(
+    find(makeFacts({ 4: reporting({ deafTasks }) }, { services })),
+    exactly([{ code: 'wrong_target_port', sinceMs: ago(20) }]),
+  );
 });
