@@ -1,7 +1,15 @@
 // `npm run test:tools [-- --release]`: installs the programs that the tests drive, on Debian 12 with micromamba.
 // Debian's packages go into the system. Other versions of the same programs go into one folder each.
 import { execFileSync, spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { TOOLS_CACHE } from './tool-paths.mjs';
@@ -16,27 +24,30 @@ const RELEASE_PACKAGES =
 
 /**
  * @typedef {object} Tool
- * @property {string[]} conda Packages of conda-forge.
- * @property {string[]} [unstable] Packages of Debian's unstable, of which only the programs are taken.
+ * @property {string[]} conda Packages of conda-forge, with exact versions.
+ * @property {string[]} [unstable] Packages of Debian's unstable, of which only the programs are taken. They cannot be
+ * pinned, because Debian's mirrors drop superseded versions.
  * @property {boolean} [isForRelease]
  */
 
 /** @type {Record<string, Tool>} */
-const TOOLS = {
-  actionlint: { conda: ['actionlint'] },
-  caddy: { conda: ['caddy'] },
-  mdbook: { conda: ['mdbook'] },
-  traefik: { conda: ['traefik'] },
-  'podman-5': { conda: ['podman=5'] },
-  'docker-cli-29': { conda: ['docker-cli=29', 'docker-compose=5', 'docker-buildx'] },
+export const TOOLS = {
+  actionlint: { conda: ['actionlint==1.7.12'] },
+  caddy: { conda: ['caddy==2.11.2'] },
+  mdbook: { conda: ['mdbook==0.5.2'] },
+  traefik: { conda: ['traefik==3.7.1'] },
+  'podman-5': { conda: ['podman==5.8.2', 'conmon==2.2.1', 'netavark==1.17.2', 'runc==1.4.1'] },
+  'docker-cli-29': {
+    conda: ['docker-cli==29.5.2', 'docker-compose==5.5.1', 'docker-buildx==0.34.1'],
+  },
   // The runc of unstable needs a newer C library than Debian 12 has.
   'docker-current': {
-    conda: ['runc'],
+    conda: ['runc==1.4.1'],
     unstable: ['docker.io', 'docker-cli', 'containerd', 'tini-static'],
   },
-  'node-22': { conda: ['nodejs=22'], isForRelease: true },
-  'node-24': { conda: ['nodejs=24'], isForRelease: true },
-  'node-26': { conda: ['nodejs=26'] },
+  'node-22': { conda: ['nodejs==22.22.3'], isForRelease: true },
+  'node-24': { conda: ['nodejs==24.16.0'], isForRelease: true },
+  'node-26': { conda: ['nodejs==26.10.0'] },
 };
 
 /** @param {string} program @param {string[]} args */
@@ -111,17 +122,23 @@ function unpackUnstable(names, folder) {
   rmSync(work, { recursive: true });
 }
 
-/** @param {string} name @param {Tool} tool */
-function installTool(name, { conda, unstable }) {
-  const folder = join(TOOLS_CACHE, name);
+/**
+ * Does nothing if the tool was completely installed with the same pins.
+ *
+ * @param {string} name
+ * @param {Tool} tool
+ */
+export function installTool(name, { conda, unstable }, cache = TOOLS_CACHE) {
+  const folder = join(cache, name);
   // conda writes the folder's path into programs, so a complete folder cannot be renamed into place.
   const stamp = join(folder, '.complete');
-  if (existsSync(stamp)) return;
+  const pins = JSON.stringify({ conda, unstable });
+  if (existsSync(stamp) && readFileSync(stamp, 'utf8') === pins) return;
   process.stderr.write(`installing ${name} in ${folder}\n`);
   rmSync(folder, { recursive: true, force: true });
   run('micromamba', ['create', '-y', '-q', '-p', folder, '-c', 'conda-forge', ...conda]);
   if (unstable) unpackUnstable(unstable, folder);
-  writeFileSync(stamp, '');
+  writeFileSync(stamp, pins);
 }
 
 /** Exits if something cannot be installed. */
