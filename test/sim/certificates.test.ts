@@ -1,10 +1,10 @@
 import t from 'tap';
 import { acmeError } from '../../src/features/https/acme/io/client.js';
-import { fuzzRuns } from '../support/fuzz.js';
+import { seedCount } from '../support/seeds.js';
 import { CertificateWorld, DAY, HOUR, MINUTE, PRODUCTION, STAGING } from './certificates-world.js';
 
 const NAMES = ['a.test', 'b.test', 'c.test'];
-const seeds = (count: number) => Array.from({ length: fuzzRuns(count) }, (_, index) => index + 1);
+const seeds = (count: number) => Array.from({ length: seedCount(count) }, (_, index) => index + 1);
 
 t.test(
   'leaders that die at any step and have any clock get exactly one certificate for each period',

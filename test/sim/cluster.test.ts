@@ -1,6 +1,6 @@
 import t from 'tap';
 import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
-import { fuzzRuns } from '../support/fuzz.js';
+import { scaledToSample, seedCount } from '../support/seeds.js';
 import { runSeed } from './cluster/run.js';
 
 // Takes a minute of CPU time, several minutes on a busy machine.
@@ -12,7 +12,7 @@ const SEEDS = 300;
 t.test('services reach their desired state despite node and leader faults', async (t) => {
   const sums = { restarts: 0, replacements: 0, leaders: 0 };
   const faults = new Map<string, number>();
-  for (let seed = 1; seed <= fuzzRuns(SEEDS); seed++) {
+  for (let seed = 1; seed <= seedCount(SEEDS); seed++) {
     const result = runSeed(seed, { orchestrator: Orchestrator });
     sums.restarts += result.restarts;
     sums.replacements += result.replacements;
@@ -20,10 +20,10 @@ t.test('services reach their desired state despite node and leader faults', asyn
     for (const [name, count] of result.faults) faults.set(name, (faults.get(name) ?? 0) + count);
     if (result.failure !== undefined) t.fail(`seed ${seed}: ${result.failure}`);
   }
-  t.ok(sums.restarts > SEEDS, `${sums.restarts} restarts`);
-  t.ok(sums.replacements > SEEDS, `${sums.replacements} replacements`);
-  t.ok(sums.leaders > SEEDS * 2, `${sums.leaders} leaders`);
-  for (const [name, count] of faults) t.ok(count > 20, `${name}: ${count}`);
+  t.ok(sums.restarts > scaledToSample(SEEDS), `${sums.restarts} restarts`);
+  t.ok(sums.replacements > scaledToSample(SEEDS), `${sums.replacements} replacements`);
+  t.ok(sums.leaders > scaledToSample(SEEDS * 2), `${sums.leaders} leaders`);
+  for (const [name, count] of faults) t.ok(count > scaledToSample(20), `${name}: ${count}`);
 });
 
 t.test('the same seed gives the same run', async (t) => {

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { DataGuard } from '../../src/features/volumes/storage/data-guard.js';
 import type { DataCheck } from '../../src/runtime/index.js';
-import { fuzzRuns } from '../support/fuzz.js';
+import { IS_SAMPLE, scaledToSample, seedCount } from '../support/seeds.js';
 import { runDataSeed } from './data/run.js';
 
 t.setTimeout(600_000);
@@ -15,12 +15,17 @@ t.test(
   'no task starts without the last write or beside another writer, and no replica is stuck',
   async (t) => {
     const sums: Record<string, number> = {};
-    for (let seed = 1; seed <= fuzzRuns(SEEDS); seed++) {
+    for (let seed = 1; seed <= seedCount(SEEDS); seed++) {
       const { failure, counts } = await runDataSeed(seed);
       if (failure !== undefined) t.fail(`seed ${seed}: ${failure}`);
       for (const [event, count] of Object.entries(counts)) sums[event] = (sums[event] ?? 0) + count;
     }
-    t.ok((sums['starts on data'] ?? 0) > 3 * SEEDS, `${sums['starts on data']} starts on data`);
+    t.ok(
+      (sums['starts on data'] ?? 0) > scaledToSample(3 * SEEDS),
+      `${sums['starts on data']} starts on data`,
+    );
+    // Some of these events are too rare for a sample of the seeds.
+    if (IS_SAMPLE) return;
     const waits = ['node', 'missing', 'superseded', 'swapped', 'writer'].map(
       (one) => `wait: ${one}`,
     );

@@ -1,11 +1,11 @@
 import t from 'tap';
 import { LIFETIME_MS } from '../../src/features/floating/core/timers.js';
-import { fuzzRuns } from '../support/fuzz.js';
+import { seedCount } from '../support/seeds.js';
 import { FloatingWorld, type SimHost } from './floating-world.js';
 
 const A = '192.0.2.10';
 const B = '2001:db8::10';
-const seeds = (count: number) => Array.from({ length: fuzzRuns(count) }, (_, at) => at + 1);
+const seeds = (count: number) => Array.from({ length: seedCount(count) }, (_, at) => at + 1);
 
 function settle(seed: number, hostCount = 4): { world: FloatingWorld; holder: SimHost } {
   const world = new FloatingWorld(seed, hostCount, [A]);

@@ -14,9 +14,9 @@ import {
   encodeEndpointRecord,
 } from '../../src/dataplane/overlay/index.js';
 import { PolicyRows } from '../../src/features/policy/node/policy-rows.js';
-import { fuzzRuns } from '../support/fuzz.js';
 import { endpointOf, macOfEndpoint, NETWORK_ID, vtepAddressOf } from '../support/overlay.js';
 import { pick } from '../support/random-frames.js';
+import { seedCount } from '../support/seeds.js';
 import { frameOf, readFrame, toVip, udpPacket, VipBench } from '../support/vips.js';
 
 const NODES = ['a', 'b', 'c'];
@@ -259,7 +259,7 @@ for (const isIngress of [false, true]) {
 
   t.test(`old tables never send the clients of ${way} to another service`, async (t) => {
     let [right, refused] = [0, 0];
-    for (let seed = 1; seed <= fuzzRuns(8); seed++) {
+    for (let seed = 1; seed <= seedCount(8); seed++) {
       const counts = await simulate(seed, { isIngress });
       assert.deepEqual([counts.wrong, counts.refusedAfterHealing], [0, 0], `seed ${seed}`);
       right += counts.right;

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import t from 'tap';
 import type { PathReport } from '../../src/dataplane/paths/index.js';
 import { encodePathMessage } from '../../src/dataplane/paths/wire/messages.js';
-import { fuzzRuns } from '../support/fuzz.js';
+import { seedCount } from '../support/seeds.js';
 import { NAT_KINDS, type NatKind, type NodePlan, PathsWorld } from './paths-world.js';
 
 const LOCATIONS = [undefined, ...NAT_KINDS];
@@ -10,7 +10,7 @@ const TRIO = { a: {}, b: {}, r: {} };
 const TWO_SITES = { a: { nat: 'symmetric' }, b: { nat: 'symmetric' }, r: {} } as const;
 const FRAME = Buffer.alloc(1464, 'plain text ');
 const SOURCE = () => ({ address: '192.0.2.1', port: 1 });
-const seeds = (runs: number) => Array.from({ length: fuzzRuns(runs) }, (_, i) => i + 1);
+const seeds = (runs: number) => Array.from({ length: seedCount(runs) }, (_, i) => i + 1);
 
 /** Holes cannot be punched if one NAT's port is unpredictable and the other NAT filters by port. */
 function bestKind(a: NatKind | undefined, b: NatKind | undefined): string {

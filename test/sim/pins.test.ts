@@ -2,8 +2,8 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
-import { fuzzRuns } from '../support/fuzz.js';
 import { loadMutant } from '../support/mutate.js';
+import { scaledToSample, seedCount } from '../support/seeds.js';
 import { runPinSeed } from './cluster/pins.js';
 import type { OrchestratorClass } from './cluster/world.js';
 
@@ -13,14 +13,14 @@ const SEEDS = 150;
 
 t.test('no pinned replica runs on another node, or twice on its own', async (t) => {
   const sums = { returns: 0, releases: 0, moves: 0 };
-  for (let seed = 1; seed <= fuzzRuns(SEEDS); seed++) {
+  for (let seed = 1; seed <= seedCount(SEEDS); seed++) {
     const result = runPinSeed(seed, Orchestrator);
     if (result.failure !== undefined) t.fail(`seed ${seed}: ${result.failure}`);
     for (const name of ['returns', 'releases', 'moves'] as const) sums[name] += result[name];
   }
-  t.ok(sums.returns > 5 * SEEDS, `${sums.returns} tasks started on existing data`);
-  t.ok(sums.releases > SEEDS / 5, `${sums.releases} releases`);
-  t.ok(sums.moves > SEEDS / 10, `${sums.moves} moves`);
+  t.ok(sums.returns > scaledToSample(5 * SEEDS), `${sums.returns} tasks started on existing data`);
+  t.ok(sums.releases > scaledToSample(SEEDS / 5), `${sums.releases} releases`);
+  t.ok(sums.moves > scaledToSample(SEEDS / 10), `${sums.moves} moves`);
 });
 
 t.test('detects a task that starts while its predecessor runs', async (t) => {

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { Raft } from '../../src/control/raft/core/raft.js';
-import { fuzzRuns } from '../support/fuzz.js';
+import { scaledToSample, seedCount } from '../support/seeds.js';
 import { Coverage } from './raft/coverage.js';
 import { runSeed } from './raft/run.js';
 
@@ -20,20 +20,20 @@ for (const { nodeCount, seeds } of SEEDS) {
   t.test(`${nodeCount} managers: no violation under random faults`, async (t) => {
     let acknowledged = 0;
     let elections = 0;
-    for (let seed = 1; seed <= fuzzRuns(seeds); seed++) {
+    for (let seed = 1; seed <= seedCount(seeds); seed++) {
       const result = runSeed(seed, nodeCount, { raft: Raft });
       acknowledged += result.acknowledged;
       elections += result.elections;
       for (const [event, count] of result.coverage) seen.see(event, count);
       if (result.failure !== undefined) t.fail(`seed ${seed}: ${result.failure}`);
     }
-    t.ok(elections > seeds * 2, `${elections} elections`);
-    t.ok(acknowledged > seeds * 30, `${acknowledged} operations were acknowledged`);
+    t.ok(elections > scaledToSample(seeds * 2), `${elections} elections`);
+    t.ok(acknowledged > scaledToSample(seeds * 30), `${acknowledged} operations were acknowledged`);
   });
 }
 
 t.test('the runs cover all kinds of events', async (t) => {
-  for (const [event, count] of seen.counts) t.ok(count >= 10, `${event}: ${count}`);
+  for (const [event, count] of seen.counts) t.ok(count >= scaledToSample(10), `${event}: ${count}`);
 });
 
 t.test('regressions: seeds that failed before', async (t) => {

@@ -1,7 +1,7 @@
 import t from 'tap';
+import { seedCount } from '../support/seeds.js';
 import { RecordsWorld, type SimNode, type WorldConfig } from './records-world.js';
 
-const FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 const TOPICS = ['net-a', 'net-b', 'net-c'];
 
 const lossy = (seed: number): WorldConfig => ({
@@ -96,7 +96,7 @@ function wrong(world: RecordsWorld, truth: Truth): string | undefined {
 
 t.test('converges after arbitrary faults and never restores deleted records', async (t) => {
   let slowestMs = 0;
-  for (let seed = 1; seed <= 12 * FACTOR; seed++) {
+  for (let seed = 1; seed <= seedCount(12); seed++) {
     const world = new RecordsWorld(lossy(seed));
     const truth = new Truth();
     for (let i = 0; i < 300; i++) {
@@ -120,7 +120,7 @@ t.test('converges after arbitrary faults and never restores deleted records', as
 });
 
 t.test('converges within 3 s after the end of a partition is detected', async (t) => {
-  for (let seed = 1; seed <= 6 * FACTOR; seed++) {
+  for (let seed = 1; seed <= seedCount(6); seed++) {
     const world = new RecordsWorld({ ...lossy(seed), nodeCount: 30, lossRate: 0.05 });
     const truth = new Truth();
     for (const node of world.nodes.values()) publish(world, truth, node, 'net-a');

@@ -6,7 +6,7 @@ import { deriveEncryptionKeys } from '../../src/dataplane/io/derive-keys.js';
 import { StatsCounter } from '../../src/dataplane/io/stats.js';
 import { PathSessions } from '../../src/dataplane/paths/core/sessions.js';
 import { VtepKeys } from '../../src/dataplane/paths/io/vtep-keys.js';
-import { fuzzRuns } from '../support/fuzz.js';
+import { seedCount } from '../support/seeds.js';
 import { type NodePlan, PathsWorld } from './paths-world.js';
 
 t.setTimeout(300_000);
@@ -40,7 +40,7 @@ function boot(world: PathsWorld): number {
 t.test('a restored node repeats no nonce, and its peers soon accept it', async (t) => {
   for (const [name, plans] of Object.entries(SWARMS)) {
     let slowest = 0;
-    for (let seed = 1; seed <= fuzzRuns(3); seed++) {
+    for (let seed = 1; seed <= seedCount(3); seed++) {
       const world = new PathsWorld(seed, plans);
       const seen = new Set<string>();
       world.onNonce = (nonce) => {

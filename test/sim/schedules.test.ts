@@ -6,8 +6,8 @@ import { SUPPORTED_LEVEL } from '../../src/model/feature-level.js';
 import type { ServiceMode, ServiceSpec } from '../../src/model/service-model.js';
 import type { Labels, NodeId, ServiceId } from '../../src/model/swarm-model.js';
 import { nodeOf } from '../control/orchestrate/objects.js';
-import { fuzzRuns } from '../support/fuzz.js';
 import { loadMutant } from '../support/mutate.js';
+import { seedCount } from '../support/seeds.js';
 import { Nemesis } from './cluster/nemesis.js';
 import { ClusterWorld, type Conditions, type OrchestratorClass } from './cluster/world.js';
 
@@ -258,7 +258,7 @@ function runSeed(seed: number, orchestrator?: OrchestratorClass): number {
 }
 
 t.test('no due time runs twice under random faults, and runs go on after them', async (t) => {
-  const seeds = fuzzRuns(60);
+  const seeds = seedCount(60);
   let runs = 0;
   for (let seed = 1; seed <= seeds; seed++) {
     try {
@@ -271,7 +271,7 @@ t.test('no due time runs twice under random faults, and runs go on after them', 
 });
 
 t.test('no due time runs twice under random clock steps, and runs go on after them', async (t) => {
-  for (let seed = 1; seed <= fuzzRuns(15); seed++) {
+  for (let seed = 1; seed <= seedCount(15); seed++) {
     const world = createWorld(seed, { ...ROUGH, timing: calm(200).timing });
     const { prng, time, checker } = world;
     world.addNode(nodeOf('a'));
@@ -300,7 +300,7 @@ t.test('no due time runs twice under random clock steps, and runs go on after th
 });
 
 t.test('no due time is lost through changes of the leader', async (t) => {
-  for (let seed = 1; seed <= fuzzRuns(20); seed++) {
+  for (let seed = 1; seed <= seedCount(20); seed++) {
     const timing = calm(200).timing;
     const world = createWorld(seed, { ...ROUGH, timing, electionMs: [100, 1_000], skewMs: 1_000 });
     world.addNode(nodeOf('a'));

@@ -1,9 +1,13 @@
 import t from 'tap';
 import { meteredMembers } from '../../src/gossip/core/metered.js';
 import type { MemberId } from '../../src/gossip/wire/update.js';
+import { seedCount } from '../support/seeds.js';
 import { everyMs, type Link, names, QUIET, SwimWorld } from './swim-world.js';
 
-const seeds = Array.from({ length: Number(process.env['SIM_SEEDS'] ?? 3) }, (_, i) => i + 1);
+const seeds = Array.from(
+  { length: Number(process.env['SIM_SEEDS'] ?? seedCount(3)) },
+  (_, i) => i + 1,
+);
 const HUB = 'n1' as MemberId;
 
 /** A hub, and a member per link. All members behind NAT have the same address. */

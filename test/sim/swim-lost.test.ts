@@ -1,7 +1,11 @@
 import t from 'tap';
+import { seedCount } from '../support/seeds.js';
 import { detectionMs, idleWorld, names, QUIET, settledWorld } from './swim-world.js';
 
-const seeds = Array.from({ length: Number(process.env['SIM_SEEDS'] ?? 3) }, (_, i) => i + 1);
+const seeds = Array.from(
+  { length: Number(process.env['SIM_SEEDS'] ?? seedCount(3)) },
+  (_, i) => i + 1,
+);
 
 t.test('all members know of a lost host within three seconds', async (t) => {
   for (const seed of seeds)

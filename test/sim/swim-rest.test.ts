@@ -1,7 +1,11 @@
 import t from 'tap';
+import { seedCount } from '../support/seeds.js';
 import { detectionMs, idleWorld, names, QUIET, type SwimWorld } from './swim-world.js';
 
-const seeds = Array.from({ length: Number(process.env['SIM_SEEDS'] ?? 5) }, (_, i) => i + 1);
+const seeds = Array.from(
+  { length: Number(process.env['SIM_SEEDS'] ?? seedCount(5)) },
+  (_, i) => i + 1,
+);
 const RESTLESS = { ...QUIET.swim, restAfterIntervals: Number.POSITIVE_INFINITY };
 
 function packetsPerSecond(world: SwimWorld): number {

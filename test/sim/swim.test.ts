@@ -1,9 +1,10 @@
 import t from 'tap';
 import { medianOf } from '../../src/base/quantile.js';
+import { seedCount } from '../support/seeds.js';
 import { everyMs, names, QUIET, SwimWorld, settledWorld } from './swim-world.js';
 
 /** Seeds per test. */
-const SEEDS = Number(process.env['SIM_SEEDS'] ?? 3);
+const SEEDS = Number(process.env['SIM_SEEDS'] ?? seedCount(3));
 const seeds = Array.from({ length: SEEDS }, (_, i) => i + 1);
 
 t.test('a hundred members join at once and converge within three seconds', async (t) => {

@@ -5,7 +5,12 @@ const SAMPLE_DIVISOR = 5;
 
 export const IS_SAMPLE = process.env['SHOAL_TEST_SEEDS'] === 'sample';
 
+/** Scales a count that all seeds together must reach, such as the number of injected faults, to the sample. */
+export function scaledToSample(count: number): number {
+  return IS_SAMPLE ? Math.ceil(count / SAMPLE_DIVISOR) : count;
+}
+
 /** Returns how many seeds to run, given the number that CI runs. */
 export function seedCount(all: number): number {
-  return IS_SAMPLE ? Math.ceil(all / SAMPLE_DIVISOR) : fuzzRuns(all);
+  return fuzzRuns(scaledToSample(all));
 }

@@ -17,9 +17,9 @@ import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { decide } from '../../../src/control/store/core/decide.js';
 import { State } from '../../../src/control/store/core/state.js';
 import type { NodeId } from '../../../src/model/swarm-model.js';
+import { scaledToSample, seedCount } from '../../support/seeds.js';
 import { clusterCreate, node, nodeId } from '../support.js';
 
-const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 const HEARTBEAT_MS = 5_000;
 
 interface Agent {
@@ -458,7 +458,7 @@ function check(world: World): string[] {
 t.test('under any failures running nodes are never marked as down, failed ones once', async (t) => {
   let downs = 0;
   let moves = 0;
-  for (let seed = 0; seed < 90 * FUZZ_FACTOR; seed++) {
+  for (let seed = 0; seed < seedCount(90); seed++) {
     const world = new World(seed, seed % 2 ? 3 : 5, 12);
     world.runUntil(10_000);
     for (let act = 0; act < 12; act++) {
@@ -488,12 +488,12 @@ t.test('under any failures running nodes are never marked as down, failed ones o
     if (world.commits > 2_000) t.fail(`seed ${seed}: ${world.commits} commits`);
     if (wrong.length > 0) break;
   }
-  t.ok(downs > 110, `${downs} nodes failed`);
-  t.ok(moves > 2_200, `${moves} sessions`);
+  t.ok(downs > scaledToSample(110), `${downs} nodes failed`);
+  t.ok(moves > scaledToSample(2_200), `${moves} sessions`);
 });
 
 t.test('no phase of the timers lets the loss of a manager mark another node as down', async (t) => {
-  for (let seed = 0; seed < 45 * FUZZ_FACTOR; seed++) {
+  for (let seed = 0; seed < seedCount(45); seed++) {
     const heartbeatMs = [1_000, 5_000, 20_000][seed % 3] ?? 0;
     const world = new World(seed, 5, 12, heartbeatMs);
     // An agent on its way may meet this one too.

@@ -1,9 +1,9 @@
 import t from 'tap';
 import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
 import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
 import { endpointOf, macOfEndpoint, NETWORK_ID, portOf } from '../../../support/overlay.js';
 import { fc } from '../../../support/properties.js';
+import { seedCount } from '../../../support/seeds.js';
 import {
   ACK,
   FIN,
@@ -374,7 +374,7 @@ t.test('behaves like the model', async () => {
         if (fault !== undefined) throw new Error(`step ${i}: ${fault}`);
       }
     }),
-    { numRuns: fuzzRuns(150) },
+    { numRuns: seedCount(150) },
   );
 });
 
@@ -400,6 +400,6 @@ t.test('survives random packets', async () => {
         bench.ingress('192.0.2.98', Buffer.concat([back, type, packet]));
       },
     ),
-    { numRuns: fuzzRuns(2000) },
+    { numRuns: seedCount(2000) },
   );
 });
