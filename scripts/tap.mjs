@@ -10,6 +10,7 @@ import { ALLOWED_SKIPS, hasSample, kindOf, toJobs } from './suites.mjs';
 import { addToTally } from './tally.mjs';
 import { readTap } from './tap-output.mjs';
 import { recordCost, SAMPLE_SUFFIX } from './test-costs.mjs';
+import { reportCoverage, startCoverage } from './test-coverage.mjs';
 import { measureCpu } from './test-cpu.mjs';
 import { bundlePackages } from './test-loader/packages.mjs';
 import { withSourcePaths, writeTree } from './test-loader/tree.mjs';
@@ -40,6 +41,7 @@ const LINE_LENGTH_MAX = 400;
  * @property {boolean} [mayRepeatLabs] Runs a failed lab once more, alone.
  * @property {boolean} [isSample] Runs simulations with fewer seeds.
  * @property {boolean} [recordsCosts] Records the cost of each file that ran completely and passed.
+ * @property {boolean} [measuresCoverage]
  * @property {readonly string[]} [notes] Lines for the summary.
  * @property {readonly Machine[]} [machines] Every file runs on each of them, instead of this one.
  *
@@ -65,6 +67,7 @@ export async function runTests(files, options) {
   const { COMPILER_FLAGS } = await import(
     new URL('../dist/src/base/io/memory-settings.js', import.meta.url).href
   );
+  const coverageEnv = options.measuresCoverage && startCoverage();
   const PATH = buildTestPath();
   /** @param {string} file @param {Machine} [machine] */
   const run = async (file, machine, isLowPriority = false) => {
@@ -82,6 +85,8 @@ export async function runTests(files, options) {
       TAP_TIMEOUT: String(options.timeoutSeconds ?? TIMEOUT_SECONDS),
       SHOAL_TEST_LOGS: logs,
       SHOAL_TEST_SEEDS: options.isSample ? 'sample' : 'all',
+      // Agents run from the bundle, so counting would only slow a lab down.
+      ...(kindOf(file) !== 'lab' && coverageEnv),
       ...options.env,
     };
     const name = machine === undefined ? file : `${file} on ${machine.name}`;
@@ -107,7 +112,10 @@ export async function runTests(files, options) {
     results[results.indexOf(first)] = { ...(await run(first.name)), earlierFailure: first.failure };
   }
   addToTally(results);
-  return printSummary(results, options.notes);
+  return printSummary(results, [
+    ...(options.notes ?? []),
+    ...(coverageEnv ? reportCoverage() : []),
+  ]);
 }
 
 /** @param {readonly Result[]} results */

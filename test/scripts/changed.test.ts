@@ -1,0 +1,123 @@
+import { spawnSync } from 'node:child_process';
+import { rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { ImportGraph } from '../../scripts/import-graph.mjs';
+import { estimateSeconds } from '../../scripts/schedule.mjs';
+import { findFiles, testFilesOf, toJobs } from '../../scripts/suites.mjs';
+import { listChanges, readGraph, selectChanged } from '../../scripts/test-changed.mjs';
+import { RELEVANCE } from '../../scripts/test-relevance.mjs';
+import { createRepository, lacksGit } from './repository.js';
+
+const graph = readGraph();
+const tests = testFilesOf('test');
+const select = (...paths: string[]) => selectChanged(paths, { graph });
+
+t.test('every kind of change is listed', { skip: lacksGit }, async (t) => {
+  const files = { '.gitignore': 'ignored', edited: 'a', deleted: 'b', old: 'c', same: 'd' };
+  const { directory, git, commit, first } = createRepository(t, files);
+  const write = (name: string) => writeFileSync(join(directory, name), 'changed');
+  const list = (ref: string) => listChanges(ref, directory).sort();
+  write('upstream');
+  const upstream = commit();
+  git('checkout', first);
+  write('committed');
+  commit();
+  t.strictSame(list('HEAD'), []);
+  for (const name of ['edited', 'ignored', 'untracked é']) write(name);
+  rmSync(join(directory, 'deleted'));
+  git('mv', 'old', 'new');
+  const uncommitted = ['deleted', 'edited', 'new', 'old', 'untracked é'];
+  t.strictSame(list('HEAD'), uncommitted);
+  t.strictSame(
+    list(upstream),
+    ['committed', ...uncommitted],
+    'not what only the other branch changed',
+  );
+  t.strictSame(list(`${first}..HEAD`), ['committed']);
+  for (const ref of ['nowhere', 'edited']) t.throws(() => list(ref), /cannot compare with/, ref);
+});
+
+t.test('the graph follows run-time references, also to a deleted file', async (t) => {
+  const sources = {
+    'src/index.ts': "export * from './gone.js'; import './main.js';",
+    'src/main.ts': "await import ('./index.js');",
+    'src/pool.ts': "new Worker(new URL('./gone.js', base));",
+    'src/types.ts': "import type {\n  A,\n} from './gone.js';",
+    'test/cli.ts': "spawn(join(root, 'dist/main.js'));",
+  };
+  t.strictSame(
+    [...new ImportGraph(new Map(Object.entries(sources))).allDependents('src/gone.ts')].sort(),
+    ['src/index.ts', 'src/main.ts', 'src/pool.ts', 'test/cli.ts'],
+  );
+});
+
+t.test('each kind of file selects its tests, and no unrelated ones', async (t) => {
+  const cases = {
+    'src/control/raft/core/raft.ts': 'control/raft/core/raft sim/raft e2e/managers-quorum tidy',
+    'src/dataplane/native/packets/new.cc': 'conformance/native e2e/lanes c-style',
+    'src/dataplane/kernel/bpf/policy.h': 'dataplane/kernel/policy e2e/kernel-path',
+    'src/runtime/host/native/new.h': 'conformance/host-runtime e2e/tasks',
+    'src/features/floating/README.md': 'docs',
+    'docs/tutorial.md': 'docs e2e/tutorial',
+    'README.md': 'docs e2e/readme',
+    'test/scenarios/raft/new.txt': 'control/raft/scenarios',
+    'test/fixtures/docker-api/services.ndjson': 'api/replay-services',
+    'test/chaos/hiccups.ts': 'e2e/chaos-hiccups',
+    'scripts/tap-output.mjs': 'scripts/tap',
+    'install.sh': 'scripts/install',
+  };
+  for (const [path, expected] of Object.entries(cases)) {
+    const { files } = selectChanged([path], { graph, budgetSeconds: Infinity });
+    const candidates = [...expected.split(' '), 'model/cron', 'e2e/floating-routed'];
+    t.equal(
+      candidates.filter((name) => files.includes(`test/${name}.test.ts`)).join(' '),
+      expected,
+      path,
+    );
+  }
+});
+
+t.test('whatever is left out is reported', async (t) => {
+  const slow = 'test/e2e/chaos-life.test.ts';
+  const { files, omitted, notes } = select('package-lock.json');
+  t.strictSame([...files, ...omitted].sort(), tests);
+  t.ok(estimateSeconds(toJobs(files)) < 600);
+  t.match(notes[0], new RegExp(`^left out: .*--all.* and ${omitted.length - 10} more$`));
+  t.strictSame(selectChanged([slow], { graph, budgetSeconds: 0 }).files, [slow]);
+  t.strictSame(select('unknown.xyz'), {
+    files: [],
+    omitted: [],
+    notes: ['no known test for: unknown.xyz'],
+  });
+  t.strictSame(select('test/deleted.test.ts').files, []);
+  t.match(select('src/gossip/new.ts').notes.at(-1), /^left out: \d+ labs of other areas/);
+  t.match(select('test/engines/guest.release.ts').notes[0], /^left out: parts of test:release/);
+});
+
+t.test('the table is not stale, and gives every source file a lab', async (t) => {
+  t.strictSame(
+    RELEVANCE.filter(({ test }) => !tests.some((file) => test.test(file))),
+    [],
+  );
+  const sources = findFiles('src', '').filter((file) => /\.(tsx?|cc?|h)$/.test(file));
+  const rules = RELEVANCE.filter(({ changed }) => changed.source.includes('src'));
+  t.strictSame(
+    rules.filter(({ changed }) => !sources.some((file) => changed.test(file))),
+    [],
+  );
+  const labs = rules.filter(({ test }) => test.source.includes('e2e'));
+  t.strictSame(
+    sources.filter((file) => !labs.some(({ changed }) => changed.test(file))),
+    [],
+  );
+});
+
+t.test('bad arguments are rejected with the usage', async (t) => {
+  for (const line of ['--changed no-such-ref', '--changed a b', '--changed --quick', 'docs']) {
+    const args = ['scripts/test.mjs', '--list', ...line.split(' ')];
+    const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+    t.equal(status, 2, line);
+    t.match(stderr, /^.+\nusage: npm test/);
+  }
+});
