@@ -36,6 +36,8 @@ export const SHORT_LABS = {
  * @type {Readonly<Record<string, string>>}
  */
 export const ALLOWED_SKIPS = {
+  'test/dataplane/io/native-cipher.test.ts': 'the CPU has no VAES',
+  'test/dataplane/io/native-cipher-emulated.test.ts': 'the CPU has no AVX2 or AES-NI',
   'test/e2e/kernel-path.test.ts': 'the kernel has no IPsec',
   'test/e2e/link-repair.test.ts': 'the kernel has no ifb',
 };

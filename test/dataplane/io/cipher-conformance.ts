@@ -1,0 +1,106 @@
+// Tests that both of the addon's AES-GCM implementations must pass.
+import assert from 'node:assert/strict';
+import { createCipheriv } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import type { Test } from 'tap';
+import { Prng } from '../../../src/base/prng.js';
+import type { EncryptionKey } from '../../../src/dataplane/core/encryption.js';
+import type { NativeBinding } from '../../../src/dataplane/io/native-binding.js';
+import { NativeKeys } from '../../../src/dataplane/io/native-keys.js';
+import { fuzzRuns } from '../../support/fuzz.js';
+
+type Cipher = 'VectorGcm' | 'OpenSSL';
+
+const [HEADER, TAG] = [12, 16];
+const prng = new Prng(1);
+const random = (length: number) => Buffer.from(Array.from({ length }, () => prng.nextBelow(256)));
+const TEXT = random(66_000);
+
+/** A table that decrypts what it encrypts. */
+function open(native: NativeBinding, cipher: Cipher, secret = random(32)) {
+  const key = { id: prng.nextBelow(1 << 24), secret, salt: random(4) };
+  const keys = new NativeKeys(native, undefined, cipher === 'VectorGcm');
+  keys.allowNonces(random(8).readBigUInt64BE() >> 1n, 2 ** 40);
+  keys.setKeys(3, { encrypt: key, decrypt: [key] });
+  const encrypt = (text: Buffer) => {
+    // At any alignment, between bytes that must not change.
+    const start = 1 + prng.nextBelow(32);
+    const memory = Buffer.alloc(start + HEADER + text.length + TAG + 32, 0xee);
+    const datagram = memory.subarray(start, -32);
+    datagram.set(text, HEADER);
+    assert.ok(keys.encrypt(3, datagram));
+    assert.ok([memory[start - 1], ...memory.subarray(-32)].every((byte) => byte === 0xee));
+    return datagram;
+  };
+  return { key, keys, encrypt };
+}
+
+function encryptByNode({ secret, salt }: EncryptionKey, header: Buffer, text: Buffer): Buffer {
+  const cipher = createCipheriv('aes-256-gcm', secret, Buffer.concat([salt, header.subarray(4)]));
+  cipher.setAAD(header);
+  return Buffer.concat([header, cipher.update(text), cipher.final(), cipher.getAuthTag()]);
+}
+
+export function cpuHas(...wanted: string[]): boolean {
+  const flags = readFileSync('/proc/cpuinfo', 'latin1').split(/\s+/);
+  return wanted.every((flag) => flags.includes(flag));
+}
+
+export function cipherConformance(t: Test, native: NativeBinding, cipher: Cipher): void {
+  // The addon falls back to OpenSSL silently, also if the vector code fails its self-test.
+  t.test(`runs ${cipher}`, async (t) => {
+    const { keys, encrypt } = open(native, cipher);
+    const forged = encrypt(TEXT.subarray(0, 60));
+    forged[forged.length - 1]! ^= 1;
+    const before = Buffer.from(forged);
+    t.equal(keys.decrypt(3, forged), false);
+    // Only the vector code verifies the tag before it decrypts in place.
+    t.equal(forged.equals(before) ? 'VectorGcm' : 'OpenSSL', cipher);
+  });
+
+  t.test('agrees with node:crypto at all lengths', async (t) => {
+    const lengths = [
+      ...Array.from({ length: 9000 }, (_, i) => i + 8),
+      ...Array.from({ length: fuzzRuns(100) }, () => 9000 + prng.nextBelow(56_600)),
+    ];
+    let table = open(native, cipher, Buffer.alloc(32));
+    for (const length of lengths) {
+      if (length % 50 === 0) table = open(native, cipher);
+      const text =
+        length % 7 === 0
+          ? Buffer.alloc(length, length % 2 ? 0xff : 0)
+          : TEXT.subarray(length % 300).subarray(0, length);
+      const datagram = table.encrypt(text);
+      const wanted = encryptByNode(table.key, datagram.subarray(0, HEADER), text);
+      assert.ok(datagram.equals(wanted), `${length} bytes are encrypted`);
+      assert.ok(table.keys.decrypt(3, datagram), `${length} bytes are accepted`);
+      assert.ok(datagram.subarray(HEADER, -TAG).equals(text), `${length} bytes are decrypted`);
+    }
+    t.pass();
+  });
+
+  t.test('rejects every flipped bit and every other length', async (t) => {
+    const { keys, encrypt } = open(native, cipher);
+    for (const length of [8, 16, 33, 255, 256, 600]) {
+      const datagram = encrypt(TEXT.subarray(0, length));
+      for (let bit = 0; bit < 8 * datagram.length; bit++) {
+        const copy = Buffer.from(datagram);
+        copy[bit >> 3]! ^= 1 << (bit & 7);
+        assert.ok(!keys.decrypt(3, copy), `bit ${bit} of ${length} bytes`);
+      }
+      for (const end of datagram.keys())
+        assert.ok(!keys.decrypt(3, Buffer.from(datagram.subarray(0, end))));
+      const padded = [datagram.subarray(0, -TAG), Buffer.alloc(1), datagram.subarray(-TAG)];
+      t.notOk(keys.decrypt(3, Buffer.concat(padded)));
+      t.ok(keys.decrypt(3, datagram));
+    }
+  });
+
+  t.test('a key that is listed twice accepts a datagram once', async (t) => {
+    const { key, keys, encrypt } = open(native, cipher);
+    keys.setKeys(3, { encrypt: key, decrypt: [key, key] });
+    const datagram = encrypt(TEXT.subarray(0, 60));
+    t.ok(keys.decrypt(3, Buffer.from(datagram)));
+    t.notOk(keys.decrypt(3, datagram));
+  });
+}
