@@ -16,7 +16,7 @@ import { TOOLS_CACHE } from './tool-paths.mjs';
 
 const PACKAGES = `aardvark-dns acl attr bird2 busybox-static caddy catatonit chromium clang clang-format-14 crun curl
   dnsutils docker-registry docker.io ethtool faketime fish frr g++ iperf3 iproute2 iptables iputils-ping keepalived
-  netavark nftables nginx-light nmap openssh-client openssh-server openssl pebble podman postgresql procps prometheus
+  libclang-rt-dev llvm netavark nftables nginx-light nmap openssh-client openssh-server openssl pebble podman postgresql procps prometheus
   python3 redis-server redis-tools strace sudo systemd tcpdump tshark ufw util-linux wireguard-go wireguard-tools
   zsh zstd`;
 const RELEASE_PACKAGES =

@@ -1,0 +1,5 @@
+import t from 'tap';
+import { fuzzCampaign } from './fuzz/campaign.js';
+
+// libFuzzer picks a new seed, which the output of a failure includes.
+fuzzCampaign(t, ['-max_total_time=150']);

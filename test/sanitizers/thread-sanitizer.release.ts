@@ -1,0 +1,4 @@
+import t from 'tap';
+import { sanitizerSuites } from './suites.js';
+
+sanitizerSuites(t, 'thread');
