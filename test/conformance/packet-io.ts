@@ -73,6 +73,9 @@ export function packetIoConformance(t: Test, bed: PacketIoBed): void {
     const out = testFrame('six out', 200);
     port.send(out);
     await expectSoon('out', t, () => has(peer, vxlan(9, out)));
+    const large = testFrame('six large', 1464);
+    port.send(large);
+    await expectSoon("a datagram above the underlay's MTU", t, () => has(peer, vxlan(9, large)));
     const back = testFrame('six in', 200);
     peer.send(vxlan(9, back));
     await expectSoon('in', t, () => holds(port, back));

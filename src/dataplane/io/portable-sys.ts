@@ -6,10 +6,10 @@ import { AF, bindSocket, openSocket, SOCK, setSocketOption, trySocketOption } fr
 import { calls, configured, isErrno } from './sys.js';
 
 /**
- * IP_PMTUDISC_INTERFACE, the same value for IPv6: never fragment locally (a VTEP must not, RFC 7348
- * §4.3), leave DF clear, and ignore path MTU messages, which can be forged.
+ * IP_PMTUDISC_OMIT, the same value for IPv6: leave DF clear, ignore path MTU messages, which can be forged, and fragment
+ * what exceeds the link's MTU. A network that was switched to encryption keeps its plain MTU, and relies on that (ADR 46).
  */
-const PMTUDISC_INTERFACE = 4;
+const PMTUDISC_OMIT = 5;
 
 const { EAGAIN, EINTR } = constants.errno;
 
@@ -79,7 +79,7 @@ function setOptions(fd: number, family: 'ipv4' | 'ipv6', receiveBufferBytes: num
   if (trySocketOption(fd, 'SO_RCVBUFFORCE', receiveBufferBytes) !== 0)
     setSocketOption(fd, 'SO_RCVBUF', receiveBufferBytes);
   const isIpv4 = family === 'ipv4';
-  setSocketOption(fd, isIpv4 ? 'IP_MTU_DISCOVER' : 'IPV6_MTU_DISCOVER', PMTUDISC_INTERFACE);
+  setSocketOption(fd, isIpv4 ? 'IP_MTU_DISCOVER' : 'IPV6_MTU_DISCOVER', PMTUDISC_OMIT);
   setSocketOption(fd, isIpv4 ? 'SO_NO_CHECK' : 'UDP_NO_CHECK6_RX');
 }
 
