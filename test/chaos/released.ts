@@ -4,8 +4,8 @@ import { packageRoot } from '../../src/base/io/package-root.js';
 import { must } from '../e2e/support/process.js';
 import { run, tryRun } from '../support/run.js';
 
-/** The commits of the oldest release from which a swarm can be upgraded, and of the latest. */
-const COMMITS = { '0.1': 'd3df048', '0.5': 'ced4fe4' } as const;
+/** The commits of the releases from which the tests upgrade a running swarm. */
+const COMMITS = { '0.1': 'd3df048', '0.5': 'ced4fe4', '0.6': '7dee229' } as const;
 export type Release = keyof typeof COMMITS;
 export const RELEASES = Object.keys(COMMITS) as readonly Release[];
 

@@ -27,9 +27,9 @@ const HELP = `npm run chaos -- upgrade: rolling upgrades under load
 Three managers and a worker run one task each. Their agents are replaced one by one, while the published port of the
 other nodes is under load.
 
-  release  from a release to this version, as docs/compatibility.md describes it. From 0.5 all nodes get requests; no task may
-           be replaced and no request may fail. From 0.1 the feature level must rise with the last manager, and the
-           worker's task must keep running; only requests in progress when its agent stops may fail.
+  release  from a release to this version, as docs/compatibility.md describes it. From 0.5 or later all nodes get requests;
+           no task may be replaced and no request may fail. From 0.1 the feature level must rise with the last manager,
+           and the worker's task must keep running; only requests in progress when its agent stops may fail.
   restart  from this version to itself. No task may be replaced and no request may fail.
 
   --only LIST    ${CASES.join(',')}

@@ -4,7 +4,8 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t, { type Test } from 'tap';
 import { curl } from '../e2e/support/https.js';
-import { labFolder, TestLab } from '../e2e/support/lab.js';
+import { labFolder, shoalArgv, TestLab } from '../e2e/support/lab.js';
+import { run } from '../e2e/support/process.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 
@@ -13,6 +14,7 @@ import { until } from '../support/until.js';
  * service after one update, a completed job. Its certificates are valid until 2036.
  */
 const folder = dirname(fileURLToPath(import.meta.url));
+const TLS_ADDRESS = '127.0.0.1:2376';
 
 /** That folder also has a pin, a scheduled job, and a service with a host name, its own certificate and a floating address. */
 async function checkAdditionsOf05(t: Test, lab: TestLab): Promise<void> {
@@ -34,7 +36,58 @@ async function checkAdditionsOf05(t: Test, lab: TestLab): Promise<void> {
   }
 }
 
-for (const release of ['0.1', '0.2', '0.5'])
+/**
+ * The data of 0.6 also has a marked volume, credentials of each role, and two releases of a stack with a redirect. The
+ * second release and the revocation are in the log after the last snapshot. `clients/` holds the client certificates.
+ */
+async function checkAdditionsOf06(t: Test, lab: TestLab): Promise<void> {
+  const { dataDir } = lab.lab.node('node1');
+  const get = (path: string) => lab.call('node1', 'GET', `/shoal/v1/${path}`);
+  type Rows = Record<string, unknown>[];
+  const pick = (rows: unknown, ...keys: string[]) =>
+    (rows as Rows).map((row) => keys.map((key) => row[key]));
+
+  const mark = JSON.parse(readFileSync(join(dataDir, 'host/volumes/data/shoal-data.json'), 'utf8'));
+  t.equal(mark.id, '3vapdiqfmtx2n9ano9amuzbvt', 'the volume keeps its identity');
+  t.strictSame(pick(await get('credentials'), 'name', 'kind', 'role', 'stacks', 'grants'), [
+    ['deployer', 'certificate', 'deployer', ['blog'], ['host', 'port=25']],
+    ['viewer', 'certificate', 'viewer', [], []],
+    ['ci', 'ssh', 'viewer', [], []],
+  ]);
+  const history = (await get('history?limit=1000')) as Rows;
+  const revocations = history.filter(({ kind }) => kind === 'credential_revoke');
+  t.strictSame(pick(revocations, 'name', 'by', 'role', 'via'), [
+    ['revoked', 'local', 'admin', 'socket'],
+  ]);
+  const { releases } = (await get('stacks/blog/releases')) as { releases: Rows };
+  t.strictSame(pick(releases, 'number', 'outcome'), [
+    [1, 'succeeded'],
+    [2, 'succeeded'],
+  ]);
+
+  const client = await lab.addHost(t, '10.213.0.200/24');
+  const visit = (host: string) => curl(client, '10.213.0.11', `http://${host}.example.test/`);
+  const untilServed = (word: string) =>
+    until(`the blog serves '${word}'`, 60_000, async () => (await visit('blog')).body === word);
+  await untilServed('second');
+  t.equal((await visit('www')).location, 'http://blog.example.test/');
+
+  const rollBackAs = (name: string) =>
+    run(lab.lab.commandIn('node1', [...shoalArgv, 'stack', 'rollback', '--to', '1', 'blog']), {
+      env: {
+        DOCKER_HOST: `tcp://${TLS_ADDRESS}`,
+        DOCKER_TLS_VERIFY: '1',
+        DOCKER_CERT_PATH: join(dataDir, 'clients', name),
+        HOME: lab.dir,
+      },
+    });
+  t.match(await rollBackAs('revoked'), { code: 1, stderr: /is revoked/ });
+  t.match(await rollBackAs('viewer'), { code: 1, stderr: /viewer.*deployer/ });
+  t.match(await rollBackAs('deployer'), { code: 0 });
+  await untilServed('first');
+}
+
+for (const release of ['0.1', '0.2', '0.5', '0.6'])
   t.test(
     `a data folder of ${release} opens whole`,
     { skip: skipUnless('lab', 'tar', 'caddy', 'curl') },
@@ -44,7 +97,7 @@ for (const release of ['0.1', '0.2', '0.5'])
       const dataDir = join(lab.dir, 'node1');
       mkdirSync(dataDir, { recursive: true });
       execFileSync('tar', ['-xzf', join(folder, `data-${release}.tar.gz`), '-C', dataDir]);
-      await lab.lab.startAgent('node1');
+      await lab.lab.startAgent('node1', { extraFlags: ['--tls-address', TLS_ADDRESS] });
       const get = (path: string) => lab.call('node1', 'GET', path);
       await until('the manager leads', 20_000, async () => {
         const [node] = (await get('/nodes').catch(() => [])) as { Status: { State: string } }[];
@@ -94,6 +147,7 @@ for (const release of ['0.1', '0.2', '0.5'])
       t.equal(readFileSync(secretFile, 'utf8'), 'hunter2', 'with the stored secret');
 
       if (release === '0.5') await checkAdditionsOf05(t, lab);
+      if (release === '0.6') await checkAdditionsOf06(t, lab);
 
       const created = await lab.call('node1', 'POST', '/configs/create', {
         Name: 'new',

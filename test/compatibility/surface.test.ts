@@ -31,7 +31,7 @@ interface Surface {
   readonly errorCodes: readonly string[];
   readonly npmScripts: readonly string[];
 }
-const releases = ['0.1', '0.2', '0.5'].map(
+const releases = ['0.1', '0.2', '0.5', '0.6'].map(
   (name) => JSON.parse(readFileSync(join(folder, `surface-${name}.json`), 'utf8')) as Surface,
 );
 const ofAll = <Item>(read: (release: Surface) => readonly Item[]) => releases.flatMap(read);

@@ -10,6 +10,7 @@ const RESULTS = {
     { name: 'release, worker', replaced: 0 },
   ],
   '0.5': [{ name: 'release', failed: 0, replaced: 0 }],
+  '0.6': [{ name: 'release', failed: 0, replaced: 0 }],
 };
 
 for (const release of RELEASES) {
