@@ -5,12 +5,13 @@ import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { scratch, shoalArgv, TestLab } from './support/lab.js';
 import { EVENT_TIMEOUT_MS, run, start } from './support/process.js';
+import { SWARM_CLI } from './support/swarm-cli.js';
 
-const skip = skipUnless('lab', 'docker');
+const skip = skipUnless('lab');
 
 t.test(
   'the API over TLS requires a client certificate of the swarm',
-  { skip, timeout: 120_000 },
+  { skip: skipUnless('lab', 'docker'), timeout: 120_000 },
   async (t) => {
     const lab = await TestLab.up(t, {
       nodes: 2,
@@ -73,8 +74,11 @@ t.test('a revoked certificate fails on all managers', { skip, timeout: 480_000 }
   });
 
   const streams = [
-    ['node1', 'docker events', /config create/],
-    ['node2', 'docker service logs -f shop_web', /tick/],
+    // `shoal` has no command for events.
+    SWARM_CLI === 'docker'
+      ? (['node1', 'docker events', /config create/] as const)
+      : (['node1', 'shoal service logs -f shop_web', /tick/] as const),
+    ['node2', `${SWARM_CLI} service logs -f shop_web`, /tick/],
     ['node3', 'shoal service exec shop_web tail -n +1 -f /etc/passwd', /root/],
   ] as const;
   const running = streams.map(([node, line]) => start(t, ...holding('ci', node, line)));
@@ -94,7 +98,8 @@ t.test('a revoked certificate fails on all managers', { skip, timeout: 480_000 }
   await lab.call('node1', 'DELETE', '/shoal/v1/credentials/ci');
   await Promise.all(running.map(({ finished }) => finished));
   t.comment(`all clients ended ${Math.round(performance.now() - startMs)} ms after the request`);
-  const listNodes = (name: string, node: string) => run(...holding(name, node, 'docker node ls'));
+  const listNodes = (name: string, node: string) =>
+    run(...holding(name, node, `${SWARM_CLI} node ls`));
   for (const [node] of streams)
     t.match(await listNodes('ci', node), { code: 1, stderr: /is revoked/ }, node);
   t.match(await listNodes('eye', 'node3'), { code: 0 });

@@ -4,15 +4,16 @@ import { until } from '../support/until.js';
 import { TestLab } from './support/lab.js';
 import { EVENT_TIMEOUT_MS } from './support/process.js';
 import { checkedService, resultsOf, ServiceProbe, untilReached } from './support/service-probe.js';
+import { cliMust } from './support/swarm-cli.js';
 
-const skip = skipUnless('lab', 'docker', 'curl', 'dig');
+const skip = skipUnless('lab', 'curl');
 
 t.test('ports, VIPs and names exclude an unhealthy task until it recovers', { skip }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 3 });
   await lab.createNetwork('mesh');
-  const docker = (...args: readonly string[]) => lab.dockerMust('node1', ...args);
-  await docker(...checkedService('web', '--network', 'mesh', '--publish', '8080:80'));
-  await docker(...checkedService('db', '--network', 'mesh', '--endpoint-mode', 'dnsrr'));
+  const manage = (...args: readonly string[]) => cliMust(lab, 'node1', ...args);
+  await manage(...checkedService('web', '--network', 'mesh', '--publish', '8080:80'));
+  await manage(...checkedService('db', '--network', 'mesh', '--endpoint-mode', 'dnsrr'));
   const { netns: client } = await lab.addEndpoint(t, 'node2', 'mesh', { name: 'client' });
   const probe = new ServiceProbe(lab, client);
   /** @param count Connections to each port and VIP. */
@@ -36,7 +37,7 @@ t.test('ports, VIPs and names exclude an unhealthy task until it recovers', { sk
   t.comment(`excluded after ${await untilAll('13')} ms`);
   for (const [name, slots] of Object.entries(await resultsOf(probes(12))))
     t.equal(slots, '13', `${name}: stays excluded`);
-  const states = await docker('service', 'ps', '--format', '{{.CurrentState}}', 'web');
+  const states = await manage('service', 'ps', '--format', '{{.CurrentState}}', 'web');
   t.equal(states.match(/^Running/gm)?.length, 3, 'the unhealthy task still runs');
 
   await request(2, '/recover');

@@ -7,10 +7,11 @@ import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { TestLab } from './support/lab.js';
 import { must } from './support/process.js';
-import { EchoStream, iperf } from './support/tcp.js';
+import { EchoStream, transfer } from './support/tcp.js';
 
 const PATTERN = 'c0ffee5ea1ed';
 const PORT = 4789;
+const BULK_BYTES = 8 * 2 ** 20;
 
 /** The first byte names the lane, and the number of lanes follows the machine's processors. */
 const isEncrypted = ([first = 0]: Buffer) =>
@@ -25,128 +26,120 @@ const payloadsOf = (frames: readonly Buffer[]) =>
 
 const keyIdOf = (payload: Buffer) => (isEncrypted(payload) ? payload.readUIntBE(1, 3) : []);
 
-t.test(
-  'encrypts traffic between nodes',
-  { skip: skipUnless('lab', 'ping', 'iperf3') },
-  async (t) => {
-    const lab = await TestLab.up(t, { nodes: 3 });
-    await lab.createNetwork('private', { Options: { encrypted: '' } });
-    const inspected = (await lab.call('node1', 'GET', '/networks/private')) as { Options: object };
-    t.match(inspected.Options, { encrypted: '' });
-    const underlay = new PacketSocket(t, lab.lab.node('node2').netns, 'eth0');
-    const { netns: a } = await lab.addEndpoint(t, 'node1', 'private', { name: 'a' });
-    const { netns: b, ...target } = await lab.addEndpoint(t, 'node2', 'private', { name: 'b' });
-    const { address, attached } = target;
-    t.equal(attached.mtuBytes, 1422);
+t.test('encrypts traffic between nodes', { skip: skipUnless('lab') }, async (t) => {
+  const lab = await TestLab.up(t, { nodes: 3 });
+  await lab.createNetwork('private', { Options: { encrypted: '' } });
+  const inspected = (await lab.call('node1', 'GET', '/networks/private')) as { Options: object };
+  t.match(inspected.Options, { encrypted: '' });
+  const underlay = new PacketSocket(t, lab.lab.node('node2').netns, 'eth0');
+  const { netns: a } = await lab.addEndpoint(t, 'node1', 'private', { name: 'a' });
+  const { netns: b, ...target } = await lab.addEndpoint(t, 'node2', 'private', { name: 'b' });
+  const { address, attached } = target;
+  t.equal(attached.mtuBytes, 1422);
 
-    await until('they reach each other', 5_000, async () => (await a.ping(address)) === 1);
-    const { stdout } = await a.run(['ping', '-c2', '-i0.1', '-p', PATTERN, '-s600', address]);
-    t.match(stdout, / 2 received/);
-    t.equal(await a.ping(address, { payloadBytes: 1394, dontFragment: true }), 1, 'full frames');
-    const frames = underlay.received();
-    const payloads = payloadsOf(frames);
-    const encrypted = payloads.filter(isEncrypted);
-    t.ok(encrypted.length >= 3, 'encrypted datagrams are sent');
-    const { vni } = await lab.network('node1', 'private');
-    t.notOk(
-      // Other networks, such as the ingress network, are not encrypted.
-      payloads.some((payload) => !isEncrypted(payload) && payload.readUInt32BE(4) >>> 8 === vni),
-      'no unencrypted datagrams of the network',
-    );
-    const pattern = Buffer.from(PATTERN, 'hex');
-    t.notOk(
-      frames.some((frame) => frame.includes(pattern)),
-      'the payload is not readable',
-    );
+  await until('they reach each other', 5_000, async () => (await a.ping(address)) === 1);
+  t.equal(await a.ping(address, { count: 2, pattern: PATTERN, payloadBytes: 600 }), 2);
+  t.equal(await a.ping(address, { payloadBytes: 1394, dontFragment: true }), 1, 'full frames');
+  const frames = underlay.received();
+  const payloads = payloadsOf(frames);
+  const encrypted = payloads.filter(isEncrypted);
+  t.ok(encrypted.length >= 3, 'encrypted datagrams are sent');
+  const { vni } = await lab.network('node1', 'private');
+  t.notOk(
+    // Other networks, such as the ingress network, are not encrypted.
+    payloads.some((payload) => !isEncrypted(payload) && payload.readUInt32BE(4) >>> 8 === vni),
+    'no unencrypted datagrams of the network',
+  );
+  const pattern = Buffer.from(PATTERN, 'hex');
+  t.notOk(
+    frames.some((frame) => frame.includes(pattern)),
+    'the payload is not readable',
+  );
 
-    const receiver = lab.lab.node('node2').address;
-    const forge = `
+  const receiver = lab.lab.node('node2').address;
+  const forge = `
     const datagram = Buffer.alloc(100, 1);
     datagram.writeUInt32BE(0x08000000, 0);
     datagram.writeUInt32BE(${vni} * 256, 4);
     Buffer.from('${attached.mac}'.replaceAll(':', ''), 'hex').copy(datagram, 8);
     const socket = require('node:dgram').createSocket('udp4');
     socket.send(datagram, ${PORT}, '${receiver}', () => socket.close());`;
-    await must(lab.lab.commandIn('node1', [process.execPath, '-e', forge]));
-    await until(
-      'an unencrypted datagram of a node is dropped and counted',
-      5_000,
-      async () => (await lab.status('node2')).counters.drops['unsealed'] === 1,
-    );
-    // Replay a captured datagram.
-    const before = (await lab.status('node2')).counters.io['openReplayedDrops'] ?? 0;
-    const replay = `
+  await must(lab.lab.commandIn('node1', [process.execPath, '-e', forge]));
+  await until(
+    'an unencrypted datagram of a node is dropped and counted',
+    5_000,
+    async () => (await lab.status('node2')).counters.drops['unsealed'] === 1,
+  );
+  // Replay a captured datagram.
+  const before = (await lab.status('node2')).counters.io['openReplayedDrops'] ?? 0;
+  const replay = `
     const socket = require('node:dgram').createSocket('udp4');
     const datagram = Buffer.from('${encrypted.at(-1)?.toString('hex')}', 'hex');
     socket.send(datagram, ${PORT}, '${receiver}', () => socket.close());`;
-    await must(lab.lab.commandIn('node1', [process.execPath, '-e', replay]));
-    await until('the replayed datagram is dropped and counted', 5_000, async () => {
-      return (await lab.status('node2')).counters.io['openReplayedDrops'] === before + 1;
+  await must(lab.lab.commandIn('node1', [process.execPath, '-e', replay]));
+  await until('the replayed datagram is dropped and counted', 5_000, async () => {
+    return (await lab.status('node2')).counters.io['openReplayedDrops'] === before + 1;
+  });
+
+  t.equal(await transfer(a, b, address, BULK_BYTES), BULK_BYTES, 'a bulk TCP transfer completes');
+
+  await t.test('a switch and a removal under traffic lose nothing', async (t) => {
+    await lab.createNetwork('open');
+    const { netns: c } = await lab.addEndpoint(t, 'node1', 'open', { name: 'c' });
+    const { netns: d, address } = await lab.addEndpoint(t, 'node2', 'open', { name: 'd' });
+    await until('they reach each other', 5_000, async () => (await c.ping(address)) === 1);
+    const stream = await EchoStream.open(t, c, d, address);
+    const pings = c.startPinging(t, address, {
+      intervalMs: 10,
+      pattern: PATTERN,
+      payloadBytes: 1422,
     });
+    const capture = async () => {
+      const { length } = underlay.received();
+      await stream.untilReplies(5, 5_000);
+      return underlay.received().slice(length);
+    };
+    const isReadable = async () => (await capture()).some((frame) => frame.includes(pattern));
+    t.ok(await isReadable());
 
-    const { bitsPerSecond } = await iperf(a, b, address, '-t', '1');
-    const megabits = Math.round(bitsPerSecond / 1e6);
-    // Only detects broken paths, which are far slower.
-    t.ok(megabits > 10, `TCP flows: ${megabits} Mbit/s`);
-
-    await t.test('a switch and a removal under traffic lose nothing', async (t) => {
-      await lab.createNetwork('open');
-      const { netns: c } = await lab.addEndpoint(t, 'node1', 'open', { name: 'c' });
-      const { netns: d, address } = await lab.addEndpoint(t, 'node2', 'open', { name: 'd' });
-      await until('they reach each other', 5_000, async () => (await c.ping(address)) === 1);
-      const stream = await EchoStream.open(t, c, d, address);
-      const ping = c.start(t, ['ping', '-i0.01', '-p', PATTERN, '-s1422', address]);
-      const capture = async () => {
-        const { length } = underlay.received();
-        await stream.untilReplies(5, 5_000);
-        return underlay.received().slice(length);
-      };
-      const isReadable = async () => (await capture()).some((frame) => frame.includes(pattern));
-      t.ok(await isReadable());
-
-      const update = await lab.shoal('node1', 'swarm', 'update', '--require-encryption');
-      t.match(update, { code: 0, stderr: /^$/ });
-      t.notOk(await isReadable(), 'the payload is no longer readable');
-      t.match(await c.must(['ip', 'link', 'show', 'eth0']), / mtu 1422 /);
-      const onHost = await must(lab.lab.commandIn('node2', ['ip', 'link', 'show', INGRESS_IFNAME]));
-      t.match(onHost, / mtu 1422 /);
-      // An outside client keeps the old MTU on a connection from before the switch.
-      await c.must(['ip', 'link', 'set', 'eth0', 'mtu', '1450']);
-      t.equal(await c.ping(address, { payloadBytes: 1422, dontFragment: true }), 1, 'the old MTU');
-      for (const name of ['open', 'ingress'])
-        t.match(await lab.call('node1', 'GET', `/networks/${name}`), {
-          Options: { encrypted: /^$/, 'shoal.encryption': 'on' },
-        });
-
-      const keys = async () => new Set(payloadsOf(await capture()).flatMap(keyIdOf));
-      const known = await keys();
-      const { node: removed } = await lab.status('node3');
-      await lab.call('node1', 'DELETE', `/nodes/${removed}?force=1`);
-      await until('the keys are replaced', 10_000, async () => {
-        const status = await lab.call('node1', 'GET', '/shoal/v1/encryption');
-        return !(status as EncryptionStatus).rotatingKeys;
+    const update = await lab.shoal('node1', 'swarm', 'update', '--require-encryption');
+    t.match(update, { code: 0, stderr: /^$/ });
+    t.notOk(await isReadable(), 'the payload is no longer readable');
+    t.match(await c.must(['ip', 'link', 'show', 'eth0']), / mtu 1422 /);
+    const onHost = await must(lab.lab.commandIn('node2', ['ip', 'link', 'show', INGRESS_IFNAME]));
+    t.match(onHost, / mtu 1422 /);
+    // An outside client keeps the old MTU on a connection from before the switch.
+    await c.must(['ip', 'link', 'set', 'eth0', 'mtu', '1450']);
+    t.equal(await c.ping(address, { payloadBytes: 1422, dontFragment: true }), 1, 'the old MTU');
+    for (const name of ['open', 'ingress'])
+      t.match(await lab.call('node1', 'GET', `/networks/${name}`), {
+        Options: { encrypted: /^$/, 'shoal.encryption': 'on' },
       });
-      const used = [...(await keys())];
-      t.ok(known.size > 0 && used.length > 0 && !used.some((id) => known.has(id)), 'keys are new');
 
-      await ping.stop('SIGINT');
-      const numbers = Array.from(ping.output().matchAll(/from .* icmp_seq=(\d+)/g), ([, n]) =>
-        Number(n),
-      );
-      t.equal(numbers.length, Math.max(...numbers), 'every ping is answered');
+    const keys = async () => new Set(payloadsOf(await capture()).flatMap(keyIdOf));
+    const known = await keys();
+    const { node: removed } = await lab.status('node3');
+    await lab.call('node1', 'DELETE', `/nodes/${removed}?force=1`);
+    await until('the keys are replaced', 10_000, async () => {
+      const status = await lab.call('node1', 'GET', '/shoal/v1/encryption');
+      return !(status as EncryptionStatus).rotatingKeys;
     });
+    const used = [...(await keys())];
+    t.ok(known.size > 0 && used.length > 0 && !used.some((id) => known.has(id)), 'keys are new');
 
-    for (const name of ['node2', 'node1']) {
-      await lab.lab.stopAgent(name, 'SIGKILL');
-      await lab.lab.startAgent(name);
-      await until(`traffic continues after a restart of ${name}`, 10_000, async () => {
-        return (await a.ping(address, { timeoutMs: 300 })) === 1;
-      });
-    }
-    // Traffic does not wait for the agent.
-    const { io } = await until('node2 is active', 10_000, async () => {
-      return (await lab.status('node2')).counters;
+    t.strictSame(pings.lost, [], 'every ping is answered');
+  });
+
+  for (const name of ['node2', 'node1']) {
+    await lab.lab.stopAgent(name, 'SIGKILL');
+    await lab.lab.startAgent(name);
+    await until(`traffic continues after a restart of ${name}`, 10_000, async () => {
+      return (await a.ping(address, { timeoutMs: 300 })) === 1;
     });
-    t.match(io, { openBadTagDrops: 0, sealDrops: 0 });
-  },
-);
+  }
+  // Traffic does not wait for the agent.
+  const { io } = await until('node2 is active', 10_000, async () => {
+    return (await lab.status('node2')).counters;
+  });
+  t.match(io, { openBadTagDrops: 0, sealDrops: 0 });
+});

@@ -10,10 +10,14 @@ import {
   untilManagers,
 } from './support/managers.js';
 import { EVENT_TIMEOUT_MS, run } from './support/process.js';
+import { cli, cliMust, SWARM_CLI } from './support/swarm-cli.js';
 
-const skip = skipUnless('lab', 'docker', 'curl');
-const NO_LEADER =
-  "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
+const skip = skipUnless('lab', 'curl');
+const NO_LEADER = {
+  docker:
+    "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.",
+  shoal: 'the swarm does not have a leader: start or reconnect the unreachable managers',
+}[SWARM_CLI];
 
 /** Status line and headers of a response. */
 async function headOf(lab: TestLab, node: string, path: string): Promise<string> {
@@ -24,14 +28,14 @@ async function headOf(lab: TestLab, node: string, path: string): Promise<string>
 
 t.test('without a quorum, reads are stale and writes are refused', { skip }, async (t) => {
   const lab = await managersUp(t);
-  await lab.dockerMust('node2', 'network', 'create', '-d', 'overlay', 'before');
+  await cliMust(lab, 'node2', 'network', 'create', '-d', 'overlay', 'before');
   const fresh = await headOf(lab, 'node3', '/nodes');
   t.match(fresh, /^HTTP\/1\.1 200 OK/);
   t.notMatch(fresh, /Shoal-Stale/i);
   for (const node of ['node1', 'node2']) await lab.lab.signalAgent(node, 'SIGKILL');
 
   const startMs = performance.now();
-  const first = await lab.docker('node3', 'network', 'create', '-d', 'overlay', 'never');
+  const first = await cli(lab, 'node3', 'network', 'create', '-d', 'overlay', 'never');
   const firstMs = performance.now() - startMs;
   t.match(
     first.stderr,
@@ -43,7 +47,7 @@ t.test('without a quorum, reads are stale and writes are refused', { skip }, asy
     /^Shoal-Stale: /m.test(await headOf(lab, 'node3', '/nodes')),
   );
   const secondStartMs = performance.now();
-  const refused = await lab.docker('node3', 'network', 'create', '-d', 'overlay', 'never2');
+  const refused = await cli(lab, 'node3', 'network', 'create', '-d', 'overlay', 'never2');
   const refusedMs = performance.now() - secondStartMs;
   t.match(refused.stderr, NO_LEADER);
   t.ok(refusedMs < 12_000, `bounded: ${Math.round(refusedMs)} ms`);
@@ -59,13 +63,13 @@ t.test('without a quorum, reads are stale and writes are refused', { skip }, asy
       now.get('node1')?.manager === 'Unreachable' && now.get('node2')?.manager === 'Unreachable'
     );
   });
-  t.match(await lab.dockerMust('node3', 'network', 'ls'), / before /);
+  t.match(await cliMust(lab, 'node3', 'network', 'ls'), / before /);
   const report = await lab.shoal('node3', 'recover');
   t.match(report.stdout, /^Quorum: +2 of 3 managers needed, 1 reachable$/m);
 
   for (const node of ['node1', 'node2']) await lab.lab.startAgent(node);
   for (const node of MANAGERS) await untilManagers(lab, node, ALL_REACHABLE);
-  const networks = await lab.dockerMust('node1', 'network', 'ls');
+  const networks = await cliMust(lab, 'node1', 'network', 'ls');
   t.match(networks, / before /, 'committed writes are kept');
   t.notMatch(networks, / never2 /, 'the refused write has no effect');
   t.notMatch(await headOf(lab, 'node3', '/nodes'), /Shoal-Stale/i);

@@ -3,12 +3,12 @@ import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { type Endpoint, shared, shoalArgv, type TestLab } from './support/lab.js';
 import { allReach, meshUp, NODES, type NodeName } from './support/mesh.js';
-import { lostOf, Netns, sentOf } from './support/netns.js';
+import { Netns } from './support/netns.js';
 import { run } from './support/process.js';
 
 /** Each side of a partition keeps working. Within 3 s of healing, all endpoints reach each other and all tables agree. */
 const HEALED_MS_MAX = 3000;
-const skip = skipUnless('lab', 'ping');
+const skip = skipUnless('lab');
 
 class Cluster {
   readonly lab: TestLab;
@@ -56,16 +56,12 @@ const sharedCluster = shared(async () => {
   );
 });
 
-const PINGS = 3000;
 const PING_INTERVAL_MS = 20;
 
 t.test('recovers from a short partition', { skip }, async (t) => {
   const cluster = await sharedCluster();
   const [one, two, three] = cluster.endpoints as [Endpoint, Endpoint, Endpoint];
-  const pings = one.netns.start(
-    t,
-    one.netns.pingArgv(two.address, { count: PINGS, intervalMs: PING_INTERVAL_MS }),
-  );
+  const pings = one.netns.startPinging(t, two.address, { intervalMs: PING_INTERVAL_MS });
   await cluster.lab.lab.partition(['node3']);
   await until(
     'node3 is isolated',
@@ -78,18 +74,14 @@ t.test('recovers from a short partition', { skip }, async (t) => {
     async () => (await cluster.stateOf('node3', 'node1')) !== 'alive',
   );
   await cluster.heal(t);
-  const { stdout } = await pings.stop('SIGINT');
-  t.same(lostOf(stdout), [], `none of ${sentOf(stdout)} pings from node1 to node2 is lost`);
+  t.strictSame(pings.lost, [], `no ping from node1 to node2 is lost: ${pings.received} replies`);
 });
 
 t.test('recovers from a partition after members are declared dead', { skip }, async (t) => {
   const cluster = await sharedCluster();
   const { lab } = cluster;
   const [one, two, three] = cluster.endpoints as [Endpoint, Endpoint, Endpoint];
-  const pings = one.netns.start(
-    t,
-    one.netns.pingArgv(two.address, { count: PINGS, intervalMs: PING_INTERVAL_MS }),
-  );
+  const pings = one.netns.startPinging(t, two.address, { intervalMs: PING_INTERVAL_MS });
   await lab.lab.partition(['node3']);
   const partitionedMs = performance.now();
   await until(
@@ -129,8 +121,7 @@ t.test('recovers from a partition after members are declared dead', { skip }, as
   await until('25 s have passed', 30_000, () => performance.now() - partitionedMs >= 25_000);
   await cluster.heal(t);
   t.equal(await three.netns.ping(late.address), 1, 'node3 reaches it too');
-  const { stdout } = await pings.stop('SIGINT');
-  t.same(lostOf(stdout), [], `none of ${sentOf(stdout)} pings from node1 to node2 is lost`);
+  t.strictSame(pings.lost, [], `no ping from node1 to node2 is lost: ${pings.received} replies`);
   await until('the manager lists all nodes as ready', 10_000, async () =>
     [...(await lab.nodeStates()).values()].every((state) => state === 'ready'),
   );

@@ -5,8 +5,9 @@ import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { TestLab } from './support/lab.js';
 import { run } from './support/process.js';
+import { cli, cliMust } from './support/swarm-cli.js';
 
-const skip = skipUnless('lab', 'docker', 'python3');
+const skip = skipUnless('lab', 'curl');
 const TIMEOUT_MS = 30_000;
 
 interface TaskEntry {
@@ -33,7 +34,7 @@ const runningOn = (lab: TestLab, node: string) =>
 async function states(lab: TestLab, service: string): Promise<string[]> {
   const format = '{{.DesiredState}} {{.CurrentState}} {{.Error}}';
   const ps = ['service', 'ps', '--no-trunc', '--format', format];
-  const text = await lab.dockerMust('node1', ...ps, service);
+  const text = await cliMust(lab, 'node1', ...ps, service);
   return text
     .split('\n')
     .map((line) => line.replace(/ \S+ (seconds?|minutes?|about a minute)? ?ago/, ''));
@@ -43,15 +44,16 @@ async function states(lab: TestLab, service: string): Promise<string[]> {
 const inside = (pid: number, ...argv: string[]) =>
   run(['nsenter', '-t', `${pid}`, '-m', '-n', '-u', '--', ...argv]);
 
-const FETCH = "import urllib.request as u; print(u.urlopen('http://web/', timeout=3).status)";
+const FETCH = ['curl', '-fsm3', '--noproxy', '*', 'http://web/'];
 
 t.test('host tasks survive failures of their agent and of the manager', { skip }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 3 });
-  await lab.dockerMust('node1', 'network', 'create', '-d', 'overlay', 'mesh');
-  await lab.dockerMust(
+  await cliMust(lab, 'node1', 'network', 'create', '-d', 'overlay', 'mesh');
+  await cliMust(
+    lab,
     'node1',
     ...['service', 'create', '-d', '--name', 'web', '--mode', 'global', '--network', 'mesh'],
-    ...['--restart-delay', '1s', 'host', 'python3', '-m', 'http.server', '80'],
+    ...['--restart-delay', '1s', 'host', 'shoal', 'hello', '80'],
   );
   for (const node of ['node1', 'node2', 'node3'])
     await until(
@@ -69,7 +71,7 @@ t.test('host tasks survive failures of their agent and of the manager', { skip }
     await until(
       'the service responds',
       TIMEOUT_MS,
-      async () => (await inside(pid, 'python3', '-c', FETCH)).code === 0,
+      async () => (await inside(pid, ...FETCH)).code === 0,
     );
     t.match((await inside(pid, 'ip', '-br', 'address')).stdout, /eth0\b.* 10\.0\.1\.\d+\/24/);
   });
@@ -83,7 +85,7 @@ t.test('host tasks survive failures of their agent and of the manager', { skip }
     await until(
       'the service responds',
       TIMEOUT_MS,
-      async () => (await inside(pid, 'python3', '-c', FETCH)).code === 0,
+      async () => (await inside(pid, ...FETCH)).code === 0,
     );
     await lab.lab.startAgent('node1');
     await until('the manager lists all tasks as running', TIMEOUT_MS, async () => {
@@ -112,7 +114,7 @@ t.test('host tasks survive failures of their agent and of the manager', { skip }
     await until(
       'the manager responds',
       TIMEOUT_MS,
-      async () => (await lab.docker('node1', 'service', 'rm', 'web')).code === 0,
+      async () => (await cli(lab, 'node1', 'service', 'rm', 'web')).code === 0,
     );
     for (const node of ['node1', 'node2', 'node3'])
       await until(`${node} has no tasks`, TIMEOUT_MS, async () => journal(lab, node).size === 0);
@@ -122,7 +124,8 @@ t.test('host tasks survive failures of their agent and of the manager', { skip }
 t.test('service ps shows errors with the messages of Docker', { skip }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 1 });
   const create = (name: string, ...rest: string[]) =>
-    lab.dockerMust(
+    cliMust(
+      lab,
       'node1',
       ...['service', 'create', '-d', '--name', name, '--restart-condition', 'none', ...rest],
     );

@@ -13,7 +13,8 @@ import type { PacketIoBed, TestDatagram, TestPort } from '../conformance/packet-
 import type { PatchReport } from '../conformance/patch-panel.js';
 import type { DriverCommand, DriverHostOptions } from './driver-host.js';
 import { addNetns, deleteNetns } from './netns.js';
-import { inside, ip, linkByVeth } from './netns-fixture.js';
+import { ip, linkByVeth } from './netns-fixture.js';
+import { setSysctl } from './sysctl.js';
 
 export const UDP_PORT = 4789;
 
@@ -29,7 +30,7 @@ export function makeNetns(t: Teardown, what: string, isQuiet: boolean): string {
   const name = `sho-${process.pid.toString(36)}-${made}${what}`;
   addNetns(name);
   t.teardown(() => deleteNetns(name));
-  if (isQuiet) inside(name, 'sysctl', '-qw', 'net.ipv6.conf.default.disable_ipv6=1');
+  if (isQuiet) setSysctl(name, 'net.ipv6.conf.default.disable_ipv6', '1');
   return name;
 }
 

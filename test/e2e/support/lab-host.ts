@@ -1,4 +1,5 @@
 import type { Lab } from '../../../src/tools/lab/lab.js';
+import { setSysctl } from '../../support/sysctl.js';
 import { Netns } from './netns.js';
 import { must, type Teardown } from './process.js';
 
@@ -15,7 +16,7 @@ export async function addLabHost(t: Teardown, lab: Lab, cidrs: readonly string[]
   await host.must(['ip', 'link', 'set', 'lo', 'up']);
   await host.must(['ip', 'link', 'set', 'eth0', 'up']);
   // A proxy cannot keep a client's port that one of its node's own sockets has, so the range avoids theirs.
-  await host.must(['sysctl', '-q', 'net.ipv4.ip_local_port_range=10000 19999']);
+  setSysctl(host.path, 'net.ipv4.ip_local_port_range', '10000 19999');
   for (const cidr of cidrs) {
     const flags = cidr.includes(':') ? ['nodad'] : [];
     await host.must(['ip', 'addr', 'add', cidr, 'dev', 'eth0', ...flags]);

@@ -1,6 +1,7 @@
 import { until } from '../../support/until.js';
 import { TestLab } from './lab.js';
 import { EVENT_TIMEOUT_MS, must, type Teardown } from './process.js';
+import { cli } from './swarm-cli.js';
 
 export const MANAGERS = ['node1', 'node2', 'node3'] as const;
 export const ALL_REACHABLE = ['Leader', 'Reachable', 'Reachable'] as const;
@@ -15,10 +16,10 @@ interface NodeRow {
   readonly manager: string;
 }
 
-/** `docker node ls` on a node: STATUS and MANAGER STATUS by hostname; empty if the command fails. */
+/** `node ls` on a node: STATUS and MANAGER STATUS by hostname; empty if the command fails. */
 export async function listNodes(lab: TestLab, node: string): Promise<ReadonlyMap<string, NodeRow>> {
   const format = '{{.Hostname}}|{{.Status}}|{{.ManagerStatus}}';
-  const { code, stdout } = await lab.docker(node, 'node', 'ls', '--format', format);
+  const { code, stdout } = await cli(lab, node, 'node', 'ls', '--format', format);
   if (code !== 0) return new Map();
   return new Map(
     stdout

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { addNetns, deleteNetns } from '../../support/netns.js';
+import { Pinger, type PingOptions } from './icmp.js';
 import {
   type Finished,
   launch,
@@ -10,15 +11,6 @@ import {
   start,
   type Teardown,
 } from './process.js';
-
-export interface PingOptions {
-  readonly count?: number;
-  /** Excluding the ICMP header. */
-  readonly payloadBytes?: number;
-  readonly intervalMs?: number;
-  readonly timeoutMs?: number;
-  readonly dontFragment?: boolean;
-}
 
 /** A network namespace, in place of an application's host. */
 export class Netns {
@@ -72,7 +64,7 @@ export class Netns {
     return links.map((link) => link.ifname).filter((name) => name !== 'lo');
   }
 
-  pingArgv(address: string, options: PingOptions = {}): readonly string[] {
+  pingArgv(address: string, options: Omit<PingOptions, 'pattern'> = {}): readonly string[] {
     const { count = 1, payloadBytes = 56, intervalMs = 200, timeoutMs = 1000 } = options;
     return [
       ...['ping', '-n', '-c', `${count}`, '-s', `${payloadBytes}`, '-i', `${intervalMs / 1000}`],
@@ -82,13 +74,18 @@ export class Netns {
 
   /** @returns The number of replies. */
   async ping(address: string, options: PingOptions = {}): Promise<number> {
-    const { count = 1, intervalMs = 200, timeoutMs = 1000 } = options;
-    const argv = [...this.pingArgv(address, options)];
-    // By default, ping waits only two round trips for the last reply: too short on a busy machine.
-    const deadlineSeconds = Math.ceil((count * intervalMs + timeoutMs) / 1000);
-    if (count > 1) argv.splice(-1, 0, '-w', String(deadlineSeconds));
-    const { stdout } = await this.run(argv);
-    return sequencesOf(stdout).filter((sequence) => sequence <= count).length;
+    const { count = 1, timeoutMs = 1000 } = options;
+    const pinger = new Pinger(this.path, address, { ...options, count });
+    await pinger.waitForReplies(count, timeoutMs);
+    pinger.close();
+    return pinger.received;
+  }
+
+  /** Pings until the test ends. */
+  startPinging(t: Teardown, address: string, options: PingOptions): Pinger {
+    const pinger = new Pinger(this.path, address, options);
+    t.teardown(() => pinger.close());
+    return pinger;
   }
 }
 

@@ -1,7 +1,13 @@
+import { createSocket } from 'node:dgram';
+import { once } from 'node:events';
+import dns from 'dns-packet';
+import { openUdpInNetns } from '../../../src/dataplane/io/netns.js';
 import { until } from '../../support/until.js';
 import type { TestLab } from './lab.js';
 import type { Netns } from './netns.js';
 import { EVENT_TIMEOUT_MS, run } from './process.js';
+
+const DNS_RETRY_MS = 5_000;
 
 /** Detects failures within a second. The long timeout avoids false ones on a busy machine. */
 const CHECK = [
@@ -21,7 +27,7 @@ require('http').createServer((request, response) => {
   response.end(process.env.SLOT + ' ' + run + '\\n');
 }).listen(80)`;
 
-/** Arguments of docker that create a service of three host tasks with a health check. */
+/** CLI arguments that create a service of three host tasks with a health check. */
 export function checkedService(name: string, ...more: readonly string[]): readonly string[] {
   return [
     ...['service', 'create', '--detach', '--name', name, '--replicas', '3'],
@@ -40,6 +46,7 @@ const slotsOf = (responses: readonly string[]) =>
 export class ServiceProbe {
   readonly #lab: TestLab;
   readonly #client: Netns;
+  #queries = 0;
 
   /** @param client Attached to the network of the services. */
   constructor(lab: TestLab, client: Netns) {
@@ -47,8 +54,33 @@ export class ServiceProbe {
     this.#client = client;
   }
 
-  async dig(...query: readonly string[]): Promise<readonly string[]> {
-    return lines(await this.#client.must(['dig', '@127.0.0.11', '+short', ...query])).sort();
+  /** Queries the client's resolver. @returns The sorted addresses, or the targets of SRV records. */
+  async dig(name: string, type: 'A' | 'SRV' = 'A'): Promise<readonly string[]> {
+    // These sockets have SO_REUSEADDR, so concurrent queries could share a port: each gets its own loopback address.
+    const fd = openUdpInNetns(this.#client.path, `127.0.1.${1 + (this.#queries++ % 250)}`, 0);
+    const socket = createSocket('udp4').bind({ fd });
+    const query = dns.encode({
+      type: 'query',
+      flags: dns.RECURSION_DESIRED,
+      questions: [{ name, type }],
+    });
+    const send = () => socket.send(query, 53, '127.0.0.11');
+    const retries = setInterval(send, DNS_RETRY_MS);
+    try {
+      send();
+      const [response] = await once(socket, 'message', {
+        signal: AbortSignal.timeout(3 * DNS_RETRY_MS),
+      });
+      const { answers = [] } = dns.decode(response);
+      return answers
+        .flatMap((record) =>
+          record.type === 'SRV' ? record.data.target : record.type === 'A' ? record.data : [],
+        )
+        .sort();
+    } finally {
+      clearInterval(retries);
+      socket.close();
+    }
   }
 
   async #addressOf(name: string): Promise<string> {

@@ -3,7 +3,7 @@ import type { Netns } from './netns.js';
 import type { Running, Teardown } from './process.js';
 
 const SERVER = `
-require('node:net').createServer((s) => { s.pipe(s); s.on('error', () => {}); }).listen(7007, '::', () => console.log('listening'));
+require('node:net').createServer({ allowHalfOpen: true }, (s) => { s.pipe(s); s.on('error', () => {}); }).listen(7007, '::', () => console.log('listening'));
 `;
 
 /** Sends a counter and waits for its echo before it sends the next. Exits with 1 if the connection breaks. */
@@ -25,6 +25,27 @@ s.on('data', (d) => {
 s.on('error', (e) => { console.log('broken ' + e.code); process.exit(1); });
 s.on('close', () => { console.log('closed'); process.exit(1); });
 `;
+
+const BULK_CLIENT = `
+const s = require('node:net').connect(7007, process.argv[1]);
+s.end(Buffer.alloc(Number(process.argv[2]))).resume().on('end', () => console.log(String(s.bytesRead)));
+`;
+
+/** Sends that many bytes to an echo server in another namespace. @returns The number of bytes that came back. */
+export async function transfer(
+  from: Netns,
+  to: Netns,
+  address: string,
+  bytes: number,
+): Promise<number> {
+  const server = to.launch([process.execPath, '-e', SERVER]);
+  try {
+    await until('the echo server listens', 5_000, () => server.output().includes('listening'));
+    return Number(await from.must([process.execPath, '-e', BULK_CLIENT, address, String(bytes)]));
+  } finally {
+    await server.stop('SIGKILL');
+  }
+}
 
 /** A TCP connection between two namespaces with continuous requests and replies. */
 export class EchoStream {
