@@ -16,6 +16,8 @@ const kernels = (...args) => [
 /** @type {Parts} */
 const COMMANDS = {
   ci: ['scripts/test.mjs', '--all'],
+  'minimal-root': ['scripts/test-minimal.mjs', '--as', 'root'],
+  'minimal-user': ['scripts/test-minimal.mjs', '--as', 'user'],
   hosts: ['scripts/test-hosts.mjs'],
   problems: ['scripts/test-problems.mjs'],
   'kernel-6.1': kernels('--kernel', '6.1'),
