@@ -1,6 +1,6 @@
 import { isIPv4 } from 'node:net';
 import ipaddr from 'ipaddr.js';
-import { runCommand } from './command.js';
+import { NOT_INSTALLED, runCommand } from './command.js';
 import { u32 } from './netlink/message.js';
 import {
   dumpNftTable,
@@ -106,5 +106,7 @@ export async function runNft(commands: string, netns?: string): Promise<void> {
   // A child process starts in the namespace of the thread that forks it.
   const [ended] = inNetnsOrHere(netns, () => [runCommand('nft', ['-f', '-'], commands)] as const);
   const { code, stderr: output } = await ended;
-  if (code !== 0) throw new SysError({ code: 'LINK_CHANGE_FAILED', output }, `nft: ${output}`);
+  if (code === 0) return;
+  const reason = code === NOT_INSTALLED ? 'not found: install nftables' : output;
+  throw new SysError({ code: 'LINK_CHANGE_FAILED', output }, `nft: ${reason}`);
 }

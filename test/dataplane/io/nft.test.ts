@@ -9,6 +9,7 @@ import {
   filterIngressLink,
 } from '../../../src/dataplane/io/index.js';
 import { Netlink } from '../../../src/dataplane/io/netlink/socket.js';
+import { runNft } from '../../../src/dataplane/io/nft.js';
 import { inside, makeNetns } from '../../support/netns-fixture.js';
 import { cannotMakeTask } from '../../support/task-namespace.js';
 
@@ -35,6 +36,13 @@ async function publish(t: Test, host: number, ports: number[]): Promise<string> 
   }
   return inside(name, 'nft', 'list ruleset');
 }
+
+t.test('the error says so if nft is not installed', async (t) => {
+  const { PATH } = process.env;
+  t.teardown(() => Object.assign(process.env, { PATH }));
+  process.env['PATH'] = '/nonexistent';
+  await t.rejects(runNft(''), { message: /^nft: not found: install nftables$/ });
+});
 
 t.test(
   'a later task gets the tables that nft would load, without nft',
