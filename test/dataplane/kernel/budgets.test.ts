@@ -86,7 +86,9 @@ function openNode(t: Test, hasPolicy: boolean) {
     const fd = programs.loadLate(program);
     const calls = count(() => runProgram(fd, frame));
     strictEqual(programs.counters()[counter], before + 1, 'the frame is forwarded');
-    return [calls.hashed, calls.indexed, calls.writes];
+    // A kernel that cannot clear a packet's tunnel state costs one more array look-up, in `may_keep_tunnel_state`.
+    const hasFallback = program === 'from_ethernet' && !(features & CONSTANTS.SETTING_DECAP_GSO);
+    return [calls.hashed, calls.indexed - Number(hasFallback), calls.writes];
   };
   const encapsulate = (frame: Buffer) => {
     const datagram = udp(50_000, 4789, Buffer.concat([bytes('08000000 00000700'), frame]));
