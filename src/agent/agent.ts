@@ -6,6 +6,7 @@ import { findLowLimit } from '../base/descriptor-limits.js';
 import { toError } from '../base/error.js';
 import { raiseDescriptorLimits } from '../base/io/descriptor-limits.js';
 import { protectFromOomKiller } from '../base/io/oom-score.js';
+import { SERVICE_RUN_DIR } from '../base/io/run-directory.js';
 import { Throttle } from '../base/io/throttle.js';
 import { plannedDataPathDriver, plannedIngressDriver } from '../data-process/driver-info.js';
 import { NODE_FEATURES } from '../features/node.js';
@@ -18,6 +19,7 @@ import { beforeAgentStarts, faultRoutes } from '../tools/faults/node/faults.js';
 import { diagnoseRoutes } from '../tools/health/diagnose/node/routes.js';
 import { Overviews } from '../tools/health/problems/node/overviews.js';
 import { inspectRoutes } from '../tools/health/report/inspect-routes.js';
+import type { LabServices } from '../tools/lab/node/index.js';
 import { createMetrics } from '../tools/metrics/node/agent-metrics.js';
 import { serveMetrics } from '../tools/metrics/node/metrics-server.js';
 import { publicReason } from '../tools/page/core/disclosure.js';
@@ -32,7 +34,7 @@ import type { AgentConfig } from './host/config.js';
 import { explainDataDirError, lockDataDir } from './host/data-dir.js';
 import { Engine } from './host/engine.js';
 import { readFacts } from './host/facts.js';
-import { recordLocations, SERVICE_FOLDER } from './host/locations.js';
+import { recordLocations } from './host/locations.js';
 import { type Log, LogOutput, openLog } from './host/log.js';
 import { PreflightError, preflight } from './host/preflight.js';
 import { openPullProxy } from './host/pull-proxy.js';
@@ -88,11 +90,19 @@ export async function runAgent(config: AgentConfig, load: () => AgentConfig): Pr
   }
 }
 
+/** Loads the lab's services if `shoal lab` has started this agent with an engine. */
+async function openLab({ engineSocket }: AgentConfig, log: Log): Promise<LabServices | undefined> {
+  const dir = process.env['SHOAL_LAB_STATE_DIR'];
+  if (!dir || engineSocket === undefined) return undefined;
+  const { openLabServices } = await import('../tools/lab/node/index.js');
+  return openLabServices(dir, engineSocket, log.child({ part: 'lab' }));
+}
+
 async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<number> {
   const output = new LogOutput(config.logFile);
   const log = openLog(config, output);
   const serviceManager = new ServiceManager(process.env, log);
-  const isService = process.env['RUNTIME_DIRECTORY'] === SERVICE_FOLDER;
+  const isService = process.env['RUNTIME_DIRECTORY'] === SERVICE_RUN_DIR;
   if (isService) recordLocations(config, log);
   const reloader = new Reloader(config, load, log);
   reloader.handle(['log-file'], ({ logFile }) => output.open(logFile));
@@ -119,6 +129,8 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     );
   };
   const engine = await Engine.watch(config, log);
+  const lab = await openLab(config, log);
+  const imageSource = lab?.imageSource;
   const docker = {
     onRequest: (...request: Parameters<ApiServer['onRequest']>) => api.onRequest(...request),
     onUpgrade: (...request: Parameters<ApiServer['onUpgrade']>) => api.onUpgrade(...request),
@@ -140,18 +152,14 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   const nodes = swarmNodes(node);
   const gatherFacts = () => overviews.freshFacts();
   const features: readonly AgentHooks[] = NODE_FEATURES.map((feature) =>
-    feature.open({ config, log, node, nodes, engine, throttle, gatherFacts }),
+    feature.open({ config, log, node, nodes, engine, imageSource, throttle, gatherFacts }),
   );
   const provided: FeatureServices = Object.assign({}, ...features.map(({ provides }) => provides));
   const { imagePeers } = provided;
-  const runtimes = await Runtimes.open(
-    config,
-    facts,
-    engine,
-    descriptors?.started,
-    log,
+  const runtimes = await Runtimes.open(config, facts, engine, descriptors?.started, log, {
     imagePeers,
-  );
+    imageSource,
+  });
   runtimes.onChange(() => node.refreshRegistration());
   reloader.handle(['label', 'generic-resource'], ({ labels, genericResources }, isChanged) => {
     Object.assign(facts, { labels, genericResources });
@@ -235,6 +243,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
       containers: {
         ...createContainerBackend(node, engine, hostRuntime, networks),
         ports: taskPorts(node),
+        ...(imageSource && { copyImage: (image: string) => imageSource.copy(image) }),
       },
       nodes,
       routes: [
@@ -269,6 +278,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     await node.close();
     for (const feature of features) await feature.close?.();
     await runtimes.close();
+    lab?.close();
     engine?.close();
   };
   try {

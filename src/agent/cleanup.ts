@@ -28,7 +28,7 @@ import { removeDetachedGroup } from './host/service-cgroup.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
 import { removeNetworking, removeTasks, TASK_GRACE_MS_MAX } from './swarm/leftovers.js';
 import { taskJournalPath } from './tasks/node-tasks.js';
-import { ENGINE_FILES, Runtimes } from './tasks/runtimes.js';
+import { engineFilesOf, Runtimes } from './tasks/runtimes.js';
 
 /**
  * Stops the agent and removes everything that outlives it on purpose. The node stays a member of its swarm: a later start
@@ -136,7 +136,7 @@ async function removeWorkloads(
     Promise.all(runtimes.map((runtime) => removeTasks(runtime, graceMsOf))),
   );
   const { id } = readFacts(config);
-  const secrets = join(ENGINE_FILES, id);
+  const secrets = engineFilesOf(config.dataDir, id);
   // A mount point only where /run is not a tmpfs.
   spawnSync('umount', [secrets]);
   rmSync(secrets, { recursive: true, force: true });

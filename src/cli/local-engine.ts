@@ -58,17 +58,21 @@ export class LocalEngine {
   readonly program: 'docker' | 'podman';
   /** Messages use this name, such as `docker (context default)`. */
   readonly name: string;
+  /** The value of `SHOAL_BUILDER` that selects this engine. */
+  readonly selector: string;
   readonly #env: NodeJS.ProcessEnv;
   readonly #signal: AbortSignal;
 
   private constructor(
     program: LocalEngine['program'],
     name: string,
+    selector: string,
     env: NodeJS.ProcessEnv,
     signal: AbortSignal,
   ) {
     this.program = program;
     this.name = name;
+    this.selector = selector;
     this.#env = env;
     this.#signal = signal;
   }
@@ -96,29 +100,44 @@ export class LocalEngine {
     );
   }
 
+  /** Returns the engine that a value of `SHOAL_BUILDER` names, without checking that it responds. */
+  static open(selector: string, given: NodeJS.ProcessEnv, signal: AbortSignal): LocalEngine {
+    return selector.toLowerCase() === 'podman'
+      ? new LocalEngine('podman', 'podman', 'podman', withoutRedirection(given, ''), signal)
+      : LocalEngine.#openDocker(selector, given, signal);
+  }
+
+  static #openDocker(selector: string, given: NodeJS.ProcessEnv, signal: AbortSignal): LocalEngine {
+    const env = withoutRedirection(given, selector);
+    const [name, variable] = selector.includes('://')
+      ? [selector, 'DOCKER_HOST']
+      : [`context ${selector}`, 'DOCKER_CONTEXT'];
+    return new LocalEngine(
+      'docker',
+      `docker (${name})`,
+      selector,
+      { ...env, [variable]: selector },
+      signal,
+    );
+  }
+
   static async *#candidates(
     given: NodeJS.ProcessEnv,
     signal: AbortSignal,
   ): AsyncGenerator<LocalEngine> {
     const chosen = given['SHOAL_BUILDER']?.trim().replace(/^\//, 'unix:///') ?? '';
-    const env = { ...given };
-    for (const name of REDIRECTING) delete env[name];
-    if (!chosen.startsWith('tcp://')) for (const name of TLS_VARIABLES) delete env[name];
-    const podman = new LocalEngine('podman', 'podman', env, signal);
-    const docker = (where: string) => {
-      const [name, variable] = where.includes('://')
-        ? [where, 'DOCKER_HOST']
-        : [`context ${where}`, 'DOCKER_CONTEXT'];
-      return new LocalEngine('docker', `docker (${name})`, { ...env, [variable]: where }, signal);
-    };
-    if (chosen !== '') return yield chosen.toLowerCase() === 'podman' ? podman : docker(chosen);
+    const open = (selector: string) => LocalEngine.open(selector, given, signal);
+    if (chosen !== '') return yield open(chosen);
 
     const { DOCKER_HOST: host = '', DOCKER_CONTEXT: current } = given;
-    if (host.startsWith('unix://')) yield docker(host);
-    const listed = await new LocalEngine('docker', 'docker', env, signal).run(
-      ['context', 'ls', '--format', '{{json .}}'],
-      { timeoutMs: PROBE_MS_MAX },
-    );
+    if (host.startsWith('unix://')) yield open(host);
+    const listed = await new LocalEngine(
+      'docker',
+      'docker',
+      '',
+      withoutRedirection(given, ''),
+      signal,
+    ).run(['context', 'ls', '--format', '{{json .}}'], { timeoutMs: PROBE_MS_MAX });
     const rank = ({ Name, Current }: z.output<typeof contextSchema>) =>
       [Name === current, Current, Name === 'default', true].indexOf(true);
     const contexts = listed.stdout
@@ -126,10 +145,10 @@ export class LocalEngine {
       .flatMap((line) => contextSchema.safeParse(parseJson(line)).data ?? [])
       .filter(({ DockerEndpoint }) => DockerEndpoint.startsWith('unix://'))
       .toSorted((a, b) => rank(a) - rank(b));
-    for (const { Name } of contexts) yield docker(Name);
-    yield podman;
+    for (const { Name } of contexts) yield LocalEngine.#openDocker(Name, given, signal);
+    yield open('podman');
     // The error then also says why docker has listed nothing.
-    if (!listed.isOk) yield docker('default');
+    if (!listed.isOk) yield open('default');
   }
 
   async #findFault(): Promise<string | undefined> {
@@ -191,6 +210,13 @@ export class LocalEngine {
       stderr: error?.message ?? output.stderr,
     };
   }
+}
+
+function withoutRedirection(given: NodeJS.ProcessEnv, selector: string): NodeJS.ProcessEnv {
+  const env = { ...given };
+  for (const name of REDIRECTING) delete env[name];
+  if (!selector.startsWith('tcp://')) for (const name of TLS_VARIABLES) delete env[name];
+  return env;
 }
 
 /** Node's pipes are sockets, which podman cannot open as `/dev/stdin`. */

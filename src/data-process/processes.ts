@@ -1,4 +1,5 @@
 /** Starts, finds and ends the data processes of a data directory. */
+
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -16,9 +17,10 @@ import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { attempt } from '../base/attempt.js';
 import { bootId, startTimeOf } from '../base/io/process-stat.js';
+import { findRunDir } from '../base/io/run-directory.js';
 
 /** Preferred to the data directory, whose path may be too long for a socket, and whose disk may be full. */
-const SOCKET_FOLDER = '/run/shoal/proxy';
+const socketDirOf = (dataDir: string): string => join(findRunDir(dataDir), 'proxy');
 const END_MS_MAX = 2000;
 /** A process that ends first hands its floating addresses over, for at most this long. */
 export const LEAVE_ADDRESSES_MS_MAX = 8000;
@@ -50,10 +52,11 @@ function prefixOf(dataDir: string): string {
 }
 
 export function socketStem(dataDir: string): string {
+  const directory = socketDirOf(dataDir);
   try {
-    mkdirSync(SOCKET_FOLDER, { recursive: true, mode: 0o755 });
-    accessSync(SOCKET_FOLDER, constants.W_OK);
-    return join(SOCKET_FOLDER, prefixOf(dataDir));
+    mkdirSync(directory, { recursive: true, mode: 0o755 });
+    accessSync(directory, constants.W_OK);
+    return join(directory, prefixOf(dataDir));
   } catch {
     return resolve(dataDir, prefixOf(dataDir));
   }
@@ -78,7 +81,7 @@ export const findStandbys = (dataDir: string) => find(dataDir, 'standby');
 
 function find(dataDir: string, suffix: string): ProxyProcess[] {
   const pattern = new RegExp(`^(${prefixOf(dataDir)}-(\\d+)-(\\d+))\\.${suffix}$`);
-  return [SOCKET_FOLDER, dataDir]
+  return [socketDirOf(dataDir), dataDir]
     .filter((folder) => existsSync(folder))
     .flatMap((folder) =>
       readdirSync(folder).flatMap((name) => {

@@ -15,6 +15,6 @@ export { RuntimeError, rejected } from './core/runtime-error.js';
 export { type ChecksReady, TaskChecks } from './core/task-checks.js';
 export type { DataCheck, EndpointState, PublishedTask } from './core/task-input.js';
 export * from './engine/index.js';
-export { findOomEvents, openHostRuntime, readCgroupLayout } from './host/index.js';
+export { CGROUP_PARENT, findOomEvents, openHostRuntime, readCgroupLayout } from './host/index.js';
 export { gracePeriodMs, stopForShutdown } from './io/shutdown.js';
 export { type ReadinessWatch, type TaskNetworks, TaskWorker, WORKER_CONFIG } from './io/worker.js';

@@ -5,7 +5,7 @@ import { buildReleased, hasReleasedSource } from '../chaos/released.js';
 import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
-import { scratch, TestLab } from './support/lab.js';
+import { scratch, shoalArgv, TestLab } from './support/lab.js';
 import { must, run } from './support/process.js';
 
 const skip = skipUnless('engine', 'curl');
@@ -226,7 +226,8 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
 
 t.test("a socket's role", { skip: skipUnless('lab', 'curl'), timeout: 900_000 }, async (t) => {
   const released = hasReleasedSource('0.5') && buildReleased('0.5');
-  const lab = await TestLab.up(t, { nodes: 2, managers: 1 });
+  // With a command, the nodes use /run/shoal, where the older agent looks for the data process.
+  const lab = await TestLab.up(t, { nodes: 2, managers: 1, command: shoalArgv });
   const shoal = async (...args: string[]) => {
     const { code, stderr } = await lab.shoal('node1', ...args);
     if (code !== 0) throw new Error(stderr);

@@ -84,7 +84,8 @@ t.test('stacks are served by their names', { skip, timeout: 360_000 }, async (t)
     [...ofProxy, `${await addressOf('service inspect shop_web')}:3000`].map(reach),
   ))
     t.ok(code === 7 || code === 28, 'a stack reaches neither the other one nor the proxy');
-  t.equal((await shoal('service exec blog_web ls /run/shoal/http')).code, 2, 'nor its files');
+  const hidden = await shoal('service exec blog_web ls -A /run/shoal-lab');
+  t.strictSame([hidden.code, hidden.stdout], [0, ''], 'nor its files');
   const { dataDir } = lab.lab.node('node1');
   const proxyId = before
     .split('\n')

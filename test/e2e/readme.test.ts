@@ -10,17 +10,19 @@ import { must, run } from './support/process.js';
 
 /** The first commands of the README, and what a host task of that lab can see. */
 
-const skip = skipUnless('lab', 'curl', 'docker', 'openssl');
+const skip = skipUnless('lab', 'curl');
 const ANSWER = /^Hello from task (hi\.\d) on (node\d)\. Your address is ([\d.]+)\.\n$/;
 const WARNING = /service \w+ publishes a port and runs as root.*--user nobody/;
 
 t.test("the README's first commands", { skip }, async (t) => {
   const readme = readFileSync(join(packageRoot(), 'README.md'), 'utf8');
-  const [up = '', create = '', curl = '', shown = '', down = ''] = (readme.split('```')[1] ?? '')
+  const [up = '', connect = '', create = '', curl = '', shown = '', down = ''] = (
+    readme.split('```')[1] ?? ''
+  )
     .split('\n')
     .slice(1)
     // The script `lab` builds, then runs this command.
-    .map((line) => line.replace(/^# npm run (?:-s )?lab --/, 'bin/shoal lab'));
+    .map((line) => line.replace(/^# npm run (?:-s )?lab --/, 'bin/shoal lab').replace(/^# /, ''));
 
   // A built clone and a Node that only root can reach, as in /root.
   const lab = new TestLab(labFolder(t));
@@ -42,13 +44,14 @@ t.test("the README's first commands", { skip }, async (t) => {
     });
 
   t.match(await shell(up), { code: 0 });
-  const created = await shell(create);
+  const inLab = (line: string) => shell(`${connect}\n${line}`);
+  const created = await inLab(create);
   t.match(created, { code: 0 });
   t.notMatch(created.stderr, /warning/i);
 
   await t.test("every node answers with task, node and the client's address", async (t) => {
     t.match(`${shown}\n`, ANSWER);
-    t.equal(ANSWER.exec((await shell(curl)).stdout)?.[3], ANSWER.exec(`${shown}\n`)?.[3]);
+    t.equal(ANSWER.exec((await inLab(curl)).stdout)?.[3], ANSWER.exec(`${shown}\n`)?.[3]);
     const nodes = (await lab.call('node1', 'GET', '/nodes')) as {
       ID: string;
       Description: { Hostname: string };
@@ -85,50 +88,61 @@ t.test("the README's first commands", { skip }, async (t) => {
     },
   );
 
-  await t.test('both CLIs warn of a published task that runs as root', async (t) => {
-    const flags = ['--detach', '--replicas', '0', '-p'];
-    const file = join(scratch(t), 'compose.yml');
-    writeFileSync(file, 'services: {a: {image: host, ports: [9003], deploy: {replicas: 0}}}');
-    for (const [cli, ...args] of [
-      ['shoal', 'service', 'create', '--name', 'a', ...flags, '9001:80', 'host', 'true'],
-      ['docker', 'service', 'create', '--name', 'b', ...flags, '9002:80', 'host', 'true'],
-      ['shoal', 'service', 'update', '--detach', '--force', 'a'],
-      ['docker', 'service', 'update', '--detach', '--force', 'b'],
-      ['shoal', 'stack', 'deploy', '-c', file, 'c'],
-    ] as const) {
-      const { stderr } = await lab[cli]('node1', ...args);
-      t.match(stderr, WARNING, `${cli} ${args[0]} ${args[1]}`);
-    }
-    const update = (...args: string[]) => lab.shoal('node1', 'service', ...args, '--detach', 'a');
-    t.notMatch((await update('update', '--user', 'nobody')).stderr, WARNING);
-    t.match((await update('rollback')).stderr, WARNING);
-  });
+  await t.test(
+    'both CLIs warn of a published task that runs as root',
+    { skip: skipUnless('docker') },
+    async (t) => {
+      const flags = ['--detach', '--replicas', '0', '-p'];
+      const file = join(scratch(t), 'compose.yml');
+      writeFileSync(file, 'services: {a: {image: host, ports: [9003], deploy: {replicas: 0}}}');
+      for (const [cli, ...args] of [
+        ['shoal', 'service', 'create', '--name', 'a', ...flags, '9001:80', 'host', 'true'],
+        ['docker', 'service', 'create', '--name', 'b', ...flags, '9002:80', 'host', 'true'],
+        ['shoal', 'service', 'update', '--detach', '--force', 'a'],
+        ['docker', 'service', 'update', '--detach', '--force', 'b'],
+        ['shoal', 'stack', 'deploy', '-c', file, 'c'],
+      ] as const) {
+        const { stderr } = await lab[cli]('node1', ...args);
+        t.match(stderr, WARNING, `${cli} ${args[0]} ${args[1]}`);
+      }
+      const update = (...args: string[]) => lab.shoal('node1', 'service', ...args, '--detach', 'a');
+      t.notMatch((await update('update', '--user', 'nobody')).stderr, WARNING);
+      t.match((await update('rollback')).stderr, WARNING);
+    },
+  );
 
-  t.match(await shell(down), { code: 0 });
+  t.match(await inLab(down), { code: 0 });
 });
 
-t.test("a root task sees none of its agent's files, also after a restart", { skip }, async (t) => {
-  const etc = scratch(t);
-  const file = (name: string) => join(etc, name);
-  await must([
-    ...['openssl', 'req', '-x509', '-newkey', 'ed25519', '-nodes', '-subj', '/CN=test'],
-    ...['-keyout', file('key.pem'), '-out', file('cert.pem')],
-  ]);
-  const tls = { 'tls-key': file('key.pem'), 'tls-cert': file('cert.pem') };
-  const config = { ...tls, 'tls-ca': file('cert.pem'), 'tls-address': '127.0.0.1:2376' };
-  writeFileSync(file('agent.json'), JSON.stringify(config));
-  const extraFlags = ['--config', file('agent.json')];
-  const lab = await TestLab.up(t, { nodes: 1, extraFlags });
-  const { dataDir } = lab.lab.node('node1');
-  const user = ['--name', 'spy', '-p', '8080:80'];
-  await lab.shoal('node1', 'service', 'create', ...user, 'host', 'sleep', '600');
-  const id = await lab.dockerMust('node1', 'service', 'ps', '-q', '--no-trunc', 'spy');
-  const find = ['find', dataDir, etc, '/run/shoal', '-mindepth', '1'];
-  const seen = () => lab.dockerMust('node1', 'exec', `spy.1.${id}`, ...find);
-  t.equal(await seen(), file('cert.pem'));
+t.test(
+  "a root task sees none of its agent's files, also after a restart",
+  { skip: skipUnless('lab', 'docker', 'openssl') },
+  async (t) => {
+    const etc = scratch(t);
+    const file = (name: string) => join(etc, name);
+    await must([
+      ...['openssl', 'req', '-x509', '-newkey', 'ed25519', '-nodes', '-subj', '/CN=test'],
+      ...['-keyout', file('key.pem'), '-out', file('cert.pem')],
+    ]);
+    const tls = { 'tls-key': file('key.pem'), 'tls-cert': file('cert.pem') };
+    const config = { ...tls, 'tls-ca': file('cert.pem'), 'tls-address': '127.0.0.1:2376' };
+    writeFileSync(file('agent.json'), JSON.stringify(config));
+    const extraFlags = ['--config', file('agent.json')];
+    const lab = await TestLab.up(t, { nodes: 1, extraFlags });
+    const { dataDir, runDir } = lab.lab.node('node1');
+    const user = ['--name', 'spy', '-p', '8080:80'];
+    await lab.shoal('node1', 'service', 'create', ...user, 'host', 'sleep', '600');
+    const id = await lab.dockerMust('node1', 'service', 'ps', '-q', '--no-trunc', 'spy');
+    const find = ['find', dataDir, etc, '/run/shoal-lab', '-mindepth', '1'];
+    const seen = () => lab.dockerMust('node1', 'exec', `spy.1.${id}`, ...find);
+    t.equal(await seen(), file('cert.pem'));
 
-  await lab.lab.signalAgent('node1', 'SIGTERM');
-  await lab.lab.startAgent('node1', { driver: 'auto', logLevel: 'info', extraFlags });
-  t.equal(await until('exec', 30_000, () => seen().catch(() => undefined)), file('cert.pem'));
-  t.match(await must(find), /identity\.json[\s\S]*key\.pem[\s\S]*\/run\/shoal\/proxy\/.*sock/);
-});
+    await lab.lab.signalAgent('node1', 'SIGTERM');
+    await lab.lab.startAgent('node1', { driver: 'auto', logLevel: 'info', extraFlags });
+    t.equal(await until('exec', 30_000, () => seen().catch(() => undefined)), file('cert.pem'));
+    t.match(
+      await must(['find', dataDir, etc, `${runDir}`]),
+      /identity\.json[\s\S]*key\.pem[\s\S]*\/run\/shoal-lab\/\w+\/proxy\/.*sock/,
+    );
+  },
+);

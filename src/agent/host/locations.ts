@@ -5,15 +5,14 @@ import { join, resolve } from 'node:path';
 import { attempt } from '../../base/attempt.js';
 import { errorMessage } from '../../base/error.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
+import { SERVICE_RUN_DIR } from '../../base/io/run-directory.js';
 import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
 import { decodeText } from '../../base/text-encoding.js';
 import { type AgentConfig, CONFIG_FILE_DEFAULT, invalidConfig, parseConfig } from './config.js';
 
-/** `RuntimeDirectory` of `shoal.service`. */
-export const SERVICE_FOLDER = '/run/shoal';
 /** Lasts until a reboot, as do the processes and interfaces that it helps to find. */
-const RECORD = join(SERVICE_FOLDER, 'service.json');
+const RECORD = join(SERVICE_RUN_DIR, 'service.json');
 const KEYS = ['data-dir', 'socket', 'engine-socket'] as const;
 
 type Locations = { readonly [Key in (typeof KEYS)[number]]?: string | undefined };

@@ -4,7 +4,7 @@ import type { Metrics } from '../../base/io/metrics.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import type { NodeDevices } from '../../model/swarm-model.js';
-import type { ImagePeers } from '../../runtime/index.js';
+import type { ImagePeers, ImageSource } from '../../runtime/index.js';
 import type { Facts } from '../../tools/health/problems/index.js';
 import type { AgentConfig } from '../host/config.js';
 import type { Engine } from '../host/engine.js';
@@ -27,6 +27,8 @@ export interface AgentParts {
   readonly node: OwnNode;
   readonly nodes: SwarmNodes;
   readonly engine: Engine | undefined;
+  /** Present only on a lab node with an engine. */
+  readonly imageSource?: ImageSource | undefined;
   /** Limits bulk transfers, if the configuration says so. */
   readonly throttle: Throttle | undefined;
   /** Gathers the facts of the list of problems anew. Only a request may call it. */

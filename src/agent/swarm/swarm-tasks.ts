@@ -1,7 +1,9 @@
 /** Connects the node's tasks to its swarm: their interfaces, external connectivity, published ports and health checks. */
+
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { nowMs } from '../../base/io/driver.js';
+import { findRunDir } from '../../base/io/run-directory.js';
 import { countClients, listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
 import { readCheck } from '../../model/check-labels.js';
 import { readLabel } from '../../model/labels.js';
@@ -93,6 +95,7 @@ export function openTasks(
     session: swarm.session,
     sockets: {
       agent: config.socket,
+      runDir: findRunDir(config.dataDir),
       configuredEngine: config.engineSocket,
       engine: () => runtimes.descriptions.find((one) => one.engineSocket)?.engineSocket,
       accept: docker.accept,

@@ -1,15 +1,15 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { builtProgram } from '../../base/io/package-root.js';
+import { SERVICE_RUN_DIR } from '../../base/io/run-directory.js';
 import { isHostImage } from '../../model/host-image.js';
 import type { Mount } from '../../model/service-model.js';
 import type { ConfigId } from '../../model/swarm-model.js';
 import type { TemplateNode } from '../../model/templates.js';
 import type { RuntimeTask } from '../../runtime/index.js';
-import { SERVICE_FOLDER } from '../host/locations.js';
 
 /** This folder exists only inside the task. */
-const FOLDER = `${SERVICE_FOLDER}/hello`;
+const FOLDER = `${SERVICE_RUN_DIR}/hello`;
 const NODE = `${FOLDER}/bin/node`;
 const PROGRAM = `${FOLDER}/hello.mjs`;
 /** Node exits if it may not read OpenSSL's configuration, which can lie beside its installation. */

@@ -4,9 +4,10 @@ import { attempt } from '../../base/attempt.js';
 import type { DescriptorLimits } from '../../base/descriptor-limits.js';
 import { Emitter } from '../../base/emitter.js';
 import { errorMessage } from '../../base/error.js';
+import { findRunDir, LAB_RUN_ROOT, SERVICE_RUN_DIR } from '../../base/io/run-directory.js';
 import {
   EngineRuntime,
-  type ImagePeers,
+  type EngineRuntimeConfig,
   openHostRuntime,
   type Runtime,
   type RuntimeDescription,
@@ -14,11 +15,12 @@ import {
 import { type AgentConfig, CONFIG_FILE_DEFAULT } from '../host/config.js';
 import type { Engine } from '../host/engine.js';
 import type { StaticFacts } from '../host/facts.js';
-import { NAMES_FOLDER, SERVICE_FOLDER } from '../host/locations.js';
+import { NAMES_FOLDER } from '../host/locations.js';
 import type { Log } from '../host/log.js';
 
 /** Folder of container secrets, on tmpfs. The engine must see it at the same path. */
-export const ENGINE_FILES = `${SERVICE_FOLDER}/files`;
+export const engineFilesOf = (dataDir: string, agentId: string): string =>
+  join(findRunDir(dataDir), 'files', agentId);
 const DESCRIBE_RETRY_MS = 5_000;
 
 /** The runtimes of this node's tasks: the host runtime, and containers whenever an engine runs. */
@@ -63,7 +65,7 @@ export class Runtimes {
     engine: Engine | undefined,
     descriptors: DescriptorLimits | undefined,
     log: Log,
-    imagePeers?: ImagePeers,
+    images: Pick<EngineRuntimeConfig, 'imagePeers' | 'imageSource'> = {},
   ): Promise<Runtimes> {
     const part = log.child({ part: 'runtime' });
     const all: Runtime[] = [];
@@ -71,14 +73,15 @@ export class Runtimes {
     try {
       const dataDir = join(config.dataDir, 'host');
       const hidden = () => privatePaths(config);
-      all.push(await openHostRuntime({ dataDir, descriptors, hidden, log: part }));
+      const runDir = findRunDir(config.dataDir);
+      all.push(await openHostRuntime({ dataDir, runDir, descriptors, hidden, log: part }));
     } catch (error) {
       hostError = errorMessage(error);
       log.error({ error: hostError }, 'opening the host runtime failed');
     }
     if (engine !== undefined) {
       const socketPath = () => engine.socketPath;
-      const filesDir = join(ENGINE_FILES, facts.id);
+      const filesDir = engineFilesOf(config.dataDir, facts.id);
       // The variable that dockerd reads.
       const prefersLocalImages = process.env['DOCKER_SERVICE_PREFER_OFFLINE_IMAGE'] === '1';
       const engineConfig = {
@@ -87,7 +90,7 @@ export class Runtimes {
         filesDir,
         namesDir: join(config.dataDir, NAMES_FOLDER),
         prefersLocalImages,
-        imagePeers,
+        ...images,
         onLost: () => engine.suspect(),
       };
       all.push(new EngineRuntime(engineConfig, part));
@@ -132,12 +135,15 @@ export class Runtimes {
  * host's daemons meet.
  */
 function privatePaths(config: AgentConfig) {
+  const runDir = findRunDir(config.dataDir);
+  // A lab's tasks must not see the other nodes' directories either.
+  const inLab = runDir === SERVICE_RUN_DIR ? [] : [LAB_RUN_ROOT];
   // Only a folder that exists can be hidden, and the agent may fill this one later: with the proxies' sockets
   // and the secrets of containers, wherever its own socket is. If it cannot be made, it cannot be filled either.
-  attempt(() => mkdirSync(SERVICE_FOLDER, { recursive: true, mode: 0o755 }));
+  attempt(() => mkdirSync(runDir, { recursive: true, mode: 0o755 }));
   const files = [config.socket, config.configFile, config.keys['tls-key']];
   return {
-    folders: [config.dataDir, SERVICE_FOLDER, dirname(CONFIG_FILE_DEFAULT)],
+    folders: [config.dataDir, SERVICE_RUN_DIR, ...inLab, dirname(CONFIG_FILE_DEFAULT)],
     files: files.filter((path) => path !== undefined),
   };
 }

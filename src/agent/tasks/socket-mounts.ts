@@ -14,7 +14,6 @@ import type { TaskId } from '../../model/swarm-model.js';
 import { canonicalSource, readSocketRights } from '../../model/task-socket.js';
 import { expandContainer, type TemplateNode } from '../../model/templates.js';
 import type { RuntimeTask } from '../../runtime/index.js';
-import { SERVICE_FOLDER } from '../host/locations.js';
 import { type AcceptCaller, RoleSockets } from './role-sockets.js';
 
 const DOCKER_SOCKET = '/run/docker.sock';
@@ -24,6 +23,8 @@ const LINKS_MAX = 40;
 
 export interface SocketPaths {
   readonly agent: string;
+  /** The agent's runtime directory. */
+  readonly runDir: string;
   /** The value of `--engine-socket`. */
   readonly configuredEngine: string | undefined;
   /** Returns the socket of the engine that the agent uses, if it has found one. */
@@ -47,7 +48,7 @@ export class SocketMounts {
     this.#agent = resolve(paths.agent);
     this.#node = node;
     this.#log = log;
-    this.roles = new RoleSockets(join(SERVICE_FOLDER, 'sockets', node.id), paths.accept, log);
+    this.roles = new RoleSockets(join(paths.runDir, 'sockets', node.id), paths.accept, log);
   }
 
   /** Returns the task with the real sources of its mounts of Docker's socket. */

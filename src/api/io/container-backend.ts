@@ -20,6 +20,8 @@ export interface ContainerBackend {
   /** Tasks of the host runtime, which no engine lists. */
   readonly host?: HostContainers;
   readonly ports?: TaskPorts;
+  /** In a lab, copies an image from the machine's engine. Returns its name on this node, if that engine has it. */
+  copyImage?(image: string): Promise<string | undefined>;
   /**
    * Finds a task of another node by the container's name, or by a prefix of the task's or container's
    * id. `undefined` if the task is local, unknown or ambiguous. Managers only.

@@ -2,6 +2,7 @@ import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { dropOldest, MultiMap } from '../../base/collections.js';
 import type { Caller } from '../../model/access.js';
+import { familiarImageName } from '../../model/image-name.js';
 import type { ApiBackend } from '../core/backend.js';
 import { parseStop } from '../core/parameters.js';
 import { compareApiVersions } from '../core/version.js';
@@ -35,6 +36,7 @@ const EXECS_MAX = 4_096;
 const CONTAINER = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)/;
 const CONTAINER_VERB = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)(?:\/([a-z]+))?(?:\?|$)/;
 const EXEC_VERB = /^(?:\/v[\d.]+)?\/exec\/([^/?]+)\/([a-z]+)(?:\?|$)/;
+const IMAGE_PULL = /^(?:\/v[\d.]+)?\/images\/create\?/;
 const EXEC = /^(?:\/v[\d.]+)?\/exec\/([^/?]+)\//;
 /** These paths are never forwarded to the engine, which may be in a swarm of its own. */
 const SWARM_PATHS = /^\/(?:swarm|nodes|services|tasks|secrets|configs|shoal)(?:\/|$)/;
@@ -127,6 +129,7 @@ export class Gateway {
         if (!isAdmin && call.rule.owns === 'container') return this.#serveDeployer(route, call);
         const reply =
           (await this.#restartTask(route, call)) ??
+          (await this.#copyImage(route, call)) ??
           (await this.#serveHostTask(route, call)) ??
           (await this.#inspectTask(route, call)) ??
           (this.#isRemote(call) ? this.#forward() : await this.#serveLocal(route, call));
@@ -253,6 +256,16 @@ export class Gateway {
       HostConfig: {},
       NetworkSettings: {},
     });
+  }
+
+  /** Serves the pull of `docker pull` or `docker run` from the machine's engine, if this is a lab node. */
+  async #copyImage({ method }: ServedRoute, { url, query }: Call): Promise<Reply | undefined> {
+    const [name, tag] = [query.get('fromImage'), query.get('tag')];
+    if (method !== 'POST' || !IMAGE_PULL.test(url) || !name || tag?.includes(':')) return undefined;
+    // The CLI may add Docker Hub's prefix, which podman's locally built images lack.
+    const image = familiarImageName(tag ? `${name}:${tag}` : name);
+    const copied = await this.#containers?.copyImage?.(image);
+    return copied ? json({ status: `Copied ${copied} from this machine's engine` }) : undefined;
   }
 
   async #serveHostTask(route: ServedRoute, call: Call): Promise<Reply | undefined> {

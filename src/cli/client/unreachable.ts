@@ -2,6 +2,7 @@ import { existsSync, statSync } from 'node:fs';
 import { attempt } from '../../base/attempt.js';
 import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { SOCKET_DEFAULT } from './address.js';
+import { LEAVE_LAB, readLabShell } from './lab-shell.js';
 
 /** What this host knows about its own agent, which the configuration file or the systemd service describes. */
 export interface HostAgent {
@@ -50,6 +51,11 @@ export async function adviseOnUnreachable(
     return { text, remedy: REQUEST_REMEDIES[error.code ?? ''] ?? '' };
   }
   const text = `no agent ${error.code === 'ENOENT' ? 'socket at' : 'listens on'} ${socket}`;
+  if (socket === readLabShell(process.env)?.socket)
+    return {
+      text,
+      remedy: `this shell is connected to a lab node that is down, so run 'shoal lab up', choose another node with 'shoal lab env NODE', or disconnect with ${LEAVE_LAB}`,
+    };
   // The search loads koffi's binary, which a client on musl lacks.
   const agent = process.platform === 'linux' && (await findAgent().catch(() => undefined));
   if (!agent) return { text, remedy: ELSEWHERE };

@@ -62,7 +62,9 @@ async function portForward(target: string, ports: readonly string[], flags: Forw
   const open = new Set<Socket>();
   const lines: string[] = [];
   for (const { local, remote } of pairs) {
-    const server = await listen(address, local, (client) => relay(follower, open, client, remote));
+    const server = await listenLocally(address, local, (client) =>
+      relay(follower, open, client, remote),
+    );
     const from = formatHostPort({ address, port: (server.address() as AddressInfo).port });
     lines.push(`Forwarding ${from} to port ${remote} of ${task.name} on ${task.hostname}`);
     if (listening.includes(remote)) continue;
@@ -108,7 +110,8 @@ const WHY_NOT: Readonly<Record<string, string>> = {
   EADDRNOTAVAIL: 'this host does not have that address: correct --address',
 };
 
-async function listen(
+/** @throws CliError CLI_TOOL_FAILED with a remedy. */
+export async function listenLocally(
   host: string,
   port: number,
   accept: (client: Socket) => void,

@@ -1,11 +1,14 @@
 // This file keeps a command that is meant for a node from acting on the machine where it is typed.
+
 import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
 import { type AgentEndpoint, chooseAddress, parseAgentAddress } from '../client/address.js';
 import { knownSwarmsPath } from '../client/known-swarms.js';
+import { LAB_DIR_VARIABLE } from '../client/lab-shell.js';
 import { formatSshLine } from '../client/ssh-words.js';
 import { pathOf } from '../command-tree.js';
 import { usage } from '../error.js';
+import { guardLabShell } from './lab-guard.js';
 
 export type CommandPlace =
   /** The command only calls the agent's API, and its files are the user's. */
@@ -91,11 +94,15 @@ export async function checkPlace(
     if (place !== 'here') command.setOptionValue('socket', address);
   }
   // The commands that set up hosts find their swarm themselves.
-  const usesAgent = ['any', 'beside-agent'].includes(place) && !/ node (?:add|upgrade)$/.test(path);
+  const setsUpHosts = / node (?:add|upgrade)$/.test(path);
+  const usesAgent = ['any', 'beside-agent'].includes(place);
   if (usesAgent && command.optsWithGlobals()['socket'] === undefined) {
-    const remembered = await findDefaultAgent(path);
+    guardLabShell(path, setsUpHosts, env);
+    const remembered = setsUpHosts ? undefined : await findDefaultAgent(path);
     if (remembered !== undefined) return checkPlace(command, remembered, words);
   }
+  if (place === 'node' && path !== 'shoal agent' && env[LAB_DIR_VARIABLE])
+    guardLabShell(path, true, env);
   // Docker's settings say nothing about which host to install on.
   const isNamed = !socket && Boolean(address || env['SHOAL_SOCKET'] || env['SHOAL_HOST']);
   if (place === 'beside-agent' || (place === 'node' && isNamed)) {

@@ -1,14 +1,14 @@
-import { spawn } from 'node:child_process';
-import { closeSync, existsSync, mkdirSync, openSync } from 'node:fs';
+import { existsSync, mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { MEMORY_ENVIRONMENT, MEMORY_FLAGS } from '../../base/io/memory-settings.js';
 import { builtProgram } from '../../base/io/package-root.js';
-import { readOrEmpty } from '../../base/io/read-or-empty.js';
+import { findRunDir } from '../../base/io/run-directory.js';
 import { silentLogger } from '../../base/logger.js';
 import { AgentClient } from '../../cli/client/agent-client.js';
 import { CliError, ignoreCliError, toolFailed } from '../../cli/error.js';
 import { endProxies } from '../../data-process/processes.js';
+import { readLastLine, spawnDetached } from './daemon.js';
 import {
   commandLineOf,
   hasArguments,
@@ -16,6 +16,7 @@ import {
   type ProcessRecord,
   recordProcess,
 } from './process.js';
+import { createRunDir } from './run-directories.js';
 import type { LabNode } from './state.js';
 import { netnsPath } from './tools.js';
 import { pidsIn } from './wire.js';
@@ -57,13 +58,19 @@ function outputFileOf(node: LabNode): string {
 /**
  * Starts the agent of a node in its namespace, in its own session: it outlives this process.
  *
+ * @param engineSocket The node's own engine. A node never uses the machine's.
  * @throws CliError LAB_AGENT_FAILED, CLI_TOOL_FAILED.
  */
-export function startAgent(node: LabNode, options: LabAgentOptions): ProcessRecord {
+export function startAgent(
+  node: LabNode,
+  options: LabAgentOptions,
+  engineSocket: string | undefined,
+): ProcessRecord {
   mkdirSync(node.dataDir, { recursive: true });
-  mkdirSync(dirname(node.socket), { recursive: true });
+  if (dirname(node.socket) !== node.dataDir) createRunDir(dirname(node.socket));
+  if (node.runDir !== undefined) createRunDir(node.runDir);
   const command = options.command ?? [process.execPath, ...MEMORY_FLAGS, builtMain()];
-  const [program, ...args] = [
+  const commandLine = [
     'nsenter',
     `--net=${netnsPath(node.netns)}`,
     '--',
@@ -72,29 +79,19 @@ export function startAgent(node: LabNode, options: LabAgentOptions): ProcessReco
     ...identifyingArguments(node),
     ...['--socket', node.socket, '--hostname', node.name, '--log-file', node.logFile],
     ...['--log-level', options.logLevel ?? 'info', '--data-path-driver', options.driver ?? 'auto'],
-    // Lab nodes do not share the host's container engine.
-    ...['--engine-socket', 'none'],
+    ...['--engine-socket', engineSocket ?? 'none'],
     // Faults are allowed, unless a config file decides that or the program may be an older version.
     ...(options.command || options.extraFlags?.includes('--config') ? [] : ['--allow-faults']),
     ...(options.extraFlags ?? []),
-  ] as const;
-  const output = openSync(outputFileOf(node), 'a');
-  try {
-    const { SHOAL_SOCKET: _socket, SHOAL_HOST: _agent, DOCKER_HOST: _host, ...env } = process.env;
-    const child = spawn(program, args, {
-      detached: true,
-      stdio: ['ignore', output, output],
-      // A lab has no default issuer, so it orders nothing from Let's Encrypt even if it gets a route.
-      env: { ...env, ...MEMORY_ENVIRONMENT, SHOAL_ACME_DIRECTORY: 'none' },
-    });
-    child.on('error', () => {});
-    child.unref();
-    const record = child.pid === undefined ? undefined : recordProcess(child.pid);
-    if (record === undefined) throw agentError(node, 'the agent did not start');
-    return record;
-  } finally {
-    closeSync(output);
-  }
+  ];
+  const record = spawnDetached(commandLine, outputFileOf(node), {
+    ...MEMORY_ENVIRONMENT,
+    // A lab has no default issuer, so it orders nothing from Let's Encrypt even with --internet.
+    SHOAL_ACME_DIRECTORY: 'none',
+    ...(engineSocket && { SHOAL_LAB_STATE_DIR: dirname(node.dataDir) }),
+  });
+  if (record === undefined) throw agentError(node, 'the agent did not start');
+  return record;
 }
 
 function builtMain(): string {
@@ -104,16 +101,10 @@ function builtMain(): string {
 }
 
 function agentError(node: LabNode, what: string): CliError {
-  const line = lastLine(outputFileOf(node)) ?? lastLine(node.logFile);
+  const line = readLastLine(outputFileOf(node)) ?? readLastLine(node.logFile);
   const reason = line === undefined ? '' : `: ${line}`;
   const message = `${node.name}: ${what}${reason} (see ${node.logFile} and ${outputFileOf(node)})`;
   return new CliError({ code: 'LAB_AGENT_FAILED', node: node.name }, message);
-}
-
-/** The last meaningful line of a file: skips indented lines and brackets of stacks and objects. */
-function lastLine(path: string): string | undefined {
-  const lines = readOrEmpty(path).split('\n');
-  return lines.findLast((line) => /^[^\s{}].*\w/.test(line))?.slice(0, 400);
 }
 
 /**
@@ -142,7 +133,11 @@ export async function endTasks(dataDir: string): Promise<void> {
   if (!existsSync(folder)) return;
   // Loaded on demand, so that other commands start faster.
   const { openHostRuntime } = await import('../../runtime/index.js');
-  const runtime = await openHostRuntime({ dataDir: folder, log: silentLogger });
+  const runtime = await openHostRuntime({
+    dataDir: folder,
+    runDir: findRunDir(dataDir),
+    log: silentLogger,
+  });
   try {
     const tasks = await runtime.list();
     await Promise.all(tasks.map(({ id }) => runtime.remove(id)));

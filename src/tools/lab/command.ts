@@ -1,14 +1,17 @@
-import { join } from 'node:path';
-import { packageRoot } from '../../base/io/package-root.js';
-import { quoteWord } from '../../base/shell-words.js';
+import { resolve } from 'node:path';
+import { LAB_DIR_VARIABLE, LEAVE_LAB, readLabShell } from '../../cli/client/lab-shell.js';
 import type { ShoalCommand } from '../../cli/command-tree.js';
 import { usage } from '../../cli/error.js';
 import { addOptions, type FlagValues, parseNumberFlag } from '../../cli/flags.js';
 import { interruptedBy, runForeground } from '../../cli/foreground.js';
 import { formatTable, printJson } from '../../cli/output.js';
 import type { LabDriver } from './agent.js';
+import { pathWithShoal, printEnv } from './env-command.js';
 import { recordedCommand } from './exec.js';
 import { LAB_SIGNALS, Lab, type LabSignal, type LabStatus, type LabUpOptions } from './lab.js';
+import { checkInternetPrograms, chooseEngine, findMachineEngine } from './prerequisites.js';
+import { clearConflicts } from './shell.js';
+import { readState } from './state.js';
 
 /** Relative to the working directory. */
 const LAB_DIR_DEFAULT = '.shoal/lab';
@@ -27,6 +30,11 @@ const DRIVER_FLAG = [
 const UP_FLAGS = [
   ['--nodes <n>', 'number of nodes (default: 3)'],
   ['--managers <n>', 'number of managers, 1 to 7 (default: 1)'],
+  [
+    '--engine [name]',
+    'give each node a container engine: docker or podman (default: whichever is installed)',
+  ],
+  ['--internet', "let nodes and tasks connect to this machine's networks"],
   ['--no-swarm', 'start the agents without a swarm'],
   ['--mtu <bytes>', 'MTU of the network between the nodes', '1500'],
   ['--ipv6', 'assign IPv6 addresses to the nodes'],
@@ -34,7 +42,7 @@ const UP_FLAGS = [
   ['--log-level <level>', 'log level of the agents', 'info'],
   ['--json', 'print JSON'],
 ] as const;
-export type UpFlags = LabFlags & FlagValues<typeof UP_FLAGS>;
+export type UpFlags = LabFlags & FlagValues<typeof UP_FLAGS> & { readonly engine?: string | true };
 
 const numberOf = (flag: string, text: string) => parseNumberFlag(flag, text, 6);
 
@@ -55,13 +63,37 @@ export function upOptionsOf(flags: UpFlags): LabUpOptions {
   };
 }
 
+const report = (line: string): void => console.error(`lab: ${line}`);
+
 function labOf(flags: LabFlags): Lab {
-  return new Lab({ dir: flags.dir, onProgress: (line) => console.error(`lab: ${line}`) });
+  return new Lab({ dir: flags.dir, onProgress: report });
+}
+
+/** The options that depend on what the machine has installed. A running lab keeps its engines. */
+async function findMachineOptions(flags: UpFlags): Promise<LabUpOptions> {
+  const wanted = flags.engine === true ? (readState(flags.dir)?.engine ?? true) : flags.engine;
+  const engine = wanted === undefined ? undefined : chooseEngine(wanted);
+  if (flags.internet) checkInternetPrograms();
+  return {
+    engine,
+    machineEngine: engine && (await findMachineEngine(report)),
+    hasInternet: flags.internet,
+    isLinked: engine !== undefined && resolve(flags.dir).endsWith(`/${LAB_DIR_DEFAULT}`),
+  };
+}
+
+async function down(flags: LabFlags): Promise<void> {
+  const socket = readLabShell(process.env)?.socket;
+  const isConnected = readState(flags.dir)?.nodes.some((node) => node.socket === socket);
+  await labOf(flags).down();
+  if (isConnected) report(`to disconnect this shell, run: ${LEAVE_LAB}`);
 }
 
 /** Starts the lab; a signal during the start removes it again. */
 async function up(flags: UpFlags): Promise<void> {
   const options = upOptionsOf(flags);
+  // The search for engines gives misleading results as another user, whom `lab.up` refuses.
+  if (process.getuid?.() === 0) Object.assign(options, await findMachineOptions(flags));
   const lab = labOf(flags);
   const interrupted = new AbortController();
   const onSignal = (signal: NodeJS.Signals) => interrupted.abort(signal);
@@ -93,6 +125,8 @@ function printStatus(status: LabStatus, flags: LabFlags) {
   ]);
   const header = ['NODE', 'STATE', 'MANAGER', 'PID', 'ADDRESS', 'NAMESPACE', 'SOCKET'];
   console.log(formatTable(header, rows));
+  if (status.engine) console.log(`engine: ${status.engine}`);
+  if (status.internet) console.log('internet: on');
   if (status.partition.length > 0) console.log(`partitioned: ${formatGroups(status.partition)}`);
 }
 
@@ -103,9 +137,9 @@ function formatGroups(groups: readonly (readonly string[])[]): string {
 async function exec(name: string, command: readonly string[], flags: LabFlags): Promise<number> {
   const lab = labOf(flags);
   const [program = '', ...args] = recordedCommand(lab.dir, lab.commandIn(name, command));
-  // The command `shoal` of a checkout is not installed.
-  const PATH = `${process.env['PATH'] ?? '/usr/bin:/bin'}:${join(packageRoot(), 'bin')}`;
-  return runForeground(program, args, { env: { ...process.env, PATH, ...lab.envOf(name) } });
+  const { env } = process;
+  const own = { ...clearConflicts(env), PATH: pathWithShoal(env), ...lab.envOf(name) };
+  return runForeground(program, args, { env: { ...env, ...own } });
 }
 
 function signalOf(text: string): LabSignal {
@@ -120,7 +154,9 @@ export function addLabCommands(program: ShoalCommand): void {
     .command('lab')
     .description('Run a test cluster in network namespaces of this machine')
     .examples(
-      'shoal lab up --nodes 3',
+      'shoal lab up --engine',
+      'eval "$(shoal lab env)"',
+      'shoal stack deploy --wait shop',
       'shoal lab exec node1 -- docker network create -d overlay --attachable mesh',
       'shoal lab exec node2 -- shoal run --network mesh --name web -- shoal hello 80',
       'shoal lab partition node1,node2 node3 && shoal lab heal',
@@ -133,6 +169,7 @@ export function addLabCommands(program: ShoalCommand): void {
 not changed. Each lab needs its own directory (--dir).`)
     .examples(
       'shoal lab up',
+      'shoal lab up --engine --internet',
       'shoal lab up --nodes 3 --managers 3',
       'shoal lab up --nodes 5 --mtu 9000 --dir /tmp/lab5',
       'shoal lab up --nodes 2 --no-swarm --driver portable',
@@ -142,7 +179,7 @@ not changed. Each lab needs its own directory (--dir).`)
     .command('down')
     .description("Stop a lab and what 'lab exec' started; delete its namespaces and data")
     .examples('shoal lab down', 'shoal lab down --dir /tmp/lab5')
-    .action((flags: LabFlags) => labOf(flags).down());
+    .action(down);
   lab
     .command('kill')
     .description('Send a signal to the agent of a node (default: KILL)')
@@ -192,12 +229,27 @@ not changed. Each lab needs its own directory (--dir).`)
   lab
     .command('env')
     .description('Print shell commands that connect docker and shoal to the agent of a node')
-    .argument('<node>')
-    .examples('eval "$(shoal lab env node1)" && docker node ls')
-    .action((node: string, flags: LabFlags) => {
-      for (const [key, value] of Object.entries(labOf(flags).envOf(node))) {
-        console.log(`export ${key}=${quoteWord(value)}`);
-      }
+    .argument('[node]', 'default: node1')
+    .option('--unset', 'disconnect the shell, and restore its earlier settings')
+    .notes(`Without a node, it also marks the prompt and makes this lab the default of 'shoal lab' in every
+directory.`)
+    .examples(
+      'eval "$(shoal lab env)" && docker node ls',
+      'eval "$(shoal lab env node2)"',
+      LEAVE_LAB,
+    )
+    .action(printEnv);
+  lab
+    .command('forward')
+    .description("Forward TCP ports of this machine's loopback to the published ports of a node")
+    .argument('<port...>', "LOCAL:PORT, or PORT for both; ':PORT' chooses a free local port")
+    .option('--node <name>', 'node that receives the connections', 'node1')
+    .notes('The command runs until it is interrupted or the lab is removed.')
+    .examples('shoal lab forward 8080', 'shoal lab forward --node node3 8000:80')
+    .action(async (ports: readonly string[], flags: LabFlags & { readonly node: string }) => {
+      // Loaded on demand: it needs native code.
+      const { forwardPorts } = await import('./forward.js');
+      await forwardPorts(labOf(flags).node(flags.node), ports);
     });
   lab
     .command('partition')
@@ -219,5 +271,9 @@ not changed. Each lab needs its own directory (--dir).`)
     .examples('shoal lab heal')
     .action((flags: LabFlags) => labOf(flags).heal());
   for (const one of lab.commands)
-    one.option('--dir <dir>', 'directory of the lab', LAB_DIR_DEFAULT);
+    one.option(
+      '--dir <dir>',
+      'directory of the lab',
+      process.env[LAB_DIR_VARIABLE] || LAB_DIR_DEFAULT,
+    );
 }

@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, rmSync, statSync } from 'node:fs';
+import { existsSync, mkdirSync, realpathSync, rmSync, statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { basename, join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -6,7 +6,7 @@ import { attempt } from '../../base/attempt.js';
 import { labRunDir } from '../../base/io/run-directory.js';
 import { AgentClient } from '../../cli/client/agent-client.js';
 import { ignoreCliError, toolFailed } from '../../cli/error.js';
-import { findPodmanCgroup, listCgroupPids, removeCgroup } from './cgroups.js';
+import { findPodmanCgroup, listCgroupPids, removeCgroup, thawCgroup } from './cgroups.js';
 import { Daemon } from './daemon.js';
 import { buildEngineCommand, ENGINE_PROGRAMS, type EngineKind } from './engine-command.js';
 import { listPids, withDescendants } from './process.js';
@@ -78,15 +78,18 @@ export class LabEngine {
       const placement = {
         kind,
         hostname,
-        dir: this.dir,
+        // runc refuses a root filesystem whose path has a symbolic link.
+        dir: realpathSync(this.dir),
         runDir: this.#runDir,
         cgroup: this.cgroup,
       };
       const command = buildEngineCommand(placement, [program, ...flags]);
       this.#daemon.start([...enter, '--', ...command], env);
     }
+    const client = new AgentClient(this.socket, REQUEST_TIMEOUT_MS);
     const responds = async () =>
-      existsSync(this.socket) && (await this.#call('GET', '/_ping')) !== undefined;
+      existsSync(this.socket) &&
+      (await client.call('GET', '/_ping').catch(ignoreCliError)) !== undefined;
     await this.#daemon.untilReady(program, responds, signal);
   }
 
@@ -97,25 +100,9 @@ export class LabEngine {
 
   /** Removes the containers, processes, cgroups and files. Works after a crash, and if nothing exists. */
   async remove(): Promise<void> {
-    // Only the engine can thaw paused containers.
-    const listed = this.pid && (await this.#call('GET', '/containers/json?all=1'));
-    const containers = (listed ?? []) as readonly { readonly Id: string }[];
-    await Promise.all(
-      containers.map(async ({ Id }) => {
-        await this.#call('POST', `/containers/${Id}/kill`);
-        await this.#call('DELETE', `/containers/${Id}?force=1`);
-      }),
-    );
     await this.#killProcesses();
     removeRunDirs([this.#runDir]);
     await rm(this.dir, { recursive: true, force: true, maxRetries: 10 });
-  }
-
-  /** @returns `undefined` if the request fails. */
-  #call(method: 'GET' | 'POST' | 'DELETE', path: string): Promise<unknown> {
-    return new AgentClient(this.socket, REQUEST_TIMEOUT_MS)
-      .call(method, path)
-      .catch(ignoreCliError);
   }
 
   /** The engine's mounts exist only in its mount namespace, so they disappear with its last process. */
@@ -134,6 +121,7 @@ export class LabEngine {
           `the engine in ${this.dir} has processes that survive SIGKILL (${pids.join(', ')}): repeat the command when they have exited`,
         );
       for (const pid of pids) attempt(() => process.kill(pid, 'SIGKILL'));
+      for (const cgroup of cgroups) thawCgroup(cgroup);
       await delay(POLL_INTERVAL_MS);
     }
   }

@@ -1,22 +1,24 @@
-import { rmdirSync, rmSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { existsSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { attempt } from '../../base/attempt.js';
 import { chunks } from '../../base/collections.js';
 import { CliError, ignoreCliError, usage } from '../../cli/error.js';
 import {
   agentRuns,
-  endTasks,
   findAgents,
   identifyingArguments,
   type LabAgentOptions,
   startAgent,
   untilAgentAnswers,
 } from './agent.js';
-import { endCommands } from './exec.js';
+import { createLabDir, restoreLink } from './directory.js';
+import { LabEngine } from './engine.js';
+import type { EngineKind } from './engine-command.js';
+import { connectInternet } from './internet.js';
 import { endProcess, untilEnded } from './process.js';
 import {
   BATCH_NODES,
+  engineDirOf,
   type LabNode,
   type LabShape,
   type LabState,
@@ -25,12 +27,12 @@ import {
   planLab,
   prefixOf,
   readState,
-  stateFileOf,
   writeState,
 } from './state.js';
 import { formSwarm, localState, nodesAtManagers } from './swarm.js';
-import { netnsExists, netnsNames, netnsPath } from './tools.js';
-import { createWire, healWire, partitionWire, removeWire } from './wire.js';
+import { tearDown } from './teardown.js';
+import { netnsExists, netnsPath } from './tools.js';
+import { createWire, healWire, partitionWire } from './wire.js';
 
 export interface LabConfig {
   /** Directory for state, data and logs; identifies the lab. */
@@ -47,6 +49,14 @@ export interface LabUpOptions extends Partial<LabShape>, LabAgentOptions {
   readonly swarm?: boolean | undefined;
   /** The first nodes become managers; default: 1 in a new swarm. Existing managers are never demoted. */
   readonly managers?: number | undefined;
+  /** Gives each node of a new lab its own container engine. */
+  readonly engine?: EngineKind | undefined;
+  /** The engine that supplies missing images, as a value of `SHOAL_BUILDER`, or `none`; default: that of the first node. */
+  readonly machineEngine?: string | undefined;
+  /** Lets nodes and tasks open connections through the machine, until `down`. */
+  readonly hasInternet?: boolean | undefined;
+  /** Makes the directory of a new lab a symbolic link to storage elsewhere. */
+  readonly isLinked?: boolean | undefined;
   /** Aborts between two steps. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -106,21 +116,58 @@ export class Lab {
     return this.status();
   }
 
-  /** First part of `up`: creates namespaces and the network between them. */
+  /** First part of `up`: creates the namespaces, the network between them, and the engines. */
   async raise(options: LabUpOptions = {}): Promise<void> {
     if (process.getuid?.() !== 0)
       throw labStateError('a lab requires network namespaces: run as root');
     const shape = shapeOf(options);
+    restoreLink(this.dir, this.#prefix);
     const existing = readState(this.dir);
     const count = options.nodes ?? existing?.nodes.length ?? (shape.wire === 'direct' ? 2 : 3);
     checkManagers(options.managers, Math.max(count, existing?.nodes.length ?? 0));
-    const state = planLab(this.dir, this.#prefix, existing, count, shape);
+    const planned = planLab(this.dir, this.#prefix, existing, count, shape);
+    const engine = options.engine ?? planned.engine;
+    if (existing !== undefined && engine !== existing.engine)
+      throw labStateError(
+        `the lab in ${this.dir} was started with ${existing.engine ?? 'no engine'}: run 'shoal lab down' first`,
+      );
+    const first = new LabEngine({ dir: engineDirOf(planned.nodes[0] as LabNode) });
+    const machineEngine =
+      options.machineEngine ?? (existing ? existing.machineEngine : `unix://${first.socket}`);
+    const createdParent = createLabDir(this.dir, this.#prefix, options.isLinked ?? false);
+    const state: LabState = {
+      ...planned,
+      engine,
+      machineEngine: machineEngine === 'none' ? undefined : engine && machineEngine,
+      hasInternet: options.hasInternet || planned.hasInternet,
+      createdParent: planned.createdParent ?? createdParent,
+    };
     writeState(this.dir, state);
     this.#progress(`creating ${state.nodes.length} namespaces ${this.#prefix}-…`);
     options.signal?.throwIfAborted();
     await createWire(state);
     // Recreated namespaces are connected to the first bridge.
     if (state.partition.length > 0) await partitionWire(state, state.partition);
+    for (const node of state.hasInternet ? state.nodes : [])
+      await connectInternet(node, options.signal);
+    if (engine === undefined) return;
+    this.#progress(`starting ${engine} on each node`);
+    for (const nodes of chunks(state.nodes, BATCH_NODES))
+      await Promise.all(
+        nodes.map(({ name }) => this.engine(name).start({ signal: options.signal })),
+      );
+  }
+
+  /** The container engine of a node. @throws CliError CLI_USAGE, LAB_STATE. */
+  engine(name: string): LabEngine {
+    const [node, { engine: kind }] = [this.node(name), this.#state()];
+    if (kind === undefined) throw labStateError('the lab has no engines: start it with --engine');
+    return new LabEngine({
+      dir: engineDirOf(node),
+      kind,
+      netns: netnsPath(node.netns),
+      hostname: name,
+    });
   }
 
   /** Second part of `up`: starts missing agents and waits until all respond. */
@@ -141,7 +188,11 @@ export class Lab {
 
   #start(node: LabNode, options: LabUpOptions): void {
     this.#progress(`starting the agent of ${node.name}`);
-    this.#replaceNode({ ...node, agent: startAgent(node, options) });
+    // Another command may be an older release, which ignores the node's runtime directory.
+    const mayBeOlder = options.command !== undefined && !existsSync(node.runDir ?? '');
+    const starting = mayBeOlder ? { ...node, runDir: undefined } : node;
+    const engineSocket = this.#state().engine && this.engine(node.name).socket;
+    this.#replaceNode({ ...starting, agent: startAgent(starting, options, engineSocket) });
   }
 
   /**
@@ -215,7 +266,13 @@ export class Lab {
   /** Environment variables that connect docker and shoal to a node's agent. */
   envOf(name: string): Readonly<Record<string, string>> {
     const { socket } = this.node(name);
-    return { DOCKER_HOST: `unix://${socket}`, SHOAL_SOCKET: socket, SHOAL_LAB_NODE: name };
+    const { machineEngine } = this.#state();
+    return {
+      DOCKER_HOST: `unix://${socket}`,
+      SHOAL_SOCKET: socket,
+      SHOAL_LAB_NODE: name,
+      ...(machineEngine && { SHOAL_BUILDER: machineEngine }),
+    };
   }
 
   /** Command line that runs `command` in a node's namespace; use it with `envOf`. */
@@ -260,50 +317,27 @@ export class Lab {
         socket: node.socket,
         namespace: node.netns,
         logFile: node.logFile,
+        ...(state.engine && { engineSocket: this.engine(node.name).socket }),
         state: await stateOf(node, Status?.State),
         role: Spec?.Role,
         manager: ManagerStatus?.Leader ? 'leader' : ManagerStatus?.Reachability,
       };
     };
     const nodes = await Promise.all(state.nodes.map(describe));
-    return { dir: this.dir, prefix: state.prefix, partition: state.partition, nodes };
+    const { prefix, partition, engine, hasInternet: internet } = state;
+    return {
+      dir: this.dir,
+      prefix,
+      partition,
+      ...(engine && { engine }),
+      ...(internet && { internet }),
+      nodes,
+    };
   }
 
-  /**
-   * Stops commands of `lab exec` and all agents, and deletes the namespaces and data. Works after a crash, and if nothing exists.
-   */
-  async down(): Promise<void> {
-    const state = readState(this.dir);
-    const recorded = state?.nodes ?? [];
-    await endCommands(this.dir, netnsNames(`${this.#prefix}-`));
-    await Promise.all(
-      recorded.map((node) => node.agent && endProcess(node.agent, identifyingArguments(node))),
-    );
-    await this.#stopUnrecordedAgents();
-    await Promise.all(recorded.map(({ dataDir }) => endTasks(dataDir)));
-    await removeWire(this.#prefix);
-    // Loaded on demand, so that other commands start faster.
-    const { removeFeatureFiles } = await import('../../features/node.js');
-    for (const node of recorded) {
-      rmSync(node.dataDir, { recursive: true, force: true });
-      rmSync(node.socket, { force: true });
-      removeFeatureFiles(node.dataDir);
-    }
-    rmSync(stateFileOf(this.dir), { force: true });
-    // The directory may have other files, or may not exist.
-    attempt(() => rmdirSync(this.dir));
-  }
-
-  /**
-   * Stops the agents that the state lacks, also on nodes that it lacks. Other processes in the namespaces belong to the
-   * user.
-   */
-  async #stopUnrecordedAgents(): Promise<void> {
-    for (const netns of netnsNames(`${this.#prefix}-`)) {
-      const node = { netns, dataDir: join(this.dir, netns.slice(this.#prefix.length + 1)) };
-      for (const record of await findAgents(node))
-        await endProcess(record, identifyingArguments(node));
-    }
+  /** Removes everything that the lab has started or created. Works after a crash, and if nothing exists. */
+  down(): Promise<void> {
+    return tearDown(this.dir, this.#prefix);
   }
 
   #state(): LabState {

@@ -3,8 +3,10 @@ import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { readOrEmpty } from '../../base/io/read-or-empty.js';
+import { LAB_RUN_ROOT, labRunDir } from '../../base/io/run-directory.js';
 import { parseJson } from '../../base/json.js';
 import { CliError, usage } from '../../cli/error.js';
+import type { EngineKind } from './engine-command.js';
 import type { ProcessRecord } from './process.js';
 
 /** Limited by the machine; there are addresses for more. */
@@ -34,7 +36,16 @@ export interface LabState {
   readonly nodes: readonly LabNode[];
   /** Groups of node names that cannot reach each other; empty without a partition. */
   readonly partition: readonly (readonly string[])[];
+  /** The engine that each node has, if any. Fixed for the lifetime of the lab. */
+  readonly engine?: EngineKind | undefined;
+  /** The engine that builds images and supplies them to the nodes, as a value of `SHOAL_BUILDER`. */
+  readonly machineEngine?: string | undefined;
+  readonly hasInternet?: boolean | undefined;
+  /** The topmost parent of the lab's directory that `up` has created. */
+  readonly createdParent?: string | undefined;
 }
+
+export const engineDirOf = (node: LabNode): string => `${node.dataDir}-engine`;
 
 export const labStateError = (message: string) => new CliError({ code: 'LAB_STATE' }, message);
 
@@ -70,7 +81,7 @@ export function planNode(dir: string, prefix: string, index: number, ipv6: boole
   const socket =
     Buffer.byteLength(local) <= SOCKET_PATH_BYTES_MAX
       ? local
-      : `/run/shoal-lab/${prefix}/${name}.sock`;
+      : join(LAB_RUN_ROOT, prefix, `${name}.sock`);
   return {
     name,
     netns: `${prefix}-${name}`,
@@ -80,6 +91,8 @@ export function planNode(dir: string, prefix: string, index: number, ipv6: boole
     dataDir,
     socket,
     logFile: join(dataDir, 'agent.log'),
+    /** Absent if the node has run a release before 0.7, whose data process its successor must find in /run/shoal. */
+    runDir: labRunDir(dataDir) as string | undefined,
     /** `agent` is absent if the agent was not started. */
     agent: undefined as ProcessRecord | undefined,
   };
@@ -110,7 +123,7 @@ export function planLab(
     { length: Math.max(nodeCount, existing?.nodes.length ?? 0) },
     (_, index) => existing?.nodes[index] ?? planNode(dir, prefix, index, shape.ipv6),
   );
-  return { version: 1, prefix, shape, nodes, partition: existing?.partition ?? [] };
+  return { ...existing, version: 1, prefix, shape, nodes, partition: existing?.partition ?? [] };
 }
 
 /**

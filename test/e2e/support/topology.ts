@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { labRunDir } from '../../../src/base/io/run-directory.js';
 import type { LabUpOptions } from '../../../src/tools/lab/lab.js';
 import { type LabNode, prefixOf, readState, writeState } from '../../../src/tools/lab/state.js';
 import { netnsPath, runIp } from '../../../src/tools/lab/tools.js';
@@ -188,7 +189,11 @@ export class Topology extends TestLab {
       await this.#addNamespace(name);
       const [address = '', address6] = await this.#plug(segment, name, 'eth0', index + 1);
       const dataDir = join(this.dir, name);
-      const files = { socket: join(dataDir, 'docker.sock'), logFile: join(dataDir, 'agent.log') };
+      const files = {
+        socket: join(dataDir, 'docker.sock'),
+        logFile: join(dataDir, 'agent.log'),
+        runDir: labRunDir(dataDir),
+      };
       const netns = this.#netns(name);
       const node = { name, netns, address, address6, dataDir, ...files, agent: undefined };
       this.#record([...(readState(this.dir)?.nodes ?? []), node]);

@@ -1,14 +1,14 @@
 import { createHash } from 'node:crypto';
 import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
-import { join, resolve } from 'node:path';
-import { SERVICE_FOLDER } from '../../../agent/host/locations.js';
+import { dirname, join, resolve } from 'node:path';
 import { writeFileAtomically } from '../../../base/io/atomic-file.js';
 import { makeMemoryFolder } from '../../../base/io/memory-folder.js';
+import { findRunDir, SERVICE_RUN_DIR } from '../../../base/io/run-directory.js';
 import type { RuntimeTask } from '../../../runtime/index.js';
 import { ADMIN_SOCKET } from '../core/caddy-config.js';
 
 /** Tasks of the image `host` do not see the host's folder. A proxy's task has its own two folders at this path. */
-export const PROXY_FILES = `${SERVICE_FOLDER}/http`;
+export const PROXY_FILES = `${SERVICE_RUN_DIR}/http`;
 export const RUN_FOLDER = `${PROXY_FILES}/run`;
 const CONFIG_FILE = 'config/caddy.json';
 
@@ -22,7 +22,7 @@ export class ProxyFiles {
   /** Several agents may share a host, as in a lab. */
   constructor(dataDir: string) {
     const hash = createHash('sha256').update(resolve(dataDir)).digest('hex');
-    this.#root = join(PROXY_FILES, hash.slice(0, 16));
+    this.#root = join(findRunDir(dataDir), 'http', hash.slice(0, 16));
   }
 
   /** Returns the task with its folders, and with Caddy's command line unless it has its own. */
@@ -71,7 +71,7 @@ export class ProxyFiles {
 
   /** Only root passes the parents. The mounted folders are open to whichever user the task has. */
   #make(taskId: string): string {
-    makeMemoryFolder(PROXY_FILES);
+    makeMemoryFolder(dirname(this.#root));
     const folder = join(this.#root, taskId);
     for (const [name, mode] of Object.entries({ config: 0o755, run: 0o777 })) {
       mkdirSync(join(folder, name), { recursive: true, mode: 0o700 });

@@ -34,7 +34,10 @@ export const canPull = (engine: EngineImages | undefined, image: string, auth?: 
   lookUp(engine, image, auth, PROOF_MS_MAX).then(Boolean, () => false);
 
 /** Docker's clients pin images by this route. Its pattern takes precedence over the wildcard that leads to the engine. */
-export const distributionRoute = (findEngine: () => EngineImages | undefined): Route => ({
+export const distributionRoute = (
+  findEngine: () => EngineImages | undefined,
+  isSuppliedLocally?: (image: string) => Promise<boolean>,
+): Route => ({
   method: 'GET',
   path: '/distribution/:first/*',
   async handle(call) {
@@ -45,6 +48,9 @@ export const distributionRoute = (findEngine: () => EngineImages | undefined): R
         { code: 'API_UNSUPPORTED' },
         `cannot look up ${image} in its registry: this node has no container engine`,
       );
+    // Without a digest in the response, clients keep the tag and do not warn.
+    if (await isSuppliedLocally?.(image))
+      return json({ Descriptor: { mediaType: '', digest: '', size: 0 }, Platforms: [] });
     return lookUp(engine, image, call.header('x-registry-auth') || undefined, LOOK_UP_MS_MAX).then(
       (answer) => json(answer),
       (error: Error) =>

@@ -30,7 +30,13 @@ export function imageRoutes(open: () => Promise<ImageExchange>): Route[] {
 /** Connects the exchange of images to the agent. Nothing of it is loaded before the swarm uses it. */
 export class NodeImages implements ImagePeers {
   readonly sharesPulls: boolean;
-  readonly routes = [...imageRoutes(() => this.#open()), distributionRoute(() => this.#engine())];
+  readonly routes = [
+    ...imageRoutes(() => this.#open()),
+    distributionRoute(
+      () => this.#engine(),
+      (image) => this.#isSuppliedLocally(image),
+    ),
+  ];
   readonly #options: AgentParts;
   readonly #folder: string;
   readonly #engineImages: EngineImages;
@@ -59,7 +65,7 @@ export class NodeImages implements ImagePeers {
 
   async pin(image: string): Promise<string> {
     const engine = this.#engine();
-    if (engine === undefined) return image;
+    if (engine === undefined || (await this.#isSuppliedLocally(image))) return image;
     return pinImage(engine, image).catch(({ message }: Error) => {
       this.#options.log.info({ image, error: message }, 'image not pinned');
       return image;
@@ -80,6 +86,10 @@ export class NodeImages implements ImagePeers {
     clearTimeout(this.#timer);
     (await this.#exchange)?.close();
     this.#engineImages.close();
+  }
+
+  async #isSuppliedLocally(image: string): Promise<boolean> {
+    return (await this.#options.imageSource?.has(image)) ?? false;
   }
 
   #engine(): EngineImages | undefined {

@@ -2,6 +2,7 @@ import * as z from 'zod';
 import { parseJson } from '../../../base/json.js';
 import { digestSchema, isLocalTag, localTagOf } from '../../../model/images.js';
 import { EngineClient, EngineError, type EngineSocket, ignoreMissing } from './engine-client.js';
+import { imageParts } from './pull.js';
 
 /** The classic store copies all layers before it answers a save, and unpacks them before it answers a load. */
 const ARCHIVE_MS_MAX = 3_600_000;
@@ -118,6 +119,27 @@ export class EngineImages {
 
   /** @param tag The tag that the archive gives its image. */
   async load(archive: AsyncIterable<Uint8Array>, tag: string, signal: AbortSignal): Promise<void> {
+    await this.#load(archive, tag, signal);
+  }
+
+  /** Loads an archive that has one untagged image, and names it. */
+  async loadAs(
+    archive: AsyncIterable<Uint8Array>,
+    image: string,
+    signal: AbortSignal,
+  ): Promise<void> {
+    // The API reports the id only in the progress output.
+    const id = (await this.#load(archive, image, signal)).match(/[0-9a-f]{64}/g)?.at(-1);
+    if (id === undefined) throw new EngineError(0, 'the engine did not report the loaded image');
+    const { name: repo, tagOrDigest: tag } = imageParts(image);
+    await this.#client.act({ method: 'POST', path: `/images/${id}/tag`, query: { repo, tag } });
+  }
+
+  async #load(
+    archive: AsyncIterable<Uint8Array>,
+    tag: string,
+    signal: AbortSignal,
+  ): Promise<string> {
     const text = await this.#client.act({
       method: 'POST',
       path: '/images/load',
@@ -136,6 +158,7 @@ export class EngineImages {
       await this.untag(tag).catch(() => {});
       throw new EngineError(0, stream.trim());
     }
+    return text;
   }
 
   /** Lists the tags of built images and of copies. */

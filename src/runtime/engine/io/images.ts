@@ -46,7 +46,21 @@ export interface ImagePeers {
   afterPull(image: string, auth: string | undefined): void;
 }
 
+/** A store of images that is asked before any registry. In a lab, this is the machine's own engine. */
+export interface ImageSource {
+  has(image: string): Promise<boolean>;
+  /**
+   * Copies an image to the node's engine, unless that has the current version.
+   *
+   * @returns The image's name in the node's engine; `undefined` if the source lacks it.
+   */
+  copy(image: string): Promise<string | undefined>;
+  /** Tells the user how to provide an image that neither the source nor a registry has supplied. */
+  explainMissing(image: string): string;
+}
+
 export interface PullOptions {
+  readonly imageSource?: ImageSource | undefined;
   /** Skips the pull of images that are present. */
   readonly prefersLocalImages?: boolean;
   readonly imagePeers?: ImagePeers | undefined;
@@ -94,7 +108,7 @@ export class Images {
     onPull?: (progress?: string) => void,
   ): Promise<string> {
     const { image } = task.container;
-    const { prefersLocalImages, imagePeers: peers } = this.#options;
+    const { prefersLocalImages, imagePeers: peers, imageSource } = this.#options;
     const tag = localTagOf(image);
     const isPresent = await this.#has(image, signal);
     const hasRegistry = !image.startsWith(`${BUILT_HOST}/`);
@@ -107,6 +121,11 @@ export class Images {
     if (tag !== undefined && tag !== image && (await this.#has(tag, signal))) return tag;
     signal.throwIfAborted();
     onPull?.();
+    if (imageSource !== undefined && hasRegistry) {
+      const copied = await imageSource.copy(image);
+      signal.throwIfAborted();
+      if (copied !== undefined) return copied;
+    }
     if (tag === undefined || peers === undefined) {
       await this.#awaitPull(task, isPresent, signal);
       return image;
@@ -145,12 +164,19 @@ export class Images {
       await Promise.race([pull.done, giveUp(pull, isPresent ? task.restart : undefined, ending)]);
     } catch (error) {
       signal.throwIfAborted();
-      if (!isPresent) throw error;
+      if (!isPresent) throw this.#explainFailure(image, error);
       const detail = { task: task.id, image, reason: errorMessage(error) };
       this.#log.info(detail, 'using the local image');
     } finally {
       waited.abort();
     }
+  }
+
+  #explainFailure(image: string, error: unknown): unknown {
+    const remedy = this.#options.imageSource?.explainMissing(image);
+    if (remedy === undefined || !(error instanceof EngineError) || error.isUnavailable)
+      return error;
+    return new EngineError(error.status, `${remedy} (${error.message})`);
   }
 
   close(): void {

@@ -46,6 +46,8 @@ import { TaskFolders } from './task-folders.js';
 export interface HostRuntimeOptions {
   /** Contains the folders `tasks`, `volumes` and `trash`. */
   readonly dataDir: string;
+  /** The agent's runtime directory; default: /run/shoal. */
+  readonly runDir?: string;
   readonly log: Logger;
   /** The default is the native shim if it has been built, and else the portable one. */
   readonly shim?: 'native' | 'portable';
@@ -94,7 +96,7 @@ class HostRuntime implements Runtime {
 
   private constructor(options: HostRuntimeOptions, shim: Shim) {
     this.#options = options;
-    this.#folders = new TaskFolders(options.dataDir);
+    this.#folders = new TaskFolders(options.dataDir, options.runDir);
     this.#volumes = join(options.dataDir, 'volumes');
     this.#shim = shim;
     this.#cgroupParent = options.cgroupParent ?? CGROUP_PARENT;

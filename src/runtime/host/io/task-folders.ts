@@ -1,14 +1,13 @@
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, renameSync, rmdirSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
-import { basename, join, resolve } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 import { errorCode } from '../../../base/error.js';
 import { makeMemoryFolder } from '../../../base/io/memory-folder.js';
+import { SERVICE_RUN_DIR } from '../../../base/io/run-directory.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { TaskFolder } from './task-folder.js';
 
-/** The agent hides the parent from tasks. */
-const MEMORY_ROOT = '/run/shoal/attempts';
 /** Further attempts get folders on disk. A folder in memory takes at most about 200 kB. */
 const MEMORY_FOLDERS_MAX = 256;
 
@@ -21,12 +20,13 @@ export class TaskFolders {
   readonly #trash: string;
   readonly #memory: string;
 
-  constructor(dataDir: string) {
+  /** @param runDir The agent hides this directory from tasks. */
+  constructor(dataDir: string, runDir = SERVICE_RUN_DIR) {
     this.#disk = join(dataDir, 'tasks');
     this.#trash = join(dataDir, 'trash');
     // Several agents may share a host, as in a lab.
     const hash = createHash('sha256').update(resolve(dataDir)).digest('hex');
-    this.#memory = join(MEMORY_ROOT, hash.slice(0, 16));
+    this.#memory = join(runDir, 'attempts', hash.slice(0, 16));
   }
 
   /** Returns the folders that earlier agents have left. */
@@ -74,7 +74,7 @@ export class TaskFolders {
   #reserveMemory(name: string): void {
     if (this.#listMemory().length >= MEMORY_FOLDERS_MAX) return;
     try {
-      makeMemoryFolder(MEMORY_ROOT);
+      makeMemoryFolder(dirname(this.#memory));
       mkdirSync(join(this.#memory, name), { recursive: true, mode: 0o700 });
     } catch {
       // The attempt runs from the disk.

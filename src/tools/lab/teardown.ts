@@ -1,0 +1,73 @@
+import { existsSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { LAB_RUN_ROOT, labRunDir, SERVICE_RUN_DIR } from '../../base/io/run-directory.js';
+import { endTasks, findAgents, identifyingArguments } from './agent.js';
+import { removeUnusedCgroup } from './cgroups.js';
+import { removeLabDir, restoreLink } from './directory.js';
+import { LabEngine } from './engine.js';
+import { endCommands } from './exec.js';
+import { disconnectInternet } from './internet.js';
+import { commandLineOf, endProcess, recordProcess } from './process.js';
+import { removeRunDirs } from './run-directories.js';
+import {
+  engineDirOf,
+  type LabNode,
+  labStateError,
+  planNode,
+  readState,
+  stateFileOf,
+} from './state.js';
+import { netnsNames } from './tools.js';
+import { pidsIn, removeWire } from './wire.js';
+
+/**
+ * Removes the processes, namespaces, mounts and files of a lab. Processes that the user has put into its namespaces
+ * without `lab exec` keep running. The state file goes last, so an interrupted call can be repeated.
+ */
+export async function tearDown(dir: string, prefix: string): Promise<void> {
+  const namespaces = netnsNames(`${prefix}-`);
+  if (namespaces.length > 0 && process.getuid?.() !== 0)
+    throw labStateError('only root can remove a lab: run as root');
+  restoreLink(dir, prefix);
+  const state = readState(dir);
+  // Without its state file, a lab's nodes are known only by their namespaces.
+  const nodes =
+    state?.nodes ??
+    namespaces.flatMap((name) => {
+      const number = /^-node(\d+)$/.exec(name.slice(prefix.length))?.[1];
+      return number === undefined ? [] : planNode(dir, prefix, Number(number) - 1, false);
+    });
+  await endCommands(dir, namespaces);
+  // All agents stop first: a manager would replace the tasks that end on other nodes.
+  await Promise.all(nodes.map((node) => endAgents(node, namespaces.includes(node.netns))));
+  await Promise.all(
+    nodes.flatMap((node) => [
+      endTasks(node.dataDir),
+      new LabEngine({ dir: engineDirOf(node) }).remove(),
+      disconnectInternet(node.dataDir),
+    ]),
+  );
+  await removeWire(prefix);
+  // Loaded on demand, so that other commands start faster.
+  const { removeFeatureFiles } = await import('../../features/node.js');
+  for (const node of nodes) {
+    rmSync(node.dataDir, { recursive: true, force: true });
+    removeFeatureFiles(node.dataDir);
+  }
+  removeRunDirs([join(LAB_RUN_ROOT, prefix), ...nodes.map(({ dataDir }) => labRunDir(dataDir))]);
+  if (nodes.length > 0 && ![LAB_RUN_ROOT, SERVICE_RUN_DIR].some((path) => existsSync(path)))
+    removeUnusedCgroup((await import('../../runtime/index.js')).CGROUP_PARENT);
+  rmSync(stateFileOf(dir), { force: true });
+  removeLabDir(dir, prefix, state?.createdParent);
+}
+
+/** Also stops agents that a crash has left unrecorded, and the fault injector, which outlives its agent. */
+async function endAgents(node: LabNode, hasNamespace: boolean): Promise<void> {
+  if (node.agent !== undefined) await endProcess(node.agent, identifyingArguments(node));
+  if (!hasNamespace) return;
+  for (const record of await findAgents(node)) await endProcess(record, identifyingArguments(node));
+  for (const pid of await pidsIn(node.netns)) {
+    const record = commandLineOf(pid)[1]?.endsWith('/fault-injector.js') && recordProcess(pid);
+    if (record) await endProcess(record, []);
+  }
+}
