@@ -51,6 +51,10 @@ function prefixOf(dataDir: string): string {
   return createHash('sha256').update(`${bootId()} ${path}`).digest('hex').slice(0, 16);
 }
 
+/**
+ * Returns the path prefix of the sockets. Creates their directory, and falls back to `dataDir` if it is not
+ * writable.
+ */
 export function socketStem(dataDir: string): string {
   const directory = socketDirOf(dataDir);
   try {

@@ -32,6 +32,7 @@ export interface SocketPaths {
   readonly accept: AcceptCaller;
 }
 
+/** Redirects tasks' mounts of the Docker socket to the agent's API, and repairs stale mounts in running tasks. */
 export class SocketMounts {
   readonly roles: RoleSockets;
   readonly #paths: SocketPaths;
