@@ -11,7 +11,13 @@ import {
 import { readNetworkSpec } from '../../src/api/wire/network-requests.js';
 import type { Caller } from '../../src/model/access.js';
 import { parseGrant } from '../../src/model/grants.js';
-import type { ServiceObject, ServiceSpec, TaskObject } from '../../src/model/service-model.js';
+import type {
+  ContainerSpec,
+  Mount,
+  ServiceObject,
+  ServiceSpec,
+  TaskObject,
+} from '../../src/model/service-model.js';
 import {
   BLOG_BUILT,
   BLOG_DIGEST,
@@ -104,6 +110,10 @@ const SERVICES: readonly (readonly string[])[] = [
   ['cap=NET_ADMIN', 'cap_add: [cap_net_admin]'],
   ['cap=ALL', 'cap_add: [ALL]'],
   ['device=/dev/sda', 'devices: [/dev/sda]'],
+  [
+    'device=fpga',
+    'deploy: {resources: {reservations: {generic_resources: [{discrete_resource_spec: {kind: fpga, value: 1}}]}}}',
+  ],
   ['device=*/gpu', 'gpus: all'],
   ['sysctl=kernel.core_pattern', 'sysctls: {kernel.core_pattern: x}'],
   ['ulimit=rtprio', 'ulimits: {rtprio: 99}'],
@@ -160,6 +170,50 @@ t.match(await refusalOf(create(await specOf(`ports: ['1-20:1-20']`))), /port=9 a
 t.match(await refusalOf(create(await specOf('image: on-the-node'))), /check the name and the tag/);
 await expectNeeds(create({ ...plain, labels: { [STACK]: 'blog' } }), '', 'another stack');
 await expectNeeds(create({ ...plain, novel: 1 } as ServiceSpec), '', 'a field that is not listed');
+
+const withTask = (task: Partial<ServiceSpec['task']>) =>
+  create({ ...plain, task: { ...plain.task, ...task } });
+const withContainer = (fields: Partial<ContainerSpec>) =>
+  withTask({ container: { image: 'nginx:1', ...fields } });
+const withTmpfs = (...options: string[][]) =>
+  withContainer({ mounts: [{ type: 'tmpfs', target: '/x', tmpfs: { options } }] });
+const withGrantedBind = (bind: NonNullable<Mount['bind']>) => (caller: Caller) =>
+  withContainer({ mounts: [{ type: 'bind', source: '/srv', target: '/x', readOnly: true, bind }] })(
+    { ...caller, grants: [...caller.grants, 'bind-ro=/srv'] },
+  );
+const withNetworkOptions = (driverOptions: Record<string, string>) =>
+  withTask({ networks: (plain.task.networks ?? []).map((one) => ({ ...one, driverOptions })) });
+const withIpam = (IPAM: Json) =>
+  createNetwork({ Name: 'shop_n', Driver: 'overlay', Labels: own, IPAM });
+const OPTIONS: [title: string, grant: string, refused: Attempt, allowed: Attempt][] = [
+  [
+    'shared propagation',
+    'privileged',
+    withGrantedBind({ propagation: 'shared' }),
+    withGrantedBind({ propagation: 'private' }),
+  ],
+  [
+    'recursive shared propagation',
+    'privileged',
+    withGrantedBind({ propagation: 'rshared' }),
+    withGrantedBind({ propagation: 'rslave' }),
+  ],
+  [
+    'writable submounts',
+    'privileged',
+    withGrantedBind({ readOnlyNonRecursive: true }),
+    withGrantedBind({ readOnlyNonRecursive: false }),
+  ],
+  ['a tmpfs flag', '', withTmpfs(['suid']), withTmpfs(['nosuid'], ['exec'])],
+  ['a tmpfs value', '', withTmpfs(['size', '1m,dev']), withTmpfs(['size', '1m'])],
+  ['a wildcard variable', '', withContainer({ env: ['A*'] }), withContainer({ env: ['A=*'] })],
+  ['attachment options', '', withNetworkOptions({ a: 'b' }), withNetworkOptions({})],
+  ['IPAM options', '', withIpam({ Options: { a: 'b' } }), withIpam({ Options: {} })],
+];
+for (const [title, grant, refused, allowed] of OPTIONS) {
+  await expectNeeds(refused, grant, title);
+  t.equal(await refusalOf(allowed), '', `the harmless form of ${title}`);
+}
 
 for (const alias of ['a', 'API', 'traefik', 'blog_db', 'bank.example.org']) {
   const keys = `networks: {proxy: {aliases: [${alias}]}}`;

@@ -156,6 +156,23 @@ t.test('resumes an interrupted transfer', async (t) => {
   t.equal(files.paths().length, 1, 'no partial file is left');
 });
 
+t.test('restarts a transfer whose partial file has a truncated header', async (t) => {
+  const content = contentOf(2 * CHUNK_BYTES);
+  for (const keptBytes of [0, 10]) {
+    const files = new MemoryFiles();
+    const store = await openOn(files);
+    const first = await store.receive(meta(8), content.length, digestOf(content));
+    await first.write(content.subarray(0, CHUNK_BYTES));
+    await first.abandon();
+    files.cutOff(files.paths()[0] ?? '', keptBytes);
+    const second = await store.receive(meta(8), content.length, digestOf(content));
+    t.equal(second.offsetBytes, 0);
+    await second.write(content);
+    await second.finish();
+    t.ok((await readAll(store)).equals(content));
+  }
+});
+
 t.test('does not resume a transfer of another snapshot', async (t) => {
   const content = contentOf(3 * CHUNK_BYTES);
   const digest = digestOf(content);
