@@ -94,14 +94,15 @@ const OTHERS = {
   'scripts/test-release.mjs': 'scripts/release-progress',
   'src/*.ts': 'tidy docs linear-time sentences',
   'src/dataplane/kernel/bpf/': 'dataplane/kernel/* dataplane/services/kernel/*',
-  'src/dataplane/native/': '*native* dataplane/io/lanes dataplane/services/proxy/io/*',
+  'src/dataplane/native/': '*native* dataplane/io/lanes dataplane/services/proxy/io/* sanitizers/*',
   'src/dataplane/paths/bpf/': 'dataplane/paths/*',
-  'src/runtime/host/native/': 'runtime/host/* conformance/host-runtime',
+  'src/runtime/host/native/': 'runtime/host/* conformance/host-runtime sanitizers/address-*',
   'src/runtime/host/io/portable-shim': 'conformance/host-runtime-portable',
-  'src/tools/bench/native/': 'tools/bench/*',
+  'src/tools/bench/native/': 'tools/bench/* sanitizers/address-*',
   'src/tools/faults/bpf/': 'tools/faults/*',
   'src/tools/page/browser/': 'tools/page/*',
   'test/compatibility/': 'compatibility/*',
+  'test/sanitizers/fuzz/': 'sanitizers/parsers',
 };
 
 /** Every test depends on these files. */

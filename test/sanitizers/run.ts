@@ -65,9 +65,11 @@ exec '${process.execPath}' --require="\${0%/*}/prelude.cjs" "$@"
  * that have no frame in any of our binaries. A suppression for Node would also hide the addon code that Node calls.
  */
 function withoutForeignRaces(reports: string, binaries: readonly string[]): string {
-  return reports.replace(/^={18}\nWARNING: ThreadSanitizer: data race .*?^={18}\n/gms, (report) =>
-    binaries.some((name) => report.includes(`${name}+0x`)) ? report : '',
-  );
+  return reports
+    .replace(/^ThreadSanitizer: reported \d+ warnings\n/gm, '')
+    .replace(/^={18}\nWARNING: ThreadSanitizer: data race .*?^={18}\n/gms, (report) =>
+      binaries.some((name) => report.includes(`${name}+0x`)) ? report : '',
+    );
 }
 
 function readLog(sanitizer: Sanitizer, path: string): Omit<SanitizedRun, keyof Exit> {
