@@ -18,7 +18,7 @@ const PACKAGES = `aardvark-dns acl attr bird2 busybox-static caddy catatonit chr
   dnsutils docker-registry docker.io ethtool faketime fish frr g++ iperf3 iproute2 iptables iputils-ping keepalived
   libclang-rt-dev llvm netavark nftables nginx-light nmap openssh-client openssh-server openssl pebble podman postgresql procps prometheus
   python3 redis-server redis-tools strace sudo systemd tcpdump tshark ufw util-linux wireguard-go wireguard-tools
-  zsh zstd`;
+  slirp4netns zsh zstd`;
 const RELEASE_PACKAGES =
   'dbus firewalld g++-aarch64-linux-gnu mmdebstrap qemu-system-arm qemu-system-x86';
 
