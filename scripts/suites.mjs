@@ -17,7 +17,7 @@ const DEFAULT_COSTS = {
   lab: { wallSeconds: 60, cpuSeconds: 25 },
 };
 /** These limit the time of each request, which other labs would break. */
-const EXCLUSIVE_LABS = ['test/e2e/interop.test.ts', 'test/e2e/chaos-life.test.ts'];
+const EXCLUSIVE_LABS = ['test/e2e/chaos-life.test.ts'];
 
 /** The labs of `npm test`: the README's first example, and a short one of each plane. */
 export const SHORT_LABS = {
