@@ -2,7 +2,7 @@ import { rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { makeTempDir } from '../test/support/cleanup/index.js';
 import { countOf, namesOf, progress, readOptions } from '../test/support/command-line.js';
-import { requireRoot, requireTools } from '../test/support/require-tools.js';
+import { ENGINE_TOOLS, requireRoot, requireTools } from '../test/support/require-tools.js';
 import { until } from '../test/support/until.js';
 import { openDocker } from './services/docker.js';
 import { openShoal } from './services/shoal.js';
@@ -17,7 +17,6 @@ import {
   untilTasks,
   updateService,
 } from './services/swarm.js';
-import { ENGINE_TOOLS } from './support/docker-engine.js';
 import {
   describe,
   formatFigure,

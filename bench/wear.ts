@@ -4,6 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { packageRoot } from '../src/base/io/package-root.js';
 import { AgentClient } from '../src/cli/client/agent-client.js';
 import { Lab } from '../src/tools/lab/lab.js';
+import { netnsPath } from '../src/tools/lab/tools.js';
 import { makeTempDir } from '../test/support/cleanup/index.js';
 import {
   countOf,
@@ -12,9 +13,10 @@ import {
   progress,
   readOptions,
 } from '../test/support/command-line.js';
-import { requireRoot, requireTools } from '../test/support/require-tools.js';
-import { outputOf, run, tryRun } from '../test/support/run.js';
-import { DockerEngine, ENGINE_TOOLS, makeRootfs } from './support/docker-engine.js';
+import { TestEngine } from '../test/support/engine.js';
+import { importImage } from '../test/support/image.js';
+import { ENGINE_TOOLS, requireRoot, requireTools } from '../test/support/require-tools.js';
+import { run, tryRun } from '../test/support/run.js';
 import { describe, machineInfo, ownVersions, printTable, writeReport } from './support/report.js';
 
 const HELP = `shoal bench wear: the bytes that a crash loop writes to an ext4 disk
@@ -114,16 +116,16 @@ async function runCase(name: Case, rounds: number) {
   const dir = makeTempDir('shoal-wear-');
   const lab = new Lab({ dir });
   const disks: Disk[] = [];
-  let engine: DockerEngine | undefined;
+  let engine: TestEngine | undefined;
   try {
     disks.push(new Disk(join(dir, 'node1')));
     await lab.raise({ nodes: 1 });
     const { netns, socket } = lab.node('node1');
     if (name === 'container') {
       disks.push(new Disk(join(dir, 'engine/data')));
-      engine = new DockerEngine(netns, join(dir, 'engine'), netns);
+      engine = new TestEngine({ dir: join(dir, 'engine'), netns: netnsPath(netns) });
       await engine.start();
-      await outputOf(['docker', '-H', `unix://${engine.socket}`, 'import', makeRootfs(dir), IMAGE]);
+      importImage([engine.socket], IMAGE);
     }
     await lab.up({
       signal,

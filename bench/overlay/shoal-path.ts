@@ -1,6 +1,5 @@
 import { availableParallelism, totalmem } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { countLanes } from '../../src/model/lanes.js';
@@ -13,6 +12,7 @@ import {
   type Transport,
   untilTransport,
 } from '../../test/support/transports.js';
+import { until } from '../../test/support/until.js';
 import { type Build, mainOf, OTHER } from '../support/other-build.js';
 import { ACCEPT_LABEL, CLIENT_NAME } from '../support/policy-rules.js';
 import { type Gro, setOffloads, type WireMode } from '../support/wire.js';
@@ -177,12 +177,11 @@ async function attach(client: AgentClient, netns: string, name?: string): Promis
     aliases: [],
     name,
   };
-  for (const end = Date.now() + ATTACH_TIMEOUT_MS; ; ) {
-    try {
-      return (await client.call('POST', '/shoal/v1/attachments', body)) as Attached;
-    } catch (error) {
-      if (Date.now() > end) throw error;
-      await delay(50);
-    }
-  }
+  let failure = '';
+  const wait = { timeoutMs: ATTACH_TIMEOUT_MS, pollMs: 50, explain: () => failure };
+  return (await until(`${netns} is attached`, wait, () =>
+    client.call('POST', '/shoal/v1/attachments', body).catch((error) => {
+      failure = String(error);
+    }),
+  )) as Attached;
 }

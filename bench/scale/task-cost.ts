@@ -6,6 +6,7 @@ import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { Lab } from '../../src/tools/lab/lab.js';
 import { progress } from '../../test/support/command-line.js';
 import { familyCpuMsOf, processesIn } from '../../test/support/proc.js';
+import { until } from '../../test/support/until.js';
 import { removeService, untilRunning, updateService } from '../services/swarm.js';
 import { type Build, mainOf } from '../support/other-build.js';
 import { type Figures, measureRounds, printFigures, printRatios } from '../support/report.js';
@@ -69,10 +70,11 @@ async function deploy(side: Side, tasks: number): Promise<Round> {
   const deployed = (readMs() - beforeMs) / tasks;
   await removeService(clientOf(side), id);
   // A supervisor that ends in the next round would take its time out of that round's sum.
-  for (const endMs = performance.now() + STOP_MS_MAX; countProcesses() > idleCount; ) {
-    if (performance.now() > endMs) throw new Error('the tasks of a round do not end');
-    await delay(500);
-  }
+  await until(
+    'the tasks exit',
+    { timeoutMs: STOP_MS_MAX, pollMs: 500 },
+    () => countProcesses() <= idleCount,
+  );
   return { deployed };
 }
 

@@ -1,10 +1,13 @@
 import { join } from 'node:path';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
+import { netnsPath } from '../../src/tools/lab/tools.js';
+import { TestEngine } from '../../test/support/engine.js';
+import { importImage } from '../../test/support/image.js';
 import { addNetns, deleteNetns } from '../../test/support/netns.js';
 import { childrenOf, familyCpuMsOf, rssBytesOf } from '../../test/support/proc.js';
 import { run, tryRun } from '../../test/support/run.js';
-import { DockerEngine, makeRootfs } from '../support/docker-engine.js';
 import { joinByVeth } from '../support/wire.js';
+import { countContainers, listDaemonPids } from './engines.js';
 import { type BenchSwarm, isServingIn, WEB_TASK } from './swarm.js';
 
 const NODES = [1, 2, 3] as const;
@@ -13,7 +16,7 @@ const NETWORK = '10.213.77';
 interface Node {
   readonly netns: string;
   readonly address: string;
-  readonly engine: DockerEngine;
+  readonly engine: TestEngine;
 }
 
 /** A Docker Swarm of three engines, each in a network namespace, joined by a bridge. */
@@ -31,14 +34,17 @@ export async function openDocker(prefix: string, dir: string): Promise<BenchSwar
     deleteNetns(bridge);
   };
   try {
-    const rootfs = makeRootfs(dir);
     addNetns(bridge);
     run('ip', '-n', bridge, 'link', 'add', 'br0', 'type', 'bridge');
     run('ip', '-n', bridge, 'link', 'set', 'br0', 'up');
     for (const number of NODES) {
       const netns = `${prefix}d${number}`;
       const address = `${NETWORK}.${10 + number}`;
-      const engine = new DockerEngine(netns, join(dir, `docker${number}`), netns);
+      const engine = new TestEngine({
+        dir: join(dir, `docker${number}`),
+        netns: netnsPath(netns),
+        hostname: netns,
+      });
       nodes.push({ netns, address, engine });
       addNetns(netns);
       joinByVeth(
@@ -46,24 +52,25 @@ export async function openDocker(prefix: string, dir: string): Promise<BenchSwar
         { netns: bridge, device: `node${number}` },
       );
       run('ip', '-n', bridge, 'link', 'set', `node${number}`, 'master', 'br0');
-      await engine.start();
-      engine.docker('import', rootfs, WEB_TASK.image);
+      // Otherwise each task first asks an unreachable registry for its image.
+      await engine.start({ env: { DOCKER_SERVICE_PREFER_OFFLINE_IMAGE: '1' } });
+      importImage([engine.socket], WEB_TASK.image);
     }
     const [first, ...others] = nodes as [Node, ...Node[]];
     first.engine.docker('swarm', 'init', '--advertise-addr', first.address);
-    const token = first.engine.docker('swarm', 'join-token', '-q', 'worker').trim();
+    const token = first.engine.docker('swarm', 'join-token', '-q', 'worker');
     for (const { engine } of others)
       engine.docker('swarm', 'join', '--token', token, `${first.address}:2377`);
     return {
       name: 'docker',
       client: new AgentClient(first.engine.socket),
       task: WEB_TASK,
-      nodes: nodes.map(({ engine }) => engine.docker('info', '-f', '{{.Swarm.NodeID}}').trim()),
+      nodes: nodes.map(({ engine }) => engine.docker('info', '-f', '{{.Swarm.NodeID}}')),
       kill: async (node) => killAll(nodes[node]?.netns ?? ''),
-      rssBytes: (node) => rssBytesOf(nodes[node]?.engine.daemonPids() ?? []),
-      cpuMs: (node) => familyCpuMsOf(nodes[node]?.engine.daemonPids() ?? []),
+      rssBytes: (node) => rssBytesOf(listDaemonPids(nodes[node]?.engine)),
+      cpuMs: (node) => familyCpuMsOf(listDaemonPids(nodes[node]?.engine)),
       isServing: (port) => isServingIn(first.netns, first.address, port),
-      countContainers: () => nodes.reduce((sum, { engine }) => sum + engine.countContainers(), 0),
+      countContainers: () => countContainers(nodes.map(({ engine }) => engine)),
       close,
     };
   } catch (error) {

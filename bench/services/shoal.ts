@@ -2,9 +2,10 @@ import { join } from 'node:path';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { findProxies } from '../../src/data-process/processes.js';
 import { Lab } from '../../src/tools/lab/lab.js';
+import { importImage } from '../../test/support/image.js';
 import { familyCpuMsOf, rssBytesOf } from '../../test/support/proc.js';
-import { DockerEngine, makeRootfs } from '../support/docker-engine.js';
 import { killAll } from './docker.js';
+import { countContainers, listDaemonPids } from './engines.js';
 import { type BenchSwarm, isServingIn, WEB_TASK } from './swarm.js';
 
 interface NodeJson {
@@ -19,23 +20,17 @@ export async function openShoal(
   runtime: 'host' | 'engine' = 'host',
 ): Promise<BenchSwarm & { readonly pids: readonly number[] }> {
   const lab = new Lab({ dir: join(dir, 'shoal'), prefix: `${prefix}s` });
-  const engines: DockerEngine[] = [];
-  const close = async () => {
-    await Promise.all(engines.map((engine) => engine.remove()));
-    await lab.down();
-  };
+  const close = () => lab.down();
   // Docker's nodes have this setting too. Without it, each node first asks an unreachable registry for the image.
   process.env['DOCKER_SERVICE_PREFER_OFFLINE_IMAGE'] = '1';
   try {
-    await lab.raise({ nodes: 3 });
-    for (const { name, netns } of runtime === 'engine' ? lab.nodes : []) {
-      const engine = new DockerEngine(netns, join(dir, `engine-${name}`), netns);
-      engines.push(engine);
-      await engine.start();
-      engine.docker('import', makeRootfs(dir), WEB_TASK.image);
-      await lab.startAgent(name, { extraFlags: ['--engine-socket', engine.socket] });
-    }
-    const { nodes } = await lab.up({ nodes: 3 });
+    const hasEngines = runtime === 'engine';
+    const { nodes } = await lab.up({ nodes: 3, engine: hasEngines ? 'docker' : undefined });
+    const engines = hasEngines ? nodes.map(({ name }) => lab.engine(name)) : [];
+    importImage(
+      engines.map(({ socket }) => socket),
+      WEB_TASK.image,
+    );
     const client = new AgentClient(nodes[0]?.socket ?? '');
     const known = (await client.call('GET', '/nodes')) as NodeJson[];
     const idOf = (name: string) =>
@@ -43,7 +38,7 @@ export async function openShoal(
     const pidsOf = (node: number) => [
       nodes[node]?.pid ?? 0,
       ...findProxies(lab.node(`node${node + 1}`).dataDir).map(({ pid }) => pid),
-      ...(engines[node]?.daemonPids() ?? []),
+      ...listDaemonPids(engines[node]),
     ];
     return {
       name: 'shoal',
@@ -58,7 +53,7 @@ export async function openShoal(
       rssBytes: (node) => rssBytesOf(pidsOf(node)),
       cpuMs: (node) => familyCpuMsOf(pidsOf(node)),
       isServing: (port) => isServingIn(lab.node('node1').netns, lab.node('node1').address, port),
-      countContainers: () => engines.reduce((sum, engine) => sum + engine.countContainers(), 0),
+      countContainers: () => countContainers(engines),
       close,
     };
   } catch (error) {

@@ -2,6 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../src/base/prng.js';
 import type { Lab } from '../../src/tools/lab/lab.js';
 import { progress } from '../support/command-line.js';
+import { until } from '../support/until.js';
 import { call, type Reply } from './api.js';
 import type { Probe } from './clients.js';
 
@@ -99,21 +100,18 @@ export class Faults {
 
   /** Waits until the managers agree on a leader and are connected. @returns Name of the leader's node. */
   async untilHealthy(): Promise<string> {
-    const deadlineMs = performance.now() + HEAL_MS_MAX;
-    for (;;) {
+    let rafts: ReturnType<typeof raftOf>[] = [];
+    const wait = { timeoutMs: HEAL_MS_MAX, pollMs: 50, explain: () => JSON.stringify(rafts) };
+    return until('the managers are healthy', wait, async () => {
       const nodes = this.#lab.nodes;
       const replies = await Promise.all(
         nodes.map(({ socket }) => call(socket, 'GET', '/shoal/v1/status', { timeoutMs: 2_000 })),
       );
-      const rafts = replies.map(raftOf);
+      rafts = replies.map(raftOf);
       const at = rafts.findIndex((raft) => raft?.role === 'leader');
       const leader = rafts[at];
       const isAgreed = rafts.every((raft) => raft?.leader && raft.leader === leader?.leader);
-      if (isAgreed && leader?.peers.every(({ connected }) => connected))
-        return nodes[at]?.name ?? '';
-      if (performance.now() > deadlineMs)
-        throw new Error(`not healthy in ${HEAL_MS_MAX / 1000} s: ${JSON.stringify(rafts)}`);
-      await delay(50);
-    }
+      return isAgreed && leader?.peers.every(({ connected }) => connected) && nodes[at]?.name;
+    });
   }
 }

@@ -9,6 +9,7 @@ import { makeTempDir } from '../support/cleanup/index.js';
 import { countOf, progress, readOptions } from '../support/command-line.js';
 import { compileLoad } from '../support/compile.js';
 import { requireRoot, requireTools } from '../support/require-tools.js';
+import { until } from '../support/until.js';
 import { bodyOf, call, closeConnections } from './api.js';
 import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
 import { failuresIn, startHttpLoad } from './lab-programs.js';
@@ -167,8 +168,12 @@ class Swarm {
 
   /** Waits until all nodes are ready, and the managers want exactly the tasks that run. @returns The leader. */
   async untilCalm(count = NODES.length * Object.keys(SERVICES).length): Promise<string> {
-    const endMs = performance.now() + CALM_MS_MAX;
-    for (;;) {
+    const wait = {
+      timeoutMs: CALM_MS_MAX,
+      pollMs: 200,
+      explain: () => JSON.stringify(this.running()),
+    };
+    return until('the swarm settles', wait, async () => {
       const nodes = (await this.#get<NodeJson[]>('/nodes')) ?? [];
       const tasks = (await this.#get<TaskJson[]>('/tasks')) ?? [];
       const leader = nodes.find(({ ManagerStatus }) => ManagerStatus?.Leader);
@@ -179,12 +184,8 @@ class Swarm {
         nodes.every(isUp) &&
         [wanted, this.running()].every(({ length }) => length === count) &&
         wanted.every(({ Status }) => Status.State === 'running');
-      if (leader !== undefined && isCalm && (await this.#areAllAlive()))
-        return leader.Description.Hostname;
-      if (performance.now() > endMs)
-        throw new Error(`the swarm does not settle: ${JSON.stringify(this.running())}`);
-      await delay(200);
-    }
+      return isCalm && (await this.#areAllAlive()) && leader?.Description.Hostname;
+    });
   }
 
   /** Gives the node a task of each service again, because tasks do not move back. */

@@ -5,6 +5,7 @@ import type { TestLab } from '../e2e/support/lab.js';
 import { countOf, numberOf, readOptions } from '../support/command-line.js';
 import { compileLoad } from '../support/compile.js';
 import { requireRoot, requireTools } from '../support/require-tools.js';
+import { until } from '../support/until.js';
 import { bodyOf, call, closeConnections } from './api.js';
 import { COMMON_HELP, COMMON_OPTIONS, commonFlags } from './cases.js';
 import { failuresIn, type RunningLoad, startHttpLoad } from './lab-programs.js';
@@ -359,13 +360,14 @@ async function warmUp(test: TestLab, flags: Flags): Promise<void> {
   const load = await startLoad(test, NODES, flags);
   try {
     await delay(WARM_UP_MS);
-    const endMs = performance.now() + CONVERGED_MS_MAX;
-    for (;;) {
-      const ports = await Promise.all(test.lab.nodes.map(({ socket }) => portStatus(socket)));
-      if (ports.every((port) => port?.backends.ejected === 0)) return;
-      if (performance.now() > endMs) throw new Error('a healthy task stays ejected');
-      await delay(500);
-    }
+    await until(
+      'no healthy task is ejected',
+      { timeoutMs: CONVERGED_MS_MAX, pollMs: 500 },
+      async () => {
+        const ports = await Promise.all(test.lab.nodes.map(({ socket }) => portStatus(socket)));
+        return ports.every((port) => port?.backends.ejected === 0);
+      },
+    );
   } finally {
     await load.stop();
   }

@@ -3,10 +3,10 @@ import { join } from 'node:path';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import type { Lab } from '../../src/tools/lab/lab.js';
 import { addLabHost } from '../e2e/support/lab-host.js';
-import { run } from '../e2e/support/process.js';
+import { run, type Teardown } from '../e2e/support/process.js';
 import { CADDY_IMAGE, importCaddyImage } from '../support/caddy.js';
 import { progress, readOptions, refuse } from '../support/command-line.js';
-import { Dockerd } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
 import { Pebble } from '../support/pebble.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
@@ -53,33 +53,23 @@ export async function releases(args: string[]): Promise<void> {
   const lack = skipUnless('engine', 'acme', 'caddy');
   if (lack) refuse(lack);
   const results = new Results(json);
-  const endings: (() => unknown)[] = [];
-  const owner = { teardown: (ending: () => unknown) => endings.unshift(ending) };
-  const raiseEngine = async (flags?: readonly string[]) => {
-    const engine = await Dockerd.raise(flags);
-    owner.teardown(() => engine.remove());
-    return engine.socket;
-  };
-  const startAgents = async (lab: Lab) => {
+  const startAgents = async (lab: Lab, owner: Teardown) => {
     for (const { name } of lab.nodes) {
-      const socket = await raiseEngine();
+      const { socket } = await TestEngine.up(owner);
       importCaddyImage([socket]);
       await lab.startAgent(name, { driver, extraFlags: ['--engine-socket', socket] });
     }
   };
-  const afterwards = async () => {
-    for (const ending of endings) await Promise.allSettled([Promise.resolve().then(ending)]);
-  };
-  await withLab({ driver, keep, rewire: startAgents, afterwards }, async ({ lab }) => {
+  await withLab({ driver, keep, rewire: startAgents }, async ({ lab }, owner) => {
     const addresses = lab.nodes.map(({ address }) => address);
     const own = addresses[0]?.replace(/\d+$/, '200') ?? '';
     const client = await addLabHost(owner, lab, [`${own}/24`]);
     const pebble = await Pebble.start(owner, { netns: client, address: own });
     await pebble.setAddresses(SHOP_HOST, addresses);
-    const builder = await raiseEngine(['--bridge=none', '--iptables=false']);
+    const builder = await TestEngine.up(owner, { flags: ['--bridge=none', '--iptables=false'] });
     const folder = join(lab.dir, 'shop');
     mkdirSync(folder);
-    const env = { ...lab.envOf('node1'), SHOAL_BUILDER: builder };
+    const env = { ...lab.envOf('node1'), SHOAL_BUILDER: builder.socket };
     const shoal = (...words: string[]) =>
       run(['env', '-C', folder, process.execPath, builtProgram('main.js'), ...words], {
         env,

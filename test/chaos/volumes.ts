@@ -1,7 +1,8 @@
 import { Prng } from '../../src/base/prng.js';
 import type { Lab } from '../../src/tools/lab/lab.js';
+import type { Teardown } from '../e2e/support/process.js';
 import { countOf, progress, readOptions, refuse } from '../support/command-line.js';
-import { Dockerd } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { closeConnections } from './api.js';
 import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
@@ -72,16 +73,15 @@ export async function volumes(args: string[]): Promise<void> {
   const lack = skipUnless('engine') || (POSTGRES ? undefined : 'needs PostgreSQL');
   if (lack) refuse(lack);
   const results = new Results(json);
-  const engines = new Map<string, Dockerd>();
-  const startAgents = async (lab: Lab) => {
-    for (const node of WORKERS) engines.set(node, await Dockerd.raise());
+  const engines = new Map<string, TestEngine>();
+  const startAgents = async (lab: Lab, owner: Teardown) => {
+    for (const node of WORKERS) engines.set(node, await TestEngine.up(owner));
     for (const node of [MANAGER, ...WORKERS]) {
       const extraFlags = ['--engine-socket', engines.get(node)?.socket ?? 'none'];
       await lab.startAgent(node, { driver, extraFlags });
     }
   };
-  const removeEngines = () => Promise.allSettled([...engines.values()].map((one) => one.remove()));
-  await withLab({ driver, keep, rewire: startAgents, afterwards: removeEngines }, async (test) => {
+  await withLab({ driver, keep, rewire: startAgents }, async (test) => {
     const site = new Site(test, engines, driver);
     await operate(site, plan, prng, results).finally(() => site.judge.stop());
   }).finally(closeConnections);

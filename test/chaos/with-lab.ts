@@ -3,22 +3,23 @@ import { join } from 'node:path';
 import { Lab, type LabUpOptions } from '../../src/tools/lab/lab.js';
 import { formSwarm } from '../../src/tools/lab/swarm.js';
 import { TestLab } from '../e2e/support/lab.js';
+import type { Teardown } from '../e2e/support/process.js';
 import { disownAll, makeTempDir } from '../support/cleanup/index.js';
 import { progress } from '../support/command-line.js';
 import { keepLabLogs } from '../support/logs.js';
 
-/** Runs `work` on a new lab, which is removed afterwards, also after a signal. */
+/** Runs `work` on a new lab, which is removed afterwards, also after a signal. `owner`'s teardowns run last. */
 export async function withLab(
   options: LabUpOptions & {
     readonly keep: boolean;
     /** Changes the lab's network before the agents start. */
-    readonly rewire?: (lab: Lab) => Promise<void>;
-    /** Removes what else the lab has needed, when its agents have ended. */
-    readonly afterwards?: () => Promise<unknown>;
+    readonly rewire?: (lab: Lab, owner: Teardown) => Promise<void>;
   },
-  work: (test: TestLab) => Promise<void>,
+  work: (test: TestLab, owner: Teardown) => Promise<void>,
 ): Promise<void> {
-  const { keep, rewire, afterwards, ...shape } = options;
+  const { keep, rewire, ...shape } = options;
+  const teardowns: (() => unknown)[] = [];
+  const owner: Teardown = { teardown: (undo) => teardowns.unshift(undo) };
   const parent = makeTempDir('shoal-chaos-');
   const lab = new Lab({ dir: join(parent, 'lab') });
   let ending: Promise<void> | undefined;
@@ -31,7 +32,8 @@ export async function withLab(
         return progress(`lab kept: ${lab.dir}`);
       }
       keepLabLogs(lab.dir);
-      await lab.down().finally(afterwards);
+      await lab.down();
+      for (const undo of teardowns) await undo();
       rmSync(parent, { recursive: true, force: true });
     })();
     return ending;
@@ -41,10 +43,10 @@ export async function withLab(
   for (const signal of signals) process.once(signal, interrupt);
   try {
     await lab.raise({ nodes: 3, ...shape });
-    await rewire?.(lab);
+    await rewire?.(lab, owner);
     await lab.startAgents(shape);
     if (shape.swarm ?? true) await formSwarm(lab.nodes, shape.managers, shape.signal);
-    await work(new TestLab(lab.dir, abort.signal));
+    await work(new TestLab(lab.dir, abort.signal), owner);
   } finally {
     await end();
     for (const signal of signals) process.off(signal, interrupt);

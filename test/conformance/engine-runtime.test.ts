@@ -1,22 +1,18 @@
-import { rmSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
 import { EngineRuntime } from '../../src/runtime/engine/index.js';
 import { makeTempDir } from '../support/cleanup/index.js';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
+import { TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { type RuntimeFeature, runtimeConformance } from './runtime.js';
 
 const reason = skipUnless('engine');
 if (reason) t.plan(0, reason);
 else {
-  const engine = await Dockerd.raise();
+  const engine = await TestEngine.up(t);
   // A tmpfs that the engine sees too, although it runs in another mount namespace.
   const filesDir = makeTempDir('shoal-files-', '/dev/shm');
-  t.teardown(async () => {
-    await engine.remove();
-    rmSync(filesDir, { recursive: true, force: true });
-  });
   const features: readonly RuntimeFeature[] = ['netns', 'health', 'limits', 'mounts', 'tty'];
   runtimeConformance(t, {
     features: new Set(features),

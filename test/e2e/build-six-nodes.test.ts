@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
+import { TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { TestLab } from './support/lab.js';
 import { must } from './support/process.js';
@@ -18,14 +19,13 @@ services:
     deploy: {mode: global, update_config: {parallelism: 0, monitor: 1ms}}`;
 
 t.test('six nodes get 200 MB without a registry', { skip, timeout: 900_000 }, async (t) => {
-  const engines: Dockerd[] = [];
+  const engines: TestEngine[] = [];
   while (engines.length <= NODES) {
-    const engine = await Dockerd.raise();
-    t.teardown(() => engine.remove());
+    const engine = await TestEngine.up(t);
     engines.push(engine);
   }
   // Each engine has a network namespace without a route, so none reaches a registry.
-  const local = engines.pop() as Dockerd;
+  const local = engines.pop() as TestEngine;
   for (const engine of engines) engine.docker('rmi', TEST_IMAGE);
   const lab = await TestLab.up(t, { nodes: NODES, managers: 3 }, (index) => [
     '--engine-socket',

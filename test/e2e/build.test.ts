@@ -5,7 +5,8 @@ import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import type { ServiceJson, TaskJson } from '../../src/cli/client/docker-json.js';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
+import { TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { scratch, TestLab } from './support/lab.js';
@@ -53,8 +54,7 @@ async function relay(t: Test, target: string, limit: number, fault: 'stall' | 'c
 }
 
 t.test('a stack with build', { skip, timeout: 240_000 }, async (t) => {
-  const [local, remote] = await Promise.all([Dockerd.raise(), Dockerd.raise()]);
-  for (const engine of [local, remote]) t.teardown(() => engine.remove());
+  const [local, remote] = await Promise.all([TestEngine.up(t), TestEngine.up(t)]);
   remote.docker('rmi', TEST_IMAGE);
   const lab = await TestLab.up(t, { nodes: 1 }, () => ['--engine-socket', remote.socket]);
   const { socket } = lab.lab.node('node1');

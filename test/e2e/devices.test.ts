@@ -2,7 +2,8 @@ import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'nod
 import { join } from 'node:path';
 import t from 'tap';
 import { stringify } from 'yaml';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
+import { TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { driver, labFolder, scratch, shoalArgv, TestLab } from './support/lab.js';
@@ -36,8 +37,7 @@ t.test('devices in a lab', { skip, timeout: 240_000 }, async (t) => {
     loops.push((await must(['losetup', '--find', '--show', join(folder, text)])).trim());
   }
   const [first = '', second = ''] = loops;
-  const engine = await Dockerd.raise();
-  t.teardown(() => engine.remove());
+  const engine = await TestEngine.up(t);
 
   // The nodes share the host's files, so node1 gets an empty folder in the place of the plugs.
   const lab = new TestLab(labFolder(t));

@@ -1,8 +1,9 @@
-import { cpSync, mkdirSync, readFileSync, realpathSync, statSync, writeFileSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
+import { importImage, TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { scratch, shoalArgv, TestLab } from './support/lab.js';
@@ -47,8 +48,7 @@ async function askThrough(pid: number, path: string, ...request: string[]): Prom
 }
 
 t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t) => {
-  const engine = await Dockerd.raise();
-  t.teardown(() => engine.remove());
+  const engine = await TestEngine.up(t);
   const extraFlags = ['--engine-socket', engine.socket, '--socket-group', 'daemon'];
   const lab = await TestLab.up(t, { nodes: 1, managers: 1 }, () => extraFlags);
   const docker = (...args: string[]) => lab.dockerMust('node1', ...args);
@@ -74,15 +74,8 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
 
   await t.test('keep the API of each new agent', async (t) => {
     // In images `/var/run` is an absolute link, which must be followed inside the container.
-    const root = join(dir, 'linked');
-    for (const folder of ['run', 'var']) mkdirSync(join(root, folder), { recursive: true });
-    await must(['sh', '-c', `cd ${root}; tar -xf ${engine.dir}/rootfs.tar; ln -s /run var/run`]);
     const image = 'shoal-test/linked:1';
-    await must([
-      'sh',
-      '-c',
-      `tar -C ${root} -c . | docker -H unix://${engine.socket} import - ${image}`,
-    ]);
+    importImage([engine.socket], image, { directories: ['run'], links: { 'var/run': '/run' } });
     const member = ['--read-only', '--user', '65534', '--group', `${statSync(socket).gid}`];
     const viewer = ['--user', '65534', '-l', 'shoal.docker-socket=viewer'];
     const cases = [
@@ -186,15 +179,10 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
 
   const noTraefik = skipUnless('traefik');
   await t.test('Traefik follows the swarm across a restart', { skip: noTraefik }, async (t) => {
-    const root = join(dir, 'traefik');
-    const program = realpathSync((await must(['which', 'traefik'])).trim());
-    cpSync(program, join(root, 'traefik'));
-    // Some builds name the dynamic loader as their interpreter.
-    for (const [library] of (await must(['ldd', '/bin/sh'])).matchAll(/\/\S+/g))
-      cpSync(realpathSync(library), join(root, library));
-    const load = `docker -H unix://${engine.socket} import -c 'ENTRYPOINT ["/traefik"]'`;
-    await must(['sh', '-c', `tar -C ${root} -c . | ${load} - ${TRAEFIK_IMAGE}`], {
-      timeoutMs: 120_000,
+    importImage([engine.socket], TRAEFIK_IMAGE, {
+      hasBusybox: false,
+      programs: ['traefik'],
+      changes: ['ENTRYPOINT ["traefik"]'],
     });
     writeFileSync(join(dir, 'stack.yml'), STACK);
     await docker('stack', 'deploy', '--resolve-image', 'never', '-c', join(dir, 'stack.yml'), 's');

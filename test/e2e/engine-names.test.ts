@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import dns from 'dns-packet';
 import t from 'tap';
 import { openTcpListenerInNetns, openUdpInNetns } from '../../src/dataplane/io/index.js';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
+import { TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { scratch, shoalArgv } from './support/lab.js';
@@ -60,8 +61,7 @@ t.test(
   "containers on overlays see what those on the engine's networks see",
   { skip },
   async (t) => {
-    const engine = await Dockerd.raise();
-    t.teardown(() => engine.remove());
+    const engine = await TestEngine.up(t);
     const dir = scratch(t);
     const socket = join(dir, 'shoal.sock');
     start(

@@ -1,7 +1,8 @@
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
+import { TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { shoalArgv, TestLab } from './support/lab.js';
@@ -10,8 +11,7 @@ import { start } from './support/process.js';
 const skip = skipUnless('engine', 'ping');
 
 t.test('nodes with container engines', { skip, timeout: 240_000 }, async (t) => {
-  const engines = await Promise.all([Dockerd.raise(), Dockerd.raise()]);
-  for (const engine of engines) t.teardown(() => engine.remove());
+  const engines = await Promise.all([TestEngine.up(t), TestEngine.up(t)]);
   const lab = await TestLab.up(t, { nodes: 3, managers: 2 }, (index) => [
     '--engine-socket',
     engines[index]?.socket ?? 'none',

@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { ProblemList } from '../../src/tools/health/problems/index.js';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { importTestImage, TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { TestLab } from './support/lab.js';
@@ -14,9 +14,9 @@ t.test(
   'what status says of containers',
   { skip: skipUnless('engine'), timeout: 300_000 },
   async (t) => {
-    const engine = await Dockerd.raise();
-    t.teardown(() => engine.remove());
-    const lab = await TestLab.up(t, { nodes: 1 }, () => ['--engine-socket', engine.socket]);
+    const lab = await TestLab.up(t, { nodes: 1, engine: 'docker' });
+    const engine = lab.lab.engine('node1');
+    importTestImage([engine.socket]);
     const list = async () =>
       ((await lab.call('node1', 'GET', '/shoal/v1/problems')) as ProblemList).problems;
     const flags =

@@ -1,7 +1,8 @@
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
+import { buildRootfs, TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { Registry } from '../support/registry.js';
 import { until } from '../support/until.js';
@@ -15,8 +16,7 @@ t.test(
   'the API socket serves the swarm and a container engine',
   { skip, timeout: 240_000 },
   async (t) => {
-    const engine = await Dockerd.raise();
-    t.teardown(() => engine.remove());
+    const engine = await TestEngine.up(t);
     const dir = scratch(t);
     const socket = join(dir, 'shoal.sock');
     const agent = [
@@ -165,7 +165,7 @@ t.test(
     });
 
     await t.test('pulls with the registry credentials of the service', async (t) => {
-      const registry = Registry.open(`/proc/${engine.pid}/ns/net`, engine.imageTar);
+      const registry = Registry.open(`/proc/${engine.pid}/ns/net`, readFileSync(buildRootfs()));
       t.teardown(() => registry.close());
       const create = ['service', 'create', '-d', '--name'];
       await must(...create, 'locked', '--no-resolve-image', Registry.image);

@@ -5,7 +5,7 @@ import t from 'tap';
 import type { RouteStatus } from '../../src/features/https/wire/route-status.js';
 import type { ProblemList } from '../../src/tools/health/problems/index.js';
 import { CADDY_IMAGE, findCaddies, importCaddyImage } from '../support/caddy.js';
-import { Dockerd } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
 import { Pebble } from '../support/pebble.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
@@ -31,8 +31,7 @@ services:
 `;
 
 t.test('names are served under load', { skip, timeout: 480_000 }, async (t) => {
-  const engines = await Promise.all([Dockerd.raise(), Dockerd.raise()]);
-  for (const engine of engines) t.teardown(() => engine.remove());
+  const engines = await Promise.all([TestEngine.up(t), TestEngine.up(t)]);
   importCaddyImage(engines.map(({ socket }) => socket));
   const lab = await TestLab.up(t, { nodes: 3 }, (index) => [
     '--engine-socket',

@@ -24,7 +24,7 @@ import { formatBuiltImage } from '../../src/model/images.js';
 import { EngineImages } from '../../src/runtime/index.js';
 import { createImage, digestOf, type TestImage } from '../features/images/node/fake-engine.js';
 import { indexOf, listen, MANIFEST_TYPE, manifestOf } from '../features/images/node/registries.js';
-import { Dockerd } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { toolFolder } from '../support/tools.js';
 import { until } from '../support/until.js';
@@ -76,8 +76,7 @@ const saveLayers = async (engine: LocalEngine, name: string) =>
 const skip = skipUnless('engine') || needsTool('docker-current') || skipUnless('lab', 'zstd');
 t.test("current Docker with containerd's store", { skip, timeout: 180_000 }, async (t) => {
   process.env['PATH'] = `${toolFolder('docker-current')}/bin:${PATH}`;
-  const dockerd = await Dockerd.raise(['--feature', 'containerd-snapshotter=true']);
-  t.teardown(() => dockerd.remove());
+  const dockerd = await TestEngine.up(t, { flags: ['--feature', 'containerd-snapshotter=true'] });
   const fd = openTcpListenerInNetns(`/proc/${dockerd.pid}/ns/net`, '127.0.0.1', 5000);
   const registry = createServer(serveRegistry).listen({ fd });
   t.teardown(() => registry.close().closeAllConnections());

@@ -17,7 +17,8 @@ import {
 } from '../../src/model/images.js';
 import { netnsPath } from '../../src/tools/lab/tools.js';
 import { startRegistry } from '../features/images/node/registries.js';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
+import { TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { scratch, shoalArgv, TestLab } from './support/lab.js';
@@ -53,10 +54,9 @@ async function openRegistry(t: Test, namespaces: readonly string[]) {
 }
 
 t.test('images travel between real engines', { skip, timeout: 300_000 }, async (t) => {
-  const raise = () => Dockerd.raise(['--max-download-attempts', '1']);
+  const raise = () => TestEngine.up(t, { flags: ['--max-download-attempts', '1'] });
   const [laptop, ...engines] = await Promise.all([raise(), raise(), raise()]);
-  for (const engine of [laptop, ...engines]) t.teardown(() => engine.remove());
-  const docker = (engine: Dockerd, ...args: string[]) =>
+  const docker = (engine: TestEngine, ...args: string[]) =>
     must(['docker', '-H', `unix://${engine.socket}`, ...args]);
   // The manager has no engine, and its two workers are a site.
   const lab = await TestLab.up(t, { nodes: 3, managers: 1 }, (index) => [

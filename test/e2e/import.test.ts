@@ -1,9 +1,11 @@
-import { mkdirSync, rmdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmdirSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { PortItem } from '../../src/api/index.js';
+import { labRunDir } from '../../src/base/io/run-directory.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
+import { TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { datagramsIn } from './support/flow-clients.js';
@@ -13,8 +15,9 @@ import { must, run, start } from './support/process.js';
 const skip = skipUnless('engine', 'curl', 'nft', 'iptables');
 
 t.test('takes over a Docker Swarm on the same host and engine', { skip }, async (t) => {
-  const engine = await Dockerd.raise();
-  t.teardown(() => engine.remove());
+  const engine = await TestEngine.up(t);
+  // The agent runs in the engine's mount namespace, so it needs no link to this machine's /run/shoal.
+  unlinkSync(join(labRunDir(engine.dir), 'shoal'));
   const dir = scratch(t);
   const socket = join(dir, 'sock');
   const onHost = (...argv: string[]) => [

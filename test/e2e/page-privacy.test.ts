@@ -5,7 +5,8 @@ import t, { type Test } from 'tap';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import type { ServiceJson, TaskJson } from '../../src/cli/client/docker-json.js';
 import { VIEW_PATH, VIEWS } from '../../src/tools/page/index.js';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
+import { TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { TestLab } from './support/lab.js';
@@ -137,8 +138,7 @@ t.test(
   'nothing private reaches a client without a login',
   { skip, timeout: 300_000 },
   async (t) => {
-    const engine = await Dockerd.raise();
-    t.teardown(() => engine.remove());
+    const engine = await TestEngine.up(t);
     const lab = await TestLab.up(t, { nodes: 2 }, (index) => [
       ...['--label', `key=${MARK}`],
       ...(index === 1 ? ['--engine-socket', engine.socket] : []),

@@ -5,7 +5,8 @@ import { packageRoot } from '../../src/base/io/package-root.js';
 import { quoteWords } from '../../src/base/shell-words.js';
 import { cannotRunSshd, setUpSshd } from '../cli/sshd.js';
 import { CADDY_IMAGE, importCaddyImage } from '../support/caddy.js';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { dockerAt, TestEngine } from '../support/engine.js';
+import { importTestImage, TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { shoalArgv, TestLab } from './support/lab.js';
@@ -32,10 +33,11 @@ t.test(
   "a deployer's key deploys its stack, and no other",
   { skip, timeout: 900_000 },
   async (t) => {
-    const [builder, engine] = await Promise.all([Dockerd.raise(), Dockerd.raise()]);
-    for (const one of [builder, engine]) t.teardown(() => one.remove());
+    const builder = await TestEngine.up(t);
+    const lab = await TestLab.up(t, { nodes: 1, engine: 'docker' });
+    const engine = lab.lab.engine('node1');
+    importTestImage([engine.socket]);
     importCaddyImage([engine.socket]);
-    const lab = await TestLab.up(t, { nodes: 1 }, () => ['--engine-socket', engine.socket]);
     const { socket, address } = lab.lab.node('node1');
     const laptop = await lab.addHost(t, `${address.replace(/\d+$/, '200')}/24`);
     const sshd = setUpSshd(t);
@@ -106,9 +108,16 @@ t.test(
 
     await sh(`${docker} stack rm shop`);
     await until('the task has released its volume', 120_000, () => {
-      return engine.docker('ps', '-aq', '-f', 'volume=shop_db_data').trim() === '';
+      return dockerAt(engine, 'ps', '-aq', '-f', 'volume=shop_db_data').trim() === '';
     });
-    engine.docker('volume', 'create', '--label', 'com.docker.stack.namespace=shop_x', 'shop_x_db');
+    dockerAt(
+      engine,
+      'volume',
+      'create',
+      '--label',
+      'com.docker.stack.namespace=shop_x',
+      'shop_x_db',
+    );
     await expectRefusal(
       `${shoal} volume export shop_x_db x.tar`,
       /needs the grant volume=shop_x_db/,

@@ -1,7 +1,8 @@
 import { mkdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
+import { importImage, TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { succeeded } from './support/assertions.js';
@@ -60,8 +61,7 @@ services:
 `;
 
 t.test('compose files on a real engine', { skip, timeout: 300_000 }, async (t) => {
-  const engine = await Dockerd.raise();
-  t.teardown(() => engine.remove());
+  const engine = await TestEngine.up(t);
   const dir = scratch(t);
   const socket = join(dir, 'shoal.sock');
   const netns = `/proc/${engine.pid}/ns/net`;
@@ -89,13 +89,7 @@ t.test('compose files on a real engine', { skip, timeout: 300_000 }, async (t) =
   };
 
   await t.test('keys have their effect', async (t) => {
-    engine.docker(
-      'import',
-      '-c',
-      'ENTRYPOINT ["false"]',
-      join(engine.dir, 'rootfs.tar'),
-      WITH_ENTRYPOINT,
-    );
+    importImage([engine.socket], WITH_ENTRYPOINT, { changes: ['ENTRYPOINT ["false"]'] });
     writeFileSync(join(dir, 'no-mkdir.json'), JSON.stringify(NO_MKDIR));
     const deployed = await deploy('keys', KEYS, '--wait');
     succeeded(t, deployed);

@@ -8,6 +8,7 @@ import { copyFileSync, existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
+import { importImage } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { scratch } from './support/lab.js';
@@ -87,12 +88,12 @@ t.test('the .deb under systemd', { skip }, async (t) => {
     cat >/etc/systemd/system/test-network.service <<'END'\n${NETWORK_UNIT}\nEND
     systemctl enable --now test-network
     echo '{"data-dir": "/var/lib/elsewhere", "allow-faults": true}' >/etc/shoal/agent.json`);
-  if (hasEngine)
+  if (hasEngine) {
     await host.sh(`mkdir /etc/docker
       echo '{"storage-driver": "vfs", "bridge": "none", "iptables": false}' >/etc/docker/daemon.json
-      systemctl enable --now docker
-      mkdir -p /run/image/bin; cd /run/image; cp /bin/busybox bin; ln -s busybox bin/sh; ln -s busybox bin/sleep
-      tar -c . | docker import - localhost/shell`);
+      systemctl enable --now docker`);
+    importImage([`/proc/${host.pid}/root/run/docker.sock`], 'localhost/shell');
+  }
   const before = await host.sh(INVENTORY);
 
   await t.test('the installation starts a swarm that runs tasks', async (t) => {

@@ -6,10 +6,9 @@ import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { quoteWords } from '../../src/base/shell-words.js';
 import { importCaddyImage } from '../support/caddy.js';
-import { TEST_IMAGE } from '../support/dockerd.js';
+import { importImage, TEST_IMAGE } from '../support/image.js';
 import { Pebble } from '../support/pebble.js';
 import { skipUnless } from '../support/prerequisites.js';
-import { importProgramImage } from '../support/program-image.js';
 import { until } from '../support/until.js';
 import { scratch } from './support/lab.js';
 import { cannotRunNewcomer, raiseBuilder } from './support/newcomer.js';
@@ -52,10 +51,9 @@ t.test('the tutorial works as it is written', { skip, timeout: 900_000 }, async 
   (await raiseBuilder(t, site)).docker('tag', TEST_IMAGE, 'busybox');
   const sockets = hosts.map(({ system }) => `/proc/${system.pid}/root/run/docker.sock`);
   importCaddyImage(sockets, { image: 'caddy:2.11' });
-  importProgramImage(sockets.slice(0, 1), {
-    image: 'redis:8',
-    program: '/usr/bin/redis-server',
-    path: '/usr/bin/redis-server',
+  importImage(sockets.slice(0, 1), 'redis:8', {
+    hasBusybox: false,
+    programs: ['redis-server'],
     changes: ['WORKDIR /data'],
   });
   const enter = ['nsenter', `--target=${site.laptop.pid}`, '--net'];

@@ -4,7 +4,8 @@ import t from 'tap';
 import { AGENT_RULES, ENGINE_RULES, type RouteRule } from '../../src/api/core/route-table.js';
 import { NAMESPACE_LABEL } from '../../src/model/service-model.js';
 import { VIEWS } from '../../src/tools/page/core/page.js';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
+import { TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { succeeded } from './support/assertions.js';
@@ -15,8 +16,7 @@ const MARKER = 'planted';
 const skip = skipUnless('engine', 'curl');
 
 t.test('roles on nodes with an engine and without', { skip, timeout: 400_000 }, async (t) => {
-  const engine = await Dockerd.raise();
-  t.teardown(() => engine.remove());
+  const engine = await TestEngine.up(t);
   const lab = await TestLab.up(t, { nodes: 2, managers: 2 }, (index) => [
     ...['--tls-address', '127.0.0.1:2376'],
     ...['--engine-socket', index === 0 ? engine.socket : 'none'],

@@ -3,7 +3,8 @@ import { join } from 'node:path';
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import type { CaseResult } from '../chaos/cases.js';
-import { Dockerd, TEST_IMAGE } from '../support/dockerd.js';
+import { TestEngine } from '../support/engine.js';
+import { TEST_IMAGE } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { scratch, shoalArgv, TestLab } from './support/lab.js';
@@ -40,13 +41,11 @@ services:
 volumes: { data: {} }`;
 
 t.test('PostgreSQL keeps its rows', { skip, timeout: 900_000 }, async (t) => {
-  const engines = await Promise.all([Dockerd.raise(), Dockerd.raise()]);
+  const engines = await Promise.all([TestEngine.up(t), TestEngine.up(t)]);
   const lab = await TestLab.up(t, { nodes: 3 }, (index) => [
     '--engine-socket',
     engines[index - 1]?.socket ?? 'none',
-  ]).finally(() => {
-    for (const engine of engines) t.teardown(() => engine.remove());
-  });
+  ]);
   const { attempt, shoal, listTasks, untilRuns, untilWaits, untilStopped } = createVolumeUser(lab);
   const dir = scratch(t);
   const file = join(dir, 'compose.yaml');

@@ -10,6 +10,7 @@ import {
   type SshHosts,
 } from '../e2e/support/ssh-hosts.js';
 import { CADDY_IMAGE, importCaddyImage } from '../support/caddy.js';
+import { buildRootfs } from '../support/image.js';
 import type { Pebble } from '../support/pebble.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { TOOLS_CACHE, toolFolder } from '../support/tools.js';
@@ -36,12 +37,6 @@ export interface SuiteOptions {
 const WAIT_SECONDS = 120;
 const REQUEST_SECONDS = 20;
 const BASE_IMAGE = `${REGISTRY}/busybox:1`;
-
-const PACK_BUSYBOX = `mkdir -p /run/box/{bin,etc,tmp}; cd /run/box
-  cp $(command -v busybox) bin/
-  for name in $(busybox --list); do [ -e bin/$name ] || ln -s busybox bin/$name; done
-  echo root:x:0:0::/:/bin/sh >etc/passwd
-  tar -cf /run/box.tar .`;
 
 const lookUp = (type: 'a' | 'aaaa', name: string) =>
   `nslookup -type=${type} ${name} | awk '/^Address: / { print $2 }'`;
@@ -157,14 +152,14 @@ export class Suite {
   /** Gives the registry busybox, and the laptop's engine also Caddy. */
   async #makeImages(): Promise<void> {
     const { site, engine } = this.#options;
-    await this.sh(`${engine.onLaptop}\n${PACK_BUSYBOX}`);
+    await this.sh(engine.onLaptop);
     await this.#retry("the laptop's engine answers", () =>
       this.sh(
         `curl -fs --unix-socket ${BUILDER_SOCKET} http://engine/_ping || { tail /run/engine.log; false; }`,
       ),
     );
     await this.sh(
-      `${engine.program} import -c 'ENV PATH=/bin' /run/box.tar $BASE; ${engine.program} push $BASE`,
+      `${engine.program} import -c 'ENV PATH=/bin' ${buildRootfs()} $BASE; ${engine.program} push $BASE`,
     );
     importCaddyImage([`/proc/${site.laptop.pid}/root${BUILDER_SOCKET}`]);
   }

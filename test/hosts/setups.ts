@@ -1,4 +1,6 @@
 /** The columns of the matrix: hosts as people configure them, with the real programs wherever Debian has them. */
+
+import { buildRootfs } from '../support/image.js';
 import { type Check, closed, inBothFamilies, portChecks, type Traits, works } from './checks.js';
 import { CGROUP, Host } from './host.js';
 import { readRecipe } from './recipes.js';
@@ -150,10 +152,10 @@ const docker: Setup = {
     const engine = `dockerd --storage-driver vfs --cgroup-parent /${CGROUP}`;
     const start = () => host.start('dockerd', engine, 'docker version');
     await start();
-    const serve = 'busybox /busybox httpd -f';
+    const serve = 'busybox httpd -f';
+    const rootfs = buildRootfs({ files: { 'index.html': 'container\n' } });
     const run = 'docker run -d --restart always --stop-signal KILL';
-    await host.sh(`mkdir /run/image; cd /run/image; cp "$(command -v busybox)" .; echo container >index.html
-      tar -c . | docker import - busybox
+    await host.sh(`docker import ${rootfs} busybox
       docker network create --subnet 10.89.0.0/24 other
       docker network create --subnet 10.88.0.0/24 --internal internal
       ${run} --network other --ip ${CONTAINERS.other} ${serve}

@@ -1,14 +1,9 @@
 import { execFileSync, spawnSync } from 'node:child_process';
 import { realpathSync } from 'node:fs';
-import { makeMemoryFolder } from '../../src/base/io/memory-folder.js';
-import { PROXY_FILES } from '../../src/features/https/node/proxy-files.js';
-import { importProgramImage } from './program-image.js';
+import { importImage } from './image.js';
 
 /** An engine asks no registry for this name, because port 1 of its loopback is closed. */
 export const CADDY_IMAGE = 'localhost:1/shoal-test/caddy:2';
-
-// An engine of the tests has private mounts, so this one must exist before it starts.
-if (process.getuid?.() === 0) makeMemoryFolder(PROXY_FILES);
 
 export interface Caddy {
   readonly path: string;
@@ -35,11 +30,10 @@ export function importCaddyImage(
   engineSockets: readonly string[],
   { image = CADDY_IMAGE, program = findCaddies()[0]?.path ?? '' } = {},
 ): void {
-  importProgramImage(engineSockets, {
-    image,
-    program,
-    path: '/usr/bin/caddy',
-    folders: ['config/caddy', 'data/caddy', 'etc/caddy', 'srv', 'tmp'],
+  importImage(engineSockets, image, {
+    hasBusybox: false,
+    programs: [program],
+    directories: ['config/caddy', 'data/caddy', 'etc/caddy', 'srv', 'tmp'],
     files: { 'etc/caddy/Caddyfile': ':80 {\n\trespond "Caddy works!"\n}\n' },
     changes: [
       'CMD ["caddy","run","--config","/etc/caddy/Caddyfile","--adapter","caddyfile"]',

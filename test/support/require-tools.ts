@@ -43,6 +43,8 @@ const PACKAGES = {
 
 export type Tool = keyof typeof PACKAGES;
 
+export const ENGINE_TOOLS: readonly Tool[] = ['dockerd', 'containerd', 'docker', 'busybox'];
+
 export function requireRoot(): void {
   if (skipUnless('root')) refuse('needs root, to create network namespaces');
 }

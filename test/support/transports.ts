@@ -1,8 +1,8 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import type { PathStatus } from '../../src/model/path-status.js';
 import type { Lab } from '../../src/tools/lab/lab.js';
 import { outputOf } from './run.js';
+import { until } from './until.js';
 
 export type Transport = PathStatus['transport'];
 
@@ -42,10 +42,11 @@ export async function untilTransport(
   signal?: AbortSignal,
   nodes: readonly string[] = FIRST_TWO,
 ): Promise<void> {
-  for (const endMs = performance.now() + CHANGE_MS_MAX; ; await delay(200, 0, { signal })) {
-    const used = await readTransports(lab, nodes);
-    if (used.every((one) => one === transport)) return;
-    if (performance.now() > endMs)
-      throw new Error(`no path by ${transport} within a minute: the nodes use ${used.join(', ')}`);
-  }
+  let used: readonly unknown[] = [];
+  const explain = () => `the nodes use ${used.join(', ')}`;
+  const wait = { timeoutMs: CHANGE_MS_MAX, pollMs: 200, signal, explain };
+  await until(`a path by ${transport}`, wait, async () => {
+    used = await readTransports(lab, nodes);
+    return used.every((one) => one === transport);
+  });
 }

@@ -4,6 +4,8 @@ export interface Wait {
   readonly timeoutMs: number;
   /** A fixed pause between probes; 0 is one turn of the event loop. By default the pause grows from 20 to 250 ms. */
   readonly pollMs?: number;
+  /** Ends the wait between two probes. */
+  readonly signal?: AbortSignal | undefined;
   /** Describes the last observed state, for the timeout's message. */
   readonly explain?: () => string;
 }
@@ -36,7 +38,7 @@ export async function until(
     return until(String(holds), { timeoutMs, pollMs: 2 }, holds);
   }
   const [what, wait, probe] = args;
-  const { timeoutMs, pollMs, explain }: Wait =
+  const { timeoutMs, pollMs, signal, explain }: Wait =
     typeof wait === 'number' ? { timeoutMs: wait } : wait;
   const deadlineMs = performance.now() + timeoutMs;
   for (let backoffMs = BACKOFF_MS_MIN; ; backoffMs *= 1.5) {
@@ -50,5 +52,6 @@ export async function until(
     // Pause at least as long as the probe took: most probes start processes, which take CPU time from the agents.
     backoffMs = Math.min(Math.max(backoffMs, performance.now() - startMs), BACKOFF_MS_MAX);
     await (pollMs === 0 ? nextTurn() : delay(pollMs ?? backoffMs));
+    signal?.throwIfAborted();
   }
 }

@@ -5,10 +5,11 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/io/package-root.js';
 import { scratch } from '../../e2e/support/lab.js';
+import { raiseBuilder } from '../../e2e/support/newcomer.js';
 import { launch, must, type Running, start, type Teardown } from '../../e2e/support/process.js';
 import { type SshHost, SshHosts } from '../../e2e/support/ssh-hosts.js';
 import { importCaddyImage } from '../../support/caddy.js';
-import { Dockerd } from '../../support/dockerd.js';
+import { importImage } from '../../support/image.js';
 import { Pebble } from '../../support/pebble.js';
 import { until } from '../../support/until.js';
 import { BLOG, FLOATING, HOSTS, type Host, LAPTOP, REGISTRY, SHOP } from './names.js';
@@ -75,11 +76,9 @@ export class Site {
   readonly folder: string;
   readonly pebble: Pebble;
   readonly #ssh: SshHosts;
-  readonly #baseTar: string;
   readonly #hosts = new Map<Host, SshHost>();
 
-  private constructor(folder: string, ssh: SshHosts, pebble: Pebble, baseTar: string) {
-    this.#baseTar = baseTar;
+  private constructor(folder: string, ssh: SshHosts, pebble: Pebble) {
     this.folder = folder;
     this.#ssh = ssh;
     this.pebble = pebble;
@@ -95,18 +94,15 @@ export class Site {
       ...['-nodes', '-subj', '/CN=images', '-addext', `subjectAltName=DNS:${REGISTRY_NAME}`],
       ...['-keyout', `${folder}/registry.key`, '-out', `${folder}/registry.pem`],
     ]);
-    // The engine outlives this process, so a signal during its start must find it too.
-    const raising = Dockerd.raise(['--bridge=none', '--iptables=false', '-s', 'vfs']);
-    t.teardown(async () => (await raising).remove());
-    const builder = await raising;
     const ssh = await SshHosts.boot(t);
+    await raiseBuilder(t, ssh);
     const netns = { argv: (command: readonly string[]) => enterNetwork(ssh, command) };
     const pebble = await Pebble.start(t, { netns, address: LAPTOP, dnsPort: 53 });
     for (const name of [SHOP, BLOG]) await pebble.setAddresses(name, [FLOATING]);
     await pebble.setAddresses(REGISTRY_NAME, [LAPTOP]);
     start(t, netns.argv(['sh', '-ec', startRegistry(folder)]));
-    const site = new Site(folder, ssh, pebble, join(builder.dir, 'rootfs.tar'));
-    await ssh.laptop.sh(`ln -s ${builder.socket} /run/docker.sock; ${FIX_MAC}; ${ROUTER}
+    const site = new Site(folder, ssh, pebble);
+    await ssh.laptop.sh(`${FIX_MAC}; ${ROUTER}
       echo '${SSH_CONFIG}' >/run/.ssh/config
       for key in ci viewer; do ssh-keygen -q -t ed25519 -N '' -f /run/.ssh/$key; done`);
     await Promise.all(HOSTS.map((host) => site.#addHost(host)));
@@ -160,7 +156,7 @@ export class Site {
   async fillRegistry(): Promise<void> {
     const socket = this.findSocket('a', '/run/docker.sock');
     importCaddyImage([socket], { image: PROXY_IMAGE });
-    await must(['docker', '-H', `unix://${socket}`, 'import', this.#baseTar, BASE_IMAGE]);
+    importImage([socket], BASE_IMAGE);
     await until('the registry has the images', 60_000, () =>
       this.on('a', `docker push -q ${BASE_IMAGE}; docker push -q ${PROXY_IMAGE}`).catch(
         () => false,

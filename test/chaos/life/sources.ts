@@ -2,7 +2,7 @@
 import { chmodSync, cpSync, existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { compileLoad } from '../../support/compile.js';
-import { TEST_IMAGE } from '../../support/dockerd.js';
+import { TEST_IMAGE } from '../../support/image.js';
 import {
   BLOG,
   FLOATING,

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { packageRoot } from '../../../src/base/io/package-root.js';
 import { type Finished, must, start, type Teardown } from '../../e2e/support/process.js';
-import { TEST_IMAGE } from '../../support/dockerd.js';
+import { TEST_IMAGE } from '../../support/image.js';
 import { until } from '../../support/until.js';
 import type { CaseResult } from '../cases.js';
 

@@ -1,10 +1,10 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import { AgentClient } from '../../../src/cli/client/agent-client.js';
 import { netnsPath } from '../../../src/tools/lab/tools.js';
 import type { TestLab } from '../../e2e/support/lab.js';
 import { compileLoad } from '../../support/compile.js';
 import { encryptIngress } from '../../support/ingress-network.js';
 import { addNetns } from '../../support/netns.js';
+import { until } from '../../support/until.js';
 import { bodyOf, call } from '../api.js';
 import { programPath } from '../lab-programs.js';
 import { docker } from '../services.js';
@@ -22,12 +22,19 @@ async function ask<Value>(
   path: string,
   isAccepted: (value: Value) => boolean = () => true,
 ): Promise<Value> {
-  for (const endMs = performance.now() + WAIT_MS_MAX; ; await delay(100, 0, { signal: ending })) {
+  let seen: unknown;
+  const wait = {
+    timeoutMs: WAIT_MS_MAX,
+    pollMs: 100,
+    signal: ending,
+    explain: () => JSON.stringify(seen),
+  };
+  return until(`${node} ${path}`, wait, async () => {
     const reply = await call(lab.node(node).socket, 'GET', path);
+    seen = reply;
     const value = bodyOf<Value>(reply);
-    if (value !== undefined && isAccepted(value)) return value;
-    if (performance.now() > endMs) throw new Error(`${node} ${path}: ${JSON.stringify(reply)}`);
-  }
+    return value !== undefined && isAccepted(value) && value;
+  });
 }
 
 interface Task {

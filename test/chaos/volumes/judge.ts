@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Dockerd } from '../../support/dockerd.js';
+import type { TestEngine } from '../../support/engine.js';
 import { bodyOf, call } from '../api.js';
 
 const LOOK_MS = 250;
@@ -29,14 +29,14 @@ export class Judge {
   readonly acknowledged: number[] = [];
   /** The server that has acknowledged the last row. */
   last: Server | undefined;
-  readonly #engines: ReadonlyMap<string, Dockerd>;
+  readonly #engines: ReadonlyMap<string, TestEngine>;
   readonly #psql: string;
   readonly #sessions = new Map<string, () => void>();
   readonly #watching: Promise<void>;
   #isStopped = false;
   #nextId = 1;
 
-  constructor(engines: ReadonlyMap<string, Dockerd>, psql: string) {
+  constructor(engines: ReadonlyMap<string, TestEngine>, psql: string) {
     this.#engines = engines;
     this.#psql = psql;
     this.#watching = this.#watch();

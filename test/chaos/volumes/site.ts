@@ -10,6 +10,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { builtProgram } from '../../../src/base/io/package-root.js';
+import { labRunDir } from '../../../src/base/io/run-directory.js';
 import { findProxies } from '../../../src/data-process/processes.js';
 import type { LabDriver } from '../../../src/tools/lab/agent.js';
 import type { Lab } from '../../../src/tools/lab/lab.js';
@@ -17,7 +18,8 @@ import { formSwarm } from '../../../src/tools/lab/swarm.js';
 import type { TestLab } from '../../e2e/support/lab.js';
 import { launch, run } from '../../e2e/support/process.js';
 import { progress } from '../../support/command-line.js';
-import { type Dockerd, TEST_IMAGE } from '../../support/dockerd.js';
+import type { TestEngine } from '../../support/engine.js';
+import { TEST_IMAGE } from '../../support/image.js';
 import { until } from '../../support/until.js';
 import { Judge } from './judge.js';
 
@@ -62,7 +64,10 @@ function formatStack({ name, source, hasLogs }: StackFile): string {
   return JSON.stringify({ services: { [name]: service }, volumes: { [source]: {}, logs: {} } });
 }
 
-const locatePidFile = ({ dir }: Dockerd) => join(dir, 'exec/containerd/containerd.pid');
+/** The engine's private /run/docker. */
+const locateExecRoot = ({ dir }: TestEngine) => join(labRunDir(dir), 'docker');
+const locatePidFile = (engine: TestEngine) =>
+  join(locateExecRoot(engine), 'containerd/containerd.pid');
 
 function killAll(pids: readonly number[]): void {
   // A process that is stopped first cannot restart another.
@@ -87,11 +92,15 @@ export class Site {
   readonly judge: Judge;
   file: StackFile = { name: 'db', source: 'data', hasLogs: false };
   readonly #lab: Lab;
-  readonly #engines: ReadonlyMap<string, Dockerd>;
+  readonly #engines: ReadonlyMap<string, TestEngine>;
   readonly #ending: AbortSignal;
   readonly #driver: LabDriver;
 
-  constructor({ lab, ending }: TestLab, engines: ReadonlyMap<string, Dockerd>, driver: LabDriver) {
+  constructor(
+    { lab, ending }: TestLab,
+    engines: ReadonlyMap<string, TestEngine>,
+    driver: LabDriver,
+  ) {
     this.#driver = driver;
     this.#lab = lab;
     this.#engines = engines;
@@ -120,7 +129,7 @@ export class Site {
     return join(this.#lab.dir, name);
   }
 
-  engine(node: string): Dockerd {
+  engine(node: string): TestEngine {
     const engine = this.#engines.get(node);
     if (engine === undefined) throw new Error(`${node} has no engine`);
     return engine;
@@ -191,7 +200,7 @@ export class Site {
           if (Number(stdout) > 1) pids.push(Number(stdout));
         }
       if (what === 'engine')
-        pids.push(engine.pid, Number(readFileSync(locatePidFile(engine), 'utf8')));
+        pids.push(engine.pid!, Number(readFileSync(locatePidFile(engine), 'utf8')));
       if (what === 'host') pids.push(...this.#listEngineProcesses(engine));
     }
     if (hasAgent) await this.#lab.stopAgent(node, 'SIGKILL');
@@ -202,7 +211,7 @@ export class Site {
       // The engine would take a containerd that is not reaped yet for a running one.
       rmSync(locatePidFile(engine));
       // A boot empties /run.
-      if (what === 'host') rmSync(join(engine.dir, 'exec'), { recursive: true, force: true });
+      if (what === 'host') rmSync(locateExecRoot(engine), { recursive: true, force: true });
     }
     await Promise.all([isEngineKilled && engine.start(), hasAgent && this.startAgent(node)]);
   }
@@ -230,8 +239,8 @@ export class Site {
   }
 
   /** An engine has a network namespace of its own, which it shares with containerd and the shims. */
-  #listEngineProcesses(engine: Dockerd): number[] {
-    const network = readNetwork(engine.pid);
+  #listEngineProcesses(engine: TestEngine): number[] {
+    const network = readNetwork(engine.pid!);
     if (network === undefined || network === readNetwork(process.pid))
       throw new Error('the engine does not run');
     const pids = readdirSync('/proc').map(Number);

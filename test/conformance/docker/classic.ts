@@ -1,10 +1,10 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { DockerEngine, makeRootfs } from '../../../bench/support/docker-engine.js';
 import { packageRoot } from '../../../src/base/io/package-root.js';
 import { Lab } from '../../../src/tools/lab/lab.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
+import { TEST_IMAGE as IMAGE, importTestImage } from '../../support/image.js';
 import { keepLabLogs } from '../../support/logs.js';
 import { execute, type Finished } from '../../support/run.js';
 import {
@@ -19,36 +19,25 @@ import {
 
 const NODES = ['node1', 'node2', 'node3'];
 const SHOAL = [process.execPath, join(packageRoot(), 'dist/main.js')];
-const IMAGE = 'shoal-test/busybox:1';
 
 /** Three nodes with a Docker engine each; node1 is the manager and serves the classic API on port 3376. */
 export class ClassicTarget {
   readonly name = 'shoal';
   readonly #dir = makeTempDir('shoal-classic-');
   readonly lab = new Lab({ dir: join(this.#dir, 'lab'), prefix: `sk${process.pid % 10_000}` });
-  readonly #engines: DockerEngine[] = [];
   readonly #running: ChildProcess[] = [];
 
   async start(): Promise<void> {
-    await this.lab.raise({ nodes: NODES.length });
-    const rootfs = makeRootfs(this.#dir);
-    await Promise.all(
-      NODES.map(async (name) => {
-        const { netns } = this.lab.node(name);
-        const engine = new DockerEngine(`${netns}-engine`, join(this.#dir, name), netns);
-        this.#engines.push(engine);
-        await engine.start();
-        engine.docker('import', '-c', 'CMD ["sleep","1000000"]', rootfs, IMAGE);
-      }),
-    );
+    await this.lab.raise({ nodes: NODES.length, engine: 'docker' });
     for (const name of NODES) await this.#startAgent(name);
     await this.lab.up({ nodes: NODES.length });
+    importTestImage(NODES.map((name) => this.lab.engine(name).socket));
     await this.shoal(1, 'certificate', '--out', join(this.#dir, 'certs'));
   }
 
   #startAgent(name: string): Promise<void> {
     const extraFlags = [
-      ...['--metrics-address', 'none', '--engine-socket', join(this.#dir, name, 'docker.sock')],
+      ...['--metrics-address', 'none'],
       ...['--label', `storage=${name === 'node2' ? 'ssd' : 'disk'}`],
       ...(name === 'node1'
         ? ['--tls-address', '0.0.0.0:2376', '--classic-address', '0.0.0.0:3376']
@@ -123,7 +112,6 @@ export class ClassicTarget {
 
   async end(): Promise<void> {
     for (const child of this.#running) child.kill('SIGKILL');
-    await Promise.all(this.#engines.map((engine) => engine.remove()));
     keepLabLogs(this.lab.dir);
     await this.lab.down();
     rmSync(this.#dir, { recursive: true, force: true });

@@ -1,7 +1,11 @@
 import { writeFileSync } from 'node:fs';
-import { ENGINE_TOOLS } from '../../../bench/support/docker-engine.js';
 import { progress, readOptions, refuse } from '../../support/command-line.js';
-import { requireRoot, requireTools, whyMissing } from '../../support/require-tools.js';
+import {
+  ENGINE_TOOLS,
+  requireRoot,
+  requireTools,
+  whyMissing,
+} from '../../support/require-tools.js';
 import { CLASSIC_STATEMENTS, ClassicTarget } from './classic.js';
 import { engineStatements } from './engine.js';
 import { EngineTarget } from './engine-target.js';

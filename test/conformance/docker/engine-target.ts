@@ -1,44 +1,30 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { DockerEngine, makeRootfs } from '../../../bench/support/docker-engine.js';
-import { packageRoot } from '../../../src/base/io/package-root.js';
 import { Lab } from '../../../src/tools/lab/lab.js';
+import { netnsPath } from '../../../src/tools/lab/tools.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
+import { TestEngine } from '../../support/engine.js';
+import { importTestImage } from '../../support/image.js';
 import { keepLabLogs } from '../../support/logs.js';
 import { execute, type Finished } from '../../support/run.js';
 import { mustSucceed } from './expect.js';
 
-export const IMAGE = 'shoal-test/busybox:1';
-
-/** Gives the agent the secrets folder in the engine's private /run. */
-const SHARE_SECRETS =
-  'mkdir -p "$0" /run/shoal/files; mount --bind "$0" /run/shoal/files; exec "$@"';
-
-/** A swarm of one node whose agent was started before its Docker engine. The engine has `IMAGE`, and is stopped. */
+/** A swarm of one node whose agent was started before its Docker engine. The engine has `TEST_IMAGE`, and is stopped. */
 export class EngineTarget {
   readonly name = 'shoal';
-  /** On a tmpfs, so that the agent mounts none for secrets, which the engine would not see. */
   readonly #dir = makeTempDir('shoal-engine-', '/dev/shm');
   readonly #prefix = `sg${process.pid % 10_000}`;
   readonly #lab = new Lab({ dir: join(this.#dir, 'lab'), prefix: this.#prefix });
   readonly #running: ChildProcess[] = [];
-  readonly engine = new DockerEngine(
-    `${this.#prefix}-engine`,
-    join(this.#dir, 'engine'),
-    `${this.#prefix}-node1`,
-  );
+  readonly engine = new TestEngine({ netns: netnsPath(`${this.#prefix}-node1`) });
 
   async start(): Promise<void> {
     await this.#lab.raise({ nodes: 1 });
     await this.engine.start();
-    this.engine.docker('import', '-c', 'CMD ["sleep","1000000"]', makeRootfs(this.#dir), IMAGE);
+    importTestImage([this.engine.socket]);
     await this.engine.stop();
-    const command = [
-      ...['unshare', '-m', 'sh', '-ec', SHARE_SECRETS, join(this.#dir, 'engine/run/shoal/files')],
-      ...[process.execPath, join(packageRoot(), 'dist/main.js')],
-    ];
-    await this.#lab.up({ nodes: 1, command, extraFlags: ['--engine-socket', this.engine.socket] });
+    await this.#lab.up({ nodes: 1, extraFlags: ['--engine-socket', this.engine.socket] });
   }
 
   get #env(): Record<string, string> {
@@ -79,8 +65,6 @@ export class EngineTarget {
     for (const child of this.#running) child.kill('SIGKILL');
     // First, or the agent would replace the removed containers.
     await this.#lab.stopAgent('node1').catch(() => undefined);
-    // With live restore, containers outlive a stopped engine.
-    await this.engine.start().catch(() => undefined);
     await this.engine.remove();
     keepLabLogs(this.#lab.dir);
     await this.#lab.down();

@@ -1,8 +1,9 @@
 import { join } from 'node:path';
 import { API_VERSION } from '../../../src/api/index.js';
 import { packageRoot } from '../../../src/base/io/package-root.js';
+import { TEST_IMAGE as IMAGE } from '../../support/image.js';
 import { type Tool, whyMissing } from '../../support/require-tools.js';
-import { type EngineTarget, IMAGE } from './engine-target.js';
+import type { EngineTarget } from './engine-target.js';
 import {
   expectWithin,
   must,

@@ -5,7 +5,7 @@ import { packageRoot } from '../../../src/base/io/package-root.js';
 import { quoteWords } from '../../../src/base/shell-words.js';
 import { type Pace, SHOP_HOST, Shop } from '../../chaos/releases/shop.js';
 import { CADDY_IMAGE, importCaddyImage } from '../../support/caddy.js';
-import { Dockerd } from '../../support/dockerd.js';
+import { TestEngine } from '../../support/engine.js';
 import { Pebble } from '../../support/pebble.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { scratch } from './lab.js';
@@ -55,10 +55,12 @@ export async function createHome(t: Teardown, { node = process.execPath, isMac =
 }
 
 /** Gives the laptop an engine. */
-export async function raiseBuilder(t: Teardown, site: SshHosts): Promise<Dockerd> {
-  const builder = await Dockerd.raise(['--bridge=none', '--iptables=false', '-s', 'vfs']);
-  t.teardown(() => builder.remove());
-  await site.laptop.sh(`ln -s ${builder.socket} /run/docker.sock`);
+export async function raiseBuilder(t: Teardown, site: SshHosts): Promise<TestEngine> {
+  // The laptop has its own /run, which hides the engine's usual socket.
+  const socket = join(scratch(t), 'builder.sock');
+  const flags = ['--bridge=none', '--iptables=false', '-s', 'vfs', '-H', `unix://${socket}`];
+  const builder = await TestEngine.up(t, { flags });
+  await site.laptop.sh(`ln -s ${socket} /run/docker.sock`);
   return builder;
 }
 

@@ -1,6 +1,6 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Dockerd } from '../../support/dockerd.js';
+import type { TestEngine } from '../../support/engine.js';
 import { scratch, shoalArgv } from './lab.js';
 import { type Running, start, type Teardown } from './process.js';
 
@@ -12,7 +12,7 @@ export class SourceFolder {
   readonly #t: Teardown;
   readonly #env: Readonly<Record<string, string>>;
 
-  constructor(t: Teardown, engine: Dockerd, agentSocket: string) {
+  constructor(t: Teardown, engine: TestEngine, agentSocket: string) {
     this.#t = t;
     const home = scratch(t);
     this.path = join(home, 'shop');

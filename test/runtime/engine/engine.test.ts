@@ -7,7 +7,8 @@ import { EngineRuntime } from '../../../src/runtime/engine/index.js';
 import type { RuntimeEvent, RuntimeTask } from '../../../src/runtime/index.js';
 import { itemsOf } from '../../support/blocks.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
-import { Dockerd, TEST_IMAGE } from '../../support/dockerd.js';
+import { TestEngine } from '../../support/engine.js';
+import { TEST_IMAGE } from '../../support/image.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { until } from '../../support/until.js';
 
@@ -37,8 +38,7 @@ const shell = (script: string) => ({ command: ['sh', '-c'], args: [script] });
 const skip = skipUnless('engine');
 
 t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
-  const engine = await Dockerd.raise();
-  t.teardown(() => engine.remove());
+  const engine = await TestEngine.up(t);
   // A tmpfs that the engine sees too, although it runs in another mount namespace.
   const filesDir = makeTempDir('shoal-files-', '/dev/shm');
   t.teardown(() => rmSync(filesDir, { recursive: true, force: true }));
@@ -433,7 +433,7 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
       ...shell('grep NoNewPrivs /proc/self/status; mkdir /tmp/a 2>&1; touch /made/file'),
       mounts: [
         { type: 'bind', source: `${filesDir}/new/folder`, target: '/made', bind },
-        { type: 'bind', source: `${engine.dir}/pid`, target: '/file', bind },
+        { type: 'bind', source: engine.logFile, target: '/file', bind },
       ],
       privileges: {
         NoNewPrivileges: true,

@@ -1,10 +1,11 @@
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
+import { builtProgram } from '../../../src/base/io/package-root.js';
 import { recordProcess } from '../../../src/tools/lab/process.js';
-import { launch } from '../../e2e/support/process.js';
+import { launch, run } from '../../e2e/support/process.js';
 import { until } from '../until.js';
-import { own } from './index.js';
+import { makeTempDir, own } from './index.js';
 
 const OWNER = fileURLToPath(new URL('./leaky-owner.ts', import.meta.url));
 /** A directory, the ledger and three processes. */
@@ -52,6 +53,13 @@ t.test('disowned resources stay', async (t) => {
   own('directory', paths[0]!);
   t.equal((await finished).code, 0);
   t.strictSame(listLeft(), [paths[0], ...pids]);
+});
+
+t.test('the reaper rejects a directory that is not a ledger', async (t) => {
+  const dir = makeTempDir('shoal-other-');
+  const result = await run([process.execPath, builtProgram('test/support/cleanup/reaper.js'), dir]);
+  t.match(result, { code: 1, stderr: /is not a ledger/ });
+  t.ok(existsSync(dir));
 });
 
 t.test("another owner's resources stay", async (t) => {

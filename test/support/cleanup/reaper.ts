@@ -20,7 +20,9 @@ const KILL_TIMEOUT_MS = 20_000;
 const SEARCH_DEPTH = 3;
 
 const [, , ledger = ''] = process.argv;
-if (ledger === '') throw new Error('usage: reaper.js LEDGER');
+// The ledger is deleted at the end, so another directory must not be mistaken for one.
+if (!/^\/(.*\/)?shoal-ledger-\w{6}(\/child-\w{6})*$/.test(ledger))
+  throw new Error(`'${ledger}' is not a ledger: pass a path such as /tmp/shoal-ledger-XXXXXX`);
 // The reader of our output may have been killed together with the owner.
 process.stderr.on('error', () => {});
 

@@ -3,15 +3,15 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
 import { openEngineStore } from '../../../../src/features/volumes/storage/stores.js';
-import { Dockerd, TEST_IMAGE } from '../../../support/dockerd.js';
+import { TestEngine } from '../../../support/engine.js';
+import { TEST_IMAGE } from '../../../support/image.js';
 import { skipUnless } from '../../../support/prerequisites.js';
 import { until } from '../../../support/until.js';
 
 const options = { skip: skipUnless('engine'), timeout: 180_000 };
 
 t.test('a container whose exit the engine could not save uses no volume', options, async (t) => {
-  const engine = await Dockerd.raise();
-  t.teardown(() => engine.remove());
+  const engine = await TestEngine.up(t);
   const store = openEngineStore({
     name: 'the engine',
     prefix: '',

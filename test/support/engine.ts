@@ -1,0 +1,36 @@
+import {
+  type EngineStartOptions,
+  LabEngine,
+  type LabEngineConfig,
+} from '../../src/tools/lab/engine.js';
+import type { Teardown } from '../e2e/support/process.js';
+import { makeTempDir, own } from './cleanup/index.js';
+import { importTestImage } from './image.js';
+import { run } from './run.js';
+
+/** A `LabEngine` that belongs to no lab. It is removed at the latest when this process ends. */
+export class TestEngine extends LabEngine {
+  /** By default, its directory is in memory, because engines sync to disk often. */
+  constructor(config: Partial<LabEngineConfig> = {}) {
+    super({ ...config, dir: config.dir ?? makeTempDir('shoal-engine-', '/dev/shm') });
+    own('engine', this.dir);
+  }
+
+  /** Starts Docker with `TEST_IMAGE` in an empty network namespace, and removes it after the test. */
+  static async up(t: Teardown, options: EngineStartOptions = {}): Promise<TestEngine> {
+    const engine = new TestEngine();
+    t.teardown(() => engine.remove());
+    await engine.start(options);
+    importTestImage([engine.socket]);
+    return engine;
+  }
+
+  docker(...args: readonly string[]): string {
+    return dockerAt(this, ...args);
+  }
+}
+
+/** Runs the docker CLI directly on an engine. Throws if it fails. @returns Its trimmed output. */
+export function dockerAt({ socket }: LabEngine, ...args: readonly string[]): string {
+  return run('docker', '-H', `unix://${socket}`, ...args).trim();
+}
