@@ -25,7 +25,11 @@ export async function openShoal(
   process.env['DOCKER_SERVICE_PREFER_OFFLINE_IMAGE'] = '1';
   try {
     const hasEngines = runtime === 'engine';
-    const { nodes } = await lab.up({ nodes: 3, engine: hasEngines ? 'docker' : undefined });
+    const { nodes } = await lab.up({
+      nodes: 3,
+      engine: hasEngines ? 'docker' : undefined,
+      machineEngine: 'none',
+    });
     const engines = hasEngines ? nodes.map(({ name }) => lab.engine(name)) : [];
     importImage(
       engines.map(({ socket }) => socket),

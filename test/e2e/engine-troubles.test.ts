@@ -14,7 +14,7 @@ t.test(
   'what status says of containers',
   { skip: skipUnless('engine'), timeout: 300_000 },
   async (t) => {
-    const lab = await TestLab.up(t, { nodes: 1, engine: 'docker' });
+    const lab = await TestLab.up(t, { nodes: 1, engine: 'docker', machineEngine: 'none' });
     const engine = lab.lab.engine('node1');
     importTestImage([engine.socket]);
     const list = async () =>

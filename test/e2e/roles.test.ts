@@ -34,7 +34,7 @@ t.test(
   { skip, timeout: 900_000 },
   async (t) => {
     const builder = await TestEngine.up(t);
-    const lab = await TestLab.up(t, { nodes: 1, engine: 'docker' });
+    const lab = await TestLab.up(t, { nodes: 1, engine: 'docker', machineEngine: 'none' });
     const engine = lab.lab.engine('node1');
     importTestImage([engine.socket]);
     importCaddyImage([engine.socket]);

@@ -28,7 +28,7 @@ export class ClassicTarget {
   readonly #running: ChildProcess[] = [];
 
   async start(): Promise<void> {
-    await this.lab.raise({ nodes: NODES.length, engine: 'docker' });
+    await this.lab.raise({ nodes: NODES.length, engine: 'docker', machineEngine: 'none' });
     for (const name of NODES) await this.#startAgent(name);
     await this.lab.up({ nodes: NODES.length });
     importTestImage(NODES.map((name) => this.lab.engine(name).socket));

@@ -1,9 +1,12 @@
 /** Creates one resource of each kind that needs root, prints them as JSON, and waits to be killed. */
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, realpathSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { labRunDir } from '../../../src/base/io/run-directory.js';
 import type { TaskJson } from '../../../src/cli/client/docker-json.js';
+import { createLabDir } from '../../../src/tools/lab/directory.js';
+import { Lab } from '../../../src/tools/lab/lab.js';
 import { withDescendants } from '../../../src/tools/lab/process.js';
+import { prefixOf } from '../../../src/tools/lab/state.js';
 import { netnsPath } from '../../../src/tools/lab/tools.js';
 import { pidsIn } from '../../../src/tools/lab/wire.js';
 import { TestEngine } from '../../support/engine.js';
@@ -46,6 +49,10 @@ await must(['mount', '--bind', foreignDir, mountPoint]);
 writeFileSync(file, Buffer.alloc(4096));
 const device = basename((await must(['losetup', '--find', '--show', file])).trim());
 
+const linked = join(dir, '.shoal/lab');
+createLabDir(linked, prefixOf(linked), true);
+await new Lab({ dir: linked }).raise({ nodes: 1 });
+
 // Only its namespace or cgroup identifies such a process.
 const ORPHAN = ['env', '-i', 'sh', '-c', 'sleep 300 >/dev/null 2>&1 & echo $!'];
 const node = lab.lab.node('node1');
@@ -62,6 +69,7 @@ const leaks: Leaks = {
   paths: [
     dir,
     lab.dir,
+    realpathSync(linked),
     engine.dir,
     netns.path,
     netnsPath(node.netns),

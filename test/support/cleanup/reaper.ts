@@ -11,6 +11,7 @@ import {
   recordProcess,
   withDescendants,
 } from '../../../src/tools/lab/process.js';
+import { prefixOf } from '../../../src/tools/lab/state.js';
 import { keepLabLogs } from '../logs.js';
 import { until } from '../until.js';
 import { listOwnedPids, listResources, listSubdirectories, type Resource } from './ledger.js';
@@ -38,6 +39,16 @@ const findDirectoriesWith = (...names: readonly string[]): readonly string[] =>
   listPaths('directory')
     .flatMap((dir) => listTree(dir, SEARCH_DEPTH))
     .filter((dir) => names.every((name) => existsSync(join(dir, name))));
+
+/** `shoal lab up --engine` makes the lab's directory a link, whose target is named after it. Other links are not ours. */
+const findLinkedLabs = (): readonly string[] =>
+  findDirectoriesWith()
+    .flatMap((dir) =>
+      (attempt(() => readdirSync(dir, { withFileTypes: true })) ?? [])
+        .filter((entry) => entry.isSymbolicLink())
+        .map(({ name }) => join(dir, name)),
+    )
+    .filter((link) => attempt(() => basename(readlinkSync(link))) === prefixOf(link));
 
 /** A failure is reported, and does not stop the remaining cleanup. */
 async function removeEach(
@@ -146,7 +157,7 @@ const family = recordAll(withDescendants(listOwnedPids(ledger)));
 await removeEach([ledger], () =>
   killAll(() => listOwnedPids(ledger).filter((pid) => readNetns(pid) === readNetns(process.pid))),
 );
-await removeEach(findDirectoriesWith('lab.json'), removeLab);
+await removeEach([...findDirectoriesWith('lab.json'), ...findLinkedLabs()], removeLab);
 await removeEach(listPaths('engine').filter(existsSync), removeEngine);
 await removeEach([ledger], () =>
   killAll(() => [...withDescendants([...listOwnedPids(ledger), ...listRunning(family)])]),
