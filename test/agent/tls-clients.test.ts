@@ -21,6 +21,7 @@ import {
 } from '../../src/model/access.js';
 import { temporaryFolder } from '../api/harness.js';
 import { MANAGER_WAIT, World } from '../control/manager/managers.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 
 const HOUR_MS = 3_600_000;
@@ -179,41 +180,47 @@ t.test('names stay text, and certificates end with their time and their CA', asy
   });
 });
 
-t.test("--tls-ca with the swarm's CA takes no restricted certificate for an admin's", async (t) => {
-  await runSwarm(1, ACCESS_LEVEL, async (world) => {
-    const { manager } = world;
-    const folder = temporaryFolder(t);
-    const [cert = '', key = '', ca = ''] = ['cert', 'key', 'ca'].map((name) => join(folder, name));
-    const own = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=a,b';
-    execFileSync('openssl', [...own.split(' '), '-out', cert, '-keyout', key], { stdio: 'pipe' });
-    const foreign = { certPem: readFileSync(cert, 'utf8'), keyPem: readFileSync(key, 'utf8') };
-    const [viewer, admin] = [await issue(manager, 'viewer'), await issue(manager, 'admin')];
-    writeFileSync(ca, admin.caPem + foreign.certPem);
-    const onManager = await listen(t, manager, { cert, key, ca });
-    for (const port of [onManager, await listen(t, undefined, { cert, key, ca })]) {
-      t.equal(await port.ask(foreign), 'admin a,b');
-      t.equal(await port.ask(admin), 'admin admin');
-      t.equal(await port.ask(viewer), REFUSED);
-    }
-    await manager.revokeCredential(admin.id ?? '');
-    t.match(await onManager.ask(admin), /is revoked/);
-    const old = await issueUnlisted(manager);
-    for (const local of [
-      { state: 'pending', isManagerStarting: true },
-      { state: 'locked' },
-      { state: 'error' },
-    ]) {
-      const port = await listen(t, undefined, { cert, key, ca }, local);
-      t.match(
-        await port.ask(admin),
-        /^only a manager .* plain ssh login or the node's socket/,
-        local.state,
+t.test(
+  "--tls-ca with the swarm's CA takes no restricted certificate for an admin's",
+  { skip: skipUnless('openssl') },
+  async (t) => {
+    await runSwarm(1, ACCESS_LEVEL, async (world) => {
+      const { manager } = world;
+      const folder = temporaryFolder(t);
+      const [cert = '', key = '', ca = ''] = ['cert', 'key', 'ca'].map((name) =>
+        join(folder, name),
       );
-      t.equal(await port.ask(old), 'admin old');
-      t.equal(await port.ask(foreign), 'admin a,b');
-    }
-  });
-});
+      const own = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=a,b';
+      execFileSync('openssl', [...own.split(' '), '-out', cert, '-keyout', key], { stdio: 'pipe' });
+      const foreign = { certPem: readFileSync(cert, 'utf8'), keyPem: readFileSync(key, 'utf8') };
+      const [viewer, admin] = [await issue(manager, 'viewer'), await issue(manager, 'admin')];
+      writeFileSync(ca, admin.caPem + foreign.certPem);
+      const onManager = await listen(t, manager, { cert, key, ca });
+      for (const port of [onManager, await listen(t, undefined, { cert, key, ca })]) {
+        t.equal(await port.ask(foreign), 'admin a,b');
+        t.equal(await port.ask(admin), 'admin admin');
+        t.equal(await port.ask(viewer), REFUSED);
+      }
+      await manager.revokeCredential(admin.id ?? '');
+      t.match(await onManager.ask(admin), /is revoked/);
+      const old = await issueUnlisted(manager);
+      for (const local of [
+        { state: 'pending', isManagerStarting: true },
+        { state: 'locked' },
+        { state: 'error' },
+      ]) {
+        const port = await listen(t, undefined, { cert, key, ca }, local);
+        t.match(
+          await port.ask(admin),
+          /^only a manager .* plain ssh login or the node's socket/,
+          local.state,
+        );
+        t.equal(await port.ask(old), 'admin old');
+        t.equal(await port.ask(foreign), 'admin a,b');
+      }
+    });
+  },
+);
 
 t.test('below level 9 only an unlisted certificate of an admin is issued', async (t) => {
   await runSwarm(1, 8, async (world) => {

@@ -11,6 +11,7 @@ import {
 import { HIDDEN_MARK } from '../../src/api/wire/hidden-values.js';
 import { ROLES, type Role } from '../../src/model/access.js';
 import { NAMESPACE_LABEL, taskName } from '../../src/model/service-model.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { taskId } from '../support/tasks.js';
 import { FakeBackend, TOKEN } from './fake-backend.js';
 import { temporaryFolder } from './harness.js';
@@ -312,7 +313,9 @@ t.test('a spec with hidden values is never written back', async (t) => {
   t.strictSame(backend.asked, []);
 });
 
-t.test("a deployer's `docker cp` says that it needs an admin", async (t) => {
+const skip = skipUnless('docker');
+
+t.test("a deployer's `docker cp` says that it needs an admin", { skip }, async (t) => {
   const { socketOf, ask, engine } = await openRoles(t);
   const file = join(temporaryFolder(t), 'file');
   writeFileSync(file, 'text');
@@ -338,7 +341,7 @@ t.test("a deployer's `docker cp` says that it needs an admin", async (t) => {
     );
 });
 
-t.test("docker's commands work for a viewer, and print a refusal", async (t) => {
+t.test("docker's commands work for a viewer, and print a refusal", { skip }, async (t) => {
   const { socketOf } = await openRoles(t);
   const docker = (words: string) =>
     new Promise<string>((resolve) => {

@@ -31,7 +31,7 @@ import { enterNewNetns } from '../support/netns-fixture.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 
-const skip = skipUnless('root');
+const skip = skipUnless('root', 'native');
 
 if (!skip) enterNewNetns();
 const TASKS = ['127.0.0.2', '127.0.0.3', '127.0.0.4'];

@@ -2,6 +2,7 @@ import { generateKeyPairSync } from 'node:crypto';
 import t, { type Test } from 'tap';
 import { inside } from '../../support/netns-fixture.js';
 import { skipUnless } from '../../support/prerequisites.js';
+import { setSysctl } from '../../support/sysctl.js';
 import { ask, cannotMakeTask, configure, makeTask, serve } from '../../support/task-namespace.js';
 
 const SUBSTITUTE = /^(169\.254\.95\.\d+|fd53:686f:616c::\w+)$/;
@@ -65,7 +66,7 @@ function startTunnel(t: Test, { task, egress }: Bed): void {
 /** Forwards the task's ports from 90 on to port 80 of the targets, with masquerading. */
 function forwardPorts({ task }: Bed, ...targets: readonly (readonly [v4: string, v6: string])[]) {
   const settings = ['ipv4.ip_forward', 'ipv6.conf.all.forwarding', 'ipv4.conf.all.route_localnet'];
-  inside(task.name, 'sysctl', ...settings.map((name) => `net.${name}=1`));
+  for (const name of settings) setSysctl(task.name, `net.${name}`, '1');
   const rules = targets.flatMap(([v4, v6], i) =>
     [`ip to ${v4}`, `ip6 to [${v6}]`].map(
       (to) => `meta l4proto { tcp, udp } th dport ${90 + i} dnat ${to}:80`,

@@ -3,7 +3,7 @@ import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/n
 import { overlayEndToEnd } from '../../support/overlay-e2e.js';
 import { skipUnless } from '../../support/prerequisites.js';
 
-const skip = skipUnless('root');
+const skip = skipUnless('root', 'ping', 'ethtool');
 if (skip) t.plan(0, skip);
 else if (loadNative() === undefined) t.plan(0, nativeUnavailableReason());
 else overlayEndToEnd('native');

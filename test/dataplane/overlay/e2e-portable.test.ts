@@ -2,6 +2,6 @@ import t from 'tap';
 import { overlayEndToEnd } from '../../support/overlay-e2e.js';
 import { skipUnless } from '../../support/prerequisites.js';
 
-const skip = skipUnless('root');
+const skip = skipUnless('root', 'ping', 'ethtool');
 if (!skip) overlayEndToEnd('portable');
 else t.plan(0, skip);

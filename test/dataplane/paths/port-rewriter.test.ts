@@ -9,11 +9,12 @@ import { inNetns, openUdpInNetns } from '../../../src/dataplane/io/netns.js';
 import { PortRewriter } from '../../../src/dataplane/paths/io/port-rewriter.js';
 import { skipWithoutBpf } from '../../support/bpf.js';
 import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
 
 const [IPPROTO_UDP, UDP_SEGMENT] = [17, 103];
 const DATA_PORT = 4789;
 const isOld = release().localeCompare('6.6', 'en', { numeric: true }) < 0;
-const skip = skipWithoutBpf() || (isOld && 'needs Linux 6.6');
+const skip = skipWithoutBpf() || skipUnless('ethtool', 'nft') || (isOld && 'needs Linux 6.6');
 
 t.test('the bytecode has the hash of its source', async (t) => {
   const at = (path: string) => new URL(`../../../${path}`, import.meta.url);

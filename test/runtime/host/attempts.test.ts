@@ -9,7 +9,6 @@ import { scratch } from '../../e2e/support/lab.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { until } from '../../support/until.js';
 
-const skip = skipUnless('root');
 const { signal } = new AbortController();
 
 /** Starts a script as an attempt of a crash loop. The script has an anonymous volume if it names `/shl-data`. */
@@ -73,6 +72,7 @@ async function startAttempt(
 }
 
 for (const shim of ['native', 'portable'] as const) {
+  const skip = skipUnless('root', shim);
   t.test(`${shim}: an attempt writes nothing to the disk`, { skip }, async (t) => {
     const attempt = await startAttempt(t, shim, 'echo cannot start');
     await attempt.untilExited();

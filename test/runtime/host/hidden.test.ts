@@ -104,7 +104,7 @@ const survey = (root: string) => `
   for fd in /proc/[0-9]*/fd/*; do [ -d $fd ] && echo folder $fd; done; :`;
 
 for (const shim of ['native', 'portable'] as const) {
-  const options = { skip: skipUnless('root') };
+  const options = { skip: skipUnless('root', shim) };
 
   t.test(`${shim}: private paths stay hidden when they are made anew`, options, async (t) => {
     const { root, put, replace, runtime, start, exec } = await makeHost(t, shim);

@@ -12,7 +12,6 @@ import { skipUnless } from '../../support/prerequisites.js';
 import { taskObject } from '../../support/tasks.js';
 import { until } from '../../support/until.js';
 
-const skip = skipUnless('root');
 const parentOf = (pid: number) =>
   Number(/^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
 const hasExited = (pid: number) => !existsSync(`/proc/${pid}/ns/net`);
@@ -47,6 +46,7 @@ async function startTask(t: Test, runtime: Runtime, trap: string) {
 }
 
 for (const shim of ['native', 'portable'] as const) {
+  const skip = skipUnless('root', shim);
   const bed = hostRuntimeBed(shim, []);
 
   t.test(`${shim}: a shutdown stops tasks and records them as failed`, { skip }, async (t) => {

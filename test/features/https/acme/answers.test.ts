@@ -32,6 +32,7 @@ import { fuzzRuns } from '../../../support/fuzz.js';
 import { skipUnless } from '../../../support/prerequisites.js';
 import { fc } from '../../../support/properties.js';
 
+const skip = skipUnless('openssl');
 const { signal } = new AbortController();
 const portOf = (server: { address(): unknown }) => (server.address() as AddressInfo).port;
 
@@ -129,7 +130,7 @@ t.test(
   },
 );
 
-t.test('a broken issuer gives errors with a reason', { skip: skipUnless('openssl') }, async (t) => {
+t.test('a broken issuer gives errors with a reason', { skip }, async (t) => {
   const [certFile = '', keyFile = ''] = ['cert', 'key'].map((name) => join(t.testdirName, name));
   t.testdir();
   const flags =
@@ -206,69 +207,74 @@ t.test('a broken issuer gives errors with a reason', { skip: skipUnless('openssl
   t.equal(readChain(cert.repeat(99), 'a.test', key), 'it is too long');
 });
 
-t.test('the check tells the proxy from other servers, stale records and silence', async (t) => {
-  const server = createServer(({ url = '', headers, socket }, response) => {
-    const to = { 'cdn.test': 'cdn.test', 'away.test': 'good.test' }[headers.host ?? ''];
-    if (to !== undefined)
-      return void response.writeHead(301, { location: `https://${to}${url}` }).end();
-    const isProxy = socket.localAddress === '127.0.0.1' && headers.host?.endsWith('.test');
-    response.end(`${url.split('/').at(-1)}.${isProxy ? 'print' : 'other'}`);
-  });
-  const port = await freePort();
-  await once(server.listen(port, '127.0.0.1'), 'listening');
-  const foreign = createServer((_, response) => void response.writeHead(404).end());
-  await once(foreign.listen(port, '127.0.0.2'), 'listening');
-  const { certificate: cert, key } = issue(t.testdir(), 'cdn');
-  const secure = createSecureServer({ cert, key }, ({ url = '' }, response) => {
-    response.end(`${url.split('/').at(-1)}.print`);
-  });
-  await once(secure.listen(0, '127.0.0.1'), 'listening');
-  const records: Record<string, string[]> = {
-    'cdn.test': ['127.0.0.1'],
-    'away.test': ['127.0.0.1'],
-    'good.test': ['127.0.0.1'],
-    'stale.test': ['127.0.0.1', '::ffff:127.0.0.2'],
-    'dead.test': ['127.0.0.1', '127.0.0.3'],
-    'blocked.test': ['0.0.0.0'],
-  };
-  const socket = createSocket('udp4').on('message', (message, from) => {
-    const { id, questions = [] } = dns.decode(message);
-    const { name = '', type } = questions[0] ?? {};
-    const answers = (records[name] ?? [])
-      .filter((data) => data.includes(':') === (type === 'AAAA'))
-      .map((data) => ({ name, type: type as 'A', data }));
-    const flags = dns.RECURSION_AVAILABLE | (name === 'failing.test' ? 2 : name in records ? 0 : 3);
-    socket.send(
-      dns.encode({ type: 'response', id, flags, questions, answers }),
-      from.port,
-      from.address,
-    );
-  });
-  await once(socket.bind(0, '127.0.0.1'), 'listening');
-  t.teardown(() => {
-    for (const one of [server, foreign, secure, socket]) one.close();
-  });
-  const check = (name: string, thumbprint = 'print') =>
-    checkHostName(name, {
-      thumbprint,
-      port,
-      securePort: portOf(secure),
-      signal,
-      resolver: `127.0.0.1:${portOf(socket)}`,
+t.test(
+  'the check tells the proxy from other servers, stale records and silence',
+  { skip },
+  async (t) => {
+    const server = createServer(({ url = '', headers, socket }, response) => {
+      const to = { 'cdn.test': 'cdn.test', 'away.test': 'good.test' }[headers.host ?? ''];
+      if (to !== undefined)
+        return void response.writeHead(301, { location: `https://${to}${url}` }).end();
+      const isProxy = socket.localAddress === '127.0.0.1' && headers.host?.endsWith('.test');
+      response.end(`${url.split('/').at(-1)}.${isProxy ? 'print' : 'other'}`);
     });
-  t.strictSame(await check('good.test'), { verdict: 'reached', detail: '' });
-  t.match(await check('cdn.test'), { verdict: 'reached' }, 'a redirect to HTTPS is followed');
-  t.match(await check('away.test'), { verdict: 'foreign', detail: /301$/ });
-  t.match(await check('good.test', 'of another swarm'), { verdict: 'foreign' });
-  t.match(await check('stale.test'), { verdict: 'foreign', detail: /^its AAAA record .* 404$/ });
-  t.match(await check('dead.test'), { verdict: 'silent', detail: /127.0.0.3 .*ECONNREFUSED/ });
-  t.match(await check('blocked.test'), {
-    verdict: 'foreign',
-    detail: /no address that an issuer can reach/,
-  });
-  t.match(await check('missing.test'), { verdict: 'unresolved' });
-  t.match(await check('failing.test'), { verdict: 'silent', detail: /DNS server/ });
-  const unroutable = { address: '2001:db8::1', result: 'unroutable', detail: '' } as const;
-  t.equal(judgeProbes([unroutable, { ...unroutable, result: 'reached' }]).verdict, 'reached');
-  t.equal(judgeProbes([unroutable]).verdict, 'silent');
-});
+    const port = await freePort();
+    await once(server.listen(port, '127.0.0.1'), 'listening');
+    const foreign = createServer((_, response) => void response.writeHead(404).end());
+    await once(foreign.listen(port, '127.0.0.2'), 'listening');
+    const { certificate: cert, key } = issue(t.testdir(), 'cdn');
+    const secure = createSecureServer({ cert, key }, ({ url = '' }, response) => {
+      response.end(`${url.split('/').at(-1)}.print`);
+    });
+    await once(secure.listen(0, '127.0.0.1'), 'listening');
+    const records: Record<string, string[]> = {
+      'cdn.test': ['127.0.0.1'],
+      'away.test': ['127.0.0.1'],
+      'good.test': ['127.0.0.1'],
+      'stale.test': ['127.0.0.1', '::ffff:127.0.0.2'],
+      'dead.test': ['127.0.0.1', '127.0.0.3'],
+      'blocked.test': ['0.0.0.0'],
+    };
+    const socket = createSocket('udp4').on('message', (message, from) => {
+      const { id, questions = [] } = dns.decode(message);
+      const { name = '', type } = questions[0] ?? {};
+      const answers = (records[name] ?? [])
+        .filter((data) => data.includes(':') === (type === 'AAAA'))
+        .map((data) => ({ name, type: type as 'A', data }));
+      const flags =
+        dns.RECURSION_AVAILABLE | (name === 'failing.test' ? 2 : name in records ? 0 : 3);
+      socket.send(
+        dns.encode({ type: 'response', id, flags, questions, answers }),
+        from.port,
+        from.address,
+      );
+    });
+    await once(socket.bind(0, '127.0.0.1'), 'listening');
+    t.teardown(() => {
+      for (const one of [server, foreign, secure, socket]) one.close();
+    });
+    const check = (name: string, thumbprint = 'print') =>
+      checkHostName(name, {
+        thumbprint,
+        port,
+        securePort: portOf(secure),
+        signal,
+        resolver: `127.0.0.1:${portOf(socket)}`,
+      });
+    t.strictSame(await check('good.test'), { verdict: 'reached', detail: '' });
+    t.match(await check('cdn.test'), { verdict: 'reached' }, 'a redirect to HTTPS is followed');
+    t.match(await check('away.test'), { verdict: 'foreign', detail: /301$/ });
+    t.match(await check('good.test', 'of another swarm'), { verdict: 'foreign' });
+    t.match(await check('stale.test'), { verdict: 'foreign', detail: /^its AAAA record .* 404$/ });
+    t.match(await check('dead.test'), { verdict: 'silent', detail: /127.0.0.3 .*ECONNREFUSED/ });
+    t.match(await check('blocked.test'), {
+      verdict: 'foreign',
+      detail: /no address that an issuer can reach/,
+    });
+    t.match(await check('missing.test'), { verdict: 'unresolved' });
+    t.match(await check('failing.test'), { verdict: 'silent', detail: /DNS server/ });
+    const unroutable = { address: '2001:db8::1', result: 'unroutable', detail: '' } as const;
+    t.equal(judgeProbes([unroutable, { ...unroutable, result: 'reached' }]).verdict, 'reached');
+    t.equal(judgeProbes([unroutable]).verdict, 'silent');
+  },
+);

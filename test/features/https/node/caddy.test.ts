@@ -17,7 +17,7 @@ import { issue } from '../../../support/certificates.js';
 import { skipUnless } from '../../../support/prerequisites.js';
 import { until } from '../../../support/until.js';
 
-const skip = skipUnless('lab', 'caddy', 'curl', 'openssl', 'ss');
+const skip = skipUnless('lab', 'caddy', 'curl', 'openssl', 'ss', 'sysctl');
 
 function service(host: string, port: number, more = {}, network = 'net'): RoutedService {
   const http = Object.entries({ host, port, ...more });
