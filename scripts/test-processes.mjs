@@ -7,7 +7,7 @@ import { getPriority, setPriority } from 'node:os';
 export const TEARDOWN_SECONDS = 60;
 const LOW_PRIORITY = 15;
 /** A file gets its normal priority back after this time, so that busy labs cannot starve it into a timeout. */
-const LOW_PRIORITY_MS = 90_000;
+const LOW_PRIORITY_MS = 60_000;
 
 /** @typedef {import('node:child_process').ChildProcess} ChildProcess */
 

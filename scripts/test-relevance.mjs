@@ -74,7 +74,7 @@ const LABS = {
   'src/tools/faults/': 'faults service-faults',
   'src/tools/health/': 'doctor* problems trace-capture',
   'src/tools/import/': 'import',
-  'src/tools/lab/': 'readme lab* ../tools/lab/*',
+  'src/tools/lab/': 'readme lab* interrupted ../tools/lab/*',
   'src/tools/metrics/': 'monitoring',
   'src/tools/page/': 'page*',
   'src/tools/setup/': 'setup* first-stack',
