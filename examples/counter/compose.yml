@@ -8,7 +8,8 @@ services:
     deploy: {replicas: 3}
   redis:
     image: redis:7-alpine
-    command: redis-server --appendonly yes
+    # No port is published, so only this stack can connect.
+    command: redis-server --appendonly yes --protected-mode no
     volumes: ["data:/data"]
     healthcheck: {test: [CMD, redis-cli, ping], interval: 2s, start_period: 30s}
     deploy:
