@@ -4,6 +4,7 @@ import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { boundPort, calls, openUdpInNetns } from '../../src/dataplane/io/index.js';
 import type { Lab } from '../../src/tools/lab/lab.js';
 import { netnsPath } from '../../src/tools/lab/tools.js';
+import { until } from '../../test/support/until.js';
 
 const SOL_SOCKET = 1;
 const SO_RCVBUFFORCE = 33;
@@ -36,13 +37,18 @@ function openEnd({ netns, address }: StreamEnd) {
   return { port: boundPort(fd), socket: createSocket('udp4').bind({ fd }) };
 }
 
-/** Sends numbered datagrams in one direction; ends when none has arrived for `quietMs`. Both ends read the same clock. */
+/**
+ * Sends numbered datagrams in one direction; ends when none has arrived for `quietMs`. Both ends read the same clock.
+ *
+ * @param inFlightMax The sender stays at most this far ahead of the receiver, so that a slow path overflows no queue.
+ */
 export async function measureStream(
   from: StreamEnd,
   to: StreamEnd,
   count: number,
   perSecond: number,
   quietMs = 500,
+  inFlightMax = Infinity,
 ) {
   const [sender, receiver] = [openEnd(from), openEnd(to)];
   const seen = new Set<number>();
@@ -64,9 +70,11 @@ export async function measureStream(
   });
   const startMs = performance.now();
   for (let sent = 0; sent < count; await delay(1)) {
+    if (sent >= highest + inFlightMax) await until(() => sent < highest + inFlightMax);
     const due = Math.min(
       count,
       sent + BURST_MAX,
+      highest + inFlightMax,
       ((performance.now() - startMs) * perSecond) / 1000,
     );
     for (; sent < due; sent++) {

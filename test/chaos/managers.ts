@@ -17,6 +17,8 @@ const TARGET_WORST_MS = 3_000;
 const OBJECT_CLIENTS = 6;
 const REGISTER_CLIENTS = 4;
 const COPIES_MIN = 4;
+const OPERATIONS_MIN = 300;
+const SUCCESSES_MIN = 200;
 const PROGRESS_MS = 15_000;
 
 const HELP = `npm run chaos: kills, pauses and isolates managers under load and checks the history of all operations
@@ -153,8 +155,12 @@ async function runLoad(lab: Lab, flags: Flags) {
   );
   try {
     await faults.run(startMs + flags.minutes * 60_000);
-    // On a busy machine one copy takes many seconds to open, so a short run goes on.
-    while (flags['power-cut'] && cuts.taken < COPIES_MIN)
+    // On a busy machine a short run continues until it has enough operations and copies to check.
+    while (
+      history.size <= OPERATIONS_MIN ||
+      (history.counts['done'] ?? 0) <= SUCCESSES_MIN ||
+      (flags['power-cut'] && cuts.taken < COPIES_MIN)
+    )
       await faults.run(performance.now() + 3_000);
   } finally {
     stop.abort();

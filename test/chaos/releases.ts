@@ -23,7 +23,7 @@ const VERSIONS: readonly VersionName[] = [
 ];
 /** With one replica no other task hides the loss of these. */
 const ALONE: readonly VersionName[] = ['late-crash', 'errors'];
-const PACE: Pace = { perSecond: 200, slowStartSeconds: 30, failingMsMax: 10_000 };
+const PACE = { perSecond: 200, slowStartSeconds: 30, failingMsMax: 10_000 } satisfies Pace;
 const DEPLOY_MS_MAX = 600_000;
 
 const HELP = `npm run chaos -- releases: a bad version must not reach clients

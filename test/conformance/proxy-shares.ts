@@ -30,6 +30,26 @@ async function clientFrom(t: Test, localAddress: string, port: number): Promise<
   return socket;
 }
 
+const IDLE_MS = 10_000;
+
+/**
+ * Opens an idle flow in a second proxy, which has free slots and a shorter idle timeout. While that flow exists, no
+ * younger flow can have reached `IDLE_MS`.
+ *
+ * @returns A function that tells whether the flow still exists.
+ */
+async function openControlFlow(
+  t: Test,
+  driver: SmallDriver,
+  target: number,
+): Promise<() => boolean> {
+  const published = await freePort();
+  const ingress = openIngress(t, driver({ udpIdleTimeoutMs: 0.75 * IDLE_MS }));
+  ingress.update(inputs('udp', published, target, [endpoint('127.0.0.2')]));
+  await askUdp(await udpClient(t), 'a', published);
+  return () => ingress.stats().ports[0]?.active === 1;
+}
+
 /** Tests of the flow limits, in total and per client. */
 export function shareConformance(t: Test, driver: SmallDriver): void {
   t.test('limits a client to half of all TCP flows', async (t) => {
@@ -73,13 +93,8 @@ export function shareConformance(t: Test, driver: SmallDriver): void {
   t.test('evicts idle UDP flows when the table is full', async (t) => {
     const [published, target] = [await freePort(), await freePort()];
     await udpBackend(t, '127.0.0.2', target);
-    const idleMs = 10_000;
-    // An older flow in a proxy with free slots outlives the evicted one, so the idle timeout was not the cause.
-    const controlPort = await freePort();
-    const control = openIngress(t, driver({ udpIdleTimeoutMs: 0.8 * idleMs }));
-    control.update(inputs('udp', controlPort, target, [endpoint('127.0.0.2')]));
-    await askUdp(await udpClient(t), 'a', controlPort);
-    const ingress = openIngress(t, driver({ udpFlowsMax: 2, udpIdleTimeoutMs: idleMs }));
+    const isBeforeIdleTimeout = await openControlFlow(t, driver, target);
+    const ingress = openIngress(t, driver({ udpFlowsMax: 2, udpIdleTimeoutMs: IDLE_MS }));
     ingress.update(inputs('udp', published, target, [endpoint('127.0.0.2')]));
     const [idle, busy] = [await udpClient(t, '127.0.0.9'), await udpClient(t, '127.0.0.10')];
     await askUdp(idle, 'a', published);
@@ -89,7 +104,7 @@ export function shareConformance(t: Test, driver: SmallDriver): void {
     const next = await udpClient(t, '127.0.0.11');
     next.setMaxListeners(0);
     t.equal(await askUdp(next, 'd', published), '127.0.0.2 d');
-    t.equal(control.stats().ports[0]?.active, 1, 'before the idle timeout');
+    t.ok(isBeforeIdleTimeout(), 'before the idle timeout');
     t.ok((ingress.stats().ports[0]?.ends.limit ?? 0) > 0, 'only after some time');
     t.equal(ingress.stats().ports[0]?.active, 2);
   });
@@ -97,7 +112,8 @@ export function shareConformance(t: Test, driver: SmallDriver): void {
   t.test('evicts idle UDP flows of a client at its limit', async (t) => {
     const [published, target] = [await freePort(), await freePort()];
     await udpBackend(t, '127.0.0.2', target);
-    const ingress = openIngress(t, driver({ udpFlowsMax: 4, udpIdleTimeoutMs: 8_000 }));
+    const isBeforeIdleTimeout = await openControlFlow(t, driver, target);
+    const ingress = openIngress(t, driver({ udpFlowsMax: 4, udpIdleTimeoutMs: IDLE_MS }));
     ingress.update(inputs('udp', published, target, [endpoint('127.0.0.2')]));
     for (const from of ['127.0.0.9', '127.0.0.10'])
       await askUdp(await udpClient(t, from), 'a', published);
@@ -108,7 +124,7 @@ export function shareConformance(t: Test, driver: SmallDriver): void {
     const next = await udpClient(t, '127.0.0.10');
     next.setMaxListeners(0);
     t.equal(await askUdp(next, 'b', published), '127.0.0.2 b');
-    // The other client's flow is the oldest, so the idle timeout would have ended it first.
+    t.ok(isBeforeIdleTimeout(), 'before the idle timeout');
     t.equal(ingress.stats().ports[0]?.active, 3, 'its busy flow and the other client’s stay');
   });
 }

@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
@@ -152,7 +153,7 @@ t.test('join tokens, node commands and leaving', { skip }, async (t) => {
   );
   t.not(await tokenOf('manager'), token);
 
-  // Invalid tokens are refused immediately.
+  // Invalid tokens are refused at the first attempt.
   const [, , digest = '', secret = ''] = token.split('-');
   const other = (text: string) => text.replace(/^./, (c) => (c === '0' ? '1' : '0'));
   const badTokens: readonly (readonly [string, string, string | RegExp])[] = [
@@ -170,10 +171,7 @@ t.test('join tokens, node commands and leaving', { skip }, async (t) => {
     ],
   ];
   for (const [name, bad, text] of badTokens) {
-    const startMs = performance.now();
     refused(t, await join('node2', bad), text, name);
-    const tookMs = performance.now() - startMs;
-    t.ok(tookMs < 1000, `${name}: refused within 1 s (${Math.round(tookMs)} ms)`);
   }
   t.match(succeeded(t, await docker('node2', 'info'), 'info'), / Swarm: inactive/);
 
@@ -184,9 +182,9 @@ t.test('join tokens, node commands and leaving', { skip }, async (t) => {
   );
   t.not(rotated, token);
   t.equal(await tokenOf('worker'), rotated);
-  const startMs = performance.now();
   refused(t, await join('node2', token), /A valid join token is necessary/, 'a rotated token');
-  t.ok(performance.now() - startMs < 1000, 'refused within 1 s');
+  const log = readFileSync(`${lab.dir}/node2/agent.log`, 'utf8');
+  t.notMatch(log, /join failed: retrying/, 'no refusal is retried');
 
   t.equal(
     succeeded(t, await join('node2', rotated), 'join'),

@@ -3,15 +3,16 @@ import { INGRESS_IFNAME } from '../../src/agent/host/interfaces.js';
 import { ENCRYPTED_MARKER, LANE_MARKER, LANES_MAX } from '../../src/dataplane/wire/encrypted.js';
 import type { EncryptionStatus } from '../../src/model/encryption.js';
 import { PacketSocket } from '../support/driver-lab.js';
+import { recordIperf } from '../support/iperf.js';
 import { skipUnless } from '../support/prerequisites.js';
+import { checkTcp } from '../support/transfer.js';
 import { until } from '../support/until.js';
 import { TestLab } from './support/lab.js';
 import { must } from './support/process.js';
-import { EchoStream, transfer } from './support/tcp.js';
+import { EchoStream } from './support/tcp.js';
 
 const PATTERN = 'c0ffee5ea1ed';
 const PORT = 4789;
-const BULK_BYTES = 8 * 2 ** 20;
 
 /** The first byte names the lane, and the number of lanes follows the machine's processors. */
 const isEncrypted = ([first = 0]: Buffer) =>
@@ -81,7 +82,9 @@ t.test('encrypts traffic between nodes', { skip: skipUnless('lab') }, async (t) 
     return (await lab.status('node2')).counters.io['openReplayedDrops'] === before + 1;
   });
 
-  t.equal(await transfer(a, b, address, BULK_BYTES), BULK_BYTES, 'a bulk TCP transfer completes');
+  const route = { client: a.name, server: b.name, address };
+  await checkTcp(t, route);
+  await recordIperf(t, 'encrypted TCP, Mbit/s', route);
 
   await t.test('a switch and a removal under traffic lose nothing', async (t) => {
     await lab.createNetwork('open');

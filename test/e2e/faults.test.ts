@@ -101,7 +101,7 @@ t.test(
 
     await add(lab, ...['loss 30%', 'duplicate 50%', 'reorder 50%', 'delay 30ms'].map(toWorker));
     const streams = await Promise.all(
-      managers.map((end) => measureStream(end, worker, 6000, 4000)),
+      managers.map((end) => measureStream(end, worker, 6000, 4000, 500, 200)),
     );
     // 10 % are five standard deviations or more.
     for (const [i, stream] of streams.entries()) {

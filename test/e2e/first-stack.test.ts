@@ -24,7 +24,6 @@ const PACE: Pace = {
   slowStartSeconds: 2,
   readyTimeout: '4s',
   monitor: { good: '1s', bad: '30s' },
-  failingMsMax: 30_000,
 };
 
 /** Writes the file of a release that the hosts need. `npm run test:release` has a whole release, and other laptops. */

@@ -65,11 +65,12 @@ t.test('names are served under load', { skip, timeout: 480_000 }, async (t) => {
   const reloads = () =>
     readFileSync(join(lab.dir, 'node2/agent.log'), 'utf8').split('HTTP proxy configured').length -
     1;
-  const load = (socketHosts: string[]) =>
+  const load = (socketHosts: string[], countsMin = {}) =>
     startLoad(t, client, {
       addresses,
       host: SHOP,
       socketHosts,
+      countsMin,
       ca: readFileSync(pebble.rootFile, 'utf8'),
     });
 
@@ -84,7 +85,7 @@ t.test('names are served under load', { skip, timeout: 480_000 }, async (t) => {
   const containers = [caddyOn(0), caddyOn(1)];
 
   await t.test('renewals, a new stack and a rolling update fail nothing', async (t) => {
-    const stop = await load([CHAT]);
+    const stop = await load([CHAT], { ok: 501, [`echoed: ${CHAT}`]: 51 });
     const before = reloads();
     await deploy(SHOP, 'v2', 3);
     t.equal(reloads(), before, 'a rolling update reloads no Caddy');

@@ -2,12 +2,13 @@ import { statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { LabUpOptions } from '../../src/tools/lab/lab.js';
+import { iperf, recordIperf } from '../support/iperf.js';
 import { skipUnless } from '../support/prerequisites.js';
+import { checkTcp, checkUdp } from '../support/transfer.js';
 import { until } from '../support/until.js';
 import { type Endpoint, scratch, TestLab } from './support/lab.js';
 import type { Netns } from './support/netns.js';
 import { must, type Teardown } from './support/process.js';
-import { formatRate, type IperfResult, iperf, iperfUntil } from './support/tcp.js';
 
 /**
  * Interoperability with the kernel's VXLAN device, with static tables on both sides. Offloads are off, so frames are
@@ -18,10 +19,6 @@ const skip = skipUnless('lab', 'ping', 'bridge', 'ethtool', 'iperf3', 'tcpdump',
 const VNI = 4097;
 const KERNEL_MAC = '02:42:0a:32:00:c8';
 const KERNEL_OVERLAY_ADDRESS = '10.50.0.200';
-const TCP_BITS_PER_SECOND_MIN = 0.5e9;
-/** Per second. A lossy path has tens of thousands. */
-const RETRANSMITS_MAX = 2000;
-const UDP_LOST_PERCENT_MAX = 10;
 
 interface Underlay {
   readonly name: string;
@@ -108,9 +105,6 @@ async function makeVxlan(
   await kernel.must(['ip', 'link', 'set', 'vx0', 'up']);
 }
 
-const isFast = (result: IperfResult) => result.bitsPerSecond > TCP_BITS_PER_SECOND_MIN;
-const isComplete = (result: IperfResult) => result.lostPercent < UDP_LOST_PERCENT_MAX;
-
 for (const underlay of [IPV4, IPV6]) {
   t.test(
     `interoperates with the kernel's VXLAN device over ${underlay.name}`,
@@ -149,28 +143,12 @@ for (const underlay of [IPV4, IPV6]) {
             'fragments from the kernel',
           );
 
-          for (const [direction, ...more] of [['kernel to Shoal'], ['Shoal to kernel', '-R']]) {
-            const tcp = await iperfUntil(
-              isFast,
-              kernel,
-              app,
-              address,
-              '-t',
-              '1',
-              '-C',
-              'cubic',
-              ...more,
-            );
-            const text = `${formatRate(tcp.bitsPerSecond)}, ${tcp.retransmits} retransmits`;
-            t.comment(`TCP, ${direction}: ${text}`);
-            t.ok(isFast(tcp), `TCP, ${direction}: ${text}`);
-            t.ok(tcp.retransmits < RETRANSMITS_MAX, `few retransmits: ${tcp.retransmits}`);
-            const flags = ['-u', '-b', '10M', '-l', '1000', '-t', '1', ...more];
-            const udp = await iperfUntil(isComplete, kernel, app, address, ...flags);
-            const lost = `${udp.lostPercent.toFixed(2)} % of ${udp.packets} lost`;
-            t.ok(udp.packets > 500, `UDP, ${direction}: ${udp.packets} datagrams`);
-            t.ok(isComplete(udp), `UDP, ${direction}: ${lost}`);
-          }
+          const route = { client: kernel.name, server: app.name, address };
+          await checkTcp(t, route);
+          await checkUdp(t, route);
+          await recordIperf(t, 'TCP with kernel VXLAN, Mbit/s', route, '-C', 'cubic');
+          const udp = ['-u', '-b', '10M', '-l', '1000'];
+          await recordIperf(t, 'UDP loss with kernel VXLAN at 10 Mbit/s, %', route, ...udp);
         });
       }
 
@@ -216,8 +194,9 @@ async function dissect(
   await until('tcpdump captures', 5_000, () => capture.output().includes('listening on'));
   await app.ping(KERNEL_OVERLAY_ADDRESS, { count: 3, intervalMs: 10 });
   await app.ping(KERNEL_OVERLAY_ADDRESS, { payloadBytes: 3000 });
-  await iperf(app, kernel, KERNEL_OVERLAY_ADDRESS, '-u', '-b', '10M', '-n', '200K');
-  await iperf(app, kernel, KERNEL_OVERLAY_ADDRESS, '-n', '2M');
+  const route = { client: app.name, server: kernel.name, address: KERNEL_OVERLAY_ADDRESS };
+  await iperf(route, '-u', '-b', '10M', '-n', '200K');
+  await iperf(route, '-n', '2M');
   let writtenBytes = -1;
   await until('the capture is written', 5_000, () => {
     const before = writtenBytes;

@@ -2,12 +2,12 @@ import t, { type Test } from 'tap';
 import type { EncryptionStatus } from '../../src/model/encryption.js';
 import { skipWithoutBpf } from '../support/bpf.js';
 import { PacketSocket } from '../support/driver-lab.js';
+import { iperf } from '../support/iperf.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { TestLab } from './support/lab.js';
 import type { Netns } from './support/netns.js';
 import { must } from './support/process.js';
-import { iperf } from './support/tcp.js';
 
 const THREADS = [4, 3, 1];
 const WAIT_MS = 20_000;
@@ -119,7 +119,8 @@ t.test('several threads encrypt', { skip }, async (t) => {
   const readTotals = async () => (await lab.status('node2')).counters;
   const transfer = async (what: string) => {
     const before = await readTotals();
-    await iperf(a.netns, b.netns, b.address, '-P', '16', '-n', '32M');
+    const route = { client: a.netns.name, server: b.netns.name, address: b.address };
+    await iperf(route, '-P', '16', '-n', '32M');
     const after = await readTotals();
     const bytes = (after.totals['rxBytes'] ?? 0) - (before.totals['rxBytes'] ?? 0);
     const datagrams = (after.io['datagramsOpened'] ?? 0) - (before.io['datagramsOpened'] ?? 0);

@@ -1,4 +1,5 @@
 import t from 'tap';
+import { recordFigure } from '../support/figures.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import type { TestLab } from './support/lab.js';
@@ -42,7 +43,8 @@ t.test('without a quorum, reads are stale and writes are refused', { skip }, asy
     /does not have a leader|the connection to the leader was lost/,
     'the write is refused or its connection lost',
   );
-  t.ok(firstMs < 18_000, `bounded: ${Math.round(firstMs)} ms`);
+  // control/forward/leader-client.test.ts checks both timeouts on virtual time.
+  recordFigure(t, 'write error as the quorum is lost, ms', firstMs);
   await until('node3 detects the loss of the leader', EVENT_TIMEOUT_MS, async () =>
     /^Shoal-Stale: /m.test(await headOf(lab, 'node3', '/nodes')),
   );
@@ -50,7 +52,7 @@ t.test('without a quorum, reads are stale and writes are refused', { skip }, asy
   const refused = await cli(lab, 'node3', 'network', 'create', '-d', 'overlay', 'never2');
   const refusedMs = performance.now() - secondStartMs;
   t.match(refused.stderr, NO_LEADER);
-  t.ok(refusedMs < 12_000, `bounded: ${Math.round(refusedMs)} ms`);
+  recordFigure(t, 'write error without a quorum, ms', refusedMs);
   const stale = await headOf(lab, 'node3', '/nodes');
   t.match(stale, /^HTTP\/1\.1 200 OK/);
   t.match(stale, /^Shoal-Stale: \d+$/m);

@@ -1,4 +1,5 @@
 import t, { type Test } from 'tap';
+import { recordFigure } from '../support/figures.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { type Endpoint, shared, shoalArgv, type TestLab } from './support/lab.js';
@@ -6,8 +7,8 @@ import { allReach, meshUp, NODES, type NodeName } from './support/mesh.js';
 import { Netns } from './support/netns.js';
 import { run } from './support/process.js';
 
-/** Each side of a partition keeps working. Within 3 s of healing, all endpoints reach each other and all tables agree. */
-const HEALED_MS_MAX = 3000;
+// The 3 s limit on recovery is checked on virtual time, in scenarios/gossip/partition-heal.txt and
+// sim/records-convergence.test.ts, and in real time by `npm run bench -- targets`.
 const skip = skipUnless('lab');
 
 class Cluster {
@@ -40,9 +41,8 @@ class Cluster {
     ).then(elapsed);
     const agreed = until('all tables agree', 15_000, () => this.agreement()).then(elapsed);
     const [pingsMs, tablesMs] = await Promise.all([reached, agreed]);
-    t.comment(`after healing: all pairs ping in ${pingsMs} ms, all tables agree in ${tablesMs} ms`);
-    t.ok(pingsMs <= HEALED_MS_MAX, `all pairs ping within ${HEALED_MS_MAX} ms: ${pingsMs}`);
-    t.ok(tablesMs <= HEALED_MS_MAX, `tables agree within ${HEALED_MS_MAX} ms: ${tablesMs}`);
+    recordFigure(t, 'connectivity after a partition, ms', pingsMs);
+    recordFigure(t, 'equal tables after a partition, ms', tablesMs);
     const all = await Promise.all(NODES.map((node) => this.lab.network(node, 'mesh')));
     for (const { endpoints } of all) t.equal(endpoints, this.endpoints.length, 'all endpoints');
   }

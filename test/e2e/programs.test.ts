@@ -1,11 +1,12 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { iperf, recordIperf } from '../support/iperf.js';
 import { skipUnless } from '../support/prerequisites.js';
+import { checkTcp, checkUdp } from '../support/transfer.js';
 import { until } from '../support/until.js';
 import { scratch, shoalArgv, TestLab } from './support/lab.js';
 import { type Finished, must, type Running, start, type Teardown } from './support/process.js';
-import { formatRate, type IperfResult, iperfUntil } from './support/tcp.js';
 
 const skip = skipUnless(
   'lab',
@@ -20,11 +21,6 @@ const skip = skipUnless(
 
 /** Large enough for TCP windows to open fully. */
 const FILE_BYTES = process.env['SHOAL_E2E_FULL'] === '1' ? 1 << 30 : 1 << 28;
-/** Far below the usual rate, and far above that of a broken path. */
-const TCP_BITS_PER_SECOND_MIN = 0.2e9;
-const UDP_LOST_PERCENT_MAX = 5;
-const isFast = (result: IperfResult) => result.bitsPerSecond > TCP_BITS_PER_SECOND_MIN;
-const isComplete = (result: IperfResult) => result.lostPercent < UDP_LOST_PERCENT_MAX;
 
 interface Underlay {
   readonly name: string;
@@ -88,32 +84,17 @@ for (const underlay of UNDERLAYS) {
     }
 
     await t.test('iperf3, TCP and UDP', async (t) => {
-      const iperf = await lab.addEndpoint(t, 'node1', 'mesh', { name: 'iperf' });
-      const { netns: server, attached, address } = iperf;
+      const endpoint = await lab.addEndpoint(t, 'node1', 'mesh', { name: 'iperf' });
+      const { netns: server, attached, address } = endpoint;
       const { netns: client } = await lab.addEndpoint(t, last, 'mesh', { name: 'client' });
       t.equal(attached.mtuBytes, underlay.overlayMtuBytes);
       await until('the server is reachable', 5_000, async () => (await client.ping(address)) === 1);
-      for (const [name, ...flags] of [['forward'], ['reverse, four streams', '-R', '-P', '4']]) {
-        const result = await iperfUntil(isFast, client, server, address, '-t', '1', ...flags);
-        const { bitsPerSecond, retransmits } = result;
-        t.ok(bitsPerSecond > TCP_BITS_PER_SECOND_MIN, `TCP ${name}: ${formatRate(bitsPerSecond)}`);
-        t.comment(`TCP ${name}: ${formatRate(bitsPerSecond)}, ${retransmits} retransmits`);
-      }
-      const udp = await iperfUntil(
-        isComplete,
-        client,
-        server,
-        address,
-        '-u',
-        '-b',
-        '10M',
-        '-t',
-        '1',
-      );
-      t.ok(
-        isComplete(udp),
-        `UDP of 10 Mbit/s: ${udp.lostPercent.toFixed(2)} % of ${udp.packets} lost`,
-      );
+      const route = { client: client.name, server: server.name, address };
+      await checkTcp(t, route);
+      await checkUdp(t, route);
+      await t.resolves(iperf(route, '-R', '-P', '4', '-n', '64M'), 'iperf3 at full speed');
+      await recordIperf(t, 'overlay TCP, Mbit/s', route);
+      await recordIperf(t, 'overlay UDP loss at 10 Mbit/s, %', route, '-u', '-b', '10M');
     });
 
     await t.test('redis, by name', async (t) => {

@@ -1,12 +1,13 @@
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
+import { isBenchmark, recordFigure } from '../support/figures.js';
+import { iperf } from '../support/iperf.js';
 import { skipUnless } from '../support/prerequisites.js';
+import { transferTcp } from '../support/transfer.js';
 import { until } from '../support/until.js';
 import { shared, type TestLab } from './support/lab.js';
 import { meshUp, NODES, type NodeName } from './support/mesh.js';
-import { receivedOf, sentOf } from './support/netns.js';
-import { must } from './support/process.js';
-import { formatRate, iperf } from './support/tcp.js';
+import { EVENT_TIMEOUT_MS, must } from './support/process.js';
 
 const skip = skipUnless('lab', 'ping', 'iperf3', 'dig');
 const VNI = 4097;
@@ -84,7 +85,7 @@ t.test('counts invalid datagrams by reason', { skip }, async (t) => {
     const before = (await drops())[reason] ?? 0;
     const hex = Array.from({ length: COPIES }, () => datagram.toString('hex'));
     await from[sender]([process.execPath, '-e', SEND, target, '4789', ...hex]);
-    const counted = await until(`${reason} is counted`, 3_000, async () => {
+    const counted = await until(`${reason} is counted`, EVENT_TIMEOUT_MS, async () => {
       const more = ((await drops())[reason] ?? 0) - before;
       return more >= COPIES ? more : undefined;
     }).catch(async () => ((await drops())[reason] ?? 0) - before);
@@ -95,7 +96,7 @@ t.test('counts invalid datagrams by reason', { skip }, async (t) => {
   await from.node2([process.execPath, '-e', SEND, target, '4789', largest]);
   await until(
     'a valid frame of full size is accepted',
-    3_000,
+    EVENT_TIMEOUT_MS,
     async () => ((await lab.status('node1')).counters.totals['rxFrames'] ?? 0) > rx,
   );
 });
@@ -111,14 +112,15 @@ const all = [...noise, ...templates.map((hex) => Buffer.from(hex, 'hex'))];
 const endMs = performance.now() + Number(durationMs);
 let sent = 0;
 function burst() {
-  if (performance.now() > endMs) { console.log('sent ' + sent); socket.close(); return; }
+  if (performance.now() > endMs) { socket.close(); return; }
   let left = 64;
   for (let i = 0; i < 64; i++)
     socket.send(all[sent++ % all.length], Math.random() < 0.25 ? 7946 : 4789, address, () => { if (--left === 0) burst(); });
 }
 burst();
 `;
-const FLOOD_MS = 3000;
+/** The test stops the flood much earlier. */
+const FLOOD_MS_MAX = 120_000;
 
 t.test('traffic continues during a flood of invalid datagrams', { skip }, async (t) => {
   const { lab, stranger, endpoints } = await sharedMesh();
@@ -126,7 +128,8 @@ t.test('traffic continues during a flood of invalid datagrams', { skip }, async 
   const { pid } = (await lab.lab.status()).nodes[0] ?? {};
   const dropsOf = async () => (await lab.status('node1')).counters.drops;
   const before = await dropsOf();
-  const baseline = await iperf(b.netns, a.netns, a.address, '-t', '1');
+  const route = { client: b.netns.name, server: a.netns.name, address: a.address };
+  const baseline = isBenchmark ? await iperf(route, '-t', '1') : undefined;
 
   const templates = [
     forge({ to: a.attached.mac, from: b.attached.mac }),
@@ -137,28 +140,24 @@ t.test('traffic continues during a flood of invalid datagrams', { skip }, async 
   ].map((datagram) => datagram.toString('hex'));
   const target = lab.lab.node('node1').address;
   const flood = stranger.start(t, [
-    ...[process.execPath, '-e', FLOOD, target, String(FLOOD_MS), ...templates],
+    ...[process.execPath, '-e', FLOOD, target, String(FLOOD_MS_MAX), ...templates],
   ]);
-  const pings = b.netns.start(t, b.netns.pingArgv(a.address, { count: 250, intervalMs: 10 }));
-  const loaded = await iperf(b.netns, a.netns, a.address, '-t', '2');
-  const sent = Number(/sent (\d+)/.exec((await flood.finished).stdout)?.[1] ?? 0);
-  const { stdout } = await pings.finished;
-  const lostPercent = 100 - (100 * receivedOf(stdout)) / sentOf(stdout);
-  const share = loaded.bitsPerSecond / baseline.bitsPerSecond;
-  t.comment(
-    `${sent} datagrams in ${FLOOD_MS} ms; TCP ${formatRate(baseline.bitsPerSecond)} before, ${formatRate(loaded.bitsPerSecond)} during the flood; ${lostPercent.toFixed(1)} % of pings lost`,
+  const sum = (drops: typeof before) => Object.values(drops).reduce((all, count) => all + count, 0);
+  await until(
+    '10,000 invalid datagrams are counted',
+    EVENT_TIMEOUT_MS,
+    async () => sum(await dropsOf()) > sum(before) + 10_000,
   );
-  t.ok(sent > 10_000, `${sent} datagrams sent`);
-  t.ok(share > 0.05, `TCP reaches ${(share * 100).toFixed(0)} % of its rate before the flood`);
-  t.ok(lostPercent < 10, `${lostPercent.toFixed(1)} % of pings lost`);
+  await transferTcp(route);
+  if (baseline !== undefined) {
+    const pings = b.netns.ping(a.address, { count: 250, intervalMs: 10 });
+    const share = (await iperf(route, '-t', '2')).megabitsPerSecond / baseline.megabitsPerSecond;
+    recordFigure(t, 'TCP rate during a flood, % of normal', 100 * share);
+    recordFigure(t, 'ping loss during a flood, %', 100 * (1 - (await pings) / 250));
+  }
+  t.equal((await flood.stop()).signal, 'SIGTERM', 'the transfer ends before the flood does');
 
   const after = await dropsOf();
-  const counted = Object.entries(after)
-    .map(([reason, count]) => [reason, count - (before[reason] ?? 0)] as const)
-    .filter(([, count]) => count > 0);
-  t.comment(counted.map(([reason, count]) => `${reason} ${count}`).join(', '));
-  const total = counted.reduce((sum, [, count]) => sum + count, 0);
-  t.ok(total > sent / 4, `${total} drops counted`);
   for (const reason of ['vxlan_truncated', 'vni_unknown', 'vtep_unknown'])
     t.ok((after[reason] ?? 0) > (before[reason] ?? 0), `${reason} counted`);
   // SWIM's thread publishes its counters at intervals of up to 6 s.
@@ -275,8 +274,8 @@ t.test('the resolver answers queries beside hostile clients', { skip }, async (t
       queries += 1;
     }
   } while (isRunning());
-  t.ok(
-    queries > 4,
+  recordFigure(t, 'DNS queries answered during a flood', queries);
+  t.comment(
     `${queries} queries, the slowest took ${Math.round(slowestMs.udp)} ms by UDP, ${Math.round(slowestMs.tcp)} ms by TCP`,
   );
   for (const { finished } of hostile) {

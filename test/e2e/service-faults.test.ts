@@ -126,7 +126,25 @@ t.test(
     await removeFaults(client, []);
 
     await add('loss 50% service:web-service:db', { 'one-way': true });
-    const answered = (await pingAll(web, toDb, 20)).flat().length;
+    let answered = 0;
+    const count = (data: Buffer) => data.toString() === '!lossy' && answered++;
+    for (const { socket } of web) {
+      socket.on('message', count);
+      for (const address of toDb)
+        for (let i = 0; i < 20; i++) socket.send('?lossy', ECHO_PORT, address);
+    }
+    // Each path keeps the order, so the reply to a later datagram shows that no earlier one is in flight.
+    await Promise.all(
+      web.flatMap((task) =>
+        toDb.map((address) =>
+          until(
+            'a later datagram returns',
+            WAIT_MS,
+            async () => (await ping(task, address, 4)).length > 0,
+          ),
+        ),
+      ),
+    );
     // The bounds are five standard deviations away.
     t.ok(answered > 80 && answered < 160, `${answered} of 240 pass a loss in one direction`);
     await removeFaults(client, []);

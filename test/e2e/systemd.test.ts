@@ -4,10 +4,12 @@
  *   SHOAL_TEST_IMAGE     a root file system of debootstrap, instead of this machine's
  *   SHOAL_TEST_OLD_DEB   a package of an earlier release, which is installed first
  */
+
 import { copyFileSync, existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
+import { recordFigure } from '../support/figures.js';
 import { importImage } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
@@ -158,7 +160,7 @@ t.test('the .deb under systemd', { skip }, async (t) => {
     t.test(`${verb} after: ${prepare}`, async (t) => {
       await host.sh(`echo ${patientSeconds} >/srv/seconds; ${prepare}`);
       const { signal, tookMs } = await host.cycle(verb);
-      t.comment(`${verb} took ${Math.round(tookMs)} ms`);
+      recordFigure(t, 'shutdown under systemd, ms', tookMs);
       t.equal(signal, verb === 'reboot' ? 'HUP' : 'INT');
       const events = await host.sh("sed -n '1,/network down/p' /srv/events");
       const ends = names.map(
@@ -167,9 +169,9 @@ t.test('the .deb under systemd', { skip }, async (t) => {
       t.strictSame(events.split('\n').sort(), [...ends, 'network down:'].sort());
       t.notMatch(
         await host.sh('journalctl -b -1'),
-        /timed out\. (Killing|Terminating)|Failed with result|failed to exit within/,
+        /systemd\[1\]: .*[Tt]imed out|timed out\. (Killing|Terminating)|Failed with result|failed to exit within/,
+        'nothing runs into a timeout',
       );
-      t.ok(tookMs < 80_000, "nothing runs into systemd's limit of 90 s");
       const after = (await allStarted()).filter((event) => event.endsWith('started'));
       t.strictSame(after, started, 'all tasks return, also those that exited with 0');
     });

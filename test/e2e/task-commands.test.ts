@@ -32,7 +32,8 @@ const ask = () => http.get('http://127.0.0.1:8080/', { agent: false }, (r) => {
 }).on('error', () => next(false));
 const next = (isOk) => { if (counts[isOk ? 'ok' : 'failed']++ === 0) console.error('started'); setTimeout(ask, 15); };
 for (let i = 0; i < 4; i++) ask();
-process.on('SIGTERM', () => process.stdout.write(JSON.stringify(counts), () => process.exit()));`;
+const end = () => counts.ok + counts.failed <= 50 ? setTimeout(end, 15) : process.stdout.write(JSON.stringify(counts), () => process.exit());
+process.on('SIGTERM', end);`;
 
 /** Runs a command on a terminal of 40 by 100, and resizes that when the command has printed its size. */
 const TERMINAL = `

@@ -1,6 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { recordFigure } from '../support/figures.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { shoalArgv, TestLab } from './support/lab.js';
@@ -9,9 +10,6 @@ import { start } from './support/process.js';
 const REPLICAS = 3;
 /** Requests per second. A timeout is detected after a second, and five of them take another quarter at this rate. */
 const RATE = 60;
-/** Two seconds, and one more for a busy machine. */
-const LAST_REQUEST_MS_MAX = 3_000;
-const SLOW_MS = 900;
 /** Client timeout: longer than the response timeout of outlier detection, shorter than an ejection. */
 const CLIENT_TIMEOUT_MS = 1_500;
 
@@ -25,7 +23,7 @@ socketserver.ThreadingTCPServer.request_queue_size = 256
 socketserver.ThreadingTCPServer(('0.0.0.0', 80), Handler).serve_forever()
 `;
 
-/** Opens connections at a fixed rate. Prints start time, duration and responding slot of each. */
+/** Opens connections at a fixed rate. Prints start time and responding slot of each. */
 const LOAD = `
 import os, socket, sys, threading, time
 def ask():
@@ -37,7 +35,7 @@ def ask():
             slot = s.recv(100).decode() or '?'
     except OSError:
         pass
-    print(f'{start * 1000:.0f} {(time.monotonic() - start) * 1000:.0f} {slot}', flush=True)
+    print(f'{start * 1000:.0f} {slot}', flush=True)
 next = time.monotonic()
 while not os.path.exists(sys.argv[4]):
     threading.Thread(target=ask).start()
@@ -47,7 +45,6 @@ while not os.path.exists(sys.argv[4]):
 
 interface LoadRequest {
   readonly startMs: number;
-  readonly tookMs: number;
   readonly slot: string;
 }
 
@@ -55,9 +52,8 @@ interface LoadRequest {
 const nowMs = () => Number(process.hrtime.bigint() / 1_000_000n);
 
 function requestsIn(output: string): LoadRequest[] {
-  return [...output.matchAll(/^(\d+) (\d+) (\S+)$/gm)].map(([, start, took, slot = '']) => ({
+  return [...output.matchAll(/^(\d+) (\S+)$/gm)].map(([, start, slot = '']) => ({
     startMs: Number(start),
-    tookMs: Number(took),
     slot,
   }));
 }
@@ -121,18 +117,15 @@ t.test(
       }),
       [{ service: 'web', network: 'mesh', ejections: 1, passedOver: [ids[0]] }],
     );
-    await until(
-      'requests before the ejection have timed out',
-      10_000,
-      () => nowMs() > ejectedMs + CLIENT_TIMEOUT_MS + 300,
-    );
-    const lost = requestsSince(stoppedMs).filter(
-      ({ slot, tookMs }) => slot === '?' || tookMs >= SLOW_MS,
-    );
-    const lastMs = Math.max(...lost.map(({ startMs }) => startMs - stoppedMs));
-    const text = `${lost.length} requests reached the hanging task, the last one after ${lastMs} ms`;
-    t.ok(lost.length >= 5 && lastMs < LAST_REQUEST_MS_MAX, text);
-    t.comment(text);
+    // Requests to the hanging task are printed only when they time out.
+    const enough = (2 * RATE * CLIENT_TIMEOUT_MS) / 1000;
+    await until('requests continue', 30_000, () => requestsSince(ejectedMs).length >= enough);
+    const lost = requestsSince(stoppedMs).filter(({ slot }) => slot === '?');
+    t.ok(lost.length >= 5, `${lost.length} requests reached the hanging task`);
+    const late = lost.filter(({ startMs }) => startMs > ejectedMs);
+    t.ok(late.length <= (await ejections()), `${late.length} after its ejection: only probes`);
+    const lastMs = Math.max(...lost.map(({ startMs }) => startMs).filter((ms) => ms <= ejectedMs));
+    recordFigure(t, 'last request to a hung task, ms', lastMs - stoppedMs);
 
     const resumedMs = nowMs();
     process.kill(Number(pid), 'SIGCONT');

@@ -1,5 +1,4 @@
-import { execFile, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
 import { openTap } from '../../src/dataplane/io/tap.js';
@@ -7,8 +6,10 @@ import type { OverlayInputs } from '../../src/dataplane/overlay/core/inputs.js';
 import { deriveTables } from './derive-tables.js';
 import { diffTables, NOTHING_PUBLISHED } from './diff-tables.js';
 import { DriverWorker, makeNetns, makeUnderlay, UDP_PORT } from './driver-lab.js';
+import { recordIperf } from './iperf.js';
 import { inside, ip } from './netns-fixture.js';
 import { addressesOf, endpointOf, inputsOf, macOfEndpoint, portOf } from './overlay.js';
+import { checkTcp } from './transfer.js';
 
 const run = promisify(execFile);
 const VNI = 4097;
@@ -100,21 +101,10 @@ async function pingAllSizes(t: Test, netns: string, family: Family): Promise<voi
   for (const size of [8, 57, 1000, mtu - 49, mtu - 48]) await ping(t, netns, 'fd00:1::2', size);
 }
 
-async function iperf(t: Test, client: string, server: string, reverse: boolean): Promise<void> {
-  const serving = spawn('ip', ['netns', 'exec', server, 'iperf3', '-s', '-1', '--forceflush'], {
-    stdio: ['ignore', 'pipe', 'ignore'],
-  });
-  t.teardown(() => serving.kill());
-  const exited = once(serving, 'exit');
-  await once(serving.stdout, 'data');
-  const args = ['netns', 'exec', client, 'iperf3', '-J', '-t', '2', '-c', '10.0.1.2'];
-  const { stdout } = await run('ip', reverse ? [...args, '-R'] : args, { timeout: 30_000 });
-  // The next server needs the port.
-  await exited;
-  const { end } = JSON.parse(stdout) as { end: { sum_received: { bits_per_second: number } } };
-  const megabits = Math.round(end.sum_received.bits_per_second / 1e6);
-  // Only detects stalls and retransmission storms, which are far slower.
-  t.ok(megabits > 20, `TCP: ${megabits} Mbit/s${reverse ? ', reverse' : ''}`);
+async function transfer(t: Test, client: string, server: string): Promise<void> {
+  const route = { client, server, address: '10.0.1.2' };
+  await checkTcp(t, route);
+  await recordIperf(t, 'driver TCP, Mbit/s', route);
 }
 
 /** Tests two nodes with packet core and real driver, and one node against the kernel's VXLAN. */
@@ -125,7 +115,7 @@ export function overlayEndToEnd(kind: 'native' | 'portable'): void {
       const a = await startNode(t, kind, hosts, 0, family, { endpoints: peerOf(family, 0) });
       const b = await startNode(t, kind, hosts, 1, family, { endpoints: peerOf(family, 1) });
       await pingAllSizes(t, a.app, family);
-      await iperf(t, a.app, b.app, false);
+      await transfer(t, a.app, b.app);
       const { drops, replies } = await a.driver.overlayStats();
       t.ok(replies.arp_reply >= 1, 'ARP requests are answered locally');
       t.ok(replies.neighbor_advertisement >= 1, 'neighbour solicitations are answered locally');
@@ -148,8 +138,7 @@ export function overlayEndToEnd(kind: 'native' | 'portable'): void {
         ],
       });
       await pingAllSizes(t, a.app, family);
-      await iperf(t, a.app, hosts[1], false);
-      await iperf(t, a.app, hosts[1], true);
+      await transfer(t, a.app, hosts[1]);
       const { drops } = await a.driver.overlayStats();
       t.match(drops, { mac_spoofed: 0, vtep_unknown: 0, oversized: 0 });
     });

@@ -23,8 +23,8 @@ export interface Pace {
   readonly readyTimeout?: string;
   /** The file gets this monitor period while a good or a bad version is tried. */
   readonly monitor?: { readonly good: string; readonly bad: string };
-  /** A version that answers 500 may fail requests for this long. */
-  readonly failingMsMax: number;
+  /** A version that answers 500 may fail requests for this long. Without a limit, only its rollback is checked. */
+  readonly failingMsMax?: number;
 }
 
 interface Version {
@@ -153,7 +153,7 @@ export class Shop {
     const failingMs = (times.at(-1) ?? 0) - (times[0] ?? 0);
     const isLossAllowed =
       loses === 'for a while'
-        ? failingMs < this.#pace.failingMsMax
+        ? failingMs < (this.#pace.failingMsMax ?? Infinity)
         : times.length <= (loses ? IN_FLIGHT_MAX : 0);
     const faults = [
       !isLossAllowed && `too many failed: ${[...new Set(load.failures.map(({ what }) => what))]}`,

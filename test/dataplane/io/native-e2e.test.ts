@@ -1,11 +1,10 @@
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { NativePacketIo } from '../../../src/dataplane/io/native.js';
 import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
 import { inNetns } from '../../../src/dataplane/io/netns.js';
 import { openTap } from '../../../src/dataplane/io/tap.js';
+import { recordIperf } from '../../support/iperf.js';
 import { SCRATCH_MAC } from '../../support/native-host.js';
 import {
   configureApp,
@@ -13,61 +12,22 @@ import {
   makeLab,
   startKernel,
   startNative,
-  type Teardown,
 } from '../../support/native-lab.js';
 import { inside, ip } from '../../support/netns-fixture.js';
 import { skipUnless } from '../../support/prerequisites.js';
+import { checkTcp, checkUdp, type Route } from '../../support/transfer.js';
 
 const skip =
   skipUnless('root', 'ping') || (loadNative() === undefined && nativeUnavailableReason());
 
 const IP_HEADERS_BYTES = 20 + 8;
 const ETHERNET_HEADERS_IPV6_BYTES = 40 + 8;
-const SEGMENT_BYTES = 1_400;
 
-interface IperfEnd {
-  readonly sum_sent: { readonly retransmits?: number };
-  readonly sum_received: { readonly bytes: number; readonly bits_per_second: number };
-  readonly sum?: { readonly lost_percent: number; readonly packets: number };
-}
-
-/** Runs iperf3 between the application namespaces; `args` are the client's. */
-async function iperf(t: Teardown, lab: Lab, ...args: string[]): Promise<IperfEnd> {
-  const server = spawn('ip', ['netns', 'exec', lab.apps[1], 'iperf3', '-s', '-1', '--forceflush'], {
-    stdio: ['ignore', 'pipe', 'ignore'],
-  });
-  t.teardown(() => server.kill());
-  const exited = once(server, 'exit');
-  await once(server.stdout, 'data');
-  const text = await new Promise<string>((resolve, reject) => {
-    const client = spawn('ip', ['netns', 'exec', lab.apps[0], 'iperf3', '-J', '-t', '1', ...args], {
-      stdio: ['ignore', 'pipe', 'inherit'],
-      timeout: 30_000,
-    });
-    let output = '';
-    client.stdout.on('data', (bytes) => (output += bytes));
-    client.on('error', reject);
-    client.on('close', () => resolve(output));
-  });
-  const result = JSON.parse(text) as { end?: IperfEnd; error?: string };
-  if (result.end === undefined || result.error !== undefined) throw new Error(result.error ?? text);
-  // The next server needs the port.
-  await exited;
-  return result.end;
-}
-
-/**
- * A path that loses super-frames or full segments still carries TCP, but only by retransmissions. Their share shows that
- * on any machine, while the rate depends on its speed and load.
- */
-function checkTcp(t: Test, { sum_sent, sum_received }: IperfEnd, what: string): void {
-  const { retransmits = 0 } = sum_sent;
-  const segments = sum_received.bytes / SEGMENT_BYTES;
-  const gigabits = (sum_received.bits_per_second / 1e9).toFixed(2);
-  t.comment(`${what}: ${gigabits} Gbit/s, ${retransmits} retransmitted`);
-  t.ok(segments > 1_000, `${what} moves`);
-  t.ok(retransmits < segments / 20, `${what} needs few retransmissions`);
-}
+const routeTo = ({ apps }: Lab, address = '10.8.0.2'): Route => ({
+  client: apps[0],
+  server: apps[1],
+  address,
+});
 
 function pings(lab: Lab, sizes: readonly number[], target: string, from: 0 | 1 = 0): void {
   for (const size of sizes) {
@@ -91,21 +51,17 @@ function pings(lab: Lab, sizes: readonly number[], target: string, from: 0 | 1 =
 /** Payload sizes: smallest, odd, the MTU, and larger ones in fragments. */
 const pingSizes = (mtuBytes: number) => [0, 1, 57, 1001, mtuBytes - IP_HEADERS_BYTES, 3000, 20_000];
 
-async function carriesEverything(t: Test, lab: Lab, label: string): Promise<void> {
+async function carriesEverything(t: Test, lab: Lab): Promise<void> {
   // The first packets also wait for ARP and ND.
   pings(lab, pingSizes(lab.mtuBytes), '10.8.0.2');
   pings(lab, [57, lab.mtuBytes - ETHERNET_HEADERS_IPV6_BYTES, 5000], 'fd08::2', 1);
-  for (const [what, args] of [
-    ['TCP over IPv4', ['-c', '10.8.0.2']],
-    ['TCP over IPv4, reversed', ['-c', '10.8.0.2', '-R']],
-    ['TCP over IPv6, four streams', ['-c', 'fd08::2', '-P', '4']],
-  ] as const)
-    checkTcp(t, await iperf(t, lab, ...args), `${label}, ${what}`);
+  await checkTcp(t, routeTo(lab));
+  await checkTcp(t, routeTo(lab, 'fd08::2'), 4);
+  await checkUdp(t, routeTo(lab));
   // With the default buffer, iperf3 itself loses datagrams when it waits 15 ms for a processor.
   const window = readFileSync('/proc/sys/net/core/rmem_max', 'utf8').trim();
   const flags = ['-u', '-b', '50M', '-l', '1000', '-w', `${Math.min(Number(window), 2 ** 21)}`];
-  const udp = await iperf(t, lab, '-c', '10.8.0.2', ...flags);
-  t.ok((udp.sum?.lost_percent ?? 100) < 20, 'UDP arrives');
+  await recordIperf(t, 'driver UDP loss at 50 Mbit/s, %', routeTo(lab), ...flags);
 }
 
 t.test(
@@ -115,7 +71,7 @@ t.test(
     const lab = makeLab(t);
     const a = await startNative(t, lab, 0, { busyPollMicros: 50 });
     const b = await startNative(t, lab, 1, { busyPollMicros: 50 });
-    await carriesEverything(t, lab, 'native to native');
+    await carriesEverything(t, lab);
     t.ok(a.stats().datagramsSent > 1000);
     t.ok(b.stats().portFramesWritten < b.stats().datagramsReceived, 'datagrams were joined');
     t.equal(a.stats().datagramSendDrops, 0);
@@ -126,7 +82,7 @@ t.test('two native hosts over IPv6, on a wire', { skip, timeout: 100_000 }, asyn
   const lab = makeLab(t, { ipv6: true, wire: true });
   await startNative(t, lab, 0);
   await startNative(t, lab, 1);
-  await carriesEverything(t, lab, 'native to native, IPv6');
+  await carriesEverything(t, lab);
 });
 
 for (const wire of [false, true]) {
@@ -135,7 +91,7 @@ for (const wire of [false, true]) {
     const lab = makeLab(t, { wire });
     await startNative(t, lab, 0);
     startKernel(lab, 1);
-    await carriesEverything(t, lab, `native and kernel ${where}`);
+    await carriesEverything(t, lab);
   });
 }
 
@@ -146,7 +102,7 @@ t.test(
     const lab = makeLab(t);
     const hub = await startNative(t, lab, 0, { apps: [0, 1] });
     pings(lab, pingSizes(lab.mtuBytes), '10.8.0.2');
-    checkTcp(t, await iperf(t, lab, '-c', '10.8.0.2'), 'TCP from port to port');
+    await checkTcp(t, routeTo(lab));
     t.ok(
       hub.stats().datagramsSent > hub.stats().portFramesRead,
       'super-frames were copied in segments',
@@ -175,67 +131,8 @@ t.test(
     await startNative(t, lab, 1);
     pings(lab, pingSizes(lab.mtuBytes), '10.8.0.2');
     // The kernel rejects oversized datagrams in a GSO send, but fragments single ones.
-    checkTcp(t, await iperf(t, lab, '-c', '10.8.0.2'), 'TCP in fragments');
-    t.equal(a.stats().datagramSendDrops, 0);
-  },
-);
-
-t.test('two native hosts over IPv6, on a wire', { skip, timeout: 100_000 }, async (t) => {
-  const lab = makeLab(t, { ipv6: true, wire: true });
-  await startNative(t, lab, 0);
-  await startNative(t, lab, 1);
-  await carriesEverything(t, lab, 'native to native, IPv6');
-});
-
-for (const wire of [false, true]) {
-  const where = wire ? 'on a wire' : 'with super-frames on the underlay';
-  t.test(`a native host and the kernel's vxlan ${where}`, { skip, timeout: 100_000 }, async (t) => {
-    const lab = makeLab(t, { wire });
-    await startNative(t, lab, 0);
-    startKernel(lab, 1);
-    await carriesEverything(t, lab, `native and kernel ${where}`);
-  });
-}
-
-t.test(
-  'two ports of one host, with a copy of every frame for a VTEP',
-  { skip, timeout: 60_000 },
-  async (t) => {
-    const lab = makeLab(t);
-    const hub = await startNative(t, lab, 0, { apps: [0, 1] });
-    pings(lab, pingSizes(lab.mtuBytes), '10.8.0.2');
-    checkTcp(t, await iperf(t, lab, '-c', '10.8.0.2'), 'TCP from port to port');
-    t.ok(
-      hub.stats().datagramsSent > hub.stats().portFramesRead,
-      'super-frames were copied in segments',
-    );
-
-    const dropsBefore = hub.stats();
-    t.throws(() => inside(lab.apps[0], 'ping', '-c', '1', '-W', '1', '10.8.0.99'));
-    t.match(inside(lab.apps[0], 'ip', 'neighbour', 'show', '10.8.0.99'), SCRATCH_MAC);
-    t.ok(
-      hub.stats().datagramSendDrops > dropsBefore.datagramSendDrops,
-      'an unknown VTEP is counted',
-    );
-    t.ok(
-      hub.stats().portWriteDrops > dropsBefore.portWriteDrops,
-      'frames to an unknown port are counted',
-    );
-  },
-);
-
-t.test(
-  'an underlay too small for the datagrams carries them in fragments',
-  { skip, timeout: 60_000 },
-  async (t) => {
-    const lab = makeLab(t, { underlayMtuBytes: 1300 });
-    const a = await startNative(t, lab, 0);
-    await startNative(t, lab, 1);
-    pings(lab, pingSizes(lab.mtuBytes), '10.8.0.2');
-    // The kernel rejects oversized datagrams in a GSO send, but fragments single ones.
-    const end = await iperf(t, lab, '-c', '10.8.0.2');
-    t.comment(`in fragments: ${(end.sum_received.bits_per_second / 1e9).toFixed(2)} Gbit/s`);
-    t.ok(end.sum_received.bits_per_second > 2e7);
+    await checkTcp(t, routeTo(lab));
+    await recordIperf(t, 'fragmented TCP, Mbit/s', routeTo(lab));
     t.equal(a.stats().datagramSendDrops, 0);
   },
 );

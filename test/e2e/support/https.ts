@@ -53,6 +53,8 @@ export interface Load {
   readonly addresses: readonly string[];
   readonly host: string;
   readonly socketHosts: readonly string[];
+  /** A stopped load continues until it has reached these counts, or something has failed. */
+  readonly countsMin?: Readonly<Record<string, number>>;
   /** The client trusts the roots in this PEM text. */
   readonly ca: string;
 }

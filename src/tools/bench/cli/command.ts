@@ -20,6 +20,7 @@ const PROGRAMS: Readonly<Record<string, string>> = {
     'Measure the processor time that commands and nodes need to start, and the memory of a worker',
   wear: 'Measure what a crash loop writes to the disk',
   faults: "Measure how exact the faults of 'shoal fault' are",
+  targets: 'Check throughput floors and recovery times on an idle machine',
 };
 
 /** Declares `shoal bench …`. Those of `PROGRAMS` are separate programs that receive the remaining arguments unchanged. */

@@ -222,6 +222,10 @@ t.test('a leader transfers leadership when closing, and settles its proposals', 
   const start = clock.nowMs;
   await cluster.close(leader.id);
   t.ok(clock.nowMs - start < 1_000, 'the transfer does not run into its timeout');
+  t.ok(
+    cluster.up.some(({ running }) => running.status().role === 'leader'),
+    'a successor leads before the old leader is gone',
+  );
   await pending;
   await cluster.leader(900, leader.id);
   t.equal(
