@@ -1,0 +1,6 @@
+import t from 'tap';
+import { followGuide, skipGuide } from './guide.js';
+
+t.test('the lab guide works with docker', { skip: skipGuide('docker') }, (t) =>
+  followGuide(t, 'docker'),
+);

@@ -1,0 +1,6 @@
+import t from 'tap';
+import { followGuide, skipGuide } from './guide.js';
+
+t.test('the lab guide works with podman', { skip: skipGuide('podman') }, (t) =>
+  followGuide(t, 'podman'),
+);
