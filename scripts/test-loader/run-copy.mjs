@@ -8,4 +8,6 @@ process.on('exit', () => {
   const usage = readUsage(process.pid);
   if (usage !== undefined) process.stdout.write(`${CPU_COMMENT}${usage.seconds}\n`);
 });
+// Subprocesses run the bundle, whose coverage is not reported, and counting would only slow them down.
+delete process.env['NODE_V8_COVERAGE'];
 await import(pathToFileURL(copy).href);
