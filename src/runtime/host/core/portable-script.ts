@@ -319,13 +319,15 @@ function runScript(command: string, withInit: boolean): string {
   if (!withInit) return `${fail}${command}echo S >&3\nexec 3>&- </dev/null\nbecome "$@"\n`;
   // A signal ends `wait` with a status above 128, and the command may exit before the next `wait` reads its own.
   const traps = FORWARDED.map((name) => `trap 'signalled=1; kill -${name} "$child"' ${name}`);
+  // The start is reported only after the traps are set: the kernel discards a signal for which PID 1 has no handler.
   return `${fail}${command}
-echo S >&3
-exec 3>&- </dev/null
-become "$@" &
+exec </dev/null
+become "$@" 3>&- &
 child=$!
 exec >/dev/null 2>&1
 ${traps.join('\n')}
+echo S >&3
+exec 3>&-
 while :; do
   signalled=
   wait "$child"
