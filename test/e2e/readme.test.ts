@@ -1,4 +1,11 @@
-import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
@@ -28,7 +35,8 @@ t.test("the README's first commands", { skip }, async (t) => {
   const lab = new TestLab(labFolder(t));
   const clone = dirname(lab.dir);
   const parts = ['bin', 'build', 'dist', 'package.json'].map((name) => join(packageRoot(), name));
-  await must(['cp', '-r', ...parts, clone]);
+  // `build` does not exist on a machine without a compiler.
+  await must(['cp', '-r', ...parts.filter(existsSync), clone]);
   await must(['chmod', '-R', 'go-rwx', clone]);
   symlinkSync(join(packageRoot(), 'node_modules'), join(clone, 'node_modules'));
   mkdirSync(join(clone, '.shoal'));

@@ -6,6 +6,7 @@ import { EngineRuntime } from '../../../src/runtime/engine/index.js';
 import { SANDBOX_LABEL, TASK_LABEL } from '../../../src/runtime/engine/wire/container-json.js';
 import type { RuntimeTask } from '../../../src/runtime/index.js';
 import { FakeEngine } from '../../support/fake-engine.js';
+import { skipUnless } from '../../support/prerequisites.js';
 
 const never = new AbortController().signal;
 
@@ -42,7 +43,10 @@ async function openRuntime(t: Test, engine: FakeEngine): Promise<EngineRuntime> 
   return runtime;
 }
 
-t.test('names an engine that does not see the folder of secrets', async (t) => {
+// Preparing a task changes the owner of its secrets.
+const skip = skipUnless('root');
+
+t.test('names an engine that does not see the folder of secrets', { skip }, async (t) => {
   const engine = new FakeEngine(({ path, body }) => {
     if (path === '/containers/json') return { json: [] };
     if (path !== '/containers/create') return { json: {} };
@@ -58,7 +62,7 @@ t.test('names an engine that does not see the folder of secrets', async (t) => {
   });
 });
 
-t.test('gives a sandbox a seccomp filter only if the engine demands one', async (t) => {
+t.test('gives a sandbox a seccomp filter only if the engine demands one', { skip }, async (t) => {
   const engine = new FakeEngine(({ path, body }) => {
     if (path === '/containers/json') return { json: [] };
     if (body.includes('seccomp=unconfined')) return { status: 403, json: { message: 'denied' } };
@@ -76,23 +80,27 @@ t.test('gives a sandbox a seccomp filter only if the engine demands one', async 
   );
 });
 
-t.test('starts and follows a prepared task without searching for its container', async (t) => {
-  const State = { Status: 'exited', StartedAt: '2026-01-01T00:00:00Z', ExitCode: 3 };
-  const engine = new FakeEngine(({ path }) => ({
-    json: path === '/containers/json' ? [] : { Id: 'c1', State, Config: {} },
-  }));
-  await engine.start();
-  const runtime = await openRuntime(t, engine);
-  await runtime.prepare(task, never);
-  engine.requests.length = 0;
-  const exited = new Promise((resolve) => runtime.onEvent(resolve));
-  await runtime.start(task.id);
-  t.match(await exited, { kind: 'exited', exitCode: 3 });
-  t.strictSame(
-    [...new Set(engine.requests.map(({ path }) => path))],
-    ['/containers/c1/start', '/containers/c1/json', '/containers/shoal-sandbox.t1/json'],
-  );
-});
+t.test(
+  'starts and follows a prepared task without searching for its container',
+  { skip },
+  async (t) => {
+    const State = { Status: 'exited', StartedAt: '2026-01-01T00:00:00Z', ExitCode: 3 };
+    const engine = new FakeEngine(({ path }) => ({
+      json: path === '/containers/json' ? [] : { Id: 'c1', State, Config: {} },
+    }));
+    await engine.start();
+    const runtime = await openRuntime(t, engine);
+    await runtime.prepare(task, never);
+    engine.requests.length = 0;
+    const exited = new Promise((resolve) => runtime.onEvent(resolve));
+    await runtime.start(task.id);
+    t.match(await exited, { kind: 'exited', exitCode: 3 });
+    t.strictSame(
+      [...new Set(engine.requests.map(({ path }) => path))],
+      ['/containers/c1/start', '/containers/c1/json', '/containers/shoal-sandbox.t1/json'],
+    );
+  },
+);
 
 t.test('waits for the engine, and negotiates the API version with each', async (t) => {
   const engine = new FakeEngine(() => ({ json: [] }));
