@@ -23,6 +23,8 @@ export interface SanitizedRun extends Exit {
 
 const LOG_BYTES = 8 << 20;
 const LOG_HEADER_BYTES = 8;
+/** A stack frame in Node and those below it: an N-API call from our code may run V8's garbage collector. */
+const NODE_AND_CALLERS = /\((?:node\+|libnode\.).*\n(?: +#.*\n)*/g;
 const RUNTIMES = { address: 'libasan.so', thread: 'libtsan.so' };
 
 /** Within `runSanitized`, this program starts Node with the sanitizer's runtime. */
@@ -62,13 +64,13 @@ exec '${process.execPath}' --require="\${0%/*}/prelude.cjs" "$@"
 
 /**
  * Node is not instrumented, so TSan misses its atomics and reports its libc calls as races. This removes the races
- * that have no frame in any of our binaries. A suppression for Node would also hide the addon code that Node calls.
+ * in which no stack reaches our code before Node's. A suppression for Node would also hide the addon code that Node calls.
  */
 function withoutForeignRaces(reports: string, binaries: readonly string[]): string {
   return reports
     .replace(/^ThreadSanitizer: reported \d+ warnings\n/gm, '')
     .replace(/^={18}\nWARNING: ThreadSanitizer: data race .*?^={18}\n/gms, (report) =>
-      binaries.some((name) => report.includes(`${name}+0x`)) ? report : '',
+      binaries.some((name) => report.replace(NODE_AND_CALLERS, '').includes(`${name}+0x`)) ? report : '',
     );
 }
 

@@ -23,7 +23,9 @@ const SUITES: Readonly<Record<string, readonly string[]>> = {
   'test/dataplane/io/native-cipher.test.ts': [ADDON],
   'test/dataplane/io/native-e2e.test.ts': [ADDON],
   'test/dataplane/io/native-segments.test.ts': [ADDON, SEGMENTS_ADDON],
+  'test/dataplane/io/open.test.ts': [ADDON],
   'test/dataplane/overlay/e2e-native.test.ts': [ADDON],
+  'test/dataplane/paths/envelopes.test.ts': [ADDON],
   'test/dataplane/paths/native-envelopes.test.ts': [ADDON, SEGMENTS_ADDON],
   'test/dataplane/services/proxy/io/closing.test.ts': [ADDON],
   'test/dataplane/services/proxy/io/host-port.test.ts': [ADDON],
@@ -70,7 +72,9 @@ async function checkCanary(t: Test, sanitizer: Sanitizer): Promise<void> {
 async function checkSuite(t: Test, sanitizer: Sanitizer, file: string): Promise<void> {
   const binaries = SUITES[file]!;
   const node = binaries.includes(ADDON) ? SANITIZED_NODE : process.execPath;
-  const run = await runSanitized(sanitizer, binaries, [node, LOADER, file]);
+  // Tests skip themselves if any native part is missing.
+  const present = new Set([...NATIVE.map(({ output }) => output), ...binaries]);
+  const run = await runSanitized(sanitizer, [...present], [node, LOADER, file]);
   t.ok(run.reports === '', 'no sanitizer report', { reports: run.reports });
   t.strictSame(run.loaded, [...binaries].sort(), 'the sanitized binaries were loaded');
   const { passed, failures, skips, isComplete } = readTap(run.stdout.split('\n'));
