@@ -74,6 +74,8 @@ const LABS = {
   'src/tools/faults/': 'faults service-faults',
   'src/tools/health/': 'doctor* problems trace-capture',
   'src/tools/import/': 'import',
+  'docs/lab.md': '../tools/lab/guide-*',
+  'examples/': '../tools/lab/guide-*',
   'src/tools/lab/': 'readme lab* interrupted ../tools/lab/*',
   'src/tools/metrics/': 'monitoring',
   'src/tools/page/': 'page*',

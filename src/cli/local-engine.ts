@@ -33,6 +33,7 @@ const versionSchema = z.object({
 });
 const imageSchema = z.object({
   Id: z.string(),
+  Created: z.string().nullish(),
   Os: z.string().default(''),
   Architecture: z.string().default(''),
   Config: z.unknown().optional(),

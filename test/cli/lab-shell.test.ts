@@ -80,6 +80,9 @@ t.test('no command silently goes to the wrong swarm', async (t) => {
     [`${CONNECT}; shoal -H $REAL secret ls`, ['real'], /^$/],
     [`${CONNECT}; ${DISCONNECT}; shoal secret ls`, ['real'], /^$/],
     [`${CONNECT}; shoal node add root@real`, [], /is for real hosts.*--unset/],
+    ['eval $(shoal lab env --dir "$LAB") && shoal secret ls', ['lab'], /^note: /],
+    [`${CONNECT}; eval $(shoal lab env --unset) && shoal secret ls`, ['real'], /^$/],
+    ['eval $(shoal lab env node9 --dir "$LAB") || shoal secret ls', [], /unknown node.*is down/s],
     [`LAB=$LAB-typo; ${CONNECT} || shoal secret ls`, [], /no lab in .*lab node that is down/s],
   ] as const;
   for (const [script, swarms, message] of cases) {

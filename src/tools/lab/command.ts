@@ -84,17 +84,22 @@ async function findMachineOptions(flags: UpFlags): Promise<LabUpOptions> {
 
 async function down(flags: LabFlags): Promise<void> {
   const socket = readLabShell(process.env)?.socket;
-  const isConnected = readState(flags.dir)?.nodes.some((node) => node.socket === socket);
-  await labOf(flags).down();
+  const lab = labOf(flags);
+  const state = readState(lab.dir);
+  const isConnected = state?.nodes.some((node) => node.socket === socket);
+  await lab.down();
+  if (state === undefined)
+    report(`no lab is recorded in ${lab.dir}; --dir names another directory`);
   if (isConnected) report(`to disconnect this shell, run: ${LEAVE_LAB}`);
 }
 
-/** Starts the lab; a signal during the start removes it again. */
+/** Starts the lab; a signal during the start removes a new lab, and keeps an existing one with its volumes. */
 async function up(flags: UpFlags): Promise<void> {
   const options = upOptionsOf(flags);
   // The search for engines gives misleading results as another user, whom `lab.up` refuses.
   if (process.getuid?.() === 0) Object.assign(options, await findMachineOptions(flags));
   const lab = labOf(flags);
+  const isNew = readState(lab.dir) === undefined;
   const interrupted = new AbortController();
   const onSignal = (signal: NodeJS.Signals) => interrupted.abort(signal);
   const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
@@ -104,6 +109,12 @@ async function up(flags: UpFlags): Promise<void> {
   } catch (error) {
     if (!interrupted.signal.aborted) throw error;
     const receivedSignal: NodeJS.Signals = interrupted.signal.reason;
+    if (!isNew)
+      throw interruptedBy(
+        receivedSignal,
+        "interrupted: the lab is kept; repeat 'shoal lab up' to complete it",
+        { cause: error },
+      );
     console.error(`lab: ${receivedSignal} received: removing the lab`);
     await lab.down();
     throw interruptedBy(receivedSignal, 'interrupted: the lab was removed', { cause: error });
@@ -126,6 +137,9 @@ function printStatus(status: LabStatus, flags: LabFlags) {
   const header = ['NODE', 'STATE', 'MANAGER', 'PID', 'ADDRESS', 'NAMESPACE', 'SOCKET'];
   console.log(formatTable(header, rows));
   if (status.engine) console.log(`engine: ${status.engine}`);
+  for (const { name, enginePid } of status.engine ? status.nodes : [])
+    if (enginePid === undefined)
+      console.log(`${name}'s engine is stopped: run 'shoal lab start ${name}'`);
   if (status.internet) console.log('internet: on');
   if (status.partition.length > 0) console.log(`partitioned: ${formatGroups(status.partition)}`);
 }
@@ -198,14 +212,16 @@ not changed. Each lab needs its own directory (--dir).`)
     });
   lab
     .command('start')
-    .description('Start the agent of a node')
+    .description('Start the agent and the engine of a node')
     .argument('<node>')
     .option(...DRIVER_FLAG)
     .option('--log-level <level>', 'log level of the agent', 'info')
     .examples('shoal lab start node1', 'shoal lab start node1 --log-level debug')
     .action(async (node: string, flags: LabFlags & Pick<UpFlags, 'driver' | 'logLevel'>) => {
       const options = { driver: driverOf(flags.driver), logLevel: flags.logLevel };
-      await labOf(flags).startAgent(node, options);
+      const lab = labOf(flags);
+      if (readState(lab.dir)?.engine) await lab.engine(node).start();
+      await lab.startAgent(node, options);
     });
   lab
     .command('status')

@@ -19,24 +19,35 @@ const STORAGE_ROOT = '/var/lib/shoal-lab';
 
 const isAbsent = (path: string): boolean => !lstatSync(path, { throwIfNoEntry: false });
 
-/** @returns The topmost parent directory that had to be created. */
-export function createLabDir(dir: string, prefix: string, isLinked: boolean): string | undefined {
-  const created = mkdirSync(dirname(dir), { recursive: true });
+/** Returns the directory that holds a lab's files. Nodes use this path, so they survive a move or deletion of the link. */
+export function findStorage(dir: string, prefix: string, isLinked = false): string {
   const storage = join(STORAGE_ROOT, prefix);
-  if (isLinked && isAbsent(dir)) symlinkSync(storage, dir);
-  mkdirSync(attempt(() => readlinkSync(dir)) === storage ? storage : dir, { recursive: true });
+  return (isLinked && isAbsent(dir)) || attempt(() => readlinkSync(dir)) === storage
+    ? storage
+    : dir;
+}
+
+/** @returns The topmost parent of `dir` that had to be created. */
+export function createLabDir(dir: string, storage: string): string | undefined {
+  const created = mkdirSync(dirname(dir), { recursive: true });
+  mkdirSync(storage, { recursive: true });
+  if (isAbsent(dir)) symlinkSync(storage, dir);
   return created;
 }
 
-/** Restores the link of a lab if it has been deleted, for example by `git clean`. */
-export function restoreLink(dir: string, prefix: string): void {
-  if (existsSync(join(STORAGE_ROOT, prefix))) createLabDir(dir, prefix, true);
+/** Restores a link that was deleted, for example by `git clean`, and deletes one whose lab no longer exists. */
+export function repairLink(dir: string, prefix: string): void {
+  const target = attempt(() => readlinkSync(dir));
+  if (target !== undefined && dirname(target) === STORAGE_ROOT && !existsSync(target))
+    unlinkSync(dir);
+  const storage = join(STORAGE_ROOT, prefix);
+  if (existsSync(storage)) createLabDir(dir, storage);
 }
 
 /** Directories that hold other files of the user stay. @param createdParent The result of `createLabDir`. */
 export function removeLabDir(dir: string, prefix: string, createdParent: string | undefined): void {
-  const storage = join(STORAGE_ROOT, prefix);
-  if (attempt(() => readlinkSync(dir)) === storage) {
+  const storage = findStorage(dir, prefix);
+  if (storage !== dir) {
     attempt(() => rmdirSync(storage));
     if (!existsSync(storage)) unlinkSync(dir);
     attempt(() => rmdirSync(STORAGE_ROOT));

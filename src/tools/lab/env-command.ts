@@ -29,8 +29,10 @@ export function pathWithShoal(env: NodeJS.ProcessEnv): string {
 export function printEnv(node: string | undefined, flags: EnvFlags): void {
   const { env } = process;
   const kind: ShellKind = readOrEmpty(`/proc/${process.ppid}/comm`) === 'fish\n' ? 'fish' : 'posix';
+  // An unquoted `eval $(…)` joins all lines, so anything but plain exports needs a separator.
+  let separator = node === undefined ? ';' : '';
   const print = (lines: readonly string[]) => {
-    for (const line of lines) console.log(line);
+    for (const line of lines) console.log(line + separator);
   };
   if (flags.unset) {
     if (node !== undefined) throw usage('--unset takes no node');
@@ -54,7 +56,8 @@ export function printEnv(node: string | undefined, flags: EnvFlags): void {
     warnIfDenied(socket);
   } catch (error) {
     // `eval` ignores this command's exit code. Without these lines, the commands after it would reach a real swarm.
-    if (selectsLab && !process.stdout.isTTY) {
+    if (!process.stdout.isTTY) {
+      separator = ';';
       connect({ DOCKER_HOST: `unix://${NO_SOCKET}`, SHOAL_SOCKET: NO_SOCKET });
       print(['false']);
     }

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { attempt } from '../../base/attempt.js';
 import { chunks } from '../../base/collections.js';
 import { CliError, ignoreCliError, usage } from '../../cli/error.js';
 import {
@@ -11,7 +12,7 @@ import {
   startAgent,
   untilAgentAnswers,
 } from './agent.js';
-import { createLabDir, restoreLink } from './directory.js';
+import { createLabDir, findStorage, repairLink } from './directory.js';
 import { LabEngine } from './engine.js';
 import type { EngineKind } from './engine-command.js';
 import { connectInternet } from './internet.js';
@@ -97,6 +98,8 @@ export class Lab {
     this.dir = resolve(config.dir);
     this.#prefix = config.prefix ?? readState(this.dir)?.prefix ?? prefixOf(this.dir);
     this.#progress = config.onProgress ?? (() => {});
+    // Best effort: another user than root may be unable to write there.
+    attempt(() => repairLink(this.dir, this.#prefix));
   }
 
   /**
@@ -121,11 +124,11 @@ export class Lab {
     if (process.getuid?.() !== 0)
       throw labStateError('a lab requires network namespaces: run as root');
     const shape = shapeOf(options);
-    restoreLink(this.dir, this.#prefix);
     const existing = readState(this.dir);
     const count = options.nodes ?? existing?.nodes.length ?? (shape.wire === 'direct' ? 2 : 3);
     checkManagers(options.managers, Math.max(count, existing?.nodes.length ?? 0));
-    const planned = planLab(this.dir, this.#prefix, existing, count, shape);
+    const storage = findStorage(this.dir, this.#prefix, options.isLinked);
+    const planned = planLab(storage, this.#prefix, existing, count, shape);
     const engine = options.engine ?? planned.engine;
     if (existing !== undefined && engine !== existing.engine)
       throw labStateError(
@@ -134,7 +137,7 @@ export class Lab {
     const first = new LabEngine({ dir: engineDirOf(planned.nodes[0] as LabNode) });
     const machineEngine =
       options.machineEngine ?? (existing ? existing.machineEngine : `unix://${first.socket}`);
-    const createdParent = createLabDir(this.dir, this.#prefix, options.isLinked ?? false);
+    const createdParent = createLabDir(this.dir, storage);
     const state: LabState = {
       ...planned,
       engine,
@@ -317,7 +320,10 @@ export class Lab {
         socket: node.socket,
         namespace: node.netns,
         logFile: node.logFile,
-        ...(state.engine && { engineSocket: this.engine(node.name).socket }),
+        ...(state.engine && {
+          engineSocket: this.engine(node.name).socket,
+          enginePid: this.engine(node.name).pid,
+        }),
         state: await stateOf(node, Status?.State),
         role: Spec?.Role,
         manager: ManagerStatus?.Leader ? 'leader' : ManagerStatus?.Reachability,

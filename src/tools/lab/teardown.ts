@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { LAB_RUN_ROOT, labRunDir, SERVICE_RUN_DIR } from '../../base/io/run-directory.js';
 import { endTasks, findAgents, identifyingArguments } from './agent.js';
 import { removeUnusedCgroup } from './cgroups.js';
-import { removeLabDir, restoreLink } from './directory.js';
+import { findStorage, removeLabDir } from './directory.js';
 import { LabEngine } from './engine.js';
 import { endCommands } from './exec.js';
 import { disconnectInternet } from './internet.js';
@@ -28,14 +28,15 @@ export async function tearDown(dir: string, prefix: string): Promise<void> {
   const namespaces = netnsNames(`${prefix}-`);
   if (namespaces.length > 0 && process.getuid?.() !== 0)
     throw labStateError('only root can remove a lab: run as root');
-  restoreLink(dir, prefix);
   const state = readState(dir);
   // Without its state file, a lab's nodes are known only by their namespaces.
   const nodes =
     state?.nodes ??
     namespaces.flatMap((name) => {
       const number = /^-node(\d+)$/.exec(name.slice(prefix.length))?.[1];
-      return number === undefined ? [] : planNode(dir, prefix, Number(number) - 1, false);
+      return number === undefined
+        ? []
+        : planNode(findStorage(dir, prefix), prefix, Number(number) - 1, false);
     });
   await endCommands(dir, namespaces);
   // All agents stop first: a manager would replace the tasks that end on other nodes.

@@ -111,6 +111,15 @@ export async function followGuide(t: Test, kind: EngineKind): Promise<void> {
     );
   });
 
+  await t.test('the lab survives git clean, and restarts a stopped engine', async (t) => {
+    await lab.engine('node3').stop();
+    t.match(
+      await sh('rm -r .shoal; docker node ls; shoal lab status'),
+      /^node3's engine is stopped/m,
+    );
+    t.notMatch(await sh('shoal lab start node3; shoal lab status'), /engine is stopped/);
+  });
+
   await t.test('docker gets images, secrets and a remedy', async (t) => {
     const publish = (version: string) =>
       importImage([engine.socket], 'app:dev', { files: { version } });

@@ -115,6 +115,16 @@ t.test('removes an interrupted lab', { skip }, async (t) => {
   t.notOk(existsSync(dir));
 });
 
+t.test('keeps an existing lab when up is interrupted', { skip }, async (t) => {
+  const lab = new Lab({ dir: join(scratch(t), 'lab') });
+  t.teardown(() => lab.down());
+  await lab.raise({ nodes: 1 });
+  const { child, finished } = startShoal(['lab', 'up', '--dir', lab.dir]);
+  child.stderr?.once('data', () => child.kill('SIGINT'));
+  t.match(await finished, { code: 130, stderr: /the lab is kept/ });
+  t.strictSame(netnsNames(lab.node('node1').netns), [lab.node('node1').netns]);
+});
+
 t.test('repeats up and down without effect', { skip }, async (t) => {
   const dir = join(scratch(t), 'lab');
   t.teardown(() => new Lab({ dir }).down());

@@ -22,6 +22,7 @@ const listJson = z.array(
     RepoTags: z.array(z.string()).nullish(),
   }),
 );
+const createdJson = z.object({ Created: z.string().nullish() });
 const loadJson = z.object({ error: z.string().optional(), stream: z.string().optional() });
 const platformJson = z.object({ Os: z.string(), Arch: z.string() });
 const storeJson = z.object({ DriverStatus: z.array(z.array(z.string())).nullish() });
@@ -92,6 +93,12 @@ export class EngineImages {
   async find(image: string): Promise<LocalImage | undefined> {
     const tag = localTagOf(image) ?? image;
     return (await this.#inspect(image)) ?? (tag === image ? undefined : this.#inspect(tag));
+  }
+
+  /** When an image was built, in milliseconds since the epoch; NaN if it does not say. */
+  async createdAtMs(id: string): Promise<number> {
+    const { Created } = await this.#client.call(createdJson, { path: `/images/${id}/json` });
+    return Date.parse(Created ?? '');
   }
 
   /** With containerd's store, the id of an image is the digest of its manifest instead. */

@@ -40,17 +40,20 @@ export class MachineImages implements ImageSource {
   }
 
   explainMissing(image: string): string {
-    const engine = this.#findEngine() ?? 'default';
-    const client = engine.includes('://') ? ['-H', engine] : ['--context', engine];
-    const pull =
-      engine === 'podman'
-        ? quoteWords(['podman', 'pull', image])
-        : `DOCKER_HOST= ${quoteWords(['docker', ...client, 'pull', image])}`;
+    const pull = this.#formatCommand('pull', image);
     return `${image} is not in this machine's engine: run '${pull}', or let the nodes pull with 'shoal lab up --internet'`;
   }
 
   close(): void {
     this.#closed.abort();
+  }
+
+  /** A command line that reaches the machine's engine from a connected shell. */
+  #formatCommand(...args: readonly string[]): string {
+    const engine = this.#findEngine() ?? 'default';
+    if (engine === 'podman') return quoteWords(['podman', ...args]);
+    if (engine.includes('://')) return quoteWords(['docker', '-H', engine, ...args]);
+    return `DOCKER_HOST= ${quoteWords(['docker', '--context', engine, ...args])}`;
   }
 
   #open(signal: AbortSignal): LocalEngine | undefined {
@@ -69,18 +72,37 @@ export class MachineImages implements ImageSource {
   }
 
   async #copy(image: string): Promise<string | undefined> {
-    const machineId = (await this.#inspect(image))?.Id.replace('sha256:', '');
-    if (machineId === undefined) return undefined;
+    const original = await this.#inspect(image);
+    if (original === undefined) return undefined;
+    const machineId = original.Id.replace('sha256:', '');
     // A loaded image cannot have a registry's digest, so a reference with one gets a tag instead.
     const name = localTagOf(image) ?? image;
     const findId = async () => (await this.#node.find(name))?.id.replace('sha256:', '');
     const last = this.#copied.get(name);
     const currentId = (last?.machineId === machineId && last.nodeId) || machineId;
-    if ((await findId()) === currentId) return name;
-    await this.#transfer(machineId, name);
+    const nodeId = await findId();
+    if (nodeId === currentId) return name;
+    if (nodeId !== undefined && nodeId !== last?.nodeId)
+      await this.#assertReplaceable(name, nodeId, original);
+    // containerd's store takes an id without its `sha256:` for a name.
+    await this.#transfer(original.Id, name);
     this.#copied.set(name, { machineId, nodeId: await findId() });
     this.#log.info({ image }, "image copied from the machine's engine");
     return name;
+  }
+
+  /**
+   * `docker build` in a connected shell leaves its result on one node only. Replacing it would silently run old code,
+   * and keeping it would run different versions on different nodes.
+   */
+  async #assertReplaceable(name: string, nodeId: string, original: BuiltImage): Promise<void> {
+    const isNewer = (await this.#node.createdAtMs(nodeId)) > Date.parse(original.Created ?? '');
+    if (!isNewer || (await this.has(`sha256:${nodeId}`))) return;
+    const share = `${quoteWords(['docker', 'save', name])} | ${this.#formatCommand('load')}`;
+    throw new EngineError(
+      0,
+      `this node has a newer ${name} than the machine's engine, which supplies all nodes: run '${share}', or remove the node's image`,
+    );
   }
 
   /** Saves by id and tags afterwards: podman and Docker expand a short name to different registries. */
