@@ -70,7 +70,9 @@ function withoutForeignRaces(reports: string, binaries: readonly string[]): stri
   return reports
     .replace(/^ThreadSanitizer: reported \d+ warnings\n/gm, '')
     .replace(/^={18}\nWARNING: ThreadSanitizer: data race .*?^={18}\n/gms, (report) =>
-      binaries.some((name) => report.replace(NODE_AND_CALLERS, '').includes(`${name}+0x`)) ? report : '',
+      binaries.some((name) => report.replace(NODE_AND_CALLERS, '').includes(`${name}+0x`))
+        ? report
+        : '',
     );
 }
 
