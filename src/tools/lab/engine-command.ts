@@ -26,7 +26,8 @@ const OVERLAYFS_MAGIC = 0x794c_7630;
  * Runs in new mount and UTS namespaces. The PID namespace stays shared: the agent attaches containers by pid.
  *
  * - A private /run hides the machine's containerd, systemd and D-Bus. Through D-Bus, dockerd would change the machine's
- *   firewalld. Directories that hold programs or sources of bind mounts stay visible through symbolic links.
+ *   firewalld. Directories that hold programs, sources of bind mounts or systemd-resolved's upstream servers stay
+ *   visible through symbolic links.
  * - An overlay on /etc takes the engine's configuration and whatever the engine writes there. It would hide files that
  *   are mount points or links into /run, so those are copied first.
  * - sysfs shows the devices of the network namespace that mounted it, so it is mounted again.
@@ -42,6 +43,7 @@ top=$(realpath -m "$dir"); top=\${top#/run/}
 for name in shoal shoal-lab media user udev current-system wrappers "\${top%%/*}"; do
   [ -e "/run/$name" ] || ln -sfn "machine/$name" "/run/$name"
 done
+mkdir -p /run/systemd; ln -sfn ../machine/systemd/resolve /run/systemd/resolve
 mount -t tmpfs scratch /run/scratch
 cd /run/scratch; mkdir etc work cgroup
 for file in hosts resolv.conf; do

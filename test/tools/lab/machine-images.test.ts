@@ -53,5 +53,12 @@ t.test('copies images between image stores', { skip }, async (t) => {
         build(machine, 'three');
         await source.copy(name);
         t.equal(readVersion(), 'three', 'a later build on the machine replaces it');
+
+        // Only containerd's store gives a digest to an image that no registry has.
+        if (from !== 'containerd') return;
+        build(machine, 'pinned');
+        const digest = machine.docker('image', 'inspect', '-f', '{{.Id}}', name);
+        const copy = `${await source.copy(`${name}:latest@${digest}`)}`;
+        t.equal(node.docker('image', 'inspect', '-f', '{{.Config.User}}', copy), 'pinned');
       });
 });
