@@ -5,15 +5,15 @@ services:
     init: true
     ports: ["8080:8000"]
     depends_on: [redis]
-    deploy: {replicas: 3}
+    deploy: { replicas: 3 }
   redis:
     image: redis:7-alpine
     # No port is published, so only this stack can connect.
     command: redis-server --appendonly yes --protected-mode no
     volumes: ["data:/data"]
-    healthcheck: {test: [CMD, redis-cli, ping], interval: 2s, start_period: 30s}
+    healthcheck: { test: [CMD, redis-cli, ping], interval: 2s, start_period: 30s }
     deploy:
-      labels: {shoal.volumes: pinned}
-      placement: {constraints: [node.role == manager]}
+      labels: { shoal.volumes: pinned }
+      placement: { constraints: [node.role == manager] }
 volumes:
   data:
