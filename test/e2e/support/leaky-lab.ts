@@ -3,10 +3,8 @@ import { mkdirSync, realpathSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { labRunDir } from '../../../src/base/io/run-directory.js';
 import type { TaskJson } from '../../../src/cli/client/docker-json.js';
-import { createLabDir } from '../../../src/tools/lab/directory.js';
 import { Lab } from '../../../src/tools/lab/lab.js';
 import { withDescendants } from '../../../src/tools/lab/process.js';
-import { prefixOf } from '../../../src/tools/lab/state.js';
 import { netnsPath } from '../../../src/tools/lab/tools.js';
 import { pidsIn } from '../../../src/tools/lab/wire.js';
 import { TestEngine } from '../../support/engine.js';
@@ -50,8 +48,7 @@ writeFileSync(file, Buffer.alloc(4096));
 const device = basename((await must(['losetup', '--find', '--show', file])).trim());
 
 const linked = join(dir, '.shoal/lab');
-createLabDir(linked, prefixOf(linked), true);
-await new Lab({ dir: linked }).raise({ nodes: 1 });
+await new Lab({ dir: linked }).raise({ nodes: 1, isLinked: true });
 
 // Only its namespace or cgroup identifies such a process.
 const ORPHAN = ['env', '-i', 'sh', '-c', 'sleep 300 >/dev/null 2>&1 & echo $!'];
