@@ -27,6 +27,8 @@ import { buildTestPath } from './tool-paths.mjs';
 const LOADER = new URL('./test-loader/typescript.mjs', import.meta.url).href;
 const RUN_COPY = join(root, 'scripts/test-loader/run-copy.mjs');
 const TIMEOUT_SECONDS = 900;
+/** One file of this directory compiles all native code and reruns its test files. */
+const SANITIZERS = { directory: 'test/sanitizers/', timeoutSeconds: 1800 };
 /** Labs share processors, and may fail by that. More failed labs than these in one run are no accident. */
 const REPEATS_MAX = 2;
 const LOG_LINES_MAX = 25;
@@ -81,8 +83,11 @@ export async function runTests(files, options) {
       '.shoal/failed',
       `${basename(file, '.test.ts')}-${randomUUID().slice(0, 8)}`,
     );
+    const timeoutSeconds =
+      options.timeoutSeconds ??
+      (file.startsWith(SANITIZERS.directory) ? SANITIZERS.timeoutSeconds : TIMEOUT_SECONDS);
     const env = {
-      TAP_TIMEOUT: String(options.timeoutSeconds ?? TIMEOUT_SECONDS),
+      TAP_TIMEOUT: String(timeoutSeconds),
       SHOAL_TEST_LOGS: logs,
       SHOAL_TEST_SEEDS: options.isSample ? 'sample' : 'all',
       // Agents run from the bundle, so counting would only slow a lab down.
@@ -93,6 +98,7 @@ export async function runTests(files, options) {
     const argv = machine?.wrap(command, env) ?? command;
     const result = await runFile(name, argv, logs, {
       ...options,
+      timeoutSeconds,
       isLowPriority,
       env: { PATH, ...env },
     });

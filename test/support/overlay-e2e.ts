@@ -90,8 +90,11 @@ async function pingOutput(
 }
 
 async function ping(t: Test, netns: string, target: string, size: number): Promise<void> {
-  const stdout = await pingOutput(netns, target, size, '-c', '2', '-i', '0.05', '-W', '5');
-  t.match(stdout, / 0% packet loss/, `${size} bytes to ${target}`);
+  // One request per call: after its first reply, ping waits only two round trips for the rest, whatever -W says.
+  for (const request of ['first', 'second']) {
+    const stdout = await pingOutput(netns, target, size, '-c', '1', '-W', '5');
+    t.match(stdout, / 0% packet loss/, `${request} request of ${size} bytes to ${target}`);
+  }
 }
 
 async function pingAllSizes(t: Test, netns: string, family: Family): Promise<void> {
