@@ -178,20 +178,28 @@ export function proxyConformance(t: Test, driver: OpenDriver): void {
   t.test('ejects a task that accepts but does not respond, and readmits it', async (t) => {
     const [published, target] = [await freePort(), await freePort()];
     let isStuck = true;
-    let met = 0;
-    await backend(t, NAMES[0], target, (socket) => socket.once('data', () => socket.end('quick')));
-    await backend(t, NAMES[1], target, (socket) => {
-      met += 1;
-      if (!isStuck) socket.once('data', () => socket.end('again'));
-    });
+    // Only marked requests count: those that were in flight at the ejection may arrive at any time.
+    const marked = { quick: 0, stuck: 0 };
+    await backend(t, NAMES[0], target, (socket) =>
+      socket.once('data', (request) => {
+        if (String(request) === 'm') marked.quick += 1;
+        socket.end('quick');
+      }),
+    );
+    await backend(t, NAMES[1], target, (socket) =>
+      socket.once('data', (request) => {
+        if (String(request) === 'm') marked.stuck += 1;
+        if (!isStuck) socket.end('again');
+      }),
+    );
     const ingress = openIngress(t, driver);
     const endpoints = [endpoint(NAMES[0]), endpoint(NAMES[1])];
     const labels = { 'shoal.outlier.ejection': '300ms', 'shoal.outlier.failures': '3' };
     ingress.update(inputs('tcp', published, target, endpoints, labels));
     const answers: string[] = [];
-    const ask = async () => {
+    const ask = async (request = 'x') => {
       const socket = await client(t, published);
-      socket.write('x');
+      socket.write(request);
       void readAll(socket).then((answer) => answers.push(answer));
     };
     const asking = setInterval(() => void ask(), 20);
@@ -201,10 +209,9 @@ export function proxyConformance(t: Test, driver: OpenDriver): void {
       return known === 2 && ready === 2 && ejected === 1;
     };
     await until(isEjected);
-    const before = met;
-    answers.length = 0;
-    await until(() => answers.length >= 4);
-    t.ok(met - before <= 1, 'one on probation at most');
+    await Promise.all(Array.from({ length: 8 }, () => ask('m')));
+    await until(() => marked.quick + marked.stuck >= 8);
+    t.ok(marked.stuck <= 1, 'one on probation at most', marked);
     isStuck = false;
     await until(() => answers.includes('again'));
   });
