@@ -33,6 +33,10 @@ export type TaskServing = Parsed<typeof servingSchema>;
 /** What the task served that an update replaces. */
 export type Predecessor = Parsed<typeof predecessorSchema>;
 
+/** `shoal.ready-timeout=off` disables every rule that stops or reverts a deployment because of how its tasks respond. */
+export const usesHeuristics = (labels: Labels): boolean =>
+  readLabel('shoal.ready-timeout', labels) > 0;
+
 /** Returns the labels from which routes are derived: those of the spec, and the ports that the tasks really have. */
 export function withTaskPorts(service: {
   readonly spec: { readonly labels: Labels };
