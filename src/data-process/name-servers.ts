@@ -19,7 +19,7 @@ import {
   usableUpstreams,
 } from '../dataplane/names/index.js';
 import { OutcomeTable } from '../model/outcomes.js';
-import { SECOND_NAME_SERVER_ADDRESS } from '../model/resolv-conf.js';
+import { parseSearchDomains, SECOND_NAME_SERVER_ADDRESS } from '../model/resolv-conf.js';
 import { tcpSocketIn, udpSocketIn } from './ingress-driver.js';
 
 const DNS_PORT = 53;
@@ -57,6 +57,8 @@ export interface NamespaceNames {
   readonly hasUpstreams: boolean;
   /** The `--dns` of the task or container; read when the resolver opens. */
   readonly requested: readonly string[];
+  /** The task's `--dns-search`, which replaces the host's search domains. */
+  readonly search?: readonly string[];
   /** A resolver also listens at `SECOND_NAME_SERVER_ADDRESS`. */
   readonly hasSecondAddress?: boolean;
 }
@@ -177,7 +179,7 @@ export class NameServers {
   async #openServer(
     id: string,
     address: string,
-    { netns, names, requested, serviceId }: NamespaceNames,
+    { netns, names, requested, search, serviceId }: NamespaceNames,
   ): Promise<NameServer | undefined> {
     // The namespace may have been deleted since the agent saw it.
     if (currentIdentityOf(netns) !== id) return undefined;
@@ -188,6 +190,7 @@ export class NameServers {
         names,
         upstreams: this.#upstreamsOf(key),
         requested: requestedIn(netns, requested),
+        searchDomains: () => search ?? parseSearchDomains(readOrEmpty('/etc/resolv.conf')),
         seed: randomInt(2 ** 32),
         log: this.#log,
         outcomes: this.outcomes,

@@ -60,6 +60,8 @@ interface AgentRowTypes extends TableRowTypes {
     readonly hasUpstreams: boolean;
     /** The `--dns` of the task or container. */
     readonly requested: readonly string[];
+    /** The task's `--dns-search`, which replaces the host's search domains. */
+    readonly search?: readonly string[];
     /** Set for a user's container, which may have the engine's resolver too. */
     readonly hasSecondAddress?: boolean;
     /** Set for a task without an overlay. Only stored for the next agent. */

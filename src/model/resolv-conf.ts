@@ -6,10 +6,9 @@ export const NAME_SERVER_ADDRESS = '127.0.0.11';
 export const SECOND_NAME_SERVER_ADDRESS = '127.0.0.12';
 
 /**
- * Returns the line that gives another file the search domains of this one, or no line if it has none. As in the C
- * library, the last `search` or `domain` line counts. systemd-resolved writes `search .` for an empty list.
+ * As in the C library, the last `search` or `domain` line counts. systemd-resolved writes `search .` for an empty list.
  */
-export function searchLines(resolvConf: string): string[] {
+export function parseSearchDomains(resolvConf: string): string[] {
   const [keyword, ...words] =
     resolvConf
       .split('\n')
@@ -18,7 +17,12 @@ export function searchLines(resolvConf: string): string[] {
       ?.split(/[#;]/, 1)[0]
       ?.trim()
       .split(/\s+/) ?? [];
-  const domains = (keyword === 'domain' ? words.slice(0, 1) : words).filter((one) => one !== '.');
+  return (keyword === 'domain' ? words.slice(0, 1) : words).filter((one) => one !== '.');
+}
+
+/** Returns the line that gives another file the search domains of this one, or no line if it has none. */
+export function searchLines(resolvConf: string): string[] {
+  const domains = parseSearchDomains(resolvConf);
   return domains.length === 0 ? [] : [`search ${domains.join(' ')}`];
 }
 

@@ -12,6 +12,14 @@ const SERVER = `require('http').createServer((_, response) => {
   response.end(process.env.SLOT + '\\n');
 }).listen(80)`;
 
+/** Listens only once DNS lists both members, and their hostnames resolve. */
+const MEMBER = `const ask = (name) => require('dns').promises.resolve4(name).catch(() => []);
+(async () => {
+  while ((await Promise.all(['peers', 'peer1', 'peer2'].map(ask))).flat().length < 4)
+    await require('timers/promises').setTimeout(200);
+  ${SERVER};
+})()`;
+
 t.test('DNS names of services', { skip }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 2 });
   await lab.createNetwork('mesh');
@@ -92,6 +100,25 @@ t.test('DNS names of services', { skip }, async (t) => {
       const { stdout } = await both.run(['curl', '-sS', '--max-time', '5', url]);
       return stdout.trim().split('\n').sort().join() === '1,2,3';
     });
+  });
+
+  await t.test('members of a cluster find each other before they are ready', async (t) => {
+    const options = ['--network', 'inner', '--endpoint-mode', 'dnsrr'];
+    const check = ['--label', 'shoal.check=tcp', '--label', 'shoal.check.port=80'];
+    const member = ['--hostname', 'Peer{{.Task.Slot}}', 'host', process.execPath, '-e', MEMBER];
+    await create('peers', 2, ...options, ...check, ...member);
+    await until('both are ready', 60_000, async () => (await short(inner, 'peers')).length === 2);
+    t.strictSame(await short(inner, 'peer1', 'peer2'), await short(inner, 'peers'));
+  });
+
+  await t.test('resolves the default hostname, and the slots of an alias', async (t) => {
+    const [task = ''] = (
+      await lab.dockerMust('node1', 'service', 'ps', '-q', '-f', 'name=web.2', 'web')
+    ).split('\n');
+    const format = '{{.Status.ContainerStatus.ContainerID}}';
+    const id = await lab.dockerMust('node1', 'inspect', '--type', 'task', '-f', format, task);
+    const [address] = await short(four, 'web.2');
+    t.strictSame(await short(four, id.slice(0, 12), 'www.2'), [address, address]);
   });
 
   await t.test('names are visible only on their own network', async (t) => {

@@ -31,6 +31,8 @@ export interface Assigned {
   readonly ports?: TargetPorts;
   readonly endpointState?: NonNullable<EndpointRecord['state']>;
   readonly isFailing?: true;
+  readonly hostname?: string;
+  readonly isWaiting?: true;
 }
 
 /** Path of the target's network namespace; `undefined`: the agent's own. */

@@ -173,6 +173,12 @@ export class Attachments {
     this.#changeAssigned(id, (assigned) => ({ ...assigned, endpointState }));
   }
 
+  /** Lets the peers of a starting task discover it. */
+  setEndpointWaiting(id: string): void {
+    if (this.#attachments.get(id)?.assigned?.endpointState !== 'starting') return;
+    this.#changeAssigned(id, (assigned) => ({ ...assigned, isWaiting: true }));
+  }
+
   /** @param isFailing Whether the task fails its active checks. */
   setEndpointFailing(id: string, isFailing: boolean): void {
     this.#changeAssigned(id, ({ isFailing: _, ...assigned }) => ({

@@ -565,7 +565,8 @@ export class ActiveSwarm implements SwarmParts {
     if (saved?.container !== undefined)
       return { requested: saved.nameServers ?? [NAME_SERVER_ADDRESS], hasSecondAddress: true };
     const task = this.assignments.tasks.find(({ id }) => id === taskId);
-    return { requested: saved?.nameServers ?? task?.spec.container.dns?.nameservers ?? [] };
+    const { nameservers = [], search = [] } = task?.spec.container.dns ?? {};
+    return { requested: saved?.nameServers ?? nameservers, ...(search.length > 0 && { search }) };
   }
 
   #readLog(...query: Parameters<ReadTaskLog>): ReturnType<ReadTaskLog> {

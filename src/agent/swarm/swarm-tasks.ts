@@ -21,6 +21,7 @@ import { askTaskHooks, NodeTasks } from '../tasks/node-tasks.js';
 import type { AcceptCaller } from '../tasks/role-sockets.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { askTask, NodeChecks } from '../tasks/task-checks.js';
+import { discoverWhile, findHostname } from '../tasks/task-discovery.js';
 import { TaskInterfaces } from '../tasks/task-interfaces.js';
 import { NodeReadiness } from '../tasks/task-readiness.js';
 import type { SwarmHooks } from './node-feature.js';
@@ -73,6 +74,7 @@ export function openTasks(
   onUnwire: (taskId: string) => void,
 ): NodeTasks {
   const { hostname, dataDir } = config;
+  const node = { id: swarm.identity.nodeId, hostname, os: 'linux', architecture: ARCHITECTURE };
   const hooks = swarm.features.flatMap(({ tasks }) => tasks ?? []);
   const labelsOf = (serviceId: string) => findService(swarm, serviceId)?.labels ?? {};
   const countOverlays = (id: string) => countOverlaysIfEgress(swarm, id);
@@ -103,6 +105,11 @@ export function openTasks(
     networks: new TaskInterfaces({
       attachments: swarm.attachments,
       checks: swarm.checks,
+      hostnameOn: (task, networkId) =>
+        findHostname(task, networkId, node, {
+          containerId: swarm.tasks?.worker.containerId(task.id) ?? '',
+          isPodman: runtimes.descriptions.some(({ name }) => name === 'podman'),
+        }),
       hasOthers: () => swarm.gossip.members().length > 1,
       acknowledgements: swarm.acknowledgements,
       portsOf: (serviceId) => findService(swarm, serviceId)?.ports ?? [],
@@ -112,10 +119,10 @@ export function openTasks(
       isRouted: (serviceId) => hasHostName({ labels: labelsOf(serviceId) }),
       usable: (networkIds) => swarm.usable(networkIds),
     }),
-    watch: (watch) => readiness.watch(watch),
+    watch: (watch) => discoverWhile(readiness.watch(watch), watch.task, swarm.attachments),
     publish: (id, published) =>
       swarm.ingress.setHostPorts(id, published === undefined ? [] : listHostModePorts(published)),
-    node: { id: swarm.identity.nodeId, hostname, os: 'linux', architecture: ARCHITECTURE },
+    node,
     hooks,
     dataPathAddress: () => swarm.underlay.address,
     log,

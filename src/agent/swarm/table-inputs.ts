@@ -19,16 +19,32 @@ import type { BackendRow } from './ingress-backends.js';
 /** An endpoint of any node. */
 export interface TableEndpoint
   extends Omit<LocalPort, 'id'>,
-    Pick<EndpointRecord, 'name' | 'aliases'> {
+    Pick<EndpointRecord, 'name' | 'aliases' | 'hostname' | 'isWaiting'> {
   readonly answersDatagrams?: boolean | undefined;
   readonly answersDatagrams6?: boolean | undefined;
+}
+
+type Discovery = Pick<EndpointRecord, 'hostname' | 'isWaiting'>;
+
+function pickDiscovery(endpoint: Discovery | undefined, state: string | undefined): Discovery {
+  const { hostname, isWaiting } = endpoint ?? {};
+  return { ...(hostname && { hostname }), ...(isWaiting && state === 'starting' && { isWaiting }) };
 }
 
 export function localEndpointOf(attachment: Attachment): TableEndpoint & LocalPort {
   const { saved, assigned, answersDatagrams, answersDatagrams6 } = attachment;
   const { service, endpointState: state, isFailing } = assigned ?? {};
   const identityMac = deriveIdentityMac({ ...saved, service });
-  return { ...saved, identityMac, service, state, isFailing, answersDatagrams, answersDatagrams6 };
+  return {
+    ...saved,
+    ...pickDiscovery(assigned, state),
+    identityMac,
+    service,
+    state,
+    isFailing,
+    answersDatagrams,
+    answersDatagrams6,
+  };
 }
 
 export function remoteEndpointOf(
@@ -41,7 +57,15 @@ export function remoteEndpointOf(
 export function namedEndpointOf(endpoint: TableEndpoint | undefined): NamedEndpoint | undefined {
   if (endpoint === undefined) return undefined;
   const { name, aliases, addresses, service, state = 'ready', isFailing } = endpoint;
-  return { name, aliases, addresses: addresses.map(withoutPrefix), state, isFailing, service };
+  return {
+    name,
+    aliases,
+    ...pickDiscovery(endpoint, state),
+    addresses: addresses.map(withoutPrefix),
+    state,
+    isFailing,
+    service,
+  };
 }
 
 /** `undefined` unless the endpoint is a task. */
@@ -144,6 +168,7 @@ export function buildEndpointRecord(
     ...(service && { service }),
     ...(endpointState && { state: endpointState }),
     ...(isFailing && { isFailing }),
+    ...pickDiscovery(assigned, endpointState),
     ...(service && { outlivesAgent: true }),
     ...(answersDatagrams && { answersDatagrams }),
     ...(answersDatagrams6 && { answersDatagrams6 }),

@@ -80,7 +80,7 @@ export interface TablePublisherOptions {
   readonly nameServersOf: (
     attachmentId: string,
     taskId: string | undefined,
-  ) => Pick<RowTypes['resolvers'], 'requested' | 'hasSecondAddress'>;
+  ) => Pick<RowTypes['resolvers'], 'requested' | 'search' | 'hasSecondAddress'>;
   readonly paths: Pick<NodePaths, 'adapt' | 'noteRecord'>;
   readonly ingress: Pick<NodeIngress, 'update' | 'flush'>;
   readonly checks: Pick<NodeChecks, 'update'>;

@@ -38,6 +38,8 @@ export interface TaskInterfacesDependencies {
   /** Whether the swarm has other members. */
   hasOthers(): boolean;
   readonly acknowledgements: Pick<NodeAcknowledgements, 'published' | 'drained'>;
+  /** The hostname under which the task resolves on this network. */
+  hostnameOn?(task: TaskObject, networkId: string): string | undefined;
   /** Published ports of a service. */
   portsOf(serviceId: string): readonly { readonly protocol: string; readonly targetPort: number }[];
   /** Counts the TCP connections to the namespace's listeners. @throws Error if the namespace is gone. */
@@ -224,6 +226,7 @@ export class TaskInterfaces implements TaskNetworks {
     if (existing !== undefined && existing.netns !== netns)
       await attachments.removeAssigned(attachmentId);
     const { serviceId, serviceName, id: taskId, slot, createdAtMs } = task;
+    const hostname = this.#deps.hostnameOn?.(task, networkId);
     await attachments.addAssigned({
       object: {
         id: attachmentId as AttachmentId,
@@ -238,6 +241,7 @@ export class TaskInterfaces implements TaskNetworks {
       ifname: `eth${index}`,
       assigned: {
         purpose: 'task',
+        ...(hostname && { hostname }),
         service: { id: serviceId, name: serviceName, taskId, slot },
         ports: toTargetPorts(this.#deps.portsOf(serviceId)),
         endpointState,

@@ -6,3 +6,4 @@ export { NameIndex, type Names } from './core/name-table.js';
 export type { NamedEndpoint, NamedService } from './core/service-names.js';
 export { parseUpstreams, usableUpstreams } from './core/upstreams.js';
 export { NameServer, type NameServerStats } from './io/name-server.js';
+export { isEncodableName } from './wire/dns.js';

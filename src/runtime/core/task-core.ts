@@ -199,6 +199,11 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     return entry?.userRestart !== undefined && !isEnded(entry);
   }
 
+  /** Empty until the task is prepared. */
+  containerId(id: TaskId): string {
+    return this.#entries.get(id)?.containerId ?? '';
+  }
+
   countByState(): ReadonlyMap<TaskState, number> {
     const counts = new Map<TaskState, number>();
     for (const { state } of this.#entries.values()) counts.set(state, (counts.get(state) ?? 0) + 1);

@@ -230,6 +230,11 @@ export class TaskWorker {
     return this.#statuses.get(id);
   }
 
+  /** Known once the task is prepared, which is before its status reports it. */
+  containerId(id: TaskId): string {
+    return this.#core.containerId(id);
+  }
+
   stats(): { readonly tasks: ReadonlyMap<TaskState, number>; readonly reports: number } {
     return { tasks: this.#core.countByState(), reports: this.#reports };
   }

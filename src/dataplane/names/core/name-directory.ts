@@ -2,13 +2,18 @@ import { entryOf, MultiMap, setOrDelete } from '../../../base/collections.js';
 import { canonicalAddress } from '../../../base/ip-address.js';
 import { isEncodableName } from '../wire/dns.js';
 import {
+  ADDRESSES_MAX,
   addressOfPointer,
   canonicalName,
+  type HostnameHit,
   NameIndex,
   type Names,
   type NetworkNames,
 } from './name-table.js';
 import {
+  type ClientService,
+  fitness,
+  isWaitingTask,
   type NamedEndpoint,
   type NamedService,
   ownAliases,
@@ -34,6 +39,8 @@ export class NameDirectory {
   readonly #endpointsByTerm = new MultiMap<string, NamedEndpoint>();
   /** The keys are `SERVICE` and `SERVICE SLOT`. */
   readonly #tasks = new MultiMap<string, NamedEndpoint>();
+  readonly #tasksByHostname = new MultiMap<string, NamedEndpoint>();
+  readonly #waitingByService = new MultiMap<string, NamedEndpoint>();
   /** Increases with each change. */
   version = 0;
   invalidCount = 0;
@@ -51,6 +58,17 @@ export class NameDirectory {
 
   stackOf(serviceId: string): string | undefined {
     return this.#services.get(serviceId)?.stack;
+  }
+
+  hasWaitingTask(serviceId: string): boolean {
+    return this.#waitingByService.get(serviceId).size > 0;
+  }
+
+  /** Returns the tasks for which this canonical name is `HOSTNAME` or `HOSTNAME.NETWORK`. */
+  findByHostname(name: string): NamedEndpoint[] {
+    const suffix = `.${canonicalName(this.#network)}`;
+    const hostnames = name.endsWith(suffix) ? [name, name.slice(0, -suffix.length)] : [name];
+    return hostnames.flatMap((hostname) => [...this.#tasksByHostname.get(hostname)]);
   }
 
   setService(id: string, service: NamedService | undefined): void {
@@ -74,7 +92,7 @@ export class NameDirectory {
   }
 
   /** The entries that can answer a query for this canonical name. */
-  namesFor(name: string, isSrv: boolean): NetworkNames {
+  namesFor(name: string, isSrv: boolean, client: ClientService): NetworkNames {
     const labels = name.split('.');
     const terms = termsOf(labels);
     const services = new Set([...terms].flatMap((term) => [...this.#servicesByTerm.get(term)]));
@@ -84,10 +102,13 @@ export class NameDirectory {
       const groups = needsAll ? [id] : labels.map((slot) => `${id} ${slot}`);
       return groups.flatMap((group) => [...this.#tasks.get(group)]);
     });
-    const names = this.#derive(services, new Set([...endpoints, ...tasks]));
+    const names = this.#derive(services, new Set([...endpoints, ...tasks]), client);
     const isTerm = (text: string) => terms.has(canonicalName(text));
     const entries = names.entries.filter(
-      (entry) => isTerm(entry.name) || entry.aliases.some(isTerm),
+      (entry) =>
+        isTerm(entry.name) ||
+        entry.aliases.some(isTerm) ||
+        entry.slot?.serviceAliases.some((alias) => isTerm(`${alias}.${entry.slot?.number}`)),
     );
     return { ...names, entries };
   }
@@ -100,10 +121,11 @@ export class NameDirectory {
   #derive(
     services: ReadonlySet<NamedService>,
     endpoints: ReadonlySet<NamedEndpoint>,
+    client?: ClientService,
   ): NetworkNames {
     const ofTasks = [...endpoints].flatMap((endpoint) => this.#serviceOf(endpoint) ?? []);
     const all = new Set([...services, ...ofTasks]);
-    return serviceNames(this.#network, [...all], [...endpoints], this.#orderSeed);
+    return serviceNames(this.#network, [...all], [...endpoints], this.#orderSeed, client);
   }
 
   #serviceOf({ service }: NamedEndpoint): NamedService | undefined {
@@ -111,10 +133,13 @@ export class NameDirectory {
   }
 
   #indexEndpoint(endpoint: NamedEndpoint, isPresent: boolean): void {
-    const { service, addresses } = endpoint;
+    const { service, addresses, hostname } = endpoint;
     const aliases = ownAliases(endpoint.aliases, service?.name, this.#serviceOf(endpoint));
     this.#index(this.#endpointsByTerm, endpoint, aliases, addresses, isPresent);
     if (service === undefined) return;
+    if (hostname !== undefined)
+      this.#tasksByHostname.set(canonicalName(hostname), endpoint, isPresent);
+    if (isWaitingTask(endpoint)) this.#waitingByService.set(service.id, endpoint, isPresent);
     this.#tasks.set(service.id, endpoint, isPresent);
     this.#tasks.set(`${service.id} ${service.slot}`, endpoint, isPresent);
   }
@@ -148,14 +173,17 @@ function termsOf(labels: readonly string[]): ReadonlySet<string> {
 /** The current names of some networks: answers as a `NameIndex` of all their entries would. */
 export class NameView implements Names {
   readonly #directories: readonly NameDirectory[];
-  readonly #serviceId: string;
+  readonly #client: ClientService;
   readonly #cache = new Map<string, NameIndex>();
   #cachedVersion = 0;
 
   /** @param serviceId The service whose tasks ask. */
   constructor(directories: readonly NameDirectory[], serviceId = '') {
     this.#directories = directories;
-    this.#serviceId = serviceId;
+    this.#client = {
+      id: serviceId,
+      isWaiting: () => directories.some((directory) => directory.hasWaitingTask(serviceId)),
+    };
   }
 
   get nameCount(): number {
@@ -168,6 +196,33 @@ export class NameView implements Names {
 
   lookup(name: string): ReturnType<Names['lookup']> {
     return this.#indexFor(name, false).lookup(name);
+  }
+
+  /**
+   * If several tasks have the hostname, prefers the client's service, then its stack, then the fittest tasks. As in Docker,
+   * only the first network with a match answers, so that a peer has one stable address.
+   */
+  lookupHostname(text: string): HostnameHit | undefined {
+    const name = canonicalName(text);
+    const stack = this.#findStack();
+    const matches = this.#directories.flatMap((directory, network) =>
+      directory.findByHostname(name).map((task) => {
+        const { id = '' } = task.service ?? {};
+        const isInStack = stack !== undefined && directory.stackOf(id) === stack;
+        return { task, network, isInStack, isPeer: id === this.#client.id };
+      }),
+    );
+    const nearest = keepBest(matches, ({ isPeer, isInStack }) => (isPeer ? 2 : Number(isInStack)));
+    const fittest = keepBest(nearest, ({ task }) => fitness(task));
+    const chosen = keepBest(fittest, ({ network }) => -network).slice(0, ADDRESSES_MAX);
+    const addresses = chosen.flatMap(({ task }) => task.addresses);
+    return (
+      chosen[0] && {
+        v4: addresses.filter((address) => !address.includes(':')),
+        v6: addresses.filter((address) => address.includes(':')),
+        isPeer: chosen[0].isPeer,
+      }
+    );
   }
 
   isServiceName(name: string): boolean {
@@ -190,18 +245,24 @@ export class NameView implements Names {
     this.#cachedVersion = version;
     const name = canonicalName(text);
     return entryOf(this.#cache, `${isSrv} ${name}`, () =>
-      this.#index((directory) => directory.namesFor(name, isSrv)),
+      this.#index((directory) => directory.namesFor(name, isSrv, this.#client)),
     );
   }
 
   #index(namesOf: (directory: NameDirectory) => NetworkNames): NameIndex {
-    const [stack] = this.#directories.flatMap(
-      (directory) => directory.stackOf(this.#serviceId) ?? [],
-    );
-    return new NameIndex(this.#directories.map(namesOf), stack);
+    return new NameIndex(this.#directories.map(namesOf), this.#findStack());
+  }
+
+  #findStack(): string | undefined {
+    return this.#directories.flatMap((directory) => directory.stackOf(this.#client.id) ?? [])[0];
   }
 
   #sum(field: 'version' | 'size' | 'invalidCount'): number {
     return this.#directories.reduce((sum, directory) => sum + directory[field], 0);
   }
+}
+
+function keepBest<Item>(items: readonly Item[], score: (item: Item) => number): Item[] {
+  const best = items.reduce((most, item) => Math.max(most, score(item)), -Infinity);
+  return items.filter((item) => score(item) === best);
 }

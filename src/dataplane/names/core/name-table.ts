@@ -9,6 +9,12 @@ export interface NameEntry {
   /** SRV queries are answered from this. */
   readonly srv?: SrvTargets;
   readonly stack?: string;
+  /** Set for a slot: it also has the names `ALIAS.SLOT`, unless another entry has them. */
+  readonly slot?: {
+    readonly number: number;
+    readonly serviceAliases: readonly string[];
+    readonly stack: string | undefined;
+  };
 }
 
 export interface NamedPort {
@@ -66,11 +72,20 @@ export interface NameHit {
   readonly v6: readonly string[];
 }
 
-export type Names = Pick<NameIndex, keyof NameIndex>;
+export interface HostnameHit extends NameHit {
+  /** The hostname belongs to a task of the client's own service. */
+  readonly isPeer: boolean;
+}
+
+export interface Names extends Pick<NameIndex, keyof NameIndex> {
+  /** Looks up the hostname of a task. Any name that `lookup` knows takes precedence. */
+  lookupHostname?(name: string): HostnameHit | undefined;
+}
 
 /** Indexes a name table. A name that exists on several networks has the addresses of all of them. */
 export class NameIndex {
   readonly #names = new Map<string, Addresses>();
+  readonly #slotAliases = new Map<string, Addresses>();
   readonly #srv = new Map<string, SrvTargets[]>();
   readonly #pointers = new Map<string, string>();
   readonly #stack: string | undefined;
@@ -98,7 +113,7 @@ export class NameIndex {
   lookup(name: string): NameHit | undefined {
     const key = canonicalName(name);
     const bare = key.startsWith(TASKS_PREFIX) ? key.slice(TASKS_PREFIX.length) : key;
-    const addresses = this.#names.get(key) ?? this.#names.get(bare);
+    const addresses = this.#names.get(key) ?? this.#names.get(bare) ?? this.#slotAliases.get(key);
     if (addresses === undefined) return undefined;
     return { v4: [...addresses.v4], v6: [...addresses.v6] };
   }
@@ -143,7 +158,8 @@ export class NameIndex {
     const names = namesOf(network, entry).filter(
       (name) => entry.stack === this.#stack || !this.#namesOfStack.has(name),
     );
-    for (const name of names) this.#addName(name, addresses);
+    for (const name of names) this.#addName(this.#names, name, addresses);
+    if (entry.slot !== undefined) this.#addSlotAliases(network, entry.slot, addresses);
     if (entry.srv !== undefined) this.#addSrv(network, names, entry.srv);
     const pointer = `${entry.name}.${network}`;
     if (!isEncodableName(pointer)) return;
@@ -159,12 +175,24 @@ export class NameIndex {
     for (const key of names) entryOf(this.#srv, key, (): SrvTargets[] => []).push(srv);
   }
 
-  #addName(name: string, addresses: readonly string[]): void {
+  /** If `db` is a service of the client's stack, `db.2` is never a replica of another stack's `db`. */
+  #addSlotAliases(
+    network: string,
+    { number, serviceAliases, stack }: NonNullable<NameEntry['slot']>,
+    addresses: readonly string[],
+  ): void {
+    for (const alias of serviceAliases.map(canonicalName))
+      for (const suffix of ['', `.${canonicalName(network)}`])
+        if (stack === this.#stack || !this.#namesOfStack.has(alias + suffix))
+          this.#addName(this.#slotAliases, `${alias}.${number}${suffix}`, addresses);
+  }
+
+  #addName(names: Map<string, Addresses>, name: string, addresses: readonly string[]): void {
     if (!isEncodableName(name)) {
       this.omittedCount += 1;
       return;
     }
-    const entry = entryOf(this.#names, name, (): Addresses => ({ v4: new Set(), v6: new Set() }));
+    const entry = entryOf(names, name, (): Addresses => ({ v4: new Set(), v6: new Set() }));
     for (const address of addresses) {
       const family = address.includes(':') ? entry.v6 : entry.v4;
       if (family.size < ADDRESSES_MAX) family.add(address);

@@ -27,7 +27,13 @@ export type DnsTransport = 'udp' | 'tcp';
 export type QueryOutcome =
   | { readonly kind: 'reply'; readonly message: Buffer; readonly rcode: Rcode }
   /** Ask the upstream servers; if they fail, reply with `failure`. */
-  | { readonly kind: 'forward'; readonly failure: Buffer; readonly name: string }
+  | {
+      readonly kind: 'forward';
+      readonly failure: Buffer;
+      readonly name: string;
+      /** The name is a task's hostname: send this reply instead, unless the name exists outside the swarm. */
+      readonly fallback?: Buffer;
+    }
   | { readonly kind: 'drop'; readonly reason: DnsDrop };
 
 /** A client has asked for the address of a single label, which is or may be the name of a service. */
@@ -72,7 +78,7 @@ export class Resolver {
   /** Clients ask for both families, so `A` stands for the lookup. The names of tasks come and go, and do not count. */
   #lookupOf({ name, type }: DnsQuery): Lookup | undefined {
     if (type !== 'A' || name.includes('.')) return undefined;
-    const hit = this.#index.lookup(name);
+    const hit = this.#index.lookup(name) ?? this.#index.lookupHostname?.(name);
     if (hit && !this.#index.isServiceName(name)) return undefined;
     const result = hit && (hit.v4.length + hit.v6.length > 0 ? 'connected' : 'no_task');
     return { name: canonicalName(name), result: result ?? 'unknown' };
@@ -86,16 +92,35 @@ export class Resolver {
     const records = this.#recordsOf(query);
     // NOERROR without records: the name exists, but not with this type (RFC 2308 §2.2).
     if (records !== undefined) return reply(query, transport, 'NOERROR', records);
+    const byHostname = this.#resolveHostname(query, transport);
+    if (byHostname !== undefined) return byHostname;
     // An empty slot is answered at once: no public name ends in a number, so upstream servers cannot know it.
     if (this.#index.isServiceName(serviceOfSlot(query.name)))
       return reply(query, transport, 'NXDOMAIN', []);
-    if (this.#hasUpstreams) {
-      const failure = reply(query, transport, 'SERVFAIL', []).message;
-      return { kind: 'forward', failure, name: canonicalName(query.name) };
-    }
+    if (this.#hasUpstreams) return forward(query, transport);
     // A single label cannot be a public name. Whether others exist is unknown.
     const rcode = query.name.includes('.') ? 'SERVFAIL' : 'NXDOMAIN';
     return reply(query, transport, rcode, []);
+  }
+
+  /**
+   * Tasks are often named after their node or their public site, and must not capture the traffic for that name. So a
+   * hostname yields to an outside name, except for a single label among the tasks of one service.
+   */
+  #resolveHostname(query: DnsQuery, transport: DnsTransport): QueryOutcome | undefined {
+    const hit = this.#index.lookupHostname?.(query.name);
+    if (hit === undefined) return undefined;
+    const local = reply(
+      query,
+      transport,
+      'NOERROR',
+      this.#prng.shuffle(recordsOfType(hit, query.type)),
+    );
+    const isDotted = query.name.includes('.');
+    if (!this.#hasUpstreams || (hit.isPeer && !isDotted)) return local;
+    // A domain can have MX or TXT records without having an address.
+    if (isDotted && query.type !== 'A' && query.type !== 'AAAA') return undefined;
+    return { ...forward(query, transport), fallback: local.message };
   }
 
   /** @returns `undefined` if the name is unknown. */
@@ -111,6 +136,11 @@ export class Resolver {
     if (hit === undefined) return undefined;
     return this.#prng.shuffle(recordsOfType(hit, query.type));
   }
+}
+
+function forward(query: DnsQuery, transport: DnsTransport): QueryOutcome & { kind: 'forward' } {
+  const failure = reply(query, transport, 'SERVFAIL', []).message;
+  return { kind: 'forward', failure, name: canonicalName(query.name) };
 }
 
 function recordsOfType(hit: NameHit, type: string): DnsRecord[] {

@@ -25,10 +25,24 @@ export interface NamedEndpoint {
   readonly state: 'starting' | 'ready' | 'draining';
   /** The active health checks of its node fail. */
   readonly isFailing?: boolean | undefined;
+  /** See `EndpointRecord` for these two. */
+  readonly hostname?: string | undefined;
+  readonly isWaiting?: boolean | undefined;
   readonly service:
     | { readonly id: string; readonly name: string; readonly slot: number }
     | undefined;
 }
+
+/** The service whose task sends a query. */
+export interface ClientService {
+  readonly id: string;
+  /** Whether `isWaitingTask` holds for one of its tasks. */
+  isWaiting(): boolean;
+}
+
+/** The task runs and has passed its health check, so Docker would list it, but it is not ready yet. */
+export const isWaitingTask = ({ state, isWaiting }: NamedEndpoint): boolean =>
+  state === 'starting' && isWaiting === true;
 
 /**
  * Derives the names of one network:
@@ -36,10 +50,11 @@ export interface NamedEndpoint {
  * - `web`: the service's VIP, or its ready tasks if it has none.
  * - `tasks.web`: all ready tasks. While a probed service has none: its starting tasks.
  * - `_http._tcp.web` (SRV): ready tasks with this published port; `web` (SRV): with all of them.
- * - `web.2`, `2.web`: the task in slot 2, whatever its state.
+ * - `web.2`, `2.web`: the task in slot 2, whatever its state. `ALIAS.2` works too.
  * - a task's own name, for as long as it is attached.
  *
- * Ready tasks whose health checks fail are omitted from the first three, up to the service's ceiling.
+ * Ready tasks whose health checks fail are omitted from the first three, up to the service's ceiling. Some clients
+ * also get tasks that are not ready: see `listDiscoverable`.
  *
  * @param orderSeed Specific to this node: if more tasks fail than may be omitted, nodes should omit different ones.
  */
@@ -48,6 +63,7 @@ export function serviceNames(
   services: readonly NamedService[],
   endpoints: readonly NamedEndpoint[],
   orderSeed: number,
+  client?: ClientService,
 ): NetworkNames {
   const byId = new Map(services.map((service) => [service.id, service]));
   const tasks = groupBy(endpoints, ({ service }) => service?.id);
@@ -56,7 +72,7 @@ export function serviceNames(
     return { name, addresses, aliases: ownAliases(aliases, service?.name, known) };
   });
   for (const service of services)
-    entries.push(...entriesOf(service, tasks.get(service.id) ?? [], orderSeed));
+    entries.push(...entriesOf(service, tasks.get(service.id) ?? [], orderSeed, client));
   return { network, entries };
 }
 
@@ -75,12 +91,14 @@ function entriesOf(
   service: NamedService,
   tasks: readonly NamedEndpoint[],
   orderSeed: number,
+  client: ClientService | undefined,
 ): NameEntry[] {
   const { name, aliases, vips, ports, stack } = service;
   const healthy = healthyTasks(service, tasks, orderSeed);
-  const addresses = healthy.flatMap((task) => task.addresses);
+  const listed = [...healthy, ...listDiscoverable(service, tasks, healthy.length > 0, client)];
+  const addresses = listed.flatMap((task) => task.addresses);
   // SRV clients balance among the tasks themselves, so they get tasks even if there is a VIP.
-  const srv = { targets: healthy.map((task) => task.name), ports };
+  const srv = { targets: listed.map((task) => task.name), ports };
   const shared = { srv, ...(stack !== undefined && { stack }) };
   const starting = service.isProbed ? tasks.filter(({ state }) => state === 'starting') : [];
   return [
@@ -88,11 +106,29 @@ function entriesOf(
     {
       name: `tasks.${name}`,
       aliases: aliases.map((alias) => `tasks.${alias}`),
-      addresses: healthy.length > 0 ? addresses : starting.flatMap((task) => task.addresses),
+      addresses:
+        healthy.length > 0 || starting.length === 0
+          ? addresses
+          : starting.flatMap((task) => task.addresses),
       ...shared,
     },
-    ...slotEntries(name, tasks),
+    ...slotEntries(service, tasks),
   ];
+}
+
+/**
+ * Returns the waiting tasks that a client may discover. Members of a cluster often open their ports only after DNS lists
+ * all of them, so hiding them until they are ready would deadlock. A member is a task of the same service or, where each
+ * member is its own service, a client that is waiting too and would otherwise get no address.
+ */
+function listDiscoverable(
+  { id }: NamedService,
+  tasks: readonly NamedEndpoint[],
+  hasReady: boolean,
+  client: ClientService | undefined,
+): readonly NamedEndpoint[] {
+  const isMember = client?.id === id || (!hasReady && client?.isWaiting());
+  return isMember ? tasks.filter(isWaitingTask) : [];
 }
 
 /**
@@ -116,7 +152,10 @@ function healthyTasks(
 }
 
 /** During an update a slot may have two tasks: the fitter one is used, or both if they are equal. */
-function slotEntries(name: string, tasks: readonly NamedEndpoint[]): NameEntry[] {
+function slotEntries(
+  { name, aliases, stack }: NamedService,
+  tasks: readonly NamedEndpoint[],
+): NameEntry[] {
   const slots = groupBy(tasks, ({ service }) => service?.slot ?? 0);
   return [...slots].flatMap(([slot, tasks]) => {
     if (slot <= 0) return [];
@@ -126,13 +165,14 @@ function slotEntries(name: string, tasks: readonly NamedEndpoint[]): NameEntry[]
     return {
       name: `${name}.${slot}`,
       aliases: [`${slot}.${name}`],
+      slot: { number: slot, serviceAliases: aliases, stack },
       addresses: best > 0 ? addresses : [],
     };
   });
 }
 
 /** Starting tasks are included: peers that must find each other to become ready would otherwise never do. */
-function fitness({ state, isFailing }: NamedEndpoint): number {
+export function fitness({ state, isFailing }: NamedEndpoint): number {
   if (state === 'draining') return 0;
   if (state === 'starting') return 1;
   return isFailing === true ? 2 : 3;

@@ -1,6 +1,7 @@
 import { createSocket, type RemoteInfo, type Socket as UdpSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:net';
+import { withTimeLimit } from '../../../base/io/abort-with.js';
 import { literalLookup } from '../../../base/io/literal-lookup.js';
 import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
@@ -9,10 +10,13 @@ import type { Names } from '../core/name-table.js';
 import { type DnsTransport, type Lookup, Resolver } from '../core/resolver.js';
 import { type DnsDrop, hasAnswers, isLameResponse } from '../wire/dns.js';
 import { forwardQuery, type UpstreamSockets } from './forwarder.js';
+import { OutsideNames } from './outside-names.js';
 import { DnsTcpConnections } from './tcp-connections.js';
 
 /** Queries waiting for upstream servers; further ones fail at once (`forwardsRefused`). */
 const FORWARDS_MAX = 256;
+/** How long the first lookup of a task's hostname waits for upstream servers; enough to try a second one. */
+const OUTSIDE_CHECK_MS = 2000;
 
 export interface NameServerConfig {
   /**
@@ -31,6 +35,8 @@ export interface NameServerConfig {
   readonly requested?:
     | { readonly servers: readonly string[]; readonly sockets: UpstreamSockets }
     | undefined;
+  /** Returns the search domains of the namespace's clients. */
+  readonly searchDomains?: () => readonly string[];
   /** Seeds the order of addresses in replies. */
   readonly seed: number;
   readonly log: Logger;
@@ -58,6 +64,14 @@ export class NameServer {
     this.#handle(query, 'tcp', send);
   });
   readonly #closing = new AbortController();
+  readonly #outsideNames = new OutsideNames({
+    ask: (query) =>
+      withTimeLimit(OUTSIDE_CHECK_MS, [this.#closing.signal], (signal) =>
+        forwardQuery(this.#upstreams, query, 'udp', signal, this.#config.requested?.sockets),
+      ),
+    searchDomains: () => this.#config.searchDomains?.() ?? [],
+    nowMs: () => performance.now(),
+  });
   #upstreams: readonly string[];
   readonly #drops: Record<DnsDrop, number> = { dns_truncated: 0, dns_not_a_query: 0 };
   readonly #counters = {
@@ -175,14 +189,21 @@ export class NameServer {
   async #forward(
     message: Buffer,
     transport: DnsTransport,
-    { failure, name }: { failure: Buffer; name: string },
+    { failure, name, fallback }: { failure: Buffer; name: string; fallback?: Buffer },
   ): Promise<Buffer | undefined> {
     this.#counters.forwardsWaiting += 1;
     const { signal } = this.#closing;
     const { sockets } = this.#config.requested ?? {};
-    const answer = await forwardQuery(this.#upstreams, message, transport, signal, sockets);
+    const isLocal = fallback !== undefined && !(await this.#outsideNames.exists(name));
+    const answer = isLocal
+      ? undefined
+      : await forwardQuery(this.#upstreams, message, transport, signal, sockets);
     this.#counters.forwardsWaiting -= 1;
     if (signal.aborted) return undefined;
+    if (isLocal) {
+      this.#counters.repliesLocal += 1;
+      return fallback;
+    }
     const outcome = answer === undefined || isLameResponse(answer) ? 'error' : 'answered';
     const nowMs = performance.now();
     if (outcome === 'answered') this.#strays.addServed(name, nowMs);

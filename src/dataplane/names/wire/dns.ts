@@ -1,4 +1,4 @@
-import { decode } from 'dns-packet';
+import { decode, encode } from 'dns-packet';
 import ipaddr from 'ipaddr.js';
 import { assert } from '../../../base/assert.js';
 import { attempt } from '../../../base/attempt.js';
@@ -156,6 +156,11 @@ export function encodeReply(
     encoded.push(encodeOpt(rcode));
   }
   return Buffer.concat([head, ...encoded]);
+}
+
+/** Encodes a recursive query with id 0. */
+export function encodeAddressQuery(name: string, type: 'A' | 'AAAA'): Buffer {
+  return encode({ type: 'query', flags: FLAG_RECURSION_DESIRED, questions: [{ name, type }] });
 }
 
 export function encodeDnsError(error: DnsError): Buffer {

@@ -62,6 +62,10 @@ const schema = z.object({
   state: name
     .transform((text): State => (text === 'starting' || text === 'ready' ? text : 'draining'))
     .exactOptional(),
+  /** A task's hostname, after template expansion. Absent on the ingress network, which has no names. */
+  hostname: name.exactOptional(),
+  /** Only in state `starting`: the task runs and has passed its health check, but is not ready yet. */
+  isWaiting: z.literal(true).exactOptional(),
   /** Its node's active health checks fail: excluded from load balancing while others are healthy. */
   isFailing: z.literal(true).exactOptional(),
   /** Its node's data path also serves new flows to it while the agent is not running. */
@@ -101,7 +105,12 @@ const decoder = new TextDecoder('utf-8', { fatal: true });
 /** Asserts that the record is valid: it is this node's own. */
 export function encodeEndpointRecord(record: EndpointRecord): Uint8Array {
   assert(schema.safeParse(record).success, 'endpoint record is valid');
-  const bytes = encoder.encode(JSON.stringify(record));
+  const whole = encoder.encode(JSON.stringify(record));
+  // If aliases fill the record, the endpoint still works without its optional names.
+  const bytes =
+    whole.length <= ENDPOINT_RECORD_BYTES_MAX
+      ? whole
+      : encoder.encode(JSON.stringify({ ...record, hostname: undefined, isWaiting: undefined }));
   assert(bytes.length <= ENDPOINT_RECORD_BYTES_MAX, 'endpoint record fits its limit');
   return bytes;
 }

@@ -3,6 +3,7 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { promisify } from 'node:util';
+import dnsPacket from 'dns-packet';
 import t from 'tap';
 import { silentLogger } from '../../../../src/base/logger.js';
 import { openTcpListenerInNetns, openUdpInNetns } from '../../../../src/dataplane/io/netns.js';
@@ -294,3 +295,27 @@ t.test('counts invalid messages and does not reply', { skip: linuxOnly }, async 
   t.strictSame(server.stats().drops, { dns_truncated: 1, dns_not_a_query: 1 });
   socket.close();
 });
+
+t.test(
+  'a hostname resolves unless an upstream server knows the name',
+  { skip: linuxOnly },
+  async (t) => {
+    const upstream = await openUpstream(t, (query) => {
+      const answers = [{ name: 'public.test', type: 'A' as const, data: '192.0.2.1' }];
+      return [
+        query.includes('public')
+          ? dnsPacket.encode({ ...dnsPacket.decode(query), type: 'response', answers })
+          : respond(query, 3),
+      ];
+    });
+    const { server, port } = await openHere(t, [upstream]);
+    const lookupHostname = () => ({ v4: ['10.0.0.9'], v6: [], isPeer: false });
+    server.setNames(Object.assign(new NameIndex([]), { lookupHostname }));
+    const ask = async (name: string) => decode(await askUdp(port, encode(name, 'A'))).answers;
+    t.strictSame(await ask('public.test'), ['192.0.2.1']);
+    t.strictSame(await ask('private.test'), ['10.0.0.9']);
+    server.setUpstreams([await openUpstream(t, () => [])]);
+    t.strictSame(await ask('etcd1'), ['10.0.0.9'], 'with a silent upstream server');
+    t.match(server.stats(), { repliesLocal: 2, repliesForwarded: 1, forwardsWaiting: 0 });
+  },
+);

@@ -1,0 +1,72 @@
+import { canonicalName } from '../core/name-table.js';
+import { encodeAddressQuery, hasAnswers, isEncodableName, isLameResponse } from '../wire/dns.js';
+
+const REFRESH_MS = 10_000;
+const NAMES_MAX = 1024;
+/** The traditional limit of the C library (`MAXDNSRCH`). */
+const SEARCH_DOMAINS_MAX = 6;
+/** Each check opens up to 14 sockets. */
+const CHECKS_MAX = 16;
+
+export interface OutsideNamesDependencies {
+  /** Resolves to `undefined` if no upstream server responds in time. Never rejects. */
+  ask(query: Buffer): Promise<Buffer | undefined>;
+  searchDomains(): readonly string[];
+  nowMs(): number;
+}
+
+interface Verdict {
+  exists: Promise<boolean>;
+  checkedMs: number;
+}
+
+/**
+ * Finds out whether a client could resolve a name through the upstream servers, directly or in a search domain.
+ *
+ * Only the first lookup of a name waits for them. Later ones get the cached verdict, which is refreshed in the background
+ * and kept while the servers fail, so an upstream outage neither delays cluster traffic nor redirects a name.
+ */
+export class OutsideNames {
+  readonly #deps: OutsideNamesDependencies;
+  readonly #verdicts = new Map<string, Verdict>();
+  /** Checks that wait for a slot. The name server bounds their number. */
+  readonly #queue: (() => void)[] = [];
+  #checks = 0;
+
+  constructor(dependencies: OutsideNamesDependencies) {
+    this.#deps = dependencies;
+  }
+
+  exists(name: string): Promise<boolean> {
+    const nowMs = this.#deps.nowMs();
+    const verdict = this.#verdicts.get(name) ?? {
+      exists: this.#check(name).then(Boolean),
+      checkedMs: nowMs,
+    };
+    this.#verdicts.set(name, verdict);
+    const [oldest = ''] = this.#verdicts.keys();
+    if (this.#verdicts.size > NAMES_MAX) this.#verdicts.delete(oldest);
+    if (nowMs - verdict.checkedMs >= REFRESH_MS && this.#checks < CHECKS_MAX) {
+      verdict.checkedMs = nowMs;
+      void this.#check(name).then((exists) => {
+        if (exists !== undefined) verdict.exists = Promise.resolve(exists);
+      });
+    }
+    return verdict.exists;
+  }
+
+  /** @returns `undefined` if a server failed, so that the name may or may not exist. */
+  async #check(name: string): Promise<boolean | undefined> {
+    if (++this.#checks > CHECKS_MAX)
+      await new Promise<void>((resolve) => this.#queue.push(resolve));
+    const domains = this.#deps.searchDomains().slice(0, SEARCH_DOMAINS_MAX);
+    const queries = [name, ...domains.map((domain) => canonicalName(`${name}.${domain}`))]
+      .filter(isEncodableName)
+      .flatMap((each) => [encodeAddressQuery(each, 'A'), encodeAddressQuery(each, 'AAAA')]);
+    const responses = await Promise.all(queries.map((query) => this.#deps.ask(query)));
+    this.#checks -= 1;
+    this.#queue.shift()?.();
+    if (responses.some((response) => response && hasAnswers(response))) return true;
+    return responses.every((response) => response && !isLameResponse(response)) ? false : undefined;
+  }
+}

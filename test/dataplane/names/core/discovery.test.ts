@@ -1,0 +1,118 @@
+import t from 'tap';
+import { Prng } from '../../../../src/base/prng.js';
+import { NameDirectory, NameView } from '../../../../src/dataplane/names/core/name-directory.js';
+import { Resolver } from '../../../../src/dataplane/names/core/resolver.js';
+import type { NamedEndpoint } from '../../../../src/dataplane/names/core/service-names.js';
+import { type AnyRecordType, decode, encode } from './packets.js';
+
+/** `STACK_SERVICE.SLOT`, the last byte of the address, and what differs from a ready task. */
+type Task = readonly [string, number, Partial<NamedEndpoint>?];
+
+/** All services use `dnsrr`. */
+function network(name: string, ...tasks: Task[]): NameDirectory {
+  const directory = new NameDirectory(name, 0);
+  for (const [task, byte, more] of tasks) {
+    const [id = '', slot] = task.split('.');
+    const [stack, ...aliases] = id.split('_');
+    const ports = [{ protocol: 'tcp', port: 80 }];
+    directory.setService(id, { id, name: id, stack, aliases, vips: [], ports, ceiling: 0 });
+    directory.setEndpoint(`${byte}`, {
+      name: `${task}.t${byte}`,
+      aliases,
+      addresses: [`10.0.0.${byte}`],
+      state: 'ready',
+      service: { id, name: id, slot: Number(slot) },
+      ...more,
+    });
+  }
+  return directory;
+}
+
+function ask(
+  networks: NameDirectory[],
+  client: string,
+  query: string,
+  hasUpstreams = false,
+): string {
+  const [name = '', type = 'A'] = query.split(' ');
+  const resolver = new Resolver(new Prng(1), hasUpstreams);
+  resolver.setNames(new NameView(networks, client));
+  const outcome = resolver.resolve(encode(name, type as AnyRecordType), 'udp');
+  const show = (message: Buffer) =>
+    decode(message).answers.sort().join().replaceAll('10.0.0.', '') || decode(message).rcode;
+  if (outcome.kind === 'reply') return show(outcome.message);
+  return outcome.kind === 'forward' && outcome.fallback
+    ? `outside, or ${show(outcome.fallback)}`
+    : outcome.kind;
+}
+
+t.test('resolves hostnames and short slot names', async (t) => {
+  const first = network(
+    'n',
+    ['a_db.1', 1, { hostname: 'DB1' }],
+    ['a_db.1', 2, { hostname: 'DB1', state: 'starting' }],
+    ['a_db.2', 3, { hostname: 'db2', state: 'starting' }],
+    ['a_web.1', 4, { hostname: 'db' }],
+    ['b_db.2', 5, { hostname: 'db2' }],
+    ['b_db.3', 6, { hostname: 'db3.Example.test', state: 'draining' }],
+    ['b_db.4', 7],
+  );
+  const networks = [first, network('m', ['a_log.1', 8, { hostname: 'db1' }])];
+  for (const [client, query, expected, withUpstreams = expected] of [
+    ['a_db', 'db1', '1'],
+    ['a_db', 'Db2', '3'],
+    ['a_db', 'db2 AAAA', 'NOERROR'],
+    ['a_log', 'db1', '8'],
+    ['a_web', 'db1', '1', 'outside, or 1'],
+    ['a_web', 'db1.m', '8', 'outside, or 8'],
+    ['a_web', 'db2', '3', 'outside, or 3'],
+    ['', 'db2', '5', 'outside, or 5'],
+    ['b_db', 'db3.example.test', '6', 'outside, or 6'],
+    ['b_db', 'db3.example.test MX', 'NOERROR', 'forward'],
+    ['b_db', 'db3', 'NXDOMAIN', 'forward'],
+    ['a_web', 'db', '1'],
+    ['a_web', 'db.2', '3'],
+    ['a_web', 'DB.2.n', '3'],
+    ['b_db', 'db.2', '5'],
+    ['', 'db.2', '3,5'],
+    ['a_web', 'db.4', 'NXDOMAIN'],
+    ['a_web', 'b_db.4', '7'],
+    ['a_db', '3.0.0.10.in-addr.arpa PTR', 'a_db.2.t3.n'],
+    ['a_db', 'a_db.2.t3.n', '3'],
+  ] as [string, string, string, string?][])
+    t.strictSame(
+      [ask(networks, client, query), ask(networks, client, query, true)],
+      [expected, withUpstreams],
+      `${client} asks ${query}`,
+    );
+  first.setEndpoint('1', undefined);
+  t.equal(ask(networks, 'a_db', 'db1'), '2', 'the successor takes over the hostname');
+  t.equal(ask([first, network('m', ['db.2', 9])], 'a_web', 'db.2'), '9', 'a full slot name wins');
+});
+
+t.test('lists waiting tasks to cluster members only', async (t) => {
+  const waiting = { state: 'starting', isWaiting: true } as const;
+  const mesh = network(
+    'n',
+    ['a_db.1', 1],
+    ['a_db.2', 2, waiting],
+    ['a_db.3', 3, { state: 'starting' }],
+    ['a_db.4', 4, { ...waiting, state: 'draining' }],
+    ['a_web.1', 5],
+    ['a_zoo1.1', 6, waiting],
+    ['a_zoo2.1', 7, waiting],
+  );
+  for (const [client, query, expected] of [
+    ['a_db', 'tasks.db', '1,2'],
+    ['a_db', 'db', '1,2'],
+    ['a_db', 'db SRV', '0 0 80 a_db.1.t1.n,0 0 80 a_db.2.t2.n'],
+    ['a_web', 'tasks.db', '1'],
+    ['a_web', 'db', '1'],
+    ['a_zoo1', 'db', '1'],
+    ['a_zoo1', 'zoo2', '7'],
+    ['a_zoo1', 'tasks.zoo2', '7'],
+    ['a_web', 'zoo2', 'NOERROR'],
+    ['', 'tasks.zoo2', 'NOERROR'],
+  ] as const)
+    t.equal(ask([mesh], client, query), expected, `${client} asks ${query}`);
+});
