@@ -107,6 +107,11 @@ export interface UpdateStatus {
   readonly startedAtMs?: number;
   readonly completedAtMs?: number;
   readonly message: string;
+  /**
+   * Set while requests fail and no version is known to be better (ADR 65). The updater then keeps the outdated tasks
+   * and makes no progress. During a `trial`, only the outdated tasks get requests.
+   */
+  readonly hold?: 'wait' | 'trial';
 }
 
 export interface JobStatus {

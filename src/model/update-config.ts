@@ -12,6 +12,9 @@ import {
 export type UpdateKind = 'update' | 'rollback';
 export type EffectiveUpdate = Required<UpdateConfig>;
 
+/** The feature level of `UpdateStatus.hold`. */
+export const HOLD_LEVEL = 10;
+
 export const DOCKER_UPDATE: EffectiveUpdate = {
   parallelism: 1,
   delayMs: 0,

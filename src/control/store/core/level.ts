@@ -9,6 +9,7 @@ import { SPANS_LEVEL } from '../../../model/run-spans.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
 import type { SwarmError } from '../../../model/swarm-error.js';
 import type { NodeDescription, NodeObject } from '../../../model/swarm-model.js';
+import { HOLD_LEVEL } from '../../../model/update-config.js';
 import type { CommandBody, Transaction } from './command.js';
 import { type CommandOf, change, clusterOf, type Decision } from './decision.js';
 import { precondition, unsupported } from './refuse.js';
@@ -64,7 +65,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   service_remove: 1,
   stack_turn: RELEASES_LEVEL,
   service_purge: 1,
-  service_status: 1,
+  service_status: ({ updateStatus }) => (updateStatus?.hold ? HOLD_LEVEL : 1),
   service_rollback: 1,
   service_ports: READINESS_LEVEL,
   job_due: ({ isNext }) => (isNext ? SPANS_LEVEL : 7),

@@ -133,6 +133,11 @@ const updateStatus = fc
   .constantFrom('updating' as const, 'paused' as const, 'completed' as const)
   .map((state) => ({ state, message: state }));
 
+const heldStatus = fc
+  .constantFrom('wait' as const, 'trial' as const)
+  .map((hold) => ({ state: 'updating' as const, message: 'held', hold }));
+const anyStatus = fc.oneof(updateStatus, heldStatus);
+
 const blob = (kind: 'secret' | 'config', idOf: (n: number) => string): fc.Arbitrary<CommandBody> =>
   fc.oneof(
     fc.tuple(few, few, data).map(
@@ -287,7 +292,7 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
     items: [{ atMs: 1, kind: 'exec', action, objectKind: 'request', id: '', name: '', ...ACTOR }],
   })),
   service_purge: few.map((n) => ({ kind: 'service_purge', id: serviceId(n) })),
-  service_status: fc.tuple(few, specVersion, updateStatus).map(([n, at, status]) => ({
+  service_status: fc.tuple(few, specVersion, anyStatus).map(([n, at, status]) => ({
     kind: 'service_status',
     id: serviceId(n),
     specVersion: at,
