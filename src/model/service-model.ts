@@ -150,6 +150,11 @@ export interface ServiceObject extends ObjectMeta {
   readonly previousSpecVersion?: number;
   /** The rollback of its stack has written the spec (feature level 9). */
   readonly isReturning?: true;
+  /**
+   * The service had a host name before that implied start-first (feature level 10). This is not in the spec, which
+   * every deployment replaces.
+   */
+  readonly defaultsToStopFirst?: true;
   readonly endpoint: ServiceEndpoint;
   readonly updateStatus?: UpdateStatus;
   /** The ports at which the tasks serve HTTP, if that is not just the label's port (feature level 9). */

@@ -30,22 +30,32 @@ export const OVERLAP_MS_MAX = 30_000;
 export const hasHostName = ({ labels }: Pick<ServiceSpec, 'labels'>) =>
   labels['shoal.http.host'] !== undefined;
 
-/**
- * Returns the settings that the updater applies. Each field that the spec has holds, and the others have defaults.
- *
- * @param isPinned The service has pins, which hold without its label.
- */
+/** From this level on, a service with a host name starts its new task first by default. */
+export const START_FIRST_LEVEL = 9;
+/** From this level on, the store can exempt a service from that default. */
+export const KEPT_ORDER_LEVEL = 10;
+
+/** What affects the update order besides the spec. */
+export interface OrderFacts {
+  /** The service has pins, which hold without its label. */
+  readonly isPinned?: boolean;
+  /** The service predates `START_FIRST_LEVEL`, so its author may rely on Docker's default order. */
+  readonly defaultsToStopFirst?: boolean;
+}
+
+/** Returns the settings that the updater applies. Each field that the spec has holds, and the others have defaults. */
 export function resolveUpdate(
   spec: ServiceSpec,
   kind: UpdateKind = 'update',
-  isPinned = false,
+  { isPinned, defaultsToStopFirst }: OrderFacts = {},
 ): EffectiveUpdate {
   const isSite = hasHostName(spec);
+  const startsFirst = isSite && !defaultsToStopFirst && !hasExclusiveUse(spec);
   return {
     ...DOCKER_UPDATE,
     // A user who forbids two versions at once in an update does not want them in its rollback either.
     ...(isSite && {
-      order: spec.update?.order ?? (hasExclusiveUse(spec) ? 'stop-first' : 'start-first'),
+      order: spec.update?.order ?? (startsFirst ? 'start-first' : 'stop-first'),
     }),
     ...(isSite && kind === 'update' && { failureAction: 'rollback' }),
     ...spec[kind],

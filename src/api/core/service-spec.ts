@@ -37,15 +37,16 @@ export function withDefaults(service: ServiceObject): ServiceObject {
     restart: { ...restart, delayMs: firstDelayMs(restart) },
     placement,
   };
-  const update = updateDefaults(spec, 'update');
+  const update = updateDefaults(service, 'update');
   return {
     ...service,
-    spec: { ...spec, task, update, rollback: updateDefaults(spec, 'rollback') },
+    spec: { ...spec, task, update, rollback: updateDefaults(service, 'rollback') },
   };
 }
 
-function updateDefaults(spec: ServiceSpec, kind: UpdateKind): UpdateConfig {
-  const { parallelism, failureAction, monitorMs, order } = resolveUpdate(spec, kind);
+function updateDefaults(service: ServiceObject, kind: UpdateKind): UpdateConfig {
+  const { spec } = service;
+  const { parallelism, failureAction, monitorMs, order } = resolveUpdate(spec, kind, service);
   return { parallelism, failureAction, monitorMs, order, ...spec[kind] };
 }
 

@@ -8,10 +8,10 @@ import { finishRotation, listUnrotated, newJoinToken, publicTrust } from '../ide
 import { type Member, RaftError } from '../raft/index.js';
 import {
   type CommandBody,
-  clusterLevel,
   isKeyStepDue,
   levelRefusal,
   networksToAdvance,
+  nextLevel,
   nodesWithoutIngress,
   type ReadonlyState,
   shouldMoveIngress,
@@ -221,7 +221,7 @@ export class LeaderTasks {
   }
 
   async #raiseLevel(): Promise<void> {
-    const level = clusterLevel(this.#group.replica.state) + 1;
+    const level = nextLevel(this.#group.replica.state);
     if (
       level <= SUPPORTED_LEVEL &&
       (await this.#proposeIfAllowed({ kind: 'cluster_level', level }))

@@ -1,3 +1,4 @@
+import { levelOf } from '../../model/feature-level.js';
 import type { OrchestrateCommand, View, ViewChange } from '../orchestrate/index.js';
 import {
   type CommandBody,
@@ -13,6 +14,9 @@ export const storeView = (state: ReadonlyState): View => ({
   },
   get isTaskTableFull() {
     return isTaskTableFull(state);
+  },
+  get featureLevel() {
+    return levelOf(state.row('cluster', ONLY_ROW));
   },
   get clusterLabels() {
     return state.row('cluster', ONLY_ROW)?.spec.labels ?? {};

@@ -12,7 +12,13 @@ export { findStoredNetwork } from './core/decide-network.js';
 export { checkTurn, describeStack } from './core/decide-release.js';
 export { isNewStatus } from './core/decide-task.js';
 export { clusterOf, secretsOf } from './core/decision.js';
-export { checkManagerLevel, clusterLevel, levelObstacles, levelRefusal } from './core/level.js';
+export {
+  checkManagerLevel,
+  clusterLevel,
+  levelObstacles,
+  levelRefusal,
+  nextLevel,
+} from './core/level.js';
 export * from './core/machine.js';
 export { shouldMoveIngress } from './core/move-ingress.js';
 export { constraintsInTheWay, serviceProblem, withNodeProblem } from './core/problems.js';

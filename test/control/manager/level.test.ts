@@ -60,7 +60,7 @@ t.test('feature level', async (t) => {
         () => levelOf(manager.cluster()) === SUPPORTED_LEVEL,
       );
       t.strictSame(manager.levelObstacles(), []);
-      t.equal(schema(), 11);
+      t.equal(schema(), 12);
     });
 
     await t.test('an older node can then be a worker only', async (t) => {

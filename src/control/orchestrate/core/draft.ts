@@ -11,6 +11,7 @@ import {
 } from '../../../model/service-model.js';
 import type { NodeId, NodeObject, TaskId } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
+import { START_FIRST_LEVEL } from '../../../model/update-config.js';
 import { isActive, type NodeLoads } from './node-load.js';
 import type { OwnTimes } from './own-times.js';
 import type { TaskAssignment } from './scheduler.js';
@@ -114,6 +115,11 @@ export class Draft {
 
   get nowMs(): number {
     return this.scope.nowMs;
+  }
+
+  /** While managers are being upgraded, the order must not depend on which of them leads. */
+  get defaultsToStopFirst(): boolean {
+    return this.service.defaultsToStopFirst ?? this.scope.view.featureLevel < START_FIRST_LEVEL;
   }
 
   get isJob(): boolean {

@@ -14,7 +14,7 @@ const DRAIN_MS_MAX = 5 * 60_000;
 export function settleDrains(draft: Draft): void {
   const { spec } = draft.service;
   if (draft.scope.drainedAtMs.size === 0 || spec.mode.kind !== 'replicated') return;
-  const { order, monitorMs } = resolveUpdate(spec, 'update', draft.isPinned);
+  const { order, monitorMs } = resolveUpdate(spec, 'update', draft);
   if (order !== 'start-first') return;
   for (const rows of slotRows(draft).values())
     settleSlot(draft, rows, Math.min(monitorMs, OVERLAP_MS_MAX));

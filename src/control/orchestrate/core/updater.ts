@@ -65,9 +65,10 @@ export function update(
   return progressTasks(progress);
 }
 
-function configOf({ service: { spec, updateStatus }, isPinned }: Draft): Config {
+function configOf(draft: Draft): Config {
+  const { spec, updateStatus } = draft.service;
   const kind = updateStatus?.state.startsWith('rollback') ? 'rollback' : 'update';
-  const config = resolveUpdate(spec, kind, isPinned);
+  const config = resolveUpdate(spec, kind, draft);
   return { ...config, overlapMs: chooseOverlapMs(spec, kind, config) };
 }
 

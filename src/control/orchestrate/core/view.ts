@@ -17,6 +17,7 @@ export interface View {
   /** While it is, the history gives way to new tasks. */
   readonly isTaskTableFull: boolean;
   readonly clusterLabels: Labels;
+  readonly featureLevel: number;
   node(id: NodeId): NodeObject | undefined;
   nodes(): Iterable<NodeObject>;
   /** Includes services marked for removal. */

@@ -1,3 +1,4 @@
+import { compareText } from '../../../base/collections.js';
 import { ACCESS_LEVEL } from '../../../model/access.js';
 import { IDENTITY_LEVEL } from '../../../model/data-identity.js';
 import { levelOf } from '../../../model/feature-level.js';
@@ -9,11 +10,16 @@ import { SPANS_LEVEL } from '../../../model/run-spans.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
 import type { SwarmError } from '../../../model/swarm-error.js';
 import type { NodeDescription, NodeObject } from '../../../model/swarm-model.js';
-import { HOLD_LEVEL } from '../../../model/update-config.js';
+import {
+  HOLD_LEVEL,
+  hasHostName,
+  KEPT_ORDER_LEVEL,
+  START_FIRST_LEVEL,
+} from '../../../model/update-config.js';
 import type { CommandBody, Transaction } from './command.js';
 import { type CommandOf, change, clusterOf, type Decision } from './decision.js';
 import { precondition, unsupported } from './refuse.js';
-import { ONLY_ROW, type ReadonlyState } from './state.js';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
 
 /** A rule that changes the result of an existing command applies only from a new level on. */
 export function clusterLevel(state: ReadonlyState): number {
@@ -176,15 +182,40 @@ function managersOf(state: ReadonlyState): NodeObject[] {
   );
 }
 
+/**
+ * Returns the level that the leader proposes next. It skips `START_FIRST_LEVEL` if all managers can, which is how
+ * `raiseLevel` knows that no service has been updated under that level's defaults.
+ */
+export function nextLevel(state: ReadonlyState): number {
+  const level = clusterLevel(state) + 1;
+  const skips = level === START_FIRST_LEVEL && levelObstacles(state, KEPT_ORDER_LEVEL).length === 0;
+  return skips ? KEPT_ORDER_LEVEL : level;
+}
+
 /** Keeps the cluster's version, so that a concurrent `swarm update` is not out of sequence. */
 export function raiseLevel(state: ReadonlyState, { level }: CommandOf<'cluster_level'>): Decision {
   const cluster = clusterOf(state);
   if (!(level > levelOf(cluster))) return { id: cluster.id, changes: [] };
   for (const { description } of managersOf(state)) checkManagerLevel(description, level);
+  const skips = levelOf(cluster) < START_FIRST_LEVEL && level >= KEPT_ORDER_LEVEL;
   return {
     id: cluster.id,
-    changes: [change(state, 'cluster', ONLY_ROW, { ...cluster, featureLevel: level })],
+    changes: [
+      change(state, 'cluster', ONLY_ROW, { ...cluster, featureLevel: level }),
+      ...(skips ? keepUpdateOrders(state) : []),
+    ],
   };
+}
+
+/** Specs and versions stay as they are, so no task is replaced. A rollback can restore the previous spec's host name. */
+function keepUpdateOrders(state: ReadonlyState): StoreChange[] {
+  return [...state.rows('service')]
+    .filter(
+      ({ spec, previousSpec = spec, pendingDelete }) =>
+        !pendingDelete && [spec, previousSpec].some(hasHostName),
+    )
+    .sort((a, b) => compareText(a.id, b.id))
+    .map((row) => change(state, 'service', row.id, { ...row, defaultsToStopFirst: true }));
 }
 
 /** @throws SwarmError `SWARM_PRECONDITION` if the node cannot be a manager at this level. */
