@@ -42,6 +42,7 @@ import { logConfigWarnings, Reloader } from './host/reloader.js';
 import { detachFromService } from './host/service-cgroup.js';
 import { ServiceManager } from './host/service-manager.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
+import { evidenceRoutes } from './readiness/evidence-exchange.js';
 import type { AgentHooks, FeatureServices } from './swarm/node-feature.js';
 import { SwarmNode } from './swarm/swarm-node.js';
 import { Runtimes } from './tasks/runtimes.js';
@@ -256,6 +257,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
         }),
         ...rebalanceRoutes(node),
         ...taskPortRoutes(node),
+        ...evidenceRoutes(node),
         ...features.flatMap(({ routes = [] }) => routes),
         ...faults,
         ...overviews.routes(),

@@ -5,23 +5,32 @@ import { readLabel } from './labels.js';
 import type { Labels } from './swarm-model.js';
 
 export const READINESS_LEVEL = 9;
+/** From this level on, the store keeps `startupMs`, `standbyPorts` and `warning`. */
+export const STANDBY_LEVEL = 10;
+export const WARNING_CHARS_MAX = 512;
 /** A task reports this many ports of each protocol, the lowest first. */
 export const SERVED_PORTS_MAX = 32;
 
 const port = z.int().min(1).max(65_535);
 const ports = z.array(port).max(SERVED_PORTS_MAX).readonly();
 const common = {
-  /** The ports that a successor must listen on, too. Those that a probe covers are left out. */
+  /** The ports that a successor is expected to open too. Those that a probe covers are left out. */
   tcp: ports,
   udp: ports,
   /** The probes of the host names got a status below 500. */
   answersWell: z.literal(true).exactOptional(),
+  /** How long the task took to open its ports and pass its probes. */
+  startupMs: z.int().min(0).exactOptional(),
+  /** Ports that only one replica serves at a time. In a task's status, that replica is another one. */
+  standbyPorts: ports.exactOptional(),
 };
 
 export const servingSchema = z.object({
   ...common,
   /** The port that the task has for host names without a port of their own. */
   httpPort: port.exactOptional(),
+  /** What the task lacks although it counts as ready. */
+  warning: z.string().max(WARNING_CHARS_MAX).exactOptional(),
 });
 export const predecessorSchema = z.object({
   ...common,
@@ -32,6 +41,18 @@ export const predecessorSchema = z.object({
 export type TaskServing = Parsed<typeof servingSchema>;
 /** What the task served that an update replaces. */
 export type Predecessor = Parsed<typeof predecessorSchema>;
+
+/** Returns the feature level that the store needs for these fields. */
+export function levelOfServing(serving: TaskServing | undefined): number {
+  if (serving === undefined) return 1;
+  const { startupMs, standbyPorts, warning } = serving;
+  return (startupMs ?? standbyPorts ?? warning) === undefined ? READINESS_LEVEL : STANDBY_LEVEL;
+}
+
+export function withoutStandbyFields(serving: TaskServing): TaskServing {
+  const { startupMs: _, standbyPorts: __, warning: ___, ...older } = serving;
+  return older;
+}
 
 /** `shoal.ready-timeout=off` disables every rule that stops or reverts a deployment because of how its tasks respond. */
 export const usesHeuristics = (labels: Labels): boolean =>

@@ -133,6 +133,11 @@ export const CAUSES = {
     text: 'not ready after {seconds} s: {lack}; it listens on {ports}: {remedy}',
     shown: 'the task did not become ready',
   },
+  /** Also matches `awaitsReady`, which is all that older clients know. */
+  overdue: {
+    text: 'not ready yet: {lack}; it listens on {ports}; it keeps running because {why}: {remedy}',
+    shown: 'the task is overdue, and keeps running',
+  },
   awaitsReady: {
     text: 'not ready yet: {lack}; it listens on {ports}',
     shown: 'the task is not ready yet',
@@ -286,6 +291,8 @@ const FRAMES = {
   noNode: { text: 'no suitable node ({obstacles})' },
   noNodeAtAll: { text: 'no suitable node' },
   exit: { text: 'task: non-zero exit ({exitCode}){cause}' },
+  withDeadline: { text: '{message}; shoal.ready-timeout allows {seconds} s' },
+  startedWithWarning: { text: 'started, but {warning}' },
   ofTask: { text: 'task: {what}' },
   lastFailure: { text: 'the last task failed: {error}' },
   blocked: { text: '{error}: check {constraints}' },

@@ -79,7 +79,7 @@ export function chooseOverlapMs(spec: ServiceSpec, kind: UpdateKind, config: Eff
 function hasExclusiveUse(spec: ServiceSpec): boolean {
   const { container, resources } = spec.task;
   return (
-    (container.mounts ?? []).some(isSharedAndWritable) ||
+    hasWritableVolume(container) ||
     readDevices(spec.task).names.length > 0 ||
     readLabel('shoal.privileged', container.labels ?? {}) ||
     (resources?.reservations?.generic ?? []).length > 0 ||
@@ -87,6 +87,9 @@ function hasExclusiveUse(spec: ServiceSpec): boolean {
     usesHostNetwork({ networks: listNetworks(spec) })
   );
 }
+
+export const hasWritableVolume = ({ mounts = [] }: ServiceSpec['task']['container']): boolean =>
+  mounts.some(isSharedAndWritable);
 
 /** Each task has its own tmpfs, and its own volume if that has no name. */
 const isSharedAndWritable = ({ type, source = '', readOnly }: Mount) =>

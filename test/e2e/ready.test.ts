@@ -8,7 +8,7 @@ import { appArgv, curl } from './support/https.js';
 import { shoalArgv, TestLab } from './support/lab.js';
 import { run } from './support/process.js';
 
-const skip = skipUnless('lab', 'caddy', 'curl');
+const skip = skipUnless('lab', 'busybox', 'caddy', 'curl');
 const CLIENT = `let failed = 0, ok = 0;
 process.on('SIGTERM', () => { console.log(JSON.stringify({ failed, ok })); process.exit(); });
 const options = { host: process.argv[1], method: 'POST', headers: { host: 'shop.test' }, agent: false };
@@ -28,8 +28,10 @@ t.test(
         env: lab.lab.envOf('node1'),
         timeoutMs: 120_000,
       });
-    const deploy = (name: string, ports: readonly number[], labels = '') => {
-      const script = ports.map((port) => appArgv(name, port).join(' ')).join(' & exec ');
+    const deploy = (name: string, ports: readonly number[], labels = '', isEmpty = false) => {
+      const script = isEmpty
+        ? `exec busybox httpd -f -p ${ports[0]} -h /proc/sys`
+        : ports.map((port) => appArgv(name, port).join(' ')).join(' & exec ');
       writeFileSync(
         join(lab.dir, 'shop.yml'),
         `services:
@@ -40,6 +42,7 @@ t.test(
     expose: [${ports[0]}]
     deploy:
       update_config: {monitor: 2s}
+      placement: {constraints: [node.hostname==node2]}
       labels: {shoal.http.host: shop.test, shoal.http.certificate: none, ${labels}}`,
       );
       return shoal(`stack deploy -c ${join(lab.dir, 'shop.yml')} --wait shop`);
@@ -56,12 +59,17 @@ t.test(
     const load = client.start(t, [process.execPath, '-e', CLIENT, address]);
     await until('the load has begun', 30_000, () => load.output().includes('started'));
 
-    t.has(await deploy('third', [4000], 'shoal.ready-timeout: 8s'), { code: 1 });
+    t.has(await deploy('third', [4000], 'shoal.ready-timeout: 16s', true), { code: 1 });
     t.match(
       (await shoal('service ps --no-trunc shop_web')).stdout,
-      /port 9090\/tcp of the previous task is closed; it listens on 4000: .*ready-timeout=off/,
+      /port 4000 answers 404 for shop.test, but the previous task answers 200; .*ready-timeout=off/,
     );
     t.equal(await served(), 'second');
+
+    const dropped = await deploy('fourth', [4000]);
+    t.has(dropped, { code: 0 }, 'a port without clients blocks nothing');
+    t.match(dropped.stdout + dropped.stderr, 'but port 9090/tcp of the previous task is closed');
+    t.equal(await served(), 'fourth');
 
     const { stdout } = await load.stop();
     t.has(JSON.parse(stdout.trim().split('\n').at(-1) ?? ''), { failed: 0 }, stdout);

@@ -15,6 +15,7 @@ import type { TaskInsight } from '../../model/task-process.js';
 import { type KnownTask, type Runtime, RuntimeError } from '../../runtime/index.js';
 import type { Engine } from '../host/engine.js';
 import { DOCKER_PREFIX } from '../peers/peer-protocol.js';
+import type { SwarmView } from '../swarm/swarm-view.js';
 import { type OwnNode, requireSwarm } from '../swarm/swarm-view.js';
 import { listHostPorts, localTask } from './local-tasks.js';
 
@@ -70,7 +71,11 @@ export function swarmNodes(node: OwnNode): SwarmNodes {
 }
 
 /** The Docker API of another node, through a tunnel. */
-export function nodeUpstream(node: OwnNode, nodeId: string, prefix: string): Upstream {
+export function nodeUpstream(
+  node: { readonly active: SwarmView<'gossip'> | undefined },
+  nodeId: string,
+  prefix: string,
+): Upstream {
   return {
     name: `node ${nodeId}`,
     nodeId,

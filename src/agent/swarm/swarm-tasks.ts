@@ -4,32 +4,54 @@ import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { nowMs } from '../../base/io/driver.js';
 import { findRunDir } from '../../base/io/run-directory.js';
-import { countClients, listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
-import { readCheck } from '../../model/check-labels.js';
+import {
+  countClients,
+  listClients,
+  listeningPorts,
+  openTcpClientInNetns,
+} from '../../dataplane/io/index.js';
 import { readLabel } from '../../model/labels.js';
-import type { TaskId } from '../../model/swarm-model.js';
+import type { Labels, TaskId } from '../../model/swarm-model.js';
 import { hasHostName } from '../../model/update-config.js';
+import {
+  findCheckProbe,
+  listProbes,
+  type TaskProbe,
+  type WatchedService,
+} from '../../runtime/index.js';
 import type { AgentConfig } from '../host/config.js';
 import { ARCHITECTURE } from '../host/facts.js';
 import type { Log } from '../host/log.js';
 import type { Attachments } from '../network/attachments.js';
 import { listHostModePorts } from '../network/ingress.js';
 import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
+import { askTask } from '../readiness/ask-task.js';
+import { EvidenceExchange } from '../readiness/evidence-exchange.js';
+import { NodeReadiness } from '../readiness/node-readiness.js';
+import { TaskSamples } from '../readiness/task-samples.js';
 import { withEgress } from '../tasks/egress-runtime.js';
 import type { EgressTasks } from '../tasks/egress-tasks.js';
 import { askTaskHooks, NodeTasks } from '../tasks/node-tasks.js';
 import type { AcceptCaller } from '../tasks/role-sockets.js';
 import type { Runtimes } from '../tasks/runtimes.js';
-import { askTask, NodeChecks } from '../tasks/task-checks.js';
+import { NodeChecks } from '../tasks/task-checks.js';
 import { discoverWhile, findHostname } from '../tasks/task-discovery.js';
 import { TaskInterfaces } from '../tasks/task-interfaces.js';
-import { NodeReadiness } from '../tasks/task-readiness.js';
 import type { SwarmHooks } from './node-feature.js';
 import type { SwarmView } from './swarm-view.js';
 
 interface TaskSwarm
   extends SwarmView<
-    'gossip' | 'host' | 'identity' | 'ingress' | 'session' | 'tasks' | 'underlay' | 'usable'
+    | 'data'
+    | 'evidence'
+    | 'gossip'
+    | 'host'
+    | 'identity'
+    | 'ingress'
+    | 'session'
+    | 'tasks'
+    | 'underlay'
+    | 'usable'
   > {
   readonly attachments: Attachments;
   readonly acknowledgements: NodeAcknowledgements;
@@ -49,13 +71,58 @@ interface TaskParts {
 const findService = ({ assignments }: SwarmView, id: string) =>
   assignments.services.find((service) => service.id === id);
 
+const findServing = (swarm: TaskSwarm, taskId: string) =>
+  swarm.tasks?.worker.status(taskId as TaskId)?.serving;
+
+const listTaskHooks = (swarm: TaskSwarm) => swarm.features.flatMap(({ tasks }) => tasks ?? []);
+
+const ask = (probe: TaskProbe, netns: string, address: string) =>
+  askTask(probe, address, () => openTcpClientInNetns(netns, address));
+
+function listRouted(swarm: TaskSwarm, labels: Labels, httpPort: number): WatchedService['routed'] {
+  const ofTask = { ...labels, 'shoal.http.task-ports': `${httpPort}` };
+  return askTaskHooks(listTaskHooks(swarm), (one) => one.routedPorts?.(ofTask)) ?? [];
+}
+
+/** Returns a service with the HTTP port that one of its tasks has. */
+function findWatched(
+  swarm: TaskSwarm,
+  serviceId: string,
+  taskId: string,
+): WatchedService | undefined {
+  const service = findService(swarm, serviceId);
+  if (service === undefined) return undefined;
+  const { labels, ports } = service;
+  const httpPort = findServing(swarm, taskId)?.httpPort ?? readLabel('shoal.http.port', labels);
+  return {
+    labels,
+    ports,
+    httpPort,
+    routed: hasHostName(service) ? listRouted(swarm, labels, httpPort) : [],
+  };
+}
+
+export function openEvidence(swarm: TaskSwarm): EvidenceExchange {
+  const samples = new TaskSamples({
+    listeningPorts,
+    ask,
+    connectedPorts: (netns) => listClients(netns).map(({ port }) => port),
+    probesOf({ serviceId, id }) {
+      const service = findServing(swarm, id) && findWatched(swarm, serviceId, id);
+      return service && listProbes(service);
+    },
+  });
+  return new EvidenceExchange(swarm, samples);
+}
+
 export function openChecks(swarm: TaskSwarm, log: Log): NodeChecks {
   return new NodeChecks({
     seed: randomInt(2 ** 32),
     checkOf: (serviceId, taskId) => {
-      const service = findService(swarm, serviceId);
-      const { httpPort } = swarm.tasks?.worker.status(taskId as TaskId)?.serving ?? {};
-      return service && readCheck(service.labels, service.ports, httpPort);
+      const service = findWatched(swarm, serviceId, taskId);
+      const check = service && findCheckProbe(service);
+      const { standbyPorts = [] } = findServing(swarm, taskId) ?? {};
+      return check && { ...check, isStandby: standbyPorts.includes(check.port) };
     },
     openIn: openTcpClientInNetns,
     changed(taskId, isFailing) {
@@ -75,17 +142,18 @@ export function openTasks(
 ): NodeTasks {
   const { hostname, dataDir } = config;
   const node = { id: swarm.identity.nodeId, hostname, os: 'linux', architecture: ARCHITECTURE };
-  const hooks = swarm.features.flatMap(({ tasks }) => tasks ?? []);
+  const hooks = listTaskHooks(swarm);
   const labelsOf = (serviceId: string) => findService(swarm, serviceId)?.labels ?? {};
   const countOverlays = (id: string) => countOverlaysIfEgress(swarm, id);
   const readiness = new NodeReadiness({
     serviceOf: (serviceId) => findService(swarm, serviceId),
-    routedPortsOf: (labels) => askTaskHooks(hooks, (one) => one.routedPorts?.(labels)) ?? [],
+    routedPortsOf: (labels, httpPort) => listRouted(swarm, labels, httpPort),
     listeningPorts,
     nowMs,
     pause: (ms, signal) => delay(ms, undefined, { signal, ref: false }),
-    ask: (probe, netns, address) =>
-      askTask(probe, address, () => openTcpClientInNetns(netns, address)),
+    ask,
+    requestEvidence: (taskId, withVipUsage) => swarm.evidence.request(taskId, withVipUsage),
+    isWorking: async (task, logAgeMs) => swarm.tasks?.isWorking(task, logAgeMs) ?? false,
   });
   return new NodeTasks(swarm.assignments, {
     dataDir,
@@ -123,7 +191,7 @@ export function openTasks(
     publish: (id, published) =>
       swarm.ingress.setHostPorts(id, published === undefined ? [] : listHostModePorts(published)),
     node,
-    hooks,
+    hooks: [{ extendNetworks: (networks) => swarm.evidence.samples.extend(networks) }, ...hooks],
     dataPathAddress: () => swarm.underlay.address,
     log,
   });

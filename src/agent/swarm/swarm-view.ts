@@ -1,4 +1,5 @@
 /** What features and tools see of the node that they run on. */
+
 import type { AttachRequest, LocalAttachment, LocalSwarm } from '../../api/index.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
 import type { DataClient } from '../../data-process/client.js';
@@ -14,6 +15,7 @@ import type { HostClient } from '../network/host-client.js';
 import type { NodeIngress } from '../network/ingress.js';
 import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import type { PeerClient } from '../peers/peer-client.js';
+import type { EvidenceExchange } from '../readiness/evidence-exchange.js';
 import type { EgressTasks } from '../tasks/egress-tasks.js';
 import type { NodeTasks } from '../tasks/node-tasks.js';
 import type { NodeChecks } from '../tasks/task-checks.js';
@@ -54,6 +56,7 @@ export interface SwarmParts {
   readonly ownLinks: Pick<OwnLinks, 'list'>;
   readonly acknowledgements: Pick<NodeAcknowledgements, 'stats'>;
   readonly checks: Pick<NodeChecks, 'stats'>;
+  readonly evidence: EvidenceExchange;
   readonly timeline: Timeline;
   readonly features: readonly FeatureReports[];
   /** Resolves when names resolve in the namespace and peers can reach it. */

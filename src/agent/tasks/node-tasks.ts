@@ -22,6 +22,7 @@ import {
   WORKER_CONFIG,
 } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
+import { isTaskWorking } from '../readiness/task-activity.js';
 import { withHello } from './hello-task.js';
 import { missingBlobOf, runtimeTaskOf } from './runtime-task.js';
 import { SocketMounts, type SocketPaths } from './socket-mounts.js';
@@ -36,7 +37,7 @@ export interface TaskHooks {
   adapt?(runtimeTask: RuntimeTask, task: TaskObject): RuntimeTask;
   /** Says what a task must wait for while the assignments are those from the disk. */
   lacks?(task: TaskObject): string | undefined;
-  /** Returns the ports at which the tasks of a service with these labels get HTTP requests. */
+  /** Returns the ports and host names at which the tasks of a service with these labels are probed. */
   routedPorts?(labels: Labels): WatchedService['routed'];
   /** Returns the local data of a task, which `checkData` then checks before the task starts. */
   describeData?(task: TaskObject, assignments: Assignments): DataUse | undefined;
@@ -133,6 +134,13 @@ export class NodeTasks {
       return createProblem('task_blocked/waiting', { task: taskName(task), lacks });
     });
     return [...waiting, ...this.#socketMounts.problems(running)];
+  }
+
+  /** See `isTaskWorking`. */
+  async isWorking(task: TaskObject, logAgeMs: number): Promise<boolean> {
+    const runtime = this.#options.runtimes.find(({ kind }) => kind === this.#choose(task).runtime);
+    const pid = this.worker.status(task.id)?.container?.pid ?? 0;
+    return runtime !== undefined && isTaskWorking(runtime, task.id, pid, logAgeMs);
   }
 
   /** Closes the worker, and leaves the tasks running. */

@@ -1,15 +1,7 @@
-import { request } from 'node:http';
-import { Socket } from 'node:net';
-import { formatHostPort } from '../../base/host-port.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import type { CheckConfig } from '../../model/check-labels.js';
-import {
-  type ChecksReady,
-  type ProbeAnswer,
-  passesProbe,
-  TaskChecks,
-  type TaskProbe,
-} from '../../runtime/index.js';
+import { type ChecksReady, passesProbe, TaskChecks } from '../../runtime/index.js';
+import { askTask } from '../readiness/ask-task.js';
 
 export interface CheckTarget {
   readonly serviceId: string;
@@ -87,66 +79,4 @@ export class NodeChecks {
       );
     }
   }
-}
-
-/** The connection preface of HTTP/2 with empty settings, which a server answers with its own (RFC 9113 §3.4). */
-const H2_PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0', 'latin1');
-const HEADER_BYTES_MAX = 1 << 18;
-const H2_SETTINGS = { type: 4, typeAt: 3 };
-
-/** Sends one probe to a task. @param open Returns the file descriptor of a TCP socket in the task's namespace. */
-export function askTask(
-  probe: TaskProbe,
-  address: string,
-  open: () => number,
-): Promise<ProbeAnswer> {
-  return new Promise((resolve) => {
-    let socket: Socket;
-    try {
-      socket = new Socket({ fd: open(), readable: true, writable: true });
-    } catch {
-      resolve('silent');
-      return;
-    }
-    const end = (answer: ProbeAnswer) => {
-      clearTimeout(timer);
-      socket.destroy();
-      resolve(answer);
-    };
-    const timer = setTimeout(() => end('silent'), probe.timeoutMs);
-    socket.on('error', () => end('silent'));
-    socket.on('close', () => end('silent'));
-    if (probe.kind === 'tcp') socket.once('connect', () => end('accepted'));
-    else if (probe.kind === 'http') requestHttp(socket, probe, address, end);
-    else {
-      socket.once('connect', () => socket.write(H2_PREFACE));
-      socket.once('data', (bytes: Buffer) =>
-        end(bytes[H2_SETTINGS.typeAt] === H2_SETTINGS.type ? 'accepted' : 'silent'),
-      );
-    }
-    socket.connect({ host: address, port: probe.port });
-  });
-}
-
-/** Only the response status matters; the body is not read. The parser accepts what the proxy would pass on. */
-function requestHttp(
-  socket: Socket,
-  { path, port, host }: TaskProbe,
-  address: string,
-  end: (answer: ProbeAnswer) => void,
-): void {
-  const sent = request({
-    path,
-    headers: {
-      host: host ?? formatHostPort({ address, port }),
-      'user-agent': 'shoal-check',
-      connection: 'close',
-    },
-    insecureHTTPParser: true,
-    maxHeaderSize: HEADER_BYTES_MAX,
-    createConnection: () => socket,
-  });
-  sent.on('error', () => end('silent'));
-  sent.once('response', ({ statusCode = 0 }) => end(statusCode));
-  sent.end();
 }

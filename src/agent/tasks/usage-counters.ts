@@ -89,7 +89,7 @@ export function parseTraffic(
   return rows.length === 0 ? {} : { rxBytes: sum(0), txBytes: sum(8) };
 }
 
-function taskTraffic(pid: number): Pick<Counters, 'rxBytes' | 'txBytes'> {
+export function taskTraffic(pid: number): Pick<Counters, 'rxBytes' | 'txBytes'> {
   try {
     if (readlinkSync(`/proc/${pid}/ns/net`) === readlinkSync('/proc/self/ns/net')) return {};
     return parseTraffic(readFileSync(`/proc/${pid}/net/dev`, 'utf8'), (name) => name !== 'lo');

@@ -123,6 +123,9 @@ export const AGENT_RULES = {
   'POST /shoal/v1/rebalance/plan': admin,
   'POST /shoal/v1/tasks/:id/move': admin,
   'GET /shoal/v1/tasks/:id/ports': forManagers(owner('task')),
+  'GET /shoal/v1/tasks/:id/evidence': forMembers,
+  'GET /shoal/v1/tasks/:id/sample': forManagers(admin),
+  'GET /shoal/v1/vip-usage/:service': forManagers(admin),
   'POST /shoal/v1/exec/:id/signal': forManagers(owner('exec')),
 
   'GET /shoal/v1/attachments': viewer,

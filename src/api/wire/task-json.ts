@@ -1,6 +1,7 @@
 import { nextAttemptAtMs } from '../../model/restart-delay.js';
 import type { TaskObject, TaskStatus } from '../../model/service-model.js';
 import type { NetworkObject } from '../../model/swarm-model.js';
+import { writeReason } from '../../model/task-reasons.js';
 import { goFlag, goText, list, map, metaJson, number, sorted } from './go-json.js';
 import { byFamily, VNI_OPTION } from './network-json.js';
 import { taskSpecJson } from './service-json.js';
@@ -45,10 +46,15 @@ export const taskNetworkJson = (network: NetworkObject) => ({
   },
 });
 
+const describeProgress = ({ state, message, serving }: TaskStatus) =>
+  state === 'running' && serving?.warning !== undefined
+    ? writeReason('startedWithWarning', { warning: serving.warning })
+    : message;
+
 const statusJson = (status: TaskStatus) => ({
   Timestamp: formatTimeMs(status.atMs),
   State: status.state,
-  Message: goText(status.message),
+  Message: goText(describeProgress(status)),
   Err: goText(status.error),
   ContainerStatus: status.container && {
     ContainerID: status.container.id,

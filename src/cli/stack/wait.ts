@@ -173,7 +173,11 @@ export function measureProgress(
   const isShort = count < desired && !job?.Schedule;
   const recent = isShort ? tasks.filter(({ ID }) => !old.has(ID)) : [];
   const unready = recent.find(({ Status }) => readUnready(Status.State, Status.Message));
-  const reason = lastError(recent) || (unready ? `: ${unready.Status.Message}` : '');
+  const warning = converged.flatMap(
+    ({ Status }) => readReason('startedWithWarning', Status.Message) ?? [],
+  )[0]?.warning;
+  const note = unready ? `: ${unready.Status.Message}` : warning ? `, but ${warning}` : '';
+  const reason = lastError(recent) || note;
   const states = new Set(converged.map(({ Status }) => Status.State));
   const word = job ? 'complete' : [...states].sort().join(' or ') || 'running';
   const text = job?.Schedule

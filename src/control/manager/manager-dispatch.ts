@@ -1,6 +1,8 @@
 import { assert } from '../../base/assert.js';
 import { newId } from '../../base/io/ids.js';
 import { IDENTITY_LEVEL } from '../../model/data-identity.js';
+import { STANDBY_LEVEL, withoutStandbyFields } from '../../model/readiness.js';
+import type { TaskStatus } from '../../model/service-model.js';
 import type { AttachmentId, NodeId } from '../../model/swarm-model.js';
 import type { DispatchBackend } from '../dispatch/index.js';
 import { trustBundle } from '../identity/index.js';
@@ -88,14 +90,11 @@ export function dispatchBackend(
       await group.propose({ kind: 'attachment_remove', id, nodeId });
     },
     report: async (nodeId, reports) => {
-      // A node reports its ports at any level, and has claims from a higher one after the restore of an old snapshot.
-      const known =
-        clusterLevel(group.replica.state) >= IDENTITY_LEVEL
-          ? reports
-          : reports.map(({ taskId, status: { data: _, serving: __, ...status } }) => ({
-              taskId,
-              status,
-            }));
+      const level = clusterLevel(group.replica.state);
+      const known = reports.map(({ taskId, status }) => ({
+        taskId,
+        status: limitToLevel(status, level),
+      }));
       await statuses.add({ kind: 'task_status', nodeId, reports: known });
     },
     leave: async (nodeId) => {
@@ -115,4 +114,12 @@ export function dispatchBackend(
         log.info({ node: nodeId, state: nodeState, stateMessage }, 'node state changed');
     },
   };
+}
+
+/** A node reports its ports at any level, and has claims from a higher one after the restore of an old snapshot. */
+function limitToLevel(status: TaskStatus, level: number): TaskStatus {
+  const { data: _, serving, ...common } = status;
+  if (level < IDENTITY_LEVEL) return common;
+  if (serving === undefined || level >= STANDBY_LEVEL) return status;
+  return { ...status, serving: withoutStandbyFields(serving) };
 }

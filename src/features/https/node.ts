@@ -4,7 +4,7 @@ import { askAgent, json, plainRoute, type Route, readBody, readingRoute } from '
 import type { Metrics } from '../../base/io/metrics.js';
 import { declareMetrics } from '../../tools/metrics/node/declare.js';
 import { HttpsManager } from './manager.js';
-import { listRoutedPorts } from './model/http-routes.js';
+import { listProbedRoutes } from './model/http-routes.js';
 import { NodeProxies } from './node/node-proxies.js';
 import { ProxyFiles } from './node/proxy-files.js';
 import { ProxyRequests } from './node/proxy-requests.js';
@@ -45,7 +45,7 @@ export const httpsOnNode: NodeFeature = {
             extendNetworks: (networks) => requests.extend(proxies.extend(networks)),
             adapt: (runtimeTask, task) => proxies.mount(runtimeTask, task),
             lacks: (task) => proxies.lacks(task),
-            routedPorts: listRoutedPorts,
+            routedPorts: listProbedRoutes,
           },
           onAssignments() {
             proxies.update();

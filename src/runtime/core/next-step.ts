@@ -109,10 +109,11 @@ function stepToReady(
   // A health check has its own start period, so the limit of `watch` begins after it.
   if (!isAdopted && entry.health === 'starting') return undefined;
   const { assigned, netns, isWatched, serving } = entry;
+  const isHealthy = entry.health === 'healthy';
   if (assigned?.isWatched && netns !== undefined && !isWatched && !(isAdopted && serving))
     return isWaiting
       ? undefined
-      : act({ kind: 'watch', task: assigned.task, netns, isAdopted }, undefined);
+      : act({ kind: 'watch', task: assigned.task, netns, isAdopted, isHealthy }, undefined);
   if (isAdopted) return undefined;
   // Rolling updates continue once a task is running, so by then all nodes must balance to it.
   if (entry.isWired && !entry.isAnnounced) return act({ kind: 'announce' }, ANNOUNCE_MS_MAX);

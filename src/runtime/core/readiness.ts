@@ -1,182 +1,178 @@
-/** Decides whether a task is ready, from its sockets and the answers to its probes (ADR 62). */
-import { readCheck } from '../../model/check-labels.js';
-import { readLabel } from '../../model/labels.js';
-import { type Predecessor, SERVED_PORTS_MAX } from '../../model/readiness.js';
-import type { PortConfig, TaskObject } from '../../model/service-model.js';
-import type { Labels } from '../../model/swarm-model.js';
-import { writeReason } from '../../model/task-reasons.js';
-
-/** The first response of a program can be slow, because it compiles or fills caches. */
-const PROBE_TIMEOUT_MS = 10_000;
-/** The kernel's `ip_local_port_range` in a new namespace. */
-const EPHEMERAL_PORTS = [32_768, 60_999];
-const NAMED_PORTS_MAX = 8;
-
-export interface TaskListeners {
-  readonly tcp: ReadonlySet<number>;
-  readonly udp: ReadonlySet<number>;
-}
-
-export interface TaskProbe {
-  readonly kind: 'tcp' | 'http' | 'h2c';
-  readonly port: number;
-  readonly path: string;
-  /** The header `Host`. The default is the task's address. */
-  readonly host?: string | undefined;
-  readonly timeoutMs: number;
-  /** The ranges of HTTP statuses that pass. */
-  readonly status: readonly (readonly [number, number])[];
-}
-
-/** An HTTP status, `accepted` for a probe that gets none, or `silent`. */
-export type ProbeAnswer = number | 'accepted' | 'silent';
-
-/** Why a task is not ready. */
-export type Lack =
-  | { readonly kind: 'closed' | 'silent'; readonly port: number }
-  | { readonly kind: 'check' | 'status'; readonly port: number; readonly status: number }
-  | { readonly kind: 'inherited'; readonly port: number; readonly protocol: keyof TaskListeners };
-
-export const passesProbe = ({ status }: Pick<TaskProbe, 'status'>, answer: ProbeAnswer) =>
-  typeof answer === 'number'
-    ? status.some(([from, to]) => from <= answer && answer <= to)
-    : answer === 'accepted';
-
-/** Without the port's label and without a listener on 80, the only exposed port is taken. */
-export function chooseHttpPort(
-  labels: Labels,
-  open: TaskListeners['tcp'],
-  ofImage: readonly number[],
-) {
-  const port = readLabel('shoal.http.port', labels);
-  if (labels['shoal.http.port'] !== undefined || open.has(port)) return port;
-  return (
-    readLabel('shoal.http.exposed', labels) ?? (ofImage.length === 1 ? ofImage[0] : port) ?? port
-  );
-}
-
-export interface WatchedService {
-  readonly labels: Labels;
-  readonly ports: readonly PortConfig[];
-  readonly httpPort: number;
-  readonly routed: readonly { readonly port: number; readonly protocol: 'http' | 'h2c' }[];
-}
-
-/** Returns what a task must answer. An HTTP check replaces the probe of its port, because its author knows better. */
-export function listProbes(service: WatchedService, predecessor: Predecessor | undefined) {
-  const { labels, ports, httpPort, routed } = service;
-  const check = readCheck(labels, ports, httpPort);
-  const ofRoutes = routed
-    .filter(({ port }) => check?.kind !== 'http' || check.port !== port)
-    .map(
-      ({ port, protocol }): TaskProbe => ({
-        kind: protocol,
-        port,
-        path: readLabel('shoal.http.path', labels),
-        host: readLabel('shoal.http.host', labels)?.[0]?.replace('*', 'shoal-check'),
-        timeoutMs: PROBE_TIMEOUT_MS,
-        status: [[100, predecessor?.answersWell ? 499 : 999]],
-      }),
-    );
-  return [...ofRoutes, ...(check ? [check] : [])] satisfies TaskProbe[];
-}
-
-export function findLackOfProbe(probe: TaskProbe, answer: ProbeAnswer): Lack | undefined {
-  const { port, host } = probe;
-  if (passesProbe(probe, answer)) return undefined;
-  if (typeof answer !== 'number') return { kind: 'silent', port };
-  return { kind: host === undefined ? 'check' : 'status', port, status: answer };
-}
-
-export function findInheritedLack(
-  open: TaskListeners,
-  predecessor?: Predecessor,
-): Lack | undefined {
-  for (const protocol of ['tcp', 'udp'] as const) {
-    const port = predecessor?.[protocol].find((one) => !open[protocol].has(one));
-    if (port !== undefined) return { kind: 'inherited', port, protocol };
-  }
-  return undefined;
-}
-
 /**
- * Returns the ports that a successor can be expected to open. The kernel has chosen an ephemeral port, unless the
- * service publishes it. A UDP socket may be a client's, so it counts only if the look before has seen it too.
- */
-export function listLastingPorts(
-  task: Pick<TaskObject, 'spec' | 'ports'>,
-  open: TaskListeners,
-  before: TaskListeners | undefined,
-  probes: readonly TaskProbe[],
-): Pick<Predecessor, 'tcp' | 'udp'> {
-  const range = task.spec.container.sysctls?.['net.ipv4.ip_local_port_range'];
-  const [low = 0, high = 0] = range?.trim().split(/\s+/).map(Number) ?? EPHEMERAL_PORTS;
-  const select = (protocol: keyof TaskListeners, isLasting: (port: number) => boolean) => {
-    const published = new Set(
-      task.ports.flatMap((one) => (one.protocol === protocol ? one.targetPort : [])),
-    );
-    return [...open[protocol]]
-      .filter((port) => published.has(port) || ((port < low || port > high) && isLasting(port)))
-      .sort((a, b) => a - b)
-      .slice(0, SERVED_PORTS_MAX);
-  };
-  return {
-    tcp: select('tcp', () => true).filter((port) => !probes.some((probe) => probe.port === port)),
-    udp: select('udp', (port) => before?.udp.has(port) === true),
-  };
-}
-
-function explain(lack: Lack): { readonly lack: string; readonly remedy: string } {
-  const { port } = lack;
-  const wait = 'or raise shoal.ready-timeout';
-  const skip = 'deploy once with the label shoal.ready-timeout=off';
-  switch (lack.kind) {
-    case 'closed':
-      return {
-        lack: `port ${port} is closed`,
-        remedy: `listen on 0.0.0.0:${port}, name the port in shoal.http.port or shoal.check.port, ${wait}`,
-      };
-    case 'silent':
-      return {
-        lack: `port ${port} gives no HTTP answer`,
-        remedy: `serve plain HTTP there, set shoal.http.port or shoal.http.protocol, ${wait}`,
-      };
-    case 'check':
-      return {
-        lack: `port ${port} answers the check with ${lack.status}`,
-        remedy: `correct shoal.check.path or shoal.check.status, ${wait}`,
-      };
-    case 'status':
-      return {
-        lack: `port ${port} answers ${lack.status}, unlike the previous task`,
-        remedy: `correct the program, or ${skip}`,
-      };
-    case 'inherited':
-      return {
-        lack: `port ${port}/${lack.protocol} of the previous task is closed`,
-        remedy: `if that is intended, ${skip}`,
-      };
-  }
-}
-
-/**
- * Returns the message of a task that waits, or with `waitedMs` the error of one that has failed.
+ * Decides whether a new task is ready, from its sockets, its responses and evidence about other tasks (ADR 62).
  *
- * @param onLoopback The TCP ports that only the task itself can reach.
+ * Programs differ too much for absolute rules: an API may always respond to `/` with 404, and only a cluster's leader
+ * may listen on some port. So a shortfall blocks a task only if the user has declared the port, clients use it, or
+ * another task does better. Any other shortfall delays the task for a bounded time, and then becomes a warning.
  */
-export function describeLack(
-  lack: Lack,
-  open: TaskListeners,
-  onLoopback: readonly number[],
-  waitedMs?: number,
-): string {
-  const all = [
-    ...onLoopback.map((port) => `${port} (loopback only)`),
-    ...Array.from(open.tcp, String),
-    ...Array.from(open.udp, (port) => `${port}/udp`),
-  ];
-  const fields = { ...explain(lack), ports: all.slice(0, NAMED_PORTS_MAX).join(', ') || 'no port' };
-  return waitedMs === undefined
-    ? writeReason('awaitsReady', fields)
-    : writeReason('notReady', { ...fields, seconds: Math.round(waitedMs / 1000) });
+import type { Predecessor } from '../../model/readiness.js';
+import type { Evidence, ProbeAnswer, Witness } from '../../model/readiness-evidence.js';
+import type { PortConfig } from '../../model/service-model.js';
+import { passesProbe, routeOfProbe, type TaskListeners, type TaskProbe } from './probes.js';
+
+/** Time for a task to open its published ports, and with `shoal.ready-timeout=off` for everything else. */
+export const LISTEN_GRACE_MS = 5000;
+/** A task that responds with 502 to 504 while no other does better is given this long to warm up. */
+const WARM_UP_MS = 30_000;
+/** Assumed for a task that has not reported how long it took to open its ports. */
+const STARTUP_MS_DEFAULT = 15_000;
+
+type Protocol = keyof TaskListeners;
+
+/** A way in which a task falls short. */
+export type Lack =
+  | { readonly kind: 'closed'; readonly port: number }
+  | { readonly kind: 'inherited'; readonly port: number; readonly protocol: Protocol }
+  | { readonly kind: 'check'; readonly port: number; readonly answer: ProbeAnswer }
+  | {
+      readonly kind: 'response';
+      readonly port: number;
+      readonly route: string;
+      readonly answer: ProbeAnswer;
+      /** What the previous task, or else the best other replica, responds to the same request. */
+      readonly reference?: ProbeAnswer | undefined;
+    };
+
+export interface Situation {
+  readonly ageMs: number;
+  readonly limitMs: number;
+  readonly open: TaskListeners;
+  /** A probe whose port is closed has no answer. */
+  readonly results: readonly { readonly probe: TaskProbe; readonly answer?: ProbeAnswer }[];
+  readonly published: readonly PortConfig[];
+  readonly predecessor: Predecessor | undefined;
+  /** The task has a health check, which has passed. */
+  readonly isHealthy: boolean;
+  /** `undefined` if no manager can supply it. */
+  readonly evidence: Evidence | 'pending' | undefined;
+}
+
+export interface Assessment {
+  /** The task is ready if this is empty. */
+  readonly blocking: readonly Lack[];
+  readonly warnings: readonly Lack[];
+  /** Ports that another replica serves, for which this task is the standby. */
+  readonly standbyPorts: readonly number[];
+}
+
+const RANK = { success: 0, clientError: 1, failure: 2 };
+
+function rank(answer: ProbeAnswer): number {
+  if (typeof answer !== 'number') return answer === 'accepted' ? RANK.success : RANK.failure;
+  return answer < 400 ? RANK.success : answer < 500 ? RANK.clientError : RANK.failure;
+}
+
+/** These statuses come from a gateway or server whose application has not started yet. */
+export const isWarmingUp = (answer: ProbeAnswer): boolean =>
+  answer === 502 || answer === 503 || answer === 504;
+
+export const isWorse = (answer: ProbeAnswer, reference: ProbeAnswer | undefined): boolean =>
+  reference !== undefined && rank(answer) > rank(reference);
+
+const knownEvidence = ({ evidence }: Situation) => (evidence === 'pending' ? undefined : evidence);
+
+const findResponse = (witness: Witness | undefined, route: string | undefined) =>
+  witness?.sample?.responses.find((one) => one.route === route);
+
+/** Returns the age by which a task should have opened the ports for which another one needed `startupMs`. */
+const expectedByMs = ({ limitMs }: Situation, startupMs = STARTUP_MS_DEFAULT) =>
+  Math.min(LISTEN_GRACE_MS + 1.5 * startupMs, limitMs / 2);
+
+export function assess(situation: Situation): Assessment {
+  const blocking: Lack[] = [];
+  const warnings: Lack[] = [];
+  const standbyPorts = new Set<number>();
+  for (const lack of listLacks(situation)) {
+    if (isStandbyFor(lack, situation)) standbyPorts.add(lack.port);
+    else if (blocks(lack, situation)) blocking.push(lack);
+    else if (lack.kind !== 'response' || rank(lack.answer) === RANK.failure) warnings.push(lack);
+  }
+  return { blocking, warnings, standbyPorts: [...standbyPorts] };
+}
+
+function* listLacks(situation: Situation): Iterable<Lack> {
+  const { results, predecessor, open } = situation;
+  for (const { probe, answer } of results) {
+    const { port } = probe;
+    const route = routeOfProbe(probe);
+    if (answer === undefined) yield { kind: 'closed', port };
+    else if (route === undefined) {
+      if (!passesProbe(probe, answer)) yield { kind: 'check', port, answer };
+    } else if (rank(answer) > RANK.success)
+      yield { kind: 'response', port, route, answer, reference: findReference(route, situation) };
+  }
+  for (const protocol of ['tcp', 'udp'] as const)
+    for (const port of predecessor?.[protocol] ?? [])
+      if (!open[protocol].has(port)) yield { kind: 'inherited', port, protocol };
+}
+
+function findReference(route: string, situation: Situation): ProbeAnswer | undefined {
+  const { previous, peers = [] } = knownEvidence(situation) ?? {};
+  const ofPeers = peers.flatMap((peer) => findResponse(peer, route)?.answer ?? []);
+  return findResponse(previous, route)?.answer ?? ofPeers.sort((a, b) => rank(a) - rank(b))[0];
+}
+
+function blocks(lack: Lack, situation: Situation): boolean {
+  const { ageMs, limitMs, predecessor, evidence } = situation;
+  if (lack.kind === 'inherited') return isPortRequired(lack.protocol, lack.port, situation);
+  if (lack.kind !== 'response' || lack.answer === 'silent') return true;
+  const isClientError = rank(lack.answer) === RANK.clientError;
+  // A 4xx is suspicious only as a change in an update. A rollback returns to a version that was accepted with it.
+  if (isClientError && predecessor === undefined) return false;
+  if (evidence === 'pending' || isWorse(lack.answer, lack.reference)) return true;
+  if (isClientError || lack.answer === 'loop') return false;
+  // The previous task used to work, so something that both need is down, and the new version cannot be judged.
+  if (predecessor?.answersWell) return true;
+  return isWarmingUp(lack.answer) && ageMs < Math.min(WARM_UP_MS, limitMs / 4);
+}
+
+/** Decides whether to keep waiting for a port on which the previous task listened. */
+function isPortRequired(protocol: Protocol, port: number, situation: Situation): boolean {
+  const { ageMs, published, predecessor, isHealthy, evidence, open } = situation;
+  if (isHealthy) return false;
+  if (published.some((one) => one.protocol === protocol && one.targetPort === port)) return true;
+  if (evidence === 'pending' || ageMs < expectedByMs(situation, predecessor?.startupMs))
+    return true;
+  const use = evidence?.vipUsage?.ports.find(
+    (one) => one.protocol === protocol && one.port === port,
+  );
+  if (use === undefined) return false;
+  // A connection pool opens no new flows. A task without any listener cannot have moved its clients to another port.
+  const hasConnections = protocol === 'tcp' && evidence?.previous?.sample?.connected.includes(port);
+  return use.isRecent || hasConnections === true || open.tcp.size + open.udp.size === 0;
+}
+
+/** Returns whether the other task has what the new one lacks. */
+export function doesBetter(witness: Witness, lack: Lack): boolean {
+  const { sample } = witness;
+  if (sample === undefined) return false;
+  switch (lack.kind) {
+    case 'inherited':
+      return sample[lack.protocol].includes(lack.port);
+    case 'closed':
+      // The update may move the port.
+      return sample.tcp.includes(lack.port) || sample.responses.some(({ passes }) => passes);
+    case 'check':
+      return findResponse(witness, undefined)?.passes === true;
+    case 'response':
+      return isWorse(lack.answer, findResponse(witness, lack.route)?.answer);
+  }
+}
+
+/**
+ * A standby looks like a broken task, so it is recognized by the other replicas: exactly one serves the port now, and
+ * the task has had more time than that one needed. A task that replaces another also needs a precedent, namely that
+ * the service already had a standby. Otherwise a broken version could replace one of two working replicas.
+ */
+function isStandbyFor(lack: Lack, situation: Situation): boolean {
+  const { predecessor, ageMs } = situation;
+  const { previous, peers = [] } = knownEvidence(situation) ?? {};
+  // The balancers skip a closed port and a failing check, but would send visitors to an error response.
+  if (lack.kind === 'response') return false;
+  const running = previous?.isRunning ? [previous, ...peers] : peers;
+  const [active, ...others] = running.filter((one) => doesBetter(one, lack));
+  if (active === undefined || others.length > 0) return false;
+  if (ageMs < expectedByMs(situation, active.startupMs)) return false;
+  if (predecessor?.standbyPorts?.includes(lack.port)) return true;
+  return predecessor === undefined && previous?.isRunning !== true && active.isSameVersion;
 }

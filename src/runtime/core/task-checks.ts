@@ -10,7 +10,8 @@ const JITTER = 0.1;
 
 export interface CheckedTask {
   readonly id: string;
-  readonly check: CheckConfig;
+  /** A standby has become ready without passing its check, so it starts out as failing. */
+  readonly check: CheckConfig & { readonly isStandby?: boolean };
 }
 
 export type ChecksInput =
@@ -97,6 +98,8 @@ export class TaskChecks implements Core<ChecksInput, ChecksReady> {
     }
     for (const task of wanted.values()) {
       const known = this.#checked.get(task.id);
+      const isFailing = known === undefined && task.check.isStandby === true;
+      if (isFailing) this.#changes.push({ id: task.id, isFailing });
       if (known !== undefined) known.task = task;
       else
         this.#checked.set(task.id, {
@@ -105,7 +108,7 @@ export class TaskChecks implements Core<ChecksInput, ChecksReady> {
           run: undefined,
           good: 0,
           bad: 0,
-          isFailing: false,
+          isFailing,
         });
     }
   }

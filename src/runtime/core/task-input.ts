@@ -136,6 +136,7 @@ export type ActionDraft =
       readonly task: TaskObject;
       readonly netns: string;
       readonly isAdopted: boolean;
+      readonly isHealthy: boolean;
     }
   /** Publishes the task as ready, and waits for a limited time until all nodes balance to it. */
   | { readonly kind: 'announce' }

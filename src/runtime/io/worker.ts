@@ -58,6 +58,8 @@ export interface ReadinessWatch {
   readonly task: TaskObject;
   readonly netns: string;
   readonly isAdopted: boolean;
+  /** The task has a health check, which has passed. */
+  readonly isHealthy: boolean;
   /** Aborts when the task stops. */
   readonly signal: AbortSignal;
   /** Returns the TCP ports that the image exposes, or `undefined` while the runtime does not answer. */

@@ -1,9 +1,8 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import { createServer as createH2cServer } from 'node:http2';
 import { createServer as createTcpServer, type Server } from 'node:net';
 import t, { type Test } from 'tap';
-import { askTask, NodeChecks } from '../../../src/agent/tasks/task-checks.js';
+import { NodeChecks } from '../../../src/agent/tasks/task-checks.js';
 import { openTcpClientInNetns } from '../../../src/dataplane/io/index.js';
 import { readCheck } from '../../../src/model/check-labels.js';
 import { freePort } from '../../support/free-port.js';
@@ -17,12 +16,15 @@ async function listening(t: Test, server: Server): Promise<number> {
 }
 
 /** Health checks in this namespace; `next` resolves with the next change of `isFailing`. */
-function checked(t: Test, labels: Readonly<Record<string, string>>) {
+function checked(t: Test, labels: Readonly<Record<string, string>>, isStandby = false) {
   let notify: (isFailing: boolean) => void = () => undefined;
   const checks = new NodeChecks({
     seed: 1,
-    checkOf: () =>
-      readCheck({ 'shoal.check.interval': '100ms', 'shoal.check.timeout': '200ms', ...labels }, []),
+    checkOf: () => {
+      const fast = { 'shoal.check.interval': '100ms', 'shoal.check.timeout': '200ms' };
+      const check = readCheck({ ...fast, ...labels }, []);
+      return check && { ...check, isStandby };
+    },
     openIn: (netns, address) => {
       if (netns === 'gone') throw new Error('gone');
       return openTcpClientInNetns(undefined, address);
@@ -78,25 +80,11 @@ t.test('passes a TCP check without a response, but not an HTTP check', async (t)
   t.equal(await next(), true, 'namespace deleted');
 });
 
-t.test('a probe is answered only in its protocol', async (t) => {
-  const http = await listening(
-    t,
-    createServer(({ headers }, response) =>
-      response.writeHead(headers.host === 'shop.test' ? 418 : 404).end(),
-    ),
-  );
-  const h2c = await listening(
-    t,
-    createH2cServer().on('sessionError', () => undefined),
-  );
-  const ask = (kind: 'http' | 'h2c', port: number) =>
-    askTask(
-      { kind, port, path: '/', host: 'shop.test', timeoutMs: 20_000, status: [] },
-      '127.0.0.1',
-      () => openTcpClientInNetns(undefined, '127.0.0.1'),
-    );
-  t.strictSame(
-    await Promise.all([ask('http', http), ask('h2c', h2c), ask('h2c', http), ask('http', h2c)]),
-    [418, 'accepted', 'silent', 'silent'],
-  );
+t.test('a standby stays out of load balancing until its check passes', async (t) => {
+  const server = createTcpServer((socket) => socket.on('error', () => undefined));
+  const labels = { 'shoal.check': 'tcp', 'shoal.check.port': `${await listening(t, server)}` };
+  const { checks, next } = checked(t, labels, true);
+  const first = next();
+  checks.add('a', { serviceId: 's', netns: '', address: '127.0.0.1' });
+  t.strictSame([await first, await next()], [true, false]);
 });

@@ -55,7 +55,7 @@ export function satisfiesAll(node: NodeObject, texts: readonly string[]): boolea
 }
 
 /** Deep equality of JSON values. */
-function isSame(a: unknown, b: unknown): boolean {
+export function isSame(a: unknown, b: unknown): boolean {
   if (a === b) return true;
   if (typeof a !== 'object' || typeof b !== 'object' || a === null || b === null) return false;
   if (Array.isArray(a) !== Array.isArray(b)) return false;

@@ -1,18 +1,25 @@
 /** Passes on what tasks serve: to their successors in an update, and to the routes of their service (ADR 62). */
 import { readLabel } from '../../../model/labels.js';
-import type { Predecessor } from '../../../model/readiness.js';
+import { type Predecessor, SERVED_PORTS_MAX, type TaskServing } from '../../../model/readiness.js';
 import { isTerminal, type TaskObject } from '../../../model/service-model.js';
 import { hasHostName } from '../../../model/update-config.js';
 import type { Draft } from './draft.js';
-import { Outdated } from './outdated.js';
-import { isWanted } from './task-state.js';
+import { isSame, Outdated } from './outdated.js';
+import { isDrained, isWanted } from './task-state.js';
 
 /** Updates that overtake each other can each bring another port. */
 const HTTP_PORTS_MAX = 4;
 
+/** Bounds the work for each replaced task. Of a service with standbys, nearly all replicas are one. */
+const COMPARED_TASKS_MAX = 64;
+/** A task has reported its ports by twice its startup time, plus this margin. */
+const REPORT_MARGIN_MS = 3000;
+
+const isServing = (task: TaskObject) => isWanted(task) && task.status.state === 'running';
+
 /**
- * Returns what a new task of a slot must serve, because an outdated task does so now. Once that task has ended, nothing
- * is left to protect, and the next attempt starts without conditions.
+ * Returns what a new task of a slot is expected to serve, because the task that an update or a drain replaces does so
+ * now. Once that task has ended, nothing is left to protect, and the next attempt starts without conditions.
  *
  * @param rows All tasks of the slot.
  */
@@ -21,14 +28,17 @@ export function findPredecessor(
   rows: readonly TaskObject[],
 ): Predecessor | undefined {
   const { updateStatus, endpoint, spec, isReturning } = draft.service;
-  // The version that is rolled back is no standard for the one that returns.
-  if (isReturning || updateStatus?.state.startsWith('rollback')) return undefined;
   const outdated = new Outdated(draft);
   const old = rows.find(
-    (row) => isWanted(row) && row.status.state === 'running' && outdated.has(row),
+    (row) => isServing(row) && (outdated.has(row) || isDrained(draft.nodeOf(row))),
   );
   const serving = old?.status.serving;
   if (old === undefined || serving === undefined) return undefined;
+  const standbyPorts = listStandbyPorts(draft, old, serving);
+  const standby = standbyPorts.length > 0 ? { standbyPorts } : undefined;
+  // The returning version need not open the ports of the one that is rolled back. Its node still compares responses.
+  if (outdated.has(old) && (isReturning || updateStatus?.state.startsWith('rollback')))
+    return standby && { tcp: [], udp: [], ...standby };
   // A version that is deployed again need not open a port that only a later one had.
   const earlier = rows.findLast((row) => row.runningAtMs !== undefined && !outdated.has(row));
   const select = (protocol: 'tcp' | 'udp') => {
@@ -42,8 +52,35 @@ export function findPredecessor(
     );
   };
   const [tcp, udp] = [select('tcp'), select('udp')];
-  if (tcp.length + udp.length === 0 && !serving.answersWell) return undefined;
-  return { tcp, udp, ...(serving.answersWell && { answersWell: true }) };
+  const { answersWell, startupMs } = serving;
+  return {
+    tcp,
+    udp,
+    ...(answersWell && { answersWell }),
+    ...(startupMs !== undefined && { startupMs }),
+    ...standby,
+  };
+}
+
+/** Returns the ports that not all replicas serve, such as those of a leader or the active one of a pair. */
+function listStandbyPorts(draft: Draft, old: TaskObject, serving: TaskServing): number[] {
+  // The store has no startup times below the feature level of `standbyPorts`.
+  if (serving.startupMs === undefined) return [];
+  const settledMs = 2 * serving.startupMs + REPORT_MARGIN_MS;
+  const ports = new Set(serving.standbyPorts);
+  let compared = 0;
+  for (const task of draft.tasks.values()) {
+    const { status, runningAtMs, endedAtMs = draft.nowMs } = task;
+    // The update may have replaced the standbys first, so stopped tasks count too.
+    if (runningAtMs === undefined || !['running', 'shutdown'].includes(status.state)) continue;
+    if (++compared > COMPARED_TASKS_MAX) break;
+    const other = status.serving;
+    if (isServing(task)) for (const port of other?.standbyPorts ?? []) ports.add(port);
+    if (endedAtMs - runningAtMs < settledMs || !isSame(task.spec, old.spec)) continue;
+    for (const protocol of ['tcp', 'udp'] as const)
+      for (const port of serving[protocol]) if (!other?.[protocol].includes(port)) ports.add(port);
+  }
+  return [...ports].sort((a, b) => a - b).slice(0, SERVED_PORTS_MAX);
 }
 
 /** Keeps `httpPorts` of a service at the ports of its tasks. Old ports stay until the last outdated task stops. */

@@ -4,7 +4,7 @@ import { IDENTITY_LEVEL } from '../../../model/data-identity.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { RECORD_LEVEL } from '../../../model/history.js';
 import { type LevelNeed, swarmLevelNeed } from '../../../model/label-levels.js';
-import { READINESS_LEVEL } from '../../../model/readiness.js';
+import { levelOfServing, READINESS_LEVEL } from '../../../model/readiness.js';
 import { RELEASES_LEVEL } from '../../../model/releases.js';
 import { SPANS_LEVEL } from '../../../model/run-spans.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
@@ -78,11 +78,15 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   job_rewind: SPANS_LEVEL,
   job_run: 7,
   job_end: 7,
-  task_create: ({ task }) => (task?.predecessor ? READINESS_LEVEL : 1),
+  task_create: ({ task }) => levelOfServing(task?.predecessor),
   task_assign: 1,
   task_desired: 1,
-  task_status: ({ reports }) =>
-    reports?.some(({ status }) => status.data ?? status.serving) ? IDENTITY_LEVEL : 1,
+  task_status: ({ reports = [] }) =>
+    reports.reduce(
+      (level, { status }) =>
+        Math.max(level, status.data ? IDENTITY_LEVEL : 1, levelOfServing(status.serving)),
+      1,
+    ),
   task_remove: 1,
   task_move: 6,
   volume_pin: ({ volumes, sharedWith }) => (volumes || sharedWith ? IDENTITY_LEVEL : 7),

@@ -18,6 +18,8 @@ export const HTTP_LEVEL = LABELS['shoal.http.host'].level;
 /** Caddy listens at these ports inside its task. */
 export const PROXY_PORTS = { http: 80, https: 443 } as const;
 
+const PROBED_HOSTS_MAX = 4;
+
 export type RoutedService = Pick<
   ServiceEntry,
   'id' | 'name' | 'labels' | 'virtualIps' | 'networks'
@@ -91,6 +93,18 @@ function mapRoutedPorts(labels: Labels): ReadonlyMap<string, RoutedPort> {
 export function listRoutedPorts(labels: Labels): RoutedPort[] {
   const all = [...mapRoutedPorts(labels).values()];
   return [...new Map(all.map((one) => [`${one.port}/${one.protocol}`, one])).values()];
+}
+
+/** Returns the routes at which a task is probed: those of the first host names, and one for each further port. */
+export function listProbedRoutes(labels: Labels) {
+  const isPlain = readLabel('shoal.http.certificate', labels) === 'none';
+  const seen = new Set<string>();
+  return [...mapRoutedPorts(labels)].flatMap(([name, { port, protocol }], index) => {
+    if (index >= PROBED_HOSTS_MAX && seen.has(`${port}/${protocol}`)) return [];
+    seen.add(`${port}/${protocol}`);
+    const host = name.replace('*', 'shoal-check');
+    return { port, protocol, visitor: { host, scheme: isPlain ? 'http' : 'https' } } as const;
+  });
 }
 
 export function mapRedirects(labels: Labels): ReadonlyMap<string, string> {

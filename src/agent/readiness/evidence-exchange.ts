@@ -1,0 +1,150 @@
+/**
+ * Carries evidence between nodes. The node of a new task asks a manager, which knows the service's tasks and asks their
+ * nodes. No request names a port or path, so a worker cannot direct probes at another node's tasks.
+ */
+import {
+  apiNotFound,
+  askAgent,
+  conflict,
+  json,
+  PEER_HEADER,
+  plainRoute,
+  type Route,
+} from '../../api/index.js';
+import { waitAtMost } from '../../base/io/wait-at-most.js';
+import { askNodes } from '../../model/io/ask-nodes.js';
+import { unpackPort } from '../../model/outcomes.js';
+import {
+  type Evidence,
+  evidenceSchema,
+  type TaskSample,
+  taskSampleSchema,
+  type VipUsage,
+  vipUsageSchema,
+} from '../../model/readiness-evidence.js';
+import type { TaskObject } from '../../model/service-model.js';
+import { PROBE_TIMEOUT_MS } from '../../runtime/index.js';
+import { nodeUpstream } from '../api/containers.js';
+import type { OwnNode, SwarmView } from '../swarm/swarm-view.js';
+import { gatherEvidence } from './gather-evidence.js';
+import type { TaskSamples } from './task-samples.js';
+
+const NODE_MS_MAX = 3000;
+const SAMPLE_MS_MAX = PROBE_TIMEOUT_MS + NODE_MS_MAX;
+/** Tasks that start together share the requests for their evidence for this long. */
+const SHARED_MS = { sample: 1000, usage: 5000 };
+
+/** Joins concurrent requests for one key, and keeps the result for `keepMs`. `start` must not reject. */
+function shareRequests<Result>(keepMs: number) {
+  const requests = new Map<string, Promise<Result>>();
+  return (key: string, start: () => Promise<Result>): Promise<Result> => {
+    const request =
+      requests.get(key) ??
+      start().finally(() => setTimeout(() => requests.delete(key), keepMs).unref());
+    requests.set(key, request);
+    return request;
+  };
+}
+
+export class EvidenceExchange {
+  readonly samples: TaskSamples;
+  readonly #swarm: SwarmView<'identity' | 'gossip' | 'data'>;
+  readonly #shareSample = shareRequests<TaskSample | undefined>(SHARED_MS.sample);
+  readonly #shareUsage = shareRequests<readonly VipUsage[]>(SHARED_MS.usage);
+  #failures = 0;
+
+  constructor(swarm: SwarmView<'identity' | 'gossip' | 'data'>, samples: TaskSamples) {
+    this.#swarm = swarm;
+    this.samples = samples;
+  }
+
+  /** Asks a manager about a task of this node. After a failure, the next request goes to another manager. */
+  async request(taskId: string, withVipUsage: boolean): Promise<Evidence | 'older' | 'silent'> {
+    const { manager, assignments } = this.#swarm;
+    if (manager !== undefined) return this.gather(taskId, withVipUsage).catch(() => 'silent');
+    const managers = assignments.nodes.filter(
+      ({ role, state }) => role === 'manager' && state === 'ready',
+    );
+    const asked = managers[this.#failures % managers.length];
+    if (asked === undefined) return 'silent';
+    const path = `/shoal/v1/tasks/${taskId}/evidence${withVipUsage ? '?vip=1' : ''}`;
+    const request = { path, timeoutMs: SAMPLE_MS_MAX + NODE_MS_MAX };
+    const answer = await askAgent(this.#upstream(asked.id), request, evidenceSchema);
+    if (typeof answer === 'string') this.#failures++;
+    return answer;
+  }
+
+  /** @throws ApiError unless this node is a manager, and knows the task as one of the asking node. */
+  async gather(taskId: string, withVipUsage: boolean, askingNode?: string): Promise<Evidence> {
+    const state = this.#swarm.manager?.group.replica.state;
+    const task = state?.row('task', taskId);
+    // Not a 404, which callers take for an agent without this route.
+    if (state === undefined || task === undefined || (askingNode ?? task.nodeId) !== task.nodeId)
+      throw conflict(`task ${taskId} is not known here: ask a manager, from the task's node`);
+    const { serviceId } = task;
+    const all = [...state.tasksOfService(serviceId)].flatMap((id) => state.row('task', id) ?? []);
+    return gatherEvidence(task, all, {
+      sample: async (other) =>
+        state.row('node', other.nodeId ?? '')?.state === 'ready'
+          ? this.#shareSample(other.id, () => this.#sample(other))
+          : undefined,
+      vipUsage: withVipUsage
+        ? () => this.#shareUsage(serviceId, () => this.#collectUsage(serviceId))
+        : undefined,
+    });
+  }
+
+  /** Only a client's node knows that a flow has gone through the VIP. */
+  async readVipUsage(serviceId: string): Promise<VipUsage> {
+    const asked = this.#swarm.data.call('outcomes').catch(() => []);
+    const ports = ((await waitAtMost(NODE_MS_MAX, asked)) ?? [])
+      .filter(({ way, subject }) => way === 'vip' && subject === serviceId)
+      .filter(({ seen }) => seen.includes('connected'))
+      .map(({ port, slices }) => ({ ...unpackPort(port), isRecent: slices.length > 0 }));
+    return { ports };
+  }
+
+  #upstream(nodeId: string) {
+    return nodeUpstream({ active: this.#swarm }, nodeId, '');
+  }
+
+  async #sample({ id, nodeId }: TaskObject): Promise<TaskSample | undefined> {
+    if (nodeId === undefined || nodeId === this.#swarm.identity.nodeId)
+      return this.samples.take(id);
+    const request = { path: `/shoal/v1/tasks/${id}/sample`, timeoutMs: SAMPLE_MS_MAX };
+    const answer = await askAgent(this.#upstream(nodeId), request, taskSampleSchema);
+    return typeof answer === 'string' ? undefined : answer;
+  }
+
+  async #collectUsage(serviceId: string): Promise<VipUsage[]> {
+    const self = this.#swarm.identity.nodeId;
+    const request = { path: `/shoal/v1/vip-usage/${serviceId}`, timeoutMs: NODE_MS_MAX };
+    const outcomes = await askNodes(
+      this.#swarm.assignments.nodes,
+      async ({ id }) =>
+        id === self
+          ? this.readVipUsage(serviceId)
+          : askAgent(this.#upstream(id), request, vipUsageSchema),
+      { self, skipsDown: true, withinMs: NODE_MS_MAX },
+    );
+    return outcomes.flatMap(({ answer }) => (typeof answer === 'string' ? [] : answer));
+  }
+}
+
+export function evidenceRoutes(node: OwnNode): Route[] {
+  const exchange = () => node.requireActive().evidence;
+  return [
+    plainRoute('GET', '/shoal/v1/tasks/:id/evidence', async (call) => {
+      const peer = call.header(PEER_HEADER) || undefined;
+      return json(await exchange().gather(call.param('id'), call.query.has('vip'), peer));
+    }),
+    plainRoute('GET', '/shoal/v1/tasks/:id/sample', async (call) => {
+      const sample = await exchange().samples.take(call.param('id'));
+      if (sample === undefined) throw apiNotFound(`task ${call.param('id')} is not running here`);
+      return json(sample);
+    }),
+    plainRoute('GET', '/shoal/v1/vip-usage/:service', async (call) =>
+      json(await exchange().readVipUsage(call.param('service'))),
+    ),
+  ];
+}
