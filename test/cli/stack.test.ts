@@ -454,7 +454,11 @@ t.test('--wait judges this deployment, by all of its services', async (t) => {
     [running, (swarm: FakeSwarm) => Object.assign(swarm, { resets: 3 }), undefined],
     [[...crashes('1'), ...running], none, undefined],
     [[task('9', web, 'starting')], none, /timeout after .*st_web: 0\/1 running: see/],
-    [[...crashes('1', '2'), task('3', web, 'ready')], none, /st_web keeps failing.*: exit 2$/],
+    [
+      [...crashes('1', '2'), task('3', web, 'ready'), task('8', slow, 'running')],
+      none,
+      /st_web keeps failing.*: exit 2$/,
+    ],
     [crashes('1'), none, /st_web has failed, and its restart policy .*: exit 1/],
     [crashes('1', '2'), status('paused'), /st_web failed, and its update is paused: exit 1;/],
     [running, status('paused'), /is paused: by the updater;/],
@@ -464,7 +468,7 @@ t.test('--wait judges this deployment, by all of its services', async (t) => {
     [running, change({ ID: 'other' }), /st_web was changed by another command/],
     [running, (swarm: FakeSwarm) => swarm.objects['services']?.delete(web), /st_web was removed/],
   ] as const;
-  const service = '{image: x, deploy: {update_config: {monitor: 300ms}}}';
+  const service = '{image: x, healthcheck: {test: x}, deploy: {update_config: {monitor: 300ms}}}';
   for (const [tasks, happen, message] of rows) {
     const { swarm, api } = await fakeApi(t);
     swarm.tasks = [old];

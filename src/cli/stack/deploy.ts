@@ -142,7 +142,11 @@ async function runDeployment(
   const { stack, ids, hasChanges } = deployment;
   const signal = AbortSignal.any([options.waiting.signal, ...(turn ? [turn.signal] : [])]);
   const waiting = { ...options.waiting, signal, awaitsAgent: true };
-  const guarded = { ...waiting, guard: async () => watch?.check() };
+  const guarded = {
+    ...waiting,
+    guard: async () => watch?.check(),
+    onTimeout: () => watch?.explainTimeout(),
+  };
   const created = new Set<string>();
   let result: ReleaseResult | undefined;
   try {

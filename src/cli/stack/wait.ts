@@ -1,7 +1,14 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { printable } from '../../base/printable.js';
-import { isTerminal, type TaskState } from '../../model/service-model.js';
-import { hasObstacle, readReason, readUnready, writeReason } from '../../model/task-reasons.js';
+import { compareTaskStates, isTerminal, type TaskState } from '../../model/service-model.js';
+import {
+  type CauseCode,
+  findCauses,
+  hasObstacle,
+  readReason,
+  readUnready,
+  writeReason,
+} from '../../model/task-reasons.js';
 import { isAgentAway } from '../client/agent-client.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
@@ -15,6 +22,13 @@ const AWAY_MS_MAX = 60_000;
 const STALLED_MS = 15_000;
 /** A task with a long grace period, or on a node that is away, must not fail a deployment that works. */
 const REPLACED_MS_MAX = 30_000;
+const SPEC_ERRORS: readonly CauseCode[] = [
+  'commandNotFound',
+  'notExecutable',
+  'noCommand',
+  'noUser',
+  'noGroup',
+];
 
 /** Success means running tasks of the new spec, a requested rollback, or tasks that exit with 0. */
 type Expected = 'update' | 'rollback' | 'completion';
@@ -29,6 +43,8 @@ export interface WaitOptions {
   readonly onStalled?: ((line: string) => void) | undefined;
   /** Runs before each look, and throws if waiting has become pointless. */
   readonly guard?: () => Promise<unknown>;
+  /** Runs before the error of a timeout is thrown, and may throw a more specific one. */
+  readonly onTimeout?: () => void;
   /** The wait goes on while the agent restarts. */
   readonly awaitsAgent?: boolean;
   /** The error of a timeout ends with this. */
@@ -67,8 +83,9 @@ export async function poll<Result>(
       onStalled?.(printable(text));
       stalledAtMs = Infinity;
     }
-    if (performance.now() > deadlineMs)
-      throw specError('', `timeout after ${timeoutMs / 1000} s: ${text}: ${remedy}`);
+    if (performance.now() <= deadlineMs) continue;
+    options.onTimeout?.();
+    throw specError('', `timeout after ${timeoutMs / 1000} s: ${text}: ${remedy}`);
   }
 }
 
@@ -84,8 +101,13 @@ export async function waitConverged(
   expected: Expected,
 ): Promise<void> {
   let constraints: Promise<string> | undefined;
-  const updated = await poll(options, async () => {
+  let waiting: readonly string[] = [];
+  const onTimeout = () => {
+    for (const line of waiting) (options.notify ?? options.print)(printable(line));
+  };
+  const updated = await poll({ ...options, onTimeout }, async () => {
     const progress = await readProgress(api, ref, expected);
+    waiting = progress.waiting;
     const { service, name, state, text, isShort, isConstrained } = progress;
     if (state === 'rollback_started') return { text: `${name}: rolling back` };
     if (isConstrained) {
@@ -189,6 +211,10 @@ export function measureProgress(
     tasks,
     converged,
     text: `${Spec.Name}: ${text}`,
+    /** A line for each task that has yet to run. */
+    waiting: wanted
+      .filter(({ Status }) => compareTaskStates(Status.State as TaskState, 'running') < 0)
+      .map((task) => describeWaiting(Spec.Name, task)),
     isShort,
     isConstrained: hasObstacle(findLastError(recent), 'constraints'),
     // The orchestrator pauses an update when a task ends early, even one that is meant to complete.
@@ -197,6 +223,33 @@ export function measureProgress(
       ? []
       : tasks.filter((task) => hasFailed(task) || (!mayEnd && isComplete(task))),
   };
+}
+
+function describeWaiting(service: string, { Slot, NodeID, Status, NextAttemptAt }: TaskJson) {
+  const name = `${service}.${Slot ?? NodeID ?? 0}`;
+  if (NextAttemptAt) return `${name} is waiting for its restart delay`;
+  const reason = Status.Err || Status.Message;
+  return `${name} is ${Status.State}${reason && reason !== Status.State ? `: ${reason}` : ''}`;
+}
+
+/** The task's program was never executed. A shell reports that with the exit codes 126 and 127. */
+export const couldNotStart = ({ Status }: TaskJson): boolean =>
+  Status.State === 'rejected' ||
+  [126, 127].includes(Status.ContainerStatus?.ExitCode ?? 0) ||
+  findCauses(Status.Err).some((cause) => SPEC_ERRORS.includes(cause));
+
+/** Returns the end of an error if `failed` exited while the task that it was to replace kept running. */
+export function suggestStopFirst(failed: TaskJson | undefined, all: readonly TaskJson[]): string {
+  // A cause after the exit code, such as the OOM killer, already explains the exit.
+  const hasExited =
+    failed && (isComplete(failed) || readReason('exit', failed.Status.Err)?.cause === '');
+  if (!hasExited || couldNotStart(failed)) return '';
+  const isPredecessor = (task: TaskJson) =>
+    (task.Slot ?? task.NodeID) === (failed.Slot ?? failed.NodeID) &&
+    Date.parse(task.CreatedAt) < Date.parse(failed.CreatedAt);
+  return all.filter(isRunning).some(isPredecessor)
+    ? "; the previous task was still running: if only one can run at a time, as with a lock, set 'order: stop-first' under deploy.update_config, or use '--update-order stop-first'"
+    : '';
 }
 
 /** A task's error only counts the nodes. The agent's status names the constraints, unless it is of an older release. */
@@ -246,7 +299,12 @@ async function readProgress(api: SwarmApi, ref: string, expected: Expected) {
       `${name} did not complete${lastError([failure])}: see 'shoal service logs ${name}'; the next deployment runs it again`,
     );
   if (isRolledBack || isPaused) {
-    const reason = lastError(await api.tasks({ service: [service.ID] }));
+    const all = await api.tasks({ service: [service.ID] });
+    const startedMs = Date.parse(service.UpdateStatus?.StartedAt ?? '');
+    const failed = newestFirst(all).find(
+      (task) => hasFailed(task) && Date.parse(task.UpdatedAt ?? '') >= startedMs,
+    );
+    const reason = lastError(all) + suggestStopFirst(failed, all);
     throw specError(
       '',
       `${name}: ${isRolledBack ? 'update failed and was rolled back' : await api.client.withNames(message)}${reason}`,

@@ -1,5 +1,7 @@
 /** Decides the outcome of `stack deploy --wait`, from all services of the deployment at once. */
-import { groupBy } from '../../base/collections.js';
+
+import { entryOf, groupBy } from '../../base/collections.js';
+import { listSome } from '../../base/list-some.js';
 import { printable } from '../../base/printable.js';
 import type { ReleaseResult } from '../../model/releases.js';
 import { isTerminal, type TaskState } from '../../model/service-model.js';
@@ -10,23 +12,31 @@ import type { SwarmApi } from '../client/swarm-api.js';
 import type { StackService } from '../compose/convert.js';
 import { about, type CliError, specError } from '../error.js';
 import { readLastLines } from '../service/logs.js';
+import { findAwaited, type StartingService, type Startup } from './crash-loops.js';
 import {
   awaitReplaced,
+  couldNotStart,
   findFinalFailure,
   measureProgress,
   nameConstraints,
   newestFirst,
   poll,
+  suggestStopFirst,
   type WaitOptions,
   waitingFor,
 } from './wait.js';
 
-/** Outside an update the swarm restarts a task for ever. A replica that has failed this often is not expected to recover. */
+/** Outside an update the swarm restarts a task for ever. A replica that has failed this often is in a crash loop. */
 const FAILURES_MAX = 3;
 const LOG_LINES = 10;
 const NAMES_SHOWN_MAX = 3;
 
-interface Watched extends Pick<StackService, 'name' | 'where' | 'runsOnce'> {
+interface Watched extends Pick<StackService, 'name' | 'where' | 'runsOnce'>, StartingService {
+  startup: Startup;
+  /** The result of the last look. */
+  verdict?: Verdict;
+  /** The user has been told why its crash loop does not end the wait. */
+  isExcused?: true;
   /** What `identify` returned when the service was deployed. */
   readonly identity: string;
   readonly isWritten: boolean;
@@ -42,11 +52,45 @@ interface Verdict {
   readonly text: string;
   /** The rest of the monitor period; `undefined` until all tasks run. */
   readonly restMs: number | undefined;
+  readonly waiting: readonly string[];
+  /** Some replicas are not running. */
+  readonly isShort?: boolean;
+  /** The last failed task of a replica that is in a crash loop. */
+  readonly crashed?: TaskJson | undefined;
 }
 
 /** Scaling does not make a service that of another deployment. */
 const identify = ({ ID, Spec }: ServiceJson) => JSON.stringify({ ID, ...Spec, Mode: undefined });
 const describeEnd = ({ Status }: TaskJson) => Status.Err || 'the task has exited with 0';
+
+const wasNotReady = ({ Status }: TaskJson) => findCauses(Status.Err).includes('notReady');
+const describeLoop = (last: TaskJson) =>
+  `${wasNotReady(last) ? 'has failed' : 'keeps failing'}, and the swarm goes on restarting it: ${describeEnd(last)}`;
+
+/** Returns whether a task of the service counts as running only after it has passed a check. */
+function hasCheck({ Spec }: ServiceJson): boolean {
+  const [kind = 'NONE'] = Spec.TaskTemplate.ContainerSpec.Healthcheck?.Test ?? [];
+  return kind !== 'NONE' || Spec.Labels?.['shoal.check'] !== undefined;
+}
+
+/** Likely causes come first: dependencies before their dependants, and waiting services before crashing ones. */
+function sortByBlame(verdicts: readonly Verdict[]): Verdict[] {
+  const rank = ({ of, restMs }: Verdict) =>
+    restMs === undefined ? Math.min(of.failed.size, 1) : 2;
+  const short = new Set(
+    verdicts.flatMap(({ of, restMs }) => (restMs === undefined ? of.name : [])),
+  );
+  const depth = ({ of, restMs }: Verdict) =>
+    restMs === undefined ? [...of.needs].filter((name) => short.has(name)).length : short.size;
+  return verdicts.toSorted((a, b) => depth(a) - depth(b) || rank(a) - rank(b));
+}
+
+/** Returns the start of an error, so that a dependency that is not running comes before its effect. */
+const describeUnready = (needed: readonly Watched[]) =>
+  needed
+    .flatMap(({ verdict }) => (verdict?.isShort ? `${verdict.text}; ` : []))
+    .slice(0, NAMES_SHOWN_MAX)
+    .join('');
 
 /** Watches the services and tasks of one deployment until it has converged or failed. */
 export class DeployWatch {
@@ -63,7 +107,9 @@ export class DeployWatch {
   readonly #old = new Set<string>();
   /** All tasks that existed before the deployment. */
   readonly #earlier = new Set<string>();
-  readonly #runningSinceMs = new Map<string, number>();
+  readonly #convergedSinceMs = new Map<string, number>();
+  /** When each task was first seen, or last seen waiting for its restart delay. */
+  readonly #attemptMs = new Map<string, number>();
 
   /** @param nowMs The managers' time. Without it, the monitor period of a task begins when it is first seen here. */
   constructor(api: SwarmApi, stack: string, nowMs = -Infinity) {
@@ -83,10 +129,27 @@ export class DeployWatch {
   }
 
   /** @param kept The present service, if the deployment has not written it. */
-  async add({ name, where, runsOnce }: StackService, kept: ServiceJson | undefined): Promise<void> {
+  async add(
+    { name, where, runsOnce, dependsOn }: StackService,
+    kept: ServiceJson | undefined,
+  ): Promise<void> {
     const identity = identify(kept ?? (await this.#api.service(name)));
     const progress = { failed: new Map<string, TaskJson>(), shown: '', peak: 0 };
-    this.#watched.push({ name, where, runsOnce, identity, isWritten: !kept, ...progress });
+    // Services are added in the order of their dependencies.
+    const direct = this.#watched.filter((one) =>
+      dependsOn.some(({ service }) => service === one.name),
+    );
+    const needs = new Set(direct.flatMap((one) => [...one.needs, one.name]));
+    this.#watched.push({
+      name,
+      where,
+      runsOnce,
+      identity,
+      needs,
+      startup: { kind: 'starting' },
+      isWritten: !kept,
+      ...progress,
+    });
   }
 
   /** @throws CliError once a service is known to have failed. */
@@ -102,9 +165,24 @@ export class DeployWatch {
     for (const one of this.#watched) {
       const service = services.get(one.name);
       if (service === undefined) throw this.#fail(one, 'was removed during the deployment');
-      verdicts.push(await this.#judge(one, service, tasks.get(service.ID) ?? []));
+      one.verdict = await this.#judge(one, service, tasks.get(service.ID) ?? []);
+      verdicts.push(one.verdict);
     }
+    for (const { of, crashed } of verdicts) if (crashed) await this.#checkLoop(of, crashed);
     return verdicts;
+  }
+
+  /** Prints why each task is waiting. @throws CliError if a crash loop has lasted until now. */
+  explainTimeout(): void {
+    const verdicts = sortByBlame(this.#watched.flatMap(({ verdict }) => verdict ?? []));
+    for (const line of verdicts.flatMap(({ waiting }) => waiting)) this.#notify(line);
+    for (const { of, crashed } of verdicts)
+      if (crashed)
+        throw this.#fail(
+          of,
+          describeLoop(crashed),
+          this.#findAwaited(of).filter(({ startup }) => startup.kind === 'starting'),
+        );
   }
 
   /** Waits until all tasks have run for their monitor period. The timeout begins anew with each replica that runs. */
@@ -115,9 +193,10 @@ export class DeployWatch {
       const restMs = Math.max(...open.map((one) => one.restMs ?? 0));
       const timeoutMs = this.#options.timeoutMs + Math.ceil(restMs / 1000) * 1000;
       const starting = open.filter((one) => one.restMs === undefined).length;
-      const { where } = (open.find((one) => one.restMs === undefined) ?? open[0]).of;
+      const { where } = open[0].of;
       const started = countStarted();
-      const next = poll({ ...this.#options, timeoutMs, print: () => {} }, async () => {
+      const onTimeout = () => this.explainTimeout();
+      const next = poll({ ...this.#options, timeoutMs, onTimeout, print: () => {} }, async () => {
         const now = await this.#listOpen();
         const texts = now.map((one) => one.text);
         const text = texts.slice(0, NAMES_SHOWN_MAX).join('; ');
@@ -138,14 +217,17 @@ export class DeployWatch {
       if (text !== of.shown) this.#options.print(printable(text));
       of.shown = text;
     }
-    return verdicts.filter(({ restMs }) => restMs !== 0);
+    return sortByBlame(verdicts.filter(({ restMs }) => restMs !== 0));
   }
 
   async #judge(of: Watched, service: ServiceJson, all: readonly TaskJson[]): Promise<Verdict> {
     const { State: state = '' } = service.UpdateStatus ?? {};
     const expected = of.runsOnce ? 'completion' : 'update';
     const progress = measureProgress(service, all, expected, this.#old);
-    const { tasks, converged, isPaused, isShort } = progress;
+    const { tasks, converged, isPaused, isShort, waiting } = progress;
+    for (const { ID, DesiredState } of tasks)
+      if (DesiredState === 'ready' || !this.#attemptMs.has(ID))
+        this.#attemptMs.set(ID, performance.now());
     of.peak = Math.max(of.peak, converged.length);
     if (isPaused || state.startsWith('rollback')) throw await this.#failUpdate(of, service);
     if (identify(service) !== of.identity)
@@ -159,27 +241,40 @@ export class DeployWatch {
       of.failed.set(task.ID, task);
     }
     // The updater decides about the failures of an update.
-    if (isShort && (state !== 'updating' || of.runsOnce))
-      await this.#checkFailures(of, service, tasks);
+    const isUnmanaged = isShort && (state !== 'updating' || of.runsOnce);
+    if (isUnmanaged) await this.#checkFinalFailure(of, service, tasks);
+    const crashed = isUnmanaged ? this.#findCrashed(of, service, converged) : undefined;
     const text = progress.isConstrained
       ? progress.text + (await nameConstraints(this.#api, of.name))
       : progress.text;
-    if (isShort || state === 'updating') return { of, text, restMs: undefined };
+    if (isShort || state === 'updating') {
+      of.startup = crashed
+        ? { kind: 'looping', attemptMs: this.#attemptMs.get(crashed.ID) ?? 0 }
+        : { kind: 'starting' };
+      return { of, text, waiting, crashed, isShort, restMs: undefined };
+    }
+    // A completed task needs no monitoring, and nothing waits for the runs of a schedule.
+    const running = converged.filter(({ Status }) => Status.State === 'running');
+    const sinceMs = this.#findLatestMs(service.JobStatus?.Schedule ? [] : converged);
+    of.startup = { kind: 'up', sinceMs, isVerified: running.length === 0 || hasCheck(service) };
     const monitorNs = service.Spec.UpdateConfig?.Monitor;
     const monitorMs = monitorNs ? monitorNs / 1e6 : DOCKER_UPDATE.monitorMs;
-    const rests = converged.map((task) => monitorMs - this.#measureRunMs(task));
-    return { of, text, restMs: rests.reduce((a, b) => Math.max(a, b), 0) };
+    const restMs = Math.max(0, this.#findLatestMs(running) + monitorMs - performance.now());
+    return { of, text, waiting, restMs };
   }
 
-  /** Never too long: a task's last update is not earlier than its start. A completed task needs no monitoring. */
-  #measureRunMs({ ID, Status, UpdatedAt = '' }: TaskJson): number {
-    if (Status.State !== 'running') return Infinity;
-    const ageMs = Math.max(0, this.#managerNowMs() - Date.parse(UpdatedAt)) || 0;
-    if (!this.#runningSinceMs.has(ID)) this.#runningSinceMs.set(ID, performance.now() - ageMs);
-    return performance.now() - (this.#runningSinceMs.get(ID) ?? 0);
+  /** Returns when the last of the tasks converged. Never too early: a task's last update is not earlier than its start. */
+  #findLatestMs(tasks: readonly TaskJson[]): number {
+    return tasks.reduce((latestMs, { ID, UpdatedAt = '' }) => {
+      const ageMs = Math.max(0, this.#managerNowMs() - Date.parse(UpdatedAt)) || 0;
+      return Math.max(
+        latestMs,
+        entryOf(this.#convergedSinceMs, ID, () => performance.now() - ageMs),
+      );
+    }, -Infinity);
   }
 
-  async #checkFailures(of: Watched, service: ServiceJson, tasks: readonly TaskJson[]) {
+  async #checkFinalFailure(of: Watched, service: ServiceJson, tasks: readonly TaskJson[]) {
     const hasEnded = tasks.some(({ DesiredState }) => DesiredState === 'shutdown');
     const final = hasEnded ? await findFinalFailure(this.#api, service) : undefined;
     const isCurrent = (task: TaskJson) => !this.#old.has(task.ID) || !of.isWritten;
@@ -192,22 +287,38 @@ export class DeployWatch {
       throw this.#fail(
         of,
         `${what}: ${describeEnd(final)}: see 'shoal service logs ${of.name}'${remedy}`,
+        this.#listNeeded(of),
       );
     }
+  }
+
+  #findCrashed(of: Watched, service: ServiceJson, converged: readonly TaskJson[]): TaskJson | undefined {
     // For these services, the restart policy says how often they may fail.
     if (of.runsOnce || service.JobStatus || service.Spec.TaskTemplate.RestartPolicy?.MaxAttempts)
-      return;
+      return undefined;
     const slots = groupBy(newestFirst([...of.failed.values()]), (one) => one.Slot ?? one.NodeID);
+    for (const { Slot, NodeID } of converged) slots.delete(Slot ?? NodeID);
     for (const [last, ...earlier] of slots.values()) {
       if (last === undefined || this.#old.has(last.ID)) continue;
-      const isDecided = findCauses(last.Status.Err).includes('notReady');
-      if (!isDecided && earlier.length + 1 < FAILURES_MAX) continue;
-      await this.#showLog(of, last);
-      throw this.#fail(
-        of,
-        `${isDecided ? 'has failed' : 'keeps failing'}, and the swarm goes on restarting it: ${describeEnd(last)}`,
-      );
+      if (wasNotReady(last) || earlier.length + 1 >= FAILURES_MAX) return last;
     }
+    return undefined;
+  }
+
+  #findAwaited(of: Watched): Watched[] {
+    return findAwaited(of, this.#watched, this.#options.timeoutMs);
+  }
+
+  /** @throws CliError unless another service may explain the crash loop. */
+  async #checkLoop(of: Watched, crashed: TaskJson): Promise<void> {
+    const awaited = couldNotStart(crashed) ? [] : this.#findAwaited(of).map(({ name }) => name);
+    if (awaited.length > 0 && of.isExcused) return;
+    await this.#showLog(of, crashed);
+    if (awaited.length === 0) throw this.#fail(of, describeLoop(crashed));
+    of.isExcused = true;
+    this.#notify(
+      `${of.name}: still waiting, because ${listSome(awaited, NAMES_SHOWN_MAX)} may not have finished starting`,
+    );
   }
 
   /** Tells the cause at once, and then waits for the end of a rollback, so that the error says what runs. */
@@ -220,15 +331,15 @@ export class DeployWatch {
       tasks.find(({ Status }) => ['failed', 'rejected'].includes(Status.State));
     const cause = failed ? describeEnd(failed) : await this.#readCause(of, state, message);
     const isUndone = state.startsWith('rollback');
-    if (isUndone)
-      (this.#options.notify ?? this.#options.print)(
-        printable(`${of.name}: rolling back: ${cause}`),
-      );
+    if (isUndone) this.#notify(`${of.name}: rolling back: ${cause}`);
+    const needed = this.#listNeeded(of);
+    const hint = suggestStopFirst(failed, all);
     // Without a failed task, the first new one has the log of the bad version.
     const culprit = failed ?? tasks[0];
     if (culprit) await this.#showLog(of, culprit);
     const remedy = `'shoal stack rollback ${this.#stack}' returns the whole stack to its last good release`;
-    if (!isUndone) return this.#fail(of, `failed, and its update is paused: ${cause}; ${remedy}`);
+    if (!isUndone)
+      return this.#fail(of, `failed, and its update is paused: ${cause}; ${remedy}${hint}`, needed);
 
     const states = await poll({ ...this.#options, print: () => {} }, async () => {
       const services = await this.#readServices();
@@ -253,7 +364,7 @@ export class DeployWatch {
     const rest = kept.length > 0 ? `; the new version stays in ${names}, and ${remedy}` : '';
     const error = specError(
       of.where,
-      `${of.name}: update failed and was rolled back: ${cause}${rest}`,
+      `${describeUnready(needed)}${of.name}: update failed and was rolled back: ${cause}${rest}${hint}`,
     );
     this.failure = { error, result: { outcome: 'rolled-back' } };
     return error;
@@ -268,18 +379,24 @@ export class DeployWatch {
     );
   }
 
-  #fail({ name, where }: Watched, text: string): CliError {
-    const cause = `${name} ${text}`;
+  #listNeeded({ needs }: Watched): Watched[] {
+    return this.#watched.filter(({ name }) => needs.has(name));
+  }
+
+  #notify(line: string): void {
+    (this.#options.notify ?? this.#options.print)(printable(line));
+  }
+
+  #fail({ name, where }: Watched, text: string, needed: readonly Watched[] = []): CliError {
+    const cause = `${describeUnready(needed)}${name} ${text}`;
     this.failure = { error: specError(where, cause), result: { outcome: 'failed', cause } };
     return this.failure.error;
   }
 
   async #showLog({ name }: Watched, task: TaskJson): Promise<void> {
     const lines = await readLastLines(this.#api.client.socketPath, task, LOG_LINES);
-    const print = this.#options.notify ?? this.#options.print;
-    if (lines.length > 0)
-      print(printable(`${name}: the last lines of task ${task.ID.slice(0, 12)}:`));
-    for (const line of lines) print(`  ${printable(line)}`);
+    if (lines.length > 0) this.#notify(`${name}: the last lines of task ${task.ID.slice(0, 12)}:`);
+    for (const line of lines) this.#notify(`  ${line}`);
   }
 
   async #readServices(): Promise<ReadonlyMap<string, ServiceJson>> {

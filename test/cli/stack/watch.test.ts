@@ -1,0 +1,142 @@
+import { join } from 'node:path';
+import t from 'tap';
+import { waitingFor } from '../../../src/cli/stack/wait.js';
+import { DeployWatch } from '../../../src/cli/stack/watch.js';
+import { makeTempDir } from '../../support/cleanup/index.js';
+
+const EXIT = 'task: non-zero exit (1)';
+/** Nothing listens here, so tasks have no log. */
+const socketPath = join(makeTempDir('shoal-watch-'), 's');
+let count = 0;
+
+const task = (ServiceID: string, State: string, status: object = {}, Slot = 1) => ({
+  ID: `task${++count}`,
+  ServiceID,
+  Slot,
+  CreatedAt: new Date(count * 1000).toISOString(),
+  DesiredState: ['failed', 'rejected', 'shutdown'].includes(State) ? 'shutdown' : 'running',
+  Spec: {},
+  Status: { State, ...status },
+});
+type Task = ReturnType<typeof task>;
+const loop = (service: string, state = 'failed', status: object = {}) => [
+  ...[1, 2, 3].map(() => task(service, state, { Err: EXIT, ...status })),
+  task(service, 'ready'),
+];
+
+/** @param needs Each service with its `depends_on`. @param State The update status of `app`. */
+async function watchStack(needs: Record<string, string[]>, all: Task[], timeoutMs = 0, State = '') {
+  let tasks: Task[] = [];
+  const service = (Name: string) => ({
+    ID: Name,
+    Spec: {
+      Name,
+      Mode: { Replicated: { Replicas: 1 } },
+      TaskTemplate: { ContainerSpec: {} },
+      UpdateConfig: { Monitor: 1 },
+    },
+    UpdateStatus: Name === 'app' ? { State } : {},
+  });
+  const api = {
+    client: { socketPath },
+    service: async (name: string) => service(name),
+    services: async () => Object.keys(needs).map(service),
+    stackTasks: async () => tasks,
+    tasks: async (filters: { service: string[] }) =>
+      tasks.filter(({ ServiceID }) => filters.service.includes(ServiceID)),
+  };
+  const notices: string[] = [];
+  const watch = new DeployWatch(api as never, 'st');
+  await watch.begin({ ...waitingFor(timeoutMs, true), notify: (line) => notices.push(line) });
+  for (const [name, names] of Object.entries(needs))
+    await watch.add(
+      { name, where: '', dependsOn: names.map((one) => ({ service: one })) } as never,
+      undefined,
+    );
+  tasks = all;
+  return { watch, notices };
+}
+
+t.test('a service may crash until an indirect dependency has started', async (t) => {
+  const tasks = [
+    task('other', 'running'),
+    task('db', 'running'),
+    task('pool', 'running'),
+    ...loop('app'),
+  ];
+  const { watch, notices } = await watchStack(
+    { other: [], db: [], pool: ['db'], app: ['pool'] },
+    tasks,
+    60_000,
+  );
+  await watch.check();
+  await watch.check();
+  t.strictSame(notices.slice(3), [
+    'app: still waiting, because db, pool, other may not have finished starting',
+  ]);
+  tasks.splice(-1, 1, task('app', 'running'));
+  await t.resolves(watch.wait());
+});
+
+t.test('a program that cannot be executed fails early', async (t) => {
+  for (const tasks of [
+    loop('app', 'rejected'),
+    loop('app', 'failed', { ContainerStatus: { ExitCode: 127 } }),
+    loop('app', 'failed', { Err: 'exec: "x": executable file not found in $PATH' }),
+  ]) {
+    const { watch } = await watchStack({ db: [], app: ['db'] }, [task('db', 'starting'), ...tasks]);
+    await t.rejects(watch.check(), { message: /^app keeps failing/ });
+  }
+});
+
+t.test('the failing dependency comes first', async (t) => {
+  const pending = task('db', 'pending', { Err: 'no suitable node' });
+  const declared = { db: [], app: ['db'] };
+  for (const [needs, tasks, message] of [
+    [declared, [...loop('app'), ...loop('db')], /^db keeps failing/],
+    [
+      declared,
+      [pending, task('app', 'failed')],
+      /^db: 0\/1 running: no suitable node; app has failed/,
+    ],
+    [
+      { app: [], db: [] },
+      [pending, ...loop('app')],
+      /^db: 0\/1 running: no suitable node; app keeps failing/,
+    ],
+  ] as [Record<string, string[]>, Task[], RegExp][]) {
+    const { watch } = await watchStack(needs, tasks);
+    await t.rejects(watch.wait(), { message });
+    t.equal(watch.failure?.result.outcome, 'failed');
+  }
+});
+
+t.test('a timeout prints the whole message of each waiting task', async (t) => {
+  const Message = 'a long remedy '.repeat(40);
+  const names = ['a', 'b', 'c', 'd'];
+  const tasks = names.flatMap((name) =>
+    [1, 2].map((slot) => task(name, 'starting', { Message }, slot)),
+  );
+  const { watch, notices } = await watchStack({ a: [], b: [], c: [], d: [] }, tasks);
+  await t.rejects(watch.wait(), { message: /^timeout after 0 s/ });
+  t.strictSame(
+    notices,
+    tasks.map(({ ServiceID, Slot }) => `${ServiceID}.${Slot} is starting: ${Message}`),
+  );
+  t.equal(watch.failure, undefined);
+});
+
+t.test('only an exit beside the previous task suggests stop-first', async (t) => {
+  const failed = (Err = EXIT) => task('app', 'failed', { Err });
+  for (const [what, tasks, expected] of [
+    ['start-first', [task('app', 'running'), failed()], true],
+    ['stop-first', [task('app', 'shutdown'), failed(), task('app', 'running')], false],
+    ['another replica', [task('app', 'running', {}, 2), failed()], false],
+    ['a known cause', [task('app', 'running'), failed(`${EXIT}: out of memory`)], false],
+  ] as const)
+    for (const state of ['paused', 'rollback_completed']) {
+      const { watch } = await watchStack({ app: [] }, [...tasks], 0, state);
+      await t.rejects(watch.check(), { message: /non-zero exit/ });
+      t.equal(watch.failure?.error.message.includes("'order: stop-first'"), expected, what);
+    }
+});
