@@ -27,7 +27,7 @@ const INSPECTS_AT_ONCE = 8;
 /** Age at which an engine's info is queried again, as in the classic Swarm. */
 const REFRESH_MS = 30_000;
 
-export interface ClassicNodeState extends ClassicNode {
+export interface ClassicNodeState extends ClassicNode, Pick<ClassicMember, 'isRestarting'> {
   /** Entries of the engine's container list, stopped containers included. */
   readonly list: readonly JsonValue[];
   /** The managers consider the node failed. A timed-out request is not enough. */

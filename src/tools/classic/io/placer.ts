@@ -81,8 +81,9 @@ export class ClassicPlacer {
   /** @throws ApiError API_CONFLICT if a container of the cluster has this name. */
   requireFreeName(name: string, nodes: readonly ClassicNodeState[]): void {
     const isTaken =
-      nodes.some(({ containers }) => containers.some(({ names }) => names.includes(name))) ||
-      [...this.#pending.keys()].some(({ names }) => names.includes(name));
+      nodes.some((node) =>
+        node.containers.some((one) => one.names.includes(name) && !isLostReplica(node, one)),
+      ) || [...this.#pending.keys()].some(({ names }) => names.includes(name));
     if (isTaken)
       throw conflict(
         `Conflict: The name ${name} is already assigned. You have to delete (or rename) that container to be able to assign ${name} to a container again.`,
@@ -153,6 +154,17 @@ export class ClassicPlacer {
     );
     return owner === undefined ? request : preferringNode(request, owner.origin.name);
   }
+}
+
+/**
+ * docker-compose numbers new replicas after those that it can list, so it reuses the name of one on a lost node. That is
+ * allowed unless the container will be rescheduled, or has data that its namesake would silently lack.
+ */
+function isLostReplica(node: ClassicNodeState, container: ClassicContainer): boolean {
+  if (!node.hasFailed || node.isRestarting || hasPolicy(container)) return false;
+  const mounts = asList(node.list.find((one) => one['Id'] === container.id)?.['Mounts']);
+  const hasData = mounts.map(asObject).some(({ RW, Type }) => RW === true && Type !== 'tmpfs');
+  return 'com.docker.compose.container-number' in container.labels && !hasData;
 }
 
 const HOST_IMAGE_TEXT =

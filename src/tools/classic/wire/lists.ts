@@ -24,16 +24,23 @@ export interface ListOrigin {
   readonly labels: Readonly<Record<string, string>>;
 }
 
+/** An engine lists a port for both `0.0.0.0` and `::`, which become the same address here. */
+const withoutDuplicates = (ports: readonly JsonValue[]) => [
+  ...new Map(ports.map((port) => [JSON.stringify(port), port])).values(),
+];
+
 /** An entry of an engine's container list, with names as `node/name` and the node's address in ports. */
 export function clusterContainer(one: unknown, { name, ip }: ListOrigin): JsonValue {
   const container = asObject(one);
   return {
     ...container,
     Names: asTexts(container['Names']).map((own) => `/${name}${own}`),
-    Ports: asList(container['Ports']).map((port) => {
-      const { IP, ...rest } = asObject(port);
-      return IP === undefined ? rest : { ...rest, IP: isWildcardHostIp(IP) ? ip : IP };
-    }),
+    Ports: withoutDuplicates(
+      asList(container['Ports']).map((port) => {
+        const { IP, ...rest } = asObject(port);
+        return IP === undefined ? rest : { ...rest, IP: isWildcardHostIp(IP) ? ip : IP };
+      }),
+    ),
   };
 }
 
@@ -45,10 +52,12 @@ export function clusterInspect(inspected: unknown, origin: ListOrigin): JsonValu
   const ports = Object.entries(asObject(settings['Ports'])).map(([port, bindings]) => [
     port,
     Array.isArray(bindings)
-      ? bindings.map((one) => {
-          const binding = asObject(one);
-          return isWildcardHostIp(binding['HostIp']) ? { ...binding, HostIp: ip } : binding;
-        })
+      ? withoutDuplicates(
+          bindings.map((one) => {
+            const binding = asObject(one);
+            return isWildcardHostIp(binding['HostIp']) ? { ...binding, HostIp: ip } : binding;
+          }),
+        )
       : bindings,
   ]);
   return {

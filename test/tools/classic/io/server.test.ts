@@ -269,6 +269,26 @@ t.test('lists containers of an unreachable node and places none on it', async (t
   });
 });
 
+t.test('docker-compose may reuse the name of a stateless replica on a lost node', async (t) => {
+  const replica = { 'com.docker.compose.container-number': '2' };
+  for (const [what, Labels, Mounts, problem, status] of [
+    ['a replica', replica, [], 'gone', 201],
+    ['a read-only mount', replica, [{ Type: 'bind', RW: false }], 'gone', 201],
+    ['a volume', replica, [{ Type: 'volume', RW: true }], 'gone', 409],
+    ['another container', {}, [], 'gone', 409],
+    ['an agent restart', replica, [], 'restarting', 409],
+    ['a healthy node', replica, [], undefined, 409],
+  ] as const) {
+    const { engines, problems, call } = await cluster(t);
+    const body = { Image: 'app:1', Labels };
+    const container = { Id: 'c'.repeat(64), Names: ['/shop_web_2'], Mounts, body };
+    engines[1].containers.push(container);
+    await call('GET', '/info');
+    if (problem) problems.set('node2', problem);
+    t.equal((await call('POST', '/containers/create?name=shop_web_2', body)).status, status, what);
+  }
+});
+
 t.test('passes other requests to the node’s own API', async (t) => {
   const { passed, call } = await cluster(t);
   await call('GET', '/v1.45/services?x=1');

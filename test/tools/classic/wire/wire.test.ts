@@ -155,7 +155,12 @@ t.test('combines the lists of all engines', async (t) => {
   const one = clusterContainer(
     {
       Names: ['/web', '/front/db'],
-      Ports: [{ IP: '0.0.0.0', PublicPort: 80 }, { PrivatePort: 81 }, { IP: '127.0.0.1' }],
+      Ports: [
+        { IP: '0.0.0.0', PublicPort: 80 },
+        { IP: '::', PublicPort: 80 },
+        { PrivatePort: 81 },
+        { IP: '127.0.0.1' },
+      ],
     },
     ORIGIN,
   );
@@ -166,7 +171,10 @@ t.test('combines the lists of all engines', async (t) => {
     { IP: '127.0.0.1' },
   ]);
   const inspected = clusterInspect(
-    { Name: '/web', NetworkSettings: { Ports: { '80/tcp': [{ HostIp: '' }], '81/tcp': null } } },
+    {
+      Name: '/web',
+      NetworkSettings: { Ports: { '80/tcp': [{ HostIp: '' }, { HostIp: '::' }], '81/tcp': null } },
+    },
     ORIGIN,
   );
   t.match(inspected, {
