@@ -104,6 +104,8 @@ export type UpdateState =
 
 export interface UpdateStatus {
   readonly state: UpdateState;
+  /** The first few of the nodes whose agents must return before the update continues (feature level 10). */
+  readonly awaitedNodes?: readonly string[];
   readonly startedAtMs?: number;
   readonly completedAtMs?: number;
   readonly message: string;

@@ -211,6 +211,8 @@ export const serviceEntrySchema = z.object({
   labels,
   endpointMode: z.enum(['vip', 'dnsrr']),
   virtualIps: z.array(virtualIpSchema),
+  /** Its update waits for a node, so no new task may take over from an old one. */
+  awaitsNodes: z.literal(true).exactOptional(),
   /** Ports published in ingress mode. */
   ports: z.array(openPortSchema),
   /** Networks of the service, with its DNS aliases. */

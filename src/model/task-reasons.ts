@@ -233,6 +233,14 @@ export const CAUSES = {
     shown: 'the port is in use on this node',
   },
   portUnopened: { foreign: /cannot be opened/i, shown: 'the port cannot be opened' },
+  awaitsNodes: {
+    text: 'update waiting for the agent on {nodes}, which is not responding',
+    shown: 'update waiting for an agent that is not responding',
+  },
+  pausedForNodes: {
+    text: 'update paused: the agent on {nodes} is not responding, so clients there could not reach new tasks; restart that agent and the update resumes, or set the service label shoal.ready-timeout=off to update without it',
+    shown: 'update paused until an agent responds again',
+  },
   updatePaused: afterFailure('update paused'),
   updateRolledBack: afterFailure('update rolled back'),
   serverErrors: {

@@ -12,7 +12,7 @@ import {
 export type UpdateKind = 'update' | 'rollback';
 export type EffectiveUpdate = Required<UpdateConfig>;
 
-/** The feature level of `UpdateStatus.hold`. */
+/** The feature level of `hold` and `awaitedNodes` in `UpdateStatus`. */
 export const HOLD_LEVEL = 10;
 
 export const DOCKER_UPDATE: EffectiveUpdate = {

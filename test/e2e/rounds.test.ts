@@ -30,7 +30,7 @@ t.test('updates lose no request while nodes relay the rounds', { skip }, async (
   );
 
   /** Replaces all tasks while clients ask all nodes but one. */
-  const update = async (t: Test, spared?: string) => {
+  const update = async (t: Test, spared?: string, flags: readonly string[] = []) => {
     const targets = nodes.flatMap(({ name, address }) =>
       name === spared ? [] : `${address}:${PORT}`,
     );
@@ -39,7 +39,7 @@ t.test('updates lose no request while nodes relay the rounds', { skip }, async (
     const load = start(t, lab.lab.commandIn('node1', argv));
     const format = '{{with .UpdateStatus}}{{.State}} {{.StartedAt}}{{end}}';
     const earlier = await inspect(format);
-    await docker('service', 'update', '--detach', '--force', 'web');
+    await docker('service', 'update', '--detach', '--force', ...flags, 'web');
     await until('the update is completed', 90_000, async () => {
       const status = await inspect(format);
       return status !== earlier && status.startsWith('completed');
@@ -57,7 +57,10 @@ t.test('updates lose no request while nodes relay the rounds', { skip }, async (
   await t.test('no wait runs out while an agent is frozen', async (t) => {
     const pid = lab.lab.node('node5').agent?.pid ?? Number.NaN;
     process.kill(pid, 'SIGSTOP');
-    await update(t, 'node5').finally(() => process.kill(pid, 'SIGCONT'));
+    // Without this label the update would wait for the node.
+    await update(t, 'node5', ['--label-add', 'shoal.ready-timeout=off']).finally(() =>
+      process.kill(pid, 'SIGCONT'),
+    );
     for (const node of ['node2', 'node3']) t.notMatch(logOf(node), /did not acknowledge in time/);
   });
 
@@ -71,6 +74,6 @@ t.test('updates lose no request while nodes relay the rounds', { skip }, async (
       const argv = lab.lab.commandIn('node1', ['curl', '-sf', '-m', '2', url]);
       return (await run(argv)).code === 0;
     });
-    await update(t);
+    await update(t, undefined, ['--label-rm', 'shoal.ready-timeout']);
   });
 });

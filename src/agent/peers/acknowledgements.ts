@@ -110,7 +110,8 @@ export class NodeAcknowledgements {
   /** Holds the time until which each restarting member is waited for. */
   #restarting = new Map<string, number>();
   #restartingTimer: NodeJS.Timeout | undefined;
-  #silent: readonly string[] = [];
+  /** Holds the time at which each member became silent. */
+  #silent = new Map<string, number>();
   #drains = 0;
   #waitCount = 0;
   readonly #counts = {
@@ -207,6 +208,16 @@ export class NodeAcknowledgements {
     const facts = this.#hurry(topics).map((has) => encodeFact({ has }));
     const wait = { facts, among: this.#subscribers(topics), forMs: timeoutMs };
     return (await this.#wait(wait)).missing.length === 0;
+  }
+
+  /** Returns whether the agent of a subscriber has exited or become silent within this time. Dead hosts do not count. */
+  hasLostPeer(topics: readonly string[], withinMs: number): boolean {
+    const sinceMs = performance.now() - withinMs;
+    const lost = [
+      ...[...this.#silent].filter(([id, atMs]) => atMs > sinceMs && this.#peers.includes(id)),
+      ...[...this.#restarting].filter(([, untilMs]) => untilMs - RESTARTING_MS_MAX > sinceMs),
+    ].map(([id]) => id);
+    return this.peersOn(topics, lost).length > 0;
   }
 
   stats() {
@@ -312,8 +323,9 @@ export class NodeAcknowledgements {
     if (result.kind === 'silent') {
       const { log } = this.#deps;
       for (const node of result.ids)
-        if (!this.#silent.includes(node)) log.info({ node }, 'node is silent: not waited for');
-      this.#silent = result.ids;
+        if (!this.#silent.has(node)) log.info({ node }, 'node is silent: not waited for');
+      const nowMs = performance.now();
+      this.#silent = new Map(result.ids.map((id) => [id, this.#silent.get(id) ?? nowMs]));
     }
     this.#driver.input(result);
   }

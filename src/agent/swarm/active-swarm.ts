@@ -346,6 +346,10 @@ export class ActiveSwarm implements SwarmParts {
     return this.#tables.stats;
   }
 
+  hasPredecessor(attachmentId: string): boolean {
+    return this.#tables.hasPredecessor(attachmentId);
+  }
+
   nameStats(): NameTotals {
     return addNameTotals(this.data.stats().map(({ names }) => names));
   }

@@ -31,6 +31,7 @@ import { NodeReadiness } from '../readiness/node-readiness.js';
 import { TaskSamples } from '../readiness/task-samples.js';
 import { withEgress } from '../tasks/egress-runtime.js';
 import type { EgressTasks } from '../tasks/egress-tasks.js';
+import { awaitHandover, type HandoverDependencies } from '../tasks/handover.js';
 import { askTaskHooks, NodeTasks } from '../tasks/node-tasks.js';
 import type { AcceptCaller } from '../tasks/role-sockets.js';
 import type { Runtimes } from '../tasks/runtimes.js';
@@ -58,6 +59,7 @@ interface TaskSwarm
   readonly checks: NodeChecks;
   readonly egressTasks: EgressTasks;
   readonly features: readonly SwarmHooks[];
+  hasPredecessor(attachmentId: string): boolean;
   hasEgress(networkIds: readonly string[]): boolean;
 }
 
@@ -155,6 +157,12 @@ export function openTasks(
     requestEvidence: (taskId, withVipUsage) => swarm.evidence.request(taskId, withVipUsage),
     isWorking: async (task, logAgeMs) => swarm.tasks?.isWorking(task, logAgeMs) ?? false,
   });
+  const handover: HandoverDependencies = {
+    acknowledgements: swarm.acknowledgements,
+    hasPredecessor: (id) => swarm.hasPredecessor(id),
+    awaitsNodes: (serviceId) => findService(swarm, serviceId)?.awaitsNodes === true,
+    pause: (ms, signal) => delay(ms, undefined, { signal, ref: false }),
+  };
   return new NodeTasks(swarm.assignments, {
     dataDir,
     runtimes: runtimes.all.map((runtime) =>
@@ -187,7 +195,12 @@ export function openTasks(
       isRouted: (serviceId) => hasHostName({ labels: labelsOf(serviceId) }),
       usable: (networkIds) => swarm.usable(networkIds),
     }),
-    watch: (watch) => discoverWhile(readiness.watch(watch), watch.task, swarm.attachments),
+    watch: async (watch) => {
+      const error = await discoverWhile(readiness.watch(watch), watch.task, swarm.attachments);
+      if (error === undefined && !watch.isAdopted)
+        await awaitHandover(watch.task, watch.signal, handover);
+      return error;
+    },
     publish: (id, published) =>
       swarm.ingress.setHostPorts(id, published === undefined ? [] : listHostModePorts(published)),
     node,

@@ -56,6 +56,9 @@ export function remoteEndpointOf(
 
 export function namedEndpointOf(endpoint: TableEndpoint | undefined): NamedEndpoint | undefined {
   if (endpoint === undefined) return undefined;
+  // Clients do not fail over between DNS answers reliably, so a task in reserve keeps only its own name.
+  if (endpoint.isReserve)
+    return namedEndpointOf({ ...endpoint, isReserve: false, state: 'draining' });
   const { name, aliases, addresses, service, state = 'ready', isFailing } = endpoint;
   return {
     name,
@@ -89,7 +92,7 @@ export function ingressEndpointOf(
     taskId,
     slot,
     addresses,
-    state,
+    state: endpoint.isReserve ? 'reserve' : state,
     isLocal,
     isFailing,
     answersDatagrams,

@@ -10,6 +10,7 @@ import {
   type OwnerState,
   type TablesChange,
 } from '../../dataplane/overlay/index.js';
+import { readLabel } from '../../model/labels.js';
 import type { ServiceEntry } from '../../model/service-model.js';
 import type { NetworkObject } from '../../model/swarm-model.js';
 import type { AgentConfig } from '../host/config.js';
@@ -24,6 +25,7 @@ import type { GossipView } from './inherited-view.js';
 import { areInternal, type Underlay } from './networks.js';
 import type { NodePaths } from './node-paths.js';
 import type { OwnEndpoint } from './own-records.js';
+import { Reserves } from './reserves.js';
 import {
   ingressEndpointOf,
   localEndpointOf,
@@ -109,6 +111,9 @@ export class TablePublisher {
   readonly #options: TablePublisherOptions;
   readonly #tables: IncrementalTables;
   readonly #backends = new IngressBackends();
+  readonly #reserves = new Reserves(
+    (id) => readLabel('shoal.slow-start', this.#services.get(id)?.labels ?? {}) > 0,
+  );
   readonly #followers: readonly TableFollower[];
 
   readonly #members = new Map<string, OwnerState>();
@@ -161,6 +166,11 @@ export class TablePublisher {
   /** Returns the node of a task that serves a published port, if that is another node. */
   nodeOfBackend(taskId: string): string | undefined {
     return this.#backends.remoteIdOf(taskId)?.split(' ')[1];
+  }
+
+  /** Returns whether a local task would put another one in reserve by becoming ready. */
+  hasPredecessor(attachmentId: string): boolean {
+    return this.#reserves.hasPredecessor(attachmentId);
   }
 
   /** Returns false if an input has changed since the last pass. */
@@ -221,6 +231,7 @@ export class TablePublisher {
     for (const networkId of this.#changedOwners.keys())
       for (const owner of this.#changedOwners.get(networkId)) this.#syncRecords(networkId, owner);
     this.#changedOwners.clear();
+    for (const id of this.#reserves.takeChanges()) this.#setAgain(id);
     const change = this.#tables.takeChange();
     for (const { id, after } of this.#backends.takeChanges(change)) data.set('backends', id, after);
     for (const one of this.#followers) one.write(change);
@@ -229,6 +240,24 @@ export class TablePublisher {
     this.#options.onPublished?.();
     acknowledgements.tablesPublished();
     this.#hostRefresh ??= setTimeout(() => this.#refreshHost(), HOST_REFRESH_MS).unref();
+  }
+
+  /** @param id An attachment's id, or one that `#setRecord` has built. */
+  #setAgain(id: string): void {
+    const [networkId = '', owner, ...rest] = id.split(' ');
+    const key = rest.join(' ');
+    if (owner === undefined) this.#setLocal(id);
+    else
+      this.#setRecord(
+        networkId,
+        owner,
+        key,
+        this.#joined.get(networkId)?.values.get(owner)?.get(key),
+      );
+  }
+
+  #withReserve<Endpoint>(id: string, endpoint: Endpoint): Endpoint {
+    return endpoint && this.#reserves.has(id) ? { ...endpoint, isReserve: true } : endpoint;
   }
 
   #refreshHost(): void {
@@ -352,10 +381,12 @@ export class TablePublisher {
     const record = decoded?.networkId === networkId ? paths.adapt(owner, decoded) : undefined;
     if (value !== undefined && record === undefined) this.#malformed.add(id);
     else this.#malformed.delete(id);
-    this.#tables.setEndpoint(id, record && { owner, record });
     for (const one of this.#followers) one.setEndpoint(id, record, false);
     const state = this.#members.get(owner);
-    const endpoint = state === 'left' ? undefined : record && remoteEndpointOf(record, state);
+    const remote = state === 'left' ? undefined : record && remoteEndpointOf(record, state);
+    this.#reserves.set(id, owner, state && remote);
+    this.#tables.setEndpoint(id, record && { owner, record: this.#withReserve(id, record) });
+    const endpoint = this.#withReserve(id, remote);
     this.#options.data.set('records', id, record && decoder.decode(value));
     if (this.#joined.get(networkId)?.names === undefined)
       this.#backends.set(id, state && record && ingressEndpointOf(endpoint, record.vni, false));
@@ -389,7 +420,8 @@ export class TablePublisher {
       port && attachment.state === 'up'
         ? { netns: attachment.netns, netnsId: attachment.saved.netnsId, record: port }
         : this.#inherited.get(id);
-    const endpoint = serving?.record ?? port;
+    this.#reserves.set(id, this.#options.self, serving?.record);
+    const endpoint = this.#withReserve(id, serving?.record ?? port);
     const networkId = endpoint?.networkId ?? '';
     const network = this.#networks.get(networkId);
     const isIngress = network?.spec.ingress === true;
@@ -400,13 +432,14 @@ export class TablePublisher {
     // While an inherited port is attached again, only its record has the derived IPv6 address.
     this.#tables.setPort(
       id,
-      endpoint && { ...(port ?? endpoint), id, addresses: endpoint.addresses },
+      endpoint &&
+        this.#withReserve(id, { ...(port ?? endpoint), id, addresses: endpoint.addresses }),
     );
     for (const one of this.#followers) one.setEndpoint(id, endpoint, true);
     this.#setName(networkId, id, namedEndpointOf(endpoint));
     this.#backends.set(
       id,
-      isIngress ? ingressEndpointOf(serving?.record, network.vni, true) : undefined,
+      isIngress ? ingressEndpointOf(serving && endpoint, network.vni, true) : undefined,
     );
     if (before && before.netnsId !== serving?.netnsId) this.#setResolver(before.netnsId, id, false);
     // The host's own interface on the ingress network must not give the host a resolver.

@@ -242,7 +242,7 @@ export class TaskInterfaces implements TaskNetworks {
       assigned: {
         purpose: 'task',
         ...(hostname && { hostname }),
-        service: { id: serviceId, name: serviceName, taskId, slot },
+        service: { id: serviceId, name: serviceName, taskId, slot, version: task.specVersion },
         ports: toTargetPorts(this.#deps.portsOf(serviceId)),
         endpointState,
       },

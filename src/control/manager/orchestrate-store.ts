@@ -29,6 +29,7 @@ export const storeView = (state: ReadonlyState): View => ({
   tasks: () => state.rows('task'),
   tasksOfService: (id) => state.pick('task', state.tasksOfService(id)),
   tasksOnNode: (id) => state.pick('task', state.tasksOnNode(id)),
+  attachmentsOnNode: (id) => state.pick('attachment', state.attachmentsOf(id)),
   pinsOf: (serviceName) => state.row('pin', serviceName),
   allPins: () => state.rows('pin'),
   networkDriver: (id) => state.row('network', id)?.spec.driver,

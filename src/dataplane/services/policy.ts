@@ -61,13 +61,13 @@ export const MOVE_GRACE_MS = 500;
 
 /**
  * Returns whether a flow stays with its backend. A connection cannot move, so it stays while the task exists. A UDP flow never
- * ends by itself, so it leaves a task that is not ready or fails its check, unless no better task is left.
+ * ends by itself, so it leaves a task that is draining or fails its check, unless no better task is left.
  */
 export function keepsBackend(balancer: Balancer, ticket: Ticket, isTcp: boolean): boolean {
   const state = balancer.stateOf(ticket);
   if (state === undefined) return false;
   if (isTcp) return true;
-  if (state !== 'ready') return !balancer.hasReady;
+  if (state !== 'ready' && state !== 'reserve') return !balancer.hasReady;
   return !balancer.isFailing(ticket) || !balancer.hasHealthy;
 }
 

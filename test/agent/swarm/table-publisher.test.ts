@@ -134,7 +134,7 @@ function open(t: Test, inputs: Inputs) {
     names: Object.fromEntries([...resolvers].map(([id, resolver]) => [id, known(resolver)])),
     internal: [...resolvers].flatMap(([id, { hasUpstreams }]) => (hasUpstreams ? [] : id)),
   });
-  return { publisher, changes, outputs };
+  return { publisher, changes, outputs, rows };
 }
 
 t.test(
@@ -259,3 +259,46 @@ t.test('equals a new publisher after any changes', async (t) => {
     assert.deepEqual(outputs(), open(t, inputs).outputs());
   }
 });
+
+for (const owner of ['me', 'b'])
+  t.test(`a task on node ${owner} is in reserve exactly while its successor serves`, async (t) => {
+    const inputs = new Inputs();
+    inputs.members.set('c', 'alive');
+    inputs.services = [
+      {
+        ...{ id: 'web', name: 'web', labels: {}, ports: [], endpointMode: 'vip' },
+        networks: [{ target: 'a' }],
+        virtualIps: [{ networkId: 'a', address: '10.0.1.200/24' }],
+      },
+    ];
+    const topics = ['a', 'ingress'];
+    for (const topic of topics)
+      if (owner === 'me') inputs.attach(topic, 'ns');
+      else inputs.write(topic, owner, 1);
+    const { publisher, outputs, rows } = open(t, inputs);
+    /** Returns the old task's state for the VIP, the published port and DNS, after one pass. */
+    const publish = (state: 'starting' | 'ready' | 'draining') => {
+      for (const topic of topics) {
+        const service = { ...taskOf('new'), version: 2 };
+        const fields = { networkId: topic, vni: vniOf(topic), createdAtMs: 2e12, service, state };
+        inputs.write(topic, 'c', 2, encodeEndpointRecord(endpointOf('c', 2, fields).record));
+        publisher.recordsChanged(topic, ['c']);
+      }
+      publisher.publish();
+      const old = owner === 'me' ? 'local' : 'b-1';
+      return [
+        outputs().tables?.segments.get(vniOf('a'))?.vips.get('web')?.backends.get(`a-${old}`),
+        [...rows.of('backends').values()].find(({ taskId }) => taskId === `ingress-${old}`),
+        [...rows.of('endpoints').values()].find((row) => row.endpoint.name === `a-${old}`)
+          ?.endpoint,
+      ]
+        .map((one) => one?.state)
+        .join();
+    };
+    t.equal(publish('starting'), 'ready,ready,ready');
+    t.equal(publish('ready'), 'reserve,reserve,draining');
+    t.equal(publish('draining'), 'ready,ready,ready');
+    t.equal(publish('ready'), 'reserve,reserve,draining');
+    inputs.members.set('c', 'dead');
+    t.equal(publish('ready'), 'ready,ready,ready', "the successor's host is lost");
+  });

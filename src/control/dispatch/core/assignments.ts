@@ -94,11 +94,13 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
   const known = serviceEntries.get(service);
   if (known !== undefined) return known;
   const { id, version, spec, endpoint } = service;
+  const { awaitedNodes, state } = service.updateStatus ?? {};
   const entry: ServiceEntry = {
     id,
     version,
     name: spec.name,
     labels: withBindOfFloating(withTaskPorts(service)),
+    ...(awaitedNodes && !state?.startsWith('rollback') && { awaitsNodes: true }),
     endpointMode: endpoint.spec.mode,
     virtualIps: endpoint.virtualIps,
     ports: endpoint.ports.filter(({ publishMode }) => publishMode === 'ingress'),

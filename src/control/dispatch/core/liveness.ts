@@ -2,7 +2,12 @@ import { entryOf } from '../../../base/collections.js';
 import type { Core } from '../../../base/core.js';
 import { readLabel } from '../../../model/labels.js';
 import { heartbeatMsOf, isMetered } from '../../../model/link-profile.js';
-import type { NodeId, NodeObject } from '../../../model/swarm-model.js';
+import {
+  AGENT_RESTARTING_MESSAGE,
+  AGENT_STALLED_MESSAGE,
+  type NodeId,
+  type NodeObject,
+} from '../../../model/swarm-model.js';
 import {
   DEAD_PROBE_MS,
   ELECTION_MS,
@@ -329,7 +334,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     const silentAtMs = node.lostSinceMs + silenceMsMax(this.#heartbeatMsOf(row));
     const downAtMs = node.lostSinceMs + this.#patienceMs(row, responsibility);
     const hint = this.#gossipOf(row) === 'alive' ? BLOCKED : '';
-    const message = isStalled ? STALLED : TIMED_OUT[responsibility] + hint;
+    const message = isStalled ? AGENT_STALLED_MESSAGE : TIMED_OUT[responsibility] + hint;
     if (this.#isDead(nodeId, node, nowMs) || nowMs >= goneAtMs)
       this.#report({ nodeId, state: 'down', message: GONE, ifSession }, node, nowMs);
     else if (nowMs >= downAtMs)
@@ -355,7 +360,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   #onRestarting(row: NodeRow, node: MonitoredNode, nowMs: number): void {
     node.wasRestarting = true;
     node.lostSinceMs = undefined;
-    this.#disconnect(row, node, RESTARTING, nowMs);
+    this.#disconnect(row, node, AGENT_RESTARTING_MESSAGE, nowMs);
   }
 
   #disconnect(row: NodeRow, node: MonitoredNode, message: string, nowMs: number): void {
@@ -418,10 +423,8 @@ function numberOf(row: NodeRow | undefined): number {
   return row?.session?.number ?? 0;
 }
 
-const STALLED = 'the agent does not respond, but its host is up';
 const BLOCKED =
   '; the node answers gossip: check that it reaches the managers on their control port (2377/tcp by default)';
-const RESTARTING = 'the agent is restarting';
 const GONE = 'no session, and gossip reports the node as failed';
 const TIMED_OUT = {
   own: 'heartbeat failure',

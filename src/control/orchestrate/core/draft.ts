@@ -15,6 +15,7 @@ import { START_FIRST_LEVEL } from '../../../model/update-config.js';
 import { isActive, type NodeLoads } from './node-load.js';
 import type { OwnTimes } from './own-times.js';
 import type { TaskAssignment } from './scheduler.js';
+import { findStaleNodes, type StaleNode } from './stale-nodes.js';
 import type { OrchestrateCommand, View } from './view.js';
 
 export interface DraftScope {
@@ -34,6 +35,7 @@ export interface DraftScope {
   readonly returnedAtMs: ReadonlyMap<NodeId, number>;
   /** Since when this leader has known that nodes are drained. */
   readonly drainedAtMs: ReadonlyMap<NodeId, number>;
+  readonly staleNodes: readonly StaleNode[];
   /** Tasks rejected by the constraint enforcer. */
   readonly noncompliant: ReadonlySet<TaskId>;
   /**
@@ -84,7 +86,7 @@ export class Draft {
   readonly service: ServiceObject;
   readonly scope: DraftScope;
   readonly tasks = new Map<TaskId, TaskObject>();
-  /** Tasks of nodes that are down, which are neither replaced nor updated now. */
+  /** Tasks that are neither replaced nor updated now: their node is down, or its drain waits. */
   readonly kept = new Set<TaskId>();
   /** The key is the slot: see `setStandby`. */
   readonly standby = new Map<number | NodeId, TaskObject>();
@@ -98,6 +100,7 @@ export class Draft {
   /** When to reconcile the service again without a change, if ever. */
   wakeAtMs: number | undefined;
   readonly #creations = new Map<TaskId, Creation>();
+  #staleNodes: readonly StaleNode[] | undefined;
   #openGroup: OrchestrateCommand[] | undefined;
 
   constructor(service: ServiceObject, scope: DraftScope, loads: AssumedLoads) {
@@ -128,6 +131,12 @@ export class Draft {
 
   get isScheduled(): boolean {
     return this.service.job?.schedule !== undefined;
+  }
+
+  /** The stale nodes that matter for this service. */
+  get staleNodes(): readonly StaleNode[] {
+    this.#staleNodes ??= findStaleNodes(this);
+    return this.#staleNodes;
   }
 
   wakeAt(atMs: number): void {

@@ -2,6 +2,7 @@ import { isTerminal, type TaskObject } from '../../../model/service-model.js';
 import { resolveUpdate } from '../../../model/update-config.js';
 import type { Draft } from './draft.js';
 import { Outdated } from './outdated.js';
+import { awaitNodes } from './stale-nodes.js';
 import { isDrained, isInvalid, isWanted } from './task-state.js';
 
 // The command `task_move` gives a running task a successor on another node. The leader ends each move from the tasks
@@ -47,10 +48,11 @@ function awaitSuccessor(draft: Draft, original: TaskObject, successor: TaskObjec
     runningAtMs === undefined
       ? createdAtMs + START_MS_MAX
       : runningAtMs + resolveUpdate(draft.service.spec).monitorMs;
-  if (endMs <= draft.nowMs) {
+  const isAwaited = runningAtMs !== undefined && awaitNodes(draft, runningAtMs).length > 0;
+  if (endMs <= draft.nowMs && !isAwaited) {
     draft.desire(runningAtMs === undefined ? successor : original, 'shutdown');
     return;
   }
-  draft.wakeAt(endMs);
+  if (!isAwaited) draft.wakeAt(endMs);
   draft.setStandby(original);
 }

@@ -32,8 +32,9 @@ import {
   reconcileReplicatedJob,
 } from './services.js';
 import { followHttpPorts } from './serving.js';
+import { lacksAgent, StaleNodes } from './stale-nodes.js';
 import { slotsAwaitingStop, stopBlockingTasks } from './start-first.js';
-import { isDown, isDrained, isFinished, isWanted, keyOf } from './task-state.js';
+import { isDown, isDrained, isFinished, isUpdating, isWanted, keyOf } from './task-state.js';
 import type { CommandGroup, View, ViewChange } from './view.js';
 
 /** Changes within this time are reconciled in one pass. */
@@ -102,6 +103,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   readonly #awayAtMs = new Map<NodeId, number>();
   readonly #returnedAtMs = new Map<NodeId, number>();
   readonly #drainedAtMs = new Map<NodeId, number>();
+  readonly #staleNodes = new StaleNodes();
   /** Services that had standby tasks in their last pass. */
   readonly #withStandby = new Set<ServiceId>();
   /** These keep tasks on nodes that are down. Their waits end together, so they are paced then too. */
@@ -123,6 +125,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       this.#dirtyNodes.add(node.id);
       // The last change of a node that is away is usually that of its state.
       if (isAway(node)) this.#awayAtMs.set(node.id, Math.min(node.updatedAtMs, nowMs));
+      this.#staleNodes.observe(node.id, node, Math.min(node.updatedAtMs, nowMs));
       if (isDrained(node)) this.#drainedAtMs.set(node.id, nowMs);
     }
     for (const task of view.tasks()) {
@@ -202,7 +205,10 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     const isSameHost = before !== undefined && after !== undefined && isEquivalent(before, after);
     if (isSameHost && before.state === after.state && before.stateMessage === after.stateMessage)
       return;
-    // A restart of the agent only decides whether the node gets new tasks.
+    if (lacksAgent(after))
+      for (const service of this.#view.services())
+        if (isUpdating(service.updateStatus)) this.#dirty.add(service.id);
+    // A restart of the agent does not affect the node's own tasks.
     if (!isSameHost || isDown(before) || isDown(after)) {
       this.#dirtyNodes.add(id);
       // Tasks that were replaced while their node was down matter again only when they have ended.
@@ -226,6 +232,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     after: NodeObject | undefined,
     nowMs: number,
   ): void {
+    this.#staleNodes.observe(id, after, nowMs);
     if (isAway(after)) this.#awayAtMs.set(id, this.#awayAtMs.get(id) ?? nowMs);
     else this.#awayAtMs.delete(id);
     if (!isDrained(after)) this.#drainedAtMs.delete(id);
@@ -338,6 +345,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         awayAtMs: this.#awayAtMs,
         returnedAtMs: this.#returnedAtMs,
         drainedAtMs: this.#drainedAtMs,
+        staleNodes: this.#staleNodes.list(nowMs),
         noncompliant: this.#findNoncompliant(),
         budget: { left: TASKS_PER_PASS_MAX },
       },

@@ -10,7 +10,9 @@ import type { Draft } from './draft.js';
 import { Outdated } from './outdated.js';
 import { findPredecessor } from './serving.js';
 import type { Slot } from './slots.js';
-import { hasEndedByItself, isUpdating, isWanted } from './task-state.js';
+import { awaitNodes } from './stale-nodes.js';
+import { hasEndedByItself, isHeld, isUpdating, isWanted } from './task-state.js';
+import { reportWait, withoutWait } from './update-waits.js';
 
 /**
  * Extends monitoring if the delay is at least as long: otherwise monitoring would end before the
@@ -43,8 +45,7 @@ export function update(
   slots: readonly Slot[],
   frozen: readonly Slot[] = [],
 ): ReadonlySet<TaskId> {
-  const { service } = draft;
-  const status = service.updateStatus;
+  const status = withoutWait(draft.service.updateStatus);
   const config = configOf(draft);
   const outdated = new Outdated(draft);
   for (const slot of slots) stopSuperseded(draft, slot, outdated, config);
@@ -57,12 +58,29 @@ export function update(
   const left = progress.filter(({ isOutdated }) => isOutdated);
   if (isUpdating(status) && stopOnFailures(draft, progress, status, config))
     return progressTasks(progress);
-  if (left.length === 0) finishUpdate(draft, progress, config);
-  else {
-    if (status === undefined) startUpdate(draft);
-    replaceNextBatch(draft, progress, outdated, config);
-  }
+  if (!isHeld(status) && (left.length > 0 || isUpdating(status)))
+    advance(draft, status ?? startStatus(draft), progress, outdated, config);
   return progressTasks(progress);
+}
+
+function advance(
+  draft: Draft,
+  status: UpdateStatus,
+  progress: readonly Progress[],
+  outdated: Outdated,
+  config: Config,
+): void {
+  const hasOutdated = progress.some(({ isOutdated }) => isOutdated);
+  const lastDoneMs = progress.reduce(
+    (lastMs, { update, doneAtMs = Infinity }) => (update ? Math.max(lastMs, doneAtMs) : lastMs),
+    -Infinity,
+  );
+  const awaited = awaitNodes(draft, hasOutdated ? undefined : lastDoneMs);
+  if (isUpdating(status)) reportWait(draft, status, awaited);
+  // A rollback replaces a bad version, so only its completion waits for nodes.
+  const mustWait = awaited.length > 0 && status.state !== 'rollback_started';
+  if (hasOutdated) replaceNextBatch(draft, progress, outdated, config, mustWait);
+  else if (awaited.length === 0) finishUpdate(draft, status, progress, config);
 }
 
 function configOf(draft: Draft): Config {
@@ -78,13 +96,21 @@ function stopSuperseded(draft: Draft, slot: Slot, outdated: Outdated, config: Co
   const current = slot.live.filter((task) => !outdated.has(task));
   const keep = current.find(isRunning) ?? current[0];
   if (keep === undefined) return;
-  // With start-first, the outdated task serves until the new one has run for the overlap.
+  // With start-first, the outdated task stays in reserve until the new one has run for the overlap.
   const takeoverMs = (keep.runningAtMs ?? 0) + config.overlapMs;
   const overlaps = isRunning(keep) && takeoverMs > draft.nowMs;
   if (overlaps) draft.wakeAt(takeoverMs);
   const isTakenOver = (isRunning(keep) && !overlaps) || config.order === 'stop-first';
+  const isNeeded =
+    isHeld(draft.service.updateStatus) ||
+    (config.order === 'start-first' && awaitNodes(draft, keep.runningAtMs).length > 0);
+  // A task that is newer than `keep` is being rolled back, and gets the requests until it stops.
+  const reserves = isNeeded ? slot.live.slice(0, slot.live.indexOf(keep)) : [];
   for (const task of slot.live)
-    if (task !== keep && (isTakenOver || current.includes(task) || !isRunning(task)))
+    if (
+      task !== keep &&
+      ((isTakenOver && !reserves.includes(task)) || current.includes(task) || !isRunning(task))
+    )
       draft.desire(task, 'shutdown');
 }
 
@@ -129,11 +155,13 @@ function progressTasks(progress: readonly Progress[]): ReadonlySet<TaskId> {
   );
 }
 
+/** @param mustWait Only slots without a running task may be replaced. */
 function replaceNextBatch(
   draft: Draft,
   progress: readonly Progress[],
   outdated: Outdated,
   config: Config,
+  mustWait: boolean,
 ): void {
   const { nowMs } = draft;
   const left = progress.filter(({ isOutdated }) => isOutdated);
@@ -149,7 +177,7 @@ function replaceNextBatch(
   }
   // Slots without a running task first: replacing them interrupts nothing.
   const serves = ({ slot }: Progress) => slot.live.some(isRunning);
-  const order = [...left.filter((each) => !serves(each)), ...left.filter(serves)];
+  const order = [...left.filter((each) => !serves(each)), ...(mustWait ? [] : left.filter(serves))];
   const batch = new Set(order.slice(0, Math.max(0, limit - busy)));
   const isLast = progress.every((each) => batch.has(each) || !serves(each));
   for (const { slot } of batch) replaceSlot(draft, slot, outdated, config, isLast);
@@ -185,7 +213,7 @@ type StopReason = 'rollbackPaused' | 'updateRolledBack' | 'updatePaused';
 function stopOnFailures(
   draft: Draft,
   progress: readonly Progress[],
-  status: UpdateStatus,
+  { hold: _, ...status }: UpdateStatus,
   { failureAction, maxFailureRatio, monitorMs }: Config,
 ): boolean {
   if (failureAction === 'continue') return false;
@@ -218,20 +246,18 @@ function hasFailed(task: TaskObject, monitorMs: number): boolean {
   return runningAtMs === undefined || endedAtMs - runningAtMs <= monitorMs;
 }
 
-function startUpdate(draft: Draft): void {
-  const message = writeReason('updating');
-  draft.setUpdateStatus({ state: 'updating', startedAtMs: draft.nowMs, message });
+function startStatus({ nowMs }: Draft): UpdateStatus {
+  return { state: 'updating', startedAtMs: nowMs, message: writeReason('updating') };
 }
 
 /** All slots are updated: completes the update after the monitoring time. */
 function finishUpdate(
   draft: Draft,
+  status: UpdateStatus,
   progress: readonly Progress[],
   { delayMs, monitorMs }: Config,
 ): void {
-  const { service, nowMs } = draft;
-  const status = service.updateStatus;
-  if (!isUpdating(status)) return;
+  const { nowMs } = draft;
   const updated = progress.filter(({ update }) => update !== undefined);
   let endMs = 0;
   for (const { doneAtMs, slot } of updated) {

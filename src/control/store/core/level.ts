@@ -71,7 +71,8 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   service_remove: 1,
   stack_turn: RELEASES_LEVEL,
   service_purge: 1,
-  service_status: ({ updateStatus }) => (updateStatus?.hold ? HOLD_LEVEL : 1),
+  service_status: ({ updateStatus }) =>
+    updateStatus?.hold || updateStatus?.awaitedNodes ? HOLD_LEVEL : 1,
   service_rollback: 1,
   service_ports: READINESS_LEVEL,
   job_due: ({ isNext }) => (isNext ? SPANS_LEVEL : 7),

@@ -1,3 +1,4 @@
+import type { BackendState } from '../../services/balance/backend-set.js';
 import { parseAddress } from '../../wire/address.js';
 import { type Mac, parseMac } from '../../wire/ethernet.js';
 import { type EndpointRecord, endpointStateOf } from '../wire/endpoint-record.js';
@@ -108,7 +109,8 @@ function endpointClaim(
   plan: SegmentPlan,
   isLocal: boolean,
 ): Pick<Claim, 'seniority' | 'addresses' | 'task'> {
-  const { createdAtMs, service, state = 'ready', isFailing = false } = endpoint;
+  const { createdAtMs, service, isReserve, isFailing = false } = endpoint;
+  const state: BackendState = isReserve ? 'reserve' : (endpoint.state ?? 'ready');
   const seniority = { owner, createdAtMs, mac: endpoint.mac, addresses: endpoint.addresses };
   const addresses = endpoint.addresses.flatMap((cidr) => addressIn(plan, cidr) ?? []);
   if (service === undefined) return { seniority, addresses };

@@ -52,6 +52,8 @@ export interface LocalPort {
   readonly service?: EndpointRecord['service'] | undefined;
   readonly state?: EndpointRecord['state'] | undefined;
   readonly isFailing?: true | undefined;
+  /** The task is ready, but its successor gets the new flows. */
+  readonly isReserve?: boolean;
 }
 
 export interface OverlayService {
@@ -82,7 +84,10 @@ export interface OverlayInputs {
   /** Networks with an endpoint on this node. */
   readonly networks: readonly OverlayNetwork[];
   /** Records of all nodes; this node's own are ignored in favour of `ports`. */
-  readonly endpoints: readonly { readonly owner: string; readonly record: EndpointRecord }[];
+  readonly endpoints: readonly {
+    readonly owner: string;
+    readonly record: EndpointRecord & Pick<LocalPort, 'isReserve'>;
+  }[];
   readonly ports: readonly LocalPort[];
   readonly services?: readonly OverlayService[] | undefined;
   readonly staticVteps: readonly StaticVtep[];

@@ -52,6 +52,8 @@ const schema = z.object({
       taskId: z.string().min(1).max(64),
       /** Replica number from 1; 0 for services with one task per node. */
       slot: z.int().min(0),
+      /** The task's spec version. Absent if its agent is older than this field. */
+      version: z.int().min(0).exactOptional(),
     })
     .readonly()
     .exactOptional(),

@@ -5,8 +5,8 @@ import { hashText } from '../../core/hash.js';
 /** Backends per service; further ones are left out, the same ones on every node. */
 export const BACKENDS_MAX = 1024;
 
-/** Only `ready` backends get new flows; `draining` ones keep theirs. */
-export type BackendState = 'starting' | 'ready' | 'draining';
+/** `ready` backends get new flows, and one in `reserve` only those that they have failed. `draining` ones keep theirs. */
+export type BackendState = 'starting' | 'ready' | 'reserve' | 'draining';
 
 export interface BackendEntry {
   /** Task id. */
@@ -32,6 +32,8 @@ const GENERATION_MASK = (1 << (31 - SLOT_BITS)) - 1;
 export class BackendSet {
   /** Slots of the ready backends, in an order specific to this node. */
   ready = new Int32Array(0);
+  /** Slots of the backends in reserve. */
+  readonly reserves = new Set<number>();
   weight = new Float64Array(CAPACITY_MIN);
   isLocal = new Uint8Array(CAPACITY_MIN);
   /** Hash of the key, the same on every node. */
@@ -159,6 +161,7 @@ export class BackendSet {
 
   #free(key: string, slot: number): void {
     if (this.#states[slot] === 'ready') this.#setReady(slot, key, false);
+    this.reserves.delete(slot);
     this.#slots.delete(key);
     this.#keys[slot] = undefined;
     this.#generation[slot] = ((this.#generation[slot] as number) + 1) & GENERATION_MASK;
@@ -170,6 +173,8 @@ export class BackendSet {
     if (entry.state === 'ready' && !wasReady)
       this.readyAtMs[slot] = this.#isFilled ? nowMs : Number.NEGATIVE_INFINITY;
     if ((entry.state === 'ready') !== wasReady) this.#setReady(slot, entry.key, !wasReady);
+    if (entry.state === 'reserve') this.reserves.add(slot);
+    else this.reserves.delete(slot);
     this.#states[slot] = entry.state;
     this.weight[slot] = entry.weight;
     this.isLocal[slot] = entry.isLocal ? 1 : 0;

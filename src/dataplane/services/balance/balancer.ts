@@ -137,6 +137,11 @@ export class Balancer {
     this.#rebuild();
   }
 
+  /** The number of backends that a flow can try. */
+  get usableCount(): number {
+    return this.#set.ready.length + this.#set.reserves.size;
+  }
+
   get hasReady(): boolean {
     return this.#set.ready.length > 0;
   }
@@ -395,7 +400,7 @@ export class Balancer {
     return this.#isOpen(slot) ? slot : -1;
   }
 
-  /** Local backends first if configured, then all, then ejected ones. */
+  /** Local backends first if configured, then all, then those in reserve, then ejected ones. */
   #byPreference(client: Int32Array, ports: number): number {
     this.#ignoreEjection = false;
     if (this.#config.preferLocal) {
@@ -406,6 +411,7 @@ export class Balancer {
     this.#localOnly = false;
     const slot = this.#byMethod(client, ports);
     if (slot !== -1) return slot;
+    for (const reserve of this.#set.reserves) if (this.#isOpen(reserve)) return reserve;
     this.#ignoreEjection = true;
     return this.#byMethod(client, ports);
   }

@@ -278,7 +278,7 @@ export class PortTable {
     if (backend === undefined) return undefined;
     const { address, netns } = backend;
     listener.ticketCount += 1;
-    const connectMs = connectTimeoutMs(tried.length, balancer.counts.ready);
+    const connectMs = connectTimeoutMs(tried.length, balancer.usableCount);
     const proxyProtocol = proxyProtocolOf(port);
     const isPreserved = port.clientAddress === 'preserve' && port.mode === 'ingress';
     const targets = isPreserved && this.#clientTargets(clientAddress, port.protocol, backend);

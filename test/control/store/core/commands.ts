@@ -136,7 +136,8 @@ const updateStatus = fc
 const heldStatus = fc
   .constantFrom('wait' as const, 'trial' as const)
   .map((hold) => ({ state: 'updating' as const, message: 'held', hold }));
-const anyStatus = fc.oneof(updateStatus, heldStatus);
+const waitingStatus = updateStatus.map((status) => ({ ...status, awaitedNodes: ['edge'] }));
+const anyStatus = fc.oneof(updateStatus, heldStatus, waitingStatus);
 
 const blob = (kind: 'secret' | 'config', idOf: (n: number) => string): fc.Arbitrary<CommandBody> =>
   fc.oneof(
