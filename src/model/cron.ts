@@ -33,6 +33,14 @@ function splitFields(pattern: string) {
   return { hasSeconds: fields.length === 6, hour, day, month, weekday };
 }
 
+const beginsWithStar = (field: string) => /^[*?]/.test(field);
+
+/** Returns whether the pattern restricts both the day and the weekday, and both must match. */
+export function joinsDayAndWeekday(pattern: string): boolean {
+  const { day, weekday } = splitFields(pattern);
+  return [day, weekday].some(beginsWithStar) && ![day, weekday].some((one) => /^[*?]$/.test(one));
+}
+
 function parseCalendar(pattern: string, timezone: string): Cron | undefined {
   const { day, weekday } = splitFields(pattern);
   try {
@@ -42,7 +50,7 @@ function parseCalendar(pattern: string, timezone: string): Cron | undefined {
       mode: '5-or-6-parts',
       sloppyRanges: true,
       // Vixie cron joins day and weekday by "or" only if neither begins with a star.
-      domAndDow: [day, weekday].some((field) => /^[*?]/.test(field)),
+      domAndDow: [day, weekday].some(beginsWithStar),
       // Vixie cron also counts a list of hours as fixed times when the clocks change.
       fixedTimeRule: 'no-wildcard',
     });

@@ -227,6 +227,7 @@ export function slotName({
 }
 
 export const NAMESPACE_LABEL = 'com.docker.stack.namespace';
+export const IMAGE_LABEL = 'com.docker.stack.image';
 
 /** The networks of the task take precedence over the service's own list, which Docker has deprecated. */
 export function listNetworks({

@@ -3,7 +3,6 @@ import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import type { Warn } from './interpolate.js';
 
 /** Label with the image name from the compose file, before it is resolved to a digest. */
-export const IMAGE_LABEL = 'com.docker.stack.image';
 
 export interface ConvertContext {
   readonly stack: string;

@@ -1,12 +1,12 @@
 import { withoutUndefined } from '../../base/collections.js';
 import { isHostImage } from '../../model/host-image.js';
-import { PREDEFINED_NETWORKS } from '../../model/service-model.js';
+import { IMAGE_LABEL, PREDEFINED_NETWORKS } from '../../model/service-model.js';
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import type { Budget } from './budget.js';
 import { convertDevices } from './devices.js';
 import type { ComposeFile, ComposeService, ComposeUpdate } from './model.js';
-import { type ConvertContext, IMAGE_LABEL, labelsOf, nameInSwarm, stackLabels } from './names.js';
+import { type ConvertContext, labelsOf, nameInSwarm, stackLabels } from './names.js';
 import { BIND_LABEL, convertPorts, findExposedHttpPort } from './ports.js';
 import { convertResources } from './resources.js';
 import { convertSecurity } from './security.js';

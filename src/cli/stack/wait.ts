@@ -22,6 +22,8 @@ const AWAY_MS_MAX = 60_000;
 const STALLED_MS = 15_000;
 /** A task with a long grace period, or on a node that is away, must not fail a deployment that works. */
 const REPLACED_MS_MAX = 30_000;
+export const CONTINUES =
+  "see 'shoal service ps'; only the wait has ended, and the swarm continues the deployment";
 const SPEC_ERRORS: readonly CauseCode[] = [
   'commandNotFound',
   'notExecutable',
@@ -105,7 +107,7 @@ export async function waitConverged(
   const onTimeout = () => {
     for (const line of waiting) (options.notify ?? options.print)(printable(line));
   };
-  const updated = await poll({ ...options, onTimeout }, async () => {
+  const updated = await poll({ remedy: CONTINUES, ...options, onTimeout }, async () => {
     const progress = await readProgress(api, ref, expected);
     waiting = progress.waiting;
     const { service, name, state, text, isShort, isConstrained } = progress;

@@ -15,6 +15,7 @@ import { readLastLines } from '../service/logs.js';
 import { findAwaited, type StartingService, type Startup } from './crash-loops.js';
 import {
   awaitReplaced,
+  CONTINUES,
   couldNotStart,
   findFinalFailure,
   measureProgress,
@@ -196,7 +197,8 @@ export class DeployWatch {
       const { where } = open[0].of;
       const started = countStarted();
       const onTimeout = () => this.explainTimeout();
-      const next = poll({ ...this.#options, timeoutMs, onTimeout, print: () => {} }, async () => {
+      const options = { ...this.#options, timeoutMs, onTimeout, remedy: CONTINUES };
+      const next = poll({ ...options, print: () => {} }, async () => {
         const now = await this.#listOpen();
         const texts = now.map((one) => one.text);
         const text = texts.slice(0, NAMES_SHOWN_MAX).join('; ');
@@ -292,7 +294,11 @@ export class DeployWatch {
     }
   }
 
-  #findCrashed(of: Watched, service: ServiceJson, converged: readonly TaskJson[]): TaskJson | undefined {
+  #findCrashed(
+    of: Watched,
+    service: ServiceJson,
+    converged: readonly TaskJson[],
+  ): TaskJson | undefined {
     // For these services, the restart policy says how often they may fail.
     if (of.runsOnce || service.JobStatus || service.Spec.TaskTemplate.RestartPolicy?.MaxAttempts)
       return undefined;

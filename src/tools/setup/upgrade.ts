@@ -5,6 +5,7 @@ import type { SocketFlags } from '../../cli/flags.js';
 import { counted } from '../health/problems/index.js';
 import { findObstacle } from '../health/status/command.js';
 import { readOverview } from '../health/status/read-overview.js';
+import { describeChangedDefaults } from './core/changed-defaults.js';
 import { checkDuplicates, checkMembership, isSetUp } from './core/checks.js';
 import {
   checkUpgrade,
@@ -45,6 +46,7 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
   for (const { node, host, one } of listLeft(nodes))
     progress.event(`  ${nodeName(node)} (${host.name}): ${versionOf(node)} to ${one.version}`);
   rollout.warnOfPackages(packages);
+  if (packages.size > 0) for (const line of await readChangedDefaults(swarm)) progress.event(line);
 
   const look = (hosts: readonly Host[]) => findSwarmObstacle(swarm, hosts, flags);
   const before = await rollout.waitFor(() => look([...packages.keys()]));
@@ -75,6 +77,15 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
   console.log(
     `Upgraded ${counted(packages.size, 'node')}. ${others === 0 ? `All nodes run ${rollout.release}` : `Another version remains on ${counted(others, 'node')}`}.`,
   );
+}
+
+/** The managers still run the old release, so the client applies the rules to what Docker's API returns. */
+export async function readChangedDefaults({ client }: Swarm): Promise<string[]> {
+  const { readServiceSpec } = await import('../../api/index.js');
+  const { featureLevel } = await client.call('GET', '/shoal/v1/status');
+  const specs = (await client.get('/services')).map(({ Spec }) => readServiceSpec(Spec));
+  const { Labels = {} } = (await client.get('/swarm')).Spec;
+  return describeChangedDefaults(featureLevel?.current ?? 1, specs, Labels);
 }
 
 /** Checks all nodes that need the upgrade, and returns their hosts with the package of each. */

@@ -43,7 +43,10 @@ export const SKIP_OLD_UPGRADES = {
 
 /** The proxy's own refusals. The log has no field for who has answered, so the size of the body tells them. */
 export const REFUSALS = {
-  denied: [403, 'Access is denied.'],
+  denied: [
+    403,
+    'Access is denied by the label shoal.allow-from. An operator can add your address to it, or remove it.',
+  ],
   network: [503, 'The proxy does not reach this service yet.'],
   certificate: [503, 'The proxy has no certificate for this name.'],
   passwords: [503, 'The proxy has no usable passwords for this name.'],
