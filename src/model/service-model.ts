@@ -227,6 +227,7 @@ export function slotName({
 }
 
 export const NAMESPACE_LABEL = 'com.docker.stack.namespace';
+/** Label with the image name from the compose file, before it is resolved to a digest. */
 export const IMAGE_LABEL = 'com.docker.stack.image';
 
 /** The networks of the task take precedence over the service's own list, which Docker has deprecated. */

@@ -2,8 +2,6 @@ import { lowerKeywords } from '../../model/labels.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import type { Warn } from './interpolate.js';
 
-/** Label with the image name from the compose file, before it is resolved to a digest. */
-
 export interface ConvertContext {
   readonly stack: string;
   /** Base of relative paths. */

@@ -179,7 +179,11 @@ export function measureProgress(
   expected: Expected,
   old: ReadonlySet<string> = new Set(),
 ) {
-  const { Spec, JobStatus: job, UpdateStatus: { State: state = '' } = {} } = service;
+  const {
+    Spec,
+    JobStatus: job,
+    UpdateStatus: { State: state = '', Message: message } = {},
+  } = service;
   const tasks = current.filter(
     ({ JobIteration }) => JobIteration?.Index === job?.JobIteration?.Index,
   );
@@ -206,7 +210,7 @@ export function measureProgress(
   const word = job ? 'complete' : [...states].sort().join(' or ') || 'running';
   const text = job?.Schedule
     ? `next run: ${describeNextRun(service, Date.now())}`
-    : `${count}/${desired} ${word}${reason}`;
+    : `${count}/${desired} ${word}${readReason('awaitsNodes', message) ? `: ${message}` : reason}`;
   return {
     name: Spec.Name,
     state,
@@ -300,6 +304,7 @@ async function readProgress(api: SwarmApi, ref: string, expected: Expected) {
       '',
       `${name} did not complete${lastError([failure])}: see 'shoal service logs ${name}'; the next deployment runs it again`,
     );
+  if (readReason('pausedForNodes', message)) throw specError('', `${name}: ${message}`);
   if (isRolledBack || isPaused) {
     const all = await api.tasks({ service: [service.ID] });
     const startedMs = Date.parse(service.UpdateStatus?.StartedAt ?? '');

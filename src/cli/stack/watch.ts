@@ -5,7 +5,7 @@ import { listSome } from '../../base/list-some.js';
 import { printable } from '../../base/printable.js';
 import type { ReleaseResult } from '../../model/releases.js';
 import { isTerminal, type TaskState } from '../../model/service-model.js';
-import { findCauses } from '../../model/task-reasons.js';
+import { findCauses, readReason } from '../../model/task-reasons.js';
 import { DOCKER_UPDATE } from '../../model/update-config.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
@@ -330,6 +330,15 @@ export class DeployWatch {
   /** Tells the cause at once, and then waits for the end of a rollback, so that the error says what runs. */
   async #failUpdate(of: Watched, service: ServiceJson): Promise<CliError> {
     const { State: state = '', Message: message = '' } = service.UpdateStatus ?? {};
+    if (readReason('pausedForNodes', message)) {
+      // The release is not at fault, and its update resumes by itself.
+      const cause = `${of.name}: ${message}`;
+      this.failure = {
+        error: specError(of.where, cause),
+        result: { outcome: 'unconfirmed', cause },
+      };
+      return this.failure.error;
+    }
     const all = newestFirst(await this.#api.tasks({ service: [service.ID] })).reverse();
     const tasks = all.filter(({ ID }) => !this.#earlier.has(ID));
     const failed =

@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { waitingFor } from '../../../src/cli/stack/wait.js';
 import { DeployWatch } from '../../../src/cli/stack/watch.js';
+import { writeReason } from '../../../src/model/task-reasons.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
 
 const EXIT = 'task: non-zero exit (1)';
@@ -25,7 +26,13 @@ const loop = (service: string, state = 'failed', status: object = {}) => [
 ];
 
 /** @param needs Each service with its `depends_on`. @param State The update status of `app`. */
-async function watchStack(needs: Record<string, string[]>, all: Task[], timeoutMs = 0, State = '') {
+async function watchStack(
+  needs: Record<string, string[]>,
+  all: Task[],
+  timeoutMs = 0,
+  State = '',
+  Message = '',
+) {
   let tasks: Task[] = [];
   const service = (Name: string) => ({
     ID: Name,
@@ -35,7 +42,7 @@ async function watchStack(needs: Record<string, string[]>, all: Task[], timeoutM
       TaskTemplate: { ContainerSpec: {} },
       UpdateConfig: { Monitor: 1 },
     },
-    UpdateStatus: Name === 'app' ? { State } : {},
+    UpdateStatus: Name === 'app' ? { State, Message } : {},
   });
   const api = {
     client: { socketPath },
@@ -139,4 +146,16 @@ t.test('only an exit beside the previous task suggests stop-first', async (t) =>
       await t.rejects(watch.check(), { message: /non-zero exit/ });
       t.equal(watch.failure?.error.message.includes("'order: stop-first'"), expected, what);
     }
+});
+
+t.test('an update that waits for a node names it, and suggests no rollback', async (t) => {
+  const tasks = [task('app', 'running')];
+  const waits = writeReason('awaitsNodes', { nodes: 'node2' });
+  const waiting = await watchStack({ app: [] }, tasks, 0, 'updating', waits);
+  t.equal((await waiting.watch.check())[0]?.text, `app: 1/1 running: ${waits}`);
+  const pauses = writeReason('pausedForNodes', { nodes: 'node2' });
+  const { watch } = await watchStack({ app: [] }, tasks, 0, 'paused', pauses);
+  await t.rejects(watch.check());
+  t.equal(watch.failure?.error.message, `app: ${pauses}`);
+  t.equal(watch.failure?.result.outcome, 'unconfirmed');
 });
