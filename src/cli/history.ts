@@ -42,6 +42,7 @@ const CHANGES: ReadonlyMap<string, string> = new Map([
   ['service_remove', 'removed'],
   ['service_ports', ''],
   ['service_purge', ''],
+  ['service_share', ''],
   ['service_status', ''],
   ['service_rollback', 'rolled back after a failure'],
 ]);

@@ -7,6 +7,8 @@ import type * as schemas from './data-schemas.js';
 import type { NodeId } from './swarm-model.js';
 
 export const IDENTITY_LEVEL = 9;
+/** From this level a deployment itself expresses the intent to share, replace or reset a volume. */
+export const INTENT_LEVEL = 10;
 
 export type VolumeRuntime = TaskClaim['runtime'];
 /** Two copies with the same id have a common history. Of these the one with the higher numbers is the newer. */

@@ -58,7 +58,7 @@ export const taskClaimsSchema = z.object({
       version: versionSchema.exactOptional(),
       /** The replica is new, or a user has agreed that it starts without data. The first start ends that. */
       isOpen: z.literal(true).exactOptional(),
-      /** The replica last ran with that other volume in this one's place. */
+      /** The replica last ran with that other volume in this one's place. Set only at feature level 9. */
       replaces: name.exactOptional(),
     }),
   ),
@@ -79,6 +79,8 @@ export const nodeVolumesSchema = z.object({
       users: z.array(z.string()),
     }),
   ),
+  /** Volumes of pinned replicas that are missing or empty although their disk is present. */
+  deleted: z.array(z.object({ name: z.string(), runtime: z.enum(VOLUME_RUNTIMES) })).optional(),
   runtimes: z.array(z.enum(VOLUME_RUNTIMES)),
   /** The node has a container engine that does not answer, so its volumes are unknown. */
   isEngineAway: z.boolean().optional(),

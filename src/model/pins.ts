@@ -11,6 +11,14 @@ import type { Labels, NodeId } from './swarm-model.js';
 import { expandTemplate, type TemplateValue } from './templates.js';
 
 export const PINS_LEVEL = 7;
+export const SHARERS_PER_SERVICE_MAX = 256;
+
+/** The other services that are known to be in the file from which a service is deployed. */
+export interface FileServices {
+  readonly names: readonly string[];
+  /** The client writes one service after the other, and more may follow. */
+  readonly isPartial: boolean;
+}
 
 export interface Pin {
   readonly slot: number;
@@ -41,7 +49,7 @@ export interface PinChange {
   readonly slot: number;
   /** Without a node the pin is released. */
   readonly nodeId?: NodeId;
-  /** The change follows a copy of the data, and is refused unless the pin still has this version. */
+  /** The change follows a copy or a survey of the data, and is refused unless the pin still has this version. */
   readonly copiedVersion?: number;
   /** The replica is to start on these copies, also if it is on the node already (level 9). */
   readonly volumes?: readonly ChosenCopy[];
@@ -109,6 +117,17 @@ export function listDataMounts({ name, labels, task }: Mounting, slot: number) {
 /** Returns a replica's local volumes and writable bind mounts. */
 export function listData(mounting: Mounting, slot: number): string[] {
   return [...new Set(listDataMounts(mounting, slot).map(({ source }) => source))].sort();
+}
+
+/** Returns the names of a replica's writable volumes, and the paths of its writable bind mounts. */
+export const listWrites = (mounting: Mounting, slot: number) =>
+  listDataMounts(mounting, slot).flatMap(({ source, readOnly }) => (readOnly ? [] : source));
+
+/** Returns whether two mount targets are equal, or one contains the other. */
+export function overlap(a: string, b: string | undefined): boolean {
+  if (b === undefined) return false;
+  const [first = '', second = ''] = [a, b].map((path) => (path.endsWith('/') ? path : `${path}/`));
+  return first.startsWith(second) || second.startsWith(first);
 }
 
 export const toMounting = (task: TaskObject): Mounting => ({

@@ -4,6 +4,8 @@ import type { ServiceSpec } from './service-model.js';
 export const RELEASES_LEVEL = 9;
 /** The header with which a deployment's writes name its turn, as `STACK/ID`. */
 export const TURN_HEADER = 'shoal-turn';
+/** The header with which a service's write names the other services of its file that write to the same data. */
+export const SHARERS_HEADER = 'shoal-shared-with';
 /** Another client may take a turn that was not renewed for this long. */
 export const TURN_LEASE_MS = 15_000;
 export const CAUSE_CHARS_MAX = 500;

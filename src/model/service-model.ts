@@ -157,6 +157,8 @@ export interface ServiceObject extends ObjectMeta {
    * every deployment replaces.
    */
   readonly defaultsToStopFirst?: true;
+  /** The existing services that were deployed from one file with it, and write to the same data (feature level 10). */
+  readonly sharedWith?: readonly string[];
   readonly endpoint: ServiceEndpoint;
   readonly updateStatus?: UpdateStatus;
   /** The ports at which the tasks serve HTTP, if that is not just the label's port (feature level 9). */

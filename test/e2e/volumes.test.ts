@@ -6,14 +6,15 @@ import { until } from '../support/until.js';
 import { scratch, TestLab } from './support/lab.js';
 import { createVolumeUser } from './support/volumes.js';
 
-const skip = skipUnless('lab', 'tar');
+const skip = skipUnless('lab', 'tar', 'docker');
 
 t.test(
   'a replica stays with its volume, and moves with it',
   { skip, timeout: 240_000 },
   async (t) => {
     const lab = await TestLab.up(t, { nodes: 2 });
-    const { attempt, shoal, untilRuns, untilWaits, untilStopped } = createVolumeUser(lab);
+    const { attempt, shoal, untilRuns, untilWaits, untilStopped, listTasks } =
+      createVolumeUser(lab);
     const dir = scratch(t);
     const deploy = (settings: string) => {
       const file = join(dir, 'compose.yaml');
@@ -82,5 +83,35 @@ volumes: { data: {} }`,
     t.match(await attempt('volume rm shop_data'), { code: 1, stderr: /is the data of shop_db\.1/ });
     await shoal('volume rm --node node2 shop_data copy');
     t.notMatch(await shoal('volume ls'), /node2/);
+
+    await shoal('stack rm shop');
+    await untilStopped();
+    await shoal('volume rm --force shop_data');
+    await shoal('node update --availability active node2');
+    const writeFile = (...names: string[]) => {
+      const service = {
+        image: 'host',
+        command: ['sleep', '1000'],
+        volumes: ['data:/mnt'],
+        deploy: { labels: ['shoal.volumes=pinned'] },
+      };
+      const services = Object.fromEntries(names.map((name) => [name, service]));
+      const file = join(dir, 'shared.yaml');
+      writeFileSync(file, JSON.stringify({ version: '3.9', services, volumes: { data: {} } }));
+      return `stack deploy --detach --resolve-image never -c ${file} shop`;
+    };
+    const untilSharing = (count: number) =>
+      until(`${count} tasks run on one node`, 60_000, async () => {
+        const running = (await listTasks()).filter(({ Status }) => Status.State === 'running');
+        return running.length === count && new Set(running.map(({ NodeID }) => NodeID)).size === 1;
+      });
+    t.match(await shoal(writeFile('db', 'web')), /volume shop_data on node1 was deleted/);
+    await untilSharing(2);
+    await lab.dockerMust('node1', ...writeFile('db', 'web', 'worker').split(' '));
+    await untilSharing(3);
+    await lab.dockerMust('node1', ...writeFile('renamed', 'web', 'worker').split(' '));
+    await untilWaits('is also written by task shop_db.1');
+    t.notMatch(await shoal(writeFile('db', 'renamed', 'web', 'worker')), /waits/);
+    await untilSharing(4);
   },
 );

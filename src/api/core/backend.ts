@@ -1,4 +1,5 @@
 import type { Caller } from '../../model/access.js';
+import type { FileServices } from '../../model/pins.js';
 import type { ServiceSpec } from '../../model/service-model.js';
 import { managerStarting, SwarmError } from '../../model/swarm-error.js';
 import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.js';
@@ -36,7 +37,9 @@ export interface ApiBackend {
   /** Returns those problems that name a manager's state which is not in use. */
   unusedState?(): readonly string[];
   /** Runs before a service gets this spec, and returns warnings. It refuses a spec whose data is in doubt. */
-  prepareService?(spec: ServiceSpec): Promise<readonly string[]>;
+  prepareService?(spec: ServiceSpec, file: FileServices): Promise<readonly string[]>;
+  /** Runs after a service was written, with the names of other services in its file. */
+  shareVolumes?(id: string, names: readonly string[]): Promise<void>;
   /** Returns whether the caller has sent this built image, or a registry gives the image to this login. Never rejects. */
   hasOwnCopy?(caller: Caller, image: string, auth: string | undefined): Promise<boolean>;
   /** Returns the stacks that the labels of the volumes with this name have, on the nodes that answer. */
@@ -131,4 +134,7 @@ export function requireManager(backend: Pick<ApiBackend, 'manager' | 'swarm'>): 
   throw new SwarmError({ code: 'SWARM_NOT_MANAGER' }, 'this node is not a manager');
 }
 
-export type FeatureBackend = Pick<ApiBackend, 'prepareService' | 'hasOwnCopy' | 'stacksOfVolume'>;
+export type FeatureBackend = Pick<
+  ApiBackend,
+  'prepareService' | 'shareVolumes' | 'hasOwnCopy' | 'stacksOfVolume'
+>;

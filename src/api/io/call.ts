@@ -20,6 +20,8 @@ export interface Call {
   readonly nowMs: number;
   /** The deployment to which a write belongs. It had the turn of its stack when the request arrived. */
   readonly turn?: TurnRef;
+  /** The same object for all requests of one connection. */
+  readonly connection: object;
   /** The JSON body. Rejects if it is absent, too large or malformed. */
   body(): Promise<unknown>;
   /** The body of a route that takes no JSON. */

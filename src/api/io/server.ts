@@ -337,6 +337,7 @@ export class ApiServer {
         nowMs: Date.now(),
         ...(turn && { turn }),
         body: () => readJson(request),
+        connection: request.socket,
         stream: request,
         warn,
       };

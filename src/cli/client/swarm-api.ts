@@ -1,5 +1,5 @@
 import { printable } from '../../base/printable.js';
-import { type StackHistory, TURN_HEADER } from '../../model/releases.js';
+import { SHARERS_HEADER, type StackHistory, TURN_HEADER } from '../../model/releases.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import type { Overview } from '../../tools/health/problems/index.js';
 import { ignoreCliError } from '../error.js';
@@ -149,12 +149,18 @@ export class SwarmApi {
     return (await client.call('GET', path, undefined, authHeader(auth))) as DistributionJson;
   }
 
-  async createService(spec: unknown, auth?: string): Promise<string> {
-    return (await this.#postService('/services/create', spec, auth)).ID;
+  /** @param sharers The other services of its file that write to the same data. */
+  async createService(spec: unknown, auth?: string, sharers?: readonly string[]): Promise<string> {
+    return (await this.#postService('/services/create', spec, auth, sharers)).ID;
   }
 
-  async updateService({ ID, Version }: ServiceJson, spec: unknown, auth?: string): Promise<void> {
-    await this.#postService(`/services/${ID}/update?version=${Version.Index}`, spec, auth);
+  async updateService(
+    { ID, Version }: ServiceJson,
+    spec: unknown,
+    auth?: string,
+    sharers?: readonly string[],
+  ): Promise<void> {
+    await this.#postService(`/services/${ID}/update?version=${Version.Index}`, spec, auth, sharers);
   }
 
   async rollbackService({ ID, Version, Spec }: ServiceJson): Promise<void> {
@@ -162,13 +168,21 @@ export class SwarmApi {
     await this.#postService(path, Spec);
   }
 
-  #write<Answer>(path: string, body: unknown, auth?: string): Promise<Answer> {
-    const headers = { ...this.#writeHeaders, ...authHeader(auth) };
+  #write<Answer>(path: string, body: unknown, more = {}): Promise<Answer> {
+    const headers = { ...this.#writeHeaders, ...more };
     return this.client.call('POST', path, body, headers) as Promise<Answer>;
   }
 
-  async #postService(path: string, spec: unknown, auth?: string) {
-    const answer = await this.#write<{ ID: string; Warnings?: string[] | null }>(path, spec, auth);
+  async #postService(path: string, spec: unknown, auth?: string, sharers: readonly string[] = []) {
+    const headers = {
+      ...authHeader(auth),
+      ...(sharers.length > 0 && { [SHARERS_HEADER]: sharers.join() }),
+    };
+    const answer = await this.#write<{ ID: string; Warnings?: string[] | null }>(
+      path,
+      spec,
+      headers,
+    );
     if (!this.#isQuiet)
       for (const warning of answer?.Warnings ?? []) console.error(`WARNING: ${printable(warning)}`);
     return answer;

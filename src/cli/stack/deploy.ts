@@ -20,6 +20,7 @@ import {
 import { planStack } from './check.js';
 import { type ImageOptions, imageResolver } from './images.js';
 import { DeployOrder } from './order.js';
+import { indexSharers } from './sharers.js';
 import type { DeployStep, PlannedService } from './step.js';
 import { awaitFreeStack, DeployTurn } from './turn.js';
 import { decideService, deployService, type ServiceDecision } from './update.js';
@@ -39,6 +40,7 @@ export interface DeployOptions extends ImageOptions {
 
 interface ResolvedService extends PlannedService, ServiceDecision {
   readonly auth: string | undefined;
+  readonly sharers: readonly string[];
 }
 
 /** Returns what to deploy. It is asked again if the stack has changed before the turn was taken. */
@@ -71,7 +73,13 @@ export async function changeStack(
     const history = await awaitFreeStack(api, name, options.waiting);
     const watch = options.wait ? new DeployWatch(api, name, history?.nowMs) : undefined;
     const { stack, origin } = await source(history);
-    const deployment = await planDeployment(api, stack, !!history, resolveImage, options);
+    const deployment = await planDeployment(
+      api,
+      { stack, origin },
+      !!history,
+      resolveImage,
+      options,
+    );
     options.waiting.signal.throwIfAborted();
     const needsTurn = history !== undefined && deployment.hasChanges;
     const turn = needsTurn ? await DeployTurn.take(api, history, origin) : undefined;
@@ -85,7 +93,7 @@ export async function changeStack(
 /** Finds out what a deployment would change, and changes nothing. */
 async function planDeployment(
   api: SwarmApi,
-  stack: Stack,
+  { stack, origin }: Awaited<ReturnType<StackSource>>,
   hasReleases: boolean,
   resolveImage: ReturnType<typeof imageResolver>,
   { prune, steps, variablesOf }: DeployOptions,
@@ -113,10 +121,12 @@ async function planDeployment(
     blobs.push(blob);
   }
   const services: ResolvedService[] = [];
+  // A release is not a file: it may have a renamed service together with its predecessor.
+  const sharersOf = indexSharers(origin.kind === 'deploy' ? resolved : []);
   for (const service of resolved) {
     const spec = await withVersions(service.spec, ids, steps);
     const decision = await decideService(api, { ...service, spec }, plan.networkIds, hasReleases);
-    services.push({ ...service, ...decision });
+    services.push({ ...service, ...decision, sharers: sharersOf(service) });
   }
   const hasChanges =
     plan.newNetworks.length + plan.pruned.length > 0 ||

@@ -67,14 +67,14 @@ export async function decideService(
 
 export async function deployService(
   api: SwarmApi,
-  service: PlannedService & ServiceDecision,
+  service: PlannedService & ServiceDecision & { readonly sharers: readonly string[] },
   auth: string | undefined,
   print: Print,
 ): Promise<void> {
-  const { name, present, runsOnce, isKept, hasFailed } = service;
+  const { name, present, runsOnce, isKept, hasFailed, sharers } = service;
   if (present === undefined) {
     print(`Creating service ${name}`);
-    await api.createService(toRequest(service, false, print), auth);
+    await api.createService(toRequest(service, false, print), auth, sharers);
   } else if (isKept && runsOnce && isJob(service.spec))
     print(`Keeping job ${name}: it is unchanged and runs once`);
   else {
@@ -84,8 +84,9 @@ export async function deployService(
         : `Updating service ${name} (id: ${present.ID})`,
     );
     const spec = toRequest(service, hasFailed, print);
-    // Only the managers can tell whether the credentials are new.
-    if (!isKept || auth !== undefined) await api.updateService(present, spec, auth);
+    // Only the managers can tell whether the credentials or the sharers are new.
+    if (!isKept || auth !== undefined || sharers.length > 0)
+      await api.updateService(present, spec, auth, sharers);
   }
 }
 

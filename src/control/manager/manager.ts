@@ -7,8 +7,9 @@ import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
 import { waitAtMost } from '../../base/io/wait-at-most.js';
 import type { Credential, CredentialRequest, IssuedCredential } from '../../model/access.js';
+import { INTENT_LEVEL } from '../../model/data-identity.js';
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
-import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
+import { levelOf, SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import type { HistoryItem, RequestItem } from '../../model/history.js';
 import { labelRefusal } from '../../model/label-problems.js';
 import type { LabelScope } from '../../model/labels.js';
@@ -73,6 +74,7 @@ import {
 } from '../identity/index.js';
 import { Outdated, planRebalance, satisfiesAll } from '../orchestrate/index.js';
 import { generateUnlockKey } from '../raft/index.js';
+import { listNewSharers } from '../store/core/volume-sharing.js';
 import {
   addressShortage,
   type ChangeListener,
@@ -557,6 +559,14 @@ export class Manager {
       ...(turn && { turn }),
     });
     return this.#answerFor(id);
+  }
+
+  /** Lets the named services of the same file write to a service's volumes. Proposes nothing if they already may. */
+  async shareVolumes(id: string, names: readonly string[]): Promise<void> {
+    if (levelOf(this.cluster()) < INTENT_LEVEL) return;
+    const services = listNewSharers(this.#state, id, names).map(({ spec }) => spec.name);
+    if (services.length > 0)
+      await this.#propose({ kind: 'service_share', id: id as ServiceId, services });
   }
 
   /** Resolves before the service's tasks have stopped. @throws SwarmError `SWARM_NOT_FOUND`. */

@@ -14,7 +14,8 @@ export const volumesOnNode: NodeFeature = {
     return {
       routes,
       provides: {
-        prepareService: (spec) => prepareService(node.manager, spec, survey),
+        prepareService: (spec, file) => prepareService(node.manager, spec, survey, file),
+        shareVolumes: (id, names) => node.manager.shareVolumes(id, names),
         stacksOfVolume: async (name) =>
           (await survey()).nodes
             .flatMap(({ volumes }) => volumes.filter((one) => one.name === name))

@@ -27,6 +27,8 @@ interface ContainerJson {
 export class Judge {
   readonly faults = new Set<string>();
   readonly acknowledged: number[] = [];
+  /** The operator has named these new volumes in the file. The client writes no rows to them, and expects none. */
+  readonly freshVolumes = new Set<string | undefined>();
   /** The server that has acknowledged the last row. */
   last: Server | undefined;
   readonly #engines: ReadonlyMap<string, TestEngine>;
@@ -69,7 +71,7 @@ export class Judge {
         const { id, node, volume } = server;
         if (servers.some((one) => one.id !== id && one.node === node && one.volume === volume))
           this.faults.add(`two servers run on ${volume} of ${node}`);
-        if (!this.#sessions.has(id)) this.#connect(server);
+        if (!this.#sessions.has(id) && !this.freshVolumes.has(volume)) this.#connect(server);
       }
     }
   }

@@ -56,8 +56,12 @@ export const OPERATIONS = {
     await site.deploy();
   },
   async 'swap-volume'(site, prng) {
-    await site.deploy('', { ...site.file, source: 'typo' });
-    await untilWaits(site, /would take the place/);
+    const source = `next${prng.nextBelow(1e9)}`;
+    site.judge.freshVolumes.add(`shop_${source}`);
+    await site.deploy('', { ...site.file, source });
+    const hasNewVolume = async () =>
+      (await site.judge.listServers()).some(({ volume }) => volume === `shop_${source}`);
+    await until('a server runs on the new volume', PATIENCE_MS, hasNewVolume);
     if (prng.chance(0.5)) await site.shoal(`service rollback --detach ${site.service}`);
     else await site.deploy();
   },

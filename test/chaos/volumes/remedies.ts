@@ -28,7 +28,6 @@ async function follow(site: Site, { summary, evidence, remedy }: Problem, backup
   const [, kind, writer] = /also written by (task|container) (\S+)/.exec(summary) ?? [];
   if (kind === 'container') return site.docker(node, `stop ${writer}`);
   if (kind === 'task') return site.attempt(`service rm ${writer?.replace(/\.1$/, '')}`);
-  if (remedy.startsWith('mount the former volume')) return site.deploy();
   if (!/^(run 'shoal volume pin|if a node has the data)/.test(remedy)) return;
   const copies = evidence.filter((line) => line.startsWith(`${VOLUME} on `));
   if (copies.some((line) => line.includes('is unknown'))) return;

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { listWarnings } from '../../../src/features/volumes/core/warnings.js';
+import type { FileServices } from '../../../src/model/pins.js';
 import type { ServiceSpec } from '../../../src/model/service-model.js';
 import { serviceSpec } from '../../control/store/core/commands.js';
 
@@ -13,15 +14,16 @@ const createSpec = (name: string, labels: object, mount: object | null = {}, mor
   });
 
 /** The swarm has the service db, which has run on its volume. */
-function warn(spec: ServiceSpec, pin = {}, isAllowed = true): string {
+function warn(spec: ServiceSpec, pin = {}, isAllowed = true, file?: FileServices): string {
   const claims = [{ name: 'data', generation: 0, target: '/d' }];
-  const pins = [{ slot: 1, nodeId: 'a', data: ['data'], claims, ...pin }];
+  const pins = [{ slot: 1, nodeId: 'a', hostname: 'node2', data: ['data'], claims, ...pin }];
   const store = {
     services: () => [{ spec: createSpec('db', PINNED) }],
     pinsOf: (name: string) => (name === 'db' ? { pins } : undefined),
+    cluster: () => ({ featureLevel: 10 }),
     isAllowed: () => isAllowed,
   };
-  return listWarnings(spec, store as never).join('\n');
+  return listWarnings(spec, store as never, file).join('\n');
 }
 
 t.test('a change of the mount that has the data', async (t) => {
@@ -29,6 +31,10 @@ t.test('a change of the mount that has the data', async (t) => {
   t.match(
     warn(createSpec('db', PINNED, { target: '/e' })),
     /data had its data at \/d, and is now at \/e/,
+  );
+  t.equal(
+    warn(createSpec('db', PINNED, { source: 'data2' })),
+    'service db: volume data had its data at /d, and is no longer mounted (volume data2 replaces it): the old data stays in data on node2; mount that volume again to go back',
   );
   for (const labels of [PINNED, {}])
     t.match(warn(createSpec('db', labels, null)), /no longer mounted/);
@@ -39,9 +45,14 @@ t.test('a service that would wait for a pinned replica', async (t) => {
   const renamed = createSpec('pg', PINNED);
   t.match(warn(renamed), /^service pg: service db writes to data too.*shared-with=db /);
   t.match(warn(createSpec('pg', {})), /service db writes to data too/);
+  t.match(
+    warn(renamed, {}, true, { names: [], isPartial: true }),
+    /share it if both are in this file/,
+  );
   const job = { mode: { kind: 'replicated-job', totalCompletions: 1, maxConcurrent: 1 } };
   for (const [what, text] of Object.entries({
     'another volume': warn(createSpec('pg', PINNED, { source: 'other' })),
+    'the same file': warn(renamed, {}, true, { names: ['db'], isPartial: false }),
     'a reader': warn(createSpec('pg', PINNED, { readOnly: true })),
     'the label': warn(createSpec('pg', { ...PINNED, 'shoal.volumes.shared-with': 'db' })),
     'a pinned job': warn(createSpec('pg', PINNED, {}, job)),

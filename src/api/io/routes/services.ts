@@ -8,6 +8,8 @@ import {
   lostImportConstraint,
   NO_NODE,
 } from '../../../model/import-pin.js';
+import type { FileServices } from '../../../model/pins.js';
+import { SHARERS_HEADER } from '../../../model/releases.js';
 import {
   listNetworks,
   PREDEFINED_NETWORKS,
@@ -32,6 +34,7 @@ import {
   withDefaults,
 } from '../../core/service-spec.js';
 import { lostRoleWarnings } from '../../core/socket-spec.js';
+import { StackFiles } from '../../core/stack-files.js';
 import { badRequest } from '../../wire/errors.js';
 import { goText } from '../../wire/go-json.js';
 import { isOwnObject, refuseHiddenValues, showLabels, showSpec } from '../../wire/hidden-values.js';
@@ -57,6 +60,20 @@ const NAME_ATTEMPTS_MAX = 8;
 export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   const cachedJson = cacheJson(serviceJson);
   const find = (ref: string): ServiceObject => findService(backend, ref);
+  const files = new StackFiles();
+
+  function fileOf(call: Call, spec: ServiceSpec): FileServices {
+    const stated = call.header(SHARERS_HEADER);
+    if (stated !== '') return { names: stated.split(','), isPartial: false };
+    const written = files.listWritten(call.connection, spec);
+    return { names: written ?? [], isPartial: written !== undefined };
+  }
+
+  async function onWritten(call: Call, id: string, spec: ServiceSpec): Promise<void> {
+    const { names } = fileOf(call, spec);
+    files.onWritten(call.connection, spec);
+    if (names.length > 0) await backend.shareVolumes?.(id, names);
+  }
 
   /** The cache has only whole answers. */
   function textOf({ caller }: Call, service: ServiceObject): string {
@@ -70,6 +87,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
 
   function list(call: Call): Reply {
     const filters = parseFilters(call.query.get('filters'), SERVICE_FILTERS);
+    files.onRead(call.connection, filters.get('label'));
     const manager = requireManager(backend);
     const services = selectServices(manager.services(), filters, (one) =>
       showLabels(call.caller, one),
@@ -90,6 +108,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   }
 
   function inspect(call: Call): Reply {
+    files.onRead(call.connection);
     const inserted = call.query.get('insertDefaults') ?? '';
     if (!['', '0', 'f', 'false', '1', 't', 'true'].includes(inserted.toLowerCase()))
       throw badRequest(`invalid value for insertDefaults: ${inserted}`);
@@ -113,13 +132,14 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
       const named = spec.name === '' ? { ...spec, name: randomName(randomInt) } : spec;
       checkServiceSpec(named);
       await admitService(backend, call.caller, named, auth.encoded);
-      const ofData = (await backend.prepareService?.(named)) ?? [];
+      const ofData = (await backend.prepareService?.(named, fileOf(call, named))) ?? [];
       try {
         const { id, warnings } = await requireManager(backend).createService(
           named,
           auth,
           call.turn,
         );
+        await onWritten(call, id, named);
         return json({ ID: id, Warnings: warningsJson([...warnings, ...ofData], named) }, 201);
       } catch (error) {
         const isTaken = errorCode(error) === 'SWARM_NAME_TAKEN';
@@ -143,13 +163,14 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
       () => manager.nodes(),
       () => manager.tasksOfService(service.id),
     );
-    const ofData = (await backend.prepareService?.(applied)) ?? [];
+    const ofData = (await backend.prepareService?.(applied, fileOf(call, applied))) ?? [];
     const { warnings } = await updateSpec(
       backend,
       version,
       () => manager.service(service.id),
       (current) => manager.updateService(service.id, current, change, call.turn),
     );
+    await onWritten(call, service.id, applied);
     const all = [
       ...warnings,
       ...ofData,

@@ -195,6 +195,8 @@ export type CommandBody =
     }
   /** Marks the service for removal; it is purged when its tasks have ended. */
   | { readonly kind: 'service_remove'; readonly id: ServiceId; readonly turn?: TurnRef }
+  /** The named services are in the same file as this one, so they may write to its volumes. */
+  | { readonly kind: 'service_share'; readonly id: ServiceId; readonly services: readonly string[] }
   | ({ readonly kind: 'stack_turn'; readonly turn: TurnRef } & TurnRequest)
   | ReconcileCommand
   /** Starts a run of a scheduled job outside its schedule. */

@@ -1,9 +1,10 @@
 /** The store keeps the pins, so that a pin and the assignment that it records are one change. */
 import { compareText, entryOf, groupBy } from '../../../base/collections.js';
-import { IDENTITY_LEVEL } from '../../../model/data-identity.js';
+import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.js';
 import { readLabel } from '../../../model/labels.js';
 import {
   findPin,
+  isClaimOf,
   isPinned,
   isVolumeName,
   listData,
@@ -27,9 +28,12 @@ import {
   chooseCopies,
   claimExisting,
   claimNew,
+  closeClaims,
   listSharers,
   projectClaims,
   recordStart,
+  retireReplaced,
+  withIntent,
 } from './pin-claims.js';
 import { exhausted, invalid, precondition } from './refuse.js';
 import type { ReadonlyState, StoreChange } from './state.js';
@@ -95,6 +99,10 @@ class PinEdit {
     if (pin !== undefined) this.#pins.set(slot, edit(pin));
   }
 
+  get(slot: number): Pin | undefined {
+    return this.#pins.get(slot);
+  }
+
   delete(slot: number): void {
     this.#pins.delete(slot);
   }
@@ -141,11 +149,11 @@ class PinEdit {
     }
   }
 
-  /** Copies the claims that have changed into the tasks that may start, and into `assigned`. */
-  informTasks(changes: StoreChange[], assigned: readonly TaskObject[], atMs: number): void {
+  /** Copies the claims that have changed into the tasks that may start, and into `affected`. */
+  informTasks(changes: StoreChange[], affected: readonly TaskObject[], atMs: number): void {
     const state = this.#state;
     const stored = new Map(state.row('pin', this.#name)?.pins.map((pin) => [pin.slot, pin]));
-    const ids = assigned.map(({ id }) => id as string);
+    const ids = affected.map(({ id }) => id as string);
     for (const [slot, { nodeId, claims }] of this.#pins)
       if (claims !== stored.get(slot)?.claims) ids.push(...state.tasksOnNode(nodeId));
     for (const id of [...new Set(ids)].sort()) {
@@ -153,7 +161,11 @@ class PinEdit {
       const task = at < 0 ? state.row('task', id) : (changes[at]?.after as TaskObject | undefined);
       const pin = task?.serviceName === this.#name ? this.#pins.get(task.slot) : undefined;
       if (task === undefined || !mayRun(task) || pin?.nodeId !== task.nodeId || !pin) continue;
-      const claims = projectClaims(pin, task);
+      const projected = projectClaims(pin, task);
+      const claims =
+        clusterLevel(state) < INTENT_LEVEL
+          ? projected
+          : withIntent(projected, findServiceAfter(state, changes, task.serviceId)?.sharedWith);
       if (isSame(claims, task.claims)) continue;
       const after = { ...touched(state, task, atMs), claims };
       changes[at < 0 ? changes.length : at] = change(state, 'task', id, after);
@@ -184,6 +196,11 @@ class PinEdit {
   }
 }
 
+function findServiceAfter(state: ReadonlyState, changes: readonly StoreChange[], id: string) {
+  const found = changes.find(({ table, key }) => table === 'service' && key === id);
+  return found?.table === 'service' ? found.after : state.row('service', id);
+}
+
 /** The oldest task comes first, because the order of an index differs between managers. */
 function listTasks(state: ReadonlyState, { id }: ServiceObject): TaskObject[] {
   return [...state.tasksOfService(id)]
@@ -212,7 +229,7 @@ export function withPins(state: ReadonlyState, decision: Decision, atMs: number)
   };
   const isActive = clusterLevel(state) >= PINS_LEVEL;
   let hasIdentities = clusterLevel(state) >= IDENTITY_LEVEL;
-  const assigned: TaskObject[] = [];
+  const affected: TaskObject[] = [];
   for (const { table, before, after } of decision.changes) {
     if (after === undefined) continue;
     if (table === 'cluster' && !isActive && (after.featureLevel ?? 1) >= PINS_LEVEL) {
@@ -224,6 +241,9 @@ export function withPins(state: ReadonlyState, decision: Decision, atMs: number)
       if (before === undefined && isPinned(after.spec, undefined))
         checkRoom(state, after.spec.name);
       settle(before, after);
+    } else if (table === 'service' && before?.sharedWith !== after.sharedWith) {
+      edit(after.spec.name);
+      affected.push(...listTasks(state, after).filter(({ claims }) => claims !== undefined));
     } else if (table === 'task' && isActive && after.nodeId !== undefined) {
       const isAssigned = mayRun(after) && !(before !== undefined && wasAssigned(before));
       const hasStarted = after.runningAtMs !== undefined && before?.runningAtMs === undefined;
@@ -241,10 +261,12 @@ export function withPins(state: ReadonlyState, decision: Decision, atMs: number)
         pins.set(slot, nodeId, pin?.movedFrom);
         pins.recordData(service, [slot]);
         if (hasIdentities) pins.update(slot, (one) => claimNew(state, one, after));
-        assigned.push(after);
+        affected.push(after);
       } else if (pin?.nodeId === nodeId) {
         if (hasStarted && pin.movedFrom !== undefined) pins.set(slot, nodeId);
         if (hasVersions) pins.update(slot, (one) => recordStart(one, after));
+        if (hasVersions && clusterLevel(state) >= INTENT_LEVEL)
+          settleStart(state, edit, pin, after);
       }
     }
     if (table === 'cluster' && !hasIdentities && (after.featureLevel ?? 1) >= IDENTITY_LEVEL) {
@@ -256,10 +278,32 @@ export function withPins(state: ReadonlyState, decision: Decision, atMs: number)
   if (edits.size === 0) return decision;
   const changes = [...decision.changes, ...more];
   for (const one of edits.values()) {
-    if (hasIdentities) one.informTasks(changes, assigned, atMs);
+    if (hasIdentities) one.informTasks(changes, affected, atMs);
     changes.push(...one.changes());
   }
   return { ...decision, changes };
+}
+
+/** Updates the other claims that a task's start affects: on the volumes that it replaces, and of other pins on its own. */
+function settleStart(
+  state: ReadonlyState,
+  edit: (name: string) => PinEdit,
+  before: Pin,
+  task: TaskObject,
+): void {
+  const own = edit(task.serviceName);
+  own.update(task.slot, (pin) => retireReplaced(pin, task));
+  const started = (own.get(task.slot)?.claims ?? []).filter(
+    (claim) => !claim.isOpen && before.claims?.some((one) => one.isOpen && isClaimOf(one, claim)),
+  );
+  if (started.length === 0) return;
+  const isAffected = ({ nodeId, claims }: Pin) =>
+    nodeId === before.nodeId &&
+    claims?.some((claim) => claim.isOpen && started.some((one) => isClaimOf(one, claim)));
+  const rows = [...state.rows('pin')].filter(({ pins }) => pins.some(isAffected));
+  for (const { service, pins } of rows.sort((a, b) => compareText(a.service, b.service)))
+    for (const { slot } of pins.filter(isAffected))
+      edit(service).update(slot, (pin) => closeClaims(pin, started));
 }
 
 /** The services that share a pinned replica's data when the level rises go on doing so. */

@@ -35,6 +35,7 @@ import { invalid, notFound, precondition, refuse, unsupported } from './refuse.j
 import { checkStoredSpec, isJob, networksOf } from './service-spec.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 import { ingressOf } from './task-attachments.js';
+import { endSharing } from './volume-sharing.js';
 
 /** Limit of the registry credentials, in base64 characters. */
 const REGISTRY_AUTH_CHARS_MAX = 65_536;
@@ -273,8 +274,9 @@ export function removeService(
   state: ReadonlyState,
   command: CommandOf<'service_remove'>,
 ): Decision {
-  const row = { ...serviceOf(state, command.id), pendingDelete: true };
-  return serviceDecision(state, touched(state, row, command.atMs));
+  const service = serviceOf(state, command.id);
+  const { sharedWith: _, ...row } = { ...service, pendingDelete: true };
+  return serviceDecision(state, touched(state, row, command.atMs), endSharing(state, service));
 }
 
 export function purgeService(state: ReadonlyState, { id }: CommandOf<'service_purge'>): Decision {

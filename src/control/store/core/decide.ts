@@ -48,6 +48,7 @@ import { raiseLevel } from './level.js';
 import { moveIngress } from './move-ingress.js';
 import { invalid } from './refuse.js';
 import type { ReadonlyState, State } from './state.js';
+import { shareVolumes } from './volume-sharing.js';
 
 const TRANSACTION_COMMANDS_MAX = 1_024;
 
@@ -95,6 +96,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   stack_turn: changeTurn,
   service_purge: purgeService,
   service_status: setUpdateStatus,
+  service_share: shareVolumes,
   service_ports: setHttpPorts,
   service_rollback: rollBackService,
   job_due: handleDueTime,

@@ -1,6 +1,6 @@
 import { compareText } from '../../../base/collections.js';
 import { ACCESS_LEVEL } from '../../../model/access.js';
-import { IDENTITY_LEVEL } from '../../../model/data-identity.js';
+import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { RECORD_LEVEL } from '../../../model/history.js';
 import { type LevelNeed, swarmLevelNeed } from '../../../model/label-levels.js';
@@ -74,6 +74,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   service_status: ({ updateStatus }) =>
     updateStatus?.hold || updateStatus?.awaitedNodes ? HOLD_LEVEL : 1,
   service_rollback: 1,
+  service_share: INTENT_LEVEL,
   service_ports: READINESS_LEVEL,
   job_due: ({ isNext }) => (isNext ? SPANS_LEVEL : 7),
   job_rewind: SPANS_LEVEL,

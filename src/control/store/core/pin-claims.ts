@@ -12,6 +12,7 @@ import {
   isClaimOf,
   listData,
   listIdentified,
+  overlap,
   type Pin,
   toMounting,
 } from '../../../model/pins.js';
@@ -118,11 +119,26 @@ export function chooseCopies(
   return { ...pin, claims: claims.map((one) => (isReplaced(one) ? retire(one) : one)) };
 }
 
-const overlap = (a: string, b: string | undefined) => {
-  if (b === undefined) return false;
-  const [first = '', second = ''] = [a, b].map((path) => (path.endsWith('/') ? path : `${path}/`));
-  return first.startsWith(second) || second.startsWith(first);
-};
+/** After a start, the volumes that the task's mounts have replaced are no longer the replica's current data (level 10). */
+export function retireReplaced(pin: Pin, task: TaskObject): Pin {
+  const mounted = listMounted(task);
+  const isReplaced = (claim: PinClaim) =>
+    !mounted.some((one) => isClaimOf(claim, one)) &&
+    mounted.some(({ target }) => overlap(target, claim.target));
+  return { ...pin, claims: (pin.claims ?? []).map((one) => (isReplaced(one) ? retire(one) : one)) };
+}
+
+/** Another replica on the node has started on these volumes, so the permission to start without data ends (level 10). */
+export function closeClaims(pin: Pin, started: readonly PinClaim[]): Pin {
+  const close = (claim: PinClaim): PinClaim => {
+    const { isOpen, ...rest } = claim;
+    const { generation = -1, version } = started.find((one) => isClaimOf(one, claim)) ?? {};
+    return isOpen && version && generation >= claim.generation
+      ? { ...rest, generation, version }
+      : claim;
+  };
+  return { ...pin, claims: (pin.claims ?? []).map(close) };
+}
 
 /** Returns what the node must check before it starts the task. */
 export function projectClaims({ claims = [], sharedWith }: Pin, task: TaskObject): TaskClaims {
@@ -140,6 +156,13 @@ export function projectClaims({ claims = [], sharedWith }: Pin, task: TaskObject
     return { ...claim, runtime: volume.runtime, ...(replaced && { replaces: replaced.name }) };
   });
   return { volumes, ...(sharedWith && { sharedWith }) };
+}
+
+/** From level 10 a task gets the volumes that its spec names, and shares them with the services of its file. */
+export function withIntent(claims: TaskClaims, sharers: readonly string[] = []): TaskClaims {
+  const sharedWith = [...new Set([...(claims.sharedWith ?? []), ...sharers])];
+  const volumes = claims.volumes.map(({ replaces: _, ...claim }) => claim);
+  return { volumes, ...(sharedWith.length > 0 && { sharedWith }) };
 }
 
 /** Maps each volume and bind mount to the services that have it mounted. */

@@ -1,9 +1,18 @@
 /** These functions compare the claims of pins with the copies that the nodes have listed. */
-import { type DataWait, judgeCopy, readMark } from '../../../model/data-identity.js';
+import {
+  type DataWait,
+  judgeCopy,
+  readMark,
+  type VolumeRuntime,
+} from '../../../model/data-identity.js';
 import { isClaimOf, listPinnedVolumes, type Pin } from '../../../model/pins.js';
 import type { SwarmVolumes } from '../../../model/volumes.js';
 
 type VolumeNode = SwarmVolumes['nodes'][number];
+
+/** Returns whether the node's list may lack volumes of this runtime. */
+export const isUnlisted = ({ error, isEngineAway }: VolumeNode, runtime: VolumeRuntime) =>
+  error !== undefined || (isEngineAway === true && runtime === 'engine');
 
 /** Returns why the replica would not start on what the node has of its volumes, or of the one named. */
 export function judgeNode(pin: Pin, node: VolumeNode, only?: string): DataWait | undefined {
@@ -11,8 +20,7 @@ export function judgeNode(pin: Pin, node: VolumeNode, only?: string): DataWait |
     const { name, runtime = 'engine' } = claim;
     if (name !== (only ?? name)) continue;
     const volume = node.volumes.find((one) => isClaimOf(claim, one));
-    const isUnknown = node.error !== undefined || (node.isEngineAway && runtime === 'engine');
-    if (volume === undefined && isUnknown)
+    if (volume === undefined && isUnlisted(node, runtime))
       return { reason: 'unknown', volume: name, other: node.error ?? 'its engine does not answer' };
     // A node of release 0.5 knows no marks.
     const copy =

@@ -4,8 +4,8 @@ import { readLabel } from '../../../model/labels.js';
 import {
   chooseVolumeRuntime,
   listData,
-  listDataMounts,
   listIdentified,
+  listWrites,
   type Mounting,
   toMounting,
 } from '../../../model/pins.js';
@@ -39,9 +39,7 @@ export function describeSpecUse(
     claims: claims?.volumes,
     runtime: chooseVolumeRuntime(mounting),
     isPinned: claims !== undefined || readLabel('shoal.volumes', labels) === 'pinned',
-    writes: listDataMounts(mounting, slot).flatMap(({ source, readOnly }) =>
-      readOnly ? [] : source,
-    ),
+    writes: listWrites(mounting, slot),
     sharedWith: [
       ...(claims?.sharedWith ?? []),
       ...named.flatMap((name) => (stack === undefined ? name : [name, `${stack}_${name}`])),

@@ -1,19 +1,28 @@
 /** What a deployment says about a service's data before any of its tasks waits or loses some. */
 
 import type { Manager } from '../../../control/index.js';
-import { findOtherWriter } from '../../../model/data-identity.js';
+import { findOtherWriter, INTENT_LEVEL } from '../../../model/data-identity.js';
+import { levelOf } from '../../../model/feature-level.js';
 import { readLabel } from '../../../model/labels.js';
-import { isPinned, listIdentified, listVolumesAtRisk } from '../../../model/pins.js';
-import type { ServiceSpec } from '../../../model/service-model.js';
+import {
+  type FileServices,
+  isPinned,
+  listIdentified,
+  listVolumesAtRisk,
+  overlap,
+} from '../../../model/pins.js';
+import { NAMESPACE_LABEL, type ServiceSpec } from '../../../model/service-model.js';
 import { describeSpecUse } from './data-use.js';
 
-type Store = Pick<Manager, 'services' | 'pinsOf' | 'isAllowed'>;
+type Store = Pick<Manager, 'cluster' | 'services' | 'pinsOf' | 'isAllowed'>;
 
-export function listWarnings(spec: ServiceSpec, store: Store): string[] {
+const MOUNT_WARNINGS_MAX = 16;
+
+export function listWarnings(spec: ServiceSpec, store: Store, file?: FileServices): string[] {
   return [
     ...warnOfLoss(spec, store),
     ...warnOfMounts(spec, store),
-    ...warnOfSharing(spec, store),
+    ...warnOfSharing(spec, store, levelOf(store.cluster()) < INTENT_LEVEL ? undefined : file),
   ].map((warning) => `service ${spec.name}: ${warning}`);
 }
 
@@ -33,23 +42,30 @@ function warnOfLoss(spec: ServiceSpec, store: Store): string[] {
   ];
 }
 
-/** Compares the mounts with those of the service's present spec, so that each change is named once. */
+/** Compares the mounts with those of the service's present spec, if any, so that each change is named once. */
 function warnOfMounts(spec: ServiceSpec, store: Store): string[] {
-  const slot = store.pinsOf(spec.name)?.pins[0]?.slot;
-  const before = store.services().find((one) => one.spec.name === spec.name)?.spec;
-  if (!slot || !before || readLabel('shoal.volumes', spec.labels) === 'free') return [];
-  const mounted = listIdentified(spec, slot);
-  const claims = store.pinsOf(spec.name)?.pins[0]?.claims ?? [];
-  return listIdentified(before, slot).flatMap(({ name, target }) => {
-    const now = mounted.find((one) => one.name === name)?.target;
-    if (now === target || !claims.some((one) => one.name === name && one.target === target))
-      return [];
-    return `volume ${name} had its data at ${target}, and is ${now === undefined ? 'no longer mounted' : `now at ${now}`}: correct the mount unless you mean that`;
+  if (readLabel('shoal.volumes', spec.labels) === 'free') return [];
+  const { pins = [] } = store.pinsOf(spec.name) ?? {};
+  const before = pins[0] && store.services().find((one) => one.spec.name === spec.name)?.spec;
+  const warnings = pins.flatMap(({ slot, hostname, claims = [] }) => {
+    const mounted = listIdentified(spec, slot);
+    const former = before ? listIdentified(before, slot) : claims;
+    return claims.flatMap(({ name, target }) => {
+      const now = mounted.find((one) => one.name === name)?.target;
+      const wasMounted = former.some((one) => one.name === name && one.target === target);
+      if (target === undefined || now === target || !wasMounted) return [];
+      const subject = `volume ${name} had its data at ${target}, and is`;
+      if (now !== undefined)
+        return `${subject} now at ${now}: correct the mount unless you mean that`;
+      const next = mounted.find((one) => overlap(one.target, target));
+      return `${subject} no longer mounted${next ? ` (volume ${next.name} replaces it)` : ''}: the old data stays in ${name} on ${hostname}; mount that volume again to go back`;
+    });
   });
+  return [...new Set(warnings)].slice(0, MOUNT_WARNINGS_MAX);
 }
 
 /** A node makes the same comparison for its tasks. The first pin stands for all replicas of a service. */
-function warnOfSharing(spec: ServiceSpec, store: Store): string[] {
+function warnOfSharing(spec: ServiceSpec, store: Store, file: FileServices | undefined): string[] {
   const describe = (one: ServiceSpec) => {
     const pins = store.pinsOf(one.name);
     const pin = isPinned(one, pins) ? pins?.pins[0] : undefined;
@@ -67,6 +83,7 @@ function warnOfSharing(spec: ServiceSpec, store: Store): string[] {
   const uses = store
     .services()
     .filter((one) => one.spec.name !== spec.name && !one.pendingDelete)
+    .filter((one) => !one.sharedWith?.includes(spec.name) && !file?.names.includes(one.spec.name))
     .flatMap((one) => describe(one.spec) ?? [])
     .filter(({ nodeId, spec: other }) =>
       nodeId && own.nodeId
@@ -79,6 +96,11 @@ function warnOfSharing(spec: ServiceSpec, store: Store): string[] {
       uses.map(({ use }) => use),
     ) ?? {};
   if (volume === undefined) return [];
+  const { labels } = uses.find(({ use }) => use.service === sharer)?.spec ?? {};
+  if (file?.isPartial && labels?.[NAMESPACE_LABEL] === spec.labels[NAMESPACE_LABEL])
+    return [
+      `service ${sharer} writes to ${volume} too: they share it if both are in this file; otherwise the later task waits until you remove or stop that service`,
+    ];
   return [
     `service ${sharer} writes to ${volume} too, so on one node the later task waits: remove or stop that service, or set the label shoal.volumes.shared-with=${sharer} if both may write`,
   ];

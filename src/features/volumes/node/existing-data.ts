@@ -5,6 +5,7 @@ import type { Manager } from '../../../control/index.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { isHostImage } from '../../../model/host-image.js';
 import {
+  type FileServices,
   isPinned,
   isVolumeName,
   listData,
@@ -16,6 +17,7 @@ import type { ServiceSpec } from '../../../model/service-model.js';
 import type { NodeId } from '../../../model/swarm-model.js';
 import type { SwarmVolumes } from '../../../model/volumes.js';
 import { listWarnings } from '../core/warnings.js';
+import { prepareChangedData } from './changed-data.js';
 
 /** One transaction of the store holds the pins of this many replicas. */
 const SLOTS_MAX = 1_000;
@@ -30,10 +32,14 @@ export async function prepareService(
   manager: Manager,
   spec: ServiceSpec,
   survey: () => Promise<SwarmVolumes>,
+  file?: FileServices,
 ): Promise<string[]> {
   const { name, task } = spec;
   const stored = manager.pinsOf(name);
-  const warnings = listWarnings(spec, manager);
+  const warnings = [
+    ...listWarnings(spec, manager, file),
+    ...(await prepareChangedData(manager, spec, survey)),
+  ];
   if (!isPinned(spec, stored) || levelOf(manager.cluster()) < PINS_LEVEL) return warnings;
   const service = manager.services().find((one) => one.spec.name === name);
   const { placed, open } = listSlots(manager, spec, service?.id ?? '');

@@ -26,6 +26,7 @@ import { isHostImage } from '../../../model/host-image.js';
 import { isVolumeName, PINS_LEVEL, type PinChange } from '../../../model/pins.js';
 import { isTerminal, type TaskStatus, taskName } from '../../../model/service-model.js';
 import { expandContainer } from '../../../model/templates.js';
+import { DiskRecords } from '../storage/disk-records.js';
 import { LocalVolumes, type VolumeId } from '../storage/local-volumes.js';
 import { markAnswer, markRequest } from '../storage/marks.js';
 import { openEngineStore, openHostStore } from '../storage/stores.js';
@@ -74,6 +75,7 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
   const local = new LocalVolumes({
     stores: () => (engineStore && !engine.isAway ? [engineStore, hostStore] : [hostStore]),
     findTasks: (volume) => findTasks(node, volume),
+    disks: new DiskRecords(join(config.dataDir, 'volume-disks.json')),
   });
   const list = async () => ({ isEngineAway: engine?.isAway, ...(await local.list()) });
   const survey = () => surveyVolumes(node.manager, nodes, list);

@@ -28,7 +28,7 @@ import type { StoredVolume } from './stores.js';
 const WATCH_MS = 10_000;
 
 export interface DataGuardOptions {
-  readonly volumes: Pick<LocalVolumes, 'listStored' | 'isImporting' | 'marks'>;
+  readonly volumes: Pick<LocalVolumes, 'listStored' | 'isImporting' | 'recordDisk' | 'marks'>;
   readonly node: Pick<TemplateNode, 'id' | 'hostname'>;
   readonly log: Pick<Log, 'warn'>;
 }
@@ -63,7 +63,7 @@ export class DataGuard {
 
   /** Records the state in which a task has left its volumes. */
   onEnded(id: TaskId): void {
-    for (const folder of this.#watched.get(id) ?? []) void this.#refresh(id, folder, Date.now());
+    for (const folder of this.#watched.get(id) ?? []) void this.#refresh(folder, Date.now());
     this.#watched.delete(id);
     if (this.#watched.size === 0) this.close();
   }
@@ -147,6 +147,7 @@ export class DataGuard {
       this.#warn(error);
       return undefined;
     }
+    await this.#options.volumes.recordDisk(claim, volume.folder);
     this.#watch(use.taskId, volume.folder);
     return version;
   }
@@ -180,16 +181,17 @@ export class DataGuard {
   #watch(taskId: string, folder: string): void {
     entryOf(this.#watched, taskId, () => new Set<string>()).add(folder);
     this.#timer ??= setInterval(() => {
-      for (const [id, folders] of this.#watched)
-        for (const one of folders) void this.#refresh(id, one);
+      const folders = new Set([...this.#watched.values()].flatMap((own) => [...own]));
+      for (const folder of folders) void this.#refresh(folder);
     }, WATCH_MS).unref();
   }
 
-  #refresh(taskId: string, folder: string, usedAtMs?: number): Promise<void> {
+  #refresh(folder: string, usedAtMs?: number): Promise<void> {
     const refresh = async () => {
       const copy = await this.#marks.read({ folder, isForeign: false });
       const mark = readStoredMark(copy);
-      if (mark?.taskId !== taskId) return;
+      // On a shared volume the mark may name another task. That of an import or a move names none.
+      if (mark?.taskId === undefined) return;
       const hasFiles = !copy.isEmpty;
       if (hasFiles !== mark.hasFiles || usedAtMs !== undefined)
         await this.#marks.write(folder, { ...mark, hasFiles, usedAtMs: usedAtMs ?? mark.usedAtMs });

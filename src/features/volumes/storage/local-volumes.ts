@@ -20,6 +20,7 @@ import {
   parseArchiveHead,
   type TreeSummary,
 } from '../../../model/volumes.js';
+import type { DiskRecords } from './disk-records.js';
 import { PathShortener } from './long-paths.js';
 import { type MarkAnswer, type MarkRequest, Marks, readStoredMark } from './marks.js';
 import { isEmptyFolder, type StoredVolume, type VolumeStore } from './stores.js';
@@ -34,6 +35,8 @@ export interface LocalVolumesOptions {
   stores(): readonly VolumeStore[];
   /** Returns the names of this node's tasks that mount the volume and have not ended. */
   findTasks(volume: VolumeId): readonly string[];
+  /** Without it, no volume is reported as deleted. */
+  readonly disks?: Pick<DiskRecords, 'record' | 'listDeleted'>;
 }
 
 export interface ImportOptions {
@@ -73,8 +76,10 @@ export class LocalVolumes {
       } catch (cause) {
         error = errorMessage(cause);
       }
+    const deleted = (await this.#options.disks?.listDeleted(volumes)) ?? [];
     return {
       volumes,
+      ...(deleted.length > 0 && { deleted }),
       runtimes: stores.map(({ runtime }) => runtime),
       digestFormat: 2,
       error,
@@ -83,6 +88,11 @@ export class LocalVolumes {
 
   listStored(runtime: VolumeRuntime): Promise<StoredVolume[]> {
     return this.#storeOf({ runtime }).list();
+  }
+
+  /** Best effort: without the record, a redeployment after the volume's deletion waits for the user. */
+  async recordDisk(id: VolumeId, folder: string): Promise<void> {
+    await this.#options.disks?.record(id, folder).catch(() => {});
   }
 
   isImporting({ runtime, name }: VolumeId): boolean {
@@ -108,6 +118,7 @@ export class LocalVolumes {
       const known = copyOf ? { ...copyOf, superseded: undefined } : old;
       const mark = { id: newId(), generation: 0, starts: 0, ...known, hasFiles: !copy.isEmpty };
       await this.marks.write(volume.folder, mark);
+      await this.recordDisk(id, volume.folder);
       return { exists: true, mark };
     });
   }

@@ -299,6 +299,11 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
     specVersion: at,
     updateStatus: status,
   })),
+  service_share: fc.tuple(few, fc.array(few, { maxLength: 3 })).map(([n, others]) => ({
+    kind: 'service_share',
+    id: serviceId(n),
+    services: others.map((other) => `web${other}`),
+  })),
   service_ports: fc.tuple(few, specVersion, fc.subarray([80, 3000])).map(([n, at, httpPorts]) => ({
     kind: 'service_ports',
     id: serviceId(n),

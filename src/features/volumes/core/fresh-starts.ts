@@ -1,0 +1,160 @@
+/** Decides when a deployment may start a pinned replica on an empty volume. */
+import { groupBy } from '../../../base/collections.js';
+import { type PinClaim, readMark } from '../../../model/data-identity.js';
+import {
+  type ChosenCopy,
+  isClaimOf,
+  listData,
+  listHeldData,
+  listIdentified,
+  overlap,
+  type Pin,
+  type PinChange,
+} from '../../../model/pins.js';
+import type { ServiceSpec } from '../../../model/service-model.js';
+import type { SwarmVolumes } from '../../../model/volumes.js';
+import { isUnlisted, judgeNode } from './data-copies.js';
+
+type ListedPin = SwarmVolumes['pins'][number];
+type VolumeNode = SwarmVolumes['nodes'][number];
+type Volume = Pick<ChosenCopy, 'name' | 'runtime'>;
+
+interface Held {
+  readonly pin: ListedPin;
+  readonly claim: PinClaim;
+  readonly volume: Volume;
+}
+
+const findClaim = ({ claims }: Pin, volume: Volume) =>
+  claims?.find((one) => isClaimOf(one, volume));
+
+const findData = ({ volumes }: VolumeNode, volume: Volume) =>
+  volumes.find((one) => isClaimOf(one, volume) && !one.isEmpty);
+
+/**
+ * Returns the claims on the spec's volumes, grouped by node and volume, where no existing service uses that volume.
+ *
+ * @param live The names of the existing services.
+ */
+export function listAbandoned(
+  spec: ServiceSpec,
+  pins: readonly ListedPin[],
+  live: ReadonlySet<string>,
+) {
+  const held = [...groupBy(pins, ({ slot }) => slot)].flatMap(([slot, own]) =>
+    listIdentified(spec, slot).flatMap(({ name, runtime }) =>
+      own.flatMap((pin): Held[] => {
+        const claim = findClaim(pin, { name, runtime });
+        return claim === undefined ? [] : [{ pin, claim, volume: { name, runtime } }];
+      }),
+    ),
+  );
+  const isUsed = ({ pin, volume }: Held) =>
+    live.has(pin.service) && listHeldData(pin).includes(volume.name);
+  return [...groupBy(held, ({ pin, volume }) => `${pin.nodeId} ${volume.name}`).values()].filter(
+    (group) => !group.some(isUsed),
+  );
+}
+
+function isDeleted({ nodes }: SwarmVolumes, { pin, claim, volume }: Held): boolean {
+  const home = nodes.find(({ id }) => id === pin.nodeId);
+  const { reason } =
+    (home && judgeNode({ ...pin, data: [volume.name], claims: [{ ...claim, ...volume }] }, home)) ??
+    {};
+  if (reason !== 'missing' && reason !== 'emptied') return false;
+  // A volume that never had a mark has no record of its disk either.
+  return (
+    claim.version === undefined || home?.deleted?.some((one) => isClaimOf(one, volume)) === true
+  );
+}
+
+/** An unreachable node counts if the replica has been there. Another replica's own data of the same name does not count. */
+function hasOtherCopy({ nodes, pins }: SwarmVolumes, { pin, claim, volume }: Held): boolean {
+  return nodes.some((node) => {
+    if (node.id === pin.nodeId) return false;
+    const copy = findData(node, volume);
+    const isFormer =
+      pin.movedFrom === node.id || claim.former?.some((one) => one.nodeId === node.id);
+    if (copy === undefined) return isFormer && isUnlisted(node, volume.runtime);
+    const isSameData = claim.version !== undefined && readMark(copy)?.id === claim.version.id;
+    return isSameData || !pins.some((one) => one.nodeId === node.id && findClaim(one, volume));
+  });
+}
+
+/** Returns the changes that reopen the claims of removed services whose only copy of a volume was deleted. */
+export function planResets(spec: ServiceSpec, all: SwarmVolumes, live: ReadonlySet<string>) {
+  const groups = listAbandoned(spec, all.pins, live).filter(
+    (group) =>
+      group.some((one) => isDeleted(all, one)) && !group.some((one) => hasOtherCopy(all, one)),
+  );
+  const opened = groups.flatMap((group) => {
+    const generation = Math.max(...group.map(({ claim }) => claim.generation));
+    return group.map(({ pin, volume }) => ({
+      pin,
+      copy: { ...volume, generation, isOpen: true as const },
+    }));
+  });
+  const changes = Array.from(
+    groupBy(opened, ({ pin }) => pin),
+    ([{ service, slot, nodeId, version }, own]): PinChange => ({
+      service,
+      slot,
+      nodeId,
+      // The store refuses the change if the replica was started or moved since the survey.
+      copiedVersion: version,
+      volumes: own.map(({ copy }) => copy),
+    }),
+  );
+  const warnings = groups.map(
+    ([{ pin, volume }]) =>
+      `service ${spec.name}: the data of volume ${volume.name} on ${pin.hostname} was deleted and no other copy was found, so the service starts with an empty volume`,
+  );
+  return { changes, warnings };
+}
+
+/** Returns the volumes that the spec mounts in place of a replica's data, and that no replica has used on its node. */
+export function listReplacements(spec: ServiceSpec, pins: readonly ListedPin[]) {
+  const isNew = ({ nodeId, data }: Pin, volume: Volume) =>
+    !data.includes(volume.name) &&
+    !pins.some((one) => one.nodeId === nodeId && findClaim(one, volume)?.version);
+  return pins
+    .filter(({ service }) => service === spec.name)
+    .flatMap((pin) => {
+      const mounted = listIdentified(spec, pin.slot);
+      const dropped = pin.claims?.filter((claim) => !mounted.some((one) => isClaimOf(claim, one)));
+      return mounted
+        .filter(
+          (one) => dropped?.some(({ target }) => overlap(one.target, target)) && isNew(pin, one),
+        )
+        .map((volume) => ({ pin, volume }));
+    });
+}
+
+/** Finds a replacement that would start empty although another node has data under its name, as after an import there. */
+export function findMisplaced(
+  spec: ServiceSpec,
+  { nodes, pins }: SwarmVolumes,
+  isAllowed: (nodeId: string) => boolean,
+) {
+  for (const { pin, volume } of listReplacements(spec, pins)) {
+    const home = nodes.find(({ id }) => id === pin.nodeId);
+    if (home !== undefined && findData(home, volume)) continue;
+    // Replicas that mount one name have separate data, and so have those of a service that shares it with them.
+    const users = pins.filter(({ service, slot, data }) =>
+      (service === spec.name ? listData(spec, slot) : data).includes(volume.name),
+    );
+    const local = new Set(
+      users.filter((one) => one.nodeId === pin.nodeId).map((one) => one.service),
+    );
+    const taken = new Set<string>(
+      users.filter((one) => local.has(one.service)).map((one) => one.nodeId),
+    );
+    const hasData = (node: VolumeNode) =>
+      isUnlisted(node, volume.runtime)
+        ? pins.some((one) => one.nodeId === node.id && findClaim(one, volume)?.version)
+        : findData(node, volume);
+    const holder = nodes.find((node) => !taken.has(node.id) && isAllowed(node.id) && hasData(node));
+    if (holder !== undefined) return { pin, volume: volume.name, holder: holder.hostname };
+  }
+  return undefined;
+}

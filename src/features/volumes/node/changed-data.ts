@@ -1,0 +1,48 @@
+import { conflict } from '../../../api/index.js';
+import type { Manager } from '../../../control/index.js';
+import { INTENT_LEVEL } from '../../../model/data-identity.js';
+import { levelOf } from '../../../model/feature-level.js';
+import { isPinned, listIdentified } from '../../../model/pins.js';
+import type { ServiceSpec } from '../../../model/service-model.js';
+import type { SwarmVolumes } from '../../../model/volumes.js';
+import {
+  findMisplaced,
+  listAbandoned,
+  listReplacements,
+  planResets,
+} from '../core/fresh-starts.js';
+import { surveyPins } from './survey.js';
+
+/**
+ * Handles a spec that names a deleted or a new volume, before its service is created or updated.
+ *
+ * @returns A warning for each deleted volume that starts empty.
+ * @throws ApiError if a new volume has its data on another node than the replica. The running task is not stopped.
+ */
+export async function prepareChangedData(
+  manager: Manager,
+  spec: ServiceSpec,
+  survey: () => Promise<SwarmVolumes>,
+): Promise<string[]> {
+  if (levelOf(manager.cluster()) < INTENT_LEVEL || listIdentified(spec, 1).length === 0) return [];
+  const pins = surveyPins(manager);
+  const listLive = () => new Set(manager.services().map((one) => one.spec.name));
+  const live = listLive();
+  const mayReset = !live.has(spec.name) && listAbandoned(spec, pins, live).length > 0;
+  const replaces =
+    isPinned(spec, manager.pinsOf(spec.name)) && listReplacements(spec, pins).length > 0;
+  if (!mayReset && !replaces) return [];
+
+  const all = await survey();
+  const misplaced = replaces && findMisplaced(spec, all, (id) => manager.isAllowed(id, spec.task));
+  if (misplaced) {
+    const { pin, volume, holder } = misplaced;
+    throw conflict(
+      `volume ${volume} has data on ${holder}, but ${spec.name}.${pin.slot} is pinned to ${pin.hostname}: copy it with 'shoal volume export --node ${holder} ${volume} FILE' and 'shoal volume import --node ${pin.hostname} ${volume} FILE', or choose an unused volume name`,
+    );
+  }
+  if (!mayReset) return [];
+  const { changes, warnings } = planResets(spec, all, listLive());
+  if (changes.length > 0) await manager.changePins(changes);
+  return warnings;
+}
