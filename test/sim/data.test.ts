@@ -1,5 +1,6 @@
 import t from 'tap';
 import { DataGuard } from '../../src/features/volumes/storage/data-guard.js';
+import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../src/model/data-identity.js';
 import type { DataCheck } from '../../src/runtime/index.js';
 import { IS_SAMPLE, scaledToSample, seedCount } from '../support/seeds.js';
 import { runDataSeed } from './data/run.js';
@@ -11,28 +12,33 @@ t.capture(console, 'error');
 
 const SEEDS = 100;
 
-t.test(
-  'no task starts without the last write or beside another writer, and no replica is stuck',
-  async (t) => {
-    const sums: Record<string, number> = {};
-    for (let seed = 1; seed <= seedCount(SEEDS); seed++) {
-      const { failure, counts } = await runDataSeed(seed);
-      if (failure !== undefined) t.fail(`seed ${seed}: ${failure}`);
-      for (const [event, count] of Object.entries(counts)) sums[event] = (sums[event] ?? 0) + count;
-    }
-    t.ok(
-      (sums['starts on data'] ?? 0) > scaledToSample(3 * SEEDS),
-      `${sums['starts on data']} starts on data`,
-    );
-    // Some of these events are too rare for a sample of the seeds.
-    if (IS_SAMPLE) return;
-    const waits = ['node', 'missing', 'superseded', 'swapped', 'writer'].map(
-      (one) => `wait: ${one}`,
-    );
-    for (const event of [...waits, 'volume move', 'volume pin', 'volume rm'])
-      t.ok(sums[event], `${event}: ${sums[event]} times`);
-  },
-);
+const EVENTS_BY_LEVEL = new Map([
+  [IDENTITY_LEVEL, ['wait: swapped']],
+  [INTENT_LEVEL, ['shared start', 'fresh start', 'start on another volume']],
+]);
+
+for (const [level, events] of EVENTS_BY_LEVEL)
+  t.test(
+    `level ${level}: no task starts without the last write or beside another writer, and no replica is stuck`,
+    async (t) => {
+      const sums: Record<string, number> = {};
+      for (let seed = 1; seed <= seedCount(SEEDS); seed++) {
+        const { failure, counts } = await runDataSeed(seed, level);
+        if (failure !== undefined) t.fail(`seed ${seed}: ${failure}`);
+        for (const [event, count] of Object.entries(counts))
+          sums[event] = (sums[event] ?? 0) + count;
+      }
+      t.ok(
+        (sums['starts on data'] ?? 0) > scaledToSample(3 * SEEDS),
+        `${sums['starts on data']} starts on data`,
+      );
+      // Some of these events are too rare for a sample of the seeds.
+      if (IS_SAMPLE) return;
+      const waits = ['node', 'missing', 'superseded', 'writer'].map((one) => `wait: ${one}`);
+      for (const event of [...waits, ...events, 'volume move', 'volume pin', 'volume rm'])
+        t.ok(sums[event], `${event}: ${sums[event]} times`);
+    },
+  );
 
 /** Each fault leaves one check of the node without its input. */
 const FAULTS: Record<string, [(check: DataCheck) => DataCheck, RegExp]> = {
@@ -68,6 +74,6 @@ for (const [name, [blind, expected]] of Object.entries(FAULTS))
     };
     let found: string | undefined;
     for (let seed = 1; seed <= SEEDS && found === undefined; seed++)
-      found = (await runDataSeed(seed)).failure;
+      found = (await runDataSeed(seed, INTENT_LEVEL)).failure;
     t.match(found, expected);
   });

@@ -32,28 +32,32 @@ const survey = ({ a = {}, b = {}, pins = [createPin()] } = {}) =>
 const SECOND = createPin({ slot: 2, nodeId: 'b' }, { version: { ...version, id: 'y' } });
 
 t.test('a removed service starts fresh only if its only copy was deleted', async (t) => {
-  t.strictSame(planResets(createSpec('db'), survey(), new Set()), {
-    changes: [
-      {
-        service: 'db',
-        slot: 1,
-        nodeId: 'a',
-        copiedVersion: 7,
-        volumes: [{ ...DATA, generation: 2, isOpen: true }],
-      },
-    ],
-    warnings: [
-      'service db: the data of volume data on a was deleted and no other copy was found, so the service starts with an empty volume',
-    ],
-  });
-  const reset = (all: SwarmVolumes, name = 'db') =>
-    planResets(createSpec(name), all, new Set(['live']))
+  t.strictSame(
+    planResets(createSpec('db'), survey(), new Set(), () => true),
+    {
+      changes: [
+        {
+          service: 'db',
+          slot: 1,
+          nodeId: 'a',
+          copiedVersion: 7,
+          volumes: [{ ...DATA, generation: 2, isOpen: true }],
+        },
+      ],
+      warnings: [
+        'service db: the data of volume data on a was deleted and no other copy was found, so the service starts with an empty volume',
+      ],
+    },
+  );
+  const reset = (all: SwarmVolumes, name = 'db', isAllowed = true) =>
+    planResets(createSpec(name), all, new Set(['live']), () => isAllowed)
       .changes.map(({ service, slot }) => `${service}.${slot}`)
       .join();
   t.equal(reset(survey(), 'pg'), 'db.1', 'under another name');
+  t.equal(reset(survey({ b: DOWN }), 'db', false), 'db.1', 'an excluded node is down');
   for (const [what, all, expected] of [
     ['created again', survey({ a: having({ isEmpty: true }) }), 'db.1'],
-    ['an unrelated node is down', survey({ b: DOWN }), 'db.1'],
+    ['another node is down', survey({ b: DOWN }), ''],
     ["another replica's data", survey({ b: having(), pins: [createPin(), SECOND] }), 'db.1'],
     ['a removed sharer', survey({ pins: [createPin(), createPin({ service: 'w' })] }), 'db.1,w.1'],
     ['an existing sharer', survey({ pins: [createPin(), createPin({ service: 'live' })] }), ''],
@@ -63,8 +67,8 @@ t.test('a removed service starts fresh only if its only copy was deleted', async
     ['the node is down', survey({ a: DOWN }), ''],
     ['another copy', survey({ b: having() }), ''],
     [
-      'a former node is down',
-      survey({ b: DOWN, pins: [createPin({}, { former: [{ nodeId: 'b' }] })] }),
+      "a former node's engine is down",
+      survey({ b: { isEngineAway: true }, pins: [createPin({}, { former: [{ nodeId: 'b' }] })] }),
       '',
     ],
   ] as const)

@@ -63,3 +63,21 @@ t.test('a service that would wait for a pinned replica', async (t) => {
   }))
     t.equal(text, '', what);
 });
+
+t.test('services of one file that are pinned to different nodes', async (t) => {
+  const warnOn = (node: string) => {
+    const pinsOf = (name: string) => {
+      const [nodeId, volume] = name === 'db' ? ['a', 'data'] : [node, 'spool'];
+      return { pins: [{ slot: 1, nodeId, hostname: nodeId, data: [volume] }] };
+    };
+    const store = { pinsOf, services: () => [], cluster: () => ({ featureLevel: 10 }) };
+    return listWarnings(createSpec('worker', PINNED), store as never, {
+      names: ['db'],
+      isPartial: false,
+    });
+  };
+  t.strictSame(warnOn('a'), []);
+  t.strictSame(warnOn('b'), [
+    'service worker: it is pinned to b and db to a, so each has its own volume data: services share a volume only on one node',
+  ]);
+});

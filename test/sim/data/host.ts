@@ -30,6 +30,8 @@ export class Host {
   readonly name: string;
   readonly copies = new Map<string, Copy>();
   readonly containers = new Map<TaskId, Container>();
+  /** The volumes whose disk is not mounted. */
+  readonly unmounted = new Map<string, Copy>();
 
   constructor(name: string) {
     this.name = name;
@@ -60,8 +62,16 @@ export class Host {
       create: async (name: string) => name,
       remove: async (name: string) => void this.copies.delete(name),
     } as const;
+    const recorded = new Set<string>();
+    const disks = {
+      record: async ({ name }: { readonly name: string }) => void recorded.add(name),
+      listDeleted: async () =>
+        [...recorded]
+          .filter((name) => !this.copies.get(name)?.rows.length && !this.unmounted.has(name))
+          .map((name) => ({ name, runtime: store.runtime })),
+    };
     return new LocalVolumes(
-      { stores: () => [store], findTasks: ({ name }) => findTasks(name) },
+      { stores: () => [store], findTasks: ({ name }) => findTasks(name), disks },
       new MemoryMarks(this.copies),
     );
   }

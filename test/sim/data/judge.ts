@@ -19,6 +19,12 @@ export class Judge {
   /** The tasks that were assigned before the last restore. */
   readonly #former = new Set<TaskId>();
   readonly #chosenSinceSave = new Set<string>();
+  /** The pairs of service ids that the user has deployed from one file. */
+  readonly #sharers = new Set<string>();
+  /** The volume of each replica's last write. */
+  readonly #lastVolume = new Map<string, string>();
+  /** Whether a spec that names another volume is the user's choice of that volume. */
+  followsSpecs = false;
   #hasRestored = false;
   readonly #trace: (line: string) => void;
   #rows = 0;
@@ -41,9 +47,16 @@ export class Judge {
     const copy = host.copies.get(volume);
     const place = `${nameReplica(task)} (${task.id}) on ${volume} of ${host.name}`;
     this.#trace(`start of ${place}: ${JSON.stringify(copy)}`);
-    if (host.listWriters(volume).length > 1) this.fail(`${place} starts beside another writer`);
+    for (const { task: other } of host.listWriters(volume)) {
+      if (this.#sharers.has(`${task.serviceId} ${other.serviceId}`)) this.count('shared start');
+      else if (other !== task) this.fail(`${place} starts beside another writer`);
+    }
     if (this.#abandoned.has(task.id)) return;
     const replica = nameReplica(task);
+    if (this.followsSpecs && (this.#lastVolume.get(replica) ?? volume) !== volume) {
+      this.#ofReplica.delete(replica);
+      this.count('start on another volume');
+    }
     if (!this.hasLastRow(replica, volume, copy) || !this.hasOwnLastRow(replica, copy))
       this.fail(`${place} starts without the last write`);
     if (!this.#former.has(task.id)) this.#current.set(task.id, replica);
@@ -60,11 +73,31 @@ export class Judge {
     for (const [mount, row] of this.#ofMount)
       if (row !== undefined && copy.rows.includes(row)) this.#ofMount.set(mount, this.#rows);
     this.#ofMount.set(`${nameReplica(task)} ${volume}`, this.#rows);
-    if (this.#current.has(task.id)) this.#ofReplica.set(nameReplica(task), this.#rows);
+    if (!this.#current.has(task.id)) return;
+    this.#ofReplica.set(nameReplica(task), this.#rows);
+    this.#lastVolume.set(nameReplica(task), volume);
+  }
+
+  onSameFile(a: string, b: string): void {
+    this.#sharers.add(`${a} ${b}`).add(`${b} ${a}`);
+  }
+
+  /** A deployment has given up a replica's data. No disk, mounted or not, may have its last write. */
+  onReset(replica: string, volume: string, copies: readonly Copy[]): void {
+    this.count('fresh start');
+    const row = this.#ofMount.get(`${replica} ${volume}`);
+    if (row !== undefined && copies.some((copy) => has(copy, row)))
+      this.fail(`${replica} starts fresh on ${volume}, although its last write exists`);
+    this.onChosen(replica, volume, undefined);
   }
 
   hasLastRow(replica: string, volume: string, copy: Copy | undefined): boolean {
     const mount = `${replica} ${volume}`;
+    // After a user has forked a volume between two replicas, a third may join either at its last write.
+    const isForkHead = ([other, row]: [string, number | undefined]) =>
+      other.endsWith(` ${volume}`) && row !== undefined && has(copy, row);
+    if (this.followsSpecs && !this.#ofMount.has(mount) && [...this.#ofMount].some(isForkHead))
+      return true;
     return has(
       copy,
       this.#ofMount.has(mount) ? this.#ofMount.get(mount) : this.#ofVolume.get(volume),
@@ -82,6 +115,7 @@ export class Judge {
       if (mount.startsWith(`${replica} `)) this.#ofVolume.delete(mount.slice(replica.length + 1));
     for (const [id, owner] of this.#current) if (owner === replica) this.#current.delete(id);
     this.#ofVolume.set(volume, row);
+    this.#lastVolume.set(replica, volume);
     this.#chosenSinceSave.add(volume);
     this.#ofReplica.set(replica, this.#hasRestored ? undefined : row);
     this.#ofMount.set(`${replica} ${volume}`, row);

@@ -1,7 +1,12 @@
 import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
 import { SUPERSEDE_MS } from '../../../src/features/volumes/node/handover.js';
-import { IDENTITY_LEVEL } from '../../../src/model/data-identity.js';
-import type { ServiceSpec, TaskObject } from '../../../src/model/service-model.js';
+import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../src/model/data-identity.js';
+import {
+  NAMESPACE_LABEL,
+  type ServiceObject,
+  type ServiceSpec,
+  type TaskObject,
+} from '../../../src/model/service-model.js';
 import type { NodeId, ServiceId } from '../../../src/model/swarm-model.js';
 import { nodeOf } from '../../control/orchestrate/objects.js';
 import { conditionsOf } from '../cluster/run.js';
@@ -16,14 +21,16 @@ const OPERATIONS = 30;
 const REPLICAS_MAX = 2;
 /** The second name is that of the renamed service. */
 const NAMES = ['db', 'pg'];
+/** This service is in one file with either of them. */
+const SHARER = 'worker';
 const SOURCES = ['a', 'b'];
 /** Promises settle between two slices of virtual time. */
 const SLICE_MS = 50;
 
 /** Runs a pinned database through a user's operations and faults, and then follows the remedies until it runs again. */
-export async function runDataSeed(seed: number, trace?: (line: string) => void) {
+export async function runDataSeed(seed: number, level: number, trace?: (line: string) => void) {
   const run = new DataRun(seed, trace);
-  await run.play();
+  await run.play(level);
   const { failure, counts } = run.judge;
   return { failure, counts };
 }
@@ -50,7 +57,7 @@ class DataRun {
     this.#user = new User(this.#world, this.judge);
   }
 
-  async play(): Promise<void> {
+  async play(level: number): Promise<void> {
     const world = this.#world;
     const { prng } = world;
     // Half of the swarms begin with the pins of release 0.5.
@@ -61,7 +68,7 @@ class DataRun {
     await this.#pass(1_000);
     this.#deploy('db');
     await this.#until(() => this.#findWaiting().length === 0);
-    raise(IDENTITY_LEVEL);
+    raise(level);
     await this.#pass(10_000);
     this.#repeat(SUPERSEDE_MS, () => void this.#user.supersede());
     this.#repeat(3_000, () => {
@@ -69,7 +76,11 @@ class DataRun {
         for (const one of host.containers.values())
           if (one.state === 'running') this.judge.write(host, one);
     });
-    const operations = Object.entries(this.#operations());
+    this.judge.followsSpecs = level >= INTENT_LEVEL;
+    const operations = Object.entries({
+      ...this.#operations(),
+      ...(level >= INTENT_LEVEL && this.#deployments()),
+    });
     for (let i = 0; i < OPERATIONS && this.judge.failure === undefined; i++) {
       const [name, operate] = this.#pick(operations);
       world.trace(`- ${name}`);
@@ -159,6 +170,58 @@ class DataRun {
     };
   }
 
+  /** What a user does with stack files. Each spec first passes the API's checks. */
+  #deployments(): Record<string, () => unknown> {
+    const world = this.#world;
+    const deploy = async (name: string) => {
+      const spec = this.#createSpec(name);
+      if (!this.#find(name) && (await this.#user.prepare(spec))) this.#deploy(name, spec);
+      await this.#sleep(1_000);
+    };
+    /** Removes the stack, takes the first replica's volume from these hosts, and deploys again. */
+    const redeploy = async (hosts: readonly Host[], isUnmount = false) => {
+      for (const name of [...NAMES, SHARER]) this.#remove(name);
+      await this.#sleep(10_000);
+      for (const host of hosts) {
+        const copy = host.copies.get('a-1');
+        if (copy === undefined || host.listWriters('a-1').length > 0) continue;
+        for (const [id, { volume }] of host.containers)
+          if (volume === 'a-1') host.containers.delete(id);
+        host.copies.delete('a-1');
+        if (isUnmount) host.unmounted.set('a-1', copy);
+      }
+      await deploy(this.#pick(NAMES));
+      await this.#sleep(5_000);
+      for (const { copies, unmounted } of hosts) {
+        for (const [name, copy] of unmounted) copies.set(name, copy);
+        unmounted.clear();
+      }
+    };
+    const update = async (edit: (service: ServiceObject) => ServiceSpec | undefined) => {
+      const service = this.#find(this.#pick(NAMES));
+      const spec = service && edit(service);
+      if (spec && (await this.#user.prepare(spec))) this.#update(spec.name, () => spec);
+    };
+    return {
+      rename: () => deploy(this.#pick(NAMES)),
+      update: () => update(({ spec }) => withSource(spec, this.#pick(SOURCES))),
+      rollback: () => update(({ previousSpec }) => previousSpec),
+      share: async () => {
+        const name = this.#pick(NAMES);
+        for (const one of [name, SHARER]) await deploy(one);
+        world.commit(() => {
+          const [id, other] = [this.#find(SHARER)?.id, this.#find(name)?.id];
+          if (id === undefined || other === undefined) return [];
+          this.judge.onSameFile(id, other);
+          return [{ kind: 'service_share', id, services: [name] }];
+        });
+      },
+      'delete all copies': () => redeploy(this.#hosts),
+      'delete one copy': () => redeploy([this.#pick(this.#hosts)]),
+      unmount: () => redeploy(this.#hosts, true),
+    };
+  }
+
   #restore(): void {
     if (this.#snapshot === undefined) return;
     this.judge.onRestored(this.#nodes().flatMap((node) => node.listTasks()));
@@ -175,6 +238,7 @@ class DataRun {
   async #heal(): Promise<void> {
     await this.#pass(30_000);
     this.#remove('pg');
+    if (this.#find(SHARER)) this.#remove(SHARER);
     await this.#pass(10_000);
     this.#deploy('db');
     this.#scale(REPLICAS_MAX);
@@ -235,19 +299,21 @@ class DataRun {
     );
   }
 
-  #deploy(name: string): void {
-    const id = `${name}${this.#ids++}x`.padEnd(25, '0') as ServiceId;
+  #createSpec(name: string): ServiceSpec {
     const order = this.#pick(['stop-first', 'start-first'] as const);
     const spec: ServiceSpec = {
       name,
-      labels: { 'shoal.volumes': 'pinned' },
+      labels: { 'shoal.volumes': 'pinned', [NAMESPACE_LABEL]: 'shop' },
       mode: { kind: 'replicated', replicas: REPLICAS_MAX },
       task: { container: { image: 'good:1' }, restart: { delayMs: 1_000 } },
       update: { parallelism: 0, order },
     };
-    this.#world.commit(() =>
-      this.#find(name) ? [] : [{ kind: 'service_create', id, spec: withSource(spec, 'a') }],
-    );
+    return withSource(spec, 'a');
+  }
+
+  #deploy(name: string, spec = this.#createSpec(name)): void {
+    const id = `${name}${this.#ids++}x`.padEnd(25, '0') as ServiceId;
+    this.#world.commit(() => (this.#find(name) ? [] : [{ kind: 'service_create', id, spec }]));
   }
 
   #remove(name: string): void {
@@ -258,7 +324,7 @@ class DataRun {
   }
 
   #scale(replicas: number): void {
-    for (const name of NAMES)
+    for (const name of this.#find(SHARER) ? [...NAMES, SHARER] : NAMES)
       this.#update(name, (spec) => ({ ...spec, mode: { kind: 'replicated', replicas } }));
   }
 

@@ -3,9 +3,11 @@ import { CliError } from '../../../src/cli/error.js';
 import { moveVolumes } from '../../../src/features/volumes/cli/move.js';
 import { removeVolumes, setPins } from '../../../src/features/volumes/cli/pins.js';
 import { RemoteVolume } from '../../../src/features/volumes/cli/transfer.js';
+import { prepareChangedData } from '../../../src/features/volumes/node/changed-data.js';
 import { Handover } from '../../../src/features/volumes/node/handover.js';
 import { surveyPins } from '../../../src/features/volumes/node/survey.js';
 import { listData, type PinChange } from '../../../src/model/pins.js';
+import type { ServiceSpec } from '../../../src/model/service-model.js';
 import type { NodeId } from '../../../src/model/swarm-model.js';
 import type { SwarmVolumes } from '../../../src/model/volumes.js';
 import type { ClusterWorld } from '../cluster/world.js';
@@ -34,7 +36,8 @@ export class User {
   } as never;
   readonly #manager = {
     cluster: () => this.#world.store.cluster,
-    services: () => [...this.#world.store.services()],
+    services: () => [...this.#world.store.services()].filter((one) => !one.pendingDelete),
+    isAllowed: () => true,
     node: (id: NodeId) => this.#world.store.node(id),
     pins: () => [...this.#world.store.allPins()],
     pinsOf: (name: string) => this.#world.store.pinsOf(name),
@@ -48,6 +51,19 @@ export class User {
 
   supersede(): Promise<void> {
     return this.#handover.supersede(this.#manager);
+  }
+
+  /** Does what the API does before it writes a spec, and returns whether the spec is accepted. */
+  async prepare(spec: ServiceSpec): Promise<boolean> {
+    try {
+      for (const warning of await prepareChangedData(this.#manager, spec, () => this.#survey()))
+        this.#world.trace(warning);
+      return true;
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      this.#world.trace(`refused: ${error.message}`);
+      return false;
+    }
   }
 
   move(replica: string, to: string) {
@@ -138,10 +154,21 @@ export class User {
           if (refusal !== undefined) return reject(refuse(refusal));
           for (const change of changes)
             if (change.copiedVersion === undefined) this.#choose(change);
+            else this.#checkReset(change);
           resolve();
         },
       ),
     );
+  }
+
+  #checkReset({ service, slot, volumes = [] }: PinChange): void {
+    const nodes = [...this.#world.nodes.values()] as DataNode[];
+    const copies = nodes.flatMap(({ host }) => [
+      ...host.copies.values(),
+      ...host.unmounted.values(),
+    ]);
+    for (const { name, isOpen } of volumes)
+      if (isOpen) this.#judge.onReset(`${service}.${slot}`, name, copies);
   }
 
   /** `volume pin` is the user's consent to the data that the node has. A move is none. */

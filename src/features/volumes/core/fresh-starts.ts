@@ -18,6 +18,8 @@ import { isUnlisted, judgeNode } from './data-copies.js';
 type ListedPin = SwarmVolumes['pins'][number];
 type VolumeNode = SwarmVolumes['nodes'][number];
 type Volume = Pick<ChosenCopy, 'name' | 'runtime'>;
+/** Returns whether the service's constraints allow the node. */
+type IsAllowed = (nodeId: string) => boolean;
 
 interface Held {
   readonly pin: ListedPin;
@@ -62,32 +64,45 @@ function isDeleted({ nodes }: SwarmVolumes, { pin, claim, volume }: Held): boole
     (home && judgeNode({ ...pin, data: [volume.name], claims: [{ ...claim, ...volume }] }, home)) ??
     {};
   if (reason !== 'missing' && reason !== 'emptied') return false;
-  // A volume that never had a mark has no record of its disk either.
-  return (
-    claim.version === undefined || home?.deleted?.some((one) => isClaimOf(one, volume)) === true
-  );
+  return home?.deleted?.some((one) => isClaimOf(one, volume)) === true;
 }
 
-/** An unreachable node counts if the replica has been there. Another replica's own data of the same name does not count. */
-function hasOtherCopy({ nodes, pins }: SwarmVolumes, { pin, claim, volume }: Held): boolean {
-  return nodes.some((node) => {
+/**
+ * Returns a node that has, or may have, another copy. Another replica's own data of the same name is none. Any node that
+ * does not respond may have one, because a restored snapshot does not know the later moves.
+ */
+function findOtherCopy(
+  { nodes, pins }: SwarmVolumes,
+  { pin, claim, volume }: Held,
+  isAllowed: IsAllowed,
+) {
+  return nodes.find((node) => {
     if (node.id === pin.nodeId) return false;
     const copy = findData(node, volume);
-    const isFormer =
-      pin.movedFrom === node.id || claim.former?.some((one) => one.nodeId === node.id);
-    if (copy === undefined) return isFormer && isUnlisted(node, volume.runtime);
+    if (copy === undefined)
+      return claim.former?.some((one) => one.nodeId === node.id)
+        ? isUnlisted(node, volume.runtime)
+        : node.error !== undefined && isAllowed(node.id);
     const isSameData = claim.version !== undefined && readMark(copy)?.id === claim.version.id;
     return isSameData || !pins.some((one) => one.nodeId === node.id && findClaim(one, volume));
   });
 }
 
 /** Returns the changes that reopen the claims of removed services whose only copy of a volume was deleted. */
-export function planResets(spec: ServiceSpec, all: SwarmVolumes, live: ReadonlySet<string>) {
-  const groups = listAbandoned(spec, all.pins, live).filter(
-    (group) =>
-      group.some((one) => isDeleted(all, one)) && !group.some((one) => hasOtherCopy(all, one)),
-  );
-  const opened = groups.flatMap((group) => {
+export function planResets(
+  spec: ServiceSpec,
+  all: SwarmVolumes,
+  live: ReadonlySet<string>,
+  isAllowed: IsAllowed,
+) {
+  const deleted = listAbandoned(spec, all.pins, live)
+    .filter((group) => group.some((one) => isDeleted(all, one)))
+    .map((group) => ({
+      group,
+      other: group.map((one) => findOtherCopy(all, one, isAllowed)).find(Boolean),
+    }));
+  const opened = deleted.flatMap(({ group, other }) => {
+    if (other !== undefined) return [];
     const generation = Math.max(...group.map(({ claim }) => claim.generation));
     return group.map(({ pin, volume }) => ({
       pin,
@@ -105,10 +120,12 @@ export function planResets(spec: ServiceSpec, all: SwarmVolumes, live: ReadonlyS
       volumes: own.map(({ copy }) => copy),
     }),
   );
-  const warnings = groups.map(
-    ([{ pin, volume }]) =>
-      `service ${spec.name}: the data of volume ${volume.name} on ${pin.hostname} was deleted and no other copy was found, so the service starts with an empty volume`,
-  );
+  const warnings = deleted.map(({ group: [{ pin, volume }], other }) => {
+    const subject = `service ${spec.name}: the data of volume ${volume.name} on ${pin.hostname} was deleted`;
+    return other === undefined
+      ? `${subject} and no other copy was found, so the service starts with an empty volume`
+      : `${subject}, but ${other.hostname} ${findData(other, volume) ? 'has' : 'may have'} a copy, so a pinned replica waits: choose its data with 'shoal volume pin ${spec.name}.${pin.slot} NODE'`;
+  });
   return { changes, warnings };
 }
 
@@ -134,7 +151,7 @@ export function listReplacements(spec: ServiceSpec, pins: readonly ListedPin[]) 
 export function findMisplaced(
   spec: ServiceSpec,
   { nodes, pins }: SwarmVolumes,
-  isAllowed: (nodeId: string) => boolean,
+  isAllowed: IsAllowed,
 ) {
   for (const { pin, volume } of listReplacements(spec, pins)) {
     const home = nodes.find(({ id }) => id === pin.nodeId);

@@ -22,6 +22,7 @@ export function listWarnings(spec: ServiceSpec, store: Store, file?: FileService
   return [
     ...warnOfLoss(spec, store),
     ...warnOfMounts(spec, store),
+    ...warnOfSeparation(spec, store, file),
     ...warnOfSharing(spec, store, levelOf(store.cluster()) < INTENT_LEVEL ? undefined : file),
   ].map((warning) => `service ${spec.name}: ${warning}`);
 }
@@ -62,6 +63,25 @@ function warnOfMounts(spec: ServiceSpec, store: Store): string[] {
     });
   });
   return [...new Set(warnings)].slice(0, MOUNT_WARNINGS_MAX);
+}
+
+/** A replica that already has a pin does not follow a volume that it gains. */
+function warnOfSeparation(
+  spec: ServiceSpec,
+  store: Store,
+  file: FileServices | undefined,
+): string[] {
+  const { pins = [] } = store.pinsOf(spec.name) ?? {};
+  const [own] = pins;
+  if (own === undefined) return [];
+  const nodes = new Set(pins.map(({ nodeId }) => nodeId));
+  const gained = listIdentified(spec, own.slot).filter(({ name }) => !own.data.includes(name));
+  return (file?.names ?? []).flatMap((service) => {
+    const others = store.pinsOf(service)?.pins ?? [];
+    const common = gained.find(({ name }) => others[0]?.data.includes(name));
+    if (common === undefined || others.some(({ nodeId }) => nodes.has(nodeId))) return [];
+    return `it is pinned to ${own.hostname} and ${service} to ${others[0]?.hostname}, so each has its own volume ${common.name}: services share a volume only on one node`;
+  });
 }
 
 /** A node makes the same comparison for its tasks. The first pin stands for all replicas of a service. */

@@ -16,7 +16,7 @@ import { surveyPins } from './survey.js';
 /**
  * Handles a spec that names a deleted or a new volume, before its service is created or updated.
  *
- * @returns A warning for each deleted volume that starts empty.
+ * @returns A warning for each deleted volume.
  * @throws ApiError if a new volume has its data on another node than the replica. The running task is not stopped.
  */
 export async function prepareChangedData(
@@ -33,8 +33,9 @@ export async function prepareChangedData(
     isPinned(spec, manager.pinsOf(spec.name)) && listReplacements(spec, pins).length > 0;
   if (!mayReset && !replaces) return [];
 
+  const isAllowed = (id: string) => manager.isAllowed(id, spec.task);
   const all = await survey();
-  const misplaced = replaces && findMisplaced(spec, all, (id) => manager.isAllowed(id, spec.task));
+  const misplaced = replaces && findMisplaced(spec, all, isAllowed);
   if (misplaced) {
     const { pin, volume, holder } = misplaced;
     throw conflict(
@@ -42,7 +43,7 @@ export async function prepareChangedData(
     );
   }
   if (!mayReset) return [];
-  const { changes, warnings } = planResets(spec, all, listLive());
+  const { changes, warnings } = planResets(spec, all, listLive(), isAllowed);
   if (changes.length > 0) await manager.changePins(changes);
   return warnings;
 }
