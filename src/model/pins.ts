@@ -1,6 +1,5 @@
 /** A pin keeps a replica on the node that has its data. The store's rules use these functions, so their results must not change. */
 
-import { attempt } from '../base/attempt.js';
 import { parseConstraint } from './constraint.js';
 import type { DataClaim, DataVersion, PinClaim, VolumeRuntime } from './data-identity.js';
 import { CLAIMS_MAX } from './data-values.js';
@@ -8,7 +7,7 @@ import { isHostImage } from './host-image.js';
 import { readLabel } from './labels.js';
 import type { Mount, ServiceSpec, TaskObject, TaskSpec } from './service-model.js';
 import type { Labels, NodeId } from './swarm-model.js';
-import { expandTemplate, type TemplateValue } from './templates.js';
+import { expandForReplica } from './templates.js';
 
 export const PINS_LEVEL = 7;
 export const SHARERS_PER_SERVICE_MAX = 256;
@@ -101,15 +100,11 @@ export interface Mounting {
 
 /** Returns the mounts of a replica's local data. Templates that depend on the node or the task stay as they are. */
 export function listDataMounts({ name, labels, task }: Mounting, slot: number) {
-  const context: TemplateValue = {
-    Service: { Name: name, Labels: labels },
-    Task: { Slot: `${slot}` },
-  };
   return (task.container.mounts ?? []).filter(holdsLocalData).map((mount) => {
     const { source = '' } = mount;
     return {
       ...mount,
-      source: attempt(() => expandTemplate(source, context, new Map())) ?? source,
+      source: expandForReplica(source, { name, labels }, slot),
     };
   });
 }

@@ -25,6 +25,7 @@ export const OBSTACLES = {
   full: { text: 'limit of {count} tasks reached on {nodes}' },
   labelLevel: { text: 'label {label} needs a newer Shoal (feature level {count}) on {nodes}' },
   imageLevel: { text: 'a built image needs a newer Shoal (feature level {count}) on {nodes}' },
+  templateLevel: { text: 'a template needs a newer Shoal (feature level {count}) on {nodes}' },
   resources: { text: 'insufficient resources on {nodes}' },
   noHostRuntime: { text: 'no host task support on {nodes}' },
   noEngine: { text: 'no container engine on {nodes}' },

@@ -1,4 +1,6 @@
+import { attempt } from '../base/attempt.js';
 import { errorMessage } from '../base/error.js';
+import { TemplateError, type Value } from '../base/template/value.js';
 import {
   type ContainerSpec,
   type Mount,
@@ -8,6 +10,8 @@ import {
 } from './service-model.js';
 import type { NodeId, ServiceId, TaskId } from './swarm-model.js';
 import { OLD_NODE_GUARD } from './task-socket.js';
+import { ExpansionBudget, expandTemplate, templateMap } from './template-dialect.js';
+import { usesFullSyntax } from './template-level.js';
 
 export interface TemplateNode {
   readonly id: string;
@@ -21,125 +25,64 @@ export type TemplatedTask = Pick<
   'id' | 'serviceId' | 'serviceName' | 'serviceLabels' | 'slot' | 'nodeId'
 > & { readonly spec: Pick<TaskObject['spec'], 'container'> };
 
-export type TemplateValue =
-  | string
-  | Readonly<Record<string, string>>
-  | { readonly [name: string]: TemplateValue };
-/** Returns what an error may say of a part of the template. */
-type Quote = (part: string) => string;
-export type TemplateFunctions = ReadonlyMap<string, (name: string, quote: Quote) => string>;
-
-/** A few actions that print all labels would otherwise make gigabytes of a small spec. */
-const INSERTED_CHARS_MAX = 2 << 20;
-
-const COMMENT = /^\/\*[\s\S]*\*\/$/;
-const FIELDS = /^(?:\.[A-Za-z_]\w*)+$/;
-const INDEX = /^index\s+(?<fields>(?:\.[A-Za-z_]\w*)+)\s+(?<key>"(?:[^"\\]|\\.)*"|`[^`]*`)$/;
-const CALL = /^(?<name>[a-z]+)\s+(?<argument>"(?:[^"\\]|\\.)*"|`[^`]*`)$/;
-const LITERAL = /^(?:"(?:[^"\\]|\\.)*"|`[^`]*`)$/;
-
 /** Values of `.Service`, `.Node` and `.Task`, with Docker's field names. */
-export function templateContext(task: TemplatedTask, node: TemplateNode): TemplateValue {
-  return {
-    Service: { ID: task.serviceId, Name: task.serviceName, Labels: task.serviceLabels },
-    Node: {
+export function templateContext(task: TemplatedTask, node: TemplateNode): Value {
+  return templateMap({
+    Service: templateMap({
+      ID: task.serviceId,
+      Name: task.serviceName,
+      Labels: templateMap(task.serviceLabels),
+    }),
+    Node: templateMap({
       ID: node.id,
       Hostname: node.hostname,
-      Platform: { Architecture: node.architecture, OS: node.os },
-    },
-    Task: {
+      Platform: templateMap({ Architecture: node.architecture, OS: node.os }),
+    }),
+    Task: templateMap({
       ID: task.id,
       Name: taskName(task),
       Slot: task.slot > 0 ? `${task.slot}` : node.id,
-    },
-  };
+    }),
+  });
 }
 
-/**
- * Expands a subset of Go templates: fields, `index`, string literals and the given functions. As in Go, `{{- … -}}`
- * trims adjacent whitespace.
- *
- * @param secrecy Viewers read the errors of tasks, so those of a `hidden` text have its line in place of a quote.
- * @param budget Characters that actions may still insert; several texts can share it.
- * @throws Error for unsupported or malformed actions.
- */
-export function expandTemplate(
-  text: string,
-  context: TemplateValue,
-  functions: TemplateFunctions,
-  secrecy: 'hidden' | 'public' = 'hidden',
-  budget = { chars: INSERTED_CHARS_MAX },
+/** Stands for a value that differs between the tasks of a replica. Any use of it fails the expansion. */
+const VARYING: Value = {
+  kind: 'named',
+  json: null,
+  get value(): string {
+    throw new TemplateError('the value depends on the task');
+  },
+  get text(): string {
+    throw new TemplateError('the value depends on the task');
+  },
+};
+
+/** Managers expand the name of a volume for each replica, in many commands, so its budget is small. */
+const REPLICA_BUDGET = { steps: 1000, chars: 16 << 10 };
+
+/** Expands a template if its result is the same for all tasks of a replica, and otherwise returns it unchanged. */
+export function expandForReplica(
+  source: string,
+  { name, labels }: Pick<ServiceSpec, 'name' | 'labels'>,
+  slot: number,
 ): string {
-  let filled = '';
-  let rest = text;
-  for (let open = rest.indexOf('{{'); open >= 0; open = rest.indexOf('{{')) {
-    const findLine = () => text.slice(0, text.length - rest.length + open).split('\n').length;
-    const quote: Quote = (part) => (secrecy === 'public' ? part : `(hidden, line ${findLine()})`);
-    const close = rest.indexOf('}}', open + 2);
-    if (close < 0) throw new Error(`missing }} after ${quote('{{')}`);
-    const action = rest.slice(open + 2, close);
-    const trimsBefore = /^-\s/.test(action);
-    const tail = action.slice(trimsBefore ? 2 : 0);
-    const trimsAfter = /\s-$/.test(tail);
-    const body = (trimsAfter ? tail.slice(0, -2) : tail).trim();
-    const value = evaluate(body, context, functions, quote);
-    budget.chars -= value.length;
-    if (budget.chars < 0)
-      throw new Error(`templates insert more than ${INSERTED_CHARS_MAX} characters`);
-    filled += (trimsBefore ? rest.slice(0, open).trimEnd() : rest.slice(0, open)) + value;
-    rest = trimsAfter ? rest.slice(close + 2).trimStart() : rest.slice(close + 2);
-  }
-  return filled + rest;
-}
-
-function evaluate(body: string, context: TemplateValue, known: TemplateFunctions, quote: Quote) {
-  if (COMMENT.test(body)) return '';
-  if (LITERAL.test(body)) return literal(body, quote);
-  if (FIELDS.test(body)) return print(fieldOf(context, body, quote));
-  const index = INDEX.exec(body)?.groups;
-  if (index !== undefined) {
-    const table = fieldOf(context, index['fields'] ?? '', quote);
-    if (typeof table === 'string')
-      throw new Error(`${quote(`{{${body}}}`)}: the field is not a map`);
-    const key = literal(index['key'] ?? '', quote);
-    return print(Object.hasOwn(table, key) ? (table[key] ?? '') : '');
-  }
-  const call = CALL.exec(body)?.groups;
-  const run = known.get(call?.['name'] ?? '');
-  if (run !== undefined) return run(literal(call?.['argument'] ?? '', quote), quote);
-  throw new Error(
-    `${quote(`{{${body}}}`)} is not supported: use fields such as {{.Task.Slot}} or {{index .Service.Labels "key"}}`,
-  );
-}
-
-function literal(quoted: string, quote: Quote): string {
-  if (quoted.startsWith('`')) return quoted.slice(1, -1);
-  try {
-    return JSON.parse(quoted) as string;
-  } catch {
-    throw new Error(`invalid string ${quote(quoted)}: use \`…\` for a raw string`);
-  }
-}
-
-function fieldOf(context: TemplateValue, path: string, quote: Quote): TemplateValue {
-  let value = context;
-  const names = path.slice(1).split('.');
-  for (const [at, name] of names.entries()) {
-    if (typeof value !== 'string' && Object.hasOwn(value, name)) {
-      value = (value as { readonly [name: string]: TemplateValue })[name] ?? '';
-    } else if (names[at - 1] === 'Labels') {
-      // Missing labels are empty, as in Go.
-      return '';
-    } else throw new Error(`unknown field ${quote(path)}`);
-  }
-  return value;
-}
-
-/** Formats maps as Go does. */
-function print(value: TemplateValue): string {
-  if (typeof value === 'string') return value;
-  const entries = Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1));
-  return `map[${entries.map(([key, one]) => `${key}:${print(one)}`).join(' ')}]`;
+  if (!source.includes('{{')) return source;
+  // Logs below level 10 have only the basic syntax. They must replay with the context and budget that they had.
+  const isFull = usesFullSyntax(source);
+  const context = templateMap({
+    Service: templateMap({
+      Name: name,
+      Labels: templateMap(labels),
+      ...(isFull && { ID: VARYING }),
+    }),
+    Task: templateMap({ Slot: `${slot}`, ...(isFull && { ID: VARYING, Name: VARYING }) }),
+    ...(isFull && { Node: VARYING }),
+  });
+  const budget = isFull
+    ? new ExpansionBudget(REPLICA_BUDGET.steps, REPLICA_BUDGET.chars)
+    : new ExpansionBudget();
+  return attempt(() => expandTemplate(source, context, { budget })) ?? source;
 }
 
 export function withErrorContext<Result>(what: string, work: () => Result): Result {
@@ -154,9 +97,9 @@ export function withErrorContext<Result>(what: string, work: () => Result): Resu
 export function expandContainer(task: TemplatedTask, node: TemplateNode): ContainerSpec {
   const { container } = task.spec;
   const context = templateContext(task, node);
-  const budget = { chars: INSERTED_CHARS_MAX };
-  const expand = (text: string) => expandTemplate(text, context, new Map(), 'public', budget);
-  const expandHidden = (text: string) => expandTemplate(text, context, new Map(), 'hidden', budget);
+  const budget = new ExpansionBudget();
+  const expand = (text: string) => expandTemplate(text, context, { budget, isPublic: true });
+  const expandHidden = (text: string) => expandTemplate(text, context, { budget });
   const { env, mounts, hostname } = container;
   return {
     ...container,
@@ -212,16 +155,18 @@ function expandMount(mount: Mount, expand: (text: string) => string): Mount {
  * @throws Error with Docker's message and the reason.
  */
 export function checkTemplates(spec: ServiceSpec): void {
+  // As long as a real id, so that `slice` accepts the same bounds.
+  const id = 'x'.repeat(25);
   expandContainer(
     {
-      id: 'taskid' as TaskId,
-      serviceId: 'serviceid' as ServiceId,
+      id: id as TaskId,
+      serviceId: id as ServiceId,
       serviceName: spec.name,
       serviceLabels: spec.labels,
       slot: 1,
-      nodeId: 'nodeid' as NodeId,
+      nodeId: id as NodeId,
       spec: spec.task,
     },
-    { id: 'nodeid', hostname: 'hostname', os: 'os', architecture: 'architecture' },
+    { id, hostname: id, os: 'linux', architecture: 'architecture' },
   );
 }

@@ -1,10 +1,10 @@
 import t from 'tap';
+import { Template } from '../../src/base/template/execute.js';
+import { FUNCTIONS } from '../../src/base/template/functions.js';
+import { TemplateError } from '../../src/base/template/value.js';
 import { nodeType } from '../../src/cli/format/go-types.js';
 import { formatList } from '../../src/cli/format/list.js';
 import { STACK_VIEW } from '../../src/cli/format/views.js';
-import { Template } from '../../src/cli/template/execute.js';
-import { FUNCTIONS } from '../../src/cli/template/functions.js';
-import { TemplateError } from '../../src/cli/template/value.js';
 import { fuzzRuns } from '../support/fuzz.js';
 import { fc } from '../support/properties.js';
 

@@ -1,12 +1,7 @@
 import type { ContainerSpec, TaskObject } from '../../model/service-model.js';
 import type { ConfigId, SecretId } from '../../model/swarm-model.js';
-import {
-  expandTemplate,
-  type TemplateFunctions,
-  type TemplateNode,
-  templateContext,
-  withErrorContext,
-} from '../../model/templates.js';
+import { expandTemplate, RedactableError } from '../../model/template-dialect.js';
+import { type TemplateNode, templateContext, withErrorContext } from '../../model/templates.js';
 
 /** A secret or config. */
 interface Blob {
@@ -35,13 +30,24 @@ export function expandBlobs(
 ): { readonly secrets: Map<SecretId, Uint8Array>; readonly configs: Map<ConfigId, Uint8Array> } {
   const context = templateContext(task, node);
   const { secrets = [], configs = [], env = [] } = container;
-  const secretFiles = secrets.map((s) => [s.file?.name, blobs.secrets.get(s.secretId)] as const);
-  const configFiles = configs.map((c) => [c.file?.name, blobs.configs.get(c.configId)] as const);
-  const functions: TemplateFunctions = new Map([
-    ['secret', (name, quote) => textNamed('secret', name, secretFiles, quote)],
-    ['config', (name, quote) => textNamed('config', name, configFiles, quote)],
-    ['env', (name) => env.find((e) => e.startsWith(`${name}=`))?.slice(name.length + 1) ?? ''],
-  ]);
+  // The first entry of a name wins.
+  const secretFiles = new Map(
+    secrets.toReversed().map((s) => [s.file?.name, blobs.secrets.get(s.secretId)]),
+  );
+  const configFiles = new Map(
+    configs.toReversed().map((c) => [c.file?.name, blobs.configs.get(c.configId)]),
+  );
+  const variables = new Map(
+    env
+      .filter((entry) => entry.includes('='))
+      .reverse()
+      .map((entry) => [entry.split('=', 1)[0], entry]),
+  );
+  const lookups = {
+    secret: (name: string) => textNamed('secret', name, secretFiles),
+    config: (name: string) => textNamed('config', name, configFiles),
+    env: (name: string) => variables.get(name)?.slice(name.length + 1) ?? '',
+  };
   const expand = (kind: string, name: string, blob: Blob | undefined): Uint8Array => {
     if (blob === undefined) throw new Error(`${kind} ${name} is missing`);
     const { templating, data } = blob;
@@ -50,7 +56,7 @@ export function expandBlobs(
       throw new Error(`${kind} ${name}: no such template driver: ${templating.name}`);
     return withErrorContext(`failed to expand templated ${kind} ${name}`, () => {
       const bytes = Buffer.from(
-        expandTemplate(Buffer.from(data).toString('utf8'), context, functions),
+        expandTemplate(Buffer.from(data).toString('utf8'), context, { lookups }),
       );
       if (bytes.length > PAYLOAD_BYTES_MAX)
         throw new Error(`larger than ${PAYLOAD_BYTES_MAX} bytes`);
@@ -77,10 +83,10 @@ export function expandBlobs(
 function textNamed(
   kind: string,
   name: string,
-  files: readonly (readonly [string | undefined, Blob | undefined])[],
-  quote: (part: string) => string,
+  files: ReadonlyMap<string | undefined, Blob | undefined>,
 ): string {
-  const found = files.find(([file]) => file === name)?.[1];
-  if (found === undefined) throw new Error(`${kind} target ${quote(name)} not found`);
+  const found = files.get(name);
+  if (found === undefined)
+    throw new RedactableError((quote) => `${kind} target ${quote(name)} not found`);
   return Buffer.from(found.data).toString('utf8');
 }

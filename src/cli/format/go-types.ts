@@ -1,7 +1,12 @@
 import { isUtf8 } from 'node:buffer';
 import { printable, printableLines } from '../../base/printable.js';
+import {
+  dataText,
+  type TemplateFields,
+  templateText,
+  type Value,
+} from '../../base/template/value.js';
 import type { Json } from '../client/docker-json.js';
-import { dataText, type TemplateFields, templateText, type Value } from '../template/value.js';
 import { formatGoDuration, formatGoTime } from './units.js';
 
 // Docker runs the template of `inspect` on Go's structs, and not on their JSON. So a field that the JSON omits has a zero

@@ -1,11 +1,11 @@
 import type { Command } from 'commander';
 import { printableJson } from '../../base/printable.js';
+import { Template } from '../../base/template/execute.js';
 import type { AgentClient } from '../client/agent-client.js';
 import { SOCKET_FLAG } from '../command-tree.js';
 import { forEachArgument } from '../each.js';
 import { usage } from '../error.js';
 import type { SocketFlags } from '../flags.js';
-import { Template } from '../template/execute.js';
 import { encodeTemplateOutput, type GoType } from './go-types.js';
 import { blamingFormat, warnIfStale } from './list.js';
 

@@ -1,19 +1,19 @@
 import { type Command, Option } from 'commander';
 import { printable } from '../../base/printable.js';
-import type { AgentClient } from '../client/agent-client.js';
-import { SOCKET_FLAG } from '../command-tree.js';
-import { usage } from '../error.js';
-import type { SocketFlags } from '../flags.js';
-import { printJson } from '../output.js';
-import { Template } from '../template/execute.js';
-import { HEADER_FUNCTIONS } from '../template/functions.js';
+import { Template } from '../../base/template/execute.js';
+import { HEADER_FUNCTIONS } from '../../base/template/functions.js';
 import {
   checkLength,
   dataText,
   TemplateError,
   templateText,
   type Value,
-} from '../template/value.js';
+} from '../../base/template/value.js';
+import type { AgentClient } from '../client/agent-client.js';
+import { SOCKET_FLAG } from '../command-tree.js';
+import { usage } from '../error.js';
+import type { SocketFlags } from '../flags.js';
+import { printJson } from '../output.js';
 import { measure } from '../terminal/lines.js';
 import { type FilterKind, FilterOption } from './filters.js';
 import { formatGoDuration } from './units.js';

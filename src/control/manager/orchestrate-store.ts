@@ -33,6 +33,7 @@ export const storeView = (state: ReadonlyState): View => ({
   pinsOf: (serviceName) => state.row('pin', serviceName),
   allPins: () => state.rows('pin'),
   networkDriver: (id) => state.row('network', id)?.spec.driver,
+  blob: (kind, id) => state.row(kind, id),
   networkLabels: (id) => state.row('network', id)?.spec.labels ?? {},
 });
 

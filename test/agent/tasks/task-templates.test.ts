@@ -40,7 +40,7 @@ t.test('expands in linear time, and to a bounded size', async (t) => {
   const spaces = ' '.repeat(2_000_000);
   t.equal(hostnameOf(`${spaces}x{{.Task.Slot}}`), `${spaces}x1`);
   t.equal(hostnameOf(`{{${spaces}.Task.Slot -}}${spaces}x`), '1x');
-  t.throws(() => hostnameOf('{{'.repeat(1_000_000)), /missing }} after {{/);
+  t.throws(() => hostnameOf('{{'.repeat(1_000_000)), /a value is missing/);
   const env = Array.from({ length: 100 }, () => 'ALL={{.Service.Labels}}');
   const task = taskObject({ serviceLabels: { long: 'x'.repeat(100_000) }, container: { env } });
   t.throws(() => expandContainer(task, NODE), /templates insert more than 2097152 characters/);
@@ -82,13 +82,12 @@ t.test('rejects unknown fields and syntax errors', async (t) => {
   t.throws(() => hostnameOf('{{.Task.Color}}'), {
     message: 'expanding hostname failed: unknown field .Task.Color',
   });
-  t.throws(() => hostnameOf('{{if .Task.Slot}}x{{end}}'), {
-    message:
-      /^expanding hostname failed: \{\{if .Task.Slot\}\} is not supported: use fields such as/,
+  t.throws(() => hostnameOf('{{if .Task.Slot}}x'), {
+    message: 'expanding hostname failed: {{if}} has no {{end}}',
   });
   t.throws(() => hostnameOf('{{.Task.constructor}}'), { message: /unknown field/ });
-  t.throws(() => hostnameOf('{{secret "x"}}'), { message: /is not supported/ });
-  t.throws(() => hostnameOf('{{.Task.Slot'), { message: /missing \}\} after/ });
+  t.throws(() => hostnameOf('{{secret "x"}}'), { message: /no function 'secret'/ });
+  t.throws(() => hostnameOf('{{.Task.Slot'), { message: /'}}' is missing at the end/ });
 });
 
 t.test('expands secrets and configs that are templates', async (t) => {
@@ -142,11 +141,11 @@ t.test('expands secrets and configs that are templates', async (t) => {
     message: 'failed to expand templated config conf: secret target (hidden, line 1) not found',
   });
   for (const [action, fault] of [
-    ['{{hunter2}}', '(hidden, line 3) is not supported'],
+    ['{{hunter2}}', 'syntax error or unknown function (hidden, line 3)'],
     ['{{.hunter2}}', 'unknown field (hidden, line 3)'],
-    ['{{"hunter2\\x"}}', 'invalid string (hidden, line 3)'],
-    ['{{index .Task.ID "hunter2"}}', '(hidden, line 3): the field is not a map'],
-    ['{{hunter2', 'missing }} after (hidden, line 3)'],
+    ['{{"hunter2\\x"}}', 'syntax error or unknown function (hidden, line 3)'],
+    ['{{index .Task.ID "hunter2"}}', 'invalid argument (hidden, line 3)'],
+    ['{{hunter2', 'syntax error or unknown function (hidden, line 3)'],
   ] as const) {
     const text = `{{.Task.Slot -}}\n\npassword=${action}\n`;
     const secrets = new Map(blobs.secrets).set(secretId, {

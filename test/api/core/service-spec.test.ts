@@ -68,17 +68,17 @@ const cases: readonly (readonly [string, ServiceSpec, string])[] = [
   [
     'a variable with an unterminated template',
     task({}, { env: ['GOOD={{.Task.Slot}}', 'BAD={{.Task.Slot'] }),
-    'expanding env failed: BAD: missing }} after (hidden, line 1)',
+    'expanding env failed: BAD: syntax error or unknown function (hidden, line 1)',
   ],
   [
     'a mount with an unknown template field',
     task({}, { mounts: [{ type: 'volume', source: '{{end}}', target: '/x' }] }),
-    'expanding mounts failed: {{end}} is not supported: use fields such as {{.Task.Slot}} or {{index .Service.Labels "key"}}',
+    'expanding mounts failed: {{end}} has no if, with or range',
   ],
   [
-    'a template with an escaped character',
-    task({}, { hostname: '{{"\\x41"}}' }),
-    'expanding hostname failed: invalid string "\\x41": use `…` for a raw string',
+    'a template with an invalid escape',
+    task({}, { hostname: '{{"\\q"}}' }),
+    'expanding hostname failed: \\q is no escape sequence',
   ],
 ];
 

@@ -22,6 +22,12 @@ class TestView {
     return [{ spec: { labels }, endpoint: { ports } } as unknown as ServiceObject];
   }
 
+  /** The id is the template. */
+  blob(_kind: string, id: string) {
+    const templating = { name: 'golang', options: {} };
+    return { spec: { name: 'a', labels: {}, templating }, data: btoa(id) };
+  }
+
   networkLabels(id: NetworkId) {
     return id === 'locked' ? { 'shoal.policy': 'enforce' } : {};
   }
@@ -176,6 +182,35 @@ t.test('each filter explains why no node is suitable', async (t) => {
       'network with a policy, and an old node',
       { taskSpec: { networks: [{ target: 'locked' as NetworkId }] } },
       'label shoal.policy needs a newer Shoal (feature level 7) on 1 node',
+    ],
+    [
+      'full template syntax in a hostname, and an old node',
+      { taskSpec: { container: { image: 'web', hostname: '{{print 1}}' } } },
+      'a template needs a newer Shoal (feature level 10) on 1 node',
+    ],
+    [
+      'full template syntax in a secret, and an old node',
+      {
+        taskSpec: {
+          container: {
+            image: 'web',
+            secrets: [{ secretId: '{{print 1}}' as never, secretName: 'a' }],
+          },
+        },
+      },
+      'a template needs a newer Shoal (feature level 10) on 1 node',
+    ],
+    [
+      'full template syntax in a config, and an old node',
+      {
+        taskSpec: {
+          container: {
+            image: 'web',
+            configs: [{ configId: '{{print 1}}' as never, configName: 'a' }],
+          },
+        },
+      },
+      'a template needs a newer Shoal (feature level 10) on 1 node',
     ],
     [
       'built image, and an old node',

@@ -14,6 +14,7 @@ import {
 } from '../../../model/service-model.js';
 import type { NetworkId, NodeObject } from '../../../model/swarm-model.js';
 import { joinObstacles, writeObstacle } from '../../../model/task-reasons.js';
+import { TEMPLATES_LEVEL } from '../../../model/template-level.js';
 import { chooseUnits } from './devices.js';
 import { hostPortsOf, type NodeLoad } from './node-load.js';
 
@@ -44,6 +45,7 @@ export interface FilterScope {
   readonly constraints: readonly Constraint[];
   /** The labels in force for the task that older nodes would ignore. */
   readonly levelNeeds: readonly LevelNeed[];
+  readonly needsFullTemplates: boolean;
   readonly networkDriver: (id: NetworkId) => string | undefined;
   /** Number of ports that every node opens. */
   readonly ingressPorts: () => number;
@@ -53,6 +55,7 @@ export interface FilterScope {
 export function filtersOf(task: TaskObject, scope: FilterScope): readonly Filter[] {
   const { constraints, networkDriver } = scope;
   const filters: Filter[] = [READY, HAS_ROOM, ...scope.levelNeeds.map(supports)];
+  if (scope.needsFullTemplates) filters.push(EXPANDS_FULL_TEMPLATES);
   if (isBuiltImage(task.spec.container.image)) filters.push(TAKES_BUILT_IMAGES);
   const { resources, placement } = task.spec;
   const { nanoCpus = 0, memoryBytes = 0, generic = [] } = resources?.reservations ?? {};
@@ -138,6 +141,11 @@ const HAS_ROOM: Filter = {
 const TAKES_BUILT_IMAGES: Filter = {
   fits: ({ node }) => levelOf(node.description) >= IMAGES_LEVEL,
   explain: writeObstacle('imageLevel', { count: IMAGES_LEVEL }),
+};
+
+const EXPANDS_FULL_TEMPLATES: Filter = {
+  fits: ({ node }) => levelOf(node.description) >= TEMPLATES_LEVEL,
+  explain: writeObstacle('templateLevel', { count: TEMPLATES_LEVEL }),
 };
 
 function supports({ name, level }: LevelNeed): Filter {

@@ -5,6 +5,7 @@ import { type LevelNeed, nodeLevelNeed, proxyLevelNeed } from '../../../model/la
 import { type LabelValue, readLabel } from '../../../model/labels.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import type { GenericResource, NetworkId, NodeId } from '../../../model/swarm-model.js';
+import { blobUsesFullSyntax, containerUsesFullSyntax } from '../../../model/template-level.js';
 import { chooseUnits } from './devices.js';
 import { explainMisfits, type Filter, filtersOf, fitsAll, type KnownNodeLoad } from './filters.js';
 import { FAILURES_TOLERATED, type NodeLoads } from './node-load.js';
@@ -16,7 +17,7 @@ export interface SchedulerScope {
   readonly loads: NodeLoads;
   readonly view: Pick<
     View,
-    'service' | 'services' | 'networkDriver' | 'networkLabels' | 'clusterLabels'
+    'service' | 'services' | 'networkDriver' | 'networkLabels' | 'clusterLabels' | 'blob'
   >;
   readonly prng: Prng;
   readonly nowMs: number;
@@ -60,6 +61,7 @@ export class GroupScheduler {
       filter: scope.filter,
       networkDriver: (id: NetworkId) => scope.view.networkDriver(id),
       ingressPorts,
+      needsFullTemplates: needsFullTemplates(task, scope.view),
       levelNeeds: levelNeedsOf(task, scope.view),
     };
     this.#filters = filtersOf(task, { ...shared, constraints: hard });
@@ -142,6 +144,15 @@ function levelNeedsOf(task: TaskObject, view: SchedulerScope['view']): LevelNeed
     ...networks.map(({ target }) => nodeLevelNeed('network', view.networkLabels(target))),
     nodeLevelNeed('swarm', view.clusterLabels),
   ].filter((need) => need !== undefined);
+}
+
+function needsFullTemplates({ spec }: TaskObject, view: SchedulerScope['view']): boolean {
+  const { secrets = [], configs = [] } = spec.container;
+  return (
+    containerUsesFullSyntax(spec.container) ||
+    secrets.some(({ secretId }) => blobUsesFullSyntax(view.blob('secret', secretId))) ||
+    configs.some(({ configId }) => blobUsesFullSyntax(view.blob('config', configId)))
+  );
 }
 
 function assignmentTo(task: TaskObject, load: KnownNodeLoad): TaskAssignment {

@@ -8,6 +8,7 @@ import type {
   ServiceId,
   TaskId,
 } from '../../../model/swarm-model.js';
+import type { StoredBlob } from '../../../model/template-level.js';
 import type { ReconcileCommand } from '../../wire/reconcile-command.js';
 
 /** The committed state, as read by the orchestrator. */
@@ -33,6 +34,7 @@ export interface View {
   /** Driver of a network; `undefined` if the network does not exist. */
   networkDriver(id: NetworkId): string | undefined;
   networkLabels(id: NetworkId): Labels;
+  blob(kind: 'secret' | 'config', id: string): StoredBlob | undefined;
 }
 
 /** A row before and after a change; absent if it did not exist. */

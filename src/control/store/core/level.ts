@@ -10,6 +10,7 @@ import { SPANS_LEVEL } from '../../../model/run-spans.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
 import type { SwarmError } from '../../../model/swarm-error.js';
 import type { NodeDescription, NodeObject } from '../../../model/swarm-model.js';
+import { containerUsesFullSyntax, TEMPLATES_LEVEL } from '../../../model/template-level.js';
 import {
   HOLD_LEVEL,
   hasHostName,
@@ -106,6 +107,7 @@ function requiredLevel(command: CommandBody): number {
 }
 
 function serviceLevel({ spec }: { readonly spec?: ServiceSpec | undefined }): number {
+  if (spec && containerUsesFullSyntax(spec.task.container)) return TEMPLATES_LEVEL;
   return spec?.task.placement?.constraints?.some(needsLinearMatcher) ? 4 : 1;
 }
 

@@ -146,7 +146,7 @@ function adviseOnPlacement({ context, service }: OfService, obstacles: ObstacleC
     return "run fewer tasks with GPUs, or let them share one: name it in the container label shoal.devices, or under 'devices' in a compose file, in the place of the reservation";
   if (has('device'))
     return `plug the device in, or install its CDI file, and the task starts by itself; 'shoal service inspect ${name}' has its name in the labels of the container`;
-  if (has('labelLevel', 'imageLevel')) return 'upgrade Shoal on the nodes';
+  if (has('labelLevel', 'imageLevel', 'templateLevel')) return 'upgrade Shoal on the nodes';
   if (has('constraints')) {
     const first = blockingConstraints?.()[0] ?? stored?.spec.task.placement?.constraints?.[0] ?? '';
     // Inside double quotes an interactive shell expands each `!` that no `=` follows.

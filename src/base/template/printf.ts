@@ -1,4 +1,4 @@
-import { printable } from '../../base/printable.js';
+import { printable } from '../printable.js';
 import { checkLength, isComposite, scalarOf, show, type Value } from './value.js';
 
 const VERB = /%([-+# 0]{0,5})(\*|\d{0,7})(?:\.(\*|\d{0,7}))?(.?)/gsu;
@@ -12,8 +12,8 @@ interface Verb {
   readonly precision: number | undefined;
 }
 
-/** Formats as Go's `fmt.Sprintf` does, which reports a wrong argument in its result. */
-export function printf(format: string, args: readonly Value[]): string {
+/** Formats as Go's `fmt.Sprintf` does, which reports a wrong argument in its result. `check` limits the length. */
+export function printf(format: string, args: readonly Value[], check = checkLength): string {
   let used = 0;
   let chars = 0;
   const size = (digits: string) =>
@@ -31,7 +31,7 @@ export function printf(format: string, args: readonly Value[]): string {
     const value = args[used++];
     const isBytes = isComposite(value) && value.kind === 'list' && value.text !== undefined;
     return show(isBytes && 'sqxX'.includes(letter) ? value.text : value, flags === '+', (leaf) => {
-      checkLength(chars + Math.abs(verb.width) + (verb.precision ?? 0));
+      check(chars + Math.abs(verb.width) + (verb.precision ?? 0));
       const part = pad(formatLeaf(leaf, verb) ?? `%!${letter}(${withType(leaf)})`, verb);
       chars += part.length;
       return part;

@@ -1,8 +1,8 @@
+import type { Dialect } from './dialect.js';
 import { TemplateError, type Value } from './value.js';
 
 // The syntax of Go's text/template, without `define`, `template` and `block`.
 
-const SOURCE_CHARS_MAX = 1 << 16;
 const DEPTH_MAX = 100;
 
 /** An operand, and the fields that follow it. The variable `.` is the current value. */
@@ -13,6 +13,8 @@ export type Operand = { readonly fields: readonly string[] } & (
 );
 
 export interface Pipeline {
+  /** Position in the source. */
+  readonly offset: number;
   readonly variables: readonly string[];
   /** `:=` declares the variables, whereas `=` changes existing ones. */
   readonly declares: boolean;
@@ -32,8 +34,18 @@ export type Node =
   | { readonly kind: 'break' | 'continue' }
   | Branch;
 
-const SPACE = /[ \t\r\n]*/y;
-const CLOSE = /\}\}|(?<=[ \t\r\n])-\}\}[ \t\r\n]*/y;
+const GO_TOKENS = {
+  space: /[ \t\r\n]+/y,
+  trim: /-[ \t\r\n]/y,
+  close: /\}\}|(?<=[ \t\r\n])-\}\}[ \t\r\n]*/y,
+  comment: /\/\*.*?\*\//sy,
+};
+const LENIENT_TOKENS = {
+  space: /\s+/y,
+  trim: /-\s/y,
+  close: /\}\}|(?<=\s)-\}\}\s*/y,
+  comment: /\s*\/\*.*?\*\/(?=(?:\s+-?)?\}\})/sy,
+};
 const WORD = /[\p{L}_][\p{L}\p{N}_]*/uy;
 const FIELD = /\.[\p{L}_][\p{L}\p{N}_]*/uy;
 const VARIABLE = /\$[\p{L}\p{N}_]*/uy;
@@ -48,26 +60,47 @@ const CONSTANTS = new Map([
   ['nil', null],
 ]);
 
-/** @throws TemplateError */
-export function parseTemplate(source: string, functions: readonly string[]): readonly Node[] {
-  if (source.length > SOURCE_CHARS_MAX)
-    throw new TemplateError(`it is longer than ${SOURCE_CHARS_MAX} characters`);
-  const { nodes, ending } = new Parser(source, functions).nodes();
-  if (ending !== undefined) throw new TemplateError(`{{${ending}}} has no if, with or range`);
-  return nodes;
+export class TemplateSyntaxError extends TemplateError {
+  /** Where the invalid action begins in the source. */
+  readonly offset: number;
+
+  constructor(message: string, offset: number) {
+    super(message);
+    this.offset = offset;
+  }
+}
+
+/** @throws TemplateSyntaxError */
+export function parseTemplate(source: string, dialect: Dialect): readonly Node[] {
+  const parser = new Parser(source, dialect);
+  try {
+    if (source.length > dialect.sourceCharsMax)
+      throw new TemplateError(`it is longer than ${dialect.sourceCharsMax} characters`);
+    const { nodes, ending } = parser.nodes();
+    if (ending !== undefined) throw new TemplateError(`{{${ending}}} has no if, with or range`);
+    return nodes;
+  } catch (error) {
+    throw error instanceof TemplateError
+      ? new TemplateSyntaxError(error.message, parser.actionOffset)
+      : error;
+  }
 }
 
 class Parser {
   readonly #source: string;
-  readonly #functions: readonly string[];
-  readonly #variables = ['$'];
+  readonly #dialect: Dialect;
+  readonly #tokens: typeof GO_TOKENS;
+  /** The variables of each enclosing branch. */
+  readonly #scopes = [new Set(['$'])];
   #at = 0;
   #depth = 0;
   #loops = 0;
+  actionOffset = 0;
 
-  constructor(source: string, functions: readonly string[]) {
+  constructor(source: string, dialect: Dialect) {
     this.#source = source;
-    this.#functions = functions;
+    this.#dialect = dialect;
+    this.#tokens = dialect.isLenient ? LENIENT_TOKENS : GO_TOKENS;
   }
 
   /** Reads up to the end of the source, or up to and including the keyword of an `else` or `end`. */
@@ -77,10 +110,11 @@ class Parser {
       const open = this.#source.indexOf('{{', this.#at);
       const text = this.#source.slice(this.#at, open < 0 ? undefined : open);
       if (open < 0) return { nodes: [...nodes, { kind: 'text', text }] };
+      this.actionOffset = open;
       this.#at = open + 2;
-      const shown = this.#take(/-[ \t\r\n]/y) ? text.trimEnd() : text;
+      const shown = this.#take(this.#tokens.trim) ? text.trimEnd() : text;
       if (shown !== '') nodes.push({ kind: 'text', text: shown });
-      if (this.#take(/\/\*.*?\*\//sy)) {
+      if (this.#take(this.#tokens.comment)) {
         this.#close();
         continue;
       }
@@ -101,7 +135,7 @@ class Parser {
 
   #branch(kind: Branch['kind']): Branch {
     this.#enter();
-    const outerVariables = this.#variables.length;
+    this.#scopes.push(new Set());
     const pipeline = this.#pipeline(kind === 'range');
     this.#close();
     const loops = kind === 'range' ? 1 : 0;
@@ -119,28 +153,28 @@ class Parser {
       this.#close();
       otherwise = last.nodes;
     }
-    this.#variables.length = outerVariables;
+    this.#scopes.pop();
     this.#depth -= 1;
     return { kind, pipeline, body: first.nodes, otherwise };
   }
 
   #pipeline(isRange = false): Pipeline {
-    this.#take(SPACE);
+    this.#take(this.#tokens.space);
     const [, first, second, operator] = this.#take(DECLARATION) ?? [];
     if (second !== undefined && !isRange) throw new TemplateError('only range sets two variables');
     const variables = [first, second].filter((name) => name !== undefined);
     const commands = [this.#command()];
     while (this.#take(/\|/y)) commands.push(this.#command());
     const declares = operator === ':=';
-    if (declares) this.#variables.push(...variables);
+    if (declares) for (const name of variables) this.#scopes.at(-1)?.add(name);
     for (const name of variables) this.#checkVariable(name);
-    return { variables, declares, commands };
+    return { offset: this.actionOffset, variables, declares, commands };
   }
 
   #command(): [Operand, ...Operand[]] {
-    this.#take(SPACE);
+    this.#take(this.#tokens.space);
     const operands: [Operand, ...Operand[]] = [this.#operand()];
-    while (this.#take(/[ \t\r\n]+/y) && !this.#take(/(?=[|)]|-?\}\}|$)/y))
+    while (this.#take(this.#tokens.space) && !this.#take(/(?=[|)]|-?\}\}|$)/y))
       operands.push(this.#operand());
     return operands;
   }
@@ -154,7 +188,8 @@ class Parser {
       return { kind: 'group', pipeline, fields: this.#fields() };
     }
     const literal = this.#take(QUOTED)?.[0] ?? this.#take(NUMBER)?.[0];
-    if (literal !== undefined) return { kind: 'literal', value: readLiteral(literal), fields: [] };
+    if (literal !== undefined)
+      return { kind: 'literal', value: readLiteral(literal, this.#dialect.isLenient), fields: [] };
     const variable = this.#take(VARIABLE)?.[0];
     if (variable !== undefined) this.#checkVariable(variable);
     const fields = this.#fields();
@@ -163,9 +198,9 @@ class Parser {
     const name = this.#take(WORD)?.[0];
     if (name === undefined) throw this.#unexpected('a value');
     if (CONSTANTS.has(name)) return { kind: 'literal', value: CONSTANTS.get(name), fields };
-    if (this.#functions.includes(name)) return { kind: 'function', name, fields };
+    if (this.#dialect.functions.has(name)) return { kind: 'function', name, fields };
     throw new TemplateError(
-      `there is no function '${name}': a field begins with a dot, and the functions are ${this.#functions.join(', ')}`,
+      `there is no function '${name}': a field begins with a dot, and the functions are ${[...this.#dialect.functions.keys()].join(', ')}`,
     );
   }
 
@@ -177,7 +212,8 @@ class Parser {
   }
 
   #checkVariable(name: string): void {
-    if (!this.#variables.includes(name)) throw new TemplateError(`${name} is not declared`);
+    if (!this.#scopes.some((scope) => scope.has(name)))
+      throw new TemplateError(`${name} is not declared`);
   }
 
   #enter(): void {
@@ -187,13 +223,13 @@ class Parser {
   }
 
   #keyword(pattern: RegExp): string | undefined {
-    this.#take(SPACE);
+    this.#take(this.#tokens.space);
     return this.#take(pattern)?.[0];
   }
 
   #close(): void {
-    this.#take(SPACE);
-    if (!this.#take(CLOSE)) throw this.#unexpected("'}}'");
+    this.#take(this.#tokens.space);
+    if (!this.#take(this.#tokens.close)) throw this.#unexpected("'}}'");
   }
 
   #unexpected(wanted: string): TemplateError {
@@ -209,10 +245,10 @@ class Parser {
   }
 }
 
-function readLiteral(literal: string): string | number {
+function readLiteral(literal: string, isLenient = false): string | number {
   const body = literal.slice(1, -1);
   if (literal[0] === '`') return body;
-  if (literal[0] === '"') return readEscapes(body);
+  if (literal[0] === '"') return readEscapes(body, isLenient);
   const number = literal[0] === "'" ? readCharacter(body) : readNumber(literal);
   if (Number.isFinite(number)) return number;
   throw new TemplateError(`${literal} is no number or character: a string needs double quotes`);
@@ -228,8 +264,9 @@ function readNumber(literal: string): number {
   return (literal[0] === '-' ? -1 : 1) * Number(digits);
 }
 
-function readEscapes(body: string): string {
+function readEscapes(body: string, isLenient = false): string {
   return body.replace(ESCAPE, (whole, code: string) => {
+    if (isLenient && code === '/') return code;
     const point = /^\d{3}/.test(code)
       ? Number.parseInt(code, 8)
       : Number.parseInt(code.slice(1), 16);

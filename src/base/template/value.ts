@@ -1,4 +1,4 @@
-import { printable } from '../../base/printable.js';
+import { printable } from '../printable.js';
 
 /** A value as Go's templates see it. `null` is a nil pointer, and `undefined` is a key that a map lacks. */
 export type Value = undefined | null | boolean | number | string | Named | List | TemplateFields;
@@ -29,6 +29,8 @@ interface List extends Described {
 export interface TemplateFields extends Described {
   readonly kind: 'map' | 'struct';
   readonly entries: ReadonlyMap<string, Value>;
+  /** The output is not for a terminal, so control characters in keys are not escaped. */
+  readonly hasRawKeys?: boolean;
 }
 
 /** The template is wrong, or does not fit its data. */
@@ -37,10 +39,13 @@ export class TemplateError extends Error {}
 export const isComposite = (value: Value): value is Named | List | TemplateFields =>
   typeof value === 'object' && value !== null;
 
-/** Text from the swarm prints escaped, but `eq`, `index` and `json` see the original. */
+/** Text from the data prints escaped, but `eq`, `index` and `json` see the original. */
 export function dataText(value: string, escaped = printable(value)): Value {
   return escaped === value ? value : { kind: 'named', value, text: escaped, json: value };
 }
+
+export const keyText = ({ hasRawKeys }: TemplateFields, key: string): Value =>
+  hasRawKeys ? key : dataText(key);
 
 export const templateList = (items: readonly Value[]): Value => ({
   kind: 'list',
@@ -68,7 +73,7 @@ export function show(value: Value, withNames = false, leaf = showLeaf): string {
   if (value.kind === 'list') return `[${value.items.map(inner).join(' ')}]`;
   const isMap = value.kind === 'map';
   const entries = [...value.entries].map(([key, item]) =>
-    isMap || withNames ? `${inner(dataText(key))}:${inner(item)}` : inner(item),
+    isMap || withNames ? `${inner(keyText(value, key))}:${inner(item)}` : inner(item),
   );
   return isMap ? `map[${entries.join(' ')}]` : `{${entries.join(' ')}}`;
 }

@@ -1,4 +1,4 @@
-import { printableJson } from '../../base/printable.js';
+import { printableJson } from '../printable.js';
 import { printf } from './printf.js';
 import {
   asCount,
@@ -116,7 +116,8 @@ const escaping = (pattern: RegExp, replace: (character: string) => string) =>
 const hex = (code: number, digits: number) => code.toString(16).toUpperCase().padStart(digits, '0');
 const ENTITIES: Readonly<Record<string, string>> = { '&': 'amp', '<': 'lt', '>': 'gt' };
 
-const OF_GO = {
+/** Go's built-in functions, except `call`. */
+export const GO_FUNCTIONS = {
   // The executor stops at the argument that decides these two, so that one is the last.
   and: atLeast(1, (...args) => args.at(-1)),
   or: atLeast(1, (...args) => args.at(-1)),
@@ -140,7 +141,6 @@ const OF_GO = {
   urlquery: escaping(/[^\w.~-]/gu, (c) =>
     c === ' ' ? '+' : [...Buffer.from(c)].map((byte) => `%${hex(byte, 2)}`).join(''),
   ),
-  pad: fixed(pad),
 };
 
 /** In a table's header these functions return their first argument. */
@@ -156,8 +156,10 @@ const OF_ROWS = {
   truncate: fixed((text, count) => templateText(text).slice(0, asCount(count))),
 };
 
-/** Go's functions except `call`, and those that docker adds. */
-export const FUNCTIONS: Functions = new Map(Object.entries({ ...OF_GO, ...OF_ROWS }));
+/** Go's functions, and those that docker adds. */
+export const FUNCTIONS: Functions = new Map(
+  Object.entries({ ...GO_FUNCTIONS, pad: fixed(pad), ...OF_ROWS }),
+);
 
 export const HEADER_FUNCTIONS: Functions = new Map([
   ...FUNCTIONS,

@@ -1,40 +1,41 @@
-import { nearestWord } from '../../base/nearest-word.js';
-import { FUNCTIONS, type Functions } from './functions.js';
+import { nearestWord } from '../nearest-word.js';
+import { createFormatDialect, type Dialect } from './dialect.js';
+import type { Functions } from './functions.js';
 import { type Branch, type Node, type Operand, type Pipeline, parseTemplate } from './parse.js';
 import {
   asCount,
-  checkLength,
-  dataText,
   describeValue,
   isComposite,
   isTrue,
+  keyText,
   scalarOf,
   show,
   TemplateError,
   type Value,
 } from './value.js';
 
-/** This allows a table of all 65,536 tasks with 30 columns, and ends nested loops within seconds. */
-const STEPS_MAX = 10_000_000;
-
 type Jump = 'break' | 'continue' | undefined;
 
 /** A Go template. Its limits count for all its runs together, so they bound the work of a command. */
 export class Template {
   readonly #nodes: readonly Node[];
-  #steps = 0;
-  #chars = 0;
-  #functions = FUNCTIONS;
+  readonly #dialect: Dialect;
+  #functions: Functions;
+  #offset = 0;
+  #loops = 0;
   #variables: { readonly name: string; value: Value }[] = [];
   #output = '';
 
   /** @throws TemplateError */
-  constructor(source: string) {
-    this.#nodes = parseTemplate(source, [...FUNCTIONS.keys()]);
+  constructor(source: string, dialect: Dialect = createFormatDialect()) {
+    this.#dialect = dialect;
+    this.#functions = dialect.functions;
+    this.#nodes = parseTemplate(source, dialect);
   }
 
   /** @throws TemplateError */
-  run(data: Value, functions: Functions = FUNCTIONS): string {
+  run(data: Value, functions: Functions = this.#dialect.functions): string {
+    this.#loops = 0;
     this.#functions = functions;
     this.#variables = [{ name: '$', value: data }];
     this.#output = '';
@@ -45,6 +46,11 @@ export class Template {
   /** Returns what the last run wrote, also if it failed. */
   get output(): string {
     return this.#output;
+  }
+
+  /** Returns the source position of the action that ran last. */
+  get offset(): number {
+    return this.#offset;
   }
 
   #runNodes(nodes: readonly Node[], dot: Value): Jump {
@@ -66,11 +72,11 @@ export class Template {
       this.#variables.length = outerVariables;
       return jump;
     }
-    if (node.kind === 'text') this.#write(node.text);
+    if (node.kind === 'text') this.#write(node.text, this.#loops > 0);
     else if (node.kind === 'action') {
       const value = this.#evaluate(node.pipeline, dot);
       if (node.pipeline.variables.length === 0)
-        this.#write(value === undefined ? '<no value>' : show(value));
+        this.#write(value === undefined ? '<no value>' : show(value), true);
     } else return node.kind;
     return undefined;
   }
@@ -81,16 +87,19 @@ export class Template {
     if (kind !== 'range') return this.#runNodes(body, kind === 'with' ? value : dot);
     const variables = pipeline.variables.map((name) => this.#variable(name));
     const [itemVariable, keyVariable] = variables.reverse();
+    this.#loops += 1;
     for (const [key, item] of iterate(value)) {
       if (typeof key !== 'number') this.#charge(key);
       if (itemVariable) itemVariable.value = item;
       if (keyVariable) keyVariable.value = key;
       if (this.#runNodes(body, item) === 'break') break;
     }
+    this.#loops -= 1;
     return undefined;
   }
 
-  #evaluate({ variables, declares, commands }: Pipeline, dot: Value): Value {
+  #evaluate({ offset, variables, declares, commands }: Pipeline, dot: Value): Value {
+    this.#offset = offset;
     let piped: Value[] = [];
     for (const [first, ...operands] of commands) piped = [this.#call(first, operands, piped, dot)];
     const [value] = piped;
@@ -117,6 +126,11 @@ export class Template {
     else if (first.name !== '.') value = this.#variable(first.name).value;
     if (first.fields.length === 0 && args.length > 0)
       throw new TemplateError(`${describeValue(value)} is no function, but has arguments`);
+    const { readPath } = this.#dialect;
+    if (readPath !== undefined && args.length === 0) {
+      for (const field of first.fields) this.#step(1 + (field.length >> 8));
+      return readPath(value, first.fields);
+    }
     for (const [at, field] of first.fields.entries()) {
       const given = at === first.fields.length - 1 ? args : [];
       this.#step();
@@ -144,34 +158,33 @@ export class Template {
 
   #variable(name: string): { value: Value } {
     const at = this.#variables.findLastIndex((variable) => variable.name === name);
-    // A long search counts as several steps.
-    this.#step((this.#variables.length - at) >> 4);
+    // A long search or name counts as several steps.
+    this.#step(Math.floor(((this.#variables.length - at) * (1 + (name.length >> 6))) / 16));
     const found = this.#variables[at];
     if (found === undefined) throw new TemplateError(`${name} is not declared`);
     return found;
   }
 
-  #write(text: string): void {
+  #write(text: string, isInserted: boolean): void {
+    if (isInserted) this.#dialect.budget.spendInserted?.(text.length);
     this.#step();
     this.#charge(text);
     this.#output += text;
   }
 
   #charge(value: Value): void {
-    this.#chars += show(value).length;
-    checkLength(this.#chars);
+    this.#dialect.budget.spendChars(show(value).length);
   }
 
   #step(count = 1): void {
-    this.#steps += count;
-    if (this.#steps > STEPS_MAX) throw new TemplateError(`it takes more than ${STEPS_MAX} steps`);
+    this.#dialect.budget.spendSteps(count);
   }
 }
 
 function* iterate(value: Value): Iterable<readonly [key: Value, item: Value]> {
   if (isComposite(value) && value.kind === 'list') yield* value.items.entries();
   else if (isComposite(value) && value.kind === 'map')
-    for (const [key, item] of value.entries) yield [dataText(key), item];
+    for (const [key, item] of value.entries) yield [keyText(value, key), item];
   else if (typeof value === 'number') for (let at = 0; at < asCount(value); at++) yield [at, at];
   else
     throw new TemplateError(`range needs a list, a map or a number, not ${describeValue(value)}`);
