@@ -90,9 +90,10 @@ interface AgentRowTypes extends TableRowTypes {
   identities: EndpointPolicyIdentity;
   /** The key is `VNI IDENTITY`. */
   policies: IdentityPolicy;
+  /** The key is the node id. */
+  members: OwnerState;
 
   // The data process only stores these for the next agent.
-  members: OwnerState;
   /** Endpoint records of other nodes, by `NETWORK OWNER KEY`. */
   records: string;
   /**

@@ -1,4 +1,5 @@
 /** Runs the elections of several nodes on a simulated link, with a model of each host's kernel. */
+import type { Dependencies } from '../../src/features/floating/core/dependencies.js';
 import { Prng } from '../../src/base/prng.js';
 import type { AddressState } from '../../src/features/floating/core/candidate.js';
 import { AddressElection, type ElectionInput } from '../../src/features/floating/core/election.js';
@@ -29,6 +30,7 @@ export class SimHost {
   isBusy = false;
   /** The rows promise this many services. */
   servedCount = 1;
+  dependencies: Dependencies | undefined;
   /** No task answers, whatever the rows say. */
   hasStaleRows = false;
   /** The link sends, but receives nothing. */
@@ -181,6 +183,7 @@ export class FloatingWorld {
       isLeaving,
       isBusy,
       servedCount,
+      dependencies: host.dependencies,
       mode: 'link' as const,
       link: host.hasCarrier ? LINK : undefined,
       mac: String(host.mac),

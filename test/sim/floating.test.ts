@@ -1,4 +1,5 @@
 import t from 'tap';
+import { findDependencies } from '../../src/features/floating/core/dependencies.js';
 import { LIFETIME_MS } from '../../src/features/floating/core/timers.js';
 import { seedCount } from '../support/seeds.js';
 import { FloatingWorld, type SimHost } from './floating-world.js';
@@ -117,6 +118,45 @@ t.test('the address stays if no node is fitter, or only for a moment', async (t)
     countViolations(world, 5000, () => isOnly(world, holder)),
     0,
   );
+});
+
+t.test('a holder that is cut off yields only to a node whose task reaches more', async (t) => {
+  const onBack = (ids: string) => ids.split(' ').map((id) => ({ network: 'back', id }));
+  const elsewhere = { network: 'other', id: 'blog' };
+  const declared = [...onBack('web db cache worker job'), elsewhere];
+  for (const [what, ofHolder, ofStandby, moves, more] of [
+    ['it has lost the database', 'web', 'web db', true],
+    ['it has only kept a cache', 'web cache', 'web cache db', true],
+    ['it has the database', 'web db', 'web', false],
+    ['it has the database, and the standbys have the rest', 'web db', 'web cache worker', false],
+    ['all have lost the database', 'web', 'web', false],
+    [
+      'the standbys have not noticed the partition',
+      'web',
+      'web db',
+      false,
+      { lostNodes: new Set<string>() },
+    ],
+  ] as const) {
+    const { world, holder } = settle(4, 3);
+    for (const host of world.hosts) {
+      const running = host === holder ? onBack(ofHolder) : [...onBack(ofStandby), elsewhere];
+      const lost = world.hosts.filter((other) => (other === holder) !== (host === holder));
+      const lostNodes = new Set(lost.map(({ id }) => id));
+      change(host, {
+        dependencies: { ...findDependencies(['web'], declared, running), lostNodes, ...more },
+      });
+    }
+    const isServed = () => world.isReachable(A) && world.holders(A).length <= 1;
+    t.equal(countViolations(world, 8000, isServed), 0, 'no gap and no overlap');
+    const [next] = world.holders(A) as [SimHost];
+    t.equal(next !== holder, moves, what);
+    t.equal(
+      countViolations(world, 12_000, () => isOnly(world, next)),
+      0,
+      'no further move',
+    );
+  }
 });
 
 t.test('two holders become one within half a second after a partition', async (t) => {

@@ -1,6 +1,7 @@
 import { hashText } from '../../../dataplane/core/hash.js';
 import type { AddressMode } from '../../../model/floating-addresses.js';
 import type { AddressEntry } from '../wire/messages.js';
+import { type Dependencies, HolderLosses, listStated } from './dependencies.js';
 import { FormerHolders, type HolderPeer } from './former-holders.js';
 import { Hearing } from './hearing.js';
 import {
@@ -20,6 +21,8 @@ const PROBE_MS = 100;
 const PROBE_COUNTS = { afterHolder: 3, otherwise: 10 };
 /** Nodes learn of a task at slightly different times, which must not move the address. */
 const CHALLENGE_MS = 1500;
+/** Nodes detect the losses of a partition one by one, so a comparison of dependencies must hold for longer. */
+const RELIEF_MS = 5000;
 /** The holder asks this often whether another host has the address too. */
 const GUARD_MS = 2000;
 /** A node that holds the address too sends a heartbeat within this time. A host that does not is foreign. */
@@ -46,6 +49,8 @@ export interface CandidateInputs extends Standing {
   /** The node has open flows to the address's services. */
   readonly isBusy: boolean;
   readonly addressState: AddressState;
+  /** Known only while the node has lost other nodes, and runs a task of each of the address's services. */
+  readonly dependencies?: Dependencies | undefined;
 }
 
 /** The shell sends these on the link of each address, in this order. */
@@ -83,7 +88,10 @@ export class Candidate {
   readonly #out: CandidateOutbox;
   readonly #hearing: Hearing;
   readonly #former = new FormerHolders();
+  readonly #losses = new HolderLosses();
   #priority: number;
+  /** The holder has the same priority, but reaches fewer dependencies. This node's claims then state one more. */
+  #isRelieving = false;
   /** At this time a standby begins to claim, and the other roles send their next probe. */
   #dueMs: number;
   #probesLeft = 0;
@@ -179,6 +187,7 @@ export class Candidate {
   onEntry(peer: HolderPeer, { kind, priority }: AddressEntry, nowMs: number): void {
     if (kind === 'hold') this.#onHold(peer, priority, nowMs);
     else if (kind === 'claim') this.#onClaim(peer, priority, nowMs);
+    else if (kind === 'missing') this.#losses.onMissing(peer.node, priority, nowMs);
     else {
       if (this.#holder?.node === peer.node) this.#holder.isLingering = true;
       this.#former.onLinger(peer, this.role === 'holding', nowMs);
@@ -240,7 +249,7 @@ export class Candidate {
       // Probes are counted and not timed, so a process that stalls still sends them all.
       this.#probesLeft -= 1;
       this.#dueMs = nowMs + PROBE_MS;
-      this.#send('claim', this.#priority);
+      this.#send('claim', this.#claimPriority);
       this.#out.probes.push(this.inputs.address);
     }
   }
@@ -262,6 +271,7 @@ export class Candidate {
     this.#former.onTake(this.#holder, nowMs);
     this.#hearing.onTake(nowMs);
     this.role = 'holding';
+    this.#isRelieving = false;
     this.#holder = this.#lingersSinceMs = this.#foreign = this.#higherSinceMs = undefined;
     this.#dueMs = nowMs + GUARD_MS;
     this.#announceFrom(nowMs);
@@ -287,9 +297,14 @@ export class Candidate {
       return;
     }
     this.#isIncumbent = false;
-    const isHigher = this.#priority > Math.max(priority, LEAVING) && nowMs >= this.#defersUntilMs;
+    this.#isRelieving =
+      priority === this.#priority &&
+      priority > LEAVING &&
+      this.#losses.canRelieve(peer.node, this.inputs.dependencies, nowMs);
+    const isHigher =
+      this.#claimPriority > Math.max(priority, LEAVING) && nowMs >= this.#defersUntilMs;
     this.#higherSinceMs = isHigher ? (this.#higherSinceMs ?? nowMs) : undefined;
-    const patienceMs = priority === LEAVING ? 0 : CHALLENGE_MS;
+    const patienceMs = priority === LEAVING ? 0 : this.#isRelieving ? RELIEF_MS : CHALLENGE_MS;
     const isSure = this.inputs.isConfirmed || priority === LEAVING;
     if (!isSure || nowMs - (this.#higherSinceMs ?? Infinity) < patienceMs) this.#standBy(nowMs);
     else if (this.role === 'claiming') this.#probesLeft = PROBE_COUNTS.afterHolder;
@@ -298,7 +313,9 @@ export class Candidate {
 
   #onClaim(peer: HolderPeer, priority: number, nowMs: number): void {
     const isHolding = this.role === 'holding';
-    if (isHolding ? priority > this.#priority : this.#isOutranked(peer, priority, this.#priority)) {
+    if (
+      isHolding ? priority > this.#priority : this.#isOutranked(peer, priority, this.#claimPriority)
+    ) {
       this.#defersUntilMs = nowMs + SILENCE_MS;
       if (isHolding) this.#yield(nowMs);
       else this.#standBy(nowMs);
@@ -349,6 +366,12 @@ export class Candidate {
     if (!this.isBeating) return;
     this.#beatMs = nowMs;
     this.#send(this.role === 'holding' ? 'hold' : 'linger', this.#statedPriority(nowMs));
+    if (this.role === 'holding')
+      for (const hash of listStated(this.inputs.dependencies)) this.#send('missing', hash);
+  }
+
+  get #claimPriority(): number {
+    return this.#priority + Number(this.#isRelieving);
   }
 
   #statedPriority(nowMs: number): number {

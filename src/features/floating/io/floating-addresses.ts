@@ -50,7 +50,10 @@ const LEAVE_POLL_MS = 20;
 const LEAVE_GRACE_MS = 3000;
 
 export interface WantedAddress
-  extends Pick<CandidateInputs, 'address' | 'mode' | 'servedCount' | 'isConfirmed'> {
+  extends Pick<
+    CandidateInputs,
+    'address' | 'mode' | 'servedCount' | 'isConfirmed' | 'dependencies'
+  > {
   /** A node of the swarm has registered with this address. */
   readonly isOfNode: boolean;
   isBusy(): boolean;
@@ -253,7 +256,7 @@ export class FloatingAddresses {
       );
     this.#openPorts(addresses);
     const allInputs = addresses.map(
-      ({ address, mode, servedCount, isConfirmed, isBusy }): CandidateInputs => {
+      ({ address, mode, servedCount, isConfirmed, isBusy, dependencies }): CandidateInputs => {
         const site = this.#sites.get(address);
         const link = this.#errors.has(address) ? undefined : site?.link;
         const addressState = this.#readAddressState(address, link);
@@ -263,6 +266,7 @@ export class FloatingAddresses {
           mode,
           servedCount,
           isConfirmed,
+          dependencies,
           isDrained,
           addressState,
           link: link?.name,

@@ -6,6 +6,7 @@ import type { Listeners } from '../../../data-process/listeners.js';
 import type { PortServiceRow } from '../../../data-process/port-rows.js';
 import type { AppliedChange, LinkRow, Rows } from '../../../data-process/rows.js';
 import type { HostState } from '../../../dataplane/host/index.js';
+import { type Dependencies, findDependencies } from '../core/dependencies.js';
 import {
   type AddressStatus,
   FloatingAddresses,
@@ -132,6 +133,7 @@ export class FloatingRows {
     for (const port of this.#ports)
       for (const address of port.floating?.addresses ?? [])
         entryOf(byAddress, address, () => new MultiMap()).set(port.serviceId, port);
+    const dependenciesOf = this.#readDependencies();
     return Array.from(byAddress, ([address, services]): WantedAddress => {
       const ids = [...services.keys()];
       const [first] = services.get(ids[0] ?? '');
@@ -145,11 +147,32 @@ export class FloatingRows {
         mode: first?.floating?.mode ?? 'link',
         servedCount: served.length,
         isConfirmed: served.every((id) => reachOf(id) !== 'unknown'),
+        dependencies: dependenciesOf?.(ids),
         isOfNode: rows.one('floating')?.ofNodes.includes(address) === true,
         isBusy: () => ids.some((id) => listeners.ingress.flows(id, 0).total > 0),
         listConnections: () => ids.flatMap((id) => this.#listConnections(id)),
       };
     });
+  }
+
+  /** Without the agent the rows are stale, and without a local task they lack the service's networks. */
+  #readDependencies(): ((ids: readonly string[]) => Dependencies | undefined) | undefined {
+    const { rows, hasAgent } = this.#options;
+    const lostNodes = new Set<string>();
+    for (const [id, state] of rows.of('members')) if (state === 'dead') lostNodes.add(id);
+    if (lostNodes.size === 0 || !hasAgent()) return undefined;
+    const declared = Array.from(rows.of('services').values(), ({ network, service: { id } }) => ({
+      network,
+      id,
+    }));
+    const running = [...rows.of('endpoints').values()].flatMap(
+      ({ network, endpoint: { service, state } }) =>
+        service && state === 'ready' ? { network, id: service.id } : [],
+    );
+    const isLocal = (id: string) =>
+      [...(this.#ready.get(id) ?? [])].some((key) => rows.of('backends').get(key)?.isLocal);
+    return (ids) =>
+      ids.every(isLocal) ? { ...findDependencies(ids, declared, running), lostNodes } : undefined;
   }
 
   #listConnections(serviceId: string) {

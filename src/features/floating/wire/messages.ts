@@ -18,8 +18,11 @@ const VERSION = 1;
 const HEADER_BYTES = 3;
 const ENTRY_BYTES = 2 + ADDRESS_BYTES;
 
-/** The sender holds the address, is about to take it, or has given it up and still carries its open connections. */
-const KINDS = ['hold', 'claim', 'linger'] as const;
+/**
+ * The sender holds the address, is about to take it, or has given it up and still carries its open connections. With
+ * `missing`, a holder names a service that its tasks cannot reach, by a hash in the place of the priority.
+ */
+const KINDS = ['hold', 'claim', 'linger', 'missing'] as const;
 
 export interface AddressEntry {
   readonly kind: (typeof KINDS)[number];
