@@ -214,6 +214,21 @@ function* credentials(state: ReadonlyState): Generator<CommandBody> {
   for (const id of ['old', TRUST.certIssuerPublicKey]) yield { kind: 'credential_revoke', id };
 }
 
+/** From level 10 on each log has services of one file that share a volume, one of which is then removed. */
+function* sharedVolume(): Generator<CommandBody> {
+  const labels = { 'com.docker.stack.namespace': 'photos', 'shoal.volumes': 'pinned' };
+  const mounts = [{ type: 'volume', source: 'media', target: '/media' }] as const;
+  for (const n of [20, 21, 22]) {
+    const spec = serviceSpec(`photos_${n}`, {
+      labels,
+      task: { container: { image: 'host', mounts } },
+    });
+    yield { kind: 'service_create', id: serviceId(n), spec };
+    yield { kind: 'service_share', id: serviceId(n), services: ['photos_20', 'photos_21'] };
+  }
+  yield { kind: 'service_remove', id: serviceId(21) };
+}
+
 function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   yield { ...clusterCreate(), atMs: 0 };
   if (level > 1) yield { kind: 'cluster_level', level, atMs: 0 };
@@ -229,6 +244,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
       yield fitted(state, demanding(withoutDangling(state, command)));
   }
   if (level > 8) for (const body of movedPort(state)) yield { ...body, atMs: COMMANDS };
+  if (level > 9) for (const body of sharedVolume()) yield { ...body, atMs: COMMANDS };
   if (level > 8) for (const body of credentials(state)) yield { ...body, atMs: COMMANDS };
 }
 
