@@ -4,6 +4,7 @@ import { readLabel } from './labels.js';
 import {
   listNetworks,
   type Mount,
+  type ServiceObject,
   type ServiceSpec,
   type UpdateConfig,
   usesHostNetwork,
@@ -26,6 +27,10 @@ export const DOCKER_UPDATE: EffectiveUpdate = {
 
 /** A monitor period of an hour must not make an update take an hour for each replica. */
 export const OVERLAP_MS_MAX = 30_000;
+
+/** Returns whether the current spec comes from a rollback of the service or of its stack. */
+export const isRollingBack = ({ isReturning, updateStatus }: ServiceObject): boolean =>
+  isReturning === true || updateStatus?.state.startsWith('rollback') === true;
 
 export const hasHostName = ({ labels }: Pick<ServiceSpec, 'labels'>) =>
   labels['shoal.http.host'] !== undefined;
@@ -67,7 +72,7 @@ export function resolveUpdate(
 }
 
 /**
- * Returns how long an old task goes on serving beside its successor, so that a version that crashes soon after its
+ * Returns how long an old task stays in reserve for its successor, so that a version that crashes soon after its
  * start costs no replica. A rollback has no overlap, because the task that it replaces is the bad one.
  */
 export function chooseOverlapMs(spec: ServiceSpec, kind: UpdateKind, config: EffectiveUpdate) {

@@ -1,6 +1,7 @@
 /** Updates, drains and moves while the agent of node `edge` is down and its data process serves. */
 import t from 'tap';
 import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
+import type { TurnRef } from '../../src/model/releases.js';
 import type { ServiceSpec, UpdateStatus } from '../../src/model/service-model.js';
 import {
   AGENT_RESTARTING_MESSAGE,
@@ -109,9 +110,10 @@ class Swarm {
     this.setEdge('disconnected', isFrozen ? AGENT_STALLED_MESSAGE : AGENT_RESTARTING_MESSAGE);
   }
 
-  deploy(more: Partial<ServiceSpec> = {}): void {
+  deploy(more: Partial<ServiceSpec> = {}, turn?: TurnRef): void {
     const { spec } = this.service;
     this.#update({
+      ...(turn && { turn }),
       spec: { ...spec, task: { ...spec.task, container: { image: 'v2' } }, ...more },
     });
   }
@@ -132,7 +134,7 @@ class Swarm {
     ]);
   }
 
-  #update(write: { readonly spec?: ServiceSpec }): void {
+  #update(write: { readonly spec?: ServiceSpec; readonly turn?: TurnRef }): void {
     this.world.commit(() => [
       { kind: 'service_update', id: ID, version: this.service.version, authFrom: 'spec', ...write },
     ]);
@@ -230,6 +232,16 @@ t.test(
     }
   },
 );
+
+t.test("a stack's rollback starts its task immediately too", async (t) => {
+  const swarm = new Swarm();
+  const turn = { stack: 'shop', id: 'a' };
+  const origin = { kind: 'rollback', by: 'ann', to: 1 } as const;
+  swarm.world.store.apply([{ kind: 'stack_turn', turn, action: 'take', version: 0, origin }], 0);
+  swarm.stopAgent();
+  swarm.deploy({}, turn);
+  t.equal(swarm.run(15_000), `updating v1,v2 ${EDGE}`);
+});
 
 t.test('a drain waits until the agent returns, or for five minutes', async (t) => {
   for (const order of ORDERS)

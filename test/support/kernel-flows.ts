@@ -143,7 +143,10 @@ export class FlowRig {
     this.setTasks(new Map([...ready, ...draining].map((n) => [n, { state: stateOf(n) }])), balance);
   }
 
-  setTasks(tasks: ReadonlyMap<number, TaskHealth>, balance = {}): void {
+  setTasks(
+    tasks: ReadonlyMap<number, TaskHealth | { readonly state: 'reserve' }>,
+    balance = {},
+  ): void {
     const backends = Array.from(tasks, ([n, health]) => ({
       ...health,
       key: String(n),

@@ -238,3 +238,16 @@ t.test('tasks that drain together share one request', async (t) => {
   await Promise.all(['t1', 't2'].map((taskId) => node.drain(10_000, { taskId })));
   t.strictSame(node.asked, ['new: has net 1 3,has net 1 3 free t1,has net 1 3 free t2']);
 });
+
+t.test('reports a subscriber that has just become silent or exited', async (t) => {
+  const { acknowledgements, listener } = new Node(t);
+  const hasLost = (withinMs = 1000) => acknowledgements.hasLostPeer(['net'], withinMs);
+  acknowledgements.setMembers(['b'], ['elsewhere']);
+  t.equal(hasLost(), false, 'a node on other networks');
+  listener?.onResult({ kind: 'silent', ids: ['b'] });
+  t.strictSame([hasLost(), hasLost(0)], [true, false]);
+  acknowledgements.setMembers([]);
+  t.equal(hasLost(), false, 'a dead host');
+  acknowledgements.setMembers([], ['b']);
+  t.equal(hasLost(), true);
+});

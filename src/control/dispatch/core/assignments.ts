@@ -21,6 +21,7 @@ import type {
   ServiceId,
   TaskId,
 } from '../../../model/swarm-model.js';
+import { isRollingBack } from '../../../model/update-config.js';
 import type { GossipKeyText } from '../../wire/model.js';
 import type { AssignmentsChange, ClusterFacts, NodeEntry, TableChange } from '../wire/messages.js';
 import { restartGraceMsOf } from './liveness.js';
@@ -94,13 +95,12 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
   const known = serviceEntries.get(service);
   if (known !== undefined) return known;
   const { id, version, spec, endpoint } = service;
-  const { awaitedNodes, state } = service.updateStatus ?? {};
   const entry: ServiceEntry = {
     id,
     version,
     name: spec.name,
     labels: withBindOfFloating(withTaskPorts(service)),
-    ...(awaitedNodes && !state?.startsWith('rollback') && { awaitsNodes: true }),
+    ...(service.updateStatus?.awaitedNodes && !isRollingBack(service) && { awaitsNodes: true }),
     endpointMode: endpoint.spec.mode,
     virtualIps: endpoint.virtualIps,
     ports: endpoint.ports.filter(({ publishMode }) => publishMode === 'ingress'),

@@ -4,6 +4,7 @@ import { writeReason } from '../../../model/task-reasons.js';
 import {
   chooseOverlapMs,
   type EffectiveUpdate,
+  isRollingBack,
   resolveUpdate,
 } from '../../../model/update-config.js';
 import type { Draft } from './draft.js';
@@ -78,7 +79,7 @@ function advance(
   const awaited = awaitNodes(draft, hasOutdated ? undefined : lastDoneMs);
   if (isUpdating(status)) reportWait(draft, status, awaited);
   // A rollback replaces a bad version, so only its completion waits for nodes.
-  const mustWait = awaited.length > 0 && status.state !== 'rollback_started';
+  const mustWait = awaited.length > 0 && !isRollingBack(draft.service);
   if (hasOutdated) replaceNextBatch(draft, progress, outdated, config, mustWait);
   else if (awaited.length === 0) finishUpdate(draft, status, progress, config);
 }

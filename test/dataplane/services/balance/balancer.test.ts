@@ -516,3 +516,25 @@ t.test(
     t.ok(slow.isPredictable(110));
   },
 );
+
+t.test('a reserve gets only the flows that all ready backends have failed', async (t) => {
+  const methods = BALANCE_METHODS.map((method) => ({ method }));
+  for (const config of [...methods, { affinityMs: 60_000 }, { preferLocal: true }]) {
+    const balancer = balancerOf(config, [entry('old', 'ready', true)]);
+    shares(balancer, 20);
+    balancer.replace([entry('old', 'reserve', true), entry('new')], 0);
+    t.strictSame([...shares(balancer, 20)], [['new', 20]], JSON.stringify(config));
+    const retry = (...keys: string[]) =>
+      balancer.keyOf(
+        balancer.choose(
+          client(1),
+          0,
+          0,
+          keys.map((key) => balancer.findTicket(key)),
+        ),
+      );
+    t.strictSame([retry('new'), retry('new', 'old')], ['old', undefined]);
+    balancer.replace([entry('old', 'draining', true), entry('new')], 0);
+    t.equal(retry('new'), undefined);
+  }
+});

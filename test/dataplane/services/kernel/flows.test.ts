@@ -390,6 +390,18 @@ t.test(
   },
 );
 
+t.test('a reserve keeps its flows, and gets only refused connections', { skip }, async (t) => {
+  const rig = rigOf(t, [2]);
+  const [tcp, udp] = [rig.connect(1), rig.open(1, { isUdp: true })];
+  rig.setTasks(new Map((['reserve', 'ready'] as const).map((state, i) => [2 + i, { state }])));
+  t.same([tcp.up({ flags: ACK })[5], udp.up()[5]], [2, 2]);
+  t.same(next(rig, 4), [3, 3, 3, 3]);
+  const retry = rig.open(2).down({ flags: RST | ACK, acknowledgment: 100 });
+  t.same([retry[5], retry[47]], [2, SYN]);
+  rig.setBackends([2], {}, [3]);
+  t.same(next(rig, 2), [2, 2]);
+});
+
 for (const { name, tasks, moves } of UNREADY_CASES)
   t.test(
     `a UDP flow ${name}; a connection stays, also with the next agent`,
