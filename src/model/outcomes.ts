@@ -15,13 +15,21 @@ const PORTS_MAX = 16;
  *
  * - Opening: `connected`; `unreachable` if no task accepts it; `no_task`; `denied` or `limited` by a label; `blocked`
  *   by the host's firewall.
- * - Exchange: `answered`; `silent` while the answer is overdue; `closed` or `reset` without a byte; `error` for a 5xx.
+ * - Exchange: `answered`; `silent` while the answer is overdue; `closed` or `reset` without a byte; `error` for a 5xx;
+ *   `rejected` for a 4xx on a page that used to work; `looping` for a redirect that never ends.
  *
  * `admitted` comes in addition, for a client that has passed the present `shoal.allow-from`.
  */
 export type FlowOutcome = 'connected' | 'answered' | 'admitted' | FailedOutcome;
 export const FAILED_OPENINGS = ['unreachable', 'no_task', 'denied', 'limited', 'blocked'] as const;
-export const FAILED_EXCHANGES = ['silent', 'closed', 'reset', 'error'] as const;
+export const FAILED_EXCHANGES = [
+  'silent',
+  'closed',
+  'reset',
+  'error',
+  'rejected',
+  'looping',
+] as const;
 export type FailedOutcome = (typeof FAILED_OPENINGS | typeof FAILED_EXCHANGES)[number];
 /** The name of a service has addresses, has none, or is not on the client's networks. */
 export type LookupResult = 'connected' | 'no_task' | 'unknown';

@@ -146,13 +146,15 @@ export type ProbeCode = keyof typeof PROBE_CAUSES;
  * - `placement`: no node takes new tasks.
  * - `link`: packets between two nodes suffer. `service`: the service's tasks do not work.
  * - `clients`: the service's clients fail. `egress`: policy keeps the node's tasks from the outside.
+ * - `responses`: the service fails the clients that may reach it. `calls`: it cannot reach a service that it needs.
+ * - `memory`: the OOM killer is ending processes of the service.
  * - `mtu`: the node's own link limits the size of packets. `certificate`: the host name gets no certificate.
  */
 export type Condition =
   | 'quorum'
   | 'engine'
   | 'placement'
-  | `${'lost' | 'node' | 'disk' | 'clock' | 'firewall' | 'service' | 'clients' | 'egress' | 'link' | 'mtu' | 'certificate'} ${string}`;
+  | `${'lost' | 'node' | 'disk' | 'clock' | 'firewall' | 'service' | 'clients' | 'responses' | 'calls' | 'memory' | 'egress' | 'link' | 'mtu' | 'certificate'} ${string}`;
 
 /** A problem that a node, a probe or a rule has detected. Nodes send theirs as `notices`, with the fields up to `since`. */
 export interface DetectedProblem {
@@ -175,6 +177,8 @@ export interface DetectedProblem {
   /** The problem is an effect of an earlier one that explains one of these. */
   readonly causes?: readonly Condition[];
   readonly explains?: readonly Condition[];
+  /** The program of this service fails, perhaps because of another problem. `nextStep` follows that one's remedy. */
+  readonly symptom?: { readonly serviceId: string; readonly nextStep: string } | undefined;
 }
 
 export function severityOf({ code, severity }: DetectedProblem): Severity {

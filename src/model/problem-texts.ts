@@ -7,7 +7,10 @@ import { MULTICAST_OPTION } from './multicast-limit.js';
 import type { DetectedProblem, ProbeCode, ProblemCode } from './problem-codes.js';
 
 type Code = ProblemCode | ProbeCode;
-type Wording = Pick<DetectedProblem, 'severity' | 'text' | 'remedy' | 'object' | 'evidence'>;
+type Wording = Pick<
+  DetectedProblem,
+  'severity' | 'text' | 'remedy' | 'object' | 'evidence' | 'symptom'
+>;
 /** A key is a code, or `code/case`. The code's row in `problem-codes.ts` has the usual severity and the public form. */
 type Rows = { [Key in Code | `${Code}/${string}`]?: (fields: never) => Wording };
 

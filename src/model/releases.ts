@@ -9,6 +9,12 @@ export const SHARERS_HEADER = 'shoal-shared-with';
 /** Another client may take a turn that was not renewed for this long. */
 export const TURN_LEASE_MS = 15_000;
 export const CAUSE_CHARS_MAX = 500;
+export const DEPENDS_ON_LEVEL = 10;
+/** A stack stores, and a node reports, at most this many dependencies. */
+export const DEPENDENCIES_MAX = 256;
+
+/** The name of a service, and of one that it needs. */
+export type ServiceDependency = readonly [client: string, server: string];
 
 /** `other`: commands that take no turn, such as `docker stack deploy` and `service update`. */
 export type ReleaseOrigin = (
@@ -71,7 +77,12 @@ export interface TurnRef {
 
 /** A client takes the turn of a stack that it has read at `version`, renews it, and ends it. */
 export type TurnRequest =
-  | { readonly action: 'take'; readonly version: number; readonly origin: ReleaseOrigin }
+  | {
+      readonly action: 'take';
+      readonly version: number;
+      readonly origin: ReleaseOrigin;
+      readonly dependsOn?: readonly ServiceDependency[];
+    }
   | { readonly action: 'renew' | 'end'; readonly result?: ReleaseResult };
 
 export interface StackTurn {
@@ -91,6 +102,8 @@ export interface StackRow {
   /** The size of all specs in `releases`. */
   readonly chars: number;
   readonly turn?: StackTurn;
+  /** The `depends_on` of the last file that changed the stack (feature level 10). Only the list of problems reads it. */
+  readonly dependsOn?: readonly ServiceDependency[];
 }
 
 /** A release without its specs, and so without the values of the environment. */

@@ -1,5 +1,10 @@
 /** The delay before a task that has ended runs again. The leader and a node without managers use the same rule. */
-import type { RestartPolicy, TaskObject } from './service-model.js';
+import {
+  NAMESPACE_LABEL,
+  type RestartPolicy,
+  type TaskObject,
+  type TaskSpec,
+} from './service-model.js';
 
 /** Docker's default. */
 export const RESTART_DELAY_MS = 5_000;
@@ -13,22 +18,33 @@ export interface EndedRun {
   readonly delayMs: number;
   /** How long the task was `running`. */
   readonly ranMs: number;
+  /** The program exited with 0. */
+  readonly isComplete: boolean;
 }
 
 export const firstDelayMs = (policy: RestartPolicy | undefined) =>
   policy?.delayMs ?? RESTART_DELAY_MS;
 
 /**
- * Returns the delay after a run. The default grows while tasks keep ending within a minute, so a crash loop starts at
- * most one task a minute.
+ * Returns whether the user has chosen the delay. Exactly 5 s is ambiguous, because the docker CLI sends it with any
+ * restart flag. The deployment of a stack sends only what its file says.
+ */
+export const hasExplicitDelay = ({ restart, container }: TaskSpec): boolean =>
+  restart?.delayMs !== undefined &&
+  (restart.delayMs !== RESTART_DELAY_MS || container.labels?.[NAMESPACE_LABEL] !== undefined);
+
+/**
+ * Returns the delay after a run. The default grows while tasks keep failing within a minute, so a crash loop starts at
+ * most one task a minute. An exit with 0 is not a crash: many workers exit after each batch.
  *
- * A delay of exactly 5 s counts as the default: the docker CLI sends it with any restart flag, and `inspect` fills it in.
  * A policy that limits the attempts within a window does not back off, because it would never reach its limit.
  */
-export function nextDelayMs(policy: RestartPolicy | undefined, run: EndedRun): number {
+export function nextDelayMs(spec: TaskSpec, run: EndedRun): number {
+  const policy = spec.restart;
   const firstMs = firstDelayMs(policy);
   const hasWindow = (policy?.maxAttempts ?? 0) > 0 && (policy?.windowMs ?? 0) > 0;
-  if (firstMs !== RESTART_DELAY_MS || hasWindow || run.ranMs >= RECOVERED_MS) return firstMs;
+  if (hasExplicitDelay(spec) || hasWindow || run.isComplete || run.ranMs >= RECOVERED_MS)
+    return firstMs;
   // The factor leaves room for the error of `plannedDelayMs`.
   return BACKOFF_MS.find((ms) => ms >= 1.5 * run.delayMs) ?? DELAY_MS_MAX;
 }

@@ -97,7 +97,7 @@ export const hasWritableVolume = ({ mounts = [] }: ServiceSpec['task']['containe
   mounts.some(isSharedAndWritable);
 
 /** Each task has its own tmpfs, and its own volume if that has no name. */
-const isSharedAndWritable = ({ type, source = '', readOnly }: Mount) =>
+export const isSharedAndWritable = ({ type, source = '', readOnly }: Mount) =>
   type !== 'tmpfs' && source !== '' && readOnly !== true;
 
 /**

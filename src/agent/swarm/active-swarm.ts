@@ -434,6 +434,7 @@ export class ActiveSwarm implements SwarmParts {
 
   #onAssignments(assignments: Assignments): void {
     const { networks, nodes } = this.assignments;
+    this.timeline.onServices(this.assignments.services, assignments.services);
     this.assignments = assignments;
     this.#gossipSync.update(assignments);
     if (nodes !== assignments.nodes) this.paths.schedule();

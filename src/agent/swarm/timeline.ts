@@ -1,7 +1,28 @@
-import { setOrDelete } from '../../base/collections.js';
+import { dropOldest, setOrDelete } from '../../base/collections.js';
+import type { Assignments } from '../../control/index.js';
 import type { GossipMemberChange } from '../../gossip/index.js';
 
 const CRASHES_KEPT = 8;
+const REMOVED_VIPS = { max: 256, keptMs: 86_400_000 };
+
+type Services = readonly Pick<Assignments['services'][number], 'name' | 'virtualIps'>[];
+
+interface Vip {
+  readonly service: string;
+  readonly networkId: string;
+  readonly address: string;
+}
+
+const listVips = (services: Services): Vip[] =>
+  services.flatMap(({ name, virtualIps }) =>
+    virtualIps.map(({ networkId, address }) => ({
+      service: name,
+      networkId,
+      address: address.split('/')[0] ?? '',
+    })),
+  );
+
+const keyOf = ({ networkId, address }: Vip) => `${networkId} ${address}`;
 
 /** Remembers when things went wrong, so that a problem has its true start when somebody asks. Times are monotonic. */
 export class Timeline {
@@ -14,6 +35,7 @@ export class Timeline {
   /** The node used the kernel path when it became active. */
   readonly hadKernelPath: boolean;
   readonly #away = new Map<string, number>();
+  readonly #removedVips = new Map<string, Vip & { readonly atMs: number }>();
 
   constructor(hadKernelPath: boolean) {
     this.hadKernelPath = hadKernelPath;
@@ -27,6 +49,25 @@ export class Timeline {
   onMember({ member: { id, state }, from, forgotten }: GossipMemberChange): void {
     if (forgotten || state === 'alive' || from === 'alive')
       setOrDelete(this.#away, id, forgotten || state === 'alive' ? undefined : performance.now());
+  }
+
+  /** Returns the virtual IPs that were removed within the last day, the oldest first. */
+  listRemovedVips(nowMs: number): (Vip & { readonly ageMs: number })[] {
+    return Array.from(this.#removedVips.values(), ({ atMs, ...vip }) => ({
+      ...vip,
+      ageMs: nowMs - atMs,
+    })).filter(({ ageMs }) => ageMs < REMOVED_VIPS.keptMs);
+  }
+
+  onServices(before: Services, after: Services): void {
+    if (before === after) return;
+    const [old, now] = [new Set(before), new Set(after)];
+    for (const vip of listVips(before.filter((one) => !now.has(one))))
+      this.#removedVips.set(keyOf(vip), { ...vip, atMs: performance.now() });
+    for (const vip of listVips(after.filter((one) => !old.has(one))))
+      this.#removedVips.delete(keyOf(vip));
+    while (this.#removedVips.size > REMOVED_VIPS.max)
+      dropOldest(this.#removedVips, REMOVED_VIPS.max);
   }
 
   onQuorum(hasQuorum: boolean): void {

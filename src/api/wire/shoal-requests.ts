@@ -1,6 +1,11 @@
 import * as z from 'zod';
 import type { Parsed } from '../../base/parsed.js';
-import { CAUSE_CHARS_MAX, RELEASE_OUTCOMES, type TurnRef } from '../../model/releases.js';
+import {
+  CAUSE_CHARS_MAX,
+  DEPENDENCIES_MAX,
+  RELEASE_OUTCOMES,
+  type TurnRef,
+} from '../../model/releases.js';
 import { PATH_CHARS_MAX } from '../../model/service-model.js';
 import { badRequest } from './errors.js';
 import { flag, read } from './fields.js';
@@ -42,6 +47,7 @@ export const encryptionBody = z.object({
 });
 
 export const turnPart = z.string().regex(/^[\w.-]{1,64}$/, 'expected letters, digits, . - and _');
+const serviceName = z.string().max(255);
 export const turnBody = z.discriminatedUnion('action', [
   z.object({
     action: z.literal('take'),
@@ -50,6 +56,10 @@ export const turnBody = z.discriminatedUnion('action', [
       z.object({ kind: z.literal('deploy') }),
       z.object({ kind: z.literal('rollback'), to: z.int().min(1) }),
     ]),
+    dependsOn: z
+      .array(z.tuple([serviceName, serviceName]))
+      .max(DEPENDENCIES_MAX)
+      .exactOptional(),
   }),
   z.object({
     action: z.enum(['renew', 'end']),

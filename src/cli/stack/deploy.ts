@@ -82,7 +82,9 @@ export async function changeStack(
     );
     options.waiting.signal.throwIfAborted();
     const needsTurn = history !== undefined && deployment.hasChanges;
-    const turn = needsTurn ? await DeployTurn.take(api, history, origin) : undefined;
+    const turn = needsTurn
+      ? await DeployTurn.take(api, history, origin, stack.services)
+      : undefined;
     if (needsTurn && turn === undefined) continue;
     for (const warning of deployment.warnings) options.warn(warning);
     await runDeployment(turn?.api ?? api, deployment, turn, watch, options);

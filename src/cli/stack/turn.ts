@@ -1,7 +1,9 @@
 /** One deployment at a time changes a stack: the one that has its turn (ADR 64). */
+
 import { newId } from '../../base/io/ids.js';
 import {
   CAUSE_CHARS_MAX,
+  DEPENDENCIES_MAX,
   describeOrigin,
   type ReleaseOrigin,
   type ReleaseResult,
@@ -10,6 +12,7 @@ import {
   type TurnRequest,
 } from '../../model/releases.js';
 import { SwarmApi } from '../client/swarm-api.js';
+import type { StackService } from '../compose/convert.js';
 import { CliError, ignoreCliError } from '../error.js';
 import { poll, type WaitOptions } from './wait.js';
 
@@ -47,10 +50,20 @@ export class DeployTurn {
   }
 
   /** Returns `undefined` if the stack has changed since `history` was read. */
-  static async take(api: SwarmApi, { stack, version }: StackHistory, origin: ReleaseOrigin) {
+  static async take(
+    api: SwarmApi,
+    { stack, version }: StackHistory,
+    origin: ReleaseOrigin,
+    services: readonly StackService[],
+  ) {
+    const dependsOn = services
+      .flatMap(({ name, dependsOn }) => dependsOn.map(({ service }) => [name, service] as const))
+      .slice(0, DEPENDENCIES_MAX);
+    // A rollback has no file, and keeps the stored dependencies.
+    const declared = origin.kind === 'deploy' && { dependsOn };
     const turn = new DeployTurn(api, stack);
     try {
-      await turn.#send({ action: 'take', version, origin });
+      await turn.#send({ action: 'take', version, origin, ...declared });
     } catch (error) {
       if (isRefused(error, 'SWARM_OUT_OF_SEQUENCE')) return undefined;
       throw error;

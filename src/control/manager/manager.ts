@@ -17,7 +17,13 @@ import type { PinChange, ServicePins } from '../../model/pins.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import { formatProblem } from '../../model/problem-texts.js';
 import type { RebalancePlan, RebalanceRequest } from '../../model/rebalance.js';
-import type { StackHistory, StackRow, TurnRef, TurnRequest } from '../../model/releases.js';
+import {
+  DEPENDS_ON_LEVEL,
+  type StackHistory,
+  type StackRow,
+  type TurnRef,
+  type TurnRequest,
+} from '../../model/releases.js';
 import {
   NAMESPACE_LABEL,
   type ServiceObject,
@@ -585,7 +591,11 @@ export class Manager {
 
   /** @throws SwarmError as `changeTurn` of the store, `SWARM_UNSUPPORTED` below feature level 9. */
   async changeTurn(turn: TurnRef, request: TurnRequest): Promise<void> {
-    await this.#propose({ kind: 'stack_turn', turn, ...request });
+    const known = { ...request };
+    // Dependencies only improve the list of problems, so a swarm that cannot store them deploys without them.
+    if (known.action === 'take' && levelOf(this.cluster()) < DEPENDS_ON_LEVEL)
+      delete known.dependsOn;
+    await this.#propose({ kind: 'stack_turn', turn, ...known });
   }
 
   /** @throws SwarmError `SWARM_PRECONDITION` if the deployment has lost its turn. */

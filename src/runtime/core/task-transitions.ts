@@ -329,7 +329,7 @@ export function planRestart(entry: TaskEntry, nowMs: number, ranMs = Infinity): 
   const { task } = assigned;
   if (!mayRestart(task, state !== 'complete', entry.restartsMs, nowMs)) return;
   const run = { delayMs: entry.lastDelayMs ?? plannedDelayMs(task), ranMs };
-  const delayMs = nextDelayMs(task.spec.restart, run);
+  const delayMs = nextDelayMs(task.spec, { ...run, isComplete: state === 'complete' });
   entry.restart = { atMs: nowMs + delayMs, delayMs };
 }
 

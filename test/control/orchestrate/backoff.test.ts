@@ -1,6 +1,12 @@
 import t from 'tap';
-import { nextAttemptAtMs } from '../../../src/model/restart-delay.js';
-import type { RestartPolicy, TaskObject, TaskState } from '../../../src/model/service-model.js';
+import { nextAttemptAtMs, nextDelayMs } from '../../../src/model/restart-delay.js';
+import {
+  NAMESPACE_LABEL,
+  type RestartPolicy,
+  type TaskObject,
+  type TaskState,
+} from '../../../src/model/service-model.js';
+import { taskObject } from '../../support/tasks.js';
 import { serviceId } from '../store/core/commands.js';
 import { VirtualSwarm } from './virtual-swarm.js';
 
@@ -50,9 +56,29 @@ t.test('the default delay backs off to a minute, and a named one does not', asyn
     t.strictSame(crashLoop(policy).crashes(seconds.length), seconds, name);
 });
 
-t.test('tasks that exit with 0, or are rejected, back off too', async (t) => {
+t.test('an exit with 0 does not back off, and ends a back-off', async (t) => {
+  const { crash, crashes } = crashLoop();
+  crashes(4);
+  t.strictSame(
+    [15_000, 15_000, 100, 100].map((ranMs) => crash(ranMs, 'complete')),
+    [5, 5, 5, 5],
+  );
+});
+
+t.test('a delay of 5 s in a stack file is exact', async (t) => {
+  const { spec } = taskObject();
+  const ofStack = {
+    ...spec,
+    container: { ...spec.container, labels: { [NAMESPACE_LABEL]: 'shop' } },
+  };
+  const run = { delayMs: 5000, ranMs: 100, isComplete: false };
+  t.equal(nextDelayMs({ ...ofStack, restart: { condition: 'any', delayMs: 5000 } }, run), 5000);
+  t.equal(nextDelayMs({ ...ofStack, restart: { condition: 'any' } }, run), 10_000);
+});
+
+t.test('tasks that are rejected back off too', async (t) => {
   const { swarm, crash, newest, report } = crashLoop();
-  t.strictSame([crash(100, 'complete'), crash(100, 'complete')], [5, 10]);
+  t.strictSame([crash(), crash()], [5, 10]);
   const attempts = new Set<string>();
   for (let second = 0; second < 600; second++) {
     if (!attempts.has(newest().id)) report(newest(), 'rejected');

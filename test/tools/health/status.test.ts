@@ -24,6 +24,8 @@ function show(overview: Overview, columns = 80, rows = 24): string[] {
   return layOutStatus(overview, terminal).map((line) => paint(line, terminal));
 }
 
+const SYMPTOM = { causedBy: { code: 'tasks_crashing', object: makeProblem().object } } as const;
+
 t.test('a small swarm is shown whole', async (t) => {
   const healthy = makeOverview(3, 2);
   const paths = [
@@ -72,7 +74,7 @@ t.test('a large swarm shows its worst rows, and counts the others', async (t) =>
 
 t.test('problems take precedence over tables, and those left out are counted', async (t) => {
   const problems = Array.from({ length: 30 }, (_, at) =>
-    makeProblem({ severity: at < 10 ? 'failure' : 'warning' }),
+    makeProblem({ severity: at < 10 ? 'failure' : 'warning', ...(at > 0 && SYMPTOM) }),
   );
   t.strictSame(show({ ...makeOverview(100, 200), problems }).slice(-5, -3), [
     "… not shown: 20 warnings, details; 'shoal doctor' lists all problems",
@@ -80,10 +82,26 @@ t.test('problems take precedence over tables, and those left out are counted', a
   ]);
 });
 
-t.test('each failure has a line before any but the first has details', async (t) => {
+t.test('every root cause has its whole remedy, even beyond one screen', async (t) => {
+  const problems = Array.from({ length: 10 }, (_, at) =>
+    makeProblem({ remedy: `${'a long story '.repeat(40)}and step ${at}` }),
+  );
+  const text = show({ ...makeOverview(3, 12), problems })
+    .join(' ')
+    .replace(/ +/g, ' ');
+  t.strictSame(
+    problems.filter(({ remedy }) => !text.includes(remedy)),
+    [],
+  );
+});
+
+t.test('each symptom has a line before any has details', async (t) => {
   const withFailures = (length: number) => {
     const problems = Array.from({ length }, (_, at) =>
-      makeProblem({ summary: `fault ${at} ${'and its long story '.repeat(6)}` }),
+      makeProblem({
+        summary: `fault ${at} ${'and its long story '.repeat(6)}`,
+        ...(at > 0 && SYMPTOM),
+      }),
     );
     const lines = show({ ...makeOverview(3, 12), problems });
     t.ok(lines.length < 24);
@@ -130,7 +148,7 @@ t.test('host names have their state and certificate, the worst first', async (t)
 });
 
 t.test(
-  'the screen fits, has the first remedy in ten lines, and passes on no control character',
+  'the screen fits unless root causes need more, has the first remedy in ten lines, and passes on no control character',
   async (t) => {
     const text = fc.oneof(
       fc.string({ unit: 'binary', maxLength: 300, size: 'max' }),
@@ -165,8 +183,13 @@ t.test(
           ...(isPartial && { staleMs: 5000, unanswered: [name] }),
         };
         const lines = show(overview, columns, rows);
+        // Only the first problem and the failures may overflow, and then without their evidence or any table rows.
+        const heads = lines.filter((line) => /^(?:FAILURE|WARNING|NOTE) /.test(line));
+        const isMinimal =
+          heads.slice(1).every((line) => line.startsWith('FAILURE')) &&
+          !lines.some((line) => /^(?: {2}seen|NOTE|NODE|SERVICE|PORT) /.test(line));
         return (
-          lines.length < rows &&
+          (lines.length < rows || isMinimal) &&
           lines.every((line) => measure(line) <= columns && !/\p{Cc}/u.test(line)) &&
           (problems.every(({ severity }) => severity === 'note') ||
             lines.slice(0, 10).some((line) => line.startsWith('  remedy do')))

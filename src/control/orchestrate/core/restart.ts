@@ -52,7 +52,8 @@ export function restart(draft: Draft, task: TaskObject, rows: readonly TaskObjec
 function delayAfterMs(draft: Draft, task: TaskObject): number {
   const { endedAtMs = draft.nowMs, runningAtMs = endedAtMs } = task;
   const delayMs = isUpdated(draft, task) ? 0 : plannedDelayMs(task);
-  return nextDelayMs(task.spec.restart, { delayMs, ranMs: endedAtMs - runningAtMs });
+  const isComplete = task.status.state === 'complete';
+  return nextDelayMs(task.spec, { delayMs, ranMs: endedAtMs - runningAtMs, isComplete });
 }
 
 /** Any update of the service ends the back-off, also one that replaces no task. */

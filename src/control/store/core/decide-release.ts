@@ -98,7 +98,9 @@ export function changeTurn(state: ReadonlyState, command: CommandOf<'stack_turn'
       startedAtMs: atMs,
       renewedAtMs: atMs,
     };
-    return { id, changes: [...abandoned, putRow(state, { ...row, turn })] };
+    const { dependsOn } = command;
+    const after = { ...row, turn, ...(dependsOn && { dependsOn }) };
+    return { id, changes: [...abandoned, putRow(state, after)] };
   }
   const turn = { ...checkTurn(state, command.turn), renewedAtMs: atMs };
   const { result } = command;

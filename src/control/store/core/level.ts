@@ -5,7 +5,7 @@ import { levelOf } from '../../../model/feature-level.js';
 import { RECORD_LEVEL } from '../../../model/history.js';
 import { type LevelNeed, swarmLevelNeed } from '../../../model/label-levels.js';
 import { levelOfServing, READINESS_LEVEL } from '../../../model/readiness.js';
-import { RELEASES_LEVEL } from '../../../model/releases.js';
+import { DEPENDS_ON_LEVEL, RELEASES_LEVEL } from '../../../model/releases.js';
 import { SPANS_LEVEL } from '../../../model/run-spans.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
 import type { SwarmError } from '../../../model/swarm-error.js';
@@ -70,7 +70,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   service_create: serviceLevel,
   service_update: serviceLevel,
   service_remove: 1,
-  stack_turn: RELEASES_LEVEL,
+  stack_turn: (command) => ('dependsOn' in command ? DEPENDS_ON_LEVEL : RELEASES_LEVEL),
   service_purge: 1,
   service_status: ({ updateStatus }) =>
     updateStatus?.hold || updateStatus?.awaitedNodes ? HOLD_LEVEL : 1,
@@ -101,7 +101,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
 };
 
 function requiredLevel(command: CommandBody): number {
-  if ('turn' in command) return RELEASES_LEVEL;
+  if ('turn' in command && command.kind !== 'stack_turn') return RELEASES_LEVEL;
   const rule = LEVELS[command.kind] as LevelRule<CommandBody>;
   return typeof rule === 'number' ? rule : rule(command);
 }

@@ -7,9 +7,9 @@ import { Netlink } from './socket.js';
 const NETLINK_SOCK_DIAG = 4;
 const SOCK_DIAG_BY_FAMILY = 20;
 const IPPROTO_TCP = 6;
-const TCP_ESTABLISHED = 1;
-const TCP_LISTEN = 10;
+const TCP = { ESTABLISHED: 1, SYN_SENT: 2, FIN_WAIT1: 4, LAST_ACK: 9, LISTEN: 10 };
 const INET_DIAG_INFO = 2;
+const IPV4_MAPPED = Buffer.from('00000000000000000000ffff', 'hex');
 const SOCKID_BYTES = 48;
 const DIAG_MSG = { family: 0, localPort: 4, localAddress: 8, remoteAddress: 24, bytes: 72 };
 const TCP_INFO = { lastDataSent: 44, bytesReceived: 128 };
@@ -20,7 +20,7 @@ const TCP_INFO = { lastDataSent: 44, bytesReceived: 128 };
  * @throws SysError NETNS_NOT_FOUND, NETNS_INVALID, SYS_CALL_FAILED (also in a kernel without `tcp_diag`).
  */
 export function listSilentPeers(netns: string, quietMs: number): string[] {
-  return dumpSockets(netns, TCP_ESTABLISHED, 1 << (INET_DIAG_INFO - 1))
+  return dumpSockets(netns, [TCP.ESTABLISHED], 1 << (INET_DIAG_INFO - 1))
     .filter((body) => {
       const info = decodeAttributes(body, DIAG_MSG.bytes).get(INET_DIAG_INFO);
       if (info?.readBigUInt64LE(TCP_INFO.bytesReceived) !== 0n) return false;
@@ -31,20 +31,34 @@ export function listSilentPeers(netns: string, quietMs: number): string[] {
 
 /** Returns the address and port of each listening socket. @throws SysError as `listSilentPeers` does. */
 export function listTcpListeners(netns: string): { address: Buffer; port: number }[] {
-  return dumpSockets(netns, TCP_LISTEN).map((body) => ({
+  return dumpSockets(netns, [TCP.LISTEN]).map((body) => ({
     address: addressAt(body, DIAG_MSG.localAddress),
     port: body.readUInt16BE(DIAG_MSG.localPort),
   }));
 }
 
+/** Returns the address of each peer. `connected` includes sockets whose FIN is unacknowledged. @throws SysError as above. */
+export function listTcpPeers(netns: string, state: 'connecting' | 'connected'): string[] {
+  const states =
+    state === 'connecting' ? [TCP.SYN_SENT] : [TCP.ESTABLISHED, TCP.FIN_WAIT1, TCP.LAST_ACK];
+  return dumpSockets(netns, states).map((body) => {
+    const bytes = addressAt(body, DIAG_MSG.remoteAddress);
+    return decodeAddress(IPV4_MAPPED.equals(bytes.subarray(0, -4)) ? bytes.subarray(-4) : bytes);
+  });
+}
+
 /** @param extensions The mask of the attributes that each reply is to have. */
-function dumpSockets(netns: string, state: number, extensions = 0): Buffer[] {
+function dumpSockets(netns: string, states: readonly number[], extensions = 0): Buffer[] {
   const netlink = new Netlink(netns, NETLINK_SOCK_DIAG);
   const request = { what: 'list TCP sockets', type: SOCK_DIAG_BY_FAMILY, flags: NLM_F_DUMP };
   try {
     return [AF.INET, AF.INET6].flatMap((family) => {
       const header = u8(family, IPPROTO_TCP, extensions, 0);
-      const parts = [header, u32(1 << state), Buffer.alloc(SOCKID_BYTES)];
+      const parts = [
+        header,
+        u32(states.reduce((mask, state) => mask | (1 << state), 0)),
+        Buffer.alloc(SOCKID_BYTES),
+      ];
       return netlink.query({ ...request, parts });
     });
   } finally {

@@ -4,7 +4,11 @@ import { readLabel } from '../../../model/labels.js';
 import type { Condition, DetectedProblem } from '../../../model/problem-codes.js';
 import { defineProblems } from '../../../model/problem-texts.js';
 import type { Facts, NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
-import { keyOfPort, limitToUpdate } from '../../../tools/health/problems/core/port-rules.js';
+import {
+  hasListener,
+  keyOfPort,
+  limitToUpdate,
+} from '../../../tools/health/problems/core/port-rules.js';
 import { exactly, type Rules, sinceAge } from '../../../tools/health/problems/core/rule.js';
 import { listNodes, listWords } from '../../../tools/health/problems/core/words.js';
 import { isProxy, MANAGED_PROXY_NAME } from '../model/http-routes.js';
@@ -174,6 +178,7 @@ function findRouteFault(facts: Facts, route: RouteFacts): DetectedProblem | unde
     if (task === undefined || task.listensOn.includes(route.port)) continue;
     // A task that is not ready gets no requests, so it is no fault while others serve.
     const service = facts.services.find(({ name }) => name === route.service);
+    if (service && hasListener(facts, service, 'deafRoutes')) return undefined;
     const running = service?.tasks.filter(isRunning) ?? [];
     if (running.length > 0 && !running.some(({ nodeId }) => nodeId === node.id)) continue;
     const { listensOn, onLoopback = [] } = task;

@@ -32,7 +32,7 @@ export function reportHttp(
     const { labels = {} } = swarm.assignments.services.find(({ id }) => id === service?.id) ?? {};
     return listRoutedPorts(labels).map(({ port, otherPorts = [] }) => [port, ...otherPorts]);
   };
-  const watch = entryOf(routedTasks, proxies, () => new ListenWatch(listPorts, true));
+  const watch = entryOf(routedTasks, proxies, () => new ListenWatch(listPorts, { isProbed: true }));
   const deafRoutes = watch.find(swarm, new Set());
   return { ...(deafRoutes.length > 0 && { deafRoutes }), ...reportProxies(proxies, swarm) };
 }

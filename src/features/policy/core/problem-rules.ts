@@ -145,7 +145,10 @@ function judgeDenial(context: RuleContext, problem: DetectedProblem): DetectedPr
     ...problem,
     severity: 'failure',
     evidence: [share, ...(problem.evidence ?? [])],
-    explains,
+    explains: [
+      ...explains,
+      ...services.flatMap(({ id, name }): Condition[] => (cutOff.has(name) ? [`calls ${id}`] : [])),
+    ],
   };
 }
 

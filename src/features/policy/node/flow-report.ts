@@ -5,6 +5,7 @@ import { LABELS } from '../../../model/labels.js';
 import { OUTCOME_WINDOW_MS } from '../../../model/outcomes.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { createProblem } from '../../../model/problem-texts.js';
+import type { ServiceDependency } from '../../../model/releases.js';
 import { withRouteNetworks } from '../../../model/route-networks.js';
 import {
   type Facts,
@@ -106,6 +107,20 @@ export function reportGuardedClients(
       };
     })
     .slice(0, REPORTED_OUTCOMES_MAX);
+}
+
+/** Lists which services have connected to which within the last hour, the most recent first. */
+export function listCalls(flows: FlowRecorder): ServiceDependency[] {
+  const { edges } = flows.read(
+    { sinceMs: FLOW_WINDOW_MS },
+    ({ verdict, destination }) => verdict !== 'denied' && !destination.startsWith(OUTSIDE),
+  );
+  return edges.toReversed().flatMap(({ source, destination }): ServiceDependency[] => {
+    const [client, server] = [parsePolicyIdentity(source), parsePolicyIdentity(destination)];
+    return client.kind === 'service' && server.kind === 'service'
+      ? [[client.name, server.name]]
+      : [];
+  });
 }
 
 export function checkUncountedFlows(flows: FlowRecorder): DetectedProblem[] {

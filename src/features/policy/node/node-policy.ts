@@ -48,12 +48,11 @@ export class NodePolicy implements SwarmHooks {
 
   async report() {
     const { flows } = this;
-    const [{ checkUncountedFlows, reportGuardedClients, reportRefusedFlows }] = await Promise.all([
-      import('./flow-report.js'),
-      flows.refresh(),
-    ]);
+    const [{ checkUncountedFlows, listCalls, reportGuardedClients, reportRefusedFlows }] =
+      await Promise.all([import('./flow-report.js'), flows.refresh()]);
     return {
       notices: checkUncountedFlows(flows),
+      dependencies: listCalls(flows),
       guardedClients: reportGuardedClients(flows, this.#swarm.assignments),
       refusedFlows: reportRefusedFlows(flows, this.#swarm.assignments),
     };

@@ -2,6 +2,7 @@ import { type Color, type Line, toned, wrap } from '../../../cli/terminal/lines.
 import {
   countProblems,
   formatSpan,
+  isRootFailure,
   type Overview,
   type Problem,
   type Severity,
@@ -13,14 +14,13 @@ export const SEVERITY_TONES: Readonly<Record<Severity, Color>> = {
   note: 'muted',
 };
 const LABEL_COLUMNS = 9;
-/** With the verdict above it, the first problem's cause and remedy are within the first ten lines. */
+/** With the verdict above it, the first problem's remedy begins within the first ten lines. */
 const PROBLEM_LINES_MAX = 9;
 const SUMMARY_LINES_MAX = 3;
-const REMEDY_LINES_MAX = 4;
 
 /**
- * Shows as many failures and warnings as fit, each with its remedy, and counts the others. The first is always shown.
- * A line for each further failure takes precedence over details, because any of them may be the cause of the others.
+ * Shows the first problem and every failure that is not a symptom, each with its whole remedy, even if that takes more
+ * than `linesMax`. Symptoms and warnings get the remaining lines, and are counted if they do not fit.
  *
  * @param spareLines The tables leave this many lines. Notes fold unless they fit into them.
  */
@@ -34,11 +34,17 @@ export function layOutProblems(
     layOutProblem(problem, atMs, columns, evidenceMax);
   const blocks: Line[][] = [];
   const failures = problems.filter(({ severity }) => severity === 'failure');
+  const causes = problems.filter((one, at) => at === 0 || isRootFailure(one));
+  const isTight =
+    causes.flatMap((cause) => layOut(cause, 1)).length +
+      Math.max(0, failures.length - causes.length) >=
+    linesMax;
   let left = linesMax;
   for (const [at, problem] of problems.entries()) {
-    const block = layOut(problem, 1);
+    const block = layOut(problem, isTight ? 0 : 1);
     const reserved = Math.max(0, failures.length - at - 1) + (at < problems.length - 1 ? 1 : 0);
-    if (problem.severity === 'note' || (at > 0 && block.length + reserved > left)) break;
+    const isRequired = causes.includes(problem);
+    if (problem.severity === 'note' || (!isRequired && block.length + reserved > left)) break;
     blocks.push(block);
     left -= block.length;
   }
@@ -87,7 +93,7 @@ function layOutProblem(
       : ` (for ${isFirstSeen ? 'at least ' : ''}${formatSpan(ageMs)})`;
   const label = severity.toUpperCase();
   const head = paragraph(label, SEVERITY_TONES[severity], summary + age, summaryLinesMax, 'strong');
-  const tail = remedy === '' ? [] : paragraph('  remedy', 'muted', remedy, REMEDY_LINES_MAX);
+  const tail = remedy === '' ? [] : paragraph('  remedy', 'muted', remedy, Infinity);
   const room = PROBLEM_LINES_MAX - head.length - tail.length;
   const middle: Line[] = [];
   for (const [at, text] of evidence.slice(0, evidenceMax).entries()) {

@@ -5,6 +5,7 @@ import { titleCase } from '../../../cli/format/units.js';
 import {
   countProblems,
   formatSpan,
+  isRootFailure,
   judgeHealth,
   type Overview,
   type Problem,
@@ -80,8 +81,13 @@ export function problemBlocks(
   { overview }: Pick<Sources, 'overview'>,
   isShown = (_: Problem) => true,
 ): Block[] {
-  const problems = overview.problems.filter(isShown);
-  const blocks = problems.slice(0, PROBLEMS_MAX).map((problem): Block => {
+  const keyOf = ({ code, object }: NonNullable<Problem['causedBy']>) => `${code} ${object.name}`;
+  const causes = new Set(
+    overview.problems.filter(isShown).map(({ causedBy }) => causedBy && keyOf(causedBy)),
+  );
+  const problems = overview.problems.filter((one) => isShown(one) || causes.has(keyOf(one)));
+  const listed = problems.filter((one, at) => at < PROBLEMS_MAX || isRootFailure(one));
+  const blocks = listed.map((problem): Block => {
     const { severity, summary, evidence, remedy, code, sinceMs, isFirstSeen } = problem;
     const age = `${isFirstSeen ? 'at least ' : ''}${formatSpan(overview.atMs - sinceMs)}`;
     return {

@@ -283,6 +283,7 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
       make<TurnRef>({ stack: fc.constantFrom('a', 'b'), id: fc.constantFrom('one', 'two') }),
       fc.constantFrom<TurnRequest>(
         { action: 'take', version: 0, origin: { kind: 'deploy' } },
+        { action: 'take', version: 0, origin: { kind: 'deploy' }, dependsOn: [['a_web', 'a_db']] },
         { action: 'renew' },
         { action: 'end', result: { outcome: 'succeeded' } },
       ),

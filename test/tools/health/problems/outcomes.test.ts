@@ -73,7 +73,14 @@ function simulate(way: Way, loads: readonly Load[], seconds: number, seed: numbe
     }
     const outcomes = reportOutcomes(table.read(1000 * second + offsetMs));
     const facts = makeFacts({ 1: reporting({ outcomes }) }, { services }, 1);
-    const context = { ...facts, nodeById: new Map(), isPublic: false, quote: String, findCause };
+    const context = {
+      ...facts,
+      nodeById: new Map(),
+      isPublic: false,
+      quote: String,
+      findCause,
+      dependenciesOf: () => [],
+    };
     return Object.values(OUTCOME_RULES)
       .flatMap((rule) => rule(context))
       .flatMap((found) => (found?.durationMsMin === 0 ? `${severityOf(found)} ${found.code}` : []))

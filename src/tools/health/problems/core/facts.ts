@@ -1,4 +1,5 @@
 import type { LabelScope } from '../../../../model/labels.js';
+import type { ServiceDependency } from '../../../../model/releases.js';
 import type { ServiceObject, TaskObject } from '../../../../model/service-model.js';
 import type { Labels } from '../../../../model/swarm-model.js';
 import type { NodeReport } from '../wire/node-report.js';
@@ -13,6 +14,8 @@ export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'stal
   readonly nodes: readonly NodeFacts[];
   readonly self: NodeFacts;
   readonly services: readonly ServiceFacts[];
+  /** What the files of stacks declare. Only managers know it. */
+  readonly dependsOn?: readonly ServiceDependency[] | undefined;
   /** The labels of services are not among these. */
   readonly labelled: readonly Labelled[];
   /** Only a manager counts the IPv4 addresses of the networks. */

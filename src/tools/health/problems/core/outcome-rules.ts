@@ -3,14 +3,16 @@ import { groupBy } from '../../../../base/collections.js';
 import { portKeyOf } from '../../../../model/floating-addresses.js';
 import { type FailedOutcome, packPort, unpackPort, type Way } from '../../../../model/outcomes.js';
 import type { Condition, DetectedProblem } from '../../../../model/problem-codes.js';
-import { NAMESPACE_LABEL } from '../../../../model/service-model.js';
 import type { ReportedOutcomes } from '../wire/node-report.js';
+import { indexByDnsName } from './dependencies.js';
 import type { NodeFacts, ServiceFacts } from './facts.js';
 import { parsePortKey } from './outcome-report.js';
 import { createOutcomeProblem } from './outcome-texts.js';
 import { groupNonListeningTasks, keyOfPort } from './port-rules.js';
 import { linkBetween, type Rule, type RuleContext, type Rules, sinceAge } from './rule.js';
 import { explainMismatch } from './rule-texts.js';
+import { symptomOf } from './service-advice.js';
+import { staleAddresses } from './stale-addresses.js';
 import { FAILURES_MIN, findStreak, isLasting, joinStreaks, type Streak } from './streak.js';
 
 /** Clients may fail this long while a new service starts, which it does until a task has run for `ranMs`. */
@@ -78,7 +80,7 @@ const findStreaks = (entries: readonly Entry[], excused?: readonly FailedOutcome
 function conclude(
   context: RuleContext,
   found: readonly Found[],
-  word: (failing: { streak: Streak; nodes: NodeFacts[] }) => DetectedProblem,
+  word: (failing: { context: RuleContext; streak: Streak; nodes: NodeFacts[] }) => DetectedProblem,
   spanMsMin?: number,
 ): DetectedProblem | undefined {
   const [first] = found;
@@ -90,7 +92,7 @@ function conclude(
     since: sinceAge(context, first.node, { ageMs: streak.firstAgeMs, isFirstSeen: true }),
     durationMsMin: isLasting(streak, spanMsMin) ? 0 : Infinity,
     causes: nodes.map(({ id }): Condition => `node ${id}`),
-    ...word({ streak, nodes }),
+    ...word({ context, streak, nodes }),
   };
 }
 
@@ -176,6 +178,18 @@ const outcomeRule =
     );
   };
 
+/** Says whether a service's failing clients may be a symptom of its dependencies, or a cause for its dependents. */
+function relate(
+  service: ServiceFacts,
+  streak: Streak | undefined,
+): Pick<DetectedProblem, 'explains' | 'symptom'> {
+  const is = (...outcomes: FailedOutcome[]) => outcomes.some((one) => one === streak?.outcome);
+  const isOfProgram = is('silent', 'closed', 'reset', 'error');
+  const explains: Condition[] = [`clients ${service.id}`];
+  if (isOfProgram || is('unreachable', 'no_task')) explains.push(`responses ${service.id}`);
+  return { explains, symptom: isOfProgram ? symptomOf(service) : undefined };
+}
+
 const failingPorts = outcomeRule((context, service, all) =>
   groupByPort(all, 'port').map((entries) =>
     judgeWay(context, service, all, entries, (failing) => {
@@ -189,7 +203,7 @@ const failingPorts = outcomeRule((context, service, all) =>
           : undefined;
       const fields = { ...failing, service, key, port, mismatch };
       const problem = createOutcomeProblem('port_failing', fields);
-      return { ...problem, explains: [`clients ${service.id}`] };
+      return { ...problem, ...relate(service, mismatch ? undefined : failing.streak) };
     }),
   ),
 );
@@ -204,15 +218,17 @@ const failingServices = outcomeRule((context, service, all) => {
   const judged = used.length > 0 || ports.length > TRIED_PORTS_MAX ? used : ports;
   return [...groupByPort(all, 'name'), ...judged].map((entries) => {
     const [{ way, port }] = entries;
-    const problem = judgeWay(context, service, all, entries, (failing) =>
-      way === 'name'
+    const problem = judgeWay(context, service, all, entries, (failing) => ({
+      ...(way === 'name'
         ? createOutcomeProblem('service_failing/name', { ...failing, service })
-        : createOutcomeProblem('service_failing/vip', { ...failing, service, ...unpackPort(port) }),
-    );
-    const clients = `clients ${service.id}` as const;
-    return (
-      problem && { ...problem, causes: [...(problem.causes ?? []), clients], explains: [clients] }
-    );
+        : createOutcomeProblem('service_failing/vip', {
+            ...failing,
+            service,
+            ...unpackPort(port),
+          })),
+      ...relate(service, failing.streak),
+    }));
+    return problem && { ...problem, causes: [...(problem.causes ?? []), `clients ${service.id}`] };
   });
 });
 
@@ -233,16 +249,16 @@ function judgeLookup(context: RuleContext, entries: Entries): DetectedProblem | 
   const [id, name = ''] = entries[0].subject.split(' ');
   const service = services.find((one) => one.id === id);
   if (service === undefined) return undefined;
-  const named = (full: string) =>
-    services.find((one) => one.name.toLowerCase() === full.toLowerCase());
-  const target = named(`${service.labels[NAMESPACE_LABEL]}_${name}`) ?? named(name);
+  const target = indexByDnsName(services)(service, name);
   // Tasks may look for their own peers, and may wait for a service that starts.
   if (target === service || atMs - (target?.stored?.createdAtMs ?? 0) < START.ms) return undefined;
   const word: Parameters<typeof conclude>[2] = (failing) =>
     createOutcomeProblem('names_failing/service', { ...failing, service, name, target });
   const problem = judgeWay(context, service, entries, entries, word, target ? [] : ['denied']);
+  // A client that crashes or fails its checks because of the name is the symptom, and not the cause.
+  const ofNodes = problem?.causes?.filter((cause) => cause !== `service ${id}`) ?? [];
   const ofTarget: Condition[] = target ? [`service ${target.id}`, `clients ${target.id}`] : [];
-  return problem && { ...problem, causes: [...ofTarget, ...(problem.causes ?? [])] };
+  return problem && { ...problem, causes: [...ofTarget, ...ofNodes], explains: [`calls ${id}`] };
 }
 
 const failingEgress: Rule = (context) =>
@@ -258,6 +274,6 @@ const failingEgress: Rule = (context) =>
 export const OUTCOME_RULES: Rules = {
   port_failing: failingPorts,
   service_failing: failingServices,
-  names_failing: failingNames,
+  names_failing: (context) => [...failingNames(context), ...staleAddresses(context)],
   egress_failing: failingEgress,
 };

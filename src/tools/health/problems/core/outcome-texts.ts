@@ -1,11 +1,22 @@
 /** The wording of the problems that outcomes show. An earlier problem that knows the cause replaces the remedy. */
+
 import type { FailedOutcome } from '../../../../model/outcomes.js';
 import { defineProblems } from '../../../../model/problem-texts.js';
+import type { StaleAddress } from '../wire/node-report.js';
 import type { NodeFacts, ServiceFacts } from './facts.js';
+import type { RuleContext } from './rule.js';
+import {
+  adviseOnHang,
+  adviseOnLastUpdate,
+  adviseOnLostNetwork,
+  adviseOnRestart,
+  joinAdvice,
+  readLogs,
+} from './service-advice.js';
 import type { Streak } from './streak.js';
 import { listNodes, shellName } from './words.js';
 
-type Failing = { streak: Streak; nodes: readonly NodeFacts[] };
+type Failing = { context: RuleContext; streak: Streak; nodes: readonly NodeFacts[] };
 type OfService = Failing & { service: ServiceFacts };
 type OfPort = OfService & { key: string; port: number };
 
@@ -19,6 +30,8 @@ const REASONS: Readonly<Record<FailedOutcome, string>> = {
   closed: 'were closed without an answer',
   reset: 'were reset without an answer',
   error: 'were answered with 5xx',
+  rejected: 'were answered with 4xx, for pages that used to work',
+  looping: 'were redirected in a loop',
 };
 
 const countFailures = ({ streak }: Failing, reason = REASONS[streak.outcome]) => [
@@ -26,7 +39,8 @@ const countFailures = ({ streak }: Failing, reason = REASONS[streak.outcome]) =>
 ];
 
 /** @param target The arguments with which `shoal trace` follows such a connection, if it can. */
-function advise({ streak, service, nodes }: OfService, target?: string): string {
+function advise(f: OfService, target?: string): string {
+  const { streak, service, nodes } = f;
   const { name, desired, stored } = service;
   const change = (labels: string) =>
     `compare ${labels} in 'shoal service inspect ${name}' with what the clients need, and correct that with --label-add`;
@@ -41,10 +55,14 @@ function advise({ streak, service, nodes }: OfService, target?: string): string 
       : `run 'shoal service ps --no-trunc ${name}'`;
   if (streak.outcome === 'unreachable' && target !== undefined)
     return `run 'shoal trace ${target}' on ${nodes[0]?.name}: it shows where a connection ends`;
-  const undo = stored?.previousSpec
-    ? `, and 'shoal service rollback ${name}' undoes its last update`
-    : '';
-  return `read 'shoal service logs --tail 20 ${name}'; 'shoal service update --force ${name}' replaces its tasks${undo}`;
+  return joinAdvice(
+    streak.outcome === 'looping'
+      ? 'check its redirects: the proxy sends it plain HTTP, so it must take the scheme from X-Forwarded-Proto'
+      : readLogs(service),
+    adviseOnLastUpdate(f),
+    // A program that responds with errors is alive, and a new task would meet the same cause.
+    streak.outcome === 'silent' && adviseOnHang(f),
+  );
 }
 
 export const createOutcomeProblem = defineProblems({
@@ -84,8 +102,25 @@ export const createOutcomeProblem = defineProblems({
         ? `bring back the service or alias ${f.name}, or correct the name that ${f.service.name} asks for`
         : f.streak.outcome === 'no_task'
           ? advise({ ...f, service: f.target })
-          : `compare the networks in 'shoal service inspect ${f.service.name} ${f.target.name}', and give both a common one with --network-add${f.name === f.target.name ? '' : `; ${f.target.name} needs its alias there: --network-add name=NETWORK,alias=${f.name}`}`,
+          : (adviseOnLostNetwork(f, f.target) ??
+            `compare the networks in 'shoal service inspect ${f.service.name} ${f.target.name}', and give both a common one with --network-add${f.name === f.target.name ? '' : `; ${f.target.name} needs its alias there: --network-add name=NETWORK,alias=${f.name}`}`),
   }),
+  'names_failing/stale'(
+    f: Omit<OfService, 'streak'> & {
+      stale: StaleAddress;
+      target: ServiceFacts | undefined;
+      isBack: boolean;
+    },
+  ) {
+    const { server, address } = f.stale;
+    const restore = f.target && adviseOnLostNetwork(f, f.target);
+    return {
+      text: `tasks of ${f.service.name} on ${listNodes(f.nodes)} still send to ${address}, a former address of ${server}`,
+      remedy: f.isBack
+        ? `${f.service.name} must resolve the name again: ${adviseOnRestart(f)}`
+        : `${restore ?? `bring ${server} back to their common network`}; restart ${f.service.name} only after that, because it may not start without the name`,
+    };
+  },
   egress_failing: (f: Failing) => ({
     text: `most connections from tasks on ${listNodes(f.nodes)} to the outside fail`,
     evidence: countFailures(f, f.streak.outcome === 'denied' ? undefined : 'were not accepted'),

@@ -1,14 +1,20 @@
 /** These rules find published ports on whose target no task listens. */
+
 import { groupBy } from '../../../../base/collections.js';
 import { portKeyOf } from '../../../../model/floating-addresses.js';
 import { readLabel } from '../../../../model/labels.js';
-import type { Age } from '../wire/node-report.js';
+import { packPort } from '../../../../model/outcomes.js';
+import { type Age, LISTED_MAX } from '../wire/node-report.js';
 import type { Facts, ServiceFacts } from './facts.js';
 import { earliest, type Rule, sinceAge } from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
+import { findStreak, isLasting, joinStreaks } from './streak.js';
 
 /** A program may open its ports one after the other. One that has opened none may be slow to start. */
 const LISTEN_MS = { some: 10_000, none: 30_000, failure: 300_000 };
+
+/** Linux gives the ports from here on to clients, whose UDP sockets look like those of servers. */
+const EPHEMERAL_PORT_MIN = 32_768;
 
 type Port = ServiceFacts['ports'][number];
 
@@ -18,11 +24,32 @@ export const keyOfPort = ({ labels }: ServiceFacts, { protocol, publishedPort }:
 export const tcpPortsOf = ({ ports }: ServiceFacts) =>
   ports.filter(({ protocol, publishMode }) => protocol === 'tcp' && publishMode === 'ingress');
 
-export function groupNonListeningTasks({ nodes }: Facts) {
-  const all = nodes.flatMap((node) =>
-    (node.report?.deafTasks ?? []).map((task) => ({ node, task })),
+type Listeners = 'deafTasks' | 'deafRoutes' | 'unboundUdpTasks';
+
+/** Returns whether a running task of the service listens. Those that do not are then standbys, and no fault. */
+export function hasListener({ nodes }: Facts, { name, tasks }: ServiceFacts, field: Listeners) {
+  const hosts = new Set<string | undefined>(
+    tasks
+      .filter(
+        ({ status, desiredState }) => status.state === 'running' && desiredState === 'running',
+      )
+      .map(({ nodeId }) => nodeId),
   );
-  return groupBy(all, ({ task }) => task.service);
+  return nodes.some(
+    ({ id, report }) =>
+      hosts.has(id) && report && !report[field]?.some(({ service }) => service === name),
+  );
+}
+
+/** Groups the reports of the services that have no listening task, by name. */
+export function groupNonListeningTasks(facts: Facts, field: Listeners = 'deafTasks') {
+  const all = facts.nodes.flatMap((node) =>
+    (node.report?.[field] ?? []).map((task) => ({ node, task })),
+  );
+  const groups = groupBy(all, ({ task }) => task.service);
+  for (const service of facts.services)
+    if (groups.has(service.name) && hasListener(facts, service, field)) groups.delete(service.name);
+  return groups;
 }
 
 /** A node dates a missing listener from the task's start, but an update may have changed the port since. */
@@ -32,7 +59,7 @@ export function limitToUpdate({ atMs }: Facts, service: ServiceFacts | undefined
 }
 
 /** Tasks that listen on none of their target ports are found before any client tries. */
-export const wrongTargetPorts: Rule = (context) => {
+const wrongTcpPorts: Rule = (context) => {
   const notListening = groupNonListeningTasks(context);
   return context.services.map((service) => {
     const { id, name } = service;
@@ -57,3 +84,54 @@ export const wrongTargetPorts: Rule = (context) => {
     };
   });
 };
+
+function hasUnansweredClients({ nodes }: Facts, { id }: ServiceFacts, { publishedPort }: Port) {
+  const packed = packPort('udp', publishedPort);
+  const streaks = nodes
+    .flatMap(({ report }) => report?.outcomes ?? [])
+    .filter(({ way, subject, port }) => way === 'port' && subject === id && port === packed)
+    .flatMap(({ slices }) => findStreak(slices) ?? []);
+  return streaks.length > 0 && isLasting(joinStreaks(streaks));
+}
+
+/**
+ * Many services publish a UDP port that they bind only on demand, as for HTTP/3 or media. An unbound port is therefore a
+ * failure only if clients keep sending to it, or if it is the service's only port and the tasks have bound another.
+ */
+const wrongUdpPorts: Rule = (context) => {
+  const unbound = groupNonListeningTasks(context, 'unboundUdpTasks');
+  return context.services.map((service) => {
+    const { id, name, ports } = service;
+    const found = unbound.get(name);
+    // A full list may have been truncated.
+    if (!found?.every(({ task }) => task.listensOn.length < LISTED_MAX)) return undefined;
+    const bound = new Set(found.flatMap(({ task }) => task.listensOn));
+    const targets = new Set(ports.flatMap((one) => (one.protocol === 'udp' ? one.targetPort : [])));
+    const listensOn = [...bound].filter((one) => one < EPHEMERAL_PORT_MIN && !targets.has(one));
+    const isMistyped = ports.length === 1 && listensOn.length > 0;
+    const port = ports
+      .filter(({ protocol, publishMode }) => protocol === 'udp' && publishMode === 'ingress')
+      .filter(({ targetPort }) => !bound.has(targetPort))
+      .find((one) => isMistyped || hasUnansweredClients(context, service, one));
+    if (port === undefined) return undefined;
+    const since = earliest(found.map(({ node, task }) => sinceAge(context, node, task.since)));
+    return {
+      ...createSwarmProblem('wrong_target_port', {
+        name,
+        port,
+        task: { ...found[0].task, listensOn },
+      }),
+      object: { kind: 'port', name: keyOfPort(service, port) },
+      nodes: found.map(({ node }) => node),
+      since: limitToUpdate(context, service, since),
+      durationMsMin: LISTEN_MS.none,
+      causes: [`service ${id}`],
+      explains: ports.length === 1 ? [`service ${id}`] : [],
+    };
+  });
+};
+
+export const wrongTargetPorts: Rule = (context) => [
+  ...wrongTcpPorts(context),
+  ...wrongUdpPorts(context),
+];

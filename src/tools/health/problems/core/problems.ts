@@ -1,3 +1,4 @@
+import { assert } from '../../../../base/assert.js';
 import { compareNames } from '../../../../base/compare-names.js';
 import { FEATURE_PROBLEMS } from '../../../../features/problems.js';
 import {
@@ -10,12 +11,14 @@ import {
 } from '../../../../model/problem-codes.js';
 import type { Age } from '../wire/node-report.js';
 import type { Problem } from '../wire/overview.js';
+import { indexDependencies } from './dependencies.js';
 import type { Facts } from './facts.js';
 import { NODE_RULES } from './node-rules.js';
 import { findNotices, ignoredLabels } from './notice-rules.js';
 import { OUTCOME_RULES } from './outcome-rules.js';
 import { PATH_RULES } from './path-rules.js';
 import { wrongTargetPorts } from './port-rules.js';
+import { findRootCauses } from './root-causes.js';
 import { type RuleContext, type Rules, SWARM } from './rule.js';
 import { SERVICE_RULES } from './service-rules.js';
 
@@ -60,6 +63,7 @@ export function findProblems(
     isPublic: disclose !== undefined,
     quote: disclose ?? ((error) => error),
     findCause,
+    dependenciesOf: indexDependencies(facts),
   };
   for (const code of PROBLEM_CODES)
     for (const found of [...(RULES[code]?.(context) ?? []), ...findNotices(context, code)]) {
@@ -81,10 +85,43 @@ export function findProblems(
     }
   const order = (a: Problem, b: Problem) =>
     SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity) ||
+    Number('causedBy' in a) - Number('causedBy' in b) ||
     PROBLEM_CODES.indexOf(a.code) - PROBLEM_CODES.indexOf(b.code) ||
     compareNames(a.object.name, b.object.name);
-  const problems = Array.from(effectsOf, ([cause, effects]) => finish(cause, effects, facts.atMs));
+  const problems = linkSymptoms(effectsOf, context);
   return { problems: problems.sort(order).slice(0, PROBLEMS_MAX), firstSeen, pending };
+}
+
+/** Finishes the problems. A symptom's remedy points to its root cause, which becomes at least as severe. */
+function linkSymptoms(
+  effectsOf: ReadonlyMap<DetectedProblem, DetectedProblem[]>,
+  context: RuleContext,
+): Problem[] {
+  // A dependency that has only lost some of its replicas explains nothing.
+  const isOutage = (one: DetectedProblem) =>
+    isDue(one) && (severityOf(one) === 'failure' || one.code === 'processes_killed');
+  const outages = new Map<Condition, DetectedProblem>();
+  for (const [cause, effects] of effectsOf)
+    for (const condition of [cause, ...effects]
+      .filter(isOutage)
+      .flatMap((one) => one.explains ?? []))
+      if (!outages.has(condition)) outages.set(condition, cause);
+  const roots = findRootCauses([...effectsOf.keys()], context, (condition, { since }) => {
+    const cause = outages.get(condition);
+    return precedes(since, cause?.since) ? undefined : cause;
+  });
+  const finished = new Map(
+    Array.from(effectsOf, ([cause, effects]) => [cause, finish(cause, effects, context.atMs)]),
+  );
+  for (const [symptom, root] of roots) {
+    const [own, cause] = [finished.get(symptom), finished.get(root)];
+    assert(own !== undefined && cause !== undefined, 'symptoms and their causes are listed');
+    const { code, object, summary } = cause;
+    const remedy = `fix the likely cause first (${summary}); ${symptom.symptom?.nextStep}`;
+    finished.set(symptom, { ...own, remedy, causedBy: { code, object } });
+    if (own.severity === 'failure') finished.set(root, { ...cause, severity: 'failure' });
+  }
+  return [...finished.values()];
 }
 
 const objectOf = ({ object, nodes: [node, other] = [] }: DetectedProblem): Problem['object'] =>

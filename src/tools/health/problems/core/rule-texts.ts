@@ -1,8 +1,10 @@
 /** The wording of each problem that a rule over the whole swarm detects. A rule names a case and gives its fields. */
+
 import { type DetectedProblem, PROBLEMS } from '../../../../model/problem-codes.js';
 import { defineProblems } from '../../../../model/problem-texts.js';
 import type { TaskObject } from '../../../../model/service-model.js';
-import { type ObstacleCode, readUnready } from '../../../../model/task-reasons.js';
+import { findCauses, type ObstacleCode, readUnready } from '../../../../model/task-reasons.js';
+import { resolveUpdate } from '../../../../model/update-config.js';
 import type {
   NodeReport,
   NonListeningTask,
@@ -12,7 +14,16 @@ import type {
 import type { Facts, Labelled, NodeFacts, ServiceFacts } from './facts.js';
 import type { UndonePolicy } from './policy-facts.js';
 import type { RuleContext } from './rule.js';
-import { adviseOnMemory, adviseOnTask } from './task-advice.js';
+import {
+  adviseOnHang,
+  adviseOnLastUpdate,
+  adviseOnRollback,
+  joinAdvice,
+  type OfService,
+  symptomOf,
+  writesData,
+} from './service-advice.js';
+import { adviseOnMemory, adviseOnTask, isProgramFailure } from './task-advice.js';
 import {
   byName,
   counted,
@@ -34,7 +45,6 @@ type Margin = { margin: { left: number; total: number } | undefined };
 /** The nodes in `agentless` would lose their keys by a removal. */
 type Lost = Margin & Pick<Facts, 'scope'> & { node: NodeFacts; agentless: Nodes };
 type Agentless = View & Margin & { node: NodeFacts; guarded: readonly string[] };
-type OfService = { context: RuleContext; service: ServiceFacts };
 type Undone = OfService & { undone: UndonePolicy };
 type OfTask = OfService & { task: TaskObject };
 type Unplaced = OfTask & { obstacles: ObstacleCode[] };
@@ -98,10 +108,14 @@ const ends = ({ pair }: Paths) => pair.map(shellName).join();
 const greatest = ({ paths }: Paths, read: (path: ReportedPath) => number) =>
   paths.reduce((a, b) => (read(b) > read(a) ? b : a));
 
+const suffixOf = ({ protocol }: Mismatch['port']) => (protocol === 'udp' ? '/udp' : '');
+
 /** Says where a task listens instead of its target port, and what mends that. */
-export function explainMismatch({ name, port: { publishedPort, targetPort }, task }: Mismatch) {
+export function explainMismatch({ name, port, task }: Mismatch) {
+  const { publishedPort, targetPort } = port;
+  const protocol = port.protocol === 'udp' ? 'UDP' : 'TCP';
   const { listensOn, onLoopback = [] } = task;
-  const flag = (target: number) => `${publishedPort}:${target}`;
+  const flag = (target: number) => `${publishedPort}:${target}${suffixOf(port)}`;
   const isMisbound = onLoopback.includes(targetPort);
   if (listensOn.length > 0 && !isMisbound)
     return {
@@ -114,8 +128,8 @@ export function explainMismatch({ name, port: { publishedPort, targetPort }, tas
       remedy: `let the program listen on 0.0.0.0:${targetPort}; 'shoal service update --env-add NAME=VALUE ${name}' or --args changes its settings`,
     };
   return {
-    where: 'on no TCP port',
-    remedy: `unless the program is still starting, let it listen on 0.0.0.0:${targetPort}; if it serves no TCP, run 'shoal service update --publish-rm ${flag(targetPort)} ${name}'`,
+    where: `on no ${port.protocol === 'udp' ? 'such port' : 'TCP port'}`,
+    remedy: `unless the program is still starting, let it listen on 0.0.0.0:${targetPort}; if it serves no ${protocol}, run 'shoal service update --publish-rm ${flag(targetPort)} ${name}'`,
   };
 }
 
@@ -126,17 +140,31 @@ const describeEnd = (f: OfService, { status }: TaskObject) =>
     ? 'it exited with 0'
     : quote(f, status.error ?? status.message);
 const listTasks = ({ name }: ServiceFacts) => `'shoal service ps --no-trunc ${name}'`;
-const givenUp = ({ name }: ServiceFacts, end: string, advice: string) => ({
+const retry = ({ name }: ServiceFacts) =>
+  `after that, 'shoal service update --force ${name}' tries again`;
+const givenUp = (service: ServiceFacts, end: string, advice: string) => ({
   text: `the last one ${end}, and the restart policy starts no other`,
-  remedy: `${advice}; 'shoal service update --force ${name}' tries again`,
+  remedy: `${advice}; ${retry(service)}`,
 });
 
-function adviseOnFailure({ service: { name, stored }, task }: OfTask): string {
-  const look = adviseOnTask(name, task);
-  const isUpdating = ['updating', 'paused'].includes(stored?.updateStatus?.state ?? '');
-  const advice = isUpdating ? `${look}; 'shoal service rollback ${name}' undoes the update` : look;
-  return stored === undefined ? `on a manager, ${advice}` : advice;
+function adviseOnFailure(f: OfTask): string {
+  const advice = joinAdvice(adviseOnTask(f.service.name, f.task), adviseOnLastUpdate(f));
+  return f.service.stored === undefined ? `on a manager, ${advice}` : advice;
 }
+
+/** A program that takes a lock exits if its predecessor still runs. */
+function adviseOnOverlap({ stored }: ServiceFacts, task: TaskObject | undefined) {
+  const hasExited = task?.status.state === 'failed' && findCauses(task.status.error).length === 0;
+  const overlaps = stored && resolveUpdate(stored.spec, 'update', stored).order === 'start-first';
+  return (
+    hasExited &&
+    overlaps &&
+    'if two of its tasks cannot run together, add --update-order stop-first (update_config.order in a stack file)'
+  );
+}
+
+const symptomOfFailure = ({ service, task }: OfTask, nextStep?: string) =>
+  isProgramFailure(task) ? symptomOf(service, nextStep) : undefined;
 
 function adviseOnPlacement({ context, service }: OfService, obstacles: ObstacleCode[]) {
   const { name, stored, blockingConstraints } = service;
@@ -148,6 +176,8 @@ function adviseOnPlacement({ context, service }: OfService, obstacles: ObstacleC
     return `plug the device in, or install its CDI file, and the task starts by itself; 'shoal service inspect ${name}' has its name in the labels of the container`;
   if (has('labelLevel', 'imageLevel', 'templateLevel')) return 'upgrade Shoal on the nodes';
   if (has('constraints')) {
+    if (writesData(service) && service.tasks.some(({ runningAtMs }) => runningAtMs !== undefined))
+      return 'make the node with its data available, and let it satisfy the constraints: on another node the service would start without that data';
     const first = blockingConstraints?.()[0] ?? stored?.spec.task.placement?.constraints?.[0] ?? '';
     // Inside double quotes an interactive shell expands each `!` that no `=` follows.
     const isShown = !context.isPublic && /^\w(?:[\w.= -]|!=){0,200}$/.test(first);
@@ -296,21 +326,25 @@ export const createSwarmProblem = defineProblems({
   tasks_crashing: (f: OfTask & Count & { agoMs: number; waitMs: number; nodes: Nodes }) => ({
     text:
       f.task.status.state === 'complete'
-        ? `the tasks of ${f.service.name} keep exiting with 0, and are restarted`
+        ? `the tasks of ${f.service.name} keep exiting with 0 immediately, and are restarted`
         : `the tasks of ${f.service.name} keep failing: ${describeEnd(f, f.task)}`,
     evidence: [
       `${f.running} of ${counted(f.wanted, 'task')} work; the last one ended ${formatSpan(f.agoMs)} ago on ${listNodes(f.nodes)}${f.waitMs > 0 && f.waitMs < Infinity ? `; next attempt in ${formatSpan(f.waitMs)}` : ''}`,
     ],
     remedy: adviseOnFailure(f),
+    symptom: symptomOfFailure(f),
   }),
   /** Each gap is one of the next seven cases, which explain one slot. */
   'tasks_missing/gaps': (f: Count & { service: ServiceFacts; gaps: DetectedProblem[] }) => ({
     text: `${f.service.name} runs ${f.running} of ${counted(f.wanted, 'task')}: ${f.gaps[0]?.text}`,
     evidence: [...new Set(f.gaps.map(({ text }) => text))].slice(1),
     remedy: f.gaps[0]?.remedy ?? '',
+    symptom: f.gaps[0]?.symptom,
   }),
-  'tasks_missing/given_up': (f: OfTask) =>
-    givenUp(f.service, `failed (${describeEnd(f, f.task)})`, adviseOnFailure(f)),
+  'tasks_missing/given_up': (f: OfTask) => ({
+    ...givenUp(f.service, `failed (${describeEnd(f, f.task)})`, adviseOnFailure(f)),
+    symptom: symptomOfFailure(f, retry(f.service)),
+  }),
   'tasks_missing/stopped': ({ service, ...f }: { service: ServiceFacts; hasDevices: boolean }) =>
     f.hasDevices
       ? givenUp(service, 'was stopped, as for the loss of a device', CHECK_DEVICE)
@@ -330,6 +364,7 @@ export const createSwarmProblem = defineProblems({
   'tasks_missing/failed': (f: OfTask) => ({
     text: `the last one failed (${describeEnd(f, f.task)})`,
     remedy: adviseOnFailure(f),
+    symptom: symptomOfFailure(f),
   }),
   'tasks_missing/starting': (f: OfTask) => {
     const { state, message, health } = f.task.status;
@@ -337,12 +372,13 @@ export const createSwarmProblem = defineProblems({
     const wait = health === 'starting' ? 'waits for its first health check' : `is still ${state}`;
     return {
       text: unready ? quote(f, unready) : `a task ${wait}`,
+      symptom: state === 'starting' ? symptomOf(f.service) : undefined,
       remedy: `run ${listTasks(f.service)}`,
     };
   },
   'tasks_missing/short': (f: OfService & { running: number; task: TaskObject | undefined }) => ({
     text: `${f.service.name} runs ${f.running} of ${counted(f.service.desired, 'task')}${f.task?.status.error ? `: ${quote(f, f.task.status.error)}` : ''}`,
-    remedy: `run ${listTasks(f.service)}, and read the leader's log; 'shoal service update --force ${f.service.name}' starts new tasks`,
+    remedy: `run ${listTasks(f.service)}, and read the leader's log`,
   }),
   'tasks_missing/no_device': (f: OfService & { devices: readonly string[] }) => ({
     text: `${f.service.name} runs no task: no suitable node has ${f.context.isPublic ? 'its devices' : listWords(f.devices)}`,
@@ -355,11 +391,15 @@ export const createSwarmProblem = defineProblems({
   'update_paused/failed': (f: Undone & { state: string; message: string }) => ({
     text: `the ${f.state === 'paused' ? 'update' : 'rollback'} of ${f.service.name} is paused`,
     evidence: [quote(f, f.message), ...describeUndonePolicy(f).evidence],
-    remedy: `${f.state === 'paused' ? `run 'shoal service rollback ${f.service.name}', or ` : ''}correct the service and update it again; ${listTasks(f.service)} shows the failed task`,
+    remedy: joinAdvice(
+      `correct the service and update it again; ${listTasks(f.service)} shows the failed task`,
+      adviseOnRollback(f),
+    ),
+    symptom: symptomOf(f.service, 'then repeat the update'),
   }),
   'update_paused/unplaced': (f: Unplaced) => ({
     text: `the update of ${f.service.name} waits: ${quote(f, f.task.status.error)}`,
-    remedy: `run 'shoal service rollback ${f.service.name}', or ${adviseOnPlacement(f, f.obstacles)}`,
+    remedy: joinAdvice(adviseOnPlacement(f, f.obstacles), adviseOnRollback(f)),
   }),
   update_rolled_back(f: Undone & { task: TaskObject | undefined }) {
     const { evidence, subject, isWeaker } = describeUndonePolicy(f);
@@ -367,16 +407,23 @@ export const createSwarmProblem = defineProblems({
       severity: isWeaker ? 'warning' : undefined,
       text: `the update of ${f.service.name} failed, and was rolled back${evidence.length > 0 ? ` together with ${subject}` : ''}`,
       evidence: [...(f.task ? [`a new task failed: ${describeEnd(f, f.task)}`] : []), ...evidence],
-      remedy: `correct the update and repeat it; ${listTasks(f.service)} shows the failed task`,
+      remedy: joinAdvice(
+        `correct the update and repeat it; ${listTasks(f.service)} shows the failed task`,
+        adviseOnOverlap(f.service, f.task),
+      ),
     };
   },
-  tasks_unhealthy(f: Sick & { name: string; nodes: Nodes }) {
+  tasks_unhealthy(f: Sick & OfService & { name: string; nodes: Nodes }) {
     const setting = f.isOfLabel
       ? `the labels shoal.check in 'shoal service inspect ${f.name}' with what the program serves, and correct them with --label-add`
       : `the health check in 'shoal service inspect ${f.name}' with what the program does, and correct it with --health-cmd`;
     return {
       text: `the check of ${f.name} fails for ${f.sick} of ${counted(f.running, 'task')}, on ${listNodes(f.nodes)}`,
-      remedy: `compare ${setting}; 'shoal service update --force ${f.name}' replaces the tasks`,
+      remedy: joinAdvice(
+        `compare ${setting}`,
+        f.isOfLabel && `if the check is right, ${adviseOnHang(f)}`,
+      ),
+      symptom: symptomOf(f.service),
     };
   },
   processes_killed: (f: Kills & { name: string; nodes: Nodes; task: TaskObject }) => ({
@@ -389,7 +436,7 @@ export const createSwarmProblem = defineProblems({
 
   // Ports, networks and labels
   wrong_target_port: (f: Mismatch) => ({
-    text: `port ${f.port.publishedPort} leads to port ${f.port.targetPort} of ${f.name}, whose tasks listen ${explainMismatch(f).where}`,
+    text: `port ${f.port.publishedPort}${suffixOf(f.port)} leads to port ${f.port.targetPort} of ${f.name}, whose tasks listen ${explainMismatch(f).where}`,
     remedy: explainMismatch(f).remedy,
   }),
   /** Only a full ingress network is a fault in itself: each new node needs one of its addresses. */

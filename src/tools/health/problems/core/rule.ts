@@ -12,6 +12,7 @@ export interface RuleContext extends Facts {
   readonly isPublic: boolean;
   /** Returns an error of a task or an update as the reader may see it. */
   quote(error: string): string;
+  dependenciesOf(serviceId: string): readonly ServiceFacts[];
   /** Returns the problem of an earlier rule that explains one of the conditions. */
   findCause(conditions: readonly Condition[]): DetectedProblem | undefined;
 }

@@ -4,12 +4,13 @@ import { readDevices } from '../../../../model/devices.js';
 import type { Condition, DetectedProblem } from '../../../../model/problem-codes.js';
 import {
   firstDelayMs,
+  hasExplicitDelay,
   nextAttemptAtMs,
   RESTART_DELAY_MS,
 } from '../../../../model/restart-delay.js';
 import { isTerminal, type TaskObject } from '../../../../model/service-model.js';
 import { findCauses, type ObstacleCode, readUnplaced } from '../../../../model/task-reasons.js';
-import { DOCKER_UPDATE, resolveUpdate } from '../../../../model/update-config.js';
+import { DOCKER_UPDATE, hasHostName, resolveUpdate } from '../../../../model/update-config.js';
 import type { Age } from '../wire/node-report.js';
 import type { ServiceOverview } from '../wire/overview.js';
 import type { ServiceFacts } from './facts.js';
@@ -26,6 +27,10 @@ const OUTAGE_MS = 25_000;
 const SERIES_GAP_MS = 600_000;
 /** A task ends a series of failures when it has run twice as long as its predecessors, and at least this long. */
 const PROVEN_MS_MIN = 10_000;
+/** A program that exits with 0 sooner than this has probably forked into the background, or has no command to run. */
+const WORK_MS_MIN = 2000;
+/** OOM kills explain errors if they are this frequent, or this recent. */
+const ONGOING_KILLS = { count: 3, withinMs: 120_000 };
 const SKEW_MS_MAX = 60_000;
 const ROLLBACK_SHOWN_MS = 3_600_000;
 /** A network is listed from this share of its addresses on. */
@@ -55,6 +60,21 @@ function hasFailed(task: TaskObject): boolean {
   if (state !== 'complete') return state === 'failed' || state === 'rejected';
   if (isJobTask(task)) return false;
   return (task.spec.restart?.condition ?? 'any') === 'any' || isEndedByEngine(task);
+}
+
+const isServer = (service: ServiceFacts) => service.ports.length > 0 || hasHostName(service);
+
+/** Returns whether a task has exited with 0 after its work, as a queue worker or a periodic script does. */
+function hasFinishedWork(service: ServiceFacts, task: TaskObject): boolean {
+  if (task.status.state !== 'complete' || isEndedByEngine(task) || isJobTask(task)) return false;
+  return lifeOf(task) >= WORK_MS_MIN || (hasExplicitDelay(task.spec) && !isServer(service));
+}
+
+/** Returns whether a worker's slot is empty only because of the restart delay and the start that follows it. */
+function isBetweenRuns({ atMs }: RuleContext, service: ServiceFacts, [next, last]: Slot): boolean {
+  if (last === undefined || !hasFinishedWork(service, last)) return false;
+  const dueMs = next.startsAtMs ?? next.createdAtMs;
+  return isWanted(next) && !next.status.error && atMs - dueMs < DURATION_MS_MIN.restart;
 }
 
 function slotsOf({ tasks, stored }: ServiceFacts): Slot[] {
@@ -87,6 +107,7 @@ function isCrashing({ atMs }: RuleContext, service: ServiceFacts, slot: Slot): b
   const [last, before] = failuresOf(service, slot).filter((task) => !isEndedByEngine(task));
   if (last === undefined || before === undefined || endOf(last) - endOf(before) > gapOf(last))
     return false;
+  if ([last, before].some((task) => hasFinishedWork(service, task))) return false;
   const next = slot.find(isWanted);
   // The leader needs a moment to replace a task. If it does not, the service is short of tasks.
   if (next === undefined) return atMs - endOf(last) < DURATION_MS_MIN.placement;
@@ -156,7 +177,11 @@ const crashingTasks = serviceRule((service, context) => {
   const end = { task: last, agoMs, waitMs, nodes: nodesOf(context, [last]) };
   return {
     ...createSwarmProblem('tasks_crashing', { context, service, running, wanted, ...end }),
-    severity: judgeLoss(service, running),
+    // Without ports, the service may be a worker whose runs are very short.
+    severity:
+      last.status.state === 'complete' && !isServer(service)
+        ? 'warning'
+        : judgeLoss(service, running),
     nodes: nodesOf(context, failures),
     since: findSeriesStart(context, service.name, failures),
     causes: findCauses(last.status.error).includes('engineAway') ? ['engine'] : [],
@@ -224,7 +249,8 @@ function findGap(context: RuleContext, service: ServiceFacts, slot: Slot, isDue:
     return after(0, createSwarmProblem('tasks_missing/node_away', { nodes: lost }), []);
   if (next.status.error !== undefined)
     return after(restart, createSwarmProblem('tasks_missing/error', of(next)));
-  if (failed) return after(restart, createSwarmProblem('tasks_missing/failed', of(failed)));
+  if (failed && !hasFinishedWork(service, failed))
+    return after(restart, createSwarmProblem('tasks_missing/failed', of(failed)));
   return after(start, createSwarmProblem('tasks_missing/starting', of(next)));
 }
 
@@ -242,7 +268,10 @@ const missingTasks = serviceRule((service, context) => {
     return context.atMs - stored.updatedAtMs < DURATION_MS_MIN.placement
       ? undefined
       : noNode(context, service);
-  const empty = slots.filter((slot) => !slot.some((task) => isServing(context, task)));
+  const empty = slots.filter(
+    (slot) =>
+      !slot.some((task) => isServing(context, task)) && !isBetweenRuns(context, service, slot),
+  );
   const running = slots.length - empty.length;
   if (stored.spec.mode.kind === 'replicated' && running >= desired) return undefined;
   const isDue = running === 0 && isOut(context, slots);
@@ -413,7 +442,14 @@ const unhealthyTasks: Rule = (context) => {
     const isOfLabel = sick.some((task) => failing.has(task.id));
     const counts = { sick: sick.length, running: running.length };
     return {
-      ...createSwarmProblem('tasks_unhealthy', { name, ...counts, nodes, isOfLabel }),
+      ...createSwarmProblem('tasks_unhealthy', {
+        context,
+        service,
+        name,
+        ...counts,
+        nodes,
+        isOfLabel,
+      }),
       severity: judgeLoss(service, running.length - sick.length),
       nodes,
       causes: [`service ${id}`],
@@ -434,7 +470,12 @@ const killedProcesses: Rule = (context) => {
     const withinMs = all.reduce((most, one) => Math.max(most, one.withinMs), 0);
     const nodes = nodesOf(context, hit);
     const fields = { name, nodes, task: hit[0], count, withinMs };
-    return { ...createSwarmProblem('processes_killed', fields), nodes, causes: [`service ${id}`] };
+    const isOngoing = count >= ONGOING_KILLS.count || withinMs <= ONGOING_KILLS.withinMs;
+    return {
+      ...createSwarmProblem('processes_killed', fields),
+      nodes,
+      explains: isOngoing ? [`memory ${id}`] : [],
+    };
   })(context);
 };
 

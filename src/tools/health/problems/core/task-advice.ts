@@ -51,8 +51,8 @@ const ADVICE: readonly (readonly [readonly CauseCode[], Advice])[] = [
   ],
   [
     ['endedUnseen'],
-    (update) =>
-      `a restart of the engine may have stopped it: if it must always run, run ${update('--restart-condition any')}`,
+    (update, { spec }) =>
+      `a restart of the engine may have stopped it: ${(spec.restart?.condition ?? 'any') === 'any' ? "read the engine's log" : `if it must always run, run ${update('--restart-condition any')}`}`,
   ],
   [['outOfMemory'], (_, task, service) => adviseOnMemory(service, task)],
   [
@@ -92,11 +92,18 @@ const ADVICE: readonly (readonly [readonly CauseCode[], Advice])[] = [
   ],
 ];
 
+/** Returns whether the program itself gave up or never became ready, as it may if a dependency is down. */
+export function isProgramFailure({ status }: TaskObject): boolean {
+  const isOfProgram = (code: CauseCode) =>
+    code === 'unhealthy' || code === 'notReady' || !ADVICE.some(([codes]) => codes.includes(code));
+  return status.state === 'failed' && findCauses(status.error).every(isOfProgram);
+}
+
 export function adviseOnTask(service: string, task: TaskObject): string {
   const update = quoteUpdate(service);
   const { state, error } = task.status;
   if (state === 'complete' && error === undefined)
-    return `if the program is meant to end, run ${update('--restart-condition on-failure')}, or create a job with --mode replicated-job; otherwise keep it in the foreground`;
+    return `a server must stay in the foreground: read 'shoal service logs --tail 20 ${service}'; give a worker that exits by design its interval with ${update('--restart-delay DURATION')}, and create one-off work with --mode replicated-job`;
   const causes = findCauses(error);
   const advice = ADVICE.find(([codes]) => codes.some((code) => causes.includes(code)))?.[1];
   if (advice !== undefined) return advice(update, task, service);

@@ -1,5 +1,6 @@
 import { compareNames } from '../../../../base/compare-names.js';
 import { SEVERITIES, type Severity } from '../../../../model/problem-codes.js';
+import type { Problem } from '../wire/overview.js';
 
 export { formatSpan } from '../../../../base/duration.js';
 
@@ -35,3 +36,7 @@ export const countProblems = (problems: readonly { readonly severity: Severity }
     const { length } = problems.filter((one) => one.severity === severity);
     return length === 0 ? [] : counted(length, severity);
   });
+
+/** Every view shows these problems with their whole remedies. */
+export const isRootFailure = ({ severity, causedBy }: Problem): boolean =>
+  severity === 'failure' && causedBy === undefined;

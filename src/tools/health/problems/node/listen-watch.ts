@@ -1,5 +1,6 @@
 import type { Assigned } from '../../../../agent/network/attachment.js';
 import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
+import { groupBy } from '../../../../base/collections.js';
 import { listeningPorts } from '../../../../dataplane/io/index.js';
 import { LISTED_MAX, type NonListeningTask } from '../index.js';
 
@@ -17,21 +18,26 @@ interface Look {
   readonly others: OtherPorts | undefined;
 }
 
-/** Finds the services whose oldest task on this node listens on no port of a group of TCP targets. */
+interface ListenOptions {
+  /** A task does not count as running until it listens, so those that wait for that are looked at too. */
+  readonly isProbed?: boolean;
+  readonly protocol?: 'tcp' | 'udp';
+}
+
+/** Finds the services whose tasks on this node all lack a group of target ports. A standby alone may lack them. */
 export class ListenWatch {
   /** The key is the task with its target ports. */
   #looks = new Map<string, Look>();
   readonly #targetsOf: (assigned: Assigned) => Targets;
   readonly #isProbed: boolean;
+  readonly #protocol: 'tcp' | 'udp';
 
-  /**
-   * @param targetsOf By default the targets of the published ports are one group.
-   * @param isProbed A task does not count as running until it listens, so those that wait for that are looked at too.
-   */
+  /** @param targetsOf By default the targets of the published TCP ports are one group. */
   constructor(
     targetsOf = ({ ports }: Assigned): Targets => (ports?.tcp?.length ? [ports.tcp] : []),
-    isProbed = false,
+    { isProbed = false, protocol = 'tcp' }: ListenOptions = {},
   ) {
+    this.#protocol = protocol;
     this.#isProbed = isProbed;
     this.#targetsOf = targetsOf;
   }
@@ -58,37 +64,44 @@ export class ListenWatch {
         const key = `${taskId} ${targets}`;
         return { key, service, netns, targets, waits, startedMs: status.atMs };
       })
-      .sort((a, b) => Number(b.waits) - Number(a.waits) || b.startedMs - a.startedMs);
-    const oldest = [...new Map(candidates.map((one) => [one.service, one])).values()];
+      .sort((a, b) => Number(a.waits) - Number(b.waits) || a.startedMs - b.startedMs);
     const before = this.#looks;
     const lookedMs = (key: string) => before.get(key)?.atMs ?? -1;
     this.#looks = new Map();
     let looks = 0;
-    return oldest
-      .sort((a, b) => lookedMs(a.key) - lookedMs(b.key))
-      .flatMap(({ key, service, netns, targets, startedMs }) => {
-        let look = before.get(key);
-        const isSuspect = look?.others !== undefined || failing.has(service);
-        const isDue =
-          !look || nowMs - look.atMs > MEMORY_MS[isSuspect ? 'notListening' : 'listening'];
-        if (isDue && looks++ < LOOKS_MAX)
-          look = { atMs: nowMs, others: findOtherPorts(netns, targets) };
-        if (look !== undefined) this.#looks.set(key, look);
-        if (look?.others === undefined) return [];
-        const since = { ageMs: Math.max(0, Date.now() - startedMs), isFirstSeen: true };
-        return { service, ...look.others, since };
+    const lookAt = ({ key, service, netns, targets }: (typeof candidates)[number]) => {
+      let look = before.get(key);
+      const isSuspect = look?.others !== undefined || failing.has(service);
+      const isDue =
+        !look || nowMs - look.atMs > MEMORY_MS[isSuspect ? 'notListening' : 'listening'];
+      if (isDue && looks++ < LOOKS_MAX)
+        look = { atMs: nowMs, others: findOtherPorts(netns, this.#protocol, targets) };
+      if (look !== undefined) this.#looks.set(key, look);
+      return look?.others;
+    };
+    return [...groupBy(candidates, ({ service }) => service).values()]
+      .sort(([a], [b]) => lookedMs(a.key) - lookedMs(b.key))
+      .flatMap(([oldest, ...younger]) => {
+        const others = lookAt(oldest);
+        if (others === undefined || !younger.slice(0, LOOKS_MAX - 1).every(lookAt)) return [];
+        const since = { ageMs: Math.max(0, Date.now() - oldest.startedMs), isFirstSeen: true };
+        return { service: oldest.service, ...others, since };
       })
       .slice(0, LISTED_MAX);
   }
 }
 
-function findOtherPorts(netns: string, targets: Targets): OtherPorts | undefined {
+function findOtherPorts(
+  netns: string,
+  protocol: 'tcp' | 'udp',
+  targets: Targets,
+): OtherPorts | undefined {
   try {
-    const open = listeningPorts(netns, 'tcp');
+    const open = listeningPorts(netns, protocol);
     if (targets.every((group) => group.some((port) => open.has(port)))) return undefined;
-    const local = [...listeningPorts(netns, 'tcp', true)].filter((port) => !open.has(port));
+    const local = [...listeningPorts(netns, protocol, true)].filter((port) => !open.has(port));
     // A port that was opened between the two looks is not on loopback.
-    const again = local.length > 0 ? listeningPorts(netns, 'tcp') : open;
+    const again = local.length > 0 ? listeningPorts(netns, protocol) : open;
     const onLoopback = local.filter((port) => !again.has(port)).slice(0, LISTED_MAX);
     return { listensOn: [...open].slice(0, LISTED_MAX), onLoopback };
   } catch {

@@ -3,6 +3,7 @@ import { entryOf } from '../../../../base/collections.js';
 import { FULL_VERSION } from '../../../../base/io/build-info.js';
 import { SWARM_ADDRESSES_MAX } from '../../../../model/floating-addresses.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
+import { reportDependencies } from '../core/dependencies.js';
 import {
   type Age,
   LISTED_MAX,
@@ -22,6 +23,7 @@ import { ListenWatch } from './listen-watch.js';
 import { OomWatch } from './oom-watch.js';
 import { gatherOutcomes } from './outcomes.js';
 import type { ReportSources } from './sources.js';
+import { findStaleAddresses } from './stale-address-watch.js';
 import { SwarmProblems } from './swarm-problems.js';
 
 /** What a node notices this soon after its start may be older than the node's memory. */
@@ -30,6 +32,9 @@ const STARTING_MS = 15_000;
 const createWatches = (swarm: SwarmParts) => ({
   problems: new SwarmProblems(swarm),
   tasks: new ListenWatch(),
+  udpTasks: new ListenWatch(({ ports }) => ports?.udp?.map((port) => [port]) ?? [], {
+    protocol: 'udp',
+  }),
   memory: new OomWatch(),
 });
 
@@ -69,6 +74,7 @@ export class NodeReporter {
     const ofSwarm = watches.problems.find(ports);
     const isPaused = ofSwarm.some(({ code }) => code === 'disk_full');
     const { link } = links.find(({ address }) => address === swarm.underlay.address) ?? {};
+    const unboundUdpTasks = watches.udpTasks.find(swarm, new Set());
     const failingTasks = swarm.attachments
       .list()
       .flatMap(({ assigned }) => (assigned?.isFailing && assigned.service?.taskId) || []);
@@ -90,6 +96,13 @@ export class NodeReporter {
       outcomes,
       failingPorts,
       deafTasks: watches.tasks.find(swarm, new Set(failingPorts.map(({ service }) => service))),
+      ...(unboundUdpTasks.length > 0 && { unboundUdpTasks }),
+      dependencies: reportDependencies(
+        swarm.assignments.services,
+        gathered,
+        ofFeatures.flatMap((part) => part.dependencies ?? []),
+      ),
+      staleAddresses: findStaleAddresses(swarm),
       failingTasks: [...new Set(failingTasks)].slice(0, LISTED_MAX),
       oomKills: watches.memory.find(swarm),
       paths: reportPaths(swarm, isBrief),

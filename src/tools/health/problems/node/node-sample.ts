@@ -26,7 +26,16 @@ export class NodeSample {
     for (const [id, { report }] of answers) {
       const { notices, failingPorts, deafTasks, failingTasks, faults, oomKills } = report ?? {};
       const failed = report?.outcomes?.filter(({ slices }) => slices.length > 0);
-      const lists = [notices, failed, failingPorts, deafTasks, failingTasks, faults, oomKills];
+      const lists = [
+        notices,
+        failed,
+        failingPorts,
+        deafTasks,
+        failingTasks,
+        faults,
+        oomKills,
+        report?.staleAddresses,
+      ];
       if (report === undefined || report.cutOff || lists.some((list) => list?.length))
         this.#troubled.add(id);
       else this.#troubled.delete(id);

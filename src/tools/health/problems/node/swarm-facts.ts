@@ -113,6 +113,10 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
     self,
     nodes,
     services: manager ? storedServices(manager) : localServices(swarm),
+    dependsOn: manager?.stacks().flatMap(({ name, dependsOn = [] }) =>
+      // The deployer of one stack cannot declare dependencies for another.
+      dependsOn.filter(([client]) => client.startsWith(`${name}_`)),
+    ),
     labelled: listLabelled(swarm),
     addressUse: manager && listAddressUse(manager),
     hasEncryption: swarm.assignments.networks.some((one) => one.isSealed || one.encryptionPhase),

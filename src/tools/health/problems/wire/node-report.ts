@@ -1,7 +1,9 @@
 /** A node answers `GET /shoal/v1/node-report` with what only it knows. Later versions may add optional fields and codes. */
+
 import * as z from 'zod';
 import { SWARM_ADDRESSES_MAX } from '../../../../model/floating-addresses.js';
 import { type DetectedProblem, SEVERITIES } from '../../../../model/problem-codes.js';
+import { DEPENDENCIES_MAX } from '../../../../model/releases.js';
 
 export const REPORTED_NOTICES_MAX = 64;
 export const REPORTED_PATHS_MAX = 256;
@@ -88,7 +90,7 @@ const failingPort = z.object({
 });
 export type FailingPort = z.infer<typeof failingPort>;
 
-/** A task on this node listens on none of its service's TCP target ports. */
+/** No task of the service on this node listens on its target ports. The fields describe the oldest one. */
 const nonListeningTask = z.object({
   service: name,
   listensOn: portNumbers,
@@ -97,6 +99,16 @@ const nonListeningTask = z.object({
   since: age,
 });
 export type NonListeningTask = z.infer<typeof nonListeningTask>;
+
+/** A task still sends to `address`, which was the virtual IP of the service named `server` on the network with this id. */
+const staleAddress = z.object({
+  task: name,
+  server: name,
+  network: name,
+  address: name,
+  since: age,
+});
+export type StaleAddress = z.infer<typeof staleAddress>;
 
 /** The fields are those of `AddressStatus`. */
 const floatingAddress = z.object({
@@ -203,6 +215,14 @@ export const nodeReport = z.object({
   failingPorts: z.array(failingPort).max(LISTED_MAX),
   outcomes: z.array(outcomes).max(REPORTED_OUTCOMES_MAX).optional(),
   deafTasks: z.array(nonListeningTask).max(LISTED_MAX),
+  /** These tasks have not bound one of their published UDP ports. */
+  unboundUdpTasks: z.array(nonListeningTask).max(LISTED_MAX).optional(),
+  /** The first service of each pair has connected to the second, or has asked for its name. */
+  dependencies: z
+    .array(z.tuple([name, name]).readonly())
+    .max(DEPENDENCIES_MAX)
+    .optional(),
+  staleAddresses: z.array(staleAddress).max(LISTED_MAX).optional(),
   /** These tasks do not listen on the port of the label `shoal.http.port`. */
   deafRoutes: z.array(nonListeningTask).max(LISTED_MAX).optional(),
   httpProxies: z.array(httpProxy).max(LISTED_MAX).optional(),

@@ -25,6 +25,8 @@ export interface Problem {
   readonly effects: readonly ProblemCode[];
   /** These objects have the effects. It is absent if there are none. */
   readonly affected?: readonly Problem['object'][];
+  /** This problem is probably a symptom of that one, which comes earlier in the list and has the remedy. */
+  readonly causedBy?: Pick<Problem, 'code' | 'object'>;
 }
 
 export interface ProblemList {
