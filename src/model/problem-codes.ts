@@ -147,14 +147,14 @@ export type ProbeCode = keyof typeof PROBE_CAUSES;
  * - `link`: packets between two nodes suffer. `service`: the service's tasks do not work.
  * - `clients`: the service's clients fail. `egress`: policy keeps the node's tasks from the outside.
  * - `responses`: the service fails the clients that may reach it. `calls`: it cannot reach a service that it needs.
- * - `memory`: the OOM killer is ending processes of the service.
+ * - `memory`: the OOM killer is ending processes of the service. `overdue`: its new task is late, and keeps running.
  * - `mtu`: the node's own link limits the size of packets. `certificate`: the host name gets no certificate.
  */
 export type Condition =
   | 'quorum'
   | 'engine'
   | 'placement'
-  | `${'lost' | 'node' | 'disk' | 'clock' | 'firewall' | 'service' | 'clients' | 'responses' | 'calls' | 'memory' | 'egress' | 'link' | 'mtu' | 'certificate'} ${string}`;
+  | `${'lost' | 'node' | 'disk' | 'clock' | 'firewall' | 'service' | 'clients' | 'responses' | 'calls' | 'memory' | 'overdue' | 'egress' | 'link' | 'mtu' | 'certificate'} ${string}`;
 
 /** A problem that a node, a probe or a rule has detected. Nodes send theirs as `notices`, with the fields up to `since`. */
 export interface DetectedProblem {

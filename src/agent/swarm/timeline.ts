@@ -15,11 +15,10 @@ interface Vip {
 
 const listVips = (services: Services): Vip[] =>
   services.flatMap(({ name, virtualIps }) =>
-    virtualIps.map(({ networkId, address }) => ({
-      service: name,
-      networkId,
-      address: address.split('/')[0] ?? '',
-    })),
+    virtualIps.flatMap(({ networkId, address: cidr }) => {
+      const address = cidr?.split('/')[0];
+      return address === undefined ? [] : { service: name, networkId, address };
+    }),
   );
 
 const keyOf = ({ networkId, address }: Vip) => `${networkId} ${address}`;

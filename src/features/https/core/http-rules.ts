@@ -194,6 +194,8 @@ function findRouteFault(facts: Facts, route: RouteFacts): DetectedProblem | unde
       }),
       since: limitToUpdate(facts, service, sinceAge(facts, node, task.since)),
       durationMsMin: hasOthers ? DURATION_MS_MIN.otherPorts : DURATION_MS_MIN.noPort,
+      // A task without any listener may be migrating its data, and then its own problem has the remedy.
+      causes: listensOn.length + onLoopback.length === 0 ? [`overdue ${service?.id}`] : [],
     };
   }
   return undefined;

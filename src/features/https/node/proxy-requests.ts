@@ -1,3 +1,6 @@
+import { askTask } from '../../../agent/readiness/ask-task.js';
+import { usesHeuristics } from '../../../model/readiness.js';
+import { VisitorOutcomes } from '../core/visitor-outcomes.js';
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { Socket } from 'node:net';
 import { attempt } from '../../../base/attempt.js';
@@ -49,6 +52,9 @@ export class ProxyRequests {
   readonly #probes = new Map<string, Promise<unknown>>();
   /** Maps a service's id to the value of `shoal.allow-from` that has admitted a client. */
   readonly #admitting = new Map<string, string>();
+  readonly #visitors = new WeakMap<RequestCounter, VisitorOutcomes>();
+  /** The ids of the services whose heuristics are off. */
+  #exempt: ReadonlySet<string> | undefined;
   #sites: Map<string, ServedSite> | undefined;
 
   constructor(assignments: () => Pick<Assignments, 'services' | 'certificates'>, log: Logger) {
@@ -74,6 +80,7 @@ export class ProxyRequests {
   /** Applies changed assignments. */
   update(): void {
     this.#sites = undefined;
+    this.#exempt = undefined;
     for (const [id, value] of this.#admitting) {
       if (value === this.#readAllowFrom(id)) continue;
       this.#admitting.delete(id);
@@ -167,21 +174,43 @@ export class ProxyRequests {
       this.#addOutcome(route, request, endMs);
   }
 
-  #addOutcome(
-    { serviceId, allowFrom }: HttpRoute,
-    { status, isRefusal }: LoggedRequest,
-    endMs: number,
-  ): void {
+  #addOutcome(route: HttpRoute, request: LoggedRequest, endMs: number): void {
+    const { serviceId, allowFrom } = route;
+    const { status, isRefusal } = request;
     const tally = this.outcomes.tally(serviceId);
     if (allowFrom !== undefined && status === 403 && isRefusal) tally.add('denied', endMs);
     else if (status === 429) tally.add('limited', endMs);
     else {
       tally.add('connected', endMs);
-      tally.add(status === undefined ? 'silent' : status >= 500 ? 'error' : 'answered', endMs);
+      const outcome = this.#classify(route, request, endMs);
+      if (outcome !== undefined) tally.add(outcome, endMs);
       if (allowFrom === undefined || this.#admitting.has(serviceId)) return;
       this.#admitting.set(serviceId, this.#readAllowFrom(serviceId));
       tally.add('admitted', endMs);
     }
+  }
+
+  #classify(route: HttpRoute, request: LoggedRequest, endMs: number) {
+    // The proxy's own refusal is neither a maintenance page nor a lost page.
+    if (request.isRefusal) return request.status === 503 ? 'error' : 'answered';
+    this.#exempt ??= new Set(
+      this.#assignments().services.flatMap(({ id, labels }) => (usesHeuristics(labels) ? [] : id)),
+    );
+    const visitors = entryOf(this.#visitors, this.#counterOf(route), () => new VisitorOutcomes());
+    const outcome = visitors.classify(request, route, !this.#exempt.has(route.serviceId), endMs);
+    if (visitors.takeLoopProbe(endMs)) void this.#probeLoop(route, request, visitors);
+    return outcome;
+  }
+
+  async #probeLoop(route: HttpRoute, { host, isTls }: LoggedRequest, visitors: VisitorOutcomes) {
+    const [proxy] = this.#tasks.values();
+    if (proxy === undefined || route.protocol === 'h2c') return;
+    const { address, port, path, trustedProxies } = route;
+    // A proxy in front usually terminates TLS.
+    const visitor = { host, scheme: isTls || trustedProxies ? 'https' : 'http' } as const;
+    const probe = { kind: 'http', port, path, visitor, timeoutMs: PROBE_MS.max } as const;
+    const answer = await askTask(probe, address, () => openTcpClientInNetns(proxy.netns, address));
+    visitors.isLooping = answer === 'loop';
   }
 
   #readAllowFrom(serviceId: string): string {

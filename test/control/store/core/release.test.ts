@@ -249,3 +249,23 @@ t.test('below level 9 nothing changes, and what ran then becomes release 1', asy
     [{ s1: 'web:2' }, { s1: 'web:3' }],
   );
 });
+
+t.test('a stack keeps the dependencies of its last file, from level 10 on', async (t) => {
+  const { state, run, put, take, end } = createStore(10);
+  const turn = { stack: 'shop', id: 'a' };
+  const dependsOn = [['shop_web', 'shop_db']] as const;
+  const plain = {
+    kind: 'stack_turn',
+    turn,
+    action: 'take',
+    version: 0,
+    origin: { kind: 'deploy' },
+  } as const;
+  t.equal(levelRefusal(createStore(9).state, plain), undefined);
+  t.equal(levelRefusal(createStore(9).state, { ...plain, dependsOn })?.code, 'SWARM_UNSUPPORTED');
+  run({ ...plain, dependsOn });
+  put(1, 'web:1', turn);
+  end(turn);
+  end(take('b'));
+  t.strictSame(state.row('stack', 'shop')?.dependsOn, dependsOn);
+});

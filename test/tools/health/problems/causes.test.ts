@@ -1,4 +1,5 @@
 /** Outages of a site with a database: which problem comes first, and which commands its remedy may name. */
+import { writeReason } from '../../../../src/model/task-reasons.js';
 import t from 'tap';
 import {
   type FlowOutcome,
@@ -300,4 +301,42 @@ t.test('a worker that exits with 0 is healthy between its runs', async (t) => {
   t.strictSame(brief(worker(15, 5, 60)), ['failure tasks_missing app'], 'the next run is overdue');
   t.strictSame(brief(worker(0.1, 5, 3)), ['warning tasks_crashing app'], 'it may have forked');
   t.notMatch(worker(0.1, 5, 3)[0]?.remedy, 'on-failure');
+});
+
+t.test("an overdue task is listed with its node's whole remedy", async (t) => {
+  const remedy = `${'wait and '.repeat(50)}run '${ROLLBACK}'`;
+  const message = writeReason('overdue', {
+    lack: 'port 80 is closed',
+    ports: 'no port',
+    why: 'it is still working',
+    remedy,
+  });
+  const overdue = makeTask('starting', 130, {
+    status: { state: 'starting', atMs: ago(10), message },
+  });
+  const list = (...tasks: TaskObject[]) =>
+    find([service('app', {}, tasks)]).map((one) => [one.severity, one.code, one.remedy]);
+  t.strictSame(list(overdue), [['failure', 'tasks_missing', remedy]]);
+  t.strictSame(list(overdue, { ...RUNNING, specVersion: 0 }), [
+    ['warning', 'update_paused', remedy],
+  ]);
+  t.strictSame(list(makeTask('starting', 130), RUNNING), []);
+});
+
+t.test('an update that waits for an agent is not to be rolled back', async (t) => {
+  const updateStatus = { state: 'paused', message: '', awaitedNodes: ['n5'] } as const;
+  const problems = find([service('app', { updateStatus, previousSpec: STATEFUL })]);
+  t.strictSame(
+    problems.map(({ summary }) => summary),
+    ['the update of app waits for the agent on node5'],
+  );
+  t.notMatch(problems[0]?.remedy, 'rollback');
+});
+
+t.test('a standby may fail its check while another replica passes', async (t) => {
+  const serving = { tcp: [], udp: [], standbyPorts: [80] };
+  const standby = makeTask('running', 900, { slot: 2, status: { ...RUNNING.status, serving } });
+  const judge = (...tasks: TaskObject[]) =>
+    brief(find([service('app', {}, tasks)], { failingTasks: [`app-${standby.id}`] }));
+  t.strictSame([judge(RUNNING, standby), judge(standby)], [[], ['failure tasks_unhealthy app']]);
 });

@@ -293,7 +293,7 @@ t.test('the remedy for a failed task names the flag that mends it', async (t) =>
     ['failed', 'task: non-zero exit (137): out of memory', '--limit-memory 40M web', limited],
     ['failed', 'task: non-zero exit (137): out of memory', '--limit-memory SIZE web'],
     ['failed', 'task: non-zero exit (143): unhealthy container', '--health-cmd COMMAND web'],
-    ['complete', '', '--restart-condition on-failure web'],
+    ['complete', '', "foreground: read 'shoal service logs"],
     ['rejected', 'unable to find user x: no matching entries in passwd file', '--user USER web'],
     ['rejected', 'invalid mount config: bind source path does not exist: /x', '--mount-rm TARGET'],
     ['rejected', 'invalid mount target, must be an absolute path: x', '--mount-add MOUNT web'],

@@ -3,7 +3,12 @@
 import { type DetectedProblem, PROBLEMS } from '../../../../model/problem-codes.js';
 import { defineProblems } from '../../../../model/problem-texts.js';
 import type { TaskObject } from '../../../../model/service-model.js';
-import { findCauses, type ObstacleCode, readUnready } from '../../../../model/task-reasons.js';
+import {
+  findCauses,
+  type ObstacleCode,
+  readReason,
+  readUnready,
+} from '../../../../model/task-reasons.js';
 import { resolveUpdate } from '../../../../model/update-config.js';
 import type {
   NodeReport,
@@ -165,6 +170,18 @@ function adviseOnOverlap({ stored }: ServiceFacts, task: TaskObject | undefined)
 
 const symptomOfFailure = ({ service, task }: OfTask, nextStep?: string) =>
   isProgramFailure(task) ? symptomOf(service, nextStep) : undefined;
+
+/** The task's node has compared it with its predecessor, and so knows which commands can help. */
+function describeOverdue({ context, service, task }: OfTask, subject: string) {
+  const reason = context.isPublic ? undefined : readReason('overdue', task.status.message);
+  const remedy = reason?.remedy ?? `run ${listTasks(service)}`;
+  const detail = reason ? ` (${reason.lack}), and keeps running because ${reason.why}` : '';
+  return {
+    text: `${subject} is not ready${detail}`,
+    remedy,
+    symptom: symptomOf(service, `if the task is still not ready then, ${remedy}`),
+  };
+}
 
 function adviseOnPlacement({ context, service }: OfService, obstacles: ObstacleCode[]) {
   const { name, stored, blockingConstraints } = service;
@@ -334,7 +351,7 @@ export const createSwarmProblem = defineProblems({
     remedy: adviseOnFailure(f),
     symptom: symptomOfFailure(f),
   }),
-  /** Each gap is one of the next seven cases, which explain one slot. */
+  /** Each gap is one of the next eight cases, which explain one slot. */
   'tasks_missing/gaps': (f: Count & { service: ServiceFacts; gaps: DetectedProblem[] }) => ({
     text: `${f.service.name} runs ${f.running} of ${counted(f.wanted, 'task')}: ${f.gaps[0]?.text}`,
     evidence: [...new Set(f.gaps.map(({ text }) => text))].slice(1),
@@ -366,6 +383,7 @@ export const createSwarmProblem = defineProblems({
     remedy: adviseOnFailure(f),
     symptom: symptomOfFailure(f),
   }),
+  'tasks_missing/overdue': (f: OfTask) => describeOverdue(f, 'a task'),
   'tasks_missing/starting': (f: OfTask) => {
     const { state, message, health } = f.task.status;
     const unready = readUnready(state, message);
@@ -400,6 +418,11 @@ export const createSwarmProblem = defineProblems({
   'update_paused/unplaced': (f: Unplaced) => ({
     text: `the update of ${f.service.name} waits: ${quote(f, f.task.status.error)}`,
     remedy: joinAdvice(adviseOnPlacement(f, f.obstacles), adviseOnRollback(f)),
+  }),
+  'update_paused/overdue': (f: OfTask) => describeOverdue(f, `a new task of ${f.service.name}`),
+  'update_paused/nodes': (f: { name: string; isRollback: boolean; nodes: Nodes }) => ({
+    text: `the ${f.isRollback ? 'rollback' : 'update'} of ${f.name} waits for the agent on ${listNodes(f.nodes)}`,
+    remedy: `start that agent, and it continues by itself; for an urgent fix, run 'shoal service update --label-add shoal.ready-timeout=off ${f.name}', although clients on ${listNodes(f.nodes)} will then fail`,
   }),
   update_rolled_back(f: Undone & { task: TaskObject | undefined }) {
     const { evidence, subject, isWeaker } = describeUndonePolicy(f);

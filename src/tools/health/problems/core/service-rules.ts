@@ -9,7 +9,12 @@ import {
   RESTART_DELAY_MS,
 } from '../../../../model/restart-delay.js';
 import { isTerminal, type TaskObject } from '../../../../model/service-model.js';
-import { findCauses, type ObstacleCode, readUnplaced } from '../../../../model/task-reasons.js';
+import {
+  findCauses,
+  type ObstacleCode,
+  readReason,
+  readUnplaced,
+} from '../../../../model/task-reasons.js';
 import { DOCKER_UPDATE, hasHostName, resolveUpdate } from '../../../../model/update-config.js';
 import type { Age } from '../wire/node-report.js';
 import type { ServiceOverview } from '../wire/overview.js';
@@ -49,6 +54,11 @@ const isJobTask = ({ jobIteration }: TaskObject) => jobIteration !== undefined;
 /** The tasks of a job are meant to become `complete`. */
 const isWanted = ({ desiredState, status }: TaskObject) =>
   !isTerminal(status.state) && (!isTerminal(desiredState) || desiredState === 'complete');
+
+const isOverdue = (task: TaskObject) =>
+  isWanted(task) &&
+  task.status.state === 'starting' &&
+  readReason('overdue', task.status.message) !== undefined;
 
 const ENGINE_CAUSES = ['engineStopped', 'engineRestarted', 'endedUnseen'];
 const isEndedByEngine = ({ status }: TaskObject) =>
@@ -247,6 +257,11 @@ function findGap(context: RuleContext, service: ServiceFacts, slot: Slot, isDue:
   }
   if (lost.length > 0 && next.nodeId === lost[0]?.id)
     return after(0, createSwarmProblem('tasks_missing/node_away', { nodes: lost }), []);
+  if (isOverdue(next))
+    return after(0, {
+      ...createSwarmProblem('tasks_missing/overdue', of(next)),
+      explains: [`overdue ${service.id}`],
+    });
   if (next.status.error !== undefined)
     return after(restart, createSwarmProblem('tasks_missing/error', of(next)));
   if (failed && !hasFinishedWork(service, failed))
@@ -287,7 +302,7 @@ const missingTasks = serviceRule((service, context) => {
     severity: judgeLoss(service, running),
     since: exactly(context, first.sinceMs),
     causes: [`service ${id}`, ...first.causes],
-    explains: [`service ${id}`],
+    explains: [`service ${id}`, ...(first.explains ?? [])],
   };
 });
 
@@ -346,7 +361,35 @@ function noNode(context: RuleContext, service: ServiceFacts): DetectedProblem {
   };
 }
 
+/** Names an update or a drain that has not failed, but waits for a node's agent or for an overdue task. */
+function findWaitingUpdate(
+  context: RuleContext,
+  service: ServiceFacts,
+): DetectedProblem | undefined {
+  const { id, name, stored, tasks } = service;
+  const { state = '', awaitedNodes = [] } = stored?.updateStatus ?? {};
+  const nodes = awaitedNodes.flatMap((nodeId) => context.nodeById.get(nodeId) ?? []);
+  if (nodes.length > 0)
+    return {
+      ...createSwarmProblem('update_paused/nodes', {
+        name,
+        nodes,
+        isRollback: state.startsWith('rollback'),
+      }),
+      nodes,
+      causes: nodes.map((node): Condition => `node ${node.id}`),
+    };
+  const task = tasks.find(isOverdue);
+  if (task === undefined || context.findCause([`overdue ${id}`])) return undefined;
+  return {
+    ...createSwarmProblem('update_paused/overdue', { context, service, task }),
+    since: exactly(context, task.createdAtMs),
+  };
+}
+
 const pausedUpdates = serviceRule((service, context) => {
+  const waiting = findWaitingUpdate(context, service);
+  if (waiting !== undefined) return waiting;
   const { id, stored } = service;
   const { state, message = '' } = stored?.updateStatus ?? {};
   if (state === 'updating') return findStuckUpdate(context, service);
@@ -437,7 +480,10 @@ const unhealthyTasks: Rule = (context) => {
     const sick = running.filter(
       (task) => failing.has(task.id) || task.status.health === 'unhealthy',
     );
-    if (sick.length === 0) return undefined;
+    const areStandbys = sick.every(
+      ({ status }) => status.serving?.standbyPorts?.length && status.health !== 'unhealthy',
+    );
+    if (sick.length === 0 || (areStandbys && sick.length < running.length)) return undefined;
     const nodes = nodesOf(context, sick);
     const isOfLabel = sick.some((task) => failing.has(task.id));
     const counts = { sick: sick.length, running: running.length };
