@@ -41,14 +41,21 @@ get() {
   esac || fail "cannot get $1 from $from: check the address, and that curl or wget is installed"
 }
 
+# Prints a checksum file as `SUM  NAME`. It may have a byte order mark, UTF-16, CRLF, or the forms of --binary and --tag.
+read_sums() {
+  LC_ALL=C tr -d '\000\200-\377' <"$1" | tr '\r\t' '\n ' | sed -En \
+    -e 's/^ *SHA(2-)?256 ?\((.*)\) ?= ([0-9a-fA-F]{64}) *$/\3  \2/' \
+    -e 's|^ *([0-9a-fA-F]{64}) +\*?(\./)?([^ ]+) *$|\1  \3|p'
+}
+
 # Prints the release's first file whose name matches a pattern.
-find_file() { cut -c67- "$work/SHA256SUMS" | grep -Ex "$1" | head -n 1; }
+find_file() { cut -c67- "$work/sums" | grep -Ex "$1" | head -n 1; }
 
 # Unpacks one file of the release, if it has the listed checksum.
 unpack() {
   get "$1"
   sum=$(if has sha256sum; then sha256sum; else shasum -a 256; fi <"$work/$1")
-  grep -qFx "${sum%% *}  $1" "$work/SHA256SUMS" || fail "the SHA-256 of $from/$1 is wrong: nothing was installed"
+  grep -qiFx "${sum%% *}  $1" "$work/sums" || fail "the SHA-256 of $from/$1 is wrong: nothing was installed"
   rm -rf "$work/shoal"
   mkdir "$work/shoal"
   tar -xzof "$work/$1" -C "$work/shoal" --strip-components 1
@@ -56,6 +63,7 @@ unpack() {
 
 stage_release() {
   get SHA256SUMS
+  read_sums "$work/SHA256SUMS" >"$work/sums"
   case $(uname -s)-$(uname -m) in
     Linux-x86_64) file=$(find_file 'shoal-[0-9A-Za-z.-]+\+node-linux-x64\.tar\.gz') ;;
     Linux-aarch64) file=$(find_file 'shoal-[0-9A-Za-z.-]+\+node-linux-arm64\.tar\.gz') ;;
@@ -85,7 +93,7 @@ main() {
   case $0 in *install.sh) here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd) ;; esac
   if [ $# -gt 0 ]; then from=$1
   elif [ -n "$here" ] && [ -f "$here/scripts/package/client.mjs" ]; then from=
-  elif [ -n "$here" ] && grep -qs '  shoal-' "$here/SHA256SUMS"; then from=$here
+  elif [ -n "$here" ] && read_sums "$here/SHA256SUMS" 2>/dev/null | grep -q '  shoal-'; then from=$here
   elif [ -n "$published" ]; then from=$published
   else fail "give the release's address too: curl -fsSL ADDRESS/install.sh | sh -s ADDRESS"
   fi

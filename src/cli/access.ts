@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { attempt } from '../base/attempt.js';
+import { errorMessage } from '../base/error.js';
 import { quoteWords } from '../base/shell-words.js';
 import { type Credential, hasExpired } from '../model/access.js';
 import { parseAgentAddress, SOCKET_DEFAULT } from './client/address.js';
@@ -12,6 +12,7 @@ import { usage } from './error.js';
 import { addOptions, clientOf, type FlagValues, repeatable, type SocketFlags } from './flags.js';
 import { shortId } from './format/units.js';
 import { formatTable, printJson } from './output.js';
+import { parseSshPublicKeys, type SshPublicKey } from './ssh-public-keys.js';
 
 const ROLE_FLAG = ['--role <role>', 'viewer, deployer or admin'] as const;
 const COMMON_FLAGS = [
@@ -22,8 +23,6 @@ const COMMON_FLAGS = [
 
 type IssueFlags = FlagValues<typeof COMMON_FLAGS> & { readonly role: string };
 
-/** The type and the key of a line in an OpenSSH `.pub` file. */
-const PUBLIC_KEY = /^(?:ssh|ecdsa|sk)-[\w.@-]+ [A-Za-z0-9+/]+={0,2}(?=\s|$)/;
 const PUBLIC_KEY_BYTES_MAX = 1 << 20;
 
 const describeHolder = ({ name, role, stack = [], grant = [] }: IssueFlags) => ({
@@ -57,24 +56,33 @@ Keep key.pem secret: it grants ${isAdmin ? 'root access to' : `the role ${flags.
 ${id ? `To revoke it: shoal access revoke ${shortId(id)}` : 'Only a rotation of the CA revokes it, because some managers run an older release.'}`);
 }
 
-async function addSshKey(file: string, flags: IssueFlags): Promise<void> {
-  const text = attempt(() => readText(file, PUBLIC_KEY_BYTES_MAX, false)) ?? '';
-  const [key] = PUBLIC_KEY.exec(text.trimStart()) ?? [];
-  if (key === undefined) {
+function readPublicKeys(file: string): SshPublicKey[] {
+  try {
+    return parseSshPublicKeys(readText(file, PUBLIC_KEY_BYTES_MAX, false));
+  } catch (error) {
     const source = file === '-' ? 'standard input' : `'${file}'`;
-    throw usage(`cannot read a public key from ${source}: give a file such as id_ed25519.pub`);
+    throw usage(`cannot read a public key from ${source}: ${errorMessage(error)}`);
   }
+}
+
+async function addSshKeys(file: string, flags: IssueFlags): Promise<void> {
+  for (const key of readPublicKeys(file)) await addSshKey(key, flags);
+}
+
+async function addSshKey({ type, base64 }: SshPublicKey, flags: IssueFlags): Promise<void> {
   const client = clientOf(flags);
   const endpoint = parseAgentAddress(client.socketPath, process.env);
   const path = endpoint.kind === 'tcp' ? SOCKET_DEFAULT : endpoint.path;
   if (/\p{Cc}/u.test(path)) throw usage("the socket's path has a control character: rename it");
-  const digest = createHash('sha256').update(key.slice(key.indexOf(' ') + 1), 'base64');
+  const digest = createHash('sha256').update(base64, 'base64');
   const fingerprint = `SHA256:${digest.digest('base64').replace('=', '')}`;
   const body = { ...describeHolder(flags), kind: 'ssh', fingerprint };
   const { id = '' } = await client.call('POST', '/shoal/v1/credentials', body);
   const command = quoteWords(['shoal', 'dial-stdio', '--credential', id, '--socket', path]);
   // Within quotes, sshd knows only this one escape (sshd(8), AUTHORIZED_KEYS FILE FORMAT).
-  console.log(`restrict,command="${command.replaceAll('"', '\\"')}" ${key} ${flags.name}`);
+  console.log(
+    `restrict,command="${command.replaceAll('"', '\\"')}" ${type} ${base64} ${flags.name}`,
+  );
   console.error(
     `Add this line to ~/.ssh/authorized_keys on each manager, for a user who may open the agent's socket.\nTo revoke it: shoal access revoke ${shortId(id)}`,
   );
@@ -119,7 +127,7 @@ export function addAccessCommands(program: ShoalCommand): void {
     .requiredOption(...ROLE_FLAG);
   addOptions(sshKey, COMMON_FLAGS)
     .examples('shoal access ssh-key --name ci --role deployer --stack shop ci.pub')
-    .agentAction(addSshKey);
+    .agentAction(addSshKeys);
   access
     .command('ls')
     .alias('list')

@@ -148,7 +148,10 @@ t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, 
 
   await t.test('a damaged file is named', async (t) => {
     writeFileSync(file, '{"swarms": [{"id": "ours", "managers": [null]}]}');
-    t.match(await write(), { code: 2, stderr: /swarms.json is damaged: delete it/ });
+    t.match(await write(), {
+      code: 2,
+      stderr: /swarms.json is damaged \(swarm 1 needs .*\): correct it/,
+    });
     t.match(await write({ SHOAL_SOCKET: `${sshd.folder}/a` }), { code: 0, written: /^a$/ });
   });
 });

@@ -5,6 +5,7 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import t, { type Test } from 'tap';
+import { ed25519Key } from '../support/ssh-key.js';
 import { startOnTerminal } from './pty.js';
 import { root, scratch, startShoal } from './shoal.js';
 
@@ -70,10 +71,13 @@ t.test('snapshot inspect and restore upload what they read from a pipe', async (
 
 t.test('text files are read from standard input', async (t) => {
   const { sh, directory } = await setUp(t);
-  t.match(await sh('echo ssh-ed25519 AAAA me | shoal access ssh-key --role viewer -'), {
-    code: 0,
-    stdout: /" ssh-ed25519 AAAA client\n$/,
-  });
+  t.match(
+    await sh(`echo ssh-ed25519 ${ed25519Key('a')} me | shoal access ssh-key --role viewer -`),
+    {
+      code: 0,
+      stdout: `" ssh-ed25519 ${ed25519Key('a')} client\n`,
+    },
+  );
   t.hasStrict(await sh('echo name: x | shoal gameday --print -'), { code: 0, stdout: 'name: x\n' });
   // Without -c, the variables are read twice: to find the compose file, and to interpolate it.
   writeFileSync(join(directory, 'compose.yml'), 'services: { web: { image: "web:$PIPED_TAG" } }');

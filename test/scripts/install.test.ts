@@ -3,6 +3,7 @@ import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
+import { findChecksum } from '../../src/tools/setup/checksums.js';
 import { scratch } from '../cli/shoal.js';
 
 /** Makes a home folder, and releases whose command only prints its version. */
@@ -51,4 +52,24 @@ t.test('neither a signal nor a failed rename leaves the user without a client', 
   t.has(install(3), { status: 1 });
   t.equal(sh('.local/bin/shoal').stdout, 'shoal 2\n');
   t.strictSame(readdirSync(join(home, '.local/lib')), ['shoal']);
+});
+
+t.test('install.sh and node add read all forms of SHA256SUMS', async (t) => {
+  const { home, sh, install } = prepare(t);
+  install(1);
+  const sum = sh('cut -c1-64 SHA256SUMS').stdout.trim();
+  const run = (list: Buffer) => {
+    writeFileSync(join(home, 'SHA256SUMS'), list);
+    return sh(`cp '${packageRoot()}/install.sh' .; sh install.sh`);
+  };
+  for (const list of [
+    Buffer.from(`\ufeff${sum} *./shoal-1.tgz \r\n`),
+    Buffer.from(`# sums\nSHA256 (shoal-1.tgz) = ${sum}`),
+    Buffer.from(`\ufeff${sum.toUpperCase()}  shoal-1.tgz\r\n`, 'utf16le'),
+  ]) {
+    t.has(run(list), { status: 0, stderr: '' });
+    t.equal(findChecksum(list, 'shoal-1.tgz'), sum);
+    t.equal(findChecksum(list, '1.tgz'), undefined);
+  }
+  t.match(run(Buffer.from(`${'0'.repeat(64)} *shoal-1.tgz`)), { status: 1, stderr: /is wrong/ });
 });

@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from '
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { attempt } from '../../base/attempt.js';
-import { parseJson } from '../../base/json.js';
+import { parseEditedJson } from '../../base/edited-json.js';
 import { usage } from '../error.js';
 import { parseAgentAddress } from './address.js';
 import type { SshDestination } from './ssh-words.js';
@@ -38,9 +38,20 @@ const isSwarm = (swarm: KnownSwarm | null) =>
 export function readKnownSwarms(): readonly KnownSwarm[] {
   const path = knownSwarmsPath();
   if (!existsSync(path)) return [];
-  const { swarms } = (parseJson(readFileSync(path, 'utf8')) ?? {}) as { swarms?: unknown };
-  if (Array.isArray(swarms) && swarms.every(isSwarm)) return swarms;
-  throw usage(`${path} is damaged: delete it, and run 'shoal node add USER@MANAGER' again`);
+  const damaged = (cause: string, line?: number) =>
+    usage(
+      `${path}${line ? `:${line}` : ''} is damaged (${cause}): correct it, or delete it and run 'shoal node add USER@MANAGER' again`,
+    );
+  const parsed = parseEditedJson(readFileSync(path));
+  if ('error' in parsed) throw damaged(parsed.error, parsed.line);
+  // Writes are atomic, so an empty file is one that the user has emptied.
+  if (parsed.value === undefined) return [];
+  const { swarms } = (parsed.value ?? {}) as { swarms?: unknown };
+  if (!Array.isArray(swarms)) throw damaged('"swarms" must be a list');
+  const invalid = swarms.findIndex((swarm) => !isSwarm(swarm));
+  if (invalid >= 0)
+    throw damaged(`swarm ${invalid + 1} needs an id, and managers with ssh:// URLs`);
+  return swarms;
 }
 
 /** Commands run side by side, so each writes a file of its own and renames it. */

@@ -3,8 +3,8 @@ import { existsSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { usage } from '../error.js';
 import { Budget } from './budget.js';
-import { readVariables } from './env-file.js';
 import type { LoadOptions } from './load.js';
+import { readProjectVariables } from './project-variables.js';
 
 /** Both lists are in compose's order of preference. */
 const NAMES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];
@@ -19,8 +19,7 @@ export function findComposeFiles(
 ): string[] {
   // Loading the files reads the variables again, and warns then.
   const reading = { budget: new Budget(), warn: () => {} };
-  const fromShell = (name: string) => (Object.hasOwn(env, name) ? env[name] : undefined);
-  const variables = readVariables(start, envFiles, fromShell, reading);
+  const variables = readProjectVariables([start], { env, envFiles }, reading);
   const listed = variables('COMPOSE_FILE');
   if (listed) return listed.split(variables('COMPOSE_PATH_SEPARATOR') || ':');
   for (let folder = start; ; folder = dirname(folder)) {

@@ -4,28 +4,28 @@ import { stringify } from 'yaml';
 import { Budget } from './budget.js';
 import { isBuilt, readBuild } from './build.js';
 import { convertStack, type Stack } from './convert.js';
-import { readEnvironment, readLabels, readVariables } from './env-file.js';
+import { readEnvironment, readLabels } from './env-file.js';
 import { escapeDollars, metered, type Variables, type Warn } from './interpolate.js';
 import { type Locator, located } from './locations.js';
 import { type ComposeFile, type ComposeService, checkCompose } from './model.js';
 import { Project } from './project.js';
+import { readProjectVariables, type VariableSources } from './project-variables.js';
 import { nameOfFile } from './yaml-file.js';
 
 const PROJECT_VARIABLE = 'COMPOSE_PROJECT_NAME';
 const WARNINGS_MAX = 1_000;
 
-export interface LoadOptions {
+export interface LoadOptions extends VariableSources {
   /** `-` is standard input. Later files override earlier ones. */
   readonly paths: readonly string[];
-  /** Default: `.env` next to the first file. */
-  readonly envFiles?: readonly string[] | undefined;
+  /** Without `-c`: the working directory, whose `.env` takes precedence over the one next to the first file. */
+  readonly discoveredFrom?: string | undefined;
   readonly profiles?: readonly string[] | undefined;
   readonly skipInterpolation?: boolean | undefined;
   /** Services that have both `image` and `build` are built too. */
   readonly buildsAll?: boolean | undefined;
   /** Name of the stack, if it is known: the default of `COMPOSE_PROJECT_NAME`. */
   readonly stack?: string | undefined;
-  readonly env: NodeJS.ProcessEnv;
   readonly warn: Warn;
 }
 
@@ -42,13 +42,12 @@ export interface LoadedCompose {
 
 /** @throws CliError CLI_SPEC with file, line and path of the invalid key. */
 export function loadCompose(options: LoadOptions): LoadedCompose {
-  const { paths, env, envFiles, skipInterpolation = false, buildsAll = false } = options;
+  const { paths, discoveredFrom, skipInterpolation = false, buildsAll = false } = options;
   const [first = '-'] = paths;
   const folder = first === '-' ? process.cwd() : dirname(resolve(first));
   const warn = withoutRepeats(options.warn);
   const reading = { budget: new Budget(), warn };
-  const fromShell: Variables = (name) => (Object.hasOwn(env, name) ? env[name] : undefined);
-  const given = readVariables(folder, envFiles, fromShell, reading);
+  const given = readProjectVariables([discoveredFrom ?? folder, folder], options, reading);
   let projectName = options.stack;
   const variables: Variables = (name) => {
     if (name !== PROJECT_VARIABLE || given(name)) return given(name);

@@ -80,7 +80,11 @@ export class Project {
   }
 
   #parse(path: string): Layer {
-    return entryOf(this.#parsed, path, () => readYamlFile(path, this.#options));
+    // An override is often commented out. Empty standard input more likely means that a generator has failed.
+    const mayBeEmpty = this.#parsed.size > 0 && path !== '-';
+    return entryOf(this.#parsed, path, () =>
+      readYamlFile(path, this.#options, 'services', mayBeEmpty),
+    );
   }
 
   #read(path: string, folder: string): Layer {

@@ -12,7 +12,7 @@ import {
 } from 'yaml';
 import { specError } from '../error.js';
 import type { EnvFileReading } from './env-file.js';
-import { isTree, type Layer } from './merge.js';
+import { isTree, type Layer, NONE_REPLACED } from './merge.js';
 import { inputName, readText } from './read-text.js';
 import { DEPTH_MAX, TOO_DEEP, YamlTree } from './yaml-tree.js';
 
@@ -42,6 +42,7 @@ export function readYamlFile(
   path: string,
   { budget, warn }: EnvFileReading,
   mainKey = 'services',
+  mayBeEmpty = false,
 ): Layer {
   const name = nameOfFile(path);
   const lineCounter = new LineCounter();
@@ -80,6 +81,10 @@ export function readYamlFile(
         YAML_ERRORS[error.code] ?? `invalid YAML: ${error.message}`,
       );
     document = one;
+  }
+  if (document === undefined && mayBeEmpty) {
+    warn(`${name}: the file is empty`);
+    return { tree: {}, replaced: NONE_REPLACED, locations: [] };
   }
   if (document === undefined) throw specError(name, `the file is empty: it must define ${mainKey}`);
   const { value, replaced, locate } = new YamlTree(document, lineAt, budget);

@@ -77,7 +77,16 @@ function load(flags: FileFlags, stack?: string): LoadedCompose {
   // An override often has settings for development, so the user must see that it is used.
   if (flags.composeFile === undefined) console.error(printable(`Using ${paths.join(' and ')}`));
   const { profile: profiles, skipInterpolation, build: buildsAll } = flags;
-  return loadCompose({ ...options, paths, stack, profiles, skipInterpolation, buildsAll });
+  const discoveredFrom = flags.composeFile ? undefined : process.cwd();
+  return loadCompose({
+    ...options,
+    paths,
+    discoveredFrom,
+    stack,
+    profiles,
+    skipInterpolation,
+    buildsAll,
+  });
 }
 
 function checkStackName(name: string): void {

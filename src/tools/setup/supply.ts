@@ -1,4 +1,5 @@
 // Gets a complete package for each kind of host when the user has named none (ADR 69).
+
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
@@ -14,6 +15,7 @@ import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { timeoutSignal } from '../../base/io/timeout-signal.js';
 import { unfinished } from '../../cli/error.js';
 import { LocalEngine, lastLine } from '../../cli/local-engine.js';
+import { findChecksum } from './checksums.js';
 import type { PackageNeed } from './core/checks.js';
 import {
   PACKAGE_BYTES_MAX,
@@ -72,8 +74,7 @@ async function download(address: string, name: string): Promise<Package> {
     readReleaseFile(address, file).catch((error) => {
       throw fail(`${address}/${file} cannot be read (${errorMessage(error.cause ?? error)})`);
     });
-  const sums = (await read('SHA256SUMS')).toString().split('\n');
-  const listed = sums.find((line) => line.slice(66).trim() === name)?.slice(0, 64);
+  const listed = findChecksum(await read('SHA256SUMS'), name);
   if (listed === undefined) throw fail(`${address}/SHA256SUMS does not list ${name}`);
   const bytes = await read(name);
   if (hashOf(bytes) !== listed) throw fail(`the SHA-256 of ${address}/${name} is wrong`);

@@ -10,6 +10,7 @@ import { awaitGreeting } from '../../../src/cli/client/ssh-tunnel.js';
 import { Tunnel } from '../../../src/cli/client/tunnel.js';
 import { ADMIN_RIGHTS, SSH_LOGIN_PATH } from '../../../src/model/access.js';
 import { shoalCommand, startShoal } from '../../cli/shoal.js';
+import { ed25519Key } from '../../support/ssh-key.js';
 import { serve, temporaryFolder } from '../harness.js';
 
 const PATH = '/shoal/v1/credentials';
@@ -72,7 +73,7 @@ t.test('repeating `access ssh-key` prints the same line, and issues nothing', as
   const { socketPath, backend } = await serve(t);
   const file = join(temporaryFolder(t), 'key.pub');
   const issue = (key: string, ...flags: string[]) => {
-    writeFileSync(file, `ssh-ed25519 ${key} me@host\n`);
+    writeFileSync(file, `ssh-ed25519 ${ed25519Key(key)} me@host\n`);
     const common = [
       'access',
       'ssh-key',

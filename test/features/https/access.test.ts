@@ -54,6 +54,8 @@ t.test('htpasswd files as people make them', async (t) => {
     Buffer.from(`${ACCOUNT}\n\n`),
     Buffer.from(`\ufeff# staff\r\n  ${ACCOUNT}:Ann Example\r\n`),
     Buffer.from(`\ufeff${ACCOUNT}\r\n`, 'utf16le'),
+    Buffer.from(`\ufeff${ACCOUNT}`, 'utf16le').swap16(),
+    Buffer.from(`# café\r${ACCOUNT}\r`, 'latin1'),
     Buffer.from(ACCOUNT.replace(':', '  ')),
     Buffer.from(ACCOUNT.split('$').join('$$')),
   ])

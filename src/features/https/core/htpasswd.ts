@@ -1,5 +1,7 @@
 /** This file reads the users and password hashes of an htpasswd file. No fault quotes the file, which may hold a password. */
 
+import { decodeText } from '../../../base/text-encoding.js';
+
 const ACCOUNTS_MAX = 256;
 /** Caddy expands braces in a name. */
 const USER = /^[^\p{C}:{}\\\ufffd]{1,255}$/u;
@@ -10,10 +12,12 @@ const REMEDY = "write it with 'htpasswd -nB USER'";
 /** `accounts` has `USER:HASH` in each line, and is empty if there is a fault. */
 export function readHtpasswd(file: Buffer): { accounts: string; fault?: string } {
   const refuse = (fault: string) => ({ accounts: '', fault });
-  // PowerShell redirects output as UTF-16.
-  const text = file.toString(file[0] === 0xff && file[1] === 0xfe ? 'utf16le' : 'utf8');
+  const decoded = decodeText(file);
+  // Invalid bytes do no harm in a comment, and `USER` rejects them in a name.
+  const text =
+    'text' in decoded ? decoded.text : file.toString(file[0] === 0xff ? 'utf16le' : 'utf8');
   const accounts = new Map<string, string>();
-  for (const [at, written] of text.split('\n').entries()) {
+  for (const [at, written] of text.split(/\r\n?|\n/).entries()) {
     const line = written.trim();
     if (line === '' || line.startsWith('#')) continue;
     // A Caddyfile has a space for the colon, and a compose file doubles each `$`.

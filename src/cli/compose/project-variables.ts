@@ -1,0 +1,35 @@
+/** Chooses the env files for interpolation, by the rules of docker compose. */
+import { type EnvFileReading, readVariables } from './env-file.js';
+import type { Variables } from './interpolate.js';
+
+export interface VariableSources {
+  readonly env: NodeJS.ProcessEnv;
+  /** `--env-file`. Default: those of `COMPOSE_ENV_FILES`, or else `.env`. */
+  readonly envFiles?: readonly string[] | undefined;
+}
+
+/** @param directories Where to look for `.env`. Earlier ones take precedence, and the shell over all. */
+export function readProjectVariables(
+  directories: readonly string[],
+  { env, envFiles }: VariableSources,
+  reading: EnvFileReading,
+): Variables {
+  const shell: Variables = (name) => (Object.hasOwn(env, name) ? env[name] : undefined);
+  const listed = envFiles ?? shell('COMPOSE_ENV_FILES')?.split(',').filter(Boolean) ?? [];
+  if (listed.length > 0) return readVariables('.', listed, shell, reading);
+  if (disablesEnvFile(shell, reading)) return shell;
+  const variables = [...new Set(directories)].reduce<Variables>(
+    (outer, directory) => readVariables(directory, undefined, outer, reading),
+    shell,
+  );
+  // A `.env` can also disable itself.
+  return disablesEnvFile(variables, reading) ? shell : variables;
+}
+
+function disablesEnvFile(variables: Variables, { warn }: EnvFileReading): boolean {
+  const value = variables('COMPOSE_DISABLE_ENV_FILE') || 'false';
+  if (/^(?:1|t|true)$/i.test(value)) return true;
+  if (!/^(?:0|f|false)$/i.test(value))
+    warn(`COMPOSE_DISABLE_ENV_FILE is ignored: it must be true or false, not '${value}'`);
+  return false;
+}
