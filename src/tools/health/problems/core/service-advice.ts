@@ -5,7 +5,7 @@ import { canonicalJson, normalTask } from '../../../../model/spec-changes.js';
 import { isSharedAndWritable } from '../../../../model/update-config.js';
 import type { ServiceFacts } from './facts.js';
 import type { RuleContext } from './rule.js';
-import { formatSpan, isPlainWord, listWords } from './words.js';
+import { isPlainWord, listWords } from './words.js';
 
 /** An older update is not suspected of causing a failure. */
 const RECENT_UPDATE_MS = 3_600_000;
@@ -73,9 +73,9 @@ export function adviseOnLastUpdate(f: OfService): string | undefined {
   if (previousSpec === undefined || versionOf(previousSpec) === versionOf(spec)) return undefined;
   const advice = adviseOnRollback(f);
   if (['updating', 'paused'].includes(updateStatus?.state ?? '')) return advice;
-  const ageMs = Math.max(0, f.context.atMs - (updateStatus?.startedAtMs ?? updatedAtMs));
+  const ageMs = f.context.atMs - (updateStatus?.startedAtMs ?? updatedAtMs);
   if (advice === undefined || ageMs > RECENT_UPDATE_MS) return undefined;
-  return `if this began with its update ${formatSpan(ageMs)} ago, ${advice}`;
+  return `if this began with its recent update, ${advice}`;
 }
 
 const networksOf = (spec: ServiceSpec | undefined) => (spec ? listNetworks(spec) : []);
