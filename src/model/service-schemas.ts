@@ -213,6 +213,8 @@ export const serviceEntrySchema = z.object({
   virtualIps: z.array(virtualIpSchema),
   /** Its update waits for a node, so no new task may take over from an old one. */
   awaitsNodes: z.literal(true).exactOptional(),
+  /** During a trial of the previous version, exactly the tasks of this spec version are in reserve (ADR 65). */
+  reserveVersion: z.int().min(0).exactOptional(),
   /** Ports published in ingress mode. */
   ports: z.array(openPortSchema),
   /** Networks of the service, with its DNS aliases. */

@@ -248,6 +248,10 @@ export const CAUSES = {
     text: 'update rolled back: {after} of the requests were answered with 5xx while its tasks ran, and {before} before',
     shown: 'update rolled back because more requests were answered with 5xx',
   },
+  held: {
+    text: '{what} held: requests fail with 5xx, and {finding}; {remedy}',
+    shown: 'held because requests fail with 5xx',
+  },
   rollbackPaused: afterFailure('rollback paused'),
   rollbackRefused: {
     text: 'the spec before cannot be used any more: {why}',
@@ -282,6 +286,7 @@ export const CAUSES = {
   enforced: { text: 'task rejected by constraint enforcer' },
   updating: { text: 'update in progress' },
   updated: { text: 'update completed' },
+  rollingBack: { text: 'rollback in progress' },
   rolledBack: { text: 'rollback completed' },
   rollbackRequested: { text: 'manually requested rollback' },
 } as const satisfies Record<string, Wording>;

@@ -42,6 +42,17 @@ t.test('the list of tasks and the progress of a deployment say what a task lacks
   );
 });
 
+t.test('the progress of an update quotes its message only while it is held', async (t) => {
+  const Spec = { Name: 'web', Mode: { Replicated: { Replicas: 1 } }, TaskTemplate: {} };
+  const describe = (Message: string) => {
+    const service = { Spec, UpdateStatus: { State: 'updating', Message } };
+    return measureProgress(service as unknown as ServiceJson, [], 'update').text;
+  };
+  const held = 'update held: requests fail with 5xx, and both fail; wait';
+  t.equal(describe(held), `web: 0/1 running: ${held}`);
+  t.equal(describe('update in progress'), 'web: 0/1 running');
+});
+
 t.test('the progress of a migration says that it is complete', async (t) => {
   const describe = (...states: string[]) => {
     const Mode = { Replicated: { Replicas: states.length } };

@@ -22,7 +22,7 @@ interface Scenario {
 const chooseAny = (prng: Prng) => [`c${prng.nextBelow(500)}`, `/${prng.nextBelow(20)}`] as const;
 const change = (before: number, after: number) => (atMs: number) => (atMs < 0 ? before : after);
 
-/** Returns when the update is rolled back, and with which shares. */
+/** Returns when a rise of errors is detected, and with which shares. */
 function simulate(seed: number, scenario: Scenario) {
   const { perSecond, fails, choose = chooseAny, fromMs = -15_000, untilMs = 12_000 } = scenario;
   const prng = new Prng(seed);
@@ -92,7 +92,7 @@ const HARMLESS: Record<string, Scenario> = {
 };
 
 for (const [name, scenario] of Object.entries(HARMLESS))
-  t.test(`no rollback: ${name}`, async (t) => {
+  t.test(`no rise: ${name}`, async (t) => {
     t.strictSame(simulateAll(25, scenario).filter(Boolean), []);
   });
 
@@ -122,7 +122,7 @@ const HARMFUL: Record<string, Scenario & { readonly withinMs: number }> = {
 };
 
 for (const [name, scenario] of Object.entries(HARMFUL))
-  t.test(`a rollback: ${name}`, async (t) => {
+  t.test(`a rise: ${name}`, async (t) => {
     const late = simulateAll(25, scenario).filter((one) => !one || one.atMs > scenario.withinMs);
     t.strictSame(late, []);
   });

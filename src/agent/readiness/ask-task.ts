@@ -118,10 +118,10 @@ function requestHttp(socket: Socket, probe: TaskProbe, address: string, cookie: 
       connection: 'close',
       ...(visitor && {
         accept: '*/*',
-        'x-forwarded-for': address,
+        'x-forwarded-for': visitor.client ?? address,
         'x-forwarded-host': visitor.host,
         'x-forwarded-proto': visitor.scheme,
-        'x-real-ip': address,
+        'x-real-ip': visitor.client ?? address,
       }),
       ...(cookie !== '' && { cookie }),
     },

@@ -25,6 +25,8 @@ export class Reserves {
   readonly #idsByReplica = new MultiMap<string, string>();
   readonly #changedReplicas = new Set<string>();
   readonly #reserves = new Set<string>();
+  /** Maps the id of a service in a trial to the version that is in reserve. */
+  readonly #trials = new Map<string, number>();
 
   /** @param isGradual Whether the service has asked for old and new tasks to share its traffic. */
   constructor(isGradual: (serviceId: string) => boolean) {
@@ -41,6 +43,14 @@ export class Reserves {
     setOrDelete(this.#members, id, member);
     this.#index(id, true);
     if (member === undefined) this.#reserves.delete(id);
+  }
+
+  /** Puts a version in reserve instead of the tasks that it has replaced (ADR 65). `undefined` ends that. */
+  setTrial(serviceId: string, version: number | undefined): void {
+    if (this.#trials.get(serviceId) === version) return;
+    setOrDelete(this.#trials, serviceId, version);
+    for (const { replica, endpoint } of this.#members.values())
+      if (endpoint.service?.id === serviceId) this.#changedReplicas.add(replica);
   }
 
   /** Returns the result of the last `takeChanges`. */
@@ -62,7 +72,11 @@ export class Reserves {
       const tasks = this.#listTasks(replica);
       for (const id of this.#idsByReplica.get(replica)) {
         const { endpoint } = this.#members.get(id) as Member;
-        const isReserve = tasks.some((other) => this.#replaces(other, endpoint));
+        const version = this.#trials.get(endpoint.service?.id ?? '');
+        const isReserve =
+          version === undefined
+            ? tasks.some((other) => this.#replaces(other, endpoint))
+            : isReady(endpoint) && endpoint.service?.version === version;
         if (isReserve === this.has(id)) continue;
         if (isReserve) this.#reserves.add(id);
         else this.#reserves.delete(id);

@@ -337,6 +337,7 @@ export class TablePublisher {
       for (const networkId of affected)
         this.#servicesByNetwork.set(networkId, id, current.includes(networkId));
       this.#setService(id, affected);
+      this.#reserves.setTrial(id, after?.reserveVersion);
       for (const one of this.#followers) one.setService(before, after);
     }
     this.#options.checks.update();

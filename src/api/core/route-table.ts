@@ -143,6 +143,7 @@ export const AGENT_RULES = {
 
   'GET /shoal/v1/https/routes': viewer,
   'POST /shoal/v1/https/error-counts': forManagers(admin),
+  'POST /shoal/v1/https/replay': forManagers(admin),
   'GET /shoal/v1/certificates': viewer,
   'POST /shoal/v1/certificates/rotate': admin,
   'POST /shoal/v1/certificates/:name/renew': admin,

@@ -111,7 +111,7 @@ export async function waitConverged(
     const progress = await readProgress(api, ref, expected);
     waiting = progress.waiting;
     const { service, name, state, text, isShort, isConstrained } = progress;
-    if (state === 'rollback_started') return { text: `${name}: rolling back` };
+    if (state === 'rollback_started') return { text: `${name}: rolling back${quoteHold(service)}` };
     if (isConstrained) {
       constraints ??= nameConstraints(api, name);
       return { text: `${text}${await constraints}` };
@@ -205,7 +205,7 @@ export function measureProgress(
     ({ Status }) => readReason('startedWithWarning', Status.Message) ?? [],
   )[0]?.warning;
   const note = unready ? `: ${unready.Status.Message}` : warning ? `, but ${warning}` : '';
-  const reason = lastError(recent) || note;
+  const reason = quoteHold(service) || lastError(recent) || note;
   const states = new Set(converged.map(({ Status }) => Status.State));
   const word = job ? 'complete' : [...states].sort().join(' or ') || 'running';
   const text = job?.Schedule
@@ -229,6 +229,12 @@ export function measureProgress(
       ? []
       : tasks.filter((task) => hasFailed(task) || (!mayEnd && isComplete(task))),
   };
+}
+
+/** Returns why errors hold the service's update or rollback, as the end of a message. */
+export function quoteHold(service: ServiceJson | undefined): string {
+  const message = service?.UpdateStatus?.Message;
+  return readReason('held', message) ? `: ${message}` : '';
 }
 
 function describeWaiting(service: string, { Slot, NodeID, Status, NextAttemptAt }: TaskJson) {

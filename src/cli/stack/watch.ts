@@ -22,6 +22,7 @@ import {
   nameConstraints,
   newestFirst,
   poll,
+  quoteHold,
   suggestStopFirst,
   type WaitOptions,
   waitingFor,
@@ -361,7 +362,7 @@ export class DeployWatch {
       const result = new Map(
         this.#watched.map((one) => [one, services.get(one.name)?.UpdateStatus?.State]),
       );
-      const text = `${of.name}: update failed, and its rollback has not ended: ${cause}`;
+      const text = `${of.name}: update failed, and its rollback has not ended: ${cause}${quoteHold(services.get(of.name))}`;
       return [...result.values()].includes('rollback_started') ? { text } : { text, result };
     }).catch((error) => {
       this.failure = { error, result: { outcome: 'failed', cause: `${of.name}: ${cause}` } };

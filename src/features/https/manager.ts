@@ -13,7 +13,7 @@ import {
   readAccounts,
 } from './manager/own-certificates.js';
 import { ProxyReconciler } from './manager/proxy-reconciler.js';
-import { type AskErrorCounts, UpdateWatch } from './manager/update-watch.js';
+import { type ProxyNodes, UpdateWatch } from './manager/update-watch.js';
 import { isProxy, isProxyTask } from './model/http-routes.js';
 
 export const httpsOnManager: ManagerFeature = (manager, wake) =>
@@ -69,8 +69,8 @@ export class HttpsManager implements ManagerHooks {
   }
 
   /** Starts the rollbacks by 5xx, for which the agent must reach other nodes. */
-  watchUpdates(ask: AskErrorCounts): void {
-    this.#updates ??= new UpdateWatch(this.#manager, ask);
+  watchUpdates(proxies: ProxyNodes): void {
+    this.#updates ??= new UpdateWatch(this.#manager, proxies);
   }
 
   get state() {

@@ -10,20 +10,34 @@ import { ProxyFiles } from './node/proxy-files.js';
 import { ProxyRequests } from './node/proxy-requests.js';
 import { addRequestMetrics } from './node/request-metrics.js';
 import { ERROR_COUNTS_PATH, errorAnswer, errorQuestion } from './wire/error-counts.js';
+import { REPLAY_PATH, replayRequest, replayResponse } from './wire/replay.js';
 
 export const httpsOnNode: NodeFeature = {
   open({ config, node, nodes, log, gatherFacts }) {
     let own: ProxyRequests | undefined;
     node.onManager((manager) =>
-      manager.feature(HttpsManager).watchUpdates(async (nodeId, updates) => {
-        if (nodeId === manager.group.nodeId) return own?.countErrors(updates) ?? [];
-        const request = { method: 'POST', path: ERROR_COUNTS_PATH, json: { updates } } as const;
-        const answer = await askAgent(nodes.upstream(nodeId), request, errorAnswer);
-        return typeof answer === 'string' ? [] : answer.counts;
+      manager.feature(HttpsManager).watchUpdates({
+        async countErrors(nodeId, updates) {
+          if (nodeId === manager.group.nodeId) return own?.countErrors(updates) ?? [];
+          const request = { method: 'POST', path: ERROR_COUNTS_PATH, json: { updates } } as const;
+          const answer = await askAgent(nodes.upstream(nodeId), request, errorAnswer);
+          return typeof answer === 'string' ? [] : answer.counts;
+        },
+        async replay(nodeId, targets) {
+          if (nodeId === manager.group.nodeId) return own?.replay(targets);
+          const request = { method: 'POST', path: REPLAY_PATH, json: targets } as const;
+          const response = await askAgent(nodes.upstream(nodeId), request, replayResponse);
+          return typeof response === 'string' ? undefined : response.failures;
+        },
       }),
     );
     return {
-      routes: [...certificateRoutes(node), listingRoute(gatherFacts), errorsRoute(() => own)],
+      routes: [
+        ...certificateRoutes(node),
+        listingRoute(gatherFacts),
+        errorsRoute(() => own),
+        replayRoute(() => own),
+      ],
       addMetrics(metrics) {
         addCertificateMetrics(metrics, node);
         addRequestMetrics(metrics, () => own);
@@ -103,6 +117,12 @@ const errorsRoute = (own: () => ProxyRequests | undefined): Route =>
   plainRoute('POST', ERROR_COUNTS_PATH, async (call) => {
     const { updates } = readBody(errorQuestion, await call.body());
     return json({ counts: own()?.countErrors(updates) ?? [] });
+  });
+
+const replayRoute = (own: () => ProxyRequests | undefined): Route =>
+  plainRoute('POST', REPLAY_PATH, async (call) => {
+    const targets = readBody(replayRequest, await call.body());
+    return json({ failures: await own()?.replay(targets) });
   });
 
 function certificateRoutes(node: OwnNode): Route[] {

@@ -20,6 +20,8 @@ export interface TaskListeners {
 export interface Visitor {
   readonly host: string;
   readonly scheme: 'http' | 'https';
+  /** The client's address. The default is the task's own. */
+  readonly client?: string;
 }
 
 export interface TaskProbe {

@@ -61,3 +61,17 @@ t.test('a task has a predecessor until that one is gone', async (t) => {
   reserves.set('0', 'a', undefined);
   t.equal(reserves.hasPredecessor('1'), false);
 });
+
+t.test('a trial puts all ready tasks of the new version in reserve, until it ends', async (t) => {
+  const others = [
+    { ...v2, serviceId: 'db' },
+    { ...v2, slot: 3, state: 'starting' },
+  ] as const;
+  const reserves = derive([v1, v2, { ...v2, slot: 2 }, ...others]);
+  const listReserves = (version: number | undefined) => {
+    reserves.setTrial('web', version);
+    reserves.takeChanges();
+    return [...'01234'].filter((id) => reserves.has(id)).join();
+  };
+  t.strictSame([undefined, 2, undefined].map(listReserves), ['0', '1,2', '0']);
+});

@@ -172,3 +172,14 @@ t.test('a wrong port is a problem with the right one as its remedy', async (t) =
     ]),
   );
 });
+
+t.test('a name is not reported as served while errors hold its update', async (t) => {
+  const during = (more: object) => {
+    const updateStatus = { state: 'updating', message: 'why', ...more } as const;
+    const task = makeTask('running', 100);
+    const services = [makeService([task], 1, { updateStatus }), proxyWith(task)];
+    return stateOf(factsOf(caddy(), {}, { services }));
+  };
+  t.equal(during({ hold: 'wait' }), 'https unserved why');
+  t.equal(during({}), 'https served');
+});

@@ -1,8 +1,12 @@
 import t from 'tap';
-import type { AskErrorCounts } from '../../../src/features/https/manager/update-watch.js';
+import type { ProxyNodes } from '../../../src/features/https/manager/update-watch.js';
 import { HttpsManager } from '../../../src/features/https/manager.js';
 import { levelOf, SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import { NAMESPACE_LABEL, type ServiceSpec } from '../../../src/model/service-model.js';
+import {
+  NAMESPACE_LABEL,
+  type ServiceSpec,
+  type UpdateStatus,
+} from '../../../src/model/service-model.js';
 import { readReason } from '../../../src/model/task-reasons.js';
 import { MANAGER_WAIT, type ManagerHost, World } from '../../control/manager/managers.js';
 import { networkSpec } from '../../control/support.js';
@@ -13,7 +17,7 @@ const SKEW_MS = 1_800_000;
 const intervals = (errors: number) => Array.from({ length: 8 }, () => ({ requests: 100, errors }));
 
 t.test(
-  'the next leader rolls back what answers with 5xx, unless its spec says otherwise',
+  'an update is held while both versions fail, and the next leader rolls it back once the old one works',
   async (t) => {
     await World.run({ managers: 3, featureLevel: SUPPORTED_LEVEL }, async (world) => {
       const levelAt = ({ manager }: ManagerHost) => levelOf(manager.cluster());
@@ -25,14 +29,21 @@ t.test(
       let errors = 2;
       const windowsMs = new Map<string, number>();
       let oldestMs = 0;
-      const ask: AskErrorCounts = async (_node, updates) =>
+      const countErrors: ProxyNodes['countErrors'] = async (_node, updates) =>
         updates.map(({ service, update, ageMs, runningMs }) => {
           oldestMs = Math.max(oldestMs, ageMs, runningMs);
           windowsMs.set(service, runningMs);
           asked.set(service, (asked.get(service) ?? new Set<string>()).add(update));
           return { update, before: intervals(2), after: intervals(errors) };
         });
-      for (const { manager } of world.hosts) manager.feature(HttpsManager).watchUpdates(ask);
+      let oldFailures = 4;
+      const replay: ProxyNodes['replay'] = async (_node, request) => {
+        replayed.add(`${request.old.address}/24 ${request.new.address}/24`);
+        return { old: oldFailures, new: 4 };
+      };
+      const replayed = new Set<string>();
+      for (const { manager } of world.hosts)
+        manager.feature(HttpsManager).watchUpdates({ countErrors, replay });
       const { manager } = world.followers[0] ?? world.first;
       const networks = [{ target: (await manager.createNetwork(networkSpec('net'))).id }];
       const specOf = (name: string, labels: Record<string, string>, more = {}): ServiceSpec => ({
@@ -59,6 +70,15 @@ t.test(
           ]);
         return status?.state === 'running';
       });
+      const runTasks = (id: typeof proxy.id, count: number) =>
+        until('its tasks are running', { ...MANAGER_WAIT, timeoutMs: WAIT_MS }, () => {
+          const tasks = manager.tasksOfService(id);
+          const status = { state: 'running', atMs: Date.now(), message: '' } as const;
+          for (const one of tasks)
+            if (one.nodeId && one.desiredState === 'running' && one.status.state !== 'running')
+              session.reportTasks([{ taskId: one.id, status }]);
+          return tasks.filter((one) => one.status.state === 'running').length === count && tasks;
+        });
       const startUpdate = async (name: string, more = {}, labels = {}) => {
         const spec = specOf(
           name,
@@ -71,6 +91,7 @@ t.test(
           { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
           () => manager.tasksOfService(id).length > 0,
         );
+        if (name === 'web') await runTasks(id, 1);
         const next = {
           ...spec,
           task: { ...spec.task, container: { image: 'host', args: ['new'] } },
@@ -85,7 +106,8 @@ t.test(
         return () => manager.service(id);
       };
       const own = await startUpdate('own', { update: { failureAction: 'pause' } });
-      const web = await startUpdate('web');
+      await startUpdate('off', {}, { 'shoal.ready-timeout': 'off' });
+      const web = await startUpdate('web', { update: { monitorMs: 10 * WAIT_MS } });
       await until('the leader asks', { ...MANAGER_WAIT, timeoutMs: WAIT_MS }, () =>
         asked.has('web'),
       );
@@ -122,15 +144,37 @@ t.test(
 
       t.ok(oldestMs < SKEW_MS / 2, 'ages do not depend on the clock of the proposer');
 
-      await world.leader.closeManager();
+      const tasks = await runTasks(web()?.id ?? proxy.id, 2);
       errors = 40;
+      await until('both versions fail', { ...MANAGER_WAIT, timeoutMs: WAIT_MS }, () =>
+        web()?.updateStatus?.message.includes('fails too'),
+      );
+      t.has(web()?.updateStatus, {
+        state: 'updating',
+        hold: 'wait',
+        message:
+          "update held: requests fail with 5xx, and the previous version fails too, so check the services that it depends on; it resumes when the errors end; to continue anyway, run 'shoal service update --label-add shoal.ready-timeout=off web'; to go back, run 'shoal service rollback web'",
+      });
+      const addresses = tasks
+        .toSorted((a, b) => a.specVersion - b.specVersion)
+        .map((one) => one.networks[0]?.addresses[0]);
+      t.strictSame([...replayed], [addresses.join(' ')]);
+
+      let rollback: UpdateStatus | undefined;
+      manager.group.replica.store.watch(() => {
+        if (web()?.previousSpec === undefined) rollback ??= web()?.updateStatus;
+      });
+      await world.leader.closeManager();
+      oldFailures = 0;
       await until(
         'it is rolled back',
         { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
         () => web()?.previousSpec === undefined,
       );
       t.equal(web()?.spec.task.container.args, undefined);
-      t.strictSame(readReason('serverErrors', web()?.updateStatus?.message), {
+      t.equal(rollback?.hold, undefined);
+      t.equal(asked.has('off'), false);
+      t.strictSame(readReason('serverErrors', rollback?.message), {
         after: '40%',
         before: '2%',
       });

@@ -101,6 +101,7 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
     name: spec.name,
     labels: withBindOfFloating(withTaskPorts(service)),
     ...(service.updateStatus?.awaitedNodes && !isRollingBack(service) && { awaitsNodes: true }),
+    ...(service.updateStatus?.hold === 'trial' && { reserveVersion: service.specVersion }),
     endpointMode: endpoint.spec.mode,
     virtualIps: endpoint.virtualIps,
     ports: endpoint.ports.filter(({ publishMode }) => publishMode === 'ingress'),

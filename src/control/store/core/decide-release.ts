@@ -285,8 +285,10 @@ function findTaskError(state: ReadonlyState, { id, specVersion }: ServiceObject)
 export function describeStack(state: ReadonlyState, stack: string, nowMs: number): StackHistory {
   const { version, releases, turn: last } = rowOf(state, stack);
   const turn = isTurnHeld(last, nowMs) ? last : undefined;
-  const isUpdating = ({ service }: ReleaseChange) =>
-    state.row('service', state.serviceByName(service) ?? '')?.updateStatus?.state === 'updating';
+  const isUpdating = ({ service }: ReleaseChange) => {
+    const status = state.row('service', state.serviceByName(service) ?? '')?.updateStatus;
+    return status?.state === 'updating' || status?.hold !== undefined;
+  };
   return {
     stack,
     isKept: clusterLevel(state) >= RELEASES_LEVEL,

@@ -13,6 +13,7 @@ import {
   type WatchedUpdate,
 } from '../wire/error-counts.js';
 import type { LoggedRequest } from './access-log.js';
+import { FailedRequests } from './failed-requests.js';
 
 const REMEMBERED_MAX = 128;
 const CLIENTS_MIN = 2;
@@ -63,6 +64,7 @@ const intervalAt = (atMs: number) => Math.floor(atMs / INTERVAL_MS);
 /** Counts one service's requests through the proxy of one node. All times are those of a monotonic clock. */
 export class RequestCounter {
   readonly total = new Tally();
+  readonly replayable = new FailedRequests();
   readonly #strays = new StrayFilter(CLIENTS_MIN);
   /** The service itself last answered at this time. The proxy may have made a 4xx or 5xx. */
   answeredAtMs = -Infinity;
@@ -85,6 +87,7 @@ export class RequestCounter {
       this.answeredAtMs = Math.max(this.answeredAtMs, endMs);
     }
     const isExcused = isRepeated || (isError && request.isRefusal === true);
+    if (isError && !isExcused) this.replayable.add(request, endMs);
     this.total.add(request, isExcused);
     this.#open(intervalAt(endMs)).add(request, isExcused);
   }

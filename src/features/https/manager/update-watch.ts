@@ -1,10 +1,20 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { entryOf } from '../../../base/collections.js';
 import type { ManagerParts, OwnClock } from '../../../control/index.js';
+import { clusterLevel } from '../../../control/store/index.js';
+import { usesHeuristics } from '../../../model/readiness.js';
 import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
-import { hasHostName, resolveUpdate } from '../../../model/update-config.js';
-import { type ErrorShares, findErrorRise } from '../core/error-shares.js';
+import {
+  HOLD_LEVEL,
+  hasHostName,
+  isRollingBack,
+  resolveUpdate,
+} from '../../../model/update-config.js';
+import { describeHold, type HoldCause } from '../../../model/update-holds.js';
+import { type ErrorShares, sumAfter } from '../core/error-shares.js';
 import { listServiceTasks } from '../core/managed-proxy.js';
+import { VersionComparison } from '../core/version-comparison.js';
 import { isProxy } from '../model/http-routes.js';
 import {
   type ErrorCounts,
@@ -12,48 +22,58 @@ import {
   WATCHED_UPDATES_MAX,
   type WatchedUpdate,
 } from '../wire/error-counts.js';
+import type { ReplayFailures, ReplayRequest } from '../wire/replay.js';
+import { canCarryTrial, listVersionTasks, planReplay, supportsTrial } from './version-tasks.js';
 
 /** A large swarm is asked less often, so that the leader sends at most 200 requests a second. */
 const ROUND_MS_PER_NODE = 5;
 
-/** Resolves to no counts if the node does not answer. Never rejects. */
-export type AskErrorCounts = (
-  nodeId: string,
-  updates: readonly WatchedUpdate[],
-) => Promise<readonly ErrorCounts[]>;
+/** Requests to the nodes that run a proxy. They never reject: the result is empty if the node does not respond. */
+export interface ProxyNodes {
+  countErrors(nodeId: string, updates: readonly WatchedUpdate[]): Promise<readonly ErrorCounts[]>;
+  replay(nodeId: string, request: ReplayRequest): Promise<ReplayFailures | undefined>;
+}
 
-const isWatched = (service: ServiceObject | undefined) =>
-  service?.updateStatus?.state === 'updating' &&
-  !service.isReturning &&
-  service.previousSpec !== undefined &&
-  hasHostName(service.spec) &&
-  resolveUpdate(service.spec).failureAction === 'rollback';
+type NodeCounts = ErrorCounts & { readonly nodeId: string };
+
+function isWatched(service: ServiceObject | undefined): boolean {
+  const state = service?.updateStatus?.state;
+  if (service === undefined || (state !== 'updating' && state !== 'rollback_started')) return false;
+  const { spec, previousSpec } = service;
+  if (!hasHostName(spec) || !usesHeuristics(spec.labels)) return false;
+  const { failureAction } = resolveUpdate(spec, state === 'updating' ? 'update' : 'rollback');
+  if (isRollingBack(service)) return failureAction !== 'continue';
+  return failureAction === 'rollback' && previousSpec !== undefined;
+}
 
 const nameUpdate = ({ id, specVersion, updateStatus }: ServiceObject) =>
   `${id} ${specVersion} ${updateStatus?.startedAtMs}`;
 
 const formatShare = (share: number) => `${Math.round(share * 100)}%`;
 
-/** While the leader updates a service with a host name, it rolls back a version that answers with 5xx (ADR 65). */
+/** In the leader, runs a `VersionComparison` for each update of a service with a host name (ADR 65). */
 export class UpdateWatch {
   readonly #group: ManagerParts;
-  readonly #ask: AskErrorCounts;
+  readonly #proxies: ProxyNodes;
   readonly #unsubscribe: readonly (() => void)[];
   /** These nodes have a request of an earlier round. */
   readonly #asked = new Set<string>();
   /** A slow node's answer waits here for the next verdict. */
-  readonly #answers: ErrorCounts[] = [];
+  readonly #answers: NodeCounts[] = [];
+  /** The key is the name of an update. */
+  readonly #comparisons = new Map<string, VersionComparison>();
   #checkedTerm: number | undefined;
   #isRunning = false;
   #isClosed = false;
 
-  constructor(group: ManagerParts, ask: AskErrorCounts) {
+  constructor(group: ManagerParts, proxies: ProxyNodes) {
     this.#group = group;
-    this.#ask = ask;
+    this.#proxies = proxies;
     const { replica } = group;
     const checkTerm = () => {
       if (!this.#isLeader() || this.#checkedTerm === replica.current.term) return;
       this.#checkedTerm = replica.current.term;
+      this.#comparisons.clear();
       void this.#run();
     };
     this.#unsubscribe = [
@@ -96,21 +116,92 @@ export class UpdateWatch {
       const requests = Array.from(nodeIds, (id) => this.#collect(id, updates));
       await Promise.race([Promise.all(requests), roundEnd]);
       const answers = this.#answers.splice(0);
-      for (const service of this.#listWatched()) {
-        const name = nameUpdate(service);
-        const rise = findErrorRise(answers.filter(({ update }) => update === name));
-        if (rise !== undefined) await this.#rollBack(service, rise);
-      }
+      const watched = new Map(this.#listWatched().map((one) => [nameUpdate(one), one]));
+      for (const name of this.#comparisons.keys())
+        if (!watched.has(name)) this.#comparisons.delete(name);
+      await Promise.all(
+        Array.from(watched, ([name, service]) =>
+          this.#judge(
+            service,
+            answers.filter(({ update }) => update === name),
+          ),
+        ),
+      );
       await roundEnd;
     }
+    this.#comparisons.clear();
     this.#isRunning = false;
   }
 
   async #collect(nodeId: string, updates: readonly WatchedUpdate[]): Promise<void> {
     if (this.#asked.has(nodeId)) return;
     this.#asked.add(nodeId);
-    this.#answers.push(...(await this.#ask(nodeId, updates)));
+    const counts = await this.#proxies.countErrors(nodeId, updates);
+    this.#answers.push(...counts.map((one) => ({ ...one, nodeId })));
     this.#asked.delete(nodeId);
+  }
+
+  async #judge(service: ServiceObject, counts: readonly NodeCounts[]): Promise<void> {
+    const { state } = this.#group.replica;
+    const nowMs = performance.now();
+    const start = {
+      isRollback: isRollingBack(service),
+      isHeld: service.updateStatus?.hold !== undefined,
+    };
+    const comparison = entryOf(
+      this.#comparisons,
+      nameUpdate(service),
+      () => new VersionComparison(start, nowMs),
+    );
+    const tasks = listVersionTasks(state, service);
+    const canHold = clusterLevel(state) >= HOLD_LEVEL;
+    const isSupported =
+      canHold &&
+      supportsTrial(
+        state,
+        tasks,
+        counts.map(({ nodeId }) => nodeId),
+      );
+    const seen = {
+      counts,
+      hasOldTasks: tasks.old.length > 0,
+      canTrial: isSupported && canCarryTrial(tasks),
+      // A swarm that is not fully upgraded keeps the protection that it had.
+      prefersRollback: !isSupported || service.spec.update?.failureAction === 'rollback',
+    };
+    const decision = comparison.step(seen, nowMs);
+    if (decision.action === 'rollback') return this.#rollBack(service, decision.shares);
+    const onReplayed = comparison.takeReplay(nowMs);
+    if (onReplayed) void this.#replay(planReplay(service, tasks), counts).then(onReplayed);
+    if (canHold)
+      await this.#setHold(service, decision.action === 'hold' ? decision.cause : undefined);
+  }
+
+  /** Asks the node that has seen the most errors. */
+  async #replay(request: ReplayRequest | undefined, counts: readonly NodeCounts[]) {
+    const [worst] = counts
+      .map((one) => ({ nodeId: one.nodeId, ...sumAfter([one]) }))
+      .sort((a, b) => b.errors - a.errors);
+    return request && worst && this.#proxies.replay(worst.nodeId, request);
+  }
+
+  async #setHold(service: ServiceObject, cause: HoldCause | undefined): Promise<void> {
+    const { id, spec, specVersion } = service;
+    if (service.updateStatus === undefined) return;
+    const { hold, awaitedNodes: _, ...status } = service.updateStatus;
+    const resumed = status.state === 'updating' ? 'updating' : 'rollingBack';
+    const message = cause ? describeHold(service, cause) : writeReason(resumed);
+    if (cause ? message === status.message : hold === undefined) return;
+    const held = cause && ({ hold: cause === 'trial' ? 'trial' : 'wait' } as const);
+    const updateStatus = { ...status, ...held, message };
+    const { log } = this.#group;
+    try {
+      await this.#group.propose({ kind: 'service_status', id, specVersion, updateStatus });
+      if (cause) log.warn({ service: spec.name, cause }, 'update held: more server errors');
+      else log.info({ service: spec.name }, 'held update resumed');
+    } catch (error) {
+      log.warn({ service: spec.name, err: error }, 'update status not saved: retrying');
+    }
   }
 
   #listTasks(service: ServiceObject) {
@@ -163,12 +254,17 @@ export class UpdateWatch {
     const { log } = this.#group;
     const shares = { before: formatShare(rise.before), after: formatShare(rise.after) };
     const message = writeReason('serverErrors', shares);
+    const { startedAtMs } = updateStatus ?? {};
     try {
       await this.#group.propose({
         kind: 'service_rollback',
         id,
         specVersion,
-        updateStatus: { ...updateStatus, state: 'rollback_started', message },
+        updateStatus: {
+          state: 'rollback_started',
+          ...(startedAtMs !== undefined && { startedAtMs }),
+          message,
+        },
       });
       log.warn({ service: spec.name, ...shares }, 'update rolled back: more server errors');
     } catch (error) {

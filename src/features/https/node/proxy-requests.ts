@@ -31,6 +31,8 @@ import { RequestCounter } from '../core/request-counter.js';
 import { listServedSites, type ServedSite } from '../core/served-sites.js';
 import { type HttpRoute, isProxyTask } from '../model/http-routes.js';
 import type { ErrorCounts, WatchedUpdate } from '../wire/error-counts.js';
+import type { ReplayFailures, ReplayRequest } from '../wire/replay.js';
+import { replayRequests } from './replay.js';
 
 /** The kernel keeps some thousand entries for a busy agent, as far as `net.core.rmem_max` allows. */
 const RECEIVE_BUFFER_BYTES = 4 << 20;
@@ -137,6 +139,19 @@ export class ProxyRequests {
   countErrors(updates: readonly WatchedUpdate[]): ErrorCounts[] {
     const nowMs = performance.now();
     return updates.flatMap((one) => this.counters.get(one.service)?.countErrors(one, nowMs) ?? []);
+  }
+
+  /** Resolves to `undefined` if no failed request of the service can be replayed. */
+  async replay(targets: ReplayRequest): Promise<ReplayFailures | undefined> {
+    const [proxy] = this.#tasks.values();
+    const failed = this.counters.get(targets.service)?.replayable.list(performance.now()) ?? [];
+    const requests = failed.flatMap((request) => {
+      const route = findLoggedRoute(this.#listSites(), request);
+      return route?.serviceName === targets.service && route.protocol !== 'h2c'
+        ? { ...request, route }
+        : [];
+    });
+    return proxy && replayRequests(proxy.netns, targets, requests);
   }
 
   close(): void {

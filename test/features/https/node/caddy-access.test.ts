@@ -209,6 +209,20 @@ for (const caddy of skip ? [] : findCaddies())
           expected,
           url,
         );
+      const preflight = [
+        '-X',
+        'OPTIONS',
+        '-H',
+        'Origin: https://shop.test',
+        '-H',
+        'Access-Control-Request-Method: PUT',
+      ];
+      t.equal(
+        await outcome(STRANGER, 'https://login.test/', ...preflight),
+        401,
+        'a CORS preflight needs the password too',
+      );
+      t.equal(await outcome(STRANGER, 'https://shop.test/', ...preflight), 'web');
       t.notMatch(proxy.output(), ACCOUNT.slice(-20), 'the log has no hash');
     });
 

@@ -34,6 +34,7 @@ const SERVICES = Object.entries({
   polls: { host: 'polls.test' },
   hangs: { host: 'hangs.test', port: 8002 },
   office: { host: 'office.test' },
+  versions: { host: 'versions.test', port: 8004 },
 }).map(([name, http], index) => ({
   id: name as ServiceId,
   name,
@@ -55,6 +56,14 @@ const next = () => left-- > 0 && require('node:http').get('http://127.0.0.1', { 
   (response) => response.resume().on('end', () => next(answered++)));
 for (let i = 0; i < 8; i++) next();
 process.on('exit', () => process.stdout.write(String(answered)))`;
+
+/** Each address stands for a task that serves at most one path. Requests that bypass the VIP are logged. */
+const VERSIONS = `const paths = { '127.0.2.1': '/cart', '127.0.2.2': '/' };
+require('node:http').createServer(({ method, url, headers, socket }, response) => {
+  const path = paths[socket.localAddress];
+  if (path) console.log(method, url, headers.host, headers['x-forwarded-proto'], JSON.stringify(headers));
+  response.writeHead(url === path ? 200 : 500).end();
+}).listen(8004, '0.0.0.0', () => console.log('listening'))`;
 
 async function startProxy(t: Test, caddy: Caddy) {
   const folder = scratch(t);
@@ -162,6 +171,31 @@ for (const caddy of skip ? [] : findCaddies())
     t.has(requests.outcomes.tally('web').totals, { error: 1, denied: 0, silent: 0 });
     t.has(requests.outcomes.tally('office').totals, { answered: 1, denied: 1 });
     t.has(requests.outcomes.tally('gone').totals, { error: 1, answered: 0 });
+
+    const versions = netns.start(t, [process.execPath, '-e', VERSIONS]);
+    await until('both versions listen', WAIT_MS, () => versions.output() !== '');
+    const replay = (service: string, old: number, next: number) =>
+      requests.replay({
+        service,
+        old: { address: `127.0.2.${old}` },
+        new: { address: `127.0.2.${next}` },
+      });
+    await get('http://versions.test/pay', '-d', 'a');
+    await get(`http://versions.test/${'x'.repeat(300)}`);
+    await until('both are counted', WAIT_MS, () => total('versions')?.counts['5xx'] === 2);
+    t.equal(
+      await replay('versions', 1, 2),
+      undefined,
+      'a POST or a truncated path is not replayed',
+    );
+    await get('http://versions.test/cart?secret', ...secrets);
+    await until('it is counted', WAIT_MS, () => total('versions')?.counts['5xx'] === 3);
+    t.strictSame(await replay('versions', 1, 3), { old: 0, new: 1 }, 'both fail the root');
+    t.strictSame(await replay('versions', 1, 2), { old: 1, new: 1 }, 'only the old one fails it');
+    await until('the replay is logged', WAIT_MS, () =>
+      versions.output().includes('GET /cart versions.test http '),
+    );
+    t.notMatch(versions.output(), /secret|authorization|cookie|pay/);
 
     await until(
       'three requests have waited',

@@ -183,6 +183,11 @@ t.test('services that are short of tasks or crash', async (t) => {
       ...([1, 'warning update_paused web', /waits: no suitable node/] as const),
       { updateStatus: { state: 'updating', message: '' } },
     ],
+    [
+      [makeTask('running', 900)],
+      ...([1, 'warning update_paused web', /^the rollback of web is held/] as const),
+      { updateStatus: { state: 'rollback_started', message: '', hold: 'wait' } },
+    ],
   ];
   for (const [tasks, replicas, expected, summary, stored] of cases) {
     const facts = withTasks(tasks, replicas, stored);

@@ -9,7 +9,8 @@ import {
   readReason,
   readUnready,
 } from '../../../../model/task-reasons.js';
-import { resolveUpdate } from '../../../../model/update-config.js';
+import { isRollingBack, resolveUpdate } from '../../../../model/update-config.js';
+import { adviseOnHold } from '../../../../model/update-holds.js';
 import type {
   NodeReport,
   NonListeningTask,
@@ -414,6 +415,11 @@ export const createSwarmProblem = defineProblems({
       adviseOnRollback(f),
     ),
     symptom: symptomOf(f.service, 'then repeat the update'),
+  }),
+  'update_paused/held': ({ stored }: { stored: NonNullable<ServiceFacts['stored']> }) => ({
+    text: `the ${isRollingBack(stored) ? 'rollback' : 'update'} of ${stored.spec.name} is held, because requests fail with 5xx`,
+    evidence: [readReason('held', stored.updateStatus?.message)?.finding ?? []].flat(),
+    remedy: adviseOnHold(stored),
   }),
   'update_paused/unplaced': (f: Unplaced) => ({
     text: `the update of ${f.service.name} waits: ${quote(f, f.task.status.error)}`,

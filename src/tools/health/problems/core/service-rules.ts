@@ -392,6 +392,11 @@ const pausedUpdates = serviceRule((service, context) => {
   if (waiting !== undefined) return waiting;
   const { id, stored } = service;
   const { state, message = '' } = stored?.updateStatus ?? {};
+  if (stored?.updateStatus?.hold)
+    return {
+      ...createSwarmProblem('update_paused/held', { stored }),
+      since: exactly(context, stored.updatedAtMs),
+    };
   if (state === 'updating') return findStuckUpdate(context, service);
   if (stored === undefined || (state !== 'paused' && state !== 'rollback_paused')) return undefined;
   const undone = findUndonePolicy(context, service);

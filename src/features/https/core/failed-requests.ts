@@ -1,0 +1,23 @@
+import { REPLAYED_REQUESTS } from '../wire/replay.js';
+import type { LoggedRequest } from './access-log.js';
+
+const KEPT_MS = 60_000;
+/** The access log truncates a path at 260 characters, and a truncated path names another resource. */
+const REPLAYABLE = { path: /^\/[!-~]{0,258}$/, host: /^[\w.-]{1,253}$/ };
+
+/** Remembers a service's latest failed requests that are safe to repeat (RFC 9110 §9.2.1). */
+export class FailedRequests {
+  #latest: { readonly request: LoggedRequest; readonly endMs: number }[] = [];
+
+  add(request: LoggedRequest, endMs: number): void {
+    const { method, host, path } = request;
+    if (method !== 'GET' && method !== 'HEAD') return;
+    if (!REPLAYABLE.path.test(path) || !REPLAYABLE.host.test(host)) return;
+    this.#latest = [...this.#latest, { request, endMs }].slice(-REPLAYED_REQUESTS);
+  }
+
+  /** Duplicates are kept, so that each path is weighted by its share of the errors. */
+  list(nowMs: number): LoggedRequest[] {
+    return this.#latest.flatMap(({ request, endMs }) => (nowMs - endMs < KEPT_MS ? request : []));
+  }
+}

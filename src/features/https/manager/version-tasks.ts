@@ -1,0 +1,59 @@
+/** Finds the running tasks of the two versions in an update, and how they can be compared (ADR 65). */
+import { withoutPrefix } from '../../../base/ip-address.js';
+import { Outdated } from '../../../control/orchestrate/index.js';
+import type { ReadonlyState } from '../../../control/store/index.js';
+import { levelOf } from '../../../model/feature-level.js';
+import { findRouteNetwork } from '../../../model/route-networks.js';
+import { listNetworks, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
+import { HOLD_LEVEL } from '../../../model/update-config.js';
+import { listServiceTasks } from '../core/managed-proxy.js';
+import type { ReplayRequest } from '../wire/replay.js';
+
+/** A trial must not overload the last few old tasks of a large service. */
+const NEW_TASKS_PER_OLD_MAX = 3;
+
+export type VersionTasks = Readonly<Record<'old' | 'new', readonly TaskObject[]>>;
+
+export function listVersionTasks(state: ReadonlyState, service: ServiceObject): VersionTasks {
+  const nodeOf = ({ nodeId }: TaskObject) => state.row('node', nodeId ?? '');
+  const outdated = new Outdated({ service, nodeOf });
+  const running = listServiceTasks(state, service).filter(
+    (task) =>
+      task.status.state === 'running' &&
+      task.desiredState === 'running' &&
+      nodeOf(task)?.state !== 'down',
+  );
+  return {
+    old: running.filter((task) => outdated.has(task)),
+    new: running.filter((task) => !outdated.has(task)),
+  };
+}
+
+export const canCarryTrial = (tasks: VersionTasks): boolean =>
+  tasks.new.length > 0 && tasks.new.length <= NEW_TASKS_PER_OLD_MAX * tasks.old.length;
+
+/** Nodes of an older release neither publish nor apply the version of a task. */
+export function supportsTrial(
+  state: ReadonlyState,
+  tasks: VersionTasks,
+  proxyNodeIds: Iterable<string>,
+): boolean {
+  const nodeIds = [...tasks.old, ...tasks.new].map(({ nodeId = '' }) => nodeId);
+  return [...nodeIds, ...proxyNodeIds].every(
+    (id) => levelOf(state.row('node', id)?.description) >= HOLD_LEVEL,
+  );
+}
+
+/** Picks the tasks at random, so that one bad replica does not stand for its version. */
+export function planReplay(
+  { spec }: ServiceObject,
+  tasks: VersionTasks,
+): ReplayRequest | undefined {
+  const networkId = findRouteNetwork(listNetworks(spec));
+  const [old, next] = [tasks.old, tasks.new].map((all) => {
+    const task = all[Math.floor(Math.random() * all.length)];
+    const cidr = task?.networks.find((one) => one.networkId === networkId)?.addresses[0];
+    return cidr && { address: withoutPrefix(cidr), httpPort: task?.status.serving?.httpPort };
+  });
+  return old && next ? { service: spec.name, old, new: next } : undefined;
+}
