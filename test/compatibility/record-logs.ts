@@ -194,7 +194,11 @@ function* movedPort(state: ReadonlyState): Generator<CommandBody> {
     yield { kind: 'service_update', id, version, authFrom: 'spec', spec };
   }
   const specVersion = state.row('service', id)?.specVersion ?? 0;
-  const predecessor = { tcp: [9090], udp: [] };
+  const predecessor = {
+    tcp: [9090],
+    udp: [],
+    ...(level > 9 && { startupMs: 1, standbyPorts: [9090] }),
+  };
   const next = { id: taskId(9), serviceId: id, slot: 3, specVersion, predecessor };
   yield { kind: 'task_create', task: { ...next, desiredState: 'ready', status: PENDING } };
   for (const httpPorts of [[80, 3000], []])

@@ -83,7 +83,10 @@ export class EvidenceExchange {
       throw conflict(`task ${taskId} is not known here: ask a manager, from the task's node`);
     const { serviceId } = task;
     const all = [...state.tasksOfService(serviceId)].flatMap((id) => state.row('task', id) ?? []);
-    return gatherEvidence(task, all, {
+    const { spec, updateStatus } = state.row('service', serviceId) ?? {};
+    const rollsBack =
+      updateStatus?.state === 'updating' && spec?.update?.failureAction === 'rollback';
+    const evidence = await gatherEvidence(task, all, {
       sample: async (other) =>
         state.row('node', other.nodeId ?? '')?.state === 'ready'
           ? this.#shareSample(other.id, () => this.#sample(other))
@@ -92,6 +95,7 @@ export class EvidenceExchange {
         ? () => this.#shareUsage(serviceId, () => this.#collectUsage(serviceId))
         : undefined,
     });
+    return { ...evidence, rollsBack };
   }
 
   /** Only a client's node knows that a flow has gone through the VIP. */

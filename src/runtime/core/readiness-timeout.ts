@@ -25,7 +25,7 @@ export function findErrorShare(lack: Lack, isExplicit: boolean): number | undefi
 }
 
 /**
- * Returns why the default timeout must not fail the task, or `undefined` if the previous task can take over.
+ * Returns why the default timeout must not fail the task, or `undefined` if the previous version can take over.
  *
  * @param evidence `undefined` unless the latest request for it has succeeded.
  */
@@ -37,7 +37,9 @@ export function findReprieve(
   if (hasWritableVolume) return 'volume';
   if (evidence === undefined) return 'unverified';
   const { previous } = evidence;
-  if (!previous?.isRunning) return 'alone';
+  // A rollback restarts a stopped version. A task that is silent or warming up may be migrating a remote database.
+  const isRestored = evidence.rollsBack && findErrorShare(lack, false) !== undefined;
+  if (previous === undefined || !(previous.isRunning || isRestored)) return 'alone';
   if (previous.sample === undefined) return 'unverified';
   return doesBetter(previous, lack) ? undefined : 'bothFail';
 }

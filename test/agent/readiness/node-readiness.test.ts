@@ -351,10 +351,18 @@ testOutcomes('a response is compared with the current one of the previous task',
 
 const deaf = (more: Case = {}) => update(200, 200, { opens: {}, ...more });
 const afterStop = () => ({ previous: witness(200, [80], STOPPED) });
+const rollsBack = () => ({ ...afterStop(), rollsBack: true });
 
 testOutcomes('the default timeout fails a task only if the previous one can take over', [
   ['it can', deaf(), 'fails at 120'],
   ['it has stopped', deaf({ evidence: afterStop, opens: { 80: 400 } }), 'ready at 400'],
+  ['it has stopped, and the task gives errors', update(200, 500, { evidence: afterStop }), 'waits'],
+  [
+    'but the user has asked for a rollback',
+    update(200, 500, { evidence: rollsBack }),
+    'fails at 20',
+  ],
+  ['which does not interrupt a slow start', deaf({ evidence: rollsBack }), 'waits'],
   ['there is none', { labels: SITE }, 'waits'],
   ['it fails too', deaf({ evidence: () => ({ previous: witness(undefined, []) }) }), 'waits'],
   [
