@@ -37,6 +37,10 @@ export class Host {
     this.name = name;
   }
 
+  listCopies(): Copy[] {
+    return [...this.copies.values(), ...this.unmounted.values()];
+  }
+
   listWriters(volume: string): Container[] {
     return [...this.containers.values()].filter(
       (one) => one.volume === volume && one.state === 'running',

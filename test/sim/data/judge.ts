@@ -78,6 +78,15 @@ export class Judge {
     this.#lastVolume.set(nameReplica(task), volume);
   }
 
+  /** A service that is created may start without the writes of which no copy is left. Existing services may not. */
+  onCreated(service: string, copies: readonly Copy[]): void {
+    const isGone = (row: number | undefined) => !copies.some((copy) => has(copy, row));
+    for (const [volume, row] of this.#ofVolume) if (isGone(row)) this.#ofVolume.delete(volume);
+    for (const rows of [this.#ofMount, this.#ofReplica])
+      for (const [key, row] of rows)
+        if (key.startsWith(`${service}.`) && isGone(row)) rows.set(key, undefined);
+  }
+
   onSameFile(a: string, b: string): void {
     this.#sharers.add(`${a} ${b}`).add(`${b} ${a}`);
   }

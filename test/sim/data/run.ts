@@ -175,7 +175,8 @@ class DataRun {
     const world = this.#world;
     const deploy = async (name: string) => {
       const spec = this.#createSpec(name);
-      if (!this.#find(name) && (await this.#user.prepare(spec))) this.#deploy(name, spec);
+      if (this.#find(name) || !(await this.#user.prepare(spec))) return;
+      this.#deploy(name, spec);
       await this.#sleep(1_000);
     };
     /** Removes the stack, takes the first replica's volume from these hosts, and deploys again. */
@@ -313,6 +314,11 @@ class DataRun {
 
   #deploy(name: string, spec = this.#createSpec(name)): void {
     const id = `${name}${this.#ids++}x`.padEnd(25, '0') as ServiceId;
+    if (this.judge.followsSpecs && !this.#find(name))
+      this.judge.onCreated(
+        name,
+        this.#hosts.flatMap((host) => host.listCopies()),
+      );
     this.#world.commit(() => (this.#find(name) ? [] : [{ kind: 'service_create', id, spec }]));
   }
 

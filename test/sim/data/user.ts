@@ -3,12 +3,12 @@ import { CliError } from '../../../src/cli/error.js';
 import { moveVolumes } from '../../../src/features/volumes/cli/move.js';
 import { removeVolumes, setPins } from '../../../src/features/volumes/cli/pins.js';
 import { RemoteVolume } from '../../../src/features/volumes/cli/transfer.js';
-import { prepareChangedData } from '../../../src/features/volumes/node/changed-data.js';
+import { prepareService } from '../../../src/features/volumes/node/existing-data.js';
 import { Handover } from '../../../src/features/volumes/node/handover.js';
 import { surveyPins } from '../../../src/features/volumes/node/survey.js';
 import { listData, type PinChange } from '../../../src/model/pins.js';
 import type { ServiceSpec } from '../../../src/model/service-model.js';
-import type { NodeId } from '../../../src/model/swarm-model.js';
+import type { NodeId, ServiceId } from '../../../src/model/swarm-model.js';
 import type { SwarmVolumes } from '../../../src/model/volumes.js';
 import type { ClusterWorld } from '../cluster/world.js';
 import { volumeOf } from './host.js';
@@ -37,6 +37,7 @@ export class User {
   readonly #manager = {
     cluster: () => this.#world.store.cluster,
     services: () => [...this.#world.store.services()].filter((one) => !one.pendingDelete),
+    tasksOfService: (id: ServiceId) => [...this.#world.store.tasksOfService(id)],
     isAllowed: () => true,
     node: (id: NodeId) => this.#world.store.node(id),
     pins: () => [...this.#world.store.allPins()],
@@ -56,7 +57,7 @@ export class User {
   /** Does what the API does before it writes a spec, and returns whether the spec is accepted. */
   async prepare(spec: ServiceSpec): Promise<boolean> {
     try {
-      for (const warning of await prepareChangedData(this.#manager, spec, () => this.#survey()))
+      for (const warning of await prepareService(this.#manager, spec, () => this.#survey()))
         this.#world.trace(warning);
       return true;
     } catch (error) {
@@ -152,7 +153,8 @@ export class User {
         () => commands,
         (refusal) => {
           if (refusal !== undefined) return reject(refuse(refusal));
-          for (const change of changes)
+          // A pin that a deployment sets without naming copies is no choice of the user.
+          for (const change of changes.filter(({ volumes }) => volumes !== undefined))
             if (change.copiedVersion === undefined) this.#choose(change);
             else this.#checkReset(change);
           resolve();
@@ -163,10 +165,7 @@ export class User {
 
   #checkReset({ service, slot, volumes = [] }: PinChange): void {
     const nodes = [...this.#world.nodes.values()] as DataNode[];
-    const copies = nodes.flatMap(({ host }) => [
-      ...host.copies.values(),
-      ...host.unmounted.values(),
-    ]);
+    const copies = nodes.flatMap(({ host }) => host.listCopies());
     for (const { name, isOpen } of volumes)
       if (isOpen) this.#judge.onReset(`${service}.${slot}`, name, copies);
   }

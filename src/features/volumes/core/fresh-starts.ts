@@ -124,7 +124,7 @@ export function planResets(
     const subject = `service ${spec.name}: the data of volume ${volume.name} on ${pin.hostname} was deleted`;
     return other === undefined
       ? `${subject} and no other copy was found, so the service starts with an empty volume`
-      : `${subject}, but ${other.hostname} ${findData(other, volume) ? 'has' : 'may have'} a copy, so a pinned replica waits: choose its data with 'shoal volume pin ${spec.name}.${pin.slot} NODE'`;
+      : `${subject}, but ${other.hostname} ${findData(other, volume) ? 'has' : 'may have'} a copy, so a replica that is pinned to ${pin.hostname} waits: choose its data with 'shoal volume pin ${spec.name}.${pin.slot} NODE'`;
   });
   return { changes, warnings };
 }
