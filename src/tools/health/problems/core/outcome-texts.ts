@@ -51,13 +51,13 @@ function advise(f: OfService, target?: string): string {
     return change('the labels shoal.rate and shoal.connections-max');
   if (streak.outcome === 'no_task')
     return stored?.spec.mode.kind === 'replicated' && desired === 0
-      ? `run 'shoal service scale ${name}=1', or stop its clients`
+      ? `it is scaled to 0: run 'shoal service scale ${name}=1', or stop its clients`
       : `run 'shoal service ps --no-trunc ${name}'`;
   if (streak.outcome === 'unreachable' && target !== undefined)
     return `run 'shoal trace ${target}' on ${nodes[0]?.name}: it shows where a connection ends`;
   return joinAdvice(
     streak.outcome === 'looping'
-      ? 'check its redirects: the proxy sends it plain HTTP, so it must take the scheme from X-Forwarded-Proto'
+      ? 'it redirects in a loop: check its base URL, and that it takes the scheme from X-Forwarded-Proto'
       : readLogs(service),
     adviseOnLastUpdate(f),
     // A program that responds with errors is alive, and a new task would meet the same cause.
