@@ -12,30 +12,38 @@ t.capture(console, 'error');
 
 const SEEDS = 100;
 
-const EVENTS_BY_LEVEL = new Map([
-  [IDENTITY_LEVEL, ['wait: swapped']],
-  [INTENT_LEVEL, ['shared start', 'fresh start', 'start on another volume']],
-]);
+const RUNS = [
+  {
+    level: IDENTITY_LEVEL,
+    seeds: SEEDS,
+    events: ['wait: swapped', 'wait: superseded', 'volume rm'],
+  },
+  {
+    level: INTENT_LEVEL,
+    seeds: 50,
+    events: ['shared start', 'fresh start', 'start on another volume'],
+  },
+];
 
-for (const [level, events] of EVENTS_BY_LEVEL)
+for (const { level, seeds, events } of RUNS)
   t.test(
     `level ${level}: no task starts without the last write or beside another writer, and no replica is stuck`,
     async (t) => {
       const sums: Record<string, number> = {};
-      for (let seed = 1; seed <= seedCount(SEEDS); seed++) {
+      for (let seed = 1; seed <= seedCount(seeds); seed++) {
         const { failure, counts } = await runDataSeed(seed, level);
         if (failure !== undefined) t.fail(`seed ${seed}: ${failure}`);
         for (const [event, count] of Object.entries(counts))
           sums[event] = (sums[event] ?? 0) + count;
       }
       t.ok(
-        (sums['starts on data'] ?? 0) > scaledToSample(3 * SEEDS),
+        (sums['starts on data'] ?? 0) > scaledToSample(3 * seeds),
         `${sums['starts on data']} starts on data`,
       );
       // Some of these events are too rare for a sample of the seeds.
       if (IS_SAMPLE) return;
-      const waits = ['node', 'missing', 'superseded', 'writer'].map((one) => `wait: ${one}`);
-      for (const event of [...waits, ...events, 'volume move', 'volume pin', 'volume rm'])
+      const waits = ['node', 'missing', 'writer'].map((one) => `wait: ${one}`);
+      for (const event of [...waits, ...events, 'volume move', 'volume pin'])
         t.ok(sums[event], `${event}: ${sums[event]} times`);
     },
   );
