@@ -25,8 +25,8 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'an update completes with an outdated task left',
     edits: edit(
       'updater.ts',
-      'if (left.length === 0) finishUpdate',
-      'if (left.length <= 1) finishUpdate',
+      'progress.some(({ isOutdated }) => isOutdated);',
+      'progress.filter(({ isOutdated }) => isOutdated).length > 1;',
     ),
     seeds: 60,
   },
