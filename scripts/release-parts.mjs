@@ -12,6 +12,12 @@ const kernels = (...args) => [
   'test/kernels/run.ts',
   ...args,
 ];
+/** @param {string} group */
+const apps = (group) => [
+  '--import=./scripts/test-loader/typescript.mjs',
+  'test/apps/run.ts',
+  group,
+];
 
 /** @type {Parts} */
 const COMMANDS = {
@@ -20,6 +26,8 @@ const COMMANDS = {
   'minimal-user': ['scripts/test-minimal.mjs', '--as', 'user'],
   hosts: ['scripts/test-hosts.mjs'],
   problems: ['scripts/test-problems.mjs'],
+  'apps-clusters': apps('clusters'),
+  'apps-services': apps('services'),
   'kernel-6.1': kernels('--kernel', '6.1'),
   'kernel-6.12': kernels('--kernel', '6.12'),
   'kernel-arm64': kernels('--arch', 'arm64'),

@@ -49,7 +49,9 @@ export const ALLOWED_SKIPS = {
  */
 export function kindOf(file) {
   if (
-    /(^|\/)test\/(e2e\/|hosts\/|engines\/|tools\/lab\/|compatibility\/(stored|surface))/.test(file)
+    /(^|\/)test\/(apps\/apps|e2e\/|hosts\/|engines\/|tools\/lab\/|compatibility\/(stored|surface))/.test(
+      file,
+    )
   )
     return 'lab';
   if (/\bsim\b|-model\./.test(file)) return 'simulation';

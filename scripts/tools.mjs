@@ -15,12 +15,14 @@ import { fileURLToPath } from 'node:url';
 import { TOOLS_CACHE } from './tool-paths.mjs';
 
 const PACKAGES = `aardvark-dns acl attr bird2 busybox-static caddy catatonit chromium clang clang-format-14 crun curl
-  dnsutils docker-registry docker.io ethtool faketime fish frr g++ iperf3 iproute2 iptables iputils-ping keepalived
+  dnsutils docker-registry docker.io etcd-client etcd-server ethtool faketime fish frr g++ iperf3 iproute2 iptables iputils-ping keepalived
   libclang-rt-dev llvm netavark nftables nginx-light nmap openssh-client openssh-server openssl pebble podman postgresql procps prometheus
   python3 redis-server redis-tools strace sudo systemd tcpdump tshark ufw util-linux wireguard-go wireguard-tools
   slirp4netns zsh zstd`;
-const RELEASE_PACKAGES =
-  'dbus firewalld g++-aarch64-linux-gnu mmdebstrap qemu-system-arm qemu-system-x86';
+const RELEASE_PACKAGES = `celery dbus default-jre-headless firewalld g++-aarch64-linux-gnu galera-4 gunicorn
+  libpostgresql-jdbc-java libzookeeper-java mariadb-server mmdebstrap mosquitto mosquitto-clients php8.2-fpm
+  python3-django python3-kazoo python3-psycopg2 python3-redis qemu-system-arm qemu-system-x86 rabbitmq-server
+  tomcat10-user`;
 
 /**
  * @typedef {object} Tool

@@ -74,7 +74,7 @@ function fileTexts(): { source: string; text: string }[] {
   const pages = ['.', 'bench']
     .flatMap((folder) => readdirSync(join(root, folder)).map((name) => join(root, folder, name)))
     .filter((path) => path.endsWith('.md') && !path.endsWith('CHANGELOG.md'));
-  return [...pages, ...['docs', 'packaging', 'scripts/package'].flatMap(below)]
+  return [...pages, ...['docs', 'examples', 'packaging', 'scripts/package'].flatMap(below)]
     .concat(join(root, 'src/model/problem-texts.ts'))
     .concat(['src/cli', 'src/agent', 'src/features', 'src/tools'].flatMap(below))
     .map((source) => ({ source, text: readFileSync(source, 'utf8') }));

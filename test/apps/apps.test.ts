@@ -1,0 +1,14 @@
+import t from 'tap';
+import { skipUnless } from '../support/prerequisites.js';
+import { selectApps } from './catalog.js';
+import { runApps } from './driver.js';
+import { listNeeds } from './images.js';
+import { listFailures } from './results.js';
+
+const apps = selectApps(['etcd', 'postgres']);
+const skip = skipUnless(...listNeeds(apps));
+
+t.test('etcd and PostgreSQL survive a drain, updates and a host restart', { skip }, async (t) => {
+  const results = await runApps('shoal', apps, (line) => t.comment(line));
+  t.strictSame(listFailures(results, apps, ['shoal']), []);
+});

@@ -1,0 +1,2 @@
+needs: [curl]
+changes: ['CMD ["sleep", "infinity"]']

@@ -1,0 +1,3 @@
+needs: [/usr/bin/redis-server, /usr/bin/redis-cli]
+build: add_user redis 999 /data
+changes: [WORKDIR /data, VOLUME /data, EXPOSE 6379, 'CMD ["redis-server"]']

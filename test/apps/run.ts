@@ -1,0 +1,35 @@
+/** `npm run test:apps -- [--on shoal|docker] [APPLICATION|GROUP…]` */
+import { join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { packageRoot } from '../../src/base/io/package-root.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { selectApps } from './catalog.js';
+import { runApps } from './driver.js';
+import { listNeeds } from './images.js';
+import { formatResults, listFailures, ORCHESTRATORS, type Result } from './results.js';
+
+const { values, positionals } = parseArgs({
+  options: { on: { type: 'string' } },
+  allowPositionals: true,
+});
+const orchestrators = ORCHESTRATORS.filter((name) => name === (values.on ?? name));
+if (orchestrators.length === 0) throw new Error(`--on takes ${ORCHESTRATORS.join(' or ')}`);
+const apps = selectApps(positionals);
+const missing = skipUnless(...listNeeds(apps));
+if (missing) throw new Error(`the suite ${missing}: run 'npm run test:tools -- --release'`);
+
+const logs = join(packageRoot(), '.shoal/apps', `${process.pid}`);
+process.env['SHOAL_TEST_LOGS'] = logs;
+const print = (text: string) => process.stdout.write(`${text}\n`);
+const log = (line: string) => print(`${process.uptime().toFixed().padStart(4)} s  ${line}`);
+
+const results: Result[] = [];
+for (const group of new Set(apps.map((app) => app.group))) {
+  const members = apps.filter((app) => app.group === group);
+  // Concurrently, so that both orchestrators see the same machine load.
+  const runs = await Promise.all(orchestrators.map((name) => runApps(name, members, log)));
+  results.push(...runs.flat());
+}
+const failures = listFailures(results, apps, orchestrators);
+print(['', formatResults(results), '', ...failures, `logs: ${logs}`].join('\n'));
+process.exitCode = failures.length === 0 ? 0 : 1;
