@@ -597,11 +597,15 @@ t.test('follows the restart policy', async (t) => {
 });
 
 t.test('local restarts back off, until a run lasts a minute', async (t) => {
-  const delays = (overrides: Parameters<typeof taskObject>[0], runsMs: readonly number[]) => {
+  const delays = (
+    overrides: Parameters<typeof taskObject>[0],
+    runsMs: readonly number[],
+    exitCode = 1,
+  ) => {
     const driven = new Driven().step({ kind: 'managers', isReachable: false }).pass(60_000);
     driven.assign(taskObject({ networks: MESH, ...overrides }));
     return runsMs.map((ranMs) => {
-      bringUp(driven).pass(ranMs).step({ kind: 'exited', id: ID, exitCode: 1 });
+      bringUp(driven).pass(ranMs).step({ kind: 'exited', id: ID, exitCode });
       let seconds = 0;
       for (; driven.actions.at(-1)?.kind !== 'prepare'; seconds++) driven.pass(1000);
       return seconds;
@@ -609,6 +613,7 @@ t.test('local restarts back off, until a run lasts a minute', async (t) => {
   };
   t.strictSame(delays({}, [0, 0, 0, 0, 0, 59_000, 60_000, 0]), [5, 10, 20, 40, 60, 60, 5, 10]);
   t.strictSame(delays({ spec: { restart: { delayMs: 2000 } } }, [0, 0, 0]), [2, 2, 2]);
+  t.strictSame(delays({}, [15_000, 15_000, 0], 0), [5, 5, 5], 'an exit with 0');
   const startsAtMs = taskObject().createdAtMs + 19_990;
   t.strictSame(delays({ startsAtMs }, [0, 0]), [40, 60], "the leader's back-off goes on");
 });
