@@ -42,7 +42,7 @@ import { logConfigWarnings, Reloader } from './host/reloader.js';
 import { detachFromService } from './host/service-cgroup.js';
 import { ServiceManager } from './host/service-manager.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
-import { evidenceRoutes } from './readiness/evidence-exchange.js';
+import { evidenceRoutes } from './api/evidence-routes.js';
 import type { AgentHooks, FeatureServices } from './swarm/node-feature.js';
 import { SwarmNode } from './swarm/swarm-node.js';
 import { Runtimes } from './tasks/runtimes.js';

@@ -3,7 +3,7 @@ import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
-import { findChecksum } from '../../src/tools/setup/checksums.js';
+import { findChecksum } from '../../src/tools/setup/core/checksums.js';
 import { scratch } from '../cli/shoal.js';
 
 /** Makes a home folder, and releases whose command only prints its version. */

@@ -1,9 +1,8 @@
+import { peerUpstream } from '../peers/peer-upstream.js';
 import {
-  API_VERSION,
   ApiError,
   type ContainerBackend,
   type ContainerNetworks,
-  HOP_HEADER,
   type HostContainers,
   type SwarmNodes,
   type Upstream,
@@ -15,7 +14,6 @@ import type { TaskInsight } from '../../model/task-process.js';
 import { type KnownTask, type Runtime, RuntimeError } from '../../runtime/index.js';
 import type { Engine } from '../host/engine.js';
 import { DOCKER_PREFIX } from '../peers/peer-protocol.js';
-import type { SwarmView } from '../swarm/swarm-view.js';
 import { type OwnNode, requireSwarm } from '../swarm/swarm-view.js';
 import { listHostPorts, localTask } from './local-tasks.js';
 
@@ -71,25 +69,13 @@ export function swarmNodes(node: OwnNode): SwarmNodes {
 }
 
 /** The Docker API of another node, through a tunnel. */
-export function nodeUpstream(
-  node: { readonly active: SwarmView<'gossip'> | undefined },
-  nodeId: string,
-  prefix: string,
-): Upstream {
-  return {
-    name: `node ${nodeId}`,
-    nodeId,
-    prefix,
-    // That node lowers the version further if its engine is older.
-    apiVersion: API_VERSION,
-    headers: { [HOP_HEADER]: '1' },
-    async connect(signal) {
+export function nodeUpstream(node: OwnNode, nodeId: string, prefix: string): Upstream {
+  return peerUpstream(nodeId, prefix, async (signal) => {
       const { active } = node;
       if (active === undefined)
         throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is no longer part of a swarm');
       return active.gossip.openTunnel(nodeId, signal);
-    },
-  };
+  });
 }
 
 /** Finds a task by container name, or by a unique prefix of its own or its container's id. */

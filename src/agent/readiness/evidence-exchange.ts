@@ -2,15 +2,9 @@
  * Carries evidence between nodes. The node of a new task asks a manager, which knows the service's tasks and asks their
  * nodes. No request names a port or path, so a worker cannot direct probes at another node's tasks.
  */
-import {
-  apiNotFound,
-  askAgent,
-  conflict,
-  json,
-  PEER_HEADER,
-  plainRoute,
-  type Route,
-} from '../../api/index.js';
+import { askAgent, conflict, type Upstream } from '../../api/index.js';
+import type { Assignments, Manager, NodeIdentity } from '../../control/index.js';
+import type { DataClient } from '../../data-process/client.js';
 import { waitAtMost } from '../../base/io/wait-at-most.js';
 import { askNodes } from '../../model/io/ask-nodes.js';
 import { unpackPort } from '../../model/outcomes.js';
@@ -24,8 +18,6 @@ import {
 } from '../../model/readiness-evidence.js';
 import type { TaskObject } from '../../model/service-model.js';
 import { PROBE_TIMEOUT_MS } from '../../runtime/index.js';
-import { nodeUpstream } from '../api/containers.js';
-import type { OwnNode, SwarmView } from '../swarm/swarm-view.js';
 import { gatherEvidence } from './gather-evidence.js';
 import type { TaskSamples } from './task-samples.js';
 
@@ -46,14 +38,23 @@ function shareRequests<Result>(keepMs: number) {
   };
 }
 
+interface ExchangeSwarm {
+  readonly assignments: Assignments;
+  readonly identity: NodeIdentity;
+  readonly manager: Manager | undefined;
+  readonly data: DataClient;
+}
+
 export class EvidenceExchange {
   readonly samples: TaskSamples;
-  readonly #swarm: SwarmView<'identity' | 'gossip' | 'data'>;
+  readonly #swarm: ExchangeSwarm;
+  readonly #upstream: (nodeId: string) => Upstream;
   readonly #shareSample = shareRequests<TaskSample | undefined>(SHARED_MS.sample);
   readonly #shareUsage = shareRequests<readonly VipUsage[]>(SHARED_MS.usage);
   #failures = 0;
 
-  constructor(swarm: SwarmView<'identity' | 'gossip' | 'data'>, samples: TaskSamples) {
+  constructor(swarm: ExchangeSwarm, samples: TaskSamples, upstream: (nodeId: string) => Upstream) {
+    this.#upstream = upstream;
     this.#swarm = swarm;
     this.samples = samples;
   }
@@ -108,10 +109,6 @@ export class EvidenceExchange {
     return { ports };
   }
 
-  #upstream(nodeId: string) {
-    return nodeUpstream({ active: this.#swarm }, nodeId, '');
-  }
-
   async #sample({ id, nodeId }: TaskObject): Promise<TaskSample | undefined> {
     if (nodeId === undefined || nodeId === this.#swarm.identity.nodeId)
       return this.samples.take(id);
@@ -135,20 +132,3 @@ export class EvidenceExchange {
   }
 }
 
-export function evidenceRoutes(node: OwnNode): Route[] {
-  const exchange = () => node.requireActive().evidence;
-  return [
-    plainRoute('GET', '/shoal/v1/tasks/:id/evidence', async (call) => {
-      const peer = call.header(PEER_HEADER) || undefined;
-      return json(await exchange().gather(call.param('id'), call.query.has('vip'), peer));
-    }),
-    plainRoute('GET', '/shoal/v1/tasks/:id/sample', async (call) => {
-      const sample = await exchange().samples.take(call.param('id'));
-      if (sample === undefined) throw apiNotFound(`task ${call.param('id')} is not running here`);
-      return json(sample);
-    }),
-    plainRoute('GET', '/shoal/v1/vip-usage/:service', async (call) =>
-      json(await exchange().readVipUsage(call.param('service'))),
-    ),
-  ];
-}

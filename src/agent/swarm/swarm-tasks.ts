@@ -1,5 +1,6 @@
 /** Connects the node's tasks to its swarm: their interfaces, external connectivity, published ports and health checks. */
 
+import { peerUpstream } from '../peers/peer-upstream.js';
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { nowMs } from '../../base/io/driver.js';
@@ -114,7 +115,7 @@ export function openEvidence(swarm: TaskSwarm): EvidenceExchange {
       return service && listProbes(service);
     },
   });
-  return new EvidenceExchange(swarm, samples);
+  return new EvidenceExchange(swarm, samples, (nodeId) => peerUpstream(nodeId, '', (signal) => swarm.gossip.openTunnel(nodeId, signal)));
 }
 
 export function openChecks(swarm: TaskSwarm, log: Log): NodeChecks {

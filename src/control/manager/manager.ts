@@ -80,7 +80,7 @@ import {
 } from '../identity/index.js';
 import { Outdated, planRebalance, satisfiesAll } from '../orchestrate/index.js';
 import { generateUnlockKey } from '../raft/index.js';
-import { listNewSharers } from '../store/core/volume-sharing.js';
+import { listNewSharers } from '../store/index.js';
 import {
   addressShortage,
   type ChangeListener,

@@ -33,3 +33,4 @@ export {
 } from './core/state.js';
 export { checkDefaultPools } from './core/subnets.js';
 export type { BatchItem } from './wire/batch.js';
+export { listNewSharers } from './core/volume-sharing.js';

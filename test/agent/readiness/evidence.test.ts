@@ -1,6 +1,6 @@
 import t from 'tap';
 import { gatherEvidence } from '../../../src/agent/readiness/gather-evidence.js';
-import { isTaskWorking } from '../../../src/agent/readiness/task-activity.js';
+import { isTaskWorking } from '../../../src/agent/tasks/task-activity.js';
 import { TaskSamples } from '../../../src/agent/readiness/task-samples.js';
 import type { TaskObject, TaskState } from '../../../src/model/service-model.js';
 import type { NodeId } from '../../../src/model/swarm-model.js';

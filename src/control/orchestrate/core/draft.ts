@@ -15,8 +15,14 @@ import { START_FIRST_LEVEL } from '../../../model/update-config.js';
 import { isActive, type NodeLoads } from './node-load.js';
 import type { OwnTimes } from './own-times.js';
 import type { TaskAssignment } from './scheduler.js';
-import { findStaleNodes, type StaleNode } from './stale-nodes.js';
 import type { OrchestrateCommand, View } from './view.js';
+
+/** A node whose data process serves without an agent: see `stale-nodes.ts`. */
+export interface StaleNode {
+  readonly node: NodeObject;
+  readonly sinceMs: number;
+  readonly untilMs: number;
+}
 
 export interface DraftScope {
   readonly view: View;
@@ -99,8 +105,9 @@ export class Draft {
   readonly groups: OrchestrateCommand[][] = [];
   /** When to reconcile the service again without a change, if ever. */
   wakeAtMs: number | undefined;
+  /** Cache of `awaitNodes`: the stale nodes that matter for this service. */
+  staleNodes: readonly StaleNode[] | undefined;
   readonly #creations = new Map<TaskId, Creation>();
-  #staleNodes: readonly StaleNode[] | undefined;
   #openGroup: OrchestrateCommand[] | undefined;
 
   constructor(service: ServiceObject, scope: DraftScope, loads: AssumedLoads) {
@@ -131,12 +138,6 @@ export class Draft {
 
   get isScheduled(): boolean {
     return this.service.job?.schedule !== undefined;
-  }
-
-  /** The stale nodes that matter for this service. */
-  get staleNodes(): readonly StaleNode[] {
-    this.#staleNodes ??= findStaleNodes(this);
-    return this.#staleNodes;
   }
 
   wakeAt(atMs: number): void {

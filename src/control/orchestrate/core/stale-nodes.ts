@@ -11,7 +11,7 @@ import {
   type NodeObject,
 } from '../../../model/swarm-model.js';
 import { HOLD_LEVEL } from '../../../model/update-config.js';
-import type { Draft } from './draft.js';
+import type { Draft, StaleNode } from './draft.js';
 import { isDown, isDrained, isFinished } from './task-state.js';
 
 /** A returning agent opens its session before it has the other nodes' endpoint records. */
@@ -19,12 +19,6 @@ const CATCH_UP_MS = 2_000;
 /** An agent may have stopped this long before the managers noticed. */
 const DETECTION_MS = 10_000;
 const CHECK_MS = 500;
-
-export interface StaleNode {
-  readonly node: NodeObject;
-  readonly sinceMs: number;
-  readonly untilMs: number;
-}
 
 /** A node that has only lost its managers is disconnected too, but still gets endpoint records by gossip. */
 export const lacksAgent = (node: NodeObject | undefined): boolean =>
@@ -50,7 +44,7 @@ export class StaleNodes {
 }
 
 /** Returns the stale nodes that exchange traffic with a service. A drained node is under maintenance, and does not count. */
-export function findStaleNodes({ scope, service, tasks }: Draft): readonly StaleNode[] {
+function findStaleNodes({ scope, service, tasks }: Draft): readonly StaleNode[] {
   const { view, staleNodes } = scope;
   if (staleNodes.length === 0 || view.featureLevel < HOLD_LEVEL) return [];
   if (!usesHeuristics(service.spec.labels)) return [];
@@ -71,6 +65,7 @@ export function findStaleNodes({ scope, service, tasks }: Draft): readonly Stale
  * @param runningAtMs When the task became running; omitted for one that has yet to.
  */
 export function awaitNodes(draft: Draft, runningAtMs = Infinity): readonly StaleNode[] {
+  draft.staleNodes ??= findStaleNodes(draft);
   const nodes = draft.staleNodes.filter(({ sinceMs }) => runningAtMs > sinceMs - DETECTION_MS);
   if (nodes.length > 0) draft.wakeAt(draft.nowMs + CHECK_MS);
   return nodes;

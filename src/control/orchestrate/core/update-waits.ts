@@ -3,7 +3,7 @@ import { compareText } from '../../../base/collections.js';
 import type { UpdateStatus } from '../../../model/service-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import type { Draft } from './draft.js';
-import type { StaleNode } from './stale-nodes.js';
+import type { StaleNode } from './draft.js';
 
 /** An agent that has been down this long is not merely restarting. The update is then paused, so that clients stop waiting. */
 const PAUSE_AFTER_MS = 30_000;

@@ -23,7 +23,7 @@ import {
   type WatchedUpdate,
 } from '../wire/error-counts.js';
 import type { ReplayFailures, ReplayRequest } from '../wire/replay.js';
-import { canCarryTrial, listVersionTasks, planReplay, supportsTrial } from './version-tasks.js';
+import { canCarryTrial, listVersionTasks, planReplay, supportsTrial } from '../core/version-tasks.js';
 
 /** A large swarm is asked less often, so that the leader sends at most 200 requests a second. */
 const ROUND_MS_PER_NODE = 5;

@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { waitAtMost } from '../../base/io/wait-at-most.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import type { Runtime } from '../../runtime/index.js';
-import { taskTraffic } from '../tasks/usage-counters.js';
+import { taskTraffic } from './usage-counters.js';
 
 const WINDOW_MS = 3000;
 const RUNTIME_MS_MAX = 5000;

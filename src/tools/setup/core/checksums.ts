@@ -1,4 +1,4 @@
-import { decodeText } from '../../base/text-encoding.js';
+import { decodeText } from '../../../base/text-encoding.js';
 
 const PLAIN = /^(?<sum>[\da-f]{64})\s+(?<file>\S+)$/i;
 const TAGGED = /^SHA(?:2-)?256 ?\((?<file>[^)]+)\) ?= (?<sum>[\da-f]{64})$/i;

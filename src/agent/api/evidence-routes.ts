@@ -1,0 +1,21 @@
+import { apiNotFound, json, PEER_HEADER, plainRoute, type Route } from '../../api/index.js';
+import type { OwnNode } from '../swarm/swarm-view.js';
+
+/** The routes through which nodes compare a new task with other tasks (ADR 62). */
+export function evidenceRoutes(node: OwnNode): Route[] {
+  const exchange = () => node.requireActive().evidence;
+  return [
+    plainRoute('GET', '/shoal/v1/tasks/:id/evidence', async (call) => {
+      const peer = call.header(PEER_HEADER) || undefined;
+      return json(await exchange().gather(call.param('id'), call.query.has('vip'), peer));
+    }),
+    plainRoute('GET', '/shoal/v1/tasks/:id/sample', async (call) => {
+      const sample = await exchange().samples.take(call.param('id'));
+      if (sample === undefined) throw apiNotFound(`task ${call.param('id')} is not running here`);
+      return json(sample);
+    }),
+    plainRoute('GET', '/shoal/v1/vip-usage/:service', async (call) =>
+      json(await exchange().readVipUsage(call.param('service'))),
+    ),
+  ];
+}

@@ -1,0 +1,14 @@
+import { API_VERSION, HOP_HEADER, type Upstream } from '../../api/index.js';
+
+/** The API of another node. @param connect Opens a tunnel to it. */
+export function peerUpstream(nodeId: string, prefix: string, connect: Upstream['connect']): Upstream {
+  return {
+    name: `node ${nodeId}`,
+    nodeId,
+    prefix,
+    // That node lowers the version further if its engine is older.
+    apiVersion: API_VERSION,
+    headers: { [HOP_HEADER]: '1' },
+    connect,
+  };
+}
