@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { BUILD_INFO } from '../../src/base/io/build-info.js';
 import { SUPPORTED_LEVEL } from '../../src/model/feature-level.js';
-import type { TestLab } from '../e2e/support/lab.js';
+import { shoalArgv, type TestLab } from '../e2e/support/lab.js';
 import { countOf, numberOf, readOptions, refuse } from '../support/command-line.js';
 import { compileLoad } from '../support/compile.js';
 import { requireRoot, requireTools } from '../support/require-tools.js';
@@ -151,6 +151,7 @@ class Upgrades {
     const before = await this.#untilTasks();
     const reports: LoadReport[] = [];
     await this.#untilVersion(`${this.#flags.from}.0`, NODES.length);
+    await this.#createSite();
     for (const [position, node] of NODES.entries()) {
       const report = await this.#underLoad(undefined, async () => {
         await this.#test.lab.stopAgent(node);
@@ -161,7 +162,45 @@ class Upgrades {
       reports.push(report);
       await this.#untilStatesEqual();
     }
-    return resultOf('release', reports, await this.#countReplaced(before));
+    await this.#untilLevel('node1', 0);
+    const format = '{{.Spec.UpdateConfig.Order}}';
+    const order = await this.#test.dockerMust('node1', 'service', 'inspect', '-f', format, 'site');
+    return { ...resultOf('release', reports, await this.#countReplaced(before)), order };
+  }
+
+  /** Creates a service with a host name, for its update order. Neither it nor a proxy gets a task. */
+  async #createSite(): Promise<void> {
+    await this.#test.on(
+      'node1',
+      ...shoalArgv,
+      'swarm',
+      'update',
+      '--label-add',
+      'shoal.http.image=none',
+    );
+    await this.#test.createNetwork('front');
+    await docker(
+      this.#test,
+      ...[
+        'service',
+        'create',
+        '--detach',
+        '--name',
+        'site',
+        '--replicas',
+        '0',
+        '--network',
+        'front',
+      ],
+      ...[
+        '--label',
+        'shoal.http.host=site.test',
+        '--label',
+        'shoal.http.certificate=none',
+        'host',
+        'true',
+      ],
+    );
   }
 
   async #runJob(name: string): Promise<void> {

@@ -115,7 +115,7 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 600_000 }, async (t) =>
     );
   const listTasks = () => b.sh("shoal service ps --format '{{.ID}} {{.DesiredState}}' idle");
   await a.sh(`shoal swarm update --autolock
-    shoal service create --name idle --mode global --update-monitor 0s host sleep 1000`);
+    shoal service create --name idle --mode global --update-monitor 0s --restart-delay 5s host sleep 1000`);
   const tasks = await listTasks();
 
   await t.test('a worker is not upgraded before the managers', async (t) => {
@@ -129,6 +129,7 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 600_000 }, async (t) =>
       printf '[Service]\\nExecStartPre=/bin/false\\n' >/etc/systemd/system/shoal.service.d/test.conf`);
     const { code, stderr } = await upgrade();
     t.equal(code, 1);
+    t.match(stderr, /^ {2}idle: the restart delay .*\n.*--restart-delay 5001ms/m);
     t.match(stderr, /^shoal: stopped at c, with 2 more nodes to upgrade: .*shoal\.service failed/m);
     t.strictSame(await listUpgraded(), ['b']);
     const again = await upgrade('--timeout 1s');

@@ -9,8 +9,8 @@ const RESULTS = {
     { name: 'release, managers', failed: 0 },
     { name: 'release, worker', replaced: 0 },
   ],
-  '0.5': [{ name: 'release', failed: 0, replaced: 0 }],
-  '0.6': [{ name: 'release', failed: 0, replaced: 0 }],
+  '0.5': [{ name: 'release', order: 'stop-first', failed: 0, replaced: 0 }],
+  '0.6': [{ name: 'release', order: 'start-first', failed: 0, replaced: 0 }],
 };
 
 for (const release of RELEASES) {
