@@ -284,7 +284,14 @@ t.test('a module of a feature or tool that only computes is in core or wire', as
 });
 
 /** Folders of `src/agent`, lowest first. A module imports its own folder and lower levels. */
-const AGENT_LEVELS = [['host'], ['network', 'peers', 'readiness'], ['tasks'], ['swarm'], ['api'], ['']] as const;
+const AGENT_LEVELS = [
+  ['host'],
+  ['network', 'peers', 'readiness'],
+  ['tasks'],
+  ['swarm'],
+  ['api'],
+  [''],
+] as const;
 
 /** The folder under `src/agent`; empty for the files at its top; undefined outside. */
 function agentFolder(path: string): string | undefined {

@@ -1,7 +1,8 @@
 /** Runs the elections of several nodes on a simulated link, with a model of each host's kernel. */
-import type { Dependencies } from '../../src/features/floating/core/dependencies.js';
+
 import { Prng } from '../../src/base/prng.js';
 import type { AddressState } from '../../src/features/floating/core/candidate.js';
+import type { Dependencies } from '../../src/features/floating/core/dependencies.js';
 import { AddressElection, type ElectionInput } from '../../src/features/floating/core/election.js';
 import { TaskProbes } from '../../src/features/floating/core/task-probes.js';
 import { LIFETIME_MS } from '../../src/features/floating/core/timers.js';

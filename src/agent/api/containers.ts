@@ -1,4 +1,3 @@
-import { peerUpstream } from '../peers/peer-upstream.js';
 import {
   ApiError,
   type ContainerBackend,
@@ -14,6 +13,7 @@ import type { TaskInsight } from '../../model/task-process.js';
 import { type KnownTask, type Runtime, RuntimeError } from '../../runtime/index.js';
 import type { Engine } from '../host/engine.js';
 import { DOCKER_PREFIX } from '../peers/peer-protocol.js';
+import { peerUpstream } from '../peers/peer-upstream.js';
 import { type OwnNode, requireSwarm } from '../swarm/swarm-view.js';
 import { listHostPorts, localTask } from './local-tasks.js';
 
@@ -71,10 +71,10 @@ export function swarmNodes(node: OwnNode): SwarmNodes {
 /** The Docker API of another node, through a tunnel. */
 export function nodeUpstream(node: OwnNode, nodeId: string, prefix: string): Upstream {
   return peerUpstream(nodeId, prefix, async (signal) => {
-      const { active } = node;
-      if (active === undefined)
-        throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is no longer part of a swarm');
-      return active.gossip.openTunnel(nodeId, signal);
+    const { active } = node;
+    if (active === undefined)
+      throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is no longer part of a swarm');
+    return active.gossip.openTunnel(nodeId, signal);
   });
 }
 

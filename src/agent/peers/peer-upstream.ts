@@ -1,7 +1,11 @@
 import { API_VERSION, HOP_HEADER, type Upstream } from '../../api/index.js';
 
 /** The API of another node. @param connect Opens a tunnel to it. */
-export function peerUpstream(nodeId: string, prefix: string, connect: Upstream['connect']): Upstream {
+export function peerUpstream(
+  nodeId: string,
+  prefix: string,
+  connect: Upstream['connect'],
+): Upstream {
   return {
     name: `node ${nodeId}`,
     nodeId,

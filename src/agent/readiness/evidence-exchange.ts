@@ -3,9 +3,9 @@
  * nodes. No request names a port or path, so a worker cannot direct probes at another node's tasks.
  */
 import { askAgent, conflict, type Upstream } from '../../api/index.js';
+import { waitAtMost } from '../../base/io/wait-at-most.js';
 import type { Assignments, Manager, NodeIdentity } from '../../control/index.js';
 import type { DataClient } from '../../data-process/client.js';
-import { waitAtMost } from '../../base/io/wait-at-most.js';
 import { askNodes } from '../../model/io/ask-nodes.js';
 import { unpackPort } from '../../model/outcomes.js';
 import {
@@ -131,4 +131,3 @@ export class EvidenceExchange {
     return outcomes.flatMap(({ answer }) => (typeof answer === 'string' ? [] : answer));
   }
 }
-

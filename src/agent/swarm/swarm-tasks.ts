@@ -1,6 +1,5 @@
 /** Connects the node's tasks to its swarm: their interfaces, external connectivity, published ports and health checks. */
 
-import { peerUpstream } from '../peers/peer-upstream.js';
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { nowMs } from '../../base/io/driver.js';
@@ -26,6 +25,7 @@ import type { Log } from '../host/log.js';
 import type { Attachments } from '../network/attachments.js';
 import { listHostModePorts } from '../network/ingress.js';
 import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
+import { peerUpstream } from '../peers/peer-upstream.js';
 import { askTask } from '../readiness/ask-task.js';
 import { EvidenceExchange } from '../readiness/evidence-exchange.js';
 import { NodeReadiness } from '../readiness/node-readiness.js';
@@ -115,7 +115,9 @@ export function openEvidence(swarm: TaskSwarm): EvidenceExchange {
       return service && listProbes(service);
     },
   });
-  return new EvidenceExchange(swarm, samples, (nodeId) => peerUpstream(nodeId, '', (signal) => swarm.gossip.openTunnel(nodeId, signal)));
+  return new EvidenceExchange(swarm, samples, (nodeId) =>
+    peerUpstream(nodeId, '', (signal) => swarm.gossip.openTunnel(nodeId, signal)),
+  );
 }
 
 export function openChecks(swarm: TaskSwarm, log: Log): NodeChecks {

@@ -22,10 +22,10 @@ import {
   WORKER_CONFIG,
 } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
-import { isTaskWorking } from './task-activity.js';
 import { withHello } from './hello-task.js';
 import { missingBlobOf, runtimeTaskOf } from './runtime-task.js';
 import { SocketMounts, type SocketPaths } from './socket-mounts.js';
+import { isTaskWorking } from './task-activity.js';
 import { type CountedTask, readCounters } from './usage-counters.js';
 import { UsageSampler } from './usage-sampler.js';
 

@@ -80,7 +80,6 @@ import {
 } from '../identity/index.js';
 import { Outdated, planRebalance, satisfiesAll } from '../orchestrate/index.js';
 import { generateUnlockKey } from '../raft/index.js';
-import { listNewSharers } from '../store/index.js';
 import {
   addressShortage,
   type ChangeListener,
@@ -93,6 +92,7 @@ import {
   findEncryptionWaits,
   findStoredNetwork,
   levelObstacles,
+  listNewSharers,
   ONLY_ROW,
   serviceProblem,
   subnetConflict,

@@ -32,5 +32,5 @@ export {
   type StoreChange,
 } from './core/state.js';
 export { checkDefaultPools } from './core/subnets.js';
-export type { BatchItem } from './wire/batch.js';
 export { listNewSharers } from './core/volume-sharing.js';
+export type { BatchItem } from './wire/batch.js';

@@ -15,8 +15,8 @@ import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { timeoutSignal } from '../../base/io/timeout-signal.js';
 import { unfinished } from '../../cli/error.js';
 import { LocalEngine, lastLine } from '../../cli/local-engine.js';
-import { findChecksum } from './core/checksums.js';
 import type { PackageNeed } from './core/checks.js';
+import { findChecksum } from './core/checksums.js';
 import {
   PACKAGE_BYTES_MAX,
   type Package,

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { gatherEvidence } from '../../../src/agent/readiness/gather-evidence.js';
-import { isTaskWorking } from '../../../src/agent/tasks/task-activity.js';
 import { TaskSamples } from '../../../src/agent/readiness/task-samples.js';
+import { isTaskWorking } from '../../../src/agent/tasks/task-activity.js';
 import type { TaskObject, TaskState } from '../../../src/model/service-model.js';
 import type { NodeId } from '../../../src/model/swarm-model.js';
 import { MESH, type TaskOverrides, taskId, taskObject } from '../../support/tasks.js';

@@ -10,5 +10,5 @@ services:
         if [ ${VERSION} = 1 ]; then busybox httpd -p 9229 -h /site; fi
         exec busybox httpd -f -p 80 -h /site
     tmpfs: [/site]
-    ports: ['8002:80']
+    ports: ["8002:80"]
     stop_grace_period: 1s

@@ -2,8 +2,7 @@
 import { compareText } from '../../../base/collections.js';
 import type { UpdateStatus } from '../../../model/service-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
-import type { Draft } from './draft.js';
-import type { StaleNode } from './draft.js';
+import type { Draft, StaleNode } from './draft.js';
 
 /** An agent that has been down this long is not merely restarting. The update is then paused, so that clients stop waiting. */
 const PAUSE_AFTER_MS = 30_000;

@@ -6,8 +6,8 @@ import { levelOf } from '../../../model/feature-level.js';
 import { findRouteNetwork } from '../../../model/route-networks.js';
 import { listNetworks, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
 import { HOLD_LEVEL } from '../../../model/update-config.js';
-import { listServiceTasks } from './managed-proxy.js';
 import type { ReplayRequest } from '../wire/replay.js';
+import { listServiceTasks } from './managed-proxy.js';
 
 /** A trial must not overload the last few old tasks of a large service. */
 const NEW_TASKS_PER_OLD_MAX = 3;

@@ -15,6 +15,12 @@ import { describeHold, type HoldCause } from '../../../model/update-holds.js';
 import { type ErrorShares, sumAfter } from '../core/error-shares.js';
 import { listServiceTasks } from '../core/managed-proxy.js';
 import { VersionComparison } from '../core/version-comparison.js';
+import {
+  canCarryTrial,
+  listVersionTasks,
+  planReplay,
+  supportsTrial,
+} from '../core/version-tasks.js';
 import { isProxy } from '../model/http-routes.js';
 import {
   type ErrorCounts,
@@ -23,7 +29,6 @@ import {
   type WatchedUpdate,
 } from '../wire/error-counts.js';
 import type { ReplayFailures, ReplayRequest } from '../wire/replay.js';
-import { canCarryTrial, listVersionTasks, planReplay, supportsTrial } from '../core/version-tasks.js';
 
 /** A large swarm is asked less often, so that the leader sends at most 200 requests a second. */
 const ROUND_MS_PER_NODE = 5;

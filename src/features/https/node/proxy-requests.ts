@@ -1,8 +1,6 @@
-import { askTask } from '../../../agent/readiness/ask-task.js';
-import { usesHeuristics } from '../../../model/readiness.js';
-import { VisitorOutcomes } from '../core/visitor-outcomes.js';
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { Socket } from 'node:net';
+import { askTask } from '../../../agent/readiness/ask-task.js';
 import { attempt } from '../../../base/attempt.js';
 import { entryOf, groupBy } from '../../../base/collections.js';
 import { errorMessage } from '../../../base/error.js';
@@ -16,6 +14,7 @@ import {
 } from '../../../dataplane/io/index.js';
 import { readLabel } from '../../../model/labels.js';
 import { OutcomeTable } from '../../../model/outcomes.js';
+import { usesHeuristics } from '../../../model/readiness.js';
 import type { TaskNetworks } from '../../../runtime/index.js';
 import {
   REPORTED_PORTS_MAX,
@@ -29,6 +28,7 @@ import {
 } from '../core/access-log.js';
 import { RequestCounter } from '../core/request-counter.js';
 import { listServedSites, type ServedSite } from '../core/served-sites.js';
+import { VisitorOutcomes } from '../core/visitor-outcomes.js';
 import { type HttpRoute, isProxyTask } from '../model/http-routes.js';
 import type { ErrorCounts, WatchedUpdate } from '../wire/error-counts.js';
 import type { ReplayFailures, ReplayRequest } from '../wire/replay.js';

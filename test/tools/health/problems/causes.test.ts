@@ -1,5 +1,5 @@
 /** Outages of a site with a database: which problem comes first, and which commands its remedy may name. */
-import { writeReason } from '../../../../src/model/task-reasons.js';
+
 import t from 'tap';
 import {
   type FlowOutcome,
@@ -15,6 +15,7 @@ import {
   type TaskObject,
 } from '../../../../src/model/service-model.js';
 import type { NetworkId } from '../../../../src/model/swarm-model.js';
+import { writeReason } from '../../../../src/model/task-reasons.js';
 import { reportDependencies } from '../../../../src/tools/health/problems/core/dependencies.js';
 import {
   type Facts,
