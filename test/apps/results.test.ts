@@ -1,5 +1,5 @@
 import t from 'tap';
-import { listParts } from '../../scripts/release-parts.js';
+import { listParts } from '../../scripts/release-parts.mjs';
 import { selectApps } from './catalog.js';
 import {
   formatResults,

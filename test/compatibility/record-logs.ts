@@ -17,7 +17,7 @@ import {
   TRUST,
   taskId,
 } from '../control/store/core/commands.js';
-import { clusterCreate, node, nodeId } from '../control/support.js';
+import { clusterCreate, networkId, networkSpec, node, nodeId } from '../control/support.js';
 import { fc } from '../support/properties.js';
 import { play, writeLogs } from './golden-log.js';
 
@@ -233,8 +233,18 @@ function* sharedVolume(): Generator<CommandBody> {
   yield { kind: 'service_remove', id: serviceId(21) };
 }
 
+/** Some logs of level 10 begin at level 8 with a site, which keeps its update order. */
+function* olderSite(): Generator<CommandBody> {
+  yield { kind: 'cluster_level', level: 8 };
+  yield { kind: 'network_create', id: networkId(30), spec: networkSpec('older') };
+  const task = { container: { image: 'host' }, networks: [{ target: networkId(30) }] };
+  const spec = serviceSpec('older', { labels: { 'shoal.http.host': 'older.test' }, task });
+  yield { kind: 'service_create', id: serviceId(30), spec };
+}
+
 function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   yield { ...clusterCreate(), atMs: 0 };
+  if (level === 10 && seed % 2 === 0) for (const body of olderSite()) yield { ...body, atMs: 0 };
   if (level > 1) yield { kind: 'cluster_level', level, atMs: 0 };
   if (level > 5) for (const body of runningTasks(state)) yield { ...body, atMs: 0 };
   if (level > 6) for (const body of pinnedReplicas(state)) yield { ...body, atMs: 0 };

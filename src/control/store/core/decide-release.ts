@@ -255,7 +255,11 @@ function recordFailure(
   before: ServiceObject,
   { updateStatus: status }: ServiceObject,
 ): StoreChange | undefined {
-  if (status === undefined || status.state === before.updateStatus?.state) return undefined;
+  // A pause for a node whose agent is down ends by itself, and says nothing about the release.
+  const stateOf = (one: ServiceObject['updateStatus']) =>
+    one?.state === 'paused' && one.awaitedNodes ? 'updating' : one?.state;
+  if (status === undefined || stateOf(status) === 'updating') return undefined;
+  if (status.state === stateOf(before.updateStatus)) return undefined;
   if (status.state !== 'rollback_started' && !status.state.endsWith('paused')) return undefined;
   const { name, task } = before.spec;
   const error = findTaskError(state, before);
@@ -287,7 +291,7 @@ export function describeStack(state: ReadonlyState, stack: string, nowMs: number
   const turn = isTurnHeld(last, nowMs) ? last : undefined;
   const isUpdating = ({ service }: ReleaseChange) => {
     const status = state.row('service', state.serviceByName(service) ?? '')?.updateStatus;
-    return status?.state === 'updating' || status?.hold !== undefined;
+    return status?.state === 'updating' || (status?.hold ?? status?.awaitedNodes) !== undefined;
   };
   return {
     stack,
