@@ -160,6 +160,7 @@ t.test(
         .map((one) => one.networks[0]?.addresses[0]);
       t.strictSame([...replayed], [addresses.join(' ')]);
 
+      const prefix = `${web()?.id} ${web()?.specVersion} `;
       let rollback: UpdateStatus | undefined;
       manager.group.replica.store.watch(() => {
         if (web()?.previousSpec === undefined) rollback ??= web()?.updateStatus;
@@ -178,7 +179,9 @@ t.test(
         after: '40%',
         before: '2%',
       });
-      t.equal(asked.get('web')?.size, 1, 'both leaders name the update alike');
+      // The rollback is watched too, under the restored spec version.
+      const names = [...(asked.get('web') ?? [])].filter((name) => name.startsWith(prefix));
+      t.equal(names.length, 1, 'both leaders name the update alike');
       t.strictSame([own()?.updateStatus?.state, asked.has('own')], ['updating', false]);
     });
   },
