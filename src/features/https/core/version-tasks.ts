@@ -1,5 +1,6 @@
 /** Finds the running tasks of the two versions in an update, and how they can be compared (ADR 65). */
 import { withoutPrefix } from '../../../base/ip-address.js';
+import type { Prng } from '../../../base/prng.js';
 import { Outdated } from '../../../control/orchestrate/index.js';
 import type { ReadonlyState } from '../../../control/store/index.js';
 import { levelOf } from '../../../model/feature-level.js';
@@ -48,10 +49,11 @@ export function supportsTrial(
 export function planReplay(
   { spec }: ServiceObject,
   tasks: VersionTasks,
+  prng: Prng,
 ): ReplayRequest | undefined {
   const networkId = findRouteNetwork(listNetworks(spec));
   const [old, next] = [tasks.old, tasks.new].map((all) => {
-    const task = all[Math.floor(Math.random() * all.length)];
+    const task = all[Math.floor(prng.nextFloat() * all.length)];
     const cidr = task?.networks.find((one) => one.networkId === networkId)?.addresses[0];
     return cidr && { address: withoutPrefix(cidr), httpPort: task?.status.serving?.httpPort };
   });

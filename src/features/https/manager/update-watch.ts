@@ -1,5 +1,7 @@
+import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { entryOf } from '../../../base/collections.js';
+import { Prng } from '../../../base/prng.js';
 import type { ManagerParts, OwnClock } from '../../../control/index.js';
 import { clusterLevel } from '../../../control/store/index.js';
 import { usesHeuristics } from '../../../model/readiness.js';
@@ -67,6 +69,7 @@ export class UpdateWatch {
   readonly #answers: NodeCounts[] = [];
   /** The key is the name of an update. */
   readonly #comparisons = new Map<string, VersionComparison>();
+  readonly #prng = new Prng(randomInt(2 ** 32));
   #checkedTerm: number | undefined;
   #isRunning = false;
   #isClosed = false;
@@ -177,7 +180,8 @@ export class UpdateWatch {
     const decision = comparison.step(seen, nowMs);
     if (decision.action === 'rollback') return this.#rollBack(service, decision.shares);
     const onReplayed = comparison.takeReplay(nowMs);
-    if (onReplayed) void this.#replay(planReplay(service, tasks), counts).then(onReplayed);
+    if (onReplayed)
+      void this.#replay(planReplay(service, tasks, this.#prng), counts).then(onReplayed);
     if (canHold)
       await this.#setHold(service, decision.action === 'hold' ? decision.cause : undefined);
   }
