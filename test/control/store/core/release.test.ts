@@ -43,12 +43,12 @@ function createStore(level = 9) {
   };
   const end = (turn: TurnRef, result: ReleaseResult = { outcome: 'deployed' }) =>
     run({ kind: 'stack_turn', turn, action: 'end', result });
-  const report = (n: number, update: UpdateState) =>
+  const report = (n: number, update: UpdateState, more = {}) =>
     run({
       kind: update === 'rollback_started' ? 'service_rollback' : 'service_status',
       id: serviceId(n),
       specVersion: row(n)?.specVersion ?? 0,
-      updateStatus: { state: update, message: 'why' },
+      updateStatus: { state: update, message: 'why', ...more },
     });
   const lines = () =>
     history().releases.map(
@@ -134,6 +134,17 @@ t.test('a failed update fails each release with its spec, and a retry is a chang
     '5 in progress: s1: retried',
   ]);
   t.equal(row(1)?.previousSpec?.task.container.image, 'good');
+});
+
+t.test('a pause for a node fails no release, but a failure during it does', async (t) => {
+  const { clock, put, report, lines } = createStore(10);
+  put(1, 'v1');
+  clock.nowMs += 60_000;
+  put(1, 'v2');
+  report(1, 'paused', { awaitedNodes: ['edge'] });
+  t.equal(lines().at(-1), '2 in progress: s1: image');
+  report(1, 'paused');
+  t.equal(lines().at(-1), '2 failed: s1: image');
 });
 
 t.test('releases are bounded in number and size, and go with the last service', async (t) => {
