@@ -1,5 +1,4 @@
 import t from 'tap';
-import { listParts } from '../../scripts/release-parts.mjs';
 import { selectApps } from './catalog.js';
 import {
   formatResults,
@@ -72,10 +71,8 @@ t.test('the table has a row for each orchestrator', async (t) => {
   ]);
 });
 
-t.test('every application is in a release part, and its updates change it', async (t) => {
-  const parts = listParts();
-  for (const { name, group, releases } of selectApps()) {
-    t.equal(parts[`apps-${group}`]?.at(-1), group, name);
+t.test('each application is valid, and its updates change it', async (t) => {
+  for (const { name, releases } of selectApps()) {
     t.strictNotSame(releases.good, releases.first, name);
     t.strictNotSame(releases.bad, releases.good, name);
   }

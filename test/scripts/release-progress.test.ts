@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { listParts } from '../../scripts/release-parts.mjs';
 import { reportProgress, runParts, selectParts } from '../../scripts/release-progress.mjs';
+import { selectApps } from '../apps/catalog.js';
 import { createRepository, lacksGit as skip } from './repository.js';
 
 const PASS = ['-e', "assert.equal(process.env.CI, 'true')"];
@@ -73,4 +74,9 @@ t.test('parts are selected by name or group', async (t) => {
     programs.filter((path) => !existsSync(path.replace(/\.js$/, '.ts'))),
     [],
   );
+});
+
+t.test('every application is in a release part', async (t) => {
+  const parts = listParts();
+  for (const { name, group } of selectApps()) t.equal(parts[`apps-${group}`]?.at(-1), group, name);
 });
