@@ -4,7 +4,7 @@ import { execute } from '../support/run.js';
 import type { Probes } from './results.js';
 import type { Stack } from './stack.js';
 
-const SCRIPT_TIMEOUT_SECONDS = 20;
+const SCRIPT_TIMEOUT_SECONDS = 40;
 const PROBE_INTERVAL_MS = 2_000;
 
 interface Entry {
@@ -49,6 +49,7 @@ export class Client {
     const [entry] = this.#written;
     let outage = 0;
     while (entry !== undefined && !signal.aborted) {
+      const startMs = performance.now();
       probes.sent += 1;
       try {
         await this.#read(entry);
@@ -58,7 +59,9 @@ export class Client {
         probes.failed += 1;
         probes.longestOutage = Math.max(probes.longestOutage, ++outage);
       }
-      await delay(PROBE_INTERVAL_MS, undefined, { signal }).catch(() => undefined);
+      // Back off on a busy machine, where the clients would starve the servers.
+      const pauseMs = Math.max(PROBE_INTERVAL_MS, 2 * (performance.now() - startMs));
+      await delay(pauseMs, undefined, { signal }).catch(() => undefined);
     }
     return probes;
   }
@@ -72,6 +75,9 @@ export class Client {
     const { client } = this.#stack.app;
     this.#enter ??= await this.#stack.enterClient();
     const argv = [
+      // With the kernel's autogroups, all clients would otherwise share one session's CPU time.
+      'setsid',
+      '--wait',
       ...this.#enter,
       ...Object.entries({ PATH: '/usr/bin', ...variables }).map((pair) => pair.join('=')),
       ...`timeout ${SCRIPT_TIMEOUT_SECONDS} bash --norc -o pipefail -euxc`.split(' '),
