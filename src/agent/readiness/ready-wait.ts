@@ -154,10 +154,12 @@ export class ReadyWait {
     const { open } = this.#task;
     const { netns, task } = this.#watch;
     const all = this.#deps.listeningPorts(netns, 'tcp', true);
+    // Read again, or a port that has opened since the last look would be reported as loopback only.
+    const reachable = this.#deps.listeningPorts(netns, 'tcp');
     return {
       lack,
       open,
-      onLoopback: [...all].filter((port) => !open.tcp.has(port)),
+      onLoopback: [...all].filter((port) => !reachable.has(port)),
       service: task.serviceName,
       canRollBack:
         task.predecessor !== undefined && !this.#evidence.current?.previous?.isSameVersion,
