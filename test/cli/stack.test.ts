@@ -463,6 +463,16 @@ t.test('--wait judges this deployment, by all of its services', async (t) => {
     [crashes('1', '2'), status('paused'), /st_web failed, and its update is paused: exit 1;/],
     [running, status('paused'), /is paused: by the updater;/],
     [crashes('1'), status('rollback_completed'), /rolled back: exit 1; .* stays in st_slow, /],
+    [
+      crashes('1'),
+      (swarm: FakeSwarm) => {
+        status('rollback_completed')(swarm);
+        Object.assign(swarm.objects['services']?.get(slow) ?? {}, {
+          UpdateStatus: { State: 'updating' },
+        });
+      },
+      /rolled back: exit 1; the update continues in st_slow, /,
+    ],
     [crashes('1'), status('rollback_started'), /timeout .* its rollback has not ended: exit 1/],
     [crashes('1'), status('rollback_paused'), /its rollback did not complete: exit 1/],
     [running, change({ ID: 'other' }), /st_web was changed by another command/],

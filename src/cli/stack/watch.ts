@@ -373,11 +373,19 @@ export class DeployWatch {
         of,
         `failed, and its rollback did not complete: ${cause}: see 'shoal service ps ${of.name}'`,
       );
-    const kept = [...states].flatMap(([one, now]) =>
-      one.isWritten && now !== 'rollback_completed' ? one.name : [],
-    );
-    const names = kept.length > NAMES_SHOWN_MAX ? `${kept.length} other services` : kept.join(', ');
-    const rest = kept.length > 0 ? `; the new version stays in ${names}, and ${remedy}` : '';
+    const describeOthers = (what: string, isUpdating: boolean) => {
+      const names = [...states].flatMap(([one, now]) =>
+        one.isWritten && now !== 'rollback_completed' && (now === 'updating') === isUpdating
+          ? one.name
+          : [],
+      );
+      if (names.length === 0) return '';
+      return `; ${what} ${names.length > NAMES_SHOWN_MAX ? `${names.length} other services` : names.join(', ')}`;
+    };
+    const others =
+      describeOthers('the new version stays in', false) +
+      describeOthers('the update continues in', true);
+    const rest = others && `${others}, and ${remedy}`;
     const error = specError(
       of.where,
       `${describeUnready(needed)}${of.name}: update failed and was rolled back: ${cause}${rest}${hint}`,
