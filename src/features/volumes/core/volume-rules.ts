@@ -41,7 +41,7 @@ const createProblem = defineProblems({
       evidence: [...describeCopies(context, first, wait), ...others.map(describe)],
       remedy: shown
         ? adviseOnData(first, shown, node)
-        : advise(slotName(first), readDataWait(first.status.error)),
+        : advise(slotName(first), readDataWait(first.status.error), node),
     };
   },
   'volume_unpinned/anonymous': (f: {
@@ -131,12 +131,12 @@ function adviseOnData(task: TaskObject, { reason, volume, other, sharer }: DataW
   }
 }
 
-function advise(replica: string, wait: DataWaitCode | undefined): string {
+function advise(replica: string, wait: DataWaitCode | undefined, node: string): string {
   const move = `'shoal volume move ${replica} NODE' takes the data to another node`;
   const release = `'shoal volume release ${replica}' starts the replica elsewhere without its data`;
   const pin = `'shoal volume pin ${replica} NODE'`;
   if (wait === 'dataNodeDrained' || wait === 'dataNodePaused')
-    return `run 'shoal node update --availability active NODE'; ${move}`;
+    return `run 'shoal node update --availability active ${node}'; ${move}`;
   if (wait === 'dataNodeUnfit') return `correct the service or the node; ${move}`;
   if (wait === 'dataSpread')
     return `bring the volumes to one node with 'shoal volume move ${replica} NODE', or choose one with ${pin}`;
