@@ -73,5 +73,34 @@ t.test(
 
     const { stdout } = await load.stop();
     t.has(JSON.parse(stdout.trim().split('\n').at(-1) ?? ''), { failed: 0 }, stdout);
+
+    // Two of three replicas are standbys, more than the balancers would exclude as failing.
+    const web = {
+      image: 'host',
+      command: [
+        'sh',
+        '-c',
+        'mkdir /www/1 /www/2 /www/3; echo active >/www/1/index.html; exec busybox httpd -f -h /www/$$SLOT',
+      ],
+      environment: { SLOT: '{{.Task.Slot}}' },
+      tmpfs: ['/www'],
+      stop_signal: 'SIGKILL',
+      deploy: {
+        replicas: 3,
+        labels: {
+          'shoal.http.host': 'vault.test',
+          'shoal.http.certificate': 'none',
+          'shoal.check': 'http',
+        },
+      },
+    };
+    writeFileSync(join(lab.dir, 'vault.yml'), JSON.stringify({ services: { web } }));
+    t.has(await shoal(`stack deploy -c ${join(lab.dir, 'vault.yml')} --wait vault`), { code: 0 });
+    for (let count = 0; count < 6; count++)
+      t.equal(
+        (await curl(client, address, 'http://vault.test')).status,
+        200,
+        'no standby gets a visitor',
+      );
   },
 );

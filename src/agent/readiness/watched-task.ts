@@ -55,7 +55,7 @@ export class WatchedTask {
   probes: readonly TaskProbe[] = [];
   results: Situation['results'] = [];
   /** What the task lacked when it became ready. `report` drops the entries that no longer apply. */
-  excused: Omit<Assessment, 'blocking'> = { warnings: [], standbyPorts: [] };
+  excused: Omit<Assessment, 'blocking'>;
   readonly #watch: ReadinessWatch;
   readonly #deps: ReadinessDependencies;
   readonly #startedMs: number;
@@ -72,6 +72,7 @@ export class WatchedTask {
     this.#watch = watch;
     this.#deps = dependencies;
     this.#startedMs = dependencies.nowMs();
+    this.excused = { warnings: [], standbyPorts: watch.standbyPorts ?? [] };
     this.service = { labels: watch.task.serviceLabels, ports: [] };
     this.#plan();
   }
@@ -143,7 +144,9 @@ export class WatchedTask {
       ...listLastingPorts(task, this.open, this.#before, this.probes),
       ...(ofRoutes.length > 0 && ofRoutes.every(hasPassed) && { answersWell: true }),
       ...(this.open.tcp.has(this.#httpPort) && { httpPort: this.#httpPort }),
-      ...(!isAdopted && { startupMs: Math.round(this.#startupMs ?? 0) }),
+      ...((!isAdopted || this.#watch.standbyPorts) && {
+        startupMs: Math.round(this.#startupMs ?? 0),
+      }),
       ...(standbyPorts.length > 0 && { standbyPorts }),
       ...(warning !== '' && { warning }),
     };

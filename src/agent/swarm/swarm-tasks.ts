@@ -71,6 +71,9 @@ interface TaskParts {
   readonly log: Log;
 }
 
+/** After a failover no task serves until a standby has passed its check, so standbys are checked more often. */
+const STANDBY_CHECK_MS = 500;
+
 const findService = ({ assignments }: SwarmView, id: string) =>
   assignments.services.find((service) => service.id === id);
 
@@ -127,15 +130,23 @@ export function openChecks(swarm: TaskSwarm, log: Log): NodeChecks {
       const service = findWatched(swarm, serviceId, taskId);
       const check = service && findCheckProbe(service);
       const { standbyPorts = [] } = findServing(swarm, taskId) ?? {};
-      return check && { ...check, isStandby: standbyPorts.includes(check.port) };
+      if (check === undefined || !standbyPorts.includes(check.port)) return check;
+      const isExplicit = service?.labels['shoal.check.interval'] !== undefined;
+      return { ...check, standbyIntervalMs: isExplicit ? check.intervalMs : STANDBY_CHECK_MS };
     },
     openIn: openTcpClientInNetns,
-    changed(taskId, isFailing) {
-      if (isFailing) log.warn({ task: taskId }, 'task is unhealthy: removed from load balancing');
+    changed(taskId, isFailing, isStandby) {
+      if (isStandby) log.info({ task: taskId }, 'task is a standby: not in load balancing');
+      else if (isFailing)
+        log.warn({ task: taskId }, 'task is unhealthy: removed from load balancing');
       else log.info({ task: taskId }, 'task is healthy again');
-      for (const { saved, assigned } of swarm.attachments.list())
-        if (assigned?.service?.taskId === taskId)
-          swarm.attachments.setEndpointFailing(saved.id, isFailing);
+      for (const { saved, assigned } of swarm.attachments.list()) {
+        if (assigned?.service?.taskId !== taskId) continue;
+        // Balancers exclude only a share of the failing tasks, but standbys can be the majority. So they are not ready.
+        if (assigned.endpointState !== 'draining')
+          swarm.attachments.setEndpointState(saved.id, isStandby ? 'starting' : 'ready');
+        swarm.attachments.setEndpointFailing(saved.id, isFailing && !isStandby);
+      }
     },
   });
 }

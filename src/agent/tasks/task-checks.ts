@@ -17,7 +17,7 @@ export interface NodeChecksDependencies {
   /** Creates a TCP socket in the namespace and returns its file descriptor. @throws Error if the namespace is gone. */
   openIn(netns: string, address: string): number;
   /** Called when a task becomes unhealthy or healthy. */
-  changed(taskId: string, isFailing: boolean): void;
+  changed(taskId: string, isFailing: boolean, isStandby: boolean): void;
 }
 
 /**
@@ -65,7 +65,8 @@ export class NodeChecks {
   }
 
   #perform({ changes, starts }: ChecksReady): void {
-    for (const { id, isFailing } of changes) this.#deps.changed(id, isFailing);
+    for (const { id, isFailing, isStandby = false } of changes)
+      this.#deps.changed(id, isFailing, isStandby);
     for (const { run, task } of starts) {
       const target = this.#targets.get(task.id);
       const answer =

@@ -110,10 +110,19 @@ function stepToReady(
   if (!isAdopted && entry.health === 'starting') return undefined;
   const { assigned, netns, isWatched, serving } = entry;
   const isHealthy = entry.health === 'healthy';
-  if (assigned?.isWatched && netns !== undefined && !isWatched && !(isAdopted && serving))
+  const standby = serving?.standbyPorts && { standbyPorts: serving.standbyPorts };
+  if (
+    assigned?.isWatched &&
+    netns !== undefined &&
+    !isWatched &&
+    !(isAdopted && serving && !standby)
+  )
     return isWaiting
       ? undefined
-      : act({ kind: 'watch', task: assigned.task, netns, isAdopted, isHealthy }, undefined);
+      : act(
+          { kind: 'watch', task: assigned.task, netns, isAdopted, isHealthy, ...standby },
+          undefined,
+        );
   if (isAdopted) return undefined;
   // Rolling updates continue once a task is running, so by then all nodes must balance to it.
   if (entry.isWired && !entry.isAnnounced) return act({ kind: 'announce' }, ANNOUNCE_MS_MAX);

@@ -10,8 +10,8 @@ const JITTER = 0.1;
 
 export interface CheckedTask {
   readonly id: string;
-  /** A standby has become ready without passing its check, so it starts out as failing. */
-  readonly check: CheckConfig & { readonly isStandby?: boolean };
+  /** A standby has become ready without passing its check. It starts out as failing, with its own interval. */
+  readonly check: CheckConfig & { readonly standbyIntervalMs?: number | undefined };
 }
 
 export type ChecksInput =
@@ -21,9 +21,15 @@ export type ChecksInput =
   | { readonly kind: 'result'; readonly run: number; readonly isGood: boolean }
   | { readonly kind: 'timeout' };
 
+interface CheckChange {
+  readonly id: string;
+  readonly isFailing: boolean;
+  readonly isStandby?: true;
+}
+
 /** Processed in this order: `changes`, `starts`. Each started check is answered by one `result`. */
 export interface ChecksReady {
-  readonly changes: readonly { readonly id: string; readonly isFailing: boolean }[];
+  readonly changes: readonly CheckChange[];
   readonly starts: readonly { readonly run: number; readonly task: CheckedTask }[];
 }
 
@@ -48,7 +54,7 @@ export class TaskChecks implements Core<ChecksInput, ChecksReady> {
   /** Task of each check in progress, including checks of tasks that were removed from the set. */
   readonly #running = new Map<number, string>();
   #nextRun = 1;
-  readonly #changes: { id: string; isFailing: boolean }[] = [];
+  readonly #changes: CheckChange[] = [];
   readonly #starts: { run: number; task: CheckedTask }[] = [];
   readonly totals = { good: 0, bad: 0 };
 
@@ -98,13 +104,15 @@ export class TaskChecks implements Core<ChecksInput, ChecksReady> {
     }
     for (const task of wanted.values()) {
       const known = this.#checked.get(task.id);
-      const isFailing = known === undefined && task.check.isStandby === true;
-      if (isFailing) this.#changes.push({ id: task.id, isFailing });
+      const isFailing = known === undefined && task.check.standbyIntervalMs !== undefined;
+      if (isFailing) this.#changes.push({ id: task.id, isFailing, isStandby: true });
       if (known !== undefined) known.task = task;
       else
         this.#checked.set(task.id, {
           task,
-          dueMs: nowMs + this.#prng.nextFloat() * task.check.intervalMs,
+          dueMs:
+            nowMs +
+            this.#prng.nextFloat() * (task.check.standbyIntervalMs ?? task.check.intervalMs),
           run: undefined,
           good: 0,
           bad: 0,
@@ -120,7 +128,8 @@ export class TaskChecks implements Core<ChecksInput, ChecksReady> {
     const checked = this.#checked.get(id);
     if (checked?.run !== run) return;
     this.totals[isGood ? 'good' : 'bad'] += 1;
-    const { intervalMs, rise, fall } = checked.task.check;
+    const { standbyIntervalMs, rise, fall, ...check } = checked.task.check;
+    const intervalMs = (checked.isFailing ? standbyIntervalMs : undefined) ?? check.intervalMs;
     checked.run = undefined;
     checked.dueMs = nowMs + intervalMs * (1 - JITTER + 2 * JITTER * this.#prng.nextFloat());
     checked.good = isGood ? checked.good + 1 : 0;

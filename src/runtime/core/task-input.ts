@@ -137,6 +137,7 @@ export type ActionDraft =
       readonly netns: string;
       readonly isAdopted: boolean;
       readonly isHealthy: boolean;
+      readonly standbyPorts?: readonly number[];
     }
   /** Publishes the task as ready, and waits for a limited time until all nodes balance to it. */
   | { readonly kind: 'announce' }

@@ -60,6 +60,8 @@ export interface ReadinessWatch {
   readonly isAdopted: boolean;
   /** The task has a health check, which has passed. */
   readonly isHealthy: boolean;
+  /** The ports for which the previous agent has accepted the task as a standby. */
+  readonly standbyPorts?: readonly number[];
   /** Aborts when the task stops. */
   readonly signal: AbortSignal;
   /** Returns the TCP ports that the image exposes, or `undefined` while the runtime does not answer. */

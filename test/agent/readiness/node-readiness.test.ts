@@ -18,6 +18,7 @@ interface Case {
   readonly exposed?: readonly number[];
   readonly predecessor?: Partial<Predecessor>;
   readonly isAdopted?: boolean;
+  readonly standbyPorts?: readonly number[];
   readonly isHealthy?: boolean;
   readonly hasVolume?: boolean;
   /** The task is visibly working until this second. */
@@ -78,6 +79,7 @@ async function watch({ labels = {}, opens = {}, answer = () => 200, ...one }: Ca
     : [];
   const watched = readiness.watch({
     task: { ...task, spec: { ...task.spec, container: { ...task.spec.container, mounts } } },
+    ...(one.standbyPorts && { standbyPorts: one.standbyPorts }),
     isHealthy: one.isHealthy ?? false,
     netns: 'netns',
     isAdopted: one.isAdopted ?? false,
@@ -474,6 +476,13 @@ testOutcomes('a standby is told from a broken task', [
   ['not beside another version', beside(witness(200)), 'waits'],
   ['not in an update of two working replicas', { ...beside(active), predecessor: {} }, 'waits'],
 ]);
+
+t.test('the next agent goes on watching a standby', async (t) => {
+  const adopted = { labels: SITE, isAdopted: true, standbyPorts: [80] };
+  t.strictSame((await watch(adopted)).serving?.standbyPorts, [80]);
+  const { serving } = await watch({ ...adopted, opens: { 80: 400 } });
+  t.strictSame([serving?.httpPort, serving?.standbyPorts], [80, undefined]);
+});
 
 t.test('a standby says so until it takes over', async (t) => {
   t.strictSame((await watch(beside(active))).serving, {

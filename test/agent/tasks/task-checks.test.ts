@@ -23,7 +23,7 @@ function checked(t: Test, labels: Readonly<Record<string, string>>, isStandby = 
     checkOf: () => {
       const fast = { 'shoal.check.interval': '100ms', 'shoal.check.timeout': '200ms' };
       const check = readCheck({ ...fast, ...labels }, []);
-      return check && { ...check, isStandby };
+      return check && { ...check, ...(isStandby && { standbyIntervalMs: 100 }) };
     },
     openIn: (netns, address) => {
       if (netns === 'gone') throw new Error('gone');
