@@ -3,14 +3,14 @@ import type { DataWait } from '../../../model/data-identity.js';
 import { isVolumeName, listData, toMounting } from '../../../model/pins.js';
 import { defineProblems } from '../../../model/problem-texts.js';
 import { isTerminal, slotName, type TaskObject } from '../../../model/service-model.js';
-import { type DataWaitCode, readDataWait } from '../../../model/task-reasons.js';
+import { type DataWaitCode, readDataWait, readReason } from '../../../model/task-reasons.js';
 import type { SwarmVolumes } from '../../../model/volumes.js';
 import {
   exactly,
   type RuleContext,
   serviceRule,
 } from '../../../tools/health/problems/core/rule.js';
-import { formatSpan } from '../../../tools/health/problems/core/words.js';
+import { formatSpan, shellName } from '../../../tools/health/problems/core/words.js';
 import { listCopies } from './data-copies.js';
 
 declare module '../../../tools/health/problems/core/facts.js' {
@@ -41,7 +41,11 @@ const createProblem = defineProblems({
       evidence: [...describeCopies(context, first, wait), ...others.map(describe)],
       remedy: shown
         ? adviseOnData(first, shown, node)
-        : advise(slotName(first), readDataWait(first.status.error), node),
+        : advise(
+            slotName(first),
+            readDataWait(first.status.error),
+            nameInactiveNode(context, first),
+          ),
     };
   },
   'volume_unpinned/anonymous': (f: {
@@ -129,6 +133,13 @@ function adviseOnData(task: TaskObject, { reason, volume, other, sharer }: DataW
     default:
       return `run ${pin('NODE')} if another node has the data, or 'shoal volume import --replace ${volume} FILE' for a backup; ${accept}`;
   }
+}
+
+/** A task that waits for a drained or paused node is not assigned to it. */
+function nameInactiveNode({ nodeById }: RuleContext, { status: { error } }: TaskObject): string {
+  const reason = readReason('dataNodeDrained', error) ?? readReason('dataNodePaused', error);
+  const node = reason && [...nodeById.values()].find(({ name }) => name === reason.node);
+  return node ? shellName(node) : 'NODE';
 }
 
 function advise(replica: string, wait: DataWaitCode | undefined, node: string): string {

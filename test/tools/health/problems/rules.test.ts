@@ -632,7 +632,7 @@ t.test('a replica that waits for its data has a remedy beside that of its node',
   ]);
   for (const [why, remedy] of [
     ['is down', /shoal volume release web\.1/],
-    ['is drained', /--availability active.*shoal volume move web\.1/],
+    ['is drained', /--availability active node4'.*shoal volume move web\.1/],
     ['was removed', /shoal volume pin web\.1/],
   ] as const)
     t.match(find(withTasks([makeTask('pending', 60, waits(why))])), exactly([{ remedy }]), why);
