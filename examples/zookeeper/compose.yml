@@ -17,7 +17,7 @@ services:
       labels: { shoal.volumes: pinned }
       placement: { max_replicas_per_node: 1 }
       # Lets each member rejoin before the next one stops.
-      update_config: { delay: 30s }
+      update_config: { delay: 30s, monitor: 30s }
 volumes:
   data:
   datalog:

@@ -10,7 +10,7 @@ services:
     deploy:
       replicas: 2
       placement: { constraints: [node.role == worker] }
-      update_config: { monitor: 30s, failure_action: rollback }
+      update_config: { monitor: 90s, failure_action: rollback }
   redis:
     image: redis:7.0
     command: redis-server --appendonly yes --protected-mode no

@@ -20,7 +20,8 @@ services:
       replicas: 3
       labels: { shoal.volumes: pinned }
       placement: { max_replicas_per_node: 1 }
-      update_config: { delay: 1m }
+      # A bad configuration ends the broker later than the default monitor of 5 s.
+      update_config: { delay: 1m, monitor: 2m }
 configs:
   cluster: { file: cluster.conf }
   broken: { file: broken.conf }

@@ -11,7 +11,7 @@ services:
     healthcheck:
       test: [CMD, curl, -fm5, "http://localhost:8080/"]
       interval: 10s
-      start_period: 5m
+      start_period: 10m
     deploy:
       labels:
         {
