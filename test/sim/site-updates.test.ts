@@ -22,6 +22,7 @@ const PROGRAMS: Record<string, SimProgram> = {
   more: { serving: { ...serving, tcp: [9090, 9091] } },
   instant: {},
   late: { serving, crashAfterMs: 3000 },
+  cycling: { serving, crashAfterMs: 3000 },
   deaf: { startMs: 120_000 },
   fewer: { serving: { ...serving, tcp: [] } },
 };
@@ -127,6 +128,22 @@ t.test('explicit settings hold', async (t) => {
   );
   t.equal(stopped.fewest, 0);
 });
+
+t.test(
+  'a delay extends the final monitoring, unless the old version exited as early',
+  async (t) => {
+    const update = { parallelism: 1, monitorMs: 1000, failureAction: 'pause' } as const;
+    for (const [before, delayMs, state] of [
+      ['first', 5000, 'paused'],
+      ['first', 0, 'completed'],
+      ['cycling', 5000, 'completed'],
+    ] as const)
+      t.equal(
+        new Site(1, 1, before).deploy('late', { update: { ...update, delayMs } }).split(' ')[0],
+        state,
+      );
+  },
+);
 
 t.test('a version that has run before need not open the ports of a later one', async (t) => {
   const site = new Site(1, 2);

@@ -215,12 +215,17 @@ function stopOnFailures(
   draft: Draft,
   progress: readonly Progress[],
   { hold: _, ...status }: UpdateStatus,
-  { failureAction, maxFailureRatio, monitorMs }: Config,
+  { failureAction, maxFailureRatio, monitorMs, delayMs }: Config,
 ): boolean {
   if (failureAction === 'continue') return false;
-  const failed = progress.flatMap(({ update }) =>
-    update !== undefined && hasFailed(update, monitorMs) ? [update] : [],
-  );
+  // As in Docker, the final monitoring lasts as long as the delay. A worker whose old version exited as early is exempt.
+  const isFinal = progress.every(({ isOutdated }) => !isOutdated);
+  const finalMs = isFinal && delayMs >= monitorMs ? delayMs + AFTER_DELAY_MS : monitorMs;
+  const failed = progress.flatMap(({ update, replaced }) => {
+    const { endedAtMs = draft.nowMs, runningAtMs = endedAtMs } = replaced ?? {};
+    const periodMs = endedAtMs - runningAtMs > finalMs ? finalMs : monitorMs;
+    return update !== undefined && hasFailed(update, periodMs) ? [update] : [];
+  });
   const total = progress.filter(
     ({ update, isOutdated }) => update !== undefined || isOutdated,
   ).length;
