@@ -1,7 +1,34 @@
-/** Builds the releases from which several labs upgrade. Their builds would use up the time limits of the labs beside them. */
+import { spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { TOOLS_CACHE } from './tool-paths.mjs';
+
+/**
+ * Builds the releases from which several labs upgrade. Their builds would use up the time limits of the labs beside them.
+ * A release never changes, so the clones on one machine share its build through the directory of the test tools.
+ */
 export async function buildReleases() {
-  const { buildReleased, hasReleasedSource, RELEASES } = await import(
-    new URL('../dist/test/chaos/released.js', import.meta.url).href
-  );
-  for (const release of RELEASES.filter(hasReleasedSource)) buildReleased(release);
+  const recipe = new URL('../dist/test/chaos/released.js', import.meta.url);
+  const { buildReleased, findReleasedDir, hasReleasedSource, RELEASES } = await import(recipe.href);
+  const key = createHash('sha256')
+    .update(readFileSync(recipe))
+    .update(process.version)
+    .digest('hex');
+  for (const release of RELEASES.filter(hasReleasedSource)) {
+    const cached = join(TOOLS_CACHE, `shoal-${release}-${key.slice(0, 12)}`);
+    copyOnce(cached, findReleasedDir(release));
+    const built = buildReleased(release);
+    if (existsSync(TOOLS_CACHE)) copyOnce(built, cached);
+  }
+}
+
+/** Best effort: the target appears complete or not at all. @param {string} from @param {string} to */
+function copyOnce(from, to) {
+  if (!existsSync(from) || existsSync(to)) return;
+  const partial = `${to}.${process.pid}`;
+  mkdirSync(dirname(to), { recursive: true });
+  const isCopied = spawnSync('cp', ['-a', from, partial]).status === 0;
+  if (isCopied && !existsSync(to)) renameSync(partial, to);
+  else rmSync(partial, { recursive: true, force: true });
 }

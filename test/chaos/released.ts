@@ -26,6 +26,10 @@ find src/dataplane/native -name '*.cc' |
   xargs -P 2 -I {} c++ -std=c++17 -fno-exceptions -fPIC -DNAPI_VERSION=8 -I "$1" -c {} -o {}.o
 c++ -shared -pthread $(find src -name '*.o') -o build/shoal-native.node`;
 
+/** @public `scripts/releases.mjs` imports this from the build. */
+export const findReleasedDir = (release: Release) =>
+  join(packageRoot(), '.shoal', COMMITS[release]);
+
 /** False in a package or a shallow clone. */
 export function hasReleasedSource(release: Release): boolean {
   return tryRun('git', '-C', packageRoot(), 'cat-file', '-e', `${COMMITS[release]}^{commit}`);
@@ -38,7 +42,7 @@ export function hasReleasedSource(release: Release): boolean {
  */
 export function buildReleased(release: Release): string {
   const root = packageRoot();
-  const folder = join(root, '.shoal', COMMITS[release]);
+  const folder = findReleasedDir(release);
   if (existsSync(folder)) return folder;
   const partial = `${folder}.${process.pid}`;
   const archive = join(partial, 'source.tar');
