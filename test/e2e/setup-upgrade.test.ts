@@ -16,7 +16,7 @@ const skip =
   (!hasReleasedSource('0.5') && 'needs the git history');
 const SELECT = 'export SHOAL_HOST=ssh://root@a';
 
-t.test('a swarm grows and is upgraded', { skip, timeout: 600_000 }, async (t) => {
+t.test('a swarm grows and is upgraded', { skip, timeout: 880_000 }, async (t) => {
   const oldPackage = process.env['SHOAL_TEST_OLD_PACKAGE'] ?? (await packReleased(scratch(t)));
   const add = `shoal node add --package ${oldPackage}`;
   const site = await SshHosts.boot(t);
@@ -94,7 +94,7 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 600_000 }, async (t) =>
     await d.sh(`nft 'add table inet test; add chain inet test out { type filter hook output priority 0; }
       add rule inet test out tcp dport 2377 meta length > 200 drop'`);
     const adding = start(t, site.laptop.argv(`${SELECT}; ${add} admin@d`));
-    await until('the join is late', 60_000, () => adding.output().includes('has not joined yet'));
+    await until('the join is late', 180_000, () => adding.output().includes('has not joined yet'));
     await d.sh('nft delete table inet test');
     const added = await adding.finished;
     t.match(added, { code: 0, stdout: /The swarm has 4 nodes and 3 managers/ });

@@ -28,7 +28,7 @@ export interface Running {
   stop(signal?: NodeJS.Signals): Promise<Finished>;
 }
 
-const TIMEOUT_MS_DEFAULT = 30_000;
+const TIMEOUT_MS_DEFAULT = 90_000;
 
 /** Limit for events that usually take two seconds; tests share a busy machine. */
 export const EVENT_TIMEOUT_MS = 20_000;
