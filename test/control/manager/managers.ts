@@ -312,7 +312,7 @@ export class World {
     dataDir: string,
     identity: NodeIdentity,
     remotes = () => this.remotes(),
-    timeoutMs = 30_000,
+    timeoutMs = 8_000,
   ): Promise<Manager> {
     return joinManagers({
       ...this.place(dataDir, await freePort()),
