@@ -216,7 +216,7 @@ export const LABELS = {
       duration('a duration from 1s to 24h, such as 10m', 1_000, 24 * HOUR_MS),
     ),
     default: '2m',
-    help: 'time after which an unready task fails; unless it is set, only if that helps. `off` disables all heuristics of updates',
+    help: 'time after which an unready task fails; unless it is set, only if that helps; the value off disables all heuristics of updates',
   },
   'shoal.check': {
     ...STRICT,
