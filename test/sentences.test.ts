@@ -12,7 +12,7 @@ const READERS = ['model/task-reasons.ts', 'model/older-texts.ts'];
 
 /** These files match the words of another program, which Shoal happens to write too. */
 const FOREIGN: Readonly<Record<string, readonly string[]>> = {
-  'cli/client/ssh-words.ts': ['Permission denied'],
+  'cli/client/ssh-words.ts': ['Permission denied', 'key in'],
   'runtime/engine/io/engine-client.ts': ['client version', 'is too'],
   'runtime/engine/io/engine-images.ts': ['Not Found'],
   'tools/setup/package.ts': ['env node'],
