@@ -16,7 +16,7 @@ export const cannotRunNewcomer = cannotRunSshHosts || skipUnless('engine', 'acme
 
 /** Both macOS and a small Linux have these programs, but for docker, git and npm. */
 const PROGRAMS = `cat chmod cp curl cut dirname docker env git grep gzip head ln mkdir mktemp mv npm readlink rm sed
-  sh shasum sleep sort ssh tar uname`;
+  sh shasum sleep sort ssh tar tr uname`;
 const AS_MACOS =
   "--import=data:text/javascript,Object.defineProperty(process,'platform',{value:'darwin'})";
 
