@@ -167,7 +167,8 @@ export class Suite {
   async #deploy(t: Test): Promise<void> {
     await this.sh(`caddy=$(shoal image push -q ${CADDY_IMAGE})
       shoal swarm update ${quoteWords(this.#pebble.flags)} --label-add shoal.http.image=$caddy`);
-    const deploy = `shoal stack deploy -c compose.yml --wait --wait-timeout ${this.#waitSeconds} shop 2>&1`;
+    // By default a digest lookup is abandoned after 5 s, which podman can exceed on a busy machine.
+    const deploy = `shoal stack deploy -c compose.yml --resolve-image always --wait --wait-timeout ${this.#waitSeconds} shop 2>&1`;
     const output = await this.sh(deploy);
     t.match(output, new RegExp(`^Building shop_web .* with ${this.#options.engine.program}`, 'm'));
     t.match(output, `https://${SHOP_NAME}: served`);
