@@ -22,8 +22,11 @@ t.test('former managers that start together follow the restored swarm', { skip }
   await restore('node1');
   await Promise.all(former.map((node) => lab.lab.startAgent(node)));
   await untilManagers(lab, 'node1', ['Leader', '', '', '']);
+  // A node joins as a worker before its own manager has finished stopping.
   for (const node of former)
-    t.match((await lab.docker(node, 'info')).stderr, /was moved to .*set-aside/, node);
+    await until(`${node} has set its state aside`, EVENT_TIMEOUT_MS, async () =>
+      /was moved to .*set-aside/.test((await lab.docker(node, 'info')).stderr),
+    );
   await untilDocker(lab, 'node1', 'node', 'promote', 'node2');
   t.notMatch(await untilDocker(lab, 'node2', 'config', 'ls'), / undone /);
 
