@@ -207,7 +207,9 @@ export class Site {
     killAll(what === 'host' ? [...pids, ...this.#listDataProcesses(node)] : pids);
     const isEngineKilled = engine !== undefined && (what === 'engine' || what === 'host');
     if (isEngineKilled) {
-      await until('the engine has ended', PATIENCE_MS, () => !pids.some(readNetwork));
+      // A dying process loses its namespaces before it exits, and `start` does nothing until then.
+      const hasExited = () => engine.pid === undefined && !pids.some(readNetwork);
+      await until('the engine has ended', PATIENCE_MS, hasExited);
       // The engine would take a containerd that is not reaped yet for a running one.
       rmSync(locatePidFile(engine));
       // A boot empties /run.
