@@ -12,8 +12,9 @@ import { LAB_RUN_ROOT } from '../../base/io/run-directory.js';
 const CREATE = `umask 022; mkdir -p "$0"
 [ "$(stat -f -c %T "$0")" = tmpfs ] || mount -t tmpfs -o mode=755 shoal-lab "$0"
 mkdir -p "$1"`;
+/** Compares devices, because `mountpoint` also reports a mount that a private /run hides. */
 const REMOVE_IF_EMPTY = `[ -d "$0" ] && [ -z "$(ls -A "$0")" ] || exit 0
-if mountpoint -q "$0"; then umount -l "$0"; fi
+[ "$(stat -c %d "$0")" = "$(stat -c %d "$0/..")" ] || umount -l "$0"
 rmdir --ignore-fail-on-non-empty "$0"`;
 
 function runLocked(script: string, ...args: readonly string[]): void {
