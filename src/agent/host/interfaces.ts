@@ -8,15 +8,15 @@ import type { HostAddress } from './addresses.js';
 /** The host's own interface in the ingress network. */
 export const INGRESS_IFNAME = 'shoal-ingress';
 
+const isAgentLink = (name: string) => name === EGRESS_BRIDGE || name === INGRESS_IFNAME;
+
 /**
  * Addresses of this host (the agent's network namespace), without those of interfaces that the agent made:
  * other hosts cannot reach them. Such interfaces may be left over from an agent that was killed. Floating addresses
  * are left out too, because they move to other hosts.
  */
 export function hostAddresses(interfaces = networkInterfaces()): readonly HostAddress[] {
-  const usable = Object.entries(interfaces).filter(
-    ([name]) => name !== EGRESS_BRIDGE && name !== INGRESS_IFNAME,
-  );
+  const usable = Object.entries(interfaces).filter(([name]) => !isAgentLink(name));
   // Only an address without a subnet can be floating, and most hosts have none.
   const mayFloat = usable.some(([, addresses = []]) =>
     addresses.some(({ address, cidr }) => address !== '::1' && /\/(32|128)$/.test(cidr ?? '')),
@@ -67,27 +67,37 @@ const UNDERLAY_MTU_DEFAULT = 1500;
 const ELSEWHERE = { ipv4: '203.0.113.255', ipv6: '2001:db8:ffff::ffff' };
 
 /**
- * MTU of the interface with this address; 1500 if unknown. In a routed fabric the address is on `lo`, which carries no
- * packet to another host. The result is then the smallest MTU of the routes to the peers, or that of the default route.
+ * Returns the MTU of the interface with this address; 1500 if unknown.
+ *
+ * Two kinds of address are on no uplink: that of a routed fabric, which is on `lo`, and that of a 1:1 NAT, which the
+ * host does not have. The result is then the smallest MTU of the links that lead to the peers, or that of the default
+ * route's link. Behind NAT it is at most 1500, because a cloud's jumbo frames do not pass its internet gateway.
  */
 export function underlayMtuBytes(address: string, peers: readonly string[]): number {
+  if (isIP(address) === 0) return UNDERLAY_MTU_DEFAULT;
   const own = hostAddresses().find((a) => a.address === address);
-  if (own === undefined) return UNDERLAY_MTU_DEFAULT;
+  const parsed = ipaddr.parse(address);
   const netlink = new Netlink();
-  const ofLink = (link: string | number) => queryLink(netlink, link)?.mtuBytes ?? [];
+  const ofLink = (id: string | number) => {
+    const link = queryLink(netlink, id);
+    // The private address of a peer behind another NAT may lie in one of Shoal's own subnets.
+    return link === undefined || isAgentLink(link.name) ? [] : link.mtuBytes;
+  };
   const ofRoute = (peer: string) => {
-    const isSameFamily = isIP(peer) === isIP(address);
-    return (isSameFamily && findRoute(netlink, peer, address)?.links.flatMap(ofLink)) || [];
+    const isRoutable = peer !== address && isIP(peer) === isIP(address);
+    return (isRoutable && findRoute(netlink, peer, own?.address)?.links.flatMap(ofLink)) || [];
   };
   const smallest = (mtus: readonly number[]) => (mtus.length > 0 ? Math.min(...mtus) : undefined);
+  const ofRoutes = () =>
+    smallest(peers.flatMap(ofRoute)) ??
+    smallest(ofRoute(ELSEWHERE[parsed.kind()])) ??
+    UNDERLAY_MTU_DEFAULT;
   try {
-    const parsed = ipaddr.parse(address);
-    const mtuBytes =
-      own.loopback && parsed.range() !== 'loopback'
-        ? (smallest(peers.flatMap(ofRoute)) ?? smallest(ofRoute(ELSEWHERE[parsed.kind()])))
-        : // An address with a label is listed under `eth0:label`.
-          smallest([own.interfaceName.replace(/:.*/, '')].flatMap(ofLink));
-    return mtuBytes ?? UNDERLAY_MTU_DEFAULT;
+    if (own === undefined) return Math.min(ofRoutes(), UNDERLAY_MTU_DEFAULT);
+    if (own.loopback && parsed.range() !== 'loopback') return ofRoutes();
+    // An address with a label is listed under `eth0:label`.
+    const link = queryLink(netlink, own.interfaceName.replace(/:.*/, ''));
+    return link?.mtuBytes ?? UNDERLAY_MTU_DEFAULT;
   } finally {
     netlink.close();
   }
