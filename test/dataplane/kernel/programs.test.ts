@@ -193,7 +193,10 @@ t.test('the maps follow the memory, and a large host has them whole', async (t) 
     const { type, entriesMax } = sizeMap(name, KERNEL_FLOWS.min, 8);
     if (type === 'hash' || type === 'lru') t.ok(entriesMax <= KERNEL_FLOWS.min, `small ${name}`);
   }
-  t.equal(sizeMap('new_flows', KERNEL_FLOWS.min, 9).entriesMax, 4 * CONSTANTS.HALF_OPEN_MAX);
+  for (const cpus of [8, 9, 64, 256]) {
+    const usable = sizeMap('new_flows', KERNEL_FLOWS.min, cpus).entriesMax - 128 * cpus;
+    t.equal(usable, 2 * CONSTANTS.HALF_OPEN_MAX - 1024, `beside the free lists of ${cpus} CPUs`);
+  }
 });
 
 t.test('every drop has one of the reasons of userspace, and every reason is used', async (t) => {

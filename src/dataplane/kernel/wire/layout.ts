@@ -213,7 +213,13 @@ export type MapName = keyof typeof MAPS;
 const FULL_SIZE_FLOWS = 131_072;
 /** No map shrinks below this, which is the `HALF_OPEN_MAX` of flows that may begin in one second. */
 const SHRUNK_ENTRIES_MIN = CONSTANTS.HALF_OPEN_MAX;
-const CPUS_PER_LRU = 8;
+/**
+ * Each CPU takes free entries of an LRU map in batches of up to this many, and the map evicts while other CPUs still
+ * hold theirs: `LOCAL_FREE_TARGET` in the kernel's bpf_lru_list.c.
+ */
+const LRU_ENTRIES_PER_CPU = 128;
+/** The sizes in `MAPS` include the batches of this many CPUs. */
+const INCLUDED_CPUS = 8;
 
 /**
  * Returns the shape of a new map. Even an empty hash map takes 16 bytes for each possible entry, and an LRU map all its
@@ -229,9 +235,8 @@ export function sizeMap(name: MapName, flowsMax: number, cpus: number): MapShape
   // Unanswered SYNs from outside must leave room for other flows that open.
   const least = name.startsWith('new_') ? 2 * SHRUNK_ENTRIES_MIN : SHRUNK_ENTRIES_MIN;
   const entries = Math.min(full.entriesMax, Math.max(least, share));
-  // Each CPU keeps free entries of an LRU map to itself.
-  const times = full.type === 'lru' ? Math.ceil(cpus / CPUS_PER_LRU) : 1;
-  return { ...full, entriesMax: entries * times };
+  const extraCpus = full.type === 'lru' ? Math.max(0, cpus - INCLUDED_CPUS) : 0;
+  return { ...full, entriesMax: entries + extraCpus * LRU_ENTRIES_PER_CPU };
 }
 
 /** The next agent adopts maps by these names: the released ones, or a new one where a layout has changed. */
