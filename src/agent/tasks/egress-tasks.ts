@@ -1,5 +1,6 @@
-import ipaddr from 'ipaddr.js';
+import { networkInterfaces } from 'node:os';
 import type { DataClient } from '../../data-process/client.js';
+import { needsForwarder } from '../../dataplane/names/index.js';
 import { currentIdentityOf } from '../host/namespaces.js';
 
 /** Lets a feature restrict what the tasks on the egress bridge may reach. */
@@ -27,7 +28,7 @@ interface EgressTask {
 
 /**
  * The local tasks that are meant to have egress. Those without an overlay have no resolver, and use the host's name
- * servers directly. If the host has a stub on its loopback, such as systemd-resolved, they get a resolver that forwards to it.
+ * servers directly. If only the host can reach one, such as systemd-resolved's stub, they get a resolver that forwards to it.
  */
 export class EgressTasks {
   readonly #deps: EgressTasksDependencies;
@@ -48,8 +49,10 @@ export class EgressTasks {
 
   /** Whether one of the host's name servers cannot be reached from another namespace. */
   get hasLocalUpstream(): boolean {
-    const ranges = this.#deps.hostUpstreams().map((address) => ipaddr.process(address).range());
-    return ranges.some((range) => range === 'loopback' || range === 'unspecified');
+    const own = Object.values(networkInterfaces()).flatMap((all = []) =>
+      all.map(({ address }) => address),
+    );
+    return this.#deps.hostUpstreams().some((upstream) => needsForwarder(upstream, own));
   }
 
   /** Returns the namespaces of the running tasks whose flows to the outside are neither denied nor audited. */

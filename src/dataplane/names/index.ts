@@ -4,6 +4,6 @@ export { NAME_SERVER_ADDRESS } from '../../model/resolv-conf.js';
 export { NameDirectory, NameView } from './core/name-directory.js';
 export { NameIndex, type Names } from './core/name-table.js';
 export type { NamedEndpoint, NamedService } from './core/service-names.js';
-export { parseUpstreams, usableUpstreams } from './core/upstreams.js';
+export { needsForwarder, parseUpstreams, usableUpstreams } from './core/upstreams.js';
 export { NameServer, type NameServerStats } from './io/name-server.js';
 export { isEncodableName } from './wire/dns.js';

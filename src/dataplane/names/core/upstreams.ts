@@ -11,9 +11,23 @@ export function parseUpstreams(resolvConf: string): readonly string[] {
   );
 }
 
+/** ipaddr.js rejects zones such as `br-lan` and `eth0.100`. */
+const withoutZone = (address: string) =>
+  address.includes(':') ? address.replace(/%[\w.-]{1,15}$/, '') : address;
+
 /** Leaves out the resolver's own address, to avoid a loop. */
 export function usableUpstreams(addresses: readonly string[]): readonly string[] {
   return [...new Set(addresses)]
-    .filter((one) => ipaddr.isValid(one) && ipaddr.process(one).toString() !== NAME_SERVER_ADDRESS)
+    .filter((one) => ipaddr.isValid(withoutZone(one)))
+    .filter((one) => ipaddr.process(withoutZone(one)).toString() !== NAME_SERVER_ADDRESS)
     .slice(0, UPSTREAMS_MAX);
+}
+
+/**
+ * Returns whether a task needs the forwarder to reach this name server. The task has its own loopback and links, may
+ * have no IPv6 egress, and meets the input firewall at the host's own addresses.
+ */
+export function needsForwarder(upstream: string, hostAddresses: readonly string[]): boolean {
+  if (upstream.includes(':') || hostAddresses.includes(upstream)) return true;
+  return ['loopback', 'unspecified'].includes(ipaddr.parse(upstream).range());
 }

@@ -1,6 +1,7 @@
 import { randomInt } from 'node:crypto';
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { isIPv6, Socket } from 'node:net';
+import { networkInterfaces } from 'node:os';
 import { withTimeLimit } from '../../../base/io/abort-with.js';
 import { untilAborted } from '../../../base/io/until-aborted.js';
 import type { DnsTransport } from '../core/resolver.js';
@@ -29,10 +30,21 @@ const HOST_SOCKETS: UpstreamSockets = {
   tcp: () => new Socket(),
 };
 
+/** systemd-resolved writes a zone as an interface index (`fe80::1%2`), but libuv understands only names. */
+function withNamedZone(address: string): string {
+  return address.replace(/%(\d{1,10})$/, (zone, index) => {
+    const [name] =
+      Object.entries(networkInterfaces()).find(([, own]) =>
+        own?.some(({ scopeid }) => scopeid === Number(index)),
+      ) ?? [];
+    return name === undefined ? zone : `%${name}`;
+  });
+}
+
 /** Parses `10.0.0.1` or, with a port as in dnsmasq, `10.0.0.1#5353`. */
 export function parseUpstream(text: string): UpstreamResolver {
   const [address = '', port] = text.split('#');
-  return { address, port: port === undefined ? DNS_PORT : Number(port) };
+  return { address: withNamedZone(address), port: port === undefined ? DNS_PORT : Number(port) };
 }
 
 /**

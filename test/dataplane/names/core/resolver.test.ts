@@ -3,7 +3,7 @@ import { Prng } from '../../../../src/base/prng.js';
 import type { NameTable } from '../../../../src/dataplane/names/core/name-table.js';
 import { addressOfPointer, NameIndex } from '../../../../src/dataplane/names/core/name-table.js';
 import { Resolver } from '../../../../src/dataplane/names/core/resolver.js';
-import { parseUpstreams } from '../../../../src/dataplane/names/core/upstreams.js';
+import { needsForwarder, parseUpstreams } from '../../../../src/dataplane/names/core/upstreams.js';
 import { fc } from '../../../support/properties.js';
 import { type AnyRecordType, decode, encode } from './packets.js';
 
@@ -211,3 +211,12 @@ t.test(
     t.equal(lookUp('db', 'AAAA'), undefined);
   },
 );
+
+t.test('name servers that only the host can reach need the forwarder', async (t) => {
+  const local = ['127.0.0.53', '0.0.0.0', '::1', 'fe80::1%br-lan', '2001:db8::53', '192.0.2.1'];
+  const parsed = [...local, '192.0.2.53'].flatMap((one) => parseUpstreams(`nameserver ${one}`));
+  t.strictSame(
+    parsed.filter((one) => needsForwarder(one, ['192.0.2.1'])),
+    local,
+  );
+});
