@@ -104,6 +104,13 @@ export function swarmChecks(site: Site, traits: Traits): Check[] {
     ).slice(0, hasIpv6Egress ? 2 : 1),
     ...inBothFamilies((family) => closed('routing to a task', () => expectNoWayIn(site, family))),
     ...(hasFirewall
+      ? [
+          closed("the host's port for a task", () =>
+            expectClosed(here, addresses[0], SERVER_PORT, host),
+          ),
+        ]
+      : []),
+    ...(hasFirewall
       ? inBothFamilies((family) =>
           closed('closed published port', () =>
             expectClosed(outside, addresses[family], PORTS.closed),

@@ -88,6 +88,7 @@ async function testSetup(t: Test, name: string, setup: Setup): Promise<void> {
   await check("after the agent's restart", all);
 
   await host.sh('shoal uninstall');
+  await prepared.afterUninstall?.();
   // The kernel deletes the links of a task's namespace some time after its last process.
   const isRestored = works('the state is that before', () => expectState(host, stateBefore));
   await check('after shoal uninstall', [...ofHost, isRestored]);

@@ -28,6 +28,7 @@ export interface Setup {
 export interface Prepared extends Partial<Traits> {
   /** Does what the operator or a package's upgrade does to apply the configuration again. */
   reload(): Promise<unknown>;
+  afterUninstall?(): Promise<unknown>;
   /** Creates the swarm. */
   readonly init?: string;
   /** Where the peer has the address that it advertises. */
@@ -93,7 +94,7 @@ const withoutNft: Setup = {
   programs: [],
   async prepare({ host }) {
     await host.sh(hide('nft'));
-    return { ...(await prepareIptables(host)), hasKernelPath: false, hasIpv6Egress: false };
+    return { ...(await prepareIptables(host)), hasKernelPath: false };
   },
 };
 
@@ -113,7 +114,9 @@ const firewalld: Setup = {
     await host.start('dbus', bus, 'test -S /run/dbus/system_bus_socket');
     await host.start('firewalld', 'firewalld --nofork --nopid', 'firewall-cmd --state');
     await host.sh(readRecipe('firewalld').script);
-    return { hasFirewall: true, reload: () => host.sh('firewall-cmd --reload') };
+    const reload = () => host.sh('firewall-cmd --reload');
+    // firewalld keeps the emptied policy until it reloads.
+    return { hasFirewall: true, reload, afterUninstall: reload };
   },
 };
 

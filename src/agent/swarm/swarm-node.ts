@@ -414,7 +414,11 @@ export class SwarmNode implements OwnNode {
     const { active } = this;
     // A manager knows the routes of all nodes.
     const warnings = active ? findWarnings(active, active.manager?.subnetConflicts()) : [];
-    return [...warnings, ...this.unusedState()].map(formatProblem);
+    // Most dual-stack hosts with an older kernel have this note, and it needs no action.
+    const urgent = warnings.filter(
+      (one) => one.code !== 'egress_failing' || one.severity !== 'note',
+    );
+    return [...urgent, ...this.unusedState()].map(formatProblem);
   }
 
   get failure() {

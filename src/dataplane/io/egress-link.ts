@@ -8,7 +8,7 @@ import {
   loosenReversePathFilter,
   setLink,
 } from './netlink/links.js';
-import { LOCAL_TABLE, MAIN_TABLE, setRoute } from './netlink/routes.js';
+import { LOCAL_TABLE, listRouteEntries, MAIN_TABLE, setRoute } from './netlink/routes.js';
 import type { Netlink } from './netlink/socket.js';
 
 /** The alternative name of the `ethN`. Releases up to 0.2 gave the link only this name. */
@@ -59,16 +59,41 @@ export async function markEgressLink(netlink: Netlink, name: string): Promise<vo
   ]);
 }
 
+const defaultRoute = (isV6: boolean) => ({
+  destination: isV6 ? '::/0' : '0.0.0.0/0',
+  table: MAIN_TABLE,
+  metric: METRIC,
+});
+
+/**
+ * Changes the MTU of the default route, unless the task has deleted or replaced that route. The link keeps its MTU,
+ * because a veth would drop the larger packets that arrive through the host's other links.
+ */
+export async function setEgressMtu(
+  netlink: Netlink,
+  gateway: string,
+  mtuBytes: number | undefined,
+): Promise<void> {
+  const isV6 = gateway.includes(':');
+  const route = defaultRoute(isV6);
+  const hop = (await listRouteEntries(netlink, isV6)).find(
+    ({ destination, table, metric }) =>
+      destination === route.destination && table === MAIN_TABLE && metric === METRIC,
+  )?.hops[0];
+  if (hop?.gateway === gateway)
+    await setRoute(netlink, { ...route, link: hop.link, gateway, mtuBytes });
+}
+
 /** Brings the link up, with an address of either family and a default route. Idempotent. */
 export async function configureEgressLink(
   netlink: Netlink,
   name: string,
   cidr: string,
   gateway: string,
+  mtuBytes?: number,
 ): Promise<void> {
   const link = netlink.indexOf(name);
   const isV6 = cidr.includes(':');
-  const route = { destination: isV6 ? '::/0' : '0.0.0.0/0', table: MAIN_TABLE, metric: METRIC };
   const prepareIpv4 = () => [
     addAlternativeName(netlink, link, ALTERNATIVE_NAME),
     markEgressLink(netlink, name),
@@ -77,7 +102,7 @@ export async function configureEgressLink(
   await Promise.all([
     setAddress(netlink, link, cidr),
     setLink(netlink, { name, isUp: true }),
-    setRoute(netlink, { ...route, link, gateway }),
+    setRoute(netlink, { ...defaultRoute(isV6), link, gateway, mtuBytes }),
     ...(isV6 ? [] : prepareIpv4()),
   ]);
 }

@@ -24,7 +24,7 @@ export * from './netlink/links.js';
 export * from './netlink/message.js';
 export { listUnresolvedNeighbors } from './netlink/neighbors.js';
 export { queryNft, queryNftSet } from './netlink/nft-sets.js';
-export { findRoute, isLocalAddress } from './netlink/route-lookup.js';
+export { findDefaultRoute, findRoute, isLocalAddress } from './netlink/route-lookup.js';
 export * from './netlink/routes.js';
 export { ignoring, NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.js';
 export { listSilentPeers, listTcpPeers } from './netlink/tcp-diag.js';

@@ -1,5 +1,10 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
+import { chainScript, isChainInPlace } from '../../../src/dataplane/host/core/chains.js';
+import {
+  hasUnmanagedRules,
+  isSameConfiguration,
+} from '../../../src/dataplane/host/core/firewalld.js';
 import { type HostItem, itemName } from '../../../src/dataplane/host/core/items.js';
 import { portRules } from '../../../src/dataplane/host/core/masquerade.js';
 import { rulePriorities } from '../../../src/dataplane/host/core/rule-order.js';
@@ -131,4 +136,67 @@ t.test('subnets that an operator can choose', async (t) => {
     'fd00::/64',
   ];
   t.strictSame(bad.filter(isEgressSubnet), []);
+});
+
+t.test('the jump precedes a catch-all, and follows every specific drop', async (t) => {
+  const rules = ['-i shoal-out -j ACCEPT'];
+  const chain = {
+    kind: 'chain',
+    program: 'iptables',
+    table: 'filter',
+    parent: 'FORWARD',
+    name: 'OWN',
+    position: 'last',
+    rules,
+  } as const;
+  const others = [
+    '-A OWN -i shoal-out -j ACCEPT',
+    ...['-A LOGDROP -j LOG', '-A LOGDROP -j DROP', '-A DOCKER-USER -j DROP'],
+    ...['-A PICKY -d 10.0.0.0/8 -j DROP', '-A PICKY -j REJECT'],
+  ];
+  const JUMP = '-j OWN';
+  const placed = [
+    [JUMP],
+    [JUMP, '-j REJECT --reject-with icmp-host-prohibited'],
+    ['-d 10.0.0.0/8 -j DROP', JUMP, '-m limit --limit 3/min -j LOG', '-j DROP', '-j PICKY'],
+    [JUMP, '-m comment --comment "999 drop all" -j DROP'],
+    [JUMP, '-j LOGDROP'],
+    ['-i shoal-out -d 10.0.0.0/8 -j DROP', JUMP, '-j DROP'],
+    ['-j DOCKER-USER', JUMP],
+    ['-j PICKY', JUMP],
+    ['-i shoal-out -j DROP', JUMP],
+    ['-i shoal-out -p tcp -j ACCEPT', '-j DROP', JUMP],
+  ];
+  for (const wanted of placed) {
+    const foreign = wanted.filter((rule) => rule !== JUMP);
+    const place = wanted.indexOf(JUMP);
+    const command = place === foreign.length ? '-A FORWARD' : `-I FORWARD ${place + 1}`;
+    for (let at = 0; at < wanted.length; at++) {
+      const listing = [
+        ...foreign.toSpliced(at, 0, JUMP).map((one) => `-A FORWARD ${one}`),
+        ...others,
+      ];
+      t.equal(isChainInPlace(chain, listing), at === place, `${wanted}: at ${at}`);
+      t.match(chainScript(chain, listing, true), `${command} ${JUMP}\n`);
+    }
+  }
+});
+
+t.test('firewalld is reloaded only if that loses nothing', async (t) => {
+  const saved = 'public\n  interfaces: \n  ports: 22/tcp\n';
+  t.ok(isSameConfiguration('public (active)\n  interfaces: eth0\n  ports: 22/tcp\n', saved));
+  t.notOk(isSameConfiguration(saved.replace('22', '2222'), saved));
+  const restored = [
+    '-A DOCKER-USER -j RETURN',
+    '-A FORWARD -j DOCKER-USER',
+    '-A FORWARD -i docker0 -o docker0 -j ACCEPT',
+    '-A FORWARD -j SHOAL-FORWARD',
+    ':INPUT ACCEPT [0:0]',
+  ];
+  const lost = [
+    '-A DOCKER-USER -i eth0 -j DROP',
+    '-A INPUT -j f2b-sshd',
+    '-A INPUT -i docker0 -j DROP',
+  ];
+  t.strictSame([...restored, ...lost].filter(hasUnmanagedRules), lost);
 });

@@ -25,11 +25,23 @@ const SNAPSHOT = `
   grep . /proc/sys/net/ipv[46]/conf/*/*forwarding /proc/sys/net/ipv4/ip_forward
   nft -s list ruleset 2>/dev/null; iptables-legacy-save | grep -v '^#' | sed 's/\\[.*//'`;
 
+/** Imitates a kernel before 6.17, with the real `forwarding`. */
+const HIDE_FORCE_FORWARDING = `all=/proc/sys/net/ipv6/conf/all; mkdir -p "$0/all"; touch "$0/all/forwarding"
+  mount --bind $all/forwarding "$0/all/forwarding"; mount --rbind "$0/all" $all`;
+
+/** Starts a process in the namespace. */
+export async function hold(t: Teardown, { name }: Netns) {
+  const holder = spawn('ip', ['netns', 'exec', name, 'sh', '-c', 'echo; exec cat']);
+  t.teardown(() => holder.kill('SIGKILL'));
+  await once(holder.stdout, 'data');
+  return holder;
+}
+
 /**
  * A host that does not forward, between a client (192.0.2.2, 2001:db8:1::2) and a private server (10.1.0.2, 2001:db8:2::2),
  * with a task that has no links yet.
  */
-export async function makeSite(t: Teardown) {
+export async function makeSite(t: Teardown, { hasNft = true, hasForceForwarding = true } = {}) {
   const [host, client, server, task] = [makeNetns(t), makeNetns(t), makeNetns(t), makeNetns(t)];
   const dataDir = makeTempDir('shoal-host-');
   t.teardown(() => rmSync(dataDir, { recursive: true }));
@@ -51,12 +63,17 @@ export async function makeSite(t: Teardown) {
       `${up('eth0', 2)}; ip route add default via ${v4}1; ip route add default via ${v6}1`,
     );
   }
-  const holder = spawn('ip', ['netns', 'exec', task.name, 'sh', '-c', 'echo; exec cat']);
-  t.teardown(() => holder.kill('SIGKILL'));
-  await once(holder.stdout, 'data');
+  const holder = await hold(t, task);
+  // `ip netns exec` gives the agent its own mount namespace.
+  const prepare = [
+    hasNft ? '' : 'mount --bind /bin/false "$(command -v nft)"',
+    hasForceForwarding ? '' : HIDE_FORCE_FORWARDING,
+    'exec "$@"',
+  ];
+  const agent = ['sh', '-ec', prepare.join('\n'), dataDir, process.execPath, AGENT, dataDir];
 
   const startAgent = async (env: Record<string, string> = {}, hasTask = true) => {
-    const args = [process.execPath, AGENT, dataDir, 'stay', ...(hasTask ? [`${holder.pid}`] : [])];
+    const args = [...agent, 'stay', ...(hasTask ? [`${holder.pid}`] : [])];
     const child = spawn('ip', ['netns', 'exec', host.name, ...args], {
       stdio: ['pipe', 'pipe', 'inherit'],
       env: { ...process.env, ...env },
@@ -66,7 +83,8 @@ export async function makeSite(t: Teardown) {
     const answer = async () => JSON.parse((await lines.next()).value);
     await answer();
     return {
-      ask: (line: 'list' | 'log' | `reach ${string}`) => child.stdin.write(`${line}\n`) && answer(),
+      ask: (line: 'list' | 'log' | `${'reach' | 'join'} ${string}`) =>
+        child.stdin.write(`${line}\n`) && answer(),
       kill: () => child.kill('SIGKILL') && once(child, 'exit'),
     };
   };

@@ -16,18 +16,61 @@ function ownRules({ parent, name, replaces = [] }: ChainItem, listing: readonly 
   return rules.filter((rule) => rule === `-j ${name}` || former.includes(rule));
 }
 
+const withoutComment = (rule: string) =>
+  rule.replace(/^-m comment --comment (?:"[^"]*"|[^\s"]+) /, '');
+const dropsAll = (rule: string) => /^-j (?:DROP|REJECT)(?: |$)/.test(withoutComment(rule));
+const isLog = (rule: string) => /(?:^| )-j (?:NF)?LOG(?: |$)/.test(rule);
+const isAccept = (rule: string) => rule.endsWith('-j ACCEPT');
+
+/** Returns whether a rule acts as a policy: it drops all packets, itself or in a chain that singles none out. */
+function isCatchAll(rule: string, listing: readonly string[]): boolean {
+  if (dropsAll(rule)) return true;
+  const target = /^-[jg] (\S+)$/.exec(withoutComment(rule))?.[1];
+  if (target === undefined || target === 'DOCKER-USER') return false;
+  return dropsAll(rulesOf(target, listing).find((one) => !isLog(one) && !isAccept(one)) ?? '');
+}
+
+/**
+ * Returns the parent's rules that precede a `last` jump. A catch-all, such as the REJECT of Oracle's and Red Hat's
+ * images, comes after the jump, with the rules that log for it. But if the operator accepts selected traffic of the same
+ * input link, the catch-all completes an allow list, and the jump stays behind it.
+ */
+function rulesBefore(chain: ChainItem, listing: readonly string[]): string[] {
+  const own = ownRules(chain, listing);
+  const foreign = listing.filter(
+    (line) =>
+      !line.startsWith(`-A ${chain.name} `) &&
+      !own.some((rule) => line === `-A ${chain.parent} ${rule}`),
+  );
+  const rules = rulesOf(chain.parent, foreign);
+  const links = chain.rules.flatMap((rule) => /^-i \S+ /.exec(rule)?.[0] ?? []);
+  const hasAllowList = foreign.some(
+    (line) =>
+      links.some((link) => line.includes(link)) &&
+      !isLog(line) &&
+      !/ -j (?:DROP|REJECT)\b/.test(line),
+  );
+  const end = hasAllowList ? -1 : rules.findIndex((rule) => isCatchAll(rule, listing));
+  if (end < 0) return rules;
+  return rules.slice(0, rules.slice(0, end).findLastIndex((rule) => !isLog(rule)) + 1);
+}
+
+function isLast(chain: ChainItem, listing: readonly string[]): boolean {
+  const at = rulesOf(chain.parent, listing).indexOf(`-j ${chain.name}`);
+  const before = rulesBefore(chain, listing);
+  return at <= before.length && before.slice(at).every(isAccept);
+}
+
 /**
  * Returns whether the chain and its jump are as wanted. A `first` jump may have rules before it: other programs also
  * insert theirs at the top, and would fight for the place.
  */
 export function isChainInPlace(chain: ChainItem, listing: readonly string[]): boolean {
   const jump = `-j ${chain.name}`;
-  const siblings = rulesOf(chain.parent, listing);
-  const later = chain.position === 'last' ? siblings.slice(siblings.indexOf(jump) + 1) : [];
   return (
     ownRules(chain, listing).join('\n') === jump &&
     rulesOf(chain.name, listing).join('\n') === chain.rules.join('\n') &&
-    later.every((rule) => rule.endsWith('-j ACCEPT'))
+    (chain.position === 'first' || isLast(chain, listing))
   );
 }
 
@@ -38,9 +81,12 @@ export function chainScript(
   isWanted: boolean,
 ): string {
   const { table, parent, name, position, rules } = chain;
+  const at = position === 'first' ? 0 : rulesBefore(chain, listing).length;
+  const isAppended =
+    position === 'last' && at === rulesOf(parent, listing).length - ownRules(chain, listing).length;
   const wanted = [
     ...rules.map((rule) => `-A ${name} ${rule}`),
-    `${position === 'first' ? '-I' : '-A'} ${parent} -j ${name}`,
+    isAppended ? `-A ${parent} -j ${name}` : `-I ${parent} ${at + 1} -j ${name}`,
   ];
   return [
     `*${table}`,

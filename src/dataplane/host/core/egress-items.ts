@@ -1,6 +1,6 @@
 /**
- * Derives the items that let tasks reach the outside, and that keep everything else on the host as it was (ADR 24 and
- * 42).
+ * Derives the items that let tasks reach the outside, and that keep everything else on the host as it was (ADR 24,
+ * 42 and 77).
  *
  * A host that does not forward must not become a router. So each link on which Shoal enables forwarding has two guards,
  * a routing rule and a firewall rule, and the sysctl `requires` them: it is applied after them, and taken back while
@@ -39,6 +39,8 @@ export interface FamilyFacts {
   readonly isV6: boolean;
   /** Only Shoal needs forwarding on these links. This is `undefined` if the operator has enabled it for all. */
   readonly closedLinks: readonly Uplink[] | undefined;
+  /** Shoal enables IPv6 forwarding for all links, including future ones, so the firewall drops by default. */
+  readonly isHostWide?: boolean;
   /** A transparent proxy needs marked packets to pass the guards' routing rules. */
   readonly deliversByMark: boolean;
   readonly priorities: RulePriorities;
@@ -53,6 +55,9 @@ export interface EgressFacts {
   readonly bridgeMac: string;
   readonly hasNftables: boolean;
   readonly hasSampling: boolean;
+  readonly hasFirewalld?: boolean;
+  /** These gateways of the host lie in the subnet, and need routes that take precedence over the bridge's. */
+  readonly coveredGateways?: readonly { readonly link: string; readonly destination: string }[];
   /** The agent's ports and the published ones, which masquerading must not give to tasks. */
   readonly reservedPorts: Readonly<Record<(typeof PROTOCOLS)[number], readonly number[]>>;
   readonly families: readonly FamilyFacts[];
@@ -63,7 +68,21 @@ export const forwardingSetting = (isV6: boolean) => (isV6 ? 'force_forwarding' :
 
 export function egressItems(facts: EgressFacts): HostItem[] {
   const bridge: HostItem = { kind: 'link', name: BRIDGE, bridgeMac: facts.bridgeMac };
-  return [bridge, ...facts.families.flatMap((family) => familyItems(facts, family))];
+  const subnets = facts.families.map(({ isV6 }) => (isV6 ? SUBNET6 : facts.subnet));
+  return [
+    bridge,
+    ...(facts.coveredGateways ?? []).map(
+      (gateway): HostItem => ({
+        kind: 'route',
+        ...gateway,
+        table: MAIN,
+        via: 'direct',
+        isOnHostLink: true,
+      }),
+    ),
+    ...facts.families.flatMap((family) => familyItems(facts, family)),
+    ...(facts.hasFirewalld ? [{ kind: 'firewalld', name: BRIDGE, subnets } as const] : []),
+  ];
 }
 
 function familyItems(facts: EgressFacts, family: FamilyFacts): HostItem[] {
@@ -86,24 +105,30 @@ function familyItems(facts: EgressFacts, family: FamilyFacts): HostItem[] {
     const drop = { ...rule, priority: priorities.noForwarding, isUnmarked: family.deliversByMark };
     // Hosts with VRFs move the kernel's rule for the table `local` to the end, so it is repeated before the drop.
     const local = { ...rule, priority: priorities.localDelivery, table: LOCAL };
+    if (family.isHostWide) return [local, drop];
     return [local, drop, { ...forwarding(inputLink, [drop, ...firewall]), hostLink: index }];
   };
+  const ofUplinks = closedLinks?.flatMap(uplink) ?? [];
+  const opening: HostItem[] = family.isHostWide
+    ? [...ofUplinks, { kind: 'forwarding', requires: [...firewall, ...ofUplinks].map(itemName) }]
+    : [forwarding(BRIDGE, firewall), ...ofUplinks];
   return [
     { kind: 'address', link: BRIDGE, cidr: isV6 ? `${BRIDGE_ADDRESS6}/64` : addressOf(subnet, 0) },
     { kind: 'route', link: BRIDGE, destination: subnet, table: MAIN, via: 'direct' },
     { kind: 'rule', isV6, priority: priorities.egressReplies, to: subnet, table: MAIN },
     ...firewall,
+    ...(facts.hasNftables ? [] : [clampChain(isV6)]),
     ...family.programs.map((program) => ({
       ...acceptance(program),
       requires: firewall.map(itemName),
     })),
-    ...(closedLinks ? [forwarding(BRIDGE, firewall), ...closedLinks.flatMap(uplink)] : []),
+    ...(closedLinks ? opening : []),
   ];
 }
 
 /**
- * Lets tasks pass a policy of DROP, after DOCKER-USER and all other rules. The rules use no match extension, so nft can
- * save and load them.
+ * Lets tasks pass a policy of DROP or a final catch-all, after DOCKER-USER and all other rules. The rules use no match
+ * extension, so nft can save and load them.
  */
 function acceptance(program: string): ChainItem {
   return {
@@ -124,6 +149,9 @@ function acceptance(program: string): ChainItem {
 
 const namedUplinks = ({ closedLinks = [] }: FamilyFacts) =>
   closedLinks.filter(({ name }) => isPlainName(name));
+
+const namedBridges = (family: FamilyFacts) =>
+  namedUplinks(family).flatMap(({ name, isBridge }) => (isBridge ? name : []));
 
 const portRulesOf = (
   { reservedPorts }: EgressFacts,
@@ -152,11 +180,16 @@ const SAMPLE = `${dynamicSet(TRIED, 'ipv4_addr . inet_service . inet_service')}
  * Packets from outside the subnet are dropped: they would not be masqueraded, and could carry the address of a node.
  * With br_netfilter, frames between a bridge's ports pass the forward hook with that bridge on both sides.
  * The NAT precedes the operator's, whose masquerading would take any port.
+ * The MSS is clamped to each connection's own route, because many providers drop larger packets without an ICMP error.
  */
 function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostItem {
   const ip = family.isV6 ? 'ip6' : 'ip';
   const leaving = `${ip} saddr ${subnet} oifname != "${BRIDGE}"`;
   const forward = [
+    ...['iifname', 'oifname'].map(
+      (side) =>
+        `${side} "${BRIDGE}" tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu`,
+    ),
     `oifname "${BRIDGE}" ct state established,related accept`,
     `oifname "${BRIDGE}" drop`,
     ...family.isolatedLinks
@@ -165,6 +198,14 @@ function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostIte
     ...namedUplinks(family).map(
       ({ name, isBridge }) => `iifname "${name}" ${isBridge ? `oifname != "${name}"` : ''} drop`,
     ),
+    ...(family.isHostWide
+      ? [
+          ...namedBridges(family).map((name) => `iifname "${name}" accept`),
+          `iifname != "${BRIDGE}" drop`,
+        ]
+      : []),
+    // The firewalld policy accepts by source address.
+    ...(facts.hasFirewalld ? [`iifname != "${BRIDGE}" ${ip} saddr ${subnet} drop`] : []),
   ];
   const ports = portRulesOf(
     facts,
@@ -198,11 +239,31 @@ function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostIte
   return { kind: 'table', family: ip, name: EGRESS_TABLE, body, masquerades: subnet };
 }
 
-/** Returns the rules of `table`, for a host without nftables. It has no IPv6 egress. */
+const programOf = (isV6: boolean) => (isV6 ? 'ip6tables' : 'iptables');
+
+/** The clamp has its own chain, so that a kernel without the TCPMSS target still has egress. */
+function clampChain(isV6: boolean): ChainItem {
+  const rules = ['-i', '-o'].map(
+    (side) =>
+      `${side} ${BRIDGE} -p tcp -m tcp --tcp-flags SYN,RST SYN -j TCPMSS --clamp-mss-to-pmtu`,
+  );
+  const place = { table: 'mangle', parent: 'FORWARD', position: 'first' } as const;
+  return { kind: 'chain', program: programOf(isV6), name: 'SHOAL-MSS', ...place, rules };
+}
+
+/** Tasks may send neighbour solicitations and advertisements, but no router advertisements or redirects. */
+const NEIGHBOR_DISCOVERY = ['135 -j RETURN', '136 -j RETURN', '134 -j DROP', '137 -j DROP'].map(
+  (rule) => `-i ${BRIDGE} -p ipv6-icmp -m icmp6 --icmpv6-type ${rule}`,
+);
+
+/** Returns the rules of `table`, for a host without nftables. */
 function chains(facts: EgressFacts, family: FamilyFacts, subnet: string): ChainItem[] {
-  const chain = { kind: 'chain', program: 'iptables', position: 'first' } as const;
+  const chain = { kind: 'chain', program: programOf(family.isV6), position: 'first' } as const;
   const leaving = `-s ${subnet} ! -o ${BRIDGE}`;
-  const sources = [`! -s ${subnet} -i ${BRIDGE} -j DROP`];
+  const sources = [
+    ...(family.isV6 ? NEIGHBOR_DISCOVERY : []),
+    `! -s ${subnet} -i ${BRIDGE} -j DROP`,
+  ];
   const forward = [
     `-o ${BRIDGE} -m conntrack --ctstate RELATED,ESTABLISHED -j RETURN`,
     `-o ${BRIDGE} -j DROP`,
@@ -212,6 +273,9 @@ function chains(facts: EgressFacts, family: FamilyFacts, subnet: string): ChainI
     ...namedUplinks(family).map(
       ({ name, isBridge }) => `-i ${name}${isBridge ? ` ! -o ${name}` : ''} -j DROP`,
     ),
+    ...(family.isHostWide
+      ? [...namedBridges(family).map((name) => `-i ${name} -j RETURN`), `! -i ${BRIDGE} -j DROP`]
+      : []),
   ];
   const ports = portRulesOf(facts, (protocol, { from, to }) => {
     const match = from[0] === 0 ? '' : ` -m ${protocol} --sport ${from.join(':')}`;
@@ -220,7 +284,7 @@ function chains(facts: EgressFacts, family: FamilyFacts, subnet: string): ChainI
   return [
     { ...chain, table: 'mangle', parent: 'PREROUTING', name: 'SHOAL-OUT', rules: sources },
     { ...chain, table: 'mangle', parent: 'FORWARD', name: 'SHOAL-ISOLATION', rules: forward },
-    { ...formerNat(subnet), rules: [...ports, `${leaving} -j MASQUERADE`] },
+    { ...formerNat(subnet), ...chain, rules: [...ports, `${leaving} -j MASQUERADE`] },
   ];
 }
 

@@ -34,6 +34,8 @@ export interface RouteItem {
   readonly table: number;
   /** An on-link gateway, `direct` for a subnet of the link, or `local` to deliver to this host. */
   readonly via: string;
+  /** The link is not Shoal's, so the route does not disappear with Shoal's links. */
+  readonly isOnHostLink?: true;
 }
 
 /** A policy routing rule, as in ip-rule(8). */
@@ -85,7 +87,7 @@ export interface ChainItem {
   readonly table: string;
   readonly parent: string;
   readonly name: string;
-  /** `last`: the jump follows every rule of the parent that could drop a packet. */
+  /** `last`: the jump follows every rule of the parent that could drop a packet, except a final catch-all. */
   readonly position: 'first' | 'last';
   /** The rules must be spelled as `iptables -S` prints them, because they are compared as text. */
   readonly rules: readonly string[];
@@ -104,6 +106,21 @@ export interface SysctlItem {
   readonly hostLink?: number;
 }
 
+/** IPv6 forwarding for all links, on a kernel that has no setting for single ones. */
+interface ForwardingItem {
+  readonly kind: 'forwarding';
+}
+
+/** The kernel forwards at any value but 0. Other programs write 1, so this value shows that only Shoal needs it. */
+export const OWN_FORWARDING = '2';
+
+/** A firewalld policy that accepts forwarded packets from these subnets. */
+export interface FirewalldItem {
+  readonly kind: 'firewalld';
+  readonly name: string;
+  readonly subnets: readonly string[];
+}
+
 export type HostItem = (
   | LinkItem
   | AddressItem
@@ -114,6 +131,8 @@ export type HostItem = (
   | TableItem
   | ChainItem
   | SysctlItem
+  | ForwardingItem
+  | FirewalldItem
 ) & {
   /** Names earlier items of the same owner. While one of them is missing, this item is taken away. */
   readonly requires?: readonly string[];
@@ -123,9 +142,16 @@ export type ItemKind = HostItem['kind'];
 
 /**
  * A topic says what an event of the kernel may have changed. `link NAME` covers all that belongs to this link; `links`
- * is any link that is not Shoal's, or an address of it.
+ * is any link that is not Shoal's, or an address of it; `routes` is a default route.
  */
-export type Topic = `link ${string}` | 'links' | 'rules' | 'tables' | 'chains' | 'sysctls';
+export type Topic =
+  | `link ${string}`
+  | 'links'
+  | 'routes'
+  | 'rules'
+  | 'tables'
+  | 'chains'
+  | 'sysctls';
 
 /** Returns whether Shoal gives links this name. The host's attachments to users' networks can have any. */
 export const isShoalLink = (name: string) => /^(shoal-|sh[vt][0-9a-f]{12}$)/.test(name);
@@ -171,6 +197,10 @@ export function describeItem(item: HostItem): string {
       return `${item.program} -t ${item.table} ${item.name}`;
     case 'sysctl':
       return `net.${item.isV6 ? 'ipv6' : 'ipv4'}.conf.${item.link}.${item.name}=${item.value}`;
+    case 'forwarding':
+      return `net.ipv6.conf.all.forwarding=${OWN_FORWARDING}`;
+    case 'firewalld':
+      return `policy ${item.name}`;
   }
 }
 
@@ -194,7 +224,10 @@ export function topicsOf(item: HostItem): Topic[] {
     case 'rule':
       return ['rules'];
     case 'table':
+    case 'firewalld':
       return ['tables'];
+    case 'forwarding':
+      return ['sysctls'];
     case 'chain':
       return ['chains'];
     case 'sysctl':
@@ -210,6 +243,6 @@ export function topicsOf(item: HostItem): Topic[] {
  */
 export function outlivesLinks(item: HostItem): boolean {
   if (item.kind === 'sysctl') return item.hostLink !== undefined;
-  if (item.kind === 'route') return item.link === 'lo';
-  return item.kind === 'rule' || item.kind === 'table' || item.kind === 'chain';
+  if (item.kind === 'route') return item.link === 'lo' || item.isOnHostLink === true;
+  return ['rule', 'table', 'chain', 'forwarding', 'firewalld'].includes(item.kind);
 }

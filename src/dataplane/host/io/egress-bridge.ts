@@ -28,6 +28,7 @@ import {
   runCommand,
   SysError,
   secondAddressOf,
+  setEgressMtu,
   setLink,
   withNetlink,
 } from '../../io/index.js';
@@ -38,22 +39,25 @@ import {
   formerEgressItems,
 } from '../core/egress-items.js';
 import { EGRESS_LINKS_PREFIX } from '../core/guard-items.js';
+import { createIpv6Problem, planIpv6 } from '../core/ipv6-egress.js';
 import { itemName } from '../core/items.js';
 import type { BridgePort } from '../core/reach-items.js';
 import {
   hasIpv6Address,
-  ipv6Obstacle,
-  policyRoutes,
   reachedByHost,
   readFamily,
+  readIpv6,
+  readOverlaps,
   UPLINKS_MAX,
 } from './egress-facts.js';
+import { needsPolicy } from './firewalld.js';
 import type { HostState } from './host-state.js';
 import { hasIptables } from './iptables.js';
 import type { HostReader } from './kernel-items.js';
 import { hasNftables, hasNftSampling } from './nftables.js';
 
-const OWNER = 'egress';
+export const EGRESS_OWNER = 'egress';
+const OWNER = EGRESS_OWNER;
 /** Ports are numbered; a namespace's addresses follow from its port's number. */
 const portName = (number: number) => `${EGRESS_LINKS_PREFIX}${number}`;
 const portNumber = (name: string) => Number(name.slice(EGRESS_LINKS_PREFIX.length));
@@ -61,6 +65,9 @@ const isPort = (name: string) => name === portName(portNumber(name));
 const portOwner = (number: number) => `${OWNER}:${number}`;
 /** The pause between two checks grows with the routing tables, so that large ones are read less often. */
 const CHECK_PAUSE_MS_PER_ROUTE = 50;
+const ROUTES_WITHOUT_PAUSE = 200;
+/** The MTU of the bridge and its ports. */
+const LINK_MTU_BYTES = 1500;
 const PORTS_PER_LISTING = 32;
 
 export interface EgressOptions {
@@ -97,7 +104,7 @@ export class EgressBridge {
   subnet: string | undefined;
   /** Sentences about what tasks cannot reach on this host. */
   notes: readonly string[] = [];
-  /** The routes of policy routing that overlap the subnet. Shoal's own rule hides them. */
+  /** The gateways, and the routes of policy routing, that overlap the subnet. */
   hiddenRoutes: readonly string[] = [];
   readonly #host: HostState;
   readonly #options: EgressOptions;
@@ -110,6 +117,9 @@ export class EgressBridge {
   /** Once this is true it stays so, because tasks keep their addresses. */
   #hasIpv6 = false;
   #nextRouteCheckMs = 0;
+  #coveredGateways: NonNullable<EgressFacts['coveredGateways']> = [];
+  /** The MTUs of the tasks' default routes, by gateway. `undefined` stands for the MTU of the link. */
+  readonly #mtus = new Map<string, number | undefined>();
 
   constructor(host: HostState, options: EgressOptions) {
     this.#host = host;
@@ -137,7 +147,7 @@ export class EgressBridge {
       // The ports of a bridge that was deleted meanwhile keep its subnet.
       this.subnet = ports.length === 0 ? undefined : (subnet ?? this.#recordedSubnet());
       if (this.subnet === undefined) {
-        await this.#host.want(OWNER, []);
+        await this.#close();
         return removeFormerEgress(this.#host);
       }
       for (const { name, alias } of ports) await this.#adoptMember(portNumber(name), Number(alias));
@@ -160,6 +170,7 @@ export class EgressBridge {
     return this.#changes.run(async () => {
       const [, pid] = /^\/proc\/(\d+)\/ns\/net$/.exec(netns) ?? [];
       if (pid === undefined || (await withNetlink(netns, findEgressLink))) return;
+      if (await this.#shouldMove()) await this.#close();
       const subnet = this.subnet ?? (await this.#open());
       if (this.#freePorts.length === 0) this.#freePorts = this.#findFreePorts(subnet);
       const number = this.#freePorts.shift();
@@ -208,8 +219,26 @@ export class EgressBridge {
     return subnet;
   }
 
+  async #close(): Promise<void> {
+    this.subnet = undefined;
+    await this.#host.want(OWNER, []);
+    this.#host.setLimitation(OWNER, undefined);
+    this.#freePorts = [];
+    this.#nextRouteCheckMs = 0;
+  }
+
+  /** A bridge without tasks leaves a subnet that has come to overlap something, if another one is free. */
+  async #shouldMove(): Promise<boolean> {
+    const { subnet: chosen, avoided } = this.#options;
+    if (this.subnet === undefined || chosen !== undefined) return false;
+    if (findOverlap(this.subnet, [...avoided(), ...this.hiddenRoutes]) === undefined) return false;
+    if ([...this.#members.values()].some(isAlive) || linkNames(undefined).some(isPort))
+      return false;
+    return chooseSubnet([...avoided(), ...(await reachedByHost())]) !== undefined;
+  }
+
   #declare(): Promise<unknown> {
-    const topics = ['links', 'sysctls', 'rules', 'chains'] as const;
+    const topics = ['links', 'routes', 'sysctls', 'rules', 'chains'] as const;
     return this.#host.follow(OWNER, topics, (kernel) => this.#derive(kernel));
   }
 
@@ -221,17 +250,24 @@ export class EgressBridge {
     const recorded = this.#host.recorded(OWNER);
     const hadIpv6 = this.#hasIpv6;
     const wantsIpv6 = hadIpv6 || recorded.some(isIpv6Rule) || hasIpv6Address();
-    const obstacle = wantsIpv6 ? ipv6Obstacle(usesNftables) : undefined;
+    const ipv6 = wantsIpv6 ? await readIpv6(kernel, usesNftables, recorded) : undefined;
+    const { obstacle, isHostWide = false } = ipv6 ? planIpv6(ipv6) : {};
+    const problem = ipv6 && obstacle && createIpv6Problem(`egress_failing/${obstacle}`, ipv6);
+    this.#host.setLimitation(OWNER, problem && kernel.defaultRoute(true) ? problem : undefined);
     this.#hasIpv6 = wantsIpv6 && obstacle === undefined;
     if (this.#hasIpv6 && !hadIpv6)
       for (const [number, member] of this.#members)
         void this.#changes.run(() => this.#addIpv6(number, member));
+    this.#followMtu(kernel, gatewayOf(subnet));
+    if (this.#hasIpv6) this.#followMtu(kernel, BRIDGE_ADDRESS6);
     const families = [];
     for (const isV6 of this.#hasIpv6 ? [false, true] : [false])
-      families.push(await readFamily(kernel, isV6, recorded, this.#options.overlayLinks));
+      families.push(
+        await readFamily(kernel, isV6, recorded, this.#options.overlayLinks, isV6 && isHostWide),
+      );
     const isFull = families.some(({ closedLinks }) => closedLinks?.length === UPLINKS_MAX);
     this.notes = [
-      ...(obstacle === undefined ? [] : [`Tasks do not reach IPv6 addresses: ${obstacle}.`]),
+      ...(problem ? [`On this host ${problem.text}. Remedy: ${problem.remedy}.`] : []),
       ...(isFull
         ? [
             `Tasks reach only what is behind ${UPLINKS_MAX} links, those of the default route first: enable forwarding on this host for the others.`,
@@ -243,6 +279,13 @@ export class EgressBridge {
       bridgeMac: egressMacOf(addressOf(subnet, 0)),
       hasNftables: usesNftables,
       hasSampling: usesNftables && (await hasNftSampling()),
+      hasFirewalld:
+        usesNftables &&
+        needsPolicy(
+          EGRESS_BRIDGE,
+          recorded.some(({ kind }) => kind === 'firewalld'),
+        ),
+      coveredGateways: this.#coveredGateways,
       reservedPorts: this.#reservedPorts,
       families,
     });
@@ -250,9 +293,34 @@ export class EgressBridge {
 
   async #checkRoutes(kernel: HostReader, subnet: string): Promise<void> {
     if (performance.now() < this.#nextRouteCheckMs) return;
-    const routes = await policyRoutes(kernel);
-    this.hiddenRoutes = routes.filter((route) => findOverlap(subnet, [route]));
-    this.#nextRouteCheckMs = performance.now() + routes.length * CHECK_PAUSE_MS_PER_ROUTE;
+    const { hidden, gateways, routeCount } = await readOverlaps(
+      kernel,
+      subnet,
+      this.#host.recorded(OWNER),
+    );
+    if (hidden.join() !== this.hiddenRoutes.join()) this.#freePorts = [];
+    this.hiddenRoutes = hidden;
+    this.#coveredGateways = gateways;
+    this.#nextRouteCheckMs =
+      performance.now() + (routeCount - ROUTES_WITHOUT_PAUSE) * CHECK_PAUSE_MS_PER_ROUTE;
+  }
+
+  /** Gives the tasks' default routes the MTU of the host's, so that even the first large datagram is fragmented to fit. */
+  #followMtu(kernel: HostReader, gateway: string): void {
+    const uplinkBytes = kernel.defaultRoute(gateway.includes(':'))?.mtuBytes;
+    if (uplinkBytes === undefined) return;
+    const mtuBytes = uplinkBytes < LINK_MTU_BYTES ? uplinkBytes : undefined;
+    if (this.#mtus.has(gateway) && this.#mtus.get(gateway) === mtuBytes) return;
+    this.#mtus.set(gateway, mtuBytes);
+    void this.#changes.run(async () => {
+      for (const member of this.#members.values()) {
+        if (!isAlive(member)) continue;
+        // The task may end meanwhile.
+        await withNetlink(netnsPathOfPid(member.pid), (netlink) =>
+          setEgressMtu(netlink, gateway, mtuBytes),
+        ).catch(() => {});
+      }
+    });
   }
 
   #recordedSubnet(): string | undefined {
@@ -320,8 +388,10 @@ export class EgressBridge {
         omitLinkLocal(netlink, port),
       ]);
     });
-    const gateway = withoutPrefix(addressOf(subnet, 0));
-    await withNetlink(netns, (netlink) => configureEgressLink(netlink, name, cidr, gateway));
+    const gateway = gatewayOf(subnet);
+    await withNetlink(netns, (netlink) =>
+      configureEgressLink(netlink, name, cidr, gateway, this.#mtus.get(gateway)),
+    );
     if (this.#hasIpv6) await this.#addIpv6(number, member);
   }
 
@@ -329,7 +399,13 @@ export class EgressBridge {
   async #addIpv6(number: number, member: Member): Promise<void> {
     if (!isAlive(member)) return;
     await withNetlink(netnsPathOfPid(member.pid), (netlink) =>
-      configureEgressLink(netlink, member.name, address6Of(number), BRIDGE_ADDRESS6),
+      configureEgressLink(
+        netlink,
+        member.name,
+        address6Of(number),
+        BRIDGE_ADDRESS6,
+        this.#mtus.get(BRIDGE_ADDRESS6),
+      ),
     ).catch(() => {});
   }
 
@@ -339,11 +415,16 @@ export class EgressBridge {
     const free: number[] = [];
     for (let n = 1; n <= portCountOf(subnet) && free.length < PORTS_PER_LISTING; n++) {
       const member = this.#members.get(n);
+      const cidr = addressOf(subnet, n);
+      const addresses = [withoutPrefix(cidr), secondAddressOf(cidr)];
+      if (addresses.some((one) => this.hiddenRoutes.includes(`${one}/32`))) continue;
       if (!links.has(portName(n)) && !(member && isAlive(member))) free.push(n);
     }
     return free;
   }
 }
+
+const gatewayOf = (subnet: string) => withoutPrefix(addressOf(subnet, 0));
 
 const isIpv6Rule = (item: { kind: string; isV6?: boolean }) => item.kind === 'rule' && item.isV6;
 

@@ -2,7 +2,8 @@
 
 import { networkInterfaces } from 'node:os';
 import { readOrEmpty } from '../../../base/io/read-or-empty.js';
-import { linkNames, listRoutes, withNetlink } from '../../io/index.js';
+import { findOverlap } from '../../../model/egress-subnet.js';
+import { linkNames, listRouteEntries, withNetlink } from '../../io/index.js';
 import { dockerBridges } from '../core/chains.js';
 import {
   EGRESS_BRIDGE,
@@ -10,15 +11,24 @@ import {
   forwardingSetting,
   type Uplink,
 } from '../core/egress-items.js';
-import { type HostItem, isShoalLink, LOCAL, LOOPBACK_INDEX, MAIN } from '../core/items.js';
-import { forwardingPrograms } from './iptables.js';
-import { type HostReader, readSysctl } from './kernel-items.js';
+import type { Ipv6Facts } from '../core/ipv6-egress.js';
+import {
+  type HostItem,
+  isShoalLink,
+  LOCAL,
+  LOOPBACK_INDEX,
+  MAIN,
+  OWN_FORWARDING,
+} from '../core/items.js';
+import { forwardingPrograms, hasIp6tablesNat } from './iptables.js';
+import type { HostReader } from './kernel-items.js';
+import { readSysctl, readSysctl6 } from './sysctls.js';
 
 /** Each uplink has two routing rules, which every route lookup passes. */
 export const UPLINKS_MAX = 128;
 
 const isForwarding = (isV6: boolean) =>
-  readSysctl({ isV6, link: 'all', name: 'forwarding' }) === '1';
+  readSysctl({ isV6, link: 'all', name: 'forwarding' }) !== '0';
 
 /** @param recorded Tells the links that forward for Shoal from those that forward for the operator. */
 export async function readFamily(
@@ -26,7 +36,9 @@ export async function readFamily(
   isV6: boolean,
   recorded: readonly HostItem[],
   overlayLinks: readonly string[],
+  isHostWide: boolean,
 ): Promise<FamilyFacts> {
+  const isRouter = !isHostWide && isForwarding(isV6);
   const programs = await forwardingPrograms(isV6);
   const usable: string[] = [];
   const isolated = new Set(overlayLinks);
@@ -38,8 +50,9 @@ export async function readFamily(
   }
   return {
     isV6,
-    closedLinks: isForwarding(isV6) ? undefined : await closedLinks(kernel, isV6, recorded),
-    deliversByMark: !isForwarding(isV6) && (await deliversByMark(kernel, isV6)),
+    isHostWide,
+    closedLinks: isRouter ? undefined : await closedLinks(kernel, isV6, recorded, isHostWide),
+    deliversByMark: !isRouter && (await deliversByMark(kernel, isV6)),
     priorities: await kernel.rulePriorities(isV6),
     programs: usable,
     isolatedLinks: [...isolated],
@@ -61,24 +74,60 @@ async function deliversByMark(kernel: HostReader, isV6: boolean): Promise<boolea
   return false;
 }
 
-/** Returns the IPv4 destinations in the tables of VPNs and other policy routing. */
-export async function policyRoutes(kernel: HostReader): Promise<string[]> {
+/**
+ * Finds what the bridge's subnet hides: routes of VPNs and other policy routing, and gateways.
+ *
+ * @param recorded Tells Shoal's routes to gateways from the host's own.
+ */
+export async function readOverlaps(
+  kernel: HostReader,
+  subnet: string,
+  recorded: readonly HostItem[],
+) {
   const tables = new Set((await policyRules(kernel, false)).map(({ table }) => table));
-  return (await Promise.all(Array.from(tables, (table) => kernel.routes(false, table)))).flat();
+  const routes = await kernel.allRoutes();
+  const overlapping = routes.filter(({ destination }) => findOverlap(subnet, [destination]));
+  const gateways = new Map<string, string>();
+  for (const { gateway, link } of routes.flatMap(({ hops }) => hops)) {
+    const name = gateway && findOverlap(subnet, [gateway]) && kernel.linkName(link);
+    if (name && !isShoalLink(name)) gateways.set(`${gateway}/32`, name);
+  }
+  const needsRoute = (destination: string) =>
+    recorded.some((item) => item.kind === 'route' && item.destination === destination) ||
+    !overlapping.some((route) => route.table === MAIN && route.destination === destination);
+  return {
+    routeCount: routes.length,
+    hidden: [
+      ...overlapping.flatMap(({ table = 0, destination }) =>
+        tables.has(table) ? destination : [],
+      ),
+      ...gateways.keys(),
+    ],
+    gateways: [...gateways].flatMap(([destination, link]) =>
+      needsRoute(destination) ? { destination, link } : [],
+    ),
+  };
 }
 
 /**
  * Returns the links on which Shoal must enable forwarding. Replies to tasks can arrive on any link, also on one without
  * an address; only a hypervisor's bridges without an address get none.
+ *
+ * @param isHostWide All links forward, so all need guards.
  */
-async function closedLinks(kernel: HostReader, isV6: boolean, recorded: readonly HostItem[]) {
+async function closedLinks(
+  kernel: HostReader,
+  isV6: boolean,
+  recorded: readonly HostItem[],
+  isHostWide: boolean,
+) {
   const opened = new Set(
     recorded.flatMap((item) => (item.kind === 'sysctl' && item.isV6 === isV6 ? item.hostLink : [])),
   );
   const addressed = new Set(addressedLinks(() => true));
   const closed: Uplink[] = [];
   for (const name of new Set([
-    ...kernel.defaultLinks(isV6),
+    ...(kernel.defaultRoute(isV6)?.links ?? []),
     ...addressed,
     ...linkNames(undefined),
   ])) {
@@ -88,7 +137,7 @@ async function closedLinks(kernel: HostReader, isV6: boolean, recorded: readonly
     if (link === undefined || link.master !== undefined || link.kind === 'vrf') continue;
     const isUsed = link.isUp && (link.kind !== 'bridge' || addressed.has(name));
     const isClosed = readSysctl({ isV6, link: name, name: forwardingSetting(isV6) }) === '0';
-    if (opened.has(link.index) || (isUsed && isClosed))
+    if (isHostWide || opened.has(link.index) || (isUsed && isClosed))
       closed.push({ name, index: link.index, isBridge: link.kind === 'bridge' });
   }
   return closed.sort((a, b) => a.index - b.index);
@@ -108,22 +157,39 @@ export function hasIpv6Address(): boolean {
   return addressedLinks((address) => address.includes(':') && address !== '::1').length > 0;
 }
 
-/** Returns why tasks cannot have IPv6 egress on this host, if so. */
-export function ipv6Obstacle(hasNftables: boolean): string | undefined {
-  if (readSysctl({ isV6: true, link: 'default', name: 'disable_ipv6' }) !== '0')
-    return 'new links have IPv6 disabled (net.ipv6.conf.default.disable_ipv6)';
-  if (!hasNftables) return 'nftables is not available';
-  const canForward = readSysctl({ isV6: true, link: 'all', name: forwardingSetting(true) });
-  return isForwarding(true) || canForward !== undefined
-    ? undefined
-    : 'before Linux 6.17 it needs net.ipv6.conf.all.forwarding=1';
+export async function readIpv6(
+  kernel: HostReader,
+  hasNftables: boolean,
+  recorded: readonly HostItem[],
+): Promise<Ipv6Facts> {
+  const canMasquerade = hasNftables || (await hasIp6tablesNat());
+  const all = readSysctl6('all', 'forwarding');
+  const isRecorded = recorded.some(({ kind }) => kind === 'forwarding');
+  // An operator who writes the same value also changes `default`, which tells the two apart if the record is lost.
+  const isOwn =
+    all === OWN_FORWARDING
+      ? isRecorded || readSysctl6('default', 'forwarding') === '0'
+      : isRecorded && all === '0';
+  const other = all === '0' ? 'nobody' : 'operator';
+  return {
+    isDisabledOnNewLinks: readSysctl6('default', 'disable_ipv6') !== '0',
+    canMasquerade,
+    forwardsFor: isOwn ? 'shoal' : other,
+    canForwardPerLink: readSysctl6('all', forwardingSetting(true)) !== undefined,
+    isIpv6Only: !kernel.defaultRoute(false) && kernel.defaultRoute(true) !== undefined,
+  };
 }
 
-/** Returns the IPv4 subnets and addresses that the host has routes to, in any table, or is connected to. */
+/** Returns the IPv4 destinations and gateways of the host's routes in all tables, and the peers of its sockets. */
 export async function reachedByHost(): Promise<string[]> {
   const routes = await withNetlink(undefined, async (netlink) => {
     const bridge = linkNames(undefined).includes(EGRESS_BRIDGE) && netlink.indexOf(EGRESS_BRIDGE);
-    return listRoutes(netlink, false, (link) => link !== bridge);
+    return (await listRouteEntries(netlink, false))
+      .filter(({ hops }) => hops[0]?.link !== bridge)
+      .flatMap(({ destination, hops }) => [
+        destination,
+        ...hops.flatMap(({ gateway }) => gateway ?? []),
+      ]);
   });
   // The third column of proc(5) is the peer, in the host's byte order. In tcp6 it may be an IPv4-mapped address.
   const peers = ['tcp', 'tcp6', 'udp'].flatMap((name) =>
@@ -132,5 +198,5 @@ export async function reachedByHost(): Promise<string[]> {
       ([, hex = '']) => Buffer.from(hex, 'hex').reverse().join('.'),
     ),
   );
-  return [...routes, ...new Set(peers)];
+  return [...new Set([...routes, ...peers])];
 }

@@ -47,7 +47,7 @@ export type HostEvent =
   /** The qdisc that holds the link's filters was deleted. */
   | { readonly kind: 'qdisc'; readonly index: number; readonly qdisc: FilterQdisc }
   /** `lost`: the kernel has dropped events. */
-  | { readonly kind: 'rules' | 'sysctls' | 'firewall' | 'lost' };
+  | { readonly kind: 'routes' | 'rules' | 'sysctls' | 'firewall' | 'lost' };
 
 function eventOf({ type, body }: NetlinkMessage): HostEvent {
   const index = body.readUInt32LE(4);
@@ -84,15 +84,23 @@ function isExpiredNeighbor({ type, body }: NetlinkMessage): boolean {
   return type === RTM.DELNEIGH && body.readUInt16LE(NDMSG_STATE_OFFSET) === NUD_STALE;
 }
 
+/** VPNs override the default route with two halves. */
+function isAboutDefaultRoute({ type, body }: NetlinkMessage): boolean {
+  return (type === RTM.NEWROUTE || type === RTM.DELROUTE) && body.readUInt8(1) <= 1;
+}
+
 /** Reports what may have undone an item. @returns A function that stops it. */
 export function watchHost(report: (event: HostEvent) => void): () => void {
   const routing = new Netlink();
   // The kernel drops the other types, so that a busy ARP cache or a BGP daemon does not wake the process.
-  routing.acceptOnly(TYPES);
+  routing.acceptOnly(TYPES, RTM.NEWROUTE);
   routing.subscribe(
     GROUPS,
-    (message) =>
-      isAboutFloatingAddress(message) || isExpiredNeighbor(message) || report(eventOf(message)),
+    (message) => {
+      if (isAboutFloatingAddress(message) || isExpiredNeighbor(message)) return;
+      if (isAboutDefaultRoute(message)) report({ kind: 'routes' });
+      if (message.type !== RTM.NEWROUTE) report(eventOf(message));
+    },
     () => report({ kind: 'lost' }),
   );
   const stops = [() => routing.close(), watchLegacy(() => report({ kind: 'firewall' }))];

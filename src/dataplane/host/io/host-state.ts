@@ -1,4 +1,4 @@
-import { addCount } from '../../../base/collections.js';
+import { addCount, setOrDelete } from '../../../base/collections.js';
 import type { Logger } from '../../../base/logger.js';
 import type { ItemStatus } from '../../../model/listings.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
@@ -25,7 +25,7 @@ import { HostRecord } from './record.js';
 const EVENT_DELAY_MS = 100;
 /** The script of a shaper deletes a link's qdisc and then adds its own, which fails if Shoal was faster. */
 const QDISC_DELAY_MS = 500;
-/** New routes cause no event, and scripts add those of a rule's table after the rule. */
+/** New routes other than default ones cause no event, and scripts add those of a rule's table after the rule. */
 const RULE_ROUTES_DELAY_MS = 1000;
 const REREAD_DELAY_MS = 10_000;
 /** The sweep finds what no event announces, such as most sysctls. One costs as much processor time as ten seconds at rest. */
@@ -76,6 +76,7 @@ export class HostState {
     linkNames: new Map(),
     qdiscs: new Map(),
   };
+  readonly #limitations = new Map<string, DetectedProblem>();
   readonly #recreating = new Set<WantedEntry>();
   readonly #stops: (() => void)[] = [];
   #running: Promise<void> = Promise.resolve();
@@ -162,7 +163,12 @@ export class HostState {
     }));
   }
 
-  /** Returns a problem for each item that cannot be kept in place. */
+  /** Sets or clears the reason why an owner cannot declare all that it needs on this host. */
+  setLimitation(owner: string, problem: DetectedProblem | undefined): void {
+    setOrDelete(this.#limitations, owner, problem);
+  }
+
+  /** Returns a problem for each item that cannot be kept in place, and the owners' limitations. */
   problems(): { owner: string; problem: DetectedProblem }[] {
     const nowMs = performance.now();
     const problems = this.#wanted.entries().flatMap((entry) => {
@@ -174,7 +180,8 @@ export class HostState {
           : createProblem('host_state/missing', { name, owner, error });
       return { owner, problem };
     });
-    return problems.slice(0, NAMED_MAX);
+    const limitations = Array.from(this.#limitations, ([owner, problem]) => ({ owner, problem }));
+    return [...problems.slice(0, NAMED_MAX), ...limitations];
   }
 
   /** Stops repairing. Items stay, unless they are dropped afterwards. */

@@ -62,6 +62,16 @@ export async function hasIptables(): Promise<boolean> {
   return (await backendOf('iptables')) !== undefined;
 }
 
+let isNat6Available: Promise<boolean> | undefined;
+
+/** Returns whether ip6tables is installed and has a NAT table. */
+export function hasIp6tablesNat(): Promise<boolean> {
+  isNat6Available ??= runCommand('ip6tables', ['-w', '-t', 'nat', '-S']).then(
+    ({ code }) => code === 0,
+  );
+  return isNat6Available;
+}
+
 /** Returns the programs whose FORWARD chain is in use. A host can have both kinds, and a packet must pass both. */
 export async function forwardingPrograms(isV6: boolean): Promise<string[]> {
   const programs: string[] = [];

@@ -1,16 +1,14 @@
 /** Finds, applies and removes single items. */
 
-import { readFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
-import { attempt } from '../../../base/attempt.js';
 import { entryOf } from '../../../base/collections.js';
 import {
   addBridge,
   addRule,
   type FilterQdisc,
   filterProgramId,
+  findDefaultRoute,
   findLink,
-  findRoute,
   forgetUntranslated,
   hasNeighbor,
   hasRoute,
@@ -19,6 +17,7 @@ import {
   type KernelRoute,
   type Link,
   listAddresses,
+  listRouteEntries,
   listRules,
   listTable,
   type Netlink,
@@ -44,22 +43,15 @@ import {
   type HostItem,
   type LinkItem,
   type RouteItem,
-  type SysctlItem,
 } from '../core/items.js';
 import { type RulePriorities, rulePriorities } from '../core/rule-order.js';
+import { addPolicy, hasPolicy, removePolicy } from './firewalld.js';
 import { listChains, writeChain } from './iptables.js';
 import { deleteTable, fingerprintTable, loadTable } from './nftables.js';
+import { readSysctl, readSysctl6, setIpv6Forwarding, sysctlPath } from './sysctls.js';
 
 /** Deleting what does not exist gives these errors. The last two come from a kernel without IPv6. */
 const ABSENT = ['ENOENT', 'ESRCH', 'ENODEV', 'EADDRNOTAVAIL', 'EAFNOSUPPORT', 'ENOTSUP'];
-
-const sysctlPath = ({ isV6, link, name }: Pick<SysctlItem, 'isV6' | 'link' | 'name'>) =>
-  `/proc/sys/net/${isV6 ? 'ipv6' : 'ipv4'}/conf/${link}/${name}`;
-
-/** Returns `undefined` if the link, the family or the setting does not exist. */
-export function readSysctl(setting: Parameters<typeof sysctlPath>[0]): string | undefined {
-  return attempt(() => readFileSync(sysctlPath(setting), 'latin1').trim());
-}
 
 function routeOf({ destination, table, via }: RouteItem, link: number): KernelRoute {
   if (via === 'local') return { destination, table, link };
@@ -82,7 +74,14 @@ export interface ItemMemory {
 
 export type HostReader = Pick<
   KernelItems,
-  'link' | 'listing' | 'rulePriorities' | 'foreignRules' | 'routes' | 'defaultLinks'
+  | 'link'
+  | 'listing'
+  | 'rulePriorities'
+  | 'foreignRules'
+  | 'routes'
+  | 'defaultRoute'
+  | 'allRoutes'
+  | 'linkName'
 >;
 
 /** Reads and changes the kernel during one reconciliation. What several items need is read once. */
@@ -106,10 +105,26 @@ export class KernelItems {
     return rulePriorities((await this.foreignRules(isV6)).map(({ priority }) => priority));
   }
 
-  /** Returns the links of the route to an address for documentation, which only a default route covers. */
-  defaultLinks(isV6: boolean): string[] {
-    const route = findRoute(this.#netlink, isV6 ? '3fff::1' : '203.0.113.1');
-    return route?.links.flatMap((index) => queryLink(this.#netlink, index)?.name ?? []) ?? [];
+  /** Returns the links of the default route, and the largest packet that all of them carry. */
+  defaultRoute(isV6: boolean): { links: string[]; mtuBytes: number } | undefined {
+    const route = findDefaultRoute(this.#netlink, isV6);
+    if (route === undefined) return undefined;
+    const links = route.links.flatMap((index) => queryLink(this.#netlink, index) ?? []);
+    // A router advertisement can give a link a lower MTU for IPv6.
+    const mtus = links.map((one) => (isV6 && Number(readSysctl6(one.name, 'mtu'))) || one.mtuBytes);
+    return {
+      links: links.map(({ name }) => name),
+      mtuBytes: Math.min(route.mtuBytes || Number.POSITIVE_INFINITY, ...mtus),
+    };
+  }
+
+  /** Returns the IPv4 routes of all tables. */
+  allRoutes() {
+    return listRouteEntries(this.#netlink, false);
+  }
+
+  linkName(index: number): string | undefined {
+    return queryLink(this.#netlink, index)?.name;
   }
 
   /** Returns the destinations in a table; with `link`, those of the routes through it. */
@@ -162,6 +177,10 @@ export class KernelItems {
         return isChainInPlace(item, (await this.listing(item)) ?? []);
       case 'sysctl':
         return readSysctl(item) === item.value;
+      case 'forwarding':
+        return readSysctl6('all', 'forwarding') !== '0';
+      case 'firewalld':
+        return hasPolicy(item);
       case 'address':
         return (await listAddresses(netlink, index)).includes(item.cidr);
       case 'route':
@@ -203,6 +222,10 @@ export class KernelItems {
       }
       case 'chain':
         return this.#writeChain(item, true);
+      case 'forwarding':
+        return setIpv6Forwarding(true);
+      case 'firewalld':
+        return addPolicy(item);
       case 'sysctl':
         // The write may wait for the RTNL lock.
         return writeFile(sysctlPath(item), item.value);
@@ -244,6 +267,10 @@ export class KernelItems {
       case 'chain':
         if (hasTraces(item, (await this.listing(item)) ?? [])) await this.#writeChain(item, false);
         return;
+      case 'forwarding':
+        return setIpv6Forwarding(false);
+      case 'firewalld':
+        return removePolicy(item);
       case 'sysctl': {
         const link = (await findLink(netlink, index))?.name;
         const value = readSysctl({ ...item, link: 'all' });

@@ -58,4 +58,4 @@ export class HostRecord {
   }
 }
 
-const isInRuleset = ({ kind }: HostItem) => kind === 'table' || kind === 'chain';
+const isInRuleset = ({ kind }: HostItem) => ['table', 'chain', 'firewalld'].includes(kind);

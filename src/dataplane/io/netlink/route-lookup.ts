@@ -1,4 +1,4 @@
-import { encodeAddress } from './addresses.js';
+import { decodeAddress, encodeAddress } from './addresses.js';
 import { attribute, decodeAttributes, RTM, u8, u32 } from './message.js';
 import { ignoring, type Netlink } from './socket.js';
 
@@ -75,21 +75,33 @@ export function findRoute(
   );
   const isPlain = ![RTA.MULTIPATH, RTA.VIA, RTA.ENCAP].some((type) => entry.has(type));
   return {
-    links: [...new Set([link, ...linksOfHops(entry.get(RTA.MULTIPATH))])],
+    links: [...new Set([link, ...decodeHops(entry.get(RTA.MULTIPATH)).map((hop) => hop.link)])],
     source: source ? encodeAddress(source).bytes : chosen.get(RTA.PREFSRC),
     nextHop: isPlain ? (chosen.get(RTA.GATEWAY) ?? encodeAddress(address).bytes) : undefined,
     mtuBytes: decodeAttributes(chosen.get(RTA.METRICS)).get(RTAX_MTU)?.readUInt32LE(),
   };
 }
 
-/** @param hops A list of `struct rtnexthop`. */
-function linksOfHops(hops: Buffer = Buffer.alloc(0)): number[] {
-  const links: number[] = [];
-  for (
-    let at = 0;
-    at + RTNEXTHOP_BYTES <= hops.length;
-    at += Math.max(hops.readUInt16LE(at), RTNEXTHOP_BYTES)
-  )
-    links.push(hops.readUInt32LE(at + 4));
-  return links;
+/**
+ * Finds the route to the internet, through any policy routing. It looks up an address that no network uses (RFC 9637,
+ * RFC 7526), and sends no packet.
+ */
+export const findDefaultRoute = (netlink: Netlink, isV6: boolean) =>
+  findRoute(netlink, isV6 ? '3fff::1' : '192.88.99.200');
+
+export interface NextHop {
+  readonly link: number;
+  readonly gateway: string | undefined;
+}
+
+/** @param hops A list of `struct rtnexthop`, each followed by its attributes. */
+export function decodeHops(hops: Buffer = Buffer.alloc(0)): NextHop[] {
+  const decoded: NextHop[] = [];
+  for (let at = 0; at + RTNEXTHOP_BYTES <= hops.length; ) {
+    const hop = hops.subarray(at, at + Math.max(hops.readUInt16LE(at), RTNEXTHOP_BYTES));
+    const gateway = decodeAttributes(hop, RTNEXTHOP_BYTES).get(RTA.GATEWAY);
+    decoded.push({ link: hop.readUInt32LE(4), gateway: gateway && decodeAddress(gateway) });
+    at += hop.length;
+  }
+  return decoded;
 }

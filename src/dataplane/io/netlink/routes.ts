@@ -11,12 +11,23 @@ import {
   u8,
   u32,
 } from './message.js';
+import { decodeHops, type NextHop } from './route-lookup.js';
 import { ignoring, type Netlink } from './socket.js';
 
 // linux/rtnetlink.h, linux/fib_rules.h and linux/neighbour.h
 /** The size of `struct rtmsg`, `struct fib_rule_hdr` and `struct ndmsg`. */
 const HEADER_BYTES = 12;
-const RTA = { DST: 1, OIF: 4, GATEWAY: 5, PRIORITY: 6, PREFSRC: 7, TABLE: 15 };
+const RTA = {
+  DST: 1,
+  OIF: 4,
+  GATEWAY: 5,
+  PRIORITY: 6,
+  PREFSRC: 7,
+  METRICS: 8,
+  MULTIPATH: 9,
+  TABLE: 15,
+};
+const RTAX_MTU = 2;
 const FRA = {
   DST: 1,
   SRC: 2,
@@ -57,6 +68,7 @@ export interface KernelRoute {
   readonly isOnLink?: true;
   readonly source?: string;
   readonly metric?: number;
+  readonly mtuBytes?: number | undefined;
 }
 
 /** A policy routing rule that selects a table, as in ip-rule(8). */
@@ -99,6 +111,7 @@ function encodeRoute(route: KernelRoute): Buffer[] {
     ...optional(RTA.GATEWAY, route.gateway, addressBytes),
     ...optional(RTA.PREFSRC, route.source, addressBytes),
     ...optional(RTA.PRIORITY, route.metric, u32),
+    ...optional(RTA.METRICS, route.mtuBytes, (bytes) => attribute(RTAX_MTU, u32(bytes))),
   ];
 }
 
@@ -136,41 +149,49 @@ export function removeRoute(netlink: Netlink, route: KernelRoute): Promise<void>
   return netlink.change(`delete route ${route.destination}`, RTM.DELROUTE, encodeRoute(route));
 }
 
-/**
- * Returns the destinations of a family's routes, with prefix lengths.
- *
- * @param filter Attributes by which the kernel selects routes, after `filterDumps`.
- */
-export async function listRoutes(
+export interface RouteEntry {
+  /** The address has its prefix length. */
+  readonly destination: string;
+  readonly table: number | undefined;
+  readonly metric: number;
+  readonly hops: readonly NextHop[];
+}
+
+/** @param filter Attributes by which the kernel selects routes, after `filterDumps`. */
+export async function listRouteEntries(
   netlink: Netlink,
   isV6: boolean,
-  isSelected: (link: number | undefined, table: number | undefined) => boolean,
   filter: readonly Buffer[] = [],
-): Promise<string[]> {
+): Promise<RouteEntry[]> {
   const parts = [u32(isV6 ? AF.INET6 : AF.INET, 0, 0), ...filter];
   // ENOENT: the table does not exist.
   const bodies = await netlink.dump('list routes', RTM.GETROUTE, parts).catch(ignoring('ENOENT'));
-  return bodies.flatMap((body) => {
+  return bodies.map((body) => {
     const values = decodeAttributes(body, HEADER_BYTES);
-    if (!isSelected(values.get(RTA.OIF)?.readUInt32LE(), values.get(RTA.TABLE)?.readUInt32LE()))
-      return [];
-    return `${decodeAddress(values.get(RTA.DST) ?? Buffer.alloc(isV6 ? 16 : 4))}/${body[1]}`;
+    const [link, gateway] = [values.get(RTA.OIF)?.readUInt32LE(), values.get(RTA.GATEWAY)];
+    return {
+      destination: `${decodeAddress(values.get(RTA.DST) ?? Buffer.alloc(isV6 ? 16 : 4))}/${body[1]}`,
+      table: values.get(RTA.TABLE)?.readUInt32LE(),
+      metric: values.get(RTA.PRIORITY)?.readUInt32LE() ?? 0,
+      hops:
+        link === undefined
+          ? decodeHops(values.get(RTA.MULTIPATH))
+          : [{ link, gateway: gateway && decodeAddress(gateway) }],
+    };
   });
 }
 
 /** Returns the destinations in one table; with `link`, of the routes through it. */
-export function listTable(
+export async function listTable(
   netlink: Netlink,
   isV6: boolean,
   table: number,
   link?: number,
 ): Promise<string[]> {
-  return listRoutes(
-    netlink,
-    isV6,
-    (itsLink, itsTable) => itsTable === table && (link === undefined || itsLink === link),
-    [attribute(RTA.TABLE, u32(table)), ...optional(RTA.OIF, link, u32)],
-  );
+  const filter = [attribute(RTA.TABLE, u32(table)), ...optional(RTA.OIF, link, u32)];
+  return (await listRouteEntries(netlink, isV6, filter))
+    .filter((one) => one.table === table && (link === undefined || one.hops[0]?.link === link))
+    .map(({ destination }) => destination);
 }
 
 export async function hasRoute(netlink: Netlink, route: KernelRoute): Promise<boolean> {

@@ -154,11 +154,16 @@ export class Netlink {
   }
 
   /** Makes the kernel drop the notifications of other types. */
-  acceptOnly(types: readonly number[]): void {
+  acceptOnly(types: readonly number[], defaultRouteType = 0): void {
     attachFilter(this.#fd, [
       // The fifth byte of a message is the low one of its type.
       [BPF.LOAD_BYTE, 0, 0, 4],
-      ...types.map((type, i) => [BPF.JUMP_IF_EQUAL, types.length - i, 0, type] as const),
+      ...types.map((type, i) => [BPF.JUMP_IF_EQUAL, types.length - i + 4, 0, type] as const),
+      // This type passes only with a prefix length of 0 or 1, which is the second byte of `struct rtmsg`.
+      [BPF.JUMP_IF_EQUAL, 0, 3, defaultRouteType],
+      [BPF.LOAD_BYTE, 0, 0, 17],
+      [BPF.JUMP_IF_EQUAL, 2, 0, 0],
+      [BPF.JUMP_IF_EQUAL, 1, 0, 1],
       DROP,
       ACCEPT,
     ]);
