@@ -73,6 +73,15 @@ t.test('tasks have egress if one target can be reached', async (t) => {
   t.equal(judge('sent'), "t0 do not reach the host's bridge");
 });
 
+t.test("only a difference from the host's own connection is a finding", async (t) => {
+  const compare = (stage: EgressProbe['stage'], hostStage: EgressProbe['stage']) =>
+    egressProblems([{ address: 'gateway', stage, hostStage, blocker: undefined }])[0]?.text;
+  t.equal(compare('left', 'left'), undefined);
+  t.equal(compare('received', 'sent'), undefined);
+  t.match(compare('received', 'left'), 'do not leave the host');
+  t.match(compare('left', 'complete'), 'answers the host, but not');
+});
+
 t.test('a proxy that reaches no task blames the firewall only with a reason', async (t) => {
   const published = [80, 81].map((port) => ({ port, service: 'web' }));
   const judge = (more: Partial<Arrivals>) =>

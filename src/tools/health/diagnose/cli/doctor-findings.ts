@@ -68,6 +68,10 @@ const AFTER_PROBES: Partial<Record<ProblemCode, string>> = {
     "a holder must hear its link, have the ports open, and reach a task: see 'shoal address ls', and check that the tasks accept connections",
 };
 
+/** A node that cannot give tasks IPv6 knows the cause and the remedy, so probes add nothing. */
+const isEgressLimitation = ({ code, severity }: Pick<Problem, 'code' | 'severity'>) =>
+  code === 'egress_failing' && severity !== 'failure';
+
 const endsOf = ({ node, from = [], to = [] }: DoctorEntry) => [node, ...from, ...to];
 const describe = ({ node, text }: DoctorEntry) => `${node}: ${text}`;
 
@@ -140,7 +144,9 @@ export function joinFindings(
       ? names.includes(self)
       : scope === 'swarm' && severity !== 'note' && !(code === 'no_leader' && away.size > 0);
   const entries = listed.map((problem) => {
-    const remedy = (isProbed(problem) && AFTER_PROBES[problem.code]) || problem.remedy;
+    const remedy =
+      (isProbed(problem) && !isEgressLimitation(problem) && AFTER_PROBES[problem.code]) ||
+      problem.remedy;
     const evidence = [...describeLosses(problem, losses), ...problem.evidence];
     return toEntry({ ...problem, remedy, evidence }, self, added.get(problem) ?? []);
   });
@@ -205,7 +211,8 @@ function repeats(finding: DoctorEntry, { code, effects, nodes, summary, evidence
 }
 
 function refines(finding: DoctorEntry, { code, object, nodes, severity }: Problem): boolean {
-  if (!REFINES[finding.cause]?.includes(code)) return false;
+  if (!REFINES[finding.cause]?.includes(code) || isEgressLimitation({ code, severity }))
+    return false;
   if (object.kind === 'port' && !portsIn(finding).includes(object.name)) return false;
   if (finding.cause === 'nat' && severity !== 'note') return false;
   const [node = '', ...others] = endsOf(finding);

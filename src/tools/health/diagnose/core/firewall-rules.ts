@@ -1,7 +1,7 @@
 /** Names the place where a host's firewall drops packets, and words the rule that allows them. */
 
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
-import { createProblem } from '../../../../model/problem-texts.js';
+import { createProblem, defineProblems } from '../../../../model/problem-texts.js';
 import type { Blocker, Traffic } from '../wire/doctor.js';
 
 const EGRESS = 'shoal-out';
@@ -113,13 +113,31 @@ export interface EgressProbe {
    */
   readonly stage: 'sent' | 'received' | 'unmasqueraded' | 'left' | 'answered' | 'complete';
   readonly blocker: Blocker | undefined;
+  /** How far the host's own connection to the address got. */
+  readonly hostStage?: EgressProbe['stage'] | undefined;
 }
 
+const createEgressProblem = defineProblems({
+  'no_egress/unanswered': (f: { address: string }) => ({
+    text: `tasks have no egress: ${f.address} answers the host, but not the connections that it forwards for tasks`,
+    remedy:
+      "check whether the host's policy routing or NAT rules give forwarded packets another link or source address, and whether the network filters by TTL",
+  }),
+});
+
 /** One target that tasks can reach is enough: the operator may have closed the others on purpose. */
-export function egressProblems(probes: readonly EgressProbe[]): DetectedProblem[] {
-  if (probes.some(({ stage }) => stage === 'complete')) return [];
+export function egressProblems(all: readonly EgressProbe[]): DetectedProblem[] {
+  if (all.some(({ stage }) => stage === 'complete')) return [];
+  // Tasks need not reach what the host cannot reach either.
+  const probes = all.filter(
+    ({ hostStage = 'left' }) => hostStage === 'left' || hostStage === 'complete',
+  );
   const lost = probes.find(({ stage }) => stage === 'answered');
-  if (lost === undefined && probes.some(({ stage }) => stage === 'left')) return [];
+  const left = probes.filter(({ stage }) => stage === 'left');
+  if (lost === undefined && left.length > 0) {
+    const unanswered = left.find(({ hostStage }) => hostStage === 'complete');
+    return unanswered ? [createEgressProblem('no_egress/unanswered', unanswered)] : [];
+  }
   const probe = lost ?? probes.find((one) => one.blocker) ?? probes[0];
   if (probe === undefined || probe.stage === 'left' || probe.stage === 'complete') return [];
   const { address, stage, blocker } = probe;

@@ -1,34 +1,39 @@
 /**
- * Opens connections from the namespace of a task to the host's gateway and to another node, and watches how far they
- * get. The gateway need not answer, so a single node is examined too, and nothing is sent to the internet.
+ * Opens connections from a task's namespace, or from a scratch one, watches how far they get, and compares that with the
+ * host's own. The targets are the host's gateways, another node and the host's name servers. They need not answer.
  */
+import { spawn } from 'node:child_process';
 import { randomInt } from 'node:crypto';
-import { isIPv4 } from 'node:net';
+import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { AgentConfig } from '../../../../agent/host/config.js';
 import { currentIdentityOf } from '../../../../agent/host/namespaces.js';
 import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { withoutPrefix } from '../../../../base/ip-address.js';
+import { EGRESS_OWNER } from '../../../../dataplane/host/index.js';
 import { decodeIp, decodeSegment, flowFilter } from '../../../../dataplane/inspect/index.js';
 import {
+  decodeAddress,
   findEgressLink,
   findRoute,
+  inNetns,
   inNetnsOrHere,
   listAddresses,
+  netnsPathOfPid,
   openTcpSocketWithSequence,
   RawSocket,
   type TracedDrop,
   traceDrops,
   withNetlink,
+  withNewNetns,
 } from '../../../../dataplane/io/index.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
 import { BUILT_IN_CHAINS, type EgressProbe, egressProblems } from '../index.js';
-import { connectFrom } from './connect.js';
+import { CONNECT_MS_MAX, connectFrom } from './connect.js';
+import { type FamilyTargets, findTargets, type Target } from './egress-targets.js';
 import { findUntraced, identifyBlocker, isOwnDrop } from './firewall.js';
-import { defaultRoute } from './host-network.js';
 
-/** A firewall that allows anything outwards allows this port. */
-const GATEWAY_PORT = 443;
 const TASKS_TRIED_MAX = 8;
 const POLL_MS = 50;
 /** How long an answer is awaited after the request has left. */
@@ -36,75 +41,126 @@ const ANSWER_MS_MAX = 500;
 const HEADERS_BYTES = 128;
 const BUFFER_BYTES = 1 << 16;
 
-interface Target {
-  readonly host: string;
-  readonly port: number;
+interface Client {
+  /** `undefined` stands for the host. */
+  readonly netns: string | undefined;
+  /** The client has these addresses on the egress bridge. */
+  readonly addresses: readonly string[];
 }
 
-interface Client {
-  readonly netns: string;
-  /** The client has this address on the egress bridge. */
-  readonly address: string;
-}
+const HOST: Client = { netns: undefined, addresses: [] };
+
+type Swarm = SwarmView<'egressTasks' | 'gossip' | 'identity' | 'host' | 'data'>;
 
 export async function examineEgress(
-  swarm: SwarmView<'egressTasks' | 'gossip' | 'identity'>,
+  swarm: Swarm,
+  { outside }: Pick<AgentConfig, 'outside'>,
 ): Promise<DetectedProblem[]> {
+  if (outside === 'none') return [];
+  const families = await findTargets(swarm);
+  const probed = (await examineTasks(swarm, families)) ?? (await examineScratch(swarm, families));
+  // The scratch namespace may have created the bridge after the caller read the list of problems.
+  await swarm.data.refreshFacts();
+  const known = swarm.data.facts.hostProblems.filter(({ owner }) => owner === EGRESS_OWNER);
+  return [...known.map(({ problem }) => problem), ...probed];
+}
+
+/** Returns `undefined` if no task is suitable. */
+async function examineTasks(swarm: Swarm, families: readonly FamilyTargets[]) {
   const namespaces = swarm.egressTasks.namespaces().slice(0, TASKS_TRIED_MAX);
-  if (namespaces.length === 0) return [];
-  const targets = await findTargets(swarm);
+  const targets = families.flatMap(({ near }) => near);
   let unlinked = 0;
   for (const netns of namespaces)
     try {
-      const address = await findEgressAddress(netns);
-      if (address === undefined) unlinked++;
-      else if (await usesBridge({ netns, address }, targets))
-        return egressProblems(await probeAll({ netns, address }, targets));
+      const client = await clientOf(netns);
+      if (client.addresses.length === 0) unlinked++;
+      else if ((await throughBridge(client, targets)).length === targets.length)
+        return await compare(client, families);
     } catch (error) {
       // The task may have ended.
       if (currentIdentityOf(netns) !== undefined) throw error;
     }
-  return unlinked === namespaces.length ? [createProblem('no_egress/no_link')] : [];
+  return unlinked > 0 && unlinked === namespaces.length
+    ? [createProblem('no_egress/no_link')]
+    : undefined;
 }
 
-async function findTargets(swarm: SwarmView<'gossip' | 'identity'>): Promise<Target[]> {
-  const { assignments, identity, gossip } = swarm;
-  // Without a quorum the assignments call a node ready that is cut off.
-  const alive = new Set(gossip.members().flatMap(({ id, state }) => (state === 'alive' ? id : [])));
-  const gateway = (await defaultRoute())?.gateway;
-  const peer = await withNetlink(undefined, async (netlink) =>
-    assignments.nodes.find(
-      ({ id, state, gossipAddress }) =>
-        id !== identity.nodeId &&
-        state === 'ready' &&
-        alive.has(id) &&
-        isIPv4(gossipAddress) &&
-        findRoute(netlink, gossipAddress) !== undefined,
-    ),
-  );
-  return [
-    ...(gateway === undefined ? [] : [{ host: gateway, port: GATEWAY_PORT }]),
-    ...(peer === undefined ? [] : [{ host: peer.gossipAddress, port: peer.gossipPort }]),
-  ];
+async function examineScratch(swarm: Swarm, families: readonly FamilyTargets[]) {
+  if (families.length === 0) return [];
+  // The bridge knows a namespace by a process. This one ends with its input, so also if the agent is killed.
+  const holder = await withNewNetns(async (path) => {
+    const child = inNetns(path, () => spawn('cat', { stdio: ['pipe', 'ignore', 'ignore'] }));
+    await once(child, 'spawn');
+    return child;
+  });
+  try {
+    const netns = netnsPathOfPid(holder.pid ?? 0);
+    await swarm.host.joinEgress(netns);
+    return await compare(await clientOf(netns), families);
+  } finally {
+    holder.stdin.destroy();
+  }
 }
 
-function findEgressAddress(netns: string): Promise<string | undefined> {
+function clientOf(netns: string): Promise<Client> {
   return withNetlink(netns, async (netlink) => {
     const link = await findEgressLink(netlink);
-    return link && (await listAddresses(netlink, link.index)).map(withoutPrefix).find(isIPv4);
+    const cidrs = link === undefined ? [] : await listAddresses(netlink, link.index);
+    return { netns, addresses: cidrs.map(withoutPrefix).filter((one) => !one.startsWith('fe80:')) };
   });
 }
 
-/** A task may have routes of its own, for example into a VPN. */
-function usesBridge({ netns, address }: Client, targets: readonly Target[]): Promise<boolean> {
+/** A task may have no IPv6, or routes of its own, for example into a VPN. */
+function throughBridge(
+  { netns, addresses }: Client,
+  targets: readonly Target[],
+): Promise<Target[]> {
   return withNetlink(netns, async (netlink) =>
-    targets.every(({ host }) => findRoute(netlink, host)?.source?.join('.') === address),
+    targets.filter(({ host }) => {
+      const { source, nextHop } = findRoute(netlink, host) ?? {};
+      // A target inside the bridge's subnet is reported as an overlap.
+      return (
+        source &&
+        nextHop &&
+        addresses.includes(decodeAddress(source)) &&
+        decodeAddress(nextHop) !== host
+      );
+    }),
   );
 }
 
-async function probeAll(client: Client, targets: readonly Target[]): Promise<EgressProbe[]> {
+async function compare(client: Client, families: readonly FamilyTargets[]) {
+  const problems = (await Promise.all(families.map((one) => compareFamily(client, one)))).flat();
+  // One chain of the family `inet` can drop both.
+  return problems.filter(({ remedy }, i) => i === 0 || remedy !== problems[0]?.remedy);
+}
+
+async function compareFamily(client: Client, { near, nameServers }: FamilyTargets) {
+  const compared: EgressProbe[] = [];
+  for (const candidates of [near, nameServers]) {
+    const targets = await throughBridge(client, candidates);
+    const first = await probeAll(client, targets);
+    if (first.some(({ stage }) => stage === 'complete')) return [];
+    const ofHost = await Promise.all(
+      targets.map((target) => probe(HOST, target, newSequence(), () => false, ANSWER_MS_MAX)),
+    );
+    // A single lost packet must not count as a difference, so the second attempt waits for retransmissions.
+    const isDoubtful = first.some(({ stage }, i) => stage === 'left' && ofHost[i] === 'complete');
+    const probes = isDoubtful ? await probeAll(client, targets, CONNECT_MS_MAX) : first;
+    compared.push(...probes.map((one, i) => ({ ...one, hostStage: ofHost[i] })));
+  }
+  return egressProblems(compared);
+}
+
+const newSequence = () => 2 * randomInt(1, 2 ** 31 - 1);
+
+async function probeAll(
+  client: Client,
+  targets: readonly Target[],
+  answerMsMax = ANSWER_MS_MAX,
+): Promise<EgressProbe[]> {
   if (targets.length === 0) return [];
-  const sequence = 2 * randomInt(1, 2 ** 31 - 1);
+  const sequence = newSequence();
   // The key is the address of the target.
   const drops = new Map<string, TracedDrop>();
   const prerouting = [`tcp sequence ${sequence}`, `tcp ackseq ${sequence + 1}`];
@@ -115,7 +171,7 @@ async function probeAll(client: Client, targets: readonly Target[]): Promise<Egr
   try {
     const probes = targets.map(async (target): Promise<EgressProbe> => {
       const { host: address } = target;
-      const stage = await probe(client, target, sequence, () => drops.has(address));
+      const stage = await probe(client, target, sequence, () => drops.has(address), answerMsMax);
       const drop = drops.get(address);
       if (drop !== undefined) return { address, stage, blocker: await identifyBlocker(drop) };
       const isLost = stage === 'received' || stage === 'answered';
@@ -129,10 +185,11 @@ async function probeAll(client: Client, targets: readonly Target[]): Promise<Egr
 }
 
 async function probe(
-  { netns, address }: Client,
+  { netns, addresses }: Client,
   target: Target,
   sequence: number,
   isDropped: () => boolean,
+  answerMsMax: number,
 ): Promise<EgressProbe['stage']> {
   const filter = flowFilter(sequence);
   const links = RawSocket.onLink({ header: 'ip', filter, bufferBytes: BUFFER_BYTES });
@@ -148,11 +205,11 @@ async function probe(
     for (let waitedMs = 0, isOver = false; !isOver; ) {
       await delay(POLL_MS);
       for (const packet of links.drain(HEADERS_BYTES)) {
-        const stage = stageOf(packet, sequence, address, target.host);
+        const stage = stageOf(packet, sequence, addresses, target.host);
         if (stage !== undefined) seen.add(stage);
       }
       if (seen.has('left') && !seen.has('answered')) waitedMs += POLL_MS;
-      isOver = result !== undefined || isDropped() || waitedMs >= ANSWER_MS_MAX;
+      isOver = result !== undefined || isDropped() || waitedMs >= answerMsMax;
     }
     // The host's own firewall may refuse the connection too, but then the request has not left.
     if (result === 'ok' || (result === 'ECONNREFUSED' && seen.has('left'))) return 'complete';
@@ -168,12 +225,12 @@ async function probe(
 function stageOf(
   { bytes, isOutgoing }: { bytes: Buffer; isOutgoing: boolean },
   sequence: number,
-  client: string,
+  client: readonly string[],
   server: string,
 ): EgressProbe['stage'] | undefined {
   const segment = decodeSegment(bytes, sequence);
   if (segment?.server !== server) return undefined;
   if (segment.kind !== 'request') return isOutgoing ? undefined : 'answered';
   if (!isOutgoing) return 'received';
-  return decodeIp(bytes)?.source === client ? 'unmasqueraded' : 'left';
+  return client.includes(decodeIp(bytes)?.source ?? '') ? 'unmasqueraded' : 'left';
 }

@@ -47,9 +47,9 @@ async function ip<Row = IpLink>(words: string): Promise<readonly Row[]> {
   return (parseJson(stdout) as Row[] | undefined) ?? [];
 }
 
-/** The first next hop of the preferred IPv4 default route. */
-export async function defaultRoute(): Promise<IpRoute | undefined> {
-  const [route] = await ip<IpRoute>('-4 route show default');
+/** The first next hop of the preferred default route. */
+export async function defaultRoute(version: 4 | 6 = 4): Promise<IpRoute | undefined> {
+  const [route] = await ip<IpRoute>(`-${version} route show default`);
   return route?.nexthops?.[0] ?? route;
 }
 

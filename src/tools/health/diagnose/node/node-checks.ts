@@ -51,7 +51,7 @@ export async function examineNode(
   const problems = await runChecks({
     ...common,
     addresses: () => duplicateAddresses([...new Set([nodeAddress, swarm.underlay.address])]),
-    egress: () => examineEgress(swarm),
+    egress: () => examineEgress(swarm, config),
     'DOCKER-USER': () => examineDockerUser(nodeAddress, exposedPorts(swarm)),
   });
   const published = publishedAt(swarm, nodeAddress);

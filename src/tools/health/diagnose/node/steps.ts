@@ -19,6 +19,7 @@ import {
   watchRequest,
 } from '../index.js';
 import { Capture } from './capture.js';
+import { examineEgress } from './egress.js';
 import { examineDockerUser } from './firewall.js';
 import { runChecks } from './host-checks.js';
 import { type ExaminedParts, examineNode } from './node-checks.js';
@@ -63,6 +64,11 @@ export class Steps {
         const { ports } = parse(dockerUserRequest, body);
         const check = () => examineDockerUser(this.#context.node.describe().nodeAddress, ports);
         return (await runChecks({ 'DOCKER-USER': check })).map(toDoctorForm);
+      }
+      case 'egress': {
+        const swarm = this.#swarm;
+        const egress = () => examineEgress(swarm, this.#context.config);
+        return (await runChecks({ egress })).map(toDoctorForm);
       }
       case 'watch': {
         const watch = parse(watchRequest, body);
