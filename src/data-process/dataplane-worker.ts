@@ -116,6 +116,8 @@ export interface WorkerAnswers {
   readonly outcomes: readonly PortOutcomes[];
   readonly reports: readonly PathReport[];
   readonly paths: SavedPaths;
+  /** The peers whose GSO check has not ended. */
+  readonly gsoChecks: readonly string[];
   /** The question's peer has sent no probe or answer for this long. */
   readonly silenceMs: number;
   readonly stop: PacketState;
@@ -248,6 +250,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
       outcomes: () => vtep.vips.outcomes(performance.now()),
       reports: () => paths.reports(),
       paths: () => paths.saved(),
+      gsoChecks: () => paths.gsoChecks(),
       silenceMs: (peer) => paths.silenceMs(peer),
       stop: () => ({ ...answers.state(''), counts: answers.counts(''), laneMarks: lanes.stop() }),
     };

@@ -6,6 +6,7 @@ import type { NotifyAgent } from './protocol.js';
 import type { AppliedChange, Rows, SetRow } from './rows.js';
 
 const PINGS_MAX = 3;
+const GSO_CHECK_MS = { poll: 50, max: 3000 };
 /** Routes often change together. */
 const SAVE_DELAY_MS = 200;
 /** A node probes one more VXLAN path at each check that finds frames sent. A metered node checks this rarely. */
@@ -81,6 +82,19 @@ export class PathLink {
       if ((await dataplane.ask('silenceMs', peer)) < performance.now() - startMs) return true;
     }
     return false;
+  }
+
+  async checkGso(peers: readonly string[]): Promise<string[]> {
+    const { dataplane } = this.#options;
+    const endMs = performance.now() + GSO_CHECK_MS.max;
+    dataplane.commandPaths({ kind: 'check-gso', peers });
+    for (let left = peers; left.length > 0 && performance.now() < endMs; ) {
+      await delay(GSO_CHECK_MS.poll);
+      const checking = new Set(this.#isClosed ? [] : await dataplane.ask('gsoChecks'));
+      left = left.filter((peer) => checking.has(peer));
+    }
+    const reports = this.#isClosed ? [] : await dataplane.ask('reports');
+    return reports.flatMap(({ peer, isGsoOff }) => (isGsoOff ? peer.id : []));
   }
 
   close(): void {

@@ -153,6 +153,8 @@ export interface ProcessCalls extends LastingCalls {
 
   /** @returns Whether the peer's data process has answered in time. */
   ping(peer: string, timeoutMs: number): Promise<boolean>;
+  /** Probes these paths with GSO batches, for a few seconds at most. @returns All peers for which GSO is off. */
+  checkGso(peers: readonly string[]): Promise<string[]>;
   /** The peer's agent has no probes. */
   markOlder(peer: string): void;
   /** Makes the path search for a larger MTU at once. */
@@ -170,6 +172,7 @@ export const OVERLAPPING_CALLS: readonly (keyof ProcessCalls)[] = [
   'leaveAddresses',
   'outcomes',
   'ping',
+  'checkGso',
   'joinEgress',
   'restrictEgress',
   'acceptReplies',

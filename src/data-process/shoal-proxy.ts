@@ -115,6 +115,7 @@ const calls = {
   stopAcceptingReplies: () => data.network.stopAcceptingReplies(),
   ping: (peer, timeoutMs) => data.network.paths.ping(peer, timeoutMs),
   markOlder: (peer) => data.network.dataplane.commandPaths({ kind: 'older', peer }),
+  checkGso: (peers) => data.network.paths.checkGso(peers),
   raiseMtu: (peer) => data.network.dataplane.commandPaths({ kind: 'raise-mtu', peer }),
   receiveEnvelopes: (texts) => {
     const envelopes = texts.map((text) => new Uint8Array(Buffer.from(text, 'base64')));

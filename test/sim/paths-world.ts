@@ -7,11 +7,11 @@ import { NonceCounter } from '../../src/data-process/nonce-counter.js';
 import { loadNative } from '../../src/dataplane/io/native-binding.js';
 import {
   Carrier,
+  type CarrierInput,
   type PathReport,
   type ReceivedFrame,
 } from '../../src/dataplane/paths/core/carrier.js';
 import { PathCounters } from '../../src/dataplane/paths/core/counters.js';
-import type { PathInput } from '../../src/dataplane/paths/core/path-finder.js';
 import { RingCipher } from '../../src/dataplane/paths/io/cipher.js';
 import { COUNTER_OFFSET } from '../../src/dataplane/paths/wire/envelope.js';
 import type { UdpEndpoint } from '../../src/dataplane/paths/wire/messages.js';
@@ -98,6 +98,11 @@ export interface SimNode {
   nat: Nat | undefined;
   /** The link has this MTU; larger packets vanish. */
   mtuBytes: number;
+  /** Returns the datagrams that the NIC makes of a GSO batch. */
+  segment: (batch: readonly Buffer[]) => readonly Buffer[];
+  /** The driver sends single datagrams to these endpoints. */
+  gsoOff: ReadonlySet<string>;
+  gsoTrials: number;
   /** On its link, in both directions. */
   bytes: number;
   timerMs: number | undefined;
@@ -146,7 +151,7 @@ export class PathsWorld {
     return state === 'working' ? route.kind : state;
   }
 
-  step(id: string, input: PathInput): void {
+  step(id: string, input: CarrierInput): void {
     this.node(id).carrier.step(input, this.nowMs);
     this.#arm(this.node(id));
   }
@@ -236,6 +241,17 @@ export class PathsWorld {
       sendUdp: (envelope, to, isFromDataPort) =>
         this.#sendUdp(node, envelope, to, isFromDataPort ? PORT : 40_000),
       sendTcp: (envelope, peer) => this.#sendTcp(node, envelope, this.node(peer)),
+      gso: {
+        setOff: (endpoints) => {
+          node.gsoOff = endpoints;
+        },
+        sendTrial: ({ to, isFromDataPort }, batch, singles) => {
+          const port = isFromDataPort ? PORT : 40_000;
+          node.gsoTrials += 1;
+          for (const one of node.segment(batch)) this.#sendUdp(node, one, to, port, true);
+          for (const one of singles) this.#sendUdp(node, one, to, port);
+        },
+      },
       raiseCounters: () => {
         if (!plan.isOld && nonces.raise()) cipher.allowNonces(nonces.first, nonces.count);
       },
@@ -254,6 +270,9 @@ export class PathsWorld {
       reports: new Map(),
       frames: [],
       mtuBytes: 1500,
+      segment: (batch) => batch,
+      gsoOff: new Set(),
+      gsoTrials: 0,
       bytes: 0,
       timerMs: undefined,
     };
@@ -270,13 +289,21 @@ export class PathsWorld {
     );
   }
 
-  #sendUdp(from: SimNode, envelope: Buffer, to: UdpEndpoint, port: number): boolean {
+  #sendUdp(
+    from: SimNode,
+    envelope: Buffer,
+    to: UdpEndpoint,
+    port: number,
+    isBatch = false,
+  ): boolean {
     const bytes = IP_UDP_BYTES + envelope.length;
     const target = this.#byOutside.get(to.address);
     const source = {
       address: from.outside,
       port: from.nat?.outbound(port, to, this.nowMs) ?? port,
     };
+    // The kernel path does not preserve the top bit of a batch's source port.
+    const seen = isBatch ? { ...source, port: source.port ^ 0x8000 } : source;
     from.bytes += ETHERNET_BYTES + bytes;
     if (target === undefined || bytes > Math.min(from.mtuBytes, target.mtuBytes)) return true;
     if (this.blocks(from.id, target.id) || this.prng.chance(this.loss)) return true;
@@ -284,7 +311,7 @@ export class PathsWorld {
     this.#at(this.nowMs + this.delayMs * (1 + this.prng.nextFloat() / 10), () => {
       target.bytes += ETHERNET_BYTES + bytes;
       if ((target.nat ? target.nat.inbound(to.port, source, this.nowMs) : to.port) === PORT)
-        this.#receive(this.node(target.id), envelope, () => source);
+        this.#receive(this.node(target.id), envelope, () => seen);
     });
     return true;
   }
@@ -324,8 +351,8 @@ function localOf(address: string, { isMetered = false }: NodePlan) {
   return { address, port: PORT, mtuBytes: 1500, isMetered };
 }
 
-function summary({ state, route, mtuBytes }: PathReport): string {
-  return `${state} ${route.kind === 'relay' ? `via ${route.via}` : route.kind} ${mtuBytes}`;
+function summary({ state, route, mtuBytes, isGsoOff }: PathReport): string {
+  return `${state} ${route.kind === 'relay' ? `via ${route.via}` : route.kind} ${mtuBytes}${isGsoOff ? ' without GSO' : ''}`;
 }
 
 const keys = new Map<string, { seed: Buffer; publicKey: Buffer }>();

@@ -112,6 +112,11 @@ export class NodePaths {
     }));
   }
 
+  /** Returns the peers that are sent single datagrams, because GSO batches do not reach them. */
+  withoutGso(): readonly Pick<Peer, 'hostname' | 'address'>[] {
+    return [...this.#peers.values()].filter(({ report }) => report?.isGsoOff);
+  }
+
   trendOf(node: string): PathTrend | undefined {
     return this.#peers.get(node)?.trend;
   }
@@ -206,6 +211,11 @@ export class NodePaths {
     peer.trend?.add(path.loss, path.rttMs, performance.now());
     if (peer.report?.state === 'working' && path.state !== 'working')
       this.#options.gossip.check(path.peer.id);
+    if (peer.report?.isGsoOff !== path.isGsoOff) {
+      const fields = { peer: path.peer.id, hostname: peer.hostname };
+      if (path.isGsoOff) this.#options.log.warn(fields, 'UDP segmentation turned off');
+      else this.#options.log.info(fields, 'UDP segmentation turned on');
+    }
     peer.report = path;
     if (path.state === 'working') this.#options.gossip.setBehindNat(path.peer.id, path.isBehindNat);
     // The next search opens a new stream instead of waiting for a broken one.

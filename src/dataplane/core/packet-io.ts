@@ -1,5 +1,6 @@
 import type { PacketBatch } from './batch.js';
 import type { EncryptionKeys, ReplayMark } from './encryption.js';
+import type { GsoControl } from './gso-control.js';
 
 /** Decides what happens to each packet. Never throws because of packet data; allocates nothing per packet. */
 export interface PacketHandler {
@@ -52,6 +53,8 @@ export type PacketIoStats = Readonly<Record<(typeof STATS_FIELDS)[number], numbe
  * `test/conformance/packet-io.ts`.
  */
 export interface PacketIo {
+  /** Absent if the driver sends only single datagrams. */
+  readonly gso?: GsoControl;
   readonly kind: PacketIoKind;
   /** The sockets that receive VXLAN: IPv4, then IPv6. */
   readonly receiverFds: readonly (number | undefined)[];

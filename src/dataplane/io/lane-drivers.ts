@@ -1,5 +1,6 @@
 import { closeSync } from 'node:fs';
 import type { EncryptionKeys, ReplayMark } from '../core/encryption.js';
+import type { GsoControl } from '../core/gso-control.js';
 import type { PacketIo, PacketIoConfig } from '../core/packet-io.js';
 import { NativePacketIo } from './native.js';
 import type { NativeBinding } from './native-binding.js';
@@ -10,7 +11,7 @@ export interface LaneSetup {
   readonly stats: Float64Array;
 }
 
-type Driver = Pick<PacketIo, 'setVtep' | 'removeVtep' | 'setKeys' | 'allowNonces'>;
+type Driver = Pick<PacketIo, 'setVtep' | 'removeVtep' | 'setKeys' | 'allowNonces' | 'gso'>;
 
 /** Gives VTEPs, keys and nonces to the packet thread's driver, which is lane 0, and to those of the further lanes. */
 export class LaneDrivers implements Driver {
@@ -20,6 +21,15 @@ export class LaneDrivers implements Driver {
   /** The marks of lanes that this process lacks are kept: the next process may have these lanes again. */
   #marks: readonly (readonly ReplayMark[])[] = [];
   #isStarted = false;
+  #gsoOff: ReadonlySet<string> = new Set();
+
+  readonly gso: GsoControl = {
+    takeBatched: () => this.#all.flatMap(({ gso }) => gso?.takeBatched() ?? []),
+    setGsoOff: (endpoints) => {
+      this.#gsoOff = endpoints;
+      for (const { gso } of this.#all) gso?.setGsoOff(endpoints);
+    },
+  };
 
   /** @param onFailure Called when a lane has got no descriptor or thread. Only lane 0 is then left. */
   constructor(first: Driver, onFailure: (error: unknown) => void) {
@@ -36,6 +46,7 @@ export class LaneDrivers implements Driver {
     this.#tryEach(setups, ({ receiverFds, stats }) => {
       const dependencies = { binding, stats, lane: this.count, poll: () => true };
       const lane = new NativePacketIo({ ...config, receiverFds }, dependencies);
+      lane.gso.setGsoOff(this.#gsoOff);
       this.#all.push(lane);
       this.#lanes.push(lane);
       if (this.#isStarted) lane.startLane();

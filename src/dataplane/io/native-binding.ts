@@ -57,6 +57,15 @@ export interface NativeBinding extends ProxyBinding {
     sender: number,
     relay: number,
   ): void;
+  /** Call it before the first VTEP or hop. @param flags `GsoFlags.memory`. */
+  shareGsoFlags(handle: NativeHandle, flags: Uint8Array): void;
+  sendGsoTrial(
+    handle: NativeHandle,
+    peer: number,
+    envelopes: Uint8Array,
+    batchBytes: number,
+    segmentBytes: number,
+  ): void;
   /** Returns whether the addon can use the OpenSSL of this process. */
   canEncrypt(): boolean;
   /** Returns whether the processor runs native/packets/vector-gcm.cc, and that has passed its self-test. */

@@ -10,6 +10,7 @@ import type {
   PacketIoStats,
 } from '../core/packet-io.js';
 import { parseAddress } from '../wire/address.js';
+import { GsoFlags } from './gso-flags.js';
 import type { NativeBinding, NativeHandle } from './native-binding.js';
 import { PORTS_READY, UNDERLAY_READY, WOKEN } from './native-binding.js';
 import { NativeKeys } from './native-keys.js';
@@ -76,6 +77,7 @@ export class NativePacketIo implements PacketIo {
 
   readonly receiverFds: readonly (number | undefined)[];
   readonly canEncrypt: boolean;
+  readonly gso = new GsoFlags();
 
   readonly #native: NativeBinding;
   readonly #handle: NativeHandle;
@@ -108,6 +110,7 @@ export class NativePacketIo implements PacketIo {
     this.#ingress = new PacketBatch(ingressRowBytes);
     this.#keys = new NativeKeys(this.#native, undefined, true, dependencies.lane);
     this.#handle = this.#open(config, ingressRowBytes);
+    this.#native.shareGsoFlags(this.#handle, this.gso.memory);
     this.wakeFd = this.#native.wakeFd(this.#handle);
     this.receiverFds = [0, 1].map((family) => this.#native.receiverFd(this.#handle, family));
     this.canEncrypt = this.#native.canEncrypt();
@@ -142,6 +145,7 @@ export class NativePacketIo implements PacketIo {
   }
 
   setVtep(index: number, address: string, udpPort: number, source?: string): void {
+    this.gso.assign('vtep', index, address, udpPort);
     this.#native.setVtep(this.#handle, index, packAddresses(address, source), udpPort);
   }
 
@@ -183,7 +187,18 @@ export class NativePacketIo implements PacketIo {
 
   /** Sets where the envelopes for a peer are sent. The handler may call it. */
   setHop(peer: number, { address, udpPort, source, sender = -1, relay }: NativeHop): void {
+    this.gso.assign('hop', peer, address, udpPort);
     this.#native.setHop(this.#handle, peer, packAddresses(address, source), udpPort, sender, relay);
+  }
+
+  /**
+   * Sends envelopes on a peer's hop: one GSO batch, even if GSO is off, and then single datagrams of the same sizes.
+   * The handler may call it.
+   */
+  sendGsoTrial(peer: number, batch: readonly Buffer[], singles: readonly Buffer[]): void {
+    const all = Buffer.concat([...batch, ...singles]);
+    const batchBytes = batch.reduce((sum, { length }) => sum + length, 0);
+    this.#native.sendGsoTrial(this.#handle, peer, all, batchBytes, batch[0]?.length ?? 0);
   }
 
   finishOutput(batch: PacketBatch, out: number): readonly Buffer[] {

@@ -213,6 +213,22 @@ DRIVER_FUNCTION("setHop", set_hop) {
   return nullptr;
 }
 
+DRIVER_FUNCTION("shareGsoFlags", share_gso_flags) {
+  size_t length = 0;
+  void* flags = memory_of(env, external_of<Handle>(env, args.values[0]), args.values[1], &length);
+  if (length < 2 * Driver::GSO_SLOTS) return fail(env, "EINVAL", "too few GSO flags");
+  driver->share_gso_flags(static_cast<uint8_t*>(flags));
+  return nullptr;
+}
+
+DRIVER_FUNCTION("sendGsoTrial", send_gso_trial) {
+  const Bytes envelopes(env, args.values[2]);
+  driver->send_gso_trial(args.integer(1), envelopes.data, envelopes.length,
+                         static_cast<uint32_t>(args.integer(3)),
+                         static_cast<uint32_t>(args.integer(4)));
+  return nullptr;
+}
+
 DRIVER_FUNCTION("wait", wait) { return integer_value(env, driver->wait(args.integer(1))); }
 
 DRIVER_FUNCTION("readPorts", read_ports) { return integer_value(env, driver->read_ports()); }

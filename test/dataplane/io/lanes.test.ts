@@ -4,6 +4,7 @@ import { closeSync } from 'node:fs';
 import koffi from 'koffi';
 import t, { type Test } from 'tap';
 import type { EncryptionKeys, ReplayMark } from '../../../src/dataplane/core/encryption.js';
+import { endpointKey } from '../../../src/dataplane/core/gso-control.js';
 import {
   boundPort,
   calls,
@@ -13,6 +14,7 @@ import {
   int32,
   LaneDrivers,
   loadNative,
+  NativeKeys,
   NativePacketIo,
   nativeUnavailableReason,
   openLaneSocket,
@@ -21,9 +23,12 @@ import {
   STATS_FIELDS,
   VNET_HEADER_BYTES,
 } from '../../../src/dataplane/io/index.js';
+import { setSocketOption } from '../../../src/dataplane/io/sockets.js';
 import { decode, encode, offsetsOf, sizeOf } from '../../../src/dataplane/kernel/wire/layout.js';
 import { addressWords } from '../../../src/dataplane/services/ports/client-address.js';
 import { countLanes } from '../../../src/model/lanes.js';
+import { fc } from '../../support/properties.js';
+import { frames, superFrame } from '../../support/super-frames.js';
 import { until, type Wait } from '../../support/until.js';
 
 const binding = loadNative()!;
@@ -206,6 +211,48 @@ t.test('a stalled lane stops no other, and no change of keys', { skip }, async (
   t.same((await receiver.delivered(1)).frame, frameOf(1));
   receiver.receive(await sender.encrypt(1, frameOf(2)));
   t.same((await receiver.delivered(1)).frame, frameOf(2), 'it has the new keys afterwards');
+});
+
+t.test('lanes report their GSO batches, and send none where GSO is off', { skip }, async (t) => {
+  const node = new LaneNode(t, 3, keysOf('a', 'b'));
+  const { first, lanes, wire } = node;
+  // Each read then returns a whole batch.
+  setSocketOption(wire, 'UDP_GRO');
+  const [address, port] = [LOOPBACK, boundPort(wire)];
+  const endpoint = endpointKey({ address, port });
+  const [sample] = fc.sample(frames, { seed: 1, numRuns: 1 });
+  const frame = superFrame({ ...sample!, tagged: false, gsoSize: 200, payload: Buffer.alloc(600) });
+  const header = encode('lane_header', { vtep: [...addressWords(LOOPBACK)], vni: VNI << 8 });
+  const vnet = frame.subarray(0, VNET_HEADER_BYTES);
+  // The start of the checksum counts from the lane's header.
+  vnet.writeUInt16LE(vnet.readUInt16LE(6) + header.length, 6);
+  const bytes = Buffer.concat([vnet, header, frame.subarray(VNET_HEADER_BYTES)]);
+  const readSizes = async (totalBytes: number) => {
+    const sizes: number[] = [];
+    for (let left = totalBytes; left > 0; left -= sizes.at(-1)!)
+      sizes.push((await until('a packet arrives', WAIT, () => readOne(wire))).length);
+    return sizes;
+  };
+  const countReads = async (lane: number) => {
+    const { datagramsSent } = node.stats(lane);
+    calls().send(node.taps[lane]![1], bytes, bytes.length, 0);
+    await until(() => node.stats(lane).datagramsSent === datagramsSent + 3);
+    const [size = 0] = await readSizes(1);
+    return size > 600 ? 1 : 1 + (await readSizes(2 * size)).length;
+  };
+  for (const lane of [1, 2]) {
+    lanes.gso.setGsoOff(new Set([endpointKey({ address: '127.0.0.2', port })]));
+    t.same([await countReads(lane), lanes.gso.takeBatched()], [1, [endpoint]]);
+    lanes.gso.setGsoOff(new Set([endpoint]));
+    t.same([await countReads(lane), lanes.gso.takeBatched()], [3, []]);
+  }
+
+  first.carryEnvelopes(new NativeKeys(binding, Buffer.alloc(6, 1)));
+  first.setHop(0, { address, udpPort: port, source: undefined, sender: undefined, relay: -1 });
+  const probes = [300, 300, 150].map((size) => Buffer.alloc(size));
+  first.sendGsoTrial(0, probes, probes);
+  t.same(await readSizes(1500), [750, 300, 300, 150], 'a trial has a batch although GSO is off');
+  t.same(lanes.gso.takeBatched(), [], 'and does not count as traffic');
 });
 
 t.test('a lane reads the largest frame whole', { skip }, async (t) => {

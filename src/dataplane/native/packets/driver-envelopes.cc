@@ -1,6 +1,8 @@
 // Builds and decrypts the envelopes of dataplane/paths. JavaScript chooses their routes, and reads their messages.
 #include <fcntl.h>
 
+#include <algorithm>
+
 #include "driver.h"
 
 namespace shoal {
@@ -32,6 +34,29 @@ void Driver::set_hop(int peer, const uint8_t address[16], const uint8_t source[1
   hop.queue =
       static_cast<size_t>(sender) < added_queues_.size() ? added_queues_[sender].get() : nullptr;
   hop.relay = relay;
+  link_gso_flags(&hop.address, 2 * peer + 1);
+}
+
+void Driver::send_gso_trial(int peer, const uint8_t* envelopes, size_t length, size_t batch_bytes,
+                            uint32_t segment_bytes) {
+  const Destination to = find_hop(TO_PEER_MESSAGE, peer, 0);
+  if (to.queue == nullptr || segment_bytes == 0 || batch_bytes > length) return;
+  // A trial must not count as traffic, which would cause the next one.
+  VtepAddress batched = *to.address;
+  batched.has_batched = nullptr;
+  batched.is_gso_off = nullptr;
+  const uint8_t off = 1;
+  VtepAddress single = batched;
+  single.is_gso_off = &off;
+  const auto add = [&](VtepAddress* address, size_t at, size_t end) {
+    for (; at < end; at += segment_bytes) {
+      const auto bytes = static_cast<uint32_t>(std::min<size_t>(segment_bytes, end - at));
+      to.queue->add(address, envelopes + at, bytes, nullptr, 0);
+    }
+  };
+  add(&batched, 0, batch_bytes);
+  add(&single, batch_bytes, length);
+  to.queue->flush();
 }
 
 Driver::Destination Driver::find_hop(uint8_t kind, int peer, uint32_t hash) {

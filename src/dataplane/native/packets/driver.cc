@@ -97,6 +97,13 @@ void Driver::set_vtep(int index, const uint8_t address[16], const uint8_t source
   if (index < 0 || index >= VTEPS_MAX) return;
   if (static_cast<size_t>(index) >= vteps_.size()) vteps_.resize(index + 1);
   vteps_[index].set(address, source, udp_port);
+  link_gso_flags(&vteps_[index], 2 * index);
+}
+
+void Driver::link_gso_flags(VtepAddress* address, int slot) {
+  if (gso_flags_ == nullptr) return;
+  address->has_batched = gso_flags_ + slot;
+  address->is_gso_off = gso_flags_ + GSO_SLOTS + slot;
 }
 
 void Driver::remove_vtep(int index) {

@@ -65,6 +65,10 @@ struct DriverConfig {
  */
 class Driver final : FrameSink {
  public:
+  static constexpr int VTEPS_MAX = 65536;
+  /** VTEPs have the even slots, and hops the odd ones. */
+  static constexpr size_t GSO_SLOTS = 2 * VTEPS_MAX;
+
   /** @param encryption The keys of the VTEPs. They must outlive the driver. */
   Driver(const DriverConfig& config, const BatchMemory& egress, const BatchMemory& ingress,
          double* stats, Encryption* encryption);
@@ -98,6 +102,14 @@ class Driver final : FrameSink {
    */
   void set_hop(int peer, const uint8_t address[16], const uint8_t source[16], uint16_t udp_port,
                int sender, int relay);
+  /** @param flags `has_batched` of all slots, then their `is_gso_off`. They must outlive the driver. */
+  void share_gso_flags(uint8_t* flags) { gso_flags_ = flags; }
+  /**
+   * Sends finished envelopes through the socket of a peer's hop, regardless of `is_gso_off`: the first `batch_bytes` as
+   * one GSO batch, and the rest as single datagrams. Both parts are cut after every `segment_bytes`.
+   */
+  void send_gso_trial(int peer, const uint8_t* envelopes, size_t length, size_t batch_bytes,
+                      uint32_t segment_bytes);
 
   int wait(int timeout_millis);
   /** Fills the egress batch with frames from ready ports. @returns The number of rows. */
@@ -114,7 +126,6 @@ class Driver final : FrameSink {
 
  private:
   static constexpr int PORTS_MAX = 65536;
-  static constexpr int VTEPS_MAX = 65536;
   static constexpr uint32_t HEADER_BLOCKS_MAX = 2048;
   /** Encrypted datagrams queued for sending; small enough to stay in the cache. */
   static constexpr uint32_t ENCRYPTED_BYTES_MAX = 256 * 1024;
@@ -165,6 +176,7 @@ class Driver final : FrameSink {
     return ports_[index].fd < 0 ? nullptr : &ports_[index];
   }
 
+  void link_gso_flags(VtepAddress* address, int slot);
   bool read_port(int index, int frames_max, int* rows, uint32_t* cursor);
   bool has_trains() const { return next_train_ < train_count_; }
   bool add_rows(const Train& train, int* rows);
@@ -202,6 +214,8 @@ class Driver final : FrameSink {
   Encryption* encryption_;
   /** Null until `carry_envelopes`. */
   Encryption* envelope_keys_ = nullptr;
+  /** Null until `share_gso_flags`. */
+  uint8_t* gso_flags_ = nullptr;
   /** By peer. */
   std::vector<Hop> hops_;
   /** Per row of the current batch. */

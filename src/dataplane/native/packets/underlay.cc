@@ -187,7 +187,8 @@ void SendQueue::add(VtepAddress* to, const uint8_t* head, uint32_t head_length, 
       flush();
     if (size >= to->gso_failed_bytes && monotonic_micros() > to->gso_retry_micros)
       to->gso_failed_bytes = UINT32_MAX;
-    const bool is_single = size >= to->gso_failed_bytes;
+    const bool is_single = size >= to->gso_failed_bytes ||
+                           (to->is_gso_off && __atomic_load_n(to->is_gso_off, __ATOMIC_RELAXED));
     message = &messages_[message_count_++];
     *message = Message{to, piece_count_, 0, size, 1, size, is_single};
   }
@@ -261,6 +262,8 @@ void SendQueue::send_trains() {
 }
 
 void SendQueue::count(const Message& message) {
+  if (message.segments > 1 && message.to->has_batched)
+    __atomic_store_n(message.to->has_batched, 1, __ATOMIC_RELAXED);
   stats_->at(Stat::DATAGRAMS_SENT) += message.segments;
   stats_->at(Stat::DATAGRAM_BYTES_SENT) += message.bytes;
 }

@@ -33,6 +33,9 @@ struct VtepAddress {
   /** UDP_SEGMENT failed on this route for datagrams of this size or more; retried after `gso_retry_micros`. */
   uint32_t gso_failed_bytes = UINT32_MAX;
   int64_t gso_retry_micros = 0;
+  /** Flags that are shared with the packet thread (io/gso-flags.ts); both may be null. */
+  uint8_t* has_batched = nullptr;
+  const uint8_t* is_gso_off = nullptr;
 
   /** IPv4 addresses are `::ffff:a.b.c.d`. @param from `::` leaves the choice to the route. */
   void set(const uint8_t to[16], const uint8_t from[16], uint16_t udp_port);

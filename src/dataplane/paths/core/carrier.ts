@@ -1,5 +1,6 @@
 import { entryOf } from '../../../base/collections.js';
 import type { Prng } from '../../../base/prng.js';
+import { endpointKey } from '../../core/gso-control.js';
 import { TokenBucket } from '../../core/token-bucket.js';
 import { ETHERNET_HEADER_BYTES } from '../../wire/ethernet.js';
 import { IPV4_HEADER_BYTES } from '../../wire/ipv4.js';
@@ -19,9 +20,12 @@ import {
 } from '../wire/messages.js';
 import type { PathCounters } from './counters.js';
 import { fragmentsOf, PATH_MESSAGE_BYTES_MAX, Reassembly } from './fragments.js';
+import type { GsoTrial } from './gso-check.js';
+import { type GsoRequest, GsoWatch } from './gso-watch.js';
 import type { Path } from './path.js';
 import { type LocalNode, PathFinder, type PathInput, type SavedRoutes } from './path-finder.js';
 import { isDirect, type PathRoute, TCP, VXLAN } from './route.js';
+import { roundMs } from './schedule.js';
 import type { PathSessions } from './sessions.js';
 import { SilenceWatch } from './silence-watch.js';
 
@@ -34,6 +38,10 @@ const BURST_SECONDS = 0.25;
 const HELD_FRAMES_MAX = 16;
 const HELD_PATHS_MAX = 64;
 const TRAFFIC_REPORT_MS = 1000;
+/** Keeps the segments of a trial within one GSO batch on links with a huge MTU. */
+const GSO_PROBE_BYTES_MAX = 9000;
+
+export type CarrierInput = PathInput | GsoRequest;
 
 export interface EnvelopeCipher {
   readonly sessions: PathSessions;
@@ -54,6 +62,8 @@ export interface PathReport
   readonly innerMtuBytes: number | undefined;
   /** This node or the peer is behind a NAT. */
   readonly hasNat: boolean;
+  /** GSO batches do not reach the peer intact, so it is sent single datagrams. */
+  readonly isGsoOff?: true;
 }
 
 export interface CarrierOptions {
@@ -67,6 +77,14 @@ export interface CarrierOptions {
   /** @returns Whether it was sent. */
   sendUdp(envelope: Buffer, to: UdpEndpoint, isFromDataPort: boolean): boolean;
   sendTcp(envelope: Buffer, peer: string): void;
+  /** Absent if the driver sends no GSO batches. */
+  readonly gso?:
+    | {
+        /** Sends one batch and then single datagrams, through the socket that frames on this hop use. */
+        sendTrial(hop: Hop, batch: readonly Buffer[], singles: readonly Buffer[]): void;
+        setOff(endpoints: ReadonlySet<string>): void;
+      }
+    | undefined;
   report(path: PathReport): void;
   /** Asks for higher nonce counters: see `SilenceWatch`. */
   raiseCounters(): void;
@@ -103,6 +121,7 @@ export class Carrier {
   readonly #options: CarrierOptions;
   readonly #counters: PathCounters;
   readonly #finder: PathFinder;
+  readonly #gso: GsoWatch;
   readonly #reassembly = new Reassembly();
   readonly #silence = new SilenceWatch();
   readonly #relayedFrames: TokenBucket;
@@ -118,6 +137,7 @@ export class Carrier {
     this.#options = options;
     this.#counters = options.counters;
     this.#finder = new PathFinder(options.local, options.prng);
+    this.#gso = new GsoWatch(options.prng);
     this.ownTag = options.cipher.tagOf(options.self);
     this.#relayedFrames = bucketOf(options.relayBytesPerSecond);
   }
@@ -127,7 +147,12 @@ export class Carrier {
   }
 
   nextDeadlineMs(): number | undefined {
-    return this.#finder.nextDeadlineMs();
+    const [pathsMs, gsoMs] = [this.#finder.nextDeadlineMs(), this.#gso.nextDeadlineMs()];
+    return gsoMs === undefined ? pathsMs : Math.min(gsoMs, pathsMs ?? gsoMs);
+  }
+
+  gsoChecks(): string[] {
+    return this.#gso.checking();
   }
 
   addressOf(peer: string): string | undefined {
@@ -142,7 +167,20 @@ export class Carrier {
     return Array.from(this.#finder.paths, (path) => this.#reportOf(path));
   }
 
-  step(input: PathInput, nowMs: number): void {
+  step(input: CarrierInput, nowMs: number): void {
+    if (input.kind === 'batched' || input.kind === 'check-gso') this.#gso.step(input, nowMs);
+    else this.#stepPaths(input, nowMs);
+    if (input.kind === 'timeout') this.#gso.step(input, nowMs);
+    else if (input.kind === 'probe' && input.probe.kind === 'answer')
+      this.#gso.step({ kind: 'answer', peer: input.peer, id: input.probe.id }, nowMs);
+    const { trials, changed } = this.#gso.takeReady();
+    for (const trial of trials) this.#sendGsoTrial(trial.peer, trial);
+    if (changed.length > 0) this.#options.gso?.setOff(this.#gso.offEndpoints());
+    for (const path of changed.flatMap((peer) => this.#finder.pathTo(peer) ?? []))
+      this.#options.report(this.#reportOf(path));
+  }
+
+  #stepPaths(input: PathInput, nowMs: number): void {
     const { cipher, raiseCounters } = this.#options;
     if (input.kind === 'peers') {
       for (const id of input.removed) this.#held.delete(id);
@@ -161,7 +199,9 @@ export class Carrier {
       const wantsAnswer = probe.kind === 'probe' && probe.id !== 0 && path.peer.isLive;
       if (wantsAnswer && this.#silence.onProbeSent(peer, nowMs)) raiseCounters();
     }
+    if (input.kind === 'peers') for (const id of input.removed) this.#watchGso(id, nowMs);
     for (const path of updated) {
+      this.#watchGso(path.peer.id, nowMs);
       this.#options.report(this.#reportOf(path));
       for (const message of this.#held.get(path.peer.id) ?? [])
         this.#sendData(path, message, nowMs);
@@ -312,6 +352,47 @@ export class Carrier {
     return hop;
   }
 
+  /** A relayed path needs no check of its own, because its batches travel on the path to the relay. */
+  #watchGso(peer: string, nowMs: number): void {
+    if (this.#options.gso === undefined) return;
+    const direct = this.#directPath(peer);
+    const to = direct?.peer.isLive && this.#endpointOf(direct.route, direct.peer.address);
+    const isMetered = this.#finder.local.isMetered || direct?.remote?.isMetered === true;
+    const path =
+      direct && to
+        ? { endpoint: endpointKey(to), timeoutMs: roundMs(direct, 0), isMetered }
+        : undefined;
+    this.#gso.step({ kind: 'path', peer, path }, nowMs);
+  }
+
+  /**
+   * On a `udp` route a probe is answered at its source port, but the peer's kernel path may clear the top bit of that
+   * port in a batch (`pass_envelope` in receive.c). So there the probes name the peer as their relay. It then ignores
+   * their source, and answers on its own route to this node.
+   */
+  #sendGsoTrial(peer: string, { shape, batchIds, controlIds }: GsoTrial): void {
+    const { cipher, gso } = this.#options;
+    const path = this.#directPath(peer);
+    const hop = path && this.#hop(path);
+    if (path === undefined || hop === undefined) return;
+    const route: PathRoute = hop.isFromDataPort ? { kind: 'relay', via: peer } : VXLAN;
+    const packetBytes = path.mtuBytes && Math.min(path.mtuBytes, GSO_PROBE_BYTES_MAX);
+    const fullBytes = this.#messageBytesMax(path, route, packetBytes);
+    const encrypt = (message: PathMessage, paddedBytes = 0) => {
+      this.#counters.add('envelopesEncrypted');
+      return cipher.encrypt(peer, encodePathMessage(message, paddedBytes), true);
+    };
+    const build = (id: number, position: number) => {
+      const session = cipher.sessions.offerTo(peer);
+      const probe = this.#finder.createProbe({ route }, { id, session });
+      const body = encrypt(probe, Math.floor(fullBytes * (shape[position] ?? 1)));
+      if (body === undefined || route === VXLAN) return body ?? [];
+      return encrypt({ kind: 'forward', isProbe: true, target: cipher.tagOf(peer), body }) ?? [];
+    };
+    this.#counters.add('probesSent', batchIds.length + controlIds.length);
+    gso?.sendTrial(hop, batchIds.flatMap(build), controlIds.flatMap(build));
+  }
+
   #reportTraffic(path: Path, nowMs: number): void {
     const lastMs = this.#trafficReportedMs.get(path);
     if (lastMs !== undefined && nowMs - lastMs < TRAFFIC_REPORT_MS) return;
@@ -397,7 +478,8 @@ export class Carrier {
         : bytes - FRAME_MESSAGE_HEADER_BYTES;
     const { isBehindNat } = path;
     const hasNat = isBehindNat || this.#finder.isBehindNat;
-    return { peer, state, route, rttMs, loss, mtuBytes, innerMtuBytes, hasNat, isBehindNat };
+    const report = { peer, state, route, rttMs, loss, mtuBytes, innerMtuBytes, hasNat };
+    return { ...report, isBehindNat, ...(this.#gso.isOff(peer.id) && { isGsoOff: true }) };
   }
 }
 

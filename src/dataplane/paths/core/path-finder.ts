@@ -519,7 +519,12 @@ export class PathFinder implements Core<PathInput, PathReady> {
   }
 
   #send(path: Path, attempt: RouteAttempt, fields: Partial<PathProbe>): void {
-    const probe: PathProbe = {
+    this.#ready.probes.push({ ...attempt, path, probe: this.createProbe(attempt, fields) });
+  }
+
+  /** Returns a probe that describes this node. */
+  createProbe(attempt: RouteAttempt, fields: Partial<PathProbe>): PathProbe {
+    return {
       kind: 'probe',
       id: 0,
       isVxlan: attempt.route.kind === 'vxlan',
@@ -532,7 +537,6 @@ export class PathFinder implements Core<PathInput, PathReady> {
       observed: undefined,
       ...fields,
     };
-    this.#ready.probes.push({ ...attempt, path, probe });
   }
 }
 

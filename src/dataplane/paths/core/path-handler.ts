@@ -60,7 +60,7 @@ export interface EnvelopeOffload {
 
 export interface PathHandlerOptions {
   readonly overlay: PacketHandler;
-  readonly carrier: Omit<Carrier, 'step' | 'nextDeadlineMs' | 'save' | 'reports'>;
+  readonly carrier: Omit<Carrier, 'step' | 'nextDeadlineMs' | 'save' | 'reports' | 'gsoChecks'>;
   readonly offload: EnvelopeOffload | undefined;
   readonly io: Pick<PacketIo, 'finishOutput' | 'inject'>;
   readonly counters: PathCounters;

@@ -62,6 +62,16 @@ export class DriverHops implements EnvelopeOffload {
     return sender === -1 ? -1 : index;
   }
 
+  sendGsoTrial(
+    hop: Hop,
+    batch: readonly Buffer[],
+    singles: readonly Buffer[],
+    nowMs: number,
+  ): void {
+    const index = this.prepare(hop, nowMs);
+    if (index !== -1) this.#io.sendGsoTrial(index, batch, singles);
+  }
+
   close(): void {
     this.#rewriter.close();
   }

@@ -11,9 +11,9 @@ import {
   type RingKey,
   type VtepSource,
 } from '../../io/index.js';
-import { Carrier, type PathReport } from '../core/carrier.js';
+import { Carrier, type CarrierInput, type PathReport } from '../core/carrier.js';
 import { PathCounters } from '../core/counters.js';
-import type { PathInput, SavedRoutes } from '../core/path-finder.js';
+import type { SavedRoutes } from '../core/path-finder.js';
 import { type Detour, PathHandler } from '../core/path-handler.js';
 import { ReportFilter } from '../core/report-filter.js';
 import { type PeerMarks, RingCipher } from './cipher.js';
@@ -36,7 +36,7 @@ export interface PathPlaneConfig {
 
 /** The main thread sends these to the packet thread. `local` must precede the first peers. */
 export type PathCommand =
-  | Exclude<PathInput, { kind: 'timeout' | 'probe' | 'restore' }>
+  | Exclude<CarrierInput, { kind: 'timeout' | 'probe' | 'restore' | 'batched' }>
   | { readonly kind: 'ring'; readonly ring: readonly RingKey[] }
   | { readonly kind: 'detours'; readonly detours: readonly Detour[] }
   | { readonly kind: 'tcp-received'; readonly envelopes: readonly Uint8Array[] }
@@ -78,6 +78,7 @@ export class PathPlane {
   readonly #carrier: Carrier;
   readonly #sockets: EnvelopeSockets;
   readonly #hops: DriverHops | undefined;
+  readonly #gso: PacketIo['gso'];
   readonly #counters: PathCounters;
   readonly #emit: (event: PathEvent) => void;
   /** The key is the peer. */
@@ -92,7 +93,7 @@ export class PathPlane {
     io: PacketIo,
     overlay: PacketHandler,
     emit: (event: PathEvent) => void,
-    lanes: Pick<PacketIo, 'setKeys'> = io,
+    lanes: Pick<PacketIo, 'setKeys' | 'gso'> = io,
   ) {
     const { self, dataPort, relayBytesPerSecond } = config;
     const counters = new PathCounters(config.counters);
@@ -111,6 +112,7 @@ export class PathPlane {
     if (io instanceof NativePacketIo && this.cipher.keys instanceof NativeKeys) {
       io.carryEnvelopes(this.cipher.keys);
       this.#hops = new DriverHops(io, this.cipher, dataPort);
+      this.#gso = lanes.gso;
     }
     this.#sockets = new EnvelopeSockets(dataPort);
     this.#carrier = new Carrier({
@@ -123,6 +125,12 @@ export class PathPlane {
       sendUdp: (envelope, to, isFromDataPort) =>
         this.#isStarted && this.#sockets.send(envelope, to, isFromDataPort),
       sendTcp: (envelope, peer) => (this.#isStarted ? this.#queueTcp(envelope, peer) : undefined),
+      gso: this.#gso && {
+        setOff: (endpoints) => this.#gso?.setGsoOff(endpoints),
+        sendTrial: (...trial) => {
+          if (this.#isStarted) this.#hops?.sendGsoTrial(...trial, nowMs());
+        },
+      },
       report: (path) => this.#report(path),
       raiseCounters: () => emit({ kind: 'raise-counters' }),
     });
@@ -199,6 +207,11 @@ export class PathPlane {
     return this.#carrier.reports();
   }
 
+  /** Returns the peers whose GSO check has not ended. */
+  gsoChecks(): string[] {
+    return this.#carrier.gsoChecks();
+  }
+
   setSource(source: VtepSource): void {
     this.#sockets.setSource(source);
     this.#hops?.setSource(source);
@@ -209,6 +222,8 @@ export class PathPlane {
   }
 
   tick(): void {
+    const endpoints = this.#gso?.takeBatched();
+    if (endpoints?.length) this.#carrier.step({ kind: 'batched', endpoints }, nowMs());
     const deadlineMs = this.#carrier.nextDeadlineMs();
     if (deadlineMs !== undefined && deadlineMs <= nowMs())
       this.#carrier.step({ kind: 'timeout' }, nowMs());
