@@ -3,6 +3,7 @@
 export * from '../../../model/problem-codes.js';
 export { GrowthWatch } from './core/counter-watch.js';
 export type * from './core/facts.js';
+export * from './core/host-limits.js';
 export { listFailingPorts, reportOutcomes } from './core/outcome-report.js';
 export * from './core/overview.js';
 export { type FirstSeen, findProblems } from './core/problems.js';

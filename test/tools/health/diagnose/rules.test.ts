@@ -128,6 +128,9 @@ t.test('similar symptoms are told apart', async (t) => {
   t.equal(losing(/segmented|full/), 'failure path_mtu');
   t.equal(losing(/./), 'failure overlay_broken');
   const all = () => true;
+  const fallenBack = pair(all);
+  fallenBack[0]!.probes![0]!.isGsoOff = true;
+  t.equal(causes(pairFindings(fallenBack)), 'warning udp_segmentation_off');
   t.match(pairFindings(pair(all, 'ETIMEDOUT')), exactly([{ text: /replies are lost/ }]));
   t.match(pairFindings(pair(all, 'ECONNREFUSED')), exactly([{ text: /refuses connections/ }]));
   t.equal(

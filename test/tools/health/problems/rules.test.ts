@@ -9,10 +9,12 @@ import type {
 } from '../../../../src/model/service-model.js';
 import {
   buildOverview,
+  checkKernelPath,
   distinguishTwins,
   type Facts,
   findProblems,
   judgeHealth,
+  lacksAes,
   PROBLEM_CODES,
   PROBLEMS,
   type ReportedFault,
@@ -80,6 +82,8 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
     [
       'state_differs',
       'duplicate_address',
+      // host-limits.release.ts produces this one, `encryption_slow` and `memory_limit_ignored`.
+      'udp_segmentation_off',
       'http_proxy_missing',
       // The labs of host names produce the next two.
       'http_proxy_unconfigured',
@@ -92,11 +96,36 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       // The lab of `node add` produces the next two.
       'host_runtime_failed',
       'native_missing',
+      'encryption_slow',
+      'memory_limit_ignored',
       // A replica holder looks only once a minute, so the tests of the exchange of images produce this one.
       'image_copy',
       'node_warning',
     ],
   );
+});
+
+t.test('a slower driver is reported unless the operator chose it', async (t) => {
+  const check = (driver: string, configured: string, hadKernelPath = false, more = {}) => {
+    const facts = { driver, reason: 'no eBPF', hasFullMap: false, yieldsToIpsec: false, ...more };
+    const problem = checkKernelPath(facts, configured, hadKernelPath);
+    return problem && `${problem.severity ?? PROBLEMS.kernel_path_off.severity}: ${problem.text}`;
+  };
+  t.equal(check('kernel', 'auto', true), undefined);
+  t.equal(check('native', 'native'), undefined);
+  t.equal(check('portable', 'portable'), undefined);
+  t.match(check('native', 'auto'), /^note: .*native driver \(no eBPF\)/);
+  t.match(check('native', 'kernel', false, { yieldsToIpsec: true }), /^note/);
+  t.match(check('native', 'auto', true), /^warning: .*no eBPF/);
+  t.match(check('native', 'auto', true, { hasFullMap: true }), /^warning: .*map is full/);
+});
+
+t.test('AES instructions are missing only if the CPU lists its features', async (t) => {
+  t.ok(lacksAes('processor\t: 0\nFeatures\t: fp asimd evtstrm crc32 cpuid\n'));
+  t.ok(lacksAes('flags\t\t: fpu sse2 vaes\n'));
+  t.notOk(lacksAes('Features\t: fp asimd aes pmull\n'));
+  t.notOk(lacksAes('vmx flags\t: ept\nflags\t\t: fpu aes\n'));
+  t.notOk(lacksAes(''));
 });
 
 t.test('what is normal for a service is no problem', async (t) => {

@@ -1,6 +1,7 @@
 import { entryOf } from '../../../../base/collections.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
+import { createLimitProblem } from '../../problems/core/host-limits.js';
 import {
   type Arrivals,
   type DoctorEntry,
@@ -205,6 +206,7 @@ function judgeOverlay({ from, to, sender, sent }: Pair, isExplained: boolean): B
   const problems: DetectedProblem[] = [];
   if (path?.cause === 'small_mtu')
     problems.push(createProblem('path_mtu/adapted', { link, mtuBytes: path.mtuBytes }));
+  if (sent.isGsoOff) problems.push(createLimitProblem('udp_segmentation_off', { link }));
   const frames = to.arrivals?.overlay?.filter((frame) => frame.sender === sender);
   if (frames === undefined || sent.overlayBytes === undefined) {
     if (path?.cause === 'port_blocked' && hasConnected(sent) && !isExplained)

@@ -4,6 +4,7 @@ import { isIPv4, isIPv6 } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { ownAddresses } from '../../../../agent/host/interfaces.js';
 import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
+import { waitAtMost } from '../../../../base/io/wait-at-most.js';
 import type { NodeEntry } from '../../../../control/index.js';
 import {
   decodeIp,
@@ -35,6 +36,8 @@ const COPY_INTERVAL_MS = 30;
 const TARGET_INTERVAL_MS = 10;
 /** The last probes get this much time to arrive. */
 const TRANSIT_MS = 500;
+/** A frozen data process must not hold up the other probes. */
+const GSO_CHECK_MS_MAX = 4000;
 const HEADERS_BYTES = 128;
 
 const ingressOf = (swarm: SwarmView<'attachments'>) =>
@@ -90,17 +93,29 @@ export function watchProbes(
 
 export async function sendProbes(swarm: SwarmParts, request: ProbeRequest): Promise<Probes> {
   const overlay = overlayProber(swarm, request);
+  // The ingress network may be plain, and then says nothing about the GSO batches of encrypted networks and envelopes.
+  // The overlay probes wait for this check, so that they see the path after a fallback.
+  const peers = request.targets.map(({ node }) => node);
+  const gsoOff = new Set<string>();
+  const check = swarm.data.call('checkGso', peers).then(
+    (found) => {
+      for (const peer of found) gsoOff.add(peer);
+    },
+    // A data process that is down has a problem of its own.
+    () => {},
+  );
+  const checked = waitAtMost(GSO_CHECK_MS_MAX, check);
   try {
     const sent = request.targets.map(async ({ node: id, published }, index) => {
       const node = swarm.assignments.nodes.find((one) => one.id === id);
       if (node === undefined) return [];
       await delay(index * TARGET_INTERVAL_MS);
       const [overlayBytes, ...attempts] = await Promise.all([
-        overlay?.send(id),
+        checked.then(() => delay(index * TARGET_INTERVAL_MS)).then(() => overlay?.send(id)),
         ...portsOf(swarm, node, published).map((port) => attempt(port, request)),
       ]);
       await delay(TRANSIT_MS);
-      return { node: id, attempts, overlayBytes };
+      return { node: id, attempts, overlayBytes, isGsoOff: gsoOff.has(id) };
     });
     return (await Promise.all(sent)).flat();
   } finally {

@@ -129,7 +129,13 @@ export type ProbeAttempt = z.infer<typeof attempt>;
 
 /** `overlayBytes`: the size of full overlay probes; absent if none were sent. */
 export const probes = z.array(
-  z.object({ node: nameField, attempts: z.array(attempt), overlayBytes: countField.optional() }),
+  z.object({
+    node: nameField,
+    attempts: z.array(attempt),
+    overlayBytes: countField.optional(),
+    /** GSO batches do not reach that node, so the sender has fallen back to single datagrams. */
+    isGsoOff: z.boolean().optional(),
+  }),
 );
 export type Probes = z.infer<typeof probes>;
 

@@ -2,7 +2,7 @@ import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.j
 import { entryOf } from '../../../../base/collections.js';
 import { FULL_VERSION } from '../../../../base/io/build-info.js';
 import { SWARM_ADDRESSES_MAX } from '../../../../model/floating-addresses.js';
-import type { DetectedProblem } from '../../../../model/problem-codes.js';
+import { type DetectedProblem, severityOf } from '../../../../model/problem-codes.js';
 import { reportDependencies } from '../core/dependencies.js';
 import {
   type Age,
@@ -18,6 +18,7 @@ import {
   reportOutcomes,
   reportPort,
 } from '../index.js';
+import { findHostLimits } from './host-limits.js';
 import { checkLink, findHostProblems } from './host-problems.js';
 import { ListenWatch } from './listen-watch.js';
 import { OomWatch } from './oom-watch.js';
@@ -64,6 +65,7 @@ export class NodeReporter {
       const none = { paths: [], ports: [], failingPorts: [], deafTasks: [], failingTasks: [] };
       return { ...common, ...none, notices: toNotices(ofHost) };
     }
+    const limits = await findHostLimits(swarm, sources.config.dataPathDriver);
     const { ports } = swarm.ingress.stats();
     const { addresses } = swarm.data.facts;
     const outcomes = reportOutcomes([
@@ -85,6 +87,7 @@ export class NodeReporter {
         ...links.flatMap(checkLink),
         ...ofHost.filter(({ code }) => !isPaused || code !== 'disk_full'),
         ...ofSwarm,
+        ...limits,
         ...ofFeatures.flatMap(({ notices = [] }) => notices),
       ]),
       cutOff: reportCutOff(swarm),
@@ -118,6 +121,8 @@ export class NodeReporter {
 const toNotices = (problems: readonly DetectedProblem[]): DetectedProblem[] =>
   problems.slice(0, REPORTED_NOTICES_MAX).map((problem) => ({
     ...problem,
+    // An older manager takes a code that it does not know for a warning.
+    ...(severityOf(problem) === 'note' && { severity: 'note' }),
     text: problem.text.slice(0, NOTICE_CHARS_MAX),
     remedy: problem.remedy.slice(0, NOTICE_CHARS_MAX) || "read the agent's log on that node",
   }));

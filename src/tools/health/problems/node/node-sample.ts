@@ -1,4 +1,5 @@
 import type { NodeEntry } from '../../../../control/index.js';
+import { severityOf } from '../../../../model/problem-codes.js';
 import { spreadSample } from '../../../../model/sample.js';
 import type { SurveyAnswer } from './survey.js';
 
@@ -27,7 +28,8 @@ export class NodeSample {
       const { notices, failingPorts, deafTasks, failingTasks, faults, oomKills } = report ?? {};
       const failed = report?.outcomes?.filter(({ slices }) => slices.length > 0);
       const lists = [
-        notices,
+        // A whole fleet may have the same note, which must not take the places of nodes in trouble.
+        notices?.filter((notice) => severityOf(notice) !== 'note'),
         failed,
         failingPorts,
         deafTasks,

@@ -81,7 +81,6 @@ export class SwarmProblems {
       this.#checkDataProcess() ?? [],
       checkManager(swarm),
       checkIdentity(identity, session.clock.nowMs()),
-      checkKernelPath(swarm) ?? [],
       this.#checkTables(ports),
       addressConflicts + macConflicts === 0 ? [] : createProblem('duplicate_address/endpoints'),
       findWarnings(swarm),
@@ -146,10 +145,4 @@ function checkManager({ manager, assignments }: SwarmView): DetectedProblem[] {
         createProblem('state_differs/split', { address, isNewer: era > manager.group.member.era }),
       ),
   ].flat();
-}
-
-function checkKernelPath({ timeline, data: { facts } }: SwarmView<'data' | 'timeline'>) {
-  if (!timeline.hadKernelPath || facts.driver === 'kernel') return undefined;
-  if (facts.hasFullMap) return createProblem('kernel_path_off/full', facts);
-  return createProblem(`kernel_path_off/${facts.yieldsToIpsec ? 'ipsec' : 'failed'}`, facts);
 }

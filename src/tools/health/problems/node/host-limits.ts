@@ -1,0 +1,53 @@
+import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
+import { readOrEmpty } from '../../../../base/io/read-or-empty.js';
+import { sendsEncrypted } from '../../../../model/encryption.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
+import { readCgroupLayout } from '../../../../runtime/index.js';
+import { underlayLink } from '../../diagnose/node/host-network.js';
+import { checkKernelPath, createLimitProblem, isPlainWord, lacksAes } from '../index.js';
+
+/** Read on first use, and only once: /proc/cpuinfo is slow on large hosts. */
+let isAesMissing: boolean | undefined;
+
+/** Finds what this node's kernel, CPU or NIC keeps it from doing. @param driver The configured data path driver. */
+export async function findHostLimits(
+  swarm: SwarmView<'data' | 'timeline' | 'paths' | 'underlay' | 'attachments' | 'tasks'>,
+  driver: string,
+): Promise<DetectedProblem[]> {
+  return [
+    checkKernelPath(swarm.data.facts, driver, swarm.timeline.hadKernelPath),
+    checkAes(swarm),
+    checkMemoryLimits(swarm),
+    await checkGso(swarm),
+  ].filter((problem) => problem !== undefined);
+}
+
+async function checkGso({ paths, underlay }: SwarmView<'paths' | 'underlay'>) {
+  const peers = paths.withoutGso();
+  if (peers.length === 0) return undefined;
+  const addresses = peers.map(({ address }) => address);
+  const link = await underlayLink(underlay.address, addresses).catch(() => undefined);
+  return createLimitProblem('udp_segmentation_off', {
+    link: link !== undefined && isPlainWord(link.name) ? link.name : 'LINK',
+    peers: peers.map(({ hostname }) => hostname),
+  });
+}
+
+function checkAes({ assignments: { nodes, networks }, attachments }: SwarmView<'attachments'>) {
+  const attached = new Set<string>(attachments.list().map(({ saved }) => saved.networkId));
+  const encrypts = networks.some((network) => attached.has(network.id) && sendsEncrypted(network));
+  if (!encrypts || nodes.length < 2) return undefined;
+  isAesMissing ??= lacksAes(readOrEmpty('/proc/cpuinfo'));
+  return isAesMissing ? createLimitProblem('encryption_slow') : undefined;
+}
+
+function checkMemoryLimits({ assignments, tasks }: SwarmView<'tasks'>) {
+  const limited = assignments.tasks.filter(
+    ({ id, spec }) =>
+      spec.resources?.limits?.memoryBytes && tasks?.worker.status(id)?.state === 'running',
+  );
+  // An agent that sees no cgroup hierarchy knows nothing about that of the engine.
+  if (limited.length === 0 || readCgroupLayout()?.folders.has('memory') !== false) return undefined;
+  const services = limited.map(({ serviceName }) => serviceName);
+  return createLimitProblem('memory_limit_ignored', { services });
+}
