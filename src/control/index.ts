@@ -31,7 +31,7 @@ export { type Assignments, ManagerSession } from './manager/manager-session.js';
 export * from './manager/recovery.js';
 export { KeyStore, RaftStorageError } from './raft/index.js';
 export type { StoreChange } from './store/index.js';
-export { blocksOfNode, subnetConflict } from './store/index.js';
+export { blocksOfNode, serverBlocks, subnetConflict } from './store/index.js';
 export type { AssignedCertificate } from './wire/certificate-model.js';
 export type { ControlAddress, NodeRegistration } from './wire/model.js';
 export { CLIENT_NAME, RESTRICTED_NAME } from './wire/protocol.js';

@@ -1,11 +1,14 @@
 /** `swarm-model.ts` derives the type of a node's description from this schema. Nodes send it, so its sizes are limited. */
+
 import * as z from 'zod';
 import { DEVICE_NAME_CHARS_MAX, NAMED_DEVICES_MAX } from './device-values.js';
 import { ROUTES_MAX } from './object-values.js';
+import { SURROUNDINGS_MAX } from './surroundings.js';
 import { genericResourceSchema, textSchema } from './value-schemas.js';
 
 const LIST_ENTRIES_MAX = 1024;
 
+const nearby = z.array(z.string().max(64)).max(SURROUNDINGS_MAX);
 const devices = z.array(z.string().max(DEVICE_NAME_CHARS_MAX)).max(NAMED_DEVICES_MAX);
 
 /** Lacks the certificate's fields, which the manager takes from the certificate itself. */
@@ -30,6 +33,8 @@ export const selfDescriptionSchema = z.object({
   featureLevel: z.int().min(1).exactOptional(),
   /** IPv4 destinations of the host's routes, in CIDR notation; absent from older nodes. */
   routes: z.array(z.string().max(64)).max(ROUTES_MAX).exactOptional(),
+  /** New subnets avoid these from feature level 10 on; absent from older nodes. */
+  surroundings: z.object({ gateways: nearby, dnsServers: nearby, subnets: nearby }).exactOptional(),
   /** Sent from feature level 5 on, and only if it is not empty. */
   encryption: z
     .object({

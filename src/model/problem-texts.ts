@@ -49,6 +49,8 @@ type Unencrypted = { network: string; node: string };
 export const PODMAN_SOCKET_ON = 'systemctl enable --now podman.socket';
 export const LOSSY_LINKS =
   "check the cables, switches and rate limits on that way; 'ip -s link' on both nodes counts errors and drops";
+const MOVE_SERVICES =
+  "run 'shoal service update --network-add NEW SERVICE' for all services of the old one, then 'shoal service update --network-rm OLD SERVICE'";
 const FREE_SPACE = 'free some space, or move the data folder (--data-dir)';
 const READ_WARNINGS = "if that goes on, read the agent's log: 'journalctl -u shoal -p warning'";
 const FEWER_ENDPOINTS = 'put fewer endpoints on the networks of this node';
@@ -298,11 +300,16 @@ export const createProblem = defineProblems({
   }),
   'subnet_overlap/network': (f: { name: string; subnet: string; other: string }) => ({
     text: `network ${f.name} (${f.subnet}) overlaps ${f.other}, so its tasks cannot reach those addresses`,
-    remedy: 'create it again with another --subnet',
+    remedy: `create a new network, without or with another --subnet, and ${MOVE_SERVICES}`,
   }),
   'subnet_overlap/ingress': (f: { name: string; subnet: string; other: string }) => ({
-    text: `network ${f.name} (${f.subnet}) overlaps ${f.other}, so published ports fail for those addresses`,
+    text: `network ${f.name} (${f.subnet}) overlaps ${f.other}, so tasks with published ports cannot reach those addresses, and their ports may fail`,
     remedy: "run 'shoal network move-ingress' on a manager",
+  }),
+  'subnet_overlap/nearby': (f: { names: readonly string[]; site: string }) => ({
+    severity: 'note',
+    text: `the host's own network may extend over ${f.site}, which contains ${listNames('network', f.names)}; tasks cannot reach outside hosts in those subnets`,
+    remedy: `if there are any, run 'shoal network move-ingress' for the ingress network; for another, create a new one and ${MOVE_SERVICES}`,
   }),
   'subnet_overlap/bridge': (f: { name: string; subnet: string; other: string }) => ({
     text: `the bridge ${f.name} has the subnet ${f.subnet}, which overlaps ${f.other}`,

@@ -19,7 +19,7 @@ t.test(
     const lab = await Topology.build(t, { nodes: ['m'], sites: { router: { nodes: SITE } } });
     const docker = (line: string) => lab.dockerMust('m', ...line.split(' '));
     const addLan = (node: string, n: number) =>
-      lab.ip(node, `link add lan${n} up type bridge`, `address add 10.0.${n}.200/24 dev lan${n}`);
+      lab.ip(node, `link add lan${n} up type bridge`, `address add 10.${n}.0.200/24 dev lan${n}`);
     const untilIngress = (subnet: string) =>
       until(`ingress has ${subnet}`, WAIT_MS, async () =>
         JSON.stringify(await lab.call('m', 'GET', '/networks/ingress')).includes(subnet),
@@ -46,17 +46,17 @@ t.test(
       });
 
     await t.test('subnets avoid the LANs of the first node, and of later ones', async (t) => {
-      await Promise.all([addLan('m', 0), addLan('e2', 1)]);
+      await Promise.all([addLan('m', 0), addLan('e2', 72)]);
       await lab.startAgents();
       await lab.init();
-      await untilIngress('10.0.1.0/24');
+      await untilIngress('10.72.0.0/24');
       await Promise.all(SITE.map((node) => lab.join(node, { AdvertiseAddr: 'eth0' })));
-      await untilIngress('10.0.2.0/24');
+      await untilIngress('10.73.0.0/24');
       await lab.createNetwork('mesh');
-      t.match(await lab.network('e1', 'mesh'), { subnets: ['10.0.3.0/24'] });
-      t.match(await lab.shoal('m', 'network', 'create', '--subnet=10.0.1.0/24', 'twin'), {
+      t.match(await lab.network('e1', 'mesh'), { subnets: ['10.73.1.0/24'] });
+      t.match(await lab.shoal('m', 'network', 'create', '--subnet=10.72.0.0/24', 'twin'), {
         code: 0,
-        stderr: /overlaps the route 10.0.1.0\/24 of node e2, .* another --subnet/,
+        stderr: /overlaps the route 10.72.0.0\/24 of node e2, .* another --subnet/,
       });
     });
 
@@ -83,7 +83,7 @@ t.test(
     await t.test('tasks return after a power failure without a manager', async (t) => {
       await lab.drop('router', 'forward', 'iifname wan', 'oifname wan');
       // For the last test; the node takes a while to notice.
-      await addLan('m', 2);
+      await addLan('m', 73);
       await Promise.all(
         SITE.map(async (node) => {
           await lab.lab.stopAgent(node, 'SIGKILL');
@@ -113,10 +113,13 @@ t.test(
     await t.test('an ingress network in use moves on request', async (t) => {
       await until('the overlap is named, and the host has left the network', WAIT_MS, async () => {
         const link = await run(lab.argvOn('m', ['ip', 'link', 'show', 'shoal-ingress']));
-        const warning = /WARNING: network ingress .* 10.0.2.0\/24 of node m, .*move-ingress/;
+        const warning = /WARNING: network ingress .* 10.73.0.0\/24 of node m, .*move-ingress/;
         return link.code !== 0 && warning.test((await lab.docker('m', 'info')).stderr);
       });
-      t.match(await lab.shoal('m', 'network', 'move-ingress'), { code: 0, stdout: /10.0.4.0\/24/ });
+      t.match(await lab.shoal('m', 'network', 'move-ingress'), {
+        code: 0,
+        stdout: /10.74.0.0\/24/,
+      });
       await untilRunning();
       await untilServed(['m', ...SITE]);
     });

@@ -5,6 +5,9 @@ import { ROUTES_MAX } from '../../model/swarm-model.js';
 const TABLE_BYTES_MAX = 262_144;
 /** Default routes, their halves that VPNs add, and summaries such as 10.0.0.0/8 name no particular network. */
 const PREFIX_MIN = 9;
+const ROW = /^(\S+)\t([\dA-F]{8})\t([\dA-F]{8})(?:\t\S+){4}\t([\dA-F]{8})\t/gm;
+
+const formatAddress = (hex: string): string => Buffer.from(hex, 'hex').reverse().join('.');
 
 /**
  * Destinations in the text of /proc/net/route, directly connected ones first.
@@ -12,12 +15,11 @@ const PREFIX_MIN = 9;
  * @param ignored Names of interfaces.
  */
 export function parseRoutes(text: string, ignored: ReadonlySet<string>): string[] {
-  const row = /^(\S+)\t([\dA-F]{8})\t([\dA-F]{8})(?:\t\S+){4}\t([\dA-F]{8})\t/gm;
   const [direct, routed]: [string[], string[]] = [[], []];
-  for (const [, name = '', destination = '', gateway, mask = ''] of text.matchAll(row)) {
+  for (const [, name = '', destination = '', gateway, mask = ''] of text.matchAll(ROW)) {
     // The mask is in the host's byte order, which is little-endian on all supported machines.
     const prefix = Math.clz32(~Buffer.from(mask, 'hex').readUInt32LE());
-    const address = Buffer.from(destination, 'hex').reverse().join('.');
+    const address = formatAddress(destination);
     // `*`: unreachable and blackhole routes.
     if (prefix >= PREFIX_MIN && name !== '*' && !ignored.has(name))
       (gateway === '00000000' ? direct : routed).push(`${address}/${prefix}`);
@@ -25,8 +27,16 @@ export function parseRoutes(text: string, ignored: ReadonlySet<string>): string[
   return [...new Set([...direct, ...routed])].slice(0, ROUTES_MAX);
 }
 
-/** IPv4 routes of this host's main table, as `parseRoutes`; none if they cannot be read. */
-export function hostRoutes(ignored: ReadonlySet<string>): string[] {
+/** Next hops in the text of /proc/net/route, those of default routes included. */
+export function parseGateways(text: string, ignored: ReadonlySet<string>): string[] {
+  const gateways = [...text.matchAll(ROW)].flatMap(([, name = '', , gateway = '']) =>
+    gateway === '00000000' || ignored.has(name) ? [] : gateway,
+  );
+  return Array.from(new Set(gateways), formatAddress);
+}
+
+/** Returns the start of /proc/net/route, which lists the main table; empty if it cannot be read. */
+export function readRouteTable(): string {
   const buffer = Buffer.allocUnsafe(4096);
   let text = '';
   let fd: number | undefined;
@@ -37,9 +47,9 @@ export function hostRoutes(ignored: ReadonlySet<string>): string[] {
       text += buffer.toString('latin1', 0, read);
     }
   } catch {
-    return [];
+    return '';
   } finally {
     if (fd !== undefined) closeSync(fd);
   }
-  return parseRoutes(text, ignored);
+  return text;
 }

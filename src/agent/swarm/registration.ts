@@ -11,7 +11,7 @@ import type { StaticFacts } from '../host/facts.js';
 import type { StateFile } from '../host/state-file.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import type { ActiveSwarm } from './active-swarm.js';
-import { underlayRoutes } from './local-routes.js';
+import { describeUnderlay } from './local-routes.js';
 
 const NANO = 1e9;
 
@@ -42,7 +42,7 @@ export function registrationOf(
       ...Object.assign({}, ...(active?.features.map((one) => one.describe?.()) ?? [])),
       engineVersion: FULL_VERSION,
       featureLevel: SUPPORTED_LEVEL,
-      routes: underlayRoutes(state),
+      ...describeUnderlay(state, active?.routes.remoteSites),
       ...(encryption && { encryption }),
       engineLabels: Object.assign(
         {},

@@ -414,9 +414,9 @@ export class SwarmNode implements OwnNode {
     const { active } = this;
     // A manager knows the routes of all nodes.
     const warnings = active ? findWarnings(active, active.manager?.subnetConflicts()) : [];
-    // Most dual-stack hosts with an older kernel have this note, and it needs no action.
+    // Many healthy hosts have these notes, which may need no action.
     const urgent = warnings.filter(
-      (one) => one.code !== 'egress_failing' || one.severity !== 'note',
+      (one) => !['egress_failing', 'subnet_overlap'].includes(one.code) || one.severity !== 'note',
     );
     return [...urgent, ...this.unusedState()].map(formatProblem);
   }

@@ -3,6 +3,7 @@ import { formatHostPort } from '../../base/host-port.js';
 import { newId } from '../../base/io/ids.js';
 import { waitUntil } from '../../base/io/wait-until.js';
 import { levelOf } from '../../model/feature-level.js';
+import { DEFAULT_ADDRESS_POOL } from '../../model/surroundings.js';
 import { invalidRequest } from '../../model/swarm-error.js';
 import type { ClusterId, ClusterSpec, NetworkId, NodeId } from '../../model/swarm-model.js';
 import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../model/swarm-model.js';
@@ -35,7 +36,6 @@ import { certifiedRoleOf, ManagerGroup, type ManagerOptions } from './manager-gr
 import { seedGroup } from './recovery.js';
 
 /** Docker's default. */
-const DEFAULT_ADDRESS_POOL: readonly string[] = ['10.0.0.0/8'];
 const DEFAULT_DATA_PATH_PORT = 4789;
 const GOSSIP_KEY_BYTES = 32;
 /** Time for the only manager to become leader. */
@@ -60,7 +60,7 @@ export async function createManager(o: ManagerCreation) {
   const spec = { ...DEFAULT_CLUSTER_SPEC, ...o.clusterSpec };
   checkClusterSpec(spec);
   checkDefaultPools(
-    o.defaultAddressPool ?? DEFAULT_ADDRESS_POOL,
+    o.defaultAddressPool ?? [DEFAULT_ADDRESS_POOL],
     o.subnetSize ?? DEFAULT_SUBNET_SIZE,
   );
   const ca = initialCaState(await createAuthority(now()));
@@ -192,7 +192,7 @@ async function firstCommands(
       cluster: {
         id: clusterId,
         spec,
-        defaultAddressPool: o.defaultAddressPool ?? DEFAULT_ADDRESS_POOL,
+        defaultAddressPool: o.defaultAddressPool ?? [DEFAULT_ADDRESS_POOL],
         subnetSize: o.subnetSize ?? DEFAULT_SUBNET_SIZE,
         dataPathPort: o.dataPathPort ?? DEFAULT_DATA_PATH_PORT,
         joinTokens: { worker: newJoinToken(caPem), manager: newJoinToken(caPem) },

@@ -22,7 +22,7 @@ export {
 export * from './core/machine.js';
 export { shouldMoveIngress } from './core/move-ingress.js';
 export { constraintsInTheWay, serviceProblem, withNodeProblem } from './core/problems.js';
-export { blocksOfNode, subnetConflict, underlayBlocks } from './core/routes.js';
+export { blocksOfNode, serverBlocks, subnetConflict, underlayBlocks } from './core/routes.js';
 export type { ClusterSecrets, SecretRow } from './core/rows.js';
 export { checkStoredSpec } from './core/service-spec.js';
 export {

@@ -1,6 +1,7 @@
 import t from 'tap';
-import { parseRoutes } from '../../../src/agent/host/routes.js';
+import { parseGateways, parseRoutes } from '../../../src/agent/host/routes.js';
 import { parseCidr } from '../../../src/control/store/core/ip.js';
+import { deriveSurroundings, SURROUNDINGS_MAX } from '../../../src/model/surroundings.js';
 import { fc } from '../../support/properties.js';
 
 const TABLE = `Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT
@@ -21,6 +22,36 @@ t.test('lists routes to particular networks, connected ones first', async (t) =>
     '10.8.0.1/32',
     '192.168.4.0/22',
   ]);
+});
+
+t.test('lists the gateways of all routes once', async (t) => {
+  t.strictSame(parseGateways(TABLE, new Set()), ['10.0.0.1', '10.8.0.1']);
+  t.strictSame(parseGateways(TABLE, new Set(['tun0'])), ['10.0.0.1']);
+});
+
+t.test('the surroundings are the private sites that the host uses', async (t) => {
+  const host = {
+    addresses: ['127.0.0.1', '10.0.5.10', '198.51.100.7', 'fd00::1'],
+    gateways: ['172.31.1.1', '198.51.100.1'],
+    dnsServers: ['127.0.0.53', '10.2.0.2', '10.2.0.2', '10.2', '999.0.0.1'],
+    remote: ['10.3.9.9', '10.4.1.0/24', '10.16.0.0/12', '10.0.0.0/8', '0.0.0.0/0', '203.0.113.9'],
+  };
+  t.strictSame(deriveSurroundings(host), {
+    gateways: ['172.31.1.1'],
+    dnsServers: ['10.2.0.2'],
+    subnets: [
+      '10.0.0.0/16',
+      '10.16.0.0/12',
+      '10.2.0.0/16',
+      '10.3.0.0/16',
+      '10.4.0.0/16',
+      '172.31.0.0/16',
+    ],
+  });
+  const remote = Array.from({ length: 256 }, (_, n) => `10.${255 - n}.0.1`);
+  const { subnets } = deriveSurroundings({ ...host, remote });
+  t.equal(subnets.length, SURROUNDINGS_MAX);
+  t.ok(subnets.includes('10.0.0.0/16'), "many peers do not displace the host's own site");
 });
 
 t.test('a damaged table yields only valid blocks', async (t) => {

@@ -11,6 +11,7 @@ import {
   type ServiceEntry,
   type ServiceObject,
 } from '../../../model/service-model.js';
+import { DEFAULT_ADDRESS_POOL } from '../../../model/surroundings.js';
 import type {
   AttachmentId,
   ClusterObject,
@@ -184,6 +185,9 @@ export function projectShared(
       featureLevel: levelOf(source.cluster),
       savesSecrets: secretStorage === 'disk',
       ...(reservedSubnets && { reservedSubnets }),
+      ...(source.cluster.defaultAddressPool.join() !== DEFAULT_ADDRESS_POOL && {
+        hasCustomPool: true,
+      }),
       ...(policyLabels.length > 0 && { policyLabels: Object.fromEntries(policyLabels) }),
       ...(devices.length > 0 && { devices }),
       ...(acmeThumbprint !== undefined && { acmeThumbprint }),

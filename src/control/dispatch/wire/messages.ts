@@ -127,6 +127,8 @@ const clusterFactsSchema = z.object({
   featureLevel: z.int().min(1).exactOptional(),
   /** The value of the label `shoal.reserved-subnets`. */
   reservedSubnets: z.array(z.string()).exactOptional(),
+  /** The swarm was created with `--default-addr-pool`. */
+  hasCustomPool: z.literal(true).exactOptional(),
   /** The swarm's labels of network policy. */
   policyLabels: z.record(z.string(), z.string()).exactOptional(),
   /** Services name these devices, and each node reports which of them it has. */

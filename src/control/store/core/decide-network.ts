@@ -17,7 +17,7 @@ import { clusterLevel } from './level.js';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
 import { checkNetworkSpec, INGRESS_VNI, lowestFreeVni, OPTION_ENCRYPTED } from './network-spec.js';
 import { exhausted, invalid, notFound, precondition, refuse } from './refuse.js';
-import { underlayBlocks } from './routes.js';
+import { nearbyBlocks, underlayBlocks } from './routes.js';
 import { networksOf } from './service-spec.js';
 import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
 import { allocateSubnets, type SubnetPools } from './subnets.js';
@@ -66,6 +66,7 @@ export function poolsOf(state: ReadonlyState): Required<SubnetPools> {
       subnets.map(({ subnet }) => cidrOf(subnet)),
     ),
     avoided: clusterLevel(state) >= 3 ? underlayBlocks(state).map(({ cidr }) => cidr) : [],
+    nearby: nearbyBlocks(state),
   };
 }
 

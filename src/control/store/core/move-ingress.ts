@@ -4,31 +4,48 @@ import { AddressPlan } from './address-plan.js';
 import { cidrOf } from './addresses.js';
 import { deleteNetwork, poolsOf } from './decide-network.js';
 import { type CommandOf, change, type Decision, newMeta, touched } from './decision.js';
-import { formatCidr } from './ip.js';
+import { formatCidr, overlaps } from './ip.js';
 import { INGRESS_VNI, lowestFreeVni } from './network-spec.js';
 import { exhausted, notFound, precondition } from './refuse.js';
-import { subnetConflict, underlayBlocks } from './routes.js';
+import { nearbyBlocks, subnetConflict, underlayBlocks } from './routes.js';
 import type { ReadonlyState, StoreChange } from './state.js';
-import { allocateSubnets, freeBlock } from './subnets.js';
+import { allocateSubnets, distantBlock, freeBlock } from './subnets.js';
 import { INGRESS_KEY, ingressOf } from './task-attachments.js';
 
-/** Returns whether the ingress network overlaps a route, and can move without affecting a service or a user's choice. */
+/** Returns whether the ingress network overlaps the underlay, and can move without affecting a service or a user's choice. */
 export function shouldMoveIngress(state: ReadonlyState): boolean {
   const ingress = ingressOf(state);
   if (ingress === undefined || ingress.spec.ipam.some(({ subnet }) => subnet !== '')) return false;
   for (const user of state.addressesOn(ingress.id).values())
     if (state.row('attachment', user)?.key !== INGRESS_KEY) return false;
-  return (
-    subnetConflict(ingress, underlayBlocks(state)) !== undefined &&
-    freeSubnet(state, ingress) !== undefined
-  );
+  // Mere proximity moves it only while the swarm is being formed.
+  const isWanted = hasConflict(state, ingress) || (isEmpty(state) && isNearby(state, ingress));
+  return isWanted && freeSubnet(state, ingress) !== undefined;
 }
 
-/** A subnet of the same size that overlaps nothing. */
-function freeSubnet(state: ReadonlyState, { subnets: [first] }: NetworkObject): string | undefined {
-  const pools = poolsOf(state);
-  const subnetSize = first === undefined ? pools.subnetSize : cidrOf(first.subnet).prefix;
-  const block = freeBlock({ ...pools, subnetSize }, [...pools.taken, ...pools.avoided]);
+const hasConflict = (state: ReadonlyState, network: NetworkObject): boolean =>
+  subnetConflict(network, underlayBlocks(state)) !== undefined;
+
+const isNearby = (state: ReadonlyState, { subnets }: NetworkObject): boolean =>
+  nearbyBlocks(state).some((block) =>
+    subnets.some(({ subnet }) => overlaps(block, cidrOf(subnet))),
+  );
+
+function isEmpty(state: ReadonlyState): boolean {
+  const [service] = state.rows('service');
+  const [, secondNetwork] = state.rows('network');
+  return service === undefined && secondNetwork === undefined;
+}
+
+/** Returns a better subnet of the same size. One in a node's surroundings is better only than a known conflict. */
+function freeSubnet(state: ReadonlyState, network: NetworkObject): string | undefined {
+  const [first] = network.subnets;
+  const pools = { ...poolsOf(state), ...(first && { subnetSize: cidrOf(first.subnet).prefix }) };
+  const block =
+    distantBlock(pools, pools.taken) ??
+    (hasConflict(state, network)
+      ? freeBlock(pools, [...pools.taken, ...pools.avoided])
+      : undefined);
   return block && formatCidr(block);
 }
 
@@ -41,7 +58,7 @@ export function moveIngress(
     return { id, changes: [] };
   const old = ingressOf(state);
   if (old === undefined) throw notFound('network', 'ingress');
-  if (subnetConflict(old, underlayBlocks(state)) === undefined)
+  if (!hasConflict(state, old) && !isNearby(state, old))
     throw precondition(
       'the ingress network overlaps no route: to free its subnet for a new site, add it to the label shoal.reserved-subnets of the swarm first',
     );

@@ -2,9 +2,11 @@ import { entryOf } from '../../../base/collections.js';
 import { readLabel } from '../../../model/labels.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { createProblem } from '../../../model/problem-texts.js';
+import { SURROUNDINGS_LEVEL, type Surroundings } from '../../../model/surroundings.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import { clusterOf } from './decision.js';
 import { type Cidr, overlaps, parseCidr } from './ip.js';
+import { clusterLevel } from './level.js';
 import type { ReadonlyState } from './state.js';
 
 /** Addresses outside the overlays that nodes or their tasks must be able to reach. */
@@ -12,6 +14,8 @@ export interface UnderlayBlock {
   readonly cidr: Cidr;
   /** `the route 10.0.0.0/24 of node edge1`. */
   readonly text: string;
+  /** Set for a gateway or DNS server. Tasks rarely contact these directly, so an overlap is only a warning. */
+  readonly isServer?: true;
 }
 
 interface NodeUnderlay {
@@ -33,6 +37,19 @@ export function blocksOfNode({ hostname, address, routes = [] }: NodeUnderlay): 
   ];
 }
 
+export function serverBlocks(
+  hostname: string,
+  surroundings: Surroundings | undefined,
+): UnderlayBlock[] {
+  const blocksOf = (role: string, addresses: readonly string[] = []) =>
+    addresses.flatMap((one) => blockOf(`${one}/32`, `the ${role} ${one} of node ${hostname}`));
+  return [
+    ...blocksOf('gateway', surroundings?.gateways),
+    ...blocksOf('DNS server', surroundings?.dnsServers),
+  ].map((block) => ({ ...block, isServer: true }));
+}
+
+const parsedServers = new WeakMap<object, readonly UnderlayBlock[]>();
 const parsed = new WeakMap<object, readonly UnderlayBlock[]>();
 
 /** Includes nodes that are down: they may return. */
@@ -43,7 +60,23 @@ export function underlayBlocks(state: ReadonlyState): UnderlayBlock[] {
     blocks.push(
       ...entryOf(parsed, node, () => blocksOfNode({ ...node.description, address: node.address })),
     );
+  if (clusterLevel(state) >= SURROUNDINGS_LEVEL)
+    for (const { description } of state.rows('node'))
+      blocks.push(
+        ...entryOf(parsedServers, description, () =>
+          serverBlocks(description.hostname, description.surroundings),
+        ),
+      );
   return blocks;
+}
+
+/** Returns the subnets that are probably in use around any node. */
+export function nearbyBlocks(state: ReadonlyState): Cidr[] {
+  if (clusterLevel(state) < SURROUNDINGS_LEVEL) return [];
+  const subnets = [...state.rows('node')].flatMap(
+    ({ description }) => description.surroundings?.subnets ?? [],
+  );
+  return [...new Set(subnets)].flatMap((subnet) => parseCidr(subnet) ?? []);
 }
 
 /** Returns the overlap of a network with the underlay; `undefined` if there is none. */
@@ -56,7 +89,8 @@ export function subnetConflict(
     const block = cidr && blocks.find((one) => overlaps(one.cidr, cidr));
     if (block === undefined) continue;
     const fields = { name: spec.name, subnet, other: block.text };
-    return createProblem(`subnet_overlap/${spec.ingress ? 'ingress' : 'network'}`, fields);
+    const problem = createProblem(`subnet_overlap/${spec.ingress ? 'ingress' : 'network'}`, fields);
+    return block.isServer ? { ...problem, severity: 'warning' } : problem;
   }
   return undefined;
 }

@@ -1,3 +1,4 @@
+import { DEFAULT_ADDRESS_POOL } from '../../../model/surroundings.js';
 import type { Subnet, SubnetSpec } from '../../../model/swarm-model.js';
 import {
   type Cidr,
@@ -19,6 +20,14 @@ const PREFIX_MAX: Readonly<Record<IpFamily, number>> = { 4: 30, 6: 126 };
 /** Prefix length of automatic IPv6 subnets (64-bit interface ids, RFC 4291 §2.5.1). */
 const ULA_SUBNET_PREFIX = 64;
 
+/**
+ * Sites number their networks upwards from 10.0.0.0/16, so the blocks beside a node's own are often peered VPCs or other
+ * offices. If any node has surroundings in `CROWDED`, the default pool is therefore searched from `REMOTE_POOL` first,
+ * which also misses the defaults of k3s, podman, kubeadm, DigitalOcean and GCP.
+ */
+const CROWDED = parseCidr('10.0.0.0/10') as Cidr;
+const REMOTE_POOL = '10.72.0.0/13';
+
 export interface SubnetRequest {
   readonly ipam: readonly SubnetSpec[];
   readonly ipv6: boolean;
@@ -34,6 +43,8 @@ export interface SubnetPools {
   readonly taken: readonly Cidr[];
   /** Automatic IPv4 subnets overlap these only if the pools have no other room. */
   readonly avoided?: readonly Cidr[];
+  /** The nodes' surroundings. If room is short, these are used before `avoided`. */
+  readonly nearby?: readonly Cidr[];
 }
 
 /**
@@ -173,8 +184,22 @@ export function freeBlock(pools: SubnetPools, taken: readonly Cidr[]): Cidr | un
   return undefined;
 }
 
+/** Returns a block that overlaps neither the underlay nor the nodes' surroundings. */
+export function distantBlock(pools: SubnetPools, taken: readonly Cidr[]): Cidr | undefined {
+  const { defaultAddressPool: own, subnetSize, avoided = [], nearby = [] } = pools;
+  const isCrowded =
+    own.join() === DEFAULT_ADDRESS_POOL &&
+    subnetSize >= 16 &&
+    nearby.some((block) => overlaps(block, CROWDED));
+  const defaultAddressPool = isCrowded ? [REMOTE_POOL, ...own] : own;
+  return freeBlock({ ...pools, defaultAddressPool }, [...taken, ...avoided, ...nearby]);
+}
+
 function defaultBlock(pools: SubnetPools, taken: readonly Cidr[]): Cidr {
-  const block = freeBlock(pools, [...taken, ...(pools.avoided ?? [])]) ?? freeBlock(pools, taken);
+  const block =
+    distantBlock(pools, taken) ??
+    freeBlock(pools, [...taken, ...(pools.avoided ?? [])]) ??
+    freeBlock(pools, taken);
   if (block !== undefined) return block;
   throw exhausted(
     'subnet',

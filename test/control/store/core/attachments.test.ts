@@ -637,3 +637,42 @@ t.test('says why the tasks of a service do not run', async (t) => {
   bench.do({ kind: 'node_observe', nodeId: nodeId(1), observation: { state: 'down' } });
   t.match(problem(), /node host is down/);
 });
+
+function setSurroundings(bench: Bench, subnets: string[], dnsServers: string[] = []): void {
+  const surroundings = { gateways: [], dnsServers, subnets };
+  const description = { ...node(nodeId(2)).description, surroundings };
+  bench.do({ kind: 'node_observe', nodeId: nodeId(2), observation: { description } });
+}
+
+t.test("automatic subnets keep away from the nodes' surroundings", async (t) => {
+  for (const [level, subnets, dnsServers, expected] of [
+    [9, ['10.0.0.0/16'], ['10.0.2.2'], '10.0.2.0/24'],
+    [10, ['192.168.0.0/16', '10.128.0.0/16', 'nonsense'], [], '10.0.2.0/24'],
+    [10, ['10.0.0.0/16'], [], '10.72.0.0/24'],
+    [10, ['10.1.0.0/16'], [], '10.72.0.0/24'],
+    [10, ['10.0.0.0/16', '10.72.0.0/16'], [], '10.73.0.0/24'],
+    [10, ['10.0.0.0/16', '10.64.0.0/10'], [], '10.1.0.0/24'],
+    [10, ['10.0.0.0/9', '10.128.0.0/9'], ['10.0.2.2'], '10.0.3.0/24'],
+  ]) {
+    const bench = begun();
+    bench.do({ kind: 'cluster_level', level });
+    setSurroundings(bench, subnets, dnsServers);
+    t.equal(subnetOf(bench, bench.network(2)), expected, `level ${level}: ${subnets}`);
+  }
+});
+
+t.test('a nearby ingress network moves on request, or while the swarm is empty', async (t) => {
+  const bench = begun();
+  const move = (id: string, ifUnused: boolean) =>
+    subnetOf(bench, bench.do({ kind: 'ingress_move', id: networkId(id), ifUnused }));
+  bench.do({ kind: 'cluster_level', level: 10 });
+  setSurroundings(bench, ['10.0.0.0/16']);
+  t.equal(move('j', true), undefined);
+  t.equal(move('j', false), '10.72.0.0/24');
+  t.throws(() => move('k', false), /overlaps no route/);
+  bench.do({ kind: 'network_remove', ref: networkId(1) });
+  setSurroundings(bench, ['10.0.0.0/9', '10.128.0.0/9']);
+  t.equal(move('k', true), undefined, 'not without a better subnet');
+  setSurroundings(bench, ['10.0.0.0/16', '10.72.0.0/16']);
+  t.equal(move('k', true), '10.73.0.0/24');
+});
