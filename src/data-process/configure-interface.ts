@@ -1,10 +1,20 @@
+import { INGRESS_IFNAME } from '../agent/host/interfaces.js';
 import { configureLink } from '../dataplane/io/index.js';
 import type { LinkRow } from './rows.js';
 
 /** Frames queued in a TAP while the packet thread is busy. */
 const TRANSMIT_QUEUE_FRAMES = 1000;
 
+export const isIngressLink = ({ netns, name }: LinkRow): boolean =>
+  netns === undefined && name === INGRESS_IFNAME;
+
+/** Omits the host's IPv4 address on the ingress network, which `IngressRouting` keeps out of the host's routing. */
+export const assignedAddresses = (link: LinkRow): readonly string[] =>
+  isIngressLink(link) ? link.addresses.filter((cidr) => cidr.includes(':')) : link.addresses;
+
 /** Gives an interface its addresses, and brings it up. */
-export function configureInterface({ netns, netnsId: _, ...link }: LinkRow): Promise<void> {
-  return configureLink(netns, { ...link, transmitQueueLength: TRANSMIT_QUEUE_FRAMES });
+export function configureInterface(row: LinkRow): Promise<void> {
+  const { netns, netnsId: _, ...link } = row;
+  const addresses = assignedAddresses(row);
+  return configureLink(netns, { ...link, addresses, transmitQueueLength: TRANSMIT_QUEUE_FRAMES });
 }

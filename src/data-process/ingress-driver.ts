@@ -2,6 +2,7 @@ import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { Socket } from 'node:net';
 import type { AgentConfig } from '../agent/host/config.js';
 import { bindUdp } from '../base/io/bind-udp.js';
+import { withoutPrefix } from '../base/ip-address.js';
 import {
   loadNative,
   nativeUnavailableReason,
@@ -9,6 +10,7 @@ import {
   openTcpClientInNetns,
   openTcpSocketAs,
   openUdpInNetns,
+  openUdpSocketAs,
   SysError,
 } from '../dataplane/io/index.js';
 import {
@@ -23,7 +25,13 @@ import { SwarmError } from '../model/swarm-error.js';
 
 export type IngressDriverConfig = Pick<AgentConfig, 'ingressDriver' | 'ingressThreads'>;
 
-const sockets: NamespaceSockets = { tcp: tcpSocketIn, udp: udpSocketIn, as: tcpSocketAs };
+const sockets: NamespaceSockets = {
+  tcp: tcpSocketIn,
+  udp: udpSocketIn,
+  as: tcpSocketAs,
+  udpOn: async ({ name, cidr }) =>
+    bindUdp(createSocket('udp4'), { fd: openUdpSocketAs(withoutPrefix(cidr), name) }),
+};
 
 /**
  * Selects the driver of published ports: native if available, unless configured otherwise.
@@ -69,8 +77,8 @@ export function tcpSocketIn(netns: string, address: string): Socket {
   return new Socket({ fd, allowHalfOpen: true, readable: true, writable: true });
 }
 
-function tcpSocketAs(address: string, port: number): Socket {
-  const fd = openTcpSocketAs(address, port);
+function tcpSocketAs(address: string, port: number, link?: string): Socket {
+  const fd = openTcpSocketAs(address, port, link);
   return new Socket({ fd, allowHalfOpen: true, readable: true, writable: true });
 }
 

@@ -1,12 +1,11 @@
 import { closeSync } from 'node:fs';
-import { INGRESS_IFNAME } from '../agent/host/interfaces.js';
 import { currentIdentityOf } from '../agent/host/namespaces.js';
 import { errorMessage } from '../base/error.js';
 import { OperationQueue } from '../base/io/operation-queue.js';
 import type { Logger } from '../base/logger.js';
 import type { HostItem, HostState } from '../dataplane/host/index.js';
 import { deleteLink, duplicate, linkNames, openTap } from '../dataplane/io/index.js';
-import { configureInterface } from './configure-interface.js';
+import { assignedAddresses, configureInterface, isIngressLink } from './configure-interface.js';
 import type { Dataplane } from './dataplane.js';
 import type { PacketFds } from './processes.js';
 import type { LinkRow } from './rows.js';
@@ -95,8 +94,7 @@ export class Links {
     const { dataplane, indexOf } = this.#options;
     const [index, open] = [indexOf(id), this.#open.get(id)];
     if (index === undefined || open === undefined) return;
-    const isEntry = open.link.netns === undefined && open.link.name === INGRESS_IFNAME;
-    dataplane.addPort(id, index, open.fd, isEntry);
+    dataplane.addPort(id, index, open.fd, isIngressLink(open.link));
   }
 
   /** Declares what a configured link has in the host's namespace. */
@@ -105,13 +103,13 @@ export class Links {
     const link = this.#open.get(id)?.link;
     if (link === undefined) return;
     save(id, link);
-    const { netns, name, mac, mtuBytes, addresses } = link;
+    const { netns, name, mac, mtuBytes } = link;
     const recreate = () => this.#steps.run(() => this.#recreate(id), id);
     const items: HostItem[] = dataplane.kernel?.veths.items(id, recreate) ?? [];
     if (netns === undefined)
       items.push(
         { kind: 'link', name, mac, mtuBytes, recreate },
-        ...addresses.map((cidr) => ({ kind: 'address', link: name, cidr }) as const),
+        ...assignedAddresses(link).map((cidr) => ({ kind: 'address', link: name, cidr }) as const),
       );
     if (items.length > 0) void host.want(ownerOf(id), items);
   }

@@ -6,6 +6,7 @@ import {
   EgressBridge,
   guardDataPort,
   HostState,
+  IngressRouting,
   ReachFilter,
   stopAcceptingReplies,
 } from '../dataplane/host/index.js';
@@ -18,7 +19,7 @@ import type { Listeners } from './listeners.js';
 import type { NonceCounter } from './nonce-counter.js';
 import { openDataplane, packetFdsOf } from './open-dataplane.js';
 import { PathLink } from './path-link.js';
-import type { PacketFds } from './processes.js';
+import { findProxies, isRunning, type PacketFds } from './processes.js';
 import type { NetworkFacts, NetworkStats, NotifyAgent, ProcessSettings } from './protocol.js';
 import { Revocations } from './revocations.js';
 import type { AppliedChange, Rows, SetRow } from './rows.js';
@@ -50,6 +51,7 @@ export class NodeNetwork {
   readonly floating: FloatingRows;
   readonly revocations: Revocations;
   readonly #options: NodeNetworkOptions;
+  readonly #ingressRouting: IngressRouting;
   readonly #tables = new TableRowReader();
   #avoided: readonly string[] = [];
   #guarded: Promise<unknown> = Promise.resolve();
@@ -88,6 +90,9 @@ export class NodeNetwork {
       avoided: () => this.#avoided,
       overlayLinks: [INGRESS_IFNAME],
     });
+    this.#ingressRouting = new IngressRouting(host, INGRESS_IFNAME, () =>
+      findProxies(settings.dataDir).some((one) => one.pid !== process.pid && isRunning(one)),
+    );
     this.reach = new ReachFilter(host, this.egress, () => [...rows.of('reach').values()]);
   }
 
@@ -186,15 +191,24 @@ export class NodeNetwork {
   }
 
   async acceptReplies(cidr: string): Promise<string | undefined> {
+    const isV4 = !cidr.includes(':');
+    if (isV4) this.#options.listeners.ingress.setLink({ name: INGRESS_IFNAME, cidr });
     const error = await acceptOnlyReplies(this.host, INGRESS_IFNAME, cidr);
-    await acceptReplies(this.host, INGRESS_IFNAME, cidr);
-    this.#options.save('replies', cidr.includes(':') ? 'ipv6' : 'ipv4', cidr);
+    let isAccepted = false;
+    try {
+      await acceptReplies(this.host, INGRESS_IFNAME, cidr);
+      isAccepted = true;
+    } finally {
+      if (isV4) await this.#ingressRouting.set(cidr, isAccepted && error === undefined);
+    }
+    this.#options.save('replies', isV4 ? 'ipv4' : 'ipv6', cidr);
     return error;
   }
 
-  stopAcceptingReplies(): Promise<void> {
+  /** The proxy stays bound to the link's name, so its connections fail instead of following the default route. */
+  async stopAcceptingReplies(): Promise<void> {
     for (const family of ['ipv4', 'ipv6']) this.#options.save('replies', family, undefined);
-    return stopAcceptingReplies(this.host);
+    await Promise.all([stopAcceptingReplies(this.host), this.#ingressRouting.clear()]);
   }
 
   facts(): NetworkFacts {
@@ -241,6 +255,7 @@ export class NodeNetwork {
       await this.floating.close(true);
       this.#options.listeners.setOffload(undefined);
       this.paths.close();
+      this.#ingressRouting.stop();
       this.host.stop();
       await Promise.all([this.reach.idle(), this.egress.idle(), this.links.idle()]);
       await this.host.close(false);

@@ -71,7 +71,6 @@ interface TaskJson {
 
 interface IpLink {
   readonly address: string;
-  readonly addr_info: readonly { readonly family: string; readonly local: string }[];
 }
 
 /** The ingress network: its VNI, node2's address on it, and the tasks of other nodes than node3. */
@@ -82,6 +81,14 @@ async function ingressOf(test: TestLab): Promise<{
 }> {
   const vni = `{{index .Options "com.docker.network.driver.overlay.vxlanid_list"}}`;
   const links = await test.on('node2', 'ip', '-j', 'addr', 'show', 'shoal-ingress');
+  const cidr = await test.dockerMust(
+    'node2',
+    'network',
+    'inspect',
+    '--format',
+    '{{(index .Containers "ingress-sbox").IPv4Address}}',
+    'ingress',
+  );
   const [link] = JSON.parse(links) as [IpLink];
   const ids = await docker(test, 'service', 'ps', '--quiet', '--no-trunc', 'web');
   const tasks = JSON.parse(
@@ -91,7 +98,7 @@ async function ingressOf(test: TestLab): Promise<{
   return {
     vni: Number(await docker(test, 'network', 'inspect', '--format', vni, 'ingress')),
     node2: {
-      address: link.addr_info.find(({ family }) => family === 'inet')?.local ?? '',
+      address: cidr.replace(/\/.*/s, ''),
       mac: link.address,
     },
     tasks: tasks

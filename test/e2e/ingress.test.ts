@@ -322,7 +322,13 @@ t.test('published ports, VIPs and names of services', { skip }, async (t) => {
       );
       t.equal((await run([...enter, 'ip', 'route', 'show', 'default'])).stdout, '', 'no way out');
       const host = /\d+(\.\d+){3}/.exec(
-        await services.in('node1', 'ip', '-4', '-br', 'address', 'show', 'shoal-ingress'),
+        await services.docker(
+          'network',
+          'inspect',
+          '--format',
+          '{{(index .Containers "ingress-sbox").IPv4Address}}',
+          'ingress',
+        ),
       )?.[0];
       const timedOut = { code: 28 };
       t.match(

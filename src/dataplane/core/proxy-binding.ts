@@ -72,6 +72,10 @@ export interface ProxyBackend {
   readonly port: number;
   /** Path of the network namespace to connect from; empty: the agent's own. */
   readonly netns: string;
+  /** The parts of `ChosenBackend.link`. */
+  readonly link?: string;
+  readonly nodeAddress?: Uint8Array | undefined;
+  readonly prefixBits?: number;
   /** Connects from the client's own address where possible. */
   readonly asClient: boolean;
   /** Address for connections from IPv6 clients' own addresses. */

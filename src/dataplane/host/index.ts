@@ -5,6 +5,7 @@ export { EGRESS_OWNER, EgressBridge } from './io/egress-bridge.js';
 export { reachedByHost } from './io/egress-facts.js';
 export { GUARD_OWNER, guardDataPort } from './io/guard.js';
 export { HostState } from './io/host-state.js';
+export { IngressRouting } from './io/ingress-routing.js';
 export { hasNftables, hasNftSampling } from './io/nftables.js';
 export { listOutsideAttempts } from './io/outside-attempts.js';
 export { acceptOnlyReplies, acceptReplies, stopAcceptingReplies } from './io/proxy-replies.js';

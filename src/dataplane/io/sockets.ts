@@ -27,6 +27,7 @@ const OPTIONS = {
   SO_NO_CHECK: [SOL.SOCKET, 11],
   SO_PRIORITY: [SOL.SOCKET, 12],
   SO_REUSEPORT: [SOL.SOCKET, 15],
+  SO_BINDTODEVICE: [SOL.SOCKET, 25],
   SO_ATTACH_FILTER: [SOL.SOCKET, 26],
   SO_ACCEPTCONN: [SOL.SOCKET, 30],
   SO_SNDBUFFORCE: [SOL.SOCKET, 32],
@@ -225,13 +226,23 @@ export const openTcpSocket = (address: string) => openSocket(addressFamily(addre
  * @param port 0: chosen by the kernel.
  * @throws SysError SYS_CALL_FAILED: `EPERM`, `EADDRINUSE`, …
  */
-export function openTcpSocketAs(address: string, port: number): number {
+export function openTcpSocketAs(address: string, port: number, link?: string): number {
   return configured(openTcpSocket(address), (fd) => {
+    if (link !== undefined) setSocketOption(fd, 'SO_BINDTODEVICE', Buffer.from(link));
     setSocketOption(fd, 'SO_REUSEADDR');
     setSocketOption(fd, isIPv4(address) ? 'IP_TRANSPARENT' : 'IPV6_TRANSPARENT');
     // The kernel chooses the port on connect, so that one port can serve several destinations.
     if (port === 0) setSocketOption(fd, 'IP_BIND_ADDRESS_NO_PORT');
     bindSocket(fd, address, port);
+  });
+}
+
+/** Opens a UDP socket on a link, bound to a foreign IPv4 address as in `openTcpSocketAs`. */
+export function openUdpSocketAs(address: string, link: string): number {
+  return configured(openSocket(AF.INET, SOCK.DGRAM), (fd) => {
+    setSocketOption(fd, 'SO_BINDTODEVICE', Buffer.from(link));
+    setSocketOption(fd, 'IP_TRANSPARENT');
+    bindSocket(fd, address, 0);
   });
 }
 

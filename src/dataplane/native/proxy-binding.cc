@@ -182,6 +182,15 @@ PROXY_FUNCTION("proxySetBackend", proxy_set_backend) {
   Backend backend;
   backend.address = Endpoint(address, static_cast<uint16_t>(number("port")));
   backend.netns = text_of(env, property(env, about, "netns"));
+  const auto* node_address =
+      static_cast<const uint8_t*>(bytes_of(env, property(env, about, "nodeAddress"), 16));
+  if (node_address != nullptr) {
+    backend.link = text_of(env, property(env, about, "link"));
+    backend.node_address = Endpoint(node_address, 0);
+    backend.prefix_bits = static_cast<int>(number("prefixBits"));
+    if (backend.prefix_bits < 0 || backend.prefix_bits > 32)
+      return fail(env, "EINVAL", "prefix length out of range");
+  }
   napi_get_value_bool(env, property(env, about, "asClient"), &backend.as_client);
   const auto* address6 =
       static_cast<const uint8_t*>(bytes_of(env, property(env, about, "address6"), 16));

@@ -96,12 +96,21 @@ export interface ListenFailure {
   readonly errno: string;
 }
 
+/** The host's link on the ingress network. Only sockets that are bound to it have a route to the tasks (ADR 76). */
+export interface IngressLink {
+  readonly name: string;
+  /** The node's IPv4 address on the network, with its prefix length. It is not assigned to the link. */
+  readonly cidr: string;
+}
+
 export interface ChosenBackend {
   readonly ticket: Ticket;
   readonly address: string;
   readonly port: number;
   /** Path of the network namespace to connect from; absent: the agent's own. */
   readonly netns?: string;
+  /** IPv4 sockets are bound to this link, and to its address unless they have the client's. */
+  readonly link?: IngressLink;
   /** Connect timeout (TCP). */
   readonly connectMs: number;
   /**

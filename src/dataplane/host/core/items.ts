@@ -44,6 +44,10 @@ export interface RuleItem {
   readonly isV6: boolean;
   readonly priority: number;
   readonly inputLink?: string;
+  /** Matches sockets that are bound to this link. */
+  readonly outputLink?: string;
+  /** Matches packets whose mark has all these bits. */
+  readonly markBits?: number;
   readonly to?: string;
   /** Matches only packets without a mark. */
   readonly isUnmarked?: boolean;
@@ -205,12 +209,14 @@ export function describeItem(item: HostItem): string {
 }
 
 export function describeRule(rule: Omit<RuleItem, 'kind'>): string {
-  const { isV6, priority, to, isUnmarked, inputLink, table } = rule;
+  const { isV6, priority, to, isUnmarked, markBits, inputLink, outputLink, table } = rule;
   return [
     `${isV6 ? '-6' : '-4'} priority ${priority}`,
     to && `to ${to}`,
     isUnmarked && 'fwmark 0',
+    markBits && `fwmark 0x${markBits.toString(16)}`,
     inputLink && `iif ${inputLink}`,
+    outputLink && `oif ${outputLink}`,
     table === undefined ? 'blackhole' : `lookup ${TABLE_NAMES[table] ?? table}`,
   ]
     .filter(Boolean)

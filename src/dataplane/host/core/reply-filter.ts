@@ -1,5 +1,6 @@
-import { withoutPrefix } from '../../../base/ip-address.js';
+import { subnetOfCidr, withoutPrefix } from '../../../base/ip-address.js';
 import { DROP_USERS } from './guard-items.js';
+import { REPLY_MARK } from './ingress-items.js';
 import type { TableItem } from './items.js';
 
 /**
@@ -30,6 +31,25 @@ export function replyFilter(link: string, cidr: string): TableItem {
       meta l4proto != udp accept
       socket wildcard 1 drop
       ${family} daddr != ${withoutPrefix(cidr)} socket transparent 0 drop
-    }`;
+    }${family === 'ip' ? routingChains(link, cidr) : ''}`;
   return { kind: 'table', family, name: 'shoal_proxy', body };
+}
+
+/**
+ * `replies` sets the mark of `ingressRouteItems`. It runs last, because other programs restore marks from conntrack.
+ *
+ * `overlapping` sends a client whose address lies in the ingress subnet to the proxy, which substitutes the node's
+ * address: a task would look for that client on its own link. The kernel path tags a first packet in its priority, and
+ * reads the tag at priority -450 (ADR 43).
+ */
+function routingChains(link: string, cidr: string): string {
+  return `
+    chain overlapping {
+      type filter hook prerouting priority -451
+      ip saddr ${subnetOfCidr(cidr)} meta priority set none
+    }
+    chain replies {
+      type filter hook prerouting priority ${2 ** 31 - 2}
+      iifname "${link}" meta mark set meta mark | ${REPLY_MARK}
+    }`;
 }

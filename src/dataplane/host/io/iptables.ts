@@ -72,11 +72,18 @@ export function hasIp6tablesNat(): Promise<boolean> {
   return isNat6Available;
 }
 
-/** Returns the programs whose FORWARD chain is in use. A host can have both kinds, and a packet must pass both. */
-export async function forwardingPrograms(isV6: boolean): Promise<string[]> {
+export const forwardingPrograms = (isV6: boolean): Promise<string[]> =>
+  programsWithChain(isV6, 'filter', 'FORWARD');
+
+/** Returns the programs in which a built-in chain is in use. A host can have both kinds, and a packet must pass both. */
+export async function programsWithChain(
+  isV6: boolean,
+  table: string,
+  chain: string,
+): Promise<string[]> {
   const programs: string[] = [];
   for (const backend of ['nft', 'legacy'] as const) {
-    if (!exists(backend, isV6, 'filter', 'FORWARD')) continue;
+    if (!exists(backend, isV6, table, chain)) continue;
     for (const program of [baseName(isV6), `${baseName(isV6)}-${backend}`])
       if ((await backendOf(program)) === backend) {
         programs.push(program);

@@ -18,6 +18,7 @@ const IFADDRMSG_BYTES = 8;
 const IFA_ADDRESS = 1;
 const IFA_LOCAL = 2;
 const IFA_F_NODAD = 2;
+const RT_SCOPE_LINK = 253;
 const IFA_CACHEINFO = 6;
 const IFA_RT_PRIORITY = 9;
 /** This metric marks a floating address. `IFA_PROTO` is made for that, but needs Linux 5.18. */
@@ -75,8 +76,10 @@ function encodeLinkAddress(index: number, cidr: string): Buffer[] {
   const [address = '', prefix] = cidr.split('/');
   const { family, bytes } = encodeAddress(address);
   const flags = family === AF.INET6 ? IFA_F_NODAD : 0;
+  // With this scope the kernel never picks the address as the source for another link.
+  const scope = address.startsWith('169.254.') && prefix === '32' ? RT_SCOPE_LINK : 0;
   return [
-    u8(family, Number(prefix ?? bytes.length * 8), flags, 0),
+    u8(family, Number(prefix ?? bytes.length * 8), flags, scope),
     u32(index),
     attribute(IFA_LOCAL, bytes),
     attribute(IFA_ADDRESS, bytes),

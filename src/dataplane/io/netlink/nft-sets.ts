@@ -34,6 +34,7 @@ export function nftHeader(family: NftFamily, table: string): Buffer[] {
  * Returns the attributes of a table's objects; `undefined` if the table or the named object does
  * not exist, or if nftables is not available.
  *
+ * @param table `undefined` for a dump of the chains of all tables.
  * @param names Attributes that name a chain or a set.
  */
 export function queryNftIn(
@@ -41,11 +42,11 @@ export function queryNftIn(
   type: number,
   flags: number,
   family: NftFamily,
-  table: string,
+  table: string | undefined,
   ...names: Buffer[]
 ): Map<number, Buffer>[] | undefined {
-  const name = netlinkText(table);
-  const parts = [...nftHeader(family, table), ...names];
+  const name = table === undefined ? undefined : netlinkText(table);
+  const parts = [...nftHeader(family, table ?? ''), ...names];
   let netlink: Netlink | undefined;
   try {
     netlink = new Netlink(netns, NETLINK_NETFILTER);
@@ -53,7 +54,7 @@ export function queryNftIn(
     return netlink
       .query({ what: 'list nftables', type, flags, parts })
       .map((body) => decodeAttributes(body, NFGENMSG_BYTES))
-      .filter((values) => values.get(NFTA_TABLE)?.equals(name));
+      .filter((values) => name === undefined || values.get(NFTA_TABLE)?.equals(name));
   } catch {
     return undefined;
   } finally {

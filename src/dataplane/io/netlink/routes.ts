@@ -38,6 +38,7 @@ const FRA = {
   SUPPRESS_PREFIXLEN: 14,
   TABLE: 15,
   FWMASK: 16,
+  OIFNAME: 17,
   PROTOCOL: 21,
   IP_PROTO: 22,
   SPORT_RANGE: 23,
@@ -84,6 +85,7 @@ export interface RoutingRule {
   /** The address has its prefix length. */
   readonly to?: string;
   readonly inputLink?: string;
+  readonly outputLink?: string;
   /** Bits that are set in the packet's mark. */
   readonly markBits?: number;
   readonly isUnmarked?: boolean;
@@ -132,6 +134,7 @@ function encodeRule(rule: RoutingRule): Buffer[] {
     ...optional(FRA.FWMASK, rule.isUnmarked ? -1 : rule.markBits, u32),
     ...optional(FRA.SUPPRESS_IFGROUP, rule.suppressLinkGroup, u32),
     ...optional(FRA.IIFNAME, rule.inputLink, netlinkText),
+    ...optional(FRA.OIFNAME, rule.outputLink, netlinkText),
     ...optional(FRA.SUPPRESS_PREFIXLEN, rule.suppressPrefixLength, u32),
     ...optional(FRA.IP_PROTO, rule.udpSourcePorts, () => u8(IPPROTO_UDP)),
     ...optional(FRA.SPORT_RANGE, rule.udpSourcePorts, ([first, last]) =>
@@ -211,6 +214,7 @@ export async function listRules(netlink: Netlink): Promise<RoutingRule[]> {
       isV6: family === AF.INET6,
       priority: values.get(FRA.PRIORITY)?.readUInt32LE() ?? 0,
       inputLink: readNetlinkText(values.get(FRA.IIFNAME)),
+      ...(values.has(FRA.OIFNAME) && { outputLink: readNetlinkText(values.get(FRA.OIFNAME)) }),
       isUnmarked: values.has(FRA.FWMASK) && !values.has(FRA.FWMARK),
       ...(values.get(FRA.PROTOCOL)?.[0] === RTPROT_KERNEL && { isOwn: true as const }),
       markBits: values.get(FRA.FWMARK)?.readUInt32LE() ?? 0,

@@ -142,6 +142,14 @@ bool is_routable(const Endpoint& client) {
   return address >> 24 != 127 && address >> 16 != 0xa9fe;
 }
 
+/** Whether the client's address lies in the ingress subnet, where the backend would take it for a neighbour's. */
+bool is_on_link(const Backend& backend, const Endpoint& client) {
+  if (backend.link.empty() || client.any.sa_family != AF_INET) return false;
+  const uint64_t difference =
+      ntohl(client.v4.sin_addr.s_addr ^ backend.node_address.v4.sin_addr.s_addr);
+  return difference >> (32 - backend.prefix_bits) == 0;
+}
+
 bool set_transparent(int fd, const Endpoint& client) {
   const bool is_v4 = client.any.sa_family == AF_INET;
   return set_option(fd, is_v4 ? IPPROTO_IP : IPPROTO_IPV6,
@@ -164,7 +172,13 @@ bool bind_as_client(int fd, const Endpoint& client) {
 }
 
 /** @returns False with `errno` set, which may be EINPROGRESS. */
-bool connect_from(int fd, const Endpoint& client, const Endpoint& to, Source source) {
+bool connect_from(int fd, const Backend& backend, const Endpoint& client, const Endpoint& to,
+                  Source source) {
+  if (!backend.link.empty() && to.any.sa_family == AF_INET) {
+    const auto length = static_cast<socklen_t>(backend.link.size());
+    if (setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, backend.link.data(), length) != 0) return false;
+    if (source == Source::NODE && !bind_as_client_any_port(fd, backend.node_address)) return false;
+  }
   if (source == Source::CLIENT && !bind_as_client(fd, client)) return false;
   if (source == Source::CLIENT_ANY_PORT && !bind_as_client_any_port(fd, client)) return false;
   return connect(fd, &to.any, to.length()) == 0;
@@ -258,7 +272,7 @@ int listen_at(const ListenAddress& address, uint16_t port, int backlog) {
 
 const Endpoint* transparent_target(const Backend& backend, const Endpoint& client,
                                    int64_t now_nanos) {
-  if (!backend.as_client || !is_routable(client)) return nullptr;
+  if (!backend.as_client || !is_routable(client) || is_on_link(backend, client)) return nullptr;
   if (client.any.sa_family == backend.address.any.sa_family) return &backend.address;
   const bool uses_ipv6 =
       has_separate_ipv6(backend, client) && backend.ipv4_only.should_try(now_nanos);
@@ -283,7 +297,7 @@ int start_connect(const Backend& backend, const Endpoint& client, int64_t now_na
   set_tcp_options(fd);
   // Delays the handshake's ACK to combine it with the client's first data, usually already here; see send_ack.
   set_option(fd, IPPROTO_TCP, TCP_QUICKACK, 0);
-  if (connect_from(fd, client, to, *source) || errno == EINPROGRESS) return fd;
+  if (connect_from(fd, backend, client, to, *source) || errno == EINPROGRESS) return fd;
   const int error = failed(fd);
   if (*source == Source::NODE) return error;
   // The address and port are in use towards this backend, or IP_TRANSPARENT is not permitted.
@@ -316,7 +330,7 @@ int connect_datagrams(const Backend& backend, const Endpoint& client, bool is_po
   if (as_client && client.port() != 0) set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1);
   const bool shares_port = as_client && is_port_shared;
   if (shares_port) share_port(fd, true);
-  if (connect_from(fd, client, to, as_client ? Source::CLIENT : Source::NODE)) {
+  if (connect_from(fd, backend, client, to, as_client ? Source::CLIENT : Source::NODE)) {
     if (shares_port) share_port(fd, false);
     return fd;
   }

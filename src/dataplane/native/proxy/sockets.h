@@ -107,6 +107,11 @@ struct Backend {
   Endpoint address;
   /** Path of the network namespace to connect from; empty: the proxy's own. */
   std::string netns;
+  /** IPv4 sockets are bound to this link, since the host has no other route to the backend; may be empty. */
+  std::string link;
+  /** This node's IPv4 address on `link`, which needs IP_TRANSPARENT, and the length of its prefix. */
+  Endpoint node_address;
+  int prefix_bits = 0;
   /** Connects from the client's address and port (IP_TRANSPARENT) where possible. */
   bool as_client = false;
   /** Address for connections from IPv6 clients' own addresses; may be unset. */

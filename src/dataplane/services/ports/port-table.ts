@@ -20,6 +20,7 @@ import {
   type ChosenBackend,
   FLOW_ENDS,
   type FlowEnd,
+  type IngressLink,
   type OpenFlow,
   type PortName,
   type PublishedPort,
@@ -143,6 +144,7 @@ export class PortTable {
   readonly #byKey = new Map<string, Listener>();
   readonly #byNumber = new Map<number, Listener>();
   readonly #client = new Int32Array(4);
+  ingressLink: IngressLink | undefined;
   #subnets: readonly [ipaddr.IPv4 | ipaddr.IPv6, number][] | undefined;
   #clientText = '';
   #nextNumber = 1;
@@ -280,6 +282,7 @@ export class PortTable {
     listener.ticketCount += 1;
     const connectMs = connectTimeoutMs(tried.length, balancer.usableCount);
     const proxyProtocol = proxyProtocolOf(port);
+    const link = port.mode === 'ingress' && netns === undefined ? this.ingressLink : undefined;
     const isPreserved = port.clientAddress === 'preserve' && port.mode === 'ingress';
     const targets = isPreserved && this.#clientTargets(clientAddress, port.protocol, backend);
     return {
@@ -288,6 +291,7 @@ export class PortTable {
       port: port.targetPort,
       connectMs,
       ...(netns !== undefined && { netns }),
+      ...(link !== undefined && { link }),
       ...targets,
       ...(proxyProtocol !== undefined && { proxyProtocol }),
     };

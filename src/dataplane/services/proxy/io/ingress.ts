@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { addHousekeeping } from '../../../../base/io/housekeeping.js';
 import type { FlowItem } from '../../../../model/listings.js';
 import type { PortOutcomes } from '../../../../model/outcomes.js';
-import type { PortState, PublishedPort } from '../../model.js';
+import type { IngressLink, PortState, PublishedPort } from '../../model.js';
 import type { FindDetour, FlowOffload } from '../../offload.js';
 import { GONE_GRACE_MS } from '../../policy.js';
 import type { TasksChange } from '../../ports/ingress-tasks.js';
@@ -104,6 +104,13 @@ export class Ingress {
   setOffload(offload: FlowOffload | undefined): void {
     this.#endedCounters = endedCounters(this.ports.stats().ports);
     this.ports.offload = offload;
+  }
+
+  /** New flows reach the tasks on the ingress network through this link. */
+  setLink(link: IngressLink): void {
+    if (this.#isClosed) return;
+    this.#driver.returnPreselected();
+    this.#core.ingressLink = link;
   }
 
   /** Applies the ports to all new flows. @param ingressSubnets As in `PortTable.setIngressSubnets`. */

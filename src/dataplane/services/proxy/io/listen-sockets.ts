@@ -1,7 +1,7 @@
 import type { Socket as UdpSocket } from 'node:dgram';
 import type { Socket as TcpSocket } from 'node:net';
 import { entryOf } from '../../../../base/collections.js';
-import type { ListenFailure } from '../../model.js';
+import type { IngressLink, ListenFailure } from '../../model.js';
 import { ANY_ADDRESS } from '../core/bind.js';
 import type { ProxyDriverOptions, ProxyPolicy } from '../core/proxy-driver.js';
 
@@ -10,7 +10,9 @@ export interface NamespaceSockets {
   tcp(netns: string, address: string): TcpSocket;
   udp(netns: string, address: string): Promise<UdpSocket>;
   /** A socket that connects from this address and port (0: any), which need not belong to the host. @throws Error */
-  as?(address: string, port: number): TcpSocket;
+  as?(address: string, port: number, link?: string): TcpSocket;
+  /** A socket that sends through the link, from the node's address on it. */
+  udpOn?(link: IngressLink): Promise<UdpSocket>;
 }
 
 export interface PortableOptions extends ProxyDriverOptions {

@@ -509,10 +509,14 @@ export class NativeProxyDriver implements ProxyDriver {
     const address = parseAddress(upstream.address);
     const id = this.#freeIds.pop() ?? this.#byId.length;
     if (address === undefined || id > NATIVE_BACKENDS_MAX) return undefined;
+    const [nodeAddress = '', prefixBits = 0] = upstream.link?.cidr.split('/') ?? [];
     this.#binding.proxySetBackend(this.#handle, id, {
       address,
       port: upstream.port,
       netns: upstream.netns ?? '',
+      link: upstream.link?.name ?? '',
+      nodeAddress: parseAddress(nodeAddress),
+      prefixBits: Number(prefixBits),
       asClient: upstream.asClient ?? false,
       address6: upstream.address6 === undefined ? undefined : parseAddress(upstream.address6),
       proxyProtocol: PROXY_VERSIONS[upstream.proxyProtocol ?? 'none'],
@@ -538,6 +542,7 @@ function isSame(a: ChosenBackend, b: ChosenBackend): boolean {
     (a.address === b.address &&
       a.port === b.port &&
       a.netns === b.netns &&
+      a.link?.cidr === b.link?.cidr &&
       a.asClient === b.asClient &&
       a.address6 === b.address6 &&
       a.proxyProtocol === b.proxyProtocol)

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { createServer, type Server, Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { resetSocket } from '../../../../base/io/reset-socket.js';
+import { withoutPrefix } from '../../../../base/ip-address.js';
 import type { Ticket } from '../../balance/backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
 import type { ChosenBackend, FlowEnd, OpenFlow } from '../../model.js';
@@ -260,24 +261,26 @@ class TcpFlow {
   }
 
   #open(upstream: ChosenBackend, source: Source): Socket {
-    const { address6, port, netns } = upstream;
+    const { address6, port } = upstream;
     const hasSeparateIpv6 = source !== 'node' && this.#separateIpv6(upstream) !== undefined;
     const host = hasSeparateIpv6 && address6 !== undefined ? address6 : upstream.address;
-    const fromNode = () =>
-      netns === undefined
-        ? new Socket({ allowHalfOpen: true })
-        : this.#options.sockets.tcp(netns, host);
-    const socket = isAsClient(source) ? this.#openAs(source) : fromNode();
+    const socket = this.#openSocket(upstream, source, host);
     socket.setNoDelay(true);
     socket.connect({ host, port, keepAlive: true, keepAliveInitialDelay: KEEPALIVE_MS });
     return socket;
   }
 
-  #openAs(source: Source): Socket {
-    const openAs = this.#options.sockets.as;
-    if (openAs === undefined) throw new Error('this driver has no such sockets');
+  #openSocket({ netns, link: link4 }: ChosenBackend, source: Source, host: string): Socket {
+    const { sockets } = this.#options;
+    const link = host.includes(':') ? undefined : link4;
+    const from = isAsClient(source)
+      ? addressOf(this.#downstream)
+      : link && withoutPrefix(link.cidr);
+    if (from === undefined)
+      return netns === undefined ? new Socket({ allowHalfOpen: true }) : sockets.tcp(netns, host);
+    if (sockets.as === undefined) throw new Error('this driver has no such sockets');
     const port = source === 'client' ? this.#downstream.remotePort : undefined;
-    return openAs(addressOf(this.#downstream), port ?? 0);
+    return sockets.as(from, port ?? 0, link?.name);
   }
 
   /** Selects another backend; no data of the client is lost, since none was sent yet. */

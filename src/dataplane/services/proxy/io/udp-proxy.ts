@@ -252,9 +252,11 @@ class UdpFlow {
     return Buffer.concat([proxyHeader(protocol, 'udp', { address, port }, target), datagram]);
   }
 
-  async #socketFor({ address, port, netns }: ChosenBackend): Promise<Socket> {
+  async #socketFor({ address, port, netns, link }: ChosenBackend): Promise<Socket> {
+    const { sockets } = this.#options;
+    const bound = link && !address.includes(':') ? await sockets.udpOn?.(link) : undefined;
     const socket =
-      netns === undefined ? socketFor(address) : await this.#options.sockets.udp(netns, address);
+      bound ?? (netns === undefined ? socketFor(address) : await sockets.udp(netns, address));
     try {
       const connected = once(socket, 'connect');
       socket.connect(port, address);
