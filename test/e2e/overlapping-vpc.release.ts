@@ -40,13 +40,13 @@ const LOAD = `const [, mode, ...hosts] = process.argv;
 t.test('a swarm inside 10.0.0.0/16', { skip, timeout: 1_500_000 }, async (t) => {
   const command = [process.execPath, join(buildReleased('0.6'), 'dist/main.js')];
   const lab = await Topology.build(t, { sites: { vpc: { nodes: NODES, lan: '10.0.5' } } });
-  const start = (host, ...args) => {
-    const [program, ...rest] = lab.argvOn(host, [process.execPath, '-e', ...args]);
-    const child = spawn(program, rest, { env: { PATH: process.env.PATH } });
+  const start = (host: string, ...args: string[]) => {
+    const [program = '', ...rest] = lab.argvOn(host, [process.execPath, '-e', ...args]);
+    const child = spawn(program, rest, { env: { PATH: process.env['PATH'] } });
     t.teardown(() => child.kill('SIGKILL'));
     return child;
   };
-  const startLoad = async (host, ...args) => {
+  const startLoad = async (host: string, ...args: string[]) => {
     const child = start(host, LOAD, ...args);
     await once(child.stderr, 'data');
     return async () => {
@@ -55,12 +55,15 @@ t.test('a swarm inside 10.0.0.0/16', { skip, timeout: 1_500_000 }, async (t) => 
     };
   };
   const CURL = ['curl', '-sm3', '--noproxy', '*'];
-  const get = async (host, ...args) => (await run(lab.argvOn(host, [...CURL, ...args]))).stdout;
-  const shoal = (...args) => lab.shoal('a', ...args);
-  const fromTask = async (url) => (await shoal('service', 'exec', 'web', ...CURL, url)).stdout;
-  const docker = (line, ...more) => lab.dockerMust('a', ...line.split(' '), ...more);
+  const get = async (host: string, ...args: string[]) =>
+    (await run(lab.argvOn(host, [...CURL, ...args]))).stdout;
+  const shoal = (...args: string[]) => lab.shoal('a', ...args);
+  const fromTask = async (url: string) =>
+    (await shoal('service', 'exec', 'web', ...CURL, url)).stdout;
+  const docker = (line: string, ...more: string[]) =>
+    lab.dockerMust('a', ...line.split(' '), ...more);
   const status = async () => (await shoal('status', '--brief')).stdout.replace(/\s+/g, ' ');
-  const [a, b] = NODES.map((node) => lab.address(node));
+  const [a, b] = [lab.address('a'), lab.address('b')];
 
   await lab.ip('vpc', ...[RESOLVER, BASTION, DATABASE].map((one) => `address add ${one} dev lo`));
   start('vpc', SERVER);
@@ -81,7 +84,8 @@ t.test('a swarm inside 10.0.0.0/16', { skip, timeout: 1_500_000 }, async (t) => 
   t.equal(await get('a', BASTION), '', '0.6 has cut the host off');
 
   await t.test('the upgrade loses no request, and gives the host its network back', async (t) => {
-    const checkKept = ({ connections, errors }) => t.strictSame([connections, errors], [2, []]);
+    const checkKept = ({ connections, errors }: Record<string, unknown>) =>
+      t.strictSame([connections, errors], [2, []]);
     // Clients on a node use the proxy: from the node's ingress address, or from their own.
     const kept = await startLoad('a', 'kept', '127.0.0.1', a);
     const loads = [

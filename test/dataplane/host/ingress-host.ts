@@ -8,7 +8,7 @@ import {
 } from '../../../src/dataplane/host/index.js';
 
 const [dataDir = '', cidr = ''] = process.argv.slice(2);
-const print = (...values) => process.stderr.write(`${JSON.stringify(values)}\n`);
+const print = (...values: unknown[]) => process.stderr.write(`${JSON.stringify(values)}\n`);
 const ignore = () => {};
 const host = new HostState(dataDir, {
   debug: ignore,

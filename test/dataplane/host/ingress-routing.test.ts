@@ -29,7 +29,7 @@ for source in sys.argv[1:]:
 
 t.test('the ingress subnet is also in use behind the gateway', { skip }, async (t) => {
   const [host, task, vpc] = [makeNetns(t), makeNetns(t), makeNetns(t)];
-  const sh = (line) => inside(host.name, 'sh', '-ec', line);
+  const sh = (line: string) => inside(host.name, 'sh', '-ec', line);
   linkByVeth(host.name, 'ingress0', task.name, 'eth0');
   linkByVeth(host.name, 'eth0', vpc.name, 'eth0');
   for (const one of [host, task, vpc]) configure(one, 'link set lo up', 'link set eth0 up');
@@ -56,7 +56,7 @@ t.test('the ingress subnet is also in use behind the gateway', { skip }, async (
   await once(child.stdout, 'data');
 
   const hasAddress = () => sh('ip -4 address').includes(`${NODE}/24`);
-  const checkProxy = (what) => {
+  const checkProxy = (what: string) => {
     const sources = [NODE, CLIENT, HOST];
     const seen = inside(host.name, 'python3', '-c', PROXY, ...sources)
       .trim()
@@ -104,7 +104,7 @@ t.test('the ingress subnet is also in use behind the gateway', { skip }, async (
   for (const [add, remove] of [
     [`iptables -t raw -A ${rule}`, `iptables -t raw -D ${rule}`],
     ['nft add rule inet wall in fib saddr . iif oif missing drop', 'nft delete table inet wall'],
-  ]) {
+  ] as const) {
     sh(add);
     await until('the fallback is in use', 30_000, hasAddress);
     checkProxy(add);

@@ -638,7 +638,11 @@ t.test('says why the tasks of a service do not run', async (t) => {
   t.match(problem(), /node host is down/);
 });
 
-function setSurroundings(bench: Bench, subnets: string[], dnsServers: string[] = []): void {
+function setSurroundings(
+  bench: Bench,
+  subnets: readonly string[],
+  dnsServers: readonly string[] = [],
+): void {
   const surroundings = { gateways: [], dnsServers, subnets };
   const description = { ...node(nodeId(2)).description, surroundings };
   bench.do({ kind: 'node_observe', nodeId: nodeId(2), observation: { description } });
@@ -653,7 +657,7 @@ t.test("automatic subnets keep away from the nodes' surroundings", async (t) => 
     [10, ['10.0.0.0/16', '10.72.0.0/16'], [], '10.73.0.0/24'],
     [10, ['10.0.0.0/16', '10.64.0.0/10'], [], '10.1.0.0/24'],
     [10, ['10.0.0.0/9', '10.128.0.0/9'], ['10.0.2.2'], '10.0.3.0/24'],
-  ]) {
+  ] as const) {
     const bench = begun();
     bench.do({ kind: 'cluster_level', level });
     setSurroundings(bench, subnets, dnsServers);
