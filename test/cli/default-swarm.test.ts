@@ -5,6 +5,7 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
 import { enterSwarm, type KnownSwarm } from '../../src/cli/client/known-swarms.js';
+import { identifySocket } from '../../src/cli/remote/docker-setting.js';
 import { SSH_LOGIN_PATH } from '../../src/model/access.js';
 import { scratch, startShoal } from './shoal.js';
 import { cannotRunSshd, setUpSshd } from './sshd.js';
@@ -22,6 +23,15 @@ t.test('a second swarm comes last, unless it has taken over all managers of one'
   const third = swarmOf('3', 'a');
   t.strictSame(enterSwarm([first, second], third, ['a']), [swarmOf('1', 'b'), second, third]);
   t.strictSame(enterSwarm([first, second], third, ['a', 'b']), [third, second]);
+});
+
+t.test('a socket that resets the connection may be an agent that restarts', async (t) => {
+  const path = join(scratch(t), 'socket');
+  t.equal(await identifySocket(path), 'absent');
+  const server = createServer(({ socket }) => socket.destroy());
+  await once(server.listen(path), 'listening');
+  t.teardown(() => server.close());
+  t.equal(await identifySocket(path), 'unknown');
 });
 
 /** The machine that runs the test may have the folders of a node. */
@@ -113,7 +123,7 @@ t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, 
   });
 
   await t.test(
-    "yield to variables and to docker's context, unless that is an engine",
+    "yield to variables and to docker's context, unless that has no agent",
     async (t) => {
       const useContext = (Name: string) => {
         const meta = join(
@@ -131,10 +141,17 @@ t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, 
       useContext('x');
       t.match(await write(), { code: 0, written: /^x$/ });
       useContext('absent');
-      t.match(await write(), { code: 1, written: /^$/ });
+      const noted = { code: 0, written: /^a$/, stderr: /^note: using the remembered swarm, / };
+      t.match(await write(), noted);
+      t.match(await write({ SHOAL_HOST: `unix://${sshd.folder}/absent` }), {
+        code: 1,
+        written: /^$/,
+      });
       useContext('e');
-      t.match(await write({ DOCKER_CONTEXT: 'e' }), { code: 2, written: /^$/ });
-      t.match(await write(), { code: 0, written: /^a$/ });
+      t.match(await write({ DOCKER_CONTEXT: 'e' }), noted);
+      t.match(await write({ DOCKER_CONTEXT: 'mistyped' }), { code: 2, written: /^$/ });
+      t.match(await write({ DOCKER_HOST: `unix://${sshd.folder}/e` }), noted);
+      t.match(await write(), { code: 0, written: /^a$/, stderr: /^$/ });
     },
   );
 

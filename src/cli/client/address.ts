@@ -35,7 +35,7 @@ export type AgentEndpoint = { readonly context?: string } & (
 export function chooseAddress(
   flag: string | undefined,
   env: NodeJS.ProcessEnv,
-  isNode = () => NODE_FOLDERS.some(existsSync),
+  isNode = isNodeMachine,
 ): string {
   const socket = flag ?? env['SHOAL_SOCKET'];
   if (socket) return socket.replace(/^unix:\/\//, '');
@@ -47,9 +47,14 @@ export function chooseAddress(
   return addressOfContext(env['DOCKER_CONTEXT']?.trim() || readCurrentContext(env));
 }
 
+export const isNodeMachine = (): boolean => NODE_FOLDERS.some(existsSync);
+
+export const hasShoalVariable = (env: NodeJS.ProcessEnv): boolean =>
+  Boolean(env['SHOAL_SOCKET'] || env['SHOAL_HOST']?.trim());
+
 /** Says whether only docker's current context could name an agent. */
 export const hasNoAgentSetting = (env: NodeJS.ProcessEnv): boolean =>
-  !VARIABLES.some((name) => env[name]?.trim()) && !NODE_FOLDERS.some(existsSync);
+  !VARIABLES.some((name) => env[name]?.trim()) && !isNodeMachine();
 
 export const addressOfContext = (name: string | undefined): string =>
   name === undefined || name === 'default' ? SOCKET_DEFAULT : CONTEXT_SCHEME + name;

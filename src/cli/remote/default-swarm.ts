@@ -4,12 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { attempt } from '../../base/attempt.js';
 import { printable } from '../../base/printable.js';
 import { readLabel } from '../../model/labels.js';
-import {
-  chooseAddress,
-  formatSshAddress,
-  hasNoAgentSetting,
-  SOCKET_DEFAULT,
-} from '../client/address.js';
+import { formatSshAddress, hasShoalVariable, isNodeMachine } from '../client/address.js';
 import { AgentClient } from '../client/agent-client.js';
 import { renewDialer } from '../client/dialer.js';
 import type { NodeJson } from '../client/docker-json.js';
@@ -24,6 +19,7 @@ import {
 import { parseDestination, type SshDestination } from '../client/ssh-words.js';
 import { query } from '../client/swarm-api.js';
 import { CliError, refusedWith } from '../error.js';
+import { leadsToNoAgent } from './docker-setting.js';
 
 /** The next manager is tried too when one has been silent for this long, as in RFC 8305 §5. */
 const NEXT_MS = 2000;
@@ -31,16 +27,12 @@ const NEXT_MS = 2000;
 const STALE_WAIT_MS = 2 * NEXT_MS;
 const ANSWER_MS_MAX = 20_000;
 
-/** Returns the remembered swarm, unless a variable, a local agent or docker's context names another agent. */
-export async function findDefaultSwarm(): Promise<KnownSwarm | undefined> {
-  const [swarm] = hasNoAgentSetting(process.env) ? readKnownSwarms() : [];
-  const address = chooseAddress(undefined, process.env);
-  if (swarm === undefined || address === SOCKET_DEFAULT) return swarm;
-  // The current context is often a laptop's engine, which the dialer refuses. One that is silent may be another swarm.
-  return new AgentClient(address, ANSWER_MS_MAX).call('GET', '/_ping').then(
-    () => undefined,
-    (error: CliError) => (error.code === 'CLI_USAGE' ? swarm : undefined),
-  );
+/** Returns the remembered swarm, unless this machine is a node, or a setting may lead to another agent. */
+export async function findDefaultSwarm(isQuiet = true): Promise<KnownSwarm | undefined> {
+  const [swarm] = hasShoalVariable(process.env) || isNodeMachine() ? [] : readKnownSwarms();
+  const note = (reason: string) =>
+    isQuiet || console.error(printable(`note: using the remembered swarm, because ${reason}`));
+  return swarm && (await leadsToNoAgent(note)) ? swarm : undefined;
 }
 
 /** Returns where ssh should find a node that the user has not named. @param like This leads to another node. */

@@ -49,7 +49,7 @@ const loadDefaultSwarm = () =>
 /** Returns the address of a manager of the remembered swarm, if that is the one to use. @param path The command's words. */
 export async function findDefaultAgent(path: string, isQuiet = false): Promise<string | undefined> {
   const loaded = await loadDefaultSwarm();
-  const swarm = await loaded?.findDefaultSwarm();
+  const swarm = await loaded?.findDefaultSwarm(isQuiet);
   if (swarm === undefined) return undefined;
   if (!OF_ONE_NODE.has(path)) return loaded?.chooseManager(swarm, isQuiet);
   const example = path.replace('shoal', `shoal -H ${swarm.managers[0]?.url}`);

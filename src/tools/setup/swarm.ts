@@ -1,8 +1,14 @@
 import { existsSync } from 'node:fs';
+import { attempt } from '../../base/attempt.js';
 import { errorMessage } from '../../base/error.js';
 import { splitHostPort } from '../../base/host-port.js';
 import { printable } from '../../base/printable.js';
-import { chooseAddress, parseAgentAddress, SOCKET_DEFAULT } from '../../cli/client/address.js';
+import {
+  chooseAddress,
+  hasShoalVariable,
+  parseAgentAddress,
+  SOCKET_DEFAULT,
+} from '../../cli/client/address.js';
 import { AgentClient } from '../../cli/client/agent-client.js';
 import type { NodeJson } from '../../cli/client/docker-json.js';
 import {
@@ -12,6 +18,7 @@ import {
   knownSwarmsPath,
   nameOtherManagers,
   parseManagerUrl,
+  readKnownSwarms,
 } from '../../cli/client/known-swarms.js';
 import { formatDestination, type SshDestination } from '../../cli/client/ssh-words.js';
 import { CliError, EXIT_OK, ignoreCliError, unfinished } from '../../cli/error.js';
@@ -21,6 +28,7 @@ import {
   guessDestination,
   listManagers,
 } from '../../cli/remote/default-swarm.js';
+import { identifySocket } from '../../cli/remote/docker-setting.js';
 import { doctor } from '../health/diagnose/cli/doctor.js';
 import { compareReleases } from './core/checks.js';
 import { isManagerNode, versionOf } from './core/plan.js';
@@ -30,6 +38,7 @@ import type { Rollout, RolloutFlags } from './rollout.js';
 const SSH_LABEL = 'shoal.ssh';
 /** Earlier managers warn that the label is unknown. */
 const SSH_LABEL_SINCE = '0.5.0';
+const SSH_PORT = 22;
 const UPDATE_ATTEMPTS_MAX = 3;
 
 /** The swarm that `node add` or `node upgrade` acts on, accessed through one of its managers. */
@@ -53,13 +62,13 @@ export class Swarm {
 
   /** A node that has just joined changes its own record, so the version may be out of date. */
   async updateNode(id: string, change: (spec: NodeJson['Spec']) => NodeJson['Spec']) {
-    for (let attempt = 1; ; attempt++) {
+    for (let count = 1; ; count++) {
       const { Version, Spec } = await this.client.get(`/nodes/${id}`);
       const path = `/nodes/${id}/update?version=${Version.Index}`;
       try {
         return void (await this.client.call('POST', path, change(Spec)));
       } catch (error) {
-        if (attempt === UPDATE_ATTEMPTS_MAX) throw error;
+        if (count === UPDATE_ATTEMPTS_MAX) throw error;
       }
     }
   }
@@ -157,15 +166,26 @@ export async function findSwarm(
 const suggestNewSwarm = (cause: string) =>
   unfinished(`${cause}; for a new swarm, set SHOAL_HOST to its first host`);
 
-/** A swarm whose managers are all named, and are no members, is being set up anew. */
+const hasOwnSetting = ({ socket }: RolloutFlags) =>
+  Boolean(socket) || hasShoalVariable(process.env);
+
+/**
+ * Only a setting of Shoal's own asks for a second swarm: whatever docker's settings lead to, the remembered swarm comes before
+ * a new one. A swarm whose managers are all named, and are no members, is being set up anew.
+ */
 async function findRemembered(
   rollout: Rollout,
   flags: RolloutFlags,
   destinations: readonly SshDestination[],
 ): Promise<Host | undefined> {
-  const swarm = flags.socket ? undefined : await findDefaultSwarm();
-  const isNamed = (one: KnownManager) =>
-    destinations.some(({ host }) => host === parseManagerUrl(one)?.host);
+  const [swarm] = hasOwnSetting(flags) ? [] : readKnownSwarms();
+  const isNamed = (one: KnownManager) => {
+    const known = parseManagerUrl(one);
+    // Hosts behind one router differ only in their forwarded ports.
+    return destinations.some(
+      ({ host, port = SSH_PORT }) => host === known?.host && port === (known.port ?? SSH_PORT),
+    );
+  };
   if (swarm === undefined || swarm.managers.every(isNamed)) return undefined;
   const url = await chooseManager(swarm).catch((error) => {
     throw suggestNewSwarm(errorMessage(error));
@@ -185,8 +205,10 @@ async function findSelected(
 ): Promise<Host | AgentClient | undefined> {
   const { env } = process;
   const address = chooseAddress(flags.socket, env);
-  const endpoint = parseAgentAddress(address, env);
-  const isOwn = Boolean(flags.socket || env['SHOAL_SOCKET'] || env['SHOAL_HOST']?.trim());
+  const isOwn = hasOwnSetting(flags);
+  const parse = () => parseAgentAddress(address, env);
+  if (!isOwn && attempt(parse) === undefined && (await findDefaultSwarm())) return undefined;
+  const endpoint = parse();
   const others = endpoint.kind === 'ssh' ? nameOtherManagers(endpoint.destination) : '';
   const explain = (error: unknown) =>
     Promise.reject(error instanceof CliError ? suggestNewSwarm(error.message + others) : error);
@@ -210,6 +232,9 @@ async function findSelected(
     const mayBeSwarm =
       endpoint.kind === 'tcp' || (address === SOCKET_DEFAULT && existsSync(address));
     if (isOwn || !(error instanceof CliError) || (isAway && mayBeSwarm)) return explain(error);
+    // A socket that cannot be identified may lead to another swarm than the remembered one.
+    const isAmbiguous = isAway && endpoint.kind === 'unix' && readKnownSwarms().length > 0;
+    if (isAmbiguous && (await identifySocket(endpoint.path)) === 'unknown') return explain(error);
   }
   if (isOwn) throw suggestNewSwarm(`the agent at ${address} is no manager of a swarm`);
   return undefined;
