@@ -179,6 +179,15 @@ printf '%s\\n' "$@" END >>${home}/lines`;
       };
       await enter(`${load}; shoal ready`);
       for (const [text, wanted] of TYPED) t.strictSame(await enter(`shoal ${text}`), wanted, text);
+      if (name === 'bash') {
+        await enter(`enable -n mapfile readarray compopt; ${load}; shoal ready`);
+        for (const [text, wanted] of [TYPED[5], TYPED[8]])
+          t.strictSame(
+            await enter(`shoal ${text}`),
+            wanted,
+            `with the builtins of bash 3.2: ${text}`,
+          );
+      }
       t.notOk(existsSync(join(home, 'ran')), 'no name was executed');
       t.notMatch(screen, /no agent/);
       // The shell writes its history when it ends.

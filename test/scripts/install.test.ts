@@ -5,6 +5,7 @@ import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { findChecksum } from '../../src/tools/setup/core/checksums.js';
 import { scratch } from '../cli/shoal.js';
+import { skipUnless } from '../support/prerequisites.js';
 
 /** Makes a home folder, and releases whose command only prints its version. */
 function prepare(t: Test) {
@@ -25,6 +26,18 @@ function prepare(t: Test) {
   };
   return { home, sh, install, beforeRename };
 }
+
+t.test(
+  'a checkout by Git for Windows keeps the line ends',
+  { skip: skipUnless('git') },
+  async (t) => {
+    const source = `'${packageRoot()}'`;
+    const result = prepare(t).sh(`git init -q; cp ${source}/.gitattributes ${source}/install.sh .
+    git add .; rm install.sh; git -c core.autocrlf=true checkout -q install.sh
+    cmp install.sh ${source}/install.sh`);
+    t.has(result, { status: 0, stdout: '' });
+  },
+);
 
 t.test('install.sh replaces only what it has installed', async (t) => {
   for (const [path, make] of [

@@ -42,7 +42,7 @@ export function addCompletionCommand(program: ShoalCommand): void {
     .description('Print the completion script for bash, zsh or fish')
     .notes("The .deb and 'shoal install' install these scripts for all users.")
     .examples(
-      'source <(shoal completion bash)   # in ~/.bashrc',
+      'eval "$(shoal completion bash)"   # in ~/.bashrc',
       'source <(shoal completion zsh)    # in ~/.zshrc, after compinit',
       'shoal completion fish | source    # in ~/.config/fish/config.fish',
     )
