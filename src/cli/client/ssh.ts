@@ -1,5 +1,5 @@
 // The only file that starts the system's `ssh`, whose configuration, agent and known hosts therefore apply.
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -121,6 +121,16 @@ export class SshConnection {
       source.destroy();
       session.kill();
     }
+  }
+
+  /** Returns the effective configuration for the destination, as `ssh -G` prints it; empty if that fails. */
+  readConfiguration(): Promise<string> {
+    return new Promise((resolve) => {
+      const options = { timeout: CONNECT_TIMEOUT_S * 1000 };
+      execFile('ssh', this.#arguments(['-G']), options, (error, text) =>
+        resolve(error ? '' : text),
+      );
+    });
   }
 
   /** Logs out as soon as the running scripts have ended. A later script logs in again, and so gets the user's new groups. */

@@ -1,5 +1,4 @@
-import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/address-ranges.js';
-import { formatHostPort } from '../../base/host-port.js';
+import { BIND_WANTED, parseBindTo } from '../../base/address-ranges.js';
 import { quoteWord } from '../../base/shell-words.js';
 import type { NodeJson } from '../../cli/client/docker-json.js';
 import { parseDestination } from '../../cli/client/ssh-words.js';
@@ -9,7 +8,7 @@ import type { SocketFlags } from '../../cli/flags.js';
 import { formatTable } from '../../cli/output.js';
 import { askUser } from '../../cli/prompt.js';
 import { counted } from '../health/problems/index.js';
-import { chooseByRoute, chooseFirstAddress, selectAddresses } from './core/addresses.js';
+import { AddressPlan } from './address-plan.js';
 import {
   checkDuplicates,
   checkMembership,
@@ -18,10 +17,12 @@ import {
   hostnameOf,
   warnOfEngines,
 } from './core/checks.js';
+import { describeTraits } from './core/host-traits.js';
 import {
   countPromotions,
   findUnready,
   isManagerNode,
+  listManagerAddresses,
   nodeName,
   planEncryption,
   versionOf,
@@ -58,9 +59,17 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
 
   const first = existing === undefined ? hosts[0] : undefined;
   const promoted = chooseManagers(hosts, first, nodes, wantedManagers);
-  const addresses = await chooseAddresses(rollout, hosts, first, nodes, wantedAddresses);
-  const probers = [...new Set([...hosts, ...(existing?.host ? [existing.host] : [])])];
-  await checkControlPorts(rollout, probers, promoted, addresses);
+  const probers = [...new Set([...(existing?.host ? [existing.host] : []), ...hosts])];
+  const encryptionState = await (existing?.readEncryption(hosts, nodes) ?? 'new');
+  if (!hosts.every(isMember)) await rollout.each(probers, (host) => host.detectNat());
+  const addresses = await AddressPlan.make(rollout, {
+    hosts: probers,
+    first,
+    promoted,
+    nodes,
+    wanted: wantedAddresses,
+    isPlain: encryptionState === 'plain',
+  });
   const packages = await rollout.assignPackages(needs);
   rollout.progress.event(existing ? `The swarm is that of ${existing.name}:` : 'The swarm is new:');
   const isOrBecomesManager = (host: Host) =>
@@ -68,9 +77,12 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   printPlan(rollout, hosts, addresses, isOrBecomesManager);
   rollout.warnOfPackages(packages);
   const encryption = planEncryption(
-    [...addresses.values(), ...nodes.map(({ Status }) => Status.Addr ?? '')],
-    await (existing?.readEncryption(hosts, nodes) ?? 'new'),
+    [...addresses.advertised.values(), ...nodes.map(({ Status }) => Status.Addr ?? '')],
+    encryptionState,
     flags.requireEncryption === false,
+    probers
+      .flatMap(({ facts }) => facts.addresses)
+      .flatMap((one) => (one.isShared ? one.address : [])),
   );
   if (encryption.text !== undefined) rollout.progress.event(encryption.text);
   const engines = await offerEngines(rollout, hosts, flags);
@@ -87,10 +99,15 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
     rollout.progress.event(`${host.name}: installed ${one.version}`);
   });
   rollout.stopAtObstacles(REPEAT);
+  const newcomers = hosts.filter((host) => !isMember(host));
   const swarm = existing ?? (await createSwarm(rollout, first as Host, addresses));
   if (encryption.isRequired) await changeEncryption(swarm.client, { required: true, networks: [] });
   await joinSwarm(rollout, swarm, hosts, addresses);
   await promote(rollout, swarm, promoted, probers);
+  await rollout.each(newcomers, async (host) => {
+    for (const text of await host.checkEgress())
+      rollout.progress.event(`warning: ${host.name}: ${text}`);
+  });
   await conclude(rollout, swarm, hosts);
 }
 
@@ -133,99 +150,29 @@ function chooseManagers(
   );
 }
 
-const listManagerAddresses = (nodes: readonly NodeJson[]) =>
-  nodes.flatMap(({ ManagerStatus }) => ManagerStatus?.Addr ?? []);
-
-/** Returns the address that each host advertises or will advertise. A host that reaches no manager is an obstacle. */
-async function chooseAddresses(
-  rollout: Rollout,
-  hosts: readonly Host[],
-  first: Host | undefined,
-  nodes: readonly NodeJson[],
-  wanted: BindTo | undefined,
-): Promise<Map<Host, string>> {
-  const candidatesOf = (host: Host) => selectAddresses(host.facts.addresses, wanted);
-  for (const host of hosts.filter((one) => !isMember(one) && candidatesOf(one).length === 0)) {
-    const has = host.facts.addresses.map((one) => `${one.address} on ${one.interfaceName}`);
-    rollout.object(host.name, [
-      has.length > 0
-        ? `has no address in --advertise-addr: choose among ${has.join(', ')}`
-        : 'has no address that other hosts can reach: give it one',
-    ]);
-  }
-  rollout.stopAtObstacles();
-
-  const targets = first
-    ? candidatesOf(first).map(({ address }) => formatHostPort({ address, port: CONTROL_PORT }))
-    : listManagerAddresses(nodes);
-  const joining = hosts.filter((host) => host !== first && !isMember(host));
-  const probed = await rollout.each(joining, async (host) => ({
-    host,
-    probes: await host.probe(targets),
-  }));
-  const addresses = new Map<Host, string>();
-  for (const host of hosts) {
-    const node = nodes.find(({ ID }) => ID === host.nodeId);
-    if (node !== undefined) addresses.set(host, node.Status.Addr ?? '');
-  }
-  if (first !== undefined) {
-    const facts = { ...first.facts, addresses: candidatesOf(first) };
-    const others = probed.map(({ probes }) => probes);
-    addresses.set(first, chooseFirstAddress(facts, others) ?? '');
-  }
-  for (const { host, probes } of probed) {
-    const tried = probes.filter(({ to }) => first === undefined || to === addresses.get(first));
-    // A manager that is yet to be installed refuses the connection.
-    const failed = first === undefined ? ['lost', 'closed'] : ['lost'];
-    const route = tried.find(({ result }) => !failed.includes(result));
-    const address = route && chooseByRoute(candidatesOf(host), route);
-    if (address !== undefined) addresses.set(host, address);
-    else
-      rollout.object(host.name, [
-        route
-          ? `has no address of the same family as the manager's ${route.to}: choose others with --advertise-addr`
-          : describeBlocked(tried.map(({ to }) => to)),
-      ]);
-  }
-  rollout.stopAtObstacles();
-  return addresses;
-}
-
-const describeBlocked = (addresses: readonly string[]) =>
-  `cannot reach the control port of ${addresses.join(' or ')}: open ${CONTROL_PORT}/tcp, 7946/tcp, 7946/udp and 4789/udp between the hosts, or choose another network with --advertise-addr`;
-
-/** Every node must reach every manager, or a later change of the leader would cut it off. */
-async function checkControlPorts(
-  rollout: Rollout,
-  hosts: readonly Host[],
-  managers: readonly Host[],
-  addresses: ReadonlyMap<Host, string>,
-): Promise<void> {
-  await rollout.each(hosts, async (host) => {
-    const targets = managers
-      .filter((other) => other !== host)
-      .map((other) => formatHostPort({ address: addresses.get(other) ?? '', port: CONTROL_PORT }));
-    const lost = (await host.probe(targets)).filter(({ result }) => result === 'lost');
-    if (lost.length > 0) rollout.object(host.name, [describeBlocked(lost.map(({ to }) => to))]);
-  });
-  rollout.stopAtObstacles();
-}
-
 function printPlan(
   { progress }: Rollout,
   hosts: readonly Host[],
-  addresses: ReadonlyMap<Host, string>,
+  addresses: AddressPlan,
   isManagerThen: (host: Host) => boolean,
 ): void {
   const rows = hosts.map((host) => [
     host.name,
     hostnameOf(host),
-    addresses.get(host) ?? '',
+    addresses.advertised.get(host) ?? '',
     isManagerThen(host) ? 'manager' : 'worker',
     isMember(host) ? 'member' : host.agent ? 'installed' : 'empty',
   ]);
   for (const line of formatTable(['HOST', 'NAME', 'ADDRESS', 'ROLE', 'NOW'], rows).split('\n'))
     progress.event(`  ${line}`);
+  const planned = hosts.map((host) => ({
+    name: host.name,
+    facts: host.facts,
+    natAddress: isMember(host) ? undefined : host.natAddress,
+    advertised: addresses.advertised.get(host),
+    isManager: isManagerThen(host),
+  }));
+  for (const line of describeTraits(planned)) progress.event(line);
 }
 
 /** Returns the hosts that get their distribution's engine, and warns of those that stay without one. */
@@ -245,12 +192,8 @@ async function offerEngines({ progress }: Rollout, hosts: readonly Host[], flags
   return accepted;
 }
 
-async function createSwarm(
-  rollout: Rollout,
-  host: Host,
-  addresses: ReadonlyMap<Host, string>,
-): Promise<Swarm> {
-  await host.enterSwarm('init', { AdvertiseAddr: addresses.get(host) }, rollout);
+async function createSwarm(rollout: Rollout, host: Host, addresses: AddressPlan): Promise<Swarm> {
+  await host.enterSwarm('init', { AdvertiseAddr: addresses.advertised.get(host) }, rollout);
   rollout.progress.event(`${host.name}: created the swarm`);
   return new Swarm(host);
 }
@@ -260,14 +203,14 @@ async function joinSwarm(
   rollout: Rollout,
   swarm: Swarm,
   hosts: readonly Host[],
-  addresses: ReadonlyMap<Host, string>,
+  addresses: AddressPlan,
 ): Promise<void> {
   const JoinToken = (await swarm.client.get('/swarm')).JoinTokens.Worker;
   const RemoteAddrs = listManagerAddresses(await swarm.nodes());
   await rollout.each(
     hosts.filter((host) => !isMember(host)),
     async (host) => {
-      const AdvertiseAddr = addresses.get(host);
+      const AdvertiseAddr = addresses.advertised.get(host);
       await host.enterSwarm('join', { AdvertiseAddr, RemoteAddrs, JoinToken }, rollout);
       rollout.progress.event(`${host.name}: joined`);
     },

@@ -1,8 +1,10 @@
+import { randomUUID } from 'node:crypto';
+import { lookup } from 'node:dns/promises';
 import type { Duplex } from 'node:stream';
 import { parseHostPort } from '../../base/host-port.js';
 import { timeoutSignal } from '../../base/io/timeout-signal.js';
 import { formatSshAddress, SOCKET_DEFAULT } from '../../cli/client/address.js';
-import { AgentClient } from '../../cli/client/agent-client.js';
+import { AgentClient, refusalStatus } from '../../cli/client/agent-client.js';
 import { useDialer } from '../../cli/client/dialer.js';
 import type { InfoJson } from '../../cli/client/docker-json.js';
 import { PendingSocket } from '../../cli/client/pending-socket.js';
@@ -15,10 +17,19 @@ import {
 import { awaitGreeting } from '../../cli/client/ssh-tunnel.js';
 import { formatDestination, type SshDestination } from '../../cli/client/ssh-words.js';
 import { CliError, toolFailed } from '../../cli/error.js';
+import { formatProblem } from '../../model/problem-texts.js';
+import { findings } from '../health/diagnose/index.js';
+import { findNatAddress } from './core/addresses.js';
 import type { AgentFacts, EnginePackage, SurveyedHost } from './core/checks.js';
 import type { Package } from './package.js';
 import * as scripts from './scripts.js';
-import { parseFacts, parseProbes, type SetupFacts, type SetupProbe } from './wire/facts.js';
+import {
+  parseDialledHost,
+  parseFacts,
+  parseProbes,
+  type SetupFacts,
+  type SetupProbe,
+} from './wire/facts.js';
 
 const STEP_MS_MAX = 600_000;
 const SURVEY_MS_MAX = 60_000;
@@ -36,6 +47,8 @@ export class Host implements SurveyedHost {
   readonly client: AgentClient;
   facts: SetupFacts = parseFacts('');
   agent: AgentFacts | undefined;
+  /** Set by `detectNat` if ssh has dialled an address that the host does not have. */
+  natAddress: string | undefined;
   readonly #ssh: SshConnection;
 
   private constructor(destination: SshDestination, settings: SshSettings) {
@@ -72,11 +85,36 @@ export class Host implements SurveyedHost {
     return formatSshAddress(this.destination) + (socket === SOCKET_DEFAULT ? '' : socket);
   }
 
-  /** @param targets Each is `ADDRESS:PORT`. */
-  async probe(targets: readonly string[]): Promise<SetupProbe[]> {
+  async detectNat(): Promise<void> {
+    const name = parseDialledHost(await this.#ssh.readConfiguration());
+    // Behind a jump host, the name need not resolve on this machine.
+    const found = name ? await lookup(name, { all: true, family: 4 }).catch(() => []) : [];
+    this.natAddress = findNatAddress(
+      this.facts,
+      found.map(({ address }) => address),
+    );
+  }
+
+  /** @param targets Each is `ADDRESS:PORT`. @param greeting A target that does not send this counts as lost. */
+  async probe(targets: readonly string[], greeting?: string): Promise<SetupProbe[]> {
     const parsed = targets.flatMap((text) => parseHostPort(text) ?? []);
     if (parsed.length === 0) return [];
-    return parseProbes(await this.#run('the probe', scripts.probeScript(parsed), SURVEY_MS_MAX));
+    const script = scripts.probeScript(parsed, greeting);
+    return parseProbes(await this.#run('the probe', script, SURVEY_MS_MAX));
+  }
+
+  /** Runs `work` while the host's control port sends a random greeting, by which probes recognize the host. */
+  async whileListening<Result>(work: (greeting: string) => Promise<Result>): Promise<Result> {
+    const greeting = randomUUID();
+    const session = await this.#ssh.start(scripts.asRoot(scripts.listenScript(greeting)));
+    try {
+      await Promise.race([awaitGreeting(session.stdout, scripts.LISTENING), session.exit]);
+      return await work(greeting);
+    } finally {
+      session.stdout.resume();
+      session.stdin.end();
+      await session.exit;
+    }
   }
 
   /** Uploads a package, unless an earlier run has done that. @param onBytes Gets the size of each piece. */
@@ -135,6 +173,20 @@ export class Host implements SurveyedHost {
       throw failed(`${this.name} has not entered the swarm: see 'journalctl -u shoal' there`);
   }
 
+  /** Has the agent compare a scratch namespace with the host. Returns what tasks would not reach, with the remedies. */
+  async checkEgress(): Promise<string[]> {
+    try {
+      const response = await this.client.call('POST', '/shoal/v1/diagnose/egress', {});
+      const found = findings.safeParse(response).data;
+      return found?.map(formatProblem) ?? ['egress was not checked: the response is malformed'];
+    } catch (error) {
+      if (!(error instanceof CliError)) throw error;
+      // Agents before 0.7 lack the check.
+      if ([400, 404].includes(refusalStatus(error))) return [];
+      return [`egress was not checked: ${error.message}`];
+    }
+  }
+
   /** Returns the report of `shoal doctor`, and whether it is free of failures. */
   async doctor(): Promise<{ text: string; isWell: boolean }> {
     const { code, stdout, stderr } = await this.#exchange('doctor', scripts.DOCTOR, STEP_MS_MAX);
@@ -181,10 +233,19 @@ export class Host implements SurveyedHost {
       });
     const at = result.stdout.indexOf(scripts.BEGIN);
     if (at >= 0) return { ...result, stdout: result.stdout.slice(at + scripts.BEGIN.length) };
-    throw failed(
-      `${this.name} cannot run commands as root (${describeCause(result)}): log in as root, or as a user who may use sudo without a password and without a terminal`,
-    );
+    const remedy = adviseOnLogin(this.destination, result.stdout);
+    throw failed(`${this.name} cannot run commands as root (${describeCause(result)}): ${remedy}`);
   }
+}
+
+/** Returns the remedy for a login that gave no root shell. @param said What the host has printed instead. */
+export function adviseOnLogin(destination: SshDestination, said: string): string {
+  // The forced command that cloud-init puts on root's key names the image's user, or NONE.
+  const [, user] = /login as the user "?(\w[\w.-]{0,31})"? rather/.exec(said) ?? [];
+  if (user !== undefined && user !== 'NONE')
+    return `name the host as ${formatDestination({ ...destination, user })}`;
+  const root = user === undefined && destination.user !== 'root' ? 'as root, or ' : '';
+  return `log in ${root}as a user who may use sudo without a password and without a terminal`;
 }
 
 /** Some images of clouds refuse root with a sentence on the standard output. */

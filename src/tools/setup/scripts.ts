@@ -11,7 +11,10 @@ export const CONTROL_PORT = 2377;
 export const BEGIN = 'shoal: output begins\n';
 
 const PROGRAMS = ['ip', 'nsenter', 'tar', 'gzip', 'sha256sum'];
+/** The eBPF data path needs these. */
+const MODULES = ['vxlan', 'veth', 'sch_ingress', 'cls_bpf'];
 const PROBE_S = 4;
+const LISTEN_S_MAX = 300;
 
 /** Makes a script run as root, and end at its first error. sudo fails at once if it wants a password. */
 export function asRoot(script: string): string {
@@ -40,6 +43,15 @@ free() { { df -Pk "$1" || df -Pk /; } | awk 'END { print $4 }'; }
 exec 2>/dev/null
 say system "$(uname -s)"
 say machine "$(uname -m)"
+say kernel "$(uname -r)"
+say bits "$(getconf LONG_BIT)"
+say loader "$(ls /lib64/ld-linux-x86-64.so.2 /lib/ld-linux-aarch64.so.1)"
+say cpu "$(grep -m1 -E '^(flags|Features)' /proc/cpuinfo)"
+say selinux "$(cat /sys/fs/selinux/enforce)"
+say uid-map "$(cat /proc/self/uid_map)"
+say controllers "$(cat /sys/fs/cgroup/cgroup.controllers || ls /sys/fs/cgroup)"
+say missing-modules "$([ -e "/lib/modules/$(uname -r)/modules.dep" ] && command -v modprobe >/dev/null &&
+  for name in ${MODULES.join(' ')}; do [ -d /sys/module/$name ] || modprobe -qn $name || echo $name; done)"
 say hostname "$(uname -n)"
 say glibc "$(getconf GNU_LIBC_VERSION)"
 say identity "$(cat /proc/sys/kernel/random/boot_id; readlink /proc/self/ns/net)"
@@ -69,12 +81,30 @@ say state "$(ls /var/lib/shoal/identity/identity.json)"
 say addresses "$(ip -j address show scope global)"
 say default "$(ip -o route show default; ip -6 -o route show default)"`;
 
-/** Prints a line for each target with the result of a TCP connection, and the route to it. */
-export function probeScript(targets: readonly HostPort[]): string {
+export const LISTENING = 'shoal: listening\n';
+
+/** Sends `greeting` to each client of the control port, until its input ends. It reads nothing from them. */
+export const listenScript = (greeting: string) => `set +e
+timeout ${LISTEN_S_MAX} systemd-socket-activate -l 0.0.0.0:${CONTROL_PORT} --accept --inetd /bin/echo ${quoteWord(greeting)} >/dev/null 2>&1 &
+while kill -0 $! && [ -z "$(ss -Hltn 'sport = :${CONTROL_PORT}')" ]; do sleep 0.1; done
+echo ${LISTENING}cat >/dev/null
+kill $!; wait`;
+
+/**
+ * Prints a line for each target with the result of a TCP connection, and the route to it.
+ *
+ * @param greeting Only a server that sends this line counts as reached.
+ */
+export function probeScript(targets: readonly HostPort[], greeting?: string): string {
+  const connect = (script: string) => `timeout ${PROBE_S} bash -c '${script}' "$1" "$2" 2>&1`;
+  const attempt =
+    greeting === undefined
+      ? `said=$(${connect(': <"/dev/tcp/$0/$1"')}); code=$?
+        case $said in *refused*) code=refused; esac`
+      : `[ "$(${connect(`head -c ${greeting.length} <"/dev/tcp/$0/$1"`)})" = ${quoteWord(greeting)} ]; code=$?`;
   return `set +e
 probe() {
-  said=$(timeout ${PROBE_S} bash -c ': <"/dev/tcp/$0/$1"' "$1" "$2" 2>&1); code=$?
-  case $said in *refused*) code=refused; esac
+  ${attempt}
   echo "$1" $code $(ip -o route get "$1" 2>/dev/null)
 }
 ${targets.map(({ address, port }) => `probe ${quoteWord(address)} ${port} &`).join('\n')}

@@ -23,6 +23,7 @@ import {
   warnOfEngines,
   warnOfPackage,
 } from '../../../src/tools/setup/core/checks.js';
+import { describeTraits } from '../../../src/tools/setup/core/host-traits.js';
 import {
   checkUpgrade,
   countPromotions,
@@ -32,6 +33,7 @@ import {
   runsVersion,
   sortForUpgrade,
 } from '../../../src/tools/setup/core/plan.js';
+import { adviseOnLogin } from '../../../src/tools/setup/host.js';
 import { readPackage } from '../../../src/tools/setup/package.js';
 import { SetupProgress } from '../../../src/tools/setup/progress.js';
 import * as scripts from '../../../src/tools/setup/scripts.js';
@@ -79,8 +81,20 @@ default=default via 192.0.2.254 dev eth0 proto dhcp\r
 connection=192.0.2.100 4000 ::ffff:192.0.2.1 22`);
   t.equal(sshAddress, '192.0.2.1');
   t.strictSame(addresses, [
-    { address: '192.0.2.1', interfaceName: 'eth0', isTunnel: false, hasDefaultRoute: true },
-    { address: '10.8.0.1', interfaceName: 'wg0', isTunnel: true, hasDefaultRoute: false },
+    {
+      address: '192.0.2.1',
+      interfaceName: 'eth0',
+      isTunnel: false,
+      isShared: false,
+      hasDefaultRoute: true,
+    },
+    {
+      address: '10.8.0.1',
+      interfaceName: 'wg0',
+      isTunnel: true,
+      isShared: false,
+      hasDefaultRoute: false,
+    },
   ]);
   t.strictSame(
     parseProbes('10.0.0.1 refused 10.0.0.1 via 10.1.0.1 dev eth1 src 10.1.0.2 uid 0\n::2 124\n'),
@@ -106,7 +120,15 @@ t.test('the survey tells how Shoal is installed', async (t) => {
 });
 
 t.test('no output of a host throws', async (t) => {
-  const key = fc.constantFrom('addresses', 'connection', 'default', 'glibc', 'free-opt', 'x');
+  const key = fc.constantFrom(
+    'addresses',
+    'connection',
+    'default',
+    'glibc',
+    'free-opt',
+    'kernel',
+    'x',
+  );
   const local = fc.oneof(fc.ipV4(), fc.ipV6(), fc.jsonValue());
   const link = fc.record({
     flags: fc.constant(['LOWER_UP']),
@@ -122,6 +144,7 @@ t.test('no output of a host throws', async (t) => {
       const text = lines.map((line) => line.join('=')).join('\n');
       const facts = parseFacts(text);
       choosePackage(facts, [TARBALL], '0.5.0');
+      describeTraits([{ name: 'a', facts }]);
       selectAddresses(facts.addresses, parseBindTo('10.0.0.0/8'));
       chooseFirstAddress(facts, [parseProbes(text)]);
     }),
@@ -141,7 +164,12 @@ t.test('a host gets a package, or a sentence with the remedy', async (t) => {
     [{ installation: 'foreign' }, [TARBALL], /neither the service of the .deb/],
     [{ machine: 'aarch64' }, [TARBALL], /--package shoal-0.5.0\+node-linux-arm64.tar.gz/],
     [{}, [], /--package shoal-0.5.0\+node-linux-x64.tar.gz/],
-    [{ machine: 'armv7l' }, [TARBALL], /has the processor armv7l/],
+    [{ machine: 'armv7l', is32BitOnly: true }, [TARBALL], /has the processor armv7l/],
+    [
+      { machine: 'aarch64', is32BitOnly: true },
+      [TARBALL],
+      /^has a 32-bit userland .*64-bit edition/,
+    ],
     [{ glibc: '2.4' }, [TARBALL], /has glibc 2.4, and the package needs 2.34/],
     [{ missingLibraries: ['libatomic.so.1'] }, [TARBALL], TARBALL],
     [
@@ -188,6 +216,48 @@ const hostOf = (name: string, facts: Partial<SetupFacts>, agent?: Partial<AgentF
   },
 });
 const MEMBERS = [{ id: 'id1', hostname: 'old' }];
+
+t.test('the plan names what is special about a host, and nothing else', async (t) => {
+  const describe = (...texts: string[]) =>
+    describeTraits(texts.map((text, at) => ({ name: `h${at}`, facts: parseFacts(text) }))).join(
+      '\n',
+    );
+  for (const [special, ordinary, want] of [
+    ['selinux=1', 'selinux=0', /^note: h0, h2: SELinux is enforcing/],
+    ['kernel=5.15.0-91-generic', 'kernel=6.1.0-18-amd64', /Linux 5.15 allows only the slower/],
+    ['kernel=5.4.0', 'kernel=5.17.0', /install Linux 5.17/],
+    ['kernel=5.17.0\nmachine=aarch64', 'kernel=5.18.0\nmachine=aarch64', /install Linux 5.18/],
+    ['kernel=5.14.0-570.el9.x86_64', 'kernel=6.12.0-55.el10.x86_64', /needs backports/],
+    ['uid-map=  0  100000  65536', 'uid-map=  0   0 4294967295', /unprivileged container/],
+    ['missing-modules=vxlan', 'missing-modules=', /kernel lacks vxlan/],
+    [
+      'controllers=cpuset cpu io pids',
+      'controllers=cpu memory',
+      /^warning: .*cgroup_enable=memory/,
+    ],
+    ['cpu=Features\t: fp asimd crc32', 'cpu=flags\t\t: sse2 aes avx', /no AES instructions/],
+  ] as const) {
+    t.match(describe(special, ordinary, special), want);
+    t.equal(describe(ordinary, ''), '', JSON.stringify(ordinary));
+  }
+  t.strictSame(
+    ['bits=32', 'bits=32\nloader=/lib/ld-linux-aarch64.so.1', 'bits=64', ''].map(
+      (text) => parseFacts(text).is32BitOnly,
+    ),
+    [true, false, false, false],
+  );
+});
+
+t.test('an image that refuses root is not answered with "log in as root"', async (t) => {
+  const advise = (user: string | undefined, said: string) =>
+    adviseOnLogin({ user, host: 'a', port: 2222 }, said);
+  const refusal = (user: string) =>
+    `Please login as the user "${user}" rather than the user "root".\n\n`;
+  t.equal(advise('root', refusal('ec2-user')), 'name the host as ec2-user@a:2222');
+  t.match(advise(undefined, refusal('NONE')), /^log in as a user who may use sudo/);
+  t.match(advise('root', 'Root is disabled'), /^log in as a user who may use sudo/);
+  t.match(advise('admin', ''), /^log in as root, or as a user/);
+});
 
 t.test('a Node is named from the day after its end of life', async (t) => {
   for (const [nodeMajor, end] of [
@@ -277,7 +347,7 @@ t.test('hosts and names must be distinct', async (t) => {
 const addressOf = (text: string): SetupAddress => {
   const [address = '', interfaceName = 'eth0'] = text.split('@');
   const [isTunnel, hasDefaultRoute] = [interfaceName === 'wg0', interfaceName === 'eth0'];
-  return { address, interfaceName, isTunnel, hasDefaultRoute };
+  return { address, interfaceName, isTunnel, isShared: false, hasDefaultRoute };
 };
 const probeOf = (
   to: string,
@@ -310,6 +380,37 @@ t.test('a new swarm with a public address is encrypted, and a plain one is warne
     t.match(planEncryption([...closed, address], 'plain', false), warning);
     t.strictSame(planEncryption([address], 'kept', false), { isRequired: false });
   }
+});
+
+t.test("Linode's shared private network is encrypted, and ranks below a VLAN", async (t) => {
+  const survey = (...links: string[]) => {
+    const json = links.map((cidrs, at) => ({
+      ifname: `eth${at}`,
+      flags: ['LOWER_UP'],
+      addr_info: cidrs
+        .split(' ')
+        .map((cidr) => cidr.split('/'))
+        .map(([local, bits]) => ({ local, prefixlen: Number(bits) })),
+    }));
+    return parseFacts(`addresses=${JSON.stringify(json)}`);
+  };
+  const shared = '192.168.130.5';
+  const linode = `11.0.0.1/24 ${shared}/17`;
+  for (const [links, want, isRequired] of [
+    [[linode], shared, true],
+    [[linode, '10.0.0.1/24'], '10.0.0.1', false],
+    [[`11.0.0.1/24 ${shared}/24`], shared, false],
+    [['11.0.0.1/24', `2a00::1/64 ${shared}/17`], shared, false],
+  ] as const) {
+    const facts = survey(...links);
+    t.equal(
+      chooseFirstAddress(facts, [facts.addresses.map(({ address }) => probeOf(address))]),
+      want,
+    );
+    const exposed = facts.addresses.flatMap((one) => (one.isShared ? one.address : []));
+    t.has(planEncryption([want], 'new', false, exposed), { isRequired }, links.join());
+  }
+  t.match(planEncryption([shared], 'plain', false, [shared]).text, /^warning: .*other customers/);
 });
 
 t.test('a swarm that an interrupted command has left is still new', async (t) => {
@@ -497,7 +598,16 @@ t.test('the scripts are valid for a POSIX shell', async (t) => {
   ]);
   const probe = scripts.probeScript([{ address: "it's", port: 1 }]);
   const engine = scripts.engineScript({ name: 'docker.io', unit: 'docker' });
-  for (const input of [scripts.SURVEY, scripts.RELAY, scripts.DOCTOR, probe, engine, ...packaged])
+  const greeted = [scripts.listenScript('hi'), scripts.probeScript([], 'hi')];
+  for (const input of [
+    ...greeted,
+    scripts.SURVEY,
+    scripts.RELAY,
+    scripts.DOCTOR,
+    probe,
+    engine,
+    ...packaged,
+  ])
     t.has(spawnSync('sh', ['-n'], { input, encoding: 'utf8' }), { status: 0, stderr: '' });
   t.match(engine, /apt-get install .*--no-remove/, 'no installed package gives way to the engine');
 });

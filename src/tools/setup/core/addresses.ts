@@ -4,7 +4,7 @@ import { type BindTo, rangesInclude } from '../../../base/address-ranges.js';
 import { isPublicAddress } from '../../../base/ip-address.js';
 import type { SetupAddress, SetupFacts, SetupProbe } from '../wire/facts.js';
 
-const isIpv6 = (address: string) => address.includes(':');
+export const isIpv6 = (address: string) => address.includes(':');
 
 /** @param wanted The value of `--advertise-addr`. */
 export function selectAddresses(
@@ -24,6 +24,23 @@ function toWords(address: string): Int32Array {
   return Int32Array.from([0, 4, 8, 12], (at) => bytes.readInt32BE(at));
 }
 
+/**
+ * Returns the IPv4 address that ssh has dialled, if the host does not have it. It may be that of a 1:1 NAT, or of a router
+ * that forwards only ssh. The local end of a tunnel is of no use to other hosts.
+ */
+export function findNatAddress(
+  { addresses, sshAddress }: Pick<SetupFacts, 'addresses' | 'sshAddress'>,
+  dialled: readonly string[],
+): string | undefined {
+  const own = [sshAddress, ...addresses.map(({ address }) => address)];
+  const routable = dialled.filter(
+    (one) =>
+      ipaddr.IPv4.isValid(one) &&
+      !['loopback', 'linkLocal', 'unspecified'].includes(ipaddr.parse(one).range()),
+  );
+  return routable.some((one) => own.includes(one)) ? undefined : routable[0];
+}
+
 /** Returns the host's address on its route to a manager. It is the one that the manager sees, unless NAT lies between them. */
 export function chooseByRoute(
   candidates: readonly SetupAddress[],
@@ -39,8 +56,8 @@ export function chooseByRoute(
 
 /**
  * Chooses the address of a new swarm's first manager among those that most other hosts reach. Overlays are faster without
- * encryption, so a private network comes first, then a VPN, then the internet. Without other hosts, only ssh's address is
- * known to be reachable.
+ * encryption, so a private network comes first, then a VPN, a network shared with other customers, and the internet.
+ * Without other hosts, only ssh's address is known to be reachable.
  *
  * @param others Each other host's probes of these addresses.
  */
@@ -48,10 +65,10 @@ export function chooseFirstAddress(
   { addresses, sshAddress }: Pick<SetupFacts, 'addresses' | 'sshAddress'>,
   others: readonly (readonly SetupProbe[])[],
 ): string | undefined {
-  const rank = ({ address, isTunnel, hasDefaultRoute }: SetupAddress) => {
+  const rank = ({ address, isTunnel, isShared, hasDefaultRoute }: SetupAddress) => {
     // A host that has the address too, as guests behind a hypervisor's NAT do, has only reached itself.
     const cutOff = others.filter((probes) => !probes.some((one) => reaches(one, address)));
-    const exposure = isPublicAddress(address) ? 2 : Number(isTunnel);
+    const exposure = isPublicAddress(address) ? 3 : isShared ? 2 : Number(isTunnel);
     const first = others.length > 0 ? [cutOff.length, exposure, isIpv6(address)] : [];
     return [...first, address !== sshAddress, isIpv6(address), !hasDefaultRoute].map(Number);
   };
@@ -60,5 +77,5 @@ export function chooseFirstAddress(
   return addresses.toSorted((a, b) => compare(rank(a), rank(b)))[0]?.address;
 }
 
-const reaches = ({ to, result, source }: SetupProbe, address: string) =>
+export const reaches = ({ to, result, source }: SetupProbe, address: string) =>
   to === address && result !== 'lost' && source !== '' && source !== address;

@@ -4,6 +4,7 @@ import { formatBytes } from '../../../cli/terminal/units.js';
 import { formatProblem, PODMAN_SOCKET_ON } from '../../../model/problem-texts.js';
 import { nativeProblems } from '../../health/diagnose/index.js';
 import type { SetupFacts } from '../wire/facts.js';
+import { findTraitErrors } from './host-traits.js';
 import { checkNodeSupport } from './node-support.js';
 
 /** Each row has the names of Node, uname and Debian, and the field `e_machine` of ELF. */
@@ -87,6 +88,7 @@ function checkSystem(facts: SetupFacts): string[] {
     facts.hasSystemd
       ? []
       : "does not run systemd: install Shoal by hand, and let its service manager start 'shoal agent'",
+    findTraitErrors(facts),
     facts.glibc ? [] : 'has no glibc: install Shoal from source there',
     facts.hasTun ? [] : "has no /dev/net/tun: run 'modprobe tun' there",
     packages.length > 0

@@ -8,6 +8,8 @@ import { compareReleases, releaseOf } from './checks.js';
 export const nodeName = (node: NodeJson) => node.Description.Hostname ?? node.ID;
 export const versionOf = (node: NodeJson) => node.Description.Engine?.EngineVersion ?? '';
 export const isManagerNode = (node: NodeJson) => node.Spec.Role === 'manager';
+export const listManagerAddresses = (nodes: readonly NodeJson[]) =>
+  nodes.flatMap(({ ManagerStatus }) => ManagerStatus?.Addr ?? []);
 
 /**
  * Returns how many of the named hosts become managers. By default the swarm gets three, or the next odd number if it has more.
@@ -27,20 +29,28 @@ export function countPromotions(
 }
 
 /**
- * Decides about the swarm's encryption. Only advertised addresses count: nodes behind a cloud's NAT talk over their private
- * network, and a path through NAT is always encrypted.
+ * Decides about the swarm's encryption. Only advertised addresses count: nodes that advertise private ones talk over their
+ * private network, or traverse NAT on a path that is always encrypted.
  *
  * @param addresses The nodes advertise these after the change.
  * @param swarm `kept` is a swarm that requires encryption already, or that gets no new node.
+ * @param shared These private addresses are on a network with other customers of the provider.
  */
 export function planEncryption(
   addresses: readonly string[],
   swarm: 'new' | 'plain' | 'kept',
   isDeclined: boolean,
+  shared: readonly string[] = [],
 ): { readonly isRequired: boolean; readonly text?: string } {
-  const exposed = [...new Set(addresses.filter(isPublicAddress))];
+  const isPublic = addresses.some(isPublicAddress);
+  const exposed = [...new Set(addresses)].filter((one) =>
+    isPublic ? isPublicAddress(one) : shared.includes(one),
+  );
   if (exposed.length === 0 || swarm === 'kept') return { isRequired: false };
-  const cause = `${listWords(exposed)} ${exposed.length === 1 ? 'is' : 'are'} public`;
+  const [kind, network] = isPublic
+    ? ['public', 'the internet']
+    : ["on a network shared with the provider's other customers", 'it'];
+  const cause = `${listWords(exposed)} ${exposed.length === 1 ? 'is' : 'are'} ${kind}`;
   if (swarm === 'new' && !isDeclined)
     return {
       isRequired: true,
@@ -48,7 +58,7 @@ export function planEncryption(
     };
   return {
     isRequired: false,
-    text: `warning: ${cause}, so networks without encryption will cross the internet in plain text: 'shoal swarm update --require-encryption' switches all of them`,
+    text: `warning: ${cause}, so networks without encryption will cross ${network} in plain text: 'shoal swarm update --require-encryption' switches all of them`,
   };
 }
 

@@ -1,6 +1,6 @@
 // Reads what the scripts have printed on a host. A line that is missing or malformed gives the empty value.
 import * as z from 'zod';
-import { canonicalAddress } from '../../../base/ip-address.js';
+import { canonicalAddress, isInSubnet, isPublicAddress } from '../../../base/ip-address.js';
 import { parseJson } from '../../../base/json.js';
 import { findInstallMark } from '../../../model/older-texts.js';
 
@@ -47,6 +47,16 @@ export function parseFacts(text: string) {
     system: read('system'),
     /** The processor as `uname -m` names it. */
     machine: read('machine'),
+    /** The release as `uname -r` prints it. */
+    kernel: read('kernel'),
+    /** A 32-bit system that also has the 64-bit loader, as with Debian's multiarch, can run Shoal. */
+    is32BitOnly: read('bits') === '32' && !has('loader'),
+    lacksAes: has('cpu') && !words('cpu').includes('aes'),
+    lacksMemoryCgroup: has('controllers') && !words('controllers').includes('memory'),
+    isSelinuxEnforcing: read('selinux') === '1',
+    isUserNamespace: has('uid-map') && words('uid-map').join(' ') !== '0 0 4294967295',
+    /** The list is empty if the host has no index of its kernel's modules. */
+    missingModules: words('missing-modules'),
     hostname: read('hostname'),
     /** The version is empty if the host has another C library. */
     glibc: /^glibc (\S+)/.exec(read('glibc'))?.[1] ?? '',
@@ -94,10 +104,30 @@ function parseAddresses(json: string, defaults: readonly string[]) {
           interfaceName: ifname,
           /** The interface is that of a VPN. */
           isTunnel: flags.includes('POINTOPOINT') || /^(zt|tap)/.test(ifname),
+          /** The address is private, but other customers of the provider are on its network. */
+          isShared: isLinodePrivate(address, addr_info),
           hasDefaultRoute: defaults.includes(ifname),
         })),
     )
     .slice(0, ADDRESSES_MAX);
+}
+
+/** Linode puts all customers of a data centre into this one subnet, on the link that has the public IPv4 address. */
+const isLinodePrivate = (
+  address: string,
+  link: z.output<typeof linksSchema>[number]['addr_info'],
+) =>
+  isInSubnet(address, '192.168.128.0/17') &&
+  link.some((one) => one.local === address && one['prefixlen'] === 17) &&
+  link.some(({ local }) => !local.includes(':') && isPublicAddress(local));
+
+/** Returns the name or address that ssh dials, from the output of `ssh -G`. */
+export function parseDialledHost(text: string): string | undefined {
+  const settings = text.split('\n').map((line) => line.trim().split(' '));
+  const read = (key: string) => settings.find(([name]) => name === key)?.[1];
+  const host = read('hostname') ?? '';
+  // A ProxyCommand may take any word, such as the id of an instance, which DNS would resolve wrongly or slowly.
+  return host && (canonicalAddress(host) || read('proxycommand') === undefined) ? host : undefined;
 }
 
 /** `timeout` exits with 127 if it does not find its command. */
