@@ -13,7 +13,7 @@ import { recordCost, SAMPLE_SUFFIX } from './test-costs.mjs';
 import { reportCoverage, startCoverage } from './test-coverage.mjs';
 import { measureCpu } from './test-cpu.mjs';
 import { bundlePackages } from './test-loader/packages.mjs';
-import { withSourcePaths, writeTree } from './test-loader/tree.mjs';
+import { copyArguments, withSourcePaths, writeTree } from './test-loader/tree.mjs';
 import {
   haltIfStopping,
   lowerPriority,
@@ -25,7 +25,6 @@ import { printSummary } from './test-summary.mjs';
 import { buildTestPath } from './tool-paths.mjs';
 
 const LOADER = new URL('./test-loader/typescript.mjs', import.meta.url).href;
-const RUN_COPY = join(root, 'scripts/test-loader/run-copy.mjs');
 const TIMEOUT_SECONDS = 900;
 /** One file of this directory compiles all native code and reruns its test files. */
 const SANITIZERS = { directory: 'test/sanitizers/', timeoutSeconds: 1800 };
@@ -65,19 +64,18 @@ export async function runTests(files, options) {
   stopChildrenOnSignal();
   await bundlePackages();
   const hasCopies = files.some((file) => resolve(root, file).startsWith(join(root, 'test/')));
-  const copies = hasCopies ? await writeTree() : new Map();
-  const { COMPILER_FLAGS } = await import(
-    new URL('../dist/src/base/io/memory-settings.js', import.meta.url).href
-  );
+  const copies = hasCopies ? await writeTree() : new Set();
   const coverageEnv = options.measuresCoverage && startCoverage();
   const PATH = buildTestPath();
   /** @param {string} file @param {Machine} [machine] */
   const run = async (file, machine, isLowPriority = false) => {
     await haltIfStopping();
     const path = resolve(root, file);
-    const copy = copies.get(path);
-    const loader = copy === undefined ? [`--import=${LOADER}`] : [RUN_COPY, copy];
-    const command = [process.execPath, ...COMPILER_FLAGS, ...loader, path];
+    // V8 counts no blocks in code from its cache.
+    const loader = copies.has(path)
+      ? copyArguments(path, { usesCodeCache: !coverageEnv })
+      : [`--import=${LOADER}`, path];
+    const command = [process.execPath, ...loader];
     const logs = join(
       root,
       '.shoal/failed',

@@ -40,6 +40,10 @@ export async function bundlePackages() {
     platform: 'node',
     mainFields: ['module', 'main'],
     format: 'esm',
+    minifyWhitespace: true,
+    lineLimit: 1000,
+    // A module from the code cache cannot call `import()`.
+    supported: { 'dynamic-import': false },
     banner: {
       js: "const require = process.getBuiltinModule('module').createRequire(import.meta.url);",
     },

@@ -10,4 +10,14 @@ process.on('exit', () => {
 });
 // Subprocesses run the bundle, whose coverage is not reported, and counting would only slow them down.
 delete process.env['NODE_V8_COVERAGE'];
-await import(pathToFileURL(copy).href);
+const url = pathToFileURL(copy).href;
+if (process.execArgv.includes('--experimental-vm-modules')) {
+  const { link } = await import('./linker.mjs');
+  const module = await link(url);
+  // Only now, because V8 accepts the compiled code of Node's own modules only under its default flags.
+  const { setV8Flags } = await import(
+    new URL('../../dist/src/base/io/memory-settings.js', import.meta.url).href
+  );
+  setV8Flags('tuned');
+  await module.evaluate();
+} else await import(url);

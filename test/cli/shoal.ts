@@ -1,9 +1,11 @@
-import { type ChildProcess, fork, spawn } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
+import { copyArguments } from '../../scripts/test-loader/tree.mjs';
 import { makeTempDir } from '../support/cleanup/index.js';
 import type { Wait } from '../support/until.js';
 
@@ -107,7 +109,8 @@ export function startRunner(
   socket: string,
 ): (args: readonly string[]) => Promise<Finished> {
   const env = { ...process.env, SHOAL_SOCKET: socket };
-  const child = fork(fileURLToPath(new URL('./runner.ts', import.meta.url)), {
+  const runner = fileURLToPath(new URL('./runner.ts', import.meta.url));
+  const child = spawn(process.execPath, copyArguments(runner), {
     env,
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });

@@ -8,6 +8,8 @@ import { NATIVE, root } from '../../scripts/setup.mjs';
 import { ALLOWED_SKIPS } from '../../scripts/suites.mjs';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { readTap } from '../../scripts/tap-output.mjs';
+// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
+import { copyArguments } from '../../scripts/test-loader/tree.mjs';
 import { skipUnless } from '../support/prerequisites.js';
 import { SEGMENTS_ADDON } from '../support/segments-addon.js';
 import { ADDON, type Sanitizer } from './build.js';
@@ -46,7 +48,6 @@ const CANARY_BUGS: Readonly<Record<Sanitizer, Record<string, RegExp>>> = {
   thread: { none: /^$/, race: /ThreadSanitizer: data race/ },
 };
 
-const LOADER = `--import=${join(root, 'scripts/test-loader/typescript.mjs')}`;
 const skip = skipUnless('lab', 'g++', 'setarch', 'unshare');
 
 async function checkCanary(t: Test, sanitizer: Sanitizer): Promise<void> {
@@ -74,7 +75,11 @@ async function checkSuite(t: Test, sanitizer: Sanitizer, file: string): Promise<
   const node = binaries.includes(ADDON) ? SANITIZED_NODE : process.execPath;
   // Tests skip themselves if any native part is missing.
   const present = new Set([...NATIVE.map(({ output }) => output), ...binaries]);
-  const run = await runSanitized(sanitizer, [...present], [node, LOADER, file]);
+  const run = await runSanitized(
+    sanitizer,
+    [...present],
+    [node, ...copyArguments(join(root, file))],
+  );
   t.ok(run.reports === '', 'no sanitizer report', { reports: run.reports });
   t.strictSame(run.loaded, [...binaries].sort(), 'the sanitized binaries were loaded');
   const { passed, failures, skips, isComplete } = readTap(run.stdout.split('\n'));

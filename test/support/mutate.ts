@@ -1,7 +1,8 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import blankTypes from 'ts-blank-space';
+// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
+import { stripTypes } from '../../scripts/test-loader/strip.mjs';
 
 /** A replacement in the source of a core. */
 export interface Edit {
@@ -46,23 +47,12 @@ export async function loadMutant<Class>(
     }
     const output = join(folder, relative(root, path).replace(/\.ts$/, '.js'));
     mkdirSync(dirname(output), { recursive: true });
-    writeFileSync(output, translated(text));
+    writeFileSync(output, await stripTypes(text));
   }
   for (const { file } of unused) throw new Error(`${file} is not part of the core`);
   writeFileSync(join(folder, 'package.json'), '{ "type": "module" }\n');
   const url = pathToFileURL(join(folder, core, `${entry}.js`)).href;
   return ((await import(url)) as Record<string, Class>)[name] as Class;
-}
-
-const cache = new Map<string, string>();
-
-/** Cached, because most files are the same for all mutants. */
-function translated(text: string): string {
-  const cached = cache.get(text);
-  if (cached !== undefined) return cached;
-  const output = blankTypes(text);
-  cache.set(text, output);
-  return output;
 }
 
 function replaced(text: string, { file, find, put }: Edit): string {
