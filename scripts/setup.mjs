@@ -4,6 +4,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import {
   closeSync,
+  copyFileSync,
   existsSync,
   mkdirSync,
   openSync,
@@ -300,6 +301,7 @@ function withHeaders(source) {
 /**
  * Compiles, on all processors, the sources that have no object file in `folder`. An object file is named by the hash of
  * its inputs. Returns the object files, or undefined if a source does not compile.
+ * Checkouts share their object files through the directory `SHOAL_OBJECT_CACHE`, if that is set.
  *
  * @param {string} cxx
  * @param {string[]} flags
@@ -317,6 +319,8 @@ function compile(cxx, flags, sources, folder) {
   const objects = units.map(({ object }) => object);
   mkdirSync(folder, { recursive: true });
   for (const path of filesUnder(folder, /./)) if (!objects.includes(path)) rmSync(path);
+  const cache = process.env['SHOAL_OBJECT_CACHE'];
+  if (cache) for (const object of objects) copyObject(join(cache, basename(object)), object);
   const jobs = units
     .filter(({ object }) => !existsSync(object))
     .map(({ source, object }) => [object, cxx, ...flags, '-c', source]);
@@ -328,7 +332,20 @@ function compile(cxx, flags, sources, folder) {
     ['-0', `-n${jobs[0].length}`, `-P${availableParallelism()}`, ...job],
     { input: jobs.flat().join('\0'), stdio: ['pipe', 2, 2] },
   );
+  if (cache) for (const object of objects) copyObject(object, join(cache, basename(object)));
   return status === 0 ? objects : undefined;
+}
+
+/** The target appears complete or not at all. @param {string} from @param {string} to */
+function copyObject(from, to) {
+  if (!existsSync(from) || existsSync(to)) return;
+  try {
+    mkdirSync(dirname(to), { recursive: true });
+    copyFileSync(from, `${to}.${process.pid}`);
+    renameSync(`${to}.${process.pid}`, to);
+  } catch {
+    // A cache that belongs to another user only costs a compilation.
+  }
 }
 
 /**
