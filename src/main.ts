@@ -1,6 +1,16 @@
 import { MEMORY_ENVIRONMENT, setV8Flags } from './base/io/memory-settings.js';
 
-const COMMON = ['--version', '-v', 'version', 'service', 'network', 'swarm', 'secret', 'config'];
+const COMMON = [
+  '--version',
+  '-v',
+  'version',
+  'service',
+  'network',
+  'swarm',
+  'secret',
+  'config',
+  'dial-stdio',
+];
 const [, , word = ''] = process.argv;
 // The sources have no bundle that `run-common.js` could hand over to.
 const isBundled = !import.meta.url.includes('/src/main.');

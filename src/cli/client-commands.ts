@@ -7,6 +7,8 @@ const COMMON_MODULES: CommandModules = {
   swarm: async () => (await import('./swarm.js')).addSwarmCommands,
   service: async () => (await import('./service/command.js')).addServiceCommands,
   'secret config': async () => (await import('./blobs.js')).addBlobCommands,
+  // Every command from a laptop starts this one on the node.
+  'dial-stdio': async () => (await import('./remote/dial-stdio.js')).addDialStdioCommand,
 };
 
 /** All other commands except `agent`, `version` and those of the features. */
@@ -31,7 +33,6 @@ const MODULES: CommandModules = {
   recover: async () => (await import('./recover.js')).addRecoverCommand,
   'certificate access': async () => (await import('./access.js')).addAccessCommands,
   'install uninstall shutdown': async () => (await import('./install.js')).addInstallCommands,
-  'dial-stdio': async () => (await import('./remote/dial-stdio.js')).addDialStdioCommand,
   plugin: async () => (await import('./plugin.js')).addPluginCommands,
   completion: async () => (await import('./completion/scripts.js')).addCompletionCommand,
   fault: async () => (await import('../tools/faults/cli.js')).addFaultCommands,
