@@ -88,6 +88,7 @@ export function bindWarnings(labels: Labels, own: readonly string[]): string[] {
 
 /** Returns the label that a key is, or that it probably means. */
 export function findMeantLabel(key: string): LabelName | undefined {
+  if (isLabelName(key)) return key;
   const suffix = suffixOf(key);
   const nearest = suffix === undefined ? undefined : nearestWord(suffix, SUFFIXES);
   return nearest === undefined ? undefined : (`${PREFIX}${nearest}` as LabelName);
