@@ -2,7 +2,7 @@ import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promi
 
 export interface Wait {
   readonly timeoutMs: number;
-  /** A fixed pause between probes; 0 is one turn of the event loop. By default the pause grows from 20 to 250 ms. */
+  /** A fixed pause between probes; 0 is one turn of the event loop. By default the pause grows from 20 to 250 ms, or to 1 s after a slow probe. */
   readonly pollMs?: number;
   /** Ends the wait between two probes. */
   readonly signal?: AbortSignal | undefined;
@@ -17,6 +17,7 @@ type Result<Value> = Promise<Exclude<Value, undefined | false>>;
 
 const BACKOFF_MS_MIN = 20;
 const BACKOFF_MS_MAX = 250;
+const SLOW_PROBE_PAUSE_MS_MAX = 1000;
 /** Longer than two rounds of anti-entropy (13 s each), which deliver what gossip loses on a busy machine. */
 const TIMEOUT_MS_DEFAULT = 30_000;
 
@@ -49,8 +50,11 @@ export async function until(
       const state = explain?.();
       throw new WaitTimeout(`not within ${timeoutMs} ms: ${what}${state ? `: ${state}` : ''}`);
     }
-    // Pause at least as long as the probe took: most probes start processes, which take CPU time from the agents.
-    backoffMs = Math.min(Math.max(backoffMs, performance.now() - startMs), BACKOFF_MS_MAX);
+    // Pause twice as long as the probe took: most probes start processes, which take CPU time from the agents.
+    // This extra pause ends at the deadline, so it gives the condition no more time.
+    const nowMs = performance.now();
+    const restMs = Math.min(2 * (nowMs - startMs), SLOW_PROBE_PAUSE_MS_MAX, deadlineMs - nowMs);
+    backoffMs = Math.max(Math.min(backoffMs, BACKOFF_MS_MAX), restMs);
     await (pollMs === 0 ? nextTurn() : delay(pollMs ?? backoffMs));
     signal?.throwIfAborted();
   }

@@ -14,8 +14,6 @@ export interface Statement<Target, State> {
   run(target: Target, state: State): Promise<unknown>;
 }
 
-const POLL_MS = 100;
-
 export function must(holds: boolean, what: string): asserts holds {
   if (!holds) throw new Difference(what);
 }
@@ -37,7 +35,7 @@ export async function expectWithin<Value>(
   look: () => Promise<Value | false | undefined>,
 ): Promise<Value> {
   let reason = '';
-  const wait = { timeoutMs: seconds * 1000, pollMs: POLL_MS, explain: () => reason };
+  const wait = { timeoutMs: seconds * 1000, explain: () => reason };
   return until(what, wait, () => {
     reason = '';
     return look().catch((error: unknown) => {
