@@ -1,6 +1,7 @@
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
+import { WRAP_CONTAINERD } from '../../src/tools/lab/engine-command.js';
 import { shoalArgv } from '../e2e/support/lab.js';
 import { launch, type Running } from '../e2e/support/process.js';
 import { own } from '../support/cleanup/index.js';
@@ -105,8 +106,9 @@ export class Host {
 
     const cgroup = `/${this.#switch}-${this.name}`;
     own('cgroup', cgroup);
+    const wrapper = ['sh', '-ec', `${WRAP_CONTAINERD}\nexec "$@"`, 'sh'];
     const engine = ['dockerd', '--data-root', join(this.dir, 'engine'), '--cgroup-parent', cgroup];
-    await this.#startDaemon('engine', this.engineSocket, engine);
+    await this.#startDaemon('engine', this.engineSocket, [...wrapper, ...engine]);
     if (this.#orchestrator === 'docker') return;
     const agent = [...shoalArgv, 'agent', '--data-dir', join(this.dir, 'agent')];
     await this.#startDaemon('agent', this.swarmSocket, agent);

@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { quoteWords } from '../../src/base/shell-words.js';
 import { skipUnless } from '../support/prerequisites.js';
+import { CHEAP_SSH_ALGORITHMS } from '../support/ssh-key.js';
 import { scratch, shoalCommand, type Teardown } from './shoal.js';
 
 const [SSH, SSHD] = ['/usr/bin/ssh', '/usr/sbin/sshd'];
@@ -38,6 +39,7 @@ export function setUpSshd(t: Teardown, variables: readonly string[] = []): Sshd 
     'sshd_config',
     `HostKey ${path('host')}
     AuthorizedKeysFile ${path('user.pub')}
+    ${CHEAP_SSH_ALGORITHMS}
     StrictModes no
     PasswordAuthentication no
     KbdInteractiveAuthentication no

@@ -1,5 +1,6 @@
 // How each engine is installed and started on the hosts and the laptop of `SshHosts`, whose system folders are overlays.
 import { join } from 'node:path';
+import { WRAP_CONTAINERD } from '../../src/tools/lab/engine-command.js';
 import { TOOLS_CACHE } from '../support/tools.js';
 
 /** The laptop's engine listens here. */
@@ -35,7 +36,7 @@ function docker(tools: readonly string[], install: string, settings: object): En
     program: 'docker',
     tools,
     onHost: `${prepare}\nsystemctl enable --now docker`,
-    onLaptop: `${prepare}\n${inBackground('dockerd --bridge=none --iptables=false --ip6tables=false')}`,
+    onLaptop: `${prepare}${WRAP_CONTAINERD}\n${inBackground('dockerd --bridge=none --iptables=false --ip6tables=false')}`,
   };
 }
 

@@ -59,8 +59,27 @@ cd /`;
 /** Bind mounts with `rslave` or `rshared` need shared mounts. These remain slaves, so nothing reaches the machine. */
 const START = 'mount --make-rshared /; exec "$@"';
 
+/**
+ * containerd 1.6 paces its garbage collector by the duration of a collection, without a lower limit. On a fast disk it wakes
+ * hundreds of times a second. dockerd writes containerd's configuration itself, so this script puts a wrapper first in PATH
+ * that selects the fixed interval of 1 s. It changes only the unversioned format of Docker 20.
+ */
+export const WRAP_CONTAINERD = `
+if REAL_CONTAINERD=$(command -v containerd); then
+  mkdir -p /run/scratch/bin
+  cat >/run/scratch/bin/containerd <<'END'
+#!/bin/sh
+if [ "$1" = --config ] && grep -qx 'version = 0' "$2" && ! grep -q plugins.scheduler "$2"; then
+  printf '\\n[plugins.scheduler]\\npause_threshold = 0.0\\n' >>"$2"
+fi
+exec "$REAL_CONTAINERD" "$@"
+END
+  chmod +x /run/scratch/bin/containerd
+  export REAL_CONTAINERD PATH="/run/scratch/bin:$PATH"
+fi`;
+
 const CONFIGURE: Readonly<Record<EngineKind, string>> = {
-  docker: 'mkdir -p /etc/docker; mount --bind "$dir/etc" /etc/docker',
+  docker: `mkdir -p /etc/docker; mount --bind "$dir/etc" /etc/docker${WRAP_CONTAINERD}`,
   // podman's default locks are in /dev/shm, which all engines share. crun refuses a hybrid cgroup hierarchy.
   podman: `
 [ ! -d /var/lib/containers ] || mount -t tmpfs cache /var/lib/containers

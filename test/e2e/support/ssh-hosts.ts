@@ -1,4 +1,5 @@
 import { skipUnless } from '../../support/prerequisites.js';
+import { CHEAP_SSH_ALGORITHMS } from '../../support/ssh-key.js';
 import { scratch, shoalArgv } from './lab.js';
 import { Machine } from './machine.js';
 import { type Finished, must, run, type Teardown } from './process.js';
@@ -23,6 +24,7 @@ const LAPTOP = `
   touch /run/.ssh/known_hosts`;
 
 const SSHD_CONFIG = `HostKey /etc/ssh/ssh_host_ed25519_key
+${CHEAP_SSH_ALGORITHMS}
 PermitRootLogin prohibit-password
 PasswordAuthentication no
 KbdInteractiveAuthentication no
@@ -32,11 +34,8 @@ const NEW_HOST_KEY = `rm -f /etc/ssh/ssh_host_*
   ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key
   systemctl restart ssh`;
 
-/** containerd paces its garbage collector by the time of a collection. With a disk in memory it would wake each few ms. */
-const START_ENGINE = `mkdir -p /etc/docker /etc/containerd
+const START_ENGINE = `mkdir -p /etc/docker
   echo '{"storage-driver": "vfs"}' >/etc/docker/daemon.json
-  printf '%s\\n' 'version = 2' 'disabled_plugins = ["io.containerd.grpc.v1.cri"]' \\
-    '[plugins."io.containerd.gc.v1.scheduler"]' 'pause_threshold = 0.0' >/etc/containerd/config.toml
   systemctl enable --now docker`;
 
 export interface SshHost {

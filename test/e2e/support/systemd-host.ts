@@ -32,6 +32,9 @@ const FIRMWARE = `
   mkdir -p etc/systemd/system/sysinit.target.wants var/log/journal packages
   ln -s /lib/systemd/system/systemd-journal-flush.service etc/systemd/system/sysinit.target.wants/
   tr -d - </proc/sys/kernel/random/uuid >etc/machine-id
+  # containerd paces its garbage collector by the duration of a collection. With a disk in memory it would wake every few ms.
+  [ ! -d etc/containerd ] || printf '%s\\n' 'version = 2' 'disabled_plugins = ["io.containerd.grpc.v1.cri"]' \\
+    '[plugins."io.containerd.gc.v1.scheduler"]' 'pause_threshold = 0.0' >etc/containerd/config.toml
   mount --bind -o ro "$PACKAGES" packages
   while :; do
     # The kernel ends the first process of a PID namespace with SIGHUP for a reboot, and with SIGINT for a power off.
