@@ -1,7 +1,7 @@
 /** Egress follows the host's uplink: its MTU, its address families, its gateways and its firewall. */
 import { once } from 'node:events';
 import t from 'tap';
-import { inside } from '../../support/netns-fixture.js';
+import { inside, linkByVeth } from '../../support/netns-fixture.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { until } from '../../support/until.js';
 import { hold, makeSite, reaches, shell } from './site.js';
@@ -92,7 +92,12 @@ for (const hasNft of [true, false])
         !/Echos +0 /.test(shell(server, 'nstat -asz Icmp6InEchos'));
       shell(host, 'ip -6 rule add priority 5 iif eth0 lookup main');
       t.notOk(isRouted(), 'the firewall alone keeps the host from routing');
-      shell(host, 'ip -6 rule del priority 5; nft flush ruleset');
+      linkByVeth(host.name, 'late0', client.name, 'late0');
+      shell(host, 'ip address add fe80::1/64 dev late0; ip link set late0 up');
+      shell(client, 'ip link set late0 up; ip route add 2001:db8:2::2 via fe80::1 dev late0');
+      t.ok(reaches(client, 'fe80::1%late0', 5));
+      t.notOk(isRouted(), 'also from a link that Shoal has not seen');
+      shell(host, 'ip link del late0; ip -6 rule del priority 5; nft flush ruleset');
       t.notOk(isRouted(), 'so do the routing rules');
       t.equal(site.leave(), '');
       t.strictSame([forwarding(), settings(), hasRouter()], ['0', before, true], 'all is restored');
