@@ -45,6 +45,7 @@ import {
   WEIGHTS,
 } from './label-values.js';
 import { ACCEPT_RULES, REACH_RULES } from './policy-rules.js';
+import { RELABEL_LIST } from './relabel.js';
 import type { Labels } from './swarm-model.js';
 
 /** What can have labels. Those of an `agent` are its node's engine labels; a `container` is a service's template. */
@@ -436,6 +437,12 @@ export const LABELS = {
     syntax: BOOLEAN,
     default: 'false',
     help: 'tasks get all capabilities and all devices',
+  },
+  // It needs no level: an older node ignores it, as it has always ignored `:z`.
+  'shoal.relabel': {
+    scopes: ['container'],
+    syntax: RELABEL_LIST,
+    help: 'bind mounts whose files are relabelled for SELinux',
   },
   'shoal.shm-size': {
     ...DEVICE,

@@ -43,10 +43,14 @@ class FakeSwarm {
   release: unknown[] | undefined;
   /** The last outcome that a turn has reported. */
   outcome: unknown;
+  /** A request that contains this string is refused, as for a deployer without a grant. */
+  forbidden: string | undefined;
   #next = 1;
 
   answer(method: string, path: string, body: Json): { status: number; value: unknown } {
     this.requests += 1;
+    if (this.forbidden && JSON.stringify(body).includes(this.forbidden))
+      return { status: 403, value: { message: 'no grant' } };
     const { pathname } = new URL(path, 'http://x');
     const [, kind = '', ref = '', verb = ''] = pathname.split('/');
     if (kind === 'shoal' && this.release) {
@@ -537,6 +541,41 @@ t.test('a rollback returns servers, and runs no old migration', async (t) => {
       { TaskTemplate: { ContainerSpec: { Image } } },
       `${second} ${states}`,
     );
+});
+
+t.test('a deployer that may not relabel can deploy a file with :z', async (t) => {
+  const { swarm, api } = await fakeApi(t);
+  const stack = stackOf('db: {image: x, volumes: ["/srv/db:/d:z"]}');
+  const isRelabelled = () =>
+    JSON.stringify([...(swarm.objects['services'] ?? [])]).includes('shoal.relabel');
+  swarm.forbidden = 'shoal.relabel';
+  for (const verb of [/^Creating/, /^Updating/]) {
+    const printed: string[] = [];
+    await deploy(api, stack, printed);
+    t.match(printed.slice(-2), [verb, /^Ignoring :z .* label=shoal.relabel$/]);
+    t.notOk(isRelabelled());
+  }
+  swarm.forbidden = '/srv/db';
+  await t.rejects(deploy(api, stack, []), /no grant/);
+  swarm.forbidden = undefined;
+  await deploy(api, stack, []);
+  t.ok(isRelabelled());
+});
+
+t.test(':z alone does not repeat a migration', async (t) => {
+  const { api } = await fakeApi(t);
+  const deployJob = async (options: string) => {
+    const stack = stackOf(
+      `job: {image: x, volumes: ["/a:/a:${options}"], deploy: {mode: replicated-job}}`,
+    );
+    const services = stack.services.map((service) => ({ ...service, runsOnce: true }));
+    const printed: string[] = [];
+    await deploy(api, { ...stack, services }, printed);
+    return printed.at(-1);
+  };
+  await deployJob('rw');
+  t.match(await deployJob('z'), /^Keeping job/);
+  t.match(await deployJob('ro,z'), /^Updating/);
 });
 
 t.test('a rollback does not free pins', async (t) => {

@@ -25,7 +25,7 @@ const SUBJECTS: readonly (readonly [title: string, names: RegExp, page: string])
   ['Network policy', /^(accept|reach|policy)$/, '[Restrict who may connect](../policy.md)'],
   ['Volumes', /^volumes\b/, '[Keep data in volumes](../volumes.md)'],
   ['Schedules', /^schedule\b/, '[Run jobs on a schedule](../jobs.md)'],
-  ['Devices', /^(devices|gpus|privileged|shm-size)\b/, '[Devices](devices.md)'],
+  ['Devices', /^(devices|gpus|privileged|relabel|shm-size)\b/, '[Devices](devices.md)'],
   [
     'Security',
     /^(docker-socket|secret-storage)$/,

@@ -3,6 +3,7 @@ import { mkdirSync, rmSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { errorMessage } from '../../base/error.js';
+import { listenForContainers } from '../../base/io/selinux.js';
 import type { Logger } from '../../base/logger.js';
 import type { Caller } from '../../model/access.js';
 import type { TaskObject } from '../../model/service-model.js';
@@ -69,7 +70,10 @@ export class RoleSockets {
     this.#servers.set(id, { close });
     try {
       mkdirSync(this.#folder, { recursive: true, mode: 0o700 });
-      server.listen({ path: this.pathOf(id), readableAll: true, writableAll: true });
+      const path = this.pathOf(id);
+      listenForContainers(path, () =>
+        server.listen({ path, readableAll: true, writableAll: true }),
+      );
     } catch (error) {
       onError(error);
     }

@@ -1,5 +1,6 @@
 import { withoutUndefined } from '../../base/collections.js';
 import { isHostImage } from '../../model/host-image.js';
+import { RELABEL_LABEL } from '../../model/relabel.js';
 import { IMAGE_LABEL, PREDEFINED_NETWORKS } from '../../model/service-model.js';
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
@@ -139,7 +140,8 @@ export class ServiceConverter {
     const security = service.security_opt ?? [];
     const privileges = convertSecurity(security, this.#at('security_opt'), this.#context);
     const env = this.#environment();
-    const mounts = this.#mounts(image);
+    const relabelled: string[] = [];
+    const mounts = this.#mounts(image, relabelled);
     const grace = this.#duration('stop_grace_period', service.stop_grace_period);
     const health = this.#health();
     const hosts = (service.extra_hosts ?? []).map((one, at) => this.#host(one, at));
@@ -157,6 +159,7 @@ export class ServiceConverter {
       Image: image,
       Labels: {
         ...convertDevices(service, this.#at(''), this.#context.warn),
+        ...(relabelled.length > 0 && { [RELABEL_LABEL]: relabelled.join(',') }),
         ...stackLabels(this.#context.stack, service.labels),
       },
       ...this.#commandLine(),
@@ -202,10 +205,11 @@ export class ServiceConverter {
       .toSorted();
   }
 
-  #mounts(image: string): readonly Json[] {
+  #mounts(image: string, relabelled: string[]): readonly Json[] {
     const { volumes = [], tmpfs = [] } = this.#service;
     const context = {
       ...this.#context,
+      relabelled,
       definitions: this.#file.volumes,
       isContainer: !isHostImage(image),
       hasDevices: this.#service.privileged === true || !!this.#service.devices?.length,

@@ -1,4 +1,5 @@
 import { withoutUndefined } from '../../base/collections.js';
+import { isSystemPath } from '../../model/relabel.js';
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import { mountPointOf } from './merge.js';
@@ -14,6 +15,8 @@ interface VolumeContext extends ConvertContext {
   readonly isContainer: boolean;
   /** The service has the key `devices`, or is privileged. */
   readonly hasDevices: boolean;
+  /** Collects the entries of the label `shoal.relabel`. */
+  readonly relabelled: string[];
 }
 
 const OPTIONS_MAX = 16;
@@ -28,7 +31,6 @@ const RECURSION = {
   writable: { ReadOnlyNonRecursive: true },
   readonly: { ReadOnlyForceRecursive: true },
 } as const;
-const NO_RELABELLING = 'services cannot relabel files for SELinux: use chcon on each node';
 
 type LongVolume = Exclude<ComposeVolume, string>;
 
@@ -78,12 +80,15 @@ function parseShort(text: string, { warn }: VolumeContext, where: string): LongV
   for (const option of options) {
     const ignore = (why: string) => warn(`${where}: the option '${option}' is ignored: ${why}`);
     if (option === 'ro' || option === 'rw') volume.read_only = option === 'ro';
-    else if (option === 'z' || option === 'Z') ignore(NO_RELABELLING);
-    else if (option === 'nocopy') {
+    else if (option === 'z' || option === 'Z') {
+      if (type === 'bind') volume.bind = { ...volume.bind, selinux: option };
+      else if (option === 'Z')
+        ignore('under SELinux, the engine labels a volume for all containers');
+    } else if (option === 'nocopy') {
       if (type === 'volume') volume.volume = { nocopy: true };
       else ignore('it applies only to volumes');
     } else if (/^r?(private|shared|slave)$/.test(option)) {
-      if (type === 'bind') volume.bind = { propagation: option };
+      if (type === 'bind') volume.bind = { ...volume.bind, propagation: option };
       else ignore('it applies only to paths of the host');
     } else if (CONSISTENCIES.has(option))
       warn(`the volume option '${option}' is ignored: it has no effect on Linux`);
@@ -102,13 +107,17 @@ function common({ target, read_only: readOnly, consistency }: LongVolume): Json 
 
 function bindMount(
   volume: LongVolume,
-  { folder, home, warn, isContainer, hasDevices }: VolumeContext,
+  { folder, home, warn, isContainer, hasDevices, relabelled }: VolumeContext,
   where: string,
 ): Json {
   const { source, bind } = volume;
   if (source === undefined) throw specError(where, 'a bind mount requires a source');
   const path = source.startsWith('~') ? `${home}${source.slice(1)}` : resolveIn(folder, source);
-  if (bind?.selinux !== undefined) warn(`${where}.bind.selinux is ignored: ${NO_RELABELLING}`);
+  if (bind?.selinux !== undefined && isContainer) {
+    const obstacle = findRelabelObstacle(path, volume.target, bind.selinux);
+    if (obstacle === undefined) relabelled.push(`${volume.target}:${bind.selinux}`);
+    else warn(`${where}: the SELinux option '${bind.selinux}' is ignored: ${obstacle}`);
+  }
   if (isContainer && !hasDevices && /^\/dev(\/|$)/.test(path) && !OPEN_DEVICES.test(path))
     warn(
       `${where}: ${path} is mounted, but the container may open only what is listed under devices`,
@@ -119,6 +128,13 @@ function bindMount(
     CreateMountpoint: bind?.create_host_path || undefined,
   });
   return { Type: 'bind', Source: path, ...common(volume), ...(BindOptions && { BindOptions }) };
+}
+
+function findRelabelObstacle(source: string, target: string, mode: string): string | undefined {
+  if (mode !== 'z' && mode !== 'Z') return 'use z or Z';
+  if (isSystemPath(source))
+    return `relabelling ${source} could break the host; if access is denied, add label=disable to security_opt`;
+  return /,|\{\{/.test(target) ? 'use a target without commas and templates' : undefined;
 }
 
 function volumeMount(volume: LongVolume, context: VolumeContext, where: string): Json {

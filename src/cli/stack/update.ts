@@ -4,8 +4,11 @@ import {
   lostImportConstraint,
   type Placed,
 } from '../../model/import-pin.js';
+import { RELABEL_LABEL } from '../../model/relabel.js';
 import { ignoresRepeat } from '../../model/spec-changes.js';
+import { isForbidden } from '../client/agent-client.js';
 import {
+  containerOf,
   type Json,
   type ServiceJson,
   type ServiceSpecJson,
@@ -72,9 +75,21 @@ export async function deployService(
   print: Print,
 ): Promise<void> {
   const { name, present, runsOnce, isKept, hasFailed, sharers } = service;
+  const write = (spec: Json) =>
+    present
+      ? api.updateService(present, spec, auth, sharers)
+      : api.createService(spec, auth, sharers);
+  // Relabelling changes the host, so a deployer needs a grant. Without one, a file with `:z` must still deploy.
+  const send = (spec: Json) =>
+    write(spec).catch(async (error: unknown) => {
+      const plain = withoutRelabelling(service.spec);
+      if (!isForbidden(error) || plain === service.spec) throw error;
+      await write(toRequest({ ...service, spec: plain }, hasFailed, () => {}));
+      print(`Ignoring :z and :Z of ${name}: they need the grant label=${RELABEL_LABEL}`);
+    });
   if (present === undefined) {
     print(`Creating service ${name}`);
-    await api.createService(toRequest(service, false, print), auth, sharers);
+    await send(toRequest(service, false, print));
   } else if (isKept && runsOnce && isJob(service.spec))
     print(`Keeping job ${name}: it is unchanged and runs once`);
   else {
@@ -85,12 +100,22 @@ export async function deployService(
     );
     const spec = toRequest(service, hasFailed, print);
     // Only the managers can tell whether the credentials or the sharers are new.
-    if (!isKept || auth !== undefined || sharers.length > 0)
-      await api.updateService(present, spec, auth, sharers);
+    if (!isKept || auth !== undefined || sharers.length > 0) await send(spec);
   }
 }
 
-function toRequest({ spec, present, runsOnce }: PlannedService, hasFailed: boolean, print: Print) {
+function withoutRelabelling(spec: Json): Json {
+  const { [RELABEL_LABEL]: value, ...Labels } = (containerOf(spec)['Labels'] ?? {}) as Json;
+  return value === undefined ? spec : withContainer(spec, { Labels });
+}
+
+function toRequest(service: PlannedService, hasFailed: boolean, print: Print) {
+  const { present, runsOnce } = service;
+  // A migration that has succeeded while `:z` was ignored must not run again only because it now applies.
+  const plain = withoutRelabelling(service.spec);
+  const hasRun =
+    runsOnce && !hasFailed && present?.Spec.Labels?.[SPEC_HASH_LABEL] === hashOf(plain);
+  const spec = hasRun ? plain : service.spec;
   const marked = runsOnce ? withLabel(spec, SPEC_HASH_LABEL, hashOf(spec)) : spec;
   if (present === undefined) return marked;
   // A change of this counter replaces all tasks, which runs a failed service again.

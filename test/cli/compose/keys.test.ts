@@ -227,8 +227,9 @@ t.test('the only TCP port of expose is offered to a host name', async (t) => {
 
 t.test('warns of each value that has no effect', async (t) => {
   const rows = [
-    ['volumes: ["/a:/a:z"]', /volumes\[0\]: the option 'z' is ignored: .*SELinux/],
-    ['volumes: ["/a:/a:ro,Z"]', /option 'Z' is ignored/],
+    ['volumes: ["/etc:/a:z"]', /volumes\[0\]: the SELinux option 'z' is ignored: .*break the host/],
+    ['volumes: ["/a:/a,b:z"]', /option 'z' is ignored: .*commas/],
+    ['volumes: ["v:/a:ro,Z"]', /option 'Z' is ignored/],
     ['volumes: ["/a:/a:readonly"]', /option 'readonly' is ignored: .*writable/],
     ['volumes: ["/a:/a:RO"]', /option 'RO' is ignored/],
     ['volumes: ["/a:/a:nocopy"]', /option 'nocopy' is ignored/],
@@ -248,6 +249,18 @@ t.test('warns of each value that has no effect', async (t) => {
     t.match(convert(keys, 'volumes: {v: }').warnings, { length: 1, 0: warning }, keys);
   const usual = '"/dev/shm:/dev/shm:rw", "/dev/urandom:/dev/random:ro", "/devel:/d:rslave"';
   t.strictSame(convert(`volumes: [${usual}]`).warnings, []);
+});
+
+t.test('converts :z and :Z to a label', async (t) => {
+  const long = '{type: bind, source: /c, target: /c, bind: {selinux: Z}}';
+  const { container, warnings } = convert(
+    `volumes: ["/a:/a:z,rslave", "/b:/b", ${long}, "v:/v:z"]`,
+    'volumes: {v: }',
+  );
+  t.equal((container['Labels'] as Json)['shoal.relabel'], '/a:z,/c:Z');
+  t.match(container['Mounts'], { 0: { BindOptions: { Propagation: 'rslave' } } });
+  t.strictSame(warnings, []);
+  t.notOk((convert('volumes: ["/etc:/a:z"]').container['Labels'] as Json)['shoal.relabel']);
 });
 
 t.test('converts security_opt', async (t) => {

@@ -4,6 +4,7 @@ import { dirname, join, resolve } from 'node:path';
 import { writeFileAtomically } from '../../../base/io/atomic-file.js';
 import { makeMemoryFolder } from '../../../base/io/memory-folder.js';
 import { findRunDir, SERVICE_RUN_DIR } from '../../../base/io/run-directory.js';
+import { labelForContainers } from '../../../base/io/selinux.js';
 import type { RuntimeTask } from '../../../runtime/index.js';
 import { ADMIN_SOCKET } from '../core/caddy-config.js';
 
@@ -28,6 +29,8 @@ export class ProxyFiles {
   /** Returns the task with its folders, and with Caddy's command line unless it has its own. */
   mount(task: RuntimeTask): RuntimeTask {
     const folder = this.#make(task.id);
+    // Rewritten configurations and Caddy's socket inherit the label.
+    labelForContainers(folder);
     const { container } = task;
     const mounts = ['config', 'run'].map((name) => ({
       type: 'bind' as const,

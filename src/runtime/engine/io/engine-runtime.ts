@@ -65,6 +65,7 @@ import { readLog } from './engine-log.js';
 import { Images, type PullOptions, SANDBOX_IMAGE } from './images.js';
 import { NameFiles } from './name-files.js';
 import { handleMissingFields } from './old-engine.js';
+import { relabelMounts } from './relabel.js';
 import { findSandbox, type Sandbox, startSandbox } from './sandbox.js';
 import { TaskFiles } from './task-files.js';
 import { checkVolumeOwners } from './volume-owner.js';
@@ -199,7 +200,8 @@ export class EngineRuntime implements Runtime {
         image = await this.#images.ensure(task, signal, onPull);
         await checkVolumeOwners(this.#client, task.container.mounts);
       }
-      const local = { ...task, container: { ...task.container, image } };
+      const { container } = await relabelMounts(this.#client, task, signal, this.#log);
+      const local = { ...task, container: { ...container, image } };
       const prepared = await this.#creations.run(() => this.#prepare(local, existing, signal));
       this.#prepared.set(task.id, prepared.containerId);
       return prepared;

@@ -1,9 +1,8 @@
-import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { appendFile, chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { promisify } from 'node:util';
 import { entryOf } from '../../../base/collections.js';
+import { labelForContainers } from '../../../base/io/selinux.js';
 import { hostsTextOf, type NameSettings, resolvConfOf } from '../../core/name-files.js';
 import { rejected } from '../../core/runtime-error.js';
 import { ownNames, type TaskFile } from '../wire/container-json.js';
@@ -40,9 +39,7 @@ export class NameFiles {
       await appendFile(source, '');
       await chmod(source, 0o644);
     }
-    // Engines do not label the sources of `Mounts`. A policy that lacks this type confines no container.
-    if (existsSync('/sys/fs/selinux/enforce'))
-      await promisify(execFile)('chcon', ['-R', '-t', 'container_file_t', folder]).catch(() => {});
+    labelForContainers(folder);
     return files.filter(({ target }) => !taken.some((one) => resolve('/', one) === target));
   }
 

@@ -39,7 +39,7 @@ export async function handleMissingFields(
   }
 }
 
-async function createBindSources({ container }: RuntimeTask): Promise<void> {
+export async function createBindSources({ container }: RuntimeTask): Promise<void> {
   for (const { type, source = '', bind } of container.mounts ?? []) {
     if (type !== 'bind' || bind?.createMountpoint !== true || !source.startsWith('/')) continue;
     // An existing source may be a file.

@@ -1,6 +1,7 @@
 import { chmod, chown, mkdir, rm, writeFile } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
 import { makeMemoryFolder } from '../../../base/io/memory-folder.js';
+import { labelForContainers } from '../../../base/io/selinux.js';
 import type { FileTarget } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { failed } from '../../core/runtime-error.js';
@@ -35,6 +36,7 @@ export class TaskFiles {
       await chmod(source, file.mode & 0o7777);
       files.push({ source, target: isAbsolute(file.name) ? file.name : join(base, file.name) });
     }
+    labelForContainers(folder);
     return files;
   }
 

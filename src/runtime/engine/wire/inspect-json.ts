@@ -67,6 +67,7 @@ export const engineVersionJson = z.object({
 export const engineInfoJson = z.object({
   Plugins: z.record(z.string(), z.array(z.string()).nullable()).default({}),
   Labels: z.array(z.string()).nullish(),
+  SecurityOptions: z.array(z.string()).nullish(),
 });
 
 export const pullJson = z.object({

@@ -1,0 +1,44 @@
+import { createHash } from 'node:crypto';
+import { readLabel } from '../../model/labels.js';
+import { RELABEL_LABEL } from '../../model/relabel.js';
+import type { RuntimeTask } from './runtime.js';
+
+/** Policies define the MCS categories c0 to c1023. */
+const CATEGORIES = 1024;
+
+export interface RelabelPlan {
+  /** A source without a level is shared by all containers. */
+  readonly sources: readonly { readonly path: string; readonly level: string | undefined }[];
+  /** The task, with the level that its private sources require. */
+  readonly task: RuntimeTask;
+}
+
+/**
+ * An engine gives each container a random pair of categories. With `:Z`, a new replica would then take the files from
+ * the running ones, so all tasks of a service get one pair, which is derived from its name.
+ */
+function deriveLevel(service: string): string {
+  const hash = createHash('sha256').update(service).digest();
+  const first = hash.readUInt32BE(0) % CATEGORIES;
+  const second = (first + 1 + (hash.readUInt32BE(4) % (CATEGORIES - 1))) % CATEGORIES;
+  return `s0:c${Math.min(first, second)},c${Math.max(first, second)}`;
+}
+
+/** Decides what `:z` and `:Z` mean for a task on a node that confines containers. */
+export function planRelabelling(task: RuntimeTask): RelabelPlan {
+  const { mounts = [], labels = {}, privileges } = task.container;
+  const modes = readLabel(RELABEL_LABEL, labels);
+  const context = (privileges?.['SELinuxContext'] ?? {}) as { Disable?: boolean; Level?: string };
+  // An unconfined task can use the files as they are.
+  if (modes === undefined || context.Disable || task.isPrivileged) return { sources: [], task };
+  const own =
+    context.Level || deriveLevel(task.labels['com.docker.swarm.service.name'] ?? task.name);
+  const sources = mounts.flatMap(({ type, source = '', target }) =>
+    type === 'bind' && source.startsWith('/') && modes.has(target)
+      ? { path: source, level: modes.get(target) === 'Z' ? own : undefined }
+      : [],
+  );
+  if (sources.every(({ level }) => level === undefined)) return { sources, task };
+  const withLevel = { ...privileges, SELinuxContext: { ...context, Level: own } };
+  return { sources, task: { ...task, container: { ...task.container, privileges: withLevel } } };
+}
