@@ -10,18 +10,18 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { TOOLS_CACHE } from './tool-paths.mjs';
 
 const PACKAGES = `aardvark-dns acl attr bird2 busybox-static caddy catatonit chromium clang clang-format-14 crun curl
   dnsutils docker-registry docker.io etcd-client etcd-server ethtool faketime fish frr g++ iperf3 iproute2 iptables iputils-ping keepalived
   libclang-rt-dev llvm netavark nftables nginx-light nmap openssh-client openssh-server openssl pebble podman postgresql procps prometheus
-  python3 redis-server redis-tools strace sudo systemd tcpdump tshark ufw util-linux wireguard-go wireguard-tools
+  python3 qemu-system-x86 redis-server redis-tools strace sudo systemd tcpdump tshark ufw util-linux wireguard-go wireguard-tools
   slirp4netns zsh zstd`;
 const RELEASE_PACKAGES = `celery dbus default-jre-headless firewalld g++-aarch64-linux-gnu galera-4 gunicorn
   libpostgresql-jdbc-java libzookeeper-java mariadb-server mmdebstrap mosquitto mosquitto-clients php8.2-fpm
-  python3-django python3-kazoo python3-psycopg2 python3-redis qemu-system-arm qemu-system-x86 rabbitmq-server
+  python3-django python3-kazoo python3-psycopg2 python3-redis qemu-system-arm rabbitmq-server
   tomcat10-user`;
 
 /**
@@ -143,6 +143,34 @@ export function installTool(name, { conda, unstable }, cache = TOOLS_CACHE) {
   writeFileSync(stamp, pins);
 }
 
+/** Debian's Linux 6.1, without modules. test/kernels/verifier.test.ts boots it. */
+export const OLDEST_KERNEL = join(TOOLS_CACHE, 'linux-6.1/vmlinuz');
+
+/** The cloud flavour is the smallest. Its package name has an ABI number, which the meta-package tracks. */
+function installOldestKernel() {
+  if (process.arch !== 'x64' || existsSync(OLDEST_KERNEL)) return;
+  const folder = dirname(OLDEST_KERNEL);
+  process.stderr.write(`installing Linux 6.1 in ${folder}\n`);
+  const download = () => {
+    rmSync(folder, { recursive: true, force: true });
+    mkdirSync(folder, { recursive: true });
+    const versions = run('apt-cache', ['show', 'linux-image-cloud-amd64']);
+    const release = /^Depends: linux-image-(6\.1\.\S+)/m.exec(versions)?.[1];
+    if (release === undefined) throw new Error('apt has no Linux 6.1: use Debian 12');
+    run('apt-get', ['-o', 'Acquire::Retries=3', 'download', `linux-image-${release}`], folder);
+    const extract = 'dpkg-deb --fsys-tarfile *.deb | tar -xO --occurrence "$0" >partial; rm *.deb';
+    run('sh', ['-ec', extract, `./boot/vmlinuz-${release}`], folder);
+  };
+  try {
+    download();
+  } catch {
+    // Mirrors drop superseded kernels, so stale package lists can name one that is gone.
+    run('apt-get', ['update', '-qq']);
+    download();
+  }
+  renameSync(join(folder, 'partial'), OLDEST_KERNEL);
+}
+
 /** Exits if something cannot be installed. */
 export function installTools({ isForRelease = false } = {}) {
   try {
@@ -151,6 +179,7 @@ export function installTools({ isForRelease = false } = {}) {
       if (spawnSync(program, ['--version']).status !== 0)
         throw new Error(`${program} is missing: use Debian 12 with micromamba`);
     installPackages(`${PACKAGES} ${isForRelease ? RELEASE_PACKAGES : ''}`.trim().split(/\s+/));
+    installOldestKernel();
     for (const [name, tool] of Object.entries(TOOLS))
       if (isForRelease || !tool.isForRelease) installTool(name, tool);
   } catch (error) {

@@ -1,14 +1,14 @@
-// A virtual machine that runs one command on a kernel. It has no network device.
+// A virtual machine that runs one command on a kernel. It has no network device unless the caller adds one.
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { root } from '../../scripts/setup.mjs';
 import type { Kernel } from './packages.js';
 
 /** These mount the shares, from which the guest loads all other modules. */
 const BOOT_MODULES = ['virtio_pci', '9pnet_virtio', '9p'];
+export const KERNELS_CACHE = join(root, '.shoal/kernels');
 const LOGS = join(root, '.shoal/failed');
 
 interface Share {
@@ -34,6 +34,9 @@ export interface Board {
 export interface Guest {
   readonly board: Board;
   readonly kernel: Kernel;
+  readonly kernelOptions?: string;
+  /** The file that receives the console. Default: `consoleFile`. */
+  readonly log?: string;
 }
 
 function listShares({ board, kernel }: Guest): Share[] {
@@ -63,7 +66,7 @@ function writeInitrd(guest: Guest, command: readonly string[], scratch: string):
   const folder = mkdtempSync(join(scratch, 'initrd-'));
   copyBootModules(kernel, folder);
   cpSync(board.busybox, join(folder, 'busybox'));
-  cpSync(fileURLToPath(new URL('init.sh', import.meta.url)), join(folder, 'init'));
+  cpSync(join(root, 'test/kernels/init.sh'), join(folder, 'init'));
   writeFileSync(join(folder, 'port'), `/dev/${board.ports.output}`);
   const shares = listShares(guest).map(
     ({ guest, isWritable }, i) => `share${i} ${isWritable ? 'rw' : 'ro,cache=loose'} ${guest}\n`,
@@ -71,6 +74,11 @@ function writeInitrd(guest: Guest, command: readonly string[], scratch: string):
   writeFileSync(join(folder, 'shares'), shares.join(''));
   const script = `cd ${quote(root)} && exec ${command.map(quote).join(' ')}\n`;
   writeFileSync(join(folder, 'command'), script);
+  return packInitrd(folder);
+}
+
+/** @returns The path of the archive, which is next to `folder`. */
+export function packInitrd(folder: string): string {
   const pack = 'find . | busybox cpio -o -H newc > "$0"';
   execFileSync('sh', ['-c', pack, `${folder}.cpio`], { cwd: folder, stdio: 'pipe' });
   return `${folder}.cpio`;
@@ -91,24 +99,36 @@ export function inGuest(
   env: Readonly<Record<string, string>>,
   scratch: string,
 ): string[] {
-  const { board, kernel } = guest;
+  return [
+    ...['nice', '-n', '10', ...buildQemuCommand(guest, [guest.board.node, ...args], env, scratch)],
+    // A busy guest's clock advances by 1 ns per instruction, so no timeout in it depends on the host's speed or load.
+    ...['-smp', '1', '-icount', 'shift=0'],
+  ];
+}
+
+/** Returns qemu's command line for a guest that runs `command`. The caller adds the options for CPUs and NICs. */
+export function buildQemuCommand(
+  guest: Guest,
+  command: readonly string[],
+  env: Readonly<Record<string, string>>,
+  scratch: string,
+): string[] {
+  const { board, kernel, kernelOptions = '', log = consoleFile(kernel) } = guest;
   mkdirSync(LOGS, { recursive: true });
   const variables = Object.entries({ PATH: '/usr/sbin:/usr/bin', HOME: '/root', ...env });
-  const withEnv = ['/usr/bin/env', ...variables.map((pair) => pair.join('=')), board.node, ...args];
+  const withEnv = ['/usr/bin/env', ...variables.map((pair) => pair.join('=')), ...command];
   return [
-    ...['nice', '-n', '10', ...board.qemu, '-nodefaults', '-nic', 'none'],
-    ...['-display', 'none', '-no-reboot', '-smp', '1', '-m', '2048'],
-    // A busy guest's clock advances by 1 ns per instruction, so no timeout in it depends on the host's speed or load.
-    ...['-accel', 'tcg', '-icount', 'shift=0'],
+    ...[...board.qemu, '-nodefaults', '-nic', 'none'],
+    ...['-display', 'none', '-no-reboot', '-m', '2048', '-accel', 'tcg'],
     ...['-kernel', join(kernel.folder, 'boot', `vmlinuz-${kernel.release}`)],
     ...['-initrd', writeInitrd(guest, withEnv, scratch)],
     // Without slab_nomerge a cache that grows may have the name of another. The options after it save time: with
     // random addresses, qemu would translate the code of each new process again.
     ...[
       '-append',
-      `console=${board.ports.console} loglevel=3 panic=-1 slab_nomerge mitigations=off init_on_alloc=0 norandmaps`,
+      `console=${board.ports.console} loglevel=3 panic=-1 slab_nomerge mitigations=off init_on_alloc=0 norandmaps ${kernelOptions}`,
     ],
-    ...['-chardev', `file,id=console,path=${escapeCommas(consoleFile(kernel))},append=on`],
+    ...['-chardev', `file,id=console,path=${escapeCommas(log)},append=on`],
     ...['-chardev', 'stdio,id=output', '-device', 'virtio-rng-pci'],
     ...listShares(guest).flatMap(({ host, isWritable }, i) => [
       '-virtfs',

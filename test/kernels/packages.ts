@@ -27,6 +27,8 @@ export interface KernelSource {
 }
 
 const PREFIX = 'linux-image-';
+const ETHERNET = 'drivers/net/ethernet';
+const UNUSED_MODULES = ['sound', 'drivers/gpu', 'drivers/media', 'drivers/net/wireless'];
 
 function run(cwd: string, program: string, ...args: string[]): string {
   const env = { ...process.env, LC_ALL: 'C' };
@@ -75,7 +77,8 @@ function unpack(
 /** @param wanted A series, or the name of a package. */
 export function fetchKernel(wanted: string, source: KernelSource, cache: string): Kernel {
   const name = /^linux-image-\d[\w.+-]*$/.test(wanted) ? wanted : findPackage(wanted, source);
-  const kernel = { release: name.slice(PREFIX.length), folder: join(cache, name) };
+  const release = name.slice(PREFIX.length);
+  const kernel = { release, folder: join(cache, release) };
   unpack(
     source.apt,
     () => [name],
@@ -85,17 +88,10 @@ export function fetchKernel(wanted: string, source: KernelSource, cache: string)
         throw new Error(`${name} contains no kernel: name the package that it depends on`);
       if (existsSync(join(root, 'usr/lib/modules'))) run(root, 'ln', '-s', 'usr/lib', 'lib');
       // No guest has these devices, and depmod would read all their drivers.
-      for (const folder of [
-        'sound',
-        'drivers/gpu',
-        'drivers/media',
-        'drivers/net/ethernet',
-        'drivers/net/wireless',
-      ])
-        rmSync(join(root, 'lib/modules', kernel.release, 'kernel', folder), {
-          recursive: true,
-          force: true,
-        });
+      const modules = join(root, 'lib/modules', kernel.release, 'kernel');
+      const vendors = readdirSync(join(modules, ETHERNET)).filter((vendor) => vendor !== 'intel');
+      for (const folder of [...UNUSED_MODULES, ...vendors.map((vendor) => join(ETHERNET, vendor))])
+        rmSync(join(modules, folder), { recursive: true, force: true });
       run(root, 'busybox', 'depmod', '-b', '.', kernel.release);
     },
   );

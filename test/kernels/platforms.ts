@@ -25,7 +25,7 @@ interface Platform {
 }
 
 /** The guests run Debian 12's kernels with the host's programs. */
-const X64: Platform = {
+export const X64: Platform = {
   files: [
     'test/dataplane/io/nft.test.ts',
     'test/dataplane/kernel/conformance.test.ts',

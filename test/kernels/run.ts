@@ -1,21 +1,17 @@
 // `npm run test:kernels`: runs the data path's tests on Debian's kernels under qemu, each file in a guest of its own.
 import { rmSync } from 'node:fs';
-import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
-import { root } from '../../scripts/setup.mjs';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { testFilesOf } from '../../scripts/suites.mjs';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { runTests } from '../../scripts/tap.mjs';
 import { makeTempDir } from '../support/cleanup/index.js';
 import { findProgram } from '../support/prerequisites.js';
-import { consoleFile, inGuest } from './machine.js';
+import { consoleFile, inGuest, KERNELS_CACHE } from './machine.js';
 import { fetchKernel } from './packages.js';
 import { PLATFORMS } from './platforms.js';
 
 const USAGE = `npm run test:kernels -- [--arch ${[...PLATFORMS.keys()].join('|')}] [--kernel SERIES|PACKAGE] [--grep PATTERN] [--jobs N] [FILE or FOLDER…]`;
-const CACHE = join(root, '.shoal/kernels');
 /** One file may take this long. */
 const TIMEOUT_SECONDS = 3600;
 
@@ -45,10 +41,10 @@ function prepare(scratch: string) {
     if (platform === undefined) throw new Error(`unknown architecture ${values.arch}`);
     const files = (positionals.length > 0 ? positionals : platform.files).flatMap(testFilesOf);
     checkHost(platform.tools);
-    const { apt, board } = platform.prepare(CACHE, scratch);
+    const { apt, board } = platform.prepare(KERNELS_CACHE, scratch);
     const { series } = platform;
     const kernels = (values.kernel ?? Object.keys(series)).map((wanted) =>
-      fetchKernel(wanted, { apt, series }, CACHE),
+      fetchKernel(wanted, { apt, series }, KERNELS_CACHE),
     );
     return { files, board, kernels, grep: values.grep, jobs: Number(values.jobs) };
   } catch (error) {
