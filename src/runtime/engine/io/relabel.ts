@@ -5,11 +5,11 @@ import { errorMessage } from '../../../base/error.js';
 import { buildChconArgs, hasSelinux, SHARED_LEVEL } from '../../../base/io/selinux.js';
 import type { Logger } from '../../../base/logger.js';
 import { isSystemPath } from '../../../model/relabel.js';
-import { planRelabelling } from '../../core/relabel-plan.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { engineInfoJson } from '../wire/inspect-json.js';
 import type { EngineClient } from './engine-client.js';
 import { createBindSources } from './old-engine.js';
+import { planRelabelling } from './relabel-plan.js';
 
 /** chcon reports each file that it cannot label. */
 const ERROR_CHARS_MAX = 500;

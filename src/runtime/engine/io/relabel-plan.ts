@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
-import { readLabel } from '../../model/labels.js';
-import { RELABEL_LABEL } from '../../model/relabel.js';
-import type { RuntimeTask } from './runtime.js';
+import { readLabel } from '../../../model/labels.js';
+import { RELABEL_LABEL } from '../../../model/relabel.js';
+import type { RuntimeTask } from '../../core/runtime.js';
 
 /** Policies define the MCS categories c0 to c1023. */
 const CATEGORIES = 1024;

@@ -2,8 +2,8 @@ import t from 'tap';
 import { isSystemPath, RELABEL_LIST } from '../../../src/model/relabel.js';
 import type { ContainerSpec } from '../../../src/model/service-model.js';
 import type { TaskId } from '../../../src/model/swarm-model.js';
-import { planRelabelling } from '../../../src/runtime/core/relabel-plan.js';
 import type { RuntimeTask } from '../../../src/runtime/core/runtime.js';
+import { planRelabelling } from '../../../src/runtime/engine/io/relabel-plan.js';
 import { fc } from '../../support/properties.js';
 
 const taskOf = (label: string, more: Partial<ContainerSpec> = {}, service = 'db'): RuntimeTask => ({
