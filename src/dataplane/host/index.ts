@@ -2,7 +2,6 @@ export type { ItemStatus } from '../../model/listings.js';
 export { EGRESS_BRIDGE } from './core/egress-items.js';
 export { type HostItem, isPlainName, isShoalLink, itemName } from './core/items.js';
 export { EGRESS_OWNER, EgressBridge } from './io/egress-bridge.js';
-export { reachedByHost } from './io/egress-facts.js';
 export { GUARD_OWNER, guardDataPort } from './io/guard.js';
 export { HostState } from './io/host-state.js';
 export { IngressRouting } from './io/ingress-routing.js';

@@ -138,7 +138,7 @@ t.test('subnets that an operator can choose', async (t) => {
   t.strictSame(bad.filter(isEgressSubnet), []);
 });
 
-t.test('the jump precedes a catch-all, and follows every specific drop', async (t) => {
+t.test('the jump precedes the stock REJECT, and follows the drops of an operator', async (t) => {
   const rules = ['-i shoal-out -j ACCEPT'];
   const chain = {
     kind: 'chain',
@@ -155,17 +155,27 @@ t.test('the jump precedes a catch-all, and follows every specific drop', async (
     ...['-A PICKY -d 10.0.0.0/8 -j DROP', '-A PICKY -j REJECT'],
   ];
   const JUMP = '-j OWN';
+  const STOCK = '-j REJECT --reject-with icmp-host-prohibited';
   const placed = [
     [JUMP],
-    [JUMP, '-j REJECT --reject-with icmp-host-prohibited'],
-    ['-d 10.0.0.0/8 -j DROP', JUMP, '-m limit --limit 3/min -j LOG', '-j DROP', '-j PICKY'],
-    [JUMP, '-m comment --comment "999 drop all" -j DROP'],
-    [JUMP, '-j LOGDROP'],
-    ['-i shoal-out -d 10.0.0.0/8 -j DROP', JUMP, '-j DROP'],
+    [JUMP, STOCK],
+    ['-d 10.0.0.0/8 -j DROP', JUMP, '-m limit --limit 3/min -j LOG', STOCK, '-j PICKY'],
+    ['-j DROP', JUMP],
+    ['-j LOGDROP', JUMP],
+    ['-i shoal-out -d 10.0.0.0/8 -j DROP', JUMP, STOCK],
     ['-j DOCKER-USER', JUMP],
     ['-j PICKY', JUMP],
     ['-i shoal-out -j DROP', JUMP],
-    ['-i shoal-out -p tcp -j ACCEPT', '-j DROP', JUMP],
+    ['-i shoal-out -p tcp -j ACCEPT', STOCK, JUMP],
+    ['-s 172.31.0.0/21 -p tcp -j ACCEPT', STOCK, JUMP],
+    ['! -i eth0 -d 192.0.2.0/24 -j ACCEPT', STOCK, JUMP],
+    [
+      '-o docker0 -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT',
+      '-i docker0 ! -o docker0 -j ACCEPT',
+      '-o docker0 -j DOCKER',
+      JUMP,
+      STOCK,
+    ],
   ];
   for (const wanted of placed) {
     const foreign = wanted.filter((rule) => rule !== JUMP);

@@ -16,24 +16,23 @@ function ownRules({ parent, name, replaces = [] }: ChainItem, listing: readonly 
   return rules.filter((rule) => rule === `-j ${name}` || former.includes(rule));
 }
 
-const withoutComment = (rule: string) =>
-  rule.replace(/^-m comment --comment (?:"[^"]*"|[^\s"]+) /, '');
-const dropsAll = (rule: string) => /^-j (?:DROP|REJECT)(?: |$)/.test(withoutComment(rule));
 const isLog = (rule: string) => /(?:^| )-j (?:NF)?LOG(?: |$)/.test(rule);
 const isAccept = (rule: string) => rule.endsWith('-j ACCEPT');
 
-/** Returns whether a rule acts as a policy: it drops all packets, itself or in a chain that singles none out. */
-function isCatchAll(rule: string, listing: readonly string[]): boolean {
-  if (dropsAll(rule)) return true;
-  const target = /^-[jg] (\S+)$/.exec(withoutComment(rule))?.[1];
-  if (target === undefined || target === 'DOCKER-USER') return false;
-  return dropsAll(rulesOf(target, listing).find((one) => !isLog(one) && !isAccept(one)) ?? '');
-}
+/** Oracle's and Red Hat's images end FORWARD with one of these, because a chain's policy cannot be REJECT. */
+const STOCK_REJECTS = [
+  '-j REJECT --reject-with icmp-host-prohibited',
+  '-j REJECT --reject-with icmp6-adm-prohibited',
+];
+
+/** Returns whether a rule accepts new flows from any link, other than those to the bridges of Docker and libvirt. */
+const acceptsFromAnyLink = (rule: string) =>
+  isAccept(rule) && !/(?:^|[^!] )-i |-o (?:docker|br-|virbr)|state RELATED,ESTABLISHED/.test(rule);
 
 /**
- * Returns the parent's rules that precede a `last` jump. A catch-all, such as the REJECT of Oracle's and Red Hat's
- * images, comes after the jump, with the rules that log for it. But if the operator accepts selected traffic of the same
- * input link, the catch-all completes an allow list, and the jump stays behind it.
+ * Returns the parent's rules that precede a `last` jump. A stock REJECT counts as the policy, and so comes after the jump,
+ * with the rules that log for it. But if the operator accepts selected traffic of tasks, it completes an allow list, and
+ * the jump stays behind it, as it does behind any catch-all that the operator wrote.
  */
 function rulesBefore(chain: ChainItem, listing: readonly string[]): string[] {
   const own = ownRules(chain, listing);
@@ -44,13 +43,15 @@ function rulesBefore(chain: ChainItem, listing: readonly string[]): string[] {
   );
   const rules = rulesOf(chain.parent, foreign);
   const links = chain.rules.flatMap((rule) => /^-i \S+ /.exec(rule)?.[0] ?? []);
-  const hasAllowList = foreign.some(
-    (line) =>
-      links.some((link) => line.includes(link)) &&
-      !isLog(line) &&
-      !/ -j (?:DROP|REJECT)\b/.test(line),
-  );
-  const end = hasAllowList ? -1 : rules.findIndex((rule) => isCatchAll(rule, listing));
+  const hasAllowList =
+    rules.some(acceptsFromAnyLink) ||
+    foreign.some(
+      (line) =>
+        links.some((link) => line.includes(link)) &&
+        !isLog(line) &&
+        !/ -j (?:DROP|REJECT)\b/.test(line),
+    );
+  const end = hasAllowList ? -1 : rules.findIndex((rule) => STOCK_REJECTS.includes(rule));
   if (end < 0) return rules;
   return rules.slice(0, rules.slice(0, end).findLastIndex((rule) => !isLog(rule)) + 1);
 }

@@ -96,7 +96,7 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
   const probed = await examineSwarm(client, nodes, present, listed);
   // These problems last until a connection or a large packet passes, which one of the probes may just have done.
   const mayBeOver = overview?.problems.some(({ code }) =>
-    ['published_port_unserved', 'port_failing', 'path_mtu'].includes(code),
+    ['published_port_unserved', 'port_failing', 'path_mtu', 'udp_segmentation_off'].includes(code),
   );
   const report = withProblems(probed, mayBeOver ? await read() : overview, countLosses(nodes));
   if (asked.length < nodes.length)
