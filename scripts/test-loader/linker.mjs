@@ -90,15 +90,21 @@ function compile(url) {
   const isCacheable = url.endsWith('.mjs') || !DYNAMIC_IMPORT.test(source);
   // The tag covers V8's version and flags. V8 checks neither the source's content nor its own data, so the checksum does.
   const cachePath = `${path}.${cachedDataVersionTag()}.cache`;
-  const seed = crc32(source, crc32(process.version + url));
-  const cachedData = isCacheable ? readCache(cachePath, seed) : undefined;
-  const module = new vm.SourceTextModule(source, {
+  const seed = crc32(source, crc32(process.version + process.arch + url));
+  /** @type {import('node:vm').SourceTextModuleOptions} */
+  const options = {
     identifier: url,
-    cachedData,
     initializeImportMeta: (meta) => Object.assign(meta, { url }),
     importModuleDynamically: (specifier) => importDynamically(resolve(specifier, url)),
-  });
-  if (isCacheable && cachedData === undefined)
+  };
+  try {
+    const cachedData = isCacheable && readCache(cachePath, seed);
+    if (cachedData) return new vm.SourceTextModule(source, { ...options, cachedData });
+  } catch {
+    // The cache is missing or truncated, or V8 has rejected it.
+  }
+  const module = new vm.SourceTextModule(source, options);
+  if (isCacheable)
     // @ts-expect-error Node's type declarations lack this method.
     writeCache(cachePath, seed, module.createCachedData());
   return module;
@@ -106,13 +112,9 @@ function compile(url) {
 
 /** @param {string} path @param {number} seed */
 function readCache(path, seed) {
-  try {
-    const bytes = readFileSync(path);
-    const data = bytes.subarray(0, -CHECKSUM_BYTES);
-    return bytes.readUInt32LE(data.length) === crc32(data, seed) ? data : undefined;
-  } catch {
-    return undefined;
-  }
+  const bytes = readFileSync(path);
+  const data = bytes.subarray(0, -CHECKSUM_BYTES);
+  return bytes.readUInt32LE(data.length) === crc32(data, seed) ? data : undefined;
 }
 
 /** @param {string} path @param {number} seed @param {Buffer} data */
