@@ -50,7 +50,7 @@ export const PODMAN_SOCKET_ON = 'systemctl enable --now podman.socket';
 export const LOSSY_LINKS =
   "check the cables, switches and rate limits on that way; 'ip -s link' on both nodes counts errors and drops";
 const MOVE_SERVICES =
-  "run 'shoal service update --network-add NEW SERVICE' for all services of the old one, then 'shoal service update --network-rm OLD SERVICE'";
+  "run 'shoal service update --network-add NEW SERVICE' for all services of the old one, then 'shoal service update --network-rm OLD SERVICE', and finally 'shoal network rm OLD'";
 const FREE_SPACE = 'free some space, or move the data folder (--data-dir)';
 const READ_WARNINGS = "if that goes on, read the agent's log: 'journalctl -u shoal -p warning'";
 const FEWER_ENDPOINTS = 'put fewer endpoints on the networks of this node';

@@ -109,3 +109,12 @@ t.test('a proxy that reaches no task blames the firewall only with a reason', as
     ['iptables -A INPUT -i shoal-ingress -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT'],
   );
 });
+
+t.test("a remedy that would override the operator's rule says so", async (t) => {
+  const remedy = (isPolicy: boolean) =>
+    egressProblems([
+      { address: 'gateway', stage: 'received', blocker: { ...IPTABLES, isPolicy } },
+    ])[0]?.remedy;
+  t.match(remedy(false), / -I .*change nothing if you restrict tasks on purpose/);
+  t.match(remedy(true), / -A .*save the rules$/);
+});

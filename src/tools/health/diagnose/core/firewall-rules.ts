@@ -125,6 +125,10 @@ const createEgressProblem = defineProblems({
   }),
 });
 
+/** The remedy goes before the rule that drops, which may close only the LAN. */
+const UNLESS_DELIBERATE =
+  'but change nothing if you restrict tasks on purpose, since only nearby addresses were tried';
+
 /** One target that tasks can reach is enough: the operator may have closed the others on purpose. */
 export function egressProblems(all: readonly EgressProbe[]): DetectedProblem[] {
   if (all.some(({ stage }) => stage === 'complete')) return [];
@@ -145,5 +149,7 @@ export function egressProblems(all: readonly EgressProbe[]): DetectedProblem[] {
     blocker === undefined || stage === 'sent' || stage === 'unmasqueraded'
       ? undefined
       : { place: describeBlocker(blocker), remedy: allowRemedy(blocker, { kind: 'egress' }) };
-  return [createProblem('no_egress/lost', { address, stage, drop })];
+  const problem = createProblem('no_egress/lost', { address, stage, drop });
+  if (drop === undefined || blocker?.isPolicy) return [problem];
+  return [{ ...problem, remedy: `${problem.remedy}; ${UNLESS_DELIBERATE}` }];
 }

@@ -135,7 +135,11 @@ function portsOf(
   const ports = published.map(
     (port): Port => ({ ...gossip, use: 'published', protocol: 'tcp', port }),
   );
-  if (node.id === identity.nodeId) return ports;
+  if (node.id === identity.nodeId) {
+    if (ownAddresses().includes(gossip.address)) return ports;
+    // The node advertises its NAT's address, and many NATs do not hairpin.
+    return ports.map((port) => ({ ...port, address: '127.0.0.1' }));
+  }
   ports.push(
     { use: 'data', protocol: 'udp', address: node.dataPathAddress, port: dataPathPort },
     { ...gossip, protocol: 'udp' },
