@@ -27,7 +27,7 @@ const STOCK_REJECTS = [
 
 /** Returns whether a rule accepts new flows from any link, other than those to the bridges of Docker and libvirt. */
 const acceptsFromAnyLink = (rule: string) =>
-  isAccept(rule) && !/(?:^|[^!] )-i |-o (?:docker|br-|virbr)|state RELATED,ESTABLISHED/.test(rule);
+  isAccept(rule) && !/(?:^|[^!] )-i |-o (?:docker|br-|virbr)| RELATED,ESTABLISHED/.test(rule);
 
 /**
  * Returns the parent's rules that precede a `last` jump. A stock REJECT counts as the policy, and so comes after the jump,
