@@ -4,7 +4,8 @@ import { PROFILES, type Profile } from './profiles.js';
 import { checkTransfers, deploy, shoal } from './traffic.js';
 import { cannotBuildWorld, World } from './world.js';
 
-const OPTIONS = { skip: cannotBuildWorld, timeout: 1_200_000 };
+/** tap modifies the options of a test, so each needs its own. */
+const options = () => ({ skip: cannotBuildWorld, timeout: 1_200_000 });
 
 async function build(t: Test, sites: readonly [Profile, ...string[]][]) {
   const world = await World.boot(t);
@@ -15,7 +16,7 @@ async function build(t: Test, sites: readonly [Profile, ...string[]][]) {
   return { world, hosts: providers.flatMap(({ hosts }) => hosts) };
 }
 
-t.test('three managers join through the addresses that ssh dialled', OPTIONS, async (t) => {
+t.test('three managers join through the addresses that ssh dialled', options(), async (t) => {
   const { world, hosts } = await build(t, [
     [PROFILES.aws, 'a', 'b'],
     [PROFILES.gcp, 'c'],
@@ -34,7 +35,7 @@ t.test('three managers join through the addresses that ssh dialled', OPTIONS, as
   await checkTransfers(t, world, hosts);
 });
 
-t.test('a worker at home joins a manager that advertises its NAT', OPTIONS, async (t) => {
+t.test('a worker at home joins a manager that advertises its NAT', options(), async (t) => {
   const { world, hosts } = await build(t, [
     [PROFILES.aws, 'a'],
     [PROFILES.pppoe, 'b'],
@@ -56,14 +57,14 @@ t.test('a worker at home joins a manager that advertises its NAT', OPTIONS, asyn
   await checkTransfers(t, world, hosts);
 });
 
-t.test('node add warns of missing egress before any task exists', OPTIONS, async (t) => {
+t.test('node add warns of missing egress before any task exists', options(), async (t) => {
   const boot = "nft 'table inet own { chain out { type filter hook forward priority 0; drop; }; }'";
   const { world, hosts } = await build(t, [[{ ...PROFILES.gcp, boot }, 'a']]);
   const { stderr } = await world.site.run(`shoal node add ${hosts[0]?.destination}`);
   t.match(stderr, /^warning: admin@11.0.2.1: tasks have no egress/m);
 });
 
-t.test('no second swarm is planned by accident', OPTIONS, async (t) => {
+t.test('no second swarm is planned by accident', options(), async (t) => {
   const { world, hosts } = await build(t, [[PROFILES.pppoe, 'a', 'b']]);
   const [first, second] = hosts.map(({ destination }) => destination);
   await shoal(world, `node add ${first}`);

@@ -49,7 +49,7 @@ say loader "$(ls /lib64/ld-linux-x86-64.so.2 /lib/ld-linux-aarch64.so.1)"
 say cpu "$(grep -m1 -E '^(flags|Features)' /proc/cpuinfo)"
 say selinux "$(cat /sys/fs/selinux/enforce)"
 say uid-map "$(cat /proc/self/uid_map)"
-say controllers "$(cat /sys/fs/cgroup/cgroup.controllers || ls /sys/fs/cgroup)"
+say controllers "$(cat /sys/fs/cgroup/cgroup.controllers && echo v2 || ls /sys/fs/cgroup)"
 say missing-modules "$([ -e "/lib/modules/$(uname -r)/modules.dep" ] && command -v modprobe >/dev/null &&
   for name in ${MODULES.join(' ')}; do [ -d /sys/module/$name ] || modprobe -qn $name || echo $name; done)"
 say hostname "$(uname -n)"
