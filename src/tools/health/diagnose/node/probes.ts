@@ -20,6 +20,8 @@ import {
   probeMss,
 } from '../../../../dataplane/inspect/index.js';
 import { openTcpSocketWithMss, RawSocket } from '../../../../dataplane/io/index.js';
+import { ENCRYPTION_OVERHEAD_BYTES } from '../../../../dataplane/wire/encrypted.js';
+import { sendsEncrypted } from '../../../../model/encryption.js';
 import {
   type Arrivals,
   PROBE_COPIES,
@@ -195,6 +197,9 @@ function overlayProber(swarm: SwarmParts, { run, sender }: ProbeRequest) {
   }
   const from = hosts.get(swarm.identity.nodeId);
   const paths = swarm.paths.list();
+  const network = swarm.assignments.networks.find(({ id }) => id === ingress.saved.networkId);
+  // A path's inner MTU is that of plain networks.
+  const overheadBytes = network && sendsEncrypted(network) ? ENCRYPTION_OVERHEAD_BYTES : 0;
   const socket = openOverlay(ingress.saved.ifname);
   return {
     close: () => socket.close(),
@@ -203,7 +208,7 @@ function overlayProber(swarm: SwarmParts, { run, sender }: ProbeRequest) {
       const to = hosts.get(nodeId);
       if (from === undefined || to === undefined || to === from) return undefined;
       const pathBytes = paths.find(({ node }) => node === nodeId)?.innerMtuBytes;
-      const mtuBytes = Math.min(ingress.mtuBytes, pathBytes ?? ingress.mtuBytes);
+      const mtuBytes = Math.min(ingress.mtuBytes, (pathBytes ?? Infinity) - overheadBytes);
       const frames = OVERLAY_PROBES.map((kind) =>
         encodeOverlayProbe({ run, sender, kind, from, to, mtuBytes }),
       );
