@@ -53,6 +53,7 @@ t.test('a worker at home joins a manager that advertises its NAT', options(), as
   const output = await shoal(world, `node add ${home}`);
   t.comment(output);
   t.match(output, / b +192.168.1.10 +worker /);
+  t.notMatch(output, 'udp_segmentation_off', 'batches pass links without checksum offload');
   await deploy(world, hosts);
   await checkTransfers(t, world, hosts);
 });

@@ -50,8 +50,11 @@ __attribute__((section("program/source_port"))) int source_port(struct __sk_buff
   __u32 udp_bytes = is_ipv4 ? (ip[2] << 8 | ip[3]) - (ip[0] & 15) * 4 : ip[4] << 8 | ip[5];
   __u32 at = skb->len - udp_bytes;
   __be16 port = sender->data_port;
-  adjust_checksum(skb, at + __builtin_offsetof(struct udphdr, check), udp.source, port,
-                  BPF_F_MARK_MANGLED_0 | sizeof port);
+  // A GSO batch holds only the sum of the pseudo-header, which has no ports. On a link without checksum offload it is
+  // not CHECKSUM_PARTIAL (Linux 6.11 and later), so the helper would change that sum and corrupt every segment.
+  if (!skb->gso_size)
+    adjust_checksum(skb, at + __builtin_offsetof(struct udphdr, check), udp.source, port,
+                    BPF_F_MARK_MANGLED_0 | sizeof port);
   store(skb, at, &port, sizeof port, 0);
   return TC_ACT_UNSPEC;
 }
