@@ -261,7 +261,7 @@ export function datagramConformance(t: Test, { driver, knowsTarget }: DatagramCo
   t.test('ends idle flows', async (t) => {
     const [published, target] = [await freePort(), await freePort()];
     await udpBackend(t, NAMES[0], target);
-    const ingress = openIngress(t, driver({ udpIdleTimeoutMs: 50 }));
+    const ingress = openIngress(t, driver({ udpIdleTimeoutMs: 500 }));
     ingress.update(inputs('udp', published, target, [endpoint(NAMES[0])]));
     await askUdp(await udpClient(t), 'x', published);
     await until(() => ingress.stats().flows === 0);

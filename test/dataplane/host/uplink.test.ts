@@ -57,8 +57,11 @@ for (const hasNft of [true, false])
       );
       // A neighbour advertisement without the router flag would withdraw the route.
       shell(client, 'sysctl -qw net.ipv6.conf.eth0.forwarding=1');
-      advertise(900);
-      await eventually('the host has a router', hasRouter);
+      // The host ignores advertisements until the sender's link-local address has passed duplicate address detection.
+      await eventually('the host has a router', () => {
+        advertise(900);
+        return hasRouter();
+      });
       const before = settings();
       const agent = await site.startAgent();
       t.ok(hasRouter(), 'the advertised route stays');
