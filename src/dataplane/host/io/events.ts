@@ -84,7 +84,7 @@ function isExpiredNeighbor({ type, body }: NetlinkMessage): boolean {
   return type === RTM.DELNEIGH && body.readUInt16LE(NDMSG_STATE_OFFSET) === NUD_STALE;
 }
 
-/** VPNs override the default route with two halves. */
+/** VPNs override the default route with two /1 routes, such as 0.0.0.0/1 and 128.0.0.0/1. */
 function isAboutDefaultRoute({ type, body }: NetlinkMessage): boolean {
   return (type === RTM.NEWROUTE || type === RTM.DELROUTE) && body.readUInt8(1) <= 1;
 }

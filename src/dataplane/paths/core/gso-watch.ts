@@ -24,7 +24,7 @@ interface GsoPath {
 export type GsoRequest =
   /** The driver has sent GSO batches to these endpoints. */
   | { readonly kind: 'batched'; readonly endpoints: readonly string[] }
-  /** Checks these paths now, whether or not they carry batches. */
+  /** Probes these paths with GSO batches now, even if they are idle. */
   | { readonly kind: 'check-gso'; readonly peers: readonly string[] };
 
 type GsoInput =
