@@ -1,10 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorMessage } from '../../base/error.js';
+import { errorCode, errorMessage } from '../../base/error.js';
 import { type AgentClient, isAgentAway } from '../../cli/client/agent-client.js';
 import type { TaskJson } from '../../cli/client/docker-json.js';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { CliError, ignoreCliError, specError } from '../../cli/error.js';
-import { poll, type WaitOptions, waitConverged } from '../../cli/stack/wait.js';
+import { newestFirst, poll, type WaitOptions, waitConverged } from '../../cli/stack/wait.js';
 import { readDataWait } from '../../model/task-reasons.js';
 import { changeService } from './change-service.js';
 import { hasFailed, isActiveTask, isServiceUpdating } from './core/inventory.js';
@@ -165,9 +165,7 @@ export class Cutover {
     const running = tasks.filter(
       (one) => one.DesiredState === 'running' && one.Status.State === 'running',
     );
-    const failed = tasks
-      .toSorted((a, b) => Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt))
-      .find(({ Status }) => Status.Err);
+    const failed = newestFirst(tasks).find(({ Status }) => Status.Err);
     return {
       service,
       running: running.map(({ ID }) => ID),
@@ -208,15 +206,19 @@ export class Cutover {
     await delay((UpdateConfig?.Monitor || MONITOR_NS) / 1e6, undefined, {
       signal: this.#wait.signal,
     });
-    const failed = (await this.#failedHere()).find(({ ID }) => !earlier.has(ID));
-    if (failed !== undefined) throw specError('a task failed', failed.Status.Err ?? failed.ID);
+    await this.#throwIfFailedSince(earlier);
     // A task may also have failed just before `earlier` was read.
-    await waitConverged(
-      this.#here,
-      this.#name,
-      { ...this.#wait, timeoutMs: 0, print: () => {} },
-      'update',
-    );
+    const once = { ...this.#wait, timeoutMs: 0, print: () => {} };
+    await waitConverged(this.#here, this.#name, once, 'update').catch(async (error: unknown) => {
+      if (errorCode(error) === 'CLI_SPEC') await this.#throwIfFailedSince(before);
+      throw error;
+    });
+  }
+
+  /** @param known IDs of the tasks that had already failed. */
+  async #throwIfFailedSince(known: ReadonlySet<string>): Promise<void> {
+    const failed = newestFirst(await this.#failedHere()).find(({ ID }) => !known.has(ID));
+    if (failed !== undefined) throw specError('a task failed', failed.Status.Err ?? failed.ID);
   }
 
   async #failedHere(): Promise<TaskJson[]> {

@@ -92,6 +92,9 @@ const task = (NodeID: string, State = 'running', DesiredState = State) => ({
   Spec: {},
   Status: { State, Timestamp: '' },
 });
+const client = (call: (method: string, path: string) => Promise<unknown>) =>
+  ({ call, get: (path: string) => call('GET', path) }) as unknown as AgentClient;
+const NO_WAIT = { timeoutMs: 0, signal: new AbortController().signal, print: () => {} };
 
 t.test('a service that cannot run twice has no tasks before its cutover', async (t) => {
   const cases = [
@@ -595,17 +598,14 @@ t.test(
         const one = service({}, { Mode });
         const crashed = task('a', 'failed', 'shutdown');
         let tasks: object[] = [{ ...crashed, Status: { State: 'failed', Err: 'exit 1' } }];
-        const client = (call: (method: string, path: string) => Promise<unknown>) =>
-          ({ call, get: (path: string) => call('GET', path) }) as unknown as AgentClient;
         const sockets = {
           docker: client(async (_, path) => (path.startsWith('/tasks') ? tasks : one)),
           here: client(() => Promise.reject(new Error('refused'))),
         };
-        const wait = { timeoutMs: 0, signal: new AbortController().signal, print: () => {} };
         const cutover = new Cutover(
           sockets,
           plan({ services: [one] }).at(-1)?.move as ServiceMove,
-          wait,
+          NO_WAIT,
         );
         await t.rejects(cutover.run(), { message: 'refused' });
         tasks = [...tasks, next];
@@ -616,3 +616,39 @@ t.test(
       }
   },
 );
+
+t.test('a cutover reports a failed task, whichever request first sees the failure', async (t) => {
+  const Mode = { Replicated: { Replicas: 1 } };
+  const one = service({}, { Mode, UpdateConfig: { Monitor: 1 } });
+  const steps = plan({ services: [one] });
+  const crashed = {
+    ...task('a', 'failed', 'shutdown'),
+    Status: { State: 'failed', Err: 'exit 1' },
+  };
+  const connect = (json: ServiceJson, readTask: () => object) =>
+    client(async (_, path) => (path.startsWith('/tasks') ? [readTask()] : json));
+  const cutOver = (readTask: () => object) =>
+    new Cutover(
+      {
+        docker: connect(one, () => task('a')),
+        here: connect({ ...one, Spec: specOf(steps) }, readTask),
+      },
+      steps.at(-1)?.move as ServiceMove,
+      NO_WAIT,
+    ).run();
+  let total = 0;
+  await cutOver(() => {
+    total++;
+    return task('a');
+  });
+  // The second request finds the service converged.
+  t.ok(total > 2);
+  for (let healthy = 2; healthy < total; healthy++) {
+    let requests = 0;
+    await t.rejects(
+      cutOver(() => (requests++ < healthy ? task('a') : crashed)),
+      { message: /^a task failed: exit 1$/ },
+      `after ${healthy} requests`,
+    );
+  }
+});
