@@ -185,7 +185,7 @@ t.test('images travel between real engines', { skip, timeout: 300_000 }, async (
     const tags = await Promise.all(
       engines.map((one) => docker(one, 'images', '--format', '{{.Repository}}:{{.Tag}}')),
     );
-    t.notMatch(tags.join(), /api:1/, 'the tag of the sender is not set');
+    t.notMatch(tags.join('\n'), /api:1$/m, 'the tag of the sender is not set');
     await on('service', 'rm', 'api');
   });
 
