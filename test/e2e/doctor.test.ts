@@ -25,7 +25,7 @@ async function expectFindings(
     const result = await lab.shoal('a', 'doctor', '--json', ...flags);
     const wrong = differences(findingsOf(result), expected);
     if (wrong.length > 0 && performance.now() < endMs) continue;
-    t.strictSame(wrong, []);
+    t.strictSame(wrong, [], `unexpected or missing findings: ${wrong.join('; ') || 'none'}`);
     return result.code;
   }
 }
@@ -144,6 +144,10 @@ t.test('faults of the network', { skip }, async (t) => {
       'a,b,vm',
     ),
   ]);
+  // The warning becomes a failure when the restart grace ends, or if the node's path needs its agent, as TCP does.
+  await lab.dockerMust('a', 'node', 'update', '--label-add', 'shoal.restart-grace=10m', 'vm');
+  await lab.allow('r');
+  await expectFindings(t, lab, [], '--nodes', 'a,vm');
   process.kill(lab.lab.node('vm').agent!.pid, 'SIGKILL');
   await expectFindings(
     t,
