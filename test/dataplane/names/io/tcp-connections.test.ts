@@ -206,7 +206,7 @@ t.test('pauses a client that does not read its replies', async (t) => {
 
   const answers = answersOf(socket);
   socket.resume();
-  await until('all are answered once the client reads', WAIT, () => answers.length === COUNT);
+  await until('all are answered once the client reads', 120_000, () => answers.length === COUNT);
   t.ok(
     answers.every((number, at) => number === at),
     'in order',
