@@ -5,22 +5,14 @@ import { builtProgram } from '../../src/base/io/package-root.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { TestLab } from './support/lab.js';
-import { must, run, start } from './support/process.js';
+import { startLosslessLoad } from './support/lossless-load.js';
+import { must, run } from './support/process.js';
 
 /** For longer runs with faults: `npm run chaos -- ingress`. */
 
 const skip = skipUnless('lab', 'curl', 'docker', 'node', 'nft');
 const programs = builtProgram('test/chaos/programs');
 const PORT = 8080;
-
-/** Output of `http-load.js`, by kind of request. */
-interface LoadReport {
-  readonly [kind: string]: {
-    readonly count: number;
-    readonly failed: number;
-    readonly failures: readonly string[];
-  };
-}
 
 /** Responds with the first line that it receives: a PROXY header. */
 const FIRST_LINE = `require('net').createServer((s) => {
@@ -137,9 +129,7 @@ t.test(
       });
     };
     const server = ['host', process.execPath, join(programs, 'http-server.js')];
-    const monitor = [
-      ...['--update-monitor', '200ms', '--update-parallelism', '2', '--label', 'shoal.drain=1s'],
-    ];
+    const monitor = ['--update-monitor', '200ms', '--update-parallelism', '2'];
     await create('web', PORT, 4, ...monitor, ...server);
     const firstLine = ['host', process.execPath, '-e', FIRST_LINE];
     await create('proxied', 8082, 1, '--label', 'shoal.client-address=proxy-v1', ...firstLine);
@@ -152,26 +142,9 @@ t.test(
     await createEcho();
     await untilRunning('web', 4);
 
-    /** @returns A function that ends the load, and asserts that no request has failed. */
-    const startLoad = (t: Test, options: object) => {
-      const argv = [process.execPath, join(programs, 'http-load.js'), JSON.stringify(options)];
-      const load = start(t, lab.lab.commandIn('node1', argv));
-      return async () => {
-        const { stdout, stderr } = await load.stop();
-        const report = JSON.parse(stdout || '{}') as LoadReport;
-        t.ok((report['new']?.count ?? 0) > 100, stderr);
-        for (const [kind, { count, failed, failures }] of Object.entries(report))
-          t.equal(
-            failed,
-            0,
-            `${kind}: ${failed} of ${count} requests failed: ${failures[0] ?? ''}`,
-          );
-      };
-    };
-
     await t.test('no request fails while the service is updated and scaled', async (t) => {
       const targets = lab.lab.nodes.map(({ address }) => `${address}:${PORT}`);
-      const stop = startLoad(t, {
+      const stop = await startLosslessLoad(t, lab, {
         targets,
         rate: 100,
         keepAlive: 6,
@@ -198,7 +171,12 @@ t.test(
         docker('service', 'ps', '-f', 'desired-state=running', '--format', '{{.Node}}', 'single');
       const home = await findNode();
       const targets = lab.lab.nodes.map(({ address }) => `${address}:8086`);
-      const stop = startLoad(t, { targets, rate: 200, keepAlive: 0, downloads: 0 });
+      const stop = await startLosslessLoad(t, lab, {
+        targets,
+        rate: 200,
+        keepAlive: 0,
+        downloads: 0,
+      });
       await docker('node', 'update', '--availability', 'drain', home);
       await until('the task has moved', 60_000, async () => !(await findNode()).includes(home));
       await untilRunning('single', 1);

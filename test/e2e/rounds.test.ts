@@ -5,15 +5,14 @@ import { builtProgram } from '../../src/base/io/package-root.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { TestLab } from './support/lab.js';
-import { run, start } from './support/process.js';
+import { startLosslessLoad } from './support/lossless-load.js';
+import { run } from './support/process.js';
 
 const skip = skipUnless('lab', 'docker', 'node', 'curl');
 const programs = builtProgram('test/chaos/programs');
 const PORT = 8080;
 /** This is more than the members that are all connected to each other, so some must relay. */
 const NODES = 10;
-
-type LoadReport = Record<string, { count: number; failed: number; failures: string[] }>;
 
 t.test('updates lose no request while nodes relay the rounds', { skip }, async (t) => {
   const lab = await TestLab.up(t, { nodes: NODES });
@@ -25,7 +24,7 @@ t.test('updates lose no request while nodes relay the rounds', { skip }, async (
   await docker(
     ...['service', 'create', '--quiet', '--name', 'web', '--replicas', '4'],
     ...['--publish', `${PORT}:80`, '--constraint', 'node.labels.web==1'],
-    ...['--update-monitor', '200ms', '--label', 'shoal.drain=2s'],
+    ...['--update-monitor', '200ms'],
     ...['host', process.execPath, join(programs, 'http-server.js')],
   );
 
@@ -35,8 +34,7 @@ t.test('updates lose no request while nodes relay the rounds', { skip }, async (
       name === spared ? [] : `${address}:${PORT}`,
     );
     const options = { targets, rate: 100, downloads: 3, downloadMs: 500 };
-    const argv = [process.execPath, join(programs, 'http-load.js'), JSON.stringify(options)];
-    const load = start(t, lab.lab.commandIn('node1', argv));
+    const stop = await startLosslessLoad(t, lab, options);
     const format = '{{with .UpdateStatus}}{{.State}} {{.StartedAt}}{{end}}';
     const earlier = await inspect(format);
     await docker('service', 'update', '--detach', '--force', ...flags, 'web');
@@ -44,11 +42,7 @@ t.test('updates lose no request while nodes relay the rounds', { skip }, async (
       const status = await inspect(format);
       return status !== earlier && status.startsWith('completed');
     });
-    const { stdout, stderr } = await load.stop();
-    const report = JSON.parse(stdout || '{}') as LoadReport;
-    t.ok((report['new']?.count ?? 0) > 100, stderr);
-    for (const [kind, { count, failed, failures }] of Object.entries(report))
-      t.equal(failed, 0, `${kind}: ${failed} of ${count} requests failed: ${failures[0] ?? ''}`);
+    await stop();
   };
   const logOf = (node: string) => readFileSync(lab.lab.node(node).logFile, 'utf8');
 

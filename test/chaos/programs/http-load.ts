@@ -14,6 +14,8 @@ export interface LoadOptions {
   readonly targets: readonly string[];
   /** Requests per second, each on a new connection. */
   readonly rate?: number;
+  /** Requests of `rate` are skipped while this many are pending, so that slow servers build no unbounded backlog. */
+  readonly pendingMax?: number;
   /** Kept connections, each with `keepAliveRate` requests per second. */
   readonly keepAlive?: number;
   readonly keepAliveRate?: number;
@@ -57,6 +59,7 @@ export type LoadReport = Readonly<Partial<Record<Kind, KindReport>>>;
 const {
   targets,
   rate = 0,
+  pendingMax = Number.POSITIVE_INFINITY,
   keepAlive = 0,
   keepAliveRate = 10,
   downloads = 0,
@@ -383,7 +386,8 @@ process.on('SIGTERM', async () => {
 
 for (let i = 0; i < keepAlive; i += 1) void keepConnection((i * 1_000) / keepAliveRate / keepAlive);
 for (let i = 0; i < downloads; i += 1) void download();
-if (onceTool === '') repeatAt(rate, (_, dueMs) => getOnce('new', '/', dueMs));
+if (onceTool === '')
+  repeatAt(rate, (_, dueMs) => pending < pendingMax && getOnce('new', '/', dueMs));
 else if (rate > 0) startOnceTool();
 repeatAt(udpRate, echo);
 process.stderr.write('load started\n');
