@@ -35,6 +35,11 @@ const NETWORK_FLAGS = [
 ] as const;
 type CreateFlags = FlagValues<typeof NETWORK_FLAGS>;
 
+const UPDATE_FLAGS = [
+  repeatable('--route-add <route>', 'add or replace a route: PREFIX via NODE... [from ADDRESS]'),
+  repeatable('--route-rm <prefix>', 'remove the route to a prefix'),
+] as const;
+
 const CONNECT_FLAGS = [
   repeatable('--alias <name>', 'additional DNS name'),
   repeatable('--driver-opt <key=value>', 'driver option'),
@@ -86,6 +91,14 @@ async function create(name: string, flags: CreateFlags): Promise<void> {
     },
   });
   console.log(id);
+}
+
+async function update(network: string, flags: FlagValues<typeof UPDATE_FLAGS>): Promise<void> {
+  const { routeAdd: add = [], routeRm: remove = [] } = flags;
+  if ([...add, ...remove].join('').trim() === '')
+    throw usage('there is nothing to update: give --route-add or --route-rm');
+  await clientOf(flags).call('POST', `/shoal/v1${pathOf(network)}/routes`, { add, remove });
+  console.log(network);
 }
 
 async function moveIngress(flags: ListFlags): Promise<void> {
@@ -145,13 +158,21 @@ async function disconnect(network: string, container: string, flags: ForceFlags)
   await clientOf(flags).call('POST', `${pathOf(network)}/disconnect`, body);
 }
 
-/** Declares the commands that `docker network` has too, and `move-ingress`. */
+/** Declares the commands that `docker network` has too, `update` and `move-ingress`. */
 export function addNetworkObjectCommands(network: ShoalCommand): void {
   addOptions(network.command('create'), NETWORK_FLAGS)
     .argument('<name>')
     .description('Create a network')
     .examples('shoal network create --attachable mesh')
     .agentAction(create);
+  addOptions(network.command('update'), UPDATE_FLAGS)
+    .argument('<network>')
+    .description("Change a network's routes without restarting its tasks")
+    .examples(
+      "shoal network update site --route-add '192.168.1.0/24 via edge1 edge2'",
+      'shoal network update site --route-rm 192.168.1.0/24',
+    )
+    .agentAction(update);
   addListFlags(network.command('ls').alias('list'), 'network')
     .description('List networks')
     .option('--no-trunc', 'do not truncate ids')

@@ -45,6 +45,8 @@ import {
   TEXT,
   WEIGHTS,
 } from './label-values.js';
+import { NETWORK_ROUTES } from './network-route-syntax.js';
+import { NETWORK_ROUTES_LEVEL } from './network-routes.js';
 import { ACCEPT_RULES, REACH_RULES } from './policy-rules.js';
 import { RELABEL_LIST } from './relabel.js';
 import type { Labels } from './swarm-model.js';
@@ -415,6 +417,14 @@ export const LABELS = {
     syntax: oneOfSyntax('enforce', 'audit', 'off'),
     ifInvalid: 'enforce',
     help: 'whether flows that no rule allows are denied or only reported',
+  },
+
+  'shoal.routes': {
+    scopes: ['network'],
+    refusedOn: ['network'],
+    level: NETWORK_ROUTES_LEVEL,
+    syntax: NETWORK_ROUTES,
+    help: 'prefixes that the network reaches through gateway nodes',
   },
 
   'shoal.devices': {

@@ -1,7 +1,7 @@
 /** The fields of a network, from which `swarm-model.ts` derives their types. The schemas check types only. */
 import * as z from 'zod';
 import { ENCRYPTION_PHASES } from './object-values.js';
-import { metaFields, networkIdSchema } from './value-schemas.js';
+import { metaFields, networkIdSchema, nodeIdSchema } from './value-schemas.js';
 
 const labels = z.record(z.string(), z.string());
 
@@ -27,6 +27,13 @@ export const networkSpecSchema = z.object({
   ipam: z.array(subnetSpecSchema),
 });
 
+const routeSchema = z.object({
+  prefix: z.string(),
+  via: z.array(z.string()),
+  address: z.string().exactOptional(),
+  gateways: z.array(nodeIdSchema),
+});
+
 export const networkSchema = z.object({
   id: networkIdSchema,
   ...metaFields,
@@ -40,4 +47,6 @@ export const networkSchema = z.object({
   isSealed: z.literal(true).exactOptional(),
   /** Only a network that began without encryption has this. The last phase comes with `isSealed`. */
   encryptionPhase: z.enum(ENCRYPTION_PHASES).exactOptional(),
+  /** The routes in effect; see `NetworkRoute`. Absent if there are none. */
+  routes: z.array(routeSchema).exactOptional(),
 });

@@ -473,6 +473,11 @@ export class FakeBackend implements ApiBackend, SwarmManager {
     this.#ask('updateEncryption', request);
   }
 
+  async updateRoutes(id: string, changes: unknown): Promise<NetworkObject> {
+    this.#ask('updateRoutes', id, changes);
+    return this.networkObjects.find((network) => network.id === id) as NetworkObject;
+  }
+
   moveIngress(): Promise<NetworkObject> {
     return Promise.reject(new SwarmError({ code: 'SWARM_INVALID' }, 'no overlap'));
   }

@@ -17,7 +17,7 @@ const EXPECTED: Readonly<Record<CommandPlace, string>> = {
     access ssh-key ls revoke;
     service create update scale rollback ls ps inspect rm logs exec rebalance run; stack deploy history rollback ls services ps rm;
     secret create ls inspect rm; config create ls inspect rm; volume ls export import move pin release rm;
-    network attachments create ls inspect rm prune connect disconnect move-ingress; policy check suggest;
+    network attachments create update ls inspect rm prune connect disconnect move-ingress; policy check suggest;
     swarm init join leave join-token update unlock-key unlock ca list; node ls ps inspect update promote demote rm add upgrade;
     backup setup run ls restore disable;
     snapshot save inspect restore; doctor; trace; capture; host show; report; fault add ls rm; gameday;

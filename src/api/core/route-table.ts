@@ -132,6 +132,7 @@ export const AGENT_RULES = {
   'POST /shoal/v1/attachments': admin,
   'DELETE /shoal/v1/attachments/:id': admin,
   'POST /shoal/v1/detach': admin,
+  'POST /shoal/v1/networks/:id/routes': admin,
   'POST /shoal/v1/ingress/move': admin,
   'GET /shoal/v1/encryption': viewer,
   'POST /shoal/v1/encryption': admin,

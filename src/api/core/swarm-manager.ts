@@ -1,6 +1,7 @@
 import type { Credential, CredentialRequest, IssuedCredential } from '../../model/access.js';
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
 import type { HistoryItem, RequestItem } from '../../model/history.js';
+import type { RouteChanges } from '../../model/network-routes.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import type { StackHistory, StackRow, TurnRef, TurnRequest } from '../../model/releases.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../model/service-model.js';
@@ -52,6 +53,7 @@ export interface SwarmManager {
   removeNode(id: string, force: boolean): Promise<void>;
 
   createNetwork(spec: NetworkSpec): Promise<NetworkObject>;
+  updateRoutes(id: NetworkObject['id'], changes: RouteChanges): Promise<NetworkObject>;
   subnetConflicts(networks: readonly NetworkObject[]): readonly DetectedProblem[];
   /** Gives the ingress network a subnet without such an overlap. */
   moveIngress(): Promise<NetworkObject>;

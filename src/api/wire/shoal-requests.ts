@@ -1,5 +1,6 @@
 import * as z from 'zod';
 import type { Parsed } from '../../base/parsed.js';
+import { ROUTES_PER_NETWORK_MAX } from '../../model/network-routes.js';
 import {
   CAUSE_CHARS_MAX,
   DEPENDENCIES_MAX,
@@ -108,3 +109,6 @@ export const manageBody = z.object({
 
 /** Options of `shoal swarm manage`. */
 export type ManageRequest = Parsed<typeof manageBody>;
+
+const routeList = z.array(z.string().max(65_536)).max(ROUTES_PER_NETWORK_MAX).default([]);
+export const routeChangesBody = z.object({ add: routeList, remove: routeList });

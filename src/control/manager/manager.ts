@@ -13,6 +13,7 @@ import { levelOf, SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import type { HistoryItem, RequestItem } from '../../model/history.js';
 import { labelRefusal } from '../../model/label-problems.js';
 import type { LabelScope } from '../../model/labels.js';
+import type { RouteChanges } from '../../model/network-routes.js';
 import type { PinChange, ServicePins } from '../../model/pins.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import { formatProblem } from '../../model/problem-texts.js';
@@ -456,6 +457,12 @@ export class Manager {
   async createNetwork(spec: NetworkSpec): Promise<NetworkObject> {
     checkLabels('network', spec.labels);
     const id = await this.#propose({ kind: 'network_create', id: newId<NetworkId>(), spec });
+    return findStoredNetwork(this.#state, id);
+  }
+
+  /** @throws SwarmError as `updateRoutes` of the store. */
+  async updateRoutes(id: NetworkId, changes: RouteChanges): Promise<NetworkObject> {
+    await this.#propose({ kind: 'network_routes', id, ...changes });
     return findStoredNetwork(this.#state, id);
   }
 

@@ -12,6 +12,7 @@ export { findStoredNetwork } from './core/decide-network.js';
 export { checkTurn, describeStack } from './core/decide-release.js';
 export { isNewStatus } from './core/decide-task.js';
 export { clusterOf, secretsOf } from './core/decision.js';
+export { attachGateways } from './core/gateways.js';
 export {
   checkManagerLevel,
   clusterLevel,

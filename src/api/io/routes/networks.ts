@@ -1,5 +1,6 @@
 import { errorCode } from '../../../base/error.js';
 import { labelWarnings } from '../../../model/label-problems.js';
+import { isGatewayAttachment } from '../../../model/network-routes.js';
 import { formatProblem } from '../../../model/problem-texts.js';
 import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
@@ -19,7 +20,7 @@ import { badRequest } from '../../wire/errors.js';
 import { read } from '../../wire/fields.js';
 import { networkInspectJson, networkJson, predefinedNetworkJson } from '../../wire/network-json.js';
 import { readNetworkSpec } from '../../wire/network-requests.js';
-import { encryptionBody } from '../../wire/shoal-requests.js';
+import { encryptionBody, routeChangesBody } from '../../wire/shoal-requests.js';
 import {
   type Call,
   empty,
@@ -35,6 +36,13 @@ import { parseTimeMs } from '../time-parameter.js';
 export function networkRoutes(backend: ApiBackend): Route[] {
   const local = () => [...backend.localAttachments(), ...backend.assignedAttachments()];
   const localIds = () => new Set<string>(local().map(({ networkId }) => networkId));
+  /** A gateway's attachment does not count as a use. */
+  const usedIds = () => {
+    const attachments = backend.attachments();
+    const gateways = new Set<string>(attachments.filter(isGatewayAttachment).map(({ id }) => id));
+    const users = [...attachments, ...local()].filter(({ id }) => !gateways.has(id));
+    return new Set<string>(users.map(({ networkId }) => networkId));
+  };
   /** Workers list only networks with a local attachment, as in Docker. */
   const visible = () => {
     const used = backend.manager === undefined ? localIds() : undefined;
@@ -68,7 +76,8 @@ export function networkRoutes(backend: ApiBackend): Route[] {
     // Workers cannot remove the swarm's networks, and have no others.
     if (manager === undefined) return json({ NetworksDeleted: null });
     const deleted: string[] = [];
-    const used = new Set(backend.attachments().map(({ networkId }) => networkId));
+    const users = backend.attachments().filter((one) => !isGatewayAttachment(one));
+    const used = new Set(users.map(({ networkId }) => networkId));
     for (const { id, spec, createdAtMs } of backend.networks()) {
       if (spec.ingress || used.has(id)) continue;
       if (!isSelectedForPrune(spec.labels, createdAtMs, filters, untilMs)) continue;
@@ -100,6 +109,12 @@ export function networkRoutes(backend: ApiBackend): Route[] {
       },
       refusalContext: () => ({ creatingNetwork: true }),
     },
+    plainRoute('POST', '/shoal/v1/networks/:id/routes', async (call) => {
+      const changes = read(routeChangesBody, await call.body());
+      const manager = requireManager(backend);
+      const network = await manager.updateRoutes(find(call.param('id')).id, changes);
+      return json({ id: network.id });
+    }),
     plainRoute('POST', '/shoal/v1/ingress/move', async () => {
       const { id, subnets } = await requireManager(backend).moveIngress();
       return json({ id, subnets: subnets.map(({ subnet }) => subnet) });
@@ -113,9 +128,7 @@ export function networkRoutes(backend: ApiBackend): Route[] {
     readingRoute('GET', '/shoal/v1/encryption', () => json(requireManager(backend).encryption())),
     readingRoute('GET', '/networks', (call) => {
       const filters = parseFilters(call.query.get('filters'), NETWORK_FILTERS);
-      const used = new Set<string>(backend.attachments().map(({ networkId }) => networkId));
-      for (const id of localIds()) used.add(id);
-      return json(selectNetworks(visible(), used, filters).map(networkJson));
+      return json(selectNetworks(visible(), usedIds(), filters).map(networkJson));
     }),
     readingRoute('GET', '/networks/:id', inspect),
     readingRoute('DELETE', '/networks/:id', async (call) => {

@@ -2,6 +2,7 @@ import type { BackupConfiguration, BackupEvent } from '../../../features/backup/
 import type { Credential } from '../../../model/access.js';
 import type { EncryptionRequest } from '../../../model/encryption.js';
 import type { Actor, RequestItem } from '../../../model/history.js';
+import type { RouteChanges } from '../../../model/network-routes.js';
 import type { PinChange } from '../../../model/pins.js';
 import type { TurnRef, TurnRequest } from '../../../model/releases.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
@@ -154,6 +155,9 @@ export type CommandBody =
     }
   | { readonly kind: 'network_create'; readonly id: NetworkId; readonly spec: NetworkSpec }
   | { readonly kind: 'network_remove'; readonly ref: string }
+  | ({ readonly kind: 'network_routes'; readonly id: NetworkId } & RouteChanges)
+  /** Selects the gateways of all routes again, and attaches them to their networks. */
+  | { readonly kind: 'gateway_attach' }
   /** Creates the initial ingress network; no effect on it if one exists. */
   | { readonly kind: 'ingress_create'; readonly id: NetworkId }
   /** Replaces the ingress network by one that overlaps no route. `ifUnused`: only if `shouldMoveIngress`. */

@@ -1,9 +1,11 @@
 import { taskIdOfRouteKey } from '../../../features/https/model/http-routes.js';
+import { NETWORK_ROUTES_LEVEL, ROUTES_LABEL } from '../../../model/network-routes.js';
 import { compareTaskStates } from '../../../model/service-model.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import type { KeyedAttachment } from '../../wire/model.js';
 import { AddressPlan } from './address-plan.js';
 import { cidrOf } from './addresses.js';
+import { requireRoutes, setRoutes } from './decide-routes.js';
 import {
   type CommandOf,
   change,
@@ -44,6 +46,10 @@ export function createNetwork(
     );
   const ingress = spec.ingress ? others.find((other) => other.spec.ingress) : undefined;
   if (ingress !== undefined) throw invalid(`ingress network (${ingress.id}) is already present`);
+  const routes =
+    clusterLevel(state) >= NETWORK_ROUTES_LEVEL
+      ? requireRoutes(spec.labels[ROUTES_LABEL] ?? '')
+      : [];
   const network: NetworkObject = {
     id: command.id,
     ...newMeta(state, command.atMs),
@@ -53,6 +59,7 @@ export function createNetwork(
     ...(mtuBytes === undefined ? {} : { mtuBytes }),
     ...((isEncrypted || requiresEncryption) && { isSealed: true }),
   };
+  if (routes.length > 0) return setRoutes(state, network, routes, command.atMs);
   return { id: network.id, changes: [change(state, 'network', network.id, network)] };
 }
 

@@ -27,6 +27,7 @@ import {
 } from './decide-node.js';
 import { changePin, withPins } from './decide-pin.js';
 import { changeTurn, checkTurn, withReleases } from './decide-release.js';
+import { updateRoutes } from './decide-routes.js';
 import {
   createService,
   purgeService,
@@ -45,6 +46,7 @@ import {
   setDesiredState,
 } from './decide-task.js';
 import type { CommandOf, Decision } from './decision.js';
+import { attachGateways } from './gateways.js';
 import { raiseLevel } from './level.js';
 import { moveIngress } from './move-ingress.js';
 import { invalid } from './refuse.js';
@@ -79,6 +81,8 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   node_remove: removeNode,
   network_create: createNetwork,
   network_remove: removeNetwork,
+  network_routes: updateRoutes,
+  gateway_attach: attachGateways,
   ingress_create: createIngress,
   ingress_move: moveIngress,
   ingress_attach: attachNodesToIngress,

@@ -5,6 +5,7 @@ import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { RECORD_LEVEL } from '../../../model/history.js';
 import { type LevelNeed, swarmLevelNeed } from '../../../model/label-levels.js';
+import { NETWORK_ROUTES_LEVEL } from '../../../model/network-routes.js';
 import { levelOfServing, READINESS_LEVEL } from '../../../model/readiness.js';
 import { DEPENDS_ON_LEVEL, RELEASES_LEVEL } from '../../../model/releases.js';
 import { SPANS_LEVEL } from '../../../model/run-spans.js';
@@ -56,6 +57,8 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   node_remove: 1,
   network_create: 1,
   network_remove: 1,
+  network_routes: NETWORK_ROUTES_LEVEL,
+  gateway_attach: NETWORK_ROUTES_LEVEL,
   ingress_create: 1,
   ingress_move: 3,
   ingress_attach: 1,

@@ -234,6 +234,15 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
     spec: networkSpec(`net${named}`),
   })),
   network_remove: few.map((n) => ({ kind: 'network_remove', ref: `net${n}` })),
+  network_routes: fc
+    .tuple(few, few, fc.constantFrom('192.168.1.0/24', '0.0.0.0/0', '10.0.1.0/25'), fc.nat(3))
+    .map(([n, via, prefix, choice]) => ({
+      kind: 'network_routes',
+      id: networkId(n),
+      add: choice === 0 ? [] : [`${prefix} via ${nodeId(via)} ${nodeId(choice)}`],
+      remove: choice === 0 ? [prefix] : [],
+    })),
+  gateway_attach: fc.constant({ kind: 'gateway_attach' }),
   ingress_create: few.map((n) => ({ kind: 'ingress_create', id: networkId(`i${n}`) })),
   ingress_move: fc
     .tuple(fc.nat(99), fc.boolean())
