@@ -22,7 +22,7 @@ const PACKAGES = `aardvark-dns acl attr bird2 busybox-static caddy catatonit chr
 const RELEASE_PACKAGES = `celery dbus default-jre-headless firewalld g++-aarch64-linux-gnu galera-4 gunicorn
   libpostgresql-jdbc-java libzookeeper-java mariadb-server mmdebstrap mosquitto mosquitto-clients php8.2-fpm
   python3-django python3-kazoo python3-psycopg2 python3-redis qemu-system-arm rabbitmq-server uidmap
-  sqlite3 tomcat10-user btrfs-progs xfsprogs`;
+  lego sqlite3 tomcat10-user btrfs-progs xfsprogs`;
 
 /**
  * @typedef {object} Tool
@@ -48,6 +48,7 @@ export const TOOLS = {
     unstable: ['docker.io', 'docker-cli', 'containerd', 'tini-static'],
   },
   restic: { conda: ['restic==0.18.1'], isForRelease: true },
+  ntfy: { conda: [], unstable: ['ntfy'], isForRelease: true },
   minio: { conda: ['minio-server==2025.01.20.14.49.07'], isForRelease: true },
   'node-22': { conda: ['nodejs==22.22.3'], isForRelease: true },
   'node-24': { conda: ['nodejs==24.16.0'], isForRelease: true },
@@ -122,6 +123,8 @@ function unpackUnstable(names, folder) {
   run('apt-get', [...options, 'download', ...names], work);
   for (const archive of readdirSync(work).filter((name) => name.endsWith('.deb')))
     run('dpkg-deb', ['--extract', archive, '.'], work);
+  mkdirSync(join(work, 'usr/sbin'), { recursive: true });
+  mkdirSync(join(folder, 'bin'), { recursive: true });
   run('cp', ['-al', 'usr/bin/.', 'usr/sbin/.', '../bin'], work);
   rmSync(work, { recursive: true });
 }

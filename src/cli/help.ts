@@ -26,6 +26,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
     'node',
     'access',
     'certificate',
+    'alert',
     'backup',
     'snapshot',
     'recover',

@@ -11,6 +11,7 @@ export const FEATURE_COMMANDS: CommandModules = {
   https: async () => (await import('./https/cli/command.js')).addHttpsCommands,
   image: async () => (await import('./images/cli/command.js')).addImageCommands,
   volume: async () => (await import('./volumes/cli/command.js')).addVolumeCommands,
+  alert: async () => (await import('./alerts/cli/command.js')).addAlertCommands,
   backup: async () => (await import('./backup/cli/command.js')).addBackupCommands,
   address: async () => (await import('./floating/cli.js')).addAddressCommands,
   policy: async () => (await import('./policy/cli/command.js')).addPolicyCommands,

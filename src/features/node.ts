@@ -1,4 +1,5 @@
 import type { NodeFeature } from '../agent/swarm/node-feature.js';
+import { alertsOnNode } from './alerts/node.js';
 import { backupOnNode } from './backup/node.js';
 import { devicesOnNode } from './devices/node.js';
 import { floatingOnNode } from './floating/node.js';
@@ -19,6 +20,7 @@ export const NODE_FEATURES: readonly NodeFeature[] = [
   jobsOnNode,
   floatingOnNode,
   policyOnNode,
+  alertsOnNode,
 ];
 
 /** Deletes what the features keep outside the data directory, after the node's tasks have ended. */

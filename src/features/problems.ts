@@ -1,4 +1,5 @@
 import type { FeatureProblems } from '../tools/health/problems/core/rule.js';
+import { alertsProblems } from './alerts/problems.js';
 import { backupProblems } from './backup/problems.js';
 import { floatingProblems } from './floating/problems.js';
 import { httpsProblems } from './https/problems.js';
@@ -10,6 +11,7 @@ import { volumesProblems } from './volumes/problems.js';
 export const FEATURE_PROBLEMS: readonly FeatureProblems[] = [
   httpsProblems,
   volumesProblems,
+  alertsProblems,
   backupProblems,
   jobsProblems,
   floatingProblems,

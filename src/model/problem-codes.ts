@@ -115,6 +115,8 @@ export const PROBLEMS = {
   backup_failed: { severity: 'warning', title: 'the last backup failed' },
   backup_overdue: { severity: 'failure', title: 'a backup is overdue' },
   backup_missing: { severity: 'note', title: 'pinned data has no backup' },
+  alert_failed: { severity: 'warning', title: 'alerts cannot be delivered' },
+  heartbeat_failed: { severity: 'warning', title: 'the heartbeat cannot be delivered' },
   label_ignored: { severity: 'warning', title: 'a label has no effect' },
   unused_state: { severity: 'warning', title: "a former manager's state is on the disk" },
   node_warning: { severity: 'warning', title: 'an agent of another version has a warning' },

@@ -19,6 +19,7 @@ const EXPECTED: Readonly<Record<CommandPlace, string>> = {
     secret create ls inspect rm; config create ls inspect rm; volume ls export import move pin release rm;
     network attachments create update ls inspect rm prune connect disconnect move-ingress; policy check suggest;
     swarm init join leave join-token update unlock-key unlock ca list; node ls ps inspect update promote demote rm add upgrade;
+    alert setup test ls disable;
     backup setup run ls restore disable;
     snapshot save inspect restore; doctor; trace; capture; host show; report; fault add ls rm; gameday;
     bench mesh ports control names; image push; https routes ls renew rotate`,

@@ -19,6 +19,7 @@ import {
   taskId,
 } from '../control/store/core/commands.js';
 import { clusterCreate, networkId, networkSpec, node, nodeId } from '../control/support.js';
+import { ALERT_SETTINGS, makeAlert } from '../features/alerts/samples.js';
 import { fc } from '../support/properties.js';
 import { play, writeLogs } from './golden-log.js';
 
@@ -243,6 +244,18 @@ function* olderSite(): Generator<CommandBody> {
   yield { kind: 'service_create', id: serviceId(30), spec };
 }
 
+/** From level 10 on each log opens two alerts, closes one, and changes a setting. */
+function* sentAlerts(state: ReadonlyState): Generator<CommandBody> {
+  const kind = 'alert_record';
+  yield { kind: 'alert_configure', configuration: { settings: ALERT_SETTINGS, era: 0 } };
+  const { generation = 0 } = state.row('alert', ONLY_ROW) ?? {};
+  const [web, db] = [makeAlert('web'), makeAlert('db')];
+  yield { kind, record: { generation, opened: [web, db], closed: [], era: 1 } };
+  yield { kind, record: { generation, opened: [], closed: [web.key], errors: { webhook: 'e' } } };
+  const settings = { ...ALERT_SETTINGS, name: 'other' };
+  yield { kind: 'alert_configure', configuration: { settings, era: 1 } };
+}
+
 /** From level 10 on each log has a backup run with a failed item, and a retry that a hold cancels. */
 function* backupRuns(state: ReadonlyState): Generator<CommandBody> {
   const kind = 'backup_event';
@@ -275,6 +288,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   }
   if (level > 8) for (const body of movedPort(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of sharedVolume()) yield { ...body, atMs: COMMANDS };
+  if (level > 9) for (const body of sentAlerts(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of backupRuns(state)) yield { ...body, atMs: COMMANDS };
   if (level > 8) for (const body of credentials(state)) yield { ...body, atMs: COMMANDS };
 }

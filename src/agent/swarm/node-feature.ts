@@ -31,7 +31,7 @@ export interface AgentParts {
   readonly imageSource?: ImageSource | undefined;
   /** Limits bulk transfers, if the configuration says so. */
   readonly throttle: Throttle | undefined;
-  /** Gathers the facts of the list of problems anew. Only a request may call it. */
+  /** Gathers the facts of the list of problems anew. It queries every node, so only requests and configured alerts may call it. */
   gatherFacts(): Promise<Facts>;
 }
 

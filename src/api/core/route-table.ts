@@ -171,6 +171,11 @@ export const AGENT_RULES = {
   'POST /shoal/v1/node-volumes/:runtime/:name/archive': forManagers(owner('volume')),
   'POST /shoal/v1/node-volumes/:runtime/:name/remove': forManagers(owner('volume')),
 
+  'GET /shoal/v1/alerts': admin,
+  'POST /shoal/v1/alerts': admin,
+  'DELETE /shoal/v1/alerts': admin,
+  'POST /shoal/v1/alerts/test': forManagers(admin),
+
   'GET /shoal/v1/backup': viewer,
   'POST /shoal/v1/backup': admin,
   'DELETE /shoal/v1/backup': admin,

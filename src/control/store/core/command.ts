@@ -1,3 +1,4 @@
+import type { AlertConfiguration, AlertRecord } from '../../../features/alerts/model/state.js';
 import type { BackupConfiguration, BackupEvent } from '../../../features/backup/model/state.js';
 import type { Credential } from '../../../model/access.js';
 import type { EncryptionRequest } from '../../../model/encryption.js';
@@ -223,6 +224,9 @@ export type CommandBody =
     }
   /** A user asks for a new certificate now. */
   | { readonly kind: 'certificate_request'; readonly name: string }
+  /** Without a configuration, alerts are disabled. */
+  | { readonly kind: 'alert_configure'; readonly configuration?: AlertConfiguration }
+  | { readonly kind: 'alert_record'; readonly record: AlertRecord }
   /** Without a configuration, backups are disabled. */
   | { readonly kind: 'backup_configure'; readonly configuration?: BackupConfiguration }
   | { readonly kind: 'backup_event'; readonly event: BackupEvent }

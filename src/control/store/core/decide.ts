@@ -1,5 +1,6 @@
 import { SUPPORTED_LEVEL } from '../../../model/feature-level.js';
 import type { Command, CommandBody, SingleCommand } from './command.js';
+import { configureAlerts, recordAlerts } from './decide-alert.js';
 import { advanceBackups, configureBackups } from './decide-backup.js';
 import { createBlob, removeBlob, updateBlob } from './decide-blob.js';
 import { putAccount, putCertificate, requestCertificate } from './decide-certificate.js';
@@ -118,6 +119,8 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   acme_account: putAccount,
   certificate_put: putCertificate,
   certificate_request: requestCertificate,
+  alert_configure: configureAlerts,
+  alert_record: recordAlerts,
   backup_configure: configureBackups,
   backup_event: advanceBackups,
   credential_create: createCredential,

@@ -41,6 +41,7 @@ const OBJECT_KINDS: Readonly<Record<TableName, string | undefined>> = {
   acme: undefined,
   certificate: undefined,
   stack: undefined,
+  alert: undefined,
   backup: undefined,
   credential: 'credential',
 };

@@ -1,4 +1,5 @@
 import { compareText } from '../../../base/collections.js';
+import { ALERT_LEVEL } from '../../../features/alerts/model/state.js';
 import { BACKUP_LEVEL } from '../../../features/backup/model/state.js';
 import { ACCESS_LEVEL, PUBLIC_KEY_LEVEL } from '../../../model/access.js';
 import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.js';
@@ -100,6 +101,8 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   acme_account: ({ account }) => (account?.held ? ACCESS_LEVEL : 8),
   certificate_put: 8,
   certificate_request: 8,
+  alert_configure: ALERT_LEVEL,
+  alert_record: ALERT_LEVEL,
   backup_configure: BACKUP_LEVEL,
   backup_event: BACKUP_LEVEL,
   credential_create: ({ credential }) => (credential?.publicKey ? PUBLIC_KEY_LEVEL : ACCESS_LEVEL),

@@ -1,3 +1,4 @@
+import type { AlertRow } from '../../../features/alerts/model/state.js';
 import type { BackupRow } from '../../../features/backup/model/state.js';
 import type { Credential } from '../../../model/access.js';
 import type { ServicePins } from '../../../model/pins.js';
@@ -75,6 +76,7 @@ export interface StoreRows {
   readonly certificate: CertificateRow;
   /** The key is the name of a stack. */
   readonly stack: StackRow;
+  readonly alert: AlertRow;
   readonly backup: BackupRow;
   readonly credential: Credential;
 }
@@ -97,6 +99,7 @@ export const TABLE_NAMES: readonly TableName[] = [
   'acme',
   'certificate',
   'stack',
+  'alert',
   'backup',
   'credential',
 ];

@@ -10,6 +10,7 @@ import {
   type TaskStatus,
 } from '../../../../src/model/service-model.js';
 import type { ConfigId, SecretId, ServiceId, TaskId } from '../../../../src/model/swarm-model.js';
+import { ALERT_SETTINGS, makeAlert } from '../../../features/alerts/samples.js';
 import { fc } from '../../../support/properties.js';
 import {
   attachmentId,
@@ -421,6 +422,16 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
   certificate_request: fc
     .nat(1)
     .map((n) => ({ kind: 'certificate_request', name: `host${n}.test` })),
+  alert_configure: fc.nat(2).map((n) => ({
+    kind: 'alert_configure',
+    ...(n > 0 && {
+      configuration: { settings: { ...ALERT_SETTINGS, webhook: `http://hook.test/${n}` }, era: 0 },
+    }),
+  })),
+  alert_record: fc.nat(30).map((generation) => ({
+    kind: 'alert_record',
+    record: { generation, opened: [makeAlert('web')], closed: [] },
+  })),
   backup_configure: fc.nat(2).map((n) => ({
     kind: 'backup_configure',
     ...(n > 0 && {

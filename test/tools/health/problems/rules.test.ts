@@ -104,6 +104,9 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       'backup_failed',
       'backup_overdue',
       'backup_missing',
+      // test/features/alerts/alerts.release.ts produces both.
+      'alert_failed',
+      'heartbeat_failed',
       'node_warning',
     ],
   );

@@ -29,7 +29,7 @@ const RULES: Rules = Object.assign(
   ...FEATURE_PROBLEMS.map((one) => one.rules),
 );
 
-const PROBLEMS_MAX = 500;
+export const PROBLEMS_MAX = 500;
 const EVIDENCE_MAX = 12;
 /** An effect may be noticed this long before its cause. One that is older has another cause. */
 const NOTICE_LAG_MS = 60_000;

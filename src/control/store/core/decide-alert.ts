@@ -1,0 +1,21 @@
+import { applyRecord, configure } from '../../../features/alerts/model/state.js';
+import { type CommandOf, change, type Decision } from './decision.js';
+import { ONLY_ROW, type ReadonlyState } from './state.js';
+
+export function configureAlerts(
+  state: ReadonlyState,
+  { configuration }: CommandOf<'alert_configure'>,
+): Decision {
+  const old = state.row('alert', ONLY_ROW);
+  const row = configuration && configure(old, configuration, state.version);
+  return { id: '', changes: row === old ? [] : [change(state, 'alert', ONLY_ROW, row)] };
+}
+
+export function recordAlerts(
+  state: ReadonlyState,
+  { record }: CommandOf<'alert_record'>,
+): Decision {
+  const old = state.row('alert', ONLY_ROW);
+  const row = old && applyRecord(old, record);
+  return { id: '', changes: row === old ? [] : [change(state, 'alert', ONLY_ROW, row)] };
+}

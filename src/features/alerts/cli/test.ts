@@ -1,0 +1,48 @@
+import { compareNames } from '../../../base/compare-names.js';
+import { errorMessage } from '../../../base/error.js';
+import type { AgentClient } from '../../../cli/client/agent-client.js';
+import { refusedWith } from '../../../cli/error.js';
+import { formatTable } from '../../../cli/output.js';
+import { CHANNELS } from '../model/settings.js';
+import type { DeliveryErrors } from '../model/state.js';
+
+async function testFrom(client: AgentClient, nodeId: string): Promise<Partial<DeliveryErrors>> {
+  const outcome = await client
+    .call('POST', `/shoal/v1/nodes/${nodeId}/alerts/test`)
+    .catch((error) => ({ error: errorMessage(error) }));
+  const { result, error = 'the connection to the agent was lost' } = (outcome ?? {}) as {
+    result?: Partial<DeliveryErrors>;
+    error?: string;
+  };
+  return result ?? { webhook: error, heartbeat: error };
+}
+
+/** Any manager can become the leader, so each one must reach the receivers. They take turns, for receivers with rate limits. */
+export async function testAlerts(client: AgentClient): Promise<void> {
+  const status = await client.call('GET', '/shoal/v1/alerts');
+  const channels = CHANNELS.filter((channel) => status[channel].isConfigured);
+  if (channels.length === 0)
+    throw refusedWith(
+      409,
+      "alerts are not configured: run 'shoal alert setup --webhook-file FILE'",
+    );
+  const managers = (await client.get('/nodes'))
+    .filter(({ ManagerStatus }) => ManagerStatus)
+    .sort((a, b) => compareNames(a.Description.Hostname, b.Description.Hostname));
+  const rows: string[][] = [];
+  let hasFailed = false;
+  for (const { ID, Description } of managers) {
+    const errors = await testFrom(client, ID);
+    for (const channel of channels) {
+      const error = errors[channel] ?? 'the manager has outdated settings';
+      hasFailed ||= error !== '';
+      rows.push([Description.Hostname, channel, error ? `failed: ${error}` : 'delivered']);
+    }
+  }
+  process.stdout.write(formatTable(['MANAGER', 'TARGET', 'RESULT'], rows));
+  if (hasFailed)
+    throw refusedWith(
+      502,
+      'some requests failed: check the URL, the format, and that each manager can reach the receiver',
+    );
+}

@@ -1,0 +1,29 @@
+import { defineProblems } from '../../../model/problem-texts.js';
+import type { Rule } from '../../../tools/health/problems/core/rule.js';
+import type { DeliveryErrors } from '../model/state.js';
+
+declare module '../../../tools/health/problems/core/facts.js' {
+  interface Facts {
+    /** Only managers know it. */
+    readonly alertErrors?: DeliveryErrors | undefined;
+  }
+}
+
+const createProblem = defineProblems({
+  alert_failed: (f: { cause: string }) => ({
+    text: `alerts cannot be delivered to the webhook: ${f.cause}`,
+    remedy:
+      "check the receiver with 'shoal alert test', or replace it with 'shoal alert setup --webhook-file FILE'",
+  }),
+  heartbeat_failed: (f: { cause: string }) => ({
+    text: `the heartbeat cannot be delivered: ${f.cause}`,
+    remedy:
+      "check the monitor with 'shoal alert test', or replace it with 'shoal alert setup --heartbeat-file FILE'",
+  }),
+});
+
+export const failedAlerts: Rule = ({ alertErrors: errors }) =>
+  errors?.webhook ? [createProblem('alert_failed', { cause: errors.webhook })] : [];
+
+export const failedHeartbeats: Rule = ({ alertErrors: errors }) =>
+  errors?.heartbeat ? [createProblem('heartbeat_failed', { cause: errors.heartbeat })] : [];

@@ -1,0 +1,84 @@
+/** Turns the problem list into what one manager may alert on. */
+import { PROBLEMS_MAX } from '../../../tools/health/problems/core/problems.js';
+import { isAway } from '../../../tools/health/problems/core/rule.js';
+import type { Facts, NodeFacts, Problem } from '../../../tools/health/problems/index.js';
+import type { AlertSeverity } from '../model/settings.js';
+import type { OpenAlert } from '../model/state.js';
+import { findPlanned } from './drains.js';
+
+export interface Observation {
+  readonly hasQuorum: boolean;
+  /** The worst come first. */
+  readonly problems: readonly Problem[];
+  /** Returns whether the alert's problem may still exist, although it is not in `problems`. */
+  isHidden(alert: OpenAlert): boolean;
+}
+
+/** One outage moves between these codes, and remains one alert. */
+const FAMILIES: Readonly<Record<string, string>> = {
+  tasks_crashing: 'tasks',
+  tasks_missing: 'tasks',
+  tasks_unhealthy: 'tasks',
+  node_unreachable: 'reachability',
+  agent_down: 'reachability',
+  node_silent: 'reachability',
+};
+
+export const keyOf = ({ code, object }: Pick<OpenAlert, 'code' | 'object'>) =>
+  `${FAMILIES[code] ?? code}/${object.kind}/${object.name}`;
+
+/** Includes the effects that are folded into the problem, and each node of a problem that several nodes share. */
+function listCoveredKeys({ code, object, effects, affected = [], nodes }: Problem): string[] {
+  const shared = object.kind === 'swarm' ? nodes : [];
+  return [
+    keyOf({ code, object }),
+    ...shared.map((name) => keyOf({ code, object: { kind: 'node', name } })),
+    ...effects.flatMap((effect) => affected.map((one) => keyOf({ code: effect, object: one }))),
+  ];
+}
+
+export function observeAsLeader(
+  facts: Facts,
+  all: readonly Problem[],
+  lowest: AlertSeverity,
+  maintained: readonly NodeFacts[],
+): Observation {
+  const listed = all.filter(({ severity }) => severity === 'failure' || severity === lowest);
+  const planned = findPlanned(facts, all, maintained);
+  const covered = new Set(listed.flatMap(listCoveredKeys));
+  const silent = new Set(
+    facts.nodes.filter((node) => node.answer === 'none' || isAway(node)).map(({ name }) => name),
+  );
+  const truncatedAt = all[PROBLEMS_MAX - 1]?.severity;
+  return {
+    hasQuorum: true,
+    // A webhook cannot report its own failure.
+    problems: listed.filter((one) => !planned.has(one) && one.code !== 'alert_failed'),
+    isHidden: ({ key, object, nodes, severity }) =>
+      covered.has(key) ||
+      truncatedAt === 'failure' ||
+      truncatedAt === severity ||
+      (object.kind === 'node' && silent.has(object.name)) ||
+      (object.kind !== 'service' && nodes.length > 0 && nodes.every((name) => silent.has(name))),
+  };
+}
+
+/**
+ * Without a leader, the lowest id among the managers that reach each other reports the lost quorum. Its copy of the
+ * store is stale, so it reports nothing about services and resolves nothing.
+ *
+ * @returns `undefined` if another manager is responsible.
+ */
+export function observeWithoutQuorum(
+  { self, nodes }: Facts,
+  all: readonly Problem[],
+): Observation | undefined {
+  const takesPrecedence = ({ id, role, report }: NodeFacts) =>
+    id !== self.id && role !== 'worker' && report && (id < self.id || !report.cutOff);
+  if (nodes.some(takesPrecedence)) return undefined;
+  const problems = all.filter(
+    ({ code, effects, severity }) =>
+      [code, ...effects].includes('no_leader') || (code === 'disk_full' && severity === 'failure'),
+  );
+  return { hasQuorum: false, problems, isHidden: () => true };
+}

@@ -1,0 +1,62 @@
+import { request as httpRequest, type IncomingMessage } from 'node:http';
+import { request as httpsRequest } from 'node:https';
+import { errorCode } from '../../../base/error.js';
+import { withTimeLimit } from '../../../base/io/abort-with.js';
+import type { Delivery } from '../core/notifier.js';
+import { REQUEST_TIMEOUT_MS } from '../core/timing.js';
+import type { Payload } from '../wire/formats.js';
+
+const CAUSES: Readonly<Record<string, string>> = {
+  ABORT_ERR: `no response within ${REQUEST_TIMEOUT_MS / 1000} s`,
+  ECONNREFUSED: 'the connection was refused',
+  ENOTFOUND: 'the host name does not resolve',
+  EAI_AGAIN: 'the DNS lookup failed',
+};
+
+/** Uses only the code, because Node's messages contain the host. */
+function describeError(error: unknown): string {
+  const code = errorCode(error) || 'invalid response';
+  if (/CERT|SIGNATURE/.test(code)) return `the TLS certificate was rejected (${code})`;
+  return CAUSES[code] ?? `the request failed (${code})`;
+}
+
+function describeResponse({ statusCode: status = 0, headers }: IncomingMessage): Delivery {
+  if (status >= 200 && status < 300) return { error: '' };
+  const hint = status >= 300 && status < 400 ? ', and redirects are not followed' : '';
+  const retryAfter = headers['retry-after'] ?? '';
+  return {
+    error: `the receiver responded with status ${status}${hint}`,
+    retryAfterMs: 1000 * Number(retryAfter) || Date.parse(retryAfter) - Date.now() || 0,
+  };
+}
+
+/**
+ * Posts the payload, or sends a GET without one. Credentials in the URL become basic authentication. The response body
+ * is never read: it could be endless, or echo the URL. Never rejects.
+ */
+export function deliver(
+  url: string,
+  payload: Payload | undefined,
+  stop: AbortSignal,
+): Promise<Delivery> {
+  const send = (signal: AbortSignal) =>
+    new Promise<Delivery>((resolve, reject) => {
+      const target = new URL(url);
+      const request = (target.protocol === 'https:' ? httpsRequest : httpRequest)(target, {
+        method: payload ? 'POST' : 'GET',
+        headers: { 'user-agent': 'shoal', ...payload?.headers },
+        agent: false,
+        signal,
+      });
+      request.on('response', (response) => {
+        resolve(describeResponse(response));
+        response.destroy();
+      });
+      // An unsolicited protocol upgrade closes the request without an error.
+      request.on('error', reject).on('close', () => reject(new Error('closed')));
+      request.end(payload?.body);
+    });
+  return withTimeLimit(REQUEST_TIMEOUT_MS, [stop], send).catch((error) => ({
+    error: describeError(error),
+  }));
+}
