@@ -20,6 +20,7 @@ import {
 import { ACCESS_LEVEL } from './access.js';
 import { CRON_PATTERN, TIME_ZONE } from './cron.js';
 import { CDI_KIND, DEVICE_LIST, UNIT_REQUEST } from './device-values.js';
+import { FIXED_VIPS, STABLE_VIP_LEVEL } from './fixed-vips.js';
 import { ADDRESS_MODES, FLOATING_ADDRESSES } from './floating-addresses.js';
 
 import {
@@ -293,6 +294,12 @@ export const LABELS = {
     syntax: oneOfSyntax(...ADDRESS_MODES),
     default: 'link',
     help: 'whether one node holds an address on its link, or all hold it for a routing daemon',
+  },
+  'shoal.vip': {
+    ...STRICT,
+    level: STABLE_VIP_LEVEL,
+    syntax: FIXED_VIPS,
+    help: 'fixed virtual IPs, at most one per network and address family',
   },
   'shoal.connections-max': {
     ...ACCESS,

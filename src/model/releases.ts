@@ -82,6 +82,7 @@ export type TurnRequest =
       readonly version: number;
       readonly origin: ReleaseOrigin;
       readonly dependsOn?: readonly ServiceDependency[];
+      readonly vips?: readonly string[];
     }
   | { readonly action: 'renew' | 'end'; readonly result?: ReleaseResult };
 
@@ -90,6 +91,8 @@ export interface StackTurn {
   readonly origin: ReleaseOrigin;
   readonly startedAtMs: number;
   readonly renewedAtMs: number;
+  /** The deployment's fixed VIPs, which automatic allocation avoids while the lock is held (feature level 10). */
+  readonly vips?: readonly string[];
 }
 
 /** A row of the store. It exists while the stack has a service or a turn. */

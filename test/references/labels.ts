@@ -14,7 +14,7 @@ const SUBJECTS: readonly (readonly [title: string, names: RegExp, page: string])
   ],
   [
     'Load balancing',
-    /^(balance|affinity|locality|slow-start|drain)\b/,
+    /^(balance|affinity|locality|slow-start|drain|vip)\b/,
     '[Load balancing](balancing.md#algorithms)',
   ],
   [

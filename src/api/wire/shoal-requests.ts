@@ -1,5 +1,6 @@
 import * as z from 'zod';
 import type { Parsed } from '../../base/parsed.js';
+import { RESERVED_VIPS_MAX } from '../../model/fixed-vips.js';
 import { ROUTES_PER_NETWORK_MAX } from '../../model/network-routes.js';
 import {
   CAUSE_CHARS_MAX,
@@ -61,6 +62,7 @@ export const turnBody = z.discriminatedUnion('action', [
       .array(z.tuple([serviceName, serviceName]))
       .max(DEPENDENCIES_MAX)
       .exactOptional(),
+    vips: z.array(z.string().max(45)).max(RESERVED_VIPS_MAX).exactOptional(),
   }),
   z.object({
     action: z.enum(['renew', 'end']),

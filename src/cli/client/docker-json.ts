@@ -94,7 +94,10 @@ export interface ServiceJson
     Received<Pick<WrittenService, 'JobStatus' | 'UpdateStatus'>, 'Running' | 'FailedRuns'> {
   readonly Spec: ServiceSpecJson;
   readonly PreviousSpec?: ServiceSpecJson;
-  readonly Endpoint?: { readonly Ports?: PortsJson };
+  readonly Endpoint?: {
+    readonly Ports?: PortsJson;
+    readonly VirtualIPs?: readonly { readonly Addr?: string; readonly IPv6Addr?: string }[];
+  };
   readonly ServiceStatus?: {
     readonly RunningTasks: number;
     readonly DesiredTasks: number;

@@ -38,7 +38,12 @@ function* ignoredOfService(service: ComposeService): Generator<Ignored> {
     if (restart) yield [`depends_on.${name}.restart`, 'an update replaces only its own tasks'];
   for (const [name, network] of Object.entries(service.networks ?? {}))
     for (const key of Object.keys(network ?? {}))
-      if (key !== 'aliases' && key !== 'driver_opts')
+      if (key === 'ipv4_address' || key === 'ipv6_address')
+        yield [
+          `networks.${name}.${key}`,
+          'for a fixed service address, set shoal.vip in deploy.labels',
+        ];
+      else if (key !== 'aliases' && key !== 'driver_opts')
         yield [`networks.${name}.${key}`, 'the swarm assigns addresses and interfaces'];
 }
 

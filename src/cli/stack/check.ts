@@ -17,6 +17,7 @@ import { withBlobIds } from './blobs.js';
 import { DeployOrder } from './order.js';
 import type { DeployStep, PlannedService, PlannedServices } from './step.js';
 import { networkWarnings, volumeWarnings } from './unapplied.js';
+import { planVipClaims } from './vips.js';
 
 interface Plan extends PlannedServices {
   readonly newNetworks: readonly StackNetwork[];
@@ -59,6 +60,7 @@ export async function planStack(
   const claims = steps.flatMap(
     (step) => step.planClaims?.(others, all.filter(isWanted), stack.services) ?? [],
   );
+  claims.push(planVipClaims([...others, ...all.filter(isWanted)], stack.services));
   const services: Plan['services'][number][] = [];
   for (const service of stack.services) {
     const { name, where, spec, dependsOn } = service;
@@ -193,7 +195,7 @@ function checkOrder(services: readonly PlannedService[]): void {
   if (blocked !== undefined)
     throw specError(
       `${blocked.where}.ports`,
-      'services exchange published ports or host names: deploy once without these',
+      'services exchange published ports or host names: deploy once without these; to exchange VIPs, move one service to a free address first',
     );
 }
 

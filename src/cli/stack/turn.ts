@@ -1,6 +1,7 @@
 /** One deployment at a time changes a stack: the one that has its turn (ADR 64). */
 
 import { newId } from '../../base/io/ids.js';
+import { RESERVED_VIPS_MAX } from '../../model/fixed-vips.js';
 import {
   CAUSE_CHARS_MAX,
   DEPENDENCIES_MAX,
@@ -14,6 +15,7 @@ import {
 import { SwarmApi } from '../client/swarm-api.js';
 import type { StackService } from '../compose/convert.js';
 import { CliError, ignoreCliError } from '../error.js';
+import { fixedVipsOf } from './vips.js';
 import { poll, type WaitOptions } from './wait.js';
 
 const RENEW_MS = TURN_LEASE_MS / 4;
@@ -61,9 +63,11 @@ export class DeployTurn {
       .slice(0, DEPENDENCIES_MAX);
     // A rollback has no file, and keeps the stored dependencies.
     const declared = origin.kind === 'deploy' && { dependsOn };
+    const vips = services.flatMap(fixedVipsOf).slice(0, RESERVED_VIPS_MAX);
+    const reserved = vips.length > 0 && { vips };
     const turn = new DeployTurn(api, stack);
     try {
-      await turn.#send({ action: 'take', version, origin, ...declared });
+      await turn.#send({ action: 'take', version, origin, ...declared, ...reserved });
     } catch (error) {
       if (isRefused(error, 'SWARM_OUT_OF_SEQUENCE')) return undefined;
       throw error;

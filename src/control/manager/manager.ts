@@ -10,6 +10,7 @@ import type { Credential, CredentialRequest, IssuedCredential } from '../../mode
 import { INTENT_LEVEL } from '../../model/data-identity.js';
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
 import { levelOf, SUPPORTED_LEVEL } from '../../model/feature-level.js';
+import { STABLE_VIP_LEVEL } from '../../model/fixed-vips.js';
 import type { HistoryItem, RequestItem } from '../../model/history.js';
 import { labelRefusal } from '../../model/label-problems.js';
 import type { LabelScope } from '../../model/labels.js';
@@ -602,6 +603,8 @@ export class Manager {
     // Dependencies only improve the list of problems, so a swarm that cannot store them deploys without them.
     if (known.action === 'take' && levelOf(this.cluster()) < DEPENDS_ON_LEVEL)
       delete known.dependsOn;
+    // Such a swarm refuses the label itself, with a clearer message.
+    if (known.action === 'take' && levelOf(this.cluster()) < STABLE_VIP_LEVEL) delete known.vips;
     await this.#propose({ kind: 'stack_turn', turn, ...known });
   }
 

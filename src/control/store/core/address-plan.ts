@@ -1,11 +1,24 @@
 import { MultiMap } from '../../../base/collections.js';
+import { withoutPrefix } from '../../../base/ip-address.js';
+import { isTurnHeld } from '../../../model/releases.js';
+import type { VirtualIp } from '../../../model/service-model.js';
 import type { NetworkId, NetworkObject, Subnet } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { deriveMac, nextFreeAddress, parsedSubnet, subnetOf } from './addresses.js';
 import { change } from './decision.js';
 import { formatNumericAddress, parseNumericAddress } from './ip.js';
 import { exhausted, invalid } from './refuse.js';
+import type { AddressCursor, RetainedVip } from './rows.js';
 import type { ReadonlyState, StoreChange } from './state.js';
+
+const RETENTION_MS = 3_600_000;
+/** Per network; the oldest entries are dropped first. */
+const RETAINED_VIPS_MAX = 512;
+
+interface VipOwner {
+  readonly name: string;
+  readonly stack: string | undefined;
+}
 
 interface Candidate {
   readonly subnet: Subnet;
@@ -15,14 +28,19 @@ interface Candidate {
 /**
  * Addresses allocated by one decision, all distinct and free. `changes()` must be part of the
  * decision.
+ *
+ * Retained VIPs and those that a running deployment has reserved are only preferences: they are
+ * allocated when nothing else is free, so they never exhaust a subnet (ADR 89).
  */
 export class AddressPlan {
   readonly #state: ReadonlyState;
   readonly #allocated = new MultiMap<NetworkId, string>();
-  readonly #cursors = new Map<NetworkId, Readonly<Record<string, string>>>();
+  readonly #cursors = new Map<NetworkId, AddressCursor>();
+  readonly #atMs: number;
 
-  constructor(state: ReadonlyState) {
+  constructor(state: ReadonlyState, atMs: number) {
     this.#state = state;
+    this.#atMs = atMs;
   }
 
   /**
@@ -49,18 +67,37 @@ export class AddressPlan {
    * Virtual IPs of a service: one per family of the network, IPv4 first, as `10.0.1.5/24`. Only
    * IPv4 on an ingress network, where services are reached by published port.
    *
-   * @param existing Addresses that the service keeps.
+   * @param existing Addresses that the service keeps; the first of each family applies.
    * @throws SwarmError `SWARM_EXHAUSTED`.
    */
-  virtual(network: NetworkObject, existing: readonly string[] = []): readonly string[] {
+  virtual(
+    network: NetworkObject,
+    existing: readonly string[] = [],
+    owner?: VipOwner,
+  ): readonly string[] {
     const families = new Set(network.subnets.map((subnet) => parsedSubnet(subnet).cidr.family));
     return ([4, 6] as const)
       .filter((family) => families.has(family) && (family === 4 || network.spec.ingress !== true))
       .map(
         (family) =>
           existing.find((address) => address.includes(':') === (family === 6)) ??
-          this.#allocate(network, this.#findFree(network, family)),
+          this.#allocate(
+            network,
+            (owner && this.#findRetained(network, family, owner)) ??
+              this.#findFree(network, family),
+          ),
       );
+  }
+
+  /** Allocates a specific address, even a retained one. @throws SwarmError `SWARM_INVALID`. */
+  claim(network: NetworkObject, address: string): string {
+    return this.#allocate(network, this.#validate(network, address));
+  }
+
+  /** Remembers a VIP that this decision releases. */
+  retain({ networkId, address }: Required<VirtualIp>, serviceName: string): void {
+    const entry = { address: withoutPrefix(address), serviceName, releasedAtMs: this.#atMs };
+    this.#setRetained(networkId, [...this.#retained(networkId), entry].slice(-RETAINED_VIPS_MAX));
   }
 
   /**
@@ -84,11 +121,50 @@ export class AddressPlan {
   }
 
   changes(): readonly StoreChange[] {
-    return [...this.#cursors].map(([id, last]) => change(this.#state, 'cursor', id, { id, last }));
+    return [...this.#cursors].map(([id, row]) => change(this.#state, 'cursor', id, row));
+  }
+
+  #cursor(id: NetworkId): AddressCursor {
+    return this.#cursors.get(id) ?? this.#state.row('cursor', id) ?? { id, last: {} };
+  }
+
+  /** Every allocation removes its address from this list, so all entries are free. */
+  #retained(id: NetworkId): readonly RetainedVip[] {
+    const { retained = [] } = this.#cursor(id);
+    return retained.filter(
+      ({ releasedAtMs }) => Math.abs(this.#atMs - releasedAtMs) < RETENTION_MS,
+    );
+  }
+
+  #setRetained(id: NetworkId, retained: readonly RetainedVip[]): void {
+    const { last } = this.#cursor(id);
+    this.#cursors.set(id, { id, last, ...(retained.length > 0 && { retained }) });
+  }
+
+  #stacksReserving(address: string): string[] {
+    return [...this.#state.stacksReserving(address)].filter((name) =>
+      isTurnHeld(this.#state.row('stack', name)?.turn, this.#atMs),
+    );
+  }
+
+  /** A service yields its former VIP to a reservation of its own stack, but not to that of another. */
+  #findRetained(network: NetworkObject, family: 4 | 6, owner: VipOwner): Candidate | undefined {
+    const entry = this.#retained(network.id).findLast(
+      ({ address, serviceName }) =>
+        serviceName === owner.name &&
+        address.includes(':') === (family === 6) &&
+        !this.#stacksReserving(address).some((stack) => stack === owner.stack),
+    );
+    return entry && this.#validate(network, entry.address);
   }
 
   #allocate(network: NetworkObject, { subnet, address }: Candidate): string {
     this.#allocated.set(network.id, address);
+    if (this.#cursor(network.id).retained !== undefined)
+      this.#setRetained(
+        network.id,
+        this.#retained(network.id).filter((one) => one.address !== address),
+      );
     return `${address}/${parsedSubnet(subnet).cidr.prefix}`;
   }
 
@@ -117,18 +193,61 @@ export class AddressPlan {
       this.#state.addressesOn(network.id),
       this.#allocated.get(network.id),
     ];
-    const used = { has: (address: string) => stored.has(address) || planned.has(address) };
-    const last = this.#cursors.get(network.id) ?? this.#state.row('cursor', network.id)?.last ?? {};
-    for (const subnet of network.subnets) {
-      if (parsedSubnet(subnet).cidr.family !== family) continue;
-      const address = nextFreeAddress(subnet, used, last[subnet.subnet]);
-      if (address === undefined) continue;
-      this.#cursors.set(network.id, { ...last, [subnet.subnet]: address });
-      return { subnet, address };
-    }
+    const isUsed = (address: string) => stored.has(address) || planned.has(address);
+    const isReserved = (address: string) => this.#stacksReserving(address).length > 0;
+    const retained = new Set(this.#retained(network.id).map(({ address }) => address));
+    const found =
+      this.#advance(
+        network,
+        family,
+        (one) => isUsed(one) || retained.has(one) || isReserved(one),
+      ) ??
+      findAllocatable(
+        network,
+        family,
+        [...retained].filter((one) => !isReserved(one)),
+      ) ??
+      this.#advance(network, family, isUsed);
+    if (found !== undefined) return found;
     throw exhausted(
       `IPv${family} address`,
       writeReason('noAddress', { family, network: network.spec.name }),
     );
   }
+
+  /** Moves the cursor to the next address that is not excluded. */
+  #advance(
+    network: NetworkObject,
+    family: 4 | 6,
+    isExcluded: (address: string) => boolean,
+  ): Candidate | undefined {
+    const cursor = this.#cursor(network.id);
+    for (const subnet of network.subnets) {
+      if (parsedSubnet(subnet).cidr.family !== family) continue;
+      const address = nextFreeAddress(subnet, { has: isExcluded }, cursor.last[subnet.subnet]);
+      if (address === undefined) continue;
+      this.#cursors.set(network.id, {
+        ...cursor,
+        last: { ...cursor.last, [subnet.subnet]: address },
+      });
+      return { subnet, address };
+    }
+    return undefined;
+  }
+}
+
+/** Returns the first of the addresses that lies in an allocation range, which a formerly fixed VIP may not. */
+function findAllocatable(
+  network: NetworkObject,
+  family: 4 | 6,
+  addresses: readonly string[],
+): Candidate | undefined {
+  for (const address of addresses) {
+    const parsed = parseNumericAddress(address);
+    const subnet = subnetOf(network.subnets, address);
+    if (parsed?.family !== family || subnet === undefined) continue;
+    const { lowest, highest } = parsedSubnet(subnet);
+    if (parsed.value >= lowest && parsed.value <= highest) return { subnet, address };
+  }
+  return undefined;
 }

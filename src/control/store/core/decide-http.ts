@@ -182,7 +182,7 @@ export function attachProxies(
     .sort()
     .flatMap((id) => state.row('task', id) ?? [])
     .filter((task) => isProxyTask(task) && isAssigned(task) && !isTerminal(task.status.state));
-  const plan = new AddressPlan(state);
+  const plan = new AddressPlan(state, atMs);
   const wanted = new Set<string>();
   const added: StoreChange[] = [];
   const counts = new Map<string, number>();

@@ -59,7 +59,7 @@ export function attachNodesToIngress(
 ): Decision {
   const ingress = ingressOf(state);
   if (ingress === undefined) return { id: '', changes: [] };
-  const plan = new AddressPlan(state);
+  const plan = new AddressPlan(state, atMs);
   const changes: StoreChange[] = [];
   for (const node of nodesWithoutIngress(state).slice(0, NODES_PER_COMMAND_MAX)) {
     try {

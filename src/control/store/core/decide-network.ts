@@ -197,7 +197,7 @@ export function createAttachment(
     );
   if (state.attachmentsOf(nodeId).size >= ATTACHMENTS_PER_NODE_MAX)
     throw exhausted('attachment', `node ${nodeId} has ${ATTACHMENTS_PER_NODE_MAX} attachments`);
-  const plan = new AddressPlan(state);
+  const plan = new AddressPlan(state, command.atMs);
   const addresses = plan.endpoint(network, request.addresses);
   const attachment: KeyedAttachment = {
     id: command.id,

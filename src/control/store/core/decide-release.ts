@@ -97,6 +97,7 @@ export function changeTurn(state: ReadonlyState, command: CommandOf<'stack_turn'
       origin: signed(command.origin, command),
       startedAtMs: atMs,
       renewedAtMs: atMs,
+      ...(command.vips && { vips: command.vips }),
     };
     const { dependsOn } = command;
     const after = { ...row, turn, ...(dependsOn && { dependsOn }) };

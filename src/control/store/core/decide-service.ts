@@ -8,14 +8,12 @@ import {
   type ServiceObject,
   type ServiceSpec,
   type UpdateStatus,
-  type VirtualIp,
 } from '../../../model/service-model.js';
 import { canonicalJson } from '../../../model/spec-changes.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { hasHostName, resolveUpdate } from '../../../model/update-config.js';
-import { AddressPlan } from './address-plan.js';
 import { checkCapacity, checkRoomForService } from './capacity.js';
 import { checkHttp, withProtections } from './decide-http.js';
 import { respecifyJob } from './decide-job.js';
@@ -35,6 +33,7 @@ import { invalid, notFound, precondition, refuse, unsupported } from './refuse.j
 import { checkStoredSpec, isJob, networksOf } from './service-spec.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 import { ingressOf } from './task-attachments.js';
+import { allocateVips, releaseVips } from './virtual-ips.js';
 import { endSharing } from './volume-sharing.js';
 
 /** Limit of the registry credentials, in base64 characters. */
@@ -59,7 +58,7 @@ export function createService(
   checkHttp(state, spec, undefined);
   checkRoomForService(state);
   const meta = newMeta(state, atMs);
-  const { endpoint, changes } = endpointOf(state, spec, ports, undefined);
+  const { endpoint, changes } = endpointOf(state, spec, ports, undefined, atMs);
   const row: ServiceObject = {
     id,
     ...meta,
@@ -78,28 +77,20 @@ interface Endpoint {
 }
 
 /**
- * Published ports with their numbers, and a virtual IP on each network of the service. Existing
- * addresses are kept.
- * @throws SwarmError `SWARM_PRECONDITION`, `SWARM_EXHAUSTED`.
+ * Published ports with their numbers, and a virtual IP on each network of the service.
+ * @throws SwarmError `SWARM_INVALID`, `SWARM_PRECONDITION`, `SWARM_EXHAUSTED`.
  */
 function endpointOf(
   state: ReadonlyState,
   spec: ServiceSpec,
   ports: ServiceEndpoint['ports'],
   before: ServiceObject | undefined,
+  atMs: number,
 ): Endpoint {
   const endpoint = spec.endpoint ?? { mode: 'vip' };
-  const plan = new AddressPlan(state);
-  const kept = before?.endpoint.virtualIps ?? [];
-  const virtualIps = endpointNetworks(state, spec, ports).flatMap(
-    (network): readonly VirtualIp[] => {
-      const { id: networkId } = network;
-      if (endpoint.mode === 'dnsrr') return [{ networkId }];
-      const own = kept.flatMap((vip) => (vip.networkId === networkId ? (vip.address ?? []) : []));
-      return plan.virtual(network, own).map((address) => ({ networkId, address }));
-    },
-  );
-  return { endpoint: { spec: endpoint, ports, virtualIps }, changes: plan.changes() };
+  const networks = endpointNetworks(state, spec, ports);
+  const { virtualIps, changes } = allocateVips(state, spec, networks, before, atMs);
+  return { endpoint: { spec: endpoint, ports, virtualIps }, changes };
 }
 
 /**
@@ -147,7 +138,7 @@ export function updateService(
     isReturning,
     ...rest
   } = touched(state, row, atMs);
-  const { endpoint, changes } = endpointOf(state, spec, ports, row);
+  const { endpoint, changes } = endpointOf(state, spec, ports, row, atMs);
   // A repeated spec runs a job or resumes a paused update, and a rollback still leads to the spec before it.
   const isRepeated = command.spec !== undefined && isRepeatedSpec(state, row, spec);
   const keepsPrevious = isRepeated || (command.spec !== undefined && overtakes(state, row, spec));
@@ -275,8 +266,13 @@ export function removeService(
   command: CommandOf<'service_remove'>,
 ): Decision {
   const service = serviceOf(state, command.id);
-  const { sharedWith: _, ...row } = { ...service, pendingDelete: true };
-  return serviceDecision(state, touched(state, row, command.atMs), endSharing(state, service));
+  const { virtualIps, changes } = releaseVips(state, service, command.atMs);
+  const endpoint = { ...service.endpoint, virtualIps };
+  const { sharedWith: _, ...row } = { ...service, endpoint, pendingDelete: true };
+  return serviceDecision(state, touched(state, row, command.atMs), [
+    ...changes,
+    ...endSharing(state, service),
+  ]);
 }
 
 export function purgeService(state: ReadonlyState, { id }: CommandOf<'service_purge'>): Decision {
@@ -360,7 +356,7 @@ function restorePreviousSpec(
   const ports = allocatePorts(state, spec, row);
   checkSecretsAndConfigs(state, spec);
   checkHttp(state, spec, row);
-  const { endpoint, changes } = endpointOf(state, spec, ports, row);
+  const { endpoint, changes } = endpointOf(state, spec, ports, row, atMs);
   const {
     previousSpec: _,
     previousSpecVersion,

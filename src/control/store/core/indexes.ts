@@ -57,6 +57,12 @@ export abstract class Indexes {
   readonly #tasksByNode = new MultiMap<NodeId, TaskId>();
   readonly #ingressPorts = new MultiMap<string, ServiceId>();
   readonly #hostPorts = new MultiMap<string, ServiceId>();
+  readonly #stacksByVip = new MultiMap<string, string>();
+
+  /** The stacks whose deploy lock lists this fixed VIP. The lock may have expired. */
+  stacksReserving(address: string): ReadonlySet<string> {
+    return this.#stacksByVip.get(address);
+  }
 
   /** Allocated addresses, without prefix length, and their users. */
   addressesOn(network: NetworkId): ReadonlyMap<string, AddressUser> {
@@ -109,6 +115,10 @@ export abstract class Indexes {
     if (table === 'secret') setName(this.#secrets, row as StoreRows['secret'], present);
     if (table === 'config') setName(this.#configs, row as StoreRows['config'], present);
     if (table === 'service') this.#putService(row as ServiceObject, present);
+    if (table === 'stack') {
+      const { name, turn } = row as StoreRows['stack'];
+      for (const address of turn?.vips ?? []) this.#stacksByVip.set(address, name, present);
+    }
     if (table === 'node') {
       const node = row as NodeObject;
       setEntry(this.#nodesByPeerId, node.peerId, node.id, present);
@@ -120,7 +130,7 @@ export abstract class Indexes {
     if (nodeId !== undefined) this.#tasksByNode.set(nodeId, id, present);
   }
 
-  /** A service marked for removal keeps its addresses, but frees its name and ports. */
+  /** A service marked for removal keeps the addresses in its row, but frees its name and ports. */
   #putService(row: ServiceObject, present: boolean): void {
     for (const { networkId, address } of row.endpoint.virtualIps)
       if (address !== undefined) this.#putAddress(networkId, address, row.id, present);

@@ -4,6 +4,7 @@ import { BACKUP_LEVEL } from '../../../features/backup/model/state.js';
 import { ACCESS_LEVEL, PUBLIC_KEY_LEVEL } from '../../../model/access.js';
 import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.js';
 import { levelOf } from '../../../model/feature-level.js';
+import { STABLE_VIP_LEVEL } from '../../../model/fixed-vips.js';
 import { RECORD_LEVEL } from '../../../model/history.js';
 import { type LevelNeed, swarmLevelNeed } from '../../../model/label-levels.js';
 import { NETWORK_ROUTES_LEVEL } from '../../../model/network-routes.js';
@@ -75,7 +76,11 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   service_create: serviceLevel,
   service_update: serviceLevel,
   service_remove: 1,
-  stack_turn: (command) => ('dependsOn' in command ? DEPENDS_ON_LEVEL : RELEASES_LEVEL),
+  stack_turn: (command) =>
+    Math.max(
+      'dependsOn' in command ? DEPENDS_ON_LEVEL : RELEASES_LEVEL,
+      'vips' in command ? STABLE_VIP_LEVEL : RELEASES_LEVEL,
+    ),
   service_purge: 1,
   service_status: ({ updateStatus }) =>
     updateStatus?.hold || updateStatus?.awaitedNodes ? HOLD_LEVEL : 1,

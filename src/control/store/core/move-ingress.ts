@@ -77,7 +77,7 @@ export function moveIngress(
     vni: lowestFreeVni(INGRESS_VNI, new Set([...state.rows('network')].map(({ vni }) => vni))),
     subnets: allocateSubnets({ ipam: [{ subnet }], ipv6: old.spec.ipv6 }, poolsOf(state)),
   };
-  const plan = new AddressPlan(state);
+  const plan = new AddressPlan(state, atMs);
   const changes = [...deleteNetwork(state, old).changes, change(state, 'network', id, network)];
   for (const service of [...state.rows('service')].sort((a, b) => (a.id < b.id ? -1 : 1))) {
     changes.push(...removeTasks(state, service, old, atMs));

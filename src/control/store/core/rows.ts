@@ -42,6 +42,16 @@ export interface ClusterSecrets {
 export interface AddressCursor {
   readonly id: NetworkId;
   readonly last: Readonly<Record<string, string>>;
+  /** Oldest first (feature level 10). */
+  readonly retained?: readonly RetainedVip[];
+}
+
+/** A released VIP, which the next service of the same name gets back. */
+export interface RetainedVip {
+  /** Without a prefix length. */
+  readonly address: string;
+  readonly serviceName: string;
+  readonly releasedAtMs: number;
 }
 
 /** A secret with its contents in base64. */

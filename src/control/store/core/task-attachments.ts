@@ -67,7 +67,7 @@ export function attachTask(
   }
   if (state.attachmentsOf(nodeId).size + wanted.length > ATTACHMENTS_PER_NODE_MAX)
     throw exhausted('attachment', `node ${nodeId} has ${ATTACHMENTS_PER_NODE_MAX} attachments`);
-  const plan = new AddressPlan(state);
+  const plan = new AddressPlan(state, atMs);
   const name = taskName({ ...task, nodeId });
   const rows = wanted.map(({ network, aliases }) =>
     newAttachment(state, plan, network, {

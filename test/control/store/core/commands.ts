@@ -98,6 +98,7 @@ const anyServiceSpec = fc
       { 'shoal.http.proxy': 'true' },
       { 'shoal.http.host': 'a.example,B.example.' },
       { 'shoal.http.host': 'b.example', 'shoal.http.certificate': 'blob1' },
+      { 'shoal.vip': '10.0.1.3' },
       { 'shoal.address': '192.0.2.10' },
       { 'shoal.address': '192.0.2.11', 'shoal.address.mode': 'routed' },
       { 'shoal.address': '192.0.2.11,2001:db8::11' },
@@ -295,6 +296,7 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
       fc.constantFrom<TurnRequest>(
         { action: 'take', version: 0, origin: { kind: 'deploy' } },
         { action: 'take', version: 0, origin: { kind: 'deploy' }, dependsOn: [['a_web', 'a_db']] },
+        { action: 'take', version: 0, origin: { kind: 'deploy' }, vips: ['10.0.1.2'] },
         { action: 'renew' },
         { action: 'end', result: { outcome: 'succeeded' } },
       ),

@@ -75,7 +75,7 @@ export class VipServices {
     const vip = this.#balancers.set(set, nowMs);
     const index = this.#indexes.get(vip) ?? this.#add(vip);
     const service = this.#services[index] as VipService;
-    for (const words of service.addresses) this.#vips.delete(slot, ...words);
+    this.#releaseAddresses(index, slot);
     service.addresses = set.addresses;
     const added = set.addresses.map((words) => this.#vips.set(slot, ...words, index));
     return added.every((fits) => fits);
@@ -83,6 +83,12 @@ export class VipServices {
 
   changeBackends(change: BackendsChange, nowMs: number): void {
     this.#balancers.change(change, nowMs);
+  }
+
+  /** Skips an address that another service has taken earlier in the same update. */
+  #releaseAddresses(index: number, slot: number): void {
+    for (const words of this.#services[index]?.addresses ?? [])
+      if (this.#vips.get(slot, ...words) === index) this.#vips.delete(slot, ...words);
   }
 
   #add(vip: BalancedVip<VipBackendTarget>): number {
@@ -97,7 +103,7 @@ export class VipServices {
     const service = this.#services[index] as VipService;
     this.#indexes.delete(this.#balancers.get(service));
     this.#balancers.delete(service);
-    for (const words of service.addresses) this.#vips.delete(slot, ...words);
+    this.#releaseAddresses(index, slot);
     this.#services[index] = undefined;
     this.#withOutliers.delete(service);
   }

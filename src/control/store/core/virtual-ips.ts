@@ -1,0 +1,127 @@
+/** Chooses the VIPs of a service: fixed by its label, kept, retained under its name, or new (ADR 89). */
+import { withoutPrefix } from '../../../base/ip-address.js';
+import { STABLE_VIP_LEVEL } from '../../../model/fixed-vips.js';
+import { readLabel } from '../../../model/labels.js';
+import {
+  NAMESPACE_LABEL,
+  type ServiceObject,
+  type ServiceSpec,
+  type VirtualIp,
+} from '../../../model/service-model.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { NetworkObject } from '../../../model/swarm-model.js';
+import { AddressPlan } from './address-plan.js';
+import { subnetOf } from './addresses.js';
+import { clusterLevel } from './level.js';
+import { invalid } from './refuse.js';
+import type { ReadonlyState, StoreChange } from './state.js';
+
+interface VipDecision {
+  readonly virtualIps: readonly VirtualIp[];
+  readonly changes: readonly StoreChange[];
+}
+
+/** @throws SwarmError `SWARM_INVALID` if a fixed VIP is unusable, `SWARM_EXHAUSTED`. */
+export function allocateVips(
+  state: ReadonlyState,
+  spec: ServiceSpec,
+  networks: readonly NetworkObject[],
+  before: ServiceObject | undefined,
+  atMs: number,
+): VipDecision {
+  const plan = new AddressPlan(state, atMs);
+  const fixed = readFixedVips(state, spec, before);
+  checkFixedVips(fixed, spec, networks);
+  const kept = before?.endpoint.virtualIps ?? [];
+  const owner = { name: spec.name, stack: spec.labels[NAMESPACE_LABEL] };
+  const virtualIps = networks.flatMap((network): readonly VirtualIp[] => {
+    const { id: networkId } = network;
+    if (spec.endpoint?.mode === 'dnsrr') return [{ networkId }];
+    const own = kept.flatMap((vip) => (vip.networkId === networkId ? (vip.address ?? []) : []));
+    const claimed = fixed
+      .filter((address) => subnetOf(network.subnets, address) !== undefined)
+      .map((one) => own.find((cidr) => withoutPrefix(cidr) === one) ?? claim(plan, network, one));
+    const addresses = plan.virtual(network, [...claimed, ...own], owner);
+    return addresses.map((address) => ({ networkId, address }));
+  });
+  const remaining = new Set(virtualIps.map(({ address }) => address));
+  for (const vip of kept)
+    if (!remaining.has(vip.address) && isRetainable(state, vip)) plan.retain(vip, spec.name);
+  return { virtualIps, changes: plan.changes() };
+}
+
+/**
+ * Releases the VIPs of a removed service immediately, because it may be recreated while its tasks are still stopping.
+ * The result has the VIPs that stay allocated until the service is purged.
+ */
+export function releaseVips(
+  state: ReadonlyState,
+  { spec, endpoint }: ServiceObject,
+  atMs: number,
+): VipDecision {
+  const plan = new AddressPlan(state, atMs);
+  const virtualIps: VirtualIp[] = [];
+  for (const vip of endpoint.virtualIps) {
+    if (isRetainable(state, vip)) plan.retain(vip, spec.name);
+    else virtualIps.push(vip);
+  }
+  return { virtualIps, changes: plan.changes() };
+}
+
+/** No client caches a VIP of the ingress network. */
+function isRetainable(state: ReadonlyState, vip: VirtualIp): vip is Required<VirtualIp> {
+  if (clusterLevel(state) < STABLE_VIP_LEVEL || vip.address === undefined) return false;
+  const network = state.row('network', vip.networkId);
+  return network !== undefined && !network.spec.ingress;
+}
+
+/** A label that an older release stored without applying it has no effect until it changes, so it blocks no update. */
+function readFixedVips(
+  state: ReadonlyState,
+  { labels }: ServiceSpec,
+  before: ServiceObject | undefined,
+): readonly string[] {
+  if (clusterLevel(state) < STABLE_VIP_LEVEL) return [];
+  const fixed = readLabel('shoal.vip', labels) ?? [];
+  if (before === undefined || before.spec.labels['shoal.vip'] !== labels['shoal.vip']) return fixed;
+  const own = new Set(before.endpoint.virtualIps.map(({ address = '' }) => withoutPrefix(address)));
+  return fixed.every((address) => own.has(address)) ? fixed : [];
+}
+
+/** Subnets never overlap, so an address identifies its network. */
+function checkFixedVips(
+  fixed: readonly string[],
+  spec: ServiceSpec,
+  networks: readonly NetworkObject[],
+): void {
+  if (fixed.length === 0) return;
+  if (spec.endpoint?.mode === 'dnsrr')
+    throw refusal('endpoint mode dnsrr has no VIP: use the mode vip, or remove the label');
+  const overlays = networks.filter((network) => !network.spec.ingress);
+  const seen = new Set<string>();
+  for (const address of fixed) {
+    const network = overlays.find(({ subnets }) => subnetOf(subnets, address) !== undefined);
+    if (network === undefined) {
+      const subnets = overlays.flatMap((one) => one.subnets.map(({ subnet }) => subnet));
+      throw refusal(
+        `${address} is not a host address in the service's subnets (${subnets.join(', ') || 'none'}): choose another address, or attach the service to its network`,
+      );
+    }
+    const slot = `IPv${address.includes(':') ? 6 : 4} VIP on network ${network.spec.name}`;
+    if (seen.has(slot)) throw refusal(`a service has only one ${slot}: remove ${address}`);
+    seen.add(slot);
+  }
+}
+
+function claim(plan: AddressPlan, network: NetworkObject, address: string): string {
+  try {
+    return plan.claim(network, address);
+  } catch (error) {
+    if (!(error instanceof SwarmError)) throw error;
+    throw refusal(
+      `${error.message}: choose another address, preferably outside the network's --ip-range`,
+    );
+  }
+}
+
+const refusal = (reason: string) => invalid(`label shoal.vip: ${reason}`);
