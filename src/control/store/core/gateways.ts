@@ -72,7 +72,7 @@ export function putRoutedNetwork(
     if (id !== undefined && !wanted.has(nodeId))
       changes.push(change(state, 'attachment', id, undefined));
   }
-  const plan = new AddressPlan(state);
+  const plan = new AddressPlan(state, atMs);
   const added: StoreChange[] = [];
   for (const { id: nodeId, description } of state.pick('node', wanted)) {
     if (state.attachmentByKey(nodeId, key) !== undefined) continue;

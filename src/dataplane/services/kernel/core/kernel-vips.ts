@@ -50,11 +50,8 @@ export class KernelVips {
       this.#remove(this.#vips.get(id));
       this.#vips.delete(id);
     }
-    // Remove the services whose address has changed first, because another service may take that address.
-    for (const set of update.vipsSet) {
-      const vip = this.#vips.get(set);
-      if (this.#services.get(vip)?.number !== numberOf(set)) this.#remove(vip);
-    }
+    // Another service may take a released address in the same update.
+    for (const set of update.vipsSet) this.#releaseAddresses(set);
     for (const set of update.vipsSet) {
       const vip = this.#vips.set(set, nowMs);
       const service = {
@@ -88,6 +85,18 @@ export class KernelVips {
   /** Returns the packet thread's list together with the ejections that were made here. */
   addOutliers(others: readonly VipOutliers[]): VipOutliers[] {
     return listOutliers(this.#vips.values(), others);
+  }
+
+  #releaseAddresses(set: VipSet): void {
+    const vip = this.#vips.get(set);
+    const service = this.#services.get(vip);
+    if (service?.number !== numberOf(set)) {
+      this.#remove(vip);
+      return;
+    }
+    const kept = new Set(set.addresses.map(String));
+    const addresses = service.addresses.filter((words) => kept.has(String(words)));
+    if (addresses.length < service.addresses.length) this.#offload.set({ ...service, addresses });
   }
 
   #remove(vip: BalancedVip<FlowBackend> | undefined): void {
