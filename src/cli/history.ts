@@ -37,6 +37,7 @@ const CHANGES: ReadonlyMap<string, string> = new Map([
   ['node_observe', ''],
   ['node_role', 'role changed'],
   ['ingress_move', 'moved to another subnet'],
+  ['gateway_attach', 'gateways changed'],
   ['job_run', 'run started'],
   ['task_move', 'started by a move'],
   ['service_remove', 'removed'],

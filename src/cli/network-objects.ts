@@ -97,7 +97,7 @@ async function update(network: string, flags: FlagValues<typeof UPDATE_FLAGS>): 
   const { routeAdd: add = [], routeRm: remove = [] } = flags;
   if ([...add, ...remove].join('').trim() === '')
     throw usage('there is nothing to update: give --route-add or --route-rm');
-  await clientOf(flags).call('POST', `/shoal/v1${pathOf(network)}/routes`, { add, remove });
+  await new SwarmApi(clientOf(flags)).updateRoutes(network, { add, remove });
   console.log(network);
 }
 

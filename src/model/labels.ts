@@ -430,6 +430,7 @@ export const LABELS = {
     scopes: ['network'],
     refusedOn: ['network'],
     level: NETWORK_ROUTES_LEVEL,
+    isAppliedByNode: true,
     syntax: NETWORK_ROUTES,
     help: 'prefixes that the network reaches through gateway nodes',
   },

@@ -1,5 +1,5 @@
 /** Routes of a network: destination prefixes that its endpoints reach through gateway nodes. */
-import type { NetworkId, NetworkObject } from './swarm-model.js';
+import type { Labels, NetworkId, NetworkObject, NodeObject } from './swarm-model.js';
 
 export const ROUTES_LABEL = 'shoal.routes';
 export const NETWORK_ROUTES_LEVEL = 10;
@@ -15,6 +15,8 @@ export interface NetworkRoute {
   readonly address?: string;
   /** IDs of the nodes that `via` selects. The store resolves them, because workers do not know node labels. */
   readonly gateways?: readonly string[];
+  /** For each gateway, the index of the first selector in `via` that matches it. */
+  readonly preferences?: readonly number[];
 }
 
 export interface RouteChanges {
@@ -22,6 +24,8 @@ export interface RouteChanges {
   readonly add: readonly string[];
   /** Prefixes, which are removed first. */
   readonly remove: readonly string[];
+  /** Removes all routes that `add` does not list. */
+  readonly replace?: boolean;
 }
 
 const NO_ROUTES: readonly NetworkRoute[] = [];
@@ -29,6 +33,26 @@ const NO_ROUTES: readonly NetworkRoute[] = [];
 /** Returns the routes that the store has accepted. A label that an older release stored unchecked has no effect. */
 export function readRoutes(network: Pick<NetworkObject, 'routes'>): readonly NetworkRoute[] {
   return network.routes ?? NO_ROUTES;
+}
+
+/** Returns a network's labels, without a routes label that has no effect. */
+export function activeLabelsOf(network: NetworkObject | undefined): Labels {
+  if (network?.routes !== undefined) return network.spec.labels;
+  const { [ROUTES_LABEL]: _, ...labels } = network?.spec.labels ?? {};
+  return labels;
+}
+
+/** A node chooses its own engine labels and host name, so the former never match, and the latter cannot imitate an ID. */
+export function selectNodes<Node extends Pick<NodeObject, 'id' | 'spec' | 'description'>>(
+  selector: string,
+  nodes: readonly Node[],
+): Node[] {
+  const [key = '', value] = selector.split('=');
+  if (value !== undefined) return nodes.filter(({ spec }) => spec.labels[key] === value);
+  const byId = nodes.find(({ id }) => id === selector);
+  if (byId !== undefined) return [byId];
+  const name = selector.toLowerCase();
+  return nodes.filter(({ description }) => description.hostname.toLowerCase() === name);
 }
 
 /** Returns the gateways of a route from `readRoutes` in order of preference, whether or not they are up. */

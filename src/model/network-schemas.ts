@@ -32,6 +32,7 @@ const routeSchema = z.object({
   via: z.array(z.string()),
   address: z.string().exactOptional(),
   gateways: z.array(nodeIdSchema),
+  preferences: z.array(z.int()).exactOptional(),
 });
 
 export const networkSchema = z.object({

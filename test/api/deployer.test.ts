@@ -341,6 +341,16 @@ t.test('each route checks its body, and answers 403', async (t) => {
     [`POST /secrets/shop_one/update?version=${secret?.version}`, { ...foreign, Name: 'shop_one' }],
   ] as const)
     t.match(await ask('deployer', request, body), { status: 403, text: /may not use/ }, request);
+  const route = { prefix: '10.9.0.0/16', via: ['a'], gateways: [] };
+  const routed = { ...own, 'shoal.routes': '10.9.0.0/16 via a' };
+  const network = backend.networkObjects.find(({ spec }) => spec.labels[STACK] === 'shop');
+  Object.assign(network ?? {}, { routes: [route] });
+  for (const [request, body] of [
+    ['POST /networks/create', { Name: 'shop_two', Driver: 'overlay', Labels: routed }],
+    [`POST /shoal/v1/networks/${network?.id}/routes`, { replace: true }],
+    [`DELETE /networks/${network?.id}`, undefined],
+  ] as const)
+    t.match(await ask('deployer', request, body), { status: 403, text: /role admin/ }, request);
   t.equal(backend.asked.length, before, 'nothing was written');
 
   const [task] = backend.taskObjects as [TaskObject];

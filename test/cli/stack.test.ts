@@ -53,6 +53,11 @@ class FakeSwarm {
       return { status: 403, value: { message: 'no grant' } };
     const { pathname } = new URL(path, 'http://x');
     const [, kind = '', ref = '', verb = ''] = pathname.split('/');
+    if (pathname.endsWith('/routes')) {
+      const labels = this.objects['networks']?.get(pathname.split('/')[4] ?? '')?.['Labels'];
+      (labels as Json)['shoal.routes'] = (body['add'] as string[]).join(', ');
+      return { status: 200, value: { warnings: [] } };
+    }
     if (kind === 'shoal' && this.release) {
       this.outcome = (body['result'] as Json | undefined)?.['outcome'] ?? this.outcome;
       const releases = [1, 2].map((number) => ({ number, outcome: 'deployed', images: {} }));
@@ -764,6 +769,38 @@ t.test('changes nothing while a service of the file waits for its cutover', asyn
   t.strictSame(swarm.calls, []);
   await deploy(api, stackOf('moved: {image: y}'), [], { prune: false });
   t.strictSame(swarm.calls, ['POST /services/id#/update'], 'other services can be deployed');
+});
+
+t.test('applies changed routes to an existing network', async (t) => {
+  const { api, swarm } = await fakeApi(t);
+  const run = async (routes?: string, ofOther?: string) => {
+    const [n, m] = [routes, ofOther].map((text) => JSON.stringify({ 'shoal.routes': text }));
+    const networks = `networks: {m: {labels: ${m}}, n: {labels: ${n}}}`;
+    const lines: string[] = [];
+    const print = (line: string) => void lines.push(line);
+    await deploy(api, stackOf('a: {image: x, networks: [m, n]}', networks), [], {
+      print,
+      warn: print,
+    });
+    return lines.filter((line) => line.includes('network')).join('\n');
+  };
+  t.equal(await run('10.9.0.0/16 via a'), 'Creating network st_n\nCreating network st_m');
+  t.equal(await run('10.9.0.0/16  via a,'), '');
+  t.equal(
+    await run('10.9.0.0/16 via b'),
+    'Updating routes of network st_n (remove 10.9.0.0/16 via a; add 10.9.0.0/16 via b)',
+  );
+  t.match(
+    await run(),
+    /^networks.n: network st_n keeps routes .* via b', or to '' to remove them$/,
+  );
+  await t.rejects(run('10.9.0.0/16 via b', '10.9.0.0/16 via c'), /st_a would have conflicting/);
+  await t.rejects(run('10.9.0.1/16 via b'), /host bits/);
+  swarm.forbidden = ' via ';
+  t.equal(await run('10.9.0.0/16 via b'), '', 'a deployer can redeploy unchanged routes');
+  await t.rejects(run('10.9.0.0/16 via c'), /no grant/);
+  swarm.forbidden = undefined;
+  t.match(await run('', '10.9.0.0/16 via c'), /st_n \(remove .*\n.*st_m \(add/);
 });
 
 t.test('warns of changes to networks and volumes that exist', async (t) => {

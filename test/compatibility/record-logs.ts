@@ -271,6 +271,32 @@ function* backupRuns(state: ReadonlyState): Generator<CommandBody> {
   yield { kind, event: { type: 'hold', era: 1, ms: 5 } };
 }
 
+/** From level 10 on each log has routes whose gateways change, and a service that they would conflict in. */
+function* routedNetworks(state: ReadonlyState): Generator<CommandBody> {
+  for (const { id, description } of [...state.rows('node')]) {
+    const observation = { description: { ...description, featureLevel: level } };
+    yield { kind: 'node_observe', nodeId: id, observation };
+  }
+  for (const n of [40, 41]) {
+    const labels = { 'shoal.routes': `192.168.1.0/24 via site=${n}` };
+    yield { kind: 'network_create', id: networkId(n), spec: networkSpec(`site${n}`, { labels }) };
+  }
+  const gateway = node(nodeId(40));
+  const spec = { ...gateway.spec, labels: { site: '40' } };
+  const description = { ...gateway.description, featureLevel: level };
+  yield { kind: 'node_create', node: { ...gateway, spec, description } };
+  yield { kind: 'gateway_attach' };
+  const networks = [40, 41].map((n) => ({ target: networkId(n) }));
+  const reader = serviceSpec('reader', { task: { container: { image: 'host' }, networks } });
+  for (const route of ['0.0.0.0/0 via host from 192.0.2.7', '::/0 via host', '10.0.0.1/8 via a']) {
+    yield { kind: 'service_create', id: serviceId(40), spec: reader };
+    yield { kind: 'network_routes', id: networkId(41), add: [route], remove: [], replace: true };
+  }
+  yield { kind: 'network_routes', id: networkId(40), add: [], remove: ['192.168.1.0/24'] };
+  yield { kind: 'node_leave', nodeId: gateway.id };
+  yield { kind: 'gateway_attach' };
+}
+
 function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   yield { ...clusterCreate(), atMs: 0 };
   if (level === 10 && seed % 2 === 0) for (const body of olderSite()) yield { ...body, atMs: 0 };
@@ -290,6 +316,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   if (level > 9) for (const body of sharedVolume()) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of sentAlerts(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of backupRuns(state)) yield { ...body, atMs: COMMANDS };
+  if (level > 9) for (const body of routedNetworks(state)) yield { ...body, atMs: COMMANDS };
   if (level > 8) for (const body of credentials(state)) yield { ...body, atMs: COMMANDS };
 }
 

@@ -113,4 +113,8 @@ export const manageBody = z.object({
 export type ManageRequest = Parsed<typeof manageBody>;
 
 const routeList = z.array(z.string().max(65_536)).max(ROUTES_PER_NETWORK_MAX).default([]);
-export const routeChangesBody = z.object({ add: routeList, remove: routeList });
+export const routeChangesBody = z.object({
+  add: routeList,
+  remove: routeList,
+  replace: z.boolean().default(false),
+});

@@ -1,4 +1,5 @@
 import { printable } from '../../base/printable.js';
+import type { RouteChanges } from '../../model/network-routes.js';
 import { SHARERS_HEADER, type StackHistory, TURN_HEADER } from '../../model/releases.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import type { Overview } from '../../tools/health/problems/index.js';
@@ -115,6 +116,12 @@ export class SwarmApi {
     const made = await this.#write<{ Id: string; Warning?: string }>('/networks/create', body);
     if (made.Warning) console.error(`WARNING: ${printable(made.Warning)}`);
     return made.Id;
+  }
+
+  async updateRoutes(network: string, changes: RouteChanges): Promise<void> {
+    const path = `/shoal/v1/networks/${encodeURIComponent(network)}/routes`;
+    const { warnings } = await this.#write<{ warnings: string[] }>(path, changes);
+    for (const warning of warnings) console.error(`WARNING: ${printable(warning)}`);
   }
 
   blobs(kind: BlobCollection, stack: string): Promise<readonly BlobJson[]> {

@@ -14,6 +14,12 @@ import type { SwarmApi } from '../client/swarm-api.js';
 import type { Stack, StackNetwork, StackService } from '../compose/convert.js';
 import { about, specError } from '../error.js';
 import { withBlobIds } from './blobs.js';
+import {
+  checkDeclaredRoutes,
+  declaredRoutesOf,
+  planRoutes,
+  type RouteUpdate,
+} from './network-routes.js';
 import { DeployOrder } from './order.js';
 import type { DeployStep, PlannedService, PlannedServices } from './step.js';
 import { networkWarnings, volumeWarnings } from './unapplied.js';
@@ -21,6 +27,7 @@ import { planVipClaims } from './vips.js';
 
 interface Plan extends PlannedServices {
   readonly newNetworks: readonly StackNetwork[];
+  readonly routeUpdates: readonly RouteUpdate[];
   /** Maps the names of the stack's other networks to their ids. */
   readonly networkIds: ReadonlyMap<string, string>;
   readonly pruned: readonly ServiceJson[];
@@ -92,13 +99,20 @@ export async function planStack(
     services.push({ ...service, present, parsed, after });
   }
   checkOrder(services);
+  checkDeclaredRoutes(stack, services);
   const networks = await api.networks(stack.name);
+  const routes = planRoutes(stack, networks);
   return {
     ...(await planNetworks(api, stack, networks)),
+    routeUpdates: routes.updates,
     pruned: all.filter(isPruned),
     services,
     others,
-    warnings: [...networkWarnings(stack, networks), ...volumeWarnings(stack, all.filter(isOwn))],
+    warnings: [
+      ...networkWarnings(stack, networks),
+      ...routes.warnings,
+      ...volumeWarnings(stack, all.filter(isOwn)),
+    ],
   };
 }
 
@@ -205,10 +219,12 @@ async function planNetworks(
   ofStack: readonly NetworkJson[],
 ): Promise<Pick<Plan, 'newNetworks' | 'networkIds'>> {
   const networkIds = new Map(ofStack.map(({ Name, Id }) => [Name, Id]));
+  const storedLabels = new Map(ofStack.map((one) => [one.Name, one.Labels ?? {}]));
   const missing = new Map<string, StackNetwork>();
   for (const network of stack.networks) {
     const { name, where, external } = network;
-    const refusal = labelRefusal('network', (network.body['Labels'] ?? {}) as Labels);
+    const labels = (network.body['Labels'] ?? {}) as Labels;
+    const refusal = labelRefusal('network', labels, storedLabels.get(name));
     if (refusal !== undefined) throw specError(`${where}.labels`, refusal);
     if (networkIds.has(name) || (external && PREDEFINED_NETWORKS.has(name))) continue;
     const present = await api.network(name);
@@ -222,5 +238,7 @@ async function planNetworks(
       throw specError(where, `network ${name} has scope local: create a network with scope swarm`);
     else networkIds.set(name, present.Id);
   }
-  return { newNetworks: [...missing.values()], networkIds };
+  // Networks with routes come first, so that the automatic subnets of the others avoid their prefixes.
+  const rank = (network: StackNetwork) => (declaredRoutesOf(network) === undefined ? 1 : 0);
+  return { newNetworks: [...missing.values()].sort((a, b) => rank(a) - rank(b)), networkIds };
 }

@@ -19,6 +19,7 @@ import {
 } from './blobs.js';
 import { planStack } from './check.js';
 import { type ImageOptions, imageResolver } from './images.js';
+import { describeRouteUpdate } from './network-routes.js';
 import { DeployOrder } from './order.js';
 import { indexSharers } from './sharers.js';
 import type { DeployStep, PlannedService } from './step.js';
@@ -131,7 +132,7 @@ async function planDeployment(
     services.push({ ...service, ...decision, sharers: sharersOf(service) });
   }
   const hasChanges =
-    plan.newNetworks.length + plan.pruned.length > 0 ||
+    plan.newNetworks.length + plan.routeUpdates.length + plan.pruned.length > 0 ||
     [...blobs, ...services].some(({ isKept }) => !isKept);
   return { ...plan, stack, blobs, ids, services, hasChanges };
 }
@@ -197,13 +198,19 @@ async function runDeployment(
 /** Creates the networks, secrets and configs, then creates or updates each service as soon as its dependencies are ready. */
 async function writeStack(
   api: SwarmApi,
-  { stack, newNetworks, blobs, ids, pruned, services }: Deployment,
+  { stack, newNetworks, routeUpdates, blobs, ids, pruned, services }: Deployment,
   watch: DeployWatch | undefined,
   createdBlobs: Set<string>,
   { print, waiting, steps }: DeployOptions,
 ): Promise<void> {
   const createdNetworks: string[] = [];
   try {
+    // First, so that nothing has changed if the caller may not change routes.
+    for (const update of routeUpdates) {
+      print(describeRouteUpdate(update));
+      const changes = { add: update.routes, remove: [], replace: true };
+      await about(`${update.where}.labels`, api.updateRoutes(update.id, changes));
+    }
     for (const { name, where, body } of newNetworks) {
       print(`Creating network ${name}`);
       createdNetworks.push(await about(where, api.createNetwork(body)));

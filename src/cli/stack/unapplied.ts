@@ -1,6 +1,7 @@
 // Changes of the file that a deployment cannot apply, because networks and volumes stay as they were created.
 import ipaddr from 'ipaddr.js';
 import { ENCRYPTION_OPTION } from '../../model/encryption.js';
+import { ROUTES_LABEL } from '../../model/network-routes.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import {
   containerOf,
@@ -65,7 +66,7 @@ export function networkWarnings(stack: Stack, present: readonly object[]): strin
     const addresses = new Set(addressesOf(network));
     const differences = [
       ...differingKeys(wanted, actual)
-        .filter((key) => !isAutomatic(key))
+        .filter((key) => !isAutomatic(key) && key !== `labels.${ROUTES_LABEL}`)
         .map((key) => `${key} is ${actual[key] ?? 'not set'}, not ${wanted[key] ?? 'unset'}`),
       ...addressesOf(body)
         .filter((one) => !addresses.has(one))

@@ -1,4 +1,5 @@
 import { levelOf } from '../../model/feature-level.js';
+import { activeLabelsOf } from '../../model/network-routes.js';
 import type { OrchestrateCommand, View, ViewChange } from '../orchestrate/index.js';
 import {
   type CommandBody,
@@ -34,7 +35,7 @@ export const storeView = (state: ReadonlyState): View => ({
   allPins: () => state.rows('pin'),
   networkDriver: (id) => state.row('network', id)?.spec.driver,
   blob: (kind, id) => state.row(kind, id),
-  networkLabels: (id) => state.row('network', id)?.spec.labels ?? {},
+  networkLabels: (id) => activeLabelsOf(state.row('network', id)),
 });
 
 const VIEWED_TABLES = new Set(['cluster', 'node', 'service', 'task', 'pin']);

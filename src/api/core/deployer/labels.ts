@@ -67,6 +67,9 @@ export function labelExcesses(scope: DeployerScope, stack: string | undefined) {
         return /^(?:viewer|deployer)$/.test(labels[name] ?? '')
           ? []
           : excess(what, `label=${name}`);
+      case 'shoal.routes':
+        // A route opens a gateway's LAN, so no grant allows it.
+        return readLabel(name, labels)?.length === 0 ? [] : excess(what);
       case 'shoal.privileged':
         return readLabel(name, labels) ? excess(what, 'privileged') : [];
       default:

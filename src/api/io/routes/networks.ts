@@ -1,11 +1,13 @@
 import { errorCode } from '../../../base/error.js';
+import { listSome } from '../../../base/list-some.js';
 import { labelWarnings } from '../../../model/label-problems.js';
-import { isGatewayAttachment } from '../../../model/network-routes.js';
+import { isGatewayAttachment, readRoutes, selectNodes } from '../../../model/network-routes.js';
 import { formatProblem } from '../../../model/problem-texts.js';
 import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { networkExcesses } from '../../core/deployer/objects.js';
+import { excess } from '../../core/deployer/scope.js';
 import { parseFilters } from '../../core/filters.js';
 import { flagOf } from '../../core/parameters.js';
 import { resolve } from '../../core/references.js';
@@ -32,6 +34,8 @@ import {
 } from '../call.js';
 import { refuseExcess } from '../deployer.js';
 import { parseTimeMs } from '../time-parameter.js';
+
+const LISTED_SELECTORS_MAX = 8;
 
 export function networkRoutes(backend: ApiBackend): Route[] {
   const local = () => [...backend.localAttachments(), ...backend.assignedAttachments()];
@@ -103,6 +107,7 @@ export function networkRoutes(backend: ApiBackend): Route[] {
         const network = await manager.createNetwork(spec);
         const warnings = [
           ...manager.subnetConflicts([network]).map(formatProblem),
+          ...gatewayWarnings(network, manager),
           ...labelWarnings('network', spec.labels).map((text) => `network ${spec.name}: ${text}`),
         ];
         return json({ Id: network.id, Warning: warnings.join('; ') }, 201);
@@ -113,7 +118,7 @@ export function networkRoutes(backend: ApiBackend): Route[] {
       const changes = read(routeChangesBody, await call.body());
       const manager = requireManager(backend);
       const network = await manager.updateRoutes(find(call.param('id')).id, changes);
-      return json({ id: network.id });
+      return json({ warnings: gatewayWarnings(network, manager) });
     }),
     plainRoute('POST', '/shoal/v1/ingress/move', async () => {
       const { id, subnets } = await requireManager(backend).moveIngress();
@@ -132,7 +137,15 @@ export function networkRoutes(backend: ApiBackend): Route[] {
     }),
     readingRoute('GET', '/networks/:id', inspect),
     readingRoute('DELETE', '/networks/:id', async (call) => {
-      const { id } = find(call.param('id'));
+      const { id, spec, routes } = find(call.param('id'));
+      // A deployer could otherwise drop the routes by recreating the network.
+      if (routes !== undefined)
+        refuseExcess(
+          backend,
+          call.caller,
+          () => excess(`network ${spec.name}, which has routes`),
+          'remove',
+        );
       await requireManager(backend).removeNetwork(id);
       return empty(204);
     }),
@@ -150,6 +163,17 @@ export function readPruneFilters(call: Call) {
     throw badRequest(`invalid until: ${untilTexts[0]} is neither a time nor a duration`);
   }
   return { filters, untilMs };
+}
+
+/** A gateway may join later, so a selector that matches no node is not refused. */
+function gatewayWarnings(network: NetworkObject, manager: SwarmManager): string[] {
+  const selectors = [...new Set(readRoutes(network).flatMap(({ via }) => via))];
+  const nodes = selectors.length === 0 ? [] : manager.nodes();
+  const unmatched = selectors.filter((selector) => selectNodes(selector, nodes).length === 0);
+  if (unmatched.length === 0) return [];
+  return [
+    `network ${network.spec.name}: no node matches ${listSome(unmatched, LISTED_SELECTORS_MAX)}, and a route without a gateway rejects its traffic: check the names and labels of the nodes`,
+  ];
 }
 
 function servicesOn(manager: SwarmManager | undefined, { id, spec }: NetworkObject) {

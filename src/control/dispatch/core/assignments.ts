@@ -347,12 +347,17 @@ export function changeSince(
       const id = one.id as Extract<Removal, { readonly table: Name }>['id'];
       return one.table === table && !present.has(id) ? [id] : [];
     });
+  // An agent that has just been upgraded may have saved these rows without their routes.
+  const routed = [...networks.values()].filter(({ routes }) => routes !== undefined);
   return {
     era,
     version: assignments.version,
     cluster,
     gossipKeys,
-    networks: { put: newer(source.networks, networks), remove: removed('network', networks) },
+    networks: {
+      put: [...new Set([...newer(source.networks, networks), ...routed])],
+      remove: removed('network', networks),
+    },
     nodes: { put: newer(source.nodes, nodes), remove: removed('node', nodes) },
     services: { put: newer(source.services, services), remove: removed('service', services) },
     ...ownSince(version, lacksSecrets, assignments, {

@@ -1,5 +1,12 @@
 import { taskIdOfRouteKey } from '../../../features/https/model/http-routes.js';
-import { NETWORK_ROUTES_LEVEL, ROUTES_LABEL } from '../../../model/network-routes.js';
+import { isPrefixWithin } from '../../../model/network-route-syntax.js';
+import {
+  isGatewayAttachment,
+  NETWORK_ROUTES_LEVEL,
+  type NetworkRoute,
+  ROUTES_LABEL,
+  readRoutes,
+} from '../../../model/network-routes.js';
 import { compareTaskStates } from '../../../model/service-model.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import type { KeyedAttachment } from '../../wire/model.js';
@@ -19,6 +26,7 @@ import { clusterLevel } from './level.js';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
 import { checkNetworkSpec, INGRESS_VNI, lowestFreeVni, OPTION_ENCRYPTED } from './network-spec.js';
 import { exhausted, invalid, notFound, precondition, refuse } from './refuse.js';
+import { checkIngressAgainstRoutes, checkNodeSupportsRoutes } from './route-checks.js';
 import { nearbyBlocks, underlayBlocks } from './routes.js';
 import { networksOf } from './service-spec.js';
 import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
@@ -55,15 +63,20 @@ export function createNetwork(
     ...newMeta(state, command.atMs),
     spec,
     vni: chooseVni(others, spec.ingress, wantedVni),
-    subnets: allocateSubnets(spec, poolsOf(state)),
+    subnets: allocateSubnets(spec, poolsOf(state, routes)),
     ...(mtuBytes === undefined ? {} : { mtuBytes }),
     ...((isEncrypted || requiresEncryption) && { isSealed: true }),
   };
+  if (spec.ingress) checkIngressAgainstRoutes(state, network);
   if (routes.length > 0) return setRoutes(state, network, routes, command.atMs);
   return { id: network.id, changes: [change(state, 'network', network.id, network)] };
 }
 
-export function poolsOf(state: ReadonlyState): Required<SubnetPools> {
+/** @param newRoutes The routes of a network that is not stored yet. */
+export function poolsOf(
+  state: ReadonlyState,
+  newRoutes: readonly NetworkRoute[] = [],
+): Required<SubnetPools> {
   const { defaultAddressPool, subnetSize } = clusterOf(state);
   return {
     defaultAddressPool,
@@ -74,6 +87,10 @@ export function poolsOf(state: ReadonlyState): Required<SubnetPools> {
     ),
     avoided: clusterLevel(state) >= 3 ? underlayBlocks(state).map(({ cidr }) => cidr) : [],
     nearby: nearbyBlocks(state),
+    // A prefix that covers all pools, such as a default route, cannot be avoided.
+    routed: [...newRoutes, ...[...state.rows('network')].flatMap(readRoutes)]
+      .filter(({ prefix }) => !defaultAddressPool.every((pool) => isPrefixWithin(pool, prefix)))
+      .map(({ prefix }) => cidrOf(prefix)),
   };
 }
 
@@ -148,6 +165,7 @@ function taskOf(state: ReadonlyState, userId: string): string | undefined {
   const attachment = state.row('attachment', userId);
   // A proxy is on a network only for the sake of its services.
   if (attachment === undefined || taskIdOfRouteKey(attachment.key) !== undefined) return undefined;
+  if (isGatewayAttachment(attachment)) return undefined;
   const taskId = taskIdOfKey(attachment.key);
   if (taskId === undefined) return userId;
   const task = state.row('task', taskId);
@@ -181,7 +199,7 @@ export function createAttachment(
   command: CommandOf<'attachment_create'>,
 ): Decision {
   const { request, nodeId } = command;
-  existing(state, 'node', nodeId);
+  const node = existing(state, 'node', nodeId);
   const network = findStoredNetwork(state, request.network);
   if (isReservedKey(request.key)) throw invalid(`key ${request.key} is the swarm's own`);
   const known = state.attachmentByKey(nodeId, request.key);
@@ -195,6 +213,7 @@ export function createAttachment(
       { code: 'SWARM_NOT_ATTACHABLE', network: network.spec.name },
       `network ${network.spec.name} not manually attachable`,
     );
+  checkNodeSupportsRoutes(node, network);
   if (state.attachmentsOf(nodeId).size >= ATTACHMENTS_PER_NODE_MAX)
     throw exhausted('attachment', `node ${nodeId} has ${ATTACHMENTS_PER_NODE_MAX} attachments`);
   const plan = new AddressPlan(state, command.atMs);

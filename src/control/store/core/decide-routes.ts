@@ -2,9 +2,10 @@ import { formatRoute, parseRoutePrefix, parseRoutes } from '../../../model/netwo
 import { type NetworkRoute, ROUTES_LABEL, readRoutes } from '../../../model/network-routes.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import { type CommandOf, type Decision, existing, touched } from './decision.js';
-import { listMembers, putRoutedNetwork, selectGateways } from './gateways.js';
+import { listMembers, putRoutedNetwork, withGateways } from './gateways.js';
 import { checkSpecSize } from './limits.js';
 import { invalid } from './refuse.js';
+import { checkRoutes } from './route-checks.js';
 import type { ReadonlyState } from './state.js';
 
 /** @throws SwarmError `SWARM_INVALID`. */
@@ -22,19 +23,20 @@ export function setRoutes(
   atMs: number,
 ): Decision {
   const members = listMembers(state);
-  const routes = declared.map((route) => ({ ...route, gateways: selectGateways(route, members) }));
+  const routes = declared.map((route) => withGateways(route, members));
   const network = { ...rest, ...(routes.length > 0 && { routes }) };
+  checkRoutes(state, network, members);
   return { id: network.id, changes: putRoutedNetwork(state, network, atMs) };
 }
 
 /** Also rewrites the label, so that `network inspect` shows the routes that are in effect. */
 export function updateRoutes(
   state: ReadonlyState,
-  { id, add, remove, atMs }: CommandOf<'network_routes'>,
+  { id, add, remove, replace, atMs }: CommandOf<'network_routes'>,
 ): Decision {
   const network = existing(state, 'network', id);
   const current = readRoutes(network);
-  const byPrefix = new Map(current.map((route) => [route.prefix, route]));
+  const byPrefix = new Map((replace ? [] : current).map((route) => [route.prefix, route]));
   for (const text of remove) {
     const parsed = parseRoutePrefix(text.trim());
     if ('error' in parsed) throw invalid(parsed.error);
@@ -46,8 +48,8 @@ export function updateRoutes(
   }
   for (const route of requireRoutes(add.join())) byPrefix.set(route.prefix, route);
   const text = Array.from(byPrefix.values(), formatRoute).join(', ');
-  if (text === current.map(formatRoute).join(', ')) return { id, changes: [] };
-  const { [ROUTES_LABEL]: _, ...labels } = network.spec.labels;
+  const { [ROUTES_LABEL]: label = '', ...labels } = network.spec.labels;
+  if (text === label && text === current.map(formatRoute).join(', ')) return { id, changes: [] };
   const spec = { ...network.spec, labels: { ...labels, ...(text && { [ROUTES_LABEL]: text }) } };
   checkSpecSize(spec, 'the routes of the network are too large: use fewer or shorter gateways');
   return setRoutes(state, { ...touched(state, network, atMs), spec }, requireRoutes(text), atMs);

@@ -30,6 +30,7 @@ import {
 import { clusterLevel } from './level.js';
 import { allocatePorts } from './ports.js';
 import { invalid, notFound, precondition, refuse, unsupported } from './refuse.js';
+import { checkServiceRoutes } from './route-checks.js';
 import { checkStoredSpec, isJob, networksOf } from './service-spec.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 import { ingressOf } from './task-attachments.js';
@@ -55,6 +56,7 @@ export function createService(
       { code: 'SWARM_NAME_TAKEN', kind: 'service', name: spec.name },
       `service ${spec.name} already exists`,
     );
+  checkServiceRoutes(state, spec);
   checkHttp(state, spec, undefined);
   checkRoomForService(state);
   const meta = newMeta(state, atMs);
@@ -129,6 +131,7 @@ export function updateService(
   const ports = allocatePorts(state, spec, row);
   if (command.spec !== undefined) checkChange(row, command.spec);
   checkSecretsAndConfigs(state, spec);
+  checkServiceRoutes(state, spec);
   checkHttp(state, spec, row);
   checkVersion(row, version);
   const {
@@ -355,6 +358,7 @@ function restorePreviousSpec(
   checkCapacity(state, spec, row);
   const ports = allocatePorts(state, spec, row);
   checkSecretsAndConfigs(state, spec);
+  checkServiceRoutes(state, spec);
   checkHttp(state, spec, row);
   const { endpoint, changes } = endpointOf(state, spec, ports, row, atMs);
   const {

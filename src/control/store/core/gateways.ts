@@ -7,6 +7,7 @@ import {
   gatewayKeyOf,
   NETWORK_ROUTES_LEVEL,
   type NetworkRoute,
+  selectNodes,
 } from '../../../model/network-routes.js';
 import {
   type NetworkObject,
@@ -21,7 +22,7 @@ import type { ReadonlyState, StoreChange } from './state.js';
 import { newAttachment } from './task-attachments.js';
 
 /** Keeps the name of the attachment within the limit of assignments. */
-const HOSTNAME_CHARS_MAX = 200;
+const HOSTNAME_CHARS_MAX = 255;
 
 /** Returns the nodes that have not left, in the same order on every manager. */
 export function listMembers(state: ReadonlyState): NodeObject[] {
@@ -33,22 +34,14 @@ export function listMembers(state: ReadonlyState): NodeObject[] {
     );
 }
 
-/** A node chooses its own engine labels and host name, so the former never match, and the latter cannot imitate an ID. */
-function selectNodes(selector: string, nodes: readonly NodeObject[]): NodeObject[] {
-  const [key = '', value] = selector.split('=');
-  if (value !== undefined) return nodes.filter(({ spec }) => spec.labels[key] === value);
-  const byId = nodes.find(({ id }) => id === selector);
-  if (byId !== undefined) return [byId];
-  const name = selector.toLowerCase();
-  return nodes.filter(({ description }) => description.hostname.toLowerCase() === name);
-}
-
-export function selectGateways({ via }: NetworkRoute, members: readonly NodeObject[]): NodeId[] {
-  const ids = via
-    .flatMap((selector) => selectNodes(selector, members))
-    .filter(({ description }) => levelOf(description) >= NETWORK_ROUTES_LEVEL)
-    .map(({ id }) => id);
-  return [...new Set(ids)].slice(0, GATEWAYS_PER_ROUTE_MAX);
+export function withGateways(route: NetworkRoute, members: readonly NodeObject[]) {
+  const preferences = new Map<NodeId, number>();
+  for (const [index, selector] of route.via.entries())
+    for (const { id, description } of selectNodes(selector, members)) {
+      if (preferences.has(id) || preferences.size === GATEWAYS_PER_ROUTE_MAX) continue;
+      if (levelOf(description) >= NETWORK_ROUTES_LEVEL) preferences.set(id, index);
+    }
+  return { ...route, gateways: [...preferences.keys()], preferences: [...preferences.values()] };
 }
 
 const gatewayIdsOf = (network: NetworkObject | undefined) =>
@@ -77,7 +70,7 @@ export function putRoutedNetwork(
   for (const { id: nodeId, description } of state.pick('node', wanted)) {
     if (state.attachmentByKey(nodeId, key) !== undefined) continue;
     if (state.attachmentsOf(nodeId).size >= ATTACHMENTS_PER_NODE_MAX) continue;
-    const name = `gateway-${description.hostname.slice(0, HOSTNAME_CHARS_MAX)}`;
+    const name = description.hostname.slice(0, HOSTNAME_CHARS_MAX);
     try {
       const row = newAttachment(state, plan, network, { key, nodeId, name, aliases: [], atMs });
       added.push(change(state, 'attachment', row.id, row));
@@ -100,10 +93,7 @@ export function attachGateways(
     .sort((a, b) => compareText(a.id, b.id));
   const members = networks.length === 0 ? [] : listMembers(state);
   const changes = networks.flatMap((network) => {
-    const routes = (network.routes ?? []).map((route) => ({
-      ...route,
-      gateways: selectGateways(route, members),
-    }));
+    const routes = (network.routes ?? []).map((route) => withGateways(route, members));
     const isSame = JSON.stringify(routes) === JSON.stringify(network.routes);
     const row = isSame ? network : { ...touched(state, network, atMs), routes };
     return putRoutedNetwork(state, row, atMs);

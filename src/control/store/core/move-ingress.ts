@@ -44,7 +44,7 @@ function freeSubnet(state: ReadonlyState, network: NetworkObject): string | unde
   const block =
     distantBlock(pools, pools.taken) ??
     (hasConflict(state, network)
-      ? freeBlock(pools, [...pools.taken, ...pools.avoided])
+      ? freeBlock(pools, [...pools.taken, ...pools.avoided, ...pools.routed])
       : undefined);
   return block && formatCidr(block);
 }

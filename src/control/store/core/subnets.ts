@@ -45,6 +45,8 @@ export interface SubnetPools {
   readonly avoided?: readonly Cidr[];
   /** The nodes' surroundings. If room is short, these are used before `avoided`. */
   readonly nearby?: readonly Cidr[];
+  /** Prefixes of the networks' routes. If room is short, these are used after `nearby` and before `avoided`. */
+  readonly routed?: readonly Cidr[];
 }
 
 /**
@@ -184,20 +186,21 @@ export function freeBlock(pools: SubnetPools, taken: readonly Cidr[]): Cidr | un
   return undefined;
 }
 
-/** Returns a block that overlaps neither the underlay nor the nodes' surroundings. */
+/** Returns a block that overlaps neither the underlay, the nodes' surroundings nor a routed prefix. */
 export function distantBlock(pools: SubnetPools, taken: readonly Cidr[]): Cidr | undefined {
-  const { defaultAddressPool: own, subnetSize, avoided = [], nearby = [] } = pools;
+  const { defaultAddressPool: own, subnetSize, avoided = [], nearby = [], routed = [] } = pools;
   const isCrowded =
     own.join() === DEFAULT_ADDRESS_POOL &&
     subnetSize >= 16 &&
     nearby.some((block) => overlaps(block, CROWDED));
   const defaultAddressPool = isCrowded ? [REMOTE_POOL, ...own] : own;
-  return freeBlock({ ...pools, defaultAddressPool }, [...taken, ...avoided, ...nearby]);
+  return freeBlock({ ...pools, defaultAddressPool }, [...taken, ...avoided, ...nearby, ...routed]);
 }
 
 function defaultBlock(pools: SubnetPools, taken: readonly Cidr[]): Cidr {
   const block =
     distantBlock(pools, taken) ??
+    freeBlock(pools, [...taken, ...(pools.avoided ?? []), ...(pools.routed ?? [])]) ??
     freeBlock(pools, [...taken, ...(pools.avoided ?? [])]) ??
     freeBlock(pools, taken);
   if (block !== undefined) return block;

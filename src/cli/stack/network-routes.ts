@@ -1,0 +1,76 @@
+/** Plans the changes to routes, which are the only setting of an existing network that a deployment can change. */
+import { readLabel } from '../../model/labels.js';
+import { describeServiceConflict, findRouteConflict } from '../../model/network-route-conflicts.js';
+import { formatRoute } from '../../model/network-route-syntax.js';
+import { ROUTES_LABEL } from '../../model/network-routes.js';
+import { listNetworks } from '../../model/service-model.js';
+import type { Labels } from '../../model/swarm-model.js';
+import type { NetworkJson } from '../client/docker-json.js';
+import type { Stack, StackNetwork } from '../compose/convert.js';
+import { specError } from '../error.js';
+import type { PlannedServices } from './step.js';
+
+export interface RouteUpdate extends Pick<StackNetwork, 'name' | 'where'> {
+  readonly id: string;
+  /** All routes that the network is to have. */
+  readonly routes: readonly string[];
+  readonly added: readonly string[];
+  readonly removed: readonly string[];
+}
+
+/** Returns `undefined` if the file does not set the label. */
+export const declaredRoutesOf = ({ external, body }: StackNetwork) =>
+  external ? undefined : readLabel(ROUTES_LABEL, (body['Labels'] ?? {}) as Labels);
+
+/**
+ * A file without the label leaves a network's routes alone. An admin may have added them, and without them their traffic
+ * would leave through each task's own node.
+ */
+export function planRoutes(stack: Stack, present: readonly NetworkJson[]) {
+  const byName = new Map(present.map((one) => [one.Name, one]));
+  const updates: RouteUpdate[] = [];
+  const warnings: string[] = [];
+  for (const network of stack.networks) {
+    const { name, where, external } = network;
+    const stored = byName.get(name);
+    if (external || stored === undefined) continue;
+    const current = readLabel(ROUTES_LABEL, stored.Labels ?? {})?.map(formatRoute) ?? [];
+    const routes = declaredRoutesOf(network)?.map(formatRoute);
+    if (routes === undefined) {
+      if (current.length > 0)
+        warnings.push(
+          `${where}: network ${name} keeps routes that the file does not declare: set the label ${ROUTES_LABEL} to '${current.join(', ')}', or to '' to remove them`,
+        );
+      continue;
+    }
+    const added = routes.filter((route) => !current.includes(route));
+    const removed = current.filter((route) => !routes.includes(route));
+    if (added.length + removed.length > 0)
+      updates.push({ id: stored.Id, name, where, routes, added, removed });
+  }
+  // A prefix that moves between two networks of a service must leave the old one first.
+  updates.sort((a, b) => b.removed.length - b.added.length - (a.removed.length - a.added.length));
+  return { updates, warnings };
+}
+
+export function describeRouteUpdate({ name, added, removed }: RouteUpdate): string {
+  const changes = [...removed.map((one) => `remove ${one}`), ...added.map((one) => `add ${one}`)];
+  return `Updating routes of network ${name} (${changes.join('; ')})`;
+}
+
+/** Finds the conflicts within the file before anything changes. The managers check the others. */
+export function checkDeclaredRoutes(stack: Stack, services: PlannedServices['services']): void {
+  const byName = new Map(
+    stack.networks.map((one) => [
+      one.name,
+      { spec: { name: one.name }, subnets: [], routes: declaredRoutesOf(one) ?? [] },
+    ]),
+  );
+  for (const { name, where, parsed } of services) {
+    if (readLabel('shoal.http.proxy', parsed.labels)) continue;
+    const networks = listNetworks(parsed).flatMap(({ target }) => byName.get(target) ?? []);
+    const conflict = findRouteConflict(networks);
+    if (conflict !== undefined)
+      throw specError(`${where}.networks`, describeServiceConflict(name, conflict));
+  }
+}

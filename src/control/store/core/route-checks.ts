@@ -1,0 +1,123 @@
+/** Refuses routes that cannot work. No network has routes below their feature level, so these rules need no level check. */
+import { compareText } from '../../../base/collections.js';
+import { canonicalAddress } from '../../../base/ip-address.js';
+import { levelOf } from '../../../model/feature-level.js';
+import { readLabel } from '../../../model/labels.js';
+import {
+  describeServiceConflict,
+  findEnclosingSubnet,
+  findRouteConflict,
+} from '../../../model/network-route-conflicts.js';
+import { formatRoute } from '../../../model/network-route-syntax.js';
+import {
+  NETWORK_ROUTES_LEVEL,
+  type NetworkRoute,
+  readRoutes,
+} from '../../../model/network-routes.js';
+import type { ServiceSpec } from '../../../model/service-model.js';
+import type { NetworkObject, NodeObject } from '../../../model/swarm-model.js';
+import { invalid, precondition } from './refuse.js';
+import { networksOf } from './service-spec.js';
+import type { ReadonlyState } from './state.js';
+import { ingressOf } from './task-attachments.js';
+
+/**
+ * Checks the routes that a network's new row adds or changes. Removing a route always succeeds.
+ *
+ * @throws SwarmError `SWARM_INVALID`, `SWARM_PRECONDITION`.
+ */
+export function checkRoutes(
+  state: ReadonlyState,
+  network: NetworkObject,
+  members: readonly NodeObject[],
+): void {
+  const stored = readRoutes(state.row('network', network.id) ?? {});
+  const unchanged = new Set(stored.map(formatRoute));
+  const changed = readRoutes(network).filter((route) => !unchanged.has(formatRoute(route)));
+  if (changed.length === 0) return;
+  const { name, ingress, internal } = network.spec;
+  if (ingress)
+    throw invalid(
+      'the ingress network cannot have routes: declare them on a network of the service',
+    );
+  if (internal)
+    throw invalid(
+      `network ${name} is internal, so it cannot have routes: use a network that is not internal, and restrict its services with shoal.reach`,
+    );
+  for (const route of changed) {
+    checkPrefix(state, network, route.prefix);
+    checkSourceAddress(route, members);
+  }
+  // Once a network has routes, older nodes that join get no endpoints on it.
+  if (stored.length === 0) for (const node of members) checkNodeSupportsRoutes(node, network);
+  const services = [...state.rows('service')]
+    .filter((one) => one.pendingDelete !== true)
+    .filter(({ spec }) => networksOf(spec).some(({ target }) => target === network.id))
+    .sort((a, b) => compareText(a.id, b.id));
+  for (const { spec } of services) checkServiceRoutes(state, spec, network);
+}
+
+function checkPrefix(state: ReadonlyState, network: NetworkObject, prefix: string): void {
+  const { name, ipv6 } = network.spec;
+  if (prefix.includes(':') && !ipv6)
+    throw invalid(
+      `network ${name} has no IPv6 subnet, so it cannot route ${prefix}: create the network with --ipv6, or with enable_ipv6 in a compose file`,
+    );
+  const own = findEnclosingSubnet(network, prefix);
+  if (own !== undefined)
+    throw invalid(
+      `${prefix} is inside the subnet ${own} of network ${name} itself: create the network with another --subnet`,
+    );
+  const ingress = ingressOf(state);
+  const subnet = ingress && findEnclosingSubnet(ingress, prefix);
+  if (subnet !== undefined)
+    throw invalid(
+      `${prefix} is inside the ingress subnet ${subnet}: add it to the swarm's label shoal.reserved-subnets, and run 'shoal network move-ingress'`,
+    );
+}
+
+function checkSourceAddress({ address }: NetworkRoute, members: readonly NodeObject[]): void {
+  if (address === undefined) return;
+  const owner = members.find((node) =>
+    [node.address, node.dataPathAddress].some((own) => canonicalAddress(own) === address),
+  );
+  if (owner !== undefined)
+    throw invalid(
+      `${address} belongs to node ${owner.description.hostname}, so it cannot float: leave out 'from' to use the gateway's own address`,
+    );
+}
+
+/** @throws SwarmError `SWARM_PRECONDITION` if the node's endpoints would ignore the network's routes. */
+export function checkNodeSupportsRoutes({ description }: NodeObject, network: NetworkObject): void {
+  if (network.routes === undefined || levelOf(description) >= NETWORK_ROUTES_LEVEL) return;
+  throw precondition(
+    `node ${description.hostname} runs ${description.engineVersion}, which would ignore the routes of network ${network.spec.name} and send their traffic through its own uplink: upgrade or remove the node`,
+  );
+}
+
+/** @throws SwarmError `SWARM_INVALID` if a new ingress network would hide a routed prefix. */
+export function checkIngressAgainstRoutes(state: ReadonlyState, ingress: NetworkObject): void {
+  const [conflict] = [...state.rows('network')]
+    .flatMap((network) => findRouteConflict([network, ingress]) ?? [])
+    .sort();
+  if (conflict !== undefined) throw invalid(`${conflict}: choose another --subnet`);
+}
+
+/**
+ * The HTTP proxy is exempt, because its tasks get no routes.
+ *
+ * @param changed Replaces the stored row of that network.
+ * @throws SwarmError `SWARM_INVALID`.
+ */
+export function checkServiceRoutes(
+  state: ReadonlyState,
+  spec: ServiceSpec,
+  changed?: NetworkObject,
+): void {
+  if (readLabel('shoal.http.proxy', spec.labels)) return;
+  const networks = state
+    .pick('network', new Set(networksOf(spec).map(({ target }) => target)))
+    .map((network) => (network.id === changed?.id ? changed : network));
+  const conflict = findRouteConflict(networks);
+  if (conflict !== undefined) throw invalid(describeServiceConflict(spec.name, conflict));
+}
