@@ -9,7 +9,7 @@ import { requireRoot } from '../support/require-tools.js';
 import { Results } from './cases.js';
 import { FAULT_NAMES } from './life/faults.js';
 import type { Finding } from './life/judges.js';
-import { OPERATION_NAMES } from './life/operations.js';
+import { findOperation, OPERATION_NAMES } from './life/operations.js';
 import {
   ALL_PAIRS,
   chooseStep,
@@ -49,6 +49,7 @@ The hosts a, b and c are managers, d and e workers; e is behind NAT. A step is O
 Operations: ${OPERATION_NAMES.join(', ')}
 Faults: ${FAULT_NAMES.join(', ')}
 
+Seeds do not choose back-up, restore-data and lose-host: name them in --steps.
 The faults lose-... have no host, and clock-... step it by an hour. The set-up takes about a minute, and so does a step.
 
 Exit code 1: a judge has found something; 2: wrong arguments or a missing tool; 130: a signal.
@@ -156,7 +157,11 @@ async function shrink(failed: RunResult, options: RunOptions, limitMs: number): 
 export async function life(args: string[]): Promise<void> {
   const flags = readFlags(args);
   requireRoot();
-  const lack = cannotRunNewcomer || skipUnless('lab', 'cc', 'docker-registry', 'nft', 'tcpdump');
+  const needsRestic = flags.steps?.some(({ operation }) => findOperation(operation).needsRestic);
+  const lack =
+    cannotRunNewcomer ||
+    skipUnless('lab', 'cc', 'docker-registry', 'nft', 'tcpdump') ||
+    (needsRestic && skipUnless('restic'));
   if (lack || !POSTGRES) refuse(`${lack || 'needs PostgreSQL'}: run 'npm run test:tools'`);
   const file = flags.covered;
   const passed: string[] = [];

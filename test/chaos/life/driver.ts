@@ -93,6 +93,7 @@ export class Driver {
   #faults: Period = { fromMs: 0, untilMs: 0 };
   #interruptMs = 0;
   #remedyAtMs = 0;
+  #savedAtMs = NEVER;
   /** Until then a host may run, and send requests to, a version that was replaced. */
   #staleUntilMs = 0;
 
@@ -171,7 +172,15 @@ export class Driver {
   }
 
   async runAll(commands: readonly Command[]): Promise<void> {
-    for (const command of commands) await this.#runUntilDone(command);
+    for (const command of commands) {
+      const fromMs = Date.now();
+      if (command.rows === 'save') this.#savedAtMs = fromMs;
+      if (command.losesHost)
+        this.#seen.excuses.push({ probes: PROBES, fromMs, untilMs: fromMs + RESTART_MS });
+      await this.#runUntilDone(command);
+      if (command.rows === 'restore')
+        this.#seen.rewinds.push({ fromMs: this.#savedAtMs, untilMs: Date.now() });
+    }
   }
 
   /** Waits until clients get answers and `status` has no failure, and then reads the rows. */

@@ -29,6 +29,20 @@ t.test('data: a row counts if it was acknowledged before the reading began', asy
   );
 });
 
+t.test('data: a restore may lose only the rows written since its backup began', async (t) => {
+  for (const [ids, judges] of [
+    [[1, 9], []],
+    [[5, 9], ['data']],
+    [[1, 5], ['data']],
+  ] as const) {
+    const seen = new Observations();
+    for (const id of [1, 5, 9]) ask(seen, 'order', id, `row ${id}`);
+    seen.rewinds.push({ fromMs: 2_000, untilMs: 8_000 });
+    seen.readings.push({ startMs: 10_000, ids: new Set(ids) });
+    t.strictSame(listJudges(seen), judges, `rows ${ids} remain`);
+  }
+});
+
 t.test('data: a due time runs once, also if two tasks have it', async (t) => {
   const seen = new Observations();
   for (const task of ['x', 'y']) seen.reports.push({ atMs: 0, line: `backup ${task}` });

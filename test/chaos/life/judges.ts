@@ -48,6 +48,8 @@ export class Observations {
   readonly statuses: StatusSample[] = [];
   /** Each is the database's rows, as read by a request that began at that time. */
   readonly readings: { readonly startMs: number; readonly ids: ReadonlySet<number> }[] = [];
+  /** From the start of a backup to the end of its restore. Rows written meanwhile may be lost. */
+  readonly rewinds: Period[] = [];
   readonly dueTimeOfTask = new Map<string, string>();
   /** These need no further judgement, such as a secret text on the wire. */
   readonly findings: Finding[] = [];
@@ -77,10 +79,16 @@ function summarize(what: string, requests: readonly Request[]): string[] {
   });
 }
 
-function judgeData({ requests, readings, reports, dueTimeOfTask }: Observations): string[] {
-  const rows = requests.filter(
-    ({ probe, id, answer }) => probe === 'order' && answer === `row ${id}`,
-  );
+function judgeData({
+  requests,
+  readings,
+  rewinds,
+  reports,
+  dueTimeOfTask,
+}: Observations): string[] {
+  const rows = requests
+    .filter(({ probe, id, answer }) => probe === 'order' && answer === `row ${id}`)
+    .filter((row) => !rewinds.some((period) => overlaps(period, row)));
   const lost = rows.filter(({ id, endMs }) =>
     readings.some(({ startMs, ids }) => endMs < startMs && !ids.has(id)),
   );

@@ -3,7 +3,7 @@
  * roles, so any list of operations can run.
  */
 import { FLOATING, HOSTS, type Host, MANAGERS, type Probe, SHOP } from './names.js';
-import { DEPLOYER_GRANTS } from './sources.js';
+import { DEPLOYER_GRANTS, POSTGRES } from './sources.js';
 
 export interface Command {
   /** This is repeated until it exits with 0. */
@@ -16,6 +16,10 @@ export interface Command {
   readonly fails?: RegExp;
   /** When the command has succeeded, the shop has only this version. */
   readonly serves?: string;
+  /** A restore may lose the rows written since the last save began, and no others. */
+  readonly rows?: 'save' | 'restore';
+  /** Any request may fail until the host's tasks have been replaced. */
+  readonly losesHost?: true;
 }
 
 export interface Context {
@@ -42,6 +46,9 @@ export interface Operation {
   stopsAgents?(context: Context): readonly Host[];
   /** The operation stops and starts no task. */
   readonly keepsTasks?: true;
+  /** Only `--steps` selects it, so that the steps of each seed stay the same. */
+  readonly isExplicit?: true;
+  readonly needsRestic?: true;
 }
 
 const admin = ({ via }: Pick<Context, 'via'>) => `shoal -H ssh://root@${via}`;
@@ -101,15 +108,16 @@ const pinAgain = (c: Context): Command => ({
   isOnce: true,
   done: `${admin(c)} service ps --format '{{.Node}} {{.CurrentState}}' ${c.database} | grep '^${c.subject} Running'`,
 });
+const removeNode = (c: Context): Command => ({
+  run: `${admin(c)} node rm --force ${c.subject}`,
+  isOnce: true,
+  done: `nodes=$(${admin(c)} node ls --format '{{.Hostname}}'); ! grep -x ${c.subject} <<<"$nodes"`,
+});
 const replaceNode = (c: Context, erase: string): Command[] => [
   ...drain(c),
   ...(isManager(c.subject) ? setRole(c, c.subject, 'worker') : []),
   { run: `ssh root@${c.subject} '${erase}'` },
-  {
-    run: `${admin(c)} node rm --force ${c.subject}`,
-    isOnce: true,
-    done: `nodes=$(${admin(c)} node ls --format '{{.Hostname}}'); ! grep -x ${c.subject} <<<"$nodes"`,
-  },
+  removeNode(c),
   {
     run: `${admin(c)} node add --managers 1 root@${c.subject}`,
     done: hasField(c, `node inspect ${c.subject}`, 'Spec.Availability', 'active'),
@@ -119,6 +127,30 @@ const replaceNode = (c: Context, erase: string): Command[] => [
   ...(c.subject === c.home ? [pinAgain(c)] : []),
   ...(isManager(c.subject) ? setRole(c, c.subject, 'manager') : []),
 ];
+
+/** Backs up under the clients' load. A manager other than the database's host gets the commands, and serves the repository. */
+function afterBackup(list: (c: Context) => Command[]): Operation['commands'] {
+  return (given) => {
+    const via = [given.via, ...MANAGERS].find((host) => host !== given.home) ?? given.via;
+    const c = { ...given, via, subject: given.home };
+    const serveSftp =
+      'cd /etc/ssh; grep -q sftp sshd_config || echo Subsystem sftp internal-sftp >>sshd_config; systemctl reload ssh; cat ssh_host_ed25519_key.pub';
+    return [
+      { run: `ssh root@${via} '${serveSftp}' >repository.pub; echo secret >password` },
+      {
+        run: `${admin(c)} backup setup sftp:root@192.0.2.${HOSTS.indexOf(via) + 1}:backups --password-file password --ssh-key ~/.ssh/id_ed25519 --ssh-host-key repository.pub --image host --schedule never`,
+      },
+      { run: `${admin(c)} backup run`, rows: 'save' },
+      ...list(c),
+      { run: `${admin(c)} backup disable` },
+    ];
+  };
+}
+
+const restoreDatabase = (c: Context): Command => ({
+  run: `${admin(c)} backup restore ${c.database}`,
+  rows: 'restore',
+});
 
 /**
  * The swarm that all runs begin with. Release 0.5 has no roles, so an admin deploys the shop.
@@ -315,6 +347,43 @@ export const OPERATIONS = {
       ];
     },
     stopsAgents: () => MANAGERS,
+  },
+  'back-up': {
+    isExplicit: true,
+    needsRestic: true,
+    keepsTasks: true,
+    commands: afterBackup((c) => [{ run: `${admin(c)} backup restore --scratch ${c.database}` }]),
+  },
+  'restore-data': {
+    isExplicit: true,
+    needsRestic: true,
+    commands: afterBackup((c) => [
+      {
+        run: `${admin(c)} service exec ${c.database} ${POSTGRES}/psql -h 127.0.0.1 -U app -c 'truncate orders' postgres`,
+      },
+      restoreDatabase(c),
+    ]),
+    interrupts: stopsDatabase,
+  },
+  /** The database's node never returns. Its machine is erased, and joins as a new node. */
+  'lose-host': {
+    isExplicit: true,
+    needsRestic: true,
+    commands: afterBackup((c) => [
+      { run: `ssh root@${c.home} systemctl disable shoal` },
+      { run: `machine ${c.home} power-off`, losesHost: true },
+      waitUntil(hasField(c, `node inspect ${c.home}`, 'Status.State', 'down')),
+      restoreDatabase(c),
+      ...(isManager(c.home) ? setRole(c, c.home, 'worker') : []),
+      removeNode(c),
+      { run: `machine ${c.home} power-on` },
+      {
+        run: `ssh root@${c.home} 'docker container prune -f && docker volume rm -f data_rows && { [ ! -e /usr/local/bin/shoal ] || shoal uninstall; } && rm -rf /usr/local/bin/shoal /opt/shoal-releases /var/lib/shoal'`,
+      },
+      { run: `${admin(c)} node add root@${c.home}` },
+    ]),
+    interrupts: stopsDatabase,
+    stopsAgents: ({ home }) => [home],
   },
 } satisfies Record<string, Operation>;
 

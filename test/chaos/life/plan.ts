@@ -2,7 +2,7 @@
 import type { Prng } from '../../../src/base/prng.js';
 import { canJoin, FAULT_NAMES, type FaultName, findFault } from './faults.js';
 import { DUTIES, type Duty, HOSTS, type Host, MANAGERS } from './names.js';
-import { OPERATION_NAMES, type OperationName } from './operations.js';
+import { findOperation, OPERATION_NAMES, type OperationName } from './operations.js';
 
 export interface Step {
   readonly operation: OperationName;
@@ -23,10 +23,12 @@ const FAULT_SECONDS = [2, 8, 8, 8, 15, 30, 30, 75];
 const OFFSET_SECONDS = [-4, -1, 0, 1, 1, 2, 3, 5];
 const INTERRUPT_SECONDS = [0, 0, 0, 0, 0, 1, 2, 4];
 
+const SEEDED_NAMES = OPERATION_NAMES.filter((name) => !findOperation(name).isExplicit);
+
 const formatPair = (operation: string, fault: string) => `${operation}+${fault}`;
 export const listPairs = ({ operation, faults }: Step) =>
   faults.map((fault) => formatPair(operation, fault));
-export const ALL_PAIRS = OPERATION_NAMES.flatMap((operation) =>
+export const ALL_PAIRS = SEEDED_NAMES.flatMap((operation) =>
   FAULT_NAMES.map((fault) => formatPair(operation, fault)),
 );
 
@@ -41,11 +43,11 @@ export function chooseStep(prng: Prng, covered: ReadonlySet<string>, isFirst: bo
   const listMissing = (operation: OperationName) =>
     FAULT_NAMES.filter((fault) => !covered.has(formatPair(operation, fault)));
   const [other = 'deploy'] = prng
-    .shuffle(OPERATION_NAMES.filter((name) => name !== 'upgrade'))
+    .shuffle(SEEDED_NAMES.filter((name) => name !== 'upgrade'))
     .sort((a, b) => listMissing(b).length - listMissing(a).length);
   const operation = isFirst && listMissing('upgrade').length > 0 ? 'upgrade' : other;
   const countMet = (fault: FaultName) =>
-    OPERATION_NAMES.filter((name) => covered.has(formatPair(name, fault))).length;
+    SEEDED_NAMES.filter((name) => covered.has(formatPair(name, fault))).length;
   const missing = prng.shuffle(listMissing(operation)).sort((a, b) => countMet(a) - countMet(b));
   const via = pick(MANAGERS);
   const subject = pick(HOSTS.filter((host) => host !== via));
