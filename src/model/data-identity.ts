@@ -96,6 +96,7 @@ export function describeWait({ reason, volume, other }: DataWait): string {
     damaged: 'has a damaged record of its identity',
     swapped: `would take the place of volume ${other}, which has the replica's data`,
     writer: `is also written by ${other}`,
+    restoring: 'is being replaced by a restore',
     unknown: `cannot be checked (${other})`,
   };
   return `${subject} ${predicates[reason]}`;

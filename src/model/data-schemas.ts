@@ -5,7 +5,7 @@ import { CLAIMS_MAX, VOLUME_RUNTIMES } from './data-values.js';
 export const WAIT_CHARS_MAX = 1_024;
 const WAIT_REASONS = [
   ...['missing', 'superseded', 'emptied', 'foreign', 'older', 'damaged'],
-  ...['swapped', 'writer', 'unknown'],
+  ...['swapped', 'writer', 'restoring', 'unknown'],
 ] as const;
 
 const count = z.int().min(0);

@@ -35,23 +35,26 @@ type Waiting = {
   others: TaskObject[];
   wait: DataWait | undefined;
   node: string | undefined;
+  hasBackup: boolean;
 };
 
 const createProblem = defineProblems({
-  volume_waiting({ context, first, others, wait, node = 'NODE' }: Waiting) {
+  volume_waiting({ context, first, others, wait, node = 'NODE', hasBackup }: Waiting) {
     const describe = (task: TaskObject) =>
       `${slotName(task)} ${context.quote(task.status.error ?? '')}`;
     const shown = wait && context.isPublic ? { reason: wait.reason, volume: 'VOLUME' } : wait;
+    const restore = hasBackup ? `'shoal backup restore ${slotName(first)}'` : undefined;
     return {
       text: describe(first),
       evidence: [...describeCopies(context, first, wait), ...others.map(describe)],
       remedy: shown
-        ? adviseOnData(first, shown, node)
+        ? adviseOnData(first, shown, node, restore)
         : (adviseOnResources(context, first) ??
           advise(
             nameOwner(first),
             readDataWait(first.status.error),
             nameInactiveNode(context, first),
+            restore,
           )),
     };
   },
@@ -87,8 +90,18 @@ export const waitingReplicas = serviceRule(({ id, tasks }, context) => {
   const away = wait === undefined ? node : undefined;
   const sinceMs = away === undefined ? first.status.atMs : away.awaySinceMs;
   const others = waiting.slice(1);
+  const hasBackup = (context.backups?.items ?? []).some(
+    ({ item, success }) => success && item === slotName(first),
+  );
   return {
-    ...createProblem('volume_waiting', { context, first, others, wait, node: node?.name }),
+    ...createProblem('volume_waiting', {
+      context,
+      first,
+      others,
+      wait,
+      node: node?.name,
+      hasBackup,
+    }),
     severity: tasks.some(serves) ? 'warning' : 'failure',
     since: exactly(context, sinceMs),
     durationMsMin: away === undefined ? DURATION_MS_MIN : 0,
@@ -125,12 +138,20 @@ function describeCopies(
   return [...losses, ...lines].slice(0, COPIES_SHOWN_MAX);
 }
 
-function adviseOnData(task: TaskObject, { reason, volume, other, sharer }: DataWait, node: string) {
+/** @param restore The command that restores the replica, if it has a backup. */
+function adviseOnData(
+  task: TaskObject,
+  { reason, volume, other, sharer }: DataWait,
+  node: string,
+  restore: string | undefined,
+) {
   const pin = (to: string) => `'shoal volume pin ${slotName(task)} ${to}'`;
   const accept = `${pin(node)} starts the replica on what ${node} has`;
   switch (reason) {
     case 'writer':
       return `stop the other writer; if both may write, run 'shoal service update --label-add shoal.volumes.shared-with=${sharer ?? 'NAME'} ${task.serviceName}'`;
+    case 'restoring':
+      return "wait for the restore; if it was interrupted, repeat 'shoal backup restore SERVICE'";
     case 'unknown':
       return `start the container engine of ${node}, or read its agent's log`;
     case 'swapped':
@@ -138,7 +159,7 @@ function adviseOnData(task: TaskObject, { reason, volume, other, sharer }: DataW
     case 'superseded':
       return `run ${pin(other ?? 'NODE')} to go on with the newer copy; ${accept}`;
     default:
-      return `run ${pin('NODE')} if another node has the data, or 'shoal volume import --replace ${volume} FILE' for a backup; ${accept}`;
+      return `run ${pin('NODE')} if another node has the data, or ${restore ?? `'shoal volume import --replace ${volume} FILE'`} for a backup; ${accept}`;
   }
 }
 
@@ -172,7 +193,12 @@ function adviseOnResources({ nodeById, services }: RuleContext, waiting: TaskObj
   return `${name} has the largest reservation on that node: move it, or run 'shoal service update --reserve-cpu 0 --reserve-memory 0 ${name}'; 'shoal volume move ${nameOwner(waiting)} NODE' takes the data to another node`;
 }
 
-function advise(replica: string, wait: DataWaitCode | undefined, node: string): string {
+function advise(
+  replica: string,
+  wait: DataWaitCode | undefined,
+  node: string,
+  restore: string | undefined,
+): string {
   const move = `'shoal volume move ${replica} NODE' takes the data to another node`;
   const release = `'shoal volume release ${replica}' starts the replica elsewhere without its data`;
   const pin = `'shoal volume pin ${replica} NODE'`;
@@ -183,7 +209,12 @@ function advise(replica: string, wait: DataWaitCode | undefined, node: string): 
     return "run 'shoal service ps SERVICE' to see why that service has no node";
   if (wait === 'dataSpread')
     return `bring the volumes to one node with 'shoal volume move ${replica} NODE', or choose one with ${pin}`;
-  if (wait === 'dataNodeRemoved' || wait === 'dataNodeLeft')
+  const isGone = wait === 'dataNodeRemoved' || wait === 'dataNodeLeft';
+  if (restore !== undefined)
+    return isGone
+      ? `run ${pin} if a node has the data, or ${restore} for its latest backup`
+      : `start or reconnect that node; if it is lost for good, ${restore} restores the latest backup on another node`;
+  if (isGone)
     return `if a node has the data, or gets it from 'shoal volume import --node NODE VOLUME FILE', run ${pin}; ${release}`;
   return `start or reconnect that node; if it is lost for good, 'shoal volume import --node NODE VOLUME FILE' of a backup and ${pin} bring the data back, and ${release}`;
 }

@@ -37,7 +37,7 @@ const CHOICES: Readonly<Record<string, readonly unknown[]>> = {
   role: ['manager', 'worker'],
   state: ['down', 'paused', 'complete', 'rejected', 'failed'],
   use: ['node', 'root', 'api', 'data', 'gossip', 'control'],
-  reason: ['writer', 'unknown', 'swapped', 'superseded', 'missing', 'rateLimited'],
+  reason: ['writer', 'restoring', 'unknown', 'swapped', 'superseded', 'missing', 'rateLimited'],
   outcome: ['unreachable', 'no_task', 'denied', 'limited', 'blocked', 'silent'],
   protocol: ['tcp', 'udp'],
   mode: ['link', 'routed'],

@@ -26,8 +26,7 @@ export function checkFences(
     existsSync(locateFence(dataDir, use.runtime, source)),
   );
   if (fenced === undefined) return undefined;
-  const other = "a restore is replacing it; if that was interrupted, repeat 'shoal backup restore'";
-  const wait = { reason: 'unknown', volume: fenced.slice(0, WAIT_CHARS_MAX), other } as const;
+  const wait = { reason: 'restoring', volume: fenced.slice(0, WAIT_CHARS_MAX) } as const;
   const error = writeReason('dataRefused', { node: hostname, why: describeWait(wait) });
   return Promise.resolve({ data: { wait }, error });
 }
