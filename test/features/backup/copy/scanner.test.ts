@@ -1,3 +1,5 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
@@ -10,14 +12,16 @@ import { readFileClockNs } from '../../../../src/features/backup/copy/io/sys.js'
 import { summarizeTree } from '../../../../src/features/volumes/storage/tree.js';
 import { makeTempDir } from '../../../support/cleanup/index.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
+import { skipUnless } from '../../../support/prerequisites.js';
 import { until } from '../../../support/until.js';
+import { PYTHON } from './bed.js';
 
 const home = process.cwd();
 t.afterEach(() => process.chdir(home));
 
 /** Each pass calls `interfere` before every entry and chunk. */
-function createScanner() {
-  const dir = makeTempDir('shoal-scan-', '/var/tmp');
+function createScanner(parent = '/var/tmp') {
+  const dir = makeTempDir('shoal-scan-', parent);
   const path = join(dir, 'volume');
   fs.mkdirSync(path);
   const pool = new ContentPool(join(dir, 'pool'));
@@ -91,6 +95,38 @@ t.test('the final pass notices a concurrent change', async (t) => {
     t.ok(error instanceof ChangedError, what);
   }
 });
+
+/** Stores each byte of its input in a mapped file. */
+const MAPPED_WRITER = `
+import mmap, os, sys
+mapped = mmap.mmap(os.open(sys.argv[1], os.O_RDWR), 1)
+while byte := os.read(0, 1):
+    mapped[:] = byte
+    print(flush=True)`;
+
+// The page is already dirty, so the second store sets no ctime unless the live pass wrote it back. tmpfs never does.
+for (const parent of ['/var/tmp', '/dev/shm'])
+  t.test(
+    `a mapped write between the passes is copied in ${parent}`,
+    { skip: skipUnless(PYTHON) },
+    async (t) => {
+      const { dir, path, pool, scan } = createScanner(parent);
+      const file = join(path, 'file');
+      fs.writeFileSync(file, '0');
+      const writer = spawn(PYTHON, ['-Sc', MAPPED_WRITER, file]);
+      t.teardown(() => void writer.kill());
+      const store = (byte: string) => {
+        writer.stdin.write(byte);
+        return once(writer.stdout, 'data');
+      };
+      await store('1');
+      await until('the ctime is old', 60_000, () => Date.now() - fs.statSync(file).ctimeMs > 2_100);
+      await scan(false);
+      await store('2');
+      buildTree(join(dir, 'copy'), await scan(true), pool);
+      t.equal(fs.readFileSync(join(dir, 'copy/v/file'), 'utf8'), '2');
+    },
+  );
 
 t.test('a directory that becomes a symlink during the walk is not followed', async (t) => {
   for (const swapAt of [1, 2]) {
