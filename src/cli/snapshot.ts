@@ -11,7 +11,7 @@ import {
 import { resolve } from 'node:path';
 import { Readable, Writable } from 'node:stream';
 import type { describeSnapshot } from '../control/index.js';
-import { SNAPSHOT_FILE_BYTES_MAX } from '../model/snapshot-limit.js';
+import { SNAPSHOT_FILE_BYTES_MAX } from '../model/snapshot-file.js';
 import { isOnThisHost } from './client/address.js';
 import type { AgentClient } from './client/agent-client.js';
 import type { ShoalCommand } from './command-tree.js';
@@ -24,8 +24,9 @@ import { checkReplaceable, pipeArchive, printBeside } from './output-file.js';
 /** A restore restarts the manager before it answers. */
 const TIMEOUT_MS = 120_000;
 const PROGRESS_BYTES = 1 << 20;
+const PASSWORD_HELP = "file with the password of a backup's snapshot, or '-' for standard input";
 
-type SnapshotFlags = SocketFlags<'force' | 'json'>;
+type SnapshotFlags = SocketFlags<'force' | 'json', 'passwordFile'>;
 
 /** Contents of a snapshot file, as reported by the agent. */
 export type SnapshotInfo = ReturnType<typeof describeSnapshot>;
@@ -89,7 +90,14 @@ async function save(file: string, flags: SnapshotFlags): Promise<void> {
 /** The absolute path of a regular file, or the contents of a pipe, which are buffered because a restore sends them twice. */
 type SnapshotSource = string | Buffer;
 
-function openSnapshot(file: string): SnapshotSource {
+async function openSnapshot(
+  file: string,
+  { passwordFile }: SnapshotFlags,
+): Promise<SnapshotSource> {
+  if (passwordFile !== undefined) {
+    const { readEncryptedSnapshot } = await import('../features/backup/cli/snapshot.js');
+    return readEncryptedSnapshot(file, passwordFile);
+  }
   if (file !== '-') {
     const path = resolve(file);
     if (!existsSync(path)) throw usage(`no such file: ${path}`);
@@ -143,7 +151,7 @@ export function formatSnapshot(snapshot: SnapshotInfo): string {
 }
 
 async function inspect(file: string, flags: SnapshotFlags): Promise<void> {
-  const described = await inspectAt(clientOf(flags, TIMEOUT_MS), openSnapshot(file));
+  const described = await inspectAt(clientOf(flags, TIMEOUT_MS), await openSnapshot(file, flags));
   if (flags.json) printJson(described);
   else console.log(formatSnapshot(described));
 }
@@ -168,7 +176,7 @@ export function explainRestore(snapshot: SnapshotInfo): string {
 
 async function restore(file: string, flags: SnapshotFlags): Promise<void> {
   const client = clientOf(flags, TIMEOUT_MS);
-  const source = openSnapshot(file);
+  const source = await openSnapshot(file, flags);
   const described = await inspectAt(client, source);
   console.error(explainRestore(described));
   if (flags.force !== true) throw usage('nothing changed: use --force to restore the snapshot');
@@ -202,6 +210,8 @@ export function addSnapshotCommands(program: ShoalCommand): void {
     .argument('<file>', "snapshot file, or '-' for standard input")
     .acceptsDash('binary-input', '<file>')
     .description('Show the contents of a snapshot file, without secret values')
+    .option('--password-file <file>', PASSWORD_HELP)
+    .acceptsDash('text-input', '--password-file')
     .option('--json', 'print JSON')
     .examples(
       'shoal snapshot inspect swarm.snapshot',
@@ -214,6 +224,8 @@ export function addSnapshotCommands(program: ShoalCommand): void {
     .acceptsDash('binary-input', '<file>')
     .description('Restore a snapshot, with this node as the only manager')
     .option('--force', 'restore instead of only showing the effects')
+    .option('--password-file <file>', PASSWORD_HELP)
+    .acceptsDash('text-input', '--password-file')
     .option('--json', 'print JSON')
     .notes('Without --force the command only shows the effects of the restore.')
     .examples(

@@ -74,7 +74,7 @@ t.test(
     await untilRunning(1);
     await untilProblems('note backup_missing');
 
-    createCheapRepository(repository, PASSWORD);
+    await createCheapRepository(repository, PASSWORD).addNodeKey();
     const setup = `backup setup ${repository} --password-file ${password} --image host --schedule never --keep last=1`;
     writeFileSync(password, 'wrong\n');
     t.match(await attempt(setup), { code: 1, stderr: /different password/ });
@@ -109,7 +109,13 @@ t.test(
     const dumped = await read('db.1', '/dump');
     t.match(dumped, /^PATH=.*\nROWS$/ms);
     t.notMatch(dumped, /RESTIC|\$ecret/, 'the dump command gets nothing of the repository');
-    t.match(await read('swarm', '/swarm.snapshot'), /^\{"format":"shoal-snapshot"/);
+    await restic('restore', 'latest', '--tag=item=swarm,part=data', `--target=${dir}`);
+    const path = join(dir, 'swarm.snapshot');
+    await t.rejects(
+      lab.call('node1', 'POST', '/shoal/v1/snapshot/inspect', { path }),
+      /is encrypted/,
+    );
+    t.match(await shoal(`snapshot inspect --password-file ${password} ${path}`), /node2 +worker/);
     t.strictSame(readdirSync(join(repository, 'locks')), []);
     t.strictSame(readdirSync(join(dataDir, 'backup-scratch')), []);
 

@@ -81,9 +81,9 @@ t.test('one command rebuilds a destroyed swarm', { skip, timeout }, async (t) =>
       `curl -fsS -m 60 --cacert ${pebble.rootFile} --resolve ${NAME}:443:${address} https://${NAME}/${path}`,
     );
 
-  await sh('shoal node add --timeout 5m root@a');
+  await sh('shoal node add --timeout 5m --require-encryption root@a');
   await sh(
-    `shoal swarm update ${quoteWords(pebble.flags)}; shoal node update --label-add disk=ssd a`,
+    `shoal swarm update --autolock ${quoteWords(pebble.flags)}; shoal node update --label-add disk=ssd a`,
   );
   await sh('shoal stack deploy --wait shop');
   await sh('shoal node add --timeout 5m root@b root@c');
@@ -105,10 +105,19 @@ t.test('one command rebuilds a destroyed swarm', { skip, timeout }, async (t) =>
     sh(
       `openssl s_client -connect ${address}:443 -servername ${NAME} </dev/null 2>/dev/null | openssl x509 -noout -fingerprint`,
     );
+  const unlockKey = await sh('shoal swarm unlock-key -q');
   const certificate = await readCertificate(a.address);
   await Promise.all([a, b, c].map(({ system }) => system.cutPower()));
   // x has an agent from the refused attempt. y and z are empty.
   const rebuild = `${restore} root@y root@x root@z`;
+  // The command is killed after the state is restored, and then while it restores the data.
+  for (const line of ['autolock is on', 'shop_db.1: restoring'])
+    t.match(
+      await sh(
+        `: >out; ${rebuild} >>out 2>&1 & while kill -0 $! && ! grep -q '${line}' out; do sleep 0.2; done; cat out; kill -KILL $!`,
+      ),
+      line,
+    );
   t.match(await attempt(rebuild), {
     code: 0,
     stdout: / on a\nshop_db\.1: running.*3 nodes and 3 managers/s,
@@ -138,4 +147,13 @@ t.test('one command rebuilds a destroyed swarm', { skip, timeout }, async (t) =>
   );
   t.equal((await y.sh('grep -c dial-stdio /root/.ssh/authorized_keys')).trim(), '1');
   t.match(await sh('shoal backup run'), /shop_db\.1: saved/);
+  t.match((await attempt(rebuild)).stdout, /in a running swarm.*add --backup \w+/s);
+
+  await y.sh('systemctl restart shoal');
+  t.match(
+    (await attempt('shoal -H ssh://root@y node ls')).stdout,
+    /locked/,
+    'autolock is still on',
+  );
+  await sh(`echo ${unlockKey} | shoal -H ssh://root@y swarm unlock`);
 });

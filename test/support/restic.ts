@@ -1,6 +1,7 @@
 import { createCipheriv, createHash, randomBytes, scryptSync } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { deriveNodeAccess } from '../../src/features/backup/restic/keys.js';
 
 const littleEndian = (bytes: Buffer) => BigInt(`0x${Buffer.from(bytes).reverse().toString('hex')}`);
 
@@ -20,11 +21,8 @@ function seal(key: Buffer, value: object): Buffer {
   return Buffer.concat([nonce, data, tag]);
 }
 
-/** Creates an empty repository with a cheap key. One from `restic init` costs half a CPU second in every command. */
-export function createCheapRepository(path: string, password: string): void {
-  for (const name of ['keys', 'data', 'index', 'locks', 'snapshots'])
-    mkdirSync(join(path, name), { recursive: true });
-  const [master, salt] = [randomBytes(64), randomBytes(64)];
+function addKey(path: string, master: Buffer, password: string): void {
+  const salt = randomBytes(64);
   const cost = { N: 128, r: 1, p: 1 };
   const part = (from: number, to: number) => master.toString('base64', from, to);
   const data = seal(scryptSync(password, salt, 64, cost), {
@@ -38,10 +36,28 @@ export function createCheapRepository(path: string, password: string): void {
     data: data.toString('base64'),
   });
   writeFileSync(join(path, 'keys', createHash('sha256').update(key).digest('hex')), key);
+}
+
+/** Creates an empty repository with a cheap key. One from `restic init` costs half a CPU second in every command. */
+export function createCheapRepository(path: string, password: string) {
+  for (const name of ['keys', 'data', 'index', 'locks', 'snapshots'])
+    mkdirSync(join(path, name), { recursive: true });
+  const master = randomBytes(64);
+  addKey(path, master, password);
   const config = {
     version: 2,
     id: randomBytes(32).toString('hex'),
     chunker_polynomial: '3da3358b4dc173',
   };
   writeFileSync(join(path, 'config'), seal(master, config));
+  return {
+    /** Keeps `backup setup` from adding an expensive key. */
+    async addNodeKey() {
+      addKey(
+        path,
+        master,
+        (await deriveNodeAccess({ repository: path, password }, config.id)).password,
+      );
+    },
+  };
 }

@@ -13,7 +13,7 @@ import { errorMessage } from '../../base/error.js';
 import { describeSnapshot, parseSnapshotFile, saveSnapshotFile } from '../../control/index.js';
 import { type DriverInfo, dataPathDriverName } from '../../data-process/driver-info.js';
 import { formatProblem } from '../../model/problem-texts.js';
-import { SNAPSHOT_FILE_BYTES_MAX } from '../../model/snapshot-limit.js';
+import { SNAPSHOT_FILE_BYTES_MAX } from '../../model/snapshot-file.js';
 import { invalidRequest } from '../../model/swarm-error.js';
 import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.js';
 import type { StaticFacts } from '../host/facts.js';

@@ -4,6 +4,7 @@ import { formatHostPort } from '../../base/host-port.js';
 import { newId } from '../../base/io/ids.js';
 import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
+import { ENCRYPTED_SNAPSHOT } from '../../model/snapshot-file.js';
 import { invalidRequest } from '../../model/swarm-error.js';
 import type { NodeId } from '../../model/swarm-model.js';
 import { savedEra } from '../dispatch/index.js';
@@ -116,9 +117,12 @@ export interface SnapshotFile {
 /** @throws SwarmError `SWARM_INVALID` if the file is no snapshot, incomplete or damaged. */
 export function parseSnapshotFile(bytes: Uint8Array): SnapshotFile {
   const end = bytes.subarray(0, HEAD_BYTES_MAX).indexOf(0x0a);
-  const head = headSchema.safeParse(
-    parseJson(Buffer.from(bytes.subarray(0, Math.max(0, end))).toString()),
-  ).data;
+  const line = Buffer.from(bytes.subarray(0, Math.max(0, end))).toString();
+  if (line.startsWith(ENCRYPTED_SNAPSHOT))
+    throw invalidRequest(
+      "the snapshot is encrypted: give the backup's password with --password-file",
+    );
+  const head = headSchema.safeParse(parseJson(line)).data;
   if (head === undefined)
     throw invalidRequest('not a snapshot file: create one with shoal snapshot save');
   const data = bytes.subarray(end + 1);

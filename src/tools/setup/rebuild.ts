@@ -88,6 +88,10 @@ export class Rebuild {
     });
     await first.askAgent();
     rollout.progress.event(`${first.name}: restored the swarm's state and images`);
+    if ((await first.client.get('/swarm/unlockkey')).UnlockKey)
+      rollout.progress.event(
+        "warning: autolock is on, so a restarted manager needs the former unlock key: save it with 'shoal swarm unlock-key'",
+      );
     return rebuild;
   }
 

@@ -11,6 +11,7 @@ import type {
 } from '../../../src/tools/health/problems/index.js';
 import type { LabUpOptions } from '../../../src/tools/lab/lab.js';
 import { Pebble } from '../../support/pebble.js';
+import { createCheapRepository } from '../../support/restic.js';
 import { until } from '../../support/until.js';
 import { driver, scratch, shoalArgv, type TestLab } from './lab.js';
 import { EVENT_TIMEOUT_MS, must, run, start, type Teardown } from './process.js';
@@ -249,6 +250,16 @@ async function orderFrom(bed: Bed, address: string, records: readonly string[]) 
   return route(bed);
 }
 
+/** @returns Removes the service. */
+async function createPinned(bed: Bed, name: string, flags = '') {
+  const remove = await bed.create(
+    name,
+    `${flags} --label shoal.volumes=pinned --mount source=${name},target=/mnt host sleep 999`,
+  );
+  await bed.untilRunning(name);
+  return remove;
+}
+
 export const CASES: Readonly<Record<string, Case>> = {
   'an impossible constraint': {
     code: 'tasks_missing',
@@ -305,6 +316,36 @@ export const CASES: Readonly<Record<string, Case>> = {
         await bed.sh('node1', 'shoal node update --availability active node4');
         await remove();
       };
+    },
+  },
+  'pinned data without a backup': {
+    code: 'backup_missing',
+    severity: 'note',
+    object: 'swarm',
+    summary: /^no backup is configured for the pinned data of ledger\.1$/,
+    cause: (bed) => createPinned(bed, 'ledger'),
+  },
+  'a dump that has failed': {
+    code: 'backup_failed',
+    severity: 'warning',
+    object: 'orders',
+    hasStart: true,
+    summary: /^the last backup of orders\.1 failed: on node\d: the dump failed: .*cat/,
+    async cause(bed) {
+      const repository = scratch(bed.t);
+      await createCheapRepository(repository, 'secret').addNodeKey();
+      const remove = await createPinned(
+        bed,
+        'orders',
+        "--label 'shoal.backup.dump=cat /mnt/rows' --label shoal.backup.restore=cat",
+      );
+      await bed.attempt(
+        'node1',
+        `echo secret | shoal backup setup ${repository} --password-file - --image host --schedule never && shoal backup run`,
+      );
+      // The remedy's retry succeeds.
+      await bed.sh('node1', "shoal service exec orders sh -c 'echo row >/mnt/rows'");
+      return () => bed.sh('node1', 'shoal backup disable').then(remove);
     },
   },
   'a network that fills up': {

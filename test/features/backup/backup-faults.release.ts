@@ -12,6 +12,7 @@ import { AgentClient } from '../../../src/cli/client/agent-client.js';
 import { parseSnapshotFile } from '../../../src/control/index.js';
 import type { Backup } from '../../../src/features/backup/core/catalog.js';
 import type { BackupStatus } from '../../../src/features/backup/core/status.js';
+import { decryptState } from '../../../src/features/backup/restic/keys.js';
 import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.js';
 import { createVolumeUser } from '../../e2e/support/volumes.js';
 import { dockerAt } from '../../support/engine.js';
@@ -26,7 +27,7 @@ import {
   POSTGRES,
   PSQL,
 } from './support/databases.js';
-import { MINIO, startRepository } from './support/servers.js';
+import { MINIO, PASSWORD, startRepository } from './support/servers.js';
 
 const SEED = Number(process.env['SHOAL_BACKUP_SEED'] ?? 1);
 const ROUNDS = Number(process.env['SHOAL_BACKUP_ROUNDS'] ?? 6);
@@ -209,7 +210,10 @@ t.test(`every good backup restores (seed ${SEED})`, { skip, timeout: 3_600_000 }
         await server.restic('restore', '--no-lock', dataSnapshot, '--target', dir);
         const read = (name: string) => readFileSync(join(dir, name));
         if (method === 'state')
-          t.doesNotThrow(() => parseSnapshotFile(read('swarm.snapshot')), `${item} ${id}`);
+          await t.resolves(
+            decryptState(read('swarm.snapshot'), PASSWORD).then(parseSnapshotFile),
+            `${item} ${id}`,
+          );
         else if (method === 'images') {
           const intact = readdirSync(dir).filter(
             (name) => createHash('sha256').update(read(name)).digest('hex') === name,

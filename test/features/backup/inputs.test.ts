@@ -7,8 +7,11 @@ import type { AgentConfig } from '../../../src/agent/host/config.js';
 import { isRepositoryMissing } from '../../../src/features/backup/core/restic-script.js';
 import { wrapCommand } from '../../../src/features/backup/core/task-script.js';
 import { accessSchema, parseLocation } from '../../../src/features/backup/model/settings.js';
+import { ownApi } from '../../../src/features/backup/node/call-node.js';
 import { runInTask } from '../../../src/features/backup/node/task-command.js';
+import { obtainImage } from '../../../src/features/backup/restic/container.js';
 import {
+  parseCertificates,
   parseHostKeys,
   parseS3Credentials,
 } from '../../../src/features/backup/wire/credentials.js';
@@ -82,6 +85,11 @@ t.test('credential files', async (t) => {
     t.strictSame(parseS3Credentials(text), { accessKeyId: 'id', secretAccessKey: 'a/b=' });
   t.match(parseS3Credentials(`${profile}[other]\naws_access_key_id=x`), /only one profile/);
   t.match(parseS3Credentials(`${env}\nAWS_SESSION_TOKEN=x`), /expires/);
+  t.match(parseS3Credentials(`${env}\nAWS_CA_BUNDLE="my ca.pem"`), { caFile: 'my ca.pem' });
+  const pem = (kind: string) => `-----BEGIN ${kind}-----\nAAAA\n-----END ${kind}-----`;
+  const bundle = `${pem('PRIVATE KEY')}\n${pem('CERTIFICATE')}`.replaceAll('\n', '\r\n');
+  t.strictSame(parseCertificates(bundle), [pem('CERTIFICATE')]);
+  t.type(parseCertificates(pem('PRIVATE KEY')), 'string');
   const key = 'ssh-ed25519 AAAAC3Nz';
   for (const text of [`${key} root@nas`, `# nas:22 SSH-2.0\n[nas]:23 ${key}\n`])
     t.strictSame(parseHostKeys(text), [key]);
@@ -89,11 +97,12 @@ t.test('credential files', async (t) => {
     t.type(parseHostKeys(text), 'string');
 
   const mutated = fc
-    .tuple(fc.constantFrom(env, key, 'sftp://me@nas:22/d'), fc.nat(40), fc.string())
+    .tuple(fc.constantFrom(env, key, bundle, 'sftp://me@nas:22/d'), fc.nat(40), fc.string())
     .map(([text, at, more]) => text.slice(0, at) + more + text.slice(at));
   const staysOneWord = fc.property(mutated, (text) => {
     parseS3Credentials(text);
     parseHostKeys(text);
+    parseCertificates(text);
     const location = parseLocation(text);
     return location?.kind !== 'sftp' || /^\w[\w.:-]*$/.test(location.user + location.host);
   });
@@ -112,6 +121,24 @@ t.test('the marker follows only a command that succeeded as a whole', async (t) 
     const [program = '', ...args] = wrapCommand(command, 'END');
     t.equal(spawnSync(program, args, { encoding: 'utf8' }).stdout, expected, command);
   }
+});
+
+t.test("restic's image is pulled by digest, unless the engine has its tag", async (t) => {
+  const images = new Set(['restic/restic:0.18.1']);
+  const server = createServer(({ method, url = '' }, response) => {
+    const query = new URLSearchParams(url.split('?')[1]);
+    if (method === 'POST') images.add(`${query.get('fromImage')}@${query.get('tag')}`);
+    else if (!images.has(url.slice('/images/'.length, -'/json'.length))) response.statusCode = 404;
+    response.end('{}');
+  });
+  const config = { socket: join(makeTempDir('shoal-pull-'), 'api') } as AgentConfig;
+  await once(server.listen(config.socket), 'listening');
+  t.teardown(() => server.close());
+  const obtain = () =>
+    obtainImage(ownApi({ config }), undefined, undefined, new AbortController().signal);
+  t.equal(await obtain(), 'restic/restic:0.18.1');
+  images.clear();
+  t.match(await obtain(), /^docker\.io\/restic\/restic@sha256:[\da-f]{64}$/);
 });
 
 t.test('a truncated exec stream fails, although the exit code is 0', async (t) => {

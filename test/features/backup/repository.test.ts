@@ -72,6 +72,13 @@ t.test('a backup restores, and one that reuses a damaged blob is not good', opti
   t.strictSame(await repository.list(), [backup]);
 });
 
+t.test("the nodes' key is added once", options, async (t) => {
+  const { repository, path } = setUp(t);
+  const id = await repository.probe();
+  t.strictSame(await repository.admitNodes(id), await repository.admitNodes(id));
+  t.equal(readdirSync(join(path, 'keys')).length, 2);
+});
+
 t.test('a snapshot that lacks an unreadable file is not good', options, async (t) => {
   const { repository, save, source, wrapRestic } = setUp(t);
   writeFileSync(join(source, 'unreadable'), 'x');

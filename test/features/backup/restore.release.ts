@@ -1,7 +1,7 @@
 /** Restores PostgreSQL from a dump, and a service with a volume and a bind mount from files, with failures on the way. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.js';
 import { run } from '../../e2e/support/process.js';
 import { importTestImage, TEST_IMAGE } from '../../support/image.js';
@@ -12,7 +12,7 @@ import { POSTGRES, PSQL } from './support/databases.js';
 
 const timeout = 1_800_000;
 const WAIT = { timeoutMs: 300_000, pollMs: 500 };
-const skip = skipUnless('lab', 'dockerd', 'restic', POSTGRES);
+const skip = skipUnless('lab', 'dockerd', 'podman', 'restic', POSTGRES);
 
 const SERVER = `chmod 1777 /tmp
 if [ ! -e /data/PG_VERSION ]; then
@@ -57,9 +57,8 @@ function describeStack(dir: string) {
   return { services: { db, files }, volumes: { db: {}, files: {} } };
 }
 
-t.setTimeout(timeout);
-t.test('restores lose nothing, and can be repeated', { skip, timeout }, async (t) => {
-  const lab = await TestLab.up(t, { nodes: 2, engine: 'docker' });
+async function checkRestores(t: Test, engine: 'docker' | 'podman') {
+  const lab = await TestLab.up(t, { nodes: 2, engine });
   importTestImage([lab.lab.engine('node1').socket]);
   const onManager = (...argv: string[]) =>
     run(lab.lab.commandIn('node1', argv), { env: lab.lab.envOf('node1'), timeoutMs: 600_000 });
@@ -86,7 +85,7 @@ t.test('restores lose nothing, and can be repeated', { skip, timeout }, async (t
   write('bind/note', 'first');
   write('password', 'secret');
   write('compose.json', JSON.stringify(describeStack(dir)));
-  createCheapRepository(join(dir, 'repository'), 'secret');
+  await createCheapRepository(join(dir, 'repository'), 'secret').addNodeKey();
 
   await shoal('node update --availability pause node1');
   await shoal(`stack deploy --wait --resolve-image never -c ${dir}/compose.json s`);
@@ -128,9 +127,9 @@ t.test('restores lose nothing, and can be repeated', { skip, timeout }, async (t
   t.not((await interrupted).code, 0);
   rmSync(join(dir, 'linger'));
   await lab.lab.startAgent('node1');
-  await until('the replica waits at the fence', WAIT, async () =>
-    JSON.stringify(await lab.call('node1', 'GET', '/tasks').catch(() => '')).includes(
-      'a restore is replacing it',
+  await until('status reports the replica at the fence', WAIT, async () =>
+    JSON.stringify(await lab.call('node1', 'GET', '/shoal/v1/problems').catch(() => '')).includes(
+      "if it was interrupted, repeat 'shoal backup restore",
     ),
   );
   const [, kept] =
@@ -148,6 +147,17 @@ t.test('restores lose nothing, and can be repeated', { skip, timeout }, async (t
   await until('node2 is down', WAIT, async () =>
     /down/i.test((await lab.nodeStates()).get('node2') ?? ''),
   );
+  await until('status recommends the restore', WAIT, async () =>
+    JSON.stringify(await lab.call('node1', 'GET', '/shoal/v1/problems')).includes(
+      "lost for good, 'shoal backup restore s_db.1'",
+    ),
+  );
   t.match(await shoal('backup restore s_db'), /on node1\n.*running/);
   t.equal(await count(), '50000', 'the database is back without its node');
-});
+}
+
+t.setTimeout(2 * timeout);
+for (const engine of ['docker', 'podman'] as const)
+  t.test(`restores on ${engine} lose nothing, and can be repeated`, { skip, timeout }, (t) =>
+    checkRestores(t, engine),
+  );

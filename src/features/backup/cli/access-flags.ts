@@ -1,8 +1,9 @@
+import { dirname, resolve } from 'node:path';
 import type * as z from 'zod';
 import { readText } from '../../../cli/compose/read-text.js';
 import { usage } from '../../../cli/error.js';
 import { accessSchema, type RepositoryAccess } from '../model/settings.js';
-import { parseHostKeys, parseS3Credentials } from '../wire/credentials.js';
+import { parseCertificates, parseHostKeys, parseS3Credentials } from '../wire/credentials.js';
 
 const FILE_BYTES_MAX = 65_536;
 
@@ -28,6 +29,20 @@ function parseFile<Value>(flag: string, path: string, parse: (text: string) => V
   return value;
 }
 
+/** restic also trims the whitespace around a password file's contents. */
+export const readPassword = (path: string) => read(path);
+
+function readS3(path: string) {
+  const { caFile, ...keys } = parseFile('--s3-credentials', path, parseS3Credentials);
+  if (caFile === undefined) return keys;
+  const certificates = parseFile(
+    'AWS_CA_BUNDLE',
+    resolve(dirname(path), caFile),
+    parseCertificates,
+  );
+  return { ...keys, ca: certificates.join('\n') };
+}
+
 function readSsh({ sshKey, sshHostKey }: AccessFlags) {
   if (sshKey === undefined && sshHostKey === undefined) return undefined;
   if (sshKey === undefined || sshHostKey === undefined)
@@ -48,9 +63,8 @@ export function readAccess(repository: string, flags: AccessFlags): RepositoryAc
   return checkFlags(accessSchema, {
     repository,
     image,
-    // restic also trims the whitespace around a password file's contents.
-    password: read(passwordFile),
-    s3: s3Credentials && parseFile('--s3-credentials', s3Credentials, parseS3Credentials),
+    password: readPassword(passwordFile),
+    s3: s3Credentials && readS3(s3Credentials),
     ssh: readSsh(flags),
   });
 }

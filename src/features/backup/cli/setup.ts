@@ -51,6 +51,7 @@ export async function setUpBackups(
     "the repository's location",
     'its password, without which nobody can decrypt the backups',
     ...(access.s3 ? ['the S3 credentials'] : []),
+    ...(access.s3?.ca ? ["the certificate of the S3 server's CA"] : []),
     ...(access.ssh ? ["the ssh key, and the server's host key"] : []),
   ];
   process.stdout.write(`

@@ -25,7 +25,7 @@ echo 1000 >/proc/self/oom_score_adj
   kill $watchdog
 } | tail -c 8192 >"$dir/errors"
 [ ! -s "$dir/ssh_log" ] || tail -n 1 "$dir/ssh_log" | sed 's/^/ssh: /' >>"$dir/errors"
-rm -f "$dir/env" "$dir/password" "$dir/key"
+rm -f "$dir/env" "$dir/password" "$dir/new_password" "$dir/key"
 `;
 
 /** Returns the files for the wrapper's directory. No secret appears in a command line or a container's configuration. */
@@ -49,6 +49,7 @@ export function describeAccess(access: RepositoryAccess, directory: string, scra
   };
   const exports = Object.entries(env).map(([name, value]) => `export ${name}=${shQuote(value)}\n`);
   const files = { password, env: exports.join('') };
+  if (s3?.ca) return { files: { ...files, ca: s3.ca }, flags: [`--cacert=${directory}/ca`] };
   const location = parseLocation(repository);
   if (location?.kind !== 'sftp' || ssh === undefined) return { files, flags: [] };
   const config = `HostName ${location.host}
@@ -79,9 +80,18 @@ ServerAliveCountMax 8
 
 const ERROR_CHARS_MAX = 300;
 
+export const WRONG_PASSWORD = /wrong password/;
+
 /** restic 0.14 exits with 1 for all of these. */
 const EXPLANATIONS: readonly (readonly [RegExp, string])[] = [
-  [/wrong password/, 'the repository has a different password: check --password-file'],
+  [
+    WRONG_PASSWORD,
+    "the repository has a different password: check --password-file, and repeat 'shoal backup setup' after changing its keys",
+  ],
+  [
+    /certificate signed by unknown authority/,
+    "the S3 server's CA is not trusted: add AWS_CA_BUNDLE=FILE to the file of --s3-credentials",
+  ],
   [
     /Host key verification failed/,
     "the SFTP server's host key does not match: check --ssh-host-key",
@@ -105,15 +115,17 @@ export const isRepositoryMissing = (errors: string) =>
   /unable to open config file|Stat\(<config\/>\)/.test(errors) &&
   /(?:bucket|key|file) does not exist|no such file/.test(errors);
 
+const explain = (errors: string) => EXPLANATIONS.find(([pattern]) => pattern.test(errors))?.[1];
+
 export const findRetriedError = (errors: string) =>
-  /retrying after \S{1,20} (.{1,200})/.exec(errors)?.[1];
+  explain(errors) ?? /retrying after \S{1,20} (.{1,200})/.exec(errors)?.[1];
 
 export function explainResticError(command: string, exitCode: number, errors: string): string {
   if (exitCode === 127)
     return 'restic is not installed: install restic 0.14 or later, or choose an image with --image';
   if (exitCode === 137) return "restic was killed: check the node's free memory";
-  const known = EXPLANATIONS.find(([pattern]) => pattern.test(errors));
-  if (known !== undefined) return known[1];
+  const known = explain(errors);
+  if (known !== undefined) return known;
   const lines = errors
     .split('\n')
     .map((line) => line.trim())

@@ -21,9 +21,10 @@ import {
 import { callNode } from '../node/call-node.js';
 import { withScratch } from '../node/scratch.js';
 import { requireBackups } from '../node/state.js';
+import { deriveNodeAccess, encryptState } from '../restic/keys.js';
 import { Repository } from '../restic/repository.js';
 import { STATE_FILE } from '../wire/manifest.js';
-import { type RunContext, replicaResponse } from '../wire/requests.js';
+import { type ReplicaRequest, type RunContext, replicaResponse } from '../wire/requests.js';
 import { stageImages } from './stage-images.js';
 
 const CONCURRENT_NODES = 4;
@@ -48,7 +49,7 @@ export class BackupRun {
     this.#row = row;
     this.#signal = signal;
     const { access, verify } = row.settings;
-    this.#context = { access, verify, swarm: manager.cluster().id, era: row.era, run: row.run };
+    this.#context = { verify, swarm: manager.cluster().id, era: row.era, run: row.run };
     this.#repository = new Repository(agent, access, signal);
   }
 
@@ -101,7 +102,9 @@ export class BackupRun {
       return this.#repository.save(this.#context, header, directory, { ...manifest, images });
     };
     const saveState = async (directory: string) => {
-      await writeFile(join(directory, STATE_FILE), state, { mode: 0o600 });
+      const { settings, repositoryId } = this.#row;
+      const file = await encryptState(state, settings.access.password, repositoryId);
+      await writeFile(join(directory, STATE_FILE), file, { mode: 0o600 });
       const header = { item: 'swarm', method: 'state', atMs, bytes: state.length } as const;
       return this.#repository.save(this.#context, header, directory, manifest);
     };
@@ -130,7 +133,8 @@ export class BackupRun {
       );
     if (levelOf(node.description) < BACKUP_LEVEL)
       throw new Error(`node ${hostname} runs a release without backups: upgrade it`);
-    const request = { ...this.#context, ...plan };
+    const access = await deriveNodeAccess(this.#row.settings.access, this.#row.repositoryId);
+    const request: ReplicaRequest = { ...this.#context, ...plan, access };
     const saved = await callNode(
       this.#agent,
       nodeId,

@@ -38,6 +38,8 @@ const accessFields = z.object({
       accessKeyId: line('AWS_ACCESS_KEY_ID'),
       secretAccessKey: line('AWS_SECRET_ACCESS_KEY'),
       region: line('AWS_DEFAULT_REGION').optional(),
+      /** PEM certificates that replace the system's trusted CAs. */
+      ca: z.string().max(65_536).optional(),
     })
     .optional(),
   ssh: z
@@ -64,6 +66,14 @@ export const accessSchema = accessFields.superRefine((access, context) => {
   if (message !== undefined) context.addIssue({ code: 'custom', message });
 });
 export type RepositoryAccess = Parsed<typeof accessSchema>;
+
+export const NODE_PASSWORD_PREFIX = 'shoal-node-';
+
+/** Requests between nodes never carry the user's password, which also decrypts the swarm's state. */
+export const nodeAccessSchema = accessSchema.refine(
+  ({ password }) => password.startsWith(NODE_PASSWORD_PREFIX),
+  'a node accepts only the password that is derived for nodes',
+);
 
 export const KEEP_RULES = ['last', 'hourly', 'daily', 'weekly', 'monthly'] as const;
 export const VERIFY_MODES = ['full', 'sample'] as const;

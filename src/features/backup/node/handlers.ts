@@ -3,7 +3,7 @@ import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import { type Call, json, longOperation, type Reply, readBody } from '../../../api/index.js';
 import { KeyedQueue } from '../../../base/io/operation-queue.js';
 import { describeBackups } from '../core/status.js';
-import { accessSchema, DEFAULT_SETTINGS, settingsSchema } from '../model/settings.js';
+import { DEFAULT_SETTINGS, nodeAccessSchema, settingsSchema } from '../model/settings.js';
 import { Repository } from '../restic/repository.js';
 import { replicaRequest } from '../wire/requests.js';
 import { saveReplica } from './save-replica.js';
@@ -60,7 +60,7 @@ export const HANDLERS = {
   },
 
   async probe(agent, call) {
-    const access = readBody(accessSchema, await call.body());
+    const access = readBody(nodeAccessSchema, await call.body());
     return longOperation(async (signal) => ({
       id: await new Repository(agent, access, signal).probe(),
     }));

@@ -27,11 +27,9 @@ export async function setUp(
   const { access } = settings;
   if (levelOf(manager.cluster()) < BACKUP_LEVEL)
     throw new Error(`backups need feature level ${BACKUP_LEVEL}: upgrade all managers`);
-  const { id: repositoryId, isCreated } = await new Repository(
-    agent,
-    access,
-    signal,
-  ).openOrCreate();
+  const repository = new Repository(agent, access, signal);
+  const { id: repositoryId, isCreated } = await repository.openOrCreate();
+  const nodeAccess = await repository.admitNodes(repositoryId);
   const holders = new Set(planReplicas(manager, []).map(({ nodeId }) => nodeId));
   const nodes = manager
     .nodes()
@@ -49,7 +47,7 @@ export async function setUp(
         agent,
         id,
         '/shoal/v1/backup/probe',
-        access,
+        nodeAccess,
         probeResponse,
         signal,
       );

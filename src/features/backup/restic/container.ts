@@ -8,6 +8,10 @@ import { parseJson } from '../../../base/json.js';
 import { type ImageSource, imageParts } from '../../../runtime/index.js';
 import { post } from '../node/call-node.js';
 
+const DEFAULT_TAG = 'restic/restic:0.18.1';
+/** That tag's multi-platform index. The container gets the repository's credentials, so a moved tag must not replace it. */
+const DEFAULT_IMAGE =
+  'docker.io/restic/restic@sha256:39d9072fb5651c80d75c7a811612eb60b4c06b32ffe87c2e9f3c7222e1797e76';
 const PULL_MS_MAX = 900_000;
 
 export interface Launch {
@@ -21,12 +25,15 @@ export interface Launch {
 export async function obtainImage(
   engine: Upstream,
   source: ImageSource | undefined,
-  image: string,
+  chosen: string | undefined,
   signal: AbortSignal,
 ): Promise<string> {
-  const isPresent = async () =>
-    (await requestJson(engine, { path: `/images/${image}/json` })).status === 200;
+  const image = chosen ?? DEFAULT_IMAGE;
+  const isPresent = async (reference = image) =>
+    (await requestJson(engine, { path: `/images/${reference}/json` })).status === 200;
   if (await isPresent()) return image;
+  // An image from `docker load`, as on a host without a registry, has no digest.
+  if (chosen === undefined && (await isPresent(DEFAULT_TAG))) return DEFAULT_TAG;
   const copied = await source?.copy(image);
   if (copied !== undefined) return copied;
   const { name, tagOrDigest } = imageParts(image);

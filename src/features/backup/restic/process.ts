@@ -16,12 +16,12 @@ import {
   findRetriedError,
   isRepositoryMissing,
   RESTIC_SCRIPT,
+  WRONG_PASSWORD,
 } from '../core/restic-script.js';
 import { parseLocation, type RepositoryAccess } from '../model/settings.js';
 import { withScratch } from '../node/scratch.js';
 import { type Launch, obtainImage, runContainer } from './container.js';
 
-const DEFAULT_IMAGE = 'restic/restic:0.18.1';
 /** How long to wait for a cancelled restic. Its wrapper kills it sooner, unless the engine or a mount hangs. */
 const EXIT_GRACE_MS = 30_000;
 
@@ -36,11 +36,13 @@ export interface ResticCommand {
   readonly directory?: Launch['mounts'][number];
   /** Without it, standard output is discarded. */
   readonly outputBytesMax?: number;
+  /** For `key add`. */
+  readonly newPassword?: string;
 }
 
 export class ResticError extends Error {
   /** `slow`: restic ran out of time without reporting an error. */
-  readonly kind: 'missing' | 'slow' | 'other';
+  readonly kind: 'missing' | 'password' | 'slow' | 'other';
 
   constructor(message: string, kind: ResticError['kind']) {
     super(message);
@@ -67,7 +69,7 @@ async function chooseLauncher(
   signal: AbortSignal,
 ): Promise<Launcher> {
   if (engine?.socketPath === undefined || isHostImage(image ?? '')) return runOnHost;
-  const local = await obtainImage(engine, imageSource, image ?? DEFAULT_IMAGE, signal);
+  const local = await obtainImage(engine, imageSource, image, signal);
   return (launch, limit) => runContainer(engine, local, launch, limit);
 }
 
@@ -97,7 +99,7 @@ async function supervise(
 export async function runRestic(
   host: ResticHost,
   access: RepositoryAccess,
-  { args, timeoutMs, directory, outputBytesMax }: ResticCommand,
+  { args, timeoutMs, directory, outputBytesMax, newPassword }: ResticCommand,
   signal: AbortSignal,
 ): Promise<Buffer> {
   signal.throwIfAborted();
@@ -107,6 +109,8 @@ export async function runRestic(
     const { files, flags } = describeAccess(access, memory, disk);
     for (const [file, text] of Object.entries(files))
       await writeFile(join(memory, file), text, { mode: 0o600 });
+    const newPasswordFile = join(memory, 'new_password');
+    if (newPassword) await writeFile(newPasswordFile, newPassword, { mode: 0o600 });
     const output = outputBytesMax === undefined ? '/dev/null' : join(memory, 'output');
     const local = parseLocation(access.repository)?.kind === 'directory' ? [access.repository] : [];
     const mounts = [memory, disk, ...local]
@@ -122,6 +126,7 @@ export async function runRestic(
       '--quiet',
       ...flags,
       ...args,
+      ...(newPassword ? [`--new-password-file=${newPasswordFile}`] : []),
     ];
     await supervise(join(memory, 'alive'), limited, (giveUp) =>
       launch({ argv, mounts, cwd: directory?.path ?? '/' }, giveUp),
@@ -129,7 +134,11 @@ export async function runRestic(
     signal.throwIfAborted();
     const read = (file: string) => readFile(join(memory, file), 'utf8').catch(() => '');
     const [exit, errors] = [await read('exit'), await read('errors')];
-    const kind = isRepositoryMissing(errors) ? 'missing' : 'other';
+    const kind = isRepositoryMissing(errors)
+      ? 'missing'
+      : WRONG_PASSWORD.test(errors)
+        ? 'password'
+        : 'other';
     if (limited.aborted) {
       const cause = findRetriedError(errors);
       const message = `restic ${name} did not finish within ${formatSpan(timeoutMs)}${cause ? ` (${cause})` : ''}: check the repository's address and credentials`;

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { parseJson } from '../../../base/json.js';
-import { SNAPSHOT_FILE_BYTES_MAX } from '../../../model/snapshot-limit.js';
+import { SNAPSHOT_FILE_BYTES_MAX } from '../../../model/snapshot-file.js';
 import {
   type Backup,
   type BackupHeader,
@@ -17,6 +17,7 @@ import type { Success } from '../model/state.js';
 import { withScratch } from '../node/scratch.js';
 import { MANIFEST_FILE, type Manifest, manifestSchema, STATE_FILE } from '../wire/manifest.js';
 import { probeResponse, type RunContext } from '../wire/requests.js';
+import { decryptState, deriveNodeAccess } from './keys.js';
 import { type ResticCommand, ResticError, type ResticHost, runRestic } from './process.js';
 
 /** Newer versions of restic retry an unreachable repository for 15 minutes. */
@@ -70,9 +71,30 @@ export class Repository {
     return { id: await this.probe(), isCreated: true };
   }
 
+  /** Adds the nodes' password as a restic key, unless it is one already. Returns their credentials. */
+  async admitNodes(repositoryId: string): Promise<RepositoryAccess> {
+    const access = await deriveNodeAccess(this.#access, repositoryId);
+    const timeoutMs = PROBE_MS_MAX;
+    try {
+      await runRestic(
+        this.#host,
+        access,
+        { args: ['cat', '--no-lock', 'config'], timeoutMs },
+        this.#signal,
+      );
+    } catch (error) {
+      if (!(error instanceof ResticError && error.kind === 'password')) throw error;
+      await this.#run(['key', 'add', '--user=nodes', '--host=shoal'], {
+        timeoutMs,
+        newPassword: access.password,
+      });
+    }
+    return access;
+  }
+
   /** Uploads a directory that no longer changes, verifies it, and commits the backup by saving its manifest. */
   async save(
-    { swarm, era, run, verify }: Omit<RunContext, 'access'>,
+    { swarm, era, run, verify }: RunContext,
     { item, ...content }: Pick<BackupHeader, 'item' | 'method' | 'atMs' | 'bytes'>,
     directory: string,
     manifest: Manifest,
@@ -111,8 +133,9 @@ export class Repository {
     throw new Error(`backup ${id} has an unknown format: use the release that created it`);
   }
 
-  readState({ dataSnapshot }: Backup): Promise<Buffer> {
-    return this.#readFile(dataSnapshot, STATE_FILE, SNAPSHOT_FILE_BYTES_MAX);
+  async readState({ dataSnapshot }: Backup): Promise<Buffer> {
+    const file = await this.#readFile(dataSnapshot, STATE_FILE, SNAPSHOT_FILE_BYTES_MAX);
+    return decryptState(file, this.#access.password);
   }
 
   /** Restores the data snapshot into an existing directory. */

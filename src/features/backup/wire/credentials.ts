@@ -7,6 +7,9 @@ const S3_FIELDS = new Map([
   ['aws_default_region', 'region'],
   ['aws_region', 'region'],
   ['region', 'region'],
+  ['aws_ca_bundle', 'caFile'],
+  ['ca_bundle', 'caFile'],
+  ['restic_cacert', 'caFile'],
 ]);
 
 const listLines = (text: string) =>
@@ -15,8 +18,10 @@ const listLines = (text: string) =>
     .map((line) => line.trim())
     .filter((line) => !line.startsWith('#'));
 
+type S3Credentials = Omit<NonNullable<RepositoryAccess['s3']>, 'ca'> & { readonly caFile?: string };
+
 /** Accepts an environment file, or an AWS credentials file with one profile. */
-export function parseS3Credentials(text: string): NonNullable<RepositoryAccess['s3']> | string {
+export function parseS3Credentials(text: string): S3Credentials | string {
   const fields: Record<string, string> = {};
   for (const line of listLines(text)) {
     const [left = '', ...right] = line.replace(/^export\s/, '').split('=');
@@ -30,10 +35,19 @@ export function parseS3Credentials(text: string): NonNullable<RepositoryAccess['
       return `${name} has several values: keep only one profile`;
     fields[field] = value;
   }
-  const { accessKeyId, secretAccessKey, region } = fields;
+  const { accessKeyId, secretAccessKey, region, caFile } = fields;
   if (!accessKeyId || !secretAccessKey)
     return 'the file must set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY';
-  return { accessKeyId, secretAccessKey, ...(region && { region }) };
+  return { accessKeyId, secretAccessKey, ...(region && { region }), ...(caFile && { caFile }) };
+}
+
+/** Returns only the certificates of a PEM file, because all nodes get them, and the file may also have a private key. */
+export function parseCertificates(text: string): string[] | string {
+  const blocks = listLines(text)
+    .filter(Boolean)
+    .join('\n')
+    .match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g);
+  return blocks ?? 'the file has no certificate in PEM format';
 }
 
 /** Accepts a public key file, or `ssh-keyscan` output for one host. Returns `TYPE KEY` lines. */

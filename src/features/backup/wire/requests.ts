@@ -2,18 +2,18 @@
 import * as z from 'zod';
 import type { Parsed } from '../../../base/parsed.js';
 import { taskClaimsSchema } from '../../../model/data-schemas.js';
-import { accessSchema, VERIFY_MODES } from '../model/settings.js';
+import { nodeAccessSchema, VERIFY_MODES } from '../model/settings.js';
 import { METHODS } from '../model/state.js';
 import { replicaSchema } from './manifest.js';
 
 const runSchema = z.object({
-  access: accessSchema,
+  access: nodeAccessSchema,
   verify: z.enum(VERIFY_MODES),
   swarm: z.string(),
   era: z.int(),
   run: z.int(),
 });
-export type RunContext = Parsed<typeof runSchema>;
+export type RunContext = Omit<Parsed<typeof runSchema>, 'access'>;
 
 export const replicaRequest = runSchema.extend({
   item: z.string(),
@@ -31,4 +31,4 @@ export const replicaResponse = z.object({
   pauseMs: z.number().optional(),
 });
 
-export const probeResponse = z.object({ id: z.string().max(64) });
+export const probeResponse = z.object({ id: z.string().regex(/^[\da-f]{64}$/) });

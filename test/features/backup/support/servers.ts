@@ -10,24 +10,35 @@ import { TOOLS_CACHE } from '../../../support/tools.js';
 import { until } from '../../../support/until.js';
 
 export const MINIO = join(TOOLS_CACHE, 'minio/bin/minio');
-const PASSWORD = 'correct horse';
+export const PASSWORD = 'correct horse';
 const S3_KEYS = { AWS_ACCESS_KEY_ID: 'shoal-test', AWS_SECRET_ACCESS_KEY: 'se/cret+key=' };
 
-function describeS3(dir: string, address: string) {
-  const lines = Object.entries(S3_KEYS).map(([name, value]) => `${name}=${value}\n`);
-  writeFileSync(join(dir, 's3'), lines.join(''));
-  writeFileSync(join(dir, 'wrong'), `${lines[0]}AWS_SECRET_ACCESS_KEY=wrong-key\n`);
-  const location = `s3:http://${address}:9000/backups`;
+/** The server has TLS with a certificate that no host trusts. */
+async function describeS3(dir: string, address: string) {
+  await must([
+    ...['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256'],
+    ...['-nodes', '-subj', '/CN=s3', '-addext', `subjectAltName=IP:${address}`],
+    ...['-keyout', `${dir}/private.key`, '-out', `${dir}/public.crt`],
+  ]);
+  const [id, secret] = Object.entries(S3_KEYS).map(([name, value]) => `${name}=${value}\n`);
+  const ca = 'AWS_CA_BUNDLE=public.crt\n';
+  writeFileSync(join(dir, 's3'), `${id}${secret}${ca}`);
+  writeFileSync(join(dir, 'untrusted'), `${id}${secret}`);
+  writeFileSync(join(dir, 'wrong'), `${id}AWS_SECRET_ACCESS_KEY=wrong-key\n${ca}`);
+  const location = `s3:${address}:9000/backups`;
   return {
     location,
-    direct: location,
+    direct: [location, `--cacert=${dir}/public.crt`],
     flags: `--s3-credentials ${dir}/s3`,
-    mistakes: [[`--s3-credentials ${dir}/wrong`, /signature|Access Denied/i]] as const,
+    mistakes: [
+      [`--s3-credentials ${dir}/wrong`, /signature|Access Denied/i],
+      [`--s3-credentials ${dir}/untrusted`, /add AWS_CA_BUNDLE/],
+    ] as const,
     argv: [
       ...['env', `HOME=${dir}`, 'MINIO_UPDATE=off', 'MINIO_BROWSER=off'],
       `MINIO_ROOT_USER=${S3_KEYS.AWS_ACCESS_KEY_ID}`,
       `MINIO_ROOT_PASSWORD=${S3_KEYS.AWS_SECRET_ACCESS_KEY}`,
-      ...[MINIO, 'server', '--address', `${address}:9000`, join(dir, 'data')],
+      ...[MINIO, 'server', '--certs-dir', dir, '--address', `${address}:9000`, join(dir, 'data')],
     ],
   };
 }
@@ -36,7 +47,7 @@ async function describeSftp(dir: string, address: string) {
   for (const name of ['host', 'user'])
     await must(['ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', join(dir, name)]);
   mkdirSync('/run/sshd', { recursive: true });
-  createCheapRepository(join(dir, 'data'), PASSWORD);
+  await createCheapRepository(join(dir, 'data'), PASSWORD).addNodeKey();
   writeFileSync(
     join(dir, 'sshd_config'),
     `ListenAddress ${address}:2222
@@ -52,7 +63,7 @@ ${CHEAP_SSH_ALGORITHMS}
   );
   return {
     location: `sftp://root@${address}:2222/${dir}/data`,
-    direct: join(dir, 'data'),
+    direct: [join(dir, 'data')],
     flags: `--ssh-key ${dir}/user --ssh-host-key ${dir}/host.pub`,
     mistakes: [
       [`--ssh-host-key ${dir}/user.pub`, /host key does not match/],
@@ -96,7 +107,7 @@ export async function startRepository(
     mistakes,
     /** Runs plain restic. */
     restic: (...args: string[]) =>
-      host.must(['restic', '-q', '--no-cache', '-r', direct, '-p', password, ...args], {
+      host.must(['restic', '-q', '--no-cache', '-r', ...direct, '-p', password, ...args], {
         env: S3_KEYS,
       }),
   };

@@ -100,10 +100,8 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       'memory_limit_ignored',
       // A replica holder looks only once a minute, so the tests of the exchange of images produce this one.
       'image_copy',
-      // test/e2e/backup.test.ts produces the first and the last; the second takes six hours.
-      'backup_failed',
+      // This takes six hours, so mixed-swarm.release.ts steps the clock.
       'backup_overdue',
-      'backup_missing',
       // test/features/alerts/alerts.release.ts produces both.
       'alert_failed',
       'heartbeat_failed',

@@ -10,6 +10,7 @@ import type { ServiceSpec } from '../../../../model/service-model.js';
 import type { NodeObject } from '../../../../model/swarm-model.js';
 import { BACKUP_LEVEL } from '../../model/state.js';
 import { requireBackups } from '../../node/state.js';
+import { deriveNodeAccess } from '../../restic/keys.js';
 import { Repository } from '../../restic/repository.js';
 import { listSharing, nameItem, type ServicePin } from '../core/pin-changes.js';
 import { isBind } from '../core/staging.js';
@@ -29,7 +30,8 @@ export function findGroup(manager: Manager, item: string) {
 export async function planRestore(agent: AgentParts, request: RestoreRequest, signal: AbortSignal) {
   const { manager } = agent.node;
   const { item, isDrill = false } = request;
-  const { access } = requireBackups(manager).settings;
+  const { settings, repositoryId } = requireBackups(manager);
+  const access = await deriveNodeAccess(settings.access, repositoryId);
   const repository = new Repository(agent, access, signal);
   const backup = (await repository.list()).find(
     (one) =>

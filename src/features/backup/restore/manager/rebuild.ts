@@ -31,10 +31,11 @@ export async function runRebuildStep(
     return { lost: listLost(agent.node.manager) };
   }
   const repository = new Repository(agent, request.access, signal);
-  const chosen = chooseBackups(await repository.list(), request.backup);
+  const backups = await repository.list();
+  const chosen = chooseBackups(backups, request.backup);
   const bytes = await repository.readState(chosen.state);
   const former = describeFormer(chosen, bytes);
-  checkTarget(agent, chosen.state, former);
+  checkTarget(agent, chosen.state, former, backups);
   if (request.step === 'inspect') return former;
   if (agent.node.active === undefined) {
     if (chosen.images) await restoreImages(agent.config.dataDir, repository, chosen.images);
@@ -45,6 +46,7 @@ export async function runRebuildStep(
   for (const { id } of former.nodes) if (manager.node(id)) await manager.removeNode(id, true);
   // The repository may have moved, or got new credentials, since the backup.
   const { settings, repositoryId, era } = requireBackups(manager);
+  await repository.admitNodes(repositoryId);
   const configuration = { settings: { ...settings, access: request.access }, repositoryId, era };
   await manager.group.proposeForCaller({ kind: 'backup_configure', configuration });
   return {};
@@ -54,14 +56,16 @@ function describeFormer(
   { state: backup, items }: ReturnType<typeof chooseBackups>,
   bytes: Buffer,
 ): FormerSwarm {
-  const { state } = inspectSnapshot(parseSnapshotFile(bytes).data);
+  const { head, data } = parseSnapshotFile(bytes);
+  const { state } = inspectSnapshot(data);
   const pinned = new Set(
     [...state.rows('pin')].flatMap(({ pins }) => pins.map(({ nodeId }) => nodeId)),
   );
   return {
-    id: backup.swarm,
+    // Unlike the tags, the snapshot is authenticated, so an old state cannot pose as a new one.
+    id: head.clusterId,
+    atMs: head.createdAtMs,
     backup: backup.id,
-    atMs: backup.atMs,
     items: Object.fromEntries([...items].map(([item, { id }]) => [item, id])),
     nodes: [...state.rows('node')].map((node) => ({
       id: node.id,
@@ -78,7 +82,12 @@ function describeFormer(
 }
 
 /** The only swarm that may exist here is an earlier attempt's, in which no former node is alive. */
-function checkTarget({ node, config }: AgentParts, backup: Backup, former: FormerSwarm): void {
+function checkTarget(
+  { node, config }: AgentParts,
+  backup: Backup,
+  former: FormerSwarm,
+  all: readonly Backup[],
+): void {
   if (node.describe().state === 'inactive') return;
   const { manager } = node;
   const isAlive = former.nodes.some(
@@ -86,8 +95,14 @@ function checkTarget({ node, config }: AgentParts, backup: Backup, former: Forme
   );
   if (manager.cluster().id === backup.swarm && manager.group.member.era > backup.era && !isAlive)
     return;
+  // An unfinished rebuild starts its own backups when the hold expires.
+  const original = all.find(
+    ({ method, swarm, era }) =>
+      method === 'state' && swarm === manager.cluster().id && era < backup.era,
+  );
+  const hint = original ? `; to continue an interrupted rebuild, add --backup ${original.id}` : '';
   throw new Error(
-    `${config.hostname} is in a running swarm: name empty hosts, or restore single services with 'shoal backup restore'`,
+    `${config.hostname} is in a running swarm: name empty hosts, or restore single services with 'shoal backup restore'${hint}`,
   );
 }
 
@@ -100,7 +115,8 @@ async function restoreImages(
   await mkdir(store, { recursive: true, mode: 0o700 });
   await withScratch(dataDir, 'disk', async (directory) => {
     await repository.extract(backup, directory);
-    for (const name of await readdir(directory))
+    const entries = await readdir(directory, { withFileTypes: true });
+    for (const { name } of entries.filter((entry) => entry.isFile()))
       if (/^[\da-f]{64}$/.test(name)) await rename(join(directory, name), join(store, name));
   });
   await (await loadSys()).syncFileSystem(store);

@@ -2,7 +2,7 @@ import * as z from 'zod';
 import type { Parsed } from '../../../../base/parsed.js';
 import { VOLUME_RUNTIMES } from '../../../../model/data-values.js';
 import { isVolumeName } from '../../../../model/pins.js';
-import { accessSchema } from '../../model/settings.js';
+import { accessSchema, nodeAccessSchema } from '../../model/settings.js';
 import { replicaSchema } from '../../wire/manifest.js';
 
 const reference = z.string().min(1).max(128);
@@ -33,7 +33,7 @@ export const stepRequest = z.object({
   attempt: z.string().regex(/^[\da-f]{8}$/),
   isDrill: z.boolean(),
   isDump: z.boolean(),
-  access: accessSchema,
+  access: nodeAccessSchema,
   dataSnapshot: z.string().regex(/^[\da-f]{64}$/),
   bytes: z.number(),
   runtime: z.enum(VOLUME_RUNTIMES),

@@ -1,0 +1,81 @@
+/** Backups to S3 over TLS in an autolocked swarm that is being upgraded from 0.6. */
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { buildReleased, hasReleasedSource } from '../../chaos/released.js';
+import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.js';
+import { run } from '../../e2e/support/process.js';
+import { skipUnless } from '../../support/prerequisites.js';
+import { until } from '../../support/until.js';
+import { MINIO, startRepository } from './support/servers.js';
+
+const timeout = 1_800_000;
+const WAIT = { timeoutMs: 240_000, pollMs: 1_000 };
+const skip =
+  skipUnless('lab', 'restic', MINIO) || (!hasReleasedSource('0.6') && 'needs git history');
+/** SIGUSR2 steps the clock by eight hours. */
+const CLOCK =
+  "data:text/javascript,const {now}=Date;let ms=0;Date.now=()=>now()+ms;process.on('SIGUSR2',()=>{ms=288e5})";
+
+t.setTimeout(timeout);
+t.test(
+  'backups say which node needs an upgrade, and work after it',
+  { skip, timeout },
+  async (t) => {
+    const command = [process.execPath, join(buildReleased('0.6'), 'dist/main.js')];
+    const lab = await TestLab.up(t, { nodes: 2, managers: 1, command });
+    const expect = async (line: string, expectedCode = 0, text = /^/) => {
+      const argv = lab.lab.commandIn('node1', [...shoalArgv, ...line.split(' ')]);
+      const { code, stdout, stderr } = await run(argv, {
+        env: lab.lab.envOf('node1'),
+        timeoutMs: 600_000,
+      });
+      t.comment(stdout + stderr);
+      t.match({ code, text: stdout + stderr }, { code: expectedCode, text }, line);
+    };
+    const untilResponse = (path: string, pattern: RegExp) =>
+      until(`${path} matches ${pattern}`, WAIT, async () =>
+        pattern.test(JSON.stringify(await lab.call('node1', 'GET', path).catch(() => ''))),
+      );
+    const upgrade = async (node: string) => {
+      await lab.lab.stopAgent(node);
+      await lab.lab.startAgent(node, {
+        command: [process.execPath, '--import', CLOCK, ...shoalArgv.slice(1)],
+      });
+      await untilResponse(`/nodes/${node}`, /"EngineVersion":"(?!0\.6).*"State":"ready"/);
+    };
+    const address = lab.address('node1').replace(/\d+$/, '200');
+    const host = await lab.addHost(t, `${address}/24`);
+    const server = await startRepository(t, 's3', host, address, scratch(t));
+    const setup = `${server.setup} --image host --schedule never`;
+    await expect(
+      'service create -d --name db --label shoal.volumes=pinned --constraint node.hostname==node2 --mount source=db,target=/mnt host sleep 9999',
+    );
+    const volume = join(lab.lab.node('node2').dataDir, 'host/volumes/db/_data');
+    await until('the volume exists', WAIT, () => existsSync(volume));
+    writeFileSync(join(volume, 'rows'), 'saved');
+    await expect(setup, 1, /upgrade/);
+
+    await upgrade('node1');
+    await untilResponse('/shoal/v1/problems', /backup_missing/);
+    await expect('swarm update --autolock');
+    for (const [flag, message] of server.mistakes) await expect(`${setup} ${flag}`, 1, message);
+    await expect(setup, 0, /node2 was not checked/);
+    await expect('backup run', 1, /swarm: saved.*node2 runs a release without backups/s);
+
+    await upgrade('node2');
+    await expect('backup run', 0, /db\.1: saved/);
+    t.equal(
+      await server.restic('dump', '--tag=item=db.1,part=data', 'latest', '/db/rows'),
+      'saved',
+    );
+    writeFileSync(join(volume, 'rows'), 'damaged');
+    await expect('backup restore db', 0, /db\.1: running/);
+    t.equal(readFileSync(join(volume, 'rows'), 'utf8'), 'saved');
+
+    await lab.call('node1', 'POST', '/shoal/v1/backup/hold', { ms: 86_400_000 });
+    await expect('backup setup --schedule @hourly');
+    for (const { agent } of lab.lab.nodes) if (agent) process.kill(agent.pid, 'SIGUSR2');
+    await t.resolves(untilResponse('/shoal/v1/problems', /the backup of swarm, db\.1 is overdue/));
+  },
+);
