@@ -13,6 +13,7 @@ import {
 import { removeUnusedKernelPath } from '../dataplane/kernel/index.js';
 import type { KernelObstacle } from '../dataplane/services/index.js';
 import { FloatingRows } from '../features/floating/io/floating-rows.js';
+import { NetworkRoutes } from '../features/routes/io/network-routes.js';
 import type { Dataplane } from './dataplane.js';
 import { FaultLink } from './fault-link.js';
 import { Links } from './links.js';
@@ -51,6 +52,7 @@ export class NodeNetwork {
   readonly egress: EgressBridge;
   readonly reach: ReachFilter;
   readonly floating: FloatingRows;
+  readonly routes: NetworkRoutes;
   readonly revocations: Revocations;
   readonly #options: NodeNetworkOptions;
   readonly #ingressRouting: IngressRouting;
@@ -73,7 +75,10 @@ export class NodeNetwork {
       log,
       indexOf: (id) => this.#tables.portIndexes.get(id),
       save: (id, link) => save('links', id, link),
-      onRecreated: (id) => notify('linkRecreated', id),
+      onRecreated: (id) => {
+        this.routes.onLinkRecreated();
+        notify('linkRecreated', id);
+      },
     });
     this.floating = new FloatingRows({
       rows,
@@ -82,6 +87,7 @@ export class NodeNetwork {
       self: settings.nodeId,
       listeners: options.listeners,
       hasAgent: options.hasAgent,
+      onChange: () => this.routes.onAddressesChanged(),
       findIngress: () => rows.of('links').get(this.links.findOnHost(INGRESS_IFNAME) ?? ''),
     });
     this.revocations = new Revocations(rows, (id, connections) => {
@@ -96,6 +102,16 @@ export class NodeNetwork {
     this.#ingressRouting = new IngressRouting(host, INGRESS_IFNAME, () =>
       findProxies(settings.dataDir).some((one) => one.pid !== process.pid && isRunning(one)),
     );
+    this.routes = new NetworkRoutes({
+      rows,
+      host,
+      log,
+      save,
+      self: settings.nodeId,
+      egress: this.egress,
+      send: (peer, bytes) =>
+        dataplane.commandPaths({ kind: 'control', peer, bytes: new Uint8Array(bytes) }),
+    });
     this.reach = new ReachFilter(host, this.egress, () => [...rows.of('reach').values()]);
   }
 
@@ -125,7 +141,10 @@ export class NodeNetwork {
       staticVteps: settings.staticVteps,
       paths: { seed, dataPort: io.udpPort, relayBytesPerSecond },
       events: {
-        onPath: (event) => network?.paths.onEvent(event),
+        onPath: (event) =>
+          event.kind === 'control'
+            ? network?.routes.receive(event.peer, event.bytes)
+            : network?.paths.onEvent(event),
         onFloodLimited: (...event) => notify('floodLimited', ...event),
         onDriver: () => network && notify('factsChanged', network.facts()),
       },
@@ -228,6 +247,7 @@ export class NodeNetwork {
       egress: { subnet, notes, hiddenRoutes },
       portProblems: listeners.ingress.ports.problems(),
       addresses: this.floating.status(),
+      routes: this.routes.facts(),
       blockedTargets: listeners.offload?.blockedTargets() ?? [],
     };
   }
@@ -255,7 +275,7 @@ export class NodeNetwork {
   /** Leaves the host and the kernel path to another process. The packet thread goes on. */
   yield(): Promise<void> {
     this.#yielded ??= (async () => {
-      await this.floating.close(true);
+      await Promise.all([this.floating.close(true), this.routes.close()]);
       this.#options.listeners.setOffload(undefined);
       this.paths.close();
       this.faults.close();

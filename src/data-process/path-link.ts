@@ -54,7 +54,7 @@ export class PathLink {
       dataplane.setDetours([...rows.of('detours').values()]);
   }
 
-  onEvent(event: PathEvent): void {
+  onEvent(event: Exclude<PathEvent, { kind: 'control' }>): void {
     const { dataplane, notify } = this.#options;
     if (event.kind === 'tcp-send') {
       notify('sendEnvelopes', event.peer, Buffer.from(event.bytes).toString('base64'));

@@ -83,6 +83,11 @@ export const findProxies = (dataDir: string) => find(dataDir, 'sock');
 /** The processes that wait for a crash, or start after one. Each will listen at its `socketPath`. */
 export const findStandbys = (dataDir: string) => find(dataDir, 'standby');
 
+/** The processes that only keep a network namespace alive. Each has a marker file instead of a socket. */
+export const findHolders = (dataDir: string) => find(dataDir, 'holder');
+
+export const holderMarker = ({ socketPath }: ProxyProcess) => socketPath.replace(/sock$/, 'holder');
+
 function find(dataDir: string, suffix: string): ProxyProcess[] {
   const pattern = new RegExp(`^(${prefixOf(dataDir)}-(\\d+)-(\\d+))\\.${suffix}$`);
   return [socketDirOf(dataDir), dataDir]
@@ -151,13 +156,14 @@ export async function endProxy(
     const endMs = performance.now() + END_MS_MAX + (signal === 'SIGTERM' ? extraMs : 0);
     while (isRunning(proxy) && performance.now() < endMs) await delay(10);
   }
-  for (const path of [proxy.socketPath, markerOf(proxy)]) rmSync(path, { force: true });
+  for (const path of [proxy.socketPath, markerOf(proxy), holderMarker(proxy)])
+    rmSync(path, { force: true });
 }
 
 export async function endProxies(dataDir: string): Promise<void> {
   for (;;) {
     // Standbys come first, and a process replaces one that has ended.
-    const found = [...findStandbys(dataDir), ...findProxies(dataDir)];
+    const found = [...findStandbys(dataDir), ...findProxies(dataDir), ...findHolders(dataDir)];
     if (found.length === 0) return;
     await Promise.all(found.map((one) => endProxy(one, undefined, LEAVE_ADDRESSES_MS_MAX)));
   }

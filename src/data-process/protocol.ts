@@ -9,6 +9,7 @@ import type { PathCounters, PathReport } from '../dataplane/paths/index.js';
 import type { FlowItem, NodePorts, PortProblem, VipOutliers } from '../dataplane/services/index.js';
 import type { IngressStats } from '../dataplane/services/proxy/index.js';
 import type { AddressStatus } from '../features/floating/index.js';
+import type { RouteFacts } from '../features/routes/core/rows.js';
 import type { PortOutcomes } from '../model/outcomes.js';
 import type { PacketState } from './dataplane-worker.js';
 import type { IngressDriverConfig } from './ingress-driver.js';
@@ -67,6 +68,8 @@ export interface NetworkFacts {
   readonly egress: Pick<EgressBridge, 'subnet' | 'notes' | 'hiddenRoutes'>;
   readonly portProblems: readonly PortProblem[];
   readonly addresses: readonly AddressStatus[];
+  /** Absent if no endpoint of this node is on a network with routes. */
+  readonly routes?: RouteFacts | undefined;
   /** The host's firewall has lately dropped the proxy's connections to these TCP ports of tasks. */
   readonly blockedTargets: readonly number[];
 }

@@ -11,6 +11,8 @@ import type {
 } from '../dataplane/overlay/index.js';
 import type { Detour, LocalNode, PeerEntry, SavedPaths } from '../dataplane/paths/index.js';
 import type { HostModePort, IngressEndpoint, PortStats } from '../dataplane/services/index.js';
+import type { GatewayRow, RouteClientRow, RoutedNetworkRow } from '../features/routes/core/rows.js';
+import type { SavedChoices } from '../features/routes/core/selector.js';
 import type { PortServiceRow } from './port-rows.js';
 
 /** Version of `RowTypes`. An agent replaces a process of another version. */
@@ -92,6 +94,9 @@ interface AgentRowTypes extends TableRowTypes {
   policies: IdentityPolicy;
   /** The key is the node id. */
   members: OwnerState;
+  routedNetworks: RoutedNetworkRow;
+  routeClients: RouteClientRow;
+  gateways: GatewayRow;
 
   // The data process only stores these for the next agent.
   /** Endpoint records of other nodes, by `NETWORK OWNER KEY`. */
@@ -112,9 +117,16 @@ interface OwnRowTypes {
   /** The host's addresses on the ingress network at which the proxy gets replies, by family. */
   replies: string;
   savedPaths: SavedPaths;
+  routeChoices: SavedChoices;
 }
 
-export const OWN_TABLES: readonly RowTable[] = ['seed', 'links', 'replies', 'savedPaths'];
+export const OWN_TABLES: readonly RowTable[] = [
+  'seed',
+  'links',
+  'replies',
+  'savedPaths',
+  'routeChoices',
+];
 
 export interface RowTypes extends AgentRowTypes, OwnRowTypes {}
 

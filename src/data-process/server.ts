@@ -118,7 +118,7 @@ export class DataProcess {
     const opened = this.listeners.apply(applied, flows);
     network.apply(applied);
     network.revocations.apply(applied);
-    await Promise.all([opened, network.dataplane.applied()]);
+    await Promise.all([opened, network.dataplane.applied(), network.routes.apply(applied)]);
     network.floating.apply(applied);
   }
 
@@ -229,6 +229,7 @@ export class DataProcess {
     const files = [createMemoryFile('rows'), createMemoryFile('rows')] as const;
     this.#journal = new Journal(files);
     this.#journal.write([], this.rows);
+    void network.routes.apply(applied);
     // The rows of release 0.2 come with the agent's first update.
     if (stopPredecessor !== undefined || this.#predecessor === undefined)
       await listeners.apply(applied, flows ?? (await this.#retirePredecessor()));

@@ -7,6 +7,7 @@ import { httpsOnNode } from './https/node.js';
 import { imagesOnNode } from './images/node.js';
 import { jobsOnNode } from './jobs/node.js';
 import { policyOnNode } from './policy/node.js';
+import { routesOnNode } from './routes/node.js';
 import { volumesOnNode } from './volumes/node.js';
 
 /** The features of every node, in the order in which their hooks run. */
@@ -21,6 +22,7 @@ export const NODE_FEATURES: readonly NodeFeature[] = [
   floatingOnNode,
   policyOnNode,
   alertsOnNode,
+  routesOnNode,
 ];
 
 /** Deletes what the features keep outside the data directory, after the node's tasks have ended. */

@@ -24,8 +24,8 @@ export interface Attachment {
 
 /** Properties of an attachment that the managers created. Not saved: assigned again after a restart. */
 export interface Assigned {
-  /** `ingress`: the host's own interface in the ingress network. */
-  readonly purpose: 'ingress' | 'task';
+  /** `ingress`: the host's own interface in the ingress network. `gateway`: the router of a network's routes. */
+  readonly purpose: 'ingress' | 'task' | 'gateway';
   readonly service?: NonNullable<EndpointRecord['service']>;
   /** A task's published ports. They matter on the ingress network only. */
   readonly ports?: TargetPorts;

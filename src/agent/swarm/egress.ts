@@ -2,12 +2,14 @@ import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import type { Assignments } from '../../control/index.js';
 import { EGRESS_BRIDGE, type EgressBridge } from '../../dataplane/host/index.js';
 import { findOverlap } from '../../model/egress-subnet.js';
+import { readRoutes } from '../../model/network-routes.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import { createProblem } from '../../model/problem-texts.js';
 
 /** The subnets and addresses that a new bridge must not cover. */
 export const avoidedByEgress = (assignments: Assignments) => [
   ...usedBySwarm(assignments),
+  ...assignments.networks.flatMap((network) => readRoutes(network).map(({ prefix }) => prefix)),
   ...nameServers(),
 ];
 

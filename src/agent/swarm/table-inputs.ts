@@ -19,7 +19,7 @@ import type { BackendRow } from './ingress-backends.js';
 /** An endpoint of any node. */
 export interface TableEndpoint
   extends Omit<LocalPort, 'id'>,
-    Pick<EndpointRecord, 'name' | 'aliases' | 'hostname' | 'isWaiting'> {
+    Pick<EndpointRecord, 'name' | 'aliases' | 'hostname' | 'isWaiting' | 'isGateway'> {
   readonly answersDatagrams?: boolean | undefined;
   readonly answersDatagrams6?: boolean | undefined;
 }
@@ -38,6 +38,7 @@ export function localEndpointOf(attachment: Attachment): TableEndpoint & LocalPo
   return {
     ...saved,
     ...pickDiscovery(assigned, state),
+    ...(assigned?.purpose === 'gateway' && { isGateway: true }),
     identityMac,
     service,
     state,
@@ -55,7 +56,7 @@ export function remoteEndpointOf(
 }
 
 export function namedEndpointOf(endpoint: TableEndpoint | undefined): NamedEndpoint | undefined {
-  if (endpoint === undefined) return undefined;
+  if (endpoint === undefined || endpoint.isGateway) return undefined;
   // Clients do not fail over between DNS answers reliably, so a task in reserve keeps only its own name.
   if (endpoint.isReserve)
     return namedEndpointOf({ ...endpoint, isReserve: false, state: 'draining' });
@@ -173,6 +174,7 @@ export function buildEndpointRecord(
     ...(isFailing && { isFailing }),
     ...pickDiscovery(assigned, endpointState),
     ...(service && { outlivesAgent: true }),
+    ...(assigned?.purpose === 'gateway' && { isGateway: true }),
     ...(answersDatagrams && { answersDatagrams }),
     ...(answersDatagrams6 && { answersDatagrams6 }),
   };

@@ -446,7 +446,7 @@ export class TablePublisher {
     // The host's own interface on the ingress network must not give the host a resolver.
     const isHostIngress =
       attachment?.assigned?.purpose === 'ingress' || (isIngress && endpoint?.service === undefined);
-    if (serving) this.#setResolver(serving.netnsId, id, !isHostIngress);
+    if (serving) this.#setResolver(serving.netnsId, id, !endpoint?.isGateway && !isHostIngress);
   }
 
   #setResolver(netnsId: string, id: string, isResolving: boolean): void {

@@ -17,7 +17,7 @@ export const floatingOnNode: NodeFeature = {
     join: (swarm) => ({
       onAssignments: () => setFloatingRow(swarm.data, swarm.identity.nodeId, swarm.assignments),
       async beforeTasksStop() {
-        if (swarm.data.rows.one('floating') !== undefined)
+        if (swarm.data.rows.one('floating') || swarm.data.rows.of('gateways').size > 0)
           await swarm.data.call('leaveAddresses').catch(() => {});
       },
     }),

@@ -34,6 +34,13 @@ export const UNLISTED_MS = 3_600_000;
 const ICMP = '{ icmp, ipv6-icmp }';
 const NEIGHBOR_DISCOVERY = 'icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert }';
 
+export const REFUSE_CHAIN = `
+    chain refuse {
+      ct direction reply drop
+      meta l4proto tcp reject with tcp reset
+      reject with icmpx type admin-prohibited
+    }`;
+
 export function reachItems(ports: readonly RestrictedPort[]): TableItem[] {
   if (ports.length === 0) return [];
   const table = { kind: 'table', name: REACH_TABLE } as const;
@@ -63,7 +70,8 @@ function sourceRules(ports: readonly RestrictedPort[]): string {
 }
 
 /** The prefix lets a name begin with a digit, or be a keyword of nft. */
-const chainOf = (service: string, part: string) => `s_${service.replace(/[^\w-]/g, '_')}.${part}`;
+export const chainOf = (service: string, part: string) =>
+  `s_${service.replace(/[^\w-]/g, '_')}.${part}`;
 
 export const unlistedSetOf = (service: string, family: string) =>
   chainOf(service, `unlisted-${family}`);
@@ -94,12 +102,7 @@ function connectionRules(ports: readonly RestrictedPort[]): string {
   // The host receives frames to link-local MACs on the port itself, past the other table.
   const fromPorts = dropIf('iifname', ({ name }) => `"${name}"`);
   // A port that an engine publishes on the host is translated, and still counts as the host's.
-  return `${services.map(([first]) => serviceRules(first)).join('')}
-    chain refuse {
-      ct direction reply drop
-      meta l4proto tcp reject with tcp reset
-      reject with icmpx type admin-prohibited
-    }
+  return `${services.map(([first]) => serviceRules(first)).join('')}${REFUSE_CHAIN}
     chain untracked {
       ${dropIf(`${isUntracked} ip saddr`, ({ addresses }) => addresses)}
       ${dropIf(`${isUntracked} ip6 saddr`, ({ address6 }) => address6)}
@@ -128,7 +131,8 @@ function connectionRules(ports: readonly RestrictedPort[]): string {
     }`;
 }
 
-function serviceRules({ service, mode, rules }: ReachPolicy): string {
+/** Returns a service's chains `host` and `routed`, which accept or go to `REFUSE_CHAIN`. */
+export function serviceRules({ service, mode, rules }: ReachPolicy): string {
   const named = (part: string) => chainOf(service, part);
   const accept = (isWanted: (target: string) => boolean) =>
     rules

@@ -44,7 +44,7 @@ const FRA = {
   SPORT_RANGE: 23,
 };
 const NDA = { DST: 1, LLADDR: 2, IFINDEX: 8 };
-const RTN = { UNICAST: 1, LOCAL: 2 };
+const RTN = { UNICAST: 1, LOCAL: 2, UNREACHABLE: 7 };
 const RT_SCOPE = { UNIVERSE: 0, LINK: 253, HOST: 254 };
 const RTPROT_KERNEL = 2;
 const RTPROT_BOOT = 3;
@@ -65,6 +65,8 @@ export interface KernelRoute {
   readonly gateway?: string;
   /** The destination is on the link. */
   readonly isDirect?: true;
+  /** Packets are rejected. Such a route has the link 0. */
+  readonly isUnreachable?: true;
   /** The gateway is outside the link's subnets. */
   readonly isOnLink?: true;
   readonly source?: string;
@@ -102,8 +104,9 @@ function encodeRoute(route: KernelRoute): Buffer[] {
   const [address = '', prefix] = route.destination.split('/');
   const { family, bytes } = encodeAddress(address);
   const scope = route.isDirect ? RT_SCOPE.LINK : RT_SCOPE.UNIVERSE;
-  const isLocal = route.gateway === undefined && !route.isDirect;
-  const kind = isLocal ? [RT_SCOPE.HOST, RTN.LOCAL] : [scope, RTN.UNICAST];
+  const isLocal = route.gateway === undefined && !route.isDirect && !route.isUnreachable;
+  const type = route.isUnreachable ? RTN.UNREACHABLE : RTN.UNICAST;
+  const kind = isLocal ? [RT_SCOPE.HOST, RTN.LOCAL] : [scope, type];
   return [
     u8(family, Number(prefix), 0, 0, 0, RTPROT_BOOT, ...kind),
     u32(route.isOnLink ? RTNH_F_ONLINK : 0),

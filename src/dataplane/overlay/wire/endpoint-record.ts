@@ -68,6 +68,8 @@ const schema = z.object({
   hostname: name.exactOptional(),
   /** Only in state `starting`: the task runs and has passed its health check, but is not ready yet. */
   isWaiting: z.literal(true).exactOptional(),
+  /** The endpoint is its node's router for the network's routes (ADR 87). */
+  isGateway: z.literal(true).exactOptional(),
   /** Its node's active health checks fail: excluded from load balancing while others are healthy. */
   isFailing: z.literal(true).exactOptional(),
   /** Its node's data path also serves new flows to it while the agent is not running. */

@@ -33,6 +33,8 @@ import { SilenceWatch } from './silence-watch.js';
 const RELAYED_PROBE_BYTES_PER_SECOND = 2_000_000;
 /** The rate over TCP is limited because the agent's main thread serves it. */
 const TCP_BYTES_PER_SECOND = 12_500_000;
+/** Bounds the queue of the main thread, which handles control messages. */
+const CONTROLS_PER_SECOND = 10_000;
 const BURST_SECONDS = 0.25;
 /** A sleeping path keeps this many frames while it is woken, and at most this many paths do so. */
 const HELD_FRAMES_MAX = 16;
@@ -86,6 +88,8 @@ export interface CarrierOptions {
       }
     | undefined;
   report(path: PathReport): void;
+  /** Delivers a message of `sendControl`. The body is only valid during the call. */
+  onControl?(peer: string, body: Buffer): void;
   /** Asks for higher nonce counters: see `SilenceWatch`. */
   raiseCounters(): void;
 }
@@ -127,6 +131,7 @@ export class Carrier {
   readonly #relayedFrames: TokenBucket;
   readonly #relayedProbes = bucketOf(RELAYED_PROBE_BYTES_PER_SECOND);
   readonly #tcpFrames = bucketOf(TCP_BYTES_PER_SECOND);
+  readonly #controls = new TokenBucket(CONTROLS_PER_SECOND, CONTROLS_PER_SECOND, 0);
   readonly #trafficReportedMs = new WeakMap<Path, number>();
   /** Holds each peer's frames while its path is woken. */
   readonly #held = new Map<string, Buffer[]>();
@@ -215,6 +220,15 @@ export class Carrier {
         if (!this.#dropsForFault(path)) this.#sendData(path, message, nowMs);
       this.#held.delete(path.peer.id);
     }
+  }
+
+  /** Sends a small message on the route that frames take, so that it is lost whenever they are. */
+  sendControl(peer: string, body: Buffer, nowMs: number): void {
+    const path = this.#finder.pathTo(peer);
+    if (path === undefined) return;
+    this.#reportTraffic(path, nowMs);
+    if (!this.#finder.isForbidden(path, path.route))
+      this.#send(path, path.route, encodePathMessage({ kind: 'control', body }), true);
   }
 
   /** Sends an Ethernet frame of any size. */
@@ -313,6 +327,11 @@ export class Carrier {
       if (probe.kind === 'answer') this.#silence.onAnswer(peer);
       else if (this.#silence.onProbeReceived(peer, nowMs)) this.#options.raiseCounters();
       this.step({ kind: 'probe', peer, route, probe }, nowMs);
+      return undefined;
+    }
+    if (message.kind === 'control') {
+      if (!this.#controls.take(nowMs)) return this.#counters.add('limitDrops');
+      this.#options.onControl?.(peer, message.body);
       return undefined;
     }
     let whole: PathMessage | undefined = message;

@@ -34,9 +34,16 @@ export interface PathPlaneConfig {
   readonly counters: SharedArrayBuffer;
 }
 
+interface ControlMessage {
+  readonly kind: 'control';
+  readonly peer: string;
+  readonly bytes: Uint8Array;
+}
+
 /** The main thread sends these to the packet thread. `local` must precede the first peers. */
 export type PathCommand =
   | Exclude<CarrierInput, { kind: 'timeout' | 'probe' | 'restore' | 'batched' }>
+  | ControlMessage
   | { readonly kind: 'ring'; readonly ring: readonly RingKey[] }
   | { readonly kind: 'detours'; readonly detours: readonly Detour[] }
   | { readonly kind: 'tcp-received'; readonly envelopes: readonly Uint8Array[] }
@@ -44,6 +51,7 @@ export type PathCommand =
 
 /** Messages from the packet thread to the main thread. */
 export type PathEvent =
+  | ControlMessage
   | { readonly kind: 'path'; readonly path: PathReport }
   /** A peer has a new session, which `saved` includes. */
   | { readonly kind: 'session'; readonly peer: string; readonly lanes: number }
@@ -132,6 +140,7 @@ export class PathPlane {
         },
       },
       report: (path) => this.#report(path),
+      onControl: (peer, body) => emit({ kind: 'control', peer, bytes: new Uint8Array(body) }),
       raiseCounters: () => emit({ kind: 'raise-counters' }),
     });
     this.handler = new PathHandler({
@@ -165,6 +174,8 @@ export class PathPlane {
     }
     if (command.kind === 'ring') this.cipher.setRing(command.ring);
     else if (command.kind === 'detours') this.handler.setDetours(command.detours);
+    else if (command.kind === 'control')
+      this.#carrier.sendControl(command.peer, Buffer.from(command.bytes), nowMs());
     else if (command.kind === 'tcp-taken') this.#tcpBytes -= command.bytes;
     else if (command.kind === 'tcp-received')
       this.handler.receiveTcp(

@@ -65,13 +65,15 @@ export type PathMessage =
   | PathProbe
   | Fragment
   | Forward
+  /** An unreliable datagram for the peer's data process. The health checks of network routes use it. */
+  | { readonly kind: 'control'; readonly body: Buffer }
   | { readonly kind: 'frame'; readonly vni: number; readonly body: Buffer };
 
 export const FRAME_MESSAGE_HEADER_BYTES = 4;
 export const FRAGMENT_HEADER_BYTES = 7;
 export const FORWARD_HEADER_BYTES = 2 + NODE_TAG_BYTES;
 
-const KINDS = ['probe', 'answer', 'frame', 'fragment', 'forward'] as const;
+const KINDS = ['probe', 'answer', 'frame', 'fragment', 'forward', 'control'] as const;
 const KIND_FRAME = KINDS.indexOf('frame');
 const KIND_FORWARD = KINDS.indexOf('forward');
 const FLAG = { vxlan: 1, searching: 2, newRoute: 4, metered: 8, session: 16, lanes: 32 };
@@ -95,6 +97,8 @@ export function encodePathMessage(message: PathMessage, paddedBytes = 0): Buffer
     case 'forward':
       writer.flag(message.isProbe);
       writer.u48(message.target);
+      break;
+    case 'control':
       break;
     default:
       writeProbe(writer, message);
@@ -150,6 +154,8 @@ function readFields(reader: ByteReader, kind: PathMessage['kind']): PathMessage 
         target: reader.u48(),
         body: reader.bytes(reader.remaining),
       };
+    case 'control':
+      return { kind, body: reader.bytes(reader.remaining) };
     default:
       return readProbe(reader, kind);
   }

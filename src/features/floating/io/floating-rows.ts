@@ -28,6 +28,8 @@ export interface FloatingRowsOptions {
   readonly host: HostState;
   readonly log: Logger;
   hasAgent(): boolean;
+  /** The host has gained or lost an address. */
+  onChange(): void;
   /** Returns the host's interface on the ingress network. */
   findIngress(): LinkRow | undefined;
 }
@@ -54,12 +56,12 @@ export class FloatingRows {
     if (this.#isClosed) return;
     let isChanged = changes.some(({ table }) => table === 'ports');
     if (isChanged) this.#readPorts();
-    if (this.#ports.length === 0) {
+    if (this.#ports.length === 0 && this.#listRouteSources().size === 0) {
       this.#stop(false);
       return;
     }
     for (const { table, key, row, before } of changes) {
-      isChanged ||= table === 'floating' || table === 'overlay';
+      isChanged ||= table === 'floating' || table === 'overlay' || table === 'gateways';
       if (table !== 'backends') continue;
       const ready = this.#ready.get((row ?? before)?.serviceId ?? '');
       const hadNone = ready?.size === 0;
@@ -110,9 +112,14 @@ export class FloatingRows {
       keys: () => (rows.one('ring') ?? []).map((key) => Buffer.from(key, 'base64')),
       wanted: () => ({
         addresses: this.#listAddresses(),
-        isDrained: rows.one('floating')?.isDrained === true,
+        isDrained: [rows.one('floating'), ...rows.of('gateways').values()].some(
+          (row) => row?.isDrained,
+        ),
       }),
-      onChange: () => listeners.offload?.refreshLinks(),
+      onChange: () => {
+        listeners.offload?.refreshLinks();
+        this.#options.onChange();
+      },
     });
     return this.#addresses;
   }
@@ -121,6 +128,11 @@ export class FloatingRows {
     this.#closed = this.#addresses?.close(keepsAddresses) ?? this.#closed;
     this.#prober?.close();
     this.#addresses = this.#prober = undefined;
+  }
+
+  /** Returns the source addresses of the routes that this node is a gateway for. */
+  #listRouteSources(): Set<string> {
+    return new Set([...this.#options.rows.of('gateways').values()].flatMap((row) => row.floating));
   }
 
   #listAddresses(): WantedAddress[] {
@@ -133,6 +145,8 @@ export class FloatingRows {
     for (const port of this.#ports)
       for (const address of port.floating?.addresses ?? [])
         entryOf(byAddress, address, () => new MultiMap()).set(port.serviceId, port);
+    const sources = this.#listRouteSources();
+    for (const address of sources) entryOf(byAddress, address, () => new MultiMap());
     const dependenciesOf = this.#readDependencies();
     return Array.from(byAddress, ([address, services]): WantedAddress => {
       const ids = [...services.keys()];
@@ -145,7 +159,8 @@ export class FloatingRows {
       return {
         address,
         mode: first?.floating?.mode ?? 'link',
-        servedCount: served.length,
+        // Among the nodes that serve all services of the address, a gateway of its routes wins.
+        servedCount: served.length + Number(sources.has(address) && served.length === ids.length),
         isConfirmed: served.every((id) => reachOf(id) !== 'unknown'),
         dependencies: dependenciesOf?.(ids),
         isOfNode: rows.one('floating')?.ofNodes.includes(address) === true,

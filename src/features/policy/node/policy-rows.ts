@@ -201,7 +201,7 @@ export class PolicyRows implements TableFollower {
   /** A service has a policy on each of its networks that this node takes part in, because its clients may run here. */
   *#derive(key: IdentityKey, find: FindService): Generator<[networkId: string, IdentityPolicy]> {
     const identity = parsePolicyIdentity(key);
-    if (identity.kind === 'ingress') return;
+    if (identity.kind === 'ingress' || identity.kind === 'gateway') return;
     const service = identity.kind === 'service' ? this.#services.get(identity.name) : undefined;
     const local = new Set(Array.from(this.#localByIdentity.get(key), (one) => one.networkId));
     const networks = [...new Set([...networkIdsOf(service), ...local])].flatMap(

@@ -1,0 +1,191 @@
+import { setNamespaceSysctls } from '../../../agent/host/namespace-sysctls.js';
+import { currentIdentityOf } from '../../../agent/host/namespaces.js';
+import { errorMessage } from '../../../base/error.js';
+import type { Rows } from '../../../data-process/rows.js';
+import { type BridgePort, REACH_TABLE } from '../../../dataplane/host/core/reach-items.js';
+import type { EgressBridge, HostState } from '../../../dataplane/host/index.js';
+import {
+  findDefaultRoute,
+  type Netlink,
+  runNft,
+  withNetlink,
+} from '../../../dataplane/io/index.js';
+import { formatMac } from '../../../dataplane/wire/ethernet.js';
+import { parsePolicyIdentity } from '../../policy/core/identity.js';
+import {
+  GATEWAY_TABLE,
+  gatewayReachRules,
+  gatewayRules,
+  isEnforcing,
+  sourceNatItems,
+} from '../core/gateway-rules.js';
+import {
+  type GatewayRow,
+  isServedBy,
+  type RoutedNetworkRow,
+  type RouteRow,
+  type ServedRoute,
+} from '../core/rows.js';
+import type { GatewayReport } from '../wire/messages.js';
+import { holdsAddress, rateHostRoute } from './host-reachability.js';
+
+export const SOURCE_NAT_OWNER = 'network routes';
+const RETRY_MS = 10_000;
+const NO_BRIDGE = 'the router namespace is not on the egress bridge';
+const NO_IPV6 = 'tasks on this node have no IPv6 egress';
+
+function setForwarding(netns: string, isOn: boolean): void {
+  const value = isOn ? '1' : '0';
+  setNamespaceSysctls(netns, {
+    'net.ipv4.ip_forward': value,
+    'net.ipv6.conf.all.forwarding': value,
+    // Otherwise a late retransmission counts as invalid, and is dropped.
+    'net.netfilter.nf_conntrack_tcp_be_liberal': '1',
+  });
+}
+
+export interface GatewaysOptions {
+  readonly self: string;
+  readonly rows: Rows;
+  readonly host: HostState;
+  readonly egress: Pick<EgressBridge, 'findPorts' | 'subnet'>;
+}
+
+interface Gateway {
+  readonly networkId: string;
+  readonly row: GatewayRow;
+  readonly network: RoutedNetworkRow;
+  /** The routes that select this node. */
+  readonly routes: readonly RouteRow[];
+  readonly port: BridgePort | undefined;
+}
+
+type Rating = Pick<ServedRoute, 'state' | 'error'>;
+
+interface Outcome {
+  readonly text: string;
+  readonly error: string | undefined;
+  readonly atMs: number;
+}
+
+const replaceTable = (name: string, body: string) =>
+  `add table inet ${name}\ndelete table inet ${name}\ntable inet ${name} {${body}\n}\n`;
+
+/** Configures this node's router namespaces, and rates their routes. A route is reported only after it is applied. */
+export class Gateways {
+  /** The key is the VNI. `undefined` until the first pass has ended. */
+  reports: ReadonlyMap<number, GatewayReport> | undefined;
+  served: readonly ServedRoute[] = [];
+  readonly #options: GatewaysOptions;
+  /** What was last applied, by network ID, and under the empty key on the host. */
+  readonly #outcomes = new Map<string, Outcome>();
+
+  constructor(options: GatewaysOptions) {
+    this.#options = options;
+  }
+
+  /** Calls must not overlap. */
+  async reconcile(): Promise<void> {
+    const gateways = await this.#list();
+    const natError = await this.#applySourceNat(gateways);
+    const reports = new Map<number, GatewayReport>();
+    const served: ServedRoute[] = [];
+    for (const gateway of gateways) {
+      const { networkId, network, row, routes } = gateway;
+      const rated = await withNetlink(undefined, (netlink) =>
+        Promise.all(
+          routes.map(async (one) => ({ ...one, ...(await rate(netlink, row, one, natError)) })),
+        ),
+      );
+      const usable = rated.filter(({ state }) => state !== 'no_address' && state !== 'not_set_up');
+      const error = await this.#applyFilter(gateway, new Set(usable.map(({ id }) => id)));
+      const results = rated.map((one) => (error ? { ...one, ...notSetUp(error) } : one));
+      for (const { prefix, state, error } of results)
+        served.push({ networkId, prefix, state, error });
+      const states = new Map(results.map(({ id, state }) => [id, state]));
+      reports.set(network.vni, { isEnforcing: isEnforcing(row.reach), states });
+    }
+    for (const key of this.#outcomes.keys())
+      if (key !== '' && !gateways.some((one) => one.networkId === key)) this.#outcomes.delete(key);
+    this.reports = reports;
+    this.served = served;
+  }
+
+  async #list(): Promise<Gateway[]> {
+    const { rows, self, egress } = this.#options;
+    const found = [...rows.of('gateways')].flatMap(([networkId, row]) => {
+      const network = rows.of('routedNetworks').get(networkId);
+      if (network === undefined || currentIdentityOf(row.netns) !== row.netnsId) return [];
+      const routes = network.routes.filter((route) => isServedBy(route, self));
+      return { networkId, row, network, routes };
+    });
+    const ports = found.length === 0 ? [] : await egress.findPorts(found.map(({ row }) => row));
+    return found.map((one, index) => ({ ...one, port: ports[index] }));
+  }
+
+  /** Runs `apply` if `text` has changed, or if it has failed a while ago. @returns The error. */
+  async #applyOnce(key: string, text: string, apply: () => Promise<string | undefined>) {
+    const before = this.#outcomes.get(key);
+    const atMs = performance.now();
+    if (before?.text === text && (!before.error || atMs - before.atMs < RETRY_MS))
+      return before.error;
+    const error = await apply();
+    this.#outcomes.set(key, { text, error, atMs });
+    return error;
+  }
+
+  #applySourceNat(gateways: readonly Gateway[]): Promise<string | undefined> {
+    const { rows, host } = this.#options;
+    const items = sourceNatItems(
+      gateways.flatMap(({ port, routes }) => (port ? { port, routes } : [])),
+      rows.one('reservedPorts') ?? {},
+    );
+    return this.#applyOnce('', JSON.stringify(items), () => host.want(SOURCE_NAT_OWNER, items));
+  }
+
+  /** The namespace forwards only while its rules are current. */
+  async #applyFilter({ networkId, row, network, port }: Gateway, servedIds: ReadonlySet<number>) {
+    const bridgeSubnet = this.#options.egress.subnet;
+    if (port === undefined || bridgeSubnet === undefined) return NO_BRIDGE;
+    const routes = network.routes.map(({ id, prefix }) => ({
+      prefix,
+      isServed: servedIds.has(id),
+    }));
+    const senders = row.reach ? this.#listSenders(network.vni) : [];
+    const script =
+      replaceTable(GATEWAY_TABLE, gatewayRules({ subnets: row.subnets, bridgeSubnet, routes })) +
+      replaceTable(REACH_TABLE, gatewayReachRules(row.reach, senders));
+    return this.#applyOnce(networkId, row.netns + script, async () => {
+      const error = await runNft(script, row.netns).then(() => undefined, errorMessage);
+      if (currentIdentityOf(row.netns) === row.netnsId) setForwarding(row.netns, !error);
+      return error;
+    });
+  }
+
+  #listSenders(vni: number) {
+    return [...this.#options.rows.of('identities').values()].flatMap((row) => {
+      if (row.vni !== vni) return [];
+      const identity = parsePolicyIdentity(row.identity);
+      const service = identity.kind === 'service' ? identity.name : undefined;
+      return { mac: formatMac(row.mac), service };
+    });
+  }
+}
+
+const notSetUp = (error: string): Rating => ({ state: 'not_set_up', error });
+
+async function rate(
+  host: Netlink,
+  { netns, isDrained }: GatewayRow,
+  { prefix, address }: RouteRow,
+  natError: string | undefined,
+): Promise<Rating> {
+  if (address !== undefined && natError !== undefined) return notSetUp(natError);
+  if (address !== undefined && !holdsAddress(host, address)) return { state: 'no_address' };
+  const state = rateHostRoute(host, prefix);
+  if (prefix.includes(':')) {
+    const lookup = withNetlink(netns, async (netlink) => findDefaultRoute(netlink, true));
+    if ((await lookup.catch(() => undefined)) === undefined) return notSetUp(NO_IPV6);
+  }
+  return { state: isDrained && state !== 'no_route' ? 'drained' : state };
+}

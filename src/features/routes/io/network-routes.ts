@@ -1,0 +1,76 @@
+import type { AppliedChange, RowTable } from '../../../data-process/rows.js';
+import type { RouteFacts, RouteGateway } from '../core/rows.js';
+import { SOURCE_NAT_OWNER } from './gateways.js';
+import { type RoutesOptions, RunningRoutes } from './running-routes.js';
+
+export interface RouteNextHop {
+  readonly prefix: string;
+  readonly gateway: RouteGateway['endpoint'];
+}
+
+/** The routes of the data process. While the rows have none, it has no timer and does no work. */
+export class NetworkRoutes {
+  /** These listeners are called when a result of `nextHops` may have changed. */
+  readonly onChange = new Set<() => void>();
+  readonly #options: RoutesOptions;
+  #running: RunningRoutes | undefined;
+  #isClosed = false;
+
+  constructor(options: RoutesOptions) {
+    this.#options = options;
+  }
+
+  /** Resolves when the changes are in effect, so that a new task has its routes before it starts. */
+  async apply(changes: readonly AppliedChange[]): Promise<void> {
+    const { rows, host } = this.#options;
+    const has = (...tables: RowTable[]) => changes.some(({ table }) => tables.includes(table));
+    const isUsed = () => rows.of('routedNetworks').size > 0;
+    // The routes may have been removed while the host was down.
+    const isLeftOver = host.recorded(SOURCE_NAT_OWNER).length > 0 && has('isComplete');
+    if (this.#isClosed || !(this.#running || isUsed() || isLeftOver)) return;
+    this.#running ??= new RunningRoutes(this.#options, () => {
+      for (const listener of this.onChange) listener();
+    });
+    const running = this.#running;
+    if (has('routedNetworks')) running.readNetworks();
+    const isFiltering = [...rows.of('gateways').values()].some(({ reach }) => reach);
+    const hasNewSenders = isFiltering && has('identities');
+    if (hasNewSenders || has('routedNetworks', 'gateways', 'reservedPorts', 'isComplete'))
+      await running.updateGateways();
+    if (has('routedNetworks', 'routeClients', 'reach')) await running.updateClients();
+    if (isUsed()) return;
+    this.#running = undefined;
+    await running.close();
+  }
+
+  /** Returns a network's routes with their selected gateways, longest prefix first. */
+  nextHops(networkId: string): RouteNextHop[] {
+    const { routes = [] } = this.#options.rows.of('routedNetworks').get(networkId) ?? {};
+    return routes.map(({ prefix }) => ({
+      prefix,
+      gateway: this.#running?.selector.selected(networkId, prefix)?.endpoint,
+    }));
+  }
+
+  receive(node: string, bytes: Uint8Array): void {
+    this.#running?.receive(node, bytes);
+  }
+
+  onAddressesChanged(): void {
+    void this.#running?.updateGateways();
+  }
+
+  onLinkRecreated(): void {
+    this.#running?.repairClients();
+  }
+
+  facts(): RouteFacts | undefined {
+    return this.#running?.facts();
+  }
+
+  /** Queries are still answered afterwards, because the successor takes a while to start. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#running?.close();
+  }
+}

@@ -1,0 +1,150 @@
+import { isDeepStrictEqual } from 'node:util';
+import { errorMessage } from '../../../base/error.js';
+import { CoreDriver, nowMs } from '../../../base/io/driver.js';
+import { addHousekeeping } from '../../../base/io/housekeeping.js';
+import type { Logger } from '../../../base/logger.js';
+import type { SetRow } from '../../../data-process/rows.js';
+import type { RouteFacts } from '../core/rows.js';
+import { GatewaySelector, type SelectorInput, type SelectorReady } from '../core/selector.js';
+import {
+  decodeGatewayMessage,
+  encodeGatewayMessage,
+  type GatewayMessage,
+  type GatewayReport,
+} from '../wire/messages.js';
+import { RouteClients } from './clients.js';
+import { Gateways, type GatewaysOptions } from './gateways.js';
+
+const REPAIR_INTERVAL_MS = 10_000;
+/** A gateway sends changes unasked to the nodes that have queried it within this time. */
+const SUBSCRIPTION_MS = 30_000;
+const NO_ROUTES: GatewayReport = { isEnforcing: false, states: new Map() };
+
+export interface RoutesOptions extends GatewaysOptions {
+  readonly log: Logger;
+  readonly save: SetRow;
+  send(node: string, bytes: Uint8Array): void;
+}
+
+/** Returns a function that runs `pass` after the current run has ended. Calls that wait together share one run. */
+function coalesce(pass: () => Promise<void>): () => Promise<void> {
+  let last = Promise.resolve();
+  let isWaiting = false;
+  return () => {
+    if (isWaiting) return last;
+    isWaiting = true;
+    last = last.then(() => {
+      isWaiting = false;
+      return pass();
+    });
+    return last;
+  };
+}
+
+/** Connects the two roles of a node, client and gateway, to the health checks. */
+export class RunningRoutes {
+  readonly selector: GatewaySelector;
+  /** These two resolve when the kernel has the current rows. They never reject. */
+  readonly updateClients = coalesce(() => this.#guard(() => this.#clients.reconcile()));
+  readonly updateGateways = coalesce(() => this.#guard(() => this.#reconcileGateways()));
+  readonly #options: RoutesOptions;
+  readonly #onChange: () => void;
+  readonly #driver: CoreDriver<SelectorInput, SelectorReady>;
+  readonly #clients: RouteClients;
+  readonly #gateways: Gateways;
+  readonly #subscribers = new Map<string, { node: string; vni: number; atMs: number }>();
+  readonly #stops: readonly (() => void)[];
+  #isClosed = false;
+
+  /** @param onChange Called when a selected gateway has changed. */
+  constructor(options: RoutesOptions, onChange: () => void) {
+    const { self, rows } = options;
+    this.#options = options;
+    this.#onChange = onChange;
+    this.selector = new GatewaySelector(self, rows.one('routeChoices'));
+    this.#driver = new CoreDriver(this.selector, (ready) => this.#perform(ready));
+    this.#clients = new RouteClients(rows, this.selector);
+    this.#gateways = new Gateways(options);
+    this.#stops = [
+      addHousekeeping(() => void this.updateGateways()),
+      addHousekeeping(() => this.repairClients(), REPAIR_INTERVAL_MS),
+    ];
+  }
+
+  readNetworks(): void {
+    this.#driver.input({ kind: 'networks', networks: this.#options.rows.of('routedNetworks') });
+  }
+
+  repairClients(): void {
+    this.#clients.invalidate();
+    void this.updateClients();
+  }
+
+  receive(node: string, bytes: Uint8Array): void {
+    const message = decodeGatewayMessage(bytes);
+    if (message !== undefined) this.#onMessage(node, message);
+  }
+
+  facts(): RouteFacts {
+    const { served } = this.#gateways;
+    return { used: this.selector.status(), served, failures: this.#clients.failures() };
+  }
+
+  /** Routes and rules stay in the kernel for the next process. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#driver.stop();
+    for (const stop of this.#stops) stop();
+    await Promise.all([this.updateClients(), this.updateGateways()]);
+  }
+
+  async #guard(pass: () => Promise<void>): Promise<void> {
+    if (this.#isClosed) return;
+    await pass().catch((error) =>
+      this.#options.log.warn({ error: errorMessage(error) }, 'network routes not updated'),
+    );
+  }
+
+  #onMessage(node: string, message: GatewayMessage): void {
+    const { vni } = message;
+    if (message.kind === 'report') this.#driver.input({ ...message, node });
+    else if ([...this.#options.rows.of('routedNetworks').values()].some((one) => one.vni === vni)) {
+      this.#subscribers.set(`${vni} ${node}`, { node, vni, atMs: nowMs() });
+      this.#report(node, vni);
+    }
+  }
+
+  /** A new process stays silent until it knows the state, because "no routes" would make all clients fail over. */
+  #report(node: string, vni: number): void {
+    const { reports } = this.#gateways;
+    if (reports) this.#send(node, { kind: 'report', vni, report: reports.get(vni) ?? NO_ROUTES });
+  }
+
+  #send(node: string, message: GatewayMessage): void {
+    if (node === this.#options.self) this.#onMessage(node, message);
+    else this.#options.send(node, encodeGatewayMessage(message));
+  }
+
+  async #reconcileGateways(): Promise<void> {
+    const before = this.#gateways.reports;
+    await this.#gateways.reconcile();
+    for (const [key, { node, vni, atMs }] of this.#subscribers) {
+      if (nowMs() - atMs > SUBSCRIPTION_MS) this.#subscribers.delete(key);
+      else if (!isDeepStrictEqual(before?.get(vni), this.#gateways.reports?.get(vni)))
+        this.#report(node, vni);
+    }
+  }
+
+  #perform({ queries, hasChanged }: SelectorReady): void {
+    const { rows, save, log } = this.#options;
+    for (const { node, vni } of queries) this.#send(node, { kind: 'query', vni });
+    if (!hasChanged) return;
+    const [before = {}, after] = [rows.one('routeChoices'), this.selector.save()];
+    for (const route of Object.keys({ ...before, ...after }))
+      if (before[route] !== after[route])
+        log.info({ route, gateway: after[route] ?? 'none' }, 'route gateway changed');
+    save('routeChoices', '', after);
+    void this.updateClients();
+    this.#onChange();
+  }
+}

@@ -1,0 +1,134 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { setNamespaceSysctls } from '../../../agent/host/namespace-sysctls.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.js';
+import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
+import { setOrDelete } from '../../../base/collections.js';
+import { errorMessage } from '../../../base/error.js';
+import { addHousekeeping } from '../../../base/io/housekeeping.js';
+import { readOrEmpty } from '../../../base/io/read-or-empty.js';
+import {
+  endProxy,
+  findHolders,
+  holderMarker,
+  isRunning,
+  type ProxyProcess,
+  proxyProcess,
+  socketStem,
+} from '../../../data-process/processes.js';
+import { inNetns, netnsPathOfPid, withNewNetns } from '../../../dataplane/io/index.js';
+import { isGatewayAttachment } from '../../../model/network-routes.js';
+import type { AttachmentObject } from '../../../model/swarm-model.js';
+import { OVERLAY_LINK } from '../core/gateway-rules.js';
+
+const FOREVER_SECONDS = String(2 ** 31 - 1);
+/** A new namespace inherits the host's IPv4 settings. The data process enables forwarding after loading the filter. */
+const SYSCTLS = {
+  'net.ipv4.ip_forward': '0',
+  'net.ipv4.conf.all.send_redirects': '0',
+  'net.ipv4.conf.default.send_redirects': '0',
+  'net.ipv6.conf.all.forwarding': '0',
+  'net.ipv6.conf.all.disable_ipv6': '0',
+  'net.ipv6.conf.default.accept_ra': '0',
+  'net.ipv6.conf.default.accept_dad': '0',
+};
+
+type Swarm = SwarmView<'attachments' | 'host'>;
+
+/**
+ * Gives each of this node's gateway attachments a namespace on the overlay and the egress bridge.
+ *
+ * A sleeping process holds each namespace. So its NAT state, and with it all open connections, outlives restarts of the
+ * agent and the data process.
+ */
+export class RouterNamespaces {
+  /** Why a gateway could not be created, by network ID. */
+  readonly errors = new Map<string, string>();
+  readonly #agent: Pick<AgentParts, 'config' | 'log'>;
+  readonly #swarm: Swarm;
+  /** The key is the attachment ID. */
+  readonly #holders = new Map<string, ProxyProcess>();
+  #stopChecks: (() => void) | undefined;
+  #state: 'idle' | 'running' | 'stale' | 'closed' = 'idle';
+
+  constructor(agent: Pick<AgentParts, 'config' | 'log'>, swarm: Swarm) {
+    this.#agent = agent;
+    this.#swarm = swarm;
+    for (const holder of findHolders(agent.config.dataDir))
+      this.#holders.set(readOrEmpty(holderMarker(holder)), holder);
+  }
+
+  update(): void {
+    if (this.#state === 'running') this.#state = 'stale';
+    if (this.#state !== 'idle') return;
+    const wanted = this.#swarm.assignments.attachments.filter(isGatewayAttachment);
+    if (wanted.length + this.#holders.size + this.errors.size === 0) return;
+    this.#stopChecks ??= addHousekeeping(() => this.update());
+    this.#state = 'running';
+    void this.#reconcile(wanted).then(() => {
+      const before = this.#state;
+      if (before !== 'closed') this.#state = 'idle';
+      if (before === 'stale') this.update();
+    });
+  }
+
+  /** The holders keep running. They end with the node's data processes. */
+  close(): void {
+    this.#state = 'closed';
+    this.#stopChecks?.();
+  }
+
+  async #reconcile(wanted: readonly AttachmentObject[]): Promise<void> {
+    for (const [id, holder] of this.#holders) {
+      if (isRunning(holder) && wanted.some((one) => one.id === id)) continue;
+      await this.#swarm.attachments.removeAssigned(id);
+      await endProxy(holder);
+      this.#holders.delete(id);
+    }
+    for (const id of this.errors.keys())
+      if (!wanted.some(({ networkId }) => networkId === id)) this.errors.delete(id);
+    for (const object of wanted) {
+      const error = await this.#attach(object).then(() => undefined, errorMessage);
+      if (this.#state === 'closed') return;
+      if (error !== undefined && error !== this.errors.get(object.networkId))
+        this.#agent.log.warn({ network: object.networkId, error }, 'route gateway not created');
+      setOrDelete(this.errors, object.networkId, error);
+    }
+  }
+
+  async #attach(object: AttachmentObject): Promise<void> {
+    const { attachments, host } = this.#swarm;
+    if (this.#state === 'closed' || attachments.list().some(({ saved }) => saved.id === object.id))
+      return;
+    if (this.#agent.config.outside === 'none')
+      throw new Error('the agent runs with --outside none');
+    const { pid } = this.#holders.get(object.id) ?? (await this.#startHolder(object.id));
+    await host.joinEgress(netnsPathOfPid(pid), 1);
+    await attachments.addAssigned({
+      object,
+      target: { kind: 'pid', pid },
+      ifname: OVERLAY_LINK,
+      assigned: { purpose: 'gateway' },
+    });
+  }
+
+  #startHolder(id: string): Promise<ProxyProcess> {
+    return withNewNetns(async (netns) => {
+      setNamespaceSysctls(netns, SYSCTLS);
+      const options = { cwd: '/', detached: true, stdio: 'ignore' } as const;
+      const child = inNetns(netns, () => spawn('sleep', [FOREVER_SECONDS], options));
+      child.unref();
+      await once(child, 'spawn');
+      const holder = proxyProcess(socketStem(this.#agent.config.dataDir), child.pid ?? 0);
+      try {
+        writeFileSync(holderMarker(holder), id, { mode: 0o600 });
+      } catch (error) {
+        child.kill();
+        throw error;
+      }
+      this.#holders.set(id, holder);
+      return holder;
+    });
+  }
+}
