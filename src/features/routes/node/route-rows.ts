@@ -7,7 +7,7 @@ import type { TableFollower, TableSources } from '../../../agent/swarm/table-pub
 import { compareText, groupBy, setOrDelete } from '../../../base/collections.js';
 import { canonicalAddress, withoutPrefix } from '../../../base/ip-address.js';
 import type { RowTable, RowTypes } from '../../../data-process/rows.js';
-import { gatewaysOf, type NetworkRoute, readRoutes } from '../../../model/network-routes.js';
+import { type NetworkRoute, readRoutes } from '../../../model/network-routes.js';
 import type { ServiceEntry } from '../../../model/service-model.js';
 import type { Labels, NetworkObject } from '../../../model/swarm-model.js';
 import { readReach } from '../../policy/index.js';
@@ -109,11 +109,11 @@ export class RouteRows implements TableFollower {
   }
 
   #toRow(networkId: string, route: NetworkRoute): RouteRow {
-    const { prefix, address, via } = route;
-    const gateways = gatewaysOf(route, this.#swarm.assignments.nodes).map((node) => ({
-      node: node.id,
-      preference: via.findIndex((one) => gatewaysOf({ ...route, via: [one] }, [node]).length > 0),
-      endpoint: this.#findEndpoint(networkId, node.id, prefix.includes(':')),
+    const { prefix, address } = route;
+    const gateways = (route.gateways ?? []).map((node, index) => ({
+      node,
+      preference: route.preferences?.[index] ?? index,
+      endpoint: this.#findEndpoint(networkId, node, prefix.includes(':')),
     }));
     return { id: routeId(route), prefix, address, gateways };
   }

@@ -1,0 +1,11 @@
+import t from 'tap';
+import { skipUnless } from '../support/prerequisites.js';
+import { startRouteLab } from './support/route-lab.js';
+import { checkTruthTable } from './support/route-table.js';
+
+const skip = skipUnless('lab', 'nft');
+
+// Each node is both a client and a gateway. routes.release.ts has the other drivers, encryption and failures.
+t.test('routes between the kernel and the userspace path', { skip, timeout: 240_000 }, async (t) =>
+  checkTruthTable(t, await startRouteLab(t, ['auto', 'native'])),
+);
