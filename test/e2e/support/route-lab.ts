@@ -60,7 +60,7 @@ export async function ask(
 ): Promise<string> {
   const options = { signal: AbortSignal.timeout(timeoutMs) };
   const tcp = protocol === 'tcp' ? tcpSocketIn(netns, host) : undefined;
-  const udp = tcp ? undefined : udpSocketIn(netns, host);
+  const udp = tcp ? undefined : await udpSocketIn(netns, host);
   let repeats: NodeJS.Timeout | undefined;
   try {
     const reply = tcp ? once(tcp, 'data', options) : once(udp!, 'message', options);

@@ -62,7 +62,7 @@ export interface PathHandlerOptions {
   readonly overlay: PacketHandler;
   readonly carrier: Omit<
     Carrier,
-    'step' | 'nextDeadlineMs' | 'save' | 'reports' | 'gsoChecks' | 'takeFaultDrops'
+    'step' | 'nextDeadlineMs' | 'save' | 'reports' | 'gsoChecks' | 'takeFaultDrops' | 'sendControl'
   >;
   readonly offload: EnvelopeOffload | undefined;
   readonly io: Pick<PacketIo, 'finishOutput' | 'inject'>;

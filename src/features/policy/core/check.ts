@@ -69,7 +69,7 @@ export interface CheckAnswer {
   readonly rulings: readonly Ruling[];
 }
 
-export type NamedIdentity = Extract<Identity, { readonly name: string }>;
+export type NamedIdentity = Extract<Identity, { readonly kind: 'service' | 'attachment' }>;
 
 const attemptOf = ({ protocol, from }: Ports): Omit<FlowAttempt, 'source'> => ({
   protocol,

@@ -224,7 +224,7 @@ function nameSource(
   find: (name: string) => Labels | undefined,
 ): AcceptRule['source'] | undefined {
   const identity = parsePolicyIdentity(key);
-  if (!('name' in identity)) return undefined;
+  if (identity.kind !== 'service' && identity.kind !== 'attachment') return undefined;
   const short = identity.name.slice(`${stack}_`.length);
   const isInStack =
     identity.kind === 'service' &&

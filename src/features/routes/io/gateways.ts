@@ -79,6 +79,7 @@ export class Gateways {
   readonly #options: GatewaysOptions;
   /** What was last applied, by network ID, and under the empty key on the host. */
   readonly #outcomes = new Map<string, Outcome>();
+  readonly #ports = new WeakMap<GatewayRow, BridgePort | undefined>();
 
   constructor(options: GatewaysOptions) {
     this.#options = options;
@@ -119,8 +120,11 @@ export class Gateways {
       const routes = network.routes.filter((route) => isServedBy(route, self));
       return { networkId, row, network, routes };
     });
-    const ports = found.length === 0 ? [] : await egress.findPorts(found.map(({ row }) => row));
-    return found.map((one, index) => ({ ...one, port: ports[index] }));
+    // A lookup waits for the tasks that are joining the bridge, so it is not repeated.
+    const unknown = found.flatMap(({ row }) => (this.#ports.get(row) ? [] : row));
+    const ports = unknown.length === 0 ? [] : await egress.findPorts(unknown);
+    for (const [index, row] of unknown.entries()) this.#ports.set(row, ports[index]);
+    return found.map((one) => ({ ...one, port: this.#ports.get(one.row) }));
   }
 
   /** Runs `apply` if `text` has changed, or if it has failed a while ago. @returns The error. */

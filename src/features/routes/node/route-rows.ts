@@ -93,12 +93,13 @@ export class RouteRows implements TableFollower {
   }
 
   /**
-   * The host's routing is never changed, however it was attached. The HTTP proxy, the only task whose attachments belong
-   * to its node, joins the networks of unrelated stacks, and must not take any of their routes.
+   * The host's routing is never changed, however it was attached. The HTTP proxy, whose attachments are not those of
+   * its task, joins the networks of unrelated stacks, and must not take any of their routes.
    */
   #isRouteClient(id: string, { netnsId, record }: OwnEndpoint): boolean {
     if (record.isGateway || netnsId === this.#hostNetnsId) return false;
-    return !record.service || !this.#swarm.assignments.attachments.some((one) => one.id === id);
+    const task = this.#swarm.assignments.tasks.find((one) => one.id === record.service?.taskId);
+    return task?.networks.some(({ attachmentId }) => attachmentId === id) ?? true;
   }
 
   #replace<Table extends RowTable>(table: Table, rows: ReadonlyMap<string, RowTypes[Table]>): void {
