@@ -129,6 +129,20 @@ t.test('a warning that becomes a lasting failure is sent again', async (t) => {
   t.strictSame(world.run(5, web).run(5, warning).run(5, web).events, ['+web', '+web']);
 });
 
+t.test(
+  'a second partition is sent, but a crash loop that moves between nodes is not',
+  async (t) => {
+    const object = { kind: 'swarm', name: 'swarm' } as const;
+    const lost = (nodes: string) =>
+      problem(nodes, { code: 'partition', object, nodes: [...nodes] });
+    const world = new World().run(5, [lost('ab')]).run(30, [lost('ab'), lost('cd')]);
+    t.strictSame(world.events, ['+swarm', '+swarm']);
+    t.equal(world.run(30, [lost('abcdefghijk')]).attempts, 3);
+    const on = (node: string) => [problem('web', { nodes: [node] })];
+    t.strictSame(new World().run(5, on('a')).run(5, on('b')).events, ['+web']);
+  },
+);
+
 t.test('an election every minute neither silences nor repeats an alert', async (t) => {
   const world = new World();
   for (let term = 0; term < 30; term++) world.run(1, web).leader = term % 3;

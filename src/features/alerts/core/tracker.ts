@@ -23,8 +23,8 @@ interface Track {
   /** Absent for an alert of a previous leader, until this one sees the problem. */
   problem?: Problem;
   levelMs: number;
-  /** A second bucket, which counts only while the problem is a failure. */
-  failureMs: number;
+  /** A second bucket, which counts only while the problem is worse than the receiver knows. */
+  worseMs: number;
   absentMs: number;
   /** The longest absence after which the problem returned. */
   gapMs: number;
@@ -32,10 +32,18 @@ interface Track {
   isDue: boolean;
 }
 
-const EMPTY: Track = { levelMs: 0, failureMs: 0, absentMs: 0, gapMs: 0, isDue: false };
+const EMPTY: Track = { levelMs: 0, worseMs: 0, absentMs: 0, gapMs: 0, isDue: false };
 
 /** The first sighting counts as a whole interval, although the problem may have just begun. */
 const capacityOf = ({ afterMs, checkMs }: Timing) => afterMs + checkMs;
+
+/** Problems of several nodes have the swarm as their object, so a second partition has the key of the first. */
+function isWorse(problem: Problem | undefined, sent: OpenAlert | undefined): boolean {
+  if (problem === undefined || sent === undefined) return false;
+  if (problem.severity === 'failure' && sent.severity === 'warning') return true;
+  const canSpread = sent.object.kind === 'swarm' && sent.nodes.length < NODES_MAX;
+  return canSpread && problem.nodes.some((name) => !sent.nodes.includes(name));
+}
 
 export class Tracker {
   readonly #tracks = new Map<string, Track>();
@@ -52,8 +60,10 @@ export class Tracker {
     };
 
     const present = new Map<string, Problem>();
-    for (const problem of seen.problems)
-      if (!present.has(keyOf(problem))) present.set(keyOf(problem), problem);
+    for (const problem of seen.problems) {
+      const key = keyOf(problem);
+      if (!present.has(key) || isWorse(problem, open.get(key))) present.set(key, problem);
+    }
     for (const key of [...open.keys(), ...present.keys()])
       if (!this.#tracks.has(key) && (open.has(key) || this.#tracks.size < TRACKS_MAX))
         this.#tracks.set(key, { ...EMPTY, gapMs: open.get(key)?.gapMs ?? 0 });
@@ -61,7 +71,7 @@ export class Tracker {
     for (const [key, track] of this.#tracks) {
       const problem = present.get(key);
       track.levelMs = advance(track.levelMs, problem !== undefined);
-      track.failureMs = advance(track.failureMs, problem?.severity === 'failure');
+      track.worseMs = advance(track.worseMs, isWorse(problem, open.get(key)));
       track.isDue ||= track.levelMs >= capacityOf(timing);
       if (problem !== undefined) {
         track.problem = problem;
@@ -83,11 +93,14 @@ export class Tracker {
       const sent = open.get(key);
       const due = track.isDue && track.problem ? describe(track.problem, track, era) : undefined;
       const holdMs = Math.min(Math.max(timing.afterMs, 2 * track.gapMs), timing.holdMsMax);
-      const isWorse = sent?.severity === 'warning' && track.failureMs >= capacityOf(timing);
+      const hasWorsened = isWorse(track.problem, sent) && track.worseMs >= capacityOf(timing);
       const known = sent ?? due;
       if (known && track.absentMs >= holdMs) resolved.push(known);
       // After a restore, the record of what was sent is as old as the snapshot.
-      else if (due && (sent?.era !== era || isWorse)) firing.push(due);
+      else if (due && (sent?.era !== era || hasWorsened)) {
+        const nodes = [...new Set([...due.nodes, ...(sent?.nodes ?? [])])].slice(0, NODES_MAX);
+        firing.push({ ...due, nodes });
+      }
     }
     firing.sort((a, b) => Number(b.severity === 'failure') - Number(a.severity === 'failure'));
     let room = OPEN_ALERTS_MAX - open.size;
@@ -100,7 +113,7 @@ export class Tracker {
     if (track === undefined) return;
     track.isDue = false;
     track.levelMs = Math.min(track.levelMs, afterMs / 2);
-    track.failureMs = Math.min(track.failureMs, track.levelMs);
+    track.worseMs = 0;
   }
 
   /** Another manager takes over. Unsent problems keep their levels, so frequent elections cannot silence them. */

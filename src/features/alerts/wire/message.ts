@@ -21,7 +21,8 @@ export const countBytes = (text: string) => encoder.encode(text).length;
 
 /** Limits the size in UTF-8, without splitting a character. */
 export function truncate(text: string, bytesMax: number): string {
-  if (countBytes(text) <= bytesMax) return text;
+  // A UTF-16 code unit takes at most three bytes, so most strings need no encoding.
+  if (3 * text.length <= bytesMax || countBytes(text) <= bytesMax) return text;
   const { read } = encoder.encodeInto(text, new Uint8Array(bytesMax - countBytes('…')));
   return `${text.slice(0, read)}…`;
 }
