@@ -28,7 +28,8 @@ export function searchLines(resolvConf: string): string[] {
 
 /**
  * Returns a file that names the overlays' resolver, and keeps the search domains of the file that it replaces. With
- * `ndots:0` a name is first tried as it is, so a service wins over a host of the same name in a search domain.
+ * `ndots:0` a name is first tried as it is, so a service wins over a host of the same name in a search domain. musl then
+ * ignores the domains, so the resolver applies them too (dataplane/names/io/search-domains.ts).
  */
 export function overlayResolvConf(replaced: string): string {
   return [

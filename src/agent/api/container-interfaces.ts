@@ -1,7 +1,13 @@
 import { createSocket } from 'node:dgram';
 import { readFile, writeFile } from 'node:fs/promises';
 import { type AddressInfo, createServer } from 'node:net';
-import { type ApiBackend, ApiError, attachRefusal, type LocalAttachment } from '../../api/index.js';
+import {
+  type ApiBackend,
+  ApiError,
+  type AttachRequest,
+  attachRefusal,
+  type LocalAttachment,
+} from '../../api/index.js';
 import { errorCode, errorMessage } from '../../base/error.js';
 import { withoutPrefix } from '../../base/ip-address.js';
 import type { Assignments, Manager } from '../../control/index.js';
@@ -11,6 +17,7 @@ import { IPV6_SYSCTLS, UNPRIVILEGED_SYSCTLS } from '../../model/network-sysctls.
 import {
   NAME_SERVER_ADDRESS,
   overlayResolvConf,
+  parseSearchDomains,
   withSecondNameServer,
 } from '../../model/resolv-conf.js';
 import {
@@ -18,6 +25,7 @@ import {
   type UserContainer,
   type UserContainers,
   userNameServers,
+  userSearchDomains,
   userSysctls,
 } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
@@ -82,7 +90,9 @@ export class ContainerInterfaces {
     const direct = hasGateway && record.wishes.length === 0 ? servers : undefined;
     if (!container.isAlive || (hasGateway && !isAttached))
       await engine.resetNames(name, said, started, direct);
-    const addresses = await this.#attachAll(record, netns, servers);
+    const search = userSearchDomains(said);
+    const dns = { nameServers: servers, ...(search.length > 0 && { search }) };
+    const addresses = await this.#attachAll(record, netns, dns);
     // Add this link after the overlays, so that they take the lower interface numbers.
     await this.#addEgress(record, netns);
     await engine.addAddresses(name, addresses, started);
@@ -99,7 +109,10 @@ export class ContainerInterfaces {
     const isReplaced = current === withSecondNameServer(current);
     const before = isReplaced ? (record.resolver?.before ?? '') : current;
     const servers = container.networkMode === 'none' ? [] : parseUpstreams(before);
-    const addresses = await this.#attachAll(record, netns, [NAME_SERVER_ADDRESS, ...servers]);
+    const addresses = await this.#attachAll(record, netns, {
+      nameServers: [NAME_SERVER_ADDRESS, ...servers],
+      search: parseSearchDomains(before),
+    });
     if (!isReplaced && container.resolvConfPath !== '')
       await this.#replaceResolver(record.id, container.resolvConfPath, before);
     await this.#publishPorts(record.id, addresses[0], netns);
@@ -147,11 +160,11 @@ export class ContainerInterfaces {
   async #attachAll(
     record: ContainerRecord,
     netns: string,
-    nameServers: readonly string[],
+    dns: Pick<AttachRequest, 'nameServers' | 'search'>,
   ): Promise<string[]> {
     const addresses: string[] = [];
     for (const network of record.wishes) {
-      const attachment = await this.#attach(record, network, netns, nameServers);
+      const attachment = await this.#attach(record, network, netns, dns);
       addresses.push(...attachment.addresses.map(withoutPrefix));
     }
     return addresses;
@@ -161,7 +174,7 @@ export class ContainerInterfaces {
     { id, name }: ContainerRecord,
     { networkId, networkName, aliases, ip }: RequestedNetwork,
     netns: string,
-    nameServers: readonly string[],
+    dns: Pick<AttachRequest, 'nameServers' | 'search'>,
   ): Promise<LocalAttachment> {
     const existing = this.attachments(id).find((one) => one.networkId === networkId);
     if (existing?.target.kind === 'netns' && existing.target.path === netns) return existing;
@@ -174,7 +187,7 @@ export class ContainerInterfaces {
         aliases: [...aliases, id.slice(0, SHORT_ID_CHARS)],
         ...(ip !== undefined && { ip }),
         container: id,
-        nameServers,
+        ...dns,
       });
     } catch (error) {
       throw attachRefusal(networkName, error);

@@ -31,6 +31,8 @@ const attachment = z.object({
   container: z.string().optional(),
   /** The container's `--dns`. */
   nameServers: z.array(z.string()).optional(),
+  /** The container's search domains, which replace the host's. */
+  search: z.array(z.string()).optional(),
 });
 
 const schema = z.object({

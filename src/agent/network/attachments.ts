@@ -321,6 +321,7 @@ export class Attachments {
         ifname: request.ifname ?? freeLinkName(netns, netns === undefined ? 'shoal' : 'eth'),
         ...(request.container !== undefined && { container: request.container }),
         ...(request.nameServers && { nameServers: [...request.nameServers] }),
+        ...(request.search && { search: [...request.search] }),
       };
       const attachment = await this.#open(saved, network);
       this.#save();

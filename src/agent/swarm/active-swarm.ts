@@ -570,7 +570,11 @@ export class ActiveSwarm implements SwarmParts {
       this.attachments.list().find((one) => one.saved.id === attachmentId)?.saved ??
       this.#options.state.attachments.find(({ id }) => id === attachmentId);
     if (saved?.container !== undefined)
-      return { requested: saved.nameServers ?? [NAME_SERVER_ADDRESS], hasSecondAddress: true };
+      return {
+        requested: saved.nameServers ?? [NAME_SERVER_ADDRESS],
+        hasSecondAddress: true,
+        ...(saved.search && { search: saved.search }),
+      };
     const task = this.assignments.tasks.find(({ id }) => id === taskId);
     const { nameservers = [], search = [] } = task?.spec.container.dns ?? {};
     return { requested: saved?.nameServers ?? nameservers, ...(search.length > 0 && { search }) };

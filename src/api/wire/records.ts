@@ -162,6 +162,8 @@ export interface AttachRequest {
   readonly container?: string;
   /** The container's `--dns`. */
   readonly nameServers?: readonly string[];
+  /** The container's search domains, which replace the host's. */
+  readonly search?: readonly string[];
 }
 
 export interface OverlayEndpoint {

@@ -13,5 +13,6 @@ export {
   splitCreate,
   userNameServers,
   userPorts,
+  userSearchDomains,
   userSysctls,
 } from './wire/user-container.js';

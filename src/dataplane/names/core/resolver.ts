@@ -33,6 +33,11 @@ export type QueryOutcome =
       readonly name: string;
       /** The name is a task's hostname: send this reply instead, unless the name exists outside the swarm. */
       readonly fallback?: Buffer;
+      /** Set for the address of a single label, which may be in a search domain. */
+      readonly search?: {
+        readonly type: 'A' | 'AAAA';
+        encode(records: readonly DnsRecord[]): Buffer;
+      };
     }
   | { readonly kind: 'drop'; readonly reason: DnsDrop };
 
@@ -140,7 +145,12 @@ export class Resolver {
 
 function forward(query: DnsQuery, transport: DnsTransport): QueryOutcome & { kind: 'forward' } {
   const failure = reply(query, transport, 'SERVFAIL', []).message;
-  return { kind: 'forward', failure, name: canonicalName(query.name) };
+  const { name, type } = query;
+  const outcome = { kind: 'forward', failure, name: canonicalName(name) } as const;
+  if (name.includes('.') || (type !== 'A' && type !== 'AAAA')) return outcome;
+  const encode = (records: readonly DnsRecord[]) =>
+    reply(query, transport, 'NOERROR', records).message;
+  return { ...outcome, search: { type, encode } };
 }
 
 function recordsOfType(hit: NameHit, type: string): DnsRecord[] {

@@ -7,16 +7,21 @@ import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
 import { DESTINATIONS_MIN, type OutcomeTable, StrayFilter } from '../../../model/outcomes.js';
 import type { Names } from '../core/name-table.js';
-import { type DnsTransport, type Lookup, Resolver } from '../core/resolver.js';
+import { type DnsTransport, type Lookup, type QueryOutcome, Resolver } from '../core/resolver.js';
 import { type DnsDrop, hasAnswers, isLameResponse } from '../wire/dns.js';
 import { forwardQuery, type UpstreamSockets } from './forwarder.js';
 import { OutsideNames } from './outside-names.js';
+import { searchAddresses } from './search-domains.js';
 import { DnsTcpConnections } from './tcp-connections.js';
 
 /** Queries waiting for upstream servers; further ones fail at once (`forwardsRefused`). */
 const FORWARDS_MAX = 256;
 /** How long the first lookup of a task's hostname waits for upstream servers; enough to try a second one. */
 const OUTSIDE_CHECK_MS = 2000;
+/** Time limit for trying all search domains. */
+const SEARCH_MS = 2000;
+
+type Forward = QueryOutcome & { kind: 'forward' };
 
 export interface NameServerConfig {
   /**
@@ -152,7 +157,8 @@ export class NameServer {
   #onDatagram(message: Buffer, client: RemoteInfo): void {
     this.#counters.queriesUdp += 1;
     this.#handle(message, 'udp', (reply) => {
-      if (reply === undefined) return;
+      // `send` throws for port 0.
+      if (reply === undefined || client.port === 0) return;
       this.#udp.send(reply, client.port, client.address, (error) => {
         if (error !== null) this.#counters.sendErrors += 1;
       });
@@ -189,8 +195,9 @@ export class NameServer {
   async #forward(
     message: Buffer,
     transport: DnsTransport,
-    { failure, name, fallback }: { failure: Buffer; name: string; fallback?: Buffer },
+    query: Forward,
   ): Promise<Buffer | undefined> {
+    const { failure, name, fallback } = query;
     this.#counters.forwardsWaiting += 1;
     const { signal } = this.#closing;
     const { sockets } = this.#config.requested ?? {};
@@ -198,6 +205,7 @@ export class NameServer {
     const answer = isLocal
       ? undefined
       : await forwardQuery(this.#upstreams, message, transport, signal, sockets);
+    const searched = answer && (await this.#search(query, answer));
     this.#counters.forwardsWaiting -= 1;
     if (signal.aborted) return undefined;
     if (isLocal) {
@@ -218,7 +226,20 @@ export class NameServer {
       return failure;
     }
     this.#counters.repliesForwarded += 1;
-    return answer;
+    return searched ?? answer;
+  }
+
+  /** Returns a reply from a search domain, if the upstream `response` leaves a single label unresolved. */
+  async #search({ name, search }: Forward, response: Buffer): Promise<Buffer | undefined> {
+    if (search === undefined || hasAnswers(response)) return undefined;
+    const { searchDomains, requested } = this.#config;
+    const wanted = { name, type: search.type, response, domains: searchDomains?.() ?? [] };
+    const records = await withTimeLimit(SEARCH_MS, [this.#closing.signal], (signal) =>
+      searchAddresses(wanted, (query, transport) =>
+        forwardQuery(this.#upstreams, query, transport, signal, requested?.sockets),
+      ),
+    );
+    return records && search.encode(records);
   }
 }
 

@@ -1,10 +1,8 @@
-import { canonicalName } from '../core/name-table.js';
 import { encodeAddressQuery, hasAnswers, isEncodableName, isLameResponse } from '../wire/dns.js';
+import { qualifyName } from './search-domains.js';
 
 const REFRESH_MS = 10_000;
 const NAMES_MAX = 1024;
-/** The traditional limit of the C library (`MAXDNSRCH`). */
-const SEARCH_DOMAINS_MAX = 6;
 /** Each check opens up to 14 sockets. */
 const CHECKS_MAX = 16;
 
@@ -59,8 +57,7 @@ export class OutsideNames {
   async #check(name: string): Promise<boolean | undefined> {
     if (++this.#checks > CHECKS_MAX)
       await new Promise<void>((resolve) => this.#queue.push(resolve));
-    const domains = this.#deps.searchDomains().slice(0, SEARCH_DOMAINS_MAX);
-    const queries = [name, ...domains.map((domain) => canonicalName(`${name}.${domain}`))]
+    const queries = [name, ...qualifyName(name, this.#deps.searchDomains())]
       .filter(isEncodableName)
       .flatMap((each) => [encodeAddressQuery(each, 'A'), encodeAddressQuery(each, 'AAAA')]);
     const responses = await Promise.all(queries.map((query) => this.#deps.ask(query)));

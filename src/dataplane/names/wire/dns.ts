@@ -28,11 +28,11 @@ const FLAG_RECURSION_AVAILABLE = 0x0080;
 const FLAG_CHECKING_DISABLED = 0x0010;
 const OPCODE_MASK = 0x7800;
 
-const TYPES = { A: 1, PTR: 12, AAAA: 28, SRV: 33 } as const;
+const TYPES = { A: 1, CNAME: 5, PTR: 12, AAAA: 28, SRV: 33 } as const;
 const TYPE_OPT = 41;
 const CLASS_IN = 1;
-/** Compression pointer to the question's name, which directly follows the header. */
-const POINTER_TO_QUESTION = 0xc000 | HEADER_BYTES;
+/** Marks a compression pointer; the other bits are the name's offset in the message. */
+const POINTER = 0xc000;
 const OPT_BYTES = 11;
 const RECORD_FIXED_BYTES = 12;
 /** Root name, type, class, TTL, empty data. */
@@ -120,10 +120,10 @@ function errorReply(rcode: DnsError['rcode'], message: Buffer): DnsRequest {
   return { kind: 'error', error: { rcode, head: message.subarray(0, HEADER_BYTES) } };
 }
 
-/** A record in a reply; its name is the question's. */
+/** A record in a reply; its name is the question's, or the target of the CNAME before it. */
 export type DnsRecord =
   | { readonly type: 'A' | 'AAAA'; readonly address: string }
-  | { readonly type: 'PTR'; readonly target: string }
+  | { readonly type: 'PTR' | 'CNAME'; readonly target: string }
   | { readonly type: 'SRV'; readonly target: string; readonly port: number };
 
 /**
@@ -143,10 +143,12 @@ export function encodeReply(
   const roomBytes = bytesMax - query.head.length - (query.edns === undefined ? 0 : OPT_BYTES);
   const encoded: Buffer[] = [];
   let usedBytes = 0;
+  let ownerOffset = HEADER_BYTES;
   for (const record of records) {
-    const bytes = encodeRecord(record, ttlSeconds);
+    const bytes = encodeRecord(record, ownerOffset, ttlSeconds);
     if (usedBytes + bytes.length > roomBytes) break;
     encoded.push(bytes);
+    if (record.type === 'CNAME') ownerOffset = query.head.length + usedBytes + RECORD_FIXED_BYTES;
     usedBytes += bytes.length;
   }
   const head = encodeHead(query.head, rcode, encoded.length < records.length);
@@ -179,13 +181,13 @@ function encodeHead(requestHead: Buffer, rcode: Rcode, truncated: boolean): Buff
   return head;
 }
 
-function encodeRecord(record: DnsRecord, ttlSeconds: number): Buffer {
+function encodeRecord(record: DnsRecord, ownerOffset: number, ttlSeconds: number): Buffer {
   const data = encodeData(record);
   const type = TYPES[record.type];
   assert(type !== TYPES.A || data.length === 4, 'an A record holds an IPv4 address');
   assert(type !== TYPES.AAAA || data.length === 16, 'an AAAA record holds an IPv6 address');
   const target = Buffer.alloc(RECORD_FIXED_BYTES + data.length);
-  target.writeUInt16BE(POINTER_TO_QUESTION, 0);
+  target.writeUInt16BE(POINTER | ownerOffset, 0);
   target.writeUInt16BE(type, 2);
   target.writeUInt16BE(CLASS_IN, 4);
   target.writeUInt32BE(ttlSeconds, 6);
@@ -196,6 +198,7 @@ function encodeRecord(record: DnsRecord, ttlSeconds: number): Buffer {
 
 function encodeData(record: DnsRecord): Buffer {
   switch (record.type) {
+    case 'CNAME':
     case 'PTR':
       return encodeName(record.target);
     case 'SRV': {
@@ -265,3 +268,19 @@ export function isLameResponse(response: Buffer): boolean {
 
 export const hasAnswers = (response: Buffer) =>
   response.length >= HEADER_BYTES && response.readUInt16BE(6) > 0;
+
+export const isTruncated = (response: Buffer) => (response.readUInt16BE(2) & FLAG_TRUNCATED) !== 0;
+
+export const isNoError = (response: Buffer) => (response.readUInt16BE(2) & 0xf) === RCODES.NOERROR;
+
+/** Returns the addresses in an upstream server's response, each with its canonical name. Never throws. */
+export function decodeAddresses(response: Buffer, type: 'A' | 'AAAA') {
+  const end = questionEnd(response);
+  if (end === undefined || announcesTooMuch(response, end)) return [];
+  const family = type === 'A' ? ipaddr.IPv4 : ipaddr.IPv6;
+  return (attempt(() => decode(response).answers) ?? []).flatMap((record) => {
+    const address = record.type === type && 'data' in record ? String(record.data) : '';
+    const { name } = record;
+    return family.isValid(address) && isEncodableName(name) ? [{ type, name, address }] : [];
+  });
+}

@@ -175,6 +175,8 @@ export function withAliases(endpoint: unknown, names: readonly string[]): Json {
 /** The servers of `--dns`. */
 export const userNameServers = ({ host }: SandboxOptions): string[] => textsOf(host['Dns']);
 
+export const userSearchDomains = ({ host }: SandboxOptions): string[] => textsOf(host['DnsSearch']);
+
 /** Length of the abbreviated container id. */
 export const SHORT_ID_CHARS = 12;
 
