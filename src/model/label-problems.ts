@@ -1,3 +1,4 @@
+import { DSCP_OPTION } from './dscp.js';
 import { isSlipOf, nearestWord } from '../base/nearest-word.js';
 import {
   invalidLabels,
@@ -123,7 +124,7 @@ function describeInvalid(name: LabelName, text: string, show = (all: string) => 
 function describeIneffective(scope: LabelScope, key: string): string {
   if (isLabelName(key))
     return `label ${key} has no effect on ${PLACES[scope]}: ${describePlace(scope, key)}`;
-  if (key === MULTICAST_OPTION)
+  if (key === MULTICAST_OPTION || key === DSCP_OPTION)
     return `label ${key} has no effect: it is an option of a network, so set it with '--opt' or under 'driver_opts' in a compose file`;
   const unknown = `label ${quote(key)} is unknown and has no effect`;
   const nearest = findMeantLabel(key);

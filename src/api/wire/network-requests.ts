@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { DSCP_OPTION, parseDscpOption } from '../../model/dscp.js';
 import { ENCRYPTION_OPTION } from '../../model/encryption.js';
 import { lowerKeywords } from '../../model/labels.js';
 import {
@@ -93,6 +94,9 @@ export function readNetworkSpec(body: unknown): NetworkSpec {
     throw badRequest(
       `invalid value of option ${MULTICAST_OPTION}: give a whole number of Mbit/s from 1 to ${MULTICAST_MBIT_MAX}`,
     );
+  const dscp = network.Options[DSCP_OPTION];
+  if (dscp !== undefined && parseDscpOption(dscp) === undefined)
+    throw badRequest(`invalid value of option ${DSCP_OPTION}: give true or false`);
   // A client that copies the options of an encrypted network sends both.
   const { [ENCRYPTION_OPTION]: reported, ...driverOptions } = network.Options;
   if (reported !== undefined && driverOptions['encrypted'] !== '')

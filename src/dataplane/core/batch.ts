@@ -75,6 +75,8 @@ export class PacketBatch {
   readonly outVni = new Int32Array(OUTPUTS_MAX);
   /** Hash of the inner flow, which selects the outer source port (RFC 7348 §5). */
   readonly outHash = new Uint32Array(OUTPUTS_MAX);
+  /** 1: the outer header gets the frame's DSCP. The portable driver ignores this. */
+  readonly outCopiesDscp = new Uint8Array(OUTPUTS_MAX);
 
   /** Outputs and generated frames for which there was no room, since the start. */
   overflowCount = 0;
@@ -106,9 +108,10 @@ export class PacketBatch {
     vni: number,
     hash: number,
     isEncrypted = false,
+    copiesDscp = false,
   ): void {
     const kind = isEncrypted ? TO_VTEP_ENCRYPTED : TO_VTEP;
-    this.#emit(kind, row, offset, length, vtep, vni, hash);
+    this.#emit(kind, row, offset, length, vtep, vni, hash, copiesDscp);
   }
 
   /** @param row Row of the frame, or -1. */
@@ -135,6 +138,7 @@ export class PacketBatch {
     this.outTarget[to] = this.outTarget[from] as number;
     this.outVni[to] = this.outVni[from] as number;
     this.outHash[to] = this.outHash[from] as number;
+    this.outCopiesDscp[to] = this.outCopiesDscp[from] as number;
   }
 
   /**
@@ -161,6 +165,7 @@ export class PacketBatch {
     target: number,
     vni: number,
     hash: number,
+    copiesDscp = false,
   ): void {
     assert(offset >= 0 && offset + length <= this.arena.length, 'the output is within the arena');
     const out = this.outCount;
@@ -175,6 +180,7 @@ export class PacketBatch {
     this.outTarget[out] = target;
     this.outVni[out] = vni;
     this.outHash[out] = hash;
+    this.outCopiesDscp[out] = copiesDscp ? 1 : 0;
     this.outCount = out + 1;
   }
 }

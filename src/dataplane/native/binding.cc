@@ -79,6 +79,7 @@ bool read_batch(napi_env env, Handle* handle, napi_value batch, uint32_t row_byt
          read_array(env, handle, batch, "outLength", &to->out_length, &outputs) &&
          read_array(env, handle, batch, "outTarget", &to->out_target, &outputs) &&
          read_array(env, handle, batch, "outVni", &to->out_vni, &outputs) &&
+         read_array(env, handle, batch, "outCopiesDscp", &to->out_copies_dscp, &outputs) &&
          read_array(env, handle, batch, "outHash", &to->out_hash, &outputs);
 }
 

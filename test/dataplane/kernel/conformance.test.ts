@@ -163,7 +163,7 @@ function frameOf(from: number, to: number, fields = {}, payload = udp(5000, 53, 
   return ethernet(station(to).mac, station(from).mac, 0x0800, packet);
 }
 
-const ecnOf = (frame: Buffer) => (frame.readUInt8(15) >> (frame[12] === 0x86 ? 4 : 0)) & 3;
+const classOf = (frame: Buffer) => (frame.readUInt16BE(14) >> (frame[12] === 0x86 ? 4 : 0)) & 0xff;
 
 /** Sets the traffic class of the first IP header. */
 function withClass(frame: Buffer, value: number): Buffer {
@@ -201,7 +201,7 @@ for (const isTrusted of [false, true])
             destination,
             port: frame.readUInt16BE(34) | 0xf000,
           });
-          expected[15] = ecnOf(sent);
+          expected[15] = classOf(sent);
           // The identification is random, and with it the checksum.
           for (const at of [18, 24]) frame.copy(expected, at, at, at + 2);
           same(frame.subarray(14), expected.subarray(14));
@@ -364,45 +364,53 @@ t.test('the next agent adopts no remote endpoint from one in bypass', { skip }, 
   }
 });
 
-t.test('the ECN field crosses the tunnel as RFC 6040 says', { skip }, async (t) => {
-  const { kernel, programs } = openPaths(t);
-  const [NOT_ECT, ECT1, ECT0, CE, DSCP] = [0, 1, 2, 3, 0xb8];
-  // Figure 4: by the inner and then the outer field, in the order of their values. The vxlan device does the drop.
-  const results = [
-    [NOT_ECT, NOT_ECT, NOT_ECT, undefined],
-    [ECT1, ECT1, ECT1, CE],
-    [ECT0, ECT1, ECT0, CE],
-    [CE, CE, CE, CE],
-  ];
-  const frame6Of = (from: number, to: number) =>
-    ethernet(
-      station(to).mac,
-      station(from).mac,
-      0x86dd,
-      ipv6(
-        { source: station(from).ip6, destination: station(to).ip6, next: 17 },
-        udp(5000, 53, Buffer.alloc(20)),
-      ),
-    );
-  for (const build of [frameOf, frame6Of])
-    for (const [inner, row] of results.entries()) {
-      const sent = kernel('from_endpoint', withClass(build(1, 3), DSCP | inner)).frame;
-      t.same([sent[15], checksum(sent.subarray(14, 34))], [inner, 0]);
-      // Before Linux 6.3 the device decapsulates all of IPv6.
-      if (build === frame6Of && (programs.features & CONSTANTS.SETTING_DECAP_IPV6) === 0) continue;
-      for (const [outer, result] of row.entries()) {
-        const datagram = withClass(datagramOf(withClass(build(3, 1), DSCP | inner)), outer);
-        const { verdict, frame } = kernel('from_ethernet', datagram);
-        t.same(
-          [verdict, frame],
-          result === undefined
-            ? [TC_ACT.UNSPEC, datagram]
-            : [TC_ACT.REDIRECT, withClass(build(3, 1), DSCP | result)],
-          `inner ${inner}, outer ${outer}`,
-        );
+t.test(
+  'DSCP is copied outwards only, and ECN crosses the tunnel as RFC 6040 says',
+  { skip },
+  async (t) => {
+    const { kernel, programs } = openPaths(t);
+    const [NOT_ECT, ECT1, ECT0, CE, DSCP] = [0, 1, 2, 3, 0xb8];
+    // Figure 4: by the inner and then the outer field, in the order of their values. The vxlan device does the drop.
+    const results = [
+      [NOT_ECT, NOT_ECT, NOT_ECT, undefined],
+      [ECT1, ECT1, ECT1, CE],
+      [ECT0, ECT1, ECT0, CE],
+      [CE, CE, CE, CE],
+    ];
+    const frame6Of = (from: number, to: number) =>
+      ethernet(
+        station(to).mac,
+        station(from).mac,
+        0x86dd,
+        ipv6(
+          { source: station(from).ip6, destination: station(to).ip6, next: 17 },
+          udp(5000, 53, Buffer.alloc(20)),
+        ),
+      );
+    for (const build of [frameOf, frame6Of])
+      for (const [inner, row] of results.entries()) {
+        const sent = kernel('from_endpoint', withClass(build(1, 3), DSCP | inner)).frame;
+        t.same([sent[15], checksum(sent.subarray(14, 34))], [DSCP | inner, 0]);
+        // Before Linux 6.3 the device decapsulates all of IPv6.
+        if (build === frame6Of && (programs.features & CONSTANTS.SETTING_DECAP_IPV6) === 0)
+          continue;
+        for (const [outer, result] of row.entries()) {
+          const datagram = withClass(
+            datagramOf(withClass(build(3, 1), DSCP | inner)),
+            0x20 | outer,
+          );
+          const { verdict, frame } = kernel('from_ethernet', datagram);
+          t.same(
+            [verdict, frame],
+            result === undefined
+              ? [TC_ACT.UNSPEC, datagram]
+              : [TC_ACT.REDIRECT, withClass(build(3, 1), DSCP | result)],
+            `inner ${inner}, outer ${outer}`,
+          );
+        }
       }
-    }
-});
+  },
+);
 
 t.test('the MTU applies to each segment of a super-frame', { skip }, async (t) => {
   const { kernel } = openPaths(t);

@@ -149,7 +149,7 @@ t.test('no entry from before its encryption lets a network cross the underlay', 
 });
 
 t.test('the route decides who encapsulates', async (t) => {
-  const { SEND_DIRECT, SEND_BY_DEVICE } = CONSTANTS;
+  const { COPY_DSCP, SEND_DIRECT, SEND_BY_DEVICE } = CONSTANTS;
   for (const [name, route, record, flags] of [
     ['Ethernet', DIRECT, {}, SEND_DIRECT | SEND_BY_DEVICE],
     ['a small MTU', { ...DIRECT, mtuBytes: 1499 }, {}, SEND_BY_DEVICE],
@@ -162,7 +162,12 @@ t.test('the route decides who encapsulates', async (t) => {
       ports: [portOf(1)],
       endpoints: [endpointOf('b', 2, record)],
     });
-    t.equal(maps.endpoints.values.get('0110000002420a0001020000')?.readUInt16LE(34), flags, name);
+    const expected = flags === undefined ? undefined : flags | COPY_DSCP;
+    t.equal(
+      maps.endpoints.values.get('0110000002420a0001020000')?.readUInt16LE(34),
+      expected,
+      name,
+    );
   }
 });
 

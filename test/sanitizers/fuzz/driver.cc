@@ -53,7 +53,7 @@ BatchMemory allocate_batch() {
   allocate(batch.row_offset, batch.row_length, batch.row_port, batch.row_gso_type,
            batch.row_gso_size, batch.row_flags, batch.row_sender, batch.row_vtep, batch.row_relay,
            batch.out_kind, batch.out_row, batch.out_offset, batch.out_length, batch.out_target,
-           batch.out_vni, batch.out_hash);
+           batch.out_vni, batch.out_hash, batch.out_copies_dscp);
   return batch;
 }
 

@@ -7,14 +7,18 @@
 #define ECN_NOT_ECT 0
 #define ECN_ECT1 1
 #define ECN_CE 3
+/** The other six bits of the traffic class are the DSCP (RFC 2474 §3). */
+#define ECN_MASK 3
 
-/** Reads the field from the IP header at `offset`. It is no field of `struct packet`, where it would double the verifier's work. */
-INLINE __u8 read_ecn(Skb skb, __u32 offset) {
+/** Reads DSCP and ECN from the IP header at `offset`. They are not in `struct packet`, where they would double the verifier's work. */
+INLINE __u8 read_traffic_class(Skb skb, __u32 offset) {
   __u8 bytes[2];
   if (!LOAD_HOT(skb, offset, &bytes)) return ECN_NOT_ECT;
   // IPv6 has the field four bits higher, and only its version has this bit.
-  return bytes[1] >> (bytes[0] >> 3 & 4) & 3;
+  return (bytes[0] << 8 | bytes[1]) >> (bytes[0] >> 3 & 4);
 }
+
+INLINE __u8 read_ecn(Skb skb, __u32 offset) { return read_traffic_class(skb, offset) & ECN_MASK; }
 
 /** A sender that does not use ECN learns of congestion only by the loss of the packet (RFC 6040 §4.2). */
 INLINE bool is_mark_unreadable(Skb skb, __u8 outer, const struct packet* inner) {

@@ -45,10 +45,10 @@ INLINE bool make_room(Skb skb) {
 
 /** Fills the room. DF stays clear, as with the kernel's vxlan device: routers may fragment. */
 INLINE int send_direct(Skb skb, const struct ethernet* ethernet, const struct endpoint* to,
-                       __u32 vni, __u32 hash, __u8 ecn) {
+                       __u32 vni, __u32 hash, __u8 tos) {
   __u32 length = skb->len - ETH_HLEN;
   // The header is summed in registers: words that are read just after narrower writes stall the processor.
-  struct ipv4 ip = {IPV4_WITHOUT_OPTIONS, ecn, be16(length), bpf_get_prandom_u32(), 0, TTL,
+  struct ipv4 ip = {IPV4_WITHOUT_OPTIONS, tos, be16(length), bpf_get_prandom_u32(), 0, TTL,
                     IPPROTO_UDP,          0,   to->source,   to->vtep.words[3]};
   ip.checksum = checksum(&ip, sizeof ip, 0);
   struct {
@@ -69,7 +69,7 @@ INLINE int send_direct(Skb skb, const struct ethernet* ethernet, const struct en
 }
 
 /** Fails for SEND_FROM_SOURCE before Linux 5.19, whose keys have no source address. */
-INLINE bool set_tunnel_key(Skb skb, const struct endpoint* to, __u32 vni) {
+INLINE bool set_tunnel_key(Skb skb, const struct endpoint* to, __u32 vni, __u8 tos) {
   // Older headers lack the source address too.
   union {
     struct {
@@ -80,6 +80,8 @@ INLINE bool set_tunnel_key(Skb skb, const struct endpoint* to, __u32 vni) {
   } both = {};
   both.key.tunnel_id = vni;
   both.key.tunnel_ttl = TTL;
+  // The device adds the ECN field itself.
+  both.key.tunnel_tos = tos & ~ECN_MASK;
   bool is_ipv4 = is_mapped(&to->vtep);
   __u64 flags = is_ipv4 ? BPF_F_ZERO_CSUM_TX : BPF_F_TUNINFO_IPV6;
   if (is_ipv4) both.key.remote_ipv4 = be32(to->vtep.words[3]);
@@ -101,15 +103,17 @@ INLINE int send_remote(Skb skb, const struct port* port, const struct ethernet* 
   __u32 bytes = skb->len;
   __u32 hash = flow_hash(skb, packet);
   __u32 datagrams = datagram_count(skb);
-  __u8 ecn = read_ecn(skb, ETH_HLEN);
+  __u32 copies_dscp = to.flags & COPY_DSCP;
+  __u8 tos = read_traffic_class(skb, ETH_HLEN) & (copies_dscp ? 0xff : ECN_MASK);
   __u32 lane;
   int verdict;
   if ((to.flags & SEND_DIRECT) && make_room(skb)) {
-    verdict = send_direct(skb, ethernet, &to, port->vni, hash, ecn);
-  } else if ((to.flags & SEND_BY_DEVICE) && set_tunnel_key(skb, &to, port->vni)) {
+    verdict = send_direct(skb, ethernet, &to, port->vni, hash, tos);
+  } else if ((to.flags & SEND_BY_DEVICE) && set_tunnel_key(skb, &to, port->vni, tos)) {
     verdict = set_destination(skb, ethernet, &to.mac) ? bpf_redirect(device, 0) : FAILED;
   } else if ((lane = choose_lane(skb, packet, &to, hash))) {
     struct lane_header header = {.hash = hash, .vtep = to.vtep, .vni = be32(port->vni << 8)};
+    header.copies_dscp = copies_dscp;
     verdict = set_destination(skb, ethernet, &to.mac) ? to_lane(skb, lane, &header) : FAILED;
     // The lane counts them.
     datagrams = 0;

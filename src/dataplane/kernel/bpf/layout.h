@@ -55,6 +55,8 @@ struct settings {
 #define SEND_FROM_SOURCE 64
 /** A remote endpoint in an encrypted network: only the packet thread and the lanes exchange frames with it. */
 #define IS_ENCRYPTED 128
+/** Datagrams to this remote endpoint carry the DSCP of their inner packet. */
+#define COPY_DSCP 32768
 
 /** An attachment, stored under the interface indexes of its veth and of its TAP. */
 struct port {
@@ -105,7 +107,8 @@ struct lane_header {
   __u32 hash;
   /** The index of `vtep` in the packet thread's tables, in a decrypted frame. */
   __u32 index;
-  __u32 zero;
+  /** Nonzero in a frame to encrypt whose datagrams carry its DSCP. Releases up to 0.6 write 0, and ignore it. */
+  __u32 copies_dscp;
   /** The kernel takes the start of this header for an Ethernet header, and this field for its type. */
   __be16 type;
   __u16 padding;

@@ -1,8 +1,10 @@
+import { copiesDscp } from '../../../model/dscp.js';
 import { overlayMtuBytes, type TablesUpdate } from '../../overlay/index.js';
 import { CONSTANTS, decode, encode, indexKey, PRESENT } from '../wire/layout.js';
 import { type ByteMap, Mirror } from './mirror.js';
 
 const {
+  COPY_DSCP,
   IS_ENCRYPTED,
   IS_INGRESS,
   IS_LOCAL,
@@ -186,7 +188,8 @@ export class KernelTables {
     else if (
       old.mtuBytes !== mtuBytes ||
       old.isIngress !== isIngress ||
-      old.isEncrypted !== isEncrypted
+      old.isEncrypted !== isEncrypted ||
+      old.dscpOption !== segment.dscpOption
     ) {
       for (const entry of this.#fdb.get(vni)?.values() ?? []) this.#writeEndpoint(entry);
       for (const index of this.#links.keys()) this.#writePort(index);
@@ -249,10 +252,9 @@ export class KernelTables {
     return encode('endpoint', { ifindex: links.veth, mtu: mtuBytes, flags, mac });
   }
 
-  #remoteEndpoint(
-    entry: Entry<'fdbSet'>,
-    { isEncrypted, mtuBytes: segmentBytes }: Entry<'segmentsSet'>,
-  ): Buffer | undefined {
+  #remoteEndpoint(entry: Entry<'fdbSet'>, segment: Entry<'segmentsSet'>): Buffer | undefined {
+    const { isEncrypted, mtuBytes: segmentBytes } = segment;
+    const dscpFlag = copiesDscp(segment) ? COPY_DSCP : 0;
     const vtep = this.#vteps.get(entry.vtep);
     // The entry must exist: a return path holds only while the programs know its node.
     if (isEncrypted)
@@ -260,7 +262,7 @@ export class KernelTables {
         mtu: segmentBytes,
         vtep: vtep?.words ?? [],
         mac: entry.identityMac,
-        flags: IS_ENCRYPTED,
+        flags: IS_ENCRYPTED | dscpFlag,
       });
     const route = vtep && this.#routeTo(vtep.address);
     if (vtep === undefined || route === undefined) return undefined;
@@ -277,6 +279,7 @@ export class KernelTables {
       udp_port: vtep.udpPort,
       mac: entry.identityMac,
       flags:
+        dscpFlag |
         (direct ? SEND_DIRECT : 0) |
         (byDevice ? SEND_BY_DEVICE : 0) |
         (route.needsSource ? SEND_FROM_SOURCE : 0),

@@ -1,4 +1,5 @@
 // Transmit path of the driver: performs the outputs of a batch, to VTEPs and to local ports.
+#include <linux/if_ether.h>
 #include <sys/uio.h>
 
 #include <algorithm>
@@ -11,6 +12,14 @@ namespace {
 
 /** The most that encryption adds to a datagram: two envelopes, and less than a third for the messages' headers. */
 constexpr uint32_t OVERHEAD_BYTES_MAX = 3 * ENVELOPE_BYTES;
+
+/** Returns a frame's traffic class without the ECN bits, because the receiving driver would not pass congestion marks on. */
+uint8_t read_dscp_bits(const uint8_t* frame, uint32_t length) {
+  if (length < ETH_HLEN + 2) return 0;
+  const uint16_t type = load16be(frame + 2 * ETH_ALEN);
+  const uint16_t first = load16be(frame + ETH_HLEN);
+  return (type == ETH_P_IP ? first : type == ETH_P_IPV6 ? first >> 4 : 0) & 0xfc;
+}
 
 }  // namespace
 
@@ -123,9 +132,9 @@ Driver::Destination Driver::find_vtep(uint8_t kind, int vtep, uint32_t hash) {
 
 void Driver::send_to_node(BatchMemory& batch, bool egress, int output) {
   const uint8_t kind = batch.out_kind[output];
-  const Destination to = kind == TO_PEER_FRAME || kind == TO_PEER_MESSAGE
-                             ? find_hop(kind, batch.out_target[output], batch.out_hash[output])
-                             : find_vtep(kind, batch.out_target[output], batch.out_hash[output]);
+  Destination to = kind == TO_PEER_FRAME || kind == TO_PEER_MESSAGE
+                       ? find_hop(kind, batch.out_target[output], batch.out_hash[output])
+                       : find_vtep(kind, batch.out_target[output], batch.out_hash[output]);
   SendQueue* queue = to.queue;
   if (queue == nullptr) {
     stats_.at(Stat::DATAGRAM_SEND_DROPS) += 1;
@@ -137,6 +146,7 @@ void Driver::send_to_node(BatchMemory& batch, bool egress, int output) {
   const uint32_t length = static_cast<uint32_t>(batch.out_length[output]);
   const uint32_t vni = static_cast<uint32_t>(batch.out_vni[output]);
   uint8_t* frame = batch.arena + offset;
+  if (batch.out_copies_dscp[output]) to.tos = read_dscp_bits(frame, length);
 
   if (kind == TO_PEER_MESSAGE) {
     send_encrypted(to, {frame, 0, frame, length});
@@ -165,13 +175,13 @@ void Driver::send_to_node(BatchMemory& batch, bool egress, int output) {
       write_vxlan(frame - VXLAN_BYTES, vni);
     }
     if (state.header_vni == vni && state.header_offset == offset) {
-      queue->add(to.address, frame - VXLAN_BYTES, VXLAN_BYTES + length, nullptr, 0);
+      queue->add(to.address, frame - VXLAN_BYTES, VXLAN_BYTES + length, nullptr, 0, to.tos);
       return;
     }
   }
   uint8_t* block = header_block();
   write_vxlan(block, vni);
-  queue->add(to.address, block, VXLAN_BYTES, frame, length);
+  queue->add(to.address, block, VXLAN_BYTES, frame, length, to.tos);
 }
 
 void Driver::send_super_frame(const Destination& to, const uint8_t* frame, uint32_t length,
@@ -192,7 +202,7 @@ void Driver::send_super_frame(const Destination& to, const uint8_t* frame, uint3
     if (encrypts) {
       send_encrypted(to, {block, headers, payload, payload_length});
     } else {
-      to.queue->add(to.address, block, headers, payload, payload_length);
+      to.queue->add(to.address, block, headers, payload, payload_length, to.tos);
     }
   }
 }
@@ -213,7 +223,7 @@ void Driver::send_encrypted(const Destination& to, const Pieces& plain) {
     stats_.at(Stat::ENCRYPT_DROPS) += 1;
     return;
   }
-  to.queue->add(to.address, datagram, length, nullptr, 0);
+  to.queue->add(to.address, datagram, length, nullptr, 0, to.tos);
   encrypted_used_ += length;
 }
 

@@ -37,6 +37,7 @@ struct BatchMemory {
   int32_t* out_length = nullptr;
   int32_t* out_target = nullptr;
   int32_t* out_vni = nullptr;
+  uint8_t* out_copies_dscp = nullptr;
   uint32_t* out_hash = nullptr;
 };
 
@@ -160,6 +161,8 @@ class Driver final : FrameSink {
     VtepAddress* address;
     /** Null if there is no way. */
     SendQueue* queue;
+    /** The traffic class of the outer header. */
+    uint8_t tos = 0;
   };
 
   /** The VXLAN header with the frame's headers, if any, and the rest of the frame. */

@@ -67,6 +67,7 @@ int Lane::encrypt() {
     batch.out_target[row] = found == vteps_.end() ? -1 : found->second;
     batch.out_vni[row] = static_cast<int32_t>(ntohl(header.vni) >> 8);
     batch.out_hash[row] = header.hash;
+    batch.out_copies_dscp[row] = header.copies_dscp != 0;
   }
   if (rows > 0) driver_->perform_egress(rows);
   return rows;

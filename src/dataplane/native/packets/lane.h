@@ -12,7 +12,7 @@ namespace shoal {
 
 /** `struct lane_header` of kernel/bpf/layout.h, which describes the fields. */
 struct LaneHeader {
-  uint32_t hash, index, zero;
+  uint32_t hash, index, copies_dscp;
   uint16_t type, padding;
   std::array<uint8_t, 16> vtep;
   uint32_t flags, vni;

@@ -88,6 +88,14 @@ void set_addresses(msghdr* header, VtepAddress* vtep, uint8_t* controls) {
   }
 }
 
+/** Unmarked traffic needs no control message. */
+void set_traffic_class(msghdr* header, const SendQueue::Message& message) {
+  if (message.tos == 0) return;
+  const bool is_ipv6 = message.to->is_ipv6();
+  add_control(header, is_ipv6 ? IPPROTO_IPV6 : IPPROTO_IP, is_ipv6 ? IPV6_TCLASS : IP_TOS,
+              int{message.tos});
+}
+
 /** Both families have the port at the same offset. */
 in_port_t& port_in(sockaddr_storage* address) {
   return reinterpret_cast<sockaddr_in*>(address)->sin_port;
@@ -166,7 +174,7 @@ SendQueue::SendQueue(int fd, Stats* stats, uint16_t raw_port)
 SendQueue::~SendQueue() { close(fd_); }
 
 void SendQueue::add(VtepAddress* to, const uint8_t* head, uint32_t head_length, const uint8_t* body,
-                    uint32_t body_length) {
+                    uint32_t body_length, uint8_t tos) {
   const uint32_t size = head_length + body_length;
   if (size > TRAIN_BYTES_MAX) {
     drop(1);
@@ -175,7 +183,8 @@ void SendQueue::add(VtepAddress* to, const uint8_t* head, uint32_t head_length, 
   if (piece_count_ + 2 > PIECES_MAX) flush();
   Message* message = message_count_ == 0 ? nullptr : &messages_[message_count_ - 1];
   const bool joins = message != nullptr && !message->is_closed && message->to == to &&
-                     size <= message->segment_size && message->bytes + size <= TRAIN_BYTES_MAX;
+                     message->tos == tos && size <= message->segment_size &&
+                     message->bytes + size <= TRAIN_BYTES_MAX;
   if (joins) {
     message->segments += 1;
     message->bytes += size;
@@ -190,7 +199,7 @@ void SendQueue::add(VtepAddress* to, const uint8_t* head, uint32_t head_length, 
     const bool is_single = size >= to->gso_failed_bytes ||
                            (to->is_gso_off && __atomic_load_n(to->is_gso_off, __ATOMIC_RELAXED));
     message = &messages_[message_count_++];
-    *message = Message{to, piece_count_, 0, size, 1, size, is_single};
+    *message = Message{to, piece_count_, 0, size, 1, size, is_single, tos};
   }
   add_piece(*message, head, head_length);
   add_piece(*message, body, body_length);
@@ -231,6 +240,7 @@ void SendQueue::send_trains() {
     const Message& message = messages_[i];
     msghdr& header = headers_[i].msg_hdr;
     set_addresses(&header, message.to, controls_[i]);
+    set_traffic_class(&header, message);
     header.msg_iov = &pieces_[message.first_piece];
     header.msg_iovlen = message.piece_count;
     if (message.segments > 1)
@@ -297,6 +307,7 @@ void SendQueue::send_singly(const Message& message) {
   alignas(cmsghdr) uint8_t controls[sizeof controls_[0]] = {};
   msghdr common{};
   set_addresses(&common, &to, controls);
+  set_traffic_class(&common, message);
 
   mmsghdr headers[SEGMENTS_MAX];
   udphdr udp[SEGMENTS_MAX];

@@ -45,7 +45,7 @@ struct VtepAddress {
 /**
  * A sending socket with its queue.
  *
- * Consecutive datagrams to one VTEP are joined to a train if they have the same size (the last one may be shorter):
+ * Consecutive datagrams to one VTEP are joined to a train if they have the same traffic class and size (the last one may be shorter):
  * it passes the kernel's stack once and is segmented at its end (UDP_SEGMENT).
  */
 class SendQueue {
@@ -66,6 +66,7 @@ class SendQueue {
     uint32_t bytes;
     /** Accepts no further datagram. */
     bool is_closed;
+    uint8_t tos;
   };
 
   /** @param raw_port 0 for a UDP socket. Otherwise `fd` is a raw socket, and this is the source port. */
@@ -75,7 +76,7 @@ class SendQueue {
 
   /** Queues a datagram in one or two pieces. They and `to` must stay valid until `flush`. */
   void add(VtepAddress* to, const uint8_t* head, uint32_t head_length, const uint8_t* body,
-           uint32_t body_length);
+           uint32_t body_length, uint8_t tos = 0);
   void flush();
   bool is_empty() const { return message_count_ == 0; }
   /** Whether the last train has no room for another datagram of its size. */
@@ -98,9 +99,10 @@ class SendQueue {
   Message messages_[MESSAGES_MAX];
   iovec pieces_[PIECES_MAX];
   mmsghdr headers_[MESSAGES_MAX];
-  /** The source address and the segment size. */
-  alignas(cmsghdr) uint8_t
-      controls_[MESSAGES_MAX][CMSG_SPACE(sizeof(in6_pktinfo)) + CMSG_SPACE(sizeof(uint16_t))];
+  /** The source address, the traffic class and the segment size. */
+  alignas(cmsghdr)
+      uint8_t controls_[MESSAGES_MAX][CMSG_SPACE(sizeof(in6_pktinfo)) + CMSG_SPACE(sizeof(int)) +
+                                      CMSG_SPACE(sizeof(uint16_t))];
 };
 
 /** Datagrams of one sender that the kernel joined (UDP_GRO), or a single one. */

@@ -1,6 +1,7 @@
 /** What the tables are derived from, and the decisions that depend on one input alone. */
 
 import ipaddr from 'ipaddr.js';
+import { DSCP_OPTION, parseDscpOption } from '../../../model/dscp.js';
 import { attempt } from '../../../base/attempt.js';
 import { compareText } from '../../../base/collections.js';
 import {
@@ -152,6 +153,7 @@ export function planSegments({
     if (mtuBytes === undefined || vnis.has(network.vni) || vnis.size >= SEGMENTS_MAX) continue;
     vnis.add(network.vni);
     const multicastMbit = parseMulticastMbit(network.spec?.driverOptions?.[MULTICAST_OPTION]);
+    const dscpOption = parseDscpOption(network.spec?.driverOptions?.[DSCP_OPTION]);
     plans.set(network.id, {
       vni: network.vni,
       mtuBytes,
@@ -159,6 +161,7 @@ export function planSegments({
       isEncrypted: sendsEncrypted(network),
       ...(isSwitching(network) && { isSwitching: true }),
       ...(multicastMbit && { multicastMbit }),
+      ...(dscpOption !== undefined && { dscpOption }),
       subnets: subnetsOf(network).flatMap((subnet) => parseCidr(subnet) ?? []),
     });
   }

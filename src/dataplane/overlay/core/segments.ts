@@ -1,3 +1,4 @@
+import { copiesDscp } from '../../../model/dscp.js';
 import { assert } from '../../../base/assert.js';
 import { TokenBucket } from '../../core/token-bucket.js';
 import { type Mac, macHigh, macLow, macOf } from '../../wire/ethernet.js';
@@ -38,6 +39,7 @@ export interface SegmentState {
   isIngress: boolean;
   isEncrypted: boolean;
   isSwitching: boolean;
+  copiesDscp: boolean;
   multicastMbit: number | undefined;
   /** Services with virtual addresses; if 0, the VIP code is skipped. */
   vipCount: number;
@@ -234,6 +236,7 @@ export class SegmentTable {
       existing.isIngress = isIngress;
       existing.isEncrypted = isEncrypted;
       existing.isSwitching = isSwitching === true;
+      existing.copiesDscp = copiesDscp(head);
       // A new network can take the VNI of a removed one within one update.
       if (existing.multicastMbit !== multicastMbit)
         existing.floodLimiter = new FloodLimiter(vni, this.#limits, nowMs, multicastMbit);
@@ -254,6 +257,7 @@ export class SegmentTable {
       isIngress,
       isEncrypted,
       isSwitching: isSwitching === true,
+      copiesDscp: copiesDscp(head),
       multicastMbit,
       vipCount: 0,
       floodList: Int32Array.from(floodList),

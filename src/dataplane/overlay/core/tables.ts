@@ -86,6 +86,8 @@ export interface SegmentSettings {
   readonly isSwitching?: true;
   /** The limit of broadcast and multicast UDP, if the network sets one. */
   readonly multicastMbit?: number;
+  /** Overrides the default of `copiesDscp`. */
+  readonly dscpOption?: boolean;
 }
 
 export interface SegmentHead extends SegmentSettings {

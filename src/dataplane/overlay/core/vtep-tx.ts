@@ -178,9 +178,10 @@ export class VtepTx {
     if (batch.outCount >= OUTPUTS_MAX) return this.#counters.drop('batch_full');
     if ((location & 1) === 0) {
       const hash = this.#flows.hash(view, offset, end, etherType);
+      const { vni, isEncrypted, copiesDscp } = segment;
       view.setUint16(offset, this.#identityHigh);
       view.setInt32(offset + 2, this.#identityLow);
-      batch.emitToVtep(row, offset, length, location >>> 1, segment.vni, hash, segment.isEncrypted);
+      batch.emitToVtep(row, offset, length, location >>> 1, vni, hash, isEncrypted, copiesDscp);
       this.#counters.sent(length);
     } else if (location >>> 1 === port) {
       this.#counters.drop('hairpin');
@@ -215,7 +216,7 @@ export class VtepTx {
     end: number,
     etherType: number,
   ): undefined {
-    const { floodList, ports } = segment;
+    const { floodList, ports, vni, isEncrypted, copiesDscp } = segment;
     const counters = this.#counters;
     const length = end - offset;
     if (isVipMac(batch.view, offset)) return counters.drop('vip_unknown');
@@ -229,7 +230,7 @@ export class VtepTx {
     const hash = this.#flows.hash(batch.view, offset, end, etherType);
     for (let i = 0; i < floodList.length; i++) {
       const vtep = floodList[i] as number;
-      batch.emitToVtep(row, offset, length, vtep, segment.vni, hash, segment.isEncrypted);
+      batch.emitToVtep(row, offset, length, vtep, vni, hash, isEncrypted, copiesDscp);
       counters.sent(length);
     }
     for (let i = 0; i < ports.length; i++) {

@@ -35,7 +35,7 @@ const HIDDEN_FIELDS: ReadonlySet<string> = new Set([
 /** Users choose the keys of these maps, so a key such as `Name` says nothing about its value. */
 const MAPS = new Set(['Labels', 'Options', 'DriverOpts', 'AuxiliaryAddresses']);
 const HARMLESS_OPTION =
-  /^(?:encrypted|com\.docker\.network\.driver\.(?:mtu|overlay\.vxlanid_list)|shoal\.multicast-mbit)$/;
+  /^(?:encrypted|com\.docker\.network\.driver\.(?:mtu|overlay\.vxlanid_list)|shoal\.(?:multicast-mbit|copy-dscp))$/;
 const HARMLESS_CONSTRAINT = /^node\.(?:id|hostname|role|platform\.os|platform\.arch) ?$/;
 
 /** The fields of a log line that make it one about a task, whose texts may then quote the task's spec. */
