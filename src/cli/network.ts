@@ -12,6 +12,7 @@ const TARGET_FLAGS = [
   ['--netns <path>', "network namespace: a path, or a name of 'ip netns'"],
   ['--pid <n>', 'network namespace of the process with this id'],
   ['--host', 'network namespace of this host'],
+  ['--tap <name>', 'TAP device of a virtual machine'],
 ] as const;
 type TargetFlags = FlagValues<typeof TARGET_FLAGS>;
 
@@ -20,9 +21,12 @@ type TargetFlags = FlagValues<typeof TARGET_FLAGS>;
  * is made absolute, because the agent has another working directory.
  */
 export function targetOf(flags: TargetFlags): AttachTarget {
-  const given = [flags.netns, flags.pid, flags.host || undefined];
+  const given = [flags.netns, flags.pid, flags.host || undefined, flags.tap];
   if (given.filter((one) => one !== undefined).length !== 1)
-    throw usage('select one network namespace: --netns PATH, --pid N or --host');
+    throw usage(
+      'select one network namespace: --netns PATH, --pid N or --host; or a virtual machine: --tap NAME',
+    );
+  if (flags.tap !== undefined) return { kind: 'tap', name: flags.tap };
   if (flags.netns !== undefined) {
     const isName = /^[^/]+$/.test(flags.netns) && flags.netns !== '.' && flags.netns !== '..';
     return { kind: 'netns', path: isName ? `/run/netns/${flags.netns}` : resolve(flags.netns) };
@@ -40,6 +44,7 @@ export function targetOf(flags: TargetFlags): AttachTarget {
 const ATTACH_FLAGS = [
   ...TARGET_FLAGS,
   ['--ip <address>', 'IP address to request (default: allocated)'],
+  ['--mac <address>', "with --tap, the guest's MAC address (default: allocated)"],
   ['--name <name>', 'DNS name on the network'],
   repeatable('--alias <name>', 'additional DNS name'),
   ['--ifname <name>', 'interface name in the namespace (default: the first free ethN)'],
@@ -61,6 +66,7 @@ async function attach(network: string, flags: AttachFlags): Promise<void> {
     target,
     aliases: flags.alias ?? [],
     ip: flags.ip,
+    mac: flags.mac,
     name: flags.name,
     ifname: flags.ifname,
   });
@@ -70,14 +76,16 @@ async function attach(network: string, flags: AttachFlags): Promise<void> {
 
 function describe(a: LocalAttachment): string {
   const addresses = a.addresses.join(', ');
-  return `${a.name} is attached to ${a.networkName}: ${a.ifname} ${addresses} ${a.mac} mtu ${a.mtuBytes}`;
+  const link = a.target.kind === 'tap' ? a.target.name : a.ifname;
+  return `${a.name} is attached to ${a.networkName}: ${link} ${addresses} ${a.mac} mtu ${a.mtuBytes}`;
 }
 
 /** Without a target flag, `ref` is the id of an attachment. */
 export function detachRequestOf(ref: string, flags: TargetFlags): DetachRequest {
-  if ((flags.netns ?? flags.pid ?? flags.host) === undefined) return { id: ref };
+  if ((flags.netns ?? flags.pid ?? flags.host ?? flags.tap) === undefined) return { id: ref };
   const target = targetOf(flags);
   if (target.kind === 'host') return { network: ref, host: true };
+  if (target.kind === 'tap') return { network: ref, tap: target.name };
   if (target.kind === 'pid') return { network: ref, pid: target.pid };
   return { network: ref, netns: target.path };
 }
@@ -91,6 +99,7 @@ async function detach(ref: string, flags: AttachFlags): Promise<void> {
 
 function formatTarget(target: AttachTarget): string {
   if (target.kind === 'netns') return target.path.replace(/^\/(var\/)?run\/netns\//, '');
+  if (target.kind === 'tap') return `tap ${target.name}`;
   return target.kind === 'pid' ? `pid ${target.pid}` : 'host';
 }
 
@@ -122,19 +131,20 @@ export function addNetworkCommands(program: ShoalCommand): void {
     .description('Manage networks and attachments of this host');
   addOptions(network.command('attach'), ATTACH_FLAGS)
     .argument('<network>', 'name or id of an attachable overlay network')
-    .description('Attach a network namespace to a network')
+    .description('Attach a network namespace or a VM to a network')
     .examples(
       'ip netns add blue && shoal network attach mesh --netns blue --name blue',
       'shoal network attach mesh --pid 4711 --ip 10.0.1.9 --alias db',
       'shoal network attach mesh --host',
+      'shoal network attach mesh --tap vm0 --mac 52:54:00:12:34:56',
     )
     .agentAction(attach);
   addOptions(network.command('detach'), TARGET_FLAGS)
     .argument(
       '<network|id>',
-      'name or id of the network, with a namespace flag; or the id of an attachment',
+      'name or id of the network, with a target flag; or the id of an attachment',
     )
-    .description('Detach a network namespace from a network')
+    .description('Detach a network namespace or a VM from a network')
     .option('--json', 'print JSON')
     .examples(
       'shoal network detach mesh --netns blue',

@@ -1,5 +1,6 @@
 import { INGRESS_IFNAME } from '../agent/host/interfaces.js';
 import { configureLink } from '../dataplane/io/index.js';
+import { openGuestLinks } from '../features/guests/io/guest-links.js';
 import type { LinkRow } from './rows.js';
 
 /** Frames queued in a TAP while the packet thread is busy. */
@@ -13,8 +14,9 @@ export const assignedAddresses = (link: LinkRow): readonly string[] =>
   isIngressLink(link) ? link.addresses.filter((cidr) => cidr.includes(':')) : link.addresses;
 
 /** Gives an interface its addresses, and brings it up. */
-export function configureInterface(row: LinkRow): Promise<void> {
-  const { netns, netnsId: _, ...link } = row;
+export async function configureInterface(row: LinkRow): Promise<void> {
+  const { netns, netnsId: _, guest, ...link } = row;
+  if (guest) await openGuestLinks(guest);
   const addresses = assignedAddresses(row);
   return configureLink(netns, { ...link, addresses, transmitQueueLength: TRANSMIT_QUEUE_FRAMES });
 }

@@ -5,6 +5,7 @@ import { OperationQueue } from '../base/io/operation-queue.js';
 import type { Logger } from '../base/logger.js';
 import type { HostItem, HostState } from '../dataplane/host/index.js';
 import { deleteLink, duplicate, linkNames, openTap } from '../dataplane/io/index.js';
+import { listGuestItems, removeGuestLinks } from '../features/guests/io/guest-links.js';
 import { assignedAddresses, configureInterface, isIngressLink } from './configure-interface.js';
 import type { Dataplane } from './dataplane.js';
 import type { PacketFds } from './processes.js';
@@ -106,7 +107,8 @@ export class Links {
     const { netns, name, mac, mtuBytes } = link;
     const recreate = () => this.#steps.run(() => this.#recreate(id), id);
     const items: HostItem[] = dataplane.kernel?.veths.items(id, recreate) ?? [];
-    if (netns === undefined)
+    if (link.guest) items.push(...listGuestItems(link.guest, recreate));
+    else if (netns === undefined)
       items.push(
         { kind: 'link', name, mac, mtuBytes, recreate },
         ...assignedAddresses(link).map((cidr) => ({ kind: 'address', link: name, cidr }) as const),
@@ -203,6 +205,7 @@ export class Links {
     if (open !== undefined) closeSync(open.fd);
     const report = (error: unknown) =>
       log.debug({ attachment: id, error: errorMessage(error) }, 'interface not deleted');
+    if (link.guest) await removeGuestLinks(link.guest).catch(report);
     if (dataplane.kernel?.veths.has(id)) {
       const removed = dataplane.kernel.veths.remove(id).catch(report);
       if (waits) await removed;

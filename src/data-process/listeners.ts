@@ -11,6 +11,7 @@ import {
 import { type FlowItem, IngressTasks, withTasks } from '../dataplane/services/index.js';
 import { findDetour, type KernelFlows } from '../dataplane/services/kernel/index.js';
 import { Ingress } from '../dataplane/services/proxy/index.js';
+import { GuestGateways } from '../features/guests/io/guest-gateways.js';
 import type { PortOutcomes } from '../model/outcomes.js';
 import { type IngressDriverConfig, openIngressDriver } from './ingress-driver.js';
 import { NameRows } from './name-rows.js';
@@ -30,6 +31,7 @@ const FAILURE_INTERVAL_MS = 500;
 /** Runs in the data process, and serves the published ports and names that the rows describe. */
 export class Listeners {
   readonly ingress: Ingress;
+  readonly guests: GuestGateways;
   /** The kernel path, while it carries the flows of outside clients. */
   offload: KernelFlows | undefined;
   /** A flow failed to reach a task at this time, by `performance.now()`. */
@@ -71,7 +73,8 @@ export class Listeners {
       onUdpOpened: (port, addresses) => void staleDnat.clear(port, addresses),
     });
     this.#servers = new NameServers(log, inherited);
-    this.#names = new NameRows(this.#servers, randomInt(2 ** 32));
+    this.guests = new GuestGateways(this.#servers, log);
+    this.#names = new NameRows(this.guests, randomInt(2 ** 32));
   }
 
   /** Whether the kernel path has all ports of the rows. */
@@ -107,7 +110,8 @@ export class Listeners {
       this.ingress.resume(flows);
       await this.ingress.opened();
     }
-    if (changes.some(({ table }) => table === 'resolvers')) await this.#servers.opened();
+    if (changes.some(({ table }) => table === 'resolvers'))
+      await Promise.all([this.guests.idle(), this.#servers.opened()]);
     this.#inherited.close();
     this.#refresh ??= setTimeout(() => {
       this.#refresh = undefined;
@@ -140,7 +144,7 @@ export class Listeners {
   /** Deletes the resolvers of deleted namespaces, which their sockets would keep alive. */
   findGone(): DataRowChange[] {
     return [...this.#rows.of('resolvers')]
-      .filter(([id, { netns }]) => currentIdentityOf(netns) !== id)
+      .filter(([id, { netns, guest }]) => !guest && currentIdentityOf(netns) !== id)
       .map(([key]) => ({ table: 'resolvers', key }));
   }
 
@@ -156,7 +160,7 @@ export class Listeners {
   async retire(): Promise<readonly FlowItem[]> {
     const flows = this.ingress.retire();
     this.#inherited.close();
-    await this.#servers.close();
+    await Promise.all([this.guests.close(), this.#servers.close()]);
     return flows;
   }
 

@@ -18,6 +18,7 @@ import {
   parseUpstreams,
   usableUpstreams,
 } from '../dataplane/names/index.js';
+import type { Guest } from '../features/guests/model/guest.js';
 import { OutcomeTable } from '../model/outcomes.js';
 import { parseSearchDomains, SECOND_NAME_SERVER_ADDRESS } from '../model/resolv-conf.js';
 import { tcpSocketIn, udpSocketIn } from './ingress-driver.js';
@@ -61,6 +62,7 @@ export interface NamespaceNames {
   readonly search?: readonly string[];
   /** A resolver also listens at `SECOND_NAME_SERVER_ADDRESS`. */
   readonly hasSecondAddress?: boolean;
+  readonly guest?: Guest;
 }
 
 /** Keeps one resolver at 127.0.0.11 in each attached namespace, from its first attachment to its last. */
@@ -86,16 +88,16 @@ export class NameServers {
     const requested =
       namespace?.requested.filter((one) => one !== SECOND_NAME_SERVER_ADDRESS) ?? [];
     const first = namespace && { ...namespace, requested: usableUpstreams(requested) };
-    this.#setAt(id, NAME_SERVER_ADDRESS, first);
+    this.setAt(id, NAME_SERVER_ADDRESS, first);
     // The resolver at the first address, Docker's or ours, knows the further servers.
     const second =
       first && requested.includes(NAME_SERVER_ADDRESS)
         ? { ...first, requested: [NAME_SERVER_ADDRESS] }
         : first;
-    this.#setAt(id, SECOND_NAME_SERVER_ADDRESS, first?.hasSecondAddress ? second : undefined);
+    this.setAt(id, SECOND_NAME_SERVER_ADDRESS, first?.hasSecondAddress ? second : undefined);
   }
 
-  #setAt(id: string, address: string, namespace: NamespaceNames | undefined): void {
+  setAt(id: string, address: string, namespace: NamespaceNames | undefined): void {
     const key = serverKey(id, address);
     const opening = this.#servers.get(key);
     if (namespace?.hasUpstreams) this.#withUpstreams.add(key);

@@ -13,6 +13,7 @@ import type { Detour, LocalNode, PeerEntry, SavedPaths } from '../dataplane/path
 import type { HostModePort, IngressEndpoint, PortStats } from '../dataplane/services/index.js';
 import type { GatewayRow, RouteClientRow, RoutedNetworkRow } from '../features/routes/core/rows.js';
 import type { SavedChoices } from '../features/routes/core/selector.js';
+import type { Guest, GuestLinks } from '../features/guests/model/guest.js';
 import type { PortServiceRow } from './port-rows.js';
 
 /** Version of `RowTypes`. An agent replaces a process of another version. */
@@ -35,6 +36,8 @@ export interface LinkRow {
   readonly mtuBytes: number;
   readonly addresses: readonly string[];
   readonly omitsLinkLocal: boolean;
+  /** Set if the link stands in for a virtual machine. */
+  readonly guest?: GuestLinks;
 }
 
 /** The rows that the agent writes. A table with one row has it under the empty key. */
@@ -66,6 +69,8 @@ interface AgentRowTypes extends TableRowTypes {
     readonly search?: readonly string[];
     /** Set for a user's container, which may have the engine's resolver too. */
     readonly hasSecondAddress?: boolean;
+    /** Set for a virtual machine, whose resolver is at its gateway. The row's key is then the name of its port. */
+    readonly guest?: Guest;
     /** Set for a task without an overlay. Only stored for the next agent. */
     readonly taskId?: string;
   };

@@ -19,7 +19,10 @@ const attachment = z.object({
     z.object({ kind: z.literal('netns'), path: z.string() }),
     z.object({ kind: z.literal('pid'), pid: z.number().int() }),
     z.object({ kind: z.literal('host') }),
+    z.object({ kind: z.literal('tap'), name: z.string() }),
   ]),
+  /** Set for a TAP: see `GuestLinks.gateways`. */
+  gateways: z.array(z.string()).optional(),
   /** `device:inode` of the namespace; detects a reused path or pid. */
   netnsId: z.string(),
   ifname: z.string(),

@@ -1,6 +1,7 @@
 import type { AttachTarget, DetachRequest, LocalAttachment } from '../../api/index.js';
 import { netnsPathOf, netnsPathOfPid, type TargetPorts } from '../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
+import type { Guest, GuestLinks } from '../../features/guests/model/guest.js';
 import type { AttachmentId, NetworkId } from '../../model/swarm-model.js';
 import type { SavedAttachment } from '../host/state-file.js';
 
@@ -43,8 +44,24 @@ export function netnsOf(target: AttachTarget): string | undefined {
     case 'pid':
       return netnsPathOfPid(target.pid);
     case 'host':
+    case 'tap':
       return undefined;
   }
+}
+
+/** Returns `undefined` unless the attachment is a virtual machine's. */
+export function guestLinksOf({
+  target,
+  ifname,
+  gateways = [],
+}: SavedAttachment): GuestLinks | undefined {
+  return target.kind === 'tap' ? { tap: target.name, port: ifname, gateways } : undefined;
+}
+
+export function guestOf(saved: SavedAttachment, mtuBytes: number): Guest | undefined {
+  const links = guestLinksOf(saved);
+  const { name, mac, addresses, networkId, networkName } = saved;
+  return links && { ...links, name, mac, addresses, mtuBytes, networkId, networkName };
 }
 
 export function matches({ saved, netns }: Attachment, request: DetachRequest): boolean {
@@ -53,6 +70,7 @@ export function matches({ saved, netns }: Attachment, request: DetachRequest): b
   if (network !== saved.networkName && network !== saved.networkId) return false;
   if (request.netns !== undefined && netns !== netnsPathOf(request.netns)) return false;
   if (request.pid !== undefined && netns !== netnsPathOfPid(request.pid)) return false;
+  if (request.tap !== undefined && guestLinksOf(saved)?.tap !== request.tap) return false;
   return request.host !== true || saved.target.kind === 'host';
 }
 

@@ -24,6 +24,7 @@ import type { Log } from '../host/log.js';
 import { currentIdentityOf, identifyNamespace } from '../host/namespaces.js';
 import type { SavedAttachment, StateFile } from '../host/state-file.js';
 import { type Assigned, type Attachment, matches, netnsOf, viewAttachment } from './attachment.js';
+import { checkGuestRequest, guestFieldsOf } from './attachment-guests.js';
 import { Convoy } from './convoy.js';
 import type { HostClient } from './host-client.js';
 import { linkOf, type PortLinks } from './port-links.js';
@@ -47,7 +48,7 @@ export interface AttachableNetwork {
   readonly vni: number;
   readonly attachable: boolean;
   readonly mtuBytes: number;
-  readonly subnets: readonly { readonly subnet: string }[];
+  readonly subnets: readonly { readonly subnet: string; readonly gateway: string }[];
   readonly isIngress: boolean;
 }
 
@@ -299,19 +300,14 @@ export class Attachments {
     refuseLongNames(name, aliases);
     const netns = netnsOf(target);
     const netnsId = identifyNamespace(netns);
-    const existing = this.list().find(
-      (a) => a.saved.netnsId === netnsId && a.saved.networkId === network.id,
-    );
-    if (existing !== undefined) {
-      throw invalidRequest(
-        `that namespace is already attached to ${network.name} (as ${existing.saved.ifname})`,
-      );
-    }
+    if (target.kind === 'tap') await checkGuestRequest(target.name, network, this.list());
+    else this.#refuseIfAttached(netnsId, network);
     const object = await this.#deps.session.attach({
       network: network.id,
       addresses: request.ip === undefined ? [] : [request.ip],
       name,
       aliases,
+      ...(request.mac !== undefined && { mac: request.mac }),
       key: randomUUID(),
     });
     try {
@@ -319,6 +315,7 @@ export class Attachments {
         ...savedOf(object, network, target),
         netnsId,
         ifname: request.ifname ?? freeLinkName(netns, netns === undefined ? 'shoal' : 'eth'),
+        ...(target.kind === 'tap' && guestFieldsOf(request, object, network)),
         ...(request.container !== undefined && { container: request.container }),
         ...(request.nameServers && { nameServers: [...request.nameServers] }),
         ...(request.search && { search: [...request.search] }),
@@ -329,6 +326,18 @@ export class Attachments {
     } catch (error) {
       await this.#release(object.id);
       throw error;
+    }
+  }
+
+  #refuseIfAttached(netnsId: string, network: AttachableNetwork): void {
+    const existing = this.list().find(
+      ({ saved }) =>
+        saved.target.kind !== 'tap' && saved.netnsId === netnsId && saved.networkId === network.id,
+    );
+    if (existing !== undefined) {
+      throw invalidRequest(
+        `that namespace is already attached to ${network.name} (as ${existing.saved.ifname})`,
+      );
     }
   }
 
@@ -477,6 +486,8 @@ function defaultName(target: AttachTarget, hostname: string): string {
       return `pid-${target.pid}`;
     case 'host':
       return hostname;
+    case 'tap':
+      return target.name;
   }
 }
 

@@ -1,7 +1,7 @@
 import type { DataClient } from '../../data-process/client.js';
 import type { LinkRow } from '../../data-process/rows.js';
 import { configureLink } from '../../dataplane/io/index.js';
-import type { Attachment } from './attachment.js';
+import { type Attachment, guestLinksOf } from './attachment.js';
 
 /** @param isIngress Whether its network is the ingress network. */
 export function linkOf(
@@ -9,6 +9,9 @@ export function linkOf(
   isIngress = false,
 ): LinkRow {
   const { netnsId, ifname: name, mac, addresses } = saved;
+  const guest = guestLinksOf(saved);
+  if (guest)
+    return { netns, netnsId, name, mac, mtuBytes, addresses: [], omitsLinkLocal: true, guest };
   // With a link-local address, its router solicitations and MLD reports would be flooded to the whole network.
   const omitsLinkLocal =
     assigned !== undefined && !isIngress && !addresses.some((cidr) => cidr.includes(':'));

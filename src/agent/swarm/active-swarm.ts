@@ -14,7 +14,13 @@ import { ownAddresses, underlayMtuBytes } from '../host/interfaces.js';
 import { currentIdentityOf } from '../host/namespaces.js';
 import { OwnLinks } from '../host/own-links.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
-import { type Attachment, netnsOf, toTargetPorts, viewAttachment } from '../network/attachment.js';
+import {
+  type Attachment,
+  guestOf,
+  netnsOf,
+  toTargetPorts,
+  viewAttachment,
+} from '../network/attachment.js';
 import { Attachments } from '../network/attachments.js';
 import { NodeDataplane } from '../network/dataplane.js';
 import { HostClient } from '../network/host-client.js';
@@ -205,10 +211,7 @@ export class ActiveSwarm implements SwarmParts {
         const network = findNetwork(this.assignments.networks, reference);
         return network && attachableNetwork(network, this.underlay, data.facts.canEncrypt);
       },
-      mtuBytes: (id) => {
-        const network = findNetwork(this.assignments.networks, id);
-        return network && segmentMtuBytes(network, this.underlay.mtuBytes, this.underlay.family);
-      },
+      mtuBytes: (id) => this.#mtuBytesOf(id),
       session,
       addPort: (attachment) => this.#addPort(attachment),
       changed: (attachment) => this.#onAttachmentChanged(attachment),
@@ -565,10 +568,17 @@ export class ActiveSwarm implements SwarmParts {
       );
   }
 
+  #mtuBytesOf(networkId: string): number | undefined {
+    const network = findNetwork(this.assignments.networks, networkId);
+    return network && segmentMtuBytes(network, this.underlay.mtuBytes, this.underlay.family);
+  }
+
   #nameServersOf(attachmentId: string, taskId: string | undefined) {
     const saved =
       this.attachments.list().find((one) => one.saved.id === attachmentId)?.saved ??
       this.#options.state.attachments.find(({ id }) => id === attachmentId);
+    const guest = saved && guestOf(saved, this.#mtuBytesOf(saved.networkId) ?? 0);
+    if (guest) return { requested: [], guest };
     if (saved?.container !== undefined)
       return {
         requested: saved.nameServers ?? [NAME_SERVER_ADDRESS],

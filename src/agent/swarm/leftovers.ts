@@ -2,12 +2,13 @@ import { attempt } from '../../base/attempt.js';
 import { type HostState, removeHostState } from '../../dataplane/host/index.js';
 import { deleteLink } from '../../dataplane/io/index.js';
 import { removeKernelPath } from '../../dataplane/kernel/index.js';
+import { removeGuestLinks } from '../../features/guests/io/guest-links.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import type { Runtime } from '../../runtime/index.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import { identifyNamespace } from '../host/namespaces.js';
 import type { SavedAttachment } from '../host/state-file.js';
-import { netnsOf } from '../network/attachment.js';
+import { guestLinksOf, netnsOf } from '../network/attachment.js';
 
 // Removal of what an earlier agent has left running.
 
@@ -42,6 +43,8 @@ export async function removeNetworking(
   attachments: readonly SavedAttachment[],
   host: HostState,
 ): Promise<void> {
+  for (const guest of attachments.flatMap((one) => guestLinksOf(one) ?? []))
+    await removeGuestLinks(guest);
   for (const { target, ifname } of attachments.filter(hasNamespace))
     await deleteLink(netnsOf(target), ifname);
   await deleteLink(undefined, INGRESS_IFNAME);

@@ -82,7 +82,7 @@ export interface TablePublisherOptions {
   readonly nameServersOf: (
     attachmentId: string,
     taskId: string | undefined,
-  ) => Pick<RowTypes['resolvers'], 'requested' | 'search' | 'hasSecondAddress'>;
+  ) => Pick<RowTypes['resolvers'], 'requested' | 'search' | 'hasSecondAddress' | 'guest'>;
   readonly paths: Pick<NodePaths, 'adapt' | 'noteRecord'>;
   readonly ingress: Pick<NodeIngress, 'update' | 'flush'>;
   readonly checks: Pick<NodeChecks, 'update'>;
@@ -417,10 +417,14 @@ export class TablePublisher {
     const attachment = this.#attachments.get(id);
     const port = attachment && localEndpointOf(attachment);
     const before = this.#serving.get(id);
-    const serving =
+    const own =
       port && attachment.state === 'up'
         ? { netns: attachment.netns, netnsId: attachment.saved.netnsId, record: port }
         : this.#inherited.get(id);
+    // A guest's link is in the host's namespace, but it must not share the host's resolver.
+    const isOnHost = own !== undefined && own.netns === undefined;
+    const guest = isOnHost && this.#options.nameServersOf(id, undefined).guest;
+    const serving = own && guest ? { ...own, netnsId: guest.port } : own;
     this.#reserves.set(id, this.#options.self, serving?.record);
     const endpoint = this.#withReserve(id, serving?.record ?? port);
     const networkId = endpoint?.networkId ?? '';

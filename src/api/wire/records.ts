@@ -145,13 +145,17 @@ export interface RecoverRequest {
 export type AttachTarget =
   | { readonly kind: 'netns'; readonly path: string }
   | { readonly kind: 'pid'; readonly pid: number }
-  | { readonly kind: 'host' };
+  | { readonly kind: 'host' }
+  /** A virtual machine behind a TAP device of the host. */
+  | { readonly kind: 'tap'; readonly name: string };
 
 export interface AttachRequest {
   /** Name, id or unique prefix of an id. */
   readonly network: string;
   readonly target: AttachTarget;
   readonly ip?: string;
+  /** Only for a TAP: the guest's MAC. */
+  readonly mac?: string;
   readonly name?: string;
   readonly aliases: readonly string[];
   /** Interface name in the target namespace; absent: chosen by the agent. */
@@ -178,6 +182,7 @@ export interface DetachRequest {
   readonly netns?: string;
   readonly pid?: number;
   readonly host?: boolean;
+  readonly tap?: string;
 }
 
 export interface LocalAttachment extends Omit<AttachmentObject, keyof ObjectMeta | 'nodeId'> {

@@ -59,6 +59,8 @@ export interface AttachmentRequest {
   readonly network: string;
   /** Requested addresses, at most one per family. The allocator chooses the rest. */
   readonly addresses: readonly string[];
+  /** A virtual machine's own MAC. By default it is derived from the address. */
+  readonly mac?: string | undefined;
   readonly name: string;
   readonly aliases: readonly string[];
 }

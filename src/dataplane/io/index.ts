@@ -44,4 +44,4 @@ export { StaleDnat } from './stale-dnat.js';
 export { readStats, STATS_FIELDS } from './stats.js';
 export { catchStrayReplies } from './stray-replies.js';
 export { calls, check, configured, int32, isErrno, SysError, signalEventfd } from './sys.js';
-export { openPlainTap, openTap, VNET_HEADER_BYTES } from './tap.js';
+export { createGuestTap, openPlainTap, openTap, VNET_HEADER_BYTES } from './tap.js';

@@ -105,14 +105,19 @@ function returnTo(home: number): void {
   }
 }
 
+/** Creates an empty namespace. @returns The descriptor that keeps it alive, owned by the caller. */
+export function createNetns(): number {
+  return inNetns(OWN_NETNS, () => {
+    check(calls().unshare(CLONE_NEWNET), 'unshare');
+    return openNetns(OWN_NETNS);
+  });
+}
+
 /** Runs `work` with the path of an empty namespace, which ends with it. */
 export async function withNewNetns<Result>(
   work: (path: string) => Promise<Result>,
 ): Promise<Result> {
-  const fd = inNetns(OWN_NETNS, () => {
-    check(calls().unshare(CLONE_NEWNET), 'unshare');
-    return openNetns(OWN_NETNS);
-  });
+  const fd = createNetns();
   return work(`/proc/self/fd/${fd}`).finally(() => closeSync(fd));
 }
 

@@ -4,7 +4,7 @@ import { isIP, isIPv4 } from 'node:net';
 import ipaddr from 'ipaddr.js';
 import koffi from 'koffi';
 import { assert } from '../../base/assert.js';
-import type { Instruction } from '../wire/socket-filters.js';
+import { encodeInstructions, type Instruction } from '../wire/socket-filters.js';
 import {
   calls,
   check,
@@ -23,6 +23,7 @@ const SOL = { IP: 0, SOCKET: 1, TCP: 6, UDP: 17, IPV6: 41, PACKET: 263, NETLINK:
 /** The level and number of each option. */
 const OPTIONS = {
   SO_REUSEADDR: [SOL.SOCKET, 2],
+  SO_BROADCAST: [SOL.SOCKET, 6],
   SO_RCVBUF: [SOL.SOCKET, 8],
   SO_NO_CHECK: [SOL.SOCKET, 11],
   SO_PRIORITY: [SOL.SOCKET, 12],
@@ -113,12 +114,7 @@ export function attachFilter(
   const program = Buffer.from(new ArrayBuffer(head + 8 * filter.length));
   program.writeUInt16LE(filter.length, 0);
   program.writeBigUInt64LE(koffi.address(program) + BigInt(head), 8);
-  for (const [index, [code, ifTrue, ifFalse, operand]] of filter.entries()) {
-    const at = head + 8 * index;
-    program.writeUInt16LE(code, at);
-    program.set([ifTrue, ifFalse], at + 2);
-    program.writeUInt32LE(operand, at + 4);
-  }
+  program.set(encodeInstructions(filter), head);
   setSocketOption(fd, option, program.subarray(0, head));
 }
 

@@ -1,3 +1,4 @@
+import { closeSync } from 'node:fs';
 import { assert } from '../../base/assert.js';
 import { inNetnsOrHere } from './netns.js';
 import {
@@ -16,6 +17,7 @@ import {
 // linux/if_tun.h
 const TUNSETIFF = 0x4004_54ca;
 const TUNSETPERSIST = 0x4004_54cb;
+const TUNSETOWNER = 0x4004_54cc;
 const TUNSETOFFLOAD = 0x4004_54d0;
 const TUNSETVNETHDRSZ = 0x4004_54d8;
 const TUNSETIFINDEX = 0x4004_54da;
@@ -86,6 +88,15 @@ function openDevice(
 /** Creates a TAP, or a TUN for `ip`, without offloads or virtio-net headers. It ends with the descriptor. */
 export function openPlainTap(name: string, framing: 'ethernet' | 'ip'): number {
   return openDevice({ name }, framing === 'ip' ? IFF_TUN : IFF_TAP, () => {});
+}
+
+/** Creates a persistent TAP for a hypervisor. It belongs to root, because any user can open a TAP without an owner. */
+export function createGuestTap(name: string): void {
+  const configure = (fd: number) => {
+    check(calls().ioctlValue(fd, TUNSETOWNER, 0), 'TUNSETOWNER');
+    setTapPersistence(fd, true);
+  };
+  closeSync(openDevice({ name }, IFF_TAP | IFF_VNET_HDR, configure));
 }
 
 function setOffloads(fd: number, offloads: boolean): void {

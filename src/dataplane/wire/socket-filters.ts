@@ -46,3 +46,15 @@ export function matchAny(
     ]);
   return [...tests, DROP];
 }
+
+/** Encodes an array of `struct sock_filter`. */
+export function encodeInstructions(filter: readonly Instruction[]): Buffer {
+  const program = Buffer.alloc(8 * filter.length);
+  for (const [index, [code, ifTrue, ifFalse, operand]] of filter.entries()) {
+    const at = 8 * index;
+    program.writeUInt16LE(code, at);
+    program.set([ifTrue, ifFalse], at + 2);
+    program.writeUInt32LE(operand, at + 4);
+  }
+  return program;
+}

@@ -75,6 +75,7 @@ const agentMessageSchema = z.discriminatedUnion('kind', [
       key: z.string().min(1).max(NAME_CHARS_MAX),
       network: nameSchema,
       addresses: z.array(z.string().max(64)).max(2),
+      mac: z.string().max(17).optional(),
       name: nameSchema,
       aliases: z.array(nameSchema).max(ALIASES_MAX),
     }),

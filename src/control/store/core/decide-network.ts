@@ -1,3 +1,4 @@
+import { findMacProblem } from '../../../model/requested-mac.js';
 import { taskIdOfRouteKey } from '../../../features/https/model/http-routes.js';
 import { isPrefixWithin } from '../../../model/network-route-syntax.js';
 import {
@@ -216,6 +217,7 @@ export function createAttachment(
   checkNodeSupportsRoutes(node, network);
   if (state.attachmentsOf(nodeId).size >= ATTACHMENTS_PER_NODE_MAX)
     throw exhausted('attachment', `node ${nodeId} has ${ATTACHMENTS_PER_NODE_MAX} attachments`);
+  if (request.mac !== undefined) checkRequestedMac(state, network, request.mac);
   const plan = new AddressPlan(state, command.atMs);
   const addresses = plan.endpoint(network, request.addresses);
   const attachment: KeyedAttachment = {
@@ -227,12 +229,24 @@ export function createAttachment(
     name: request.name,
     aliases: request.aliases,
     addresses,
-    mac: plan.mac(network, addresses),
+    mac: request.mac ?? plan.mac(network, addresses),
   };
   return {
     id: attachment.id,
     changes: [change(state, 'attachment', attachment.id, attachment), ...plan.changes()],
   };
+}
+
+function checkRequestedMac(state: ReadonlyState, network: NetworkObject, mac: string): void {
+  const problem = findMacProblem(mac);
+  if (problem !== undefined) throw invalid(problem);
+  for (const id of state.addressesOn(network.id).values()) {
+    const holder = state.row('attachment', id);
+    if (holder?.mac === mac)
+      throw invalid(
+        `MAC address ${mac} is already in use by ${holder.name} on network ${network.spec.name}: detach that, or choose another`,
+      );
+  }
 }
 
 export function removeAttachment(

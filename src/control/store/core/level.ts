@@ -10,6 +10,7 @@ import { type LevelNeed, swarmLevelNeed } from '../../../model/label-levels.js';
 import { NETWORK_ROUTES_LEVEL } from '../../../model/network-routes.js';
 import { levelOfServing, READINESS_LEVEL } from '../../../model/readiness.js';
 import { DEPENDS_ON_LEVEL, RELEASES_LEVEL } from '../../../model/releases.js';
+import { REQUESTED_MAC_LEVEL } from '../../../model/requested-mac.js';
 import { SPANS_LEVEL } from '../../../model/run-spans.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
 import type { SwarmError } from '../../../model/swarm-error.js';
@@ -65,7 +66,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   ingress_move: 3,
   ingress_attach: 1,
   proxy_attach: 8,
-  attachment_create: 1,
+  attachment_create: ({ request }) => (request?.mac === undefined ? 1 : REQUESTED_MAC_LEVEL),
   attachment_remove: 1,
   secret_create: 1,
   secret_update: 1,

@@ -18,6 +18,8 @@ export interface LinkItem {
    * @returns False if the link is no longer needed; the items of its owner are then released.
    */
   readonly recreate?: () => Promise<boolean>;
+  /** The link's tc redirects, which its owner checks and sets. */
+  readonly redirects?: { isPresent(index: number): Promise<boolean>; apply(): Promise<void> };
 }
 
 interface AddressItem {

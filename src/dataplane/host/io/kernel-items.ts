@@ -158,6 +158,7 @@ export class KernelItems {
         if (link?.isUp !== true) return false;
         const { mac = link.mac, mtuBytes = link.mtuBytes } = item;
         if (mac !== link.mac || mtuBytes !== link.mtuBytes) return false;
+        if (item.redirects && !(await item.redirects.isPresent(link.index))) return false;
         if (item.portOf === undefined) return true;
         return link.master !== undefined && link.master === (await this.link(item.portOf))?.index;
       }
@@ -197,6 +198,7 @@ export class KernelItems {
     const netlink = this.#netlink;
     switch (item.kind) {
       case 'link':
+        await item.redirects?.apply();
         return this.#applyLink(item);
       case 'address':
         return setAddress(netlink, netlink.indexOf(item.link), item.cidr);

@@ -1,3 +1,4 @@
+import { encodeInstructions, type Instruction } from '../../wire/socket-filters.js';
 import {
   attribute,
   be16,
@@ -17,11 +18,12 @@ const TCMSG_INFO_OFFSET = 16;
 const TCA_KIND = 1;
 const TCA_OPTIONS = 2;
 const TCA_CHAIN = 11;
-const TCA_BPF = { FD: 6, NAME: 7, FLAGS: 8, ID: 11 };
+const TCA_BPF = { ACT: 1, OPS_LEN: 4, OPS: 5, FD: 6, NAME: 7, FLAGS: 8, ID: 11 };
 const TCA_BPF_FLAG_ACT_DIRECT = 1;
 const TCA_U32 = { SEL: 5, ACT: 7 };
 const TC_U32_TERMINAL = 1;
 const TCA_MIRRED_PARMS = 2;
+const TCA_EGRESS_REDIR = 1;
 const TCA_INGRESS_REDIR = 3;
 const TC_ACT_STOLEN = 4;
 const CLSACT = {
@@ -136,17 +138,63 @@ export async function setFilter(
     await netlink.change('mark a qdisc', RTM.NEWCHAIN, markOf(index), NLM_F_CREATE).catch(() => {});
 }
 
+const encodeKind = (name: string) => attribute(TCA_KIND, netlinkText(name));
+
+function encodeMirred(direction: number, to: number): Buffer {
+  const mirred = attribute(TCA_MIRRED_PARMS, u32(0, 0, TC_ACT_STOLEN, 0, 0, direction, to));
+  return attribute(1, encodeKind('mirred'), attribute(TCA_OPTIONS, mirred));
+}
+
+/** Redirects run after the programs of ranks 0 and 1, so that injected faults apply first. */
+const REDIRECT_PRIORITY = 30_000;
+const redirectInfo = (rank: number) => (REDIRECT_PRIORITY + rank) * 0x1_0000 + ETH_P_ALL;
+const redirectOf = (index: number, rank: number) =>
+  filterOf(index, 0, 'ingress', redirectInfo(rank));
+
+/**
+ * Transmits on the link `to` the frames that arrive on `from` and match a classic BPF filter. Replaces a redirect of the
+ * same rank atomically. If `to` is deleted, the frames are dropped.
+ */
+export async function setRedirect(
+  netlink: Netlink,
+  from: number,
+  rank: number,
+  filter: readonly Instruction[],
+  to: number,
+): Promise<void> {
+  await netlink
+    .create('add the qdisc clsact (module sch_ingress)', RTM.NEWQDISC, [
+      qdiscOf(from),
+      encodeKind('clsact'),
+    ])
+    .catch(ignoring('EEXIST'));
+  const options = attribute(
+    TCA_OPTIONS,
+    attribute(TCA_BPF.OPS_LEN, u32(filter.length).subarray(0, 2)),
+    attribute(TCA_BPF.OPS, encodeInstructions(filter)),
+    attribute(TCA_BPF.ACT, encodeMirred(TCA_EGRESS_REDIR, to)),
+  );
+  const what = 'add a tc filter (modules cls_bpf and act_mirred)';
+  await netlink.change(what, RTM.NEWTFILTER, [...redirectOf(from, rank), options], NLM_F_CREATE);
+}
+
+export async function hasRedirect(netlink: Netlink, index: number, rank: number): Promise<boolean> {
+  return (await listInfos(netlink, index, 'ingress')).includes(redirectInfo(rank));
+}
+
+export async function removeRedirect(netlink: Netlink, index: number, rank: number): Promise<void> {
+  await deleteFilter(netlink, redirectOf(index, rank));
+}
+
 /** Makes all packets that are sent on the new link `from` arrive on the link `to` instead. Needs no eBPF. */
 export async function redirectToIngress(netlink: Netlink, from: number, to: number): Promise<void> {
-  const kind = (name: string) => attribute(TCA_KIND, netlinkText(name));
-  await netlink.create('add the qdisc clsact', RTM.NEWQDISC, [qdiscOf(from), kind('clsact')]);
+  await netlink.create('add the qdisc clsact', RTM.NEWQDISC, [qdiscOf(from), encodeKind('clsact')]);
   // `struct tc_u32_sel` without keys matches every packet.
   const selector = attribute(TCA_U32.SEL, u32(TC_U32_TERMINAL, 0, 0, 0));
-  const mirred = attribute(TCA_MIRRED_PARMS, u32(0, 0, TC_ACT_STOLEN, 0, 0, TCA_INGRESS_REDIR, to));
-  const action = attribute(1, kind('mirred'), attribute(TCA_OPTIONS, mirred));
+  const action = encodeMirred(TCA_INGRESS_REDIR, to);
   await netlink.create('add a tc filter', RTM.NEWTFILTER, [
     u32(0, from, 0, CLSACT.egress, INFOS[0] as number),
-    kind('u32'),
+    encodeKind('u32'),
     attribute(TCA_OPTIONS, selector, attribute(TCA_U32.ACT, action)),
   ]);
 }

@@ -97,15 +97,16 @@ export interface LinkSettings {
   readonly master?: number | undefined;
   readonly alias?: string | undefined;
   readonly group?: number | undefined;
-  readonly isUp?: true | undefined;
+  readonly isUp?: boolean | undefined;
 }
 
 /** `struct ifinfomsg`. */
-const header = (index = 0, flags = 0) => u32(0, index, flags, flags);
+const header = (index = 0, isUp?: boolean) =>
+  u32(0, index, isUp ? IFF_UP : 0, isUp === undefined ? 0 : IFF_UP);
 
 function encodeSettings(settings: LinkSettings): Buffer[] {
   return [
-    header(settings.index, settings.isUp ? IFF_UP : 0),
+    header(settings.index, settings.isUp),
     attribute(IFLA.IFNAME, netlinkText(settings.name)),
     ...optional(IFLA.ADDRESS, settings.mac || undefined, macBytes),
     ...optional(IFLA.MTU, settings.mtuBytes, u32),

@@ -217,6 +217,8 @@ async function openClient(
   const port = choosePort(service, request);
   const existing = localEndpoints(swarm).flatMap((endpoint) => {
     const { saved, assigned, netns } = endpoint;
+    // The agent cannot open a socket inside a virtual machine.
+    if (saved.target.kind === 'tap') return [];
     const network = networks.find(({ id }) => id === saved.networkId);
     const identity = identifyEndpoint({ ...saved, service: assigned?.service }, false);
     if (network === undefined || !('name' in identity)) return [];

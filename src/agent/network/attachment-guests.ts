@@ -1,0 +1,44 @@
+/** The steps of attaching that apply only to a virtual machine. */
+import type { AttachRequest } from '../../api/index.js';
+import { isInSubnet, withoutPrefix } from '../../base/ip-address.js';
+import { assertUsableTap } from '../../features/guests/io/guest-links.js';
+import { guestPortName } from '../../features/guests/model/guest.js';
+import { invalidRequest } from '../../model/swarm-error.js';
+import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.js';
+import { type Attachment, matches } from './attachment.js';
+
+interface Network {
+  readonly name: string;
+  readonly subnets: readonly Pick<NetworkObject['subnets'][number], 'subnet' | 'gateway'>[];
+}
+
+export async function checkGuestRequest(
+  tap: string,
+  network: Network,
+  attachments: readonly Attachment[],
+): Promise<void> {
+  const existing = attachments.find((one) => matches(one, { tap }));
+  if (existing !== undefined)
+    throw invalidRequest(
+      `TAP ${tap} is already attached to ${existing.saved.networkName}: use one TAP for each network`,
+    );
+  if (network.subnets.every(({ subnet }) => subnet.includes(':')))
+    throw invalidRequest(
+      `network ${network.name} has no IPv4 subnet, which a guest needs for DHCP and DNS: use a dual-stack network`,
+    );
+  await assertUsableTap(tap);
+}
+
+export function guestFieldsOf(
+  request: AttachRequest,
+  { id, mac, addresses }: Pick<AttachmentObject, 'id' | 'mac' | 'addresses'>,
+  { subnets }: Network,
+) {
+  // A manager of release 0.6 or older ignores the field.
+  if (request.mac !== undefined && request.mac !== mac)
+    throw invalidRequest('the manager cannot assign a requested MAC address: upgrade all managers');
+  const gateways = subnets
+    .filter(({ subnet }) => addresses.some((cidr) => isInSubnet(withoutPrefix(cidr), subnet)))
+    .map(({ subnet, gateway }) => `${gateway}/${subnet.split('/')[1]}`);
+  return { ifname: guestPortName(id), gateways };
+}

@@ -1,0 +1,111 @@
+import { createSocket, type Socket } from 'node:dgram';
+import { closeSync } from 'node:fs';
+import { setNamespaceSysctls } from '../../../agent/host/namespace-sysctls.js';
+import { withoutPrefix } from '../../../base/ip-address.js';
+import type { Logger } from '../../../base/logger.js';
+import {
+  addVeth,
+  configured,
+  configureLink,
+  createNetns,
+  netnsIdentity,
+  openUdpInNetns,
+  removeLinks,
+  setSocketOption,
+  withNetlink,
+} from '../../../dataplane/io/index.js';
+import { answerDhcp } from '../core/lease.js';
+import { findIpv4, GATEWAY_MAC, type Guest, gatewayLinkNames } from '../model/guest.js';
+import { DHCP_PORTS, decodeDhcpRequest } from '../wire/dhcp.js';
+import { connectGuestLinks } from './guest-links.js';
+
+/** The overlay enforces the network's MTU, which can change, so the veths must not be the limit. */
+const VETH_MTU_BYTES = 65_520;
+const SYSCTLS = {
+  'net.ipv4.ip_forward': '1',
+  'net.ipv6.conf.all.forwarding': '1',
+  'net.ipv6.conf.default.disable_ipv6': '0',
+  'net.ipv6.conf.default.accept_dad': '0',
+};
+
+/**
+ * A guest's private gateway: an anonymous network namespace that has the network's reserved gateway address, and serves
+ * DHCP there. It holds no state and ends with this process; the next data process builds its own.
+ */
+export class GuestGateway {
+  readonly #fd = createNetns();
+  readonly netns = `/proc/self/fd/${this.#fd}`;
+  readonly netnsId = netnsIdentity(this.netns);
+  readonly #log: Logger;
+  #guest: Guest;
+  #dhcp: Socket | undefined;
+  #hasWarned = false;
+
+  constructor(guest: Guest, log: Logger) {
+    this.#guest = guest;
+    this.#log = log;
+  }
+
+  get address(): string {
+    return withoutPrefix(findIpv4(this.#guest.gateways));
+  }
+
+  /** Replaces the links of an earlier process's gateway. The guest reaches this one after `connect`. */
+  async open(): Promise<void> {
+    const { netns } = this;
+    const { gateways, mac, mtuBytes } = this.#guest;
+    const { downlink, uplink } = gatewayLinkNames(this.#guest);
+    setNamespaceSysctls(netns, SYSCTLS);
+    await withNetlink(undefined, async (netlink) => {
+      await removeLinks(netlink, [downlink, uplink]);
+      for (const name of [downlink, uplink]) {
+        const end = { name, mtuBytes: VETH_MTU_BYTES };
+        await addVeth(netlink, end, end, netns);
+      }
+    });
+    await configureLink(netns, { name: downlink, mac: GATEWAY_MAC, addresses: gateways });
+    // Routed packets enter the overlay from the guest's MAC, so they keep its identity and replies bypass the gateway.
+    await configureLink(netns, { name: uplink, mac, mtuBytes, omitsLinkLocal: true });
+    this.#openDhcp(downlink);
+  }
+
+  connect(): Promise<void> {
+    return connectGuestLinks(this.#guest);
+  }
+
+  async update(guest: Guest): Promise<void> {
+    this.#guest = guest;
+  }
+
+  close(): void {
+    this.#dhcp?.close();
+    closeSync(this.#fd);
+  }
+
+  #openDhcp(link: string): void {
+    const fd = configured(openUdpInNetns(this.netns, '0.0.0.0', DHCP_PORTS.server), (socket) => {
+      setSocketOption(socket, 'SO_BINDTODEVICE', Buffer.from(link));
+      setSocketOption(socket, 'SO_BROADCAST');
+      // virtio passes partial checksums on, which clients with packet sockets can take for corrupt.
+      setSocketOption(socket, 'SO_NO_CHECK');
+    });
+    this.#dhcp = createSocket('udp4', (message) => this.#onDhcp(message))
+      .on('error', ({ message }) => this.#log.debug({ error: message }, 'DHCP socket failed'))
+      .bind({ fd });
+  }
+
+  #onDhcp(message: Buffer): void {
+    const request = decodeDhcpRequest(message);
+    if (request === undefined) return;
+    const { tap, mac } = this.#guest;
+    if (request.mac !== mac && !this.#hasWarned) {
+      this.#hasWarned = true;
+      this.#log.warn(
+        { tap, expected: mac, found: request.mac },
+        "guest's MAC differs from its attachment's: attach it again with --mac",
+      );
+    }
+    const reply = answerDhcp(request, this.#guest, []);
+    if (reply) this.#dhcp?.send(reply.message, DHCP_PORTS.client, reply.to);
+  }
+}

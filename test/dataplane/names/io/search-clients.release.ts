@@ -1,0 +1,58 @@
+/** Resolves names with real resolver libraries and a task's `resolv.conf`. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { NAME_SERVER_ADDRESS, overlayResolvConf } from '../../../../src/model/resolv-conf.js';
+import { scratch } from '../../../e2e/support/lab.js';
+import { must } from '../../../e2e/support/process.js';
+import { enterNewNetns } from '../../../support/netns-fixture.js';
+import { skipUnless } from '../../../support/prerequisites.js';
+import { openSearchingResolver, SEARCH_CASES } from './search-fixture.js';
+
+const FILES = {
+  'resolv.conf': overlayResolvConf('search a.test b.test'),
+  'lookup.c': `#include <netdb.h>
+#include <stdio.h>
+int main(int count, char** args) {
+  struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found;
+  if (getaddrinfo(args[1], 0, &hints, &found)) return 0;
+  for (char text[64]; found; found = found->ai_next)
+    if (!getnameinfo(found->ai_addr, found->ai_addrlen, text, sizeof text, 0, 0, NI_NUMERICHOST)) puts(text);
+}`,
+  'lookup.go': `package main
+import ("fmt"; "net"; "os")
+func main() {
+  found, _ := net.LookupHost(os.Args[1])
+  for _, address := range found { fmt.Println(address) }
+}`,
+};
+const BUILDS = {
+  glibc: 'gcc -o glibc lookup.c',
+  musl: 'musl-gcc -static -o musl lookup.c',
+  go: 'GOCACHE=$PWD/cache go build -o go lookup.go',
+};
+const skip = skipUnless('root', 'gcc', 'musl-gcc', 'go');
+
+t.test('glibc, musl and Go agree', { skip, timeout: 0 }, async (t) => {
+  enterNewNetns();
+  const folder = scratch(t);
+  for (const [name, text] of Object.entries(FILES)) writeFileSync(join(folder, name), text);
+  const sh = (script: string) =>
+    must([
+      'unshare',
+      '--mount',
+      'sh',
+      '-ec',
+      `cd "$0"; mount --bind resolv.conf /etc/resolv.conf; ${script}`,
+      folder,
+    ]);
+  const asked = await openSearchingResolver(t, NAME_SERVER_ADDRESS, 53);
+  for (const [client, build] of Object.entries(BUILDS)) {
+    await sh(build);
+    for (const [name, expected, why] of SEARCH_CASES) {
+      const output = await sh(`GODEBUG=netdns=go ./${client} ${name}`);
+      t.strictSame(output.split('\n').filter(Boolean).sort(), expected, `${client}: ${why}`);
+    }
+  }
+  t.notMatch(asked.join(), /web/, 'service names stay local');
+});

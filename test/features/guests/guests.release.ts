@@ -1,0 +1,154 @@
+/** Virtual machines on overlays. node1 uses the kernel path, and node2 the userspace path. */
+import { createHash } from 'node:crypto';
+import { createServer } from 'node:net';
+import t, { type Test } from 'tap';
+import { openTcpListenerInNetns } from '../../../src/dataplane/io/index.js';
+import { refused, succeeded } from '../../e2e/support/assertions.js';
+import { type Attached, hostOf, shared, shoalArgv, TestLab } from '../../e2e/support/lab.js';
+import { cannotBoot } from '../../kernels/shell-guest.js';
+import { skipUnless } from '../../support/prerequisites.js';
+import { until } from '../../support/until.js';
+import { bootModel, bootQemu, RUN_DHCP, type Shell, withNames } from './machines.js';
+
+const skip = skipUnless('lab', 'native', 'busybox', 'curl', 'ping');
+const WAIT = { timeoutMs: 120_000, pollMs: 1000 };
+const MAC = '52:54:00:12:34:56';
+const BULK_BYTES = 2_000_000;
+
+const sharedLab = shared(async () => {
+  const lab = await TestLab.up(t, { nodes: 2 }, (index) =>
+    index === 1 ? ['--data-path-driver', 'native'] : [],
+  );
+  await lab.createNetwork('mesh', {
+    EnableIPv6: true,
+    IPAM: { Config: [{ Subnet: '10.9.0.0/24' }, { Subnet: 'fd09::/64' }] },
+  });
+  for (const [name, accepted] of [
+    ['web', 'attachment:vm'],
+    ['db', 'web'],
+  ])
+    await lab.on(
+      'node1',
+      ...shoalArgv,
+      ...`service create --name ${name} --network mesh --label shoal.accept=${accepted} host`.split(
+        ' ',
+      ),
+      ...'busybox nc -ll -p 80 -e /bin/echo hello'.split(' '),
+    );
+  const peers = [];
+  for (const node of ['node1', 'node2']) {
+    const peer = await lab.addEndpoint(t, node, 'mesh', { name: `peer-${node}` });
+    const echo = createServer({ allowHalfOpen: true }, (socket) =>
+      socket.on('error', () => {}).pipe(socket),
+    );
+    echo.listen({ fd: openTcpListenerInNetns(peer.netns.path, peer.address, 7) }).unref();
+    peers.push(peer);
+  }
+  return { lab, peers };
+});
+
+const fetchFrom = (sh: Shell, host: string) =>
+  sh(withNames(`curl -s --noproxy "*" -m 10 telnet://${host}:80 </dev/null || echo "exit $?"`));
+const reachesWeb = (sh: Shell) =>
+  until('the guest reaches web', WAIT, async () => (await fetchFrom(sh, 'web')) === 'hello');
+
+async function checkTraffic(t: Test, sh: Shell, { addresses }: Attached) {
+  const { peers } = await sharedLab();
+  t.equal(await sh(RUN_DHCP), `${addresses[0]} mtu=1450 dns=10.9.0.1 name=vm.mesh router= routes=`);
+  await sh(`ip address add ${addresses[1]} dev eth0 nodad`);
+  t.equal(await fetchFrom(sh, 'web'), 'hello', 'a VIP, by name');
+  t.equal(await fetchFrom(sh, 'tasks.web'), 'hello', 'a task');
+  t.equal(await fetchFrom(sh, 'db'), 'exit 7', 'the policy refuses the guest');
+  t.match(
+    await sh(withNames('RES_OPTIONS=use-vc getent ahostsv4 vm')),
+    hostOf(addresses[0]),
+    'DNS over TCP',
+  );
+  const digest = createHash('md5').update(Buffer.alloc(BULK_BYTES)).digest('hex');
+  for (const { netns, address } of peers) {
+    for (const own of addresses.map(hostOf))
+      t.equal(await netns.ping(own, { timeoutMs: 30_000 }), 1, `${address} reaches ${own}`);
+    t.match(
+      await sh(`head -c ${BULK_BYTES} /dev/zero | busybox nc ${address} 7 | md5sum`),
+      digest,
+      'bulk TCP',
+    );
+  }
+}
+
+async function checkRestarts(t: Test, sh: Shell, node: string) {
+  const { lab } = await sharedLab();
+  const options = node === 'node2' ? ({ driver: 'native' } as const) : {};
+  const findDataProcess = async () =>
+    (await lab.status(node)).proxies?.find(({ retired }) => !retired)?.pid;
+  await lab.lab.stopAgent(node, 'SIGKILL');
+  t.equal(await fetchFrom(sh, 'web'), 'hello', 'while the agent is down');
+  await lab.lab.startAgent(node, options);
+  const pid = await until('the agent is back', WAIT, findDataProcess);
+  t.equal(await fetchFrom(sh, 'web'), 'hello', 'after its restart');
+  process.kill(pid, 'SIGKILL');
+  t.ok(await reachesWeb(sh), 'after a crash of the data process');
+  t.match(await sh(RUN_DHCP), 'dns=10.9.0.1');
+}
+
+for (const [kind, boot, node, lacks] of [
+  ['model', bootModel, 'node1', skip],
+  ['model', bootModel, 'node2', skip],
+  ['qemu', bootQemu, 'node1', skip || cannotBoot],
+  ['qemu', bootQemu, 'node2', skip || cannotBoot],
+] as const)
+  t.test(`a ${kind} guest on ${node}`, { skip: lacks, timeout: 0 }, async (t) => {
+    const { lab } = await sharedLab();
+    const network = async (line: string) =>
+      succeeded(t, await lab.shoal(node, 'network', ...line.split(' ')));
+    const attached: Attached = JSON.parse(
+      await network(`attach mesh --tap vm0 --name vm --mac ${MAC} --json`),
+    );
+    const nic = { netns: `/run/netns/${lab.lab.node(node).netns}`, tap: 'vm0', mac: MAC };
+    await t.test('first boot', { timeout: 0 }, async (t) => {
+      const sh = await boot(t, nic);
+      await checkTraffic(t, sh, attached);
+      await checkRestarts(t, sh, node);
+      await lab.on(node, ...'tc qdisc del dev vm0 clsact'.split(' '));
+      t.ok(await reachesWeb(sh), 'deleted redirects are restored');
+    });
+    await t.test('second boot', { timeout: 0 }, async (t) => {
+      if (kind === 'model') await lab.on(node, 'ip', 'link', 'del', 'vm0');
+      await until('the TAP is free', WAIT, async () =>
+        /vm0: <NO-CARRIER/.test(await lab.on(node, 'ip', 'link')),
+      );
+      const sh = await boot(t, nic);
+      t.match(await sh(RUN_DHCP), `${attached.addresses[0]} `);
+      t.ok(await reachesWeb(sh));
+    });
+    await network('detach mesh --tap vm0');
+    t.notMatch(await lab.on(node, 'ip', 'link'), /vm0|shoalg/, 'no link is left');
+  });
+
+t.test("an operator's TAP, and invalid requests", { skip, timeout: 0 }, async (t) => {
+  const { lab } = await sharedLab();
+  const sh = (script: string) => lab.on('node1', 'sh', '-ec', script);
+  const attach = (node: string, flags: string) =>
+    lab.shoal(node, 'network', 'attach', 'mesh', ...flags.split(' '));
+  await sh(
+    'ip tuntap add own mode tap user 1000 multi_queue; ip tuntap add vpn mode tap; ip address add 192.0.2.1/24 dev vpn',
+  );
+  succeeded(t, await attach('node1', `--tap own --mac ${MAC}`));
+  t.match(succeeded(t, await attach('node1', '--tap second')), / second .* 02:42:/);
+  t.match(await sh('ip tuntap'), /^second: .* user 0/m, 'only root can open a new TAP');
+  t.notMatch(
+    await sh('ss -lun; ip route'),
+    /127\.0\.0\.11|10\.9\.0\./,
+    'the host gets no resolver or route',
+  );
+  succeeded(t, await attach('node1', '--host'));
+  refused(t, await attach('node1', '--tap own'), /already attached/);
+  refused(t, await attach('node1', '--tap eth0'), /not a TAP/);
+  refused(t, await attach('node1', '--tap vpn'), /has an IP address/);
+  refused(t, await attach('node2', `--tap vm1 --mac ${MAC}`), /already in use by own/);
+  succeeded(t, await lab.shoal('node1', 'network', 'detach', 'mesh', '--tap', 'own'));
+  t.match(
+    await sh('ip -br link show own; tc filter show dev own ingress'),
+    /<BROADCAST,MULTICAST>$/,
+  );
+});
