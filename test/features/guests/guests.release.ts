@@ -60,7 +60,7 @@ async function checkTraffic(t: Test, sh: Shell, { addresses }: Attached) {
   t.equal(await fetchFrom(sh, 'tasks.web'), 'hello', 'a task');
   t.equal(await fetchFrom(sh, 'db'), 'exit 7', 'the policy refuses the guest');
   t.match(
-    await sh(withNames('RES_OPTIONS=use-vc getent ahostsv4 vm')),
+    await sh(withNames('RES_OPTIONS=use-vc getent ahostsv4 vm.mesh')),
     hostOf(addresses[0]),
     'DNS over TCP',
   );
@@ -122,7 +122,7 @@ for (const [kind, boot, node, lacks] of [
       t.ok(await reachesWeb(sh));
     });
     await network('detach mesh --tap vm0');
-    t.notMatch(await lab.on(node, 'ip', 'link'), /vm0|shoalg/, 'no link is left');
+    t.notMatch(await lab.on(node, 'ip', 'link'), /vm0|shoal-g\w{7}/, 'no link is left');
   });
 
 t.test("an operator's TAP, and invalid requests", { skip, timeout: 0 }, async (t) => {

@@ -22,7 +22,7 @@ export interface Guest extends GuestLinks {
 }
 
 /** Leaves room for the suffixes of `gatewayLinkNames` within the 15 bytes of a link name. */
-export const guestPortName = (attachmentId: string) => `shoalg${attachmentId.slice(0, 8)}`;
+export const guestPortName = (attachmentId: string) => `shoal-g${attachmentId.slice(0, 7)}`;
 
 /** The gateway's two veths: one faces the guest, and the other the overlay. Both ends of a veth have the same name. */
 export const gatewayLinkNames = ({ port }: GuestLinks) => ({
