@@ -112,6 +112,7 @@ export class NodeNetwork {
       send: (peer, bytes) =>
         dataplane.commandPaths({ kind: 'control', peer, bytes: new Uint8Array(bytes) }),
     });
+    options.listeners.guests.followRoutes(this.routes);
     this.reach = new ReachFilter(host, this.egress, () => [...rows.of('reach').values()]);
   }
 

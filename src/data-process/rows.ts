@@ -11,9 +11,9 @@ import type {
 } from '../dataplane/overlay/index.js';
 import type { Detour, LocalNode, PeerEntry, SavedPaths } from '../dataplane/paths/index.js';
 import type { HostModePort, IngressEndpoint, PortStats } from '../dataplane/services/index.js';
+import type { Guest, GuestLinks } from '../features/guests/model/guest.js';
 import type { GatewayRow, RouteClientRow, RoutedNetworkRow } from '../features/routes/core/rows.js';
 import type { SavedChoices } from '../features/routes/core/selector.js';
-import type { Guest, GuestLinks } from '../features/guests/model/guest.js';
 import type { PortServiceRow } from './port-rows.js';
 
 /** Version of `RowTypes`. An agent replaces a process of another version. */

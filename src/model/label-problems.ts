@@ -1,5 +1,5 @@
-import { DSCP_OPTION } from './dscp.js';
 import { isSlipOf, nearestWord } from '../base/nearest-word.js';
+import { DSCP_OPTION } from './dscp.js';
 import {
   invalidLabels,
   isLabelName,

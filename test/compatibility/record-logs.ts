@@ -18,7 +18,14 @@ import {
   TRUST,
   taskId,
 } from '../control/store/core/commands.js';
-import { clusterCreate, networkId, networkSpec, node, nodeId } from '../control/support.js';
+import {
+  attachmentId,
+  clusterCreate,
+  networkId,
+  networkSpec,
+  node,
+  nodeId,
+} from '../control/support.js';
 import { ALERT_SETTINGS, makeAlert } from '../features/alerts/samples.js';
 import { fc } from '../support/properties.js';
 import { play, writeLogs } from './golden-log.js';
@@ -244,6 +251,30 @@ function* olderSite(): Generator<CommandBody> {
   yield { kind: 'service_create', id: serviceId(30), spec };
 }
 
+/** From level 10 on each log has a guest with its own MAC, and a second request for that MAC. */
+function* guestMacs(): Generator<CommandBody> {
+  yield { kind: 'node_create', node: node(nodeId(60)) };
+  yield {
+    kind: 'network_create',
+    id: networkId(60),
+    spec: networkSpec('guests', { attachable: true }),
+  };
+  const wish = {
+    network: 'guests',
+    addresses: [],
+    name: 'vm',
+    aliases: [],
+    mac: '52:54:00:00:00:01',
+  };
+  for (const n of [60, 61])
+    yield {
+      kind: 'attachment_create',
+      id: attachmentId(n),
+      nodeId: nodeId(60),
+      request: { ...wish, key: `vm${n}` },
+    };
+}
+
 /** From level 10 on each log opens two alerts, closes one, and changes a setting. */
 function* sentAlerts(state: ReadonlyState): Generator<CommandBody> {
   const kind = 'alert_record';
@@ -314,6 +345,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   }
   if (level > 8) for (const body of movedPort(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of sharedVolume()) yield { ...body, atMs: COMMANDS };
+  if (level > 9) for (const body of guestMacs()) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of sentAlerts(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of backupRuns(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of routedNetworks(state)) yield { ...body, atMs: COMMANDS };

@@ -64,10 +64,14 @@ t.test('what a kernel VXLAN peer reaches', { skip, timeout: 0 }, async (t) => {
       ),
     );
   t.equal(await connect(await resolve('tasks.web')), 'hello\n', 'a task that accepts any');
-  t.match(await connect(await resolve('tasks.db')), /refused/, 'a task with other rules');
+  t.match(await connect(await resolve('tasks.db')), /timed out/, 'a task with other rules');
   t.match(await connect(await resolve('web')), /No route to host|timed out/, 'a VIP');
   t.match(await connect('10.9.0.1', '53'), /No route to host/, 'the gateway address');
   t.equal(await connect(lab.address('node3'), '8080'), 'hello\n', 'a published port');
   await peer.must(['ip', 'link', 'set', 'vx0', 'address', '02:00:00:00:00:10']);
-  t.equal(await peer.ping(await resolve('node1')), 0, 'from an unlisted MAC');
+  t.equal(
+    await peer.ping(await resolve('node1'), { timeoutMs: 20_000 }),
+    1,
+    'replies to an unlisted MAC are flooded',
+  );
 });

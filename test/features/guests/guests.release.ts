@@ -4,7 +4,8 @@ import { createServer } from 'node:net';
 import t, { type Test } from 'tap';
 import { openTcpListenerInNetns } from '../../../src/dataplane/io/index.js';
 import { refused, succeeded } from '../../e2e/support/assertions.js';
-import { type Attached, hostOf, shared, shoalArgv, TestLab } from '../../e2e/support/lab.js';
+import { type Attached, hostOf, shared, shoalArgv } from '../../e2e/support/lab.js';
+import { DEVICE, FAMILIES, LANS, lanAddress, startRouteLab } from '../../e2e/support/route-lab.js';
 import { cannotBoot } from '../../kernels/shell-guest.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { until } from '../../support/until.js';
@@ -16,9 +17,7 @@ const MAC = '52:54:00:12:34:56';
 const BULK_BYTES = 2_000_000;
 
 const sharedLab = shared(async () => {
-  const lab = await TestLab.up(t, { nodes: 2 }, (index) =>
-    index === 1 ? ['--data-path-driver', 'native'] : [],
-  );
+  const { lab, changeRoutes } = await startRouteLab(t, ['auto', 'native']);
   await lab.createNetwork('mesh', {
     EnableIPv6: true,
     IPAM: { Config: [{ Subnet: '10.9.0.0/24' }, { Subnet: 'fd09::/64' }] },
@@ -44,7 +43,7 @@ const sharedLab = shared(async () => {
     echo.listen({ fd: openTcpListenerInNetns(peer.netns.path, peer.address, 7) }).unref();
     peers.push(peer);
   }
-  return { lab, peers };
+  return { lab, peers, changeRoutes };
 });
 
 const fetchFrom = (sh: Shell, host: string) =>
@@ -74,6 +73,35 @@ async function checkTraffic(t: Test, sh: Shell, { addresses }: Attached) {
       'bulk TCP',
     );
   }
+}
+
+/** Both nodes have a LAN with the same subnets. A device greets with the name of its site. */
+async function checkRoutes(t: Test, sh: Shell) {
+  const { changeRoutes } = await sharedLab();
+  const expectGreeting = async (pattern: RegExp) => {
+    for (const family of FAMILIES) {
+      const script = `busybox nc -w 3 ${lanAddress(family, DEVICE)} 80 </dev/null 2>&1 || true`;
+      t.ok(
+        await until(`IPv${family}: ${pattern}`, WAIT, async () => pattern.test(await sh(script))),
+      );
+    }
+  };
+  await sh(`ip route add ${LANS[1]} via fd09::1`);
+  for (const [node, site] of [
+    ['node2', /^a /],
+    ['node1', /^b /],
+  ] as const) {
+    await changeRoutes(
+      'mesh',
+      LANS.map((lan) => `${lan} via ${node}`),
+    );
+    await until('the lease has the route', WAIT, async () =>
+      (await sh(RUN_DHCP)).endsWith(`routes=${LANS[0]} 10.9.0.1`),
+    );
+    await expectGreeting(site);
+    await changeRoutes('mesh', [], LANS);
+  }
+  await expectGreeting(/unreachable/);
 }
 
 async function checkRestarts(t: Test, sh: Shell, node: string) {
@@ -109,6 +137,7 @@ for (const [kind, boot, node, lacks] of [
       const sh = await boot(t, nic);
       await checkTraffic(t, sh, attached);
       await checkRestarts(t, sh, node);
+      await checkRoutes(t, sh);
       await lab.on(node, ...'tc qdisc del dev vm0 clsact'.split(' '));
       t.ok(await reachesWeb(sh), 'deleted redirects are restored');
     });

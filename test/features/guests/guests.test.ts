@@ -4,7 +4,7 @@ import { levelRefusal } from '../../../src/control/store/core/level.js';
 import { answerDhcp } from '../../../src/features/guests/core/lease.js';
 import type { Guest } from '../../../src/features/guests/model/guest.js';
 import { decodeDhcpRequest } from '../../../src/features/guests/wire/dhcp.js';
-import { attachmentId, Bench, nodeId } from '../../control/support.js';
+import { attachmentId, Bench, node, nodeId } from '../../control/support.js';
 import { fc } from '../../support/properties.js';
 
 const mac = '52:54:00:ab:cd:ef';
@@ -104,6 +104,7 @@ t.test('the API checks the TAP and the MAC', async (t) => {
 
 t.test('a requested MAC is unique in its network, and needs level 10', async (t) => {
   const bench = new Bench();
+  bench.do({ kind: 'node_create', node: node(nodeId(1)) });
   const [first, second] = [
     bench.network(1, { attachable: true }),
     bench.network(2, { attachable: true }),

@@ -1,4 +1,3 @@
-import { findMacProblem } from '../../../model/requested-mac.js';
 import { taskIdOfRouteKey } from '../../../features/https/model/http-routes.js';
 import { isPrefixWithin } from '../../../model/network-route-syntax.js';
 import {
@@ -8,6 +7,7 @@ import {
   ROUTES_LABEL,
   readRoutes,
 } from '../../../model/network-routes.js';
+import { findMacProblem } from '../../../model/requested-mac.js';
 import { compareTaskStates } from '../../../model/service-model.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import type { KeyedAttachment } from '../../wire/model.js';

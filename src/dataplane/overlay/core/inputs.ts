@@ -1,9 +1,9 @@
 /** What the tables are derived from, and the decisions that depend on one input alone. */
 
 import ipaddr from 'ipaddr.js';
-import { DSCP_OPTION, parseDscpOption } from '../../../model/dscp.js';
 import { attempt } from '../../../base/attempt.js';
 import { compareText } from '../../../base/collections.js';
+import { DSCP_OPTION, parseDscpOption } from '../../../model/dscp.js';
 import {
   type EncryptionFields,
   isSwitching,

@@ -1,5 +1,5 @@
-import { copiesDscp } from '../../../model/dscp.js';
 import { assert } from '../../../base/assert.js';
+import { copiesDscp } from '../../../model/dscp.js';
 import { TokenBucket } from '../../core/token-bucket.js';
 import { type Mac, macHigh, macLow, macOf } from '../../wire/ethernet.js';
 import {

@@ -8,12 +8,17 @@ import {
   configured,
   configureLink,
   createNetns,
+  MAIN_TABLE,
   netnsIdentity,
   openUdpInNetns,
   removeLinks,
+  setNeighbor,
+  setRoute,
   setSocketOption,
   withNetlink,
 } from '../../../dataplane/io/index.js';
+import { setClientRoutes } from '../../routes/io/client-namespace.js';
+import type { RouteNextHop } from '../../routes/io/network-routes.js';
 import { answerDhcp } from '../core/lease.js';
 import { findIpv4, GATEWAY_MAC, type Guest, gatewayLinkNames } from '../model/guest.js';
 import { DHCP_PORTS, decodeDhcpRequest } from '../wire/dhcp.js';
@@ -29,8 +34,8 @@ const SYSCTLS = {
 };
 
 /**
- * A guest's private gateway: an anonymous network namespace that has the network's reserved gateway address, and serves
- * DHCP there. It holds no state and ends with this process; the next data process builds its own.
+ * A guest's private gateway: an anonymous network namespace that has the network's reserved gateway address. It serves
+ * DHCP, and forwards routed prefixes to their selected gateways. It holds no state and ends with this process.
  */
 export class GuestGateway {
   readonly #fd = createNetns();
@@ -39,6 +44,7 @@ export class GuestGateway {
   readonly #log: Logger;
   #guest: Guest;
   #dhcp: Socket | undefined;
+  #prefixes: readonly string[] = [];
   #hasWarned = false;
 
   constructor(guest: Guest, log: Logger) {
@@ -73,8 +79,24 @@ export class GuestGateway {
     return connectGuestLinks(this.#guest);
   }
 
-  async update(guest: Guest): Promise<void> {
+  async update(guest: Guest, hops: readonly RouteNextHop[]): Promise<void> {
     this.#guest = guest;
+    this.#prefixes = hops.map(({ prefix }) => prefix);
+    const { uplink } = gatewayLinkNames(guest);
+    // The uplink has no subnet and receives nothing, so each next hop needs a host route and a static neighbour entry.
+    await withNetlink(this.netns, async (netlink) => {
+      const link = netlink.indexOf(uplink);
+      for (const { address, mac } of hops.flatMap(({ gateway }) => gateway ?? [])) {
+        const destination = `${address}/${address.includes(':') ? 128 : 32}`;
+        await setNeighbor(netlink, link, address, mac);
+        await setRoute(netlink, { destination, table: MAIN_TABLE, link, isDirect: true });
+      }
+    });
+    const routes = hops.map(({ prefix, gateway }) => ({
+      destination: prefix,
+      nextHop: gateway && { gateway: gateway.address, linkAddress: '' },
+    }));
+    await setClientRoutes(this.netns, routes, uplink);
   }
 
   close(): void {
@@ -105,7 +127,7 @@ export class GuestGateway {
         "guest's MAC differs from its attachment's: attach it again with --mac",
       );
     }
-    const reply = answerDhcp(request, this.#guest, []);
+    const reply = answerDhcp(request, this.#guest, this.#prefixes);
     if (reply) this.#dhcp?.send(reply.message, DHCP_PORTS.client, reply.to);
   }
 }

@@ -3,6 +3,7 @@ import { errorMessage } from '../../../base/error.js';
 import { KeyedQueue } from '../../../base/io/operation-queue.js';
 import type { Logger } from '../../../base/logger.js';
 import type { NameServers, NamespaceNames } from '../../../data-process/name-servers.js';
+import type { NetworkRoutes } from '../../routes/io/network-routes.js';
 import { GuestGateway } from './guest-gateway.js';
 
 const RETRY_MS = 5000;
@@ -16,6 +17,7 @@ export class GuestGateways {
   readonly #open = new Map<string, GuestGateway>();
   readonly #retrying = new Set<string>();
   readonly #steps = new KeyedQueue<string>();
+  #routes: NetworkRoutes | undefined;
 
   constructor(servers: NameServers, log: Logger) {
     this.#servers = servers;
@@ -30,6 +32,13 @@ export class GuestGateways {
     }
     setOrDelete(this.#wanted, key, names);
     this.#schedule(key);
+  }
+
+  followRoutes(routes: NetworkRoutes): void {
+    this.#routes = routes;
+    routes.onChange.add(() => {
+      for (const key of this.#wanted.keys()) this.#schedule(key);
+    });
   }
 
   idle(): Promise<void> {
@@ -54,7 +63,7 @@ export class GuestGateways {
     this.#open.set(key, gateway);
     if (existing === undefined) await gateway.open();
     this.#servers.setAt(gateway.netnsId, gateway.address, { ...names, netns: gateway.netns });
-    await gateway.update(guest);
+    await gateway.update(guest, this.#routes?.nextHops(guest.networkId) ?? []);
     if (existing === undefined) await gateway.connect();
   }
 
@@ -62,7 +71,7 @@ export class GuestGateways {
     const tap = this.#wanted.get(key)?.guest?.tap;
     this.#remove(key);
     if (tap === undefined || this.#retrying.has(key)) return;
-    this.#log.warn({ tap, error: errorMessage(error) }, 'guest has no DHCP and DNS, retrying');
+    this.#log.warn({ tap, error: errorMessage(error) }, 'guest gateway failed, retrying');
     this.#retrying.add(key);
     setTimeout(() => {
       this.#retrying.delete(key);

@@ -49,14 +49,20 @@ async function listOwnRoutes(netlink: Netlink): Promise<Map<string, OwnRoute>> {
  * Each destination also gets an `unreachable` route with a higher metric. It belongs to no link, so packets cannot fall
  * back to the local node's egress when the overlay link goes down or no gateway is left.
  *
+ * @param linkName The link of all next hops, if it has no address.
  * @throws SysError of the first route that failed, after trying all.
  */
-export function setClientRoutes(netns: string, routes: readonly ClientRoute[]): Promise<void> {
+export function setClientRoutes(
+  netns: string,
+  routes: readonly ClientRoute[],
+  linkName?: string,
+): Promise<void> {
   return withNetlink(netns, async (netlink) => {
     const stale = await listOwnRoutes(netlink);
     const links = new Map(queryAddresses(netlink).map(({ address, index }) => [address, index]));
     const wanted = routes.flatMap(({ destination, nextHop }): OwnRoute[] => {
-      const link = nextHop && links.get(nextHop.linkAddress);
+      const link =
+        nextHop && (linkName ? netlink.indexOf(linkName) : links.get(nextHop.linkAddress));
       const via = link === undefined ? [] : [{ destination, link, gateway: nextHop?.gateway }];
       return [...via, { destination, link: 0, gateway: undefined }];
     });

@@ -10,6 +10,7 @@ import type { RowTable, RowTypes } from '../../../data-process/rows.js';
 import { type NetworkRoute, readRoutes } from '../../../model/network-routes.js';
 import type { ServiceEntry } from '../../../model/service-model.js';
 import type { Labels, NetworkObject } from '../../../model/swarm-model.js';
+import { guestPortName } from '../../guests/model/guest.js';
 import { readReach } from '../../policy/index.js';
 import {
   type GatewayRow,
@@ -78,7 +79,8 @@ export class RouteRows implements TableFollower {
       if (local === undefined) continue;
       const routes = readRoutes(network).map((route) => this.#toRow(network.id, route));
       const users = local.flatMap(([id, one]) => (this.#isRouteClient(id, one) ? one : []));
-      const hasClients = users.length > 0;
+      const hasGuests = local.some(([id]) => data.rows.of('resolvers').has(guestPortName(id)));
+      const hasClients = users.length > 0 || hasGuests;
       networks.set(network.id, { vni: network.vni, routes: routes.sort(longestFirst), hasClients });
       clients.push(...users);
       const { netns, netnsId = '' } = local.find(([, { record }]) => record.isGateway)?.[1] ?? {};
