@@ -5,6 +5,7 @@ import { floatingProblems } from './floating/problems.js';
 import { httpsProblems } from './https/problems.js';
 import { jobsProblems } from './jobs/problems.js';
 import { policyProblems } from './policy/problems.js';
+import { routesProblems } from './routes/problems.js';
 import { volumesProblems } from './volumes/problems.js';
 
 /** The features with rules of their own. The rules run in the order of their codes, not of this list. */
@@ -16,4 +17,5 @@ export const FEATURE_PROBLEMS: readonly FeatureProblems[] = [
   jobsProblems,
   floatingProblems,
   policyProblems,
+  routesProblems,
 ];

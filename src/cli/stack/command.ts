@@ -39,6 +39,7 @@ import { planStack } from './check.js';
 import { type DeployOptions, deployStack } from './deploy.js';
 import { type ImageOptions, RESOLVE_MODES } from './images.js';
 import { findMissingImages } from './missing-images.js';
+import { routedLast } from './network-routes.js';
 import { formatReleases, requireReleases, rollBackStack } from './releases.js';
 import type { DeployStep } from './step.js';
 import { awaitStopped, waitingFor } from './wait.js';
@@ -245,7 +246,7 @@ async function remove(names: readonly string[], flags: StackFlags): Promise<void
       services: (await api.services(name)).map(({ ID, Spec }) => [ID, Spec.Name] as const),
       secrets: (await api.blobs('secrets', name)).map(({ ID, Spec }) => [ID, Spec.Name] as const),
       configs: (await api.blobs('configs', name)).map(({ ID, Spec }) => [ID, Spec.Name] as const),
-      networks: (await api.networks(name)).map(({ Id, Name }) => [Id, Name] as const),
+      networks: routedLast(await api.networks(name)).map(({ Id, Name }) => [Id, Name] as const),
     };
     if (Object.values(parts).every((part) => part.length === 0)) throw nothingFound(name);
     for (const [kind, objects] of Object.entries(parts))

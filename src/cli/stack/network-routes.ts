@@ -74,3 +74,9 @@ export function checkDeclaredRoutes(stack: Stack, services: PlannedServices['ser
       throw specError(`${where}.networks`, describeServiceConflict(name, conflict));
   }
 }
+
+/** A deployer may not remove a network with routes, so `stack rm` removes everything else first. */
+export function routedLast(networks: readonly NetworkJson[]): NetworkJson[] {
+  const rank = (network: NetworkJson) => (network.Labels?.[ROUTES_LABEL] ? 1 : 0);
+  return networks.toSorted((a, b) => rank(a) - rank(b));
+}

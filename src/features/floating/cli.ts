@@ -10,14 +10,16 @@ import { readOverview } from '../../tools/health/status/read-overview.js';
 export function formatAddresses(addresses: readonly AddressOverview[]): string {
   return formatTable(
     ['ADDRESS', 'MODE', 'SERVICES', 'HOLDER', 'STANDBY', 'FINISHING'],
-    addresses.map(({ address, mode, services, holders, standbys, formerHolders }) => [
-      address,
-      mode,
-      listWords(services),
-      listWords(holders) || 'none',
-      listWords(standbys),
-      listWords(formerHolders),
-    ]),
+    addresses.map(
+      ({ address, mode, services, networks = [], holders, standbys, formerHolders }) => [
+        address,
+        mode,
+        listWords([...services, ...networks.map((name) => `network:${name}`)]),
+        listWords(holders) || 'none',
+        listWords(standbys),
+        listWords(formerHolders),
+      ],
+    ),
   );
 }
 

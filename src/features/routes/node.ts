@@ -1,4 +1,5 @@
 import type { NodeFeature } from '../../agent/swarm/node-feature.js';
+import { ROUTES_LABEL } from '../../model/network-routes.js';
 import { RouteRows } from './node/route-rows.js';
 import { RouterNamespaces } from './node/router-namespaces.js';
 
@@ -6,9 +7,16 @@ export const routesOnNode: NodeFeature = {
   open: (agent) => ({
     join(swarm) {
       const routers = new RouterNamespaces(agent, swarm);
+      const listRouted = () =>
+        swarm.assignments.networks.filter(({ spec }) => ROUTES_LABEL in spec.labels);
       return {
         followTables: (sources) => new RouteRows(swarm, sources),
         onAssignments: () => routers.update(),
+        async report() {
+          if (listRouted().length === 0) return {};
+          return (await import('./node/route-report.js')).reportRoutes(swarm, routers.errors);
+        },
+        facts: async () => ({ routedNetworks: listRouted() }),
         close: () => routers.close(),
       };
     },

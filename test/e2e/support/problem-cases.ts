@@ -14,6 +14,7 @@ import { Pebble } from '../../support/pebble.js';
 import { createCheapRepository } from '../../support/restic.js';
 import { until } from '../../support/until.js';
 import { driver, scratch, shoalArgv, type TestLab } from './lab.js';
+import { Netns } from './netns.js';
 import { EVENT_TIMEOUT_MS, must, run, start, type Teardown } from './process.js';
 
 export interface Case {
@@ -574,6 +575,48 @@ export const CASES: Readonly<Record<string, Case>> = {
       return () => end().then(remove);
     },
   },
+  'a route that selects no node': {
+    code: 'gateway_missing',
+    severity: 'failure',
+    object: 'site',
+    summary: /^network site has no gateway for 192.0.2.0\/24/,
+    cause: (bed) => addRoutedNetwork(bed, 'site', 'site=none'),
+  },
+  'a gateway without a route to the prefix': {
+    code: 'gateway_down',
+    severity: 'warning',
+    object: 'site',
+    summary: /^network site cannot use node4 for 192.0.2.0\/24/,
+    async cause(bed) {
+      await bed.sh('node3', `ip route add 192.0.2.0/24 via ${bed.address('node2')}`);
+      await bed.sh('node4', 'ip route add unreachable 192.0.2.0/24');
+      const remove = await addRoutedNetwork(bed, 'site', 'node3 node4');
+      return async () => {
+        await remove();
+        for (const node of ['node3', 'node4']) await bed.sh(node, 'ip route del 192.0.2.0/24');
+      };
+    },
+  },
+  'a namespace on networks with conflicting routes': {
+    code: 'routes_not_applied',
+    severity: 'failure',
+    object: 'node1',
+    summary: /^both on node1 cannot reach 192.0.2.0\/24/,
+    async cause(bed) {
+      const netns = await Netns.make(bed.t);
+      const repairs: (() => Promise<unknown>)[] = [];
+      for (const node of ['node3', 'node4']) {
+        await bed.sh(node, `ip route add 192.0.2.0/24 via ${bed.address('node2')}`);
+        const remove = await addRoutedNetwork(bed, `via-${node}`, node);
+        const { id } = await bed.lab.attach('node1', `via-${node}`, netns, { name: 'both' });
+        const detach = () => bed.sh('node1', `shoal network detach ${id}`);
+        repairs.push(detach, remove, () => bed.sh(node, 'ip route del 192.0.2.0/24'));
+      }
+      return async () => {
+        for (const repair of repairs) await repair();
+      };
+    },
+  },
   'a floating address that another host has': {
     code: 'address_conflict',
     severity: 'failure',
@@ -1109,3 +1152,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
 };
+
+/** @returns Removes the network. */
+async function addRoutedNetwork(bed: Bed, name: string, via: string) {
+  await bed.lab.createNetwork(name, { Labels: { 'shoal.routes': `192.0.2.0/24 via ${via}` } });
+  return () => bed.sh('node1', `shoal network rm ${name}`);
+}

@@ -395,3 +395,33 @@ t.test('answers a segment with resets that carry the exact sequence numbers', as
     t.equal(encodeResets(frame, at).toReceiver, undefined);
   }
 });
+
+t.test('an external side covers routed addresses, but not the overlay itself', async (t) => {
+  const own = { id: 'a', netnsId: '1', mac: 'm', networkId: 'n', names: ['service:db'] };
+  const subnets = [{ subnet: '10.0.1.0/24' }];
+  const cases = [
+    ['address:192.168.1.5', '192.168.1.0/24', '192.168.1.5', 2],
+    ['address:192.168.1.5', '192.168.1.0/24', '192.168.1.6', 0],
+    ['address:192.168.0.0/16', '192.168.1.0/24', '192.168.1.6', 2],
+    ['address:192.168.0.0/16', '192.168.1.0/24', '192.168.2.6', 0],
+    ['address:10.0.0.0/8', '0.0.0.0/0', '10.0.2.9', 2],
+    ['address:10.0.0.0/8', '0.0.0.0/0', '10.0.1.9', 0],
+    ['address:fd02::5', '::/0', 'fd02::5', 2],
+    ['port:80', '192.168.1.0/24', '192.168.1.5', 2],
+  ] as const;
+  for (const [side, prefix, address, directions] of cases) {
+    const fault = faultOf(`delay 1s service:db|${side}`);
+    const network = { spec: { name: 'n' }, subnets, routes: [{ prefix, via: ['edge'] }] };
+    const { links, targets } = deriveServiceTargets(
+      [fault],
+      [own],
+      () => [],
+      new Map([['n', network]]),
+    );
+    const classifier = new Classifier();
+    for (const target of targets[fault.id] ?? []) classifier.add(target, { faultId: fault.id });
+    const packet = { host: faultHost(address), port: 80, sourcePort: 40_000 };
+    const hits = links.flatMap(({ scope }) => classifier.find({ ...packet, scope }));
+    t.equal(hits.length, directions, `${side} with a route to ${prefix}: ${address}`);
+  }
+});

@@ -1,5 +1,5 @@
 /** These rules compare what the nodes report about each floating address. */
-import { groupBy } from '../../../base/collections.js';
+import { entryOf, groupBy } from '../../../base/collections.js';
 import { compareNames } from '../../../base/compare-names.js';
 import { readLabel } from '../../../model/labels.js';
 import type { Condition, DetectedProblem } from '../../../model/problem-codes.js';
@@ -30,7 +30,8 @@ interface FloatingAddress {
   readonly knownHolders: readonly NodeFacts[];
 }
 
-function gather({ services, nodes }: Facts): FloatingAddress[] {
+/** @param others Addresses to include although no service has them. */
+function gather({ services, nodes }: Facts, others: Iterable<string> = []): FloatingAddress[] {
   const uses = services.flatMap((service) =>
     (service.ports.length > 0 ? (readLabel('shoal.address', service.labels) ?? []) : []).map(
       (address) => ({ address, service }),
@@ -40,22 +41,21 @@ function gather({ services, nodes }: Facts): FloatingAddress[] {
     nodes.flatMap((node) => (node.report?.addresses ?? []).map((one) => ({ ...one, node }))),
     ({ address }) => address,
   );
-  return Array.from(
-    groupBy(uses, ({ address }) => address),
-    ([address, group]) => {
-      const reports = reported.get(address) ?? [];
-      const holders = reports.flatMap(({ state, node }) => (state === 'holder' ? node : []));
-      const heard = new Set(reports.map(({ holder }) => holder));
-      return {
-        address,
-        reports,
-        holders,
-        mode: readLabel('shoal.address.mode', group[0].service.labels),
-        services: group.map(({ service }) => service),
-        knownHolders: [...holders, ...nodes.filter(({ id, report }) => !report && heard.has(id))],
-      };
-    },
-  );
+  const byAddress = groupBy(uses, ({ address }) => address);
+  return Array.from(new Set([...byAddress.keys(), ...others]), (address) => {
+    const users = byAddress.get(address)?.map(({ service }) => service) ?? [];
+    const reports = reported.get(address) ?? [];
+    const holders = reports.flatMap(({ state, node }) => (state === 'holder' ? node : []));
+    const heard = new Set(reports.map(({ holder }) => holder));
+    return {
+      address,
+      reports,
+      holders,
+      mode: readLabel('shoal.address.mode', users[0]?.labels ?? {}),
+      services: users,
+      knownHolders: [...holders, ...nodes.filter(({ id, report }) => !report && heard.has(id))],
+    };
+  });
 }
 
 const inState = ({ reports }: FloatingAddress, wanted: string) =>
@@ -65,11 +65,16 @@ const namesOf = (all: readonly { name: string }[]) =>
   all.map(({ name }) => name).sort(compareNames);
 
 export function describeAddresses(facts: Facts): AddressOverview[] {
-  return gather(facts)
+  const networksOf = new Map<string, Set<string>>();
+  for (const { spec, routes = [] } of facts.routedNetworks ?? [])
+    for (const { address } of routes)
+      if (address !== undefined) entryOf(networksOf, address, () => new Set()).add(spec.name);
+  return gather(facts, networksOf.keys())
     .map((one) => ({
       address: one.address,
       mode: one.mode,
       services: namesOf(one.services),
+      ...(networksOf.has(one.address) && { networks: [...(networksOf.get(one.address) ?? [])] }),
       holders: namesOf(one.knownHolders),
       standbys: namesOf(inState(one, 'standby')),
       formerHolders: namesOf(inState(one, 'former')),

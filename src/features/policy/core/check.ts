@@ -2,6 +2,7 @@
 import { canonicalAddress } from '../../../base/ip-address.js';
 import { nearestWord } from '../../../base/nearest-word.js';
 import { readLabel } from '../../../model/labels.js';
+import { findRouteTo, isExcludedFromRoute } from '../../../model/network-route-lookup.js';
 import type { PolicyScope } from '../../../model/policy-modes.js';
 import {
   formatAcceptRule,
@@ -49,12 +50,18 @@ export interface CheckedSwarm {
   readonly subnets: ReadonlyMap<CheckedNetwork, readonly string[]>;
   /** The hostnames of the nodes by their addresses. */
   readonly nodes: ReadonlyMap<string, string>;
+  /** The routes of all networks, with the hostnames of their gateways. */
+  readonly routes?: readonly {
+    readonly network: CheckedNetwork;
+    readonly prefix: string;
+    readonly gateways: readonly string[];
+  }[];
 }
 
 export interface Ruling {
   /** `unreachable` means that no path exists, whatever the rules say. */
   readonly verdict: Verdict | 'unreachable';
-  /** `network` is absent for a flow to the outside, and for one without a path. */
+  /** `network` is absent for an unrouted flow to the outside, and if no network is shared. */
   readonly network?: string;
   readonly rule?: string;
   readonly reason: string;
@@ -117,6 +124,33 @@ export function ruleOn(
 }
 
 function ruleOutside(
+  swarm: CheckedSwarm,
+  client: CheckedService,
+  target: string,
+  ports: Ports,
+): Ruling[] {
+  const routes = swarm.routes?.filter(({ network }) => client.networks.includes(network)) ?? [];
+  const route = findRouteTo(target, routes);
+  if (route === undefined || readLabel('shoal.http.proxy', client.labels))
+    return ruleByReach(swarm, client, target, ports);
+  const { prefix, gateways } = route;
+  const network = route.network.name;
+  const unreachable = (why: string, remedy: string): Ruling[] => [
+    { verdict: 'unreachable', network, reason: `the route to ${prefix} ${why}`, remedy },
+  ];
+  if (gateways.length === 0)
+    return unreachable('matches no gateway node', 'give the route a gateway');
+  if (isExcludedFromRoute(target, prefix))
+    return unreachable('excludes cloud metadata addresses', 'route narrower prefixes');
+  // The rule `host` never matches routed traffic, so the nodes' addresses are not special.
+  return ruleByReach({ ...swarm, nodes: new Map() }, client, target, ports).map((ruling) => ({
+    ...ruling,
+    network,
+    reason: `${ruling.reason}; it takes the route to ${prefix} via ${gateways.join(' or ')}`,
+  }));
+}
+
+function ruleByReach(
   swarm: CheckedSwarm,
   { name, labels, networks, isOnHost }: CheckedService,
   target: string,

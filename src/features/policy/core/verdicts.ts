@@ -14,6 +14,7 @@ export function createEvaluator({ services, networks, cluster }: Assignments) {
     return identity.kind === 'service' ? byName.get(identity.name) : undefined;
   };
   const policyOf = (edge: Omit<Edge, 'verdict'>) => {
+    if (parsePolicyIdentity(edge.destination).kind === 'gateway') return undefined;
     const service = serviceOf(edge.destination);
     const labels = { service: service?.labels, swarm };
     const network = networks.find(({ spec }) => spec.name === edge.network)?.spec;

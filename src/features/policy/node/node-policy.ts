@@ -11,7 +11,7 @@ import { TaskReach } from './task-reach.js';
 export class NodePolicy implements SwarmHooks {
   readonly egress: TaskReach;
   readonly flows: FlowRecorder;
-  readonly #swarm: SwarmView;
+  readonly #swarm: SwarmView<'data'>;
 
   constructor(
     { config, log }: Pick<AgentParts, 'config' | 'log'>,
@@ -40,7 +40,12 @@ export class NodePolicy implements SwarmHooks {
     });
   }
 
-  readonly followTables = (sources: TableSources) => new PolicyRows(sources);
+  readonly followTables = (sources: TableSources) =>
+    new PolicyRows(sources, () => {
+      // A gateway replaces its rules whenever an endpoint changes, which clears the destinations that they have recorded.
+      const gateways = [...this.#swarm.data.rows.of('gateways').values()];
+      if (gateways.some(({ reach }) => reach !== undefined)) this.flows.takeOutside();
+    });
 
   onAssignments(): void {
     this.egress.update();

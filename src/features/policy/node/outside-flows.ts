@@ -1,12 +1,14 @@
 import { networkInterfaces } from 'node:os';
+import { attempt } from '../../../base/attempt.js';
 import type { DataClient } from '../../../data-process/client.js';
 import { listUnlistedFlows } from '../../../dataplane/host/index.js';
+import { inNetns } from '../../../dataplane/io/index.js';
 import { type Edge, formatIdentity, OUTSIDE, type PolicyMode } from '../index.js';
 
 /** The kernel keeps the ages in ticks of up to 10 ms. */
 const SLACK_MS = 20;
 
-/** Reads the destinations outside that this node's tasks have used without a rule of `shoal.reach`. */
+/** Reads the destinations outside that this node's tasks, or the clients of its gateways, have used without a rule of `shoal.reach`. */
 export class OutsideFlows {
   readonly #data: Pick<DataClient, 'rows'>;
   /** The services had these modes at the last take, and the firewall has noted their flows since. */
@@ -25,19 +27,25 @@ export class OutsideFlows {
     this.#modes = new Map(
       Array.from(this.#data.rows.of('reach').values(), ({ service, mode }) => [service, mode]),
     );
-    const flows = [...new Map([...this.#modes, ...before])].flatMap(([service, mode]) =>
+    const read = (service: string, mode: PolicyMode, isRouted: boolean) =>
       listUnlistedFlows(service).flatMap((flow) =>
-        flow.ageMs <= withinMs ? { ...flow, service, mode } : [],
-      ),
+        flow.ageMs <= withinMs ? { ...flow, service, mode, isRouted } : [],
+      );
+    const flows = [...new Map([...this.#modes, ...before])].flatMap(([service, mode]) =>
+      read(service, mode, false),
     );
+    // The namespace may have just been removed.
+    for (const { netns, reach } of this.#data.rows.of('gateways').values())
+      for (const { service, mode } of reach?.policies ?? [])
+        flows.push(...(attempt(() => inNetns(netns, () => read(service, mode, true))) ?? []));
     if (flows.length === 0) return [];
     const own = new Set(
       Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address)),
     );
-    return flows.map(({ service, mode, address, protocol, port }) => ({
+    return flows.map(({ service, mode, address, protocol, port, isRouted }) => ({
       network: '',
       source: formatIdentity({ kind: 'service', name: service }),
-      destination: OUTSIDE + (own.has(address) ? 'host' : address),
+      destination: OUTSIDE + (own.has(address) && !isRouted ? 'host' : address),
       protocol,
       port,
       verdict: mode === 'audit' ? 'audited' : 'denied',

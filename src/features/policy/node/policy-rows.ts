@@ -54,6 +54,7 @@ const macKey = ({ vni, mac }: Place) => `${vni} ${mac}`;
  */
 export class PolicyRows implements TableFollower {
   readonly #options: TableSources;
+  readonly #beforeWrite: (() => void) | undefined;
   /** The key is the name. */
   readonly #services = new Map<string, ServiceEntry>();
   /** A removed service keeps its rules and its stack until its last task has ended. The key is its name. */
@@ -70,7 +71,8 @@ export class PolicyRows implements TableFollower {
   readonly #changedIdentities = new Set<IdentityKey>();
   #swarm: Labels = {};
 
-  constructor(options: TableSources) {
+  constructor(options: TableSources, beforeWrite?: () => void) {
+    this.#beforeWrite = beforeWrite;
     this.#options = options;
   }
 
@@ -106,6 +108,7 @@ export class PolicyRows implements TableFollower {
   }
 
   write({ tables, macs }: TablesChange): void {
+    this.#beforeWrite?.();
     const swarm = this.#options.assignments().cluster.policyLabels ?? {};
     if (JSON.stringify(swarm) !== JSON.stringify(this.#swarm)) this.networksChanged();
     this.#swarm = swarm;

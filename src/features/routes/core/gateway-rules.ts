@@ -16,12 +16,11 @@ import {
   serviceRules,
 } from '../../../dataplane/host/core/reach-items.js';
 import { SUBNET6 } from '../../../model/egress-subnet.js';
+import { METADATA_PREFIXES } from '../../../model/network-route-lookup.js';
 import { type GatewayRow, longestFirst, type RouteRow } from './rows.js';
 
 export const OVERLAY_LINK = 'eth0';
 export const GATEWAY_TABLE = 'shoal_gateway';
-/** Cloud metadata services would hand out the gateway's credentials, so only a route that names them reaches them. */
-const METADATA = ['169.254.0.0/16', 'fd00:ec2::/64'];
 
 const familyOf = (cidr: string) => (cidr.includes(':') ? 'ip6' : 'ip');
 
@@ -44,7 +43,7 @@ export function gatewayRules({ subnets, bridgeSubnet, routes }: GatewayFilter): 
   }));
   const destinations = [
     ...[bridgeSubnet, SUBNET6].map(refused),
-    ...[...declared, ...METADATA.map(refused)].sort(longestFirst),
+    ...[...declared, ...METADATA_PREFIXES.map(refused)].sort(longestFirst),
   ].map(({ prefix, verdict }) => `ct original ${familyOf(prefix)} daddr ${prefix} ${verdict}`);
   const outbound = `iifname "${OVERLAY_LINK}" oifname != "${OVERLAY_LINK}"`;
   return `${REFUSE_CHAIN}

@@ -2,9 +2,14 @@ import { entryOf } from '../../../base/collections.js';
 import type { FaultTarget } from '../wire/messages.js';
 import { type Destination, faultHost } from '../wire/packet.js';
 
-interface Rule<Value> {
-  readonly target: FaultTarget;
+interface Subnet {
   readonly host: string;
+  readonly prefixLength: number | undefined;
+}
+
+interface Rule<Value> extends Subnet {
+  readonly target: FaultTarget;
+  readonly except: readonly Subnet[];
   readonly value: Value;
   readonly rank: number;
 }
@@ -25,7 +30,8 @@ export class Classifier<Value extends { readonly faultId: string }> {
       prefixLength === undefined
         ? entryOf(this.#hosts, scope + host, () => [])
         : entryOf(this.#subnets, scope, () => []);
-    rules.push({ target, host, value, rank: this.#size++ });
+    const except = (target.except ?? []).map(parseSubnet);
+    rules.push({ target, host, prefixLength, except, value, rank: this.#size++ });
   }
 
   /** Returns one value per fault, in the order of `add`. Several can match, as for peers behind one NAT address. */
@@ -35,8 +41,10 @@ export class Classifier<Value extends { readonly faultId: string }> {
     const subnets = this.#subnets.get(scope)?.filter((rule) => contains(rule, host));
     if (subnets !== undefined) rules = [...rules, ...subnets].sort((a, b) => a.rank - b.rank);
     const found: Value[] = [];
-    for (const { target, value } of rules)
+    for (const { target, except, value } of rules) {
+      if (except.some((subnet) => contains(subnet, host))) continue;
       if (found.at(-1)?.faultId !== value.faultId && hasPorts(target, to)) found.push(value);
+    }
     return found;
   }
 }
@@ -47,9 +55,14 @@ function hasPorts({ port, ports }: FaultTarget, to: Destination): boolean {
   return (local === 0 || local === to.sourcePort) && (remote === 0 || remote === to.port);
 }
 
-function contains({ host: subnet, target }: Rule<unknown>, host: string): boolean {
+function parseSubnet(cidr: string): Subnet {
+  const [address = '', length] = cidr.split('/');
+  return { host: faultHost(address), prefixLength: Number(length) };
+}
+
+function contains({ host: subnet, prefixLength = 0 }: Subnet, host: string): boolean {
   if (subnet.length !== host.length) return false;
-  for (let i = 0, bits = target.prefixLength ?? 0; bits > 0; i++, bits -= 8)
+  for (let i = 0, bits = prefixLength; bits > 0; i++, bits -= 8)
     if ((subnet.charCodeAt(i) ^ host.charCodeAt(i)) >> Math.max(0, 8 - bits)) return false;
   return true;
 }

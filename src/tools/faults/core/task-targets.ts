@@ -6,6 +6,8 @@
  * enter the receiver. Both nodes evaluate the same rule, so that no packet is delayed twice.
  */
 import { entryOf } from '../../../base/collections.js';
+import type { RoutedNetwork } from '../../../model/network-route-conflicts.js';
+import { isPrefixWithin } from '../../../model/network-route-syntax.js';
 import type { Fault, FaultTarget, ServiceTargets, TaskLink } from '../wire/messages.js';
 import { type Match, Matcher, type Names } from './matching.js';
 
@@ -19,6 +21,10 @@ export interface OwnInterface extends Omit<TaskLink, 'scope' | 'isIncoming'> {
   /** `undefined` for an interface that leads out of the swarm. */
   readonly networkId: string | undefined;
   readonly names: Names;
+}
+
+interface Peer extends Addressed, Pick<FaultTarget, 'except'> {
+  readonly isExternal?: true;
 }
 
 type TaskFault = Pick<Fault, 'id' | 'between' | 'effect'>;
@@ -56,11 +62,33 @@ function targetOf(
   };
 }
 
+/** Returns the part of an address or subnet that lies in a prefix. */
+function intersect(subnet: string, prefix: string): string[] {
+  const cidr = subnet.includes('/') ? subnet : `${subnet}/${subnet.includes(':') ? 128 : 32}`;
+  if (isPrefixWithin(cidr, prefix)) return [subnet];
+  return isPrefixWithin(prefix, cidr) ? [prefix] : [];
+}
+
+/** Routed traffic uses the overlay interface. A wide route also covers the overlay's own subnets, which are not external. */
+function listRoutedPeers(matcher: Matcher, network: RoutedNetwork | undefined): Peer[] {
+  const { routes = [], subnets = [] } = network ?? {};
+  const except = subnets.map(({ subnet }) => subnet);
+  return matcher.listExternal().flatMap(({ names, addresses }): Peer[] => {
+    const routed = addresses.flatMap((one) =>
+      routes.flatMap(({ prefix }) => intersect(one, prefix)),
+    );
+    return routed.length === 0
+      ? []
+      : [{ names, addresses: [...new Set(routed)], except, isExternal: true }];
+  });
+}
+
 /** Returns the interfaces of this node that carry affected packets, and the addresses at the other end. */
 export function deriveServiceTargets(
   faults: readonly TaskFault[],
   interfaces: readonly OwnInterface[],
   listNetwork: (networkId: string) => readonly Addressed[],
+  routedNetworks: ReadonlyMap<string, RoutedNetwork> = new Map(),
 ): Omit<ServiceTargets, 'processes'> {
   const entries = faults.flatMap((fault) =>
     fault.between
@@ -68,20 +96,30 @@ export function deriveServiceTargets(
       : [],
   );
   const networks = new Map<string, readonly Addressed[]>();
+  const listPeers = (matcher: Matcher, networkId: string | undefined): Peer[] =>
+    networkId === undefined
+      ? matcher.listExternal().map((peer) => ({ ...peer, isExternal: true }))
+      : [
+          ...entryOf(networks, networkId, () => listNetwork(networkId)),
+          ...listRoutedPeers(matcher, routedNetworks.get(networkId)),
+        ];
   const addScope = (scope: string, { networkId, names }: OwnInterface, isIncoming: boolean) => {
     let isAffected = false;
-    const members = networkId && entryOf(networks, networkId, () => listNetwork(networkId));
     for (const { fault, matcher, targets } of entries)
-      for (const peer of members || matcher.listExternal()) {
+      for (const peer of listPeers(matcher, networkId)) {
         const matches = isIncoming
           ? matcher.match(peer.names, names)
           : matcher.match(names, peer.names);
-        if (members && !isShapedHere(fault, matches, isIncoming)) continue;
+        if (!peer.isExternal && !isShapedHere(fault, matches, isIncoming)) continue;
         const distinct = new Map(matches.map((one) => [`${one.from.port} ${one.to.port}`, one]));
         isAffected ||= distinct.size > 0;
         for (const match of distinct.values())
           for (const address of peer.addresses)
-            targets.push({ ...targetOf(peer.names[0] ?? '', address, match, isIncoming), scope });
+            targets.push({
+              ...targetOf(peer.names[0] ?? '', address, match, isIncoming),
+              ...(peer.except && { except: peer.except }),
+              scope,
+            });
       }
     return isAffected;
   };

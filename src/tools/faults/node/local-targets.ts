@@ -37,7 +37,9 @@ export async function findTargets(
     service === undefined
       ? listNames(identifyEndpoint({ name }, false))
       : namesOfService(service.name, name.replace(`.${service.taskId}`, ''));
-  const own = endpoints.own().map(([id, { netns, netnsId, record }]) => {
+  // Routed packets are shaped at their client, so a gateway must not shape them again.
+  const clients = endpoints.own().filter(([, { record }]) => !record.isGateway);
+  const own = clients.map(([id, { netns, netnsId, record }]) => {
     const { networkId, mac } = record;
     return { id, netns, netnsId, mac, networkId, names: namesOf(record) };
   });
@@ -47,18 +49,23 @@ export async function findTargets(
     ...own.filter(({ networkId }) => networkId !== ingress),
     ...(faults.some(hasExternalSide) ? await listExternalInterfaces(own, running) : []),
   ];
-  const derived = deriveServiceTargets(faults, interfaces, (networkId) => [
-    ...endpoints.on(networkId).map((record) => ({
-      names: namesOf(record),
-      addresses: record.addresses.map(withoutPrefix),
-    })),
+  const listNetwork = (networkId: string) => [
+    ...endpoints
+      .on(networkId)
+      .filter(({ isGateway }) => !isGateway)
+      .map((record) => ({
+        names: namesOf(record),
+        addresses: record.addresses.map(withoutPrefix),
+      })),
     ...assignments.services.flatMap(({ name, virtualIps }) => {
       const addresses = virtualIps.flatMap((vip) =>
         vip.networkId === networkId && vip.address ? withoutPrefix(vip.address) : [],
       );
       return { names: namesOfService(name), addresses };
     }),
-  ]);
+  ];
+  const networks = new Map(assignments.networks.map((network) => [network.id, network]));
+  const derived = deriveServiceTargets(faults, interfaces, listNetwork, networks);
   const processes = faults.filter(signalsTasks).map(({ id, between }) => {
     const named = running.filter(({ names }) =>
       between?.sides[0]?.some((one) => names.includes(one)),

@@ -3,6 +3,7 @@ import { attempt } from '../../../base/attempt.js';
 import { groupBy } from '../../../base/collections.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
 import { formatIdentity, type Identity } from '../../../features/policy/index.js';
+import { isGatewayAttachment } from '../../../model/network-routes.js';
 import {
   compareTaskStates,
   NAMESPACE_LABEL,
@@ -62,6 +63,7 @@ export function listParties({ manager, assignments }: SwarmView): Party[] {
     }),
     ...(manager?.attachments() ?? [])
       .filter(({ id, networkId }) => !ofTasks.has(id) && networkId !== ingress)
+      .filter((attachment) => !isGatewayAttachment(attachment))
       .map(({ name, networkId, nodeId }) => ({
         names: listNames({ kind: 'attachment', name }),
         networkIds: [networkId],

@@ -126,6 +126,8 @@ export interface FaultTarget {
   readonly address: string;
   /** Makes `address` a subnet. */
   readonly prefixLength?: number;
+  /** CIDRs whose addresses do not match. */
+  readonly except?: readonly string[];
   readonly port: number;
   /** Narrows `port` to one end of the connection. 0 matches any port. */
   readonly ports?: { readonly local: number; readonly remote: number };

@@ -3,6 +3,7 @@ export { DOCKER_USER, dockerUserProblems } from './core/docker-user.js';
 export { BUILT_IN_CHAINS, type EgressProbe, egressProblems } from './core/firewall-rules.js';
 export * from './core/host-rules.js';
 export { countLosses, type Examined, type ProbeLoss, pairFindings } from './core/pair-rules.js';
+export { explainRouteTrace } from './core/route-trace.js';
 export { explainTrace, type TraceStep, type Witness } from './core/trace.js';
 export * from './wire/capture.js';
 export * from './wire/doctor.js';

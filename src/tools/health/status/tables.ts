@@ -14,6 +14,7 @@ import {
   describeCertificate,
   describeNodeState,
   describeRouteState,
+  type NetworkRouteOverview,
   type NodeOverview,
   type Overview,
   type PathOverview,
@@ -68,6 +69,7 @@ export function buildTables(overview: Overview) {
   const routes = (overview.routes ?? []).map((route) =>
     routeRow(route, overview.atMs, tones.get(`service ${route.service}`)),
   );
+  const networkRoutes = (overview.networkRoutes ?? []).map(networkRouteRow);
   const tasks = isLocal ? 'TASKS HERE' : 'TASKS';
   const counters = ['READY', 'OPEN', 'FLOWS', 'FAILED', 'BYTES'];
   const table = (noun: string, header: string[], numbers: string[], rows: Row[]) =>
@@ -77,6 +79,7 @@ export function buildTables(overview: Overview) {
     table('service', ['SERVICE', tasks, 'STATE'], [tasks], services),
     table('port', ['PORT', 'SERVICE', ...counters], counters, ports),
     table('host name', ['HOST NAME', 'SERVICE', 'STATE', 'CERTIFICATE'], [], routes),
+    table('route', ['ROUTE', 'NETWORK', 'STATE', 'GATEWAYS'], [], networkRoutes),
   ].flat();
 }
 
@@ -226,6 +229,23 @@ function routeRow(route: RouteOverview, nowMs: number, problemTone: Color | unde
       describeCertificate(route, nowMs),
     ],
     condition: text,
+    tone,
+  };
+}
+
+function networkRouteRow({ prefix, address, network, state, gateways }: NetworkRouteOverview): Row {
+  const tone = state === 'unavailable' ? 'bad' : state === 'degraded' ? 'warning' : undefined;
+  const described = gateways.map(
+    (one) => `${one.node} ${one.isSelected && one.state === 'ready' ? 'active' : one.state}`,
+  );
+  return {
+    cells: [
+      toned(address === undefined ? prefix : `${prefix} from ${address}`, tone),
+      network,
+      toned(state, state === 'available' ? 'good' : tone),
+      described.join(', ') || 'none',
+    ],
+    condition: state,
     tone,
   };
 }

@@ -23,7 +23,10 @@ export function addDiagnoseCommands(program: ShoalCommand): void {
   program
     .command('trace')
     .description('Follow one TCP connection to a service through name, VIP, node and task')
-    .argument('<service>', 'name of the service, optionally with :PORT')
+    .argument(
+      '<service>',
+      'name of the service, optionally with :PORT; or a routed ADDRESS:PORT, with --as',
+    )
     .option('--from <node>', 'node of the client (default: this one)')
     .option('--as <name>', 'service or container:NAME on that node whose endpoint is the client')
     .option('--network <name>', 'network of the client')
@@ -35,7 +38,11 @@ export function addDiagnoseCommands(program: ShoalCommand): void {
     )
     .option('--http <url-path>', 'also send an HTTP GET request')
     .option('--json', 'print JSON')
-    .examples('shoal trace web --from node2', 'shoal trace web:8080 --published --http /health')
+    .examples(
+      'shoal trace web --from node2',
+      'shoal trace web:8080 --published --http /health',
+      'shoal trace 192.168.1.50:1883 --as reader',
+    )
     .agentAction(async (service, flags) => (await import('./trace.js')).trace(service, flags));
   program
     .command('capture')

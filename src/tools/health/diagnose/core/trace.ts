@@ -9,7 +9,18 @@ export interface Witness {
 }
 
 export interface TraceStep {
-  readonly step: 'client' | 'name' | 'policy' | 'vip' | 'port' | 'node' | 'task' | 'reply' | 'http';
+  readonly step:
+    | 'client'
+    | 'name'
+    | 'policy'
+    | 'vip'
+    | 'port'
+    | 'route'
+    | 'gateway'
+    | 'node'
+    | 'task'
+    | 'reply'
+    | 'http';
   readonly text: string;
   /** Present on the step that failed, which is the last. */
   readonly remedy?: string;
@@ -19,7 +30,7 @@ type Task = Traced['tasks'][number];
 type Sighting = TraceObservations[number];
 
 const DOCTOR = "run 'shoal doctor'";
-const millis = (ms: number) => `${ms.toFixed(1)} ms`;
+export const millis = (ms: number) => `${ms.toFixed(1)} ms`;
 
 /** The way of one request, up to its first failure. */
 export function explainTrace(
@@ -27,7 +38,10 @@ export function explainTrace(
   from: Witness,
   nodes: readonly Witness[],
 ): TraceStep[] {
-  const steps = [...stepsOf(traced, from, nodes)];
+  return untilFailure([...stepsOf(traced, from, nodes)]);
+}
+
+export function untilFailure(steps: TraceStep[]): TraceStep[] {
   const failed = steps.findIndex(({ remedy }) => remedy !== undefined);
   return failed < 0 ? steps : steps.slice(0, failed + 1);
 }
@@ -63,16 +77,19 @@ function* stepsOf(traced: Traced, from: Witness, nodes: readonly Witness[]): Gen
 
   if (connect.result === 'ok') yield { step: 'reply', text: `connected in ${millis(connect.ms)}` };
   else yield { step: 'reply', text: `no connection (${connect.result})`, remedy: DOCTOR };
-  if (http === undefined) return;
-  const text = `${http.line || 'no response'} after ${millis(http.ms)}`;
-  const statusClass = /^HTTP\/\S+ (\d)/.exec(http.line)?.[1] ?? '5';
-  const logs = `see 'shoal service logs ${service}'`;
-  if (statusClass < '4') yield { step: 'http', text };
-  else if (statusClass > '4') yield { step: 'http', text, remedy: logs };
-  else yield { step: 'http', text, remedy: `the network works, so check the path, or ${logs}` };
+  if (http !== undefined) yield httpStep(http, `see 'shoal service logs ${service}'`);
 }
 
-function policyStep(
+/** @param logs Tells the user where the server's log is. */
+export function httpStep(http: NonNullable<Traced['http']>, logs: string): TraceStep {
+  const text = `${http.line || 'no response'} after ${millis(http.ms)}`;
+  const statusClass = /^HTTP\/\S+ (\d)/.exec(http.line)?.[1] ?? '5';
+  if (statusClass < '4') return { step: 'http', text };
+  if (statusClass > '4') return { step: 'http', text, remedy: logs };
+  return { step: 'http', text, remedy: `the network works, so check the path, or ${logs}` };
+}
+
+export function policyStep(
   { verdict, reason, remedy = DOCTOR }: NonNullable<Traced['policy']>,
   isConnected: boolean,
 ): TraceStep {
@@ -123,6 +140,14 @@ function chosenTask(
   );
 }
 
+export function describeHop(paths: Traced['paths'], from: Witness, to: Witness): string {
+  const path = paths.find(({ node }) => node === to.id);
+  const roundTrip = path?.rttMs === undefined ? '' : `, round trip ${millis(path.rttMs)}`;
+  return to === from
+    ? `stays on ${to.hostname}`
+    : `${from.hostname} to ${to.hostname}, path ${path?.state ?? 'unknown'}${roundTrip}`;
+}
+
 function* deliveryOf(traced: Traced, task: Task, from: Witness, to: Witness): Generator<TraceStep> {
   const { targetPort, connect, paths } = traced;
   const saw = (node: Witness, at: Sighting['at'], kind: Sighting['kind']) =>
@@ -130,12 +155,7 @@ function* deliveryOf(traced: Traced, task: Task, from: Witness, to: Witness): Ge
       (one) => one.at === at && one.kind === kind && task.addresses.includes(one.server),
     );
   const isConnected = connect?.result === 'ok';
-  const path = paths.find(({ node }) => node === to.id);
-  const roundTrip = path?.rttMs === undefined ? '' : `, round trip ${millis(path.rttMs)}`;
-  const hop =
-    to === from
-      ? `stays on ${to.hostname}`
-      : `${from.hostname} to ${to.hostname}, path ${path?.state ?? 'unknown'}${roundTrip}`;
+  const hop = describeHop(paths, from, to);
   if (!isConnected && saw(to, 'task', 'request') === false) {
     const where = saw(to, 'underlay', 'request')
       ? `reached ${to.hostname}, but not the task`

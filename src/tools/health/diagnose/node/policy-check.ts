@@ -2,6 +2,7 @@ import { json, type Reply } from '../../../../api/index.js';
 import { withoutPrefix } from '../../../../base/ip-address.js';
 import type { Assignments } from '../../../../control/index.js';
 import { type CheckedSwarm, checkFlow } from '../../../../features/policy/index.js';
+import { gatewaysOf, readRoutes } from '../../../../model/network-routes.js';
 import { withRouteNetworks } from '../../../../model/route-networks.js';
 import { usesHostNetwork } from '../../../../model/service-model.js';
 import { invalidRequest } from '../../../../model/swarm-error.js';
@@ -22,6 +23,13 @@ export function checkedSwarmOf({ cluster, networks, nodes, services }: Assignmen
     labels: cluster.policyLabels ?? {},
     services: new Map(checked.map((one) => [one.name, one])),
     subnets: new Map(networks.map(({ spec, subnets }) => [spec, subnets.map((one) => one.subnet)])),
+    routes: networks.flatMap((network) =>
+      readRoutes(network).map((route) => ({
+        network: network.spec,
+        prefix: route.prefix,
+        gateways: gatewaysOf(route, nodes).map(({ hostname }) => hostname),
+      })),
+    ),
     nodes: new Map(
       nodes.flatMap(({ hostname, address, dataPathAddress }) => [
         [address, hostname],

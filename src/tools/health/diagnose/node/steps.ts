@@ -14,6 +14,7 @@ import {
   type Examination,
   examineRequest,
   probeRequest,
+  routeTraceRequest,
   toDoctorForm,
   traceRequest,
   watchRequest,
@@ -26,6 +27,7 @@ import { type ExaminedParts, examineNode } from './node-checks.js';
 import { answerCheck } from './policy-check.js';
 import { watchPorts } from './port-watch.js';
 import { sendProbes, watchProbes } from './probes.js';
+import { traceRoute } from './route-trace.js';
 import { sendTraceRequest } from './trace-request.js';
 import { listenersOf, watchRequestOf } from './trace-watch.js';
 import { Watches } from './watches.js';
@@ -77,6 +79,8 @@ export class Steps {
       }
       case 'request':
         return sendTraceRequest(this.#swarm, parse(traceRequest, body));
+      case 'route':
+        return traceRoute(this.#swarm, parse(routeTraceRequest, body));
       case 'arrivals':
       case 'sightings':
         return this.#watches.finish(parse(doctorRunRequest, body).run);

@@ -221,7 +221,8 @@ async function openClient(
     if (saved.target.kind === 'tap') return [];
     const network = networks.find(({ id }) => id === saved.networkId);
     const identity = identifyEndpoint({ ...saved, service: assigned?.service }, false);
-    if (network === undefined || !('name' in identity)) return [];
+    if (network === undefined || assigned?.purpose === 'gateway') return [];
+    if (identity.kind !== 'service' && identity.kind !== 'attachment') return [];
     if (wanted && formatIdentity(wanted) !== formatIdentity(identity)) return [];
     const client = { name: endpointName(endpoint), netns, network, identity };
     const isDenied = findRuling(checked, service, port, client)?.verdict === 'denied';
@@ -293,11 +294,11 @@ async function resolve(
   }
 }
 
-async function exchange(
+export async function exchange(
   netns: string | undefined,
   host: string,
   port: number,
-  { sequence, httpPath, service }: TraceRequest,
+  { sequence, httpPath, service }: Pick<TraceRequest, 'sequence' | 'httpPath' | 'service'>,
   findTask?: (socket: Socket) => Promise<string | undefined>,
 ): Promise<Pick<Traced, 'connect' | 'http' | 'taskId'>> {
   const fd = inNetnsOrHere(netns, () => openTcpSocketWithSequence(host, sequence));

@@ -62,6 +62,25 @@ export const traced = z.object({
 });
 export type Traced = z.infer<typeof traced>;
 
+/** The step `route` traces a connection to an address behind a network route. It involves only the client's node. */
+export const routeTraceRequest = traceRequest
+  .pick({ sequence: true, httpPath: true })
+  .extend({ address: z.union([z.ipv4(), z.ipv6()]), port, as: nameField });
+export type RouteTraceRequest = z.infer<typeof routeTraceRequest>;
+
+export const routeTraced = traced
+  .pick({ client: true, paths: true, policy: true, connect: true, http: true })
+  .extend({
+    destination: nameField,
+    /** In the label's syntax. */
+    route: z.string(),
+    hasConflict: z.boolean(),
+    /** The ID of the gateway node in use. */
+    selected: nameField.optional(),
+    gateways: z.array(z.object({ node: nameField, state: nameField })),
+  });
+export type RouteTraced = z.infer<typeof routeTraced>;
+
 /** Segments of the connection's handshake, in the order of their time. */
 export const sightings = z.array(
   z.object({

@@ -2,6 +2,7 @@ import { networkInterfaces } from 'node:os';
 import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { waitAtMost } from '../../../../base/io/wait-at-most.js';
 import { listOutsideAttempts, listUnlistedFlows } from '../../../../dataplane/host/index.js';
+import { findRouteTo } from '../../../../model/network-route-lookup.js';
 import { DESTINATIONS_MIN, OutcomeTable, type PortOutcomes } from '../../../../model/outcomes.js';
 
 /** A report goes out without the outcomes of a data process that takes longer. */
@@ -24,7 +25,11 @@ export function withoutStrayAttempts(attempts: readonly Attempt[]): readonly Att
 }
 
 function readOutside({ data }: SwarmView<'data'>): PortOutcomes[] {
-  const attempts = listOutsideAttempts().filter(({ ageMs }) => ageMs >= PENDING_MS);
+  // A device behind a gateway that is switched off says nothing about this node's egress.
+  const sites = data.facts.routes?.served.filter(({ prefix }) => !prefix.endsWith('/0')) ?? [];
+  const attempts = listOutsideAttempts().filter(
+    ({ ageMs, address }) => ageMs >= PENDING_MS && !findRouteTo(address, sites),
+  );
   if (attempts.length === 0) return [];
   const own = new Set(
     Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address)),

@@ -123,6 +123,26 @@ const floatingAddress = z.object({
 });
 export type ReportedAddress = z.infer<typeof floatingAddress>;
 
+export const REPORTED_ROUTES_MAX = 512;
+const routeKey = { networkId: name, prefix: name };
+const observedGateways = z
+  .array(z.object({ node: name, state: name }))
+  .max(LISTED_MAX)
+  .readonly();
+
+/** `RouteFacts` of the routes feature describes the fields. */
+const networkRoutes = z.object({
+  used: z
+    .array(z.object({ ...routeKey, selected: name.optional(), gateways: observedGateways }))
+    .max(REPORTED_ROUTES_MAX),
+  served: z
+    .array(z.object({ ...routeKey, state: name, error: text.optional() }))
+    .max(REPORTED_ROUTES_MAX),
+  failures: z
+    .array(z.object({ name, conflicts: z.array(name).max(LISTED_MAX), error: text.optional() }))
+    .max(LISTED_MAX),
+});
+
 const fault = z.object({
   id: name,
   /** The text ends with the names of the nodes. */
@@ -241,6 +261,7 @@ export const nodeReport = z.object({
   paths: z.array(path).max(REPORTED_PATHS_MAX),
   ports: z.array(portCounters).max(REPORTED_PORTS_MAX),
   addresses: z.array(floatingAddress).max(SWARM_ADDRESSES_MAX).optional(),
+  networkRoutes: networkRoutes.optional(),
 });
 export type NodeReport = z.infer<typeof nodeReport>;
 

@@ -53,10 +53,12 @@ export interface Overview extends ProblemList {
   readonly services: readonly ServiceOverview[];
   /** The counters are sums over the nodes that answered. */
   readonly ports: readonly PortOverview[];
-  /** `addresses` is absent if no service has a floating address. */
+  /** `addresses` is absent if no service or route has a floating address. */
   readonly addresses?: readonly AddressOverview[];
   /** `routes` is absent on a worker, and if no service has a host name. */
   readonly routes?: readonly RouteOverview[];
+  /** `networkRoutes` is absent if no network has a route. */
+  readonly networkRoutes?: readonly NetworkRouteOverview[];
 }
 
 export interface NodeOverview {
@@ -148,9 +150,27 @@ export interface AddressOverview {
   readonly address: string;
   readonly mode: 'link' | 'routed';
   readonly services: readonly string[];
+  /** Routes of these networks use it as their source address. Absent if there are none. */
+  readonly networks?: readonly string[];
   readonly holders: readonly string[];
   /** These nodes could take the address. A worker knows only of itself. */
   readonly standbys: readonly string[];
   /** These nodes have handed the address over, and still carry its open connections. */
   readonly formerHolders: readonly string[];
+}
+
+/** Networks and nodes are given by name. */
+export interface NetworkRouteOverview {
+  readonly network: string;
+  readonly prefix: string;
+  /** The floating source address. */
+  readonly address?: string;
+  /** `unavailable` also if only some nodes lack a gateway. `degraded`: a gateway has failed, and another works. */
+  readonly state: 'available' | 'degraded' | 'unavailable' | 'unknown';
+  readonly gateways: readonly {
+    readonly node: string;
+    readonly state: string;
+    /** At least one node sends its traffic through this gateway. */
+    readonly isSelected: boolean;
+  }[];
 }
