@@ -786,3 +786,18 @@ t.test('a wrong target port is not older than the last update', async (t) => {
     exactly([{ code: 'wrong_target_port', sinceMs: ago(20) }]),
   );
 });
+
+t.test('a task that is rejected during its restart delay has not been given up', async (t) => {
+  const error = 'token expired';
+  const waiting = makeTask('rejected', 20, { error, desiredState: 'ready', startsAtMs: ago(-20) });
+  for (const [tasks, code] of [
+    [[waiting], 'tasks_missing'],
+    [[makeTask('rejected', 40, { error }), waiting], 'tasks_crashing'],
+  ] as const) {
+    const facts = withTasks([...tasks]);
+    t.strictSame(brief(facts), [`failure ${code} web`]);
+    t.match(find(facts)[0]?.summary, error);
+    t.notMatch(find(facts)[0]?.summary, /starts no other/);
+  }
+  t.match(find(withTasks([makeTask('rejected', 20, { error })]))[0]?.summary, /starts no other/);
+});

@@ -55,6 +55,10 @@ const isJobTask = ({ jobIteration }: TaskObject) => jobIteration !== undefined;
 const isWanted = ({ desiredState, status }: TaskObject) =>
   !isTerminal(status.state) && (!isTerminal(desiredState) || desiredState === 'complete');
 
+/** A task that is rejected during its restart delay, as after a failed pull, is replaced only when that delay ends. */
+const awaitsRetry = ([{ desiredState, status }]: Slot) =>
+  desiredState === 'ready' && isTerminal(status.state);
+
 const isOverdue = (task: TaskObject) =>
   isWanted(task) &&
   task.status.state === 'starting' &&
@@ -120,7 +124,8 @@ function isCrashing({ atMs }: RuleContext, service: ServiceFacts, slot: Slot): b
   if ([last, before].some((task) => hasFinishedWork(service, task))) return false;
   const next = slot.find(isWanted);
   // The leader needs a moment to replace a task. If it does not, the service is short of tasks.
-  if (next === undefined) return atMs - endOf(last) < DURATION_MS_MIN.placement;
+  if (next === undefined)
+    return awaitsRetry(slot) || atMs - endOf(last) < DURATION_MS_MIN.placement;
   if (!service.isCurrent(next)) return false;
   // The series may begin with a task that has run for days.
   const livesMs = [last, before].map(lifeOf).filter((lifeMs) => lifeMs <= gapOf(last));
@@ -241,6 +246,8 @@ function findGap(context: RuleContext, service: ServiceFacts, slot: Slot, isDue:
   const of = (task: TaskObject) => ({ context, service, task });
 
   if (next === undefined) {
+    if (failed && awaitsRetry(slot))
+      return after(placement, createSwarmProblem('tasks_missing/failed', of(failed)));
     if (failed) return after(placement, createSwarmProblem('tasks_missing/given_up', of(failed)));
     if (!isGivenUp) return undefined;
     const hasDevices = readDevices(slot[0].spec).names.length > 0;
@@ -444,7 +451,9 @@ export function describeProgress(
   const { stored, tasks, completed = 0 } = service;
   const slots = slotsOf(service);
   const mode = stored?.spec.mode;
-  const ended = slots.filter((slot) => !slot.some(isWanted)).map(([last]) => last);
+  const ended = slots
+    .filter((slot) => !slot.some(isWanted) && !awaitsRetry(slot))
+    .map(([last]) => last);
   if (mode?.kind === 'replicated-job' || mode?.kind === 'global-job') {
     const total = mode.kind === 'global-job' ? slots.length : mode.totalCompletions;
     const { isRunning, failedRuns = 0 } = stored?.job?.schedule ?? {};
