@@ -10,7 +10,14 @@ import type { ShoalCommand } from './command-tree.js';
 import { readText } from './compose/read-text.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
-import { addOptions, clientOf, type FlagValues, repeatable, type SocketFlags } from './flags.js';
+import {
+  addOptions,
+  clientOf,
+  type FlagValues,
+  parseDaysFlag,
+  repeatable,
+  type SocketFlags,
+} from './flags.js';
 import { shortId } from './format/units.js';
 import { formatTable, printJson } from './output.js';
 import { parseSshPublicKeys, type SshPublicKey } from './ssh-public-keys.js';
@@ -35,9 +42,7 @@ const describeHolder = ({ name, role, stack = [], grant = [] }: IssueFlags) => (
 
 /** Writes the files under the names that the docker CLI expects in `DOCKER_CERT_PATH`. */
 async function issueCertificate(flags: IssueFlags & { out: string; days: string }): Promise<void> {
-  const days = Number(flags.days);
-  if (!Number.isInteger(days) || days < 1)
-    throw usage(`--days must be a positive integer, not '${flags.days}'`);
+  const days = parseDaysFlag(flags.days);
   const isAdmin = flags.role === 'admin' && !flags.stack && !flags.grant;
   // Older agents have only the first route, on which they would ignore the role.
   const path = isAdmin ? '/shoal/v1/client-certificate' : '/shoal/v1/credentials';

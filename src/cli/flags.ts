@@ -103,6 +103,20 @@ export function parseDurationFlag(flag: string, text: string, least: string, mos
   throw usage(`${flag} must be a duration from ${least} to ${most}, not '${text}'`);
 }
 
+/** Returns milliseconds. A plain number counts seconds, as in `docker compose up --wait-timeout`. */
+export function parseWaitTimeout(text: string): number {
+  if (/^\d{1,6}$/.test(text) && Number(text) > 0) return Number(text) * 1000;
+  return parseDurationFlag('--wait-timeout', text, '1s', '300h');
+}
+
+/** Returns the whole days in `30`, `30d` or `720h`. */
+export function parseDaysFlag(text: string): number {
+  const ms = parseDurationMs(text);
+  const days = ms === undefined ? Number(text.replace(/d$/, '')) : ms / 86_400_000;
+  if (Number.isInteger(days) && days >= 1) return days;
+  throw usage(`--days must be a whole number of days, such as 30, 30d or 720h, not '${text}'`);
+}
+
 /** Throws a usage error unless `text` is a whole number of at most so many digits. */
 export function parseNumberFlag(flag: string, text: string, digitsMax: number): number {
   if (/^\d+$/.test(text) && text.length <= digitsMax) return Number(text);

@@ -23,6 +23,7 @@ import {
   addOptions,
   clientOf,
   type FlagValues,
+  parseWaitTimeout,
   REGISTRY_AUTH_FLAG,
   repeatable,
   type SocketFlags,
@@ -95,11 +96,6 @@ function checkStackName(name: string): void {
   throw usage(`a stack name consists of letters, digits, '-', '_' and '.', not '${name}'`);
 }
 
-export function timeoutOf(text: string): number {
-  if (/^\d{1,6}$/.test(text) && Number(text) > 0) return Number(text) * 1000;
-  throw usage(`--wait-timeout must be a number of seconds, not '${text}'`);
-}
-
 async function prepare(
   name: string,
   loaded: LoadedCompose,
@@ -138,7 +134,7 @@ async function runInterruptibly(
   const interrupted = new AbortController();
   const onSignal = () => interrupted.abort();
   const waiting = {
-    ...waitingFor(timeoutOf(flags.waitTimeout), flags.quiet),
+    ...waitingFor(parseWaitTimeout(flags.waitTimeout), flags.quiet),
     signal: interrupted.signal,
     notify: console.error,
     onStalled: flags.quiet ? console.error : undefined,
@@ -169,7 +165,7 @@ async function runInterruptibly(
 
 async function deploy(name: string, flags: StackFlags): Promise<void> {
   checkStackName(name);
-  timeoutOf(flags.waitTimeout);
+  parseWaitTimeout(flags.waitTimeout);
   const loaded = await withMissingImages(name, load(flags, name), flags);
   const stack = await prepare(name, loaded, flags, await loadDeploySteps());
   const { variablesOf, locations } = loaded;
@@ -300,7 +296,7 @@ export function addStackCommands(program: ShoalCommand): void {
         "pin images to the registry's digest (default: always, but a service that has the bare tag keeps it)",
       ).choices(RESOLVE_MODES),
     )
-    .option('--wait-timeout <seconds>', 'timeout for each service', String(WAIT_SECONDS))
+    .option('--wait-timeout <duration>', 'timeout for each service', `${WAIT_SECONDS}s`)
     .option('-q, --quiet', 'suppress progress output')
     .notes(`The whole file is checked first. Each service starts when its depends_on conditions are met. If a secret or
 config has changed, a new version is created and the services that use it are updated. A service with 'build'
@@ -325,7 +321,7 @@ and no 'image' is built on this machine, and its image is sent to the swarm.`)
       'number of the release (default: the last earlier one that did not fail)',
     )
     .option('--wait', 'wait until the release runs and is served, or has failed')
-    .option('--wait-timeout <seconds>', 'timeout for each service', String(WAIT_SECONDS))
+    .option('--wait-timeout <duration>', 'timeout for each service', `${WAIT_SECONDS}s`)
     .option(...REGISTRY_AUTH_FLAG)
     .option('-q, --quiet', 'suppress progress output')
     .notes(`Services that were added since are removed, and removed ones return. Volumes are not touched, and migrations and

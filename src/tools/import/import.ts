@@ -9,10 +9,9 @@ import {
 } from '../../cli/client/docker-json.js';
 import { authHeader } from '../../cli/client/swarm-api.js';
 import { CliError, specError, usage } from '../../cli/error.js';
-import { clientOf, type SocketFlags } from '../../cli/flags.js';
+import { clientOf, parseWaitTimeout, type SocketFlags } from '../../cli/flags.js';
 import { formatTable } from '../../cli/output.js';
 import { registryAuthOf } from '../../cli/registry-auth.js';
-import { timeoutOf } from '../../cli/stack/command.js';
 import type { WaitOptions } from '../../cli/stack/wait.js';
 import { type Inventory, listServiceNetworks } from './core/inventory.js';
 import { areTied, selectMoves, tiedTo, waitingOf } from './core/moves.js';
@@ -36,7 +35,7 @@ interface ImportFlags extends SocketFlags<'dryRun' | 'withRegistryAuth', 'secret
 export async function runImport(flags: ImportFlags): Promise<void> {
   const { cutover, exclusive = [] } = flags;
   const named = cutover === true ? undefined : cutover;
-  const timeoutMs = timeoutOf(flags.waitTimeout);
+  const timeoutMs = parseWaitTimeout(flags.waitTimeout);
   const here = clientOf(flags);
   const docker = dockerClientOf(flags.from, here);
   const source = await readSource(docker);

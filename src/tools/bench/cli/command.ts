@@ -61,7 +61,7 @@ function addSwarmBenches(parent: ShoalCommand): void {
         '--nodes <a,b,c>',
         'host names or ids (default: all that are ready and not metered, or a sample)',
       )
-      .option('--seconds <s>', 'duration of each trial', '1')
+      .option('--seconds <duration>', 'duration of each trial', '1')
       .option('--time-limit <duration>', 'longest time for the whole run', '10m');
     if (name === 'mesh')
       command
