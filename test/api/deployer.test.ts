@@ -74,6 +74,9 @@ for (const { name, spec } of convertShop(folder, ORDINARY_FILE).services)
 for (const { name, body } of convertShop(folder, ORDINARY_FILE).networks)
   t.equal(await refusalOf(createNetwork(body)), '', `${name} is ordinary`);
 
+for (const path of ['/etc/localtime', '/etc/timezone'])
+  t.equal(await refusalOf(create(await specOf(`volumes: ["${path}:${path}:ro"]`))), '', path);
+
 const labelled = (labels: string) => `deploy: {labels: {${labels}}}`;
 const volume = (definition: string) => ['volumes: [v:/v]', `volumes: {v: {${definition}}}`];
 const external = (kind: string, name: string) => [
@@ -85,6 +88,12 @@ const external = (kind: string, name: string) => [
 const SERVICES: readonly (readonly string[])[] = [
   ['host', 'image: host'],
   ['host', 'image: docker.io/library/host:1'],
+  ['bind=/etc/localtime', 'volumes: [/etc/localtime:/x]'],
+  ['bind-ro=/etc/localtime.d', 'volumes: ["/etc/localtime.d:/x:ro"]'],
+  [
+    'bind-ro=/etc/timezone',
+    'volumes: [{type: bind, source: /etc/timezone, target: /x, read_only: true, bind: {create_host_path: true}}]',
+  ],
   ['bind=/srv/shop', 'volumes: [/srv/shop:/x]'],
   ['bind-ro=/var/run/docker.sock', 'volumes: ["/var/run/docker.sock:/x:ro"]'],
   ['volume-driver=local', ...volume('driver_opts: {type: none, o: bind, device: /}')],

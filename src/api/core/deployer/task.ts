@@ -36,6 +36,8 @@ const ULIMITS = /^(?:nofile|nproc|memlock|stack|core)$/;
 const LOG_DRIVERS = /^(?:json-file|local|none|)$/;
 const LOG_OPTIONS = /^(?:max-size|max-file|compress|mode|max-buffer-size|tag|labels|env)$/;
 const TMPFS_OPTION = /^(?:exec|noexec|nosuid|nodev|ro|rw|(?:uid|gid|mode|size)=\d+[kmg]?)$/;
+/** Many compose files mount these to get the host's time zone. Every user of the host can read them. */
+const TIME_ZONE_FILES = ['/etc/localtime', '/etc/timezone'];
 /** The API stores these values for the security options that are not set. */
 const PLAIN_PRIVILEGES = ['null', 'true', 'false', '{"Mode":"default"}'];
 /** The deployer cannot choose these values. Any other template could stand for any text. */
@@ -72,8 +74,11 @@ function mountRules(scope: DeployerScope, { name, labels }: Pick<ServiceSpec, 'n
   // Podman joins the fields of a mount with commas, and parses the result as options.
   const path = (text: string, field: string) =>
     /[,:"\p{Cc}]|\{\{/u.test(expand(text)) ? excess(`a comma, colon or template in ${field}`) : [];
-  const source = ({ type, source = '', readOnly, volume }: Mount, field: string) => {
+  const source = ({ type, source = '', readOnly, volume, bind }: Mount, field: string) => {
     const what = `the ${type} mount ${source} in ${field}`;
+    // On a host that lacks the file, `createMountpoint` would create a directory in its place.
+    if (type === 'bind' && readOnly && !bind?.createMountpoint && TIME_ZONE_FILES.includes(source))
+      return [];
     if (type === 'bind')
       return excess(what, ...(readOnly ? [`bind-ro=${source}` as const] : []), `bind=${source}`);
     if (type !== 'volume' && type !== 'tmpfs') return excess(what);
