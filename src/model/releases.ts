@@ -130,7 +130,12 @@ export interface StackHistory {
   readonly turn?: Pick<StackTurn, 'origin' | 'startedAtMs'>;
   /** The oldest comes first. */
   readonly releases: readonly ReleaseSummary[];
+  /** The caller is a deployer, and this agent can check a whole deployment against its grants. */
+  readonly checksGrants?: boolean;
 }
+
+/** One check of a deployment takes this many objects of each kind. */
+export const STACK_CHECK_OBJECTS_MAX = 1_000;
 
 /** A clock that has gone back must not prolong a turn. */
 export const isTurnHeld = (turn: StackTurn | undefined, nowMs: number): boolean =>

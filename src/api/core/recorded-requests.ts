@@ -26,6 +26,7 @@ const RULES = [
   ['read', /^POST \/(?:images\/(?:blob|missing)|bench\/(?:control|endpoint|trial)|session)$/],
   ['read', /^POST \/ssh-login$/],
   // These only read.
+  ['read', /^POST \/stacks\/[^/]+\/check$/],
   ['read', /^POST \/(?:swarm-flows|rebalance\/plan|snapshot\/inspect|discovery\/list|auth)$/],
   ['read', /^POST \/(?:diagnose\/[^/]+|node-volumes\/[^/]+\/[^/]+\/summary)$/],
   ['read', /^POST \/backup\/(?:list|probe)$/],

@@ -118,6 +118,7 @@ export const AGENT_RULES = {
 
   'GET /shoal/v1/stacks/:stack/releases': viewer,
   'GET /shoal/v1/stacks/:stack/releases/:number': viewer,
+  'POST /shoal/v1/stacks/:stack/check': owner('stack'),
   'POST /shoal/v1/stacks/:stack/turns/:id': owner('stack'),
   'POST /shoal/v1/services/:id/run': owner('plain service'),
   'POST /shoal/v1/rebalance/plan': admin,

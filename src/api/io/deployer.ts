@@ -8,10 +8,14 @@ import type { NetworkObject } from '../../model/swarm-model.js';
 import type { ServiceUpdate } from '../../model/swarm-requests.js';
 import { isAmbiguousVolume } from '../../model/volumes.js';
 import { type ApiBackend, requireManager } from '../core/backend.js';
-import { labelExcesses } from '../core/deployer/labels.js';
 import { DeployerScope, type Excess, excess, stackOf } from '../core/deployer/scope.js';
-import { imageExcesses, isSameRepository, serviceExcesses } from '../core/deployer/service.js';
-import { taskRule } from '../core/deployer/task.js';
+import {
+  imageExcesses,
+  isSameRepository,
+  listFallbackSpecs,
+  serviceExcesses,
+  taskExcesses,
+} from '../core/deployer/service.js';
 import { roleRefusal } from '../wire/errors.js';
 
 /** An empty login: the JSON `{}` in base64. */
@@ -20,7 +24,7 @@ const LISTED_NEEDS_MAX = 8;
 
 type SwarmSource = Pick<ApiBackend, 'manager' | 'swarm' | 'networks'>;
 
-function openScope(backend: SwarmSource, caller: Caller): DeployerScope {
+export function openScope(backend: SwarmSource, caller: Caller): DeployerScope {
   const manager = requireManager(backend);
   const { cluster } = backend.swarm();
   if (cluster === undefined) throw notManager();
@@ -67,10 +71,7 @@ export function requirePlainTasks(
   caller: Caller,
   spec: Pick<ServiceSpec, 'name' | 'labels' | 'task'>,
 ): void {
-  const list = (scope: DeployerScope) => [
-    ...labelExcesses(scope, stackOf(spec.labels))(spec.labels, 'labels'),
-    ...taskRule(scope, spec)(spec.task, 'task'),
-  ];
+  const list = (scope: DeployerScope) => taskExcesses(scope, spec);
   refuseExcess(backend, caller, list, `change or enter service ${spec.name}, which has`);
 }
 
@@ -100,11 +101,8 @@ export async function admitUpdate(
   update: ServiceUpdate,
 ): Promise<ServiceUpdate> {
   if (caller.role === 'admin') return update;
-  const { spec: stored, previousSpec: previous = stored, updateStatus } = service;
-  // If this update fails, the service returns to the last spec whose own update has ended.
-  const isUnfinished = updateStatus?.state === 'updating' || updateStatus?.state === 'paused';
-  requirePlainTasks(backend, caller, stored);
-  if (isUnfinished) requirePlainTasks(backend, caller, previous);
+  const { spec: stored, previousSpec: previous = stored } = service;
+  for (const one of listFallbackSpecs(service)) requirePlainTasks(backend, caller, one);
   const spec = update.rollback ? previous : update.spec;
   const [source, login] =
     update.rollback || update.authFrom === 'previous-spec'

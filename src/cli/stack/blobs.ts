@@ -41,7 +41,7 @@ interface PlannedBlob extends StackBlob {
   readonly versions: readonly BlobJson[];
 }
 
-interface MatchedBlob extends PlannedBlob {
+export interface MatchedBlob extends PlannedBlob {
   /** The version that has the content already. */
   readonly match: BlobJson | undefined;
   readonly isKept: boolean;
@@ -111,6 +111,14 @@ export async function matchBlob(api: SwarmApi, blob: PlannedBlob): Promise<Match
   return { ...blob, match: undefined, isKept: false };
 }
 
+/** The name of the version that the deployment will use. */
+export function versionName({ name, match, versions: [latest] }: MatchedBlob): string {
+  return match?.Spec.Name ?? (latest ? `${name}-${numberOf(name, latest) + 1}` : name);
+}
+
+/** The body that `deployBlob` will send, without the content. */
+export const previewBlob = (blob: MatchedBlob) => toBody({ ...blob, data: '' }, versionName(blob));
+
 /** Content is immutable in Docker's API, so changed content becomes a new object under a new name. */
 export async function deployBlob(
   api: SwarmApi,
@@ -125,7 +133,7 @@ export async function deployBlob(
     return { id: match.ID, name: match.Spec.Name };
   }
   const [latest] = versions;
-  const name = latest ? `${blob.name}-${numberOf(blob.name, latest) + 1}` : blob.name;
+  const name = versionName(blob);
   print(
     `Creating ${BLOB_NAMES[kind].singular} ${name}${latest ? `, a new version of ${blob.name}` : ''}`,
   );

@@ -15,16 +15,18 @@ import {
   matchBlob,
   planBlobs,
   removeOldBlobs,
+  versionName,
   withBlobIds,
 } from './blobs.js';
 import { planStack } from './check.js';
+import { checkGrants } from './grants.js';
 import { type ImageOptions, imageResolver } from './images.js';
 import { describeRouteUpdate } from './network-routes.js';
 import { DeployOrder } from './order.js';
 import { indexSharers } from './sharers.js';
-import type { DeployStep, PlannedService } from './step.js';
+import type { DeployStep } from './step.js';
 import { awaitFreeStack, DeployTurn } from './turn.js';
-import { decideService, deployService, type ServiceDecision } from './update.js';
+import { decideService, deployService, type ResolvedService } from './update.js';
 import { awaitStopped, poll, readDependency, type WaitOptions } from './wait.js';
 import { DeployWatch } from './watch.js';
 
@@ -37,11 +39,6 @@ export interface DeployOptions extends ImageOptions {
   readonly wait: boolean;
   readonly waiting: WaitOptions;
   readonly print: (line: string) => void;
-}
-
-interface ResolvedService extends PlannedService, ServiceDecision {
-  readonly auth: string | undefined;
-  readonly sharers: readonly string[];
 }
 
 /** Returns what to deploy. It is asked again if the stack has changed before the turn was taken. */
@@ -81,6 +78,15 @@ export async function changeStack(
       resolveImage,
       options,
     );
+    if (history?.checksGrants) {
+      const services = await Promise.all(
+        deployment.services.map(async (one) => ({
+          ...one,
+          spec: await withVersions(one.spec, deployment.ids, options.steps),
+        })),
+      );
+      await checkGrants(api, { ...deployment, services }, options.warn);
+    }
     options.waiting.signal.throwIfAborted();
     const needsTurn = history !== undefined && deployment.hasChanges;
     const turn = needsTurn
@@ -117,10 +123,9 @@ async function planDeployment(
   const blobs = [];
   for (const one of planned) {
     const blob = await about(one.where, matchBlob(api, one));
-    // New content has no version yet, and no present spec has this name.
-    const { ID: id = 'new', Spec: { Name: name } = { Name: `${blob.name}-new` } } =
-      blob.match ?? {};
-    ids[blob.kind].set(blob.name, { id, name });
+    // A new version has no id yet, so its name stands in.
+    const name = versionName(blob);
+    ids[blob.kind].set(blob.name, { id: blob.match?.ID ?? name, name });
     blobs.push(blob);
   }
   const services: ResolvedService[] = [];
@@ -230,7 +235,7 @@ async function writeStack(
         await awaitStopped(api, stack.name, waiting, ID);
     for await (const service of whenReady(api, services, waiting)) {
       const spec = await withVersions(service.spec, ids, steps);
-      await about(service.where, deployService(api, { ...service, spec }, service.auth, print));
+      await about(service.where, deployService(api, { ...service, spec }, print));
       await watch?.add(service, service.isKept ? service.present : undefined);
     }
   } catch (error) {

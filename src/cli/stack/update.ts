@@ -24,7 +24,7 @@ const SPEC_HASH_LABEL = 'shoal.stack.spec-hash';
 
 type Print = (line: string) => void;
 
-export interface ServiceDecision {
+interface ServiceDecision {
   /** The deployment leaves the service as it is. */
   readonly isKept: boolean;
   /** The service runs once, and must run again. */
@@ -52,29 +52,47 @@ export async function decideService(
   // Every update starts a job again, even one that changes nothing.
   if (runsOnce && isJob(spec)) return { isKept: hash === before, hasFailed };
   const { isSameRequest, readServiceSpec } = await import('../../api/index.js');
-  const targets = (spec['TaskTemplate'] as ServiceSpecJson['TaskTemplate']).Networks;
-  const Networks = targets?.map((one) => ({
-    ...one,
-    Target: networkIds.get(one.Target) ?? one.Target,
-  }));
   const { UpdateStatus, JobStatus } = present;
   const isKept =
     keepsEqual &&
     ignoresRepeat(UpdateStatus?.State, JobStatus && { schedule: JobStatus.Schedule }) &&
-    isSameRequest(
-      readServiceSpec(withContainer(spec, {}, { Networks })),
-      readServiceSpec(present.Spec),
-    );
+    isSameRequest(readServiceSpec(withNetworkIds(spec, networkIds)), readServiceSpec(present.Spec));
   return { isKept, hasFailed };
+}
+
+function withNetworkIds(spec: Json, ids: ReadonlyMap<string, string>): Json {
+  const targets = (spec['TaskTemplate'] as ServiceSpecJson['TaskTemplate']).Networks;
+  const Networks = targets?.map((one) => ({ ...one, Target: ids.get(one.Target) ?? one.Target }));
+  return withContainer(spec, {}, { Networks });
+}
+
+export interface ResolvedService extends PlannedService, ServiceDecision {
+  readonly auth: string | undefined;
+  readonly sharers: readonly string[];
+}
+
+const isKeptJob = ({ isKept, runsOnce, spec }: ResolvedService) =>
+  isKept && runsOnce && isJob(spec);
+
+/** An unchanged service may be sent too: only the managers can tell whether its credentials or sharers are new. */
+export const isSent = (service: ResolvedService) =>
+  !isKeptJob(service) &&
+  (!service.isKept || service.auth !== undefined || service.sharers.length > 0);
+
+/** The spec that the managers must accept for `deployService` to succeed. Relabelling is optional. */
+export function previewService(service: ResolvedService, networkIds: ReadonlyMap<string, string>) {
+  return withNetworkIds(
+    withoutRelabelling(toRequest(service, service.hasFailed, () => {})),
+    networkIds,
+  );
 }
 
 export async function deployService(
   api: SwarmApi,
-  service: PlannedService & ServiceDecision & { readonly sharers: readonly string[] },
-  auth: string | undefined,
+  service: ResolvedService,
   print: Print,
 ): Promise<void> {
-  const { name, present, runsOnce, isKept, hasFailed, sharers } = service;
+  const { name, present, isKept, hasFailed, auth, sharers } = service;
   const write = (spec: Json) =>
     present
       ? api.updateService(present, spec, auth, sharers)
@@ -90,8 +108,7 @@ export async function deployService(
   if (present === undefined) {
     print(`Creating service ${name}`);
     await send(toRequest(service, false, print));
-  } else if (isKept && runsOnce && isJob(service.spec))
-    print(`Keeping job ${name}: it is unchanged and runs once`);
+  } else if (isKeptJob(service)) print(`Keeping job ${name}: it is unchanged and runs once`);
   else {
     print(
       isKept
@@ -99,8 +116,7 @@ export async function deployService(
         : `Updating service ${name} (id: ${present.ID})`,
     );
     const spec = toRequest(service, hasFailed, print);
-    // Only the managers can tell whether the credentials or the sharers are new.
-    if (!isKept || auth !== undefined || sharers.length > 0) await send(spec);
+    if (isSent(service)) await send(spec);
   }
 }
 

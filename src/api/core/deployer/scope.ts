@@ -6,12 +6,18 @@ import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-mode
 import type * as model from '../../../model/swarm-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
 
+/** An object of the swarm, or one that a deployment is about to create. */
+export interface Identified<Spec> {
+  readonly id: string;
+  readonly spec: Spec;
+}
+
 interface SwarmObjects {
   readonly cluster: model.ClusterObject;
   readonly nodes: readonly model.NodeView[];
-  readonly networks: readonly model.NetworkObject[];
-  readonly secrets: readonly model.SecretObject[];
-  readonly configs: readonly model.ConfigObject[];
+  readonly networks: readonly Identified<model.NetworkSpec>[];
+  readonly secrets: readonly Identified<model.SecretSpec>[];
+  readonly configs: readonly Identified<model.SecretSpec>[];
   readonly services: readonly ServiceObject[];
   readonly stacks: readonly StackRow[];
   readonly credentials: readonly Rights[];

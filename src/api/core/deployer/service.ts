@@ -7,6 +7,7 @@ import { readLabel } from '../../../model/labels.js';
 import {
   listNetworks,
   type PortConfig,
+  type ServiceObject,
   type ServiceSpec,
   type UpdateConfig,
 } from '../../../model/service-model.js';
@@ -55,6 +56,23 @@ export function serviceExcesses(scope: DeployerScope, spec: ServiceSpec, stored?
     ...labelSecretExcesses(scope, spec),
     ...aliasExcesses(scope, spec, stored, others),
   ];
+}
+
+/** What a service's tasks get from its spec and its labels. */
+export function taskExcesses(
+  scope: DeployerScope,
+  spec: Pick<ServiceSpec, 'name' | 'labels' | 'task'>,
+): Excess[] {
+  return [
+    ...labelExcesses(scope, stackOf(spec.labels))(spec.labels, 'labels'),
+    ...taskRule(scope, spec)(spec.task, 'task'),
+  ];
+}
+
+/** The specs that may run again if an update fails: the service returns to the last one whose own update has ended. */
+export function listFallbackSpecs({ spec, previousSpec = spec, updateStatus }: ServiceObject) {
+  const isUnfinished = updateStatus?.state === 'updating' || updateStatus?.state === 'paused';
+  return isUnfinished ? [spec, previousSpec] : [spec];
 }
 
 function portRule({ swarm }: DeployerScope) {

@@ -4,13 +4,18 @@ import { read } from '../../wire/fields.js';
 import { showSpec } from '../../wire/hidden-values.js';
 import { serviceSpecJson } from '../../wire/service-json.js';
 import { readTurnRef, turnBody } from '../../wire/shoal-requests.js';
+import { readStackWrites } from '../../wire/stack-check.js';
 import { empty, json, plainRoute, type Route, readingRoute } from '../call.js';
+import { admitStack } from '../stack-check.js';
 
 /** No route here changes a service: a rollback reads a release, and writes through Docker's routes. */
 export function stackRoutes(backend: ApiBackend): Route[] {
   return [
     readingRoute('GET', '/shoal/v1/stacks/:stack/releases', (call) =>
-      json(requireManager(backend).stackHistory(call.param('stack'))),
+      json({
+        ...requireManager(backend).stackHistory(call.param('stack')),
+        ...(call.caller.role === 'deployer' && { checksGrants: true }),
+      }),
     ),
     readingRoute('GET', '/shoal/v1/stacks/:stack/releases/:number', (call) => {
       const [name, wanted] = [call.param('stack'), call.param('number')];
@@ -20,6 +25,10 @@ export function stackRoutes(backend: ApiBackend): Route[] {
       if (release === undefined) throw apiNotFound(`stack ${name} has no release ${wanted}`);
       const specs = release.services.map(({ spec }) => serviceSpecJson(spec));
       return json({ specs: specs.map((spec) => showSpec(call.caller, spec)) });
+    }),
+    plainRoute('POST', '/shoal/v1/stacks/:stack/check', async (call) => {
+      await admitStack(backend, call.caller, readStackWrites(await call.body()));
+      return empty(204);
     }),
     plainRoute('POST', '/shoal/v1/stacks/:stack/turns/:id', async (call) => {
       const turn = readTurnRef(call.param('stack'), call.param('id'));

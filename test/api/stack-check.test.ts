@@ -1,0 +1,86 @@
+/** `stack deploy` against the real routes: a deployer's file is applied completely, or not at all. */
+import { once } from 'node:events';
+import { createServer } from 'node:net';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { ApiServer } from '../../src/api/index.js';
+import { silentLogger } from '../../src/base/logger.js';
+import { AgentClient } from '../../src/cli/client/agent-client.js';
+import { SwarmApi } from '../../src/cli/client/swarm-api.js';
+import { deployStack } from '../../src/cli/stack/deploy.js';
+import { convertShop, deployer, ORDINARY_FILE, SharedSwarm } from './deployer-swarm.js';
+import { temporaryFolder } from './harness.js';
+
+t.setTimeout(180_000);
+
+async function openSwarm(t: Test) {
+  const [backend, folder] = [await SharedSwarm.create(), temporaryFolder(t)];
+  const api = await ApiServer.listen(
+    { socketPath: join(folder, 'api'), closeGraceMs: 50 },
+    { backend, log: silentLogger },
+  );
+  let caller = deployer();
+  const server = createServer({ allowHalfOpen: true }, (one) => api.accept(one, () => caller));
+  await once(server.listen(join(folder, 'ci')), 'listening');
+  t.teardown(() => api.close().then(() => server.close()));
+  return async (file: string, ...grants: string[]) => {
+    caller = deployer(...grants);
+    const [before, ignore] = [backend.asked.length, () => undefined];
+    const error = await deployStack(
+      new SwarmApi(new AgentClient(join(folder, 'ci')), { isQuiet: true }),
+      convertShop(folder, file),
+      {
+        ...{ steps: [], prune: true, wait: false, resolveImage: 'never' },
+        ...{ variablesOf: () => ignore, print: ignore, authOf: ignore, warn: ignore },
+        waiting: { timeoutMs: 0, signal: new AbortController().signal, print: ignore },
+      },
+    ).then(
+      () => '',
+      ({ message }: Error) => message,
+    );
+    const needed = Array.from(
+      error.matchAll(/--grant (\S+?),?(?= |$)/g),
+      ([, grant = '']) => grant,
+    );
+    return { error, needed, writes: backend.asked.slice(before).map(([name]) => name) };
+  };
+}
+
+t.test('one refusal lists the grants of all objects, and those are enough', async (t) => {
+  const deploy = await openSwarm(t);
+  const file = `
+services:
+  fine: {image: 'nginx:1', networks: [fresh], secrets: [fresh], configs: [named]}
+  mail: {image: 'nginx:1', ports: ['25:25'], networks: [proxy, named], secrets: [tls]}
+  worker: {image: 'private:1', volumes: ['/srv/a:/a:ro,z'], cap_add: [NET_ADMIN]}
+networks: {fresh: {}, named: {name: net}, proxy: {external: true}}
+secrets: {fresh: {file: content}, tls: {external: true}}
+configs: {named: {name: conf, file: content}}`;
+  const { error, needed, writes } = await deploy(file);
+  t.match(error, /^nothing was deployed: .*port 25 in endpoint.ports \(service shop_mail\)/);
+  t.strictSame(writes, []);
+  t.equal(
+    needed.toSorted().join(' '),
+    'bind-ro=/srv/a cap=NET_ADMIN image=private name=conf name=net network=proxy port=25 secret=tls',
+  );
+  for (const grant of needed) {
+    const result = await deploy(file, ...needed.filter((one) => one !== grant));
+    t.strictSame([result.needed, result.writes], [[grant], []]);
+  }
+  t.equal((await deploy(file, ...needed)).error, '');
+});
+
+t.test('an ordinary file needs no grant', async (t) => {
+  t.equal((await (await openSwarm(t))(ORDINARY_FILE)).error, '');
+});
+
+t.test('a service with more rights blocks only the deployments that change it', async (t) => {
+  const deploy = await openSwarm(t);
+  const file = (tag: number, caps: string) =>
+    `services: {a: {image: 'nginx:${tag}'}, b: {image: 'nginx:1', cap_add: [${caps}]}}`;
+  t.equal((await deploy(file(1, 'NET_ADMIN'), 'cap=NET_ADMIN')).error, '');
+  t.equal((await deploy(file(2, 'NET_ADMIN'))).error, '');
+  const { error, writes } = await deploy(file(3, ''));
+  t.match(error, /\(service shop_b, as deployed now\): .* --grant cap=NET_ADMIN$/);
+  t.strictSame(writes, []);
+});
