@@ -1,15 +1,15 @@
-import { createHash } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { errorMessage } from '../base/error.js';
 import { quoteWords } from '../base/shell-words.js';
 import { type Credential, hasExpired, type IssuedCredential } from '../model/access.js';
-import { formatAuthorizedKey } from './authorized-keys.js';
+import { type AuthorizedKey, fingerprintOf, formatAuthorizedKey } from './authorized-keys.js';
 import { parseAgentAddress, SOCKET_DEFAULT } from './client/address.js';
+import { refusalStatus } from './client/agent-client.js';
 import type { ShoalCommand } from './command-tree.js';
 import { readText } from './compose/read-text.js';
 import { forEachArgument } from './each.js';
-import { usage } from './error.js';
+import { refusedWith, unfinished, usage } from './error.js';
 import {
   addOptions,
   clientOf,
@@ -30,6 +30,7 @@ const COMMON_FLAGS = [
 ] as const;
 
 type IssueFlags = FlagValues<typeof COMMON_FLAGS> & { readonly role: string };
+type SshKeyFlags = IssueFlags & SocketFlags<'install' | 'shell'>;
 
 const PUBLIC_KEY_BYTES_MAX = 1 << 20;
 
@@ -71,25 +72,64 @@ function readPublicKeys(file: string): SshPublicKey[] {
   }
 }
 
-async function addSshKeys(file: string, flags: IssueFlags): Promise<void> {
-  for (const key of readPublicKeys(file)) await addSshKey(key, flags);
+const openSshKeys = async (flags: SocketFlags) =>
+  (await import('../tools/setup/key-hosts.js')).openSshKeys(clientOf(flags));
+
+async function addSshKeys(file: string, flags: SshKeyFlags): Promise<void> {
+  const keys: AuthorizedKey[] = [];
+  for (const key of readPublicKeys(file)) keys.push(await addSshKey(key, flags));
+  if (!flags.install && !flags.shell)
+    console.error(
+      "Add this line to ~/.ssh/authorized_keys on each manager, for a user who may open the agent's socket, or repeat the command with --install.",
+    );
+  else if (!(await (await openSshKeys(flags)).install({ keys })))
+    throw unfinished(
+      'the key is listed, but not in effect on every host: correct that, and repeat the command',
+    );
+  console.error(`To revoke it: shoal access revoke ${keys.map(({ id }) => shortId(id)).join(' ')}`);
 }
 
-async function addSshKey({ type, base64 }: SshPublicKey, flags: IssueFlags): Promise<void> {
+async function addSshKey(
+  { type, base64 }: SshPublicKey,
+  flags: SshKeyFlags,
+): Promise<AuthorizedKey> {
   const client = clientOf(flags);
   const endpoint = parseAgentAddress(client.socketPath, process.env);
   const path = endpoint.kind === 'tcp' ? SOCKET_DEFAULT : endpoint.path;
   if (/\p{Cc}/u.test(path)) throw usage("the socket's path has a control character: rename it");
-  const digest = createHash('sha256').update(base64, 'base64');
-  const fingerprint = `SHA256:${digest.digest('base64').replace('=', '')}`;
-  const body = { ...describeHolder(flags), kind: 'ssh', fingerprint };
   const publicKey = `${type} ${base64}`;
+  const shell = flags.shell ? ({ hasShell: true } as const) : undefined;
+  const body = {
+    ...describeHolder(flags),
+    kind: 'ssh',
+    fingerprint: fingerprintOf(publicKey),
+    ...shell,
+  };
   const route = `/shoal/v1/credentials?${new URLSearchParams({ publicKey })}`;
   const { id = '' } = (await client.call('POST', route, body)) as IssuedCredential;
-  console.log(formatAuthorizedKey({ id, name: flags.name, publicKey }, path));
-  console.error(
-    `Add this line to ~/.ssh/authorized_keys on each manager, for a user who may open the agent's socket. 'shoal node add USER@MANAGER' does that.\nTo revoke it: shoal access revoke ${shortId(id)}`,
-  );
+  const key = { id, name: flags.name, publicKey, ...shell };
+  console.log(formatAuthorizedKey(key, path));
+  return key;
+}
+
+/** The agent cannot refuse a key with a shell, so that stays listed until its lines are gone from all nodes. */
+async function revoke(ref: string, flags: SocketFlags): Promise<void> {
+  const client = clientOf(flags);
+  try {
+    await client.call('DELETE', `/shoal/v1/credentials/${encodeURIComponent(ref)}`);
+  } catch (error) {
+    if (refusalStatus(error) !== 409) throw error;
+    const all = await client.call('GET', '/shoal/v1/credentials');
+    const key =
+      all.find(({ id }) => [id, shortId(id)].includes(ref)) ?? all.find(({ name }) => name === ref);
+    if (!key?.hasShell || key.publicKey === undefined) throw error;
+    if (!(await (await openSshKeys(flags)).uninstall({ ...key, publicKey: key.publicKey })))
+      throw refusedWith(
+        409,
+        `${ref} stays listed until no node has its key: repeat the command after you have corrected that, or removed a lost node with 'shoal node rm'`,
+      );
+    await client.call('DELETE', `/shoal/v1/credentials/${key.id}?uninstalled=1`);
+  }
 }
 
 function formatCredentials(credentials: readonly Credential[], nowMs: number): string {
@@ -97,7 +137,13 @@ function formatCredentials(credentials: readonly Credential[], nowMs: number): s
   return formatTable(
     ['ID', 'NAME', 'KIND', 'ROLE', 'CREATED', 'EXPIRES', 'STACKS', 'GRANTS'],
     credentials.map((one) => [
-      ...[shortId(one.id), one.name, one.kind, one.role, day(one.createdAtMs)],
+      ...[
+        shortId(one.id),
+        one.name,
+        one.hasShell ? 'ssh-shell' : one.kind,
+        one.role,
+        day(one.createdAtMs),
+      ],
       hasExpired(one, nowMs) ? 'expired' : day(one.expiresAtMs),
       ...[one.stacks, one.grants].map((list) => list.join(',') || '-'),
     ]),
@@ -128,9 +174,14 @@ export function addAccessCommands(program: ShoalCommand): void {
     .argument('<file>', "public key, or '-' for standard input")
     .acceptsDash('text-input', '<file>')
     .description('Give an ssh key a role, and print its line for authorized_keys')
-    .requiredOption(...ROLE_FLAG);
+    .requiredOption(...ROLE_FLAG)
+    .option('--install', 'also add the line on all managers, through your own ssh login')
+    .option('--shell', "give an admin's key a full login on all nodes; implies --install");
   addOptions(sshKey, COMMON_FLAGS)
-    .examples('shoal access ssh-key --name ci --role deployer --stack shop ci.pub')
+    .examples(
+      'shoal access ssh-key --name ci --role deployer --stack shop --install ci.pub',
+      'shoal access ssh-key --name ann --role admin --shell ann.pub',
+    )
     .agentAction(addSshKeys);
   access
     .command('ls')
@@ -150,7 +201,7 @@ export function addAccessCommands(program: ShoalCommand): void {
     .examples('shoal access revoke ci')
     .agentAction((refs: string[], flags: SocketFlags) =>
       forEachArgument(refs, async (ref) => {
-        await clientOf(flags).call('DELETE', `/shoal/v1/credentials/${encodeURIComponent(ref)}`);
+        await revoke(ref, flags);
         console.log(ref);
       }),
     );

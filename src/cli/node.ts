@@ -1,11 +1,12 @@
 import { compareNames } from '../base/compare-names.js';
 import { addSetupCommands } from '../tools/setup/command.js';
+import { parseAgentAddress } from './client/address.js';
 import type { AgentClient } from './client/agent-client.js';
 import type { NodeJson } from './client/docker-json.js';
 import { query, SwarmApi } from './client/swarm-api.js';
 import type { ShoalCommand } from './command-tree.js';
 import { forEachArgument } from './each.js';
-import { usage } from './error.js';
+import { ignoreCliError, usage } from './error.js';
 import { clientOf, LABEL_ADD_FLAG, LABEL_RM_FLAG, labelsAfter, type SocketFlags } from './flags.js';
 import { parseFilterFlags } from './format/filters.js';
 import { nodeType } from './format/go-types.js';
@@ -63,11 +64,38 @@ async function change(
   after: (spec: NodeJson['Spec']) => NodeJson['Spec'],
 ): Promise<void> {
   const client = clientOf(flags);
-  for (const ref of refs) {
-    const { ID, Version, Spec } = await nodeOf(client, ref);
-    await client.call('POST', `/nodes/${ID}/update?version=${Version.Index}`, after(Spec));
-    console.log(ref);
+  const promoted: string[] = [];
+  try {
+    for (const ref of refs) {
+      const { ID, Version, Spec } = await nodeOf(client, ref);
+      const spec = after(Spec);
+      const needsKeys =
+        Spec.Role !== 'manager' && spec.Role === 'manager' && (await hasSshKeys(client));
+      await client.call('POST', `/nodes/${ID}/update?version=${Version.Index}`, spec);
+      console.log(ref);
+      if (needsKeys) promoted.push(ID);
+    }
+  } finally {
+    if (promoted.length > 0) await installKeys(client, promoted);
   }
+}
+
+async function hasSshKeys(client: AgentClient): Promise<boolean> {
+  // Older managers lack the route.
+  const credentials = await client.call('GET', '/shoal/v1/credentials').catch(ignoreCliError);
+  return Array.isArray(credentials) && credentials.some(({ kind }) => kind === 'ssh');
+}
+
+/** Only a client that already reaches the swarm by ssh logs in to other hosts unasked. The promotion stands either way. */
+async function installKeys(client: AgentClient, nodeIds: readonly string[]): Promise<void> {
+  if (parseAgentAddress(client.socketPath, process.env).kind === 'ssh') {
+    const { openSshKeys } = await import('../tools/setup/key-hosts.js');
+    const keys = await openSshKeys(client).catch(ignoreCliError);
+    if (await keys?.install({ nodeIds })) return;
+  }
+  console.error(
+    "warning: a new manager may lack the ssh keys of 'shoal access ls': 'shoal node add USER@HOST' installs them",
+  );
 }
 
 async function update(ref: string, flags: NodeFlags): Promise<void> {

@@ -52,6 +52,8 @@ export interface Credential extends Rights {
   readonly fingerprint?: string;
   /** `TYPE BASE64`, which `shoal node add` installs on managers. */
   readonly publicKey?: string;
+  /** An admin's ssh key that has a full login on every node. Only the removal of its lines revokes it. */
+  readonly hasShell?: true;
 }
 
 export const hasExpired = ({ expiresAtMs }: Pick<Credential, 'expiresAtMs'>, nowMs: number) =>
@@ -59,7 +61,7 @@ export const hasExpired = ({ expiresAtMs }: Pick<Credential, 'expiresAtMs'>, now
 
 /** Only a certificate has a lifetime. */
 export type CredentialRequest = Rights &
-  Pick<Credential, 'name' | 'fingerprint' | 'publicKey'> &
+  Pick<Credential, 'name' | 'fingerprint' | 'publicKey' | 'hasShell'> &
   ({ readonly kind: 'ssh' } | { readonly kind: 'certificate'; readonly lifeMs: number });
 
 /** A certificate has the contents of the three files that the docker CLI needs for TLS. */
@@ -74,3 +76,5 @@ export interface IssuedCredential {
 /** The forced command of an ssh key narrows its connection with this route, whose answer has this header. */
 export const SSH_LOGIN_PATH = '/shoal/v1/ssh-login';
 export const SSH_LOGIN_HEADER = 'Shoal-Login';
+/** The line of a key with a shell sets this variable to `ID:NAME` of its credential. */
+export const SSH_KEY_VARIABLE = 'SHOAL_SSH_KEY';

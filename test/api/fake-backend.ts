@@ -407,6 +407,11 @@ export class FakeBackend implements ApiBackend, SwarmManager {
     return request.kind === 'ssh' ? { id } : { id, caPem: PEM, certPem: PEM, keyPem: PEM };
   }
 
+  async storePublicKey(id: string, publicKey: string): Promise<void> {
+    this.#ask('storePublicKey', id, publicKey);
+    this.credentialRows.set(id, { ...(this.credential(id) as Credential), publicKey });
+  }
+
   async revokeCredential(id: string): Promise<void> {
     this.#ask('revokeCredential', id);
     this.credentialRows.delete(id);

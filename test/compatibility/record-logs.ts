@@ -227,6 +227,19 @@ function* credentials(state: ReadonlyState): Generator<CommandBody> {
   for (const id of ['old', TRUST.certIssuerPublicKey]) yield { kind: 'credential_revoke', id };
 }
 
+/** From level 10 on each log stores public keys: with new credentials, and for one that has only a fingerprint. */
+function* publicKeys(): Generator<CommandBody> {
+  const publicKey = 'ssh-ed25519 AAAA';
+  for (const row of [
+    credential('keyed', { publicKey }),
+    credential('shell', { publicKey, role: 'admin', stacks: [], hasShell: true }),
+    credential('keyless'),
+  ])
+    yield { kind: 'credential_create', credential: row };
+  for (const id of ['keyless', 'keyed', 'unknown'])
+    yield { kind: 'credential_key', id, publicKey: 'ssh-ed25519 BBBB' };
+}
+
 /** From level 10 on each log has services of one file that share a volume, one of which is then removed. */
 function* sharedVolume(): Generator<CommandBody> {
   const labels = { 'com.docker.stack.namespace': 'photos', 'shoal.volumes': 'pinned' };
@@ -349,6 +362,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   if (level > 9) for (const body of sentAlerts(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of backupRuns(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of routedNetworks(state)) yield { ...body, atMs: COMMANDS };
+  if (level > 9) for (const body of publicKeys()) yield { ...body, atMs: COMMANDS };
   if (level > 8) for (const body of credentials(state)) yield { ...body, atMs: COMMANDS };
 }
 

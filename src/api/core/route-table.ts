@@ -107,6 +107,7 @@ export const AGENT_RULES = {
   'POST /shoal/v1/client-certificate': admin,
   'GET /shoal/v1/credentials': admin,
   'POST /shoal/v1/credentials': admin,
+  'POST /shoal/v1/credentials/:id/key': admin,
   'DELETE /shoal/v1/credentials/:id': admin,
   'POST /shoal/v1/ssh-login': admin,
   'POST /shoal/v1/reload': admin,

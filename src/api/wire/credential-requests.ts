@@ -29,6 +29,7 @@ const credentialBody = z.strictObject({
   grants: z.array(z.string()).max(GRANTS_MAX).default([]),
   days: days.optional(),
   fingerprint: z.string().max(64).exactOptional(),
+  hasShell: z.literal(true).exactOptional(),
 });
 
 function readGrant(text: string): string {
@@ -41,6 +42,9 @@ const publicKeySchema = z
   .string()
   .max(4_096)
   .regex(/^[\w@.-]+ [A-Za-z\d+/=]+$/, 'expected a public key as TYPE BASE64');
+
+export const readPublicKey = (body: unknown) =>
+  read(z.object({ publicKey: publicKeySchema }), body).publicKey;
 
 /** @param publicKey Comes from the query, because older agents reject a body with an unknown field. */
 export function readCredential(body: unknown, publicKey?: string | null): CredentialRequest {
@@ -56,6 +60,8 @@ export function readCredential(body: unknown, publicKey?: string | null): Creden
   // An admin's certificate could always have any name.
   if (['local', 'shoal'].includes(asked.name) && (role !== 'admin' || kind === 'ssh'))
     throw badRequest(`the history uses the name ${asked.name} itself: give another --name`);
+  if (asked.hasShell && (role !== 'admin' || kind !== 'ssh' || !publicKey))
+    throw badRequest("only an admin's ssh key can have a shell: use --role admin, or omit --shell");
   const common = { ...asked, role, grants: grants.map(readGrant) };
   if (kind === 'ssh' && days === undefined)
     return { ...common, kind, ...(publicKey && { publicKey: read(publicKeySchema, publicKey) }) };

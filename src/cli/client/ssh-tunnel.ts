@@ -1,6 +1,7 @@
 import { dirname } from 'node:path/posix';
 import { type Duplex, PassThrough, type Readable } from 'node:stream';
 import { quoteWord } from '../../base/shell-words.js';
+import { SSH_KEY_VARIABLE } from '../../model/access.js';
 import { lacksDialStdio } from '../../model/older-texts.js';
 import { type CliError, toolFailed } from '../error.js';
 import { SshConnection, type SshExit, type SshSettings } from './ssh.js';
@@ -65,10 +66,12 @@ export class SshTunnel {
 /** A user who may not open the socket tries sudo. If that needs a password, the command without it says how to get access. */
 function dialScript(path: string): string {
   const [socket, folder] = [path, dirname(path)].map(quoteWord);
+  // sudo clears the environment.
+  const holder = `\${${SSH_KEY_VARIABLE}:+"${SSH_KEY_VARIABLE}=$${SSH_KEY_VARIABLE}"}`;
   return `PATH=$PATH:/usr/local/bin
 shoal=$(command -v shoal) || exit ${EXIT_NOT_FOUND}
 set -- "$shoal" dial-stdio --socket ${socket}
-if [ -e ${folder} ] && [ ! -w ${socket} ] && [ "$(id -u)" != 0 ]; then sudo -n "$@" && exit; fi
+if [ -e ${folder} ] && [ ! -w ${socket} ] && [ "$(id -u)" != 0 ]; then sudo -n ${holder} "$@" && exit; fi
 exec "$@"`;
 }
 

@@ -4,7 +4,7 @@ import { connect, type Socket } from 'node:net';
 import { userInfo } from 'node:os';
 import type { Readable } from 'node:stream';
 import { attempt } from '../../base/attempt.js';
-import { SSH_LOGIN_HEADER, SSH_LOGIN_PATH } from '../../model/access.js';
+import { SSH_KEY_VARIABLE, SSH_LOGIN_HEADER, SSH_LOGIN_PATH } from '../../model/access.js';
 import { serveTunnel, TunnelRefusal } from '../client/tunnel.js';
 import { explainUnreachable, OVER_SSH } from '../client/unreachable.js';
 import { CliError } from '../error.js';
@@ -38,7 +38,8 @@ async function logIn(path: string, query: URLSearchParams): Promise<Socket | und
 /** Returns the function that opens a connection for the client. Only a user who needs no credential does without a login. */
 function createOpener(path: string, credential: string | undefined): () => Promise<Socket> {
   const [from = ''] = (process.env['SSH_CONNECTION'] ?? '').split(' ');
-  const user = process.env['SUDO_USER'] ?? attempt(() => userInfo().username) ?? '';
+  const holder = process.env[SSH_KEY_VARIABLE]?.split(':')[1];
+  const user = holder ?? process.env['SUDO_USER'] ?? attempt(() => userInfo().username) ?? '';
   const query = new URLSearchParams(
     credential === undefined ? { user, from } : { credential, from },
   );

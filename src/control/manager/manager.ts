@@ -364,6 +364,10 @@ export class Manager {
     return issueCredential(this.group, request, (command) => this.#propose(command));
   }
 
+  async storePublicKey(id: string, publicKey: string): Promise<void> {
+    await this.#propose({ kind: 'credential_key', id, publicKey });
+  }
+
   async revokeCredential(id: string): Promise<void> {
     await this.#propose({ kind: 'credential_revoke', id });
   }

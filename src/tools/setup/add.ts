@@ -28,10 +28,10 @@ import {
   versionOf,
 } from './core/plan.js';
 import type { Host } from './host.js';
+import { installSshKeys } from './key-hosts.js';
 import { findRebuiltSwarm, Rebuild, type RebuildFlags, readRebuildAccess } from './rebuild.js';
 import { DRY_RUN_END, Rollout, type RolloutFlags } from './rollout.js';
 import { CONTROL_PORT } from './scripts.js';
-import { installSshKeys } from './ssh-keys.js';
 import { findSwarm, Swarm } from './swarm.js';
 
 type AddFlags = RolloutFlags &
@@ -114,7 +114,7 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   if (encryption.isRequired) await changeEncryption(swarm.client, { required: true, networks: [] });
   await joinSwarm(rollout, swarm, hosts, addresses, rebuild && { Availability: 'pause' });
   await promote(rollout, swarm, promoted, probers);
-  await installSshKeys(rollout, swarm, hosts);
+  await installSshKeys(swarm, hosts, (line) => rollout.progress.event(line));
   if (rebuild) {
     // The remedies for a replica that is not restored must reach the new managers.
     await swarm.remember(hosts);

@@ -1,7 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { lookup } from 'node:dns/promises';
 import type { Duplex } from 'node:stream';
-import { errorMessage } from '../../base/error.js';
 import { parseHostPort } from '../../base/host-port.js';
 import { timeoutSignal } from '../../base/io/timeout-signal.js';
 import { formatSshAddress, SOCKET_DEFAULT } from '../../cli/client/address.js';
@@ -51,10 +50,12 @@ export class Host implements SurveyedHost {
   /** Set by `detectNat` if ssh has dialled an address that the host does not have. */
   natAddress: string | undefined;
   readonly #ssh: SshConnection;
+  readonly #settings: SshSettings;
 
   private constructor(destination: SshDestination, settings: SshSettings) {
     this.destination = destination;
     this.name = formatDestination(destination);
+    this.#settings = settings;
     this.#ssh = new SshConnection(destination, settings);
     const address = formatSshAddress(destination);
     useDialer(address, {
@@ -194,14 +195,11 @@ export class Host implements SurveyedHost {
     return { text: stdout || stderr, isWell: code === 0 };
   }
 
-  /** Runs as the login user. Returns the cause of a failure. */
-  async authorizeKeys(
-    entries: readonly (readonly [key: string, line: string])[],
-  ): Promise<string | undefined> {
-    const input = `${entries.flat().join('\n')}\n`;
-    return this.#ssh
-      .run(scripts.AUTHORIZE_KEYS, { input, signal: timeoutSignal(SURVEY_MS_MAX) })
-      .then((result) => (result.code === 0 ? undefined : describeCause(result)), errorMessage);
+  /** Returns this host's connection, or a new one with the same ssh options for another destination. */
+  sshTo(destination: SshDestination): SshConnection {
+    return destination === this.destination
+      ? this.#ssh
+      : new SshConnection(destination, this.#settings);
   }
 
   /** Refreshes `agent`. */
@@ -261,7 +259,11 @@ export function adviseOnLogin(destination: SshDestination, said: string): string
 }
 
 /** Some images of clouds refuse root with a sentence on the standard output. */
-function describeCause({ code, stderr, stdout = '' }: SshExit & { stdout?: string }): string {
+export function describeCause({
+  code,
+  stderr,
+  stdout = '',
+}: SshExit & { stdout?: string }): string {
   const text = (stderr.trim() || stdout.trim()).replaceAll(/\s+/g, ' ');
   return text.slice(-CAUSE_CHARS_MAX) || `exit code ${code}`;
 }

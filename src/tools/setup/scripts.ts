@@ -2,6 +2,7 @@
 import type { HostPort } from '../../base/host-port.js';
 import { quoteWord } from '../../base/shell-words.js';
 import { SOCKET_DEFAULT } from '../../cli/client/address.js';
+import { SSH_KEY_VARIABLE } from '../../model/access.js';
 import { type EnginePackage, LIBRARIES, type PackageFacts } from './core/checks.js';
 
 /** Each release has a folder of its own here, so a running agent never sees the files of another one. */
@@ -24,8 +25,10 @@ export function asRoot(script: string): string {
     LC_ALL=C exec $sudo sh -ec ${quoteWord(whole)} sh "$SSH_CONNECTION"`;
 }
 
+const FIND_SOCKET = `socket=$(sed -n 's/.*"socket":"\\([^"]*\\)".*/\\1/p' /run/shoal/service.json 2>/dev/null) || true`;
+
 /** Sets `socket`, and the `pid` of the agent that listens on it. */
-const FIND_AGENT = `socket=$(sed -n 's/.*"socket":"\\([^"]*\\)".*/\\1/p' /run/shoal/service.json 2>/dev/null) || true
+const FIND_AGENT = `${FIND_SOCKET}
 socket=\${socket:-${SOCKET_DEFAULT}}
 pid=$(ss -Hlxp src "$socket" | sed -n 's/.*pid=\\([0-9]*\\).*/\\1/p')`;
 
@@ -162,11 +165,27 @@ export function installScript(facts: PackageFacts, sha256: string): string {
   return uninterrupted(steps);
 }
 
-/** Reads pairs of lines: a public key, and its entry. A key that the login user's file already mentions is left alone. */
-export const AUTHORIZE_KEYS = `set -e; umask 077
-mkdir -p "$HOME/.ssh"; file=$HOME/.ssh/authorized_keys; : >>"$file"
-while read -r type key && read -r line; do
-  if grep -qF -- "$key" "$file"; then continue; fi
-  [ -z "$(tail -c 1 "$file")" ] || echo >>"$file"
-  printf '%s\\n' "$line" >>"$file"
+/** Prints a line with the agent's socket, one with the credential of this login, and the login user's `authorized_keys`. */
+export const READ_KEYS = `set -e; ${FIND_SOCKET}
+echo ${BEGIN}printf '%s\\n' "$socket" "\${${SSH_KEY_VARIABLE}%%:*}"
+file=$HOME/.ssh/authorized_keys; [ ! -e "$file" ] || cat "$file"`;
+
+/**
+ * Reads lines that begin with `+` or `-`, and appends the rest to `authorized_keys` or removes it. A removal renames a
+ * complete copy into place, so that neither a full disk nor a lost connection can truncate the file.
+ */
+export const EDIT_KEYS = `set -e; umask 077; export LC_ALL=C
+mkdir -p "$HOME/.ssh"; file=$(readlink -f "$HOME/.ssh/authorized_keys"); true >>"$file"
+while IFS= read -r edit; do
+  line=\${edit#?}
+  case $edit in
+    +*) [ -z "$(tail -c 1 "$file")" ] || echo >>"$file"
+      printf '%s\\n' "$line" >>"$file" ;;
+    -*) copy=$(mktemp "$file.XXXXXX"); trap 'rm -f "$copy"' EXIT
+      before=$(cksum <"$file"); cp -a "$file" "$copy"
+      grep -avxF -e "$line" "$file" >"$copy" || [ $? = 1 ]
+      sync "$copy"
+      [ "$(cksum <"$file")" = "$before" ] || { echo "another program is changing $file" >&2; exit 1; }
+      mv -f "$copy" "$file" ;;
+  esac
 done`;

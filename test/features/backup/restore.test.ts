@@ -1,4 +1,3 @@
-import { execFileSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
@@ -18,7 +17,6 @@ import { Workspace } from '../../../src/features/backup/restore/node/workspace.j
 import { openHostStore, type VolumeStore } from '../../../src/features/volumes/storage/stores.js';
 import type { ServiceSpec } from '../../../src/model/service-model.js';
 import type { NodeId } from '../../../src/model/swarm-model.js';
-import { AUTHORIZE_KEYS } from '../../../src/tools/setup/scripts.js';
 import { scratch } from '../../e2e/support/lab.js';
 
 const toSources = (names: readonly string[]) => names.map((name) => ({ name, source: name }));
@@ -191,12 +189,7 @@ t.test('hosts replace nodes by name, by address, and then those with data', asyn
   );
 });
 
-t.test('ssh keys are appended once, and existing lines stay intact', async (t) => {
-  const HOME = t.testdir({ '.ssh': { authorized_keys: 'ssh-rsa OLD admin' } });
-  const line = 'restrict,command="a \\"$b\\"" ssh-rsa NEW ci';
-  const input = `ssh-rsa OLD\nrestrict ssh-rsa OLD\nssh-rsa NEW\n${line}\n`.repeat(2);
-  execFileSync('sh', ['-c', AUTHORIZE_KEYS], { input, env: { ...process.env, HOME } });
-  t.equal(readFileSync(join(HOME, '.ssh/authorized_keys'), 'utf8'), `ssh-rsa OLD admin\n${line}\n`);
+t.test('a stored public key is a single line', async (t) => {
   const body = { kind: 'ssh', name: 'ci', role: 'viewer' };
   t.equal(readCredential(body, 'ssh-rsa AA+/=').publicKey, 'ssh-rsa AA+/=');
   t.throws(() => readCredential(body, 'ssh-rsa AA\nssh-rsa BB'), /TYPE BASE64/);

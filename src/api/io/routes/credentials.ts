@@ -1,4 +1,5 @@
 import type { Duplex } from 'node:stream';
+import { errorCode } from '../../../base/error.js';
 import {
   type Caller,
   isSameRights,
@@ -6,10 +7,12 @@ import {
   SSH_LOGIN_PATH,
 } from '../../../model/access.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
+import { flagOf } from '../../core/parameters.js';
 import { resolveCredential } from '../../core/references.js';
 import {
   readClientCertificate,
   readCredential,
+  readPublicKey,
   readSshLogin,
 } from '../../wire/credential-requests.js';
 import { conflict } from '../../wire/errors.js';
@@ -30,21 +33,36 @@ export function credentialRoutes(
     // Release 0.5 would ignore a role on the route above, and issue an admin's certificate.
     readingRoute('POST', '/shoal/v1/credentials', async (call) => {
       const request = readCredential(await call.body(), call.query.get('publicKey'));
-      const { name, fingerprint } = request;
+      const { name, fingerprint, publicKey } = request;
       const known = manager()
         .credentials()
         .find((one) => fingerprint && one.fingerprint === fingerprint && one.name === name);
       if (known === undefined) return json(await manager().createCredential(request), 201);
-      if (isSameRights(known, request)) return json({ id: known.id });
-      throw conflict(
-        `${name} has this key with other rights: run 'shoal access revoke ${known.id}' first`,
-      );
+      if (!isSameRights(known, request) || known.hasShell !== request.hasShell)
+        throw conflict(
+          `${name} has this key with other rights: run 'shoal access revoke ${known.id}' first`,
+        );
+      if (publicKey !== undefined && known.publicKey === undefined)
+        await manager()
+          .storePublicKey(known.id, publicKey)
+          .catch((error) => {
+            if (errorCode(error) !== 'SWARM_UNSUPPORTED') throw error;
+          });
+      return json({ id: known.id });
+    }),
+    // Unlike a repeated request for the credential, this cannot bring back one that was revoked meanwhile.
+    readingRoute('POST', '/shoal/v1/credentials/:id/key', async (call) => {
+      await manager().storePublicKey(call.param('id'), readPublicKey(await call.body()));
+      return empty(204);
     }),
     readingRoute('GET', '/shoal/v1/credentials', () => json(manager().credentials())),
     readingRoute('DELETE', '/shoal/v1/credentials/:id', async (call) => {
-      await manager().revokeCredential(
-        resolveCredential(call.param('id'), manager().credentials()),
-      );
+      const id = resolveCredential(call.param('id'), manager().credentials());
+      if (manager().credential(id)?.hasShell && !flagOf(call.query, 'uninstalled'))
+        throw conflict(
+          "this key has a shell, and works until its lines are removed: run 'shoal access revoke' of release 0.7 or later",
+        );
+      await manager().revokeCredential(id);
       return empty(204);
     }),
     plainRoute('POST', SSH_LOGIN_PATH, ({ caller, query }) => {

@@ -231,6 +231,8 @@ export type CommandBody =
   | { readonly kind: 'backup_configure'; readonly configuration?: BackupConfiguration }
   | { readonly kind: 'backup_event'; readonly event: BackupEvent }
   | { readonly kind: 'credential_create'; readonly credential: Omit<Credential, 'createdAtMs'> }
+  /** Adds the public key to an ssh credential that was issued with only a fingerprint. */
+  | { readonly kind: 'credential_key'; readonly id: string; readonly publicKey: string }
   | { readonly kind: 'credential_revoke'; readonly id: string }
   /** Creates the task `id` on `nodeId`, to take over from the running task `from`. The orchestrator stops one of the two. */
   | {

@@ -28,6 +28,16 @@ export function createCredential(
   return { id, changes: [...expired, change(state, 'credential', id, row)] };
 }
 
+export function storePublicKey(
+  state: ReadonlyState,
+  { id, publicKey }: CommandOf<'credential_key'>,
+): Decision {
+  const row = state.row('credential', id);
+  if (row?.kind !== 'ssh') throw notFound('credential', id);
+  if (row.publicKey !== undefined) return { id, changes: [] };
+  return { id, changes: [change(state, 'credential', id, { ...row, publicKey })] };
+}
+
 export function revokeCredential(
   state: ReadonlyState,
   { id }: CommandOf<'credential_revoke'>,

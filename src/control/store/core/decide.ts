@@ -5,7 +5,7 @@ import { advanceBackups, configureBackups } from './decide-backup.js';
 import { createBlob, removeBlob, updateBlob } from './decide-blob.js';
 import { putAccount, putCertificate, requestCertificate } from './decide-certificate.js';
 import { changeCa, createCluster, updateCluster } from './decide-cluster.js';
-import { createCredential, revokeCredential } from './decide-credential.js';
+import { createCredential, revokeCredential, storePublicKey } from './decide-credential.js';
 import { advanceEncryption, updateEncryption } from './decide-encryption.js';
 import { attachProxies } from './decide-http.js';
 import { attachNodesToIngress, createIngress } from './decide-ingress.js';
@@ -124,6 +124,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   backup_configure: configureBackups,
   backup_event: advanceBackups,
   credential_create: createCredential,
+  credential_key: storePublicKey,
   credential_revoke: revokeCredential,
 };
 

@@ -111,7 +111,9 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   alert_record: ALERT_LEVEL,
   backup_configure: BACKUP_LEVEL,
   backup_event: BACKUP_LEVEL,
-  credential_create: ({ credential }) => (credential?.publicKey ? PUBLIC_KEY_LEVEL : ACCESS_LEVEL),
+  credential_create: ({ credential }) =>
+    credential?.publicKey || credential?.hasShell ? PUBLIC_KEY_LEVEL : ACCESS_LEVEL,
+  credential_key: PUBLIC_KEY_LEVEL,
   credential_revoke: ACCESS_LEVEL,
 };
 

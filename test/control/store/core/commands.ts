@@ -464,6 +464,11 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
         ),
       }),
     ),
+  credential_key: few.map((n) => ({
+    kind: 'credential_key',
+    id: `c${n}`,
+    publicKey: 'ssh-rsa AAAA',
+  })),
   credential_revoke: few.map((n) => ({ kind: 'credential_revoke', id: `c${n}` })),
   task_remove: fc.nat(9).map((n) => ({ kind: 'task_remove', id: taskId(n) })),
 };

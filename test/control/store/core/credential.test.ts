@@ -107,3 +107,17 @@ t.test('an object hides the callers and the role of its name', async (t) => {
       t.strictSame(selectHistory([{ ...own, objectKind }, other], { object, limit: 1 }), [other]);
   }
 });
+
+t.test('public keys need level 10, and a stored one never changes', async (t) => {
+  const bench = new Bench();
+  const store = (publicKey: string, id = 'a') =>
+    ({ kind: 'credential_key', id, publicKey }) as const;
+  bench.do({ kind: 'cluster_level', level: 9 });
+  bench.do(create('a'));
+  for (const command of [store('first'), create('b', { hasShell: true })])
+    t.match(levelRefusal(bench.state, command), { code: 'SWARM_UNSUPPORTED', message: /level 10/ });
+  bench.do({ kind: 'cluster_level', level: 10 });
+  for (const key of ['first', 'second']) bench.do(store(key));
+  t.equal(bench.state.row('credential', 'a')?.publicKey, 'first');
+  t.match(bench.refusal(store('first', 'b')), { code: 'SWARM_NOT_FOUND' });
+});
