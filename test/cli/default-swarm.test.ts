@@ -114,6 +114,18 @@ t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, 
     },
   );
 
+  await t.test('use a list of managers instead, and do not remember it', async (t) => {
+    remember(ours('a'));
+    const list = `ssh://closed,${url('b')}`;
+    t.match(await write({ SHOAL_HOST: list }), {
+      code: 0,
+      written: /^b$/,
+      stderr: /skipping ssh:..closed/,
+    });
+    t.strictSame(listUrls(), [url('a')]);
+    t.match(await run(`-H ${list} swarm leave`), { code: 2, stderr: /one node/, written: /^$/ });
+  });
+
   await t.test('send no write twice, and none to a second swarm', async (t) => {
     remember(ours('ab'));
     t.match(await run('node rm cut'), { code: 1, written: /^[ab]$/ });

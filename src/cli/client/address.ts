@@ -47,6 +47,14 @@ export function chooseAddress(
   return addressOfContext(env['DOCKER_CONTEXT']?.trim() || readCurrentContext(env));
 }
 
+/** Returns the addresses in `ssh://a,ssh://b`, or `undefined` for a single one. @throws CliError CLI_USAGE */
+export function splitManagerList(address: string): string[] | undefined {
+  const urls = address.split(/, ?(?=ssh:\/\/)/i).map((url) => url.trim());
+  if (urls.length === 1) return undefined;
+  if (urls.every((url) => parseAgentAddress(url, {}).kind === 'ssh')) return [...new Set(urls)];
+  throw usage('a list of managers can have only ssh:// addresses');
+}
+
 export const isNodeMachine = (): boolean => NODE_FOLDERS.some(existsSync);
 
 export const hasShoalVariable = (env: NodeJS.ProcessEnv): boolean =>

@@ -27,6 +27,9 @@ const NEXT_MS = 2000;
 const STALE_WAIT_MS = 2 * NEXT_MS;
 const ANSWER_MS_MAX = 20_000;
 
+/** A remembered swarm, or the managers that the user has listed. A list has no id, and is not saved. */
+type Candidates = Pick<KnownSwarm, 'managers'> & { readonly id?: string };
+
 /** Returns the remembered swarm, unless this machine is a node, or a setting may lead to another agent. */
 export async function findDefaultSwarm(isQuiet = true): Promise<KnownSwarm | undefined> {
   const [swarm] = hasShoalVariable(process.env) || isNodeMachine() ? [] : readKnownSwarms();
@@ -58,19 +61,20 @@ export function listManagers(nodes: readonly NodeJson[], known: readonly KnownMa
 }
 
 /** Returns the present managers, or nothing without a quorum. @throws CliError if the host does not manage this swarm. */
-async function askManager(swarm: KnownSwarm, manager: KnownManager) {
+async function askManager(swarm: Candidates, manager: KnownManager) {
   const client = new AgentClient(manager.url, ANSWER_MS_MAX);
   const [{ ID }, nodes] = await Promise.all([
     client.get('/swarm'),
     client.get(`/nodes?${query({ role: ['manager'] })}`),
   ]);
-  if (ID !== swarm.id) throw refusedWith(409, 'it now belongs to another swarm');
+  if (swarm.id !== undefined && ID !== swarm.id)
+    throw refusedWith(409, 'it now belongs to another swarm');
   return client.staleMs === undefined ? listManagers(nodes, [manager, ...swarm.managers]) : [];
 }
 
 /** A home folder that cannot be written stops no command. */
-function saveManagers({ id }: KnownSwarm, managers: readonly KnownManager[]): void {
-  if (managers.length === 0) return;
+function saveManagers({ id }: Candidates, managers: readonly KnownManager[]): void {
+  if (id === undefined || managers.length === 0) return;
   attempt(() =>
     changeKnownSwarms((all) => all.map((one) => (one.id === id ? { id, managers } : one))),
   );
@@ -109,7 +113,7 @@ async function raceInTurn<Result>(starts: readonly (() => Promise<Result>)[]) {
  * @param isQuiet Nothing is printed or asked, as during a completion.
  * @throws CliError CLI_UNREACHABLE
  */
-export async function chooseManager(swarm: KnownSwarm, isQuiet = false): Promise<string> {
+export async function chooseManager(swarm: Candidates, isQuiet = false): Promise<string> {
   const failures = new Map<KnownManager, CliError>();
   const ask = async (manager: KnownManager, mayAsk: boolean) => {
     renewDialer(manager.url, { mayAsk });
@@ -129,10 +133,11 @@ export async function chooseManager(swarm: KnownSwarm, isQuiet = false): Promise
   const first = swarm.managers[0] as KnownManager;
   const failure = failures.get(first);
   const cause = (failure?.cause instanceof Error ? failure.cause : failure)?.message;
+  const source = swarm.id === undefined ? 'the list' : `the swarm in ${knownSwarmsPath()}`;
   if (answer === undefined)
     throw new CliError(
       { code: 'CLI_UNREACHABLE', socket: first.url },
-      `no manager of the swarm in ${knownSwarmsPath()} can be used (${swarm.managers.map(({ url }) => url).join(', ')}); the first says: ${cause}; -H or SHOAL_HOST names any other node`,
+      `no manager of ${source} can be used (${swarm.managers.map(({ url }) => url).join(', ')}); the first says: ${cause}; -H or SHOAL_HOST names any other node`,
     );
   saveManagers(swarm, answer.managers);
   const say = (line: string) => isQuiet || console.error(printable(line));
@@ -140,7 +145,7 @@ export async function chooseManager(swarm: KnownSwarm, isQuiet = false): Promise
     say(
       `warning: using ${answer.url}, and skipping ${first.url}: ${cause ?? 'it is slow, down or cut off'}`,
     );
-  else if (readKnownSwarms().length > 1)
+  else if (swarm.id !== undefined && readKnownSwarms().length > 1)
     say(`note: using ${answer.url}, of the first of the swarms in ${knownSwarmsPath()}`);
   return answer.url;
 }

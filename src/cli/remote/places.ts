@@ -2,7 +2,13 @@
 
 import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
-import { type AgentEndpoint, chooseAddress, parseAgentAddress } from '../client/address.js';
+import {
+  type AgentEndpoint,
+  chooseAddress,
+  hasShoalVariable,
+  parseAgentAddress,
+  splitManagerList,
+} from '../client/address.js';
 import { knownSwarmsPath } from '../client/known-swarms.js';
 import { LAB_DIR_VARIABLE } from '../client/lab-shell.js';
 import { formatSshLine } from '../client/ssh-words.js';
@@ -46,8 +52,19 @@ const CHANGE_ROLES = new Set(
 const loadDefaultSwarm = () =>
   existsSync(knownSwarmsPath()) ? import('./default-swarm.js') : undefined;
 
-/** Returns the address of a manager of the remembered swarm, if that is the one to use. @param path The command's words. */
+/** If `address` lists several managers, returns one that responds. */
+async function chooseListed(address: string, path: string, isQuiet = false) {
+  const managers = splitManagerList(address)?.map((url) => ({ nodeId: '', url }));
+  if (managers === undefined) return undefined;
+  if (OF_ONE_NODE.has(path)) throw usage(`'${path}' acts on one node: name only that one with -H`);
+  return (await import('./default-swarm.js')).chooseManager({ managers }, isQuiet);
+}
+
+/** Returns a manager from the environment's list or of the remembered swarm, if that is the one to use. @param path The command's words. */
 export async function findDefaultAgent(path: string, isQuiet = false): Promise<string | undefined> {
+  const { SHOAL_SOCKET, SHOAL_HOST = '' } = process.env;
+  const listed = await chooseListed(SHOAL_SOCKET || SHOAL_HOST, path, isQuiet);
+  if (listed !== undefined) return listed;
   const loaded = await loadDefaultSwarm();
   const swarm = await loaded?.findDefaultSwarm(isQuiet);
   if (swarm === undefined) return undefined;
@@ -93,13 +110,16 @@ export async function checkPlace(
     if (socket !== undefined) throw usage('give only one of --socket, --host and --context');
     if (place !== 'here') command.setOptionValue('socket', address);
   }
+  const listed = place === 'any' && (await chooseListed(address ?? socket ?? '', path));
+  if (listed) command.setOptionValue('socket', listed);
   // The commands that set up hosts find their swarm themselves.
   const setsUpHosts = / node (?:add|upgrade)$/.test(path);
   // Only its scenarios tell whether a game day may contact a swarm, so it also finds its own.
   const usesAgent = ['any', 'beside-agent'].includes(place) && path !== 'shoal gameday';
   if (usesAgent && command.optsWithGlobals()['socket'] === undefined) {
     guardLabShell(path, setsUpHosts, env);
-    const remembered = setsUpHosts ? undefined : await findDefaultAgent(path);
+    const remembered =
+      setsUpHosts && !hasShoalVariable(env) ? undefined : await findDefaultAgent(path);
     if (remembered !== undefined) return checkPlace(command, remembered, words);
   }
   if (place === 'node' && path !== 'shoal agent' && env[LAB_DIR_VARIABLE])
