@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { removeStaleSocket } from '../api/index.js';
+import { errorMessage } from '../base/error.js';
 import { silentLogger } from '../base/logger.js';
 import { savedTasks } from '../control/index.js';
 import { endProxies } from '../data-process/processes.js';
@@ -9,8 +10,10 @@ import { HostState } from '../dataplane/host/index.js';
 import { removeFeatureFiles } from '../features/node.js';
 import { FAULT_SOCKET } from '../model/fault-names.js';
 import { isHostImage } from '../model/host-image.js';
+import { isBuiltImage } from '../model/images.js';
 import type { TaskId } from '../model/swarm-model.js';
 import {
+  EngineImages,
   gracePeriodMs,
   OWNER_LABEL,
   type Runtime,
@@ -51,6 +54,32 @@ export function cleanUpHost(
     await removeStaleSocket(config.socket).catch(() => {});
     return left;
   });
+}
+
+/**
+ * Removes the images that have Shoal's own tags. The managers store built images, but a member's copy of a registry's
+ * image may be the swarm's last, and stays.
+ *
+ * @returns One sentence for each failure.
+ */
+export async function removeImages(config: AgentConfig): Promise<readonly string[]> {
+  const engine = await Engine.watch(config, silentLogger);
+  if (engine === undefined) return [];
+  const images = new EngineImages(() => engine.socketPath);
+  const failures: string[] = [];
+  const note = (error: unknown) =>
+    failures.push(`an image was not removed: ${errorMessage(error)}: see 'docker image ls'`);
+  try {
+    const isMember = new StateFile(join(config.dataDir, STATE_FILE)).swarm !== undefined;
+    for (const tag of engine.isAway ? [] : await images.listLocalTags())
+      if (!isMember || isBuiltImage(tag)) await images.untag(tag).catch(note);
+  } catch (error) {
+    note(error);
+  } finally {
+    images.close();
+    engine.close();
+  }
+  return failures;
 }
 
 /** Ends every process for which a shutdown would wait. Files and logs of tasks stay, for their restart after the boot. */

@@ -1,13 +1,16 @@
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { attempt } from '../base/attempt.js';
 import { errorMessage } from '../base/error.js';
 import { packageRoot } from '../base/io/package-root.js';
+import { SERVICE_RUN_DIR } from '../base/io/run-directory.js';
 import { findInstallMark } from '../model/older-texts.js';
 import type { ShoalCommand } from './command-tree.js';
 import { installCompletion, uninstallCompletion } from './completion/scripts.js';
 import { toolFailed } from './error.js';
 import { addOptions, type FlagValues } from './flags.js';
+import { relinkCommand, removeDefaultConfig, removeEmptyTree } from './install-files.js';
 
 const UNIT = 'shoal.service';
 const UNITS = [UNIT, 'shoal-shutdown.service'];
@@ -55,11 +58,15 @@ async function install(): Promise<void> {
   if (!existsSync(CONFIG_FILE_DEFAULT))
     cpSync(join(root, 'packaging/agent.json'), CONFIG_FILE_DEFAULT);
   for (const unit of UNITS) writeFileSync(unitFile(unit), unitText(root, process.execPath, unit));
+  relinkCommand(root);
   withWarning(installCompletion);
   systemctl('enable', UNIT);
   systemctl('restart', UNIT);
+  const { STATE_FILE, StateFile } = await import('../agent/host/state-file.js');
+  const { dataDir } = await locate({});
+  const isMember = attempt(() => new StateFile(join(dataDir, STATE_FILE)).swarm) !== undefined;
   console.log(
-    `The agent is running. Next:\n  export DOCKER_HOST=unix://${socket}\n  shoal swarm init`,
+    `The agent is running. Next:\n  export DOCKER_HOST=unix://${socket}\n  shoal ${isMember ? 'status' : 'swarm init'}`,
   );
 }
 
@@ -76,23 +83,38 @@ export function unitText(root: string, node: string, name = UNIT): string {
 async function uninstall(flags: AgentFlags): Promise<void> {
   const config = await locate(flags);
   const { lockHolder } = await import('../agent/host/data-dir.js');
-  const { cleanUpHost, endFaults } = await import('../agent/cleanup.js');
+  const { cleanUpHost, endFaults, removeImages } = await import('../agent/cleanup.js');
   // The flags may name another agent than that of the service.
   const isService = () =>
     (flags.config ?? flags.dataDir) === undefined ||
     Number(property(UNIT, 'MainPID')) === lockHolder(config.dataDir);
-  if (hasSystemd() && isService()) removeUnits();
+  const hasService = hasSystemd() && isService();
+  // The configuration of the .deb belongs to dpkg.
+  const ownsConfig = hasService && isUnitOurs(UNIT);
+  if (hasService) removeUnits();
   endFaults(config.dataDir);
   const left = await cleanUpHost(config);
+  // After an incomplete cleanup, the next attempt needs the recorded locations.
+  if (hasService && !left?.length) await removeServiceFiles(ownsConfig);
   if (left === undefined) {
     console.log(`No agent has used ${config.dataDir}: no tasks, interfaces or rules were removed.`);
     return;
   }
+  const images = hasService ? await removeImages(config) : [];
   const tasks = left.length === 0 ? 'tasks' : 'host tasks';
   console.log(
     `Removed ${tasks}, interfaces and rules. Keys, state and volumes remain in ${config.dataDir}.`,
   );
-  for (const sentence of left) console.error(`shoal: ${sentence}`);
+  for (const sentence of [...left, ...images]) console.error(`shoal: ${sentence}`);
+}
+
+async function removeServiceFiles(ownsConfig: boolean): Promise<void> {
+  const { CONFIG_FILE_DEFAULT } = await import('../agent/host/config.js');
+  const { forgetLocations } = await import('../agent/host/locations.js');
+  if (ownsConfig)
+    removeDefaultConfig(CONFIG_FILE_DEFAULT, join(packageRoot(), 'packaging/agent.json'));
+  forgetLocations();
+  removeEmptyTree(SERVICE_RUN_DIR);
 }
 
 /** Stops the units, and deletes those that `shoal install` wrote. */

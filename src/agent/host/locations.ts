@@ -1,6 +1,6 @@
 /** Finds an agent's data folder and sockets for the commands that clean up after it, whatever its configuration holds. */
 
-import { readFileSync } from 'node:fs';
+import { readFileSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { attempt } from '../../base/attempt.js';
 import { errorMessage } from '../../base/error.js';
@@ -26,6 +26,8 @@ export function recordLocations({ dataDir, socket, engineSocket }: AgentConfig, 
     log.warn({ path: RECORD, error: errorMessage(error) }, 'locations of the service not saved');
   }
 }
+
+export const forgetLocations = (): void => rmSync(RECORD, { force: true });
 
 /**
  * The defaults, with the locations from the flags, else those of the service's last agent, else those of the
