@@ -53,15 +53,15 @@ services:
   fine: {image: 'nginx:1', networks: [fresh], secrets: [fresh], configs: [named]}
   mail: {image: 'nginx:1', ports: ['25:25'], networks: [proxy, named], secrets: [tls]}
   worker: {image: 'private:1', volumes: ['/srv/a:/a:ro,z'], cap_add: [NET_ADMIN]}
-networks: {fresh: {}, named: {name: net}, proxy: {external: true}}
+networks: {fresh: {}, named: {name: wire}, proxy: {external: true}}
 secrets: {fresh: {file: content}, tls: {external: true}}
-configs: {named: {name: conf, file: content}}`;
+configs: {named: {name: page, file: content}}`;
   const { error, needed, writes } = await deploy(file);
   t.match(error, /^nothing was deployed: .*port 25 in endpoint.ports \(service shop_mail\)/);
   t.strictSame(writes, []);
   t.equal(
     needed.toSorted().join(' '),
-    'bind-ro=/srv/a cap=NET_ADMIN image=private name=conf name=net network=proxy port=25 secret=tls',
+    'bind-ro=/srv/a cap=NET_ADMIN image=private name=page name=wire network=proxy port=25 secret=tls',
   );
   for (const grant of needed) {
     const result = await deploy(file, ...needed.filter((one) => one !== grant));

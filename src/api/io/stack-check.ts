@@ -137,7 +137,7 @@ function describeRefusal(caller: Caller, missing: readonly Excess[]) {
     listSome([...new Set(list.map(({ what }) => what))], LISTED_FIELDS_MAX);
   const flags = [...new Set(missing.flatMap(({ grants }) => grants.slice(0, 1)))]
     .slice(0, LISTED_GRANTS_MAX)
-    .map((grant) => `--grant ${quoteWord(grant)}`);
+    .map((grant) => `--grant ${grant.split('=').map(quoteWord).join('=')}`);
   const needs = [`a credential with ${flags.join(' ')}`];
   if (ungrantable.length > 0) needs.push(`the role admin for ${describe(ungrantable)}`);
   return roleRefusal(
