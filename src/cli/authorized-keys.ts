@@ -42,7 +42,7 @@ export const listLinesWith = (lines: readonly string[], publicKey: string) =>
 
 /** Returns the key of a line that confines it to a credential, also if a user has added options. */
 export function parseConfinedLine(line: string): AuthorizedKey | undefined {
-  const id = /shoal dial-stdio --credential (\w{1,64}) /.exec(line)?.[1];
+  const id = /dial-stdio\s--credential\s(\w{1,64}) /.exec(line)?.[1];
   const [, publicKey, name = ''] =
     /\s([\w@.-]{1,64} AAAA[A-Za-z\d+/=]{1,4000})(?: (\S{1,63}))?/.exec(line) ?? [];
   if (line.trimStart().startsWith('#')) return undefined;
