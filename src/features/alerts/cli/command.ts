@@ -12,11 +12,14 @@ export function addAlertCommands(program: ShoalCommand): void {
   alert
     .command('setup')
     .description('Configure the webhook and the heartbeat')
-    .option('--webhook-file <file>', 'file with the URL that receives the messages')
+    .option('--webhook-file <file>', "file with the webhook's URL, or '-' for standard input")
     .addOption(
       new Option('--format <format>', `message format (initially ${format})`).choices(FORMATS),
     )
-    .option('--heartbeat-file <file>', 'file with a URL that the leader requests every minute')
+    .option(
+      '--heartbeat-file <file>',
+      "file with a URL to request every minute, or '-' for standard input",
+    )
     .option('--after <duration>', `how long a problem must last (initially ${afterMs / 60_000}m)`)
     .addOption(
       new Option(
