@@ -114,3 +114,24 @@ t.test('an update ends the back-off, also if it replaces no task', async (t) => 
     t.strictSame(crashes(2), [5, 10]);
   }
 });
+
+t.test('the first failure of a crash loop stays within the history limit', async (t) => {
+  const { swarm, newest, crash, crashes } = crashLoop({ condition: 'any', delayMs: 200 });
+  const ids = () => [...swarm.store.tasks()].map(({ id }) => id);
+  const first = newest().id;
+  crashes(7);
+  crash(90_000);
+  crashes(5);
+  t.ok(ids().includes(first), 'also if an attempt fails slowly');
+  t.equal(ids().length, 5);
+  const second = newest().id;
+  crash(601_000);
+  crashes(6);
+  t.strictSame(
+    [first, second].map((id) => ids().includes(id)),
+    [false, true],
+    'a new loop replaces it',
+  );
+  for (let run = 0; run < 6; run++) crash(100, 'complete');
+  t.notOk(ids().includes(second), 'it expires after the rest of its loop');
+});

@@ -1,23 +1,31 @@
 import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
 import type { Draft } from './draft.js';
+import { findFirstFailure } from './first-failure.js';
 import { isFinished, isWanted, slotRows } from './task-state.js';
+
+/** Besides the first failure, a slot needs its current task and the two latest failures, which reveal the loop. */
+const FIRST_FAILURE_LIMIT_MIN = 4;
 
 /**
  * Removes ended tasks that are marked for removal, and the oldest of each slot beyond the history
- * limit.
+ * limit. The first failure of a crash loop stays, and counts towards that limit.
  */
 export function reap(draft: Draft, kept: ReadonlySet<TaskId>): void {
   for (const task of [...draft.tasks.values()])
     if (task.desiredState === 'remove' && isFinished(task)) draft.remove(task);
   const limit = limitOf(draft);
   if (limit < 0) return;
+  // A policy with `maxAttempts` counts the most recent tasks, so it needs all of them.
+  const keepsFirst =
+    limit >= FIRST_FAILURE_LIMIT_MIN && !draft.service.spec.task.restart?.maxAttempts;
   for (const rows of slotRows(draft).values()) {
     let beyond = rows.length - limit;
+    const first = keepsFirst && beyond > 0 ? findFirstFailure(rows) : undefined;
     // Keep the newest task: it shows the state of the slot and whether to restart it.
     for (const task of rows.slice(0, -1)) {
       if (beyond <= 0) break;
-      if (!isRemovable(draft, task) || kept.has(task.id)) continue;
+      if (!isRemovable(draft, task) || kept.has(task.id) || task === first) continue;
       draft.remove(task);
       beyond--;
     }
