@@ -20,6 +20,7 @@ const task = {
     ],
   },
   labels: {},
+  logDriver: { name: 'local' },
   secrets: new Map([['s', Buffer.from('x')]]),
   configs: new Map(),
   network: 'host',

@@ -63,6 +63,7 @@ import {
 import { EngineEvents } from './engine-events.js';
 import { readLog } from './engine-log.js';
 import { Images, type PullOptions, SANDBOX_IMAGE } from './images.js';
+import { LogDefaults } from './log-defaults.js';
 import { NameFiles } from './name-files.js';
 import { handleMissingFields } from './old-engine.js';
 import { relabelMounts } from './relabel.js';
@@ -128,6 +129,7 @@ export class EngineRuntime implements Runtime {
   readonly #log: Logger;
   readonly #client: EngineClient;
   readonly #images: Images;
+  readonly #logDefaults: LogDefaults;
   readonly #files: TaskFiles;
   readonly #names: NameFiles;
   readonly #events: EngineEvents;
@@ -146,6 +148,7 @@ export class EngineRuntime implements Runtime {
     this.#log = log;
     this.#client = new EngineClient(config.socketPath);
     this.#images = new Images(this.#client, config, log);
+    this.#logDefaults = new LogDefaults(this.#client, this.#images, config.owner, log);
     this.#files = new TaskFiles(config.filesDir);
     this.#names = new NameFiles(config.namesDir);
     this.#events = new EngineEvents(this.#client, {
@@ -162,6 +165,7 @@ export class EngineRuntime implements Runtime {
       },
       onLost: (reason) => {
         log.warn({ reason, socket: this.#client.socketPath() }, 'engine connection lost');
+        this.#logDefaults.invalidate();
         config.onLost?.();
       },
     });
@@ -201,7 +205,8 @@ export class EngineRuntime implements Runtime {
         await checkVolumeOwners(this.#client, task.container.mounts);
       }
       const { container } = await relabelMounts(this.#client, task, signal, this.#log);
-      const local = { ...task, container: { ...container, image } };
+      const bounded = existing === undefined ? await this.#logDefaults.apply(task) : task;
+      const local = { ...bounded, container: { ...container, image } };
       const prepared = await this.#creations.run(() => this.#prepare(local, existing, signal));
       this.#prepared.set(task.id, prepared.containerId);
       return prepared;
