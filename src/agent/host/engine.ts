@@ -6,6 +6,7 @@ import type { Duplex } from 'node:stream';
 import { API_VERSION, type Upstream } from '../../api/index.js';
 import { attempt } from '../../base/attempt.js';
 import type { Logger } from '../../base/logger.js';
+import { EngineStorage } from '../../runtime/engine/index.js';
 import type { AgentConfig } from './config.js';
 
 /** Default sockets of Docker and Podman, in order of preference. */
@@ -32,6 +33,7 @@ export class Engine implements Upstream {
   readonly name = 'the container engine';
   readonly prefix = '';
   readonly headers = {};
+  readonly storage = new EngineStorage(() => this.#socketPath);
   readonly #config: EngineConfig;
   readonly #options: EngineOptions;
   readonly #log: Logger;
@@ -87,11 +89,13 @@ export class Engine implements Upstream {
 
   close(): void {
     this.#isClosed = true;
+    this.storage.close();
     clearTimeout(this.#timer);
   }
 
   /** A connection to the engine has ended, so it may be away. */
   suspect(): void {
+    this.storage.invalidate();
     if (this.#timer !== undefined && !this.#isClosed) this.#checkAfter(1);
   }
 

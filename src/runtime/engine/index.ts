@@ -1,7 +1,8 @@
 export { EngineError, type EngineSocket } from './io/engine-client.js';
 export { EngineImages, type ImageDistribution, type RegistryConfig } from './io/engine-images.js';
 export { EngineRuntime, type EngineRuntimeConfig } from './io/engine-runtime.js';
-export type { ImageOrder, ImagePeers, ImageSource } from './io/images.js';
+export { EngineStorage } from './io/engine-storage.js';
+export type { ImageOrder, ImagePeers, ImageSource, NewImage } from './io/images.js';
 export { imageParts } from './io/pull.js';
 export { type UserContainer, UserContainers } from './io/user-containers.js';
 export { OWNER_LABEL, requestedOfSandbox } from './wire/container-json.js';

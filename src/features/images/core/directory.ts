@@ -7,6 +7,7 @@ import type { StackRow } from '../../../model/releases.js';
 import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
 import type { ClusterObject, NodeView } from '../../../model/swarm-model.js';
 import type { ImageSources } from '../wire/protocol.js';
+import { listSpareCopies } from './private-images.js';
 
 /** These limits keep the cost of a search the same in a swarm of any size. */
 const NEAR_HOLDERS_MAX = 6;
@@ -44,27 +45,34 @@ export function listReplicaHolders(state: SwarmState): NodeView[] {
 export const isReplicaHolder = (state: SwarmState, nodeId: string): boolean =>
   listReplicaHolders(state).some(({ id }) => id === nodeId);
 
-/** Returns the built images that services, their rollbacks, their remaining tasks and the stacks' releases need. */
-export function listBuiltImages(state: SwarmState): string[] {
+/** Returns the images that services, their rollbacks, their remaining tasks and the stacks' releases need. */
+export function listNeededImages(state: SwarmState): string[] {
   const releases = state.stacks().flatMap((stack) => stack.releases);
   const specs = [
     ...state.services().flatMap(({ spec, previousSpec = spec }) => [spec.task, previousSpec.task]),
     ...state.tasks().flatMap(({ spec, status }) => (isTerminal(status.state) ? [] : spec)),
     ...releases.flatMap(({ services }) => services.map(({ spec }) => spec.task)),
   ];
-  return [...new Set(specs.map(({ container }) => container.image))].filter(isBuiltImage);
+  return [...new Set(specs.map(({ container }) => container.image))];
 }
+
+export const listBuiltImages = (state: SwarmState): string[] =>
+  listNeededImages(state).filter(isBuiltImage);
+
+const listSpareHolders = (state: SwarmState, image: string) =>
+  listSpareCopies(state).flatMap((copy) => (copy.image === image ? copy.node.id : []));
 
 export function mayHave(state: SwarmState, nodeId: string, image: string): boolean {
   if (isBuiltImage(image) && isReplicaHolder(state, nodeId)) return true;
   // A node restarts an ended task by itself while it is cut off, so the desired state counts too.
   const isNeeded = ({ status, desiredState }: TaskObject) =>
     !isTerminal(status.state) || !isTerminal(desiredState);
-  return state
+  const hasTask = state
     .tasks()
     .some(
       (task) => task.nodeId === nodeId && task.spec.container.image === image && isNeeded(task),
     );
+  return hasTask || listSpareHolders(state, image).some((id) => id === nodeId);
 }
 
 /** @param turn Different numbers select different holders, which spreads the load. */
@@ -101,9 +109,10 @@ export function findSources(
   const rivals = [...new Set(waiting.map(({ nodeId }) => String(nodeId)))]
     .filter((id) => !holders.includes(id))
     .slice(0, RIVALS_MAX);
-  const spare = isBuiltImage(image)
-    ? listReplicaHolders(state).filter((one) => usable.includes(one))
-    : [];
+  const keepers = isBuiltImage(image)
+    ? listReplicaHolders(state).map(({ id }) => id)
+    : listSpareHolders(state, image);
+  const spare = usable.filter(({ id }) => keepers.includes(id));
   const rest = nodes.filter((node) => isNear(node) || !isBehindMeter(node));
   const others = [...new Set([...spare, ...rest.filter(isNear), ...rest].map(({ id }) => id))]
     .filter((id) => !holders.includes(id) && !rivals.includes(id))

@@ -1,14 +1,18 @@
 import { randomInt } from 'node:crypto';
 import * as z from 'zod';
 import { ApiError } from '../../../api/index.js';
+import { chunks } from '../../../base/collections.js';
 import {
   findSources,
   isReplicaHolder,
   listBuiltImages,
+  listNeededImages,
   mayHave,
   type SwarmState,
 } from '../core/directory.js';
+import { filterNeeded } from '../core/garbage.js';
 import {
+  CANDIDATES_MAX,
   type ImageSources,
   keptAnswer,
   NEAR_MAX,
@@ -39,10 +43,17 @@ export function answerSources(
 }
 
 /** The node deletes the images that are not listed, so an old state must not answer. */
-export async function answerKept(state: ManagerState, nodeId: string) {
+export async function answerKept(
+  state: ManagerState,
+  nodeId: string,
+  candidates: readonly string[] = [],
+) {
   if ((await state.fresh()) !== undefined)
     throw new ApiError({ code: 'API_UNAVAILABLE' }, 'the managers have no quorum');
-  return { images: isReplicaHolder(state, nodeId) ? listBuiltImages(state) : [] };
+  return {
+    images: isReplicaHolder(state, nodeId) ? listBuiltImages(state) : [],
+    needed: filterNeeded(candidates, listNeededImages(state)),
+  };
 }
 
 /** Gets the answers that only managers have: from this node's own state, or else from one of them. */
@@ -68,6 +79,23 @@ export class ImageAuthority {
     if (this.#swarm.hasLeft()) return [];
     const local = (state: ManagerState) => answerKept(state, this.#swarm.self());
     return (await this.#ask(PEER_PATHS.kept, {}, keptAnswer, local)).images;
+  }
+
+  /** Returns the images that any service, task or retained release needs. Rejects without a quorum. */
+  async filterNeeded(images: readonly string[]): Promise<string[]> {
+    if (this.#swarm.hasLeft()) return [];
+    const needed: string[] = [];
+    for (const candidates of chunks(images, CANDIDATES_MAX)) {
+      const local = (state: ManagerState) => answerKept(state, this.#swarm.self(), candidates);
+      const answer = await this.#ask<z.infer<typeof keptAnswer>>(
+        PEER_PATHS.kept,
+        { candidates },
+        keptAnswer,
+        local,
+      );
+      needed.push(...(answer.needed ?? candidates));
+    }
+    return needed;
   }
 
   /** @throws ApiError unless a manager says that the node may have the image. */

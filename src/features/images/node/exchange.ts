@@ -27,11 +27,13 @@ import type { EngineImages, ImageOrder } from '../../../runtime/index.js';
 import * as wire from '../wire/protocol.js';
 import { answerGrant, answerKept, answerSources, ImageAuthority } from './authority.js';
 import { BlobStore, type BlobStoreOptions } from './blob-store.js';
+import { ImageCollector } from './collector.js';
 import { Fetch, type FetchOrder, type FetchParts } from './fetch.js';
 import { LocalImages } from './local-images.js';
 import { ManifestStore } from './manifest-store.js';
 import { ImageReplicator } from './replicator.js';
 import { ImageServer, LATER } from './server.js';
+import { SpareCopies } from './spare-copies.js';
 import { decodeBlob, type ImageSwarm, watchPauses } from './swarm.js';
 
 /** A node receives this many blobs from other nodes at a time. */
@@ -53,7 +55,10 @@ interface Job {
   users: number;
 }
 
-export interface ExchangeOptions extends Omit<BlobStoreOptions, 'keptConfigs'> {
+export interface ExchangeOptions
+  extends Omit<BlobStoreOptions, 'keptConfigs'>,
+    Pick<FetchParts, 'isEngineShort'> {
+  readonly ledgerPath: string;
   readonly manifestsFolder: string;
   readonly swarm: ImageSwarm;
   /** Returns `undefined` while no engine answers. */
@@ -63,6 +68,8 @@ export interface ExchangeOptions extends Omit<BlobStoreOptions, 'keptConfigs'> {
 /** Joins the parts that get, serve and keep images, and answers their routes. */
 export class ImageExchange {
   readonly replicator: ImageReplicator;
+  readonly collector: ImageCollector;
+  readonly spares: SpareCopies;
   readonly #parts: FetchParts;
   readonly #server: ImageServer;
   readonly #closing = new AbortController();
@@ -71,7 +78,14 @@ export class ImageExchange {
   /** The blobs that deployers have named in uploads, oldest first. */
   readonly #shown = new Set<string>();
 
-  constructor({ swarm, engine, manifestsFolder, ...disk }: ExchangeOptions) {
+  constructor({
+    swarm,
+    engine,
+    manifestsFolder,
+    ledgerPath,
+    isEngineShort,
+    ...disk
+  }: ExchangeOptions) {
     const { signal } = this.#closing;
     const authority = new ImageAuthority(swarm, signal);
     const keptConfigs = async () =>
@@ -79,7 +93,13 @@ export class ImageExchange {
     const local = new LocalImages(new BlobStore({ ...disk, keptConfigs }), engine, signal);
     const slots = new WorkSlots(DOWNLOADS_MAX, DOWNLOAD_SLOT_MS);
     const manifestStore = new ManifestStore(manifestsFolder, swarm, signal);
-    this.#parts = { swarm, local, authority, manifestStore, slots };
+    this.#parts = { swarm, local, authority, manifestStore, slots, isEngineShort };
+    this.collector = new ImageCollector(this.#parts, ledgerPath);
+    const sources = {
+      fetch: (image: string) => this.obtain({ image, signal, onProgress() {} }),
+      pull: (image: string, auth: string) => this.#pull(image, auth),
+    };
+    this.spares = new SpareCopies(this.#parts, sources, signal);
     this.replicator = new ImageReplicator(this.#parts, (image) => this.#keep(image), signal);
     this.#server = new ImageServer(
       this.#parts,
@@ -172,7 +192,9 @@ export class ImageExchange {
   }
 
   async kept(call: Call): Promise<Reply> {
-    return json(await answerKept(this.#requireState(), this.#askerOf(call).id));
+    const state = this.#requireState();
+    const { candidates } = readBody(wire.keptRequest, (await call.body()) ?? {});
+    return json(await answerKept(state, this.#askerOf(call).id, candidates));
   }
 
   async pulled(call: Call): Promise<Reply> {
@@ -198,12 +220,20 @@ export class ImageExchange {
   }
 
   async copy(call: Call): Promise<Reply> {
-    const { image } = readBody(builtRequest, await call.body());
-    const done = this.#keep(image).then(
+    const { image } = readBody(wire.copyRequest, await call.body());
+    const done = (isBuiltImage(image) ? this.#keep(image) : this.spares.keep(image)).then(
       () => json({}),
       ({ message }: Error) => json({ message }, 503),
     );
     return (await waitAtMost(this.#parts.swarm.times.holdMs, done)) ?? LATER;
+  }
+
+  async #pull(image: string, auth: string): Promise<void> {
+    const engine = this.#parts.local.requireEngine();
+    await engine.pull(image, auth, this.#closing.signal);
+    const pulled = await engine.find(image);
+    if (pulled !== undefined) await this.collector.record({ image, id: pulled.id });
+    await this.afterPull(image, auth);
   }
 
   #keep(image: string): Promise<void> {

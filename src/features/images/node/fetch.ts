@@ -2,6 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { ApiError } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
 import type { WorkSlots } from '../../../base/io/work-slots.js';
+import type { DiskThreshold } from '../../../model/disk-space.js';
 import { CONFIG_BYTES_MAX, parseBuiltImage } from '../../../model/images.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import {
@@ -42,6 +43,8 @@ export interface FetchParts {
   readonly authority: ImageAuthority;
   readonly manifestStore: ManifestStore;
   readonly slots: WorkSlots;
+  /** Tells whether the filesystem of the engine's images is below a threshold. False if it cannot be measured. */
+  isEngineShort(threshold: DiskThreshold): Promise<boolean>;
 }
 
 export interface FetchOrder {

@@ -122,8 +122,9 @@ export class ManifestStore {
 
   async #collect(image: string, auth: string | undefined, engine: EngineImages): Promise<void> {
     const swarm = this.#swarm;
-    // The only node is a manager, so nodes that join later trust its engine's record.
-    if (swarm.peers().length === 0) return;
+    // The only node is a manager, so nodes that join later trust its engine's record. A private image's
+    // manifests are needed to survive the loss of that manager, and can be read only while the login is valid.
+    if (swarm.peers().length === 0 && auth === undefined) return;
     const platform = await engine.platform();
     // All nodes must ask the same manager first.
     const managers = swarm

@@ -5,16 +5,26 @@ import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import type { Route } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
 import type { Caller } from '../../../model/access.js';
+import { type DiskThreshold, findScarceResource } from '../../../model/disk-space.js';
 import { isBuiltImage, UPLOAD_PATHS } from '../../../model/images.js';
+import { measureSpace } from '../../../model/io/measure-space.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { isTerminal } from '../../../model/service-model.js';
-import { EngineImages, type ImageOrder, type ImagePeers } from '../../../runtime/index.js';
+import {
+  EngineImages,
+  type ImageOrder,
+  type ImagePeers,
+  type NewImage,
+} from '../../../runtime/index.js';
 import type { ImagePeer } from '../core/choices.js';
+import { hasPrivateImage } from '../core/private-images.js';
 import { PEER_PATHS, TIMES } from '../wire/protocol.js';
 import { canPull, distributionRoute, pinImage } from './distribution.js';
 import type { ImageExchange } from './exchange.js';
 
 const TICK_MS = 60_000;
+/** Spare copies follow a change this soon, because a CI job's registry token may expire with the job. */
+const SPARES_DELAY_MS = 2000;
 
 export function imageRoutes(open: () => Promise<ImageExchange>): Route[] {
   const paths = { ...UPLOAD_PATHS, ...PEER_PATHS };
@@ -39,9 +49,13 @@ export class NodeImages implements ImagePeers {
   ];
   readonly #options: AgentParts;
   readonly #folder: string;
+  readonly #ledgerPath: string;
   readonly #engineImages: EngineImages;
   #exchange: Promise<ImageExchange> | undefined;
   readonly #timer = setTimeout(() => void this.#tick(), TICK_MS).unref();
+  /** Set from the scheduling of a pass over the spare copies until its end. */
+  #sparesTimer: NodeJS.Timeout | undefined;
+  #areSparesStale = false;
   #isClosed = false;
 
   constructor(options: AgentParts) {
@@ -49,6 +63,8 @@ export class NodeImages implements ImagePeers {
     this.#folder = join(options.config.dataDir, 'images');
     this.#engineImages = new EngineImages(() => options.engine?.socketPath);
     this.sharesPulls = options.config.linkProfile === 'wan';
+    this.#ledgerPath = join(options.config.dataDir, 'pulled-images.json');
+    options.node.onManager((manager) => manager.onChange(() => this.#scheduleSpares()));
   }
 
   async obtain(order: ImageOrder): Promise<void> {
@@ -61,6 +77,10 @@ export class NodeImages implements ImagePeers {
         (exchange) => exchange.afterPull(image, auth),
         () => {},
       );
+  }
+
+  onNewImage(image: NewImage): void {
+    if (!this.#isClosed) void this.#runUpkeep(({ collector }) => collector.record(image));
   }
 
   async pin(image: string): Promise<string> {
@@ -78,12 +98,14 @@ export class NodeImages implements ImagePeers {
   }
 
   async problems(): Promise<readonly DetectedProblem[]> {
-    return (await this.#exchange)?.replicator.problems ?? [];
+    const exchange = await this.#exchange;
+    return exchange ? [...exchange.replicator.problems, ...exchange.spares.problems] : [];
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
     clearTimeout(this.#timer);
+    clearTimeout(this.#sparesTimer);
     (await this.#exchange)?.close();
     this.#engineImages.close();
   }
@@ -96,18 +118,53 @@ export class NodeImages implements ImagePeers {
     return this.#options.engine?.isAway === false ? this.#engineImages : undefined;
   }
 
-  async #tick(): Promise<void> {
+  async #isEngineShort(threshold: DiskThreshold): Promise<boolean> {
+    const disk = await this.#options.engine?.storage
+      .directories()
+      .then(({ layers, root }) => measureSpace(layers).catch(() => measureSpace(root)))
+      .catch(() => undefined);
+    return disk !== undefined && findScarceResource(disk, threshold) !== undefined;
+  }
+
+  #services() {
+    return this.#options.node.active?.manager?.services() ?? [];
+  }
+
+  async #runUpkeep(work: (exchange: ImageExchange) => Promise<void>): Promise<void> {
     try {
-      const services = this.#options.node.active?.manager?.services() ?? [];
-      const isUsed =
-        this.#exchange !== undefined ||
-        existsSync(this.#folder) ||
-        services.some(({ spec, previousSpec = spec }) =>
-          [spec, previousSpec].some(({ task }) => isBuiltImage(task.container.image)),
-        );
-      if (isUsed) await (await this.#open()).replicator.tick(Date.now());
+      await work(await this.#open());
     } catch (error) {
       this.#options.log.warn({ error: errorMessage(error) }, 'upkeep of images failed');
+    }
+  }
+
+  #scheduleSpares(): void {
+    this.#areSparesStale = true;
+    if (this.#isClosed) return;
+    this.#sparesTimer ??= setTimeout(() => void this.#reconcileSpares(), SPARES_DELAY_MS).unref();
+  }
+
+  async #reconcileSpares(): Promise<void> {
+    this.#areSparesStale = false;
+    if (this.#exchange !== undefined || this.#services().some(hasPrivateImage))
+      await this.#runUpkeep(({ spares }) => spares.reconcile(Date.now()));
+    this.#sparesTimer = undefined;
+    if (this.#areSparesStale) this.#scheduleSpares();
+  }
+
+  async #tick(): Promise<void> {
+    const isUsed =
+      this.#exchange !== undefined ||
+      existsSync(this.#folder) ||
+      existsSync(this.#ledgerPath) ||
+      this.#services().some(hasPrivateImage) ||
+      this.#services().some(({ spec, previousSpec = spec }) =>
+        [spec, previousSpec].some(({ task }) => isBuiltImage(task.container.image)),
+      );
+    if (isUsed) {
+      this.#scheduleSpares();
+      await this.#runUpkeep(({ collector }) => collector.tick(Date.now()));
+      await this.#runUpkeep(({ replicator }) => replicator.tick(Date.now()));
     }
     if (!this.#isClosed) this.#timer.refresh();
   }
@@ -125,6 +182,8 @@ export class NodeImages implements ImagePeers {
         new ImageExchange({
           folder: this.#folder,
           manifestsFolder: join(this.#options.config.dataDir, 'manifests'),
+          ledgerPath: this.#ledgerPath,
+          isEngineShort: (threshold) => this.#isEngineShort(threshold),
           engine: () => this.#engine(),
           swarm: {
             upstream,

@@ -9,6 +9,7 @@ import { describeError, type FetchedText, fetchText } from '../../../base/io/fet
 import { parseJson } from '../../../base/json.js';
 import { splitRegistry } from '../../../model/image-name.js';
 import { type ImageDistribution, imageParts, type RegistryConfig } from '../../../runtime/index.js';
+import { type Login, parseLogin } from '../wire/login.js';
 import {
   CHAIN_BYTES_MAX,
   digestOfText,
@@ -33,14 +34,6 @@ const ACCEPT = [
 ].join(', ');
 
 const field = z.string().optional();
-const loginJson = z.object({
-  username: field,
-  password: field,
-  identitytoken: field,
-  registrytoken: field,
-  serveraddress: field,
-});
-type Login = z.infer<typeof loginJson>;
 const tokenJson = z.object({ token: field, access_token: field });
 
 export interface RegistryOrder {
@@ -72,7 +65,7 @@ export function listEndpoints({
 }: Pick<RegistryOrder, 'image' | 'auth' | 'config'>): Endpoint[] {
   const [named, path] = splitRegistry(imageParts(image).name);
   const host = unifyHub(named);
-  const given = loginJson.safeParse(parseJson(Buffer.from(auth ?? '', 'base64').toString())).data;
+  const given = parseLogin(auth ?? '');
   const login = given && unifyHub(hostOf(given.serveraddress || host)) === host ? given : {};
   if (host !== HUB) return [{ host, repository: path, login }];
   const repository = path.includes('/') ? path : `library/${path}`;

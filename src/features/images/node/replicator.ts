@@ -1,6 +1,11 @@
 import * as z from 'zod';
 import { errorMessage } from '../../../base/error.js';
-import { type CommittedImage, localTagOf, parseBuiltImage } from '../../../model/images.js';
+import {
+  type CommittedImage,
+  isBuiltImage,
+  localTagOf,
+  parseBuiltImage,
+} from '../../../model/images.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { createProblem } from '../../../model/problem-texts.js';
 import type { NodeView } from '../../../model/swarm-model.js';
@@ -116,6 +121,11 @@ export class ImageReplicator {
       const sinceMs = this.#unusedSinceMs.get(tag) ?? nowMs;
       this.#unusedSinceMs.set(tag, sinceMs);
       if (nowMs - sinceMs < UNUSED_MS) continue;
+      // No replica holder has a registry's image, so this copy may be the last one.
+      if (!isBuiltImage(tag) && (await this.#parts.authority.filterNeeded([tag])).length > 0) {
+        this.#unusedSinceMs.set(tag, nowMs);
+        continue;
+      }
       bases ??= await this.#parts.local.listBaseTags(images);
       if (bases.includes(tag)) this.#unusedSinceMs.set(tag, nowMs);
       else await engine?.untag(tag).catch(() => {});

@@ -41,6 +41,7 @@ export const manifestsRequest = z.object({ image: pulledImage, platform });
 export const pulledRequest = manifestsRequest.extend({ manifests: manifests.optional() });
 export type Pulled = z.infer<typeof pulledRequest>;
 export const sourcesRequest = z.object({ image, near: z.array(nodeId).max(NEAR_MAX) });
+export const copyRequest = z.object({ image });
 export const grantRequest = z.object({ image, nodeId });
 export const offerRequest = z.object({
   image,
@@ -76,7 +77,16 @@ export const manifestsAnswer = z.object({ manifests });
 export const pulledAnswer = z.object({ manifests, isYourTurn: z.boolean() });
 export type PulledAnswer = z.infer<typeof pulledAnswer>;
 
-export const keptAnswer = z.object({ images: z.array(z.string()) });
+export const CANDIDATES_MAX = 256;
+/** `candidates` are images that the node wants to remove from its engine. */
+export const keptRequest = z.object({
+  candidates: z.array(z.string().max(1024)).max(CANDIDATES_MAX).default([]),
+});
+export const keptAnswer = z.object({
+  images: z.array(z.string()),
+  /** The candidates that must stay. Managers of 0.6 omit it. */
+  needed: z.array(z.string()).optional(),
+});
 
 export const offerAnswer = z.object({
   /** A node that is `claiming` asks its site whether it may fetch the image from another site, which is then `fetching`. */

@@ -2,12 +2,14 @@ import * as z from 'zod';
 import { parseJson } from '../../../base/json.js';
 import { digestSchema, isLocalTag, localTagOf } from '../../../model/images.js';
 import { EngineClient, EngineError, type EngineSocket, ignoreMissing } from './engine-client.js';
-import { imageParts } from './pull.js';
+import { imageParts, Pull } from './pull.js';
 
 /** The classic store copies all layers before it answers a save, and unpacks them before it answers a load. */
 const ARCHIVE_MS_MAX = 3_600_000;
 /** The search for shared layers looks at this many images, newest first. */
 const BASES_MAX = 200;
+
+const PULL_STALL_MS = 300_000;
 
 const imageJson = z.object({
   Id: z.string(),
@@ -19,9 +21,11 @@ const listJson = z.array(
   z.object({
     Id: z.string(),
     Created: z.number().default(0),
+    RepoDigests: z.array(z.string()).nullish(),
     RepoTags: z.array(z.string()).nullish(),
   }),
 );
+const usersJson = z.array(z.object({ ImageID: z.string() }));
 const createdJson = z.object({ Created: z.string().nullish() });
 const loadJson = z.object({ error: z.string().optional(), stream: z.string().optional() });
 const platformJson = z.object({ Os: z.string(), Arch: z.string() });
@@ -166,6 +170,43 @@ export class EngineImages {
       throw new EngineError(0, stream.trim());
     }
     return text;
+  }
+
+  /** Pulls an image that no task is waiting for. */
+  async pull(image: string, auth: string, signal: AbortSignal): Promise<void> {
+    signal.throwIfAborted();
+    const request = { image, auth, answerMsMax: PULL_STALL_MS, stallMsMax: PULL_STALL_MS };
+    const pull: Pull = new Pull(this.#client, request, () => pull.progressAtMs);
+    pull.hold(signal);
+    await pull.done;
+  }
+
+  /** Lists all images with their tags and digest references. */
+  async listNamed(): Promise<{ id: string; names: string[] }[]> {
+    return (await this.#list()).map(({ Id: id, RepoTags, RepoDigests }) => {
+      const names = new Set([...(RepoTags ?? []), ...(RepoDigests ?? [])]);
+      return { id, names: [...names].filter((name) => !name.includes('<none>')) };
+    });
+  }
+
+  /** Lists the images of all containers, including stopped ones and those of other users. */
+  async listUsedIds(): Promise<string[]> {
+    const call = { path: '/containers/json', query: { all: '1' } };
+    return (await this.#client.call(usersJson, call)).map(({ ImageID }) => ImageID);
+  }
+
+  /**
+   * Removes an image without force, unless it has gained a tag besides `names`. An engine refuses to remove an image by
+   * id while it has several references, so these go first. A tag that has moved to another image is left alone.
+   */
+  async remove(id: string, names: readonly string[]): Promise<void> {
+    for (const name of names)
+      if ((await this.#inspect(name))?.id === id) await this.untag(name).catch(ignoreMissing);
+    const left = (await this.listNamed()).find((image) => image.id === id);
+    if (left === undefined) return;
+    if (left.names.some((name) => !names.includes(name)))
+      throw new EngineError(0, 'the image has been given another name');
+    await this.untag(id).catch(ignoreMissing);
   }
 
   /** Lists the tags of built images and of copies. */

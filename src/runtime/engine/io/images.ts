@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import * as z from 'zod';
 import { errorMessage } from '../../../base/error.js';
 import { type Logger, silentLogger } from '../../../base/logger.js';
 import { encodeTar } from '../../../base/tar.js';
@@ -36,6 +37,16 @@ export interface ImageOrder {
   readonly pull?: ((signal: AbortSignal) => Promise<void>) | undefined;
 }
 
+const idJson = z.object({ Id: z.string().default('') });
+
+/** A pull has added this image to the engine. */
+export interface NewImage {
+  readonly image: string;
+  readonly id: string;
+  /** What the tag pointed to before, if it existed. */
+  readonly previousId?: string | undefined;
+}
+
 /** Gets pinned images from the other nodes of the swarm. */
 export interface ImagePeers {
   /** The nodes of this site ask each other before they ask a registry. */
@@ -44,6 +55,8 @@ export interface ImagePeers {
   obtain(order: ImageOrder): Promise<void>;
   /** The engine has pulled a pinned image with these credentials. No task waits for what follows. */
   afterPull(image: string, auth: string | undefined): void;
+  /** Also called for tags, and for a pull that no task waits for any more. */
+  onNewImage?(image: NewImage): void;
 }
 
 /** A store of images that is asked before any registry. In a lab, this is the machine's own engine. */
@@ -110,7 +123,8 @@ export class Images {
     const { image } = task.container;
     const { prefersLocalImages, imagePeers: peers, imageSource } = this.#options;
     const tag = localTagOf(image);
-    const isPresent = await this.#has(image, signal);
+    const presentId = await this.#findId(image, signal);
+    const isPresent = presentId !== undefined;
     const hasRegistry = !image.startsWith(`${BUILT_HOST}/`);
     if (isPresent && (prefersLocalImages || image.includes('@') || !hasRegistry)) return image;
     if (!hasRegistry && tag !== image)
@@ -127,11 +141,11 @@ export class Images {
       if (copied !== undefined) return copied;
     }
     if (tag === undefined || peers === undefined) {
-      await this.#awaitPull(task, isPresent, signal);
+      await this.#awaitPull(task, presentId, signal);
       return image;
     }
     const pullPinned = async (end: AbortSignal) => {
-      await this.#awaitPull(task, false, end);
+      await this.#awaitPull(task, undefined, end);
       peers.afterPull(image, task.registryAuth);
     };
     const pull = tag === image ? undefined : pullPinned;
@@ -153,10 +167,15 @@ export class Images {
     return (await this.#has(image, signal)) ? image : tag;
   }
 
-  async #awaitPull(task: RuntimeTask, isPresent: boolean, signal: AbortSignal): Promise<void> {
+  async #awaitPull(
+    task: RuntimeTask,
+    presentId: string | undefined,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const isPresent = presentId !== undefined;
     const { image } = task.container;
     signal.throwIfAborted();
-    const pull = this.#pull(task, isPresent);
+    const pull = this.#pull(task, presentId);
     pull.hold(signal);
     const waited = new AbortController();
     const ending = AbortSignal.any([signal, waited.signal]);
@@ -207,15 +226,28 @@ export class Images {
   }
 
   async #has(image: string, signal: AbortSignal): Promise<boolean> {
+    return (await this.#findId(image, signal)) !== undefined;
+  }
+
+  async #findId(image: string, signal?: AbortSignal): Promise<string | undefined> {
     const path = `/images/${encodeURI(image)}/json`;
-    return (await this.#client.act({ path, signal }).catch(ignoreMissing)) !== undefined;
+    const call = { path, ...(signal && { signal }) };
+    return (await this.#client.call(idJson, call).catch(ignoreMissing))?.Id;
+  }
+
+  async #reportPull(image: string, previousId: string | undefined): Promise<void> {
+    const { imagePeers: peers } = this.#options;
+    if (peers?.onNewImage === undefined) return;
+    const id = await this.#findId(image);
+    if (id && id !== previousId) peers.onNewImage({ image, id, previousId });
   }
 
   /** Tasks of another revision do not share a pull: the tag may have moved since it began. */
   #pull(
     { container: { image }, registryAuth: auth, revision }: RuntimeTask,
-    isPresent: boolean,
+    presentId: string | undefined,
   ): Pull {
+    const isPresent = presentId !== undefined;
     const key = JSON.stringify([image, auth, revision, isPresent]);
     const running = this.#pulls.get(key);
     if (running?.isCancelled === false) return running;
@@ -232,6 +264,8 @@ export class Images {
       if (this.#pulls.get(key) === pull) this.#pulls.delete(key);
     };
     pull.done.then(forget, forget);
+    // The waiting tasks report a failed pull.
+    pull.done.then(() => this.#reportPull(image, presentId)).catch(() => {});
     return pull;
   }
 }

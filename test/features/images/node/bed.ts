@@ -32,21 +32,31 @@ export interface NodeOptions {
 }
 
 /** A node whose name begins with `m` is a manager. */
-export function nodeView(id: string, { level = 8, isMetered }: NodeOptions = {}): NodeView {
+export function nodeView(
+  id: string,
+  { level = 8, isMetered, hasEngine = true }: NodeOptions = {},
+): NodeView {
   const engineLabels = isMetered ? { 'shoal.link-profile': 'wan' } : {};
+  const plugins = hasEngine ? [{ type: 'Runtime', name: 'engine' }] : [];
   return {
     id,
     state: 'ready',
     createdAtMs: 0,
     spec: { role: id.startsWith('m') ? 'manager' : 'worker', availability: 'active' },
-    description: { hostname: id, featureLevel: level, engineLabels },
+    description: {
+      hostname: id,
+      featureLevel: level,
+      engineLabels,
+      architecture: 'x86_64',
+      plugins,
+    },
   } as unknown as NodeView;
 }
 
 /** This is the state of the managers. */
 export class State implements ManagerState {
   readonly all = { nodes: [] as NodeView[], tasks: [] as TaskObject[] };
-  service: { image: string; previous?: string } | undefined;
+  service: { image: string; previous?: string; registryAuth?: string } | undefined;
   level = 8;
   staleMs: number | undefined;
   fresh = async () => this.staleMs;
@@ -55,8 +65,10 @@ export class State implements ManagerState {
   cluster = () => ({ featureLevel: this.level }) as ClusterObject;
   services = () => {
     const specOf = (image?: string) => image && { name: 'web', task: { container: { image } } };
-    const { image, previous } = this.service ?? {};
-    return image ? [{ spec: specOf(image), previousSpec: specOf(previous) } as ServiceObject] : [];
+    const { image, previous, registryAuth } = this.service ?? {};
+    return image
+      ? [{ spec: specOf(image), previousSpec: specOf(previous), registryAuth } as ServiceObject]
+      : [];
   };
 
   /** The images of the releases of a stack. */
@@ -224,6 +236,8 @@ export class Bed {
     const exchange = new ImageExchange({
       folder,
       manifestsFolder: `${folder}.manifests`,
+      ledgerPath: `${folder}.pulled`,
+      isEngineShort: async () => engine.tags.size > engine.capacity,
       statfs: async () => ({ bsize: 1, blocks: 10_000_000, bavail: disk.freeBytes }),
       engine: () => (hasEngine ? images : undefined),
       swarm: {

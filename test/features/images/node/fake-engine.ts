@@ -51,6 +51,11 @@ export class FakeEngine {
   store: 'classic' | 'containerd' = 'classic';
   architecture = 'amd64';
   saves = 0;
+  /** The disk is under pressure with more tags than this. */
+  capacity = Infinity;
+  readonly containers: { ImageID: string }[] = [];
+  /** Returns the last line of a pull's output. */
+  onPull = (_auth: unknown): object => ({ error: 'token expired' });
 
   #idOf({ digest }: TestImage): string {
     return this.store === 'classic' ? digest : digestOf(digest);
@@ -64,6 +69,8 @@ export class FakeEngine {
     const type = this.store === 'classic' ? 'none' : 'io.containerd.snapshotter.v1';
     const RegistryConfig = { InsecureRegistryCIDRs: ['127.0.0.0/8'] };
     if (path === '/info') return send({ DriverStatus: [['driver-type', type]], RegistryConfig });
+    if (path === '/containers/json') return send(this.containers);
+    if (path === '/images/create') return send(this.onPull(request.headers['x-registry-auth']));
     if (path === '/images/json')
       return send([...this.tags].map(([tag, one]) => ({ Id: this.#idOf(one), RepoTags: [tag] })));
     if (path === '/images/load')

@@ -1,38 +1,41 @@
+import {
+  type DiskResource,
+  type DiskSpace,
+  findScarceResource,
+} from '../../../../model/disk-space.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
 
 const MIB = 2 ** 20;
 /** Room for a segment of the raft log. */
 const FULL_BYTES = 64 * MIB;
-const LOW_BYTES = 1024 * MIB;
-const LOW_SHARE = 0.1;
 /** A task's folder takes about ten inodes, and an image thousands. */
-const INODES = { full: 100, low: 10_000 };
+const FULL_INODES = 100;
 /** Every change to the swarm waits for a flush. A hard disk needs about 10 ms. */
 export const SLOW_FLUSH_MS = 100;
 
-export interface DiskFacts {
-  readonly path: string;
-  readonly freeBytes: number;
-  readonly totalBytes: number;
-  readonly freeInodes: number;
-  /** A file system without a fixed number, such as btrfs, has 0. */
-  readonly totalInodes: number;
+export interface DiskFacts extends DiskSpace {
   /** Median time of a small write and its flush, or the errno name if it failed. */
   readonly flush: number | string;
 }
 
+/** The data directory needs a fixed minimum, however small its filesystem is. */
+export function findDataShortage(disk: DiskSpace): DiskResource | undefined {
+  if (disk.freeBytes < FULL_BYTES) return 'bytes';
+  return disk.totalInodes > 0 && disk.freeInodes < FULL_INODES ? 'inodes' : undefined;
+}
+
 export function diskProblems(disk: DiskFacts): DetectedProblem[] {
-  const { path, freeBytes, totalBytes, freeInodes, totalInodes, flush } = disk;
-  if (freeBytes < FULL_BYTES) return [createProblem('disk_full/space', disk)];
-  if (totalInodes > 0 && freeInodes < INODES.full) return [createProblem('disk_full/inodes', disk)];
+  const { path, flush } = disk;
+  const exhausted = findDataShortage(disk);
+  if (exhausted === 'bytes') return [createProblem('disk_full/space', disk)];
+  if (exhausted === 'inodes') return [createProblem('disk_full/inodes', disk)];
   if (flush === 'ENOSPC' || flush === 'EDQUOT') return [createProblem('disk_full/quota', disk)];
   if (typeof flush === 'string') return [createProblem('disk_unwritable', { path, errno: flush })];
-  const isLow = freeBytes < Math.min(LOW_BYTES, LOW_SHARE * totalBytes);
-  const hasFewInodes = !isLow && freeInodes < Math.min(INODES.low, LOW_SHARE * totalInodes);
+  const scarce = findScarceResource(disk, 'low');
   return [
-    isLow ? createProblem('disk_full/low', disk) : [],
-    hasFewInodes ? createProblem('disk_full/few_inodes', disk) : [],
+    scarce === 'bytes' ? createProblem('disk_full/low', disk) : [],
+    scarce === 'inodes' ? createProblem('disk_full/few_inodes', disk) : [],
     flush > SLOW_FLUSH_MS ? createProblem('disk_slow', { path, flushMs: flush }) : [],
   ].flat();
 }

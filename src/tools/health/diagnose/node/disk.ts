@@ -1,9 +1,10 @@
 import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { open, rm, statfs } from 'node:fs/promises';
+import { open, rm } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { medianOf } from '../../../../base/quantile.js';
+import { measureSpace } from '../../../../model/io/measure-space.js';
 import type { DiskFacts } from '../index.js';
 
 const FLUSHES = 5;
@@ -13,17 +14,12 @@ const MEASURE_MS_MAX = 5000;
 export async function measureDisk(folder: string): Promise<DiskFacts> {
   let path = resolve(folder);
   while (!existsSync(path)) path = dirname(path);
-  const room = await measureRoom(path);
+  const room = await measureSpace(path);
   const flush = await Promise.race([
     medianFlushMs(path).catch(({ code = 'EIO' }: NodeJS.ErrnoException) => code),
     delay(MEASURE_MS_MAX, MEASURE_MS_MAX / FLUSHES, { ref: false }),
   ]);
   return { ...room, flush };
-}
-
-export async function measureRoom(path: string): Promise<Omit<DiskFacts, 'flush'>> {
-  const { bsize, bavail, blocks, ffree: freeInodes, files: totalInodes } = await statfs(path);
-  return { path, freeBytes: bavail * bsize, totalBytes: blocks * bsize, freeInodes, totalInodes };
 }
 
 async function medianFlushMs(folder: string): Promise<number> {

@@ -4,10 +4,10 @@ import { NATIVE_PARTS, nativePart } from '../../../../base/io/package-root.js';
 import { labelWarnings } from '../../../../model/label-problems.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
-import { diskProblems, engineProblems, nativeProblems } from '../../diagnose/index.js';
-import { measureRoom } from '../../diagnose/node/disk.js';
+import { engineProblems, nativeProblems, SLOW_FLUSH_MS } from '../../diagnose/index.js';
 import { isPlainWord } from '../index.js';
 import { checkApiCertificate } from './certificates.js';
+import type { DiskWatch } from './disk-watch.js';
 import type { ReportSources } from './sources.js';
 
 /** Read once: parts that are built later take effect with the agent's next start. */
@@ -16,14 +16,12 @@ const MISSING_PARTS = NATIVE_PARTS.filter((name) => !existsSync(nativePart(name)
 /** Finds the problems that a node can have in a swarm and outside. @param flushMs The lately measured time of a flush. */
 export async function findHostProblems(
   sources: ReportSources,
+  disks: DiskWatch,
   flushMs = 0,
 ): Promise<DetectedProblem[]> {
   const { config, node, engine, hostRuntimeError: error } = sources;
   const [disk, certificate, ...ofFeatures] = await Promise.all([
-    measureRoom(config.dataDir).then(
-      (room) => diskProblems({ ...room, flush: flushMs }),
-      () => [],
-    ),
+    disks.find(),
     // The listener goes on with the certificate that it has loaded.
     checkApiCertificate(config).catch(() => []),
     ...sources.features.map((feature) => feature.warnings?.() ?? []),
@@ -31,6 +29,7 @@ export async function findHostProblems(
   return [
     checkState(sources) ?? [],
     disk,
+    flushMs > SLOW_FLUSH_MS ? createProblem('disk_slow', { path: config.dataDir, flushMs }) : [],
     certificate,
     engine ? engineProblems(engine) : [],
     error === undefined ? [] : createProblem('host_runtime_failed', { error }),

@@ -18,6 +18,7 @@ import {
   reportOutcomes,
   reportPort,
 } from '../index.js';
+import { DiskWatch } from './disk-watch.js';
 import { findHostLimits } from './host-limits.js';
 import { checkLink, findHostProblems } from './host-problems.js';
 import { ListenWatch } from './listen-watch.js';
@@ -42,10 +43,17 @@ const createWatches = (swarm: SwarmParts) => ({
 /** Collects the health information that only this node has, for problem detection. */
 export class NodeReporter {
   readonly #sources: ReportSources;
+  readonly #disks: DiskWatch;
   readonly #watches = new WeakMap<SwarmParts, ReturnType<typeof createWatches>>();
 
   constructor(sources: ReportSources) {
     this.#sources = sources;
+    const { config, engine, node } = sources;
+    this.#disks = new DiskWatch({
+      dataDir: config.dataDir,
+      engine: () => (engine?.isAway === false ? engine.storage : undefined),
+      tasks: () => node.active?.assignments.tasks ?? [],
+    });
   }
 
   /** @param isBrief The report leaves out the ordinary paths and the counters, so that its size does not grow with the swarm. */
@@ -54,7 +62,11 @@ export class NodeReporter {
     const swarm = sources.node.active;
     const watches = swarm && entryOf(this.#watches, swarm, () => createWatches(swarm));
     const [ofHost, links = [], ofFeatures, gathered = []] = await Promise.all([
-      findHostProblems(sources, watches?.problems.measureFlushMs(sources.config.dataDir)),
+      findHostProblems(
+        sources,
+        this.#disks,
+        watches?.problems.measureFlushMs(sources.config.dataDir),
+      ),
       swarm?.ownLinks.list().catch(() => undefined),
       Promise.all(swarm?.features.flatMap((feature) => feature.report?.() ?? []) ?? []),
       swarm && gatherOutcomes(swarm),
@@ -74,7 +86,6 @@ export class NodeReporter {
     ]);
     const failingPorts = listFailingPorts(outcomes, ports);
     const ofSwarm = watches.problems.find(ports);
-    const isPaused = ofSwarm.some(({ code }) => code === 'disk_full');
     const { link } = links.find(({ address }) => address === swarm.underlay.address) ?? {};
     const unboundUdpTasks = watches.udpTasks.find(swarm, new Set());
     const failingTasks = swarm.attachments
@@ -85,8 +96,7 @@ export class NodeReporter {
       ...ofFeatures.reduce((all, part) => Object.assign(all, part), {}),
       notices: toNotices([
         ...links.flatMap(checkLink),
-        ...ofHost.filter(({ code }) => !isPaused || code !== 'disk_full'),
-        ...ofSwarm,
+        ...mergePausedWrites(ofHost, ofSwarm),
         ...limits,
         ...ofFeatures.flatMap(({ notices = [] }) => notices),
       ]),
@@ -116,6 +126,18 @@ export class NodeReporter {
         .map(reportPort),
     };
   }
+}
+
+/** A manager's paused writes and its full disks are one problem, which still names the largest consumer. */
+function mergePausedWrites(
+  ofHost: readonly DetectedProblem[],
+  ofSwarm: readonly DetectedProblem[],
+): DetectedProblem[] {
+  const isDisk = ({ code }: DetectedProblem) => code === 'disk_full';
+  const paused = ofSwarm.find(isDisk);
+  if (paused === undefined) return [...ofHost, ...ofSwarm];
+  const text = [paused, ...ofHost.filter(isDisk)].map((one) => one.text).join('; ');
+  return [{ ...paused, text }, ...[...ofHost, ...ofSwarm].filter((one) => !isDisk(one))];
 }
 
 const toNotices = (problems: readonly DetectedProblem[]): DetectedProblem[] =>
