@@ -6,10 +6,12 @@ import { silentLogger as log } from '../../src/base/logger.js';
 import { filterNeeded } from '../../src/features/images/core/garbage.js';
 import { ImageCollector } from '../../src/features/images/node/collector.js';
 import type { TaskId } from '../../src/model/swarm-model.js';
+import { EngineClient } from '../../src/runtime/engine/io/engine-client.js';
 import {
   EngineImages,
   EngineRuntime,
   EngineStorage,
+  imageParts,
   type NewImage,
 } from '../../src/runtime/index.js';
 import { DiskWatch } from '../../src/tools/health/problems/node/disk-watch.js';
@@ -24,6 +26,11 @@ import { toolFolder } from '../support/tools.js';
 import { until } from '../support/until.js';
 
 const { signal } = new AbortController();
+const registryAuth = encodeLogin({
+  username: Registry.user,
+  password: Registry.password,
+  serveraddress: Registry.host,
+});
 const WAIT_MS = 120_000;
 const ENGINES = [
   ['docker'],
@@ -46,6 +53,7 @@ for (const [kind, tool] of ENGINES) {
     await engine.start({ env });
     const registry = Registry.open(`/proc/${engine.pid}/ns/net`, readFileSync(buildRootfs()));
     const [images, storage] = [new EngineImages(engine.socket), new EngineStorage(engine.socket)];
+    const client = new EngineClient(engine.socket);
     let needed: string[] = [];
     const collector = new ImageCollector(
       {
@@ -68,13 +76,22 @@ for (const [kind, tool] of ENGINES) {
       log,
     );
     t.teardown(async () => {
-      for (const part of [runtime, images, storage, registry]) await part.close();
+      for (const part of [runtime, images, storage, client, registry]) await part.close();
       await engine.remove();
       run('umount', '-l', disk);
     });
     const id = 'chatty' as TaskId;
-    const prepare = (image: string, script = 'true') =>
-      runtime.prepare(
+    // Podman 5's Docker API ignores `insecure`, so the test pulls from its plain HTTP registry itself.
+    const preload = async (image: string) => {
+      const { name: fromImage, tagOrDigest: tag } = imageParts(image);
+      const query = { fromImage, tag, tlsVerify: 'false' };
+      const headers = { 'x-registry-auth': registryAuth };
+      await client.act({ method: 'POST', path: '/images/create', query, headers });
+      await collector.record({ image, id: (await images.find(image))?.id ?? '' });
+    };
+    const prepare = async (image: string, script = 'true') => {
+      if (tool === 'podman-5') await preload(image);
+      await runtime.prepare(
         {
           id,
           name: id,
@@ -84,14 +101,11 @@ for (const [kind, tool] of ENGINES) {
           configs: new Map(),
           network: 'host',
           hosts: [],
-          registryAuth: encodeLogin({
-            username: Registry.user,
-            password: Registry.password,
-            serveraddress: Registry.host,
-          }),
+          registryAuth,
         },
         signal,
       );
+    };
 
     const pinned = `${Registry.image}@${registry.digest}`;
     let nowMs = Date.now();
