@@ -142,6 +142,8 @@ function isCrashing({ atMs }: RuleContext, service: ServiceFacts, slot: Slot): b
 function findSeriesStart(context: RuleContext, name: string, failures: TaskObject[]): Age {
   const ends = failures.map(endOf).sort((a, b) => a - b);
   const steps = ends.slice(1).map((endMs, i) => endMs - (ends[i] as number));
+  // The retained first failure of a loop can be much older than the others, so the longest step is left out.
+  if (steps.length > 1) steps.sort((a, b) => a - b).pop();
   const gapMs = steps.reduce((a, b) => Math.max(a, 3 * b), 6 * RESTART_DELAY_MS);
   const recorded = context.taskFailures.get(name) ?? [];
   let sinceMs = ends[0] ?? context.atMs;
