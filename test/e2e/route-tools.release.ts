@@ -48,11 +48,23 @@ t.test('the tools understand routes', { skip, timeout: 900_000 }, async (t) => {
     t.match((await untilProblem('gateway_missing')).summary, /matches typo/);
     t.match(await shoal(`trace ${DEVICE}:80 --as reader`), /FAILED +gateway .*no node matches/);
     t.match(await deploy('site=a'), /Updating routes of network site_default .*add 192/);
+    const filters = JSON.stringify({ type: ['network'], event: ['update'] });
+    const query = new URLSearchParams({
+      since: '1',
+      until: `${Math.ceil(Date.now() / 1000)}`,
+      filters,
+    });
+    t.match(await lab.call('node1', 'GET', `/events?${query}`), {
+      Actor: { Attributes: { name: 'site_default' } },
+    });
     await shoal('node update --label-add site=a node2');
     await untilReply(reader, DEVICE, REPLY);
-    t.match(await shoal('status --all'), /192.168.1.0\/24 +site_default +available +node2 active/);
-    t.match(await shoal('history'), /shoal\.routes[\s\S]*gateways changed/);
-    t.match(await shoal('events --since 1h --until 0s'), /network update .*site_default/);
+    t.match(
+      await shoal('status --brief'),
+      /192.168.1.0\/24 +site_default +available +node2 active/,
+    );
+    t.match(await shoal('history'), /shoal\.routes[\s\S]*gateway_attach/);
+    t.match(await shoal('status --all'), /networkRoutes:[\s\S]*192.168.1.0\/24/);
   });
 
   await t.test('trace, policy and flows', async (t) => {
@@ -107,5 +119,6 @@ t.test('the tools understand routes', { skip, timeout: 900_000 }, async (t) => {
   });
 
   await addNetwork('unused', [`${LANS[0]} via node1`]);
-  t.match(await shoal('network prune -f'), /^Deleted Networks:\nunused\n\n/);
+  // The namespace on `second` has just been deleted, and its node may not have noticed yet.
+  t.match(await shoal('network prune -f'), /^Deleted Networks:\n(second\n)?unused\n\n/);
 });

@@ -42,7 +42,7 @@ export function updateRoutes(
     if ('error' in parsed) throw invalid(parsed.error);
     if (!current.some(({ prefix }) => prefix === parsed.prefix))
       throw invalid(
-        `network ${network.spec.name} has no route to ${parsed.prefix}: list its routes with 'shoal status --all'`,
+        `network ${network.spec.name} has no route to ${parsed.prefix}: see its label ${ROUTES_LABEL} in 'shoal network inspect ${network.spec.name}'`,
       );
     byPrefix.delete(parsed.prefix);
   }

@@ -132,8 +132,11 @@ async function printStatus(
   const status = await new SwarmApi(client).status();
   if (flags.json) return printJson(status);
   if (!flags.all) return console.log(formatValue(status));
-  const names = new Map((await getOverview()).nodes.map(({ id, name }) => [id, name]));
-  console.log(formatValue(annotateStatus(status, names)));
+  const { nodes, networkRoutes } = await getOverview();
+  const names = new Map(nodes.map(({ id, name }) => [id, name]));
+  console.log(
+    formatValue(annotateStatus({ ...status, ...(networkRoutes && { networkRoutes }) }, names)),
+  );
 }
 
 async function showStatus(flags: StatusFlags): Promise<boolean> {

@@ -10,7 +10,7 @@ import {
   type Witness,
 } from './trace.js';
 
-const STATUS = "see the problems and routes in 'shoal status --all'";
+const STATUS = "see the problems and routes in 'shoal status'";
 
 /** Describes a connection through a network route, up to its first failure. */
 export function explainRouteTrace(

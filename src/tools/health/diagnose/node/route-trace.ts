@@ -51,7 +51,7 @@ function findClientRoute(swarm: Swarm, client: NamedIdentity, address: string) {
   const route = findRouteTo(address, routes);
   if (row === undefined || route === undefined)
     throw invalidRequest(
-      `${client.name} has no route to ${address}, so that traffic uses no gateway: see the routes in 'shoal status --all'`,
+      `${client.name} has no route to ${address}, so that traffic uses no gateway: see the routes in 'shoal status'`,
     );
   return { name: endpointName(endpoint), row, route };
 }
