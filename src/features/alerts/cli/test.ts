@@ -28,15 +28,16 @@ export async function testAlerts(client: AgentClient): Promise<void> {
     );
   const managers = (await client.get('/nodes'))
     .filter(({ ManagerStatus }) => ManagerStatus)
-    .sort((a, b) => compareNames(a.Description.Hostname, b.Description.Hostname));
+    .map(({ ID, Description }) => ({ id: ID, name: Description.Hostname ?? ID }))
+    .sort((a, b) => compareNames(a.name, b.name));
   const rows: string[][] = [];
   let hasFailed = false;
-  for (const { ID, Description } of managers) {
-    const errors = await testFrom(client, ID);
+  for (const { id, name } of managers) {
+    const errors = await testFrom(client, id);
     for (const channel of channels) {
       const error = errors[channel] ?? 'the manager has outdated settings';
       hasFailed ||= error !== '';
-      rows.push([Description.Hostname, channel, error ? `failed: ${error}` : 'delivered']);
+      rows.push([name, channel, error ? `failed: ${error}` : 'delivered']);
     }
   }
   process.stdout.write(formatTable(['MANAGER', 'TARGET', 'RESULT'], rows));
