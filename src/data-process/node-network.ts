@@ -8,6 +8,7 @@ import {
   HostState,
   IngressRouting,
   ReachFilter,
+  SourcePortNat,
   stopAcceptingReplies,
 } from '../dataplane/host/index.js';
 import { removeUnusedKernelPath } from '../dataplane/kernel/index.js';
@@ -26,6 +27,7 @@ import type { NetworkFacts, NetworkStats, NotifyAgent, ProcessSettings } from '.
 import { Revocations } from './revocations.js';
 import type { AppliedChange, Rows, SetRow } from './rows.js';
 import { readPolicyUpdate, TableRowReader } from './table-rows.js';
+import { affectsPortOwners, listPortOwners } from './udp-server-rows.js';
 
 export interface ProcessContext {
   readonly settings: ProcessSettings;
@@ -56,6 +58,7 @@ export class NodeNetwork {
   readonly revocations: Revocations;
   readonly #options: NodeNetworkOptions;
   readonly #ingressRouting: IngressRouting;
+  readonly #sourcePorts: SourcePortNat;
   readonly #tables = new TableRowReader();
   #avoided: readonly string[] = [];
   #guarded: Promise<unknown> = Promise.resolve();
@@ -113,6 +116,9 @@ export class NodeNetwork {
         dataplane.commandPaths({ kind: 'control', peer, bytes: new Uint8Array(bytes) }),
     });
     options.listeners.guests.followRoutes(this.routes);
+    this.#sourcePorts = new SourcePortNat(host, this.egress, () =>
+      listPortOwners(rows, () => options.listeners.ingress.ports.problems()),
+    );
     this.reach = new ReachFilter(host, this.egress, () => [...rows.of('reach').values()]);
   }
 
@@ -168,6 +174,7 @@ export class NodeNetwork {
     this.dataplane.kernel?.settleWhen(() => rows.one('isComplete') === true && listeners.isApplied);
     this.adoptEgress();
     this.#isStarted = true;
+    if (rows.of('udpServers').size > 0) void this.mapSourcePorts();
     if (rows.of('reach').size > 0) void this.reach.update();
   }
 
@@ -186,11 +193,23 @@ export class NodeNetwork {
     // Before the start the bridge has no ports. An earlier process's tables stay until the rows are complete.
     if (this.#isStarted && changes.some(({ table }) => table === 'reach' || table === 'isComplete'))
       void this.reach.update();
+    if (this.#isStarted && affectsPortOwners(rows, changes)) void this.mapSourcePorts();
     this.paths.apply(changes);
     const update = this.#tables.read(changes, rows);
     this.dataplane.apply(update, this.#tables.encryptedPeers, readPolicyUpdate(changes));
     for (const { table, key, before } of changes)
       if (table === 'overlayPorts' && before === undefined) this.links.connect(key);
+  }
+
+  /** Waits for the published ports first, to know which could not be opened. Never rejects. */
+  async mapSourcePorts(): Promise<void> {
+    const { listeners, log } = this.#options;
+    try {
+      await listeners.ingress.opened();
+      if (this.#yielded === undefined) await this.#sourcePorts.update();
+    } catch (error) {
+      log.warn({ error: (error as Error).message }, 'UDP source ports not updated');
+    }
   }
 
   async guarded(): Promise<void> {
@@ -209,7 +228,8 @@ export class NodeNetwork {
   async joinEgress(netns: string, overlayCount: number, avoided: readonly string[]): Promise<void> {
     this.#avoided = avoided;
     await this.egress.join(netns, overlayCount);
-    // The port may have been that of a restricted task.
+    // The port may have been that of a UDP server, or of a restricted task.
+    await this.mapSourcePorts();
     if (this.#options.rows.of('reach').size > 0) await this.reach.update();
   }
 
@@ -283,6 +303,7 @@ export class NodeNetwork {
       this.#ingressRouting.stop();
       this.host.stop();
       await Promise.all([this.reach.idle(), this.egress.idle(), this.links.idle()]);
+      await this.#sourcePorts.idle();
       await this.host.close(false);
       await this.dataplane.yield();
     })();

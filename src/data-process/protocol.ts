@@ -148,6 +148,8 @@ export interface ProcessCalls extends LastingCalls {
   joinEgress(netns: string, overlayCount: number, avoided: readonly string[]): Promise<void>;
   /** Resolves when the rows `reach` are in force. @returns Why they are not, if they are not. */
   restrictEgress(): Promise<string | undefined>;
+  /** Resolves when the rows `udpServers` are in force. */
+  mapSourcePorts(): Promise<void>;
   /**
    * Calls `acceptOnlyReplies` and then `acceptReplies` for the ingress link. @returns Why the first failed, if it did.
    */
@@ -181,6 +183,7 @@ export const OVERLAPPING_CALLS: readonly (keyof ProcessCalls)[] = [
   'syncFaults',
   'joinEgress',
   'restrictEgress',
+  'mapSourcePorts',
   'acceptReplies',
   'stopAcceptingReplies',
 ];

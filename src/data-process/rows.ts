@@ -1,6 +1,6 @@
 /** The state of the data process: tables of rows, each of which is JSON. */
 import { entryOf, setOrDelete } from '../base/collections.js';
-import type { NamespaceReach } from '../dataplane/host/index.js';
+import type { NamespaceReach, UdpServer } from '../dataplane/host/index.js';
 import type { NamedEndpoint, NamedService } from '../dataplane/names/index.js';
 import type {
   EndpointIdentity,
@@ -89,6 +89,8 @@ interface AgentRowTypes extends TableRowTypes {
   hostLinks: readonly string[];
   /** Restricts what a task reaches through the egress bridge. The key is the task id. */
   reach: NamespaceReach;
+  /** The key is the task id. */
+  udpServers: UdpServer;
   /** `ofNodes` has the floating addresses with which nodes have registered as their own. */
   floating: { readonly isDrained: boolean; readonly ofNodes: readonly string[] };
   /** Masquerading does not give these ports to tasks. */

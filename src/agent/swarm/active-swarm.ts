@@ -37,6 +37,7 @@ import type { AcceptCaller } from '../tasks/role-sockets.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import type { NodeChecks } from '../tasks/task-checks.js';
 import { RECORD_HEAD_START_MS } from '../tasks/task-interfaces.js';
+import { UdpServers } from '../tasks/udp-servers.js';
 import { avoidedByEgress, reservedPorts } from './egress.js';
 import { EncryptionReport } from './encryption-report.js';
 import { Endpoints } from './endpoints.js';
@@ -265,11 +266,17 @@ export class ActiveSwarm implements SwarmParts {
       this.paths.setLinkMtu(readMtuBytes(this.underlay.address, this.assignments)),
     );
     this.features = options.features.flatMap((feature) => feature.join?.(this) ?? []);
+    const udpServers = new UdpServers({
+      data,
+      gossipPort: config.gossipPort,
+      apply: () => this.applyRows(),
+      assignments: () => this.assignments,
+    });
     this.egressTasks = new EgressTasks({
       data,
       hostUpstreams,
       apply: () => this.applyRows(),
-      hooks: this.features.flatMap(({ egress }) => egress ?? []),
+      hooks: [udpServers, ...this.features.flatMap(({ egress }) => egress ?? [])],
     });
     this.#tables = new TablePublisher({
       self,

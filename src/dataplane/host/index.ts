@@ -1,6 +1,7 @@
 export type { ItemStatus } from '../../model/listings.js';
 export { EGRESS_BRIDGE } from './core/egress-items.js';
 export { type HostItem, isPlainName, isShoalLink, itemName } from './core/items.js';
+export { selectOwnedPorts, type UdpServer } from './core/source-ports.js';
 export { EGRESS_OWNER, EgressBridge } from './io/egress-bridge.js';
 export { GUARD_OWNER, guardDataPort } from './io/guard.js';
 export { HostState } from './io/host-state.js';
@@ -10,4 +11,5 @@ export { listOutsideAttempts } from './io/outside-attempts.js';
 export { acceptOnlyReplies, acceptReplies, stopAcceptingReplies } from './io/proxy-replies.js';
 export { type NamespaceReach, ReachFilter } from './io/reach-filter.js';
 export { removeHostState } from './io/removal.js';
+export { SourcePortNat } from './io/source-port-nat.js';
 export { listUnlistedFlows } from './io/unlisted-flows.js';

@@ -1,5 +1,5 @@
 import { withoutPrefix } from '../../base/ip-address.js';
-import { CLIENT_TABLE, GATEWAY4 } from './client-routes.js';
+import { CLIENT_TABLE, GATEWAY4, GATEWAY6 } from './client-routes.js';
 import { EGRESS_GROUP, findEgressLink, findSecondAddress, markEgressLink } from './egress-link.js';
 import { hasNftTable } from './netlink/nft-batch.js';
 import { addRule, MAIN_TABLE, type RoutingRule } from './netlink/routes.js';
@@ -19,6 +19,8 @@ const BEFORE_MAIN = 32_765;
  * client. In a flow's mark it says that the task has opened the flow, and that it leaves the overlay link.
  */
 const OTHER_ROUTE_BIT = 0x2000_0000;
+/** The source of a flow that the task opens by IPv6, between routing and masquerading. It never leaves the namespace. */
+const OUTBOUND_SOURCE6 = 'fd53:686f:616c::100';
 
 export interface DatagramRoutes {
   /** The overlay link in the task's namespace. */
@@ -53,7 +55,7 @@ export async function addDatagramRoutes(netns: string, routes: DatagramRoutes): 
     replaceNftTable(netns, {
       table: [family.ip, TABLE],
       body: rulesetOf(routes, second !== undefined, egress?.name, hasTimeout),
-      variables: second === undefined ? {} : { own: withoutPrefix(routes.address), second },
+      variables: { own: withoutPrefix(routes.address), ...(second && { second }) },
     });
   // A kernel without CONFIG_NF_CONNTRACK_TIMEOUT keeps its own timeouts.
   await load(true).catch(() => load(false));
@@ -78,6 +80,7 @@ function rulesOf({ address, ports }: DatagramRoutes, isV6: boolean): Omit<Routin
   const unbound = { priority: BEFORE_MAIN, ...(!isV6 && { from: '0.0.0.0' }) };
   return [
     { ...ownRoutes, priority: CLIENT_TABLE, from, markBits: OTHER_ROUTE_BIT },
+    ...(isV6 ? [{ priority: CLIENT_TABLE, from: OUTBOUND_SOURCE6, table: MAIN_TABLE }] : []),
     ...toRanges(ports).flatMap((udpSourcePorts) => [
       { ...unbound, udpSourcePorts, ...ownRoutes },
       { ...unbound, udpSourcePorts, table: CLIENT_TABLE },
@@ -122,7 +125,8 @@ function rulesetOf(
         type nat hook input priority 90
         iifname "${name}" meta mark & ${OTHER_ROUTE_BIT} != 0 ${unmark} snat to ${substitutes}
       }
-      ${hasSecondAddress ? EGRESS_CHAINS : ''}`;
+      ${hasSecondAddress ? EGRESS_CHAINS : ''}
+      ${egressName === undefined ? '' : EGRESS_CHAINS6}`;
 }
 
 /** Another source address makes the kernel route the datagram again, now by the main table. */
@@ -134,4 +138,14 @@ const EGRESS_CHAINS = `
       chain translate {
         type nat hook postrouting priority 90
         ip saddr $second ct mark & ${OTHER_ROUTE_BIT} != 0 masquerade
+      }`;
+
+const EGRESS_CHAINS6 = `
+      chain out {
+        type route hook output priority -10
+        meta l4proto udp ct direction original ip6 saddr $own rt ip6 nexthop ${GATEWAY6} ip6 saddr set ${OUTBOUND_SOURCE6}
+      }
+      chain translate {
+        type nat hook postrouting priority 90
+        ip6 saddr ${OUTBOUND_SOURCE6} masquerade
       }`;

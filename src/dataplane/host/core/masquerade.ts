@@ -19,6 +19,7 @@ const width = ([first, last]: Range) => last - first + 1;
 /**
  * Returns rules by which masquerading never gives a task one of the reserved source ports. Connection tracking would
  * take a peer's packets to that port for replies, and pass them to the task. The first rule that matches applies.
+ * `sourcePortTable` overrides these rules for the only task behind a UDP port.
  */
 export function portRules(reserved: readonly number[]): PortRule[] {
   if (reserved.length === 0) return [];

@@ -64,7 +64,7 @@ const SAMPLING_PROBE = `table ip shoal_probe {
   set tried { type ipv4_addr . inet_service; size 1; flags dynamic,timeout; timeout 1s; }
   chain note { limit rate 1/second add @tried { ip daddr . tcp dport }; }
 }`;
-const isLoadable = (table: string) =>
+export const isLoadable = (table: string) =>
   runCommand('nft', ['--check', '-f', '-'], table).then(({ code }) => code === 0);
 let isSamplingAvailable: Promise<boolean> | undefined;
 let isAvailable: Promise<boolean> | undefined;
