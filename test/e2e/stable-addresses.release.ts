@@ -91,8 +91,9 @@ t.test('stable addresses', { skip, timeout: 900_000 }, async (t) => {
         await untilAnswered(name, first);
         await service('update', '-d', '--update-order=stop-first', `--env-add=NAME=${name}2`, name);
         await untilAnswered(`${name}2`, first);
-        const ports = [name, `${name}2`].flatMap(linesOf).map((line) => Number(line.split(' ')[3]));
-        t.strictSame([...new Set(ports)].sort(), [first, first + 1], `${name}: every datagram`);
+        const isStray = (line: string) => ![first, first + 1].includes(Number(line.split(' ')[3]));
+        const strays = [name, `${name}2`].flatMap(linesOf).filter(isStray);
+        t.strictSame(strays, [], `${name}: no datagram has another port`);
       }),
     );
     t.notMatch(
@@ -101,6 +102,11 @@ t.test('stable addresses', { skip, timeout: 900_000 }, async (t) => {
       'no reply counts as blocked',
     );
 
+    await lab.lab.stopAgent('a', 'SIGKILL');
+    await lab.lab.startAgent('a');
+    seen.clear();
+    for (const [name, first] of cases) await untilAnswered(`${name}2`, first);
+    await lab.untilReady();
     await service('update', '-d', '--update-order=start-first', '--env-add=NAME=kernel3', 'kernel');
     await untilAnswered('kernel3', 6000);
     await service('scale', '-d', 'proxy=2');

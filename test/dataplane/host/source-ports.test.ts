@@ -28,6 +28,8 @@ t.test('a task owns only unambiguous ports', async (t) => {
     ['draining', undefined, 1, true],
     ['ready', 'starting', 1, true],
     ['starting', 'ready', 1, false],
+    ['draining', 'starting', 1, true],
+    ['draining', 'ready', 1, false],
     ['ready', 'ready', 1, false],
     ['starting', 'draining', 1, true],
     ['ready', 'starting', 2, false],

@@ -17,18 +17,26 @@ export interface UdpServer {
 interface ServiceReplica {
   readonly taskId: string;
   readonly slot: number;
-  readonly state: string;
+  readonly state: keyof typeof RIVALS;
 }
 
-/** While a task is being replaced, the one in the first of these states has the port. */
-const PRECEDENCE = ['ready', 'reserve', 'starting', 'draining'];
+/**
+ * For each state of a task, the states of another task that take the port from it. A stop-first update attaches the new
+ * task while the old one still drains, but they do not run together, so both have the port.
+ */
+const RIVALS = {
+  ready: ['ready'],
+  reserve: ['ready', 'reserve'],
+  starting: ['ready', 'reserve', 'starting'],
+  draining: ['ready', 'reserve', 'draining'],
+};
 
-function findSoleTask(replicas: readonly ServiceReplica[]): string | undefined {
-  const slots = new Set(replicas.flatMap(({ slot, state }) => (state === 'draining' ? [] : slot)));
-  if (slots.size > 1) return undefined;
-  const best = PRECEDENCE.find((state) => replicas.some((one) => one.state === state));
-  const [first, second] = replicas.filter(({ state }) => state === best);
-  return second === undefined ? first?.taskId : undefined;
+function isSoleTask(taskId: string, replicas: readonly ServiceReplica[]): boolean {
+  const own = replicas.find((one) => one.taskId === taskId);
+  if (own === undefined) return false;
+  const isRival = ({ slot, state }: ServiceReplica) =>
+    RIVALS[own.state].includes(state) || (slot !== own.slot && state !== 'draining');
+  return !replicas.some((one) => one !== own && isRival(one));
 }
 
 /**
@@ -39,7 +47,7 @@ export function selectOwnedPorts(
   { taskId, ports }: Pick<UdpServer, 'taskId' | 'ports'>,
   replicas: readonly ServiceReplica[],
 ): UdpPort[] {
-  const isSole = findSoleTask(replicas) === taskId;
+  const isSole = isSoleTask(taskId, replicas);
   const byTarget = new Map<number, UdpPort[]>();
   for (const port of ports)
     if (isSole || port.publishMode === 'host')
