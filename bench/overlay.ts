@@ -25,7 +25,13 @@ import {
   UNITS,
 } from './overlay/measure.js';
 import { findLosslessRate, MULTICAST_RECEIVERS } from './overlay/multicast.js';
-import { bareVeth, type DataPath, filteredVxlan, kernelVxlan } from './overlay/paths.js';
+import {
+  bareVeth,
+  type DataPath,
+  filteredVxlan,
+  kernelVxlan,
+  routedVxlan,
+} from './overlay/paths.js';
 import { summaryOf } from './overlay/ratios.js';
 import {
   SHOAL_PATHS,
@@ -69,6 +75,8 @@ Needs root, iperf3, ethtool and gcc.
                       one-thread-sealed,threads-sealed  kernel-path-sealed with one thread, and with at least two
                       kernel-path-policy,native-policy  Shoal with 1,000 rules of network policy
                       kernel-nft          the kernel's vxlan with the same rules in nftables, and conntrack
+                      kernel-path-routed  Shoal with a route to a server on the second host's LAN
+                      kernel-routed       the kernel's vxlan with masquerading to such a server
                       wireguard-go,nebula the programs of these names on the PATH
                       cipher              Shoal's cipher without I/O, the limit of encrypted TCP
                       cipher-openssl      the same by this Node's OpenSSL, even if the processor has VAES
@@ -109,6 +117,7 @@ const PATHS = [
   'veth',
   'kernel',
   'kernel-nft',
+  'kernel-routed',
   ...Object.keys(VPNS),
   ...CIPHERS,
   ...SHOAL_NAMES,
@@ -172,7 +181,7 @@ function transportOf(path: string) {
 function toolsOf(path: string): readonly Tool[] {
   if (isVpn(path)) return VPNS[path].tools;
   if (isCipher(path)) return ['c++'];
-  if (path === 'kernel-nft') return ['nft'];
+  if (path === 'kernel-nft' || path.endsWith('-routed')) return ['nft'];
   return (transportOf(path) ?? 'vxlan') === 'vxlan' ? [] : ['nft'];
 }
 
@@ -192,6 +201,7 @@ async function openPath(name: string, prefix: string, options: ShoalOptions): Pr
   if (name === 'veth') return bareVeth(prefix);
   if (name === 'kernel') return kernelVxlan(prefix);
   if (name === 'kernel-nft') return filteredVxlan(prefix, options.dir);
+  if (name === 'kernel-routed') return routedVxlan(prefix);
   return isVpn(name) ? vpnPath(prefix, name, options.dir) : openShoal(name, prefix, options);
 }
 

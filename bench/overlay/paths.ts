@@ -2,6 +2,7 @@ import { addNetns, deleteNetns } from '../../test/support/netns.js';
 import { run } from '../../test/support/run.js';
 import { loadNftRules } from '../support/policy-rules.js';
 import { type Gro, joinByVeth, setOffloads, type WireMode } from '../support/wire.js';
+import { addLanDevice, LAN } from './lan.js';
 
 /** A network path between an application on each of two hosts. */
 export interface DataPath {
@@ -47,9 +48,12 @@ export function bareVeth(prefix: string): DataPath {
 
 const KERNEL_VNI = '4097';
 const OVERLAY_MTU = 1450;
+const MACS = ['02:42:0a:5c:00:01', '02:42:0a:5c:00:02'] as const;
 
 /** The kernel's vxlan device in Docker's topology: application, veth, bridge, vxlan, underlay. */
-export function kernelVxlan(prefix: string): DataPath & { readonly clientHost: string } {
+export function kernelVxlan(
+  prefix: string,
+): DataPath & { readonly clientHost: string; readonly serverHost: string } {
   const hosts = [`${prefix}-k1`, `${prefix}-k2`] as const;
   const apps = [`${prefix}-kc`, `${prefix}-ks`] as const;
   for (const name of [...hosts, ...apps]) addNetns(name);
@@ -57,7 +61,6 @@ export function kernelVxlan(prefix: string): DataPath & { readonly clientHost: s
     { netns: hosts[0], device: 'eth0', address: '10.91.0.1/24' },
     { netns: hosts[1], device: 'eth0', address: '10.91.0.2/24' },
   );
-  const macs = ['02:42:0a:5c:00:01', '02:42:0a:5c:00:02'] as const;
   for (const i of [0, 1] as const) {
     const host = hosts[i];
     const local = `10.91.0.${i + 1}`;
@@ -72,8 +75,8 @@ export function kernelVxlan(prefix: string): DataPath & { readonly clientHost: s
       { netns: host, device: 'app0', mtu: OVERLAY_MTU },
     );
     run('ip', '-n', host, 'link', 'set', 'app0', 'master', 'br0');
-    run('ip', '-n', apps[i], 'link', 'set', 'eth0', 'address', macs[i]);
-    run('bridge', '-n', host, 'fdb', 'append', macs[1 - i] as string, 'dev', 'vx0', 'dst', remote);
+    run('ip', '-n', apps[i], 'link', 'set', 'eth0', 'address', MACS[i]);
+    run('bridge', '-n', host, 'fdb', 'append', MACS[1 - i] as string, 'dev', 'vx0', 'dst', remote);
     run('bridge', '-n', host, 'fdb', 'append', '00:00:00:00:00:00', 'dev', 'vx0', 'dst', remote);
   }
   let attached = 0;
@@ -81,6 +84,7 @@ export function kernelVxlan(prefix: string): DataPath & { readonly clientHost: s
     name: 'kernel',
     title: 'kernel vxlan, bridge and veth',
     clientHost: hosts[0],
+    serverHost: hosts[1],
     client: apps[0],
     server: apps[1],
     serverAddress: '10.92.0.2',
@@ -111,4 +115,31 @@ export function filteredVxlan(prefix: string, dir: string): ReturnType<typeof ke
     throw error;
   }
   return { ...path, name: 'kernel-nft', title: 'kernel vxlan, 1,000 rules in nftables' };
+}
+
+/** The kernel's vxlan, whose second host routes from its bridge to a LAN, and masquerades once. */
+export function routedVxlan(prefix: string): DataPath {
+  const path = kernelVxlan(prefix);
+  const [device, gateway] = [`${prefix}-lan`, '10.92.0.254'];
+  const onGateway = (...argv: string[]) => run('ip', 'netns', 'exec', path.serverHost, ...argv);
+  const close = () => {
+    deleteNetns(device);
+    return path.close();
+  };
+  try {
+    const lan = addLanDevice(path.serverHost, device);
+    // The bridge takes over the server's MAC, for which the client's host has a static FDB entry.
+    onGateway('ip', 'link', 'del', 'app0');
+    onGateway('ip', 'link', 'set', 'br0', 'address', MACS[1]);
+    onGateway('ip', 'address', 'add', `${gateway}/24`, 'dev', 'br0');
+    // If br_netfilter is loaded, it would slow this baseline down.
+    onGateway('sysctl', '-qew', 'net.ipv4.ip_forward=1', 'net.bridge.bridge-nf-call-iptables=0');
+    const chain = `type nat hook postrouting priority 100; oifname ${LAN.link} masquerade;`;
+    onGateway('nft', `table ip gateway { chain postrouting { ${chain} }; }`);
+    run('ip', '-n', path.client, 'route', 'add', LAN.prefix, 'via', gateway);
+    return { ...path, ...lan, name: 'kernel-routed', title: 'kernel vxlan, masquerading', close };
+  } catch (error) {
+    void close();
+    throw error;
+  }
 }

@@ -15,6 +15,7 @@ const BASELINES: Readonly<Record<string, readonly string[]>> = {
   'kernel-path': ['kernel'],
   'kernel-path-sealed': ['kernel', 'native-sealed', 'wireguard-go', 'nebula', 'cipher'],
   'kernel-path-policy': ['kernel-path', `${OTHER}kernel-path`, 'kernel-nft'],
+  'kernel-path-routed': ['kernel-routed', 'kernel-path'],
   'one-thread-sealed': ['kernel'],
   'threads-sealed': ['one-thread-sealed'],
   'kernel-nft': ['kernel'],

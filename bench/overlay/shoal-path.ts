@@ -5,6 +5,7 @@ import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { countLanes } from '../../src/model/lanes.js';
 import type { LabDriver } from '../../src/tools/lab/agent.js';
 import { Lab } from '../../src/tools/lab/lab.js';
+import { Pinger } from '../../test/e2e/support/icmp.js';
 import { addNetns } from '../../test/support/netns.js';
 import {
   blockAllBetterThan,
@@ -16,6 +17,7 @@ import { until } from '../../test/support/until.js';
 import { type Build, mainOf, OTHER } from '../support/other-build.js';
 import { ACCEPT_LABEL, CLIENT_NAME } from '../support/policy-rules.js';
 import { type Gro, setOffloads, type WireMode } from '../support/wire.js';
+import { addLanDevice, LAN } from './lan.js';
 import type { DataPath } from './paths.js';
 
 interface Attached {
@@ -28,6 +30,8 @@ interface Variant {
   readonly isEncrypted: boolean;
   /** The network has 1,000 rules. */
   readonly hasPolicy?: boolean;
+  /** The server is on a LAN behind node2, the gateway of a route. */
+  readonly isRouted?: boolean;
   /** The value of `--encryption-threads`, unless it is the default. */
   readonly threads?: number;
 }
@@ -47,6 +51,12 @@ export const SHOAL_PATHS = {
     transport: 'vxlan',
     isEncrypted: false,
     hasPolicy: true,
+  },
+  'kernel-path-routed': {
+    driver: 'kernel',
+    transport: 'vxlan',
+    isEncrypted: false,
+    isRouted: true,
   },
   native: { driver: 'native', transport: 'vxlan', isEncrypted: false },
   'native-sealed': { driver: 'native', transport: 'vxlan', isEncrypted: true },
@@ -83,6 +93,7 @@ export interface ShoalPath extends DataPath {
 /** The highest values that Shoal accepts. */
 const NO_RELAY_LIMIT = ['--relay-limit-mbit', '100000'];
 const NO_MULTICAST_LIMIT = { 'shoal.multicast-mbit': '10000' };
+const ROUTE_LABEL = { 'shoal.routes': `${LAN.prefix} via node2` };
 
 /** A lab with the client on node1 and the server on node2. A third node is the relay, if the path needs one. */
 export async function shoalPath(
@@ -90,16 +101,18 @@ export async function shoalPath(
   name: ShoalPathName,
   { dir, agentFlags = [], build, endpoints: count = 2 }: ShoalOptions,
 ): Promise<ShoalPath> {
-  const { driver, transport, isEncrypted, hasPolicy, threads }: Variant = SHOAL_PATHS[name];
+  const { driver, transport, isEncrypted, hasPolicy, isRouted, threads }: Variant =
+    SHOAL_PATHS[name];
   const lab = new Lab({ dir: join(dir, prefix), prefix });
   const isRelayed = transport === 'relay';
   const route = transport === 'vxlan' ? `${driver} driver` : `by ${transport}`;
-  const title = `${build ? 'other ' : ''}shoal, ${route}${isEncrypted ? ', encrypted' : ''}${hasPolicy ? ', 1,000 rules' : ''}${threads ? `, threads: ${threads}` : ''}`;
+  const title = `${build ? 'other ' : ''}shoal, ${route}${isEncrypted ? ', encrypted' : ''}${hasPolicy ? ', 1,000 rules' : ''}${isRouted ? ', routed' : ''}${threads ? `, threads: ${threads}` : ''}`;
   try {
     const nodes = Math.max(count, isRelayed ? 3 : 2);
     const shape = { nodes, wire: nodes > 2 ? 'bridge' : 'direct' } as const;
     await lab.raise(shape);
     await blockAllBetterThan(lab, transport);
+    const lan = isRouted && addLanDevice(lab.node('node2').netns, `${prefix}-lan`);
     await lab.up({
       ...shape,
       driver,
@@ -116,7 +129,7 @@ export async function shoalPath(
       Name: 'bench',
       Driver: 'overlay',
       Attachable: true,
-      Labels: hasPolicy ? ACCEPT_LABEL : {},
+      Labels: { ...(hasPolicy && ACCEPT_LABEL), ...(isRouted && ROUTE_LABEL) },
       IPAM: { Config: [{ Subnet: '10.93.0.0/20' }] },
       Options: { ...NO_MULTICAST_LIMIT, ...(isEncrypted && { encrypted: 'true' }) },
     });
@@ -131,6 +144,7 @@ export async function shoalPath(
     }
     const [client, server] = endpoints as [Endpoint, Endpoint];
     await untilTransport(lab, transport);
+    if (isRouted) await untilRouted(client.netns);
     return {
       name: build ? `${OTHER}${name}` : name,
       title,
@@ -138,8 +152,7 @@ export async function shoalPath(
       clientHost: lab.node('node1').netns,
       endpoints,
       client: client.netns,
-      server: server.netns,
-      serverAddress: server.address,
+      ...(lan || { server: server.netns, serverAddress: server.address }),
       hosts: lab.nodes.map(({ netns }) => netns),
       setWire: (mode, gro) => setWire(lab, nodes > 2 ? `${prefix}-wire` : undefined, mode, gro),
       verify: async () => {
@@ -164,6 +177,18 @@ function setWire(lab: Lab, bridgeNetns: string | undefined, mode: WireMode, gro:
   for (const { name, netns } of lab.nodes) {
     setOffloads(netns, 'eth0', bridgeNetns === undefined ? mode : 'pass-through', gro);
     if (bridgeNetns !== undefined) setOffloads(bridgeNetns, `p-${name}`, mode, 'off');
+  }
+}
+
+const ROUTE_TIMEOUT_MS = 30_000;
+
+async function untilRouted(netns: string): Promise<void> {
+  const pinger = new Pinger(`/run/netns/${netns}`, LAN.device, {});
+  try {
+    const what = 'the LAN replies through the route, which needs release 0.7 or newer';
+    await until(what, ROUTE_TIMEOUT_MS, () => pinger.received > 0);
+  } finally {
+    pinger.close();
   }
 }
 
