@@ -17,6 +17,7 @@ import {
   gracePeriodMs,
   OWNER_LABEL,
   type Runtime,
+  SANDBOX_IMAGE,
   stopForShutdown,
   UserContainers,
 } from '../runtime/index.js';
@@ -70,8 +71,10 @@ export async function removeImages(config: AgentConfig): Promise<readonly string
   const note = (error: unknown) =>
     failures.push(`an image was not removed: ${errorMessage(error)}: see 'docker image ls'`);
   try {
+    if (engine.isAway) return [];
+    if (await images.find(SANDBOX_IMAGE)) await images.untag(SANDBOX_IMAGE).catch(note);
     const isMember = new StateFile(join(config.dataDir, STATE_FILE)).swarm !== undefined;
-    for (const tag of engine.isAway ? [] : await images.listLocalTags())
+    for (const tag of await images.listLocalTags())
       if (!isMember || isBuiltImage(tag)) await images.untag(tag).catch(note);
   } catch (error) {
     note(error);
