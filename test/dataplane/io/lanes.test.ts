@@ -19,6 +19,7 @@ import {
   nativeUnavailableReason,
   openLaneSocket,
   openUdpSocket,
+  RawSocket,
   readStats,
   STATS_FIELDS,
   VNET_HEADER_BYTES,
@@ -26,7 +27,9 @@ import {
 import { setSocketOption } from '../../../src/dataplane/io/sockets.js';
 import { decode, encode, offsetsOf, sizeOf } from '../../../src/dataplane/kernel/wire/layout.js';
 import { addressWords } from '../../../src/dataplane/services/ports/client-address.js';
+import { matchAny } from '../../../src/dataplane/wire/socket-filters.js';
 import { countLanes } from '../../../src/model/lanes.js';
+import { skipUnless } from '../../support/prerequisites.js';
 import { fc } from '../../support/properties.js';
 import { frames, superFrame } from '../../support/super-frames.js';
 import { until, type Wait } from '../../support/until.js';
@@ -315,3 +318,33 @@ t.test('the default number of lanes follows processors and memory', async (t) =>
   for (const [processors, memory, lanes] of cases)
     t.equal(countLanes(processors, memory * MIB), lanes);
 });
+
+t.test(
+  'datagrams get their own DSCP on request, and never ECN',
+  { skip: skip || skipUnless('root') },
+  async (t) => {
+    const node = new LaneNode(t, 2, keysOf('a', 'b'));
+    const filter = matchAny([22], 2, boundPort(node.wire));
+    const capture = RawSocket.onLink({ link: 'lo', header: 'ip', etherType: 0x0800, filter });
+    t.teardown(() => capture.close());
+    // The EtherType with the next two bytes, the request, and the outer class. Neighbours must not share a GSO batch.
+    const cases = [
+      [0x0800_45ba, 1, 0xb8],
+      [0x0800_45ba, 0, 0],
+      [0x86dd_62bf, 1, 0x28],
+      [0x0806_ffff, 1, 0],
+    ] as const;
+    for (const [start, copies] of cases) {
+      const frame = frameOf(1);
+      frame.writeUInt32BE(start, 12);
+      const header = encode('lane_header', {
+        vtep: [...addressWords(LOOPBACK)],
+        copies_dscp: copies,
+      });
+      const bytes = Buffer.concat([Buffer.alloc(VNET_HEADER_BYTES), header, frame]);
+      calls().send(node.taps[1]![1], bytes, bytes.length, 0);
+    }
+    for (const [, , expected] of cases)
+      t.equal((await until('a packet arrives', WAIT, () => capture.read())).bytes[1], expected);
+  },
+);

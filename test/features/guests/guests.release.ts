@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import { createServer } from 'node:net';
 import t, { type Test } from 'tap';
+import { endProxies } from '../../../src/data-process/processes.js';
 import { openTcpListenerInNetns } from '../../../src/dataplane/io/index.js';
 import { refused, succeeded } from '../../e2e/support/assertions.js';
 import { type Attached, hostOf, shared, shoalArgv } from '../../e2e/support/lab.js';
@@ -116,6 +117,15 @@ async function checkRestarts(t: Test, sh: Shell, node: string) {
   t.equal(await fetchFrom(sh, 'web'), 'hello', 'after its restart');
   process.kill(pid, 'SIGKILL');
   t.ok(await reachesWeb(sh), 'after a crash of the data process');
+  const successor = await until('the agent has a data process', WAIT, findDataProcess);
+  // A changed setting makes the data process hand over to a new one, as in an upgrade.
+  await lab.lab.replaceAgent(node, { ...options, extraFlags: ['--encryption-threads', '3'] });
+  await until(
+    'the data process is replaced',
+    WAIT,
+    async () => ![undefined, successor].includes(await findDataProcess()),
+  );
+  t.ok(await reachesWeb(sh), 'after a handover');
   t.match(await sh(RUN_DHCP), 'dns=10.9.0.1');
 }
 
@@ -164,7 +174,7 @@ t.test("an operator's TAP, and invalid requests", { skip, timeout: 0 }, async (t
   );
   succeeded(t, await attach('node1', `--tap own --mac ${MAC}`));
   t.match(succeeded(t, await attach('node1', '--tap second')), / second .* 02:42:/);
-  t.match(await sh('ip tuntap'), /^second: .* user 0/m, 'only root can open a new TAP');
+  t.match(await sh('ip -d link show second'), / user root /, 'only root can open a new TAP');
   t.notMatch(
     await sh('ss -lun; ip route'),
     /127\.0\.0\.11|10\.9\.0\./,
@@ -181,3 +191,31 @@ t.test("an operator's TAP, and invalid requests", { skip, timeout: 0 }, async (t
     /<BROADCAST,MULTICAST>$/,
   );
 });
+
+t.test(
+  'a cold start restores the TAP, and leaving the swarm removes it',
+  { skip, timeout: 0 },
+  async (t) => {
+    const { lab } = await sharedLab();
+    const request = { network: 'mesh', target: { kind: 'tap', name: 'vm' } };
+    const { mac, ifname } = (await lab.call(
+      'node2',
+      'POST',
+      '/shoal/v1/attachments',
+      request,
+    )) as Attached;
+    const { dataDir, netns } = lab.lab.node('node2');
+    await lab.lab.stopAgent('node2');
+    await endProxies(dataDir);
+    for (const link of ['vm', ifname]) await lab.on('node2', 'ip', 'link', 'del', link);
+    await lab.lab.startAgent('node2', { driver: 'native' });
+    await until('the TAP is back', WAIT, async () =>
+      / vm: <NO-CARRIER/.test(await lab.on('node2', 'ip', 'link')),
+    );
+    const sh = await bootModel(t, { netns: `/run/netns/${netns}`, tap: 'vm', mac });
+    await sh(RUN_DHCP);
+    t.ok(await reachesWeb(sh));
+    await lab.call('node2', 'POST', '/swarm/leave');
+    t.notMatch(await lab.on('node2', 'ip', 'link'), / vm:|shoal-g\w{7}/);
+  },
+);

@@ -13,7 +13,7 @@ import { ShellGuest } from '../../kernels/shell-guest.js';
 /** Runs a script in the guest, in a writable directory. Throws if it fails. */
 export type Shell = (script: string) => Promise<string>;
 
-export interface Nic {
+interface Nic {
   /** The path of the TAP's namespace. */
   readonly netns: string;
   readonly tap: string;
