@@ -11,7 +11,7 @@ import { findProgram, skipUnless } from '../../support/prerequisites.js';
 import { createCheapRepository } from '../../support/restic.js';
 import { until } from '../../support/until.js';
 
-const options = { skip: skipUnless('root', 'restic'), timeout: 180_000 };
+const options = () => ({ skip: skipUnless('root', 'restic'), timeout: 180_000 });
 const RESTIC = findProgram('restic') ?? '';
 const MANIFEST = { schema: 1, hostname: 'node1', nodeId: 'n1' } as const;
 
@@ -53,33 +53,37 @@ function setUp(t: Test) {
   };
 }
 
-t.test('a backup restores, and one that reuses a damaged blob is not good', options, async (t) => {
-  const { repository, save, path, source } = setUp(t);
-  const { id } = await save();
-  const [backup] = await repository.list();
-  if (backup?.id !== id) throw new Error('the backup is not listed');
-  t.strictSame(await repository.readManifest(backup), MANIFEST);
-  const target = makeTempDir('shoal-backup-');
-  await repository.extract(backup, target);
-  t.ok(readFileSync(join(target, 'file')).equals(readFileSync(join(source, 'file'))));
-  t.equal(statSync(join(target, 'file')).mode & 0o777, 0o640);
+t.test(
+  'a backup restores, and one that reuses a damaged blob is not good',
+  options(),
+  async (t) => {
+    const { repository, save, path, source } = setUp(t);
+    const { id } = await save();
+    const [backup] = await repository.list();
+    if (backup?.id !== id) throw new Error('the backup is not listed');
+    t.strictSame(await repository.readManifest(backup), MANIFEST);
+    const target = makeTempDir('shoal-backup-');
+    await repository.extract(backup, target);
+    t.ok(readFileSync(join(target, 'file')).equals(readFileSync(join(source, 'file'))));
+    t.equal(statSync(join(target, 'file')).mode & 0o777, 0o640);
 
-  for (const name of readdirSync(path, { recursive: true, encoding: 'utf8' })) {
-    const file = join(path, name);
-    if (statSync(file).size > 50_000) writeFileSync(file, readFileSync(file).fill(0, 100, 200));
-  }
-  await t.rejects(save(), /restic dump failed/);
-  t.strictSame(await repository.list(), [backup]);
-});
+    for (const name of readdirSync(path, { recursive: true, encoding: 'utf8' })) {
+      const file = join(path, name);
+      if (statSync(file).size > 50_000) writeFileSync(file, readFileSync(file).fill(0, 100, 200));
+    }
+    await t.rejects(save(), /restic dump failed/);
+    t.strictSame(await repository.list(), [backup]);
+  },
+);
 
-t.test("the nodes' key is added once", options, async (t) => {
+t.test("the nodes' key is added once", options(), async (t) => {
   const { repository, path } = setUp(t);
   const id = await repository.probe();
   t.strictSame(await repository.admitNodes(id), await repository.admitNodes(id));
   t.equal(readdirSync(join(path, 'keys')).length, 2);
 });
 
-t.test('a snapshot that lacks an unreadable file is not good', options, async (t) => {
+t.test('a snapshot that lacks an unreadable file is not good', options(), async (t) => {
   const { repository, save, source, wrapRestic } = setUp(t);
   writeFileSync(join(source, 'unreadable'), 'x');
   chmodSync(join(source, 'unreadable'), 0);
@@ -89,7 +93,7 @@ t.test('a snapshot that lacks an unreadable file is not good', options, async (t
   t.strictSame(await repository.list(), []);
 });
 
-t.test('a cancelled restic exits, and removes its lock', options, async (t) => {
+t.test('a cancelled restic exits, and removes its lock', options(), async (t) => {
   const { save, stop, locks, path, source, wrapRestic } = setUp(t);
   wrapRestic(`exec ${RESTIC} --limit-upload=16 "$@"`);
   writeFileSync(join(source, 'large'), randomBytes(2 << 20));
@@ -103,8 +107,23 @@ t.test('a cancelled restic exits, and removes its lock', options, async (t) => {
 });
 
 t.test(
+  'a restic that is cancelled while it starts is interrupted, not killed',
+  options(),
+  async (t) => {
+    const { repository, stop, source, wrapRestic } = setUp(t);
+    const handle = `$SIG{INT} = sub { mkdir "interrupted"; exit }; sleep 99`;
+    wrapRestic(`cd ${source}; touch started; sleep 1; exec perl -e '${handle}'`);
+    const probing = t.rejects(repository.probe(), /cancelled/);
+    await until('restic is starting', 60_000, () => readdirSync(source).includes('started'));
+    stop.abort(new Error('cancelled'));
+    await probing;
+    t.ok(readdirSync(source).includes('interrupted'));
+  },
+);
+
+t.test(
   'the lock of a live process stays, and that of a dead one is removed',
-  options,
+  options(),
   async (t) => {
     const { repository, path, locks, source } = setUp(t);
     const script = 'mkfifo "$1/pipe"; exec restic --no-cache -r "$0" backup --stdin <>"$1/pipe"';

@@ -6,6 +6,8 @@ import { parseLocation, type RepositoryAccess } from '../model/settings.js';
  * Arguments: a private in-memory directory, the file for standard output, and restic's arguments.
  *
  * The agent holds the FIFO `alive` open. When it closes it or dies, restic gets SIGINT, on which it removes its lock.
+ * The signal is repeated, because a background job ignores it until restic has installed its handler. restic would then go
+ * on to take a lock, which SIGKILL would leave behind.
  * Opening the FIFO for writing first keeps the open for reading from blocking if the agent is gone already.
  * restic would inherit the agent's protection from the OOM killer, so it is made the first victim instead.
  * ssh logs to a file, because restic can exit before it has forwarded ssh's last message.
@@ -18,7 +20,7 @@ echo 1000 >/proc/self/oom_score_adj
 {
   restic "$@" 2>&1 >"$out" </dev/null &
   pid=$!
-  (read -r _ <&3; kill -INT $pid; sleep 10; kill -KILL $pid) >/dev/null 2>&1 &
+  (read -r _ <&3; n=0; while [ $((n += 1)) -le 20 ]; do kill -INT $pid; sleep 1; done; kill -KILL $pid) >/dev/null 2>&1 &
   watchdog=$!
   wait $pid
   echo $? >"$dir/exit"
