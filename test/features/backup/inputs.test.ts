@@ -13,6 +13,7 @@ import { obtainImage } from '../../../src/features/backup/restic/container.js';
 import {
   parseCertificates,
   parseHostKeys,
+  parsePrivateKey,
   parseS3Credentials,
 } from '../../../src/features/backup/wire/credentials.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
@@ -90,6 +91,10 @@ t.test('credential files', async (t) => {
   const bundle = `${pem('PRIVATE KEY')}\n${pem('CERTIFICATE')}`.replaceAll('\n', '\r\n');
   t.strictSame(parseCertificates(bundle), [pem('CERTIFICATE')]);
   t.type(parseCertificates(pem('PRIVATE KEY')), 'string');
+  t.strictSame(parsePrivateKey(pem('PRIVATE KEY').replaceAll('\n', ' \r\n  ')), {
+    privateKey: `${pem('PRIVATE KEY')}\n`,
+  });
+  t.type(parsePrivateKey(pem('PUBLIC KEY')), 'string');
   const key = 'ssh-ed25519 AAAAC3Nz';
   for (const text of [`${key} root@nas`, `# nas:22 SSH-2.0\n[nas]:23 ${key}\n`])
     t.strictSame(parseHostKeys(text), [key]);

@@ -3,7 +3,12 @@ import type * as z from 'zod';
 import { readText } from '../../../cli/compose/read-text.js';
 import { usage } from '../../../cli/error.js';
 import { accessSchema, type RepositoryAccess } from '../model/settings.js';
-import { parseCertificates, parseHostKeys, parseS3Credentials } from '../wire/credentials.js';
+import {
+  parseCertificates,
+  parseHostKeys,
+  parsePrivateKey,
+  parseS3Credentials,
+} from '../wire/credentials.js';
 
 const FILE_BYTES_MAX = 65_536;
 
@@ -47,10 +52,7 @@ function readSsh({ sshKey, sshHostKey }: AccessFlags) {
   if (sshKey === undefined && sshHostKey === undefined) return undefined;
   if (sshKey === undefined || sshHostKey === undefined)
     throw usage('give both --ssh-key and --ssh-host-key');
-  // OpenSSH rejects a key with CRLF line endings, or without the final newline.
-  const privateKey = `${read(sshKey).replace(/\r\n?/g, '\n')}\n`;
-  if (!privateKey.includes('PRIVATE KEY-----'))
-    throw usage('--ssh-key: the file has no private key in OpenSSH or PEM format');
+  const { privateKey } = parseFile('--ssh-key', sshKey, parsePrivateKey);
   return { privateKey, hostKeys: parseFile('--ssh-host-key', sshHostKey, parseHostKeys) };
 }
 

@@ -50,6 +50,13 @@ export function parseCertificates(text: string): string[] | string {
   return blocks ?? 'the file has no certificate in PEM format';
 }
 
+/** OpenSSH rejects a key with CRLF line endings or trailing spaces, or without the final newline. */
+export function parsePrivateKey(text: string): { readonly privateKey: string } | string {
+  if (!text.includes('PRIVATE KEY-----'))
+    return 'the file has no private key in OpenSSH or PEM format';
+  return { privateKey: `${listLines(text).filter(Boolean).join('\n')}\n` };
+}
+
 /** Accepts a public key file, or `ssh-keyscan` output for one host. Returns `TYPE KEY` lines. */
 export function parseHostKeys(text: string): string[] | string {
   const keys = new Set<string>();
