@@ -15,6 +15,7 @@ import {
 } from './operations.js';
 import type { Step } from './plan.js';
 import type { Site } from './site.js';
+import { writeRepository } from './sources.js';
 
 /** After the last fault, a command must succeed and the swarm must work within this time. */
 const PATIENCE_MS = 240_000;
@@ -116,6 +117,7 @@ export class Driver {
     const context = this.#describe(step);
     const victim = await this.#findVictim(step, context);
     const operation = findOperation(step.operation);
+    if (operation.needsRestic) await writeRepository(this.#site.folder);
     const whole = { fromMs: Date.now(), untilMs: NEVER };
     const planned = { ...whole, probes: operation.interrupts?.(context) ?? [] };
     const before = this.#placement;

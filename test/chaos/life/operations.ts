@@ -136,7 +136,8 @@ function afterBackup(list: (c: Context) => Command[]): Operation['commands'] {
     const serveSftp =
       'cd /etc/ssh; grep -q sftp sshd_config || echo Subsystem sftp internal-sftp >>sshd_config; systemctl reload ssh; cat ssh_host_ed25519_key.pub';
     return [
-      { run: `ssh root@${via} '${serveSftp}' >repository.pub; echo secret >password` },
+      { run: `ssh root@${via} '${serveSftp}' >repository.pub` },
+      { run: `tar -c backups | ssh root@${via} tar -x` },
       {
         run: `${admin(c)} backup setup sftp:root@192.0.2.${HOSTS.indexOf(via) + 1}:backups --password-file password --ssh-key ~/.ssh/id_ed25519 --ssh-host-key repository.pub --image host --schedule never`,
       },

@@ -3,6 +3,7 @@ import { chmodSync, cpSync, existsSync, mkdirSync, readdirSync, writeFileSync } 
 import { dirname, join } from 'node:path';
 import { compileLoad } from '../../support/compile.js';
 import { TEST_IMAGE } from '../../support/image.js';
+import { createCheapRepository } from '../../support/restic.js';
 import {
   BLOG,
   FLOATING,
@@ -143,6 +144,13 @@ networks:
   backend: {external: true}
 `,
 };
+
+/** An empty repository with cheap keys. With restic's own, key derivation takes most of a step's CPU time. */
+export async function writeRepository(folder: string): Promise<void> {
+  if (existsSync(join(folder, 'backups'))) return;
+  writeFileSync(join(folder, 'password'), 'secret');
+  await createCheapRepository(join(folder, 'backups'), 'secret').addNodeKey();
+}
 
 export function writeSources(folder: string): void {
   for (const [name, text] of Object.entries(FILES)) {
