@@ -81,9 +81,9 @@ t.test('one command rebuilds a destroyed swarm', { skip, timeout }, async (t) =>
       `curl -fsS -m 60 --cacert ${pebble.rootFile} --resolve ${NAME}:443:${address} https://${NAME}/${path}`,
     );
 
-  await sh('shoal node add --timeout 5m --require-encryption root@a');
+  await sh('shoal node add --timeout 5m root@a');
   await sh(
-    `shoal swarm update --autolock ${quoteWords(pebble.flags)}; shoal node update --label-add disk=ssd a`,
+    `shoal swarm update --autolock --require-encryption ${quoteWords(pebble.flags)}; shoal node update --label-add disk=ssd a`,
   );
   await sh('shoal stack deploy --wait shop');
   await sh('shoal node add --timeout 5m root@b root@c');
