@@ -123,7 +123,7 @@ export function formatRoute({ prefix, via, address }: NetworkRoute): string {
 }
 
 export const NETWORK_ROUTES: Syntax<readonly NetworkRoute[]> = {
-  wanted: 'routes such as 192.168.1.0/24 via edge1 edge2',
+  wanted: 'routes of the form "192.168.1.0/24 via edge1 edge2"',
   parse(text) {
     const parsed = parseRoutes(text);
     return 'error' in parsed ? undefined : parsed.routes;

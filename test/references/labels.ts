@@ -23,6 +23,7 @@ const SUBJECTS: readonly (readonly [title: string, names: RegExp, page: string])
     '[When a task is ready](tasks.md#when-a-task-is-ready) and [Unhealthy tasks](balancing.md#unhealthy-tasks)',
   ],
   ['Network policy', /^(accept|reach|policy)$/, '[Restrict who may connect](../policy.md)'],
+  ['Routes', /^routes$/, '[Routes](routes.md)'],
   ['Backups', /^backup\./, '[Backups](backup.md)'],
   ['Volumes', /^volumes\b/, '[Keep data in volumes](../volumes.md)'],
   ['Schedules', /^schedule\b/, '[Run jobs on a schedule](../jobs.md)'],
