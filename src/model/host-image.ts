@@ -12,7 +12,10 @@ export const RUNTIME_PLUGIN = 'Runtime';
 export const runtimeOfImage = (image: string) => (isHostImage(image) ? 'host' : 'engine');
 
 /** Every release announces the runtimes that can start tasks now, so a node that names none has none. */
-export const hasRuntime = ({ description }: NodeObject, runtime: 'host' | 'engine'): boolean =>
+export const hasRuntime = (
+  { description }: Pick<NodeObject, 'description'>,
+  runtime: 'host' | 'engine',
+): boolean =>
   description.plugins.some(({ type, name }) => type === RUNTIME_PLUGIN && name === runtime);
 
 /** A task of the image `host` without a user is root too. */

@@ -11,10 +11,10 @@ import {
   EngineImages,
   EngineRuntime,
   EngineStorage,
-  imageParts,
   type NewImage,
 } from '../../src/runtime/index.js';
 import { DiskWatch } from '../../src/tools/health/problems/node/disk-watch.js';
+import { call } from '../api/harness.js';
 import { encodeLogin } from '../features/images/node/registries.js';
 import { makeTempDir } from '../support/cleanup/index.js';
 import { TestEngine } from '../support/engine.js';
@@ -24,6 +24,9 @@ import { Registry } from '../support/registry.js';
 import { run } from '../support/run.js';
 import { toolFolder } from '../support/tools.js';
 import { until } from '../support/until.js';
+import { scratch, shoalArgv } from './support/lab.js';
+import { Netns } from './support/netns.js';
+import { start } from './support/process.js';
 
 const { signal } = new AbortController();
 const registryAuth = encodeLogin({
@@ -81,12 +84,11 @@ for (const [kind, tool] of ENGINES) {
       run('umount', '-l', disk);
     });
     const id = 'chatty' as TaskId;
-    // Podman 5's Docker API ignores `insecure`, so the test pulls from its plain HTTP registry itself.
+    // Podman 5's Docker API refuses this plain HTTP registry, so the test pulls through the native API.
     const preload = async (image: string) => {
-      const { name: fromImage, tagOrDigest: tag } = imageParts(image);
-      const query = { fromImage, tag, tlsVerify: 'false' };
+      const query = { reference: image, tlsVerify: 'false' };
       const headers = { 'x-registry-auth': registryAuth };
-      await client.act({ method: 'POST', path: '/images/create', query, headers });
+      await client.act({ method: 'POST', path: '/libpod/images/pull', query, headers });
       await collector.record({ image, id: (await images.find(image))?.id ?? '' });
     };
     const prepare = async (image: string, script = 'true') => {
@@ -162,3 +164,73 @@ for (const [kind, tool] of ENGINES) {
     t.equal(options, '{"max-size":"7m"}', "the engine's new setting wins");
   });
 }
+
+t.test(
+  "an agent reports its engine's disk, and removes only its own image",
+  { skip: skipUnless('engine'), timeout: 600_000 },
+  async (t) => {
+    const disk = makeTempDir('shoal-disk-');
+    run('mount', '-t', 'tmpfs', '-o', 'size=100m', 'none', disk);
+    const engine = new TestEngine({ dir: join(disk, 'e') });
+    await engine.start();
+    const registry = Registry.open(`/proc/${engine.pid}/ns/net`, readFileSync(buildRootfs()));
+    t.teardown(async () => {
+      await registry.close();
+      await engine.remove();
+      run('umount', '-l', disk);
+    });
+    const dir = scratch(t);
+    const socket = join(dir, 'shoal.sock');
+    const node = await Netns.make(t);
+    for (const command of [
+      'link add wire up type veth peer name far',
+      'link set far up',
+      'addr add 192.0.2.1/24 dev wire',
+      'link set lo up',
+    ])
+      await node.must(['ip', ...command.split(' ')]);
+    const flags = [
+      '--data-dir',
+      join(dir, 'data'),
+      '--socket',
+      socket,
+      '--engine-socket',
+      engine.socket,
+    ];
+    start(t, node.argv([...shoalArgv, 'agent', ...flags, '--metrics-address', 'none']));
+    await until('the agent responds', WAIT_MS, () =>
+      call(socket, 'GET', '/version').catch(() => false),
+    );
+    run('docker', '-H', `unix://${socket}`, 'swarm', 'init', '--advertise-addr', '192.0.2.1');
+    const ContainerSpec = { Image: Registry.image, StopGracePeriod: 0 };
+    const spec = { Name: 'web', TaskTemplate: { ContainerSpec } };
+    await call(socket, 'POST', '/services/create', spec, { 'x-registry-auth': registryAuth });
+    const images = new EngineImages(engine.socket);
+    t.teardown(() => images.close());
+    await until(
+      'the task is created',
+      WAIT_MS,
+      async () => (await images.listUsedIds()).length > 1,
+    );
+    t.ok(await images.find(Registry.image));
+    await call(socket, 'DELETE', '/services/web');
+
+    engine.docker('import', buildRootfs(), 'mine:1');
+    engine.docker('volume', 'create', 'big');
+    const { bavail, bsize } = statfsSync(disk);
+    run(
+      'fallocate',
+      '-l',
+      String(bavail * bsize - 8e6),
+      join(disk, 'e/data/volumes/big/_data/fill'),
+    );
+    await until('status names the volume', WAIT_MS, async () =>
+      /consumer\s+is\s+volume\s+big/.test(
+        (await node.run([...shoalArgv, 'status', '--socket', socket])).stdout,
+      ),
+    );
+    await until('the image is removed', 300_000, async () => !(await images.find(Registry.image)));
+    t.ok(await images.find('mine:1'));
+    t.equal(engine.docker('volume', 'ls', '-q'), 'big');
+  },
+);

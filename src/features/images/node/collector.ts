@@ -4,7 +4,7 @@ import { filterNeeded, listOwnImages, type NamedImage } from '../core/garbage.js
 import type { FetchParts } from './fetch.js';
 import { PullLedger } from './pull-ledger.js';
 
-/** The interval between passes without pressure, or while they find nothing to remove. */
+/** The interval between passes unless the pressure is new or follows a pull. */
 const PASS_MS = 600_000;
 /** Protects an image between its pull and the creation of its container. */
 const AGE_MS_MIN = 120_000;
@@ -20,7 +20,7 @@ export class ImageCollector {
   readonly #parts: CollectorParts;
   readonly #ledger: PullLedger;
   #last = { atMs: Number.NEGATIVE_INFINITY, isShort: false };
-  #hasNewImage = false;
+  #pulledAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(parts: CollectorParts, ledgerPath: string) {
     this.#parts = parts;
@@ -28,7 +28,7 @@ export class ImageCollector {
   }
 
   record(image: NewImage, nowMs = Date.now()): Promise<void> {
-    this.#hasNewImage = true;
+    this.#pulledAtMs = nowMs;
     return this.#ledger.add(image, nowMs);
   }
 
@@ -38,10 +38,11 @@ export class ImageCollector {
     const engine = local.engine();
     if (engine === undefined || swarm.hasLeft() || swarm.ownImages() === undefined) return;
     const isShort = await isEngineShort('collect');
-    const isUrgent = isShort && (this.#hasNewImage || !this.#last.isShort);
+    // Images become removable in the minutes after a pull, as the deployment replaces containers.
+    const isUrgent =
+      isShort && (Math.abs(nowMs - this.#pulledAtMs) < PASS_MS || !this.#last.isShort);
     if (!isUrgent && Math.abs(nowMs - this.#last.atMs) < PASS_MS) return;
     this.#last = { atMs: nowMs, isShort };
-    this.#hasNewImage = false;
     const present = await engine.listNamed();
     const ids = new Set(present.map(({ id }) => id));
     // If somebody removes an image and pulls it again later, it is theirs.

@@ -81,6 +81,10 @@ t.test('a worker under pressure removes the oldest images that nothing needs', a
   const { ino } = statSync(`${folder}.pulled`);
   t.strictSame(await collect(5), needed);
   t.equal(statSync(`${folder}.pulled`).ino, ino, 'an idle pass writes nothing');
+  const { digest: id = '' } = engine.tags.get('recent') ?? {};
+  await exchange.collector.record({ image: 'recent', id }, 6 * HOUR_MS);
+  t.strictSame(await collect(6.01), needed);
+  t.strictSame(await collect(6.05), needed.slice(0, -1), 'a recent pull is reconsidered soon');
 });
 
 t.test('a private image is placed on two suitable nodes', async (t) => {

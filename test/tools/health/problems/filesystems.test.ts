@@ -1,6 +1,5 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
 import t from 'tap';
 import {
   type DiskUse,
@@ -13,6 +12,7 @@ import {
   parseMountTable,
 } from '../../../../src/tools/health/problems/wire/mount-table.js';
 import { temporaryFolder } from '../../../api/harness.js';
+import { fc } from '../../../support/properties.js';
 
 const GIB = 2 ** 30;
 const diskOf = (freeGib: number, totalGib: number, freeInodes = 0, totalInodes = 0) => ({
@@ -98,5 +98,5 @@ t.test('remote and read-only filesystems are left out', async (t) => {
   const survivesDamage = fc.property(fc.nat(table.length), fc.string(), (at, text) =>
     parseMountTable(table.slice(0, at) + text).every(({ prefix }) => prefix.endsWith('/')),
   );
-  t.doesNotThrow(() => fc.assert(survivesDamage, { seed: 1 }));
+  t.doesNotThrow(() => fc.assert(survivesDamage));
 });
