@@ -102,9 +102,13 @@ export class Topology extends TestLab {
     });
   }
 
+  netnsPathOf(host: string): string {
+    return netnsPath(this.#netns(host));
+  }
+
   /** Command line that runs `command` on a host. */
   argvOn(host: string, command: readonly string[]): readonly string[] {
-    return ['nsenter', `--net=${netnsPath(this.#netns(host))}`, '--', ...command];
+    return ['nsenter', `--net=${this.netnsPathOf(host)}`, '--', ...command];
   }
 
   /** Runs `ip` commands on a host, such as `link set eth0 down`. */
@@ -148,6 +152,25 @@ export class Topology extends TestLab {
       `route replace default via ${address.replace(/\d+$/, `${GATEWAY}`)}`,
     );
     this.#record(this.lab.nodes.map((n) => (n.name === name ? { ...n, address } : n)));
+  }
+
+  /** Gives a NAT router another IPv4 address. The kernel discards the mappings of the old one. */
+  changePublicAddress(router: string, address: string): Promise<void> {
+    return this.ip(
+      router,
+      `address flush dev wan to ${BACKBONE.prefix}.0/24`,
+      `address add ${address}/24 dev wan`,
+      `route replace default via ${BACKBONE.prefix}.${GATEWAY}`,
+    );
+  }
+
+  /** Adds a host to a site's LAN that is not a node, and has no default route. */
+  async addDevice(router: string, name: string, addresses: readonly string[]): Promise<void> {
+    await this.#addNamespace(name);
+    const peer = `type veth peer name eth0 netns ${this.#netns(name)}`;
+    await this.ip(router, `link add p-${name} up master lan ${peer}`);
+    const lines = addresses.map((address) => `address add ${address}/24 dev eth0`);
+    await this.ip(name, 'link set eth0 up', ...lines);
   }
 
   async #addSite(router: string, number: number, site: SitePlan): Promise<void> {
