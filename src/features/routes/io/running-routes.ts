@@ -6,18 +6,18 @@ import type { Logger } from '../../../base/logger.js';
 import type { SetRow } from '../../../data-process/rows.js';
 import type { RouteFacts } from '../core/rows.js';
 import { GatewaySelector, type SelectorInput, type SelectorReady } from '../core/selector.js';
+import { Subscribers } from '../core/subscribers.js';
 import {
   decodeGatewayMessage,
   encodeGatewayMessage,
   type GatewayMessage,
   type GatewayReport,
+  KEEPALIVE,
 } from '../wire/messages.js';
 import { RouteClients } from './clients.js';
 import { Gateways, type GatewaysOptions } from './gateways.js';
 
 const REPAIR_INTERVAL_MS = 10_000;
-/** A gateway sends changes unasked to the nodes that have queried it within this time. */
-const SUBSCRIPTION_MS = 30_000;
 const NO_ROUTES: GatewayReport = { isEnforcing: false, states: new Map() };
 
 export interface RoutesOptions extends GatewaysOptions {
@@ -52,7 +52,7 @@ export class RunningRoutes {
   readonly #driver: CoreDriver<SelectorInput, SelectorReady>;
   readonly #clients: RouteClients;
   readonly #gateways: Gateways;
-  readonly #subscribers = new Map<string, { node: string; vni: number; atMs: number }>();
+  readonly #subscribers = new Subscribers();
   readonly #stops: readonly (() => void)[];
   #isClosed = false;
 
@@ -67,6 +67,7 @@ export class RunningRoutes {
     this.#gateways = new Gateways(options);
     this.#stops = [
       addHousekeeping(() => void this.updateGateways()),
+      addHousekeeping(() => this.#sendKeepalives()),
       addHousekeeping(() => this.repairClients(), REPAIR_INTERVAL_MS),
     ];
   }
@@ -109,7 +110,7 @@ export class RunningRoutes {
     const { vni } = message;
     if (message.kind === 'report') this.#driver.input({ ...message, node });
     else if ([...this.#options.rows.of('routedNetworks').values()].some((one) => one.vni === vni)) {
-      this.#subscribers.set(`${vni} ${node}`, { node, vni, atMs: nowMs() });
+      this.#subscribers.onQuery(node, vni, nowMs());
       this.#report(node, vni);
     }
   }
@@ -125,12 +126,16 @@ export class RunningRoutes {
     else this.#options.send(node, encodeGatewayMessage(message));
   }
 
+  #sendKeepalives(): void {
+    for (const node of this.#subscribers.listSilent(nowMs()))
+      if (node !== this.#options.self) this.#options.send(node, KEEPALIVE);
+  }
+
   async #reconcileGateways(): Promise<void> {
     const before = this.#gateways.reports;
     await this.#gateways.reconcile();
-    for (const [key, { node, vni, atMs }] of this.#subscribers) {
-      if (nowMs() - atMs > SUBSCRIPTION_MS) this.#subscribers.delete(key);
-      else if (!isDeepStrictEqual(before?.get(vni), this.#gateways.reports?.get(vni)))
+    for (const { node, vni } of this.#subscribers.list(nowMs())) {
+      if (!isDeepStrictEqual(before?.get(vni), this.#gateways.reports?.get(vni)))
         this.#report(node, vni);
     }
   }

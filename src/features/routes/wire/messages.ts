@@ -39,6 +39,9 @@ export function routeId(route: { prefix: string; address?: string | undefined })
   return hash.digest().readUInt32BE();
 }
 
+/** Receivers ignore it. A report in its place would make a gateway that receives nothing look healthy. */
+export const KEEPALIVE = Uint8Array.of(0xff);
+
 export function encodeGatewayMessage(message: GatewayMessage): Buffer {
   const writer = new ByteWriter();
   writer.u8(KINDS.indexOf(message.kind));
