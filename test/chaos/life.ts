@@ -37,7 +37,8 @@ by the commands of a laptop, and the faults that meet it. Five judges read what 
   --verbose         print each command
   --json            print the results as JSON
 
-The hosts a, b and c are managers, d and e workers; e is behind NAT. A step is OPERATION[+FAULT...][,SETTING=VALUE...]:
+The hosts a, b and c are managers, d and e workers; e is behind NAT. The shop calls a partner through a route via e, or else d.
+A step is OPERATION[+FAULT...][,SETTING=VALUE...]:
 
   via=a             the manager that gets the commands
   subject=d         another host than that, which is drained, pruned, replaced, or given the data or another role

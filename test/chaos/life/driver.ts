@@ -4,9 +4,10 @@ import type { Finished } from '../../e2e/support/process.js';
 import { type Fault, findFault } from './faults.js';
 import type { JudgeName, Observations, Period } from './judges.js';
 import type { RunLogs } from './logs.js';
-import { type Host, PROBES, type Probe } from './names.js';
+import { GATEWAYS, type Host, PROBES, type Probe } from './names.js';
 import type { Observers, Placement } from './observers.js';
 import {
+  ADD_ROUTE,
   type Command,
   type Context,
   findOperation,
@@ -31,6 +32,8 @@ const SERVES_MS = 1_500;
 const AGENT_START_MS = 20_000;
 /** A fault's command takes up to this long to have an effect. */
 const INJECT_MS = 1_000;
+/** A new route reaches all nodes within this time. */
+const ROUTE_SPREAD_MS = 5_000;
 const REPEAT_PAUSE_MS = 1_500;
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -43,6 +46,7 @@ const SERVICES_OF_PROBE: Record<Probe, RegExp> = {
   page: /^(shop_web|shoal-http)$/,
   slow: /^(shop_web|shoal-http)$/,
   order: /^(shop_web|shoal-http|data_db\d*)$/,
+  route: /^(shop_web|shoal-http)$/,
   blog: /^(blog_web|shoal-http)$/,
   knock: /^(blog_web|shoal-http)$/,
   udp: /^shop_clock$/,
@@ -64,14 +68,19 @@ export async function awaitAll(parts: readonly Promise<void>[]): Promise<void> {
     if (outcome.status === 'rejected') throw outcome.reason;
 }
 
-/** Returns the probes that need a service whose only tasks are the victim's, apart from those that the operation stops. */
+/** Returns the probes that depend on the victim's tasks or gateway alone, apart from those that the operation stops. */
 function listExposed(placement: Placement, victim: Host, operation: Operation, context: Context) {
   const services = [...placement].filter(
     ([service, hosts]) =>
       hosts.includes(victim) &&
       hosts.every((host) => host === victim || operation.stopsFirst?.(context, service, host)),
   );
-  return PROBES.filter((probe) => services.some(([name]) => SERVICES_OF_PROBE[probe].test(name)));
+  const away = [victim, ...(operation.stopsAgents?.(context) ?? [])];
+  return PROBES.filter(
+    (probe) =>
+      services.some(([name]) => SERVICES_OF_PROBE[probe].test(name)) ||
+      (probe === 'route' && GATEWAYS.every((host) => away.includes(host))),
+  );
 }
 
 const lastLines = ({ stdout, stderr }: Finished) =>
@@ -165,6 +174,7 @@ export class Driver {
       exposed.fromMs = this.#faults.fromMs;
       exposed.untilMs = Math.min(disturbance.untilMs, this.#faults.untilMs + RESTART_MS);
     }
+    if (step.operation === 'upgrade') await this.#addRoute();
     await this.awaitBackup(this.#faults.untilMs);
   }
 
@@ -211,6 +221,16 @@ export class Driver {
         throw new Stuck('recovery', 'the scheduled backup no longer runs');
       await this.#followRemedy(startMs);
     }
+  }
+
+  /** Connections may fail until the gateways have started. */
+  async #addRoute(): Promise<void> {
+    const excuse = { probes: ['route'] as const, fromMs: Date.now(), untilMs: NEVER };
+    this.#seen.excuses.push(excuse);
+    await this.runAll([ADD_ROUTE]);
+    await delay(ROUTE_SPREAD_MS);
+    excuse.untilMs = Date.now();
+    this.#seen.routedAtMs = excuse.untilMs;
   }
 
   #describe({ via, subject }: Step): Context {

@@ -58,6 +58,7 @@ t.test('isolation: no fault excuses a wrong answer', async (t) => {
     ['blog', 'shop v2'],
     ['knock', 'open'],
     ['udp', 'other'],
+    ['route', 'blog'],
     ['order', 'row 1'],
   ] as const;
   for (const [probe, answer] of wrong) {
@@ -68,6 +69,21 @@ t.test('isolation: no fault excuses a wrong answer', async (t) => {
     t.strictSame(judgeAll(seen), []);
     ask(seen, probe, 6, answer);
     t.strictSame(listJudges(seen), ['isolation'], `${probe}: ${answer}`);
+  }
+});
+
+t.test('isolation: once the route exists, only its gateways call the partner', async (t) => {
+  for (const [address, atMs, judges] of [
+    ['192.0.2.4', 6_000, []],
+    ['192.168.5.2', 6_000, []],
+    ['192.0.2.1', 4_000, []],
+    ['192.0.2.1', 6_000, ['isolation']],
+  ] as const) {
+    const seen = new Observations();
+    seen.routedAtMs = 5_000;
+    seen.excuses.push({ probes: ['route'], fromMs: 0, untilMs: NEVER });
+    seen.reports.push({ atMs, line: `caller ${address}` });
+    t.strictSame(listJudges(seen), judges, `${address} at ${atMs} ms`);
   }
 });
 

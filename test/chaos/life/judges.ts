@@ -1,5 +1,7 @@
 /** The judges read only what clients, commands and the wire have shown. They import nothing of the product. */
 import {
+  addressOf,
+  GATEWAYS,
   type Host,
   PROBE_GAP_MS_MAX,
   PROBES,
@@ -55,6 +57,8 @@ export class Observations {
   readonly findings: Finding[] = [];
   /** Until this time nodes ran the last release, whose `status` misses clients that fail. */
   upgradedAtMs = 0;
+  /** The route to the partner exists from this time on. */
+  routedAtMs = 0;
 }
 
 export const FAILING_MS = 60_000;
@@ -112,6 +116,7 @@ function judgeIsolation({ requests, versions }: Observations): string[] {
       page: versions.some((one) => request.answer === `shop ${one.name}` && overlaps(one, request)),
       slow: request.answer === 'slow',
       order: request.answer === `row ${request.id}`,
+      route: request.answer === 'partner',
       blog: request.answer === 'blog',
       knock: request.answer === 'closed',
       udp: request.answer === 'clock',
@@ -121,6 +126,18 @@ function judgeIsolation({ requests, versions }: Observations): string[] {
     'got a wrong answer',
     requests.filter((request) => request.answer && !isRight(request)),
   );
+}
+
+function judgeRoute({ reports, routedAtMs }: Observations): string[] {
+  const allowed = GATEWAYS.map((host) => `caller ${addressOf(host)}`);
+  const leaks = reports.filter(
+    ({ atMs, line }) => atMs >= routedAtMs && line.startsWith('caller ') && !allowed.includes(line),
+  );
+  const [first] = leaks;
+  if (first === undefined) return [];
+  return [
+    `${leaks.length} connections bypassed the gateways, first at ${formatTime(first.atMs)}: ${first.line}`,
+  ];
 }
 
 export const hasFailed = ({ answer }: Request) => !answer;
@@ -197,7 +214,7 @@ function judgeRecovery({ requests, reports }: Observations): string[] {
 export function judgeAll(seen: Observations): Finding[] {
   const judges = {
     data: judgeData,
-    isolation: judgeIsolation,
+    isolation: () => [...judgeIsolation(seen), ...judgeRoute(seen)],
     service: judgeService,
     truth: () => [...judgeStatus(seen), ...judgeNodes(seen)],
     recovery: judgeRecovery,

@@ -11,6 +11,17 @@ export type Duty = (typeof DUTIES)[number];
 /** The laptop is also the clients' host, the issuer, the name server, the registry and the router of `e`. */
 export const LAPTOP = '192.0.2.100';
 export const FLOATING = '192.0.2.50';
+/** The host behind NAT. */
+export const HIDDEN = { host: 'e', address: '192.168.5.2', router: '192.168.5.1' } as const;
+export const numberOf = (host: Host) => HOSTS.indexOf(host) + 1;
+export const addressOf = (host: Host) =>
+  host === HIDDEN.host ? HIDDEN.address : `192.0.2.${numberOf(host)}`;
+/**
+ * The shop reaches this server on the laptop through a route. Every host can also reach it directly, so a leak shows as
+ * a connection from a host that is not a gateway.
+ */
+export const PARTNER = { address: '198.51.100.1', port: 7002 } as const;
+export const GATEWAYS = ['e', 'd'] as const;
 export const SHOP = 'shop.example.org';
 export const BLOG = 'blog.example.org';
 export const REGISTRY = 'images.example.org:5000';
@@ -24,8 +35,8 @@ export const SECRET_TEXT = 'for-the-shop-only';
 export const LIST_PROCESSES =
   'cat /sys/fs/cgroup/system.slice/shoal.service/cgroup.procs /sys/fs/cgroup/shoal-detached/cgroup.procs 2>/dev/null || true';
 
-/** `page`, `slow` and `order` go to the shop, `blog` and `knock` to the blog, and `udp` to the clock. */
-export const PROBES = ['page', 'slow', 'order', 'blog', 'knock', 'udp'] as const;
+/** `page`, `slow`, `order` and `route` go to the shop, `blog` and `knock` to the blog, and `udp` to the clock. */
+export const PROBES = ['page', 'slow', 'order', 'route', 'blog', 'knock', 'udp'] as const;
 export type Probe = (typeof PROBES)[number];
 
 /** Each probe asks at least this often, and gives up after that time. */

@@ -2,7 +2,16 @@
  * What the driver does, as commands on the laptop. Each operation begins and ends with the same nodes in the same
  * roles, so any list of operations can run.
  */
-import { FLOATING, HOSTS, type Host, MANAGERS, type Probe, SHOP } from './names.js';
+import {
+  FLOATING,
+  GATEWAYS,
+  HOSTS,
+  type Host,
+  MANAGERS,
+  PARTNER,
+  type Probe,
+  SHOP,
+} from './names.js';
 import { DEPLOYER_GRANTS, POSTGRES } from './sources.js';
 
 export interface Command {
@@ -153,8 +162,13 @@ const restoreDatabase = (c: Context): Command => ({
   rows: 'restore',
 });
 
+const ROUTE = `'${PARTNER.address}/32 via ${GATEWAYS.join(' ')}'`;
+export const ADD_ROUTE: Command = {
+  run: `${admin({ via: 'a' })} network update --route-add ${ROUTE} backend`,
+};
+
 /**
- * The swarm that all runs begin with. Release 0.5 has no roles, so an admin deploys the shop.
+ * The swarm that all runs begin with. Release 0.5 has no roles, so an admin deploys the shop. It has no routes either.
  *
  * @returns Lists that run in turn, except that those of `stacks` run at once.
  */
@@ -168,8 +182,9 @@ export function listSetUp(
     `${admin(c)} node add ${packageFlag} root@e`,
     `${admin(c)} swarm update ${swarmFlags}`,
   ];
+  const routeFlag = packageFlag ? '' : `--label shoal.routes=${ROUTE}`;
   const base = [
-    `${admin(c)} network create -d overlay --opt encrypted backend`,
+    `${admin(c)} network create -d overlay --opt encrypted ${routeFlag} backend`,
     `${admin(c)} stack deploy -c blog/compose.yml --resolve-image never --detach blog`,
     `${admin(c)} service update --detach --label-add shoal.address=${FLOATING} shoal-http`,
   ];

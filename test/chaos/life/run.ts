@@ -143,7 +143,9 @@ export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunRes
     const known = new Set<string>();
     const takeNew = () => judgeAll(seen).filter(({ text }) => !known.has(text) && known.add(text));
     try {
-      const inventory = await setUp(site, driver, step?.operation === 'upgrade');
+      const isOld = step?.operation === 'upgrade';
+      if (isOld) seen.routedAtMs = Number.POSITIVE_INFINITY;
+      const inventory = await setUp(site, driver, isOld);
       setUpLines = driver.script.length;
       observers.start();
       await driver.settle();

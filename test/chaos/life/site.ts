@@ -12,16 +12,24 @@ import { importCaddyImage } from '../../support/caddy.js';
 import { importImage } from '../../support/image.js';
 import { Pebble } from '../../support/pebble.js';
 import { until } from '../../support/until.js';
-import { BLOG, FLOATING, HOSTS, type Host, LAPTOP, REGISTRY, SHOP } from './names.js';
+import {
+  addressOf,
+  BLOG,
+  FLOATING,
+  HIDDEN,
+  HOSTS,
+  type Host,
+  LAPTOP,
+  numberOf,
+  PARTNER,
+  REGISTRY,
+  SHOP,
+} from './names.js';
 import { BASE_IMAGE, writeSources } from './sources.js';
 
 export const PROXY_IMAGE = `${REGISTRY}/proxy:2`;
 const [REGISTRY_NAME = ''] = REGISTRY.split(':');
-const HIDDEN = { host: 'e', address: '192.168.5.2', router: '192.168.5.1' } as const;
 
-const numberOf = (host: Host) => HOSTS.indexOf(host) + 1;
-const addressOf = (host: Host) =>
-  host === HIDDEN.host ? HIDDEN.address : `192.0.2.${numberOf(host)}`;
 /** This is the laptop's end of the host's cable. */
 export const wireOf = (host: Host) => `wire${numberOf(host)}`;
 
@@ -103,6 +111,7 @@ export class Site {
     start(t, netns.argv(['sh', '-ec', startRegistry(folder)]));
     const site = new Site(folder, ssh, pebble);
     await ssh.laptop.sh(`${FIX_MAC}; ${ROUTER}
+      ip address add ${PARTNER.address}/32 dev lo
       echo '${SSH_CONFIG}' >/run/.ssh/config
       for key in ci viewer; do ssh-keygen -q -t ed25519 -N '' -f /run/.ssh/$key; done`);
     await Promise.all(HOSTS.map((host) => site.#addHost(host)));

@@ -8,6 +8,7 @@ import {
   BLOG,
   FLOATING,
   LAPTOP,
+  PARTNER,
   REGISTRY,
   REPORT_PORT,
   SECRET_TEXT,
@@ -31,6 +32,7 @@ export const BASE_IMAGE = `${REGISTRY}/base:1`;
 const PROGRAMS = JSON.stringify(PROGRAM_FOLDERS.map((path) => `${path}:${path}:ro`)).slice(1, -1);
 const CONNECT = '"host=db user=app dbname=postgres connect_timeout=5 tcp_user_timeout=5000"';
 const REPORT = `nc -w 5 ${LAPTOP} ${REPORT_PORT}`;
+const CALL_PARTNER = `timeout 2 /bin/nc ${PARTNER.address} ${PARTNER.port} </dev/null`;
 const ENCRYPTED = "{driver_opts: {encrypted: ''}}";
 
 const answerWithSql = (sql: string) => `#!/bin/sh
@@ -38,8 +40,12 @@ if rows=$(${POSTGRES}/psql ${CONNECT} -qAtc "${sql}" 2>&1); then printf '\\r\\n%
 else printf 'Status: 503 No Database\\r\\n\\r\\n%s\\n' "$rows"; fi
 `;
 
-/** The file `version` decides: a name that begins with `crash` or `deaf` is a bad release. */
+/**
+ * The file `version` decides: a name that begins with `crash` or `deaf` is a bad release. The call to the partner leaks
+ * if a task starts before it has its routes.
+ */
 const START_WEB = `#!/bin/sh
+${CALL_PARTNER} >/dev/null 2>&1 &
 echo "shop $(cat /version)" >/www/index.html
 case $(cat /version) in crash*) exit 2;; deaf*) exec sleep 9999;; esac
 exec httpd -f -h /www
@@ -78,6 +84,8 @@ const FILES: Readonly<Record<string, string>> = {
   ),
   // The request is in progress for less than the 3 s that a shutdown gives it.
   'shop/web/www/cgi-bin/slow': "#!/bin/sh\nsleep 2; printf '\\r\\nslow\\n'\n",
+  // A drain or a failback resets open connections by design, so the shop retries once.
+  'shop/web/www/cgi-bin/route': `#!/bin/sh\nprintf '\\r\\n'\nfor try in 1 2; do ${CALL_PARTNER} | grep . && break; done\n`,
   'shop/web/www/cgi-bin/rows': answerWithSql('select id from orders'),
   'shop/clock/Dockerfile': `FROM ${TEST_IMAGE}\nCOPY name-task /\n`,
   'shop/compose.yml': `

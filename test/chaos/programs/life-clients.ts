@@ -9,6 +9,7 @@ import {
   BLOG,
   FLOATING,
   LAPTOP,
+  PARTNER,
   PROBE_GAP_MS_MAX,
   PROBES,
   type Probe,
@@ -54,6 +55,7 @@ const CLIENTS: Record<Probe, readonly [everyMs: number, ask: (id: number) => Pro
   page: [400, () => fetchText(SHOP, '/')],
   slow: [1_000, () => fetchText(SHOP, '/cgi-bin/slow', 'POST')],
   order: [1_000, (id) => fetchText(SHOP, `/cgi-bin/order?${id}`, 'POST')],
+  route: [PROBE_GAP_MS_MAX, () => fetchText(SHOP, '/cgi-bin/route')],
   blog: [500, () => fetchText(BLOG, '/')],
   knock: [PROBE_GAP_MS_MAX, () => fetchText(BLOG, '/cgi-bin/knock')],
   udp: [250, askByUdp],
@@ -71,6 +73,15 @@ for (const probe of PROBES) {
     print({ probe, id, startMs, endMs: Date.now(), ...outcome });
   }, everyMs);
 }
+
+createServer((socket) => {
+  // A connection that has already been reset has no address.
+  if (socket.remoteAddress) print({ atMs: Date.now(), line: `caller ${socket.remoteAddress}` });
+  socket
+    .on('error', () => {})
+    .resume()
+    .end('partner\n');
+}).listen(PARTNER.port, PARTNER.address);
 
 createServer((socket) => {
   createInterface({ input: socket })
