@@ -13,6 +13,7 @@ const READERS = ['model/task-reasons.ts', 'model/older-texts.ts'];
 /** These files match the words of another program, which Shoal happens to write too. */
 const FOREIGN: Readonly<Record<string, readonly string[]>> = {
   'cli/client/ssh-words.ts': ['Permission denied', 'key in'],
+  'dataplane/host/io/egress-bridge.ts': ['policy drop'],
   'features/backup/core/restic-script.ts': ['Permission denied', 'does not exist', 'no such file'],
   'runtime/engine/io/engine-client.ts': ['client version', 'is too'],
   'runtime/engine/io/engine-images.ts': ['Not Found'],

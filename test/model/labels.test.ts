@@ -2,6 +2,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
+import { DSCP_OPTION } from '../../src/model/dscp.js';
 import { ENCRYPTION_OPTION } from '../../src/model/encryption.js';
 import { labelRefusal, labelWarnings } from '../../src/model/label-problems.js';
 import {
@@ -74,6 +75,7 @@ t.test('every label that the source or the manual names is in the table', async 
     'shoal.invalid',
     'shoal.alow-from',
     MULTICAST_OPTION,
+    DSCP_OPTION,
     ENCRYPTION_OPTION,
   ])
     others.delete(known);

@@ -9,7 +9,7 @@ import { type EnginePackage, LIBRARIES, type PackageFacts } from './core/checks.
 const RELEASES = '/opt/shoal-releases';
 export const CONTROL_PORT = 2377;
 /** The output before this line is that of the user's login shell. */
-export const BEGIN = 'shoal: output begins\n';
+export const BEGIN = 'shoal-output-begins\n';
 
 const PROGRAMS = ['ip', 'nsenter', 'tar', 'gzip', 'sha256sum'];
 /** The eBPF data path needs these. */

@@ -1,7 +1,7 @@
 /** The truth table of routes: sources, destinations, policies, protocols and address families. */
 import type { Test } from 'tap';
-import { hostOf } from './lab.js';
 import { connectIn, datagramsIn } from './flow-clients.js';
+import { hostOf } from './lab.js';
 import { must } from './process.js';
 import {
   ask,

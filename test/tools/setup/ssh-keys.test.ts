@@ -2,7 +2,6 @@
 import { spawnSync } from 'node:child_process';
 import { lstatSync, mkdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
 import t, { type Test } from 'tap';
 import {
   fingerprintOf,
@@ -13,6 +12,7 @@ import { AgentClient } from '../../../src/cli/client/agent-client.js';
 import { ADMIN_RIGHTS } from '../../../src/model/access.js';
 import { type KeyHost, SshKeys } from '../../../src/tools/setup/ssh-keys.js';
 import { serve, temporaryFolder } from '../../api/harness.js';
+import { fc } from '../../support/properties.js';
 import { ed25519Key } from '../../support/ssh-key.js';
 
 t.setTimeout(180_000);

@@ -145,7 +145,7 @@ function aliasExcesses(
 ): Excess[] {
   const foreign = groupBy(others.flatMap(listDnsNames), ({ name }) => name);
   const kept = new Set(stored && listDnsNames(stored).map((one) => `${one.target} ${one.name}`));
-  const own = groupBy(listDnsNames(spec), ({ target }) => target);
+  const own = groupBy(listDnsNames(spec), ({ target }): string => target);
   return scope.swarm.networks.flatMap(({ id, spec: network }) => {
     const clients = own.has(id) ? others.filter((one) => isOnNetwork(one, id)) : [];
     if (clients.length === 0 && scope.isOwn(stackOf(network.labels))) return [];

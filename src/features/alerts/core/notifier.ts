@@ -44,7 +44,7 @@ export class Notifier {
     webhook: { isBusy: false, nextAtMs: 0, failures: 0 },
     heartbeat: { isBusy: false, nextAtMs: 0, failures: 0 },
   };
-  #role: 'standby' | 'leader' | 'leaderless' = 'standby';
+  #role: 'standby' | 'leader' | 'no_quorum' = 'standby';
   #isRestoreSent = false;
   /** When the rate limit's token bucket is full again. */
   #refilledAtMs = 0;
@@ -61,7 +61,7 @@ export class Notifier {
       webhook.nextAtMs = Math.max(webhook.nextAtMs, nowMs + timing.spacingMs);
     // A leader that is cut off must leave its backlog to its successor.
     if (this.#role === 'leader' && !seen.hasQuorum) this.standBy(row);
-    this.#role = seen.hasQuorum ? 'leader' : 'leaderless';
+    this.#role = seen.hasQuorum ? 'leader' : 'no_quorum';
     this.#tracker.observe(seen, this.#listOpen(row), timing, nowMs);
     return {
       message: this.#takeMessage(row, nowMs),
