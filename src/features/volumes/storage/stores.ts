@@ -4,7 +4,7 @@ import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { mkdir, opendir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
+import { isDeepStrictEqual, promisify } from 'node:util';
 import * as z from 'zod';
 import { conflict, requestJson, type Upstream } from '../../../api/index.js';
 import { errorCode } from '../../../base/error.js';
@@ -35,7 +35,7 @@ export interface StoredVolume {
 export interface VolumeStore {
   readonly runtime: VolumeRuntime;
   list(): Promise<StoredVolume[]>;
-  /** Creates the volume unless it exists, and returns its folder. */
+  /** Creates the volume unless it exists, and returns its folder. Data that is moved there keeps its owner and mode. */
   create(name: string, labels: Labels): Promise<string>;
   remove(name: string): Promise<void>;
 }
@@ -90,6 +90,8 @@ const volumeJson = z.object({
   Options: texts,
 });
 const volumesJson = z.object({ Volumes: z.array(volumeJson).nullish() });
+const podmanVolumeJson = volumeJson.extend({ NeedsChown: z.boolean().optional() });
+const versionJson = z.object({ Components: z.array(z.object({ Name: z.string() })).nullish() });
 const containersJson = z.array(
   z.object({
     Id: z.string(),
@@ -113,6 +115,17 @@ const INSPECTS_MAX = 16;
 const INSPECT_MS_MAX = 2_000;
 const STOPPED_STATES = ['created', 'configured', 'exited', 'stopped', 'dead'];
 const TASK_LABEL = 'com.docker.swarm.task.id';
+
+/**
+ * Podman 4 resets the owner and mode of a volume's top directory at the first mount, even if the volume has data.
+ * It skips volumes that were created with an explicit owner, and applies that owner only at creation.
+ */
+const PODMAN_KEEP_OWNER = { o: 'uid=0' };
+/** The options of a volume that is only a directory. Podman reports the parsed `UID` too. */
+const PLAIN_OPTIONS = [{}, { ...PODMAN_KEEP_OWNER, UID: '0' }];
+
+const isForeign = ({ Driver, Options }: Pick<z.infer<typeof volumeJson>, 'Driver' | 'Options'>) =>
+  Driver !== 'local' || !PLAIN_OPTIONS.some((plain) => isDeepStrictEqual(plain, Options ?? {}));
 
 function findMount([container]: z.infer<typeof containersJson>, volume: string) {
   const taskId = container?.Labels?.[TASK_LABEL];
@@ -140,6 +153,23 @@ export function openEngineStore(engine: Upstream): VolumeStore {
     });
     return (volume: string) => all.filter(({ Mounts }) => Mounts?.some((m) => m.Name === volume));
   };
+  const createVolume = async (json: object) =>
+    volumeJson.parse(await call({ method: 'POST', path: '/volumes/create', json })).Mountpoint;
+  const createOnPodman = async (Name: string, labels: Labels) => {
+    const { json } = await requestJson(engine, { path: `/v4.0.0/libpod/volumes/${Name}/json` });
+    const old = podmanVolumeJson.safeParse(json).data;
+    // Podman also finds a volume by a prefix of its name.
+    if (old?.Name !== Name)
+      return createVolume({ Name, Labels: labels, DriverOpts: PODMAN_KEEP_OWNER });
+    // Options cannot be changed, so an unused volume is recreated. Podman refuses if a container refers to it.
+    if (
+      old.NeedsChown &&
+      !isForeign(old) &&
+      (await isEmptyFolder(old.Mountpoint).catch(() => false))
+    )
+      await requestJson(engine, { method: 'DELETE', path: `/volumes/${Name}` });
+    return createVolume({ Name, Labels: old.Labels, DriverOpts: PODMAN_KEEP_OWNER });
+  };
   return {
     runtime: 'engine',
     async list() {
@@ -149,7 +179,7 @@ export function openEngineStore(engine: Upstream): VolumeStore {
         name: Name,
         folder: Mountpoint,
         labels: Labels ?? {},
-        isForeign: Driver !== 'local' || Object.keys(Options ?? {}).length > 0,
+        isForeign: isForeign({ Driver, Options }),
         anonymousIn: isAnonymous(Name) ? findMount(usersOf(Name), Name) : undefined,
         containers: usersOf(Name)
           .filter(({ State }) => !STOPPED_STATES.includes(State))
@@ -162,8 +192,9 @@ export function openEngineStore(engine: Upstream): VolumeStore {
       }));
     },
     async create(Name, Labels) {
-      const request = { method: 'POST', path: '/volumes/create', json: { Name, Labels } };
-      return volumeJson.parse(await call(request)).Mountpoint;
+      const { Components } = versionJson.parse(await call({ path: '/version' }));
+      const isPodman = Components?.some((component) => component.Name.startsWith('Podman'));
+      return isPodman ? createOnPodman(Name, Labels) : createVolume({ Name, Labels });
     },
     async remove(name) {
       // The containers of ended tasks remain for their logs, and the engine keeps their volumes.
