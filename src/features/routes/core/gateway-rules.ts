@@ -45,6 +45,13 @@ export function gatewayRules({ subnets, bridgeSubnet, routes }: GatewayFilter): 
     ...[bridgeSubnet, SUBNET6].map(refused),
     ...[...declared, ...METADATA_PREFIXES.map(refused)].sort(longestFirst),
   ].map(({ prefix, verdict }) => `ct original ${familyOf(prefix)} daddr ${prefix} ${verdict}`);
+  // Most packets end here. The refused prefixes need no check, because no connection to them gets established.
+  const established = routes
+    .toSorted(longestFirst)
+    .map(
+      ({ prefix, isServed }) =>
+        `ct state established ct original ${familyOf(prefix)} daddr ${prefix} ${isServed ? 'accept' : 'drop'}`,
+    );
   const outbound = `iifname "${OVERLAY_LINK}" oifname != "${OVERLAY_LINK}"`;
   return `${REFUSE_CHAIN}
     chain allow {
@@ -56,6 +63,8 @@ export function gatewayRules({ subnets, bridgeSubnet, routes }: GatewayFilter): 
     }
     chain forward {
       type filter hook forward priority 0; policy drop
+      iifname "${OVERLAY_LINK}" ct direction reply ct state established drop
+      ${established.join('\n')}
       ${subnets.map((one) => `${outbound} ${familyOf(one)} saddr ${one} goto destinations`).join('\n')}
       iifname != "${OVERLAY_LINK}" ct direction reply goto destinations
     }
