@@ -5,6 +5,7 @@ import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../model
 import { isHostImage, runsAsRoot } from '../../model/host-image.js';
 import { bindWarnings, labelRefusal, labelWarnings } from '../../model/label-problems.js';
 import { readLabel } from '../../model/labels.js';
+import { isPinned } from '../../model/pins.js';
 import { isPolicyLabel } from '../../model/policy-rules.js';
 import { firstDelayMs } from '../../model/restart-delay.js';
 import {
@@ -110,6 +111,7 @@ export function serviceWarnings(spec: ServiceSpec, interfaces: readonly string[]
     ...protectionWarnings(spec),
     ...socketWarnings(spec),
     ...scheduleWarnings(spec),
+    ...backupWarnings(spec),
   ];
   return [...ofLabels.map((text) => `service ${spec.name}: ${text}`), ...rootWarnings(spec)];
 }
@@ -119,6 +121,13 @@ function hostNetworkWarnings({ labels, task }: ServiceSpec): string[] {
     (name) =>
       `label ${name} has no effect on the network host: use an overlay network, or the host's firewall`,
   );
+}
+
+function backupWarnings(spec: ServiceSpec): string[] {
+  if (!('shoal.backup.dump' in spec.labels) || isPinned(spec, undefined)) return [];
+  return [
+    'only pinned replicas are backed up, so shoal.backup.dump needs a replicated service with the label shoal.volumes=pinned',
+  ];
 }
 
 function rootWarnings({ name, task: { container }, endpoint }: ServiceSpec): string[] {

@@ -163,6 +163,7 @@ t.test('URLs are read from files, and never shown', async (t) => {
   ])
     t.throws(() => read(content), /^the webhook must be a single(?!.*hidden)/);
   t.throws(() => readSettings({ webhookFile: url }), /^--webhook-file takes a file(?!.*hidden)/);
+  t.doesNotThrow(() => readSettings({ name: 'shop_eu.example.com' }));
   t.throws(() => readSettings({ name: 'a\r\nX-Click: b' }), /the name must be/);
   const row = configure(undefined, { settings: ALERT_SETTINGS, era: 0 }, 1);
   t.notMatch(JSON.stringify(describeAlerts(row)), /hidden|\.test/);

@@ -35,6 +35,6 @@ export async function listAlerts(client: AgentClient, flags: { readonly json?: b
     formatUtc(one.sinceMs),
     one.summary,
   ]);
-  process.stdout.write(formatTable(['SEVERITY', 'CODE', 'SINCE', 'PROBLEM'], rows));
+  process.stdout.write(`${formatTable(['SEVERITY', 'CODE', 'SINCE', 'PROBLEM'], rows)}\n`);
   process.stderr.write(`\n${formatSettings(status)}`);
 }

@@ -40,7 +40,7 @@ export async function testAlerts(client: AgentClient): Promise<void> {
       rows.push([name, channel, error ? `failed: ${error}` : 'delivered']);
     }
   }
-  process.stdout.write(formatTable(['MANAGER', 'TARGET', 'RESULT'], rows));
+  process.stdout.write(`${formatTable(['MANAGER', 'TARGET', 'RESULT'], rows)}\n`);
   if (hasFailed)
     throw refusedWith(
       502,

@@ -41,7 +41,10 @@ export const settingsSchema = z.object({
   /** Identifies the swarm in messages. It is safe in a header and in chat markup. */
   name: z
     .string()
-    .regex(/^[a-z\d-]{1,64}$/i, 'the name must be 1 to 64 letters, digits or hyphens'),
+    .regex(
+      /^[\w.-]{1,64}$/,
+      'the name must be 1 to 64 letters, digits, dots, hyphens or underscores',
+    ),
 });
 
 export type AlertSettings = Readonly<z.infer<typeof settingsSchema>>;
