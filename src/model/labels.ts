@@ -524,6 +524,11 @@ export const LABELS = {
     syntax: SHELL_COMMAND,
     help: 'command that loads a dump from standard input',
   },
+  'shoal.backup.files': {
+    ...BACKUP,
+    syntax: MOUNT_TARGETS,
+    help: 'mounts that backups copy as files beside the dump',
+  },
   'shoal.backup.exclude': {
     ...BACKUP,
     syntax: MOUNT_TARGETS,

@@ -118,10 +118,16 @@ export function listData(mounting: Mounting, slot: number): string[] {
 export const listWrites = (mounting: Mounting, slot: number) =>
   listDataMounts(mounting, slot).flatMap(({ source, readOnly }) => (readOnly ? [] : source));
 
+const asDirectory = (path: string) => (path.endsWith('/') ? path : `${path}/`);
+
+/** Returns whether a mount target is at or below one of the paths. */
+export const selectsTarget = (paths: readonly string[], target: string) =>
+  paths.some((path) => asDirectory(target).startsWith(asDirectory(path)));
+
 /** Returns whether two mount targets are equal, or one contains the other. */
 export function overlap(a: string, b: string | undefined): boolean {
   if (b === undefined) return false;
-  const [first = '', second = ''] = [a, b].map((path) => (path.endsWith('/') ? path : `${path}/`));
+  const [first = '', second = ''] = [a, b].map(asDirectory);
   return first.startsWith(second) || second.startsWith(first);
 }
 

@@ -5,7 +5,6 @@ import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../model
 import { isHostImage, runsAsRoot } from '../../model/host-image.js';
 import { bindWarnings, labelRefusal, labelWarnings } from '../../model/label-problems.js';
 import { readLabel } from '../../model/labels.js';
-import { isPinned } from '../../model/pins.js';
 import { isPolicyLabel } from '../../model/policy-rules.js';
 import { firstDelayMs } from '../../model/restart-delay.js';
 import {
@@ -20,6 +19,7 @@ import {
 import { checkTemplates } from '../../model/templates.js';
 import { resolveUpdate, type UpdateKind } from '../../model/update-config.js';
 import { badRequest, controlRefusal } from '../wire/errors.js';
+import { backupWarnings } from './backup-spec.js';
 import { protectionRefusal, protectionWarnings } from './name-protection.js';
 import { scheduleRefusal, scheduleWarnings } from './schedule-spec.js';
 import { socketRefusal, socketWarnings } from './socket-spec.js';
@@ -121,13 +121,6 @@ function hostNetworkWarnings({ labels, task }: ServiceSpec): string[] {
     (name) =>
       `label ${name} has no effect on the network host: use an overlay network, or the host's firewall`,
   );
-}
-
-function backupWarnings(spec: ServiceSpec): string[] {
-  if (!('shoal.backup.dump' in spec.labels) || isPinned(spec, undefined)) return [];
-  return [
-    'only pinned replicas are backed up, so shoal.backup.dump needs a replicated service with the label shoal.volumes=pinned',
-  ];
 }
 
 function rootWarnings({ name, task: { container }, endpoint }: ServiceSpec): string[] {

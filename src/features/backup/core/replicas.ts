@@ -7,9 +7,11 @@ import {
   listDataMounts,
   type Pin,
   type ServicePins,
+  selectsTarget,
 } from '../../../model/pins.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../../model/service-model.js';
 import type { ItemState } from '../model/state.js';
+import { DUMP_FILE } from '../wire/manifest.js';
 import type { ReplicaRequest } from '../wire/requests.js';
 
 export interface PinnedState {
@@ -26,15 +28,15 @@ export interface ReplicaPlan extends Pick<ReplicaRequest, 'item' | 'replica' | '
 
 /** A volume's name cannot start with an underscore, so the names of bind mounts never collide with one. */
 function nameSource(source: string): string {
+  if (source === DUMP_FILE) return `_${source}`;
   if (isVolumeName(source)) return source;
   const hash = createHash('sha256').update(source).digest('hex').slice(0, 8);
   return `_${source.slice(1, 200).replace(/[^\w.-]/g, '_')}-${hash}`;
 }
 
-const asDirectory = (path: string) => (path.endsWith('/') ? path : `${path}/`);
-
 function listSources(spec: ServiceSpec, pin: Pin) {
-  const excluded = readLabel('shoal.backup.exclude', spec.labels)?.map(asDirectory) ?? [];
+  const excluded = readLabel('shoal.backup.exclude', spec.labels) ?? [];
+  const copied = readLabel('shoal.backup.files', spec.labels) ?? [];
   const mounts = listDataMounts(spec, pin.slot);
   const claims = pin.claims ?? [];
   // While an update that swaps a volume waits, the data is still in the volume on which the replica last ran.
@@ -42,11 +44,14 @@ function listSources(spec: ServiceSpec, pin: Pin) {
     mounts.some((mount) => mount.target === target) ? { source: name, target: target ?? '' } : [],
   );
   const current = mounts.filter(({ target }) => !held.some((one) => one.target === target));
-  const included = [...held, ...current].filter(
-    ({ target }) => !excluded.some((path) => asDirectory(target).startsWith(path)),
-  );
+  const included = [...held, ...current].filter(({ target }) => !selectsTarget(excluded, target));
   const targets = new Map(included.map(({ source, target }) => [source, target]));
-  return [...targets].map(([source, target]) => ({ name: nameSource(source), source, target }));
+  return [...targets].map(([source, target]) => ({
+    name: nameSource(source),
+    source,
+    target,
+    isCopied: included.some((one) => one.source === source && selectsTarget(copied, one.target)),
+  }));
 }
 
 /**

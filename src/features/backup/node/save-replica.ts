@@ -1,13 +1,15 @@
 /** Backs up a replica on the node that has its data. */
+import { execFile } from 'node:child_process';
 import { open, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import { errorMessage } from '../../../base/error.js';
 import { withTimeLimit } from '../../../base/io/abort-with.js';
 import { describeWait, judgeCopy } from '../../../model/data-identity.js';
 import { Marks } from '../../volumes/storage/marks.js';
 import { openEngineStore, openHostStore, type StoredVolume } from '../../volumes/storage/stores.js';
-import { copyVolumes } from '../copy/index.js';
+import { copyVolumes, type VolumeCopy } from '../copy/index.js';
 import { findPauseLimit } from '../copy/pause-limit.js';
 import type { Success } from '../model/state.js';
 import { Repository } from '../restic/repository.js';
@@ -28,7 +30,6 @@ export async function saveReplica(
 ): Promise<Success> {
   const { dataDir, hostname } = agent.config;
   const { item, replica, dump } = request;
-  const repository = new Repository(agent, request.access, signal);
   const volumes = await listVolumes(agent, replica);
   const sources = replica.sources.map((one) => ({
     ...one,
@@ -36,13 +37,52 @@ export async function saveReplica(
   }));
   const { nodeId } = agent.node.requireActive().identity;
   const manifest = { schema: 1, hostname, nodeId, replica: { ...replica, sources } } as const;
+  const save = (
+    content: Pick<Success, 'method' | 'atMs' | 'bytes'>,
+    root: string,
+    until: AbortSignal,
+  ) =>
+    new Repository(agent, request.access, until).save(
+      request,
+      { item, ...content },
+      root,
+      manifest,
+    );
+  if (dump === undefined)
+    return withCopy(agent, request, sources, signal, (copy) =>
+      save(
+        { method: 'files', atMs: Math.floor(copy.takenAtMs), bytes: copy.bytes },
+        copy.root,
+        copy.signal,
+      ),
+    );
   // The dump is spooled, so a failed one never reaches the repository, and a slow upload holds no database lock.
-  if (dump !== undefined)
-    return withScratch(dataDir, 'disk', async (directory) => {
-      const atMs = Date.now();
-      const bytes = await spoolDump(agent, dump, directory, signal);
-      return repository.save(request, { item, method: 'dump', atMs, bytes }, directory, manifest);
+  return withScratch(dataDir, 'disk', async (directory) => {
+    const atMs = Date.now();
+    const bytes = await spoolDump(agent, dump, directory, signal);
+    const copied = sources.filter(({ isCopied }) => isCopied);
+    if (copied.length === 0) return save({ method: 'dump', atMs, bytes }, directory, signal);
+    // The files are copied after the dump, so they include the newest uploads to which it refers.
+    return withCopy(agent, request, copied, signal, async (copy) => {
+      // The copy may be on another filesystem.
+      await promisify(execFile)('mv', ['--', join(directory, DUMP_FILE), copy.root], {
+        signal: copy.signal,
+      });
+      return save({ method: 'dump', atMs, bytes: bytes + copy.bytes }, copy.root, copy.signal);
     });
+  });
+}
+
+async function withCopy(
+  agent: AgentParts,
+  request: ReplicaRequest,
+  sources: ReplicaRequest['replica']['sources'],
+  signal: AbortSignal,
+  save: (copy: VolumeCopy) => Promise<Success>,
+): Promise<Success> {
+  const { dataDir } = agent.config;
+  const { item, replica } = request;
+  const volumes = await listVolumes(agent, replica);
   const locateAll = (known: typeof volumes) =>
     Promise.all(
       sources.map(async ({ name, source }) => ({
@@ -56,14 +96,8 @@ export async function saveReplica(
   try {
     // The volume of a stopped service may have been pruned or replaced during the copy.
     await locateAll(await listVolumes(agent, replica));
-    const header = {
-      item,
-      method: 'files',
-      atMs: Math.floor(copy.takenAtMs),
-      bytes: copy.bytes,
-    } as const;
-    const guarded = new Repository(agent, request.access, AbortSignal.any([signal, copy.signal]));
-    return { ...(await guarded.save(request, header, copy.root, manifest)), pauseMs: copy.pauseMs };
+    const saved = await save({ ...copy, signal: AbortSignal.any([signal, copy.signal]) });
+    return { ...saved, pauseMs: copy.pauseMs };
   } finally {
     await copy.release();
   }

@@ -19,6 +19,8 @@ export const replicaSchema = z.object({
       /** A volume's name, or the absolute path of a bind mount. */
       source: z.string(),
       target: z.string().optional(),
+      /** Its files are saved even if the backup is a dump. */
+      isCopied: z.boolean().optional(),
       labels: z.record(z.string(), z.string()).optional(),
     }),
   ),

@@ -45,7 +45,8 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
     );
   const { pin } = findGroup(manager, item);
   const service = findService(manager, pin.service);
-  const isDump = backup.method === 'dump';
+  // If every mount was copied too, the files are complete, and loading the dump would duplicate their data.
+  const isDump = backup.method === 'dump' && replica.sources.some(({ isCopied }) => !isCopied);
   const command = service && readLabel('shoal.backup.restore', service.spec.labels);
   if (isDump && command === undefined)
     throw new Error(
@@ -85,7 +86,10 @@ function matchSources(
   isDump: boolean,
 ): RestoreSource[] {
   if (spec === undefined) return saved.filter(({ source }) => pin.data.includes(source));
-  const mounts = listDataMounts(spec, pin.slot).filter(({ readOnly }) => !(isDump && readOnly));
+  const mounts = listDataMounts(spec, pin.slot).filter(
+    ({ readOnly, source }) =>
+      !(isDump && readOnly) || saved.some((one) => one.isCopied && one.source === source),
+  );
   const renamed = mounts.filter(({ source }) => !saved.some((one) => one.source === source));
   return saved.flatMap((one) => {
     const mount =

@@ -49,10 +49,10 @@ async function restore(
   const stage = async () => {
     await removeLoader(manager, findService(manager, nameWorkspace(job)));
     await callStep(agent, node.id, { ...job, step: 'stage' }, signal);
-    if (dump === undefined) return;
+    if (dump === undefined) return [];
     const { service, command } = dump;
     const listenMsMax = chooseListenWait(manager.tasksOfService(service.id));
-    await withLoader(
+    const { dumpCopies } = await withLoader(
       manager,
       describeLoader(service.spec, slot, node.id, job),
       service.registryAuth,
@@ -65,16 +65,24 @@ async function restore(
           signal,
         ),
     );
+    const settled = await callStep(agent, node.id, { ...job, step: 'settle', dumpCopies }, signal);
+    return settled.unfilled ?? [];
   };
   try {
-    await stage().catch((error) => {
+    const unfilled = await stage().catch((error) => {
       throw new Error(`${errorMessage(error)}; the data of ${job.item} is unchanged`);
     });
     signal.throwIfAborted();
     const { kept = [] } = await (job.isDrill
       ? callStep(agent, node.id, { ...job, step: 'keep' })
       : switchOver(agent, node.id, job));
-    return { backup: backup.id, atMs: backup.atMs, hostname: node.description.hostname, kept };
+    return {
+      backup: backup.id,
+      atMs: backup.atMs,
+      hostname: node.description.hostname,
+      kept,
+      unfilled,
+    };
   } finally {
     // The next attempt removes what is left.
     await callStep(agent, node.id, { ...job, step: 'discard' }).catch((error) =>

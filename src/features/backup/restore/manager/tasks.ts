@@ -82,13 +82,13 @@ export async function removeLoader(
 }
 
 /** Runs `work` while the loader's task is running, and resolves when that has stopped. */
-export async function withLoader(
+export async function withLoader<Result>(
   manager: Manager,
   spec: ServiceSpec,
   registryAuth: string | undefined,
   signal: AbortSignal,
-  work: (taskId: string) => Promise<unknown>,
-): Promise<void> {
+  work: (taskId: string) => Promise<Result>,
+): Promise<Result> {
   const { id } = await manager.createService(
     spec,
     registryAuth === undefined ? {} : { encoded: registryAuth },
@@ -97,7 +97,7 @@ export async function withLoader(
     const endMs = performance.now() + START_MS_MAX;
     for (;;) {
       const [task] = manager.tasksOfService(id);
-      if (task?.status.state === 'running') return void (await work(task.id));
+      if (task?.status.state === 'running') return await work(task.id);
       if (
         (task && isTerminal(task.status.state)) ||
         !manager.service(id) ||

@@ -11,7 +11,6 @@ import type { TaskId } from '../../../../model/swarm-model.js';
 import { openEngineStore, openHostStore } from '../../../volumes/storage/stores.js';
 import { runInTask } from '../../node/task-command.js';
 import { Repository } from '../../restic/repository.js';
-import { DUMP_FILE } from '../../wire/manifest.js';
 import type { StepRequest } from '../wire/requests.js';
 import { locateFence } from './fences.js';
 import { Workspace } from './workspace.js';
@@ -48,8 +47,10 @@ export async function runStep(
       );
       return {};
     case 'load':
-      await loadDump(agent, job, join(await workspace.openDownload(), DUMP_FILE), signal);
-      return {};
+      await loadDump(agent, job, await workspace.locateDump(), signal);
+      return { dumpCopies: await workspace.findDumpCopies() };
+    case 'settle':
+      return { unfilled: await workspace.settle(job.dumpCopies ?? []) };
     case 'fence': {
       await workspace.checkReplaceable(true);
       await workspace.listStaged();

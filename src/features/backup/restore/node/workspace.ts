@@ -7,8 +7,10 @@ import { syncFolder } from '../../../../base/io/durable-files.js';
 import { Marks } from '../../../volumes/storage/marks.js';
 import { isEmptyFolder, type VolumeStore } from '../../../volumes/storage/stores.js';
 import { loadSys } from '../../../volumes/storage/sys.js';
+import { DUMP_FILE } from '../../wire/manifest.js';
 import { isBind, nameStaged, nameWorkspace, trimSlashes } from '../core/staging.js';
 import type { RestoreJob, RestoreSource } from '../wire/requests.js';
+import { findDumpCopies, hasData, rewriteDumpCopies } from './loaded-files.js';
 
 /** Leaves room for a suffix within a file name's 255 bytes. */
 const NAME_CHARS_MAX = 200;
@@ -32,21 +34,25 @@ export class Workspace {
   }
 
   /** The download is a volume, so that it is on the volumes' filesystem. */
-  openDownload(): Promise<string> {
+  #openDownload(): Promise<string> {
     return this.#store.create(nameStaged(this.#job, ''), {});
+  }
+
+  async locateDump(): Promise<string> {
+    return join(await this.#openDownload(), DUMP_FILE);
   }
 
   async stage(extract: (directory: string) => Promise<void>, signal: AbortSignal): Promise<void> {
     const job = this.#job;
     if (!job.isDrill) await this.checkReplaceable(true);
     await this.discard(nameWorkspace(job));
-    const download = await this.openDownload();
+    const download = await this.#openDownload();
     await checkSpace(download, job.bytes);
     await extract(download);
-    for (const { name, source } of job.sources) {
+    for (const { name, source, isCopied } of job.sources) {
       const staged = nameStaged(job, source);
       if (isBind(staged)) await mkdir(dirname(staged), { recursive: true });
-      if (job.isDump) {
+      if (job.isDump && !isCopied) {
         if (isBind(staged)) await prepareBind(source, staged);
         continue;
       }
@@ -88,10 +94,25 @@ export class Workspace {
     }
   }
 
-  /** Checks that all sources are staged, and flushes them. An inner bind mount comes before the one that contains it. */
-  async listStaged() {
+  async findDumpCopies(): Promise<string[]> {
+    return findDumpCopies(await this.locateDump(), await this.#locateLoaded());
+  }
+
+  /** Completes a load after the loader has stopped. Returns the sources that the dump did not fill. */
+  async settle(dumpCopies: readonly string[]): Promise<string[]> {
+    await rewriteDumpCopies(await this.locateDump(), await this.#locateLoaded(), dumpCopies);
+    return (await this.listStaged()).flatMap(({ source, isUnfilled }) =>
+      isUnfilled ? source : [],
+    );
+  }
+
+  async #locateLoaded(): Promise<string[]> {
+    return (await this.#locateStaged()).flatMap(({ path, isCopied }) => (isCopied ? [] : path));
+  }
+
+  async #locateStaged() {
     const volumes = await this.#store.list();
-    const staged = this.#job.sources.map((one) => {
+    return this.#job.sources.map((one) => {
       const name = nameStaged(this.#job, one.source);
       const path = isBind(name) ? name : volumes.find((volume) => volume.name === name)?.folder;
       if (path !== undefined && existsSync(path)) return { ...one, path };
@@ -99,10 +120,18 @@ export class Workspace {
         `the restored copy of ${one.source} was removed by a prune or another restore`,
       );
     });
-    const isEmpty = await Promise.all(
-      staged.map(async ({ path }) => !inspect(path)?.isDirectory() || isEmptyFolder(path)),
+  }
+
+  /** Checks that all sources are staged, and flushes them. An inner bind mount comes before the one that contains it. */
+  async listStaged() {
+    const { isDump } = this.#job;
+    const staged = [];
+    for (const one of await this.#locateStaged())
+      staged.push({ ...one, isUnfilled: isDump && !one.isCopied && !(await hasData(one.path)) });
+    const isLoaded = staged.some(
+      ({ path, isCopied, isUnfilled }) => !isCopied && !isUnfilled && inspect(path)?.isDirectory(),
     );
-    if (this.#job.isDump && isEmpty.every(Boolean))
+    if (isDump && !isLoaded)
       throw new Error("the command in shoal.backup.restore wrote nothing to the service's mounts");
     for (const { path } of staged) await (await loadSys()).syncFileSystem(dirname(path));
     return staged.sort((a, b) => b.source.length - a.source.length);
@@ -112,13 +141,21 @@ export class Workspace {
   async install(): Promise<string[]> {
     await this.checkReplaceable(false);
     const kept = [];
-    for (const one of await this.listStaged())
+    for (const one of await this.listStaged()) {
+      if (one.isUnfilled && (await this.#hasLiveFiles(one.source))) continue;
       kept.push(
         await (isBind(one.source)
           ? this.#installBind(one, one.path)
           : this.#installVolume(one, one.path)),
       );
+    }
     return kept.flatMap((name) => name ?? []);
+  }
+
+  async #hasLiveFiles(source: string): Promise<boolean> {
+    if (isBind(source)) return existsSync(source);
+    const folder = (await this.#store.list()).find(({ name }) => name === source)?.folder;
+    return folder !== undefined && existsSync(folder) && !(await isEmptyFolder(folder));
   }
 
   /** Ends a drill, and returns its scratch volumes. */

@@ -23,11 +23,13 @@ export interface RestoreResult {
   readonly hostname: string;
   /** Where the replaced data is now; after a drill, the scratch volumes. */
   readonly kept: readonly string[];
+  /** The sources into which the dump loaded no data. They were not restored. */
+  readonly unfilled: readonly string[];
 }
 
 /** A manager's request to the node that receives the data. */
 export const stepRequest = z.object({
-  step: z.enum(['stage', 'load', 'fence', 'install', 'unfence', 'keep', 'discard']),
+  step: z.enum(['stage', 'load', 'settle', 'fence', 'install', 'unfence', 'keep', 'discard']),
   item: reference,
   /** Unique to this attempt, which can therefore never install another attempt's partial data. */
   attempt: z.string().regex(/^[\da-f]{8}$/),
@@ -40,6 +42,8 @@ export const stepRequest = z.object({
   sources: replicaSchema.shape.sources.refine((all) =>
     all.every(({ source }) => isVolumeName(source) || /^\/./.test(source)),
   ),
+  /** For `settle`: the files that equaled the dump after `load`. */
+  dumpCopies: z.array(z.string()).optional(),
   loader: z.object({ taskId: reference, command: z.string(), listenMsMax: z.number() }).optional(),
 });
 export type StepRequest = Parsed<typeof stepRequest>;
@@ -48,6 +52,8 @@ export type RestoreSource = RestoreJob['sources'][number];
 
 export const stepResponse = z.object({
   kept: z.array(z.string()).optional(),
+  dumpCopies: z.array(z.string()).optional(),
+  unfilled: z.array(z.string()).optional(),
   wasFenced: z.boolean().optional(),
 });
 

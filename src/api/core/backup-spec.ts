@@ -1,0 +1,47 @@
+import { readLabel } from '../../model/labels.js';
+import { isPinned, listDataMounts, selectsTarget } from '../../model/pins.js';
+import type { ServiceSpec } from '../../model/service-model.js';
+
+const MOUNT_LABELS = ['shoal.backup.exclude', 'shoal.backup.files'] as const;
+
+/** Warns about labels that would not save or restore what they seem to. */
+export const backupWarnings = (spec: ServiceSpec) => [
+  ...unmatchedWarnings(spec),
+  ...dumpWarnings(spec),
+];
+
+function unmatchedWarnings({ labels, task }: ServiceSpec): string[] {
+  const { mounts = [] } = task.container;
+  return MOUNT_LABELS.flatMap((name) =>
+    (readLabel(name, labels) ?? [])
+      .filter((path) => path !== '/' && !mounts.some(({ target }) => selectsTarget([path], target)))
+      .map((path) => `${path} in label ${name} matches no mount: name a mount's target`),
+  );
+}
+
+function dumpWarnings(spec: ServiceSpec): string[] {
+  const { labels } = spec;
+  if (readLabel('shoal.backup.dump', labels) === undefined) return [];
+  const others = MOUNT_LABELS.flatMap((name) => readLabel(name, labels) ?? []);
+  const dumped = listDataMounts(spec, 1).filter(
+    ({ target, readOnly }) => !readOnly && !selectsTarget(others, target),
+  );
+  const warnings = [];
+  if (!isPinned(spec, undefined))
+    warnings.push(
+      'only pinned replicas are backed up, so shoal.backup.dump needs a replicated service with the label shoal.volumes=pinned',
+    );
+  if (readLabel('shoal.backup.restore', labels) === undefined)
+    warnings.push(
+      'its dumps cannot be restored without a command: add the label shoal.backup.restore',
+    );
+  if (new Set(dumped.map(({ source }) => source)).size > 1)
+    warnings.push(
+      `backups save only the dump in place of ${dumped.map(({ target }) => target).join(', ')}: list the mounts that it does not contain in the label shoal.backup.files`,
+    );
+  if (dumped.length === 0 && others.length > 0)
+    warnings.push(
+      `no mount is left to load its dump into: remove the database's mount from ${MOUNT_LABELS.join(' and ')}`,
+    );
+  return warnings;
+}
