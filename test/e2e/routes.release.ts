@@ -5,8 +5,8 @@ import { findHolders, findProxies, isRunning } from '../../src/data-process/proc
 import { runIp } from '../../src/tools/lab/tools.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
-import { untilHolder } from './support/floating.js';
-import { connectIn, GREETER, GREETER_PORTS } from './support/flow-clients.js';
+import { describeAddress, untilHolder } from './support/floating.js';
+import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from './support/flow-clients.js';
 import { must } from './support/process.js';
 import {
   ask,
@@ -30,7 +30,7 @@ for (const [driver, isEncrypted] of [
   ['native', true],
   ['portable', false],
 ] as const)
-  t.test(`truth table: ${driver}${isEncrypted ? ', encrypted' : ''}`, options, async (t) =>
+  t.test(`truth table: ${driver}${isEncrypted ? ', encrypted' : ''}`, { ...options }, async (t) =>
     checkTruthTable(t, await startRouteLab(t, [driver, driver], isEncrypted)),
   );
 
@@ -45,7 +45,7 @@ async function watchUntil(netns: string, host: string, wanted: string) {
   return { seen, tookMs: Math.round(performance.now() - startMs) };
 }
 
-t.test('changes, restarts and failover', options, async (t) => {
+t.test('changes, restarts and failover', { ...options }, async (t) => {
   const routes = await startRouteLab(t, ['auto', 'auto', 'auto']);
   const { lab, siteA, addNetwork, addTask, changeRoutes } = routes;
   const setLink = (node: string, state: string) =>
@@ -78,6 +78,13 @@ t.test('changes, restarts and failover', options, async (t) => {
     let isStarted = false;
     const started = lab.lab
       .startAgent(node)
+      .then(() =>
+        until(
+          'the agent is active',
+          WAIT_MS,
+          async () => (await lab.status(node)).managerReachable,
+        ),
+      )
       .then(() => delay(3000))
       .then(() => {
         isStarted = true;
@@ -143,7 +150,7 @@ t.test('changes, restarts and failover', options, async (t) => {
   );
 });
 
-t.test('a default route follows its floating address', options, async (t) => {
+t.test('a default route follows its floating address', { ...options }, async (t) => {
   const routes = await startRouteLab(t, ['auto', 'auto', 'auto']);
   const { lab, partner, own, underlay, addNetwork, addTask } = routes;
   const [floating, api] = [underlay(4, 100), underlay(4, 200)];
@@ -168,6 +175,30 @@ t.test('a default route follows its floating address', options, async (t) => {
         `published ports work beside a default route: IPv${family} ${protocol}`,
       );
 
+  const flow = await datagramsIn(t, task, api);
+  const steps = [
+    [`node2 node3 from ${floating}`, floating],
+    ['node2', own(4, 'node2')],
+    [`node2 node3 from ${floating}`, floating],
+    [`node2 from ${underlay(4, 101)}`, underlay(4, 101)],
+    ['node2', own(4, 'node2')],
+    [`node2 node3 from ${floating}`, floating],
+  ];
+  for (const [via, source] of steps) {
+    await routes.changeRoutes('exit', [`0.0.0.0/0 via ${via}`]);
+    await until(`an open UDP flow leaves from ${source}`, WAIT_MS, () =>
+      flow.ask(api, 80, 'x', 500).then(
+        ({ address }) => address === source,
+        () => false,
+      ),
+    );
+  }
+  await until(
+    'both gateways are candidates',
+    WAIT_MS,
+    async () => (await describeAddress(lab, floating)).standbys.length === 1,
+  );
+
   const first = await untilHolder(lab, floating);
   t.match(await lab.shoal('node1', 'node', 'update', '--availability', 'drain', first), {
     code: 0,
@@ -176,6 +207,7 @@ t.test('a default route follows its floating address', options, async (t) => {
   await untilReply(task, api, wanted);
   await runIp(lab.lab.node(second).netns, ['link set eth0 down']);
   const { seen, tookMs } = await watchUntil(task, api, wanted);
+  t.match(await lab.on(first, 'nft', 'list', 'tables'), 'shoal_move', 'served during the move');
   t.strictSame(
     seen.filter((one) => one !== 'rejected'),
     [wanted],

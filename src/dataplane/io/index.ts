@@ -18,7 +18,7 @@ export { loadNative, nativeUnavailableReason } from './native-binding.js';
 export { NativeKeys } from './native-keys.js';
 export * from './netlink/addresses.js';
 export * from './netlink/changes.js';
-export { forgetUntranslated } from './netlink/conntrack.js';
+export { forgetTranslated, forgetUntranslated } from './netlink/conntrack.js';
 export * from './netlink/filters.js';
 export * from './netlink/links.js';
 export * from './netlink/message.js';

@@ -8,7 +8,15 @@ import { ignoring, NETLINK_NETFILTER, type Netlink, withNetlink } from './socket
 
 const IPCTNL_MSG_CT_GET = 0x0101;
 const IPCTNL_MSG_CT_DELETE = 0x0102;
-const CTA = { TUPLE_ORIG: 1, STATUS: 3, ID: 12, ZONE: 18, FILTER: 25, STATUS_MASK: 26 };
+const CTA = {
+  TUPLE_ORIG: 1,
+  TUPLE_REPLY: 2,
+  STATUS: 3,
+  ID: 12,
+  ZONE: 18,
+  FILTER: 25,
+  STATUS_MASK: 26,
+};
 const CTA_TUPLE = { IP: 1, PROTO: 2 };
 const CTA_IP = { V4_SRC: 1, V4_DST: 2, V6_SRC: 3, V6_DST: 4 };
 const CTA_PROTO = { NUM: 1, DST_PORT: 3 };
@@ -93,6 +101,40 @@ export async function forgetUntranslated(subnet: string): Promise<void> {
       if (ipaddr.fromByteArray([...source]).match(range))
         await deleteEntry(netlink, identityOf(header, original, entry));
     }
+  };
+  await withNetlink(undefined, forget, NETLINK_NETFILTER);
+}
+
+export interface TranslatedFlow {
+  readonly source: string;
+  readonly destination: string;
+  /** The source address after NAT. */
+  readonly translated: string;
+}
+
+function decodeAddresses(tuple: Buffer | undefined): string[] {
+  const values = decodeAttributes(decodeAttributes(tuple).get(CTA_TUPLE.IP));
+  return Object.values(CTA_IP).flatMap((type) => {
+    const bytes = values.get(type);
+    return bytes === undefined ? [] : decodeAddress(bytes);
+  });
+}
+
+/** Deletes the selected entries with source NAT, so that the current rules translate their next packet. */
+export async function forgetTranslated(isStale: (flow: TranslatedFlow) => boolean): Promise<void> {
+  const status = u8(0, 0, 0, IPS_SRC_NAT);
+  const filter = [attribute(CTA.STATUS, status), attribute(CTA.STATUS_MASK, status)];
+  const forget = async (netlink: Netlink) => {
+    for (const header of [u8(AF.INET, 0, 0, 0), u8(AF.INET6, 0, 0, 0)])
+      for (const body of await listEntries(netlink, [header, ...filter])) {
+        const entry = decodeAttributes(body, NFGENMSG_BYTES);
+        const original = entry.get(CTA.TUPLE_ORIG);
+        const [source, destination] = decodeAddresses(original);
+        const [, translated] = decodeAddresses(entry.get(CTA.TUPLE_REPLY));
+        if (!original || !source || !destination || !translated || source === translated) continue;
+        if (isStale({ source, destination, translated }))
+          await deleteEntry(netlink, identityOf(header, original, entry));
+      }
   };
   await withNetlink(undefined, forget, NETLINK_NETFILTER);
 }

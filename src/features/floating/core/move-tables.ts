@@ -50,15 +50,16 @@ function describeFlow(address: string) {
 /**
  * The new holder notes each connection that begins with it, and marks all other TCP segments. The hook comes after the
  * kernel path, which has taken its own flows, and before the firewall, which would drop the segments as invalid. The
- * proxy's keep-alives renew the entry of an idle connection each minute.
+ * proxy's keep-alives renew the entry of an idle connection each minute. A SYN-ACK also begins a connection: one that a
+ * route has opened from this address.
  */
 export function ownTable(address: string, link: Link): MoveTable {
   const { flow, segments, type } = describeFlow(address);
   const body = `
     set own { ${type}; flags dynamic, timeout; timeout 3m; size 1048576; }
     chain segment {
-      tcp flags & (syn | ack) == syn update @own { ${flow} timeout 30s }
-      tcp flags & (syn | ack) == syn accept
+      tcp flags & syn == syn update @own { ${flow} timeout 30s }
+      tcp flags & syn == syn accept
       ${flow} @own update @own { ${flow} } accept
       ether daddr set ${UNKNOWN_MAC}
     }

@@ -64,6 +64,13 @@ function explain({ node, state, error, unreachableFrom }: GatewayHealth, isPubli
   return `${node.name} ${describeGatewayState(state).text}${error && !isPublic ? `: ${error}` : ''}`;
 }
 
+/** Names the other hosts that respond for the route's source address. */
+function explainConflict({ route, gateways }: RouteHealth): string[] {
+  const reports = gateways.flatMap(({ node }) => node.report?.addresses ?? []);
+  const macs = reports.flatMap((one) => (one.address === route.address && one.foreignMac) || []);
+  return Array.from(new Set(macs), (mac) => `the host with the MAC ${mac} uses ${route.address}`);
+}
+
 function listCauses({ node, state, unreachableFrom }: GatewayHealth): Condition[] {
   const links = unreachableFrom.map(({ id }) => linkBetween(id, node.id));
   return state === 'down' ? [`node ${node.id}`, ...links] : links;
@@ -78,7 +85,10 @@ function findRouteProblems(
   const { isPublic } = context;
   const blamed = ({ gateways }: RouteHealth) =>
     state === 'degraded' ? gateways.filter(isImpaired) : gateways;
-  const evidenceOf = (health: RouteHealth) => blamed(health).map((one) => explain(one, isPublic));
+  const evidenceOf = (health: RouteHealth) => [
+    ...blamed(health).map((one) => explain(one, isPublic)),
+    ...(isPublic || state === 'degraded' ? [] : explainConflict(health)),
+  ];
   const groups = groupBy(
     assessRoutes(context).filter((health) => health.state === state),
     (health) => `${health.network} ${health.route.via} ${evidenceOf(health)}`,

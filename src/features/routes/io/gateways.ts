@@ -1,11 +1,13 @@
 import { setNamespaceSysctls } from '../../../agent/host/namespace-sysctls.js';
 import { currentIdentityOf } from '../../../agent/host/namespaces.js';
 import { errorMessage } from '../../../base/error.js';
+import { canonicalAddress, isInSubnet } from '../../../base/ip-address.js';
 import type { Rows } from '../../../data-process/rows.js';
 import { type BridgePort, REACH_TABLE } from '../../../dataplane/host/core/reach-items.js';
 import type { EgressBridge, HostState } from '../../../dataplane/host/index.js';
 import {
   findDefaultRoute,
+  forgetTranslated,
   type Netlink,
   runNft,
   withNetlink,
@@ -80,6 +82,8 @@ export class Gateways {
   /** What was last applied, by network ID, and under the empty key on the host. */
   readonly #outcomes = new Map<string, Outcome>();
   readonly #ports = new WeakMap<GatewayRow, BridgePort | undefined>();
+  /** The source addresses in the host's table. */
+  #sources: readonly string[] = [];
 
   constructor(options: GatewaysOptions) {
     this.#options = options;
@@ -144,7 +148,27 @@ export class Gateways {
       gateways.flatMap(({ port, routes }) => (port ? { port, routes } : [])),
       rows.one('reservedPorts') ?? {},
     );
-    return this.#applyOnce('', JSON.stringify(items), () => host.want(SOURCE_NAT_OWNER, items));
+    return this.#applyOnce('', JSON.stringify(items), async () => {
+      const error = await host.want(SOURCE_NAT_OWNER, items);
+      await this.#retranslate(gateways);
+      return error;
+    });
+  }
+
+  /** NAT is decided for a flow's first packet, so a busy UDP flow would keep a route's former address forever. */
+  async #retranslate(gateways: readonly Gateway[]): Promise<void> {
+    const former = this.#sources;
+    this.#sources = gateways.flatMap(({ routes }) => routes.flatMap((one) => one.address ?? []));
+    if (former.length + this.#sources.length === 0) return;
+    // Best effort: the kernel may lack nf_conntrack_netlink.
+    await forgetTranslated(({ source, destination, translated }) => {
+      const route = gateways
+        .find(({ port }) => port?.addresses[0] === source || port?.address6 === source)
+        ?.routes.find(({ prefix }) => isInSubnet(destination, prefix));
+      if (route === undefined) return false;
+      const address = canonicalAddress(translated) ?? '';
+      return route.address ? address !== route.address : former.includes(address);
+    }).catch(() => {});
   }
 
   /** The namespace forwards only while its rules are current. */
