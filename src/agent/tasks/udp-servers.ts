@@ -30,7 +30,7 @@ export class UdpServers implements EgressHooks {
     // 0 stands for a port that the node chooses later.
     const excluded = [0, gossipPort, cluster.dataPathPort];
     const ports = (task?.ports ?? []).filter(
-      ({ protocol, publishedPort }) => protocol === 'udp' && !excluded.includes(publishedPort),
+      ({ protocol, publishedPort = 0 }) => protocol === 'udp' && !excluded.includes(publishedPort),
     );
     if (task === undefined || ports.length === 0) return;
     const { serviceId } = task;
