@@ -38,6 +38,13 @@ const COMMANDS = {
   'soak-hiccups': chaos('hiccups'),
   'soak-heap': chaos('heap'),
   'soak-life': chaos('life', '--seed', '1', '--shrink-minutes', '0'),
+  'soak-restore': chaos(
+    'life',
+    '--steps',
+    'lose-host restore-data back-up',
+    '--shrink-minutes',
+    '0',
+  ),
 };
 
 /**
