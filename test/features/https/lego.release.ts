@@ -52,7 +52,7 @@ printf '{"host":"%s","value":"%s"}' "$2" "$3" | curl -fsS --noproxy '*' -d @- ht
     lab.on('node1', 'sh', '-ec', `cd ${dir}; PATH=${dir}:$PATH\n${script}`);
   const daily = substitute(recipe, {
     '/var/lib/shoal-lego': dir,
-    'DO_AUTH_TOKEN=your-token': `NO_PROXY=${address} LEGO_CA_CERTIFICATES=issuer.pem EXEC_PATH=./provider EXEC_SEQUENCE_INTERVAL=1`,
+    'DO_AUTH_TOKEN="$(cat /root/dns-token)"': `NO_PROXY=${address} LEGO_CA_CERTIFICATES=issuer.pem EXEC_PATH=./provider EXEC_SEQUENCE_INTERVAL=1`,
     // The test's DNS server has no NS records to check.
     '--dns digitalocean': `--dns exec --dns.disable-cp --server ${pebble.directory}`,
     '1.1.1.1:53': `${address}:8053`,
