@@ -10,7 +10,7 @@ import { NODE_PASSWORD_PREFIX, type RepositoryAccess } from '../model/settings.j
 /** Part of the format. It is fixed, so that a forged file cannot choose the cost. Needs 32 MiB. */
 const SCRYPT_COST = { N: 2 ** 15, r: 8, p: 3, maxmem: 64 << 20 };
 const KEY_BYTES = 32;
-const HEADER = new RegExp(`^${ENCRYPTED_SNAPSHOT} 1 ([\\da-f]{64})\n`);
+const HEADER = /^shoal-encrypted-snapshot 1 ([\da-f]{64})\n/;
 const HEADER_BYTES_MAX = 128;
 
 /** A manager needs the same keys for every item and run. */
