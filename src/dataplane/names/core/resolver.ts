@@ -33,7 +33,7 @@ export type QueryOutcome =
       readonly name: string;
       /** The name is a task's hostname: send this reply instead, unless the name exists outside the swarm. */
       readonly fallback?: Buffer;
-      /** Set for the address of a single label, which may be in a search domain. */
+      /** Set for an A or AAAA query whose name has no dot, so that search domains can be applied. */
       readonly search?: {
         readonly type: 'A' | 'AAAA';
         encode(records: readonly DnsRecord[]): Buffer;

@@ -4,7 +4,7 @@ import type { DeliveryErrors } from '../model/state.js';
 
 declare module '../../../tools/health/problems/core/facts.js' {
   interface Facts {
-    /** Only managers know it. */
+    /** Delivery errors of the webhook and the heartbeat. Absent on workers. */
     readonly alertErrors?: DeliveryErrors | undefined;
   }
 }

@@ -16,7 +16,7 @@ const BURST_MESSAGES = 6;
 /** A channel becomes a problem after this many consecutive failures. */
 const FAILURES_MIN = 3;
 const RETRY_AFTER_MS_MAX = 3_600_000;
-/** Keeps a log entry small. */
+/** Limits the recorded alerts, so that their Raft log entry stays small. */
 const RECORDED_ALERTS_MAX = 100;
 
 export interface Delivery {
