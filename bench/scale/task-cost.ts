@@ -40,7 +40,7 @@ interface Side {
   readonly lab: Lab;
 }
 
-const clientOf = ({ lab }: Side) => new AgentClient(lab.node('node1').socket);
+const createAgentClient = ({ lab }: Side) => new AgentClient(lab.node('node1').socket);
 
 /** Returns a function that gives the processor time of these nodes, and of all that they have started. */
 function watchNodes({ lab }: Side, first = 0): () => number {
@@ -66,9 +66,9 @@ async function deploy(side: Side, tasks: number): Promise<Round> {
   const readMs = watchNodes(side);
   const countProcesses = () => processesIn(side.lab.nodes.map(({ netns }) => netns)).length;
   const [beforeMs, idleCount] = [readMs(), countProcesses()];
-  const id = await createWeb(clientOf(side), tasks);
+  const id = await createWeb(createAgentClient(side), tasks);
   const deployed = (readMs() - beforeMs) / tasks;
-  await removeService(clientOf(side), id);
+  await removeService(createAgentClient(side), id);
   // A supervisor that ends in the next round would take its time out of that round's sum.
   await until(
     'the tasks exit',
@@ -82,7 +82,7 @@ async function deploy(side: Side, tasks: number): Promise<Round> {
 async function replace(side: Side, Parallelism: number): Promise<number> {
   const readMs = watchNodes(side, NODES.replace - 1);
   const beforeMs = readMs();
-  await updateService(clientOf(side), 'web', Parallelism);
+  await updateService(createAgentClient(side), 'web', Parallelism);
   await delay(AFTERMATH_MS);
   return (readMs() - beforeMs) / REPLICAS;
 }
@@ -129,7 +129,10 @@ export async function measureTaskCost(
         // The first tasks pay for cold code and for the bridge.
         if (part === 'deploy') await deploy(side, 2 * NODES.deploy);
         else
-          await createWeb(clientOf(side), REPLICAS, ['node.role==worker', 'node.hostname!=node4']);
+          await createWeb(createAgentClient(side), REPLICAS, [
+            'node.role==worker',
+            'node.hostname!=node4',
+          ]);
       }),
     );
     await delay(SETTLE_MS);

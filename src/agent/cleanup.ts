@@ -71,7 +71,7 @@ export async function removeImages(config: AgentConfig): Promise<readonly string
   const note = (error: unknown) =>
     failures.push(`an image was not removed: ${errorMessage(error)}: see 'docker image ls'`);
   try {
-    if (engine.isAway) return [];
+    if (engine.isUnreachable) return [];
     if (await images.find(SANDBOX_IMAGE)) await images.untag(SANDBOX_IMAGE).catch(note);
     const isMember = new StateFile(join(config.dataDir, STATE_FILE)).swarm !== undefined;
     for (const tag of await images.listLocalTags())
@@ -139,7 +139,7 @@ async function withRuntimes(
   const facts = readFacts(config);
   // The callers say what a missing engine means; they do not retry.
   const engine = await Engine.watch(config, silentLogger);
-  const hasEngine = engine?.isAway === false;
+  const hasEngine = engine?.isUnreachable === false;
   const runtimes = await Runtimes.open(
     config,
     facts,

@@ -12,7 +12,7 @@ import { forEachArgument } from './each.js';
 import { refusedWith, unfinished, usage } from './error.js';
 import {
   addOptions,
-  clientOf,
+  createAgentClient,
   type FlagValues,
   parseDaysFlag,
   repeatable,
@@ -48,7 +48,7 @@ async function issueCertificate(flags: IssueFlags & { out: string; days: string 
   // Older agents have only the first route, on which they would ignore the role.
   const path = isAdmin ? '/shoal/v1/client-certificate' : '/shoal/v1/credentials';
   const body = { ...describeHolder(flags), kind: 'certificate', days };
-  const issued = await clientOf(flags).call('POST', path, body);
+  const issued = await createAgentClient(flags).call('POST', path, body);
   const { id, caPem = '', certPem = '', keyPem = '' } = issued;
   const folder = resolve(flags.out);
   mkdirSync(folder, { recursive: true, mode: 0o700 });
@@ -73,7 +73,7 @@ function readPublicKeys(file: string): SshPublicKey[] {
 }
 
 const openSshKeys = async (flags: SocketFlags) =>
-  (await import('../tools/setup/key-hosts.js')).openSshKeys(clientOf(flags));
+  (await import('../tools/setup/key-hosts.js')).openSshKeys(createAgentClient(flags));
 
 async function addSshKeys(file: string, flags: SshKeyFlags): Promise<void> {
   const keys: AuthorizedKey[] = [];
@@ -93,7 +93,7 @@ async function addSshKey(
   { type, base64 }: SshPublicKey,
   flags: SshKeyFlags,
 ): Promise<AuthorizedKey> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const endpoint = parseAgentAddress(client.socketPath, process.env);
   const path = endpoint.kind === 'tcp' ? SOCKET_DEFAULT : endpoint.path;
   if (/\p{Cc}/u.test(path)) throw usage("the socket's path has a control character: rename it");
@@ -114,7 +114,7 @@ async function addSshKey(
 
 /** The agent cannot refuse a key with a shell, so that stays listed until its lines are gone from all nodes. */
 async function revoke(ref: string, flags: SocketFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   try {
     await client.call('DELETE', `/shoal/v1/credentials/${encodeURIComponent(ref)}`);
   } catch (error) {
@@ -190,7 +190,7 @@ export function addAccessCommands(program: ShoalCommand): void {
     .option('--json', 'print JSON')
     .examples('shoal access ls')
     .agentAction(async (flags: SocketFlags<'json'>) => {
-      const credentials = await clientOf(flags).call('GET', '/shoal/v1/credentials');
+      const credentials = await createAgentClient(flags).call('GET', '/shoal/v1/credentials');
       if (flags.json) printJson(credentials);
       else console.log(formatCredentials(credentials, Date.now()));
     });

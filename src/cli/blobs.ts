@@ -7,7 +7,7 @@ import type { ShoalCommand } from './command-tree.js';
 import { inputName, readBytes } from './compose/read-text.js';
 import { removeEach } from './each.js';
 import { CliError, specError, usage } from './error.js';
-import { clientOf, collect, mappingOf, type SocketFlags } from './flags.js';
+import { collect, createAgentClient, mappingOf, type SocketFlags } from './flags.js';
 import { parseFilterFlags } from './format/filters.js';
 import { blobType } from './format/go-types.js';
 import {
@@ -56,7 +56,7 @@ async function create(
     ...(flags.driver !== undefined && { Driver: { Name: flags.driver } }),
     ...(flags.templateDriver !== undefined && { Templating: { Name: flags.templateDriver } }),
   };
-  const id = await new SwarmApi(clientOf(flags)).createBlob(kind, spec).catch((error) => {
+  const id = await new SwarmApi(createAgentClient(flags)).createBlob(kind, spec).catch((error) => {
     if (!(error instanceof CliError) || !readReason('blobName', error.message)) throw error;
     // Docker's text omits the name, whose wrong character may be invisible.
     throw new CliError(
@@ -68,7 +68,7 @@ async function create(
 }
 
 async function list(kind: BlobCollection, flags: ListFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const all = await client.get(`/${kind}?${query(parseFilterFlags(flags))}`);
   const sorted = all.toSorted((a, b) => compareNames(a.Spec.Name, b.Spec.Name));
   printList(client, viewBlobs(kind, Date.now()), sorted, flags);
@@ -79,7 +79,7 @@ function inspect(
   refs: readonly string[],
   flags: InspectFlags,
 ): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const isTerminal = process.stdout.isTTY === true;
   return printInspected(client, refs, flags, {
     type: blobType(isTerminal),

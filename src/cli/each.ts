@@ -2,7 +2,7 @@ import { printable } from '../base/printable.js';
 import type { BlobCollection } from './client/docker-json.js';
 import { SwarmApi } from './client/swarm-api.js';
 import { CliError } from './error.js';
-import { clientOf, type SocketFlags } from './flags.js';
+import { createAgentClient, type SocketFlags } from './flags.js';
 
 /** Goes on with the other arguments if the agent refuses one, as docker does. It prints all refusals but the last, which it throws. */
 export async function forEachArgument(
@@ -23,6 +23,6 @@ export async function forEachArgument(
 }
 
 export function removeEach(kind: 'services' | BlobCollection, refs: string[], flags: SocketFlags) {
-  const api = new SwarmApi(clientOf(flags));
+  const api = new SwarmApi(createAgentClient(flags));
   return forEachArgument(refs, (ref) => api.remove(kind, ref).then(() => console.log(ref)));
 }

@@ -17,7 +17,7 @@ export type SocketFlags<Switch extends string = never, Text extends string = nev
 >;
 
 /** Client of the agent selected by `--socket` or the environment. */
-export function clientOf(
+export function createAgentClient(
   flags: { readonly socket?: string | undefined },
   timeoutMs?: number,
 ): AgentClient {

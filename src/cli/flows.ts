@@ -6,7 +6,7 @@ import { type SwarmFlowsFlags, showSwarmFlows } from '../features/policy/cli/flo
 import type { AgentClient } from './client/agent-client.js';
 import type { ShoalCommand } from './command-tree.js';
 import { usage } from './error.js';
-import { checkLimit, clientOf, type SocketFlags } from './flags.js';
+import { checkLimit, createAgentClient, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
 import { formatAge, formatBytes } from './terminal/units.js';
 
@@ -58,14 +58,15 @@ async function flows(flags: FlowsFlags): Promise<void> {
     );
   // Programs that were written for 0.2 or earlier read the open flows.
   const isProgram = flags.json || !process.stdout.isTTY;
-  if (selecting || !(flags.open || isProgram)) return showSwarmFlows(clientOf(flags), flags);
+  if (selecting || !(flags.open || isProgram))
+    return showSwarmFlows(createAgentClient(flags), flags);
   if (!flags.open && process.stderr.isTTY)
     console.error(
       "These are this node's open flows (--open). Add --swarm to see who talks to whom.",
     );
   const query = new URLSearchParams({ limit: flags.limit });
   if (flags.service !== undefined) query.set('service', flags.service);
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const answer = await client.call('GET', `/shoal/v1/flows?${query}`);
   if (flags.json) return printJson(answer);
   if (answer.total === 0 && flags.service) await checkPublished(client, flags.service);

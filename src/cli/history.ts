@@ -4,7 +4,7 @@ import { describeActor, describeDetails, type HistoryItem } from '../model/histo
 import { readReason } from '../model/task-reasons.js';
 import type { AgentClient } from './client/agent-client.js';
 import type { ShoalCommand } from './command-tree.js';
-import { addOptions, checkLimit, clientOf, type FlagValues } from './flags.js';
+import { addOptions, checkLimit, createAgentClient, type FlagValues } from './flags.js';
 import { formatTable, printJson } from './output.js';
 import { describeTerminal, paint } from './terminal/lines.js';
 
@@ -155,7 +155,7 @@ async function history(flags: HistoryFlags): Promise<void> {
   const { object, json } = flags;
   // Programs that read a pipe rely on the columns of the whole table.
   const all = flags.all || !process.stdout.isTTY;
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const items = await readHistory(client, json || all ? flags : { ...flags, limit: LIMIT_MAX });
   if (json) return printJson(items);
   if (items.length === 0 && object && !OBJECT_KINDS.includes(object))

@@ -1,7 +1,7 @@
 import type { HostAnswer } from '../api/index.js';
 import type { ShoalCommand } from './command-tree.js';
 import { EXIT_FAILURE, EXIT_OK } from './error.js';
-import { clientOf, type SocketFlags } from './flags.js';
+import { createAgentClient, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
 
 type HostFlags = SocketFlags<'all' | 'json'>;
@@ -39,7 +39,7 @@ export function addHostCommands(program: ShoalCommand): void {
     .notes('Exits with 1 if something is missing.')
     .examples('shoal host show', 'shoal host show --all --json')
     .agentAction(async (flags: HostFlags) => {
-      const answer = await clientOf(flags).call('GET', '/shoal/v1/host');
+      const answer = await createAgentClient(flags).call('GET', '/shoal/v1/host');
       if (flags.json) printJson(answer);
       else console.log(formatHostFacts(answer, flags.all === true));
       return answer.items.some(({ state }) => state !== 'present') ? EXIT_FAILURE : EXIT_OK;

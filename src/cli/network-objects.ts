@@ -6,7 +6,7 @@ import { query, SwarmApi } from './client/swarm-api.js';
 import type { ShoalCommand } from './command-tree.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
-import { addOptions, clientOf, type FlagValues, mappingOf, repeatable } from './flags.js';
+import { addOptions, createAgentClient, type FlagValues, mappingOf, repeatable } from './flags.js';
 import { FilterOption, parseFilterFlags } from './format/filters.js';
 import { networkType } from './format/go-types.js';
 import { addInspectFlags, type InspectFlags, printInspected } from './format/inspect.js';
@@ -72,7 +72,7 @@ function subnetsOf({ subnet = [], gateway = [], ipRange = [], auxAddress }: Crea
 
 async function create(name: string, flags: CreateFlags): Promise<void> {
   if (flags.ipv4 === false) throw usage('every network has IPv4: leave out --ipv4=false');
-  const id = await new SwarmApi(clientOf(flags)).createNetwork({
+  const id = await new SwarmApi(createAgentClient(flags)).createNetwork({
     Name: name,
     Driver: flags.driver,
     Scope: flags.scope,
@@ -97,30 +97,30 @@ async function update(network: string, flags: FlagValues<typeof UPDATE_FLAGS>): 
   const { routeAdd: add = [], routeRm: remove = [] } = flags;
   if ([...add, ...remove].join('').trim() === '')
     throw usage('there is nothing to update: give --route-add or --route-rm');
-  await new SwarmApi(clientOf(flags)).updateRoutes(network, { add, remove });
+  await new SwarmApi(createAgentClient(flags)).updateRoutes(network, { add, remove });
   console.log(network);
 }
 
 async function moveIngress(flags: ListFlags): Promise<void> {
-  const moved = await clientOf(flags).call('POST', '/shoal/v1/ingress/move');
+  const moved = await createAgentClient(flags).call('POST', '/shoal/v1/ingress/move');
   console.log(`Ingress network moved to ${moved.subnets.join(', ')}.`);
 }
 
 async function list(flags: ListFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const all = await client.get(`/networks?${query(parseFilterFlags(flags))}`);
   const sorted = all.toSorted((a, b) => compareNames(a.Name, b.Name));
   printList(client, viewNetworks(flags.trunc !== false), sorted, flags);
 }
 
 function inspect(refs: readonly string[], flags: InspectFlags & { readonly verbose?: boolean }) {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const read = (ref: string) => client.get(`${pathOf(ref)}${flags.verbose ? '?verbose=true' : ''}`);
   return printInspected(client, refs, flags, { type: networkType, read });
 }
 
 function remove(refs: readonly string[], flags: ForceFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   return forEachArgument(refs, async (ref) => {
     const removal = client.call('DELETE', pathOf(ref)).then(() => console.log(ref));
     await (flags.force ? removal.catch(ignoreNotFound) : removal);
@@ -132,13 +132,13 @@ async function prune(flags: ForceFlags): Promise<void> {
   const question = 'Remove the networks that no service, container or attachment uses? [y/N] ';
   if (!flags.force && !/^y(es)?$/i.test(await askUser(question)))
     throw usage('no network was removed: answer y, or give --force');
-  const answer = await clientOf(flags).call('POST', path);
+  const answer = await createAgentClient(flags).call('POST', path);
   const names = (answer as { NetworksDeleted: readonly string[] | null }).NetworksDeleted ?? [];
   if (names.length > 0) console.log(`Deleted Networks:\n${names.map(printable).join('\n')}\n`);
 }
 
 async function connect(network: string, container: string, flags: ConnectFlags): Promise<void> {
-  await clientOf(flags).call('POST', `${pathOf(network)}/connect`, {
+  await createAgentClient(flags).call('POST', `${pathOf(network)}/connect`, {
     Container: container,
     EndpointConfig: {
       IPAMConfig: {
@@ -155,7 +155,7 @@ async function connect(network: string, container: string, flags: ConnectFlags):
 
 async function disconnect(network: string, container: string, flags: ForceFlags): Promise<void> {
   const body = { Container: container, Force: flags.force === true };
-  await clientOf(flags).call('POST', `${pathOf(network)}/disconnect`, body);
+  await createAgentClient(flags).call('POST', `${pathOf(network)}/disconnect`, body);
 }
 
 /** Declares the commands that `docker network` has too, `update` and `move-ingress`. */

@@ -2,7 +2,14 @@ import { resolve } from 'node:path';
 import type { AttachTarget, DetachRequest, LocalAttachment } from '../api/index.js';
 import type { ShoalCommand } from './command-tree.js';
 import { usage } from './error.js';
-import { addOptions, checkIp, checkName, clientOf, type FlagValues, repeatable } from './flags.js';
+import {
+  addOptions,
+  checkIp,
+  checkName,
+  createAgentClient,
+  type FlagValues,
+  repeatable,
+} from './flags.js';
 import { addNetworkObjectCommands } from './network-objects.js';
 import { formatTable, printJson } from './output.js';
 
@@ -60,7 +67,7 @@ async function attach(network: string, flags: AttachFlags): Promise<void> {
   if (flags.ifname !== undefined && !IFNAME_PATTERN.test(flags.ifname)) {
     throw usage(`--ifname must be 1 to 15 characters without '/' and ':', not '${flags.ifname}'`);
   }
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const made = await client.call('POST', '/shoal/v1/attachments', {
     network,
     target,
@@ -91,7 +98,7 @@ export function detachRequestOf(ref: string, flags: TargetFlags): DetachRequest 
 }
 
 async function detach(ref: string, flags: AttachFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const detached = await client.call('POST', '/shoal/v1/detach', detachRequestOf(ref, flags));
   if (flags.json) printJson(detached);
   else for (const a of detached) console.log(`${a.name} is detached from ${a.networkName}`);
@@ -104,7 +111,7 @@ function formatTarget(target: AttachTarget): string {
 }
 
 async function list(flags: AttachFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const all = await client.call('GET', '/shoal/v1/attachments');
   if (flags.json) return printJson(all);
   console.log(

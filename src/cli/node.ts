@@ -7,7 +7,13 @@ import { query, SwarmApi } from './client/swarm-api.js';
 import type { ShoalCommand } from './command-tree.js';
 import { forEachArgument } from './each.js';
 import { ignoreCliError, usage } from './error.js';
-import { clientOf, LABEL_ADD_FLAG, LABEL_RM_FLAG, labelsAfter, type SocketFlags } from './flags.js';
+import {
+  createAgentClient,
+  LABEL_ADD_FLAG,
+  LABEL_RM_FLAG,
+  labelsAfter,
+  type SocketFlags,
+} from './flags.js';
 import { parseFilterFlags } from './format/filters.js';
 import { nodeType } from './format/go-types.js';
 import {
@@ -33,7 +39,7 @@ async function nodeOf(client: AgentClient, ref: string): Promise<NodeJson> {
 }
 
 async function list(flags: ListFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const [nodes, info] = await Promise.all([
     client.get(`/nodes?${query(parseFilterFlags(flags))}`),
     client.get('/info'),
@@ -45,7 +51,7 @@ async function list(flags: ListFlags): Promise<void> {
 }
 
 async function ps(refs: readonly string[], flags: ListFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const selected = refs.length === 0 ? ['self'] : refs;
   const nodes = await Promise.all(selected.map((ref) => nodeOf(client, ref)));
   const filters = await taskFilters(client, flags, { node: nodes.map(({ ID }) => ID) });
@@ -53,7 +59,7 @@ async function ps(refs: readonly string[], flags: ListFlags): Promise<void> {
 }
 
 function inspect(refs: readonly string[], flags: InspectFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const read = (ref: string) => nodeOf(client, ref);
   return printInspected(client, refs, flags, { type: nodeType, read, pretty: prettyNode });
 }
@@ -63,7 +69,7 @@ async function change(
   flags: NodeFlags,
   after: (spec: NodeJson['Spec']) => NodeJson['Spec'],
 ): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const promoted: string[] = [];
   try {
     for (const ref of refs) {
@@ -111,7 +117,7 @@ async function update(ref: string, flags: NodeFlags): Promise<void> {
 }
 
 async function remove(refs: readonly string[], flags: NodeFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   await forEachArgument(refs, async (ref) => {
     const { ID } = await nodeOf(client, ref);
     await client.call('DELETE', `/nodes/${ID}?force=${flags.force ? 1 : 0}`);

@@ -1,7 +1,7 @@
 import type { RecoveryReport } from '../agent/swarm/recovery-report.js';
 import type { ShoalCommand } from './command-tree.js';
 import { refusedWith } from './error.js';
-import { clientOf, type SocketFlags } from './flags.js';
+import { createAgentClient, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
 
 /** Recovery restarts the manager before it answers. */
@@ -38,7 +38,7 @@ export function formatRecovery(report: RecoveryReport): string {
 }
 
 async function recover(flags: RecoverFlags): Promise<void> {
-  const client = clientOf(flags, TIMEOUT_MS);
+  const client = createAgentClient(flags, TIMEOUT_MS);
   const report = await client.call('GET', '/shoal/v1/recover');
   if (flags.force !== true)
     return flags.json ? printJson(report) : console.log(formatRecovery(report));

@@ -1,6 +1,6 @@
 import type { ShoalCommand } from './command-tree.js';
 import { EXIT_FAILURE, EXIT_OK } from './error.js';
-import { clientOf } from './flags.js';
+import { createAgentClient } from './flags.js';
 
 export function addReloadCommand(program: ShoalCommand): void {
   program
@@ -8,7 +8,7 @@ export function addReloadCommand(program: ShoalCommand): void {
     .description("Apply the configuration file to this host's running agent")
     .examples('shoal reload')
     .agentAction(async (flags: { readonly socket?: string }) => {
-      const result = await clientOf(flags).call('POST', '/shoal/v1/reload');
+      const result = await createAgentClient(flags).call('POST', '/shoal/v1/reload');
       const { applied, needRestart, errors } = result;
       console.log(`Applied: ${applied.join(', ') || 'no changes'}`);
       if (needRestart.length > 0)

@@ -17,7 +17,7 @@ import type { AgentClient } from './client/agent-client.js';
 import type { ShoalCommand } from './command-tree.js';
 import { inputName, readBytes } from './compose/read-text.js';
 import { CliError, specError, usage } from './error.js';
-import { clientOf, type SocketFlags } from './flags.js';
+import { createAgentClient, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
 import { checkReplaceable, pipeArchive, printBeside } from './output-file.js';
 
@@ -35,7 +35,7 @@ export type SnapshotInfo = ReturnType<typeof describeSnapshot>;
 async function download(sink: Writable, flags: SnapshotFlags): Promise<number> {
   let size = 0;
   let shown = 0;
-  await clientOf(flags, TIMEOUT_MS).download('/shoal/v1/snapshot', sink, (bytes) => {
+  await createAgentClient(flags, TIMEOUT_MS).download('/shoal/v1/snapshot', sink, (bytes) => {
     size = bytes;
     if (bytes - shown < PROGRESS_BYTES) return;
     shown = bytes;
@@ -151,7 +151,10 @@ export function formatSnapshot(snapshot: SnapshotInfo): string {
 }
 
 async function inspect(file: string, flags: SnapshotFlags): Promise<void> {
-  const described = await inspectAt(clientOf(flags, TIMEOUT_MS), await openSnapshot(file, flags));
+  const described = await inspectAt(
+    createAgentClient(flags, TIMEOUT_MS),
+    await openSnapshot(file, flags),
+  );
   if (flags.json) printJson(described);
   else console.log(formatSnapshot(described));
 }
@@ -175,7 +178,7 @@ export function explainRestore(snapshot: SnapshotInfo): string {
 }
 
 async function restore(file: string, flags: SnapshotFlags): Promise<void> {
-  const client = clientOf(flags, TIMEOUT_MS);
+  const client = createAgentClient(flags, TIMEOUT_MS);
   const source = await openSnapshot(file, flags);
   const described = await inspectAt(client, source);
   console.error(explainRestore(described));

@@ -5,7 +5,7 @@ import type { ShoalCommand } from './command-tree.js';
 import { readText } from './compose/read-text.js';
 import { parseDuration } from './compose/units.js';
 import { usage } from './error.js';
-import { addOptions, clientOf, type FlagValues, flagOfKey } from './flags.js';
+import { addOptions, createAgentClient, type FlagValues, flagOfKey } from './flags.js';
 import { poll, waitingFor } from './stack/wait.js';
 
 const PEM_BYTES_MAX = 1 << 20;
@@ -112,7 +112,7 @@ async function rotateCa(client: AgentClient, flags: CaFlags): Promise<void> {
 }
 
 async function ca(flags: CaFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   if (flags.rotate) await rotateCa(client, flags);
   else if ((flags.caCert ?? flags.caKey ?? flags.certExpiry) !== undefined)
     throw usage('--ca-cert, --ca-key and --cert-expiry need --rotate');

@@ -5,7 +5,7 @@ import { changeEncryption } from './encryption.js';
 import { specError, usage } from './error.js';
 import {
   addOptions,
-  clientOf,
+  createAgentClient,
   type FlagValues,
   LABEL_ADD_FLAG,
   LABEL_RM_FLAG,
@@ -74,7 +74,7 @@ const entryJson = (flags: FlagValues<typeof ADDRESS_FLAGS>) => ({
 
 async function init(flags: FlagValues<typeof INIT_FLAGS>): Promise<void> {
   const { defaultAddrPoolMaskLength: maskLength } = flags;
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const id = await client.call('POST', '/swarm/init', {
     ...entryJson(flags),
     DataPathPort: parseNumberFlag('--data-path-port', flags.dataPathPort ?? '0', 5),
@@ -108,7 +108,7 @@ async function join(address: string, flags: FlagValues<typeof JOIN_FLAGS>): Prom
   if (isDiscovery(address)) return joinGroup(address, flags);
   if (flags.token === undefined)
     throw usage("--token is required: get it with 'shoal swarm join-token' on a manager");
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   await client.call('POST', '/swarm/join', {
     ...entryJson(flags),
     RemoteAddrs: [/:\d+$/.test(address) ? address : `${address}:${CONTROL_PORT}`],
@@ -123,14 +123,14 @@ async function join(address: string, flags: FlagValues<typeof JOIN_FLAGS>): Prom
 
 async function leave(group: string | undefined, flags: SwarmFlags): Promise<void> {
   if (group !== undefined) return leaveGroup(group, flags);
-  await clientOf(flags).call('POST', `/swarm/leave?force=${flags.force ? 1 : 0}`);
+  await createAgentClient(flags).call('POST', `/swarm/leave?force=${flags.force ? 1 : 0}`);
   console.log('Node left the swarm.');
 }
 
 async function joinToken(role: string, flags: SwarmFlags): Promise<void> {
   if (role !== 'worker' && role !== 'manager')
     throw usage(`the role must be worker or manager, not '${role}'`);
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   if (flags.rotate) {
     const which = role === 'worker' ? 'rotateWorkerToken' : 'rotateManagerToken';
     await changeSwarm(client, (spec) => spec, which);
@@ -146,7 +146,7 @@ async function update(flags: UpdateFlags): Promise<void> {
   const hasEncryption = required !== undefined || networks.length > 0;
   const hasSpec = hasLabels || hasSettings(flags);
   if (!hasSpec && !hasEncryption) throw usage("nothing to update: see 'shoal swarm update --help'");
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const locks = hasSpec && (await updateSpec(client, flags));
   // The second step may fail, and the user must not miss the key then.
   if (hasSpec)
@@ -171,7 +171,7 @@ async function updateSpec(client: AgentClient, flags: UpdateFlags): Promise<bool
 }
 
 async function unlockKey(flags: SwarmFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const readKey = async () => (await client.get('/swarm/unlockkey')).UnlockKey;
   if ((flags.rotate || flags.quiet) && (await readKey()) === '')
     throw specError('', "there is no unlock key: run 'shoal swarm update --autolock' first");
@@ -193,7 +193,7 @@ async function printUnlockKey(client: AgentClient): Promise<void> {
 async function unlock(given: string | undefined, flags: SwarmFlags): Promise<void> {
   const key = given ?? (await askUser('Unlock key: ', true));
   if (key === '') throw usage('the unlock key is missing: type it, or pass it on standard input');
-  await clientOf(flags).call('POST', '/swarm/unlock', { UnlockKey: key });
+  await createAgentClient(flags).call('POST', '/swarm/unlock', { UnlockKey: key });
 }
 
 export function addSwarmCommands(program: ShoalCommand): void {

@@ -47,7 +47,7 @@ export const readMark = (copy: DataCopy | undefined) =>
   typeof copy?.mark === 'object' ? copy.mark : undefined;
 
 /** Returns why a replica must not start on a copy. `undefined` stands for a volume that does not exist. */
-export function judgeCopy(claim: TaskClaim, copy: DataCopy | undefined): DataWait | undefined {
+export function checkDataCopy(claim: TaskClaim, copy: DataCopy | undefined): DataWait | undefined {
   const { name: volume, version, isOpen, replaces } = claim;
   if (replaces !== undefined) return { reason: 'swapped', volume, other: replaces };
   if (copy === undefined) return isOpen ? undefined : { reason: 'missing', volume };
@@ -66,7 +66,7 @@ export function judgeCopy(claim: TaskClaim, copy: DataCopy | undefined): DataWai
 }
 
 /**
- * Returns the version that a task writes into the mark of a copy that `judgeCopy` has passed, or on which it runs.
+ * Returns the version that a task writes into the mark of a copy that `checkDataCopy` has passed, or on which it runs.
  *
  * @param isCounted The mark has this task's start already.
  */

@@ -41,10 +41,10 @@ export interface OutcomeSlice {
 }
 
 /** Clients reach a service by `vip`, published `port` or host `name`. Tasks need the `lookup` of services, a `resolver` and the `outside`. */
-export type Way = 'vip' | 'port' | 'name' | 'lookup' | 'resolver' | 'outside';
+export type FlowKind = 'vip' | 'port' | 'name' | 'lookup' | 'resolver' | 'outside';
 
 export interface PortOutcomes {
-  readonly way: Way;
+  readonly way: FlowKind;
   /** The id of the service, or the addresses of the upstream name servers. A lookup has `CLIENT_SERVICE_ID NAME`. */
   readonly subject: string;
   /** The IP protocol and the port as `packPort` joins them, or 0 if the way has no ports. */
@@ -137,10 +137,10 @@ export class OutcomeTally {
 
 /** Keeps a tally for each port of each subject. Tallies outlive tasks and listeners, because they remember which ports answer. */
 export class OutcomeTable {
-  readonly #way: Way;
+  readonly #way: FlowKind;
   readonly #subjects = new Map<string, Map<number, OutcomeTally>>();
 
-  constructor(way: Way) {
+  constructor(way: FlowKind) {
     this.#way = way;
   }
 

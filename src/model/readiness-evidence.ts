@@ -1,4 +1,4 @@
-/** What a manager tells a node about the other tasks of a service, so that it can judge a new one (ADR 62). */
+/** What a manager tells a node about the other tasks of a service, so that it can evaluate a new one (ADR 62). */
 import * as z from 'zod';
 import type { Parsed } from '../base/parsed.js';
 

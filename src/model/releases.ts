@@ -1,13 +1,13 @@
-/** The releases of a stack, and the turn that lets one deployment at a time change it (ADR 64). */
+/** The releases of a stack, and the deploy lock that lets one deployment at a time change it (ADR 64). */
 import type { ServiceSpec } from './service-model.js';
 
 export const RELEASES_LEVEL = 9;
-/** The header with which a deployment's writes name its turn, as `STACK/ID`. */
-export const TURN_HEADER = 'shoal-turn';
+/** The header with which a deployment's writes name its deploy lock, as `STACK/ID`. */
+export const DEPLOY_LOCK_HEADER = 'shoal-turn';
 /** The header with which a service's write names the other services of its file that write to the same data. */
 export const SHARERS_HEADER = 'shoal-shared-with';
-/** Another client may take a turn that was not renewed for this long. */
-export const TURN_LEASE_MS = 15_000;
+/** Another client may take a deploy lock that was not renewed for this long. */
+export const DEPLOY_LOCK_LEASE_MS = 15_000;
 export const CAUSE_CHARS_MAX = 500;
 export const DEPENDS_ON_LEVEL = 10;
 /** A stack stores, and a node reports, at most this many dependencies. */
@@ -16,7 +16,7 @@ export const DEPENDENCIES_MAX = 256;
 /** The name of a service, and of one that it needs. */
 export type ServiceDependency = readonly [client: string, server: string];
 
-/** `other`: commands that take no turn, such as `docker stack deploy` and `service update`. */
+/** `other`: commands that take no deploy lock, such as `docker stack deploy` and `service update`. */
 export type ReleaseOrigin = (
   | { readonly kind: 'deploy' | 'other' }
   | { readonly kind: 'rollback'; readonly to: number }
@@ -62,7 +62,7 @@ interface ReleaseFacts extends ReleaseResult {
 }
 
 export interface Release extends ReleaseFacts {
-  /** The id of the turn that has made the release. */
+  /** The id of the deploy lock that has made the release. */
   readonly turnId?: string;
   /** When the last of its changes was written. */
   readonly changedAtMs: number;
@@ -70,13 +70,13 @@ export interface Release extends ReleaseFacts {
   readonly services: readonly { readonly spec: ServiceSpec; readonly chars: number }[];
 }
 
-export interface TurnRef {
+export interface DeployLockRef {
   readonly stack: string;
   readonly id: string;
 }
 
-/** A client takes the turn of a stack that it has read at `version`, renews it, and ends it. */
-export type TurnRequest =
+/** A client takes the deploy lock of a stack that it has read at `version`, renews it, and ends it. */
+export type DeployLockRequest =
   | {
       readonly action: 'take';
       readonly version: number;
@@ -86,7 +86,7 @@ export type TurnRequest =
     }
   | { readonly action: 'renew' | 'end'; readonly result?: ReleaseResult };
 
-export interface StackTurn {
+export interface StackLock {
   readonly id: string;
   readonly origin: ReleaseOrigin;
   readonly startedAtMs: number;
@@ -95,7 +95,7 @@ export interface StackTurn {
   readonly vips?: readonly string[];
 }
 
-/** A row of the store. It exists while the stack has a service or a turn. */
+/** A row of the store. It exists while the stack has a service or a deploy lock. */
 export interface StackRow {
   readonly name: string;
   /** The store's version at the last change of the row. */
@@ -104,14 +104,14 @@ export interface StackRow {
   readonly releases: readonly Release[];
   /** The size of all specs in `releases`. */
   readonly chars: number;
-  readonly turn?: StackTurn;
+  readonly turn?: StackLock;
   /** The `depends_on` of the last file that changed the stack (feature level 10). Only the list of problems reads it. */
   readonly dependsOn?: readonly ServiceDependency[];
 }
 
 /** A release without its specs, and so without the values of the environment. */
 export interface ReleaseSummary extends ReleaseFacts {
-  /** Its deployment still has the turn, or one of its updates has not ended. */
+  /** Its deployment still holds the deploy lock, or one of its updates has not ended. */
   readonly isInProgress: boolean;
   /** The keys are the names of all its services. */
   readonly images: Readonly<Record<string, string>>;
@@ -126,8 +126,8 @@ export interface StackHistory {
   readonly version: number;
   /** The manager's clock, by which all times here were taken. */
   readonly nowMs: number;
-  /** The deployment or rollback that has the turn now. */
-  readonly turn?: Pick<StackTurn, 'origin' | 'startedAtMs'>;
+  /** The deployment or rollback that holds the deploy lock now. */
+  readonly turn?: Pick<StackLock, 'origin' | 'startedAtMs'>;
   /** The oldest comes first. */
   readonly releases: readonly ReleaseSummary[];
   /** The caller is a deployer, and this agent can check a whole deployment against its grants. */
@@ -137,9 +137,9 @@ export interface StackHistory {
 /** One check of a deployment takes this many objects of each kind. */
 export const STACK_CHECK_OBJECTS_MAX = 1_000;
 
-/** A clock that has gone back must not prolong a turn. */
-export const isTurnHeld = (turn: StackTurn | undefined, nowMs: number): boolean =>
-  turn !== undefined && Math.abs(nowMs - turn.renewedAtMs) < TURN_LEASE_MS;
+/** A clock that has gone back must not prolong a deploy lock. */
+export const isDeployLockHeld = (turn: StackLock | undefined, nowMs: number): boolean =>
+  turn !== undefined && Math.abs(nowMs - turn.renewedAtMs) < DEPLOY_LOCK_LEASE_MS;
 
 export const hasReleaseFailed = ({ outcome }: ReleaseResult): boolean =>
   outcome === 'failed' || outcome === 'rolled-back';

@@ -210,7 +210,10 @@ export const CAUSES = {
   },
   ...IMAGE_PROGRESS,
   pullFailed: { foreign: /pull|registry|\/v2\//i, shown: 'the image cannot be pulled' },
-  engineAway: { foreign: /container engine/i, shown: 'the container engine is not available' },
+  engineUnreachable: {
+    foreign: /container engine/i,
+    shown: 'the container engine is not available',
+  },
   deviceDriver: {
     foreign: /could not select device driver|unresolvable CDI/i,
     shown: 'the container engine does not know a device',
@@ -335,7 +338,7 @@ const STORE_REFUSALS = {
 const ORDER_FAILURES = {
   noIssuer: { text: 'the swarm has no issuer' },
   badBinding: { text: 'the secret that shoal.acme.eab names {fault}' },
-  issuerAway: { text: 'the request to the issuer failed: {error}' },
+  issuerUnreachable: { text: 'the request to the issuer failed: {error}' },
   notAcme: { text: "the issuer's answer is no ACME {what}" },
 } as const;
 

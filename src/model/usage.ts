@@ -5,7 +5,7 @@ export const amount = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
 
 /** What a node or a task uses. A value is absent if it could not be measured. */
 const usage = z.object({
-  /** The processor time per second: 1 is one busy core. */
+  /** The CPU time per second: 1 is one busy core. */
   cpuCores: amount.exactOptional(),
   /** The memory in use, without the page cache that the kernel can reclaim. */
   memoryBytes: amount.exactOptional(),

@@ -105,7 +105,7 @@ const mutation: fc.Arbitrary<Branch> = fc.oneof(
 const isShops = (name = '') => /^shop_[\w.-]*$/.test(name) && !name.startsWith('shop_x_');
 
 /** Returns how a task of this spec touches its host. */
-function judgeHost(spec: ServiceSpec): string[] {
+function checkHost(spec: ServiceSpec): string[] {
   const { name: serviceName, labels: serviceLabels, task } = spec;
   const running = { id: 't', serviceId: 's', serviceName, serviceLabels, slot: 1, spec: task };
   const node = { id: 'n', hostname: 'x', os: 'linux', architecture: 'x' };
@@ -135,7 +135,7 @@ function judgeHost(spec: ServiceSpec): string[] {
 }
 
 /** Returns what the spec takes from other stacks or from the admin. */
-function judgeSwarm({ name, labels, task, endpoint }: ServiceSpec): string[] {
+function checkSwarm({ name, labels, task, endpoint }: ServiceSpec): string[] {
   const all = [...swarm.networks(), ...swarm.secrets(), ...swarm.configs()];
   const ids = [
     ...(task.networks ?? []).map(({ target }) => target),
@@ -192,7 +192,7 @@ t.test(
         async (json, all) => {
           const spec = await readValid(all.reduce(graft, json));
           if (spec === undefined) return void counts.invalid++;
-          const found = [...judgeHost(spec), ...judgeSwarm(spec)];
+          const found = [...checkHost(spec), ...checkSwarm(spec)];
           const isAdmitted = await admitService(swarm, deployer(), spec, undefined).then(
             () => true,
             (error) => (error.code === 'API_FORBIDDEN' ? false : Promise.reject(error)),

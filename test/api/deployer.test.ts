@@ -1,11 +1,11 @@
 import t from 'tap';
-import { blobExcesses, networkExcesses } from '../../src/api/core/deployer/objects.js';
+import { blobViolations, networkViolations } from '../../src/api/core/deployer/objects.js';
 import {
   admitPins,
   admitService,
   admitUpdate,
   admitVolume,
-  refuseExcess,
+  assertWithinScope,
   requirePlainTasks,
 } from '../../src/api/io/deployer.js';
 import { readNetworkSpec } from '../../src/api/wire/network-requests.js';
@@ -61,7 +61,7 @@ const create = (spec: ServiceSpec, on = swarm) => {
   return (caller: Caller) => admitService(on, caller, spec, undefined);
 };
 const createNetwork = (body: Json) => (caller: Caller) =>
-  refuseExcess(swarm, caller, (scope) => networkExcesses(scope, readNetworkSpec(body)));
+  assertWithinScope(swarm, caller, (scope) => networkViolations(scope, readNetworkSpec(body)));
 
 function specOf(keys: string, rest = '', on = swarm): Promise<ServiceSpec> {
   const image = keys.startsWith('image') ? '' : 'image: nginx:1, ';
@@ -271,7 +271,7 @@ for (const [grant, label, value] of [
 }
 const onDisk = { name: 'shop_a', labels: { ...own, 'shoal.secret-storage': 'disk' } };
 await expectNeeds(
-  (caller) => refuseExcess(strict, caller, (scope) => blobExcesses(scope, onDisk)),
+  (caller) => assertWithinScope(strict, caller, (scope) => blobViolations(scope, onDisk)),
   'policy',
   'a secret on disk',
 );

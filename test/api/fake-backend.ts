@@ -20,7 +20,12 @@ import type {
 } from '../../src/api/index.js';
 import type { Credential, CredentialRequest, IssuedCredential } from '../../src/model/access.js';
 import type { HistoryItem, RequestItem } from '../../src/model/history.js';
-import type { StackHistory, StackRow, TurnRef, TurnRequest } from '../../src/model/releases.js';
+import type {
+  DeployLockRef,
+  DeployLockRequest,
+  StackHistory,
+  StackRow,
+} from '../../src/model/releases.js';
 import type {
   ServiceObject,
   ServiceSpec,
@@ -343,12 +348,12 @@ export class FakeBackend implements ApiBackend, SwarmManager {
     return { stack, isKept: true, version: 0, nowMs: 0, releases: [] };
   }
 
-  async changeTurn(turn: TurnRef, request: TurnRequest): Promise<void> {
-    this.#ask('changeTurn', turn, request);
+  async changeDeployLock(turn: DeployLockRef, request: DeployLockRequest): Promise<void> {
+    this.#ask('changeDeployLock', turn, request);
   }
 
-  checkTurn(turn: TurnRef): void {
-    this.#ask('checkTurn', turn);
+  checkDeployLock(turn: DeployLockRef): void {
+    this.#ask('checkDeployLock', turn);
   }
 
   async *logs(query: TaskLogQuery, signal: AbortSignal): AsyncGenerator<readonly TaskLogRecord[]> {

@@ -153,7 +153,7 @@ const ANSWERS: Record<string, { readonly status?: number; readonly json: unknown
   'GET /new/thing': { json: { is: 'passed' } },
 };
 
-async function open(t: Test, networks?: ContainerNetworks, state = { isAway: false }) {
+async function open(t: Test, networks?: ContainerNetworks, state = { isUnreachable: false }) {
   const engine = await new FakeEngine(t, 'engine').listen();
   const node = await new FakeEngine(t, 'node').listen();
   const containers: ContainerBackend = {
@@ -508,9 +508,9 @@ t.test("follows the engine's events after it restarts", async (t) => {
 
 t.test("answers with the swarm's part while the engine is away", async (t) => {
   // An engine that has just stopped, and one that is known not to respond.
-  for (const isAway of [false, true]) {
-    const { engine, ask } = await open(t, undefined, { isAway });
-    if (!isAway) engine.close();
+  for (const isUnreachable of [false, true]) {
+    const { engine, ask } = await open(t, undefined, { isUnreachable });
+    if (!isUnreachable) engine.close();
     t.match((await ask('GET', '/info')).body, {
       Swarm: { LocalNodeState: /^active$/ },
       Warnings: [/the container engine does not respond/],
@@ -527,19 +527,19 @@ t.test("answers with the swarm's part while the engine is away", async (t) => {
     ])
       t.equal((await ask('GET', `/v1.41${path}`)).status, 200, path);
     t.equal((await ask('POST', '/networks/prune')).status, 200);
-    if (isAway) t.equal((await ask('GET', '/networks/unknown')).status, 404);
+    if (isUnreachable) t.equal((await ask('GET', '/networks/unknown')).status, 404);
     t.strictSame(engine.asked, []);
   }
 });
 
 t.test('sends all events of an engine that starts after the request', async (t) => {
-  const state = { isAway: true };
+  const state = { isUnreachable: true };
   const { engine, socketPath } = await open(t, undefined, state);
   const client = request({ socketPath, path: '/v1.41/events' }).end();
   t.teardown(() => client.destroy());
   const [response] = await once(client, 'response');
   const startedS = Date.now() / 1000;
-  state.isAway = false;
+  state.isUnreachable = false;
   t.match(String(await once(response, 'data')), '"Type":"container"');
   const since = Number(new URL(engine.asked[0]?.url ?? '', 'http://e').searchParams.get('since'));
   t.ok(since > 0 && since <= startedS);
@@ -564,7 +564,7 @@ t.test('offers the API versions that both the agent and the engine serve', async
     ['1.41', '1.41'],
     ['1.52', '1.45'],
   ]) {
-    const state = { isAway: false, apiVersion };
+    const state = { isUnreachable: false, apiVersion };
     const { ask } = await open(t, undefined, state);
     t.equal((await ask('HEAD', '/_ping')).headers['api-version'], offered);
     t.match((await ask('GET', '/version')).body, { ApiVersion: offered, MinAPIVersion: '1.24' });

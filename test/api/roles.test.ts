@@ -8,7 +8,7 @@ import {
   type RouteRule,
   UPGRADE_RULES,
 } from '../../src/api/core/route-table.js';
-import { HIDDEN_MARK } from '../../src/api/wire/hidden-values.js';
+import { REDACTION_MARK } from '../../src/api/wire/redact.js';
 import { ROLES, type Role } from '../../src/model/access.js';
 import { NAMESPACE_LABEL, taskName } from '../../src/model/service-model.js';
 import { skipUnless } from '../support/prerequisites.js';
@@ -225,7 +225,7 @@ t.test('a deployer loses a service that an admin moves to another stack', async 
   t.equal((await ask('deployer', `POST /exec/${exec}/start`, {})).status, 403);
   t.equal((await ask('deployer', 'DELETE /services/shop_web')).status, 403);
   t.match((await ask('deployer', 'GET /services/shop_web')).body, {
-    Spec: { TaskTemplate: { ContainerSpec: { Env: [`A=${HIDDEN_MARK}`] } } },
+    Spec: { TaskTemplate: { ContainerSpec: { Env: [`A=${REDACTION_MARK}`] } } },
     PreviousSpec: { TaskTemplate: { ContainerSpec: { Env: [`A=${MARKER}-new-env-shop`] } } },
   });
 });
@@ -286,7 +286,7 @@ t.test("no answer to a viewer has a secret, and a deployer's have only its own",
     'old-env-shop',
     'old-hash-shop',
   ]);
-  t.notMatch((await ask('admin', 'GET /tasks')).text, HIDDEN_MARK, 'nothing hidden was cached');
+  t.notMatch((await ask('admin', 'GET /tasks')).text, REDACTION_MARK, 'nothing hidden was cached');
 });
 
 t.test('a filter confirms no hidden value', async (t) => {
@@ -350,7 +350,7 @@ t.test("docker's commands work for a viewer, and print a refusal", { skip }, asy
     });
   t.match(await docker('stack services blog'), /^ID.*blog_web/s);
   t.match(await docker('stack ps blog'), /^ID.*blog_web\.1/s);
-  t.match(await docker('service inspect --pretty blog_web'), `A=${HIDDEN_MARK}`);
+  t.match(await docker('service inspect --pretty blog_web'), `A=${REDACTION_MARK}`);
   t.match(await docker('config inspect --pretty blog_one'), /^ID:/);
   t.match(
     await docker('service scale blog_web=1'),

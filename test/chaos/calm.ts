@@ -14,7 +14,7 @@ import { countOf, numberOf, progress, readOptions } from '../support/command-lin
 import { requireRoot, requireTools } from '../support/require-tools.js';
 import { execute } from '../support/run.js';
 import { bodyOf, call, closeConnections } from './api.js';
-import { CalmJudge } from './calm/judge.js';
+import { CalmChecker } from './calm/checker.js';
 import { CalmStack, listOutsideTargets, peerArgv } from './calm/stack.js';
 import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
 import { withLab } from './with-lab.js';
@@ -101,27 +101,27 @@ async function addOutside(lab: Lab): Promise<void> {
   for (const { netns } of lab.nodes) await runIp(netns, [`route replace default via ${gateway}`]);
 }
 
-function startOutside(lab: Lab, judge: CalmJudge) {
+function startOutside(lab: Lab, checker: CalmChecker) {
   const targets = listOutsideTargets(lab.nodes.map(({ address }) => address));
   const argv = peerArgv({ role: 'outside', address: OUTSIDE_ADDRESS, targets });
   const { stdin, stdout } = spawn('nsenter', [`--net=${netnsPath(wireOf(lab))}`, ...argv], {
     detached: true,
     stdio: ['pipe', 'pipe', 'inherit'],
   });
-  createInterface(stdout).on('line', (line) => judge.noteCounts(JSON.parse(line)));
+  createInterface(stdout).on('line', (line) => checker.noteCounts(JSON.parse(line)));
   return { startClients: () => stdin.write('\n'), stop: () => stdin.end() };
 }
 
 /** Reads the route from which `shoal status` prints its screen, which costs less than a start of the command. */
-async function poll(lab: Lab, judge: CalmJudge, signal: AbortSignal): Promise<void> {
+async function poll(lab: Lab, checker: CalmChecker, signal: AbortSignal): Promise<void> {
   for (; !signal.aborted; await delay(POLL_MS)) {
     const options = { timeoutMs: ANSWER_MS_MAX };
     const reply = await call(lab.node('node1').socket, 'GET', '/shoal/v1/overview', options);
-    judge.notePoll(bodyOf<Overview>(reply));
+    checker.notePoll(bodyOf<Overview>(reply));
   }
 }
 
-async function endure(lab: Lab, judge: CalmJudge, runMs: number, busy: number): Promise<void> {
+async function endure(lab: Lab, checker: CalmChecker, runMs: number, busy: number): Promise<void> {
   const shoal = (...words: string[]) =>
     execute([process.execPath, builtProgram('main.js'), ...words], {
       env: { ...lab.envOf('node1'), SHOAL_HOST: '' },
@@ -132,12 +132,12 @@ async function endure(lab: Lab, judge: CalmJudge, runMs: number, busy: number): 
     const file = join(lab.dir, 'compose.yml');
     writeFileSync(file, stack.write());
     const { code, stderr } = await shoal('stack', 'deploy', '-c', file, '--wait', 'calm');
-    judge.noteDeployment(change, code === 0 ? undefined : stderr.slice(-1000).trim());
+    checker.noteDeployment(change, code === 0 ? undefined : stderr.slice(-1000).trim());
     return code === 0;
   };
-  const outside = startOutside(lab, judge);
+  const outside = startOutside(lab, checker);
   const ending = new AbortController();
-  const polling = poll(lab, judge, ending.signal);
+  const polling = poll(lab, checker, ending.signal);
   let feed = () => {};
   try {
     if (!(await deploy('deploy the servers'))) return;
@@ -162,14 +162,14 @@ export async function calm(args: string[]): Promise<void> {
   requireRoot();
   requireTools(['caddy', 'unshare', 'nsenter']);
   if (process.env[IN_OWN_MOUNTS] === undefined) return runInOwnMounts(keep);
-  const judge: CalmJudge = new CalmJudge((text) => {
+  const checker: CalmChecker = new CalmChecker((text) => {
     const time = new Date().toTimeString().slice(0, 8);
-    progress(`${time} ${text} [${judge.describeClients()}; load ${loadavg()[0]?.toFixed(1)}]`);
+    progress(`${time} ${text} [${checker.describeClients()}; load ${loadavg()[0]?.toFixed(1)}]`);
   });
   await withLab({ nodes: 3, driver, keep, rewire: addOutside }, ({ lab }) =>
-    endure(lab, judge, runMs, busy),
+    endure(lab, checker, runMs, busy),
   );
   const results = new Results(json);
-  for (const result of judge.results()) results.add(result);
+  for (const result of checker.results()) results.add(result);
   results.finish();
 }

@@ -7,8 +7,8 @@ import { countOf, numberOf, progress, readOptions, refuse } from '../support/com
 import { skipUnless } from '../support/prerequisites.js';
 import { requireRoot } from '../support/require-tools.js';
 import { Results } from './cases.js';
+import type { Finding } from './life/checkers.js';
 import { FAULT_NAMES } from './life/faults.js';
-import type { Finding } from './life/judges.js';
 import { findOperation, OPERATION_NAMES } from './life/operations.js';
 import {
   ALL_PAIRS,
@@ -21,11 +21,11 @@ import {
 import { type RunOptions, type RunResult, runLife } from './life/run.js';
 import { POSTGRES } from './life/sources.js';
 
-const HELP = `npm run chaos -- life: all features together under faults, judged from outside
+const HELP = `npm run chaos -- life: all features together under faults, checked from outside
 
 Five hosts with systemd and Docker run a built shop behind HTTPS on a floating address, a pinned PostgreSQL with a
 scheduled backup, a UDP service and a blog that a policy keeps from the database. Each step is an operation of the manual,
-by the commands of a laptop, and the faults that meet it. Five judges read what clients, commands and the wire have shown.
+by the commands of a laptop, and the faults that meet it. Five checkers read what clients, commands and the wire have shown.
 
   --seed N          chooses the steps (default 1); FIRST-LAST runs several in turn
   --minutes N       no step begins later than this after a seed's first one (default 15)
@@ -53,7 +53,7 @@ Faults: ${FAULT_NAMES.join(', ')}
 Seeds do not choose back-up, restore-data and lose-host: name them in --steps.
 The faults lose-... have no host, and clock-... step it by an hour. The set-up takes about a minute, and so does a step.
 
-Exit code 1: a judge has found something; 2: wrong arguments or a missing tool; 130: a signal.
+Exit code 1: a checker has found something; 2: wrong arguments or a missing tool; 130: a signal.
 `;
 
 function readFlags(args: string[]) {
@@ -124,7 +124,7 @@ function readSteps(text: string): Step[] {
   }
 }
 
-const formatFinding = ({ judge, text }: Finding) => `${judge}: ${text}`;
+const formatFinding = ({ checker, text }: Finding) => `${checker}: ${text}`;
 
 function describeFailure({ findings, steps, script }: RunResult): string[] {
   return [
@@ -135,7 +135,7 @@ function describeFailure({ findings, steps, script }: RunResult): string[] {
   ];
 }
 
-/** A shorter list counts only if the same judge objects to it. */
+/** A shorter list counts only if the same checker objects to it. */
 async function shrink(failed: RunResult, options: RunOptions, limitMs: number): Promise<RunResult> {
   const endMs = performance.now() + limitMs;
   if (limitMs > 0) progress(describeFailure(failed).join('\n'));
@@ -147,7 +147,7 @@ async function shrink(failed: RunResult, options: RunOptions, limitMs: number): 
     );
     // Without steps it has failed in its set-up.
     if (result === undefined || result.steps.length === 0) return false;
-    const isSame = result.findings.some(({ judge }) => judge === failed.findings[0]?.judge);
+    const isSame = result.findings.some(({ checker }) => checker === failed.findings[0]?.checker);
     if (isSame) shortest = result;
     return isSame;
   };

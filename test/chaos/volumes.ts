@@ -34,7 +34,7 @@ function planOperations(names: readonly Operation[], count: number, prng: Prng):
 }
 
 async function operate(site: Site, plan: readonly Operation[], prng: Prng, results: Results) {
-  const { faults, acknowledged } = site.judge;
+  const { faults, acknowledged } = site.checker;
   await site.deploy();
   await settle(site);
   await saveSnapshot(site);
@@ -83,7 +83,7 @@ export async function volumes(args: string[]): Promise<void> {
   };
   await withLab({ driver, keep, rewire: startAgents }, async (test) => {
     const site = new Site(test, engines, driver);
-    await operate(site, plan, prng, results).finally(() => site.judge.stop());
+    await operate(site, plan, prng, results).finally(() => site.checker.stop());
   }).finally(closeConnections);
   results.finish();
 }

@@ -2,13 +2,13 @@ import t from 'tap';
 import { CliError } from '../../src/cli/error.js';
 import { parseExpectations } from '../../src/tools/bench/cli/expect.js';
 import { BENCHES } from '../../src/tools/bench/core/metrics.js';
-import { judgeAssertion, parseAssertion } from '../../src/tools/faults/core/assertions.js';
+import { evaluateAssertion, parseAssertion } from '../../src/tools/faults/core/assertions.js';
 
 const PARSERS = {
   benchmark: (rest: string) => parseExpectations(`p99${rest}`, BENCHES.mesh)[0]!,
   'game day': (rest: string) => {
     const assertion = parseAssertion(`healed${rest}`);
-    return { holds: (healed: number) => judgeAssertion(assertion, { healed }, []).passed };
+    return { holds: (healed: number) => evaluateAssertion(assertion, { healed }, []).passed };
   },
 };
 

@@ -21,10 +21,10 @@ const skip = skipUnless('lab', 'ping', 'nft', 'python3') || skipWithoutBpf();
 /** Longer than a path needs to fall back to a relay or to TCP. */
 const FALLBACK_SECONDS = 15;
 
-const clientOf = (lab: Topology) => new AgentClient(lab.lab.node('m').socket);
+const createAgentClient = (lab: Topology) => new AgentClient(lab.lab.node('m').socket);
 const add = (lab: Topology, fault: string, more: Partial<FaultRequest> = {}) =>
-  addFaults(clientOf(lab), [{ fault, for: '10m', paths: 'all', ...more }]);
-const heal = (lab: Topology) => removeFaults(clientOf(lab), []);
+  addFaults(createAgentClient(lab), [{ fault, for: '10m', paths: 'all', ...more }]);
+const heal = (lab: Topology) => removeFaults(createAgentClient(lab), []);
 
 /** Sends 20 datagrams a second from the first endpoint of each pair. @returns How many have arrived, in words. */
 function deliveries(seconds: number, ...pairs: (readonly [Endpoint, Endpoint])[]) {
@@ -119,7 +119,7 @@ t.test('direct paths', { skip, timeout: 600_000 }, async (t) => {
   // Without traffic, an ejected backend stays on probation. So only the fault's end can readmit it.
   const ejected = async (node: string) =>
     (await lab.status(node)).vipOutliers.flatMap(({ passedOver }) => passedOver);
-  await addFaults(clientOf(lab), [
+  await addFaults(createAgentClient(lab), [
     {
       fault: 'partition service:echo|attachment:mesh-a,attachment:mesh-b',
       'one-way': true,

@@ -38,7 +38,7 @@ t.test('wrong flags are refused before any host boots', async (t) => {
   t.equal(readFileSync(notes, 'utf8'), 'my notes');
 });
 
-t.test('no judge objects to a short life', { skip, timeout: 840_000 }, async (t) => {
+t.test('a short soak run violates no invariant', { skip, timeout: 840_000 }, async (t) => {
   // Without this a run begins with an upgrade, which other labs test.
   const covered = join(scratch(t), 'pairs.txt');
   const upgrades = ALL_PAIRS.filter((pair) => pair.startsWith('upgrade+'));

@@ -21,7 +21,7 @@ const NODES = [
 ] as const;
 const ALL = NODES.map(({ node }) => node);
 
-interface Way {
+interface FlowKind {
   name: string;
   executor: (typeof NODES)[number]['vip' | 'port'];
   isVip: boolean;
@@ -53,9 +53,9 @@ const specOf = (Constraints: string[] = []) => ({
   EndpointSpec: { Ports: GREETER_PORTS },
 });
 
-const connect = (t: Test, { netns, host, port }: Way, options = {}) =>
+const connect = (t: Test, { netns, host, port }: FlowKind, options = {}) =>
   connectIn(t, netns, host, port, options);
-const ask = async (t: Test, { netns, host, port }: Way, timeoutMs?: number) =>
+const ask = async (t: Test, { netns, host, port }: FlowKind, timeoutMs?: number) =>
   (await datagramsIn(t, netns, host)).ask(host, port, 'x', timeoutMs);
 
 const world = shared(async () => {
@@ -73,7 +73,7 @@ const world = shared(async () => {
     Endpoint: { VirtualIPs: { Addr: string; IPv6Addr: string }[] };
   };
   const vip = Endpoint.VirtualIPs.find(({ Addr }) => Addr.startsWith('10.60.'));
-  const ways: Way[] = [];
+  const ways: FlowKind[] = [];
   for (const { node, ...executors } of NODES) {
     const { netns, attached } = await lab.addEndpoint(t, node, 'mesh', { name: `on-${node}` });
     const { address, address6 = '' } = lab.lab.node(node);
@@ -125,8 +125,8 @@ const world = shared(async () => {
 /** Runs the scenario for each way in turn. */
 function scenario(
   name: string,
-  run: (t: Test, way: Way) => Promise<void>,
-  isFor = (_: Way) => true,
+  run: (t: Test, way: FlowKind) => Promise<void>,
+  isFor = (_: FlowKind) => true,
 ) {
   t.test(name, { skip }, async (t) => {
     for (const way of (await world()).ways.filter(isFor))
@@ -205,7 +205,7 @@ scenario(
 
 t.test('a task that refuses a connection costs another attempt', { skip }, async (t) => {
   const { ways } = await world();
-  const [first] = ways as [Way];
+  const [first] = ways as [FlowKind];
   const client = await datagramsIn(t, first.netns, first.host);
   const { node: closed } = await client.ask(first.host, first.port, 'close');
   for (const way of ways) {

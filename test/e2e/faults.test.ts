@@ -32,15 +32,16 @@ const theLab = shared(() => {
   );
 });
 
-const clientOf = (lab: TestLab, node = 'node1') => new AgentClient(lab.lab.node(node).socket);
+const createAgentClient = (lab: TestLab, node = 'node1') =>
+  new AgentClient(lab.lab.node(node).socket);
 const add = (lab: TestLab, ...faults: FaultRequest[]) =>
   addFaults(
-    clientOf(lab),
+    createAgentClient(lab),
     faults.map((one) => ({ for: '10m', ...one })),
   );
 const listed = async (lab: TestLab) =>
   ((await lab.call('node1', 'GET', '/shoal/v1/faults')) as FaultList).faults;
-const services = (lab: TestLab) => new SwarmApi(clientOf(lab)).allServices();
+const services = (lab: TestLab) => new SwarmApi(createAgentClient(lab)).allServices();
 const isPaused = (lab: TestLab, node: string) =>
   statOf(lab.lab.node(node).agent?.pid ?? 0)[0] === 'T';
 
@@ -115,14 +116,14 @@ t.test(
     }
     const backwards = await measureStream(worker, managers[0]!, 100, 1000, 10_000);
     t.has(backwards, { loss: 0, duplicate: 0 }, 'one way');
-    await removeFaults(clientOf(lab), []);
+    await removeFaults(createAgentClient(lab), []);
 
     await add(lab, toWorker('rate 2Mbit'));
     for (const { bitsPerSecond } of await Promise.all(
       managers.map((end) => measureStream(end, worker, 300, 1000, 300)),
     ))
       t.ok(bitsPerSecond > 0 && bitsPerSecond < 2.05e6, `${bitsPerSecond} bit/s`);
-    await removeFaults(clientOf(lab), []);
+    await removeFaults(createAgentClient(lab), []);
   },
 );
 
@@ -150,7 +151,7 @@ t.test('cuts only the plane that is named', { skip }, async (t) => {
       [false, true, true],
       plane,
     );
-    await removeFaults(clientOf(lab), []);
+    await removeFaults(createAgentClient(lab), []);
   }
 });
 
@@ -182,7 +183,7 @@ t.test(
       new RegExp(`${id} +clock -1h node4 +- +active +\\d+s +ann\\\\x1b@node1`),
     );
     await t.rejects(
-      addFaults(clientOf(lab, 'node4'), [{ fault: 'pause node1' }]),
+      addFaults(createAgentClient(lab, 'node4'), [{ fault: 'pause node1' }]),
       /not a swarm manager/,
     );
     await t.rejects(
@@ -226,7 +227,7 @@ t.test('faults end with a killed injector', { skip }, async (t) => {
   await untilNothingIsLeft(lab, 'node4');
   t.notOk(isPaused(lab, 'node4'));
   await until('packets pass', WAIT_MS, () => pings(lab, 'node4', 'node1'));
-  await removeFaults(clientOf(lab), []);
+  await removeFaults(createAgentClient(lab), []);
 });
 
 t.test('a node refuses faults unless its configuration allows them', { skip }, async (t) => {
@@ -238,7 +239,7 @@ t.test('a node refuses faults unless its configuration allows them', { skip }, a
   await add(lab, { fault: 'delay 1ms node4' });
   await configure('{}');
   await untilNothingIsLeft(lab, 'node4');
-  await removeFaults(clientOf(lab), []);
+  await removeFaults(createAgentClient(lab), []);
   await t.rejects(
     add(lab, { fault: 'partition node1-node4', 'one-way': true }),
     /node node4: faults are not allowed: set "allow-faults"/,
@@ -249,7 +250,7 @@ t.test('a node refuses faults unless its configuration allows them', { skip }, a
 
 t.test('the swarm heals after each shipped scenario', { skip }, async (t) => {
   const lab = await theLab();
-  const api = new SwarmApi(clientOf(lab));
+  const api = new SwarmApi(createAgentClient(lab));
   const witness = await api.createService({
     Name: 'witness',
     TaskTemplate: {
@@ -309,7 +310,7 @@ t.test('the swarm heals after each shipped scenario', { skip }, async (t) => {
 
 t.test('an interrupted or killed game day leaves nothing', { skip }, async (t) => {
   const lab = await theLab();
-  const api = new SwarmApi(clientOf(lab));
+  const api = new SwarmApi(createAgentClient(lab));
   const scenario =
     'steps: [{ wait: 100ms, expect: [nodes.down > 9] }, { fault: delay 1ms node4, for: 10m, run: docker node ls; sleep 987 }]';
   const endBy = async (signal: NodeJS.Signals) => {
@@ -332,7 +333,7 @@ t.test('an interrupted or killed game day leaves nothing', { skip }, async (t) =
   t.strictSame([await services(lab), await listed(lab)], [[], []]);
 
   await endBy('SIGKILL');
-  await removeFaults(clientOf(lab), []);
+  await removeFaults(createAgentClient(lab), []);
   await until('the lease is shortened', WAIT_MS, async () => {
     const service = await api.service(GAMEDAY_SERVICE);
     t.equal(service.Spec.Labels?.[GAMEDAY_LEASE_LABEL], '660s');

@@ -41,7 +41,7 @@ const skip = skipUnless('lab', 'nft', 'ethtool', 'tc') || skipWithoutBpf();
 const CLIENT = ['10.213.0.200', 'fd00:213::200'] as const;
 const BOTH = ['node1', 'node2'];
 
-interface Way {
+interface FlowKind {
   netns: string;
   host: string;
   port: number;
@@ -93,13 +93,13 @@ const world = shared(async () => {
     host: hostOf(cidr),
     port: 80,
     own: hostOf(inside.attached.addresses[i]),
-  })) as [Way, Way];
+  })) as [FlowKind, FlowKind];
   const published = [address, address6].map((host, i) => ({
     netns: outside.path,
     host,
     port: 8080,
     own: CLIENT[i],
-  })) as [Way, Way];
+  })) as [FlowKind, FlowKind];
   const on = (node: string, line: string) => must(lab.lab.commandIn(node, ['sh', '-ec', line]));
   for (const node of BOTH)
     await until(`${node} has its gate`, EVENT_TIMEOUT_MS, async () =>
@@ -125,11 +125,11 @@ const world = shared(async () => {
   };
 });
 
-const connect = (t: Test, { netns, host, port }: Way, options = {}) =>
+const connect = (t: Test, { netns, host, port }: FlowKind, options = {}) =>
   connectIn(t, netns, host, port, options);
 const ask = async (
   t: Test,
-  { netns, host, port }: Way,
+  { netns, host, port }: FlowKind,
   data?: Buffer | string,
   timeoutMs?: number,
 ) => (await datagramsIn(t, netns, host)).ask(host, port, data, timeoutMs);

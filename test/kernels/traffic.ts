@@ -19,7 +19,7 @@ const SMALL_SEGMENTS = `table inet small { chain output {
   type filter hook output priority 0; tcp flags == syn tcp option maxseg size set 112; }; }`;
 
 /** A client and the address of a `GREETER`. */
-interface Way {
+interface FlowKind {
   readonly name: string;
   readonly netns: string;
   readonly host: string;
@@ -47,7 +47,7 @@ const inBothFamilies = (
   hosts: readonly (string | undefined)[],
   port: number,
   seenAs: readonly string[],
-): Way[] =>
+): FlowKind[] =>
   hosts.map((host, i) => ({
     name: `${name} by IPv${i === 0 ? 4 : 6}`,
     netns,
@@ -114,7 +114,7 @@ const world = shared(async () => {
   return { lab, site, ways };
 });
 
-const connect = (t: Test, { netns, host, port }: Way, timeoutMs = EVENT_TIMEOUT_MS) =>
+const connect = (t: Test, { netns, host, port }: FlowKind, timeoutMs = EVENT_TIMEOUT_MS) =>
   connectIn(t, netns, host, port, { timeoutMs });
 
 /** Returns the bytes that the programs of each node have taken from the tunnel. */
@@ -132,7 +132,7 @@ async function isProxied({ socket }: Awaited<ReturnType<typeof connect>>): Promi
 }
 
 /** Agents follow a change of links after a moment, and the proxy serves a port until then. */
-async function untilSettled(t: Test, way: Way) {
+async function untilSettled(t: Test, way: FlowKind) {
   let last = '';
   return until(`${way.name} connects on the kernel path`, EVENT_TIMEOUT_MS, async () => {
     const connection = await connect(t, way, 2000).catch(() => undefined);
@@ -143,7 +143,7 @@ async function untilSettled(t: Test, way: Way) {
   });
 }
 
-async function checkWay(t: Test, way: Way, crossesTunnel: boolean): Promise<void> {
+async function checkWay(t: Test, way: FlowKind, crossesTunnel: boolean): Promise<void> {
   const connection = await untilSettled(t, way);
   // The packet thread carries the traffic until an agent has put its program on a new underlay.
   await until(`${way.name}: the programs of both nodes carry it`, EVENT_TIMEOUT_MS, async () => {
@@ -240,7 +240,7 @@ t.test('WireGuard', async (t) => {
 });
 
 /** Echoes data on each way, until the clients together have received `packetsMin` small segments. */
-async function checkSlab(t: Test, ways: readonly Way[], packetsMin: number): Promise<void> {
+async function checkSlab(t: Test, ways: readonly FlowKind[], packetsMin: number): Promise<void> {
   const { site } = await world();
   await disableOffloads(t, [...site.nodes, site.outside]);
   // The device would join the segments again, and a leak for each packet would shrink with their number.

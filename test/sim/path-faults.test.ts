@@ -170,14 +170,14 @@ t.test('loss, round-trip time, MTU and GSO verdicts end with the fault', async (
   world.pass(10);
   Object.assign(world, { loss: 0.1, delayMs: 100 });
   world.pass(200);
-  const judge = () => {
+  const evaluate = () => {
     const { loss, rttMs = 0, mtuBytes, isGsoOff = false } = world.report('a', 'b');
     return [loss > 0, rttMs > 100, mtuBytes, isGsoOff];
   };
-  t.same(judge(), [true, true, 1300, true]);
+  t.same(evaluate(), [true, true, 1300, true]);
   Object.assign(node, { mtuBytes: 1500, segment: world.node('b').segment });
   Object.assign(world, { loss: 0, delayMs: 10 });
   world.end();
   world.pass(2);
-  t.same(judge(), [false, false, 1500, false]);
+  t.same(evaluate(), [false, false, 1500, false]);
 });

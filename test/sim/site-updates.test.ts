@@ -2,7 +2,7 @@
 import t from 'tap';
 import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
 import { readRoutes, toRoutedServices } from '../../src/features/https/model/http-routes.js';
-import type { TurnRef } from '../../src/model/releases.js';
+import type { DeployLockRef } from '../../src/model/releases.js';
 import type { ServiceSpec } from '../../src/model/service-model.js';
 import { nodeOf } from '../control/orchestrate/objects.js';
 import { serviceId, serviceSpec } from '../control/store/core/commands.js';
@@ -66,7 +66,7 @@ class Site {
     return service;
   }
 
-  write(image: string, more: Partial<ServiceSpec> = {}, turn?: TurnRef): void {
+  write(image: string, more: Partial<ServiceSpec> = {}, turn?: DeployLockRef): void {
     const write = { id: ID, spec: { ...this.#specOf(image), ...more }, ...(turn && { turn }) };
     this.world.commit(() => [
       { kind: 'service_update', version: this.service.version, authFrom: 'spec', ...write },
@@ -74,7 +74,7 @@ class Site {
   }
 
   /** Returns the state of the update, and the images that run at its end. */
-  deploy(image: string, more: Partial<ServiceSpec> = {}, turn?: TurnRef): string {
+  deploy(image: string, more: Partial<ServiceSpec> = {}, turn?: DeployLockRef): string {
     const { world } = this;
     this.write(image, more, turn);
     world.time.after(world.within([0, 8000]), () => world.changeLeader());

@@ -1,7 +1,7 @@
 /** Updates, drains and moves while the agent of node `edge` is down and its data process serves. */
 import t from 'tap';
 import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
-import type { TurnRef } from '../../src/model/releases.js';
+import type { DeployLockRef } from '../../src/model/releases.js';
 import type { ServiceSpec, UpdateStatus } from '../../src/model/service-model.js';
 import {
   AGENT_RESTARTING_MESSAGE,
@@ -110,7 +110,7 @@ class Swarm {
     this.setEdge('disconnected', isFrozen ? AGENT_STALLED_MESSAGE : AGENT_RESTARTING_MESSAGE);
   }
 
-  deploy(more: Partial<ServiceSpec> = {}, turn?: TurnRef): void {
+  deploy(more: Partial<ServiceSpec> = {}, turn?: DeployLockRef): void {
     const { spec } = this.service;
     this.#update({
       ...(turn && { turn }),
@@ -134,7 +134,7 @@ class Swarm {
     ]);
   }
 
-  #update(write: { readonly spec?: ServiceSpec; readonly turn?: TurnRef }): void {
+  #update(write: { readonly spec?: ServiceSpec; readonly turn?: DeployLockRef }): void {
     this.world.commit(() => [
       { kind: 'service_update', id: ID, version: this.service.version, authFrom: 'spec', ...write },
     ]);

@@ -5,8 +5,8 @@ import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/address-ranges
 import { withoutUndefined } from '../../base/collections.js';
 import { AgentError, errorMessage } from '../../base/error.js';
 import { parseHostPort } from '../../base/host-port.js';
+import { usableCpus } from '../../base/io/cpus.js';
 import { groupIdOf } from '../../base/io/groups.js';
-import { usableProcessors } from '../../base/io/processors.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import { nearestWord } from '../../base/nearest-word.js';
 import { splitPair } from '../../base/split-pair.js';
@@ -81,7 +81,7 @@ const schema = z.strictObject({
     () => chooseKernelFlows(Math.min(totalmem(), process.constrainedMemory() || totalmem())),
   ),
   'encryption-threads': whole(1, LANES_MAX).default(() =>
-    countLanes(usableProcessors(), Math.min(totalmem(), process.constrainedMemory() || Infinity)),
+    countLanes(usableCpus(), Math.min(totalmem(), process.constrainedMemory() || Infinity)),
   ),
   'ingress-driver': z.enum(['auto', 'native', 'portable']).default('auto'),
   'ingress-threads': whole(1, 16).default(() => proxyThreads(availableParallelism())),

@@ -40,7 +40,7 @@ export class Engine implements Upstream {
   readonly #listeners = new Set<() => void>();
   #socketPath: string | undefined;
   #apiVersion = API_VERSION;
-  #isAway = true;
+  #isUnreachable = true;
   #isClosed = false;
   #timer: NodeJS.Timeout | undefined;
 
@@ -60,7 +60,7 @@ export class Engine implements Upstream {
     if (config.engineSocket === 'none') return undefined;
     const engine = new Engine(config, log, options);
     await engine.#check(FIRST_PING_MS_MAX);
-    if (engine.isAway && config.engineSocket !== undefined) engine.#warnAway();
+    if (engine.isUnreachable && config.engineSocket !== undefined) engine.#warnUnreachable();
     return engine;
   }
 
@@ -73,8 +73,8 @@ export class Engine implements Upstream {
     return this.#apiVersion;
   }
 
-  get isAway(): boolean {
-    return this.#isAway;
+  get isUnreachable(): boolean {
+    return this.#isUnreachable;
   }
 
   /** Calls `listener` when the engine goes away, returns, or changes its API version. */
@@ -93,7 +93,7 @@ export class Engine implements Upstream {
     clearTimeout(this.#timer);
   }
 
-  /** A connection to the engine has ended, so it may be away. */
+  /** A connection to the engine has ended, so it may be unreachable. */
   suspect(): void {
     this.storage.invalidate();
     if (this.#timer !== undefined && !this.#isClosed) this.#checkAfter(1);
@@ -110,10 +110,10 @@ export class Engine implements Upstream {
     const version = await this.#ping(timeoutMs);
     if (this.#isClosed) return;
     this.#checkAfter(version === undefined ? 1 : PRESENT_FACTOR);
-    if (version === (this.#isAway ? undefined : this.#apiVersion)) return;
-    this.#isAway = version === undefined;
+    if (version === (this.#isUnreachable ? undefined : this.#apiVersion)) return;
+    this.#isUnreachable = version === undefined;
     this.#apiVersion = version ?? this.#apiVersion;
-    if (this.#isAway) this.#warnAway();
+    if (this.#isUnreachable) this.#warnUnreachable();
     else
       this.#log.info({ socket: this.#socketPath, apiVersion: version }, 'container engine found');
     for (const listener of this.#listeners) listener();
@@ -130,7 +130,7 @@ export class Engine implements Upstream {
     return undefined;
   }
 
-  #warnAway(): void {
+  #warnUnreachable(): void {
     this.#log.warn({ socket: this.#socketPath }, 'container engine does not respond, retrying');
   }
 }

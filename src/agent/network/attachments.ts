@@ -25,7 +25,7 @@ import { currentIdentityOf, identifyNamespace } from '../host/namespaces.js';
 import type { SavedAttachment, StateFile } from '../host/state-file.js';
 import { type Assigned, type Attachment, matches, netnsOf, viewAttachment } from './attachment.js';
 import { checkGuestRequest, guestFieldsOf } from './attachment-guests.js';
-import { Convoy } from './convoy.js';
+import { CompletionBarrier } from './completion-barrier.js';
 import type { HostClient } from './host-client.js';
 import { linkOf, type PortLinks } from './port-links.js';
 import { enableTransparentProxy } from './transparent-proxy.js';
@@ -97,7 +97,7 @@ export class Attachments {
   readonly #operations = new OperationQueue();
   readonly #limits = new QueueLimits();
   /** Concurrent attachments share table updates and gossip messages. */
-  readonly #convoys = { opening: new Convoy(), configuring: new Convoy() };
+  readonly #barriers = { opening: new CompletionBarrier(), configuring: new CompletionBarrier() };
   #closed = false;
 
   constructor(hostname: string, dependencies: AttachmentDependencies) {
@@ -392,11 +392,11 @@ export class Attachments {
       ...(assigned !== undefined && { assigned }),
     };
     const link = linkOf(waiting, isIngress);
-    await this.#convoys.opening.join(this.#deps.links.open(saved.id, link));
+    await this.#barriers.opening.join(this.#deps.links.open(saved.id, link));
     this.#attachments.set(saved.id, waiting);
     try {
       await this.#deps.addPort(waiting);
-      await this.#convoys.configuring.join(configureInterface(link));
+      await this.#barriers.configuring.join(configureInterface(link));
     } catch (error) {
       this.#attachments.delete(saved.id);
       this.#deps.removePort(waiting);

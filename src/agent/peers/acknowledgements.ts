@@ -31,7 +31,7 @@ const DRAIN_MS_MIN = 50;
 /** A drain that waits for silent nodes looks at the task's connections this often. */
 const CLIENTS_POLL_MS = 100;
 
-/** Drains wait for an agent that has been away for less than this. */
+/** Drains wait for an agent that has been unreachable for less than this. */
 const RESTARTING_MS_MAX = 10_000;
 
 /** Names the requesting node's records of a topic, up to a version. */
@@ -79,7 +79,7 @@ const DONE: Outcome = { missing: [], skipped: [], lacking: [] };
 
 export interface AcknowledgementDependencies {
   readonly self: string;
-  readonly records: Pick<Records, 'version' | 'isSubscribed' | 'mayReceive' | 'sync' | 'hurry'>;
+  readonly records: Pick<Records, 'version' | 'isSubscribed' | 'mayReceive' | 'sync' | 'expedite'>;
   readonly rounds: RoundChannel;
   /** Whether the tables published last include all records received so far. */
   areTablesCurrent(): boolean;
@@ -134,7 +134,7 @@ export class NodeAcknowledgements {
 
   /**
    * @param ids The other members that are not known to be dead.
-   * @param restarting Those whose agent is away.
+   * @param restarting Those whose agent is unreachable.
    */
   setMembers(ids: readonly string[], restarting: readonly string[] = []): void {
     this.#peers = ids;
@@ -163,7 +163,7 @@ export class NodeAcknowledgements {
 
   async #drain({ taskId, topics, confirmMs, drainMs, hasClients }: Drain): Promise<void> {
     const endMs = performance.now() + confirmMs;
-    const written = this.#hurry(topics);
+    const written = this.#expedite(topics);
     const facts = written.map((has) => encodeFact({ has }));
     // Most nodes have no connection to the task, and say so in the same answer.
     const optional = written.map((has) => encodeFact({ has, free: taskId }));
@@ -176,7 +176,7 @@ export class NodeAcknowledgements {
     await Promise.all([delay(DRAIN_MS_MIN), freed(facts.length > 0 ? lacking : [...among])]);
     // The data process of a silent node goes on forwarding. If the task has clients now, they may come from there.
     while (skipped.length > 0 && performance.now() < endMs && hasClients()) {
-      const wait = { facts, among: new Set(skipped), forMs: CLIENTS_POLL_MS, isPatient: true };
+      const wait = { facts, among: new Set(skipped), forMs: CLIENTS_POLL_MS, waitsForSilent: true };
       if ((await this.#settled(wait)).missing.length === 0) return void (await freed(skipped));
     }
   }
@@ -205,7 +205,7 @@ export class NodeAcknowledgements {
    * to false after a timeout.
    */
   async published(topics: readonly string[], timeoutMs: number): Promise<boolean> {
-    const facts = this.#hurry(topics).map((has) => encodeFact({ has }));
+    const facts = this.#expedite(topics).map((has) => encodeFact({ has }));
     const wait = { facts, among: this.#subscribers(topics), forMs: timeoutMs };
     return (await this.#wait(wait)).missing.length === 0;
   }
@@ -264,11 +264,11 @@ export class NodeAcknowledgements {
   }
 
   /** Makes this node's writes of the topics urgent, and returns their versions. */
-  #hurry(topics: readonly string[]): readonly Written[] {
+  #expedite(topics: readonly string[]): readonly Written[] {
     const { records, self } = this.#deps;
     return topics.flatMap((topic) => {
       const version = records.version(topic, self);
-      records.hurry(topic);
+      records.expedite(topic);
       return version === undefined ? [] : { topic, ...version };
     });
   }

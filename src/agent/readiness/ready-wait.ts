@@ -18,7 +18,7 @@ import type { ReadinessDependencies, WatchedTask } from './watched-task.js';
 
 /** The pause between two looks is a tenth of the task's age, within these bounds. */
 const POLL_MS = { min: 20, max: 500, overdue: 2000 };
-/** Without evidence after this time, a task is judged by what its assignment says about the previous one. */
+/** Without evidence after this time, a task is evaluated by what its assignment says about the previous one. */
 const EVIDENCE_WAIT_MS = { replacing: 30_000, otherwise: LISTEN_GRACE_MS };
 /** A sign of work extends the timeout by this much, and a log line counts as one for as long. */
 const BUSY_MS = 30_000;

@@ -520,7 +520,7 @@ export class ActiveSwarm implements SwarmParts {
   async usable(networkIds: readonly string[]): Promise<void> {
     await this.#subscriptions.joined(networkIds);
     if (!this.#tables.isCurrent) this.#tables.publish();
-    // A receiver that still knows the last holder of the address would judge the new endpoint as that one.
+    // A receiver that still knows the last holder of the address would evaluate the new endpoint as that one.
     const guarded = networkIds.filter((id) => this.#tables.hasPolicyOn(id));
     if (guarded.length > 0) await this.acknowledgements.published(guarded, IDENTITY_MS_MAX);
     await Promise.all([this.data.applied(), this.endpoints.followed()]);

@@ -21,7 +21,7 @@ export async function removeLeftovers(
   attachments: readonly SavedAttachment[],
   host: HostState,
 ): Promise<void> {
-  // An engine that is away must not keep the node from leaving.
+  // An engine that is unreachable must not keep the node from leaving.
   await Promise.allSettled(
     runtimes.map((runtime) => removeTasks(runtime, () => TASK_GRACE_MS_MAX)),
   );

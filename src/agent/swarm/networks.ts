@@ -60,7 +60,7 @@ export function attachableNetwork(
 
 /**
  * Containers that are only on internal networks have no external connectivity, as in Docker. The ingress network does
- * not count: publishing a port opens no way out.
+ * not count: publishing a port allows no egress.
  */
 export function areInternal(
   { networks }: Pick<Assignments, 'networks'>,

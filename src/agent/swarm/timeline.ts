@@ -41,7 +41,7 @@ export class Timeline {
   }
 
   /** Returns when gossip last saw the member alive, if it was alive in this agent's time and is not now. */
-  awaySinceMs(id: string): number | undefined {
+  unreachableSinceMs(id: string): number | undefined {
     return this.#away.get(id);
   }
 

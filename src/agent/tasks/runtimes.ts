@@ -30,7 +30,7 @@ export class Runtimes {
   hostError: string | undefined;
   readonly #engine: Engine | undefined;
   readonly #log: Log;
-  /** Kept while a runtime is away: without the engine's labels, tasks with constraints on them would be evicted. */
+  /** Kept while a runtime is unreachable: without the engine's labels, tasks with constraints on them would be evicted. */
   readonly #descriptions = new Map<Runtime, RuntimeDescription>();
   readonly #changed = new Emitter();
   /** Calls a listener when `kinds` or `descriptions` may have changed. */
@@ -109,7 +109,9 @@ export class Runtimes {
   }
 
   #available(): readonly Runtime[] {
-    return this.all.filter(({ kind }) => kind !== 'engine' || this.#engine?.isAway === false);
+    return this.all.filter(
+      ({ kind }) => kind !== 'engine' || this.#engine?.isUnreachable === false,
+    );
   }
 
   async #describe(): Promise<void> {

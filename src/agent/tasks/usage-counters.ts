@@ -47,7 +47,7 @@ export async function readCounters(
     Promise.all(work),
     new Promise((resolve) => limit.addEventListener('abort', resolve)),
   ]);
-  const { cpuCount, cpuMs } = parseProcessorTime(readFileSync('/proc/stat', 'utf8'));
+  const { cpuCount, cpuMs } = parseCpuTime(readFileSync('/proc/stat', 'utf8'));
   const link = linkWith(address);
   return {
     cpuCount,
@@ -69,7 +69,7 @@ export async function readCounters(
 }
 
 /** Parses proc_stat(5). Idle time, waits for I/O and time stolen by a hypervisor do not count as use. */
-export function parseProcessorTime(text: string): { cpuCount: number; cpuMs: number } {
+export function parseCpuTime(text: string): { cpuCount: number; cpuMs: number } {
   const ticks = (text.split('\n', 1)[0] ?? '').split(/ +/).slice(1).map(Number);
   const [user = 0, nice = 0, system = 0, , , irq = 0, softirq = 0] = ticks;
   const cpuCount = text.match(/^cpu\d/gm)?.length ?? 1;

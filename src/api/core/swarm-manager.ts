@@ -3,7 +3,12 @@ import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption
 import type { HistoryItem, RequestItem } from '../../model/history.js';
 import type { RouteChanges } from '../../model/network-routes.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
-import type { StackHistory, StackRow, TurnRef, TurnRequest } from '../../model/releases.js';
+import type {
+  DeployLockRef,
+  DeployLockRequest,
+  StackHistory,
+  StackRow,
+} from '../../model/releases.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../model/service-model.js';
 import type {
   ClusterSpec,
@@ -79,21 +84,25 @@ export interface SwarmManager {
   services(): readonly ServiceObject[];
   service(id: string): ServiceObject | undefined;
   /** Networks in `spec` are ids. */
-  createService(spec: ServiceSpec, auth: RegistryAuth, turn?: TurnRef): Promise<ServiceAnswer>;
+  createService(
+    spec: ServiceSpec,
+    auth: RegistryAuth,
+    turn?: DeployLockRef,
+  ): Promise<ServiceAnswer>;
   /** Networks in `update.spec` are ids. */
   updateService(
     id: string,
     version: number,
     update: ServiceUpdate,
-    turn?: TurnRef,
+    turn?: DeployLockRef,
   ): Promise<ServiceAnswer>;
-  removeService(id: string, turn?: TurnRef): Promise<void>;
+  removeService(id: string, turn?: DeployLockRef): Promise<void>;
 
   stacks(): readonly StackRow[];
   stackHistory(name: string): StackHistory;
-  changeTurn(turn: TurnRef, request: TurnRequest): Promise<void>;
-  /** Throws if the deployment has lost its turn. */
-  checkTurn(turn: TurnRef): void;
+  changeDeployLock(turn: DeployLockRef, request: DeployLockRequest): Promise<void>;
+  /** Throws if the deployment has lost its deploy lock. */
+  checkDeployLock(turn: DeployLockRef): void;
 
   tasks(): readonly TaskObject[];
   task(id: string): TaskObject | undefined;

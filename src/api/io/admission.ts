@@ -3,11 +3,11 @@
 import type { IncomingMessage } from 'node:http';
 import { Socket } from 'node:net';
 import { ADMIN_RIGHTS, type Caller, ROLES } from '../../model/access.js';
-import { TURN_HEADER } from '../../model/releases.js';
+import { DEPLOY_LOCK_HEADER } from '../../model/releases.js';
 import { requireManager } from '../core/backend.js';
 import type { RouteMatch, RouteRule } from '../core/route-table.js';
 import { forbidden, roleRefusal } from '../wire/errors.js';
-import { readTurnHeader } from '../wire/shoal-requests.js';
+import { readDeployLockHeader } from '../wire/shoal-requests.js';
 import { admitVolume } from './deployer.js';
 import { HOP_HEADER } from './gateway.js';
 import { type OwnerSources, requireOwnStack, resolveOwned } from './ownership.js';
@@ -43,7 +43,7 @@ export async function authorize(
     throw roleRefusal(caller, `call ${name.slice(0, NAME_CHARS_MAX)}`, `the role ${rule.role}`);
   const oddity = findOddity(request);
   if (oddity !== undefined) throw roleRefusal(caller, `send ${oddity}`, 'the role admin');
-  const turn = readTurnHeader(request.headers[TURN_HEADER]);
+  const turn = readDeployLockHeader(request.headers[DEPLOY_LOCK_HEADER]);
   if (turn) requireOwnStack(caller, turn.stack);
   if (rule.role === 'viewer') return params;
   requireManager(sources.backend);
@@ -56,7 +56,7 @@ export async function authorize(
   return { ...params, id: resolveOwned(sources, caller, rule.owns, params, version) };
 }
 
-/** Names what could make a server behind this one serve something else than the route that was judged. */
+/** Names what could make a server behind this one serve something else than the route that was evaluated. */
 function findOddity({ method, url = '', headers }: IncomingMessage): string | undefined {
   const [root, ...segments] = url.replace(/\?.*/s, '').split('/');
   if (root !== '' || !segments.every((one) => PLAIN_SEGMENT.test(one)))

@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Caller } from '../../model/access.js';
-import type { TurnRef } from '../../model/releases.js';
+import type { DeployLockRef } from '../../model/releases.js';
 import type { AGENT_RULES, RouteRule } from '../core/route-table.js';
 import type { RefusalContext } from '../wire/errors.js';
 
@@ -18,8 +18,8 @@ export interface Call {
   /** Path and query, not decoded. */
   readonly url: string;
   readonly nowMs: number;
-  /** The deployment to which a write belongs. It had the turn of its stack when the request arrived. */
-  readonly turn?: TurnRef;
+  /** The deployment to which a write belongs. It held the deploy lock of its stack when the request arrived. */
+  readonly turn?: DeployLockRef;
   /** The same object for all requests of one connection. */
   readonly connection: object;
   /** The JSON body. Rejects if it is absent, too large or malformed. */

@@ -8,13 +8,13 @@ import type { NetworkObject } from '../../model/swarm-model.js';
 import type { ServiceUpdate } from '../../model/swarm-requests.js';
 import { isAmbiguousVolume } from '../../model/volumes.js';
 import { type ApiBackend, requireManager } from '../core/backend.js';
-import { DeployerScope, type Excess, excess, stackOf } from '../core/deployer/scope.js';
+import { DeployerScope, type ScopeViolation, stackOf, violation } from '../core/deployer/scope.js';
 import {
-  imageExcesses,
+  imageViolations,
   isSameRepository,
   listFallbackSpecs,
-  serviceExcesses,
-  taskExcesses,
+  serviceViolations,
+  taskViolations,
 } from '../core/deployer/service.js';
 import { roleRefusal } from '../wire/errors.js';
 
@@ -45,14 +45,14 @@ export function openScope(backend: SwarmSource, caller: Caller): DeployerScope {
   });
 }
 
-const describeNeed = ({ grants: [grant], remedy = 'the role admin' }: Excess) =>
+const describeNeed = ({ grants: [grant], remedy = 'the role admin' }: ScopeViolation) =>
   grant === undefined ? remedy : `the grant ${grant}`;
 
-/** @throws ApiError API_FORBIDDEN for the first excess that the caller has no grant for, with the needs of the others. */
-export function refuseExcess(
+/** @throws ApiError API_FORBIDDEN for the first scope violation that the caller has no grant for, with the needs of the others. */
+export function assertWithinScope(
   backend: SwarmSource,
   caller: Caller,
-  list: (scope: DeployerScope) => readonly Excess[],
+  list: (scope: DeployerScope) => readonly ScopeViolation[],
   action = 'use',
 ): void {
   if (caller.role === 'admin') return;
@@ -71,8 +71,8 @@ export function requirePlainTasks(
   caller: Caller,
   spec: Pick<ServiceSpec, 'name' | 'labels' | 'task'>,
 ): void {
-  const list = (scope: DeployerScope) => taskExcesses(scope, spec);
-  refuseExcess(backend, caller, list, `change or enter service ${spec.name}, which has`);
+  const list = (scope: DeployerScope) => taskViolations(scope, spec);
+  assertWithinScope(backend, caller, list, `change or enter service ${spec.name}, which has`);
 }
 
 /** @param auth The registry's login with which the tasks will pull. */
@@ -84,13 +84,13 @@ export async function admitService(
   stored?: ServiceSpec,
 ): Promise<void> {
   if (caller.role === 'admin') return;
-  refuseExcess(backend, caller, (scope) => serviceExcesses(scope, spec, stored));
+  assertWithinScope(backend, caller, (scope) => serviceViolations(scope, spec, stored));
   const scope = openScope(backend, caller);
   const { image } = spec.task.container;
-  const { excesses, isProvable } = imageExcesses(scope, image);
-  if (scope.listUngranted(excesses).length === 0) return;
+  const { violations, isProvable } = imageViolations(scope, image);
+  if (scope.listUngranted(violations).length === 0) return;
   if (isProvable && (await backend.hasOwnCopy?.(caller, image, auth))) return;
-  refuseExcess(backend, caller, () => excesses);
+  assertWithinScope(backend, caller, () => violations);
 }
 
 /** @returns The update to make. It keeps no stored login for another repository, whose registry would get it. */
@@ -121,21 +121,21 @@ export async function admitVolume(
   { name = '', runtime }: Readonly<Record<string, string | undefined>>,
 ): Promise<void> {
   const labelled = isAmbiguousVolume(name) ? await backend.stacksOfVolume?.(name) : [];
-  refuseExcess(backend, caller, (scope) => [
-    ...(runtime === 'engine' ? [] : excess('the volumes of host tasks', 'host')),
+  assertWithinScope(backend, caller, (scope) => [
+    ...(runtime === 'engine' ? [] : violation('the volumes of host tasks', 'host')),
     ...([scope.ownerOf(name), ...(labelled ?? [undefined])].every((one) => scope.isOwn(one))
       ? []
-      : excess(`the volume ${name}, which is outside its stacks`, `volume=${name}`)),
+      : violation(`the volume ${name}, which is outside its stacks`, `volume=${name}`)),
   ]);
 }
 
 /** Pins outlive their service, whose name then says whose they are. */
 export function admitPins(backend: SwarmSource, caller: Caller, names: readonly string[]): void {
-  refuseExcess(backend, caller, (scope) =>
+  assertWithinScope(backend, caller, (scope) =>
     [...new Set(names)].flatMap((service) => {
       const spec = scope.swarm.services.find((one) => one.spec.name === service)?.spec;
       if (scope.isOwn(spec ? stackOf(spec.labels) : scope.ownerOf(service))) return [];
-      return excess(`the pins of service ${service}, which is outside its stacks`);
+      return violation(`the pins of service ${service}, which is outside its stacks`);
     }),
   );
 }

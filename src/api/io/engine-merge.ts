@@ -16,9 +16,9 @@ import {
   mergedVersion,
 } from '../wire/engine-json.js';
 import { conflict, roleRefusal } from '../wire/errors.js';
-import { hideProxyLogins } from '../wire/hidden-values.js';
 import { asList, asObject } from '../wire/json-values.js';
 import { engineRequest } from '../wire/member-names.js';
+import { redactProxyLogins } from '../wire/redact.js';
 import { API_VERSION_MIN } from '../wire/system-json.js';
 import { type Call, json, type Reply, type ServedRoute, withParameters } from './call.js';
 import { watchClose } from './long-operation.js';
@@ -71,7 +71,9 @@ const mergesOf = ({ apiVersion, hasOverlay, forward }: MergeOptions): Record<str
       (own, theirs) => [...asList(own), ...localNetworks(theirs)],
     ),
   'GET /networks/:id': (route, call, engine) =>
-    engine.isAway === true ? route.handle(call) : swarmNetworkFirst(route, call, engine, forward),
+    engine.isUnreachable === true
+      ? route.handle(call)
+      : swarmNetworkFirst(route, call, engine, forward),
   'DELETE /networks/:id': (route, call, engine) =>
     call.caller.role === 'admin'
       ? swarmNetworkFirst(route, call, engine, forward)
@@ -109,7 +111,7 @@ async function info(route: ServedRoute, call: Call, options: MergeOptions): Prom
   const filters = encodeURIComponent(JSON.stringify({ label: [HIDDEN_SANDBOX_LABEL] }));
   const path = `/containers/json?all=1&filters=${filters}`;
   const sandboxes = await optionalJson(engine, { path });
-  const shown = call.caller.role === 'admin' ? theirs : hideProxyLogins(theirs);
+  const shown = call.caller.role === 'admin' ? theirs : redactProxyLogins(theirs);
   return json(infoWithContainerCounts(mergedInfo(own.value, shown), tasks, sandboxes));
 }
 
@@ -187,7 +189,7 @@ async function followEngine(
   while (!signal.aborted) {
     const engine = options.engine();
     const answer =
-      engine === undefined || engine.isAway === true
+      engine === undefined || engine.isUnreachable === true
         ? undefined
         : await requestStream(engine, { path }, signal).catch(() => undefined);
     if (answer?.statusCode === 200) {

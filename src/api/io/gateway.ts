@@ -7,8 +7,8 @@ import type { ApiBackend } from '../core/backend.js';
 import { parseStop } from '../core/parameters.js';
 import { compareApiVersions } from '../core/version.js';
 import { type ApiError, apiNotFound, conflict, notSupported } from '../wire/errors.js';
-import { hideValues } from '../wire/hidden-values.js';
 import { asObject } from '../wire/json-values.js';
+import { redact } from '../wire/redact.js';
 import { API_VERSION } from '../wire/system-json.js';
 import { taskJson } from '../wire/task-json.js';
 import { type Call, empty, json, type Reply, type Route, type ServedRoute } from './call.js';
@@ -145,12 +145,12 @@ export class Gateway {
 
   /** An answer that would be streamed from an engine or another node is fetched instead. */
   async #hide({ url }: Call, reply: Reply): Promise<Reply> {
-    if (reply.kind === 'json') return json(hideValues(reply.value), reply.status);
+    if (reply.kind === 'json') return json(redact(reply.value), reply.status);
     const request = { url, headers: {} };
     const upstream = (await this.#remoteNodeOf(request)) ?? this.#engine;
     if (upstream === undefined) throw withoutEngine(url);
     const answer = await requestJson(upstream, { path: request.url });
-    return json(hideValues(answer.json), answer.status);
+    return json(redact(answer.json), answer.status);
   }
 
   /** Creates a command, or looks up a path. The admission has replaced the container by its task, so no name is looked up again. */

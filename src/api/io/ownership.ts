@@ -9,7 +9,7 @@ import { type ApiBackend, requireManager } from '../core/backend.js';
 import { resolve } from '../core/references.js';
 import type { OwnedKind, RouteMatch } from '../core/route-table.js';
 import { roleRefusal } from '../wire/errors.js';
-import { isOwnObject } from '../wire/hidden-values.js';
+import { isOwnObject } from '../wire/redact.js';
 import { requirePlainTasks } from './deployer.js';
 import { findService } from './routes/services.js';
 
@@ -55,10 +55,10 @@ export function resolveOwned(
       `the role ${owner ? `deployer of ${owner}` : 'admin'}`,
     );
   };
-  const ofObject = (noun: string, { id, spec, version: judged }: StackObject) => {
+  const ofObject = (noun: string, { id, spec, version: evaluated }: StackObject) => {
     requireOwn(`${noun} ${spec.name}`, spec.labels);
     // The store would accept the next version, which may belong to another stack.
-    if (version > judged)
+    if (version > evaluated)
       throw new SwarmError({ code: 'SWARM_OUT_OF_SEQUENCE' }, 'update out of sequence');
     return id;
   };

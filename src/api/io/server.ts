@@ -14,7 +14,7 @@ import { AgentError, errorCode } from '../../base/error.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import type { Logger } from '../../base/logger.js';
 import type { Caller } from '../../model/access.js';
-import { TURN_HEADER } from '../../model/releases.js';
+import { DEPLOY_LOCK_HEADER } from '../../model/releases.js';
 import { type ApiBackend, requireManager } from '../core/backend.js';
 import {
   adminOnly,
@@ -27,7 +27,7 @@ import {
 import { splitVersion } from '../core/version.js';
 import { apiNotFound, badRequest, type RefusalContext } from '../wire/errors.js';
 import type { Freshness } from '../wire/records.js';
-import { readTurnHeader } from '../wire/shoal-requests.js';
+import { readDeployLockHeader } from '../wire/shoal-requests.js';
 import { API_VERSION } from '../wire/system-json.js';
 import { adminCaller, authorize } from './admission.js';
 import { type Call, json, type Route, type ServedRoute } from './call.js';
@@ -319,9 +319,9 @@ export class ApiServer {
       route = found.route;
       const match = this.#matchRule(request.method ?? '', found);
       const params = await this.#admit(caller, request, match);
-      const turn = readTurnHeader(request.headers[TURN_HEADER]);
+      const turn = readDeployLockHeader(request.headers[DEPLOY_LOCK_HEADER]);
       if (route.readsSwarm || turn) markStale(response, await this.#backend.freshen());
-      if (turn) requireManager(this.#backend).checkTurn(turn);
+      if (turn) requireManager(this.#backend).checkDeployLock(turn);
       const unused = route.replacesSwarm ? this.#backend.unusedState?.() : undefined;
       const warn = (texts: readonly string[]) => {
         for (const text of texts) response.appendHeader('Shoal-Warning', encodeURI(text));

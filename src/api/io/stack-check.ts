@@ -9,20 +9,20 @@ import { quoteWord } from '../../base/shell-words.js';
 import type { Caller } from '../../model/access.js';
 import type { ServiceObject, ServiceSpec } from '../../model/service-model.js';
 import type { ApiBackend } from '../core/backend.js';
-import { blobExcesses, networkExcesses } from '../core/deployer/objects.js';
+import { blobViolations, networkViolations } from '../core/deployer/objects.js';
 import {
   DeployerScope,
-  type Excess,
-  excess,
   type Identified,
+  type ScopeViolation,
   stackOf,
+  violation,
 } from '../core/deployer/scope.js';
 import {
-  imageExcesses,
+  imageViolations,
   isSameRepository,
   listFallbackSpecs,
-  serviceExcesses,
-  taskExcesses,
+  serviceViolations,
+  taskViolations,
 } from '../core/deployer/service.js';
 import { roleRefusal } from '../wire/errors.js';
 import type { StackWrites } from '../wire/stack-check.js';
@@ -37,8 +37,8 @@ type ServiceWrite = StackWrites['services'][number] & {
   readonly stored: ServiceObject | undefined;
 };
 
-const locate = (object: string, excesses: readonly Excess[]) =>
-  excesses.map((one) => ({ ...one, what: `${one.what} (${object})` }));
+const locate = (object: string, violations: readonly ScopeViolation[]) =>
+  violations.map((one) => ({ ...one, what: `${one.what} (${object})` }));
 
 /** @throws ApiError API_FORBIDDEN, which lists all missing grants. */
 export async function admitStack(
@@ -49,11 +49,13 @@ export async function admitStack(
   if (caller.role === 'admin') return;
   const before = openScope(backend, caller);
   const found = [
-    ...writes.networks.map((spec) => locate(`network ${spec.name}`, networkExcesses(before, spec))),
+    ...writes.networks.map((spec) =>
+      locate(`network ${spec.name}`, networkViolations(before, spec)),
+    ),
     ...(['secret', 'config'] as const).flatMap((kind) =>
       writes[`${kind}s`].map((spec) => {
         const stored = before.swarm[`${kind}s`].find((one) => one.spec.name === spec.name);
-        return locate(`${kind} ${spec.name}`, blobExcesses(before, spec, stored?.spec));
+        return locate(`${kind} ${spec.name}`, blobViolations(before, spec, stored?.spec));
       }),
     ),
   ];
@@ -62,7 +64,7 @@ export async function admitStack(
   for (const { spec, auth } of writes.services) {
     const stored = scope.swarm.services.find((one) => one.spec.name === spec.name);
     if (stored && !scope.isOwn(stackOf(stored.spec.labels))) {
-      found.push(excess(`the service ${spec.name}, which is outside its stacks`));
+      found.push(violation(`the service ${spec.name}, which is outside its stacks`));
       continue;
     }
     services.push({ spec, auth, stored });
@@ -90,10 +92,10 @@ function withNewObjects({ rights, swarm }: DeployerScope, writes: StackWrites): 
 }
 
 function checkService(scope: DeployerScope, spec: ServiceSpec, stored: ServiceObject | undefined) {
-  const wanted = serviceExcesses(scope, spec, stored?.spec);
+  const wanted = serviceViolations(scope, spec, stored?.spec);
   const listed = new Set(wanted.map(({ what }) => what));
   const deployed = (stored ? listFallbackSpecs(stored) : [])
-    .flatMap((one) => taskExcesses(scope, one))
+    .flatMap((one) => taskViolations(scope, one))
     .filter(({ what }) => !listed.has(what));
   return [
     ...locate(`service ${spec.name}`, wanted),
@@ -114,16 +116,16 @@ async function checkImages(
   caller: Caller,
   scope: DeployerScope,
   services: readonly ServiceWrite[],
-): Promise<Excess[]> {
+): Promise<ScopeViolation[]> {
   const pending = [...groupBy(services, ({ spec }) => spec.task.container.image)];
-  const found: Excess[] = [];
+  const found: ScopeViolation[] = [];
   while (pending.length > 0) {
     const batch = pending.splice(0, LOOK_UPS_MAX).map(async ([image, users]) => {
-      const { excesses, isProvable } = imageExcesses(scope, image);
-      if (scope.listUngranted(excesses).length === 0) return [];
+      const { violations, isProvable } = imageViolations(scope, image);
+      if (scope.listUngranted(violations).length === 0) return [];
       const login = users.map(loginOf).find(Boolean);
       if (isProvable && (await backend.hasOwnCopy?.(caller, image, login))) return [];
-      return locate(`service ${users[0].spec.name}`, excesses);
+      return locate(`service ${users[0].spec.name}`, violations);
     });
     found.push(...(await Promise.all(batch)).flat());
     await nextTurn();
@@ -131,9 +133,9 @@ async function checkImages(
   return found;
 }
 
-function describeRefusal(caller: Caller, missing: readonly Excess[]) {
+function describeRefusal(caller: Caller, missing: readonly ScopeViolation[]) {
   const ungrantable = missing.filter(({ grants }) => grants.length === 0);
-  const describe = (list: readonly Excess[]) =>
+  const describe = (list: readonly ScopeViolation[]) =>
     listSome([...new Set(list.map(({ what }) => what))], LISTED_FIELDS_MAX);
   const flags = [...new Set(missing.flatMap(({ grants }) => grants.slice(0, 1)))]
     .slice(0, LISTED_GRANTS_MAX)

@@ -1,8 +1,8 @@
 import {
-  request as ask,
   type ClientRequest,
   type IncomingHttpHeaders,
   type IncomingMessage,
+  request as ask,
   type ServerResponse,
 } from 'node:http';
 import type { Duplex } from 'node:stream';
@@ -25,7 +25,7 @@ export interface Upstream {
   readonly headers: Readonly<Record<string, string>>;
   readonly apiVersion: string;
   /** The node did not respond to the last ping: a request may hang. */
-  readonly isAway?: boolean;
+  readonly isUnreachable?: boolean;
   /** The error for a route that the node's agent does not offer to other nodes. */
   readonly tooOldText?: string;
   connect(signal: AbortSignal): Promise<Duplex>;
@@ -132,9 +132,9 @@ export async function askAgent<Answer extends object>(
   return answer?.status === 404 ? 'older' : (schema.safeParse(answer?.json).data ?? 'silent');
 }
 
-/** The body of a successful response; `undefined` if the upstream is away or fails. */
+/** The body of a successful response; `undefined` if the upstream is unreachable or fails. */
 export async function optionalJson(upstream: Upstream, request: UpstreamRequest): Promise<unknown> {
-  if (upstream.isAway === true) return undefined;
+  if (upstream.isUnreachable === true) return undefined;
   const answer = await requestJson(upstream, request).catch(() => undefined);
   return answer?.status === 200 ? answer.json : undefined;
 }

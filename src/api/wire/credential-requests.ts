@@ -3,7 +3,7 @@ import { ADMIN_RIGHTS, type CredentialRequest, ROLES } from '../../model/access.
 import { describeGrantForm, parseGrant } from '../../model/grants.js';
 import { badRequest } from './errors.js';
 import { read } from './fields.js';
-import { turnPart } from './shoal-requests.js';
+import { pathSegment } from './shoal-requests.js';
 
 const CERTIFICATE_DAYS_MAX = 3_650;
 const DAY_MS = 86_400_000;
@@ -25,7 +25,7 @@ const credentialBody = z.strictObject({
   kind: z.enum(['certificate', 'ssh']),
   name,
   role: z.string(),
-  stacks: z.array(turnPart).max(STACKS_MAX).default([]),
+  stacks: z.array(pathSegment).max(STACKS_MAX).default([]),
   grants: z.array(z.string()).max(GRANTS_MAX).default([]),
   days: days.optional(),
   fingerprint: z.string().max(64).exactOptional(),

@@ -5,8 +5,8 @@ import { ROUTES_PER_NETWORK_MAX } from '../../model/network-routes.js';
 import {
   CAUSE_CHARS_MAX,
   DEPENDENCIES_MAX,
+  type DeployLockRef,
   RELEASE_OUTCOMES,
-  type TurnRef,
 } from '../../model/releases.js';
 import { PATH_CHARS_MAX } from '../../model/service-model.js';
 import { badRequest } from './errors.js';
@@ -48,9 +48,11 @@ export const encryptionBody = z.object({
   networks: z.array(z.string().max(255)).max(4_096).default([]),
 });
 
-export const turnPart = z.string().regex(/^[\w.-]{1,64}$/, 'expected letters, digits, . - and _');
+export const pathSegment = z
+  .string()
+  .regex(/^[\w.-]{1,64}$/, 'expected letters, digits, . - and _');
 const serviceName = z.string().max(255);
-export const turnBody = z.discriminatedUnion('action', [
+export const deployLockBody = z.discriminatedUnion('action', [
   z.object({
     action: z.literal('take'),
     version: z.int().min(0),
@@ -75,14 +77,16 @@ export const turnBody = z.discriminatedUnion('action', [
   }),
 ]);
 
-export function readTurnRef(stack: unknown, id: unknown): TurnRef {
-  return read(z.object({ stack: turnPart, id: turnPart }), { stack, id });
+export function readDeployLockRef(stack: unknown, id: unknown): DeployLockRef {
+  return read(z.object({ stack: pathSegment, id: pathSegment }), { stack, id });
 }
 
-export function readTurnHeader(header: string | string[] | undefined): TurnRef | undefined {
+export function readDeployLockHeader(
+  header: string | string[] | undefined,
+): DeployLockRef | undefined {
   if (header === undefined) return undefined;
   const [stack, id] = String(header).split('/');
-  return readTurnRef(stack, id);
+  return readDeployLockRef(stack, id);
 }
 
 const DISCOVERY_CHARS_MAX = 512;

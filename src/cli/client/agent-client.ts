@@ -37,7 +37,7 @@ export const isNotFound = (error: unknown) => refusalStatus(error) === 404;
 export const isForbidden = (error: unknown) => refusalStatus(error) === 403;
 
 /** The agent restarts, or has no leader. */
-export const isAgentAway = (error: unknown) =>
+export const isAgentUnreachable = (error: unknown) =>
   errorCode(error) === 'CLI_UNREACHABLE' || refusalStatus(error) === 503;
 
 /** A handler for `catch`, which turns status 404 into `undefined`. */

@@ -1,6 +1,6 @@
 import { printable } from '../../base/printable.js';
 import type { RouteChanges } from '../../model/network-routes.js';
-import { SHARERS_HEADER, type StackHistory, TURN_HEADER } from '../../model/releases.js';
+import { DEPLOY_LOCK_HEADER, SHARERS_HEADER, type StackHistory } from '../../model/releases.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import type { Overview } from '../../tools/health/problems/index.js';
 import { ignoreCliError } from '../error.js';
@@ -46,7 +46,7 @@ export class SwarmApi {
   constructor(client: AgentClient, { isQuiet = false, turn = '' } = {}) {
     this.client = client;
     this.#isQuiet = isQuiet;
-    this.#writeHeaders = turn === '' ? {} : { [TURN_HEADER]: turn };
+    this.#writeHeaders = turn === '' ? {} : { [DEPLOY_LOCK_HEADER]: turn };
   }
 
   /** Returns the problems, nodes, services and ports of the swarm; on a worker, those that it knows. */

@@ -32,7 +32,7 @@ export const FILTER_KEYS = {
 
 export type FilterKind = keyof typeof FILTER_KEYS;
 
-/** Docker's API has these keys for some lists, and its manual omits them. The agent judges them. */
+/** Docker's API has these keys for some lists, and its manual omits them. The agent evaluates them. */
 const UNLISTED_KEYS = ['_up-to-date', 'names', 'runtime', 'service'];
 
 /** `--filter` checks its keys and values itself, because the API names no choices, and matches nothing for some wrong values. */

@@ -13,7 +13,7 @@ import { resetSocket } from '../../base/io/reset-socket.js';
 import { printable } from '../../base/printable.js';
 import type { ShoalCommand } from '../command-tree.js';
 import { CliError, toolFailed, usage } from '../error.js';
-import { addOptions, clientOf, type FlagValues } from '../flags.js';
+import { addOptions, createAgentClient, type FlagValues } from '../flags.js';
 import { TaskFollower } from './task-follower.js';
 
 /** A node takes as many from one manager. */
@@ -54,7 +54,7 @@ async function portForward(target: string, ports: readonly string[], flags: Forw
   const pairs = ports.map(parsePortPair);
   const address = flags.address === 'localhost' ? '127.0.0.1' : flags.address;
   if (isIP(address) === 0) throw usage(`--address must be an IP address, not '${address}'`);
-  const follower = new TaskFollower(clientOf(flags), target, ({ name, hostname }) =>
+  const follower = new TaskFollower(createAgentClient(flags), target, ({ name, hostname }) =>
     warn(`new connections go to ${name} on ${hostname}`),
   );
   const { task, listening } = await follower.start();

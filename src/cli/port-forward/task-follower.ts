@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { errorCode } from '../../base/error.js';
 import {
   type AgentClient,
-  isAgentAway,
+  isAgentUnreachable,
   isForbidden,
   refusalStatus,
 } from '../client/agent-client.js';
@@ -96,4 +96,4 @@ const portsPath = ({ nodeId, id }: ChosenTask) =>
 const isRefusedByNode = (error: unknown) => [404, 409].includes(refusalStatus(error));
 
 /** The service lacks a task, or an agent cannot be reached. */
-const mayPass = (error: unknown) => errorCode(error) === 'CLI_NO_TASK' || isAgentAway(error);
+const mayPass = (error: unknown) => errorCode(error) === 'CLI_NO_TASK' || isAgentUnreachable(error);

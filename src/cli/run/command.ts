@@ -7,7 +7,14 @@ import { splitPair } from '../../base/split-pair.js';
 import { type AgentClient, isNotFound } from '../client/agent-client.js';
 import type { ShoalCommand } from '../command-tree.js';
 import { CliError, runFailed, usage } from '../error.js';
-import { addOptions, checkIp, checkName, clientOf, type FlagValues, repeatable } from '../flags.js';
+import {
+  addOptions,
+  checkIp,
+  checkName,
+  createAgentClient,
+  type FlagValues,
+  repeatable,
+} from '../flags.js';
 import { exitOf, forwardSignals, interruptedBy, spawnForeground } from '../foreground.js';
 import { makeSandboxFiles, type SandboxFiles, sandboxCommandLine } from './sandbox.js';
 
@@ -84,7 +91,7 @@ it is not executable; 125 if shoal failed.`)
     )
     .agentAction(async (command: readonly string[], flags: RunFlags) => {
       const request = runRequestOf(command, flags, process.env);
-      const client = clientOf(flags);
+      const client = createAgentClient(flags);
       const files = makeSandboxFiles();
       return runInSandbox(client, request, files).finally(files.close);
     });

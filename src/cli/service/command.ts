@@ -4,7 +4,13 @@ import type { ShoalCommand } from '../command-tree.js';
 import { splitWords } from '../compose/words.js';
 import { removeEach } from '../each.js';
 import { usage } from '../error.js';
-import { addOptions, clientOf, flagOfKey, repeatable, type SocketFlags } from '../flags.js';
+import {
+  addOptions,
+  createAgentClient,
+  flagOfKey,
+  repeatable,
+  type SocketFlags,
+} from '../flags.js';
 import { parseFilterFlags } from '../format/filters.js';
 import { serviceType } from '../format/go-types.js';
 import {
@@ -68,7 +74,7 @@ async function create(
   args: readonly string[],
   flags: ServiceFlags & CommonFlags,
 ): Promise<void> {
-  const api = new SwarmApi(clientOf(flags));
+  const api = new SwarmApi(createAgentClient(flags));
   const spec = await withIds(api, serviceSpec(image, args, flags));
   const id = await api.createService(spec, await authOf(spec, flags));
   console.log(id);
@@ -76,7 +82,7 @@ async function create(
 }
 
 async function update(name: string, flags: UpdateFlags & CommonFlags): Promise<void> {
-  const api = new SwarmApi(clientOf(flags));
+  const api = new SwarmApi(createAgentClient(flags));
   const service = await api.service(name);
   if (flags.rollback) {
     await api.rollbackService(service);
@@ -101,7 +107,7 @@ async function scale(pairs: readonly string[], flags: CommonFlags): Promise<void
     if (match === undefined) throw usage(`the argument must be SERVICE=REPLICAS, not '${pair}'`);
     return { name: match['name'] ?? '', replicas: match['count'] ?? '' };
   });
-  const api = new SwarmApi(clientOf(flags));
+  const api = new SwarmApi(createAgentClient(flags));
   for (const { name, replicas } of requests) {
     const service = await api.service(name);
     const Mode = scaledMode(service.Spec, Number(replicas));
@@ -112,7 +118,7 @@ async function scale(pairs: readonly string[], flags: CommonFlags): Promise<void
 }
 
 async function list(flags: ListFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const services = await client.get(
     `/services?${query(parseFilterFlags(flags), { status: 'true' })}`,
   );
@@ -128,7 +134,7 @@ async function list(flags: ListFlags): Promise<void> {
 }
 
 async function ps(names: readonly string[], flags: ListFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const api = new SwarmApi(client);
   const services = await Promise.all(names.map((name) => api.service(name)));
   const filters = await taskFilters(client, flags, { service: services.map(({ ID }) => ID) });
@@ -141,7 +147,7 @@ async function ps(names: readonly string[], flags: ListFlags): Promise<void> {
 }
 
 function inspect(names: readonly string[], flags: InspectFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const nameNetwork = async ({ Target }: { readonly Target: string }) =>
     (await new SwarmApi(client).network(Target))?.Name ?? Target;
   return printInspected(client, names, flags, {

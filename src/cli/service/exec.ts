@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentClient } from '../client/agent-client.js';
 import type { ShoalCommand } from '../command-tree.js';
 import { CliError, runFailed, usage } from '../error.js';
-import { addOptions, clientOf, type FlagValues, repeatable } from '../flags.js';
+import { addOptions, createAgentClient, type FlagValues, repeatable } from '../flags.js';
 import { exitCodeOfSignal, interruptedBy, onSignals } from '../foreground.js';
 import { isReaderGone, write } from '../standard-streams.js';
 import { LogDemultiplexer } from './logs.js';
@@ -50,7 +50,7 @@ async function exec(target: string, words: readonly string[], flags: ExecFlags):
   // A terminal never passes on the end of its input, so the command would wait for ever.
   if (flags.tty && flags.interactive && !process.stdin.isTTY)
     throw usage('standard input is not a terminal: omit -t');
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   try {
     const task = await findRunningTask(client, target);
     const id = await create(client, task, command, flags);

@@ -4,11 +4,16 @@ import { parseDurationMs } from '../../base/duration.js';
 import { printable } from '../../base/printable.js';
 import { splitPair } from '../../base/split-pair.js';
 import { suggestName } from '../client/advice.js';
-import { AgentClient, ignoreNotFound, isAgentAway, isNotFound } from '../client/agent-client.js';
+import {
+  AgentClient,
+  ignoreNotFound,
+  isAgentUnreachable,
+  isNotFound,
+} from '../client/agent-client.js';
 import type { TaskJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { CliError, ignoreCliError, usage } from '../error.js';
-import { clientOf, type FlagValues } from '../flags.js';
+import { createAgentClient, type FlagValues } from '../flags.js';
 import { isReaderGone, write } from '../standard-streams.js';
 
 const HEADER_BYTES = 8;
@@ -95,7 +100,7 @@ export async function readLastLines(socketPath: string, { ID, Spec }: TaskJson, 
 export async function followLogs(ref: string, flags: FlagValues<typeof LOG_FLAGS>): Promise<void> {
   if (flags.tail !== 'all' && !/^\d{1,9}$/.test(flags.tail))
     throw usage(`--tail must be a number of lines or 'all', not '${flags.tail}'`);
-  const api = new SwarmApi(clientOf(flags));
+  const api = new SwarmApi(createAgentClient(flags));
   const isService = (await api.service(ref).catch(ignoreNotFound)) !== undefined;
   const nodes = await api.nodeNames();
   const services = new Map((await api.allServices()).map(({ ID, Spec }) => [ID, Spec.Name]));
@@ -130,11 +135,11 @@ export async function followLogs(ref: string, flags: FlagValues<typeof LOG_FLAGS
       : '';
     return write(process[stream], `${name} | ${extra}${line.endsWith('\n') ? line : `${line}\n`}`);
   });
-  const reader = clientOf(flags, flags.follow ? FOLLOW_MS : READ_MS);
+  const reader = createAgentClient(flags, flags.follow ? FOLLOW_MS : READ_MS);
   const path = `/${isService ? 'services' : 'tasks'}/${encodeURIComponent(ref)}/logs?${query}`;
   await reader.download(path, sink).catch(async (error) => {
     if (isReaderGone(error)) return;
-    if (isAgentAway(error)) await reader.throwIfRevoked();
+    if (isAgentUnreachable(error)) await reader.throwIfRevoked();
     if (isService || !isNotFound(error)) throw error;
     const remedy = suggestName('service', ref, [...services.values()]);
     throw new CliError(error.detail, `no service or task is named ${ref}: ${remedy}`);

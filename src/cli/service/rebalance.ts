@@ -13,7 +13,7 @@ import type { TaskJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import type { ShoalCommand } from '../command-tree.js';
 import { unfinished, usage } from '../error.js';
-import { clientOf, type SocketFlags } from '../flags.js';
+import { createAgentClient, type SocketFlags } from '../flags.js';
 import { interruptedBy } from '../foreground.js';
 import { formatTable, printJson } from '../output.js';
 
@@ -52,7 +52,7 @@ The command may be interrupted at any time.`)
 
 async function rebalance(names: readonly string[], flags: RebalanceFlags): Promise<void> {
   if (flags.json && !flags.dryRun) throw usage('--json prints a plan: give --dry-run too');
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const api = new SwarmApi(client);
   const services = await Promise.all(names.map((name) => api.service(name)));
   const request: RebalanceRequest = {

@@ -21,7 +21,7 @@ import { forEachArgument } from '../each.js';
 import { CliError, refusedWith, usage } from '../error.js';
 import {
   addOptions,
-  clientOf,
+  createAgentClient,
   type FlagValues,
   parseWaitTimeout,
   REGISTRY_AUTH_FLAG,
@@ -104,7 +104,7 @@ async function prepare(
 ): Promise<Stack> {
   const { variablesOf, locations } = loaded;
   let stack = toStack(loaded, name, warn);
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const check = async () => {
     const api = new SwarmApi(client);
     const { services } = await planStack(api, stack, flags.prune === true, steps);
@@ -141,7 +141,7 @@ async function runInterruptibly(
   };
   process.once('SIGINT', onSignal);
   try {
-    await work(new SwarmApi(clientOf(flags)), {
+    await work(new SwarmApi(createAgentClient(flags)), {
       steps: await loadDeploySteps(),
       variablesOf: () => () => undefined,
       prune: flags.prune === true,
@@ -178,7 +178,7 @@ async function deploy(name: string, flags: StackFlags): Promise<void> {
 
 async function withMissingImages(name: string, loaded: LoadedCompose, flags: StackFlags) {
   if (flags.build || flags.pushImages || flags.resolveImage === 'never') return loaded;
-  const api = new SwarmApi(clientOf(flags));
+  const api = new SwarmApi(createAgentClient(flags));
   const missing = await findMissingImages(api, name, loaded.file, credentialsOf(flags));
   for (const one of missing)
     console.error(printable(`The image of ${one} cannot be pulled, so it is built`));
@@ -195,7 +195,7 @@ async function rollBack(name: string, flags: StackFlags & { readonly to?: string
 
 async function showHistory(name: string, flags: SocketFlags<'json'>): Promise<void> {
   checkStackName(name);
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const history = requireReleases(name, await new SwarmApi(client).stackHistory(name));
   if (flags.json) printJson(history.releases);
   else console.log(formatReleases(history));
@@ -209,7 +209,7 @@ function nothingFound(name: string): CliError {
 const labelOf = (stack: string) => `${NAMESPACE_LABEL}=${stack}`;
 
 async function list(flags: ListFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const all = await new SwarmApi(client).services(undefined);
   const stacks = [...groupBy(all, ({ Spec }) => Spec.Labels?.[NAMESPACE_LABEL] ?? '')]
     .sort(([a], [b]) => compareNames(a, b))
@@ -218,7 +218,7 @@ async function list(flags: ListFlags): Promise<void> {
 }
 
 async function services(name: string, flags: ListFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const { label = [], ...others } = parseFilterFlags(flags);
   const filters = { ...others, label: [...label, labelOf(name)] };
   const all = await client.get(`/services?${query(filters, { status: 'true' })}`);
@@ -227,7 +227,7 @@ async function services(name: string, flags: ListFlags): Promise<void> {
 }
 
 async function ps(name: string, flags: ListFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const filters = await taskFilters(client, flags, { label: [labelOf(name)] });
   const tasks = await new SwarmApi(client).tasks(filters);
   if (tasks.length === 0 && flags.filter === undefined) throw nothingFound(name);
@@ -235,7 +235,7 @@ async function ps(name: string, flags: ListFlags): Promise<void> {
 }
 
 async function remove(names: readonly string[], flags: StackFlags): Promise<void> {
-  const api = new SwarmApi(clientOf(flags));
+  const api = new SwarmApi(createAgentClient(flags));
   const removed: string[] = [];
   await forEachArgument(names, async (name) => {
     const parts = {

@@ -19,13 +19,13 @@ import {
   withBlobIds,
 } from './blobs.js';
 import { planStack } from './check.js';
+import { awaitFreeStack, DeployLock } from './deploy-lock.js';
 import { checkGrants } from './grants.js';
 import { type ImageOptions, imageResolver } from './images.js';
 import { describeRouteUpdate } from './network-routes.js';
 import { DeployOrder } from './order.js';
 import { indexSharers } from './sharers.js';
 import type { DeployStep } from './step.js';
-import { awaitFreeStack, DeployTurn } from './turn.js';
 import { decideService, deployService, type ResolvedService } from './update.js';
 import { awaitStopped, poll, readDependency, type WaitOptions } from './wait.js';
 import { DeployWatch } from './watch.js';
@@ -41,7 +41,7 @@ export interface DeployOptions extends ImageOptions {
   readonly print: (line: string) => void;
 }
 
-/** Returns what to deploy. It is asked again if the stack has changed before the turn was taken. */
+/** Returns what to deploy. It is asked again if the stack has changed before the deploy lock was taken. */
 type StackSource = (
   history: StackHistory | undefined,
 ) => Promise<{ readonly stack: Stack; readonly origin: ReleaseOrigin }>;
@@ -55,7 +55,7 @@ export async function deployStack(api: SwarmApi, stack: Stack, options: DeployOp
 }
 
 /**
- * Waits for other deployments, checks the whole stack, and takes its turn if anything is to change.
+ * Waits for other deployments, checks the whole stack, and takes its deploy lock if anything is to change.
  *
  * @returns Whether anything has changed.
  * @throws CliError on the first error. Services deployed until then stay; new objects that none uses are removed.
@@ -88,13 +88,13 @@ export async function changeStack(
       await checkGrants(api, { ...deployment, services }, options.warn);
     }
     options.waiting.signal.throwIfAborted();
-    const needsTurn = history !== undefined && deployment.hasChanges;
-    const turn = needsTurn
-      ? await DeployTurn.take(api, history, origin, stack.services)
+    const needsLock = history !== undefined && deployment.hasChanges;
+    const lock = needsLock
+      ? await DeployLock.take(api, history, origin, stack.services)
       : undefined;
-    if (needsTurn && turn === undefined) continue;
+    if (needsLock && lock === undefined) continue;
     for (const warning of deployment.warnings) options.warn(warning);
-    await runDeployment(turn?.api ?? api, deployment, turn, watch, options);
+    await runDeployment(lock?.api ?? api, deployment, lock, watch, options);
     return deployment.hasChanges;
   }
 }
@@ -153,12 +153,12 @@ function withVersions(spec: Json, ids: BlobIds, steps: readonly DeployStep[]): P
 async function runDeployment(
   api: SwarmApi,
   deployment: Deployment,
-  turn: DeployTurn | undefined,
+  lock: DeployLock | undefined,
   watch: DeployWatch | undefined,
   options: DeployOptions,
 ): Promise<void> {
   const { stack, ids, hasChanges } = deployment;
-  const signal = AbortSignal.any([options.waiting.signal, ...(turn ? [turn.signal] : [])]);
+  const signal = AbortSignal.any([options.waiting.signal, ...(lock ? [lock.signal] : [])]);
   const waiting = { ...options.waiting, signal, awaitsAgent: true };
   const guarded = {
     ...waiting,
@@ -172,12 +172,12 @@ async function runDeployment(
     await writeStack(api, deployment, watch, created, { ...options, waiting: guarded });
     result = { outcome: watch ? 'unconfirmed' : 'deployed' };
     if (watch === undefined) return;
-    await turn?.markWritten();
+    await lock?.markWritten();
     await watch.wait();
     for (const step of options.steps) await step.wait?.(api, stack, guarded);
     result = { outcome: 'succeeded' };
   } catch (error) {
-    turn?.signal.throwIfAborted();
+    lock?.signal.throwIfAborted();
     // Without an answer of the agent, nothing is known about the release.
     const isVerdict = error instanceof CliError && error.code === 'CLI_SPEC';
     // The watch explains a failed dependency better than the wait for it does.
@@ -196,7 +196,7 @@ async function runDeployment(
         : !isNewest || (isWritten && ids[kind].has(name));
     if (hasChanges)
       await removeOldBlobs(api, stack.name, options.steps, isUnwanted).catch(ignoreCliError);
-    await turn?.end(result);
+    await lock?.end(result);
   }
 }
 

@@ -9,7 +9,7 @@ import {
   readUnready,
   writeReason,
 } from '../../model/task-reasons.js';
-import { isAgentAway } from '../client/agent-client.js';
+import { isAgentUnreachable } from '../client/agent-client.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Dependency } from '../compose/convert.js';
@@ -18,9 +18,9 @@ import { describeNextRun } from '../format/runs.js';
 
 const POLL_MS = 200;
 /** This leaves an agent time to restart, and the managers to elect a leader. */
-const AWAY_MS_MAX = 60_000;
+const UNREACHABLE_MS_MAX = 60_000;
 const STALLED_MS = 15_000;
-/** A task with a long grace period, or on a node that is away, must not fail a deployment that works. */
+/** A task with a long grace period, or on a node that is unreachable, must not fail a deployment that works. */
 const REPLACED_MS_MAX = 30_000;
 export const CONTINUES =
   "see 'shoal service ps'; only the wait has ended, and the swarm continues the deployment";
@@ -71,8 +71,8 @@ export async function poll<Result>(
   let stalledAtMs = Infinity;
   for (let shown = ''; ; await delay(POLL_MS, undefined, { signal })) {
     const seen = await (options.guard?.() ?? Promise.resolve()).then(look).catch((error) => {
-      const isAwaited = performance.now() < Math.min(deadlineMs, answeredAtMs + AWAY_MS_MAX);
-      if (!(options.awaitsAgent && isAwaited && isAgentAway(error))) throw error;
+      const isAwaited = performance.now() < Math.min(deadlineMs, answeredAtMs + UNREACHABLE_MS_MAX);
+      if (!(options.awaitsAgent && isAwaited && isAgentUnreachable(error))) throw error;
     });
     if (seen === undefined) continue;
     answeredAtMs = performance.now();

@@ -167,7 +167,7 @@ export class DeployWatch {
     for (const one of this.#watched) {
       const service = services.get(one.name);
       if (service === undefined) throw this.#fail(one, 'was removed during the deployment');
-      one.verdict = await this.#judge(one, service, tasks.get(service.ID) ?? []);
+      one.verdict = await this.#evaluate(one, service, tasks.get(service.ID) ?? []);
       verdicts.push(one.verdict);
     }
     for (const { of, crashed } of verdicts) if (crashed) await this.#checkLoop(of, crashed);
@@ -223,7 +223,7 @@ export class DeployWatch {
     return sortByBlame(verdicts.filter(({ restMs }) => restMs !== 0));
   }
 
-  async #judge(of: Watched, service: ServiceJson, all: readonly TaskJson[]): Promise<Verdict> {
+  async #evaluate(of: Watched, service: ServiceJson, all: readonly TaskJson[]): Promise<Verdict> {
     const { State: state = '' } = service.UpdateStatus ?? {};
     const expected = of.runsOnce ? 'completion' : 'update';
     const progress = measureProgress(service, all, expected, this.#old);

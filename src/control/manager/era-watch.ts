@@ -60,7 +60,7 @@ export class EraWatch {
       ({ id, manager }, i) => manager || this.#rivals.has(id) || i === turn,
     );
     this.#rivals = new Map((await Promise.all(asked.map((node) => this.#askNode(node)))).flat());
-    // A manager that was away may not know yet that the rival was demoted, so it first waits for a leader.
+    // A manager that was unreachable may not know yet that the rival was demoted, so it first waits for a leader.
     if (
       this.#findSuccessor() &&
       ((await this.#manager.fresh()) === undefined || this.#manager.isCutOff)

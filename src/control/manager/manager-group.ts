@@ -234,7 +234,7 @@ export class ManagerGroup {
       onLeaderChange: replica.onStatus,
       propose,
       methods: this.#methods,
-      clientOf: (hint) => this.#clients.of(hint),
+      createAgentClient: (hint) => this.#clients.of(hint),
       waitApplied: (index, signal) => replica.waitApplied(index, signal),
     });
   }

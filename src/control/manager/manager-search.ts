@@ -34,7 +34,7 @@ export interface ManagerSearchConfig {
 }
 
 /**
- * Finds the managers for a node that was away while all those that it knows were replaced.
+ * Finds the managers for a node that was unreachable while all those that it knows were replaced.
  *
  * It asks the other members in turn, and also tries their own addresses: a member of release 0.2 or earlier does not
  * answer, and neither does one that joined in the meantime. Both are only hints. An address counts if the server there

@@ -21,10 +21,10 @@ import { formatProblem } from '../../model/problem-texts.js';
 import type { RebalancePlan, RebalanceRequest } from '../../model/rebalance.js';
 import {
   DEPENDS_ON_LEVEL,
+  type DeployLockRef,
+  type DeployLockRequest,
   type StackHistory,
   type StackRow,
-  type TurnRef,
-  type TurnRequest,
 } from '../../model/releases.js';
 import {
   NAMESPACE_LABEL,
@@ -86,7 +86,7 @@ import {
   addressShortage,
   type ChangeListener,
   type CommandBody,
-  checkTurn,
+  checkDeployLock,
   constraintsInTheWay,
   countAddresses,
   describeEncryption,
@@ -533,7 +533,7 @@ export class Manager {
   async createService(
     spec: ServiceSpec,
     { encoded }: RegistryAuth,
-    turn?: TurnRef,
+    turn?: DeployLockRef,
   ): Promise<ServiceAnswer> {
     for (const feature of this.#features) feature.checkService?.(spec, {});
     const create: CommandBody = {
@@ -555,7 +555,7 @@ export class Manager {
     id: string,
     version: number,
     { spec, rollback, auth: { encoded }, authFrom }: ServiceUpdate,
-    turn?: TurnRef,
+    turn?: DeployLockRef,
   ): Promise<ServiceAnswer> {
     const isUnchanged = (row: ServiceObject | undefined) =>
       row?.version === version &&
@@ -588,7 +588,7 @@ export class Manager {
   }
 
   /** Resolves before the service's tasks have stopped. @throws SwarmError `SWARM_NOT_FOUND`. */
-  async removeService(id: string, turn?: TurnRef): Promise<void> {
+  async removeService(id: string, turn?: DeployLockRef): Promise<void> {
     await this.#propose({ kind: 'service_remove', id: id as ServiceId, ...(turn && { turn }) });
   }
 
@@ -601,8 +601,8 @@ export class Manager {
     return describeStack(this.#state, name, this.group.nowMs());
   }
 
-  /** @throws SwarmError as `changeTurn` of the store, `SWARM_UNSUPPORTED` below feature level 9. */
-  async changeTurn(turn: TurnRef, request: TurnRequest): Promise<void> {
+  /** @throws SwarmError as `changeDeployLock` of the store, `SWARM_UNSUPPORTED` below feature level 9. */
+  async changeDeployLock(turn: DeployLockRef, request: DeployLockRequest): Promise<void> {
     const known = { ...request };
     // Dependencies only improve the list of problems, so a swarm that cannot store them deploys without them.
     if (known.action === 'take' && levelOf(this.cluster()) < DEPENDS_ON_LEVEL)
@@ -613,8 +613,8 @@ export class Manager {
   }
 
   /** @throws SwarmError `SWARM_PRECONDITION` if the deployment has lost its turn. */
-  checkTurn(turn: TurnRef): void {
-    checkTurn(this.#state, turn);
+  checkDeployLock(turn: DeployLockRef): void {
+    checkDeployLock(this.#state, turn);
   }
 
   /** Changes nothing. A large plan is computed in slices, so that heartbeats are not delayed. */

@@ -9,7 +9,7 @@ export { attachProxies } from './core/decide-http.js';
 export { nodesWithoutIngress } from './core/decide-ingress.js';
 export { isKeyStepDue } from './core/decide-keys.js';
 export { findStoredNetwork } from './core/decide-network.js';
-export { checkTurn, describeStack } from './core/decide-release.js';
+export { checkDeployLock, describeStack } from './core/decide-release.js';
 export { isNewStatus } from './core/decide-task.js';
 export { clusterOf, secretsOf } from './core/decision.js';
 export { attachGateways } from './core/gateways.js';

@@ -2,7 +2,7 @@ import { canonicalAddress } from '../../base/ip-address.js';
 import { printable } from '../../base/printable.js';
 import type { ShoalCommand } from '../../cli/command-tree.js';
 import { usage } from '../../cli/error.js';
-import { clientOf, type SocketFlags } from '../../cli/flags.js';
+import { createAgentClient, type SocketFlags } from '../../cli/flags.js';
 import { formatTable, printJson } from '../../cli/output.js';
 import { type AddressOverview, listWords } from '../../tools/health/problems/index.js';
 import { readOverview } from '../../tools/health/status/read-overview.js';
@@ -56,7 +56,7 @@ the address over, and still carries its open connections. A worker lists only it
       'shoal address ls --quiet 192.0.2.10',
     )
     .agentAction(async (wanted: string | undefined, flags: SocketFlags<'quiet' | 'json'>) => {
-      const { addresses: all = [], state, problems } = await readOverview(clientOf(flags));
+      const { addresses: all = [], state, problems } = await readOverview(createAgentClient(flags));
       if (state !== 'active')
         throw usage(
           `this node is not active in a swarm: ${problems[0]?.remedy ?? "see 'shoal status'"}`,

@@ -2,11 +2,11 @@ import type { Command } from 'commander';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { resolveCommand, SOCKET_FLAG } from '../../cli/command-tree.js';
 import { specError } from '../../cli/error.js';
-import { clientOf, type SocketFlags } from '../../cli/flags.js';
+import { createAgentClient, type SocketFlags } from '../../cli/flags.js';
 import { allComplete, lastError, poll, waitingFor } from '../../cli/stack/wait.js';
 
 async function run(name: string, flags: SocketFlags<'detach' | 'quiet'>): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const api = new SwarmApi(client);
   const { ID } = await api.service(name);
   const started = await client.call('POST', `/shoal/v1/services/${ID}/run`);

@@ -37,7 +37,7 @@ export type AcknowledgementInput =
       /** Each member is asked once for these too, and the wait does not depend on the answer. */
       readonly optional?: readonly string[];
       /** The wait depends on silent members too. */
-      readonly isPatient?: boolean;
+      readonly waitsForSilent?: boolean;
       /** Further waits may follow at once, so the requests leave with the next other input. */
       readonly isDeferred?: boolean;
     }
@@ -78,7 +78,7 @@ export interface AcknowledgementReady {
 interface Wait {
   readonly facts: readonly string[];
   readonly optional: readonly string[];
-  readonly isPatient: boolean;
+  readonly waitsForSilent: boolean;
   readonly deadlineMs: number;
   readonly among: ReadonlySet<string> | undefined;
   /** Members that have not acknowledged all facts yet. */
@@ -133,7 +133,7 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
         this.#onWait(input.id, {
           facts: input.facts,
           optional: input.optional ?? [],
-          isPatient: input.isPatient ?? false,
+          waitsForSilent: input.waitsForSilent ?? false,
           deadlineMs: nowMs + input.forMs,
           among: input.among,
           missing: new Set(),
@@ -262,13 +262,13 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
     return Math.max(retryAtMs, pacedUntilMs - (BURST_REQUESTS - 1) * PACE_MS);
   }
 
-  #isDone({ missing, isPatient }: Wait): boolean {
-    if (missing.size > (isPatient ? 0 : this.#silent.size)) return false;
+  #isDone({ missing, waitsForSilent }: Wait): boolean {
+    if (missing.size > (waitsForSilent ? 0 : this.#silent.size)) return false;
     return [...missing].every((name) => this.#silent.has(name));
   }
 
-  #settle(id: number, { missing, optional, among, isPatient }: Wait): void {
-    const isSkipped = (name: string) => !isPatient && this.#silent.has(name);
+  #settle(id: number, { missing, optional, among, waitsForSilent }: Wait): void {
+    const isSkipped = (name: string) => !waitsForSilent && this.#silent.has(name);
     const lacks = ([name, { known }]: [string, Member]) =>
       among?.has(name) !== false && optional.some((fact) => !known.has(fact));
     this.#settled.push({

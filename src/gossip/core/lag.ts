@@ -1,4 +1,4 @@
-/** A timer later than this means that this process was paused, or has more work than processor time. */
+/** A timer later than this means that this process was paused, or has more work than CPU time. */
 const LATE_MS = 250;
 /** The process counts as behind for this long after a late timer, or for as long as that was late, up to the limit. */
 const BEHIND_MS = { min: 3_000, max: 15_000 };

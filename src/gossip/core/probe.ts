@@ -107,7 +107,7 @@ export class Prober {
   readonly #relays = new Map<number, Relay>();
   readonly #checks = new Map<number, Check>();
   #nextProbeMs: number | undefined;
-  #restFromMs = 0;
+  #quiesceFromMs = 0;
   #seq: number;
   /** A NAT maps this member's socket to this endpoint, if there is a NAT. */
   #mapping: MemberEndpoint | undefined;
@@ -152,8 +152,8 @@ export class Prober {
   /** Ends or postpones the rest. */
   wake(nowMs: number): void {
     const { probeIntervalMs, restAfterIntervals } = this.#config;
-    this.#restFromMs = nowMs + restAfterIntervals * probeIntervalMs;
-    if (!this.#watch.isResting) return;
+    this.#quiesceFromMs = nowMs + restAfterIntervals * probeIntervalMs;
+    if (!this.#watch.isQuiescent) return;
     this.#watch.wake();
     if (this.#probe === undefined) this.#nextProbeMs = nowMs;
     else this.#probe.nextMs = this.#probe.endMs;
@@ -374,13 +374,13 @@ export class Prober {
       this.#awareness.change(probe.nacksMissing);
       failures.push({ member: probe.member });
     }
-    if (nowMs >= this.#restFromMs && this.#mayRest()) this.#watch.rest(nowMs);
+    if (nowMs >= this.#quiesceFromMs && this.#mayQuiesce()) this.#watch.rest(nowMs);
     else this.#watch.wake();
     this.#startProbe(this.#nextMember(), nowMs);
   }
 
   /** Suspicions need confirmations, and the ring cannot watch members that only detours reach. */
-  #mayRest(): boolean {
+  #mayQuiesce(): boolean {
     const table = this.#table;
     const isWatchable = (member: KnownMember) =>
       !isActiveMember(member) || table.isMetered(member) || this.#mayConnect(member);
@@ -391,7 +391,7 @@ export class Prober {
 
   #startProbe(member: KnownMember | undefined, nowMs: number): void {
     const { probeIntervalMs, probeTimeoutMs, restProbeIntervals } = this.#config;
-    const intervals = this.#watch.isResting ? restProbeIntervals : 1;
+    const intervals = this.#watch.isQuiescent ? restProbeIntervals : 1;
     const nextMs = nowMs + intervals * this.#awareness.scale(probeIntervalMs);
     this.#nextProbeMs = nextMs;
     this.#probe = undefined;
@@ -526,14 +526,14 @@ export class Prober {
     }
   }
 
-  /** A resting member also probes at once, because no other member would do so soon. */
+  /** A quiescent member also probes at once, because no other member would do so soon. */
   #onMissingAck(member: KnownMember, nowMs: number): void {
-    const { isResting, successors } = this.#watch;
+    const { isQuiescent, successors } = this.#watch;
     this.wake(nowMs);
     this.#testSilence(member, nowMs);
     const next = successors[successors.indexOf(member) + 1];
     if (next?.reachability.isDirect && successors.includes(member)) this.check(next, false, nowMs);
-    if (!isResting) return;
+    if (!isQuiescent) return;
     this.#startProbe(member, nowMs);
     // A direct ping has failed already. The requests also wake their receivers.
     if (this.#probe !== undefined) this.#startIndirectProbe(this.#probe, nowMs);

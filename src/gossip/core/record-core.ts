@@ -82,7 +82,7 @@ export type RecordInput =
       readonly mayWait?: boolean | undefined;
     }
   /** Makes the waiting writes of a topic urgent. */
-  | { readonly kind: 'hurry'; readonly topic: string }
+  | { readonly kind: 'expedite'; readonly topic: string }
   /** Sends the requests in rounds, together with the urgent writes. Their members must take rounds. */
   | { readonly kind: 'ask'; readonly requests: readonly AcknowledgementRequest[] }
   /** Lists the facts of a question that hold on this node. */
@@ -296,7 +296,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
       case 'publish':
         this.#publish(input, nowMs);
         break;
-      case 'hurry':
+      case 'expedite':
         if (this.#flushes.has(input.topic)) this.#flushSoon([input.topic], nowMs);
         break;
       case 'ask':

@@ -51,7 +51,7 @@ export class RingWatch {
     this.#awareness = awareness;
   }
 
-  get isResting(): boolean {
+  get isQuiescent(): boolean {
     return Number.isFinite(this.#heartbeatAtMs);
   }
 
@@ -73,7 +73,7 @@ export class RingWatch {
   }
 
   rest(nowMs: number): void {
-    if (!this.isResting) this.#heartbeatAtMs = nowMs;
+    if (!this.isQuiescent) this.#heartbeatAtMs = nowMs;
   }
 
   wake(): void {
@@ -81,7 +81,7 @@ export class RingWatch {
   }
 
   onPacket({ from, messages }: Packet, nowMs: number): void {
-    if (!this.isResting || from !== this.#watched) return;
+    if (!this.isQuiescent || from !== this.#watched) return;
     this.#checkAtMs = nowMs + OVERDUE_INTERVALS * this.#intervalMs;
     // The timeout that follows also moves Node's own timer, which would still fire for a cancelled deadline.
     if (messages.length === 0 && nowMs >= this.#followFromMs) this.#heartbeatAtMs = nowMs;

@@ -17,7 +17,7 @@ import { SilentMembers } from './silent-members.js';
 const RECEIPT_MS = 150;
 /** A child without a report is silent after this time, or after twice the time that its last first report took. */
 export const SILENT_MS = 600;
-/** A hop ends after this time. It is also the patience with a member that is dialed, or across a metered link or a detour. */
+/** A hop ends after this time. It is also the timeout for a member that is dialed, or across a metered link or a detour. */
 const HOP_MS_MAX = 4000;
 /** A timer later than this means that this process was paused: reports may wait in the sockets. */
 const LATE_MS = 100;
@@ -317,8 +317,8 @@ export class Rounds {
   #silentAtMs({ listeningMs, dialed }: Running, child: string): number {
     const { isMetered, isIndirect } = this.#members.get(child) ?? {};
     if (isMetered || isIndirect || dialed.includes(child)) return listeningMs + HOP_MS_MAX;
-    const patienceMs = Math.max(SILENT_MS, 2 * (this.#slowMs.get(child) ?? 0));
-    return Math.max(listeningMs + patienceMs, this.#silent.nextFindingMs);
+    const timeoutMs = Math.max(SILENT_MS, 2 * (this.#slowMs.get(child) ?? 0));
+    return Math.max(listeningMs + timeoutMs, this.#silent.nextFindingMs);
   }
 
   #expire(running: Running, nowMs: number): void {

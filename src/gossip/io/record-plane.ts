@@ -80,7 +80,7 @@ export interface Records {
    */
   publish(topic: string, key: string, value: Uint8Array | undefined, mayWait?: boolean): void;
   /** Makes the waiting writes of a topic urgent. */
-  hurry(topic: string): void;
+  expedite(topic: string): void;
   /** The list and its values are shared: do not modify them. */
   entries(topic: string): readonly GossipRecord[];
   /** Keys and values of one owner. A changed value is a new object. */
@@ -157,7 +157,7 @@ export class RecordPlane {
     subscribe: (topic) => this.#subscribe(topic),
     unsubscribe: (topic) => this.#driver.input({ kind: 'unsubscribe', topic }),
     publish: (...write) => this.#publish(...write),
-    hurry: (topic) => this.#driver.input({ kind: 'hurry', topic }),
+    expedite: (topic) => this.#driver.input({ kind: 'expedite', topic }),
     entries: (topic) => this.#core.table.records(topic),
     entriesOf: (topic, owner) => this.#core.table.recordsOf(topic, owner),
     topics: () => this.#core.table.topics().filter((topic) => topic !== DIRECTORY),

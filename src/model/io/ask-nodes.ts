@@ -1,6 +1,6 @@
 import { mapConcurrently } from '../../base/io/map-concurrently.js';
 
-const NODES_AT_ONCE = 64;
+const NODE_CONCURRENCY = 64;
 
 /** Why a node gave no answer. An `older` agent lacks the route, and the turn of a `late` node came after the time limit. */
 export type NoAnswer = 'down' | 'metered' | 'late' | 'older' | 'silent';
@@ -49,7 +49,7 @@ export async function askNodes<Node extends AskedNode>(
     ([, a], [, b]) => Number(a.state === 'down') - Number(b.state === 'down'),
   );
   const outcomes: Outcome<Node, unknown>[] = [];
-  await mapConcurrently(inTurn, NODES_AT_ONCE, async ([at, node]) => {
+  await mapConcurrently(inTurn, NODE_CONCURRENCY, async ([at, node]) => {
     outcomes[at] = { node, answer: findSkip(node) ?? (await ask(node)) };
   });
   return outcomes;

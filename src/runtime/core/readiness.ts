@@ -121,7 +121,7 @@ function blocks(lack: Lack, situation: Situation): boolean {
   if (isClientError && predecessor === undefined) return false;
   if (evidence === 'pending' || isWorse(lack.answer, lack.reference)) return true;
   if (isClientError || lack.answer === 'loop') return false;
-  // The previous task used to work, so something that both need is down, and the new version cannot be judged.
+  // The previous task used to work, so something that both need is down, and the new version cannot be evaluated.
   if (predecessor?.answersWell) return true;
   return isWarmingUp(lack.answer) && ageMs < Math.min(WARM_UP_MS, limitMs / 4);
 }

@@ -4,7 +4,12 @@ import { parseHostPort } from '../../base/host-port.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import type { ShoalCommand } from '../../cli/command-tree.js';
 import { CliError, usage } from '../../cli/error.js';
-import { addOptions, clientOf, type FlagValues, type SocketFlags } from '../../cli/flags.js';
+import {
+  addOptions,
+  createAgentClient,
+  type FlagValues,
+  type SocketFlags,
+} from '../../cli/flags.js';
 
 const TOKEN_BYTES = 16;
 const MANAGE_PORT = 3376;
@@ -35,17 +40,17 @@ export async function joinGroup(
   flags: SocketFlags<never, 'addr'>,
 ): Promise<void> {
   const body = { discovery, address: flags.addr ?? '' };
-  const { address } = await clientOf(flags).call('POST', '/shoal/v1/discovery/join', body);
+  const { address } = await createAgentClient(flags).call('POST', '/shoal/v1/discovery/join', body);
   console.log(`This node joined ${discovery} as ${address}.`);
 }
 
 export async function leaveGroup(discovery: string, flags: SocketFlags): Promise<void> {
-  await clientOf(flags).call('POST', '/shoal/v1/discovery/leave', { discovery });
+  await createAgentClient(flags).call('POST', '/shoal/v1/discovery/leave', { discovery });
   console.log(`This node left ${discovery}.`);
 }
 
 async function list(discovery: string, flags: SocketFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const addresses = await client.call('POST', '/shoal/v1/discovery/list', { discovery });
   for (const address of addresses) console.log(address);
 }
@@ -66,7 +71,7 @@ async function manage(discovery: string, flags: FlagValues<typeof MANAGE_FLAGS>)
     plain: flags.tls === false,
     files: given.length === 0 ? undefined : Object.fromEntries(paths),
   };
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   await new Promise<void>((onClose, reject) => {
     client.hold('/shoal/v1/manage', body, onClose).then((answer) => {
       console.log(`Listening for HTTP addr=${host}:${(answer as ListenAddress).port} proto=tcp`);

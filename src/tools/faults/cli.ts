@@ -2,7 +2,7 @@ import { printable } from '../../base/printable.js';
 import type { AgentClient } from '../../cli/client/agent-client.js';
 import type { ShoalCommand } from '../../cli/command-tree.js';
 import { refusedWith, usage } from '../../cli/error.js';
-import { clientOf, type SocketFlags } from '../../cli/flags.js';
+import { createAgentClient, type SocketFlags } from '../../cli/flags.js';
 import { formatTable, printJson } from '../../cli/output.js';
 import { affectedNothing, describeAffected, describePaths } from './core/describe.js';
 import type { FaultDefaults, FaultList, FaultRequest, ListedFault } from './wire/messages.js';
@@ -50,7 +50,7 @@ async function add(
   const unknown = words.find((word) => /^-\D/.test(word));
   if (unknown !== undefined)
     throw usage(`unknown option '${printable(unknown)}': see 'shoal fault add --help'`);
-  const faults = await addFaults(clientOf({ socket }), [
+  const faults = await addFaults(createAgentClient({ socket }), [
     { ...rest, fault: words.join(' '), 'one-way': oneWay },
   ]);
   const isSchedule = rest.topology?.trim().toLowerCase() === 'random';
@@ -77,7 +77,7 @@ const noAnswerFrom = ({ unreachable }: FaultList) =>
   `no answer from ${printable(unreachable.join(', '))}`;
 
 async function list(flags: Flags & { readonly all?: boolean }): Promise<void> {
-  const listed = await clientOf(flags).call('GET', flags.all ? `${PATH}?ended=1` : PATH);
+  const listed = await createAgentClient(flags).call('GET', flags.all ? `${PATH}?ended=1` : PATH);
   if (flags.json) return printJson(listed);
   const header = ['ID', 'FAULT', 'PLANES', 'STATE', 'ENDS IN', 'BY', 'AFFECTED', 'PATHS'];
   const rows = [...(listed.ended ?? []), ...listed.faults].map((fault) => [
@@ -107,7 +107,7 @@ async function remove(
   flags: Flags & { readonly all?: boolean },
 ): Promise<void> {
   if (ids.length > 0 === (flags.all ?? false)) throw usage('give either ids of faults or --all');
-  const ended = await removeFaults(clientOf(flags), ids);
+  const ended = await removeFaults(createAgentClient(flags), ids);
   for (const { id } of ended.faults) console.log(printable(id));
   warnIfIdle(ended.faults);
   const missing = ids.filter((id) => !ended.faults.some((fault) => fault.id === id));

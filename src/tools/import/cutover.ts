@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorCode, errorMessage } from '../../base/error.js';
-import { type AgentClient, isAgentAway } from '../../cli/client/agent-client.js';
+import { type AgentClient, isAgentUnreachable } from '../../cli/client/agent-client.js';
 import type { TaskJson } from '../../cli/client/docker-json.js';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { CliError, ignoreCliError, specError } from '../../cli/error.js';
@@ -270,7 +270,7 @@ export class Cutover {
       try {
         return { text: '', result: { value: await step() } };
       } catch (error) {
-        if (!isAgentAway(error)) throw error;
+        if (!isAgentUnreachable(error)) throw error;
         return { text: `${this.#name}: ${this.explain(error)}` };
       }
     });

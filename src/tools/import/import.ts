@@ -9,7 +9,7 @@ import {
 } from '../../cli/client/docker-json.js';
 import { authHeader } from '../../cli/client/swarm-api.js';
 import { CliError, specError, usage } from '../../cli/error.js';
-import { clientOf, parseWaitTimeout, type SocketFlags } from '../../cli/flags.js';
+import { createAgentClient, parseWaitTimeout, type SocketFlags } from '../../cli/flags.js';
 import { formatTable } from '../../cli/output.js';
 import { registryAuthOf } from '../../cli/registry-auth.js';
 import type { WaitOptions } from '../../cli/stack/wait.js';
@@ -36,7 +36,7 @@ export async function runImport(flags: ImportFlags): Promise<void> {
   const { cutover, exclusive = [] } = flags;
   const named = cutover === true ? undefined : cutover;
   const timeoutMs = parseWaitTimeout(flags.waitTimeout);
-  const here = clientOf(flags);
+  const here = createAgentClient(flags);
   const docker = dockerClientOf(flags.from, here);
   const source = await readSource(docker);
   const target = { ...(await readInventory(here)), pins: await readPins(here) };

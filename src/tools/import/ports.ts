@@ -26,7 +26,7 @@ export async function waitPorts(
   name: string,
   ports: PortsJson,
   wait: WaitOptions,
-  judge: Judge,
+  evaluate: Judge,
 ): Promise<void> {
   const keys = ingressPorts(ports).map((one) => `${one.Protocol}/${one.PublishedPort}`);
   const isOwn = ({ serviceName }: ServicePort) => serviceName === name;
@@ -36,7 +36,7 @@ export async function waitPorts(
     if (typeof status === 'string') return `${Hostname}: ${status}`;
     for (const problem of status.problems.filter(isOwn)) {
       const { message } = problem;
-      const verdict = judge(problem, Hostname);
+      const verdict = evaluate(problem, Hostname);
       if (verdict === 'refuse') throw specError(Hostname, message);
       if (verdict === 'wait') return `${Hostname}: ${message}`;
     }

@@ -10,7 +10,7 @@ import { changeService } from './change-service.js';
 import { hasFailed, type Inventory } from './core/inventory.js';
 import { areTied } from './core/moves.js';
 import type { ServiceMove } from './core/plan.js';
-import { isHeldByDocker, judgeTasks, replicasOf, whyCrowded } from './core/readiness.js';
+import { evaluateTasks, isHeldByDocker, replicasOf, whyCrowded } from './core/readiness.js';
 import { rehearsal, staged, withoutRehearsal } from './core/staging.js';
 import { ingressPorts, waitPorts } from './ports.js';
 
@@ -97,7 +97,7 @@ async function waitTasks(
   const startedMs = performance.now();
   const tasks = await poll({ ...wait, print: () => {} }, async () => {
     const tasks = await read();
-    const { isReady, refusal } = judgeTasks(spec, tasks, earlier, mustRun);
+    const { isReady, refusal } = evaluateTasks(spec, tasks, earlier, mustRun);
     if (refusal !== undefined) throw specError('', refusal);
     if (isReady) return { text: '', result: tasks };
     const isUnplaced = tasks.length === 0 && replicasOf(spec.Mode) === undefined;

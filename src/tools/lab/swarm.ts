@@ -45,13 +45,13 @@ export async function formSwarm(
     );
   const isInactive = (node: LabNode) => states[nodes.indexOf(node)] === 'inactive';
   if (nodes.every(isInactive)) {
-    await clientOf(first, signal).call('POST', '/swarm/init', {
+    await createNodeClient(first, signal).call('POST', '/swarm/init', {
       ListenAddr: `0.0.0.0:${CONTROL_PORT}`,
       AdvertiseAddr: first.address,
     });
   }
   const manager = await anyManager(nodes);
-  const client = clientOf(manager, signal);
+  const client = createNodeClient(manager, signal);
   const { Worker, Manager } = (await client.get('/swarm')).JoinTokens;
   const managerNodes = nodes.slice(0, managers ?? 1);
   const newcomers = nodes.filter((node) => node !== manager && isInactive(node));
@@ -65,7 +65,7 @@ export async function formSwarm(
   if (managers !== undefined) await promote(client, managerNodes, signal);
 }
 
-function clientOf(node: LabNode, signal: AbortSignal | undefined): AgentClient {
+function createNodeClient(node: LabNode, signal: AbortSignal | undefined): AgentClient {
   return new AgentClient(node.socket, REQUEST_TIMEOUT_MS, signal);
 }
 
@@ -88,7 +88,7 @@ async function settledState(node: LabNode, signal: AbortSignal | undefined): Pro
 
 async function join(node: LabNode, manager: LabNode, token: string, signal?: AbortSignal) {
   try {
-    await clientOf(node, signal).call('POST', '/swarm/join', {
+    await createNodeClient(node, signal).call('POST', '/swarm/join', {
       RemoteAddrs: [`${manager.address}:${CONTROL_PORT}`],
       JoinToken: token,
       AdvertiseAddr: node.address,

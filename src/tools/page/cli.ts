@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { formatHostPort, parseHostPort } from '../../base/host-port.js';
 import type { ShoalCommand } from '../../cli/command-tree.js';
 import { toolFailed, usage } from '../../cli/error.js';
-import { clientOf, type SocketFlags } from '../../cli/flags.js';
+import { createAgentClient, type SocketFlags } from '../../cli/flags.js';
 
 const CONNECTIONS_MAX = 64;
 const TIMEOUT_MS = 15_000;
@@ -18,7 +18,7 @@ async function serve(flags: UiFlags): Promise<void> {
   if (listen === undefined)
     throw usage(`--listen must be a port or ADDRESS:PORT, not '${flags.listen}'`);
   const { servePage, VIEW_PATH } = await import('./index.js');
-  const client = clientOf(flags, TIMEOUT_MS);
+  const client = createAgentClient(flags, TIMEOUT_MS);
   const path =
     flags.node === undefined
       ? VIEW_PATH

@@ -125,7 +125,7 @@ async function buildIn(engine: LocalEngine, architecture: string, input: string)
   const read = async (output: AsyncIterable<Buffer>) => {
     archive = await readBounded(output, PACKAGE_BYTES_MAX).catch(() => archive);
   };
-  // An old image has an old Node, but still serves when the registry is away.
+  // An old image has an old Node, but still serves when the registry is unreachable.
   await engine.run(['pull', BUILDER_IMAGE], { timeoutMs: STEP_MS_MAX });
   const run = ['run', '--rm', '-i', '--log-driver=none', BUILDER_IMAGE];
   const args = [...run, 'node', '--input-type=module', '-', architecture, 'container'];

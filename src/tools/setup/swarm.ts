@@ -228,12 +228,13 @@ async function findSelected(
     const { role } = await client.call('GET', '/shoal/v1/status');
     if (role === 'manager') return client;
   } catch (error) {
-    const isAway = error instanceof CliError && error.code === 'CLI_UNREACHABLE';
+    const isUnreachable = error instanceof CliError && error.code === 'CLI_UNREACHABLE';
     const mayBeSwarm =
       endpoint.kind === 'tcp' || (address === SOCKET_DEFAULT && existsSync(address));
-    if (isOwn || !(error instanceof CliError) || (isAway && mayBeSwarm)) return explain(error);
+    if (isOwn || !(error instanceof CliError) || (isUnreachable && mayBeSwarm))
+      return explain(error);
     // A socket that cannot be identified may lead to another swarm than the remembered one.
-    const isAmbiguous = isAway && endpoint.kind === 'unix' && readKnownSwarms().length > 0;
+    const isAmbiguous = isUnreachable && endpoint.kind === 'unix' && readKnownSwarms().length > 0;
     if (isAmbiguous && (await identifySocket(endpoint.path)) === 'unknown') return explain(error);
   }
   if (isOwn) throw suggestNewSwarm(`the agent at ${address} is no manager of a swarm`);

@@ -75,7 +75,7 @@ t.test('suspects an engine whose events have ended', async (t) => {
   t.teardown(() => runtimes.close());
   await until(() => fake.hasSubscriber);
   await fake.stop();
-  await until(() => suspicions.calls.length > 0 && engine.isAway);
+  await until(() => suspicions.calls.length > 0 && engine.isUnreachable);
   t.equal(suspicions.calls.length, 1);
 });
 

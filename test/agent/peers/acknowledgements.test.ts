@@ -40,7 +40,7 @@ class Node {
         isSubscribed: (topic) => this.topics.has(topic),
         mayReceive: (_topic, member) => member !== 'elsewhere',
         sync: (owner) => this.synced.push(owner),
-        hurry: () => {},
+        expedite: () => {},
       },
       rounds: {
         takesRounds: (member) => member === 'a' || member.startsWith('new'),
@@ -181,14 +181,14 @@ t.test('requests only those records that gossip does not deliver', async (t) => 
 });
 
 t.test('only drains wait for a node whose agent restarts', async (t) => {
-  let isAway = true;
-  const node = new Node(t, async (_, facts) => (isAway ? [] : facts));
+  let isUnreachable = true;
+  const node = new Node(t, async (_, facts) => (isUnreachable ? [] : facts));
   node.acknowledgements.setMembers([], ['b']);
   t.equal(await node.drain(200), false);
   const freed = node.drain(10_000);
-  isAway = false;
+  isUnreachable = false;
   t.equal(await freed, true);
-  isAway = true;
+  isUnreachable = true;
   node.set('a', 3);
   t.equal(await node.acknowledgements.published(['net'], 5000), true);
 });

@@ -1,7 +1,7 @@
 import t from 'tap';
 import {
   type CountedTask,
-  parseProcessorTime,
+  parseCpuTime,
   parseTraffic,
   readCounters,
 } from '../../../src/agent/tasks/usage-counters.js';
@@ -65,7 +65,7 @@ t.test('the sampler reads only when asked, and callers share a sample', async (t
 
 t.test("the kernel's files are parsed", async (t) => {
   const stat = 'cpu  1 2 3 1000 500 4 5 600 0 0\ncpu0 1\ncpu1 1\nintr 5\n';
-  t.strictSame(parseProcessorTime(stat), { cpuCount: 2, cpuMs: 150 });
+  t.strictSame(parseCpuTime(stat), { cpuCount: 2, cpuMs: 150 });
   const row = (name: string, rx: number, tx: number) => `${name}: ${rx} 1 0 0 0 0 0 0 ${tx} 1 0\n`;
   const dev = `Inter-| Receive\n face |bytes\n${row('  lo', 9, 9)}${row('eth0', 1, 2)}${row('eth1', 10, 20)}`;
   t.strictSame(

@@ -1,8 +1,8 @@
 /** Performs steps on a site as its operator would: repeats what has failed, and follows the remedies of `status`. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Finished } from '../../e2e/support/process.js';
+import type { CheckerName, Observations, Period } from './checkers.js';
 import { type Fault, findFault } from './faults.js';
-import type { JudgeName, Observations, Period } from './judges.js';
 import type { RunLogs } from './logs.js';
 import { GATEWAYS, type Host, PROBES, type Probe } from './names.js';
 import type { Observers, Placement } from './observers.js';
@@ -54,11 +54,11 @@ const SERVICES_OF_PROBE: Record<Probe, RegExp> = {
 
 /** The run cannot go on. */
 export class Stuck extends Error {
-  readonly judge: JudgeName;
+  readonly checker: CheckerName;
 
-  constructor(judge: JudgeName, message: string) {
+  constructor(checker: CheckerName, message: string) {
     super(message);
-    this.judge = judge;
+    this.checker = checker;
   }
 }
 
@@ -335,7 +335,10 @@ export class Driver {
     const forbidden = listForbidden(context);
     const line = forbidden[this.#serial % forbidden.length] ?? '';
     if ((await this.#run(line, true)).code === 0)
-      this.#seen.findings.push({ judge: 'isolation', text: `a role has exceeded itself: ${line}` });
+      this.#seen.findings.push({
+        checker: 'isolation',
+        text: `a role has exceeded itself: ${line}`,
+      });
   }
 
   /** Runs the first fitting command of a failure's remedy. */

@@ -1,4 +1,4 @@
-/** The judge of recovery compares the hosts of the empty swarm before and after a run, by asking their kernels. */
+/** The checker of recovery compares the hosts of the empty swarm before and after a run, by asking their kernels. */
 import { HOSTS, LIST_PROCESSES } from './names.js';
 import type { Site } from './site.js';
 

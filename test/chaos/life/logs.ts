@@ -1,7 +1,7 @@
 /** Writes what is needed to find the cause of a failure without repeating the run. */
 import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { formatTime, type Observations } from './judges.js';
+import { formatTime, type Observations } from './checkers.js';
 import { HOSTS } from './names.js';
 import type { Site } from './site.js';
 

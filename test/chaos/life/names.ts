@@ -26,7 +26,7 @@ export const SHOP = 'shop.example.org';
 export const BLOG = 'blog.example.org';
 export const REGISTRY = 'images.example.org:5000';
 export const UDP_PORT = 7000;
-/** Tasks send one line to this port of the laptop when they have something to tell the judges. */
+/** Tasks send one line to this port of the laptop when they have something to tell the checkers. */
 export const REPORT_PORT = 7001;
 /** Only encrypted networks and TLS carry this text. */
 export const SECRET_TEXT = 'for-the-shop-only';

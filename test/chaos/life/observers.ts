@@ -7,7 +7,7 @@ import { text as readText } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import type { Teardown } from '../../e2e/support/process.js';
-import { hasFailed, type Observations } from './judges.js';
+import { hasFailed, type Observations } from './checkers.js';
 import type { RunLogs } from './logs.js';
 import { FLOATING, HOSTS, type Host, MANAGERS, PROBES, SECRET_TEXT, SHOP } from './names.js';
 import type { Site } from './site.js';
@@ -233,4 +233,7 @@ export class Observers {
   }
 }
 
-const LEAK = { judge: 'isolation', text: 'text of an encrypted network was on the wire' } as const;
+const LEAK = {
+  checker: 'isolation',
+  text: 'text of an encrypted network was on the wire',
+} as const;

@@ -1,12 +1,12 @@
-/** One run: boots a site, sets up the swarm, performs steps until a judge objects, and removes everything. */
+/** One run: boots a site, sets up the swarm, performs steps until a checker objects, and removes everything. */
 import type { EventEmitter } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { quoteWords } from '../../../src/base/shell-words.js';
 import type { Teardown } from '../../e2e/support/process.js';
 import { progress } from '../../support/command-line.js';
 import { packReleased } from '../released.js';
+import { checkInvariants, type Finding, formatTime, hasFailed, Observations } from './checkers.js';
 import { awaitAll, Driver, Stuck } from './driver.js';
-import { type Finding, formatTime, hasFailed, judgeAll, Observations } from './judges.js';
 import { countRunning, type Inventory, listLeftovers, takeInventory } from './leftovers.js';
 import { RunLogs } from './logs.js';
 import { Observers } from './observers.js';
@@ -15,7 +15,7 @@ import { formatStep, listPairs, type Step } from './plan.js';
 import { PROXY_IMAGE, Site } from './site.js';
 
 const LEFTOVERS_MS_MAX = 120_000;
-const JUDGE_EVERY_MS = 5_000;
+const CHECK_EVERY_MS = 5_000;
 
 export interface RunOptions {
   readonly isVerbose: boolean;
@@ -111,15 +111,15 @@ async function awaitNone(
     const leftovers = await list();
     if (leftovers.length === 0) return;
     if (Date.now() < endMs) continue;
-    seen.findings.push({ judge: 'recovery', text: `left over: ${leftovers.join('; ')}` });
+    seen.findings.push({ checker: 'recovery', text: `left over: ${leftovers.join('; ')}` });
     return;
   }
 }
 
-/** A step may hang for minutes after a judge has objected, and the hosts' state is worth most at that moment. */
+/** A step may hang for minutes after a checker has objected, and the hosts' state is worth most at that moment. */
 async function untilFinding(mustStop: () => boolean, step: Promise<void>): Promise<void> {
   const ended = step.then(() => true);
-  while (!(await Promise.race([ended, delay(JUDGE_EVERY_MS)])) && !mustStop());
+  while (!(await Promise.race([ended, delay(CHECK_EVERY_MS)])) && !mustStop());
 }
 
 export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunResult> {
@@ -139,9 +139,10 @@ export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunRes
     const steps: Step[] = [];
     let step = nextStep(0, 0);
     let setUpLines = 0;
-    const mustStop = () => !options.keepsGoing && judgeAll(seen).length > 0;
+    const mustStop = () => !options.keepsGoing && checkInvariants(seen).length > 0;
     const known = new Set<string>();
-    const takeNew = () => judgeAll(seen).filter(({ text }) => !known.has(text) && known.add(text));
+    const takeNew = () =>
+      checkInvariants(seen).filter(({ text }) => !known.has(text) && known.add(text));
     try {
       const isOld = step?.operation === 'upgrade';
       if (isOld) seen.routedAtMs = Number.POSITIVE_INFINITY;
@@ -166,11 +167,11 @@ export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunRes
       if (!mustStop()) await checkLeftovers(site, driver, seen, inventory);
     } catch (error) {
       if (!(error instanceof Stuck)) throw error;
-      seen.findings.push({ judge: error.judge, text: error.message });
+      seen.findings.push({ checker: error.checker, text: error.message });
     }
-    const findings = judgeAll(seen);
+    const findings = checkInvariants(seen);
     driver.abandon();
-    for (const { judge, text } of findings) logs.add('steps', `${judge}: ${text}`);
+    for (const { checker, text } of findings) logs.add('steps', `${checker}: ${text}`);
     hasPassed = findings.length === 0;
     const { requests } = seen;
     const script = driver.script.slice(setUpLines);

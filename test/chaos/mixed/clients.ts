@@ -14,8 +14,8 @@ const OUTSIDE_CIDR = '10.213.255.1/16';
 /** The ports and names of this many removed services are still asked. */
 const REMOVED_MAX = 2;
 
-type Way = 'port' | 'name' | 'vip' | 'task';
-type Question = Request & { readonly way: Way };
+type FlowKind = 'port' | 'name' | 'vip' | 'task';
+type Question = Request & { readonly way: FlowKind };
 
 /**
  * Whether another service than the one asked for has answered. The VIP of a removed service may be given to another,
@@ -119,7 +119,7 @@ export class Clients {
 
   #questions(client: Client, service: Service, tasks: readonly string[]): Question[] {
     const { name, port, network } = service;
-    const ask = (way: Way, host: string, ...protocols: Request['protocol'][]) =>
+    const ask = (way: FlowKind, host: string, ...protocols: Request['protocol'][]) =>
       protocols.map((protocol) => ({
         service: name,
         way,

@@ -1,4 +1,4 @@
-/** A developer deploys versions of the README's site under load. The judges see only answers and what commands print. */
+/** A developer deploys versions of the README's site under load. The checkers see only answers and what commands print. */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';

@@ -38,7 +38,7 @@ interface Events {
   readonly crashMs?: number;
 }
 
-/** Stops a client and judges its report. */
+/** Stops a client and checks its report. */
 type Stop = (events: Events) => Promise<CaseResult>;
 export type Start = (load: Load) => Promise<Stop>;
 

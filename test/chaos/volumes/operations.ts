@@ -57,10 +57,10 @@ export const OPERATIONS = {
   },
   async 'swap-volume'(site, prng) {
     const source = `next${prng.nextBelow(1e9)}`;
-    site.judge.freshVolumes.add(`shop_${source}`);
+    site.checker.freshVolumes.add(`shop_${source}`);
     await site.deploy('', { ...site.file, source });
     const hasNewVolume = async () =>
-      (await site.judge.listServers()).some(({ volume }) => volume === `shop_${source}`);
+      (await site.checker.listServers()).some(({ volume }) => volume === `shop_${source}`);
     await until('a server runs on the new volume', PATIENCE_MS, hasNewVolume);
     if (prng.chance(0.5)) await site.shoal(`service rollback --detach ${site.service}`);
     else await site.deploy();

@@ -15,10 +15,10 @@ const findWait = async (site: Site) =>
     ({ code, object }) => code === 'volume_waiting' && object.name === site.service,
   );
 
-/** Resolves when the replica waits for that reason, or the judge has found a fault. */
+/** Resolves when the replica waits for that reason, or the checker has found a fault. */
 export async function untilWaits(site: Site, reason: RegExp): Promise<void> {
   const isWaiting = async () =>
-    site.judge.faults.size > 0 || reason.test((await findWait(site))?.summary ?? '');
+    site.checker.faults.size > 0 || reason.test((await findWait(site))?.summary ?? '');
   await until(`${site.service} waits: ${reason}`, PATIENCE_MS, isWaiting);
 }
 
@@ -42,18 +42,18 @@ async function follow(site: Site, { summary, evidence, remedy }: Problem, backup
 }
 
 /**
- * Resolves when the swarm's only task acknowledges rows, or the judge has found a fault.
+ * Resolves when the swarm's only task acknowledges rows, or the checker has found a fault.
  *
  * @param backup An archive that has all rows.
  */
 export async function settle(site: Site, backup?: string): Promise<void> {
-  const { judge } = site;
-  let count = judge.acknowledged.length;
+  const { checker } = site;
+  let count = checker.acknowledged.length;
   let seen = '';
   const isSettled = async () => {
-    if (judge.faults.size > 0) return true;
-    const hasWritten = judge.acknowledged.length > count + 1;
-    if (hasWritten) count = judge.acknowledged.length;
+    if (checker.faults.size > 0) return true;
+    const hasWritten = checker.acknowledged.length > count + 1;
+    if (hasWritten) count = checker.acknowledged.length;
     if (hasWritten && (await isLastServerWanted(site))) return true;
     const problem = await findWait(site);
     if (problem === undefined) return false;
@@ -74,13 +74,13 @@ interface TaskJson {
   readonly Status: { readonly State: string; readonly ContainerStatus?: { ContainerID: string } };
 }
 
-async function isLastServerWanted({ socket, judge, service }: Site): Promise<boolean> {
+async function isLastServerWanted({ socket, checker, service }: Site): Promise<boolean> {
   const tasks = bodyOf<TaskJson[]>(await call(socket, 'GET', '/tasks')) ?? [];
   const [task, other] = tasks.filter(({ DesiredState }) => /running|ready/.test(DesiredState));
   return (
     other === undefined &&
     task?.Status.State === 'running' &&
-    judge.last?.service === service &&
-    task.Status.ContainerStatus?.ContainerID === judge.last.id
+    checker.last?.service === service &&
+    task.Status.ContainerStatus?.ContainerID === checker.last.id
   );
 }

@@ -21,7 +21,7 @@ import { progress } from '../../support/command-line.js';
 import type { TestEngine } from '../../support/engine.js';
 import { TEST_IMAGE } from '../../support/image.js';
 import { until } from '../../support/until.js';
-import { Judge } from './judge.js';
+import { Checker } from './checker.js';
 
 export const MANAGER = 'node1';
 export const WORKERS = ['node2', 'node3'] as const;
@@ -89,7 +89,7 @@ function readNetwork(pid: number): string | undefined {
 }
 
 export class Site {
-  readonly judge: Judge;
+  readonly checker: Checker;
   file: StackFile = { name: 'db', source: 'data', hasLogs: false };
   readonly #lab: Lab;
   readonly #engines: ReadonlyMap<string, TestEngine>;
@@ -105,7 +105,7 @@ export class Site {
     this.#lab = lab;
     this.#engines = engines;
     this.#ending = ending;
-    this.judge = new Judge(engines, `${POSTGRES}/psql`);
+    this.checker = new Checker(engines, `${POSTGRES}/psql`);
   }
 
   get service(): string {
@@ -114,7 +114,7 @@ export class Site {
 
   /** The node that has acknowledged the last row. */
   get home(): string {
-    return this.judge.last?.node ?? WORKERS[0];
+    return this.checker.last?.node ?? WORKERS[0];
   }
 
   get away(): string {
@@ -171,7 +171,7 @@ export class Site {
   async scale(replicas: 0 | 1): Promise<void> {
     await this.shoal(`service scale --detach ${this.service}=${replicas}`);
     if (replicas === 1) return;
-    const isStopped = async () => (await this.judge.listServers()).length === 0;
+    const isStopped = async () => (await this.checker.listServers()).length === 0;
     await until('no server runs', PATIENCE_MS, isStopped);
   }
 
@@ -233,7 +233,9 @@ export class Site {
   /** Besides the servers, an engine has the containers that hold their networks. */
   async #listContainers(node: string, isAll: boolean): Promise<string[]> {
     if (isAll) return (await this.docker(node, 'ps --quiet')).stdout.split('\n').filter(Boolean);
-    return (await this.judge.listServers()).filter((one) => one.node === node).map(({ id }) => id);
+    return (await this.checker.listServers())
+      .filter((one) => one.node === node)
+      .map(({ id }) => id);
   }
 
   #listDataProcesses(node: string): number[] {

@@ -61,7 +61,7 @@ class World {
       },
       propose: (dedupe) => this.#propose('me', dedupe),
       methods: methods('me'),
-      clientOf: (place) => this.#pair(place.nodeId).client,
+      createAgentClient: (place) => this.#pair(place.nodeId).client,
       waitApplied: async (index) => {
         await until(`${index} is applied`, FORWARD_WAIT, () => this.appliedIndex >= index);
       },

@@ -83,10 +83,10 @@ for (const [seed, backend] of ['nft', 'legacy'].entries())
       const spared = firewall.includes(pending[0] ?? '') ? rules : firewall;
       const damage = pending.filter((one) => !spared.includes(one)).slice(0, 4);
       for (const one of damage) pending.splice(pending.indexOf(one), 1);
-      const isAway = round % 3 === 2;
-      if (isAway) await agent.kill();
+      const isUnreachable = round % 3 === 2;
+      if (isUnreachable) await agent.kill();
       inside(host.name, 'sh', '-c', `exec 2>/dev/null; ${damage.join('; ')}; true`);
-      if (isAway) agent = await startAgent();
+      if (isUnreachable) agent = await startAgent();
       t.equal(await settled(snapshot, wanted), wanted, damage.join('; '));
     }
     t.strictSame(echoesAt(server), ['0', '0'], 'the host has never been a router');

@@ -38,10 +38,10 @@ t.test('a response is judged by what the site has served before', async (t) => {
 });
 
 t.test('without heuristics a maintenance page is healthy, and a crash is not', async (t) => {
-  const judge = (hasHeuristics: boolean) =>
+  const evaluate = (hasHeuristics: boolean) =>
     [503, 403, 502].map((status) => visit(`a / 200, a / ${status}`, hasHeuristics));
-  t.strictSame(judge(true), ['error', 'rejected', 'error']);
-  t.strictSame(judge(false), ['answered', 'answered', 'error']);
+  t.strictSame(evaluate(true), ['error', 'rejected', 'error']);
+  t.strictSame(evaluate(false), ['answered', 'answered', 'error']);
 });
 
 t.test('a run of redirects is probed, and fails only if it is a loop', async (t) => {

@@ -198,7 +198,7 @@ t.test('an absent agent names the services that drop new clients meanwhile', asy
     answer: 'not_asked',
     report: undefined,
     isForwarding: true,
-    awaySinceMs: ago(60),
+    unreachableSinceMs: ago(60),
   } as const;
   const find = (labels: Labels) =>
     findProblems(

@@ -215,7 +215,7 @@ t.test('only a patient wait depends on a silent member', async (t) => {
   driven.wait(1, 'x');
   driven.answer(1, 'x');
   t.strictSame(driven.step({ kind: 'silent', ids: ['b'] }), ['1 done without b']);
-  const wait = { kind: 'wait', id: 2, facts: ['y'], forMs: 5000, isPatient: true } as const;
+  const wait = { kind: 'wait', id: 2, facts: ['y'], forMs: 5000, waitsForSilent: true } as const;
   t.strictSame(driven.step(wait), ['3: a? y'], 'does not ask it');
   t.strictSame(driven.answer(3, 'y'), []);
   t.strictSame(driven.step({ kind: 'silent', ids: [] }), ['4: b? y']);

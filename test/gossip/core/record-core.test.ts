@@ -95,7 +95,7 @@ t.test('a write and its question share one round, also if the node is slow to as
   const a = settled();
   a.give({ kind: 'publish', topic: NET, key: 'k', value: Buffer.from('v') });
   a.nowMs += 500;
-  a.give({ kind: 'hurry', topic: NET });
+  a.give({ kind: 'expedite', topic: NET });
   a.give({ kind: 'ask', requests: [{ request: 1, member: 'b', facts: ['fact'] }] });
   const sent = a
     .take('sends')

@@ -2,7 +2,7 @@ import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'no
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
-import { TaskFolders } from '../../../src/runtime/host/io/task-folders.js';
+import { TaskDirectories } from '../../../src/runtime/host/io/task-directories.js';
 import { openHostRuntime, type Runtime } from '../../../src/runtime/index.js';
 import { newTaskId } from '../../conformance/runtime.js';
 import { scratch } from '../../e2e/support/lab.js';
@@ -40,7 +40,7 @@ async function startAttempt(
     await runtime.start(id);
   };
   await start();
-  const listFolders = () => new TaskFolders(dataDir).open();
+  const listFolders = () => new TaskDirectories(dataDir).open();
   return {
     ...{ dataDir, shared, start, listFolders, disk: join(dataDir, 'tasks', id) },
     list: () => runtime.list(),

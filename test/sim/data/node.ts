@@ -9,8 +9,8 @@ import type { ActionOutcome, TaskAction, TaskInput } from '../../../src/runtime/
 import { WORKER_CONFIG } from '../../../src/runtime/io/worker.js';
 import { SimNode } from '../cluster/node.js';
 import type { ClusterWorld } from '../cluster/world.js';
+import type { Checker } from './checker.js';
 import { type Host, volumeOf } from './host.js';
-import type { Judge } from './judge.js';
 
 const TICK_MS = 250;
 
@@ -19,7 +19,7 @@ export class DataNode extends SimNode {
   readonly host: Host;
   readonly volumes: LocalVolumes;
   readonly #world: ClusterWorld;
-  readonly #judge: Judge;
+  readonly #checker: Checker;
   readonly #onReport: () => void;
   /** The assignments and the statuses are on the disk. */
   #tasks: readonly TaskObject[] = [];
@@ -30,14 +30,14 @@ export class DataNode extends SimNode {
 
   constructor(
     world: ClusterWorld,
-    judge: Judge,
+    checker: Checker,
     host: Host,
     parts: ConstructorParameters<typeof SimNode>,
   ) {
     super(...parts);
     this.host = host;
     this.#world = world;
-    this.#judge = judge;
+    this.#checker = checker;
     this.#onReport = () => parts[4].onReport(this);
     this.volumes = host.openVolumes((name) =>
       this.#tasks
@@ -188,7 +188,7 @@ export class DataNode extends SimNode {
       case 'start':
         if (container === undefined) return { kind: 'failed', error: 'no container', isGone: true };
         container.state = 'running';
-        this.#judge.onStart(this.host, container);
+        this.#checker.onStart(this.host, container);
         return { kind: 'started', containerId: id, pid: 1, health: 'none' };
       case 'stop':
         this.kill(id);

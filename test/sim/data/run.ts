@@ -12,8 +12,8 @@ import { nodeOf } from '../../control/orchestrate/objects.js';
 import { conditionsOf } from '../cluster/run.js';
 import type { ClusterStore } from '../cluster/store.js';
 import { ClusterWorld } from '../cluster/world.js';
+import { Checker, nameReplica } from './checker.js';
 import { Host, volumeOf } from './host.js';
-import { Judge, nameReplica } from './judge.js';
 import { DataNode } from './node.js';
 import { User } from './user.js';
 
@@ -31,12 +31,12 @@ const SLICE_MS = 50;
 export async function runDataSeed(seed: number, level: number, trace?: (line: string) => void) {
   const run = new DataRun(seed, trace);
   await run.play(level);
-  const { failure, counts } = run.judge;
+  const { failure, counts } = run.checker;
   return { failure, counts };
 }
 
 class DataRun {
-  readonly judge: Judge;
+  readonly checker: Checker;
   readonly #world: ClusterWorld;
   readonly #user: User;
   readonly #hosts = ['h1', 'h2', 'h3'].map((name) => new Host(name));
@@ -49,12 +49,13 @@ class DataRun {
       orchestrator: Orchestrator,
       conditions: conditionsOf(seed),
       trace,
-      createNode: (...parts) => new DataNode(this.#world, this.judge, this.#joining as Host, parts),
+      createNode: (...parts) =>
+        new DataNode(this.#world, this.checker, this.#joining as Host, parts),
     });
     // The rules of that checker do not hold across the restore of a snapshot.
     this.#world.checker.onChanges = () => {};
-    this.judge = new Judge((line) => this.#world.trace(line));
-    this.#user = new User(this.#world, this.judge);
+    this.checker = new Checker((line) => this.#world.trace(line));
+    this.#user = new User(this.#world, this.checker);
   }
 
   async play(level: number): Promise<void> {
@@ -74,21 +75,21 @@ class DataRun {
     this.#repeat(3_000, () => {
       for (const host of this.#hosts)
         for (const one of host.containers.values())
-          if (one.state === 'running') this.judge.write(host, one);
+          if (one.state === 'running') this.checker.write(host, one);
     });
-    this.judge.followsSpecs = level >= INTENT_LEVEL;
+    this.checker.followsSpecs = level >= INTENT_LEVEL;
     const operations = Object.entries({
       ...this.#operations(),
       ...(level >= INTENT_LEVEL && this.#deployments()),
     });
-    for (let i = 0; i < OPERATIONS && this.judge.failure === undefined; i++) {
+    for (let i = 0; i < OPERATIONS && this.checker.failure === undefined; i++) {
       const [name, operate] = this.#pick(operations);
       world.trace(`- ${name}`);
-      this.judge.count(name);
+      this.checker.count(name);
       await this.#finish(operate());
       await this.#pass(prng.nextBelow(prng.chance(0.3) ? 500 : 12_000));
     }
-    if (this.judge.failure === undefined) await this.#heal();
+    if (this.checker.failure === undefined) await this.#heal();
     for (const node of this.#nodes()) node.uninstall();
   }
 
@@ -141,7 +142,7 @@ class DataRun {
         );
         if (tasks.length === 0 || claims.some(({ version }) => !version)) return;
         this.#snapshot = world.store.copy();
-        this.judge.onSaved();
+        this.checker.onSaved();
       },
       restore: () => this.#restore(),
       reinstall: () => {
@@ -213,7 +214,7 @@ class DataRun {
         world.commit(() => {
           const [id, other] = [this.#find(SHARER)?.id, this.#find(name)?.id];
           if (id === undefined || other === undefined) return [];
-          this.judge.onSameFile(id, other);
+          this.checker.onSameFile(id, other);
           return [{ kind: 'service_share', id, services: [name] }];
         });
       },
@@ -225,7 +226,7 @@ class DataRun {
 
   #restore(): void {
     if (this.#snapshot === undefined) return;
-    this.judge.onRestored(this.#nodes().flatMap((node) => node.listTasks()));
+    this.checker.onRestored(this.#nodes().flatMap((node) => node.listTasks()));
     this.#world.restore(this.#snapshot);
     for (const node of this.#nodes())
       if (this.#world.store.node(node.id) === undefined) {
@@ -248,7 +249,7 @@ class DataRun {
       if (this.#findWaiting().length === 0) return;
       await this.#finish(this.#followRemedies());
     }
-    this.judge.fail(`no way out: ${this.#findWaiting()}`);
+    this.checker.fail(`no way out: ${this.#findWaiting()}`);
   }
 
   #findWaiting(): string[] {
@@ -266,7 +267,7 @@ class DataRun {
       const isUp = this.#isUp(task);
       if (!['ready', 'running'].includes(desiredState) || (isUp && !status.error)) continue;
       const reason = (isUp && status.data?.wait?.reason) || 'node';
-      this.judge.count(`wait: ${reason}`);
+      this.checker.count(`wait: ${reason}`);
       const volume = volumeOf(task) ?? '';
       const nodes = this.#nodes().toSorted(
         (a, b) => Number(b.id === task.nodeId) - Number(a.id === task.nodeId),
@@ -278,7 +279,7 @@ class DataRun {
         continue;
       }
       const newest = nodes.find(({ host }) =>
-        this.judge.hasLastRow(nameReplica(task), volume, host.copies.get(volume)),
+        this.checker.hasLastRow(nameReplica(task), volume, host.copies.get(volume)),
       );
       await this.#user.pin(nameReplica(task), (newest ?? nodes[0])?.id ?? '');
     }
@@ -314,8 +315,8 @@ class DataRun {
 
   #deploy(name: string, spec = this.#createSpec(name)): void {
     const id = `${name}${this.#ids++}x`.padEnd(25, '0') as ServiceId;
-    if (this.judge.followsSpecs && !this.#find(name))
-      this.judge.onCreated(
+    if (this.checker.followsSpecs && !this.#find(name))
+      this.checker.onCreated(
         name,
         this.#hosts.flatMap((host) => host.listCopies()),
       );

@@ -11,8 +11,8 @@ import type { ServiceSpec } from '../../../src/model/service-model.js';
 import type { NodeId, ServiceId } from '../../../src/model/swarm-model.js';
 import type { SwarmVolumes } from '../../../src/model/volumes.js';
 import type { ClusterWorld } from '../cluster/world.js';
+import type { Checker } from './checker.js';
 import { volumeOf } from './host.js';
-import type { Judge } from './judge.js';
 import type { DataNode } from './node.js';
 
 const refuse = (message: string) => new ApiError({ code: 'API_CONFLICT' }, message);
@@ -24,7 +24,7 @@ RemoteVolume.prototype.copyTo = (target, { digest }, options) =>
 /** Runs the product's `shoal volume` commands and its handover against the simulated swarm. */
 export class User {
   readonly #world: ClusterWorld;
-  readonly #judge: Judge;
+  readonly #checker: Checker;
   readonly #handover = new Handover(async (id, volume, request) =>
     (await this.#reach(id)).volumes.mark(volume, request),
   );
@@ -45,9 +45,9 @@ export class User {
     changePins: (changes: PinChange[]) => this.#changePins(changes),
   } as never;
 
-  constructor(world: ClusterWorld, judge: Judge) {
+  constructor(world: ClusterWorld, checker: Checker) {
     this.#world = world;
-    this.#judge = judge;
+    this.#checker = checker;
   }
 
   supersede(): Promise<void> {
@@ -90,7 +90,7 @@ export class User {
     try {
       await command(await this.#survey());
       this.#world.trace(`done: ${line}`);
-      this.#judge.count(`volume ${line.split(' ')[0]}`);
+      this.#checker.count(`volume ${line.split(' ')[0]}`);
     } catch (error) {
       if (!(error instanceof CliError || error instanceof ApiError)) throw error;
       this.#world.trace(`refused: ${line}: ${error.message}`);
@@ -131,7 +131,7 @@ export class User {
     await volumes.remove({ name, runtime: 'engine' });
     const after = this.#listServed();
     for (const replica of before.filter((one) => !after.includes(one)))
-      this.#judge.fail(
+      this.#checker.fail(
         `volume rm of ${name} on ${host.name} has deleted the last write of ${replica}`,
       );
     return {};
@@ -143,7 +143,7 @@ export class User {
     const copies = nodes.flatMap(({ host }) => [...host.copies.values()]);
     return surveyPins(this.#manager)
       .map(({ service, slot }) => `${service}.${slot}`)
-      .filter((replica) => copies.some((copy) => this.#judge.hasOwnLastRow(replica, copy)));
+      .filter((replica) => copies.some((copy) => this.#checker.hasOwnLastRow(replica, copy)));
   }
 
   #changePins(changes: readonly PinChange[]): Promise<void> {
@@ -167,7 +167,7 @@ export class User {
     const nodes = [...this.#world.nodes.values()] as DataNode[];
     const copies = nodes.flatMap(({ host }) => host.listCopies());
     for (const { name, isOpen } of volumes)
-      if (isOpen) this.#judge.onReset(`${service}.${slot}`, name, copies);
+      if (isOpen) this.#checker.onReset(`${service}.${slot}`, name, copies);
   }
 
   /** `volume pin` is the user's consent to the data that the node has. A move is none. */
@@ -179,12 +179,12 @@ export class User {
     )?.spec;
     const pin = store.pinsOf(service)?.pins.find((one) => one.slot === slot);
     const [volume = ''] = spec ? listData(spec, slot) : (pin?.data ?? []);
-    this.#judge.onChosen(`${service}.${slot}`, volume, chosen?.copies.get(volume));
+    this.#checker.onChosen(`${service}.${slot}`, volume, chosen?.copies.get(volume));
     for (const node of nodes.values() as Iterable<DataNode>)
       for (const task of node.listTasks()) {
         const isOnChosen = node.host === chosen && volumeOf(task) === volume;
         if (task.serviceName === service && task.slot === slot && !isOnChosen)
-          this.#judge.abandon(task.id);
+          this.#checker.abandon(task.id);
       }
   }
 }

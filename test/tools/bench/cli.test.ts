@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { CliError } from '../../../src/cli/error.js';
-import { judgeExpectation, parseExpectations } from '../../../src/tools/bench/cli/expect.js';
+import { evaluateExpectation, parseExpectations } from '../../../src/tools/bench/cli/expect.js';
 import { roundsOf } from '../../../src/tools/bench/cli/mesh.js';
 import { chooseNodes, type ListedNode } from '../../../src/tools/bench/cli/nodes.js';
 import { parseQuantity } from '../../../src/tools/bench/cli/quantities.js';
@@ -57,7 +57,7 @@ t.test('quantities', async (t) => {
 t.test('an expectation holds for every row, or fails', async (t) => {
   const rows = [rowOf('a', 'b', 5e9, 10e9), rowOf('b', 'a', 4e9)];
   const failures = (text: string) =>
-    parseExpectations(text, BENCHES.mesh).flatMap((one) => judgeExpectation(one, rows).failures);
+    parseExpectations(text, BENCHES.mesh).flatMap((one) => evaluateExpectation(one, rows).failures);
   t.strictSame(failures(' TCP1 >= 4Gbit , p99<=2ms,'), []);
   t.strictSame(failures('tcp1>=5Gbit'), ['b → a 4 Gbit/s']);
   t.strictSame(failures('p99<2ms'), ['a → b 2 ms', 'b → a 2 ms']);

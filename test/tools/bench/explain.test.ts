@@ -1,5 +1,5 @@
 import t from 'tap';
-import { judgeExpectation, parseExpectations } from '../../../src/tools/bench/cli/expect.js';
+import { evaluateExpectation, parseExpectations } from '../../../src/tools/bench/cli/expect.js';
 import { meshNotes } from '../../../src/tools/bench/cli/explain.js';
 import { Report } from '../../../src/tools/bench/cli/report.js';
 import type { Result, ResultRow } from '../../../src/tools/bench/cli/result.js';
@@ -159,7 +159,7 @@ t.test('an expectation against the earlier run checks each pair', async (t) => {
   const earlier = ['b', 'c'].map((to) => rowOf(to, { tcp1: 20e6, loss: 0 }));
   const now = [rowOf('b', { tcp1: 16e6, loss: 0 }), rowOf('c', { tcp1: 4e6, loss: 1 })];
   const failures = (text: string, rows = now) =>
-    judgeExpectation(parseExpectations(text, BENCHES.mesh)[0]!, rows, earlier).failures;
+    evaluateExpectation(parseExpectations(text, BENCHES.mesh)[0]!, rows, earlier).failures;
   t.strictSame(failures('tcp1 >= 20 % Of  Earlier'), []);
   t.strictSame(failures('tcp1>=90% of earlier'), [
     'a → c 4 Mbit/s (was 20 Mbit/s)',

@@ -4,7 +4,7 @@ import t from 'tap';
 import type { AgentClient } from '../../../src/cli/client/agent-client.js';
 import { CliError } from '../../../src/cli/error.js';
 import {
-  judgeAssertion,
+  evaluateAssertion,
   measureAssertion,
   parseAssertion,
 } from '../../../src/tools/faults/core/assertions.js';
@@ -117,7 +117,7 @@ t.test('measures and judges a recording', async (t) => {
     ['writes.failed == 0', 'not measured', false],
   ] as const)
     t.strictSame(
-      judgeAssertion(parseAssertion(assertion), measureAssertion(recording), recording.steps),
+      evaluateAssertion(parseAssertion(assertion), measureAssertion(recording), recording.steps),
       {
         assertion,
         measured,
@@ -138,7 +138,7 @@ t.test('an assertion about p99 of a few writes fails by the slowest', async (t) 
     node: '',
   }));
   t.has(
-    judgeAssertion(
+    evaluateAssertion(
       parseAssertion('writes.p99 < 1s'),
       measureAssertion({ ...recordingOf(''), writes }),
       [],

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import {
-  judgeAssertion,
+  evaluateAssertion,
   measureAssertion,
   parseAssertion,
 } from '../../../src/tools/faults/core/assertions.js';
@@ -32,7 +32,7 @@ t.test('a report says what healing waited for, by the clock of its plots', async
   const recording = recordingOf('x');
   const measurements = measureAssertion(recording);
   const verdicts = [
-    judgeAssertion(parseAssertion('healed within 400ms'), measurements, recording.steps),
+    evaluateAssertion(parseAssertion('healed within 400ms'), measurements, recording.steps),
   ];
   const page = reportPage([outcomeOf({ verdicts })], [], '');
   const markdown = pageMarkdown(page);

@@ -25,7 +25,7 @@ import { RunState } from '../../../src/tools/faults/gameday/run-state.js';
 import { parseScenario } from '../../../src/tools/faults/gameday/scenario.js';
 import { LogExcerpt } from '../../../src/tools/faults/gameday/task-logs.js';
 import type { ScenarioTask } from '../../../src/tools/faults/gameday/tasks.js';
-import { judgeRun } from '../../../src/tools/faults/gameday/verdicts.js';
+import { evaluateRun } from '../../../src/tools/faults/gameday/verdicts.js';
 import type { ListedFault } from '../../../src/tools/faults/wire/messages.js';
 import { until } from '../../support/until.js';
 
@@ -159,7 +159,8 @@ t.test('no lost write passes only with an acknowledged write and a read', async 
     const variables = new SuppliedVariables(new Map(), context);
     recording.audit = await auditWrites(context, scenario.writes!, variables, ledger);
     t.strictSame(
-      judgeRun({ scenario, steps: [], recording, watchesTasks: true, isComplete: true }).verdicts,
+      evaluateRun({ scenario, steps: [], recording, watchesTasks: true, isComplete: true })
+        .verdicts,
       [{ assertion: 'writes.lost == 0', measured, passed: !reason, ...(reason && { reason }) }],
     );
   }
@@ -200,7 +201,7 @@ t.test('warns if the load reaches an isolated service through its published port
       toMs: 1,
       fault: { text: '', between: { sides } } as ListedFault,
     });
-    const { warnings } = judgeRun({
+    const { warnings } = evaluateRun({
       scenario,
       steps: [],
       recording,
@@ -230,7 +231,7 @@ t.test('a fault without effect fails a compose scenario, and is otherwise a warn
     const { recording } = scripted().state;
     recording.steps.push(STEP);
     recording.faults.push({ step: 0, fromMs: 0, toMs: 1, fault: { affected } as ListedFault });
-    const { verdicts, warnings } = judgeRun({
+    const { verdicts, warnings } = evaluateRun({
       scenario: scenarioOf(keys),
       steps: [],
       recording,

@@ -277,9 +277,9 @@ t.test('waiting covers problems, the node and services that are not ready', asyn
   );
 });
 
-const judge = (facts: Facts) => buildOverview(facts, findProblems(facts).problems);
+const evaluate = (facts: Facts) => buildOverview(facts, findProblems(facts).problems);
 const withTasks = (...service: Parameters<typeof makeService>) =>
-  judge(makeFacts({}, { services: [makeService(...service)] }));
+  evaluate(makeFacts({}, { services: [makeService(...service)] }));
 const rowOf = (overview: Overview) =>
   show(overview)
     .find((line) => line.startsWith('web '))
@@ -293,15 +293,15 @@ t.test('a swarm is not healthy while a node is silent or not ready', async (t) =
     [{ state: 'unknown', answer: 'not_asked', report: undefined }, 'node2 is not ready (unknown)'],
   ] as const;
   for (const [change, obstacle] of cases) {
-    const overview = judge(makeFacts({ 2: change }));
+    const overview = evaluate(makeFacts({ 2: change }));
     t.match(show(overview)[0], /^Swarm is not ready: no problems yet; 4 of 5 nodes ready/);
     for (const ignoresWarnings of [false, true])
       t.equal(findObstacle(overview, ignoresWarnings), obstacle);
   }
   const metered = { answer: 'not_asked', report: undefined } as const;
-  t.equal(findObstacle(judge(makeFacts({ 2: metered })), false), undefined);
+  t.equal(findObstacle(evaluate(makeFacts({ 2: metered })), false), undefined);
   const retired = { ...metered, state: 'down', availability: 'drain' } as const;
-  t.equal(findObstacle(judge(makeFacts({ 2: retired })), true), undefined, 'it has a warning');
+  t.equal(findObstacle(evaluate(makeFacts({ 2: retired })), true), undefined, 'it has a warning');
 });
 
 t.test('waiting goes on until the tasks of a service have proved to run', async (t) => {
@@ -322,7 +322,7 @@ t.test('waiting goes on until the tasks of a service have proved to run', async 
   t.equal(wait([makeTask('complete', 60, once)]), undefined, 'it was meant to end');
   const deafTasks = [{ service: 'web', listensOn: [], since: { ageMs: 6000 } }];
   const deaf = makeFacts({ 4: reporting({ deafTasks }) }, { services: [makeService([old])] });
-  t.equal(findObstacle(judge(deaf), false), 'service web: not listening (1/1)');
+  t.equal(findObstacle(evaluate(deaf), false), 'service web: not listening (1/1)');
 });
 
 t.test('an automatic rollback is on the row, and a note for an hour', async (t) => {
@@ -347,7 +347,7 @@ t.test('the row of a job says whether it runs, is complete or has failed', async
       job: { iteration: 0, lastExecutionMs: ago(60) },
     });
     const completed = states.filter((state) => state === 'complete').length;
-    return rowOf(judge(makeFacts({}, { services: [{ ...service, completed }] })));
+    return rowOf(evaluate(makeFacts({}, { services: [{ ...service, completed }] })));
   };
   t.equal(row('complete', 'running'), 'web 1/2 running (1 of 2 completed)');
   t.equal(row('complete', 'complete'), 'web - complete (2 of 2 completed)');

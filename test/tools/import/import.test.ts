@@ -14,8 +14,8 @@ import {
   type ServiceMove,
 } from '../../../src/tools/import/core/plan.js';
 import {
+  evaluateTasks,
   isHeldByDocker,
-  judgeTasks,
   whyCrowded,
 } from '../../../src/tools/import/core/readiness.js';
 import {
@@ -549,7 +549,12 @@ t.test('the tasks here tell whether a service can take over', async (t) => {
   ] as const;
   for (const [text, ...verdicts] of cases)
     for (const [i, mustRun] of [false, true].entries()) {
-      const { isReady, refusal } = judgeTasks(service().Spec, tasksOf(text), new Set('0'), mustRun);
+      const { isReady, refusal } = evaluateTasks(
+        service().Spec,
+        tasksOf(text),
+        new Set('0'),
+        mustRun,
+      );
       t.equal(refusal ?? isReady, verdicts[i], text);
     }
   const [apart, together] = [

@@ -4,12 +4,12 @@ import type { NodeId, TaskId } from '../../../src/model/swarm-model.js';
 import type { NodeOverview, Overview } from '../../../src/tools/health/problems/index.js';
 import { publicNodeError, publicReason } from '../../../src/tools/page/core/disclosure.js';
 import { SampleHistory } from '../../../src/tools/page/core/history.js';
-import { PageAnswers } from '../../../src/tools/page/node/answers.js';
 import { limitRows, PAGE_ROWS_MAX, table } from '../../../src/tools/page/node/blocks.js';
 import { whyNoLoad } from '../../../src/tools/page/node/node-views.js';
 import { portPlots } from '../../../src/tools/page/node/plots.js';
 import { problemsByService } from '../../../src/tools/page/node/problem-blocks.js';
 import { LOG_LINES_MAX, readLogEnd } from '../../../src/tools/page/node/remote.js';
+import { ResponseCache } from '../../../src/tools/page/node/response-cache.js';
 import { waitReason } from '../../../src/tools/page/node/service-views.js';
 import { StatusPage } from '../../../src/tools/page/node/status-page.js';
 import { fc } from '../../support/properties.js';
@@ -49,7 +49,7 @@ t.test('the history keeps an hour, with its totals and peaks, in bounded space',
 });
 
 t.test('viewers share an answer, and a silent node delays only the first', async (t) => {
-  const answers = new PageAnswers<number>();
+  const answers = new ResponseCache<number>();
   const pending: ((value: number) => void)[] = [];
   const get = (freshMs: number) =>
     answers.get('node', freshMs, () => new Promise((resolve) => pending.push(resolve)));

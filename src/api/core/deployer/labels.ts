@@ -3,7 +3,7 @@ import { type LabelName, readLabel } from '../../../model/labels.js';
 import { isPolicyLabel } from '../../../model/policy-rules.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
-import { type DeployerScope, type Excess, excess } from './scope.js';
+import { type DeployerScope, type ScopeViolation, violation } from './scope.js';
 
 /** These labels affect only their own object. `service.ts` checks the host names and secrets that some of them name. */
 const FREE_LABELS: ReadonlySet<string> = new Set<LabelName>([
@@ -33,16 +33,16 @@ const RESERVED = /^(?:shoal\.|com\.docker\.(?:swarm\.|shoal\.(?!version-of$)))/;
 const POLICY_MODES = ['off', 'audit', 'enforce'];
 
 /** @param stack The stack of the object. Labels below it, such as a container's, must not name another. */
-export function labelExcesses(scope: DeployerScope, stack: string | undefined) {
+export function labelViolations(scope: DeployerScope, stack: string | undefined) {
   const { labels: ofSwarm, autolock } = scope.swarm.cluster.spec;
   const strictness = (labels: Labels) =>
     POLICY_MODES.indexOf(readLabel('shoal.policy', labels) ?? 'enforce');
-  const check = (name: string, labels: Labels, what: string): readonly Excess[] => {
+  const check = (name: string, labels: Labels, what: string): readonly ScopeViolation[] => {
     const weakens = (isWeaker: boolean) =>
-      isWeaker ? excess(`${what}, which weakens the swarm's setting`, 'policy') : [];
+      isWeaker ? violation(`${what}, which weakens the swarm's setting`, 'policy') : [];
     switch (name) {
       case NAMESPACE_LABEL:
-        return labels[name] === stack ? [] : excess(`${what}, which names another stack`);
+        return labels[name] === stack ? [] : violation(`${what}, which names another stack`);
       case 'shoal.policy':
         return weakens(
           Object.keys(ofSwarm).some(isPolicyLabel) && strictness(labels) < strictness(ofSwarm),
@@ -55,27 +55,29 @@ export function labelExcesses(scope: DeployerScope, stack: string | undefined) {
         return weakens(storage === 'memory' && readLabel(name, labels) === 'disk');
       }
       case 'shoal.address':
-        return (readLabel(name, labels) ?? []).flatMap((one) => excess(what, `address=${one}`));
+        return (readLabel(name, labels) ?? []).flatMap((one) => violation(what, `address=${one}`));
       case 'shoal.devices': {
         const { paths = [], cdiNames = [] } = readLabel(name, labels) ?? {};
         const devices = [...paths.map(({ source }) => source), ...cdiNames];
-        return devices.flatMap((one) => excess(what, `device=${one}`));
+        return devices.flatMap((one) => violation(what, `device=${one}`));
       }
       case 'shoal.gpus':
       case 'shoal.gpus.kind':
-        return excess(what, `device=${readLabel('shoal.gpus.kind', labels)}`);
+        return violation(what, `device=${readLabel('shoal.gpus.kind', labels)}`);
       case 'shoal.docker-socket':
         // The mount needs a grant of its own.
         return /^(?:viewer|deployer)$/.test(labels[name] ?? '')
           ? []
-          : excess(what, `label=${name}`);
+          : violation(what, `label=${name}`);
       case 'shoal.routes':
         // A route opens a gateway's LAN, so no grant allows it.
-        return readLabel(name, labels)?.length === 0 ? [] : excess(what);
+        return readLabel(name, labels)?.length === 0 ? [] : violation(what);
       case 'shoal.privileged':
-        return readLabel(name, labels) ? excess(what, 'privileged') : [];
+        return readLabel(name, labels) ? violation(what, 'privileged') : [];
       default:
-        return FREE_LABELS.has(name) || !RESERVED.test(name) ? [] : excess(what, `label=${name}`);
+        return FREE_LABELS.has(name) || !RESERVED.test(name)
+          ? []
+          : violation(what, `label=${name}`);
     }
   };
   return (labels: Labels, field: string) =>

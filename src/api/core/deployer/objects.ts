@@ -2,17 +2,17 @@
 import ipaddr from 'ipaddr.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { NetworkSpec, SecretSpec, SubnetSpec } from '../../../model/swarm-model.js';
-import { labelExcesses } from './labels.js';
+import { labelViolations } from './labels.js';
 import {
   type DeployerScope,
-  type Excess,
   eachItem,
-  excess,
   fieldRules,
   freeFields,
   keyRule,
   refuseField,
+  type ScopeViolation,
   stackOf,
+  violation,
 } from './scope.js';
 
 type Named = Pick<SecretSpec, 'name' | 'labels'>;
@@ -23,47 +23,51 @@ const NETWORK_OPTIONS = /^(?:encrypted|com\.docker\.network\.driver\.mtu)$/;
 const PREFIX_BITS_MIN: Readonly<Record<string, number>> = { private: 16, uniqueLocal: 48 };
 
 /** An object stays in its stack. Its name says so too, because policy, DNS and labels refer to names. */
-export function identityExcesses(scope: DeployerScope, spec: Named, stored?: Named): Excess[] {
+export function identityViolations(
+  scope: DeployerScope,
+  spec: Named,
+  stored?: Named,
+): ScopeViolation[] {
   const { name, labels } = spec;
   const stack = stackOf(labels);
   if (stored !== undefined && stackOf(stored.labels) !== stack)
-    return excess(`another value of the label ${NAMESPACE_LABEL}`);
+    return violation(`another value of the label ${NAMESPACE_LABEL}`);
   if (!scope.isOwn(stack)) {
     const { stacks } = scope.rights;
     const remedy = `--label ${NAMESPACE_LABEL}=${stacks.length === 1 ? stacks[0] : 'STACK'}`;
     if (stack === undefined) return [{ what: `${name} without a stack`, grants: [], remedy }];
-    return excess(
+    return violation(
       `the stack ${stack} in the label ${NAMESPACE_LABEL} (its stacks are ${stacks.join(', ')})`,
     );
   }
   const owner = scope.ownerOf(name);
   if (stored?.name === name || (name.startsWith(`${stack}_`) && scope.isOwn(owner))) return [];
   const why = owner && owner !== stack ? `belongs to the stack ${owner}` : `lacks ${stack}_`;
-  return excess(`the name ${name}, which ${why}`, `name=${name}`);
+  return violation(`the name ${name}, which ${why}`, `name=${name}`);
 }
 
-export function blobExcesses(scope: DeployerScope, spec: SecretSpec, stored?: SecretSpec) {
+export function blobViolations(scope: DeployerScope, spec: SecretSpec, stored?: SecretSpec) {
   const fields = fieldRules<SecretSpec>({
     name: 'free',
-    labels: labelExcesses(scope, stackOf(spec.labels)),
+    labels: labelViolations(scope, stackOf(spec.labels)),
     // A template reads only the secrets, configs and variables of the task that has it.
     templating: fieldRules({ name: 'free', options: () => [] }),
   });
-  return [...identityExcesses(scope, spec, stored), ...fields(spec, '')];
+  return [...identityViolations(scope, spec, stored), ...fields(spec, '')];
 }
 
-export function networkExcesses(scope: DeployerScope, spec: NetworkSpec) {
+export function networkViolations(scope: DeployerScope, spec: NetworkSpec) {
   // The HTTP proxy joins the network, and would send it the traffic of any address in its subnet.
   const subnet = (cidr: string, field: string) => {
     const [address, bits = 0] = ipaddr.isValidCIDR(cidr) ? ipaddr.parseCIDR(cidr) : [];
     const isPrivate = bits >= (PREFIX_BITS_MIN[address?.range() ?? ''] ?? Infinity);
     if (isPrivate && !scope.swarm.isUnderlay(cidr)) return [];
     const why = isPrivate ? 'the hosts use' : 'is public or too large';
-    return excess(`${cidr} as ${field}, which ${why}`, `subnet=${cidr}`);
+    return violation(`${cidr} as ${field}, which ${why}`, `subnet=${cidr}`);
   };
   const fields = fieldRules<NetworkSpec>({
     ...freeFields('name', 'internal', 'ipv6'),
-    labels: labelExcesses(scope, stackOf(spec.labels)),
+    labels: labelViolations(scope, stackOf(spec.labels)),
     driver: (driver, field) => (driver === 'overlay' ? [] : refuseField(driver, field)),
     driverOptions: keyRule(NETWORK_OPTIONS),
     // Only an admin can attach anything.
@@ -75,5 +79,5 @@ export function networkExcesses(scope: DeployerScope, spec: NetworkSpec) {
       fieldRules<SubnetSpec>({ subnet, gateway: 'free', ipRange: 'free', auxAddresses: () => [] }),
     ),
   });
-  return [...identityExcesses(scope, spec), ...fields(spec, '')];
+  return [...identityViolations(scope, spec), ...fields(spec, '')];
 }

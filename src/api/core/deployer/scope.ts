@@ -26,7 +26,7 @@ interface SwarmObjects {
 }
 
 /** Something in a spec that goes beyond the deployer's stacks. */
-export interface Excess {
+export interface ScopeViolation {
   /** Completes "may not use", and names the field. */
   readonly what: string;
   /** Any of these allows it. The first is the narrowest. */
@@ -38,7 +38,7 @@ export interface Excess {
 /** No object has a longer name. */
 const NAME_CHARS_MAX = 255;
 
-export const excess = (what: string, ...grants: Grant[]): Excess[] => [{ what, grants }];
+export const violation = (what: string, ...grants: Grant[]): ScopeViolation[] => [{ what, grants }];
 
 export const stackOf = (labels: Labels = {}) => labels[NAMESPACE_LABEL];
 
@@ -72,13 +72,15 @@ export class DeployerScope {
     return undefined;
   }
 
-  listUngranted(excesses: readonly Excess[]): Excess[] {
-    return excesses.filter(({ grants }) => !grants.some((one) => this.rights.grants.includes(one)));
+  listUngranted(violations: readonly ScopeViolation[]): ScopeViolation[] {
+    return violations.filter(
+      ({ grants }) => !grants.some((one) => this.rights.grants.includes(one)),
+    );
   }
 }
 
 type Plain = string | number | boolean | readonly string[];
-type Rule<Value> = (value: Value, field: string) => readonly Excess[];
+type Rule<Value> = (value: Value, field: string) => readonly ScopeViolation[];
 
 /** Only a plain value can be `free`, so that a new field at any depth does not compile until it has a rule. */
 type Rules<Fields> = {
@@ -90,7 +92,7 @@ type Rules<Fields> = {
 export const freeFields = <Name extends string>(...names: Name[]) =>
   Object.fromEntries(names.map((name) => [name, 'free'])) as Record<Name, 'free'>;
 
-export const refuseField = (_value: unknown, field: string) => excess(`the field ${field}`);
+export const refuseField = (_value: unknown, field: string) => violation(`the field ${field}`);
 
 /** Returns the rule of an object. A field that is not listed is refused. */
 export const fieldRules =
@@ -112,5 +114,5 @@ export const keyRule =
   (allowed: RegExp, grantOf?: (key: string) => Grant): Rule<Labels> =>
   (map, field) =>
     Object.keys(map).flatMap((key) =>
-      allowed.test(key) ? [] : excess(`${key} in ${field}`, ...(grantOf ? [grantOf(key)] : [])),
+      allowed.test(key) ? [] : violation(`${key} in ${field}`, ...(grantOf ? [grantOf(key)] : [])),
     );

@@ -12,18 +12,18 @@ import {
   type UpdateConfig,
 } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
-import { labelExcesses } from './labels.js';
-import { identityExcesses } from './objects.js';
+import { labelViolations } from './labels.js';
+import { identityViolations } from './objects.js';
 import {
   type DeployerScope,
-  type Excess,
   eachItem,
-  excess,
   fieldRules,
   freeFields,
+  type ScopeViolation,
   stackOf,
+  violation,
 } from './scope.js';
-import { networkRule, objectExcesses, taskRule } from './task.js';
+import { networkRule, objectViolations, taskRule } from './task.js';
 
 /** Lower ports are the host's own, and include those of the HTTP proxy. */
 const FREE_PORT_FIRST = 1024;
@@ -35,13 +35,13 @@ const updateRule = fieldRules<UpdateConfig>(
 );
 
 /** @param stored The spec that an update replaces. Its claims stay valid when another stack comes to share them. */
-export function serviceExcesses(scope: DeployerScope, spec: ServiceSpec, stored?: ServiceSpec) {
+export function serviceViolations(scope: DeployerScope, spec: ServiceSpec, stored?: ServiceSpec) {
   const others = scope.swarm.services.flatMap((one) =>
     scope.isOwn(stackOf(one.spec.labels)) ? [] : one.spec,
   );
   const fields = fieldRules<ServiceSpec>({
     name: 'free',
-    labels: labelExcesses(scope, stackOf(spec.labels)),
+    labels: labelViolations(scope, stackOf(spec.labels)),
     task: taskRule(scope, spec),
     mode: () => [],
     update: updateRule,
@@ -50,21 +50,21 @@ export function serviceExcesses(scope: DeployerScope, spec: ServiceSpec, stored?
     endpoint: fieldRules({ mode: 'free', ports: eachItem(portRule(scope)) }),
   });
   return [
-    ...identityExcesses(scope, spec, stored),
+    ...identityViolations(scope, spec, stored),
     ...fields(spec, ''),
-    ...hostNameExcesses(spec, stored, others),
-    ...labelSecretExcesses(scope, spec),
-    ...aliasExcesses(scope, spec, stored, others),
+    ...hostNameViolations(spec, stored, others),
+    ...labelSecretViolations(scope, spec),
+    ...aliasViolations(scope, spec, stored, others),
   ];
 }
 
 /** What a service's tasks get from its spec and its labels. */
-export function taskExcesses(
+export function taskViolations(
   scope: DeployerScope,
   spec: Pick<ServiceSpec, 'name' | 'labels' | 'task'>,
-): Excess[] {
+): ScopeViolation[] {
   return [
-    ...labelExcesses(scope, stackOf(spec.labels))(spec.labels, 'labels'),
+    ...labelViolations(scope, stackOf(spec.labels))(spec.labels, 'labels'),
     ...taskRule(scope, spec)(spec.task, 'task'),
   ];
 }
@@ -82,9 +82,9 @@ function portRule({ swarm }: DeployerScope) {
   ]);
   const reserved = new Set([...AGENT_PORTS, swarm.cluster.dataPathPort, ...ofNodes]);
   return ({ publishMode, publishedPort: port = 0 }: PortConfig, field: string) => {
-    if (publishMode === 'host') return excess(`the mode host in ${field}`, `host-port=${port}`);
+    if (publishMode === 'host') return violation(`the mode host in ${field}`, `host-port=${port}`);
     const isFree = port === 0 || (port >= FREE_PORT_FIRST && !reserved.has(port));
-    return isFree ? [] : excess(`port ${port} in ${field}`, `port=${port}`);
+    return isFree ? [] : violation(`port ${port} in ${field}`, `port=${port}`);
   };
 }
 
@@ -94,11 +94,11 @@ const listHostNames = (labels: Labels) => [
 ];
 
 /** The paths of a name share its cookies and its certificate, and a name takes precedence over its wildcard. */
-function hostNameExcesses(
+function hostNameViolations(
   { labels }: ServiceSpec,
   stored: ServiceSpec | undefined,
   others: readonly ServiceSpec[],
-): Excess[] {
+): ScopeViolation[] {
   const path = readLabel('shoal.http.path', labels);
   const isSamePath = stored !== undefined && readLabel('shoal.http.path', stored.labels) === path;
   const kept = new Set(isSamePath ? listHostNames(stored.labels) : []);
@@ -107,18 +107,18 @@ function hostNameExcesses(
     const wildcard = host.replace(/^[^.]*/, '*');
     if (kept.has(host) || !(host === wildcard || taken.has(host) || taken.has(wildcard))) return [];
     const why = host === wildcard ? 'is a wildcard' : 'a service outside its stacks has';
-    return excess(`the host name ${host} in labels, which ${why}`, `hostname=${host}`);
+    return violation(`the host name ${host} in labels, which ${why}`, `hostname=${host}`);
   });
 }
 
 /** Both secrets that a name can mean count, because the stack's own may be removed before a rollback. */
-function labelSecretExcesses(scope: DeployerScope, { labels }: ServiceSpec): Excess[] {
+function labelSecretViolations(scope: DeployerScope, { labels }: ServiceSpec): ScopeViolation[] {
   return (['shoal.http.auth', 'shoal.http.certificate'] as const).flatMap((label) => {
     const names = label in labels ? [readLabel(label, labels) ?? []].flat() : [];
     const meant = names.flatMap((name) => [name, `${stackOf(labels)}_${name}`]);
     return scope.swarm.secrets
       .filter(({ spec }) => meant.includes(spec.name))
-      .flatMap(({ spec }) => objectExcesses(scope, 'secret', spec, label));
+      .flatMap(({ spec }) => objectViolations(scope, 'secret', spec, label));
   });
 }
 
@@ -137,12 +137,12 @@ const isOnNetwork = (spec: ServiceSpec, id: string) =>
   listNetworks(spec).some(({ target }) => target === id);
 
 /** On a network that others use, an alias would also answer for their services, or for a name on the internet. */
-function aliasExcesses(
+function aliasViolations(
   scope: DeployerScope,
   spec: ServiceSpec,
   stored: ServiceSpec | undefined,
   others: readonly ServiceSpec[],
-): Excess[] {
+): ScopeViolation[] {
   const foreign = groupBy(others.flatMap(listDnsNames), ({ name }) => name);
   const kept = new Set(stored && listDnsNames(stored).map((one) => `${one.target} ${one.name}`));
   const own = groupBy(listDnsNames(spec), ({ target }): string => target);
@@ -162,7 +162,7 @@ function aliasExcesses(
       const isForeign = !/^[\w-]+$/.test(name) || (owner && !scope.isOwn(owner));
       if (kept.has(`${id} ${name}`) || !(isForeign || isTaken || clients.some(isCaptured)))
         return [];
-      return excess(`the alias ${name} on the shared network ${network.name}`, `name=${name}`);
+      return violation(`the alias ${name} on the shared network ${network.name}`, `name=${name}`);
     });
   });
 }
@@ -175,16 +175,16 @@ export const isSameRepository = (one: string, other: string) =>
 
 /**
  * A node starts any image that it has or that another node has, also one of another stack. So an image that is new to the
- * deployer's stacks is an excess, unless the deployer can get it without the swarm.
+ * deployer's stacks is a scope violation, unless the deployer can get it without the swarm.
  */
-export function imageExcesses(scope: DeployerScope, image: string) {
+export function imageViolations(scope: DeployerScope, image: string) {
   const specs = [
     ...scope.swarm.services.flatMap(({ spec, previousSpec }) => [spec, previousSpec ?? spec]),
     ...scope.swarm.stacks.flatMap(({ releases }) => releases.flatMap((one) => one.services)),
   ].map((one) => ('spec' in one ? one.spec : one));
   const isKept = ({ labels, task }: ServiceSpec) =>
     task.container.image === image && scope.isOwn(stackOf(labels));
-  if (isHostImage(image) || specs.some(isKept)) return { excesses: [], isProvable: true };
+  if (isHostImage(image) || specs.some(isKept)) return { violations: [], isProvable: true };
   // Nodes find a copy by its digest, which the deployer's own registry could confirm for any name.
   const [, digest] = image.split('@');
   const isProvable = !specs.some(
@@ -196,6 +196,6 @@ export function imageExcesses(scope: DeployerScope, image: string) {
   const why = isBuiltImage(image)
     ? 'it has not sent to this manager'
     : 'no registry gives to it (check the name and the tag; a private image needs --with-registry-auth)';
-  const excesses = excess(`the image ${image}, which ${why}`, `image=${repositoryOf(image)}`);
-  return { excesses, isProvable };
+  const violations = violation(`the image ${image}, which ${why}`, `image=${repositoryOf(image)}`);
+  return { violations, isProvable };
 }

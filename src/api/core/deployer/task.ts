@@ -13,17 +13,17 @@ import type {
 } from '../../../model/service-model.js';
 import type { SecretSpec } from '../../../model/swarm-model.js';
 import { isAmbiguousVolume } from '../../../model/volumes.js';
-import { labelExcesses } from './labels.js';
+import { labelViolations } from './labels.js';
 import {
   type DeployerScope,
-  type Excess,
   eachItem,
-  excess,
   fieldRules,
   freeFields,
   keyRule,
   refuseField,
+  type ScopeViolation,
   stackOf,
+  violation,
 } from './scope.js';
 
 /** Docker and podman give these to every container, so a service that drops all may add them again. */
@@ -44,14 +44,17 @@ const PLAIN_PRIVILEGES = ['null', 'true', 'false', '{"Mode":"default"}'];
 const FIXED_FIELDS = /\{\{ ?\.(?:Task\.(?:Slot|ID)|Node\.(?:ID|Hostname)|Service\.ID) ?\}\}/g;
 
 /** Returns the rule of a network, secret or config that a task refers to. */
-export function objectExcesses(
+export function objectViolations(
   scope: DeployerScope,
   kind: 'network' | 'secret' | 'config',
   { name, labels }: Pick<SecretSpec, 'name' | 'labels'>,
   field: string,
-): Excess[] {
+): ScopeViolation[] {
   if (scope.isOwn(stackOf(labels))) return [];
-  return excess(`the ${kind} ${name} in ${field}, which is outside its stacks`, `${kind}=${name}`);
+  return violation(
+    `the ${kind} ${name} in ${field}, which is outside its stacks`,
+    `${kind}=${name}`,
+  );
 }
 
 export function networkRule(scope: DeployerScope) {
@@ -59,7 +62,7 @@ export function networkRule(scope: DeployerScope) {
     target(id, field) {
       const local = { name: id, labels: {} };
       const network = scope.swarm.networks.find((one) => one.id === id)?.spec ?? local;
-      return id === 'none' ? [] : objectExcesses(scope, 'network', network, field);
+      return id === 'none' ? [] : objectViolations(scope, 'network', network, field);
     },
     // `service.ts` compares them with the names of other services.
     aliases: 'free',
@@ -73,48 +76,50 @@ function mountRules(scope: DeployerScope, { name, labels }: Pick<ServiceSpec, 'n
     text.replace(/\{\{ ?\.Service\.Name ?\}\}/g, () => name).replace(FIXED_FIELDS, '?');
   // Podman joins the fields of a mount with commas, and parses the result as options.
   const path = (text: string, field: string) =>
-    /[,:"\p{Cc}]|\{\{/u.test(expand(text)) ? excess(`a comma, colon or template in ${field}`) : [];
+    /[,:"\p{Cc}]|\{\{/u.test(expand(text))
+      ? violation(`a comma, colon or template in ${field}`)
+      : [];
   const source = ({ type, source = '', readOnly, volume, bind }: Mount, field: string) => {
     const what = `the ${type} mount ${source} in ${field}`;
     // On a host that lacks the file, `createMountpoint` would create a directory in its place.
     if (type === 'bind' && readOnly && !bind?.createMountpoint && TIME_ZONE_FILES.includes(source))
       return [];
     if (type === 'bind')
-      return excess(what, ...(readOnly ? [`bind-ro=${source}` as const] : []), `bind=${source}`);
-    if (type !== 'volume' && type !== 'tmpfs') return excess(what);
+      return violation(what, ...(readOnly ? [`bind-ro=${source}` as const] : []), `bind=${source}`);
+    if (type !== 'volume' && type !== 'tmpfs') return violation(what);
     if (source === '') return [];
     // A value before an underscore could complete the name of another stack.
     const sample = expand(source).replace(/\?(?=[^_]{0,255}$)/g, '0');
-    if (type === 'tmpfs' || !isVolumeName(sample)) return excess(what);
+    if (type === 'tmpfs' || !isVolumeName(sample)) return violation(what);
     // The volume may have outlived another stack. The node compares the labels, if the name begins with this one's stack.
     const isClaimed =
       !isAmbiguousVolume(sample) || sample.startsWith(`${stackOf(volume?.labels) ?? ''}_`);
     if (scope.isOwn(scope.ownerOf(sample)) && isClaimed) return [];
-    return excess(`${what}, which may be outside its stacks`, `volume=${sample}`);
+    return violation(`${what}, which may be outside its stacks`, `volume=${sample}`);
   };
   const fields = fieldRules<Mount>({
     ...freeFields('type', 'source', 'readOnly'),
     target: path,
     consistency: path,
     bind: fieldRules({
-      propagation: (mode, field) => (mode.endsWith('shared') ? excess(field, 'privileged') : []),
+      propagation: (mode, field) => (mode.endsWith('shared') ? violation(field, 'privileged') : []),
       ...freeFields('nonRecursive', 'createMountpoint', 'readOnlyForceRecursive'),
-      readOnlyNonRecursive: (isSet, field) => (isSet ? excess(field, 'privileged') : []),
+      readOnlyNonRecursive: (isSet, field) => (isSet ? violation(field, 'privileged') : []),
     }),
     volume: fieldRules({
       noCopy: 'free',
-      labels: labelExcesses(scope, stackOf(labels)),
+      labels: labelViolations(scope, stackOf(labels)),
       subpath: path,
       // The options of the driver `local` mount any path or device of the host.
       driver: ({ name: driver = '', options = {} }, field) =>
         ['', 'local'].includes(driver) && Object.keys(options).length === 0
           ? []
-          : excess(`a driver or options in ${field}`, `volume-driver=${driver || 'local'}`),
+          : violation(`a driver or options in ${field}`, `volume-driver=${driver || 'local'}`),
     }),
     tmpfs: fieldRules({
       ...freeFields('sizeBytes', 'mode'),
       options: eachItem((one, field) =>
-        TMPFS_OPTION.test(one.join('=')) ? [] : excess(`${one[0]} in ${field}`),
+        TMPFS_OPTION.test(one.join('=')) ? [] : violation(`${one[0]} in ${field}`),
       ),
     }),
   });
@@ -122,7 +127,8 @@ function mountRules(scope: DeployerScope, { name, labels }: Pick<ServiceSpec, 'n
     name: path,
     ...freeFields('uid', 'gid'),
     // The file is on the host, where a set-user-ID program would make any user root.
-    mode: (mode, field) => (mode >= 0 && mode <= 0o777 ? [] : excess(`special bits in ${field}`)),
+    mode: (mode, field) =>
+      mode >= 0 && mode <= 0o777 ? [] : violation(`special bits in ${field}`),
   });
   const mount = (one: Mount, field: string) => [...source(one, field), ...fields(one, field)];
   return { mount, file };
@@ -133,23 +139,23 @@ function containerRule(scope: DeployerScope, service: Pick<ServiceSpec, 'name' |
   const blob = (kind: 'secret' | 'config') => (id: string, field: string) => {
     const all: readonly { id: string; spec: SecretSpec }[] = scope.swarm[`${kind}s`];
     const spec = all.find((one) => one.id === id)?.spec ?? { name: id, labels: {} };
-    return objectExcesses(scope, kind, spec, field);
+    return objectViolations(scope, kind, spec, field);
   };
   return fieldRules<ContainerSpec>({
     // `service.ts` checks where any other image comes from.
-    image: (image, field) => (isHostImage(image) ? excess(`${image} as ${field}`, 'host') : []),
-    labels: labelExcesses(scope, stackOf(service.labels)),
+    image: (image, field) => (isHostImage(image) ? violation(`${image} as ${field}`, 'host') : []),
+    labels: labelViolations(scope, stackOf(service.labels)),
     ...freeFields('command', 'args', 'hostname', 'dir', 'user', 'groups'),
     ...freeFields('init', 'stopSignal', 'tty', 'openStdin', 'readOnly', 'stopGracePeriodMs'),
     ...freeFields('hosts', 'capabilityDrop'),
     // Podman copies its own variables that match such a pattern.
-    env: eachItem((entry, field) => (/^[^=]*\*$/.test(entry) ? excess(`a * in ${field}`) : [])),
+    env: eachItem((entry, field) => (/^[^=]*\*$/.test(entry) ? violation(`a * in ${field}`) : [])),
     privileges: (options, field) =>
       Object.entries(options).flatMap(([name, value]) =>
         PLAIN_PRIVILEGES.includes(JSON.stringify(value)) &&
         (value !== true || name === 'NoNewPrivileges')
           ? []
-          : excess(`${name} in ${field}`, 'privileged'),
+          : violation(`${name} in ${field}`, 'privileged'),
       ),
     mounts: eachItem(mount),
     health: fieldRules(
@@ -164,12 +170,13 @@ function containerRule(scope: DeployerScope, service: Pick<ServiceSpec, 'name' |
     sysctls: keyRule(SYSCTLS, (name) => `sysctl=${name}`),
     capabilityAdd: eachItem((written, field) => {
       const name = canonicalCapability(written);
-      return DEFAULT_CAPABILITIES.test(name) ? [] : excess(`${name} in ${field}`, `cap=${name}`);
+      return DEFAULT_CAPABILITIES.test(name) ? [] : violation(`${name} in ${field}`, `cap=${name}`);
     }),
     ulimits: eachItem(({ name }, field) =>
-      ULIMITS.test(name) ? [] : excess(`${name} in ${field}`, `ulimit=${name}`),
+      ULIMITS.test(name) ? [] : violation(`${name} in ${field}`, `ulimit=${name}`),
     ),
-    oomScoreAdj: (score, field) => (score < 0 ? excess(`a negative ${field}`, 'privileged') : []),
+    oomScoreAdj: (score, field) =>
+      score < 0 ? violation(`a negative ${field}`, 'privileged') : [],
   });
 }
 
@@ -177,7 +184,7 @@ const resourcesRule = fieldRules<Resources>({
   limits: fieldRules({ nanoCpus: 'free', memoryBytes: 'free', pids: 'free' }),
   reservations: fieldRules({
     ...freeFields('nanoCpus', 'memoryBytes'),
-    generic: eachItem(({ name }, field) => excess(`${name} in ${field}`, `device=${name}`)),
+    generic: eachItem(({ name }, field) => violation(`${name} in ${field}`, `device=${name}`)),
   }),
   ...freeFields('swapBytes', 'memorySwappiness'),
 });
@@ -196,7 +203,7 @@ export function taskRule(scope: DeployerScope, service: Pick<ServiceSpec, 'name'
     logDriver: ({ name, options = {} }, field) =>
       LOG_DRIVERS.test(name)
         ? keyRule(LOG_OPTIONS, () => `log-driver=${name || 'default'}`)(options, field)
-        : excess(`${name} as ${field}`, `log-driver=${name}`),
+        : violation(`${name} as ${field}`, `log-driver=${name}`),
     forceUpdate: 'free',
     runtime: refuseField,
   });

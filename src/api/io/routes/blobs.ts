@@ -1,7 +1,7 @@
 import { labelWarnings } from '../../../model/label-problems.js';
 import type { ConfigObject, Labels, SecretObject } from '../../../model/swarm-model.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
-import { blobExcesses } from '../../core/deployer/objects.js';
+import { blobViolations } from '../../core/deployer/objects.js';
 import { parseFilters } from '../../core/filters.js';
 import { requestedVersion } from '../../core/parameters.js';
 import { resolve } from '../../core/references.js';
@@ -9,7 +9,7 @@ import { CONFIG_FILTERS, SECRET_FILTERS, selectBlobs } from '../../core/selectio
 import type { SwarmManager } from '../../core/swarm-manager.js';
 import { configJson, secretJson } from '../../wire/blob-json.js';
 import { readBlob, readBlobUpdate } from '../../wire/blob-requests.js';
-import { isOwnObject } from '../../wire/hidden-values.js';
+import { isOwnObject } from '../../wire/redact.js';
 import {
   type Call,
   changingRoute,
@@ -19,7 +19,7 @@ import {
   readingRoute,
   routeWith,
 } from '../call.js';
-import { refuseExcess } from '../deployer.js';
+import { assertWithinScope } from '../deployer.js';
 
 /** Describes what differs between secrets and configs. */
 interface Kind<Blob extends SecretObject | ConfigObject> {
@@ -70,7 +70,7 @@ function routesOf<Blob extends SecretObject | ConfigObject>(
   return [
     createRoute('POST', `${root}/create`, async (call) => {
       const { spec, data } = readBlob(await call.body());
-      refuseExcess(backend, call.caller, (scope) => blobExcesses(scope, spec));
+      assertWithinScope(backend, call.caller, (scope) => blobViolations(scope, spec));
       const id = await kind.create(spec, data);
       call.warn(describeLabels(spec.name, spec.labels));
       return json({ ID: id }, 201);
@@ -85,7 +85,7 @@ function routesOf<Blob extends SecretObject | ConfigObject>(
       const version = requestedVersion(call.query, kind.name);
       const { id, spec } = find(call.param('id'));
       const changed = { ...spec, labels: update.labels };
-      refuseExcess(backend, call.caller, (scope) => blobExcesses(scope, changed, spec));
+      assertWithinScope(backend, call.caller, (scope) => blobViolations(scope, changed, spec));
       await kind.update(id, version, update);
       call.warn(describeLabels(spec.name, update.labels));
       return empty();

@@ -6,8 +6,8 @@ import { formatProblem } from '../../../model/problem-texts.js';
 import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
-import { networkExcesses } from '../../core/deployer/objects.js';
-import { excess } from '../../core/deployer/scope.js';
+import { networkViolations } from '../../core/deployer/objects.js';
+import { violation } from '../../core/deployer/scope.js';
 import { parseFilters } from '../../core/filters.js';
 import { flagOf } from '../../core/parameters.js';
 import { resolve } from '../../core/references.js';
@@ -32,7 +32,7 @@ import {
   type Route,
   readingRoute,
 } from '../call.js';
-import { refuseExcess } from '../deployer.js';
+import { assertWithinScope } from '../deployer.js';
 import { parseTimeMs } from '../time-parameter.js';
 
 const LISTED_SELECTORS_MAX = 8;
@@ -103,7 +103,7 @@ export function networkRoutes(backend: ApiBackend): Route[] {
       handle: async (call) => {
         const spec = readNetworkSpec(await call.body());
         const manager = requireManager(backend);
-        refuseExcess(backend, call.caller, (scope) => networkExcesses(scope, spec));
+        assertWithinScope(backend, call.caller, (scope) => networkViolations(scope, spec));
         const network = await manager.createNetwork(spec);
         const warnings = [
           ...manager.subnetConflicts([network]).map(formatProblem),
@@ -140,10 +140,10 @@ export function networkRoutes(backend: ApiBackend): Route[] {
       const { id, spec, routes } = find(call.param('id'));
       // A deployer could otherwise drop the routes by recreating the network.
       if (routes !== undefined)
-        refuseExcess(
+        assertWithinScope(
           backend,
           call.caller,
-          () => excess(`network ${spec.name}, which has routes`),
+          () => violation(`network ${spec.name}, which has routes`),
           'remove',
         );
       await requireManager(backend).removeNetwork(id);

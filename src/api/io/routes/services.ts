@@ -37,7 +37,7 @@ import { lostRoleWarnings } from '../../core/socket-spec.js';
 import { StackFiles } from '../../core/stack-files.js';
 import { badRequest } from '../../wire/errors.js';
 import { goText } from '../../wire/go-json.js';
-import { isOwnObject, refuseHiddenValues, showLabels, showSpec } from '../../wire/hidden-values.js';
+import { assertNotRedacted, isOwnObject, showLabels, showSpec } from '../../wire/redact.js';
 import { serviceJson } from '../../wire/service-json.js';
 import { readServiceSpec } from '../../wire/service-requests.js';
 import {
@@ -120,7 +120,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   /** Reads the spec of a request and replaces network names by ids. */
   async function specOf(call: Call): Promise<ServiceSpec> {
     const spec = adjustForVersion(readServiceSpec(await call.body()), call.version);
-    refuseHiddenValues(spec);
+    assertNotRedacted(spec);
     requireManager(backend);
     return withNetworkIds(backend, withScheduleDefaults(spec));
   }

@@ -1,9 +1,9 @@
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { apiNotFound } from '../../wire/errors.js';
 import { read } from '../../wire/fields.js';
-import { showSpec } from '../../wire/hidden-values.js';
+import { showSpec } from '../../wire/redact.js';
 import { serviceSpecJson } from '../../wire/service-json.js';
-import { readTurnRef, turnBody } from '../../wire/shoal-requests.js';
+import { deployLockBody, readDeployLockRef } from '../../wire/shoal-requests.js';
 import { readStackWrites } from '../../wire/stack-check.js';
 import { empty, json, plainRoute, type Route, readingRoute } from '../call.js';
 import { admitStack } from '../stack-check.js';
@@ -31,9 +31,9 @@ export function stackRoutes(backend: ApiBackend): Route[] {
       return empty(204);
     }),
     plainRoute('POST', '/shoal/v1/stacks/:stack/turns/:id', async (call) => {
-      const turn = readTurnRef(call.param('stack'), call.param('id'));
-      const request = read(turnBody, await call.body());
-      await requireManager(backend).changeTurn(turn, request);
+      const turn = readDeployLockRef(call.param('stack'), call.param('id'));
+      const request = read(deployLockBody, await call.body());
+      await requireManager(backend).changeDeployLock(turn, request);
       return empty(204);
     }),
   ];

@@ -5,7 +5,7 @@ import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { flagOf, requestedVersion } from '../../core/parameters.js';
 import { refuseUnenforceable, weakerDefaultWarnings } from '../../core/policy-refusal.js';
 import { clusterJson } from '../../wire/cluster-json.js';
-import { HIDDEN_MARK } from '../../wire/hidden-values.js';
+import { REDACTION_MARK } from '../../wire/redact.js';
 import { readClusterSpec, readInit, readJoin, readUnlock } from '../../wire/swarm-requests.js';
 import {
   changingRoute,
@@ -33,7 +33,7 @@ export function swarmRoutes(backend: ApiBackend): Route[] {
   return [
     readingRoute('GET', '/swarm', ({ caller }) => {
       const hidden = caller.role !== 'admin' && {
-        JoinTokens: { Worker: HIDDEN_MARK, Manager: HIDDEN_MARK },
+        JoinTokens: { Worker: REDACTION_MARK, Manager: REDACTION_MARK },
       };
       return json({ ...clusterJson(requireCluster()), ...hidden });
     }),

@@ -4,7 +4,7 @@ import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { type Filters, parseFilters } from '../../core/filters.js';
 import { resolve } from '../../core/references.js';
 import { selectTasks, TASK_FILTERS } from '../../core/selection.js';
-import { hideValues, isOwnObject, showLabels } from '../../wire/hidden-values.js';
+import { isOwnObject, redact, showLabels } from '../../wire/redact.js';
 import { taskJson } from '../../wire/task-json.js';
 import { type Call, type Reply, type Route, readingRoute } from '../call.js';
 import { cacheJson, jsonList } from '../json-cache.js';
@@ -21,7 +21,7 @@ export function taskRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     const attached = task.networks.map(({ networkId }) => networkOf(networkId));
     if (isOwnObject(caller, task.serviceLabels)) return cachedJson(task, attached);
     const whole = taskJson(task, networkOf);
-    return JSON.stringify({ ...whole, Spec: hideValues(whole.Spec) });
+    return JSON.stringify({ ...whole, Spec: redact(whole.Spec) });
   };
   const refreshNetworks = () => {
     networks = new Map(backend.networks().map((network) => [network.id, network]));

@@ -332,7 +332,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
       local?.number === ifSession && !isStalled ? node.suspectSinceMs : undefined;
     const goneAtMs = (suspectSinceMs ?? Number.POSITIVE_INFINITY) + SUSPECT_PROBE_MS;
     const silentAtMs = node.lostSinceMs + silenceMsMax(this.#heartbeatMsOf(row));
-    const downAtMs = node.lostSinceMs + this.#patienceMs(row, responsibility);
+    const downAtMs = node.lostSinceMs + this.#gracePeriodMs(row, responsibility);
     const hint = this.#gossipOf(row) === 'alive' ? BLOCKED : '';
     const message = isStalled ? AGENT_STALLED_MESSAGE : TIMED_OUT[responsibility] + hint;
     if (this.#isDead(nodeId, node, nowMs) || nowMs >= goneAtMs)
@@ -347,7 +347,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   }
 
   /** Returns how long a node may be without a session, unless gossip reports it as failed. */
-  #patienceMs(row: NodeRow, responsibility: 'own' | 'orphan'): number {
+  #gracePeriodMs(row: NodeRow, responsibility: 'own' | 'orphan'): number {
     const heartbeatMs = this.#heartbeatMsOf(row);
     // A node in the state `unknown` has no session to leave.
     if (row.state === 'unknown') return Math.max(silenceMsMax(heartbeatMs), MOVE_MS_MAX);

@@ -135,7 +135,7 @@ export class Session {
   #openedAtMs = 0;
   #isStale = false;
   #staleSinceMs: number | undefined;
-  #stalePatienceMs = STALE_FIRST_MS;
+  #staleTimeoutMs = STALE_FIRST_MS;
   /** A manager without quorum was left in this round of attempts. */
   #leftStale = false;
   /** Start of the time in which all managers had older state than this agent. */
@@ -353,7 +353,7 @@ export class Session {
         this.#logFailure(undefined, new Error('no manager is known'));
       this.#choice.startRound();
       if (this.#leftStale)
-        this.#stalePatienceMs = Math.min(staleMsMax(this.#heartbeatMs), this.#stalePatienceMs * 2);
+        this.#staleTimeoutMs = Math.min(staleMsMax(this.#heartbeatMs), this.#staleTimeoutMs * 2);
       this.#leftStale = false;
       this.#failedRounds += 1;
       const slowMs = Math.min(
@@ -533,7 +533,7 @@ export class Session {
     this.#isStale = stale;
     if (!stale) {
       this.#staleSinceMs = undefined;
-      this.#stalePatienceMs = STALE_FIRST_MS;
+      this.#staleTimeoutMs = STALE_FIRST_MS;
       this.#leftStale = false;
     } else this.#staleSinceMs ??= performance.now();
     if (!isChange) return;
@@ -579,7 +579,7 @@ export class Session {
   /** Returns true if it is time to leave a manager without quorum: another one may have it. */
   #leaveStale(): boolean {
     const sinceMs = this.#staleSinceMs;
-    if (sinceMs === undefined || performance.now() - sinceMs < this.#stalePatienceMs) return false;
+    if (sinceMs === undefined || performance.now() - sinceMs < this.#staleTimeoutMs) return false;
     if (this.managers().length < 2) return false;
     this.#staleSinceMs = undefined;
     this.#leftStale = true;

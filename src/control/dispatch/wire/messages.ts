@@ -116,7 +116,7 @@ const nodeEntrySchema = z.object({
   restartGraceMs: z.number().min(0).exactOptional(),
   /** The node has the link profile `wan`: other nodes must not poll it. */
   isMetered: z.boolean().exactOptional(),
-  /** The node answers probes and carries envelopes while its agent is away. */
+  /** The node answers probes and carries envelopes while its agent is unreachable. */
   hasDataProcess: z.boolean().exactOptional(),
 });
 

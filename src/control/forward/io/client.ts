@@ -3,7 +3,7 @@ import { newPrng } from '../../../base/io/ids.js';
 import type { Logger } from '../../../base/logger.js';
 import { Backoff } from '../../core/backoff.js';
 import { Channel, discardStream } from '../../transport/channel.js';
-import { corkForThisTurn } from '../../transport/cork.js';
+import { corkForThisTick } from '../../transport/cork.js';
 import { encodeControlFrame } from '../../wire/frame.js';
 import type { Refusal } from '../../wire/refusal.js';
 import {
@@ -184,7 +184,7 @@ export class ForwardClient {
       pending.sent = true;
       this.#outstanding.set(pending.request, pending);
       this.#outstandingBytes += pending.frame.length;
-      if (this.#stream) corkForThisTurn(this.#stream);
+      if (this.#stream) corkForThisTick(this.#stream);
       this.#channel.sendFrame(pending.frame);
     }
     if (this.#outstanding.size > 0) this.#startPings();

@@ -36,7 +36,7 @@ export interface LeaderClientConfig extends ForwardMethods {
   /** Proposes to the local raft node; `not_leader` if it is not the leader. */
   readonly propose: Propose;
   /** A shared client; not closed here. */
-  readonly clientOf: (leader: LeaderHint) => ForwardClient;
+  readonly createAgentClient: (leader: LeaderHint) => ForwardClient;
   /** Resolves when the local state includes entry `index`. */
   readonly waitApplied: (index: number, signal: AbortSignal) => Promise<void>;
   readonly noLeaderMsMax?: number;
@@ -86,7 +86,7 @@ export class LeaderClient {
       (leader, options) =>
         leader.local
           ? this.#config.propose(dedupe, command, this.#config.self)
-          : this.#config.clientOf(leader).propose(dedupe, command, options),
+          : this.#config.createAgentClient(leader).propose(dedupe, command, options),
       { timeoutMs: this.#config.proposeMsMax ?? PROPOSE_MS_MAX, repeatable: true },
     );
     await this.#waitApplied(done.index);
@@ -103,7 +103,7 @@ export class LeaderClient {
       (leader, request) =>
         leader.local
           ? callMethod(this.#config, method, params, this.#config.self, request.signal)
-          : this.#config.clientOf(leader).call(method, params, request),
+          : this.#config.createAgentClient(leader).call(method, params, request),
       { timeoutMs, repeatable },
     );
     return result;

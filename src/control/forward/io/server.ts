@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import type { NodeId } from '../../../model/swarm-model.js';
 import { Channel, discardStream } from '../../transport/channel.js';
-import { corkForThisTurn } from '../../transport/cork.js';
+import { corkForThisTick } from '../../transport/cork.js';
 import { encodeControlFrame } from '../../wire/frame.js';
 import { UNSUPPORTED_REQUEST } from '../../wire/newer.js';
 import {
@@ -144,7 +144,7 @@ export class ForwardServer {
   }
 
   #send({ channel, stream }: Connection, message: ForwardResponse): void {
-    corkForThisTurn(stream);
+    corkForThisTick(stream);
     const frame = encodeControlFrame(message);
     if (frame.length <= FORWARD_BYTES_MAX) channel.sendFrame(frame);
     else if ('request' in message)

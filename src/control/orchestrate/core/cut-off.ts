@@ -36,7 +36,7 @@ export function settleCutOff(draft: Draft): void {
     if (!isCutOff(draft, task)) continue;
     // No other node can take over the task of a global service, or a pinned one.
     const isBound = draft.isPinned || (mode.kind === 'global' && task.status.state === 'running');
-    const sinceMs = (task.nodeId && draft.scope.awayAtMs.get(task.nodeId)) ?? draft.nowMs;
+    const sinceMs = (task.nodeId && draft.scope.unreachableAtMs.get(task.nodeId)) ?? draft.nowMs;
     const mayRun = draft.nodeOf(task)?.stateMessage !== NODE_SHUT_DOWN_MESSAGE;
     if (isBound || (mayRun && waitsUntil(draft, sinceMs + delayMs))) draft.kept.add(task.id);
   }
@@ -55,21 +55,21 @@ function settleSlot(
 ): void {
   const [original, replacement] = rows.filter(isWanted);
   if (original?.status.state !== 'running') return;
-  const isAway = isCutOff(draft, original);
+  const isUnreachable = isCutOff(draft, original);
   if (replacement === undefined) {
-    if (isAway && !draft.kept.has(original.id) && !outdated.has(original))
+    if (isUnreachable && !draft.kept.has(original.id) && !outdated.has(original))
       replace(draft, original, rows);
     return;
   }
   // Other pairs belong to a start-first update.
   if (outdated.has(original) !== outdated.has(replacement)) return;
   const node = draft.nodeOf(original);
-  if (!isAway && (isInvalid(node) || draft.isNoncompliant(original))) return;
+  if (!isUnreachable && (isInvalid(node) || draft.isNoncompliant(original))) return;
   // The successor of an update that another has overtaken may never have served.
   const isOvertaken = outdated.has(original) && original.specVersion !== replacement.specVersion;
   const isTakenOver = hasStarted(replacement) && !keepsOriginal && !isOvertaken;
-  if (isTakenOver || (isAway && outdated.has(original))) draft.desire(original, 'shutdown');
-  else if (isAway || (!outdated.has(original) && awaitsReport(draft, node, replacement)))
+  if (isTakenOver || (isUnreachable && outdated.has(original))) draft.desire(original, 'shutdown');
+  else if (isUnreachable || (!outdated.has(original) && awaitsReport(draft, node, replacement)))
     draft.setStandby(original);
   else withdraw(draft, rows.slice(rows.indexOf(original) + 1));
 }

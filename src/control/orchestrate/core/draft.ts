@@ -36,7 +36,7 @@ export interface DraftScope {
   /** When this leader first saw a task with a delayed start. */
   readonly firstSeenMs: (task: TaskObject) => number;
   /** Since when nodes have been down, or disconnected before that. */
-  readonly awayAtMs: ReadonlyMap<NodeId, number>;
+  readonly unreachableAtMs: ReadonlyMap<NodeId, number>;
   /** When nodes that were down under this leader returned. */
   readonly returnedAtMs: ReadonlyMap<NodeId, number>;
   /** Since when this leader has known that nodes are drained. */

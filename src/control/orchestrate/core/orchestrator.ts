@@ -102,7 +102,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   readonly #pending = new Set<TaskId>();
   readonly #wakes = new Map<ServiceId, number>();
   readonly #firstSeenMs = new Map<TaskId, number>();
-  readonly #awayAtMs = new Map<NodeId, number>();
+  readonly #unreachableAtMs = new Map<NodeId, number>();
   readonly #returnedAtMs = new Map<NodeId, number>();
   readonly #drainedAtMs = new Map<NodeId, number>();
   readonly #staleNodes = new StaleNodes();
@@ -125,8 +125,9 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     for (const node of view.nodes()) {
       this.#loads.setNode(node.id, node);
       this.#dirtyNodes.add(node.id);
-      // The last change of a node that is away is usually that of its state.
-      if (isAway(node)) this.#awayAtMs.set(node.id, Math.min(node.updatedAtMs, nowMs));
+      // The last change of a node that is unreachable is usually that of its state.
+      if (isUnreachable(node))
+        this.#unreachableAtMs.set(node.id, Math.min(node.updatedAtMs, nowMs));
       this.#staleNodes.observe(node.id, node, Math.min(node.updatedAtMs, nowMs));
       if (isDrained(node)) this.#drainedAtMs.set(node.id, nowMs);
     }
@@ -235,8 +236,8 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     nowMs: number,
   ): void {
     this.#staleNodes.observe(id, after, nowMs);
-    if (isAway(after)) this.#awayAtMs.set(id, this.#awayAtMs.get(id) ?? nowMs);
-    else this.#awayAtMs.delete(id);
+    if (isUnreachable(after)) this.#unreachableAtMs.set(id, this.#unreachableAtMs.get(id) ?? nowMs);
+    else this.#unreachableAtMs.delete(id);
     if (!isDrained(after)) this.#drainedAtMs.delete(id);
     else if (!isDrained(before)) this.#drainedAtMs.set(id, nowMs);
     if (isDown(after)) this.#returnedAtMs.delete(id);
@@ -344,7 +345,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         newTaskId: this.#config.newTaskId,
         times: this.times,
         firstSeenMs: (task) => this.#firstSeenMs.get(task.id) ?? nowMs,
-        awayAtMs: this.#awayAtMs,
+        unreachableAtMs: this.#unreachableAtMs,
         returnedAtMs: this.#returnedAtMs,
         drainedAtMs: this.#drainedAtMs,
         staleNodes: this.#staleNodes.list(nowMs),
@@ -583,7 +584,7 @@ function inSchedulingOrder(drafts: Iterable<Draft>): Draft[] {
     .map(({ draft }) => draft);
 }
 
-const isAway = (node: NodeObject | undefined) =>
+const isUnreachable = (node: NodeObject | undefined) =>
   node?.state === 'down' || node?.state === 'disconnected';
 
 /** Compares the fields that matter for reconciliation, except for the state. */

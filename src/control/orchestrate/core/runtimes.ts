@@ -8,7 +8,7 @@ import type { Slot } from './slots.js';
 import { isFinished, isInvalid, isWanted } from './task-state.js';
 
 /** An engine that restarts within this time keeps the tasks that it was preparing. */
-const RUNTIME_AWAY_MS = 30_000;
+const RUNTIME_OUTAGE_GRACE_MS = 30_000;
 
 const canRun = (node: NodeObject, { container }: TaskSpec) =>
   hasRuntime(node, runtimeOfImage(container.image));
@@ -25,10 +25,10 @@ export function withdrawStranded(draft: Draft): void {
     const node = draft.nodeOf(task);
     if (node === undefined || node.state === 'down' || canRun(node, task.spec)) continue;
     // The node has lost the runtime with its last change, or earlier.
-    const dueMs = draft.scope.times.updatedAtMs(node) + RUNTIME_AWAY_MS;
+    const dueMs = draft.scope.times.updatedAtMs(node) + RUNTIME_OUTAGE_GRACE_MS;
     if (dueMs > draft.nowMs) draft.wakeAt(dueMs);
     // Without a session, the stored state of the task may be old.
-    else if (node.state !== 'ready') draft.wakeAt(draft.nowMs + RUNTIME_AWAY_MS);
+    else if (node.state !== 'ready') draft.wakeAt(draft.nowMs + RUNTIME_OUTAGE_GRACE_MS);
     else draft.desire(task, 'remove');
   }
 }

@@ -1,6 +1,6 @@
 import { MultiMap } from '../../../base/collections.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
-import { isTurnHeld } from '../../../model/releases.js';
+import { isDeployLockHeld } from '../../../model/releases.js';
 import type { VirtualIp } from '../../../model/service-model.js';
 import type { NetworkId, NetworkObject, Subnet } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
@@ -143,7 +143,7 @@ export class AddressPlan {
 
   #stacksReserving(address: string): string[] {
     return [...this.#state.stacksReserving(address)].filter((name) =>
-      isTurnHeld(this.#state.row('stack', name)?.turn, this.#atMs),
+      isDeployLockHeld(this.#state.row('stack', name)?.turn, this.#atMs),
     );
   }
 

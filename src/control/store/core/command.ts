@@ -5,7 +5,7 @@ import type { EncryptionRequest } from '../../../model/encryption.js';
 import type { Actor, RequestItem } from '../../../model/history.js';
 import type { RouteChanges } from '../../../model/network-routes.js';
 import type { PinChange } from '../../../model/pins.js';
-import type { TurnRef, TurnRequest } from '../../../model/releases.js';
+import type { DeployLockRef, DeployLockRequest } from '../../../model/releases.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
 import type {
   AttachmentId,
@@ -185,8 +185,8 @@ export type CommandBody =
       readonly id: ServiceId;
       readonly spec: ServiceSpec;
       readonly registryAuth?: string;
-      /** The command is refused unless this deployment still has the turn of its stack. */
-      readonly turn?: TurnRef;
+      /** The command is refused unless this deployment still holds the deploy lock of its stack. */
+      readonly turn?: DeployLockRef;
     }
   /** Without `spec`, the service returns to its previous spec. */
   | {
@@ -197,13 +197,13 @@ export type CommandBody =
       readonly registryAuth?: string;
       /** Spec whose registry credentials are kept if `registryAuth` is absent. */
       readonly authFrom: 'spec' | 'previous-spec';
-      readonly turn?: TurnRef;
+      readonly turn?: DeployLockRef;
     }
   /** Marks the service for removal; it is purged when its tasks have ended. */
-  | { readonly kind: 'service_remove'; readonly id: ServiceId; readonly turn?: TurnRef }
+  | { readonly kind: 'service_remove'; readonly id: ServiceId; readonly turn?: DeployLockRef }
   /** The named services are in the same file as this one, so they may write to its volumes. */
   | { readonly kind: 'service_share'; readonly id: ServiceId; readonly services: readonly string[] }
-  | ({ readonly kind: 'stack_turn'; readonly turn: TurnRef } & TurnRequest)
+  | ({ readonly kind: 'stack_turn'; readonly turn: DeployLockRef } & DeployLockRequest)
   | ReconcileCommand
   /** Starts a run of a scheduled job outside its schedule. */
   | { readonly kind: 'job_run'; readonly id: ServiceId }

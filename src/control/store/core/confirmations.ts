@@ -12,7 +12,7 @@ export function nextEncryptionStep(
   return change(state, 'secrets', ONLY_ROW, { ...secrets, encryptionStep: state.version + 1 });
 }
 
-/** Includes a node whose agent is away for less than its restart grace. */
+/** Includes a node whose agent is unreachable for less than its restart grace. */
 export const isUp = ({ state }: NodeObject): boolean => state !== 'down';
 
 /** Includes nodes that are down, and those of older releases, which never confirm. */

@@ -2,18 +2,18 @@
 import { compareText } from '../../../base/collections.js';
 import {
   CAUSE_CHARS_MAX,
+  type DeployLockRef,
   hasReleaseFailed,
+  isDeployLockHeld,
   isGoodRelease,
-  isTurnHeld,
   RELEASES_LEVEL,
   type Release,
   type ReleaseChange,
   type ReleaseOrigin,
   type ReleaseResult,
   type StackHistory,
+  type StackLock,
   type StackRow,
-  type StackTurn,
-  type TurnRef,
 } from '../../../model/releases.js';
 import {
   NAMESPACE_LABEL,
@@ -31,9 +31,9 @@ const RELEASES_MAX = 10;
 /** Limits of the specs in releases, as JSON. The newest release of a stack is always kept. */
 const STACK_CHARS_MAX = 4 << 20;
 const SWARM_CHARS_MAX = 32 << 20;
-/** A turn may begin before its stack has a service, so the limit of services does not bound the rows. */
+/** A deploy lock may begin before its stack has a service, so the limit of services does not bound the rows. */
 const STACKS_MAX = 16_384;
-/** Changes without a turn are one release while they follow each other this closely, as those of `docker stack deploy` do. */
+/** Changes without a deploy lock are one release while they follow each other this closely, as those of `docker stack deploy` do. */
 const GROUP_MS = 10_000;
 /** Scaling and restarting by hand make no release. */
 const MINOR_FIELDS: ReadonlySet<string> = new Set(['replicas', 'force_update']);
@@ -67,10 +67,10 @@ export function isRepeatedSpec(state: ReadonlyState, row: ServiceObject, spec: S
 }
 
 export const isStackRollback = (state: ReadonlyState, command: SingleCommand) =>
-  'turn' in command && checkTurn(state, command.turn).origin.kind === 'rollback';
+  'turn' in command && checkDeployLock(state, command.turn).origin.kind === 'rollback';
 
-/** A turn that has expired is still valid until another client takes it. @throws SwarmError `SWARM_PRECONDITION`. */
-export function checkTurn(state: ReadonlyState, { stack, id }: TurnRef): StackTurn {
+/** A deploy lock that has expired is still valid until another client takes it. @throws SwarmError `SWARM_PRECONDITION`. */
+export function checkDeployLock(state: ReadonlyState, { stack, id }: DeployLockRef): StackLock {
   const turn = state.row('stack', stack)?.turn;
   if (turn?.id === id) return turn;
   throw precondition(
@@ -78,16 +78,16 @@ export function checkTurn(state: ReadonlyState, { stack, id }: TurnRef): StackTu
   );
 }
 
-/** @throws SwarmError `SWARM_OUT_OF_SEQUENCE` if the turn cannot be taken now, `SWARM_PRECONDITION` if it was lost. */
-export function changeTurn(state: ReadonlyState, command: CommandOf<'stack_turn'>): Decision {
+/** @throws SwarmError `SWARM_OUT_OF_SEQUENCE` if the deploy lock cannot be taken now, `SWARM_PRECONDITION` if it was lost. */
+export function changeDeployLock(state: ReadonlyState, command: CommandOf<'stack_turn'>): Decision {
   const { atMs } = command;
   const { stack, id } = command.turn;
   const { turn: held, ...row } = rowOf(state, stack);
   if (command.action === 'take') {
-    checkVersion(row, isTurnHeld(held, atMs) ? -1 : command.version);
+    checkVersion(row, isDeployLockHeld(held, atMs) ? -1 : command.version);
     const abandoned = [...state.rows('stack')]
       .filter((one) => one.name !== stack && !one.releases.at(-1)?.services.length)
-      .filter(({ turn }) => !isTurnHeld(turn, atMs))
+      .filter(({ turn }) => !isDeployLockHeld(turn, atMs))
       .sort((a, b) => compareText(a.name, b.name))
       .map(({ name }) => change(state, 'stack', name, undefined));
     if (state.size('stack') - abandoned.length >= STACKS_MAX)
@@ -103,7 +103,7 @@ export function changeTurn(state: ReadonlyState, command: CommandOf<'stack_turn'
     const after = { ...row, turn, ...(dependsOn && { dependsOn }) };
     return { id, changes: [...abandoned, putRow(state, after)] };
   }
-  const turn = { ...checkTurn(state, command.turn), renewedAtMs: atMs };
+  const turn = { ...checkDeployLock(state, command.turn), renewedAtMs: atMs };
   const { result } = command;
   const releases = row.releases.map((one) =>
     result && one.turnId === id ? withResult(one, result) : one,
@@ -211,7 +211,7 @@ function recordChange(
 function withNewRelease(
   state: ReadonlyState,
   { name, releases }: StackRow,
-  turn: StackTurn | undefined,
+  turn: StackLock | undefined,
   atMs: number,
 ): readonly Release[] {
   const present = listServices(state, name);
@@ -228,8 +228,8 @@ function withNewRelease(
   const foundAtMs = present.reduce((latest, one) => Math.max(latest, one.updatedAtMs), 0);
   const earlier = releases.length === 0 && present.length > 0 ? [create([], foundAtMs)] : releases;
   // The outcome holds if the client never reports another.
-  const ofTurn = turn && ({ turnId: turn.id, outcome: 'interrupted' } as const);
-  return [...earlier, { ...create(earlier, atMs), ...ofTurn }];
+  const lockFields = turn && ({ turnId: turn.id, outcome: 'interrupted' } as const);
+  return [...earlier, { ...create(earlier, atMs), ...lockFields }];
 }
 
 function withinLimits(state: ReadonlyState, row: StackRow, all: readonly Release[]): StackRow {
@@ -289,7 +289,7 @@ function findTaskError(state: ReadonlyState, { id, specVersion }: ServiceObject)
 
 export function describeStack(state: ReadonlyState, stack: string, nowMs: number): StackHistory {
   const { version, releases, turn: last } = rowOf(state, stack);
-  const turn = isTurnHeld(last, nowMs) ? last : undefined;
+  const turn = isDeployLockHeld(last, nowMs) ? last : undefined;
   const isUpdating = ({ service }: ReleaseChange) => {
     const status = state.row('service', state.serviceByName(service) ?? '')?.updateStatus;
     return status?.state === 'updating' || (status?.hold ?? status?.awaitedNodes) !== undefined;

@@ -27,7 +27,7 @@ import {
   updateNode,
 } from './decide-node.js';
 import { changePin, withPins } from './decide-pin.js';
-import { changeTurn, checkTurn, withReleases } from './decide-release.js';
+import { changeDeployLock, checkDeployLock, withReleases } from './decide-release.js';
 import { updateRoutes } from './decide-routes.js';
 import {
   createService,
@@ -99,7 +99,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   service_create: createService,
   service_update: updateService,
   service_remove: removeService,
-  stack_turn: changeTurn,
+  stack_turn: changeDeployLock,
   service_purge: purgeService,
   service_status: setUpdateStatus,
   service_share: shareVolumes,
@@ -154,7 +154,7 @@ export function isCommand(value: unknown): value is Command {
  */
 export function decide(state: ReadonlyState, command: SingleCommand): Decision {
   const decideKind = DECIDE_BY_KIND[command.kind] as Decide<CommandBody['kind']>;
-  if (command.kind !== 'stack_turn' && 'turn' in command) checkTurn(state, command.turn);
+  if (command.kind !== 'stack_turn' && 'turn' in command) checkDeployLock(state, command.turn);
   const decision = decideKind(state, command as Parameters<typeof decideKind>[1]);
   return withReleases(state, withPins(state, decision, command.atMs), command);
 }

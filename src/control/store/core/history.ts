@@ -116,7 +116,7 @@ function selectChanges(command: SingleCommand, all: readonly StoreChange[], hasA
   if (['job_due', 'job_rewind', 'job_end'].includes(command.kind)) return [];
   const usual = all.filter((one) => OBJECT_KINDS[one.table] !== undefined && isRecorded(one));
   if (usual.length > 0 || !hasAuthor || command.actor === undefined) return usual;
-  // A caller's command has an entry whichever table it changes. A deployment's turn is in its release.
+  // A caller's command has an entry whichever table it changes. A deployment's deploy lock is in its release.
   const isReal = ({ before, after }: StoreChange) => canonicalJson(before) !== canonicalJson(after);
   return all.filter((one) => !['stack', 'cursor'].includes(one.table) && isReal(one)).slice(-1);
 }

@@ -28,7 +28,7 @@ const QDISC_DELAY_MS = 500;
 /** New routes other than default ones cause no event, and scripts add those of a rule's table after the rule. */
 const RULE_ROUTES_DELAY_MS = 1000;
 const REREAD_DELAY_MS = 10_000;
-/** The sweep finds what no event announces, such as most sysctls. One costs as much processor time as ten seconds at rest. */
+/** The sweep finds what no event announces, such as most sysctls. One costs as much CPU time as ten seconds at rest. */
 const SWEEP_INTERVAL_MS = 300_000;
 /** A node with many tasks looks at their links in turn. */
 const SWEEP_LINKS_MAX = 64;

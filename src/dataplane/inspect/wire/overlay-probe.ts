@@ -26,7 +26,7 @@ import { addressBytes, viewOf } from './packets.js';
 
 /**
  * `segmented`: a super-frame. `offloaded`: small, with an unfinished checksum. `full`: as large as the MTU. `small`.
- * Sent in this order: each kind is judged against the later ones, which a delay cannot favour.
+ * Sent in this order: each kind is evaluated against the later ones, which a delay cannot favour.
  */
 export const OVERLAY_PROBES = ['segmented', 'offloaded', 'full', 'small'] as const;
 

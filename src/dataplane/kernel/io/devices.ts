@@ -55,7 +55,11 @@ export const isOwnLink = (link: Link) =>
 export const lockKernelPath = () => lockNamespace('shoal-kernel-path');
 
 /** Attaches the program, then brings the link up. @returns Its index. */
-export async function raiseLink(netlink: Netlink, name: string, program: number): Promise<number> {
+export async function attachAndBringUp(
+  netlink: Netlink,
+  name: string,
+  program: number,
+): Promise<number> {
   const index = netlink.indexOf(name);
   // The host would send neighbour discovery on the link. The file is missing on a kernel without IPv6.
   const disabled = disableIpv6(name).catch(() => {});
@@ -86,7 +90,7 @@ export const openBalancer = (index?: number) =>
   openTap({ name: BALANCER_NAME, index, offloads: false, persist: true });
 
 /** Creates or adopts the vxlan device. @returns Its index. @throws SysError `EADDRINUSE` */
-export async function raiseDevice(
+export async function ensureVxlanDevice(
   netlink: Netlink,
   udpPort: number,
   program: number,
@@ -99,7 +103,7 @@ export async function raiseDevice(
       udpPort,
       CONSTANTS.SOURCE_PORT_MIN,
     );
-  return raiseLink(netlink, DEVICE_NAME, program);
+  return attachAndBringUp(netlink, DEVICE_NAME, program);
 }
 
 /** Removes the links and filters, and with them the programs and maps. The caller holds the lock. */

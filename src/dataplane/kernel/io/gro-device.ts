@@ -3,7 +3,7 @@ import { release } from 'node:os';
 import type { HostState } from '../../host/index.js';
 import { addExternalVxlan, findLink, type Netlink, removeLinks } from '../../io/index.js';
 import { CONSTANTS } from '../wire/layout.js';
-import { GRO_NAME, linkItems, raiseLink } from './devices.js';
+import { attachAndBringUp, GRO_NAME, linkItems } from './devices.js';
 import type { Programs } from './programs.js';
 
 export const GRO_OWNER = 'kernel path: GRO';
@@ -25,17 +25,17 @@ export async function keepGroDevice(
   run: (step: (netlink: Netlink) => Promise<unknown>) => Promise<boolean>,
 ): Promise<void> {
   if (release().localeCompare('6.16', 'en', { numeric: true }) < 0) return;
-  const raise = () => run((netlink) => raiseGroDevice(netlink, programs.fds.from_endpoint));
+  const raise = () => run((netlink) => ensureGroDevice(netlink, programs.fds.from_endpoint));
   // The host's state repeats a creation that has failed, and reports it.
   if (await raise().catch(() => true))
     await host.want(GRO_OWNER, linkItems(programs.filter('from_endpoint', GRO_NAME), raise));
 }
 
-async function raiseGroDevice(netlink: Netlink, program: number): Promise<void> {
+async function ensureGroDevice(netlink: Netlink, program: number): Promise<void> {
   const { SOURCE_PORT_MIN } = CONSTANTS;
   if ((await findLink(netlink, GRO_NAME)) === undefined)
     await addExternalVxlan(netlink, { name: GRO_NAME }, randomInt(...PORTS), SOURCE_PORT_MIN);
-  await raiseLink(netlink, GRO_NAME, program).catch(async (error) => {
+  await attachAndBringUp(netlink, GRO_NAME, program).catch(async (error) => {
     // Its port may be taken, and the next attempt chooses another.
     await removeLinks(netlink, [GRO_NAME]);
     throw error;

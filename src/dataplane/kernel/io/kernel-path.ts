@@ -28,13 +28,13 @@ import {
 } from '../wire/layout.js';
 import { attachSocketLookup } from './bpf.js';
 import {
+  attachAndBringUp,
   BALANCER_NAME,
   DEVICE_NAME,
+  ensureVxlanDevice,
   GRO_NAME,
   linkItems,
   openBalancer,
-  raiseDevice,
-  raiseLink,
 } from './devices.js';
 import { GRO_OWNER, keepGroDevice } from './gro-device.js';
 import { LANES_OWNER, LaneLinks } from './lane-links.js';
@@ -405,11 +405,11 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     const { settings, programs, balancer } = this.#started;
     const recreate = (step: (netlink: Netlink) => Promise<unknown>) => () => this.#change(step);
     const device = recreate((netlink) =>
-      raiseDevice(netlink, settings.udp_port, programs.fds.from_device, settings.device),
+      ensureVxlanDevice(netlink, settings.udp_port, programs.fds.from_device, settings.device),
     );
     const tap = recreate((netlink) => {
       this.flows.replaceTap(openBalancer(balancer.index));
-      return raiseLink(netlink, BALANCER_NAME, programs.fds.from_balancer);
+      return attachAndBringUp(netlink, BALANCER_NAME, programs.fds.from_balancer);
     });
     void this.#host.want(OWNER, [
       ...linkItems(programs.filter('from_device', DEVICE_NAME), device),

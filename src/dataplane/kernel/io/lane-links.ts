@@ -3,7 +3,7 @@ import type { HostState } from '../../host/index.js';
 import { duplicate, type Netlink, openLaneSocket, openTap } from '../../io/index.js';
 import { Mirror } from '../core/mirror.js';
 import { encode, indexKey, MAPS } from '../wire/layout.js';
-import { LANE_PREFIX, linkItems, raiseLink } from './devices.js';
+import { attachAndBringUp, LANE_PREFIX, linkItems } from './devices.js';
 import type { Programs } from './programs.js';
 import type { Inherited } from './start.js';
 
@@ -61,7 +61,7 @@ export class LaneLinks {
     const program = this.#programs.loadLate('from_lane');
     const raise = async (netlink: Netlink, lane: number) => {
       onTap(lane, this.fds[tapOf(lane)] as number);
-      const index = await raiseLink(netlink, tapOf(lane), program);
+      const index = await attachAndBringUp(netlink, tapOf(lane), program);
       this.#programs.maps.lane_taps.set(indexKey(lane), indexKey(index));
     };
     const recreate = (lane: number) =>

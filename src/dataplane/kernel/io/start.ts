@@ -13,12 +13,12 @@ import {
 import { BYTECODE } from '../wire/bytecode.js';
 import { indexKey } from '../wire/layout.js';
 import {
+  attachAndBringUp,
   BALANCER_NAME,
   DEVICE_NAME,
+  ensureVxlanDevice,
   lockKernelPath,
   openBalancer,
-  raiseDevice,
-  raiseLink,
   removeDevices,
 } from './devices.js';
 import { Programs } from './programs.js';
@@ -59,10 +59,10 @@ export async function start(options: StartOptions): Promise<Started> {
   try {
     return await withNetlink(undefined, async (netlink) => {
       programs = await load(netlink, owner, options);
-      const device = await raiseDevice(netlink, udpPort, programs.fds.from_device);
+      const device = await ensureVxlanDevice(netlink, udpPort, programs.fds.from_device);
       const upcallFd = inherited[UPCALL_TAP];
       fd = upcallFd === undefined ? openBalancer() : duplicate(upcallFd);
-      const index = await raiseLink(netlink, BALANCER_NAME, programs.fds.from_balancer);
+      const index = await attachAndBringUp(netlink, BALANCER_NAME, programs.fds.from_balancer);
       return {
         lock,
         programs,

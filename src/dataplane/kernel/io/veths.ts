@@ -15,10 +15,10 @@ import {
 } from '../../io/index.js';
 import type { KernelPortLinks } from '../core/kernel-tables.js';
 import {
+  attachAndBringUp,
   LINK_MTU_BYTES,
   linkItems,
   PROGRAM_TAG_BYTES,
-  raiseLink,
   tagOf,
   tapName,
   vethName,
@@ -114,7 +114,7 @@ export class Veths {
       const { tag, veth, tap } = port;
       if ((await findLink(netlink, vethName(tag))) === undefined) {
         await addPair(netlink, tag, request, veth);
-        await raiseLink(netlink, vethName(tag), this.#programs.fds.from_endpoint);
+        await attachAndBringUp(netlink, vethName(tag), this.#programs.fds.from_endpoint);
       }
       const hasTap = (await findLink(netlink, tapName(tag))) !== undefined;
       return hasTap ? undefined : this.#raise(netlink, id, tag, request, tap);
@@ -162,8 +162,8 @@ export class Veths {
     const fd = inherited === undefined ? openTap(options) : duplicate(inherited);
     try {
       const [tap, veth] = await Promise.all([
-        raiseLink(netlink, tapName(tag), fds.from_agent),
-        raiseLink(netlink, vethName(tag), fds.from_endpoint),
+        attachAndBringUp(netlink, tapName(tag), fds.from_agent),
+        attachAndBringUp(netlink, vethName(tag), fds.from_endpoint),
       ]);
       this.#ports.set(id, { tag, veth, tap, isOnHost });
       return fd;

@@ -234,7 +234,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
     path.peer = peer;
     this.#jobs.delete(path);
     this.#rankedRelays = undefined;
-    // The peer's agent was away, which says nothing about the path.
+    // The peer's agent was unreachable, which says nothing about the path.
     if (path.state !== 'working') path.state = 'new';
     path.fruitless = 0;
     this.#ready.updated.add(path);

@@ -1,7 +1,7 @@
 /** A peer has this long to answer, after its first probe and after each raise. */
-const PATIENCE_MS = 1000;
+const SILENCE_TIMEOUT_MS = 1000;
 /** A peer that sends nothing may be merely cut off, so it gets more time, and causes only the first raises. */
-const UNHEARD = { patienceMs: 2500, raisesMax: 2 };
+const UNHEARD = { timeoutMs: 2500, raisesMax: 2 };
 
 /**
  * Decides when this process raises its nonce counters. After the disk was restored they may be below the peers' replay
@@ -16,12 +16,12 @@ export class SilenceWatch {
   /** Call it for a probe that wants an answer. @returns Whether to raise the counters. */
   onProbeSent(peer: string, nowMs: number): boolean {
     if (!this.#sinceMs.has(peer)) this.#sinceMs.set(peer, nowMs);
-    return this.#raises < UNHEARD.raisesMax && this.#isDue(peer, UNHEARD.patienceMs, nowMs);
+    return this.#raises < UNHEARD.raisesMax && this.#isDue(peer, UNHEARD.timeoutMs, nowMs);
   }
 
   /** @returns Whether to raise the counters. */
   onProbeReceived(peer: string, nowMs: number): boolean {
-    return this.#isDue(peer, PATIENCE_MS, nowMs);
+    return this.#isDue(peer, SILENCE_TIMEOUT_MS, nowMs);
   }
 
   onAnswer(peer: string): void {
@@ -33,9 +33,9 @@ export class SilenceWatch {
     this.#sinceMs.delete(peer);
   }
 
-  #isDue(peer: string, patienceMs: number, nowMs: number): boolean {
+  #isDue(peer: string, timeoutMs: number, nowMs: number): boolean {
     const sinceMs = this.#sinceMs.get(peer) ?? nowMs;
-    if (nowMs - Math.max(sinceMs, this.#raisedMs) < patienceMs) return false;
+    if (nowMs - Math.max(sinceMs, this.#raisedMs) < timeoutMs) return false;
     this.#raisedMs = nowMs;
     this.#raises += 1;
     return true;

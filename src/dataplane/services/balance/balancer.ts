@@ -472,7 +472,7 @@ export class Balancer {
       const at = (this.#cursor + step) % ready.length;
       const slot = ready[at] as number;
       if (!this.#isOpen(slot)) continue;
-      if (isSlow && !this.#earnTurn(slot, this.#share(slot) / full)) continue;
+      if (isSlow && !this.#addCredit(slot, this.#share(slot) / full)) continue;
       this.#advanceAfter(at);
       return slot;
     }
@@ -480,7 +480,7 @@ export class Balancer {
   }
 
   /** Adds a fraction of a turn. @returns Whether that completes one. */
-  #earnTurn(slot: number, share: number): boolean {
+  #addCredit(slot: number, share: number): boolean {
     const credit = (this.#credit[slot] as number) + share;
     const isEnough = credit >= 1 - 1e-9;
     this.#credit[slot] = isEnough ? credit - 1 : credit;

@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { clientOf } from '../../../cli/flags.js';
+import { createAgentClient } from '../../../cli/flags.js';
 import { ALERT_SEVERITIES, DEFAULT_SETTINGS, FORMATS } from '../model/settings.js';
 import { formatSettings, listAlerts } from './list.js';
 import { readSettings, type SetupFlags } from './settings.js';
@@ -37,7 +37,11 @@ export function addAlertCommands(program: ShoalCommand): void {
     )
     .agentAction(async function (this: Command) {
       const settings = readSettings(this.opts<SetupFlags>());
-      const status = await clientOf(this.opts()).call('POST', '/shoal/v1/alerts', settings);
+      const status = await createAgentClient(this.opts()).call(
+        'POST',
+        '/shoal/v1/alerts',
+        settings,
+      );
       process.stdout.write(`${formatSettings(status)}\nCheck delivery with 'shoal alert test'.\n`);
     });
   alert
@@ -45,7 +49,7 @@ export function addAlertCommands(program: ShoalCommand): void {
     .description('Send a test message and a heartbeat from each manager')
     .examples('shoal alert test')
     .agentAction(function (this: Command) {
-      return testAlerts(clientOf(this.opts()));
+      return testAlerts(createAgentClient(this.opts()));
     });
   alert
     .command('ls')
@@ -54,14 +58,14 @@ export function addAlertCommands(program: ShoalCommand): void {
     .option('--json', 'print JSON')
     .examples('shoal alert ls')
     .agentAction(function (this: Command) {
-      return listAlerts(clientOf(this.opts()), this.opts());
+      return listAlerts(createAgentClient(this.opts()), this.opts());
     });
   alert
     .command('disable')
     .description('Stop alerts and heartbeats, and forget their URLs')
     .examples('shoal alert disable')
     .agentAction(async function (this: Command) {
-      await clientOf(this.opts()).call('DELETE', '/shoal/v1/alerts');
+      await createAgentClient(this.opts()).call('DELETE', '/shoal/v1/alerts');
       process.stdout.write('Alerts and heartbeats are disabled.\n');
     });
 }

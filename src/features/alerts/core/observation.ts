@@ -1,6 +1,6 @@
 /** Turns the problem list into what one manager may alert on. */
 import { PROBLEMS_MAX } from '../../../tools/health/problems/core/problems.js';
-import { isAway } from '../../../tools/health/problems/core/rule.js';
+import { isUnreachable } from '../../../tools/health/problems/core/rule.js';
 import type { Facts, NodeFacts, Problem } from '../../../tools/health/problems/index.js';
 import type { AlertSeverity } from '../model/settings.js';
 import type { OpenAlert } from '../model/state.js';
@@ -47,7 +47,9 @@ export function observeAsLeader(
   const planned = findPlanned(facts, all, maintained);
   const covered = new Set(listed.flatMap(listCoveredKeys));
   const silent = new Set(
-    facts.nodes.filter((node) => node.answer === 'none' || isAway(node)).map(({ name }) => name),
+    facts.nodes
+      .filter((node) => node.answer === 'none' || isUnreachable(node))
+      .map(({ name }) => name),
   );
   const truncatedAt = all[PROBLEMS_MAX - 1]?.severity;
   return {

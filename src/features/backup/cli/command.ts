@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { clientOf } from '../../../cli/flags.js';
+import { createAgentClient } from '../../../cli/flags.js';
 import { formatRetention } from '../core/retention.js';
 import { DEFAULT_SETTINGS, VERIFY_MODES } from '../model/settings.js';
 import { addAccessOptions } from './access-options.js';
@@ -35,7 +35,7 @@ export function addBackupCommands(program: ShoalCommand): void {
       'shoal backup setup --schedule @hourly --keep hourly=24,daily=30',
     )
     .agentAction(function (this: Command) {
-      return setUpBackups(clientOf(this.opts()), this.args[0], this.opts<SetupFlags>());
+      return setUpBackups(createAgentClient(this.opts()), this.args[0], this.opts<SetupFlags>());
     });
   backup
     .command('run')
@@ -43,7 +43,7 @@ export function addBackupCommands(program: ShoalCommand): void {
     .option('-d, --detach', 'do not wait for the result')
     .examples('shoal backup run')
     .agentAction(function (this: Command) {
-      return runBackup(clientOf(this.opts()), this.opts());
+      return runBackup(createAgentClient(this.opts()), this.opts());
     });
   backup
     .command('ls')
@@ -53,7 +53,7 @@ export function addBackupCommands(program: ShoalCommand): void {
     .option('--json', 'print JSON')
     .examples('shoal backup ls', 'shoal backup ls --all')
     .agentAction(function (this: Command) {
-      return listBackups(clientOf(this.opts()), this.opts());
+      return listBackups(createAgentClient(this.opts()), this.opts());
     });
   backup
     .command('restore')
@@ -68,14 +68,14 @@ export function addBackupCommands(program: ShoalCommand): void {
     .examples('shoal backup restore shop_db', 'shoal backup restore --scratch shop_db')
     .agentAction(async function (this: Command) {
       const { restoreService } = await import('../restore/cli/restore.js');
-      return restoreService(clientOf(this.opts()), this.args[0] ?? '', this.opts());
+      return restoreService(createAgentClient(this.opts()), this.args[0] ?? '', this.opts());
     });
   backup
     .command('disable')
     .description("Stop backups, and forget the repository's credentials")
     .examples('shoal backup disable')
     .agentAction(async function (this: Command) {
-      await clientOf(this.opts()).call('DELETE', '/shoal/v1/backup');
+      await createAgentClient(this.opts()).call('DELETE', '/shoal/v1/backup');
       process.stdout.write('Backups are disabled. The repository keeps the existing ones.\n');
     });
 }

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { printable } from '../../../base/printable.js';
-import { type AgentClient, isAgentAway } from '../../../cli/client/agent-client.js';
+import { type AgentClient, isAgentUnreachable } from '../../../cli/client/agent-client.js';
 import { unfinished } from '../../../cli/error.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
 import type { ItemStatus } from '../core/status.js';
 
 const POLL_MS = 500;
-const AGENT_AWAY_MS_MAX = 120_000;
+const AGENT_UNREACHABLE_MS_MAX = 120_000;
 
 function describeResult({ item, success, failure }: ItemStatus): string {
   if (failure || !success) return `${item}: failed: ${failure?.error}`;
@@ -16,13 +16,13 @@ function describeResult({ item, success, failure }: ItemStatus): string {
 
 /** The run survives restarts and elections, so waiting for it does too. */
 async function pollStatus(client: AgentClient) {
-  const deadlineMs = performance.now() + AGENT_AWAY_MS_MAX;
+  const deadlineMs = performance.now() + AGENT_UNREACHABLE_MS_MAX;
   for (;;) {
     await sleep(POLL_MS);
     try {
       return await client.call('GET', '/shoal/v1/backup');
     } catch (error) {
-      if (!isAgentAway(error) || performance.now() > deadlineMs) throw error;
+      if (!isAgentUnreachable(error) || performance.now() > deadlineMs) throw error;
     }
   }
 }

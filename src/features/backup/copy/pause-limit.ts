@@ -67,6 +67,6 @@ export async function findPauseLimit(
     .filter((task) => !isTerminal(task.status.state))
     .filter((task) => listWrites(toMounting(task), task.slot).some(isData))
     .flatMap(({ spec }) => spec.container.health ?? []);
-  const ofEngine = engine && !engine.isAway ? await listEngineChecks(engine, isData) : [];
+  const ofEngine = engine && !engine.isUnreachable ? await listEngineChecks(engine, isData) : [];
   return limitPauseMs([...ofTasks, ...ofEngine]);
 }

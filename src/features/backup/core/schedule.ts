@@ -42,7 +42,7 @@ export function isPending({ items, run, retry }: BackupRow, item: string): boole
 export const isCheckDue = (row: BackupRow, nowMs: number) =>
   row.maintenanceError !== undefined || Math.abs(nowMs - row.checkedAtMs) >= CHECK_INTERVAL_MS;
 
-/** Judges by the last success, because a run may hang or never start. */
+/** Evaluates by the last success, because a run may hang or never start. */
 export function isOverdue(row: BackupRow, state: ItemState | undefined, nowMs: number): boolean {
   const times = [state?.success?.atMs, state?.failure?.sinceMs, row.coveredAtMs];
   const sinceMs = times.find((ms) => ms !== undefined && ms <= nowMs) ?? 0;

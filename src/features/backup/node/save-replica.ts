@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import { errorMessage } from '../../../base/error.js';
 import { withTimeLimit } from '../../../base/io/abort-with.js';
-import { describeWait, judgeCopy } from '../../../model/data-identity.js';
+import { checkDataCopy, describeWait } from '../../../model/data-identity.js';
 import { Marks } from '../../volumes/storage/marks.js';
 import { openEngineStore, openHostStore, type StoredVolume } from '../../volumes/storage/stores.js';
 import { copyVolumes, type VolumeCopy } from '../copy/index.js';
@@ -129,7 +129,7 @@ async function locate(
       `volume ${source} has a driver or mount options, so its files cannot be copied: set the label shoal.backup.dump or shoal.backup.exclude`,
     );
   const claim = claims.find(({ name }) => name === source);
-  const wait = claim && judgeCopy(claim, await new Marks().read(volume));
+  const wait = claim && checkDataCopy(claim, await new Marks().read(volume));
   if (wait !== undefined) throw new Error(`${describeWait(wait)}: ${remedy}`);
   return volume.folder;
 }

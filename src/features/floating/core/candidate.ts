@@ -304,9 +304,9 @@ export class Candidate {
     const isHigher =
       this.#claimPriority > Math.max(priority, LEAVING) && nowMs >= this.#defersUntilMs;
     this.#higherSinceMs = isHigher ? (this.#higherSinceMs ?? nowMs) : undefined;
-    const patienceMs = priority === LEAVING ? 0 : this.#isRelieving ? RELIEF_MS : CHALLENGE_MS;
+    const gracePeriodMs = priority === LEAVING ? 0 : this.#isRelieving ? RELIEF_MS : CHALLENGE_MS;
     const isSure = this.inputs.isConfirmed || priority === LEAVING;
-    if (!isSure || nowMs - (this.#higherSinceMs ?? Infinity) < patienceMs) this.#standBy(nowMs);
+    if (!isSure || nowMs - (this.#higherSinceMs ?? Infinity) < gracePeriodMs) this.#standBy(nowMs);
     else if (this.role === 'claiming') this.#probesLeft = PROBE_COUNTS.afterHolder;
     else this.#dueMs = Math.min(this.#dueMs, nowMs + this.#skewMs());
   }

@@ -4,7 +4,7 @@ import { printable } from '../../../base/printable.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { unfinished, usage } from '../../../cli/error.js';
-import { clientOf, type SocketFlags } from '../../../cli/flags.js';
+import { createAgentClient, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { formatUtc } from '../../../model/cron.js';
 import type { AccountRotation, CertificateStatus } from '../core/certificate-status.js';
@@ -76,7 +76,7 @@ export function selectOrdered(
 }
 
 async function renew(wanted: string, flags: HttpsFlags): Promise<void> {
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const { name } = selectOrdered(await list(client), wanted);
   await client.call('POST', `/shoal/v1/certificates/${name}/renew`);
   if (flags.detach) return console.log(name);
@@ -117,7 +117,7 @@ export function addHttpsCommands(program: ShoalCommand): void {
     .option('--json', 'print JSON')
     .examples('shoal https ls')
     .agentAction(async (flags: HttpsFlags) => {
-      const all = await list(clientOf(flags));
+      const all = await list(createAgentClient(flags));
       if (flags.json) printJson(all);
       else console.log(formatCertificates(all, Date.now()));
     });
@@ -137,7 +137,7 @@ a valid certificate and its key. Rate limits still apply.`)
     )
     .examples('shoal https rotate')
     .agentAction(async (flags: HttpsFlags) => {
-      const answer = await clientOf(flags).call('POST', '/shoal/v1/certificates/rotate');
+      const answer = await createAgentClient(flags).call('POST', '/shoal/v1/certificates/rotate');
       console.log(describeRotation(answer));
     });
 }

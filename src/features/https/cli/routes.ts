@@ -1,6 +1,6 @@
 import { type AgentClient, ignoreNotFound } from '../../../cli/client/agent-client.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { clientOf, type SocketFlags } from '../../../cli/flags.js';
+import { createAgentClient, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { listWords } from '../../../tools/health/problems/core/words.js';
 import type { RouteStatus } from '../wire/route-status.js';
@@ -68,7 +68,7 @@ export function addRoutesCommand(https: ShoalCommand): void {
       'shoal https routes',
     )
     .agentAction(async (flags: SocketFlags<'json'>) => {
-      const routes = await fetchRoutes(clientOf(flags));
+      const routes = await fetchRoutes(createAgentClient(flags));
       if (flags.json) printJson(routes);
       else console.log(formatRoutes(routes));
     });

@@ -1,4 +1,4 @@
-/** These rules judge the certificates of host names. Only managers know them. */
+/** These rules evaluate the certificates of host names. Only managers know them. */
 import { formatUtc } from '../../../model/cron.js';
 import { defineProblems } from '../../../model/problem-texts.js';
 import { readReason } from '../../../model/task-reasons.js';
@@ -57,7 +57,7 @@ function adviseOnOrder(reason: string): string {
   if (readReason('noIssuer', reason))
     return `name one with ${DIRECTORY_FLAG}, or give the services the label shoal.http.certificate=none`;
   if (readReason('badBinding', reason)) return BINDING_REMEDY;
-  const away = readReason('issuerAway', reason);
+  const away = readReason('issuerUnreachable', reason);
   // The error is that of Node.js.
   if (away?.error.includes('certificate'))
     return "check the leader's clock, and give the root of the issuer's HTTPS server in the swarm's label shoal.acme.root";

@@ -1,4 +1,4 @@
-/** These rules judge whether host names are served. Only managers have their facts. */
+/** These rules evaluate whether host names are served. Only managers have their facts. */
 import { groupBy } from '../../../base/collections.js';
 import { readLabel } from '../../../model/labels.js';
 import type { Condition, DetectedProblem } from '../../../model/problem-codes.js';

@@ -107,7 +107,7 @@ export class VersionComparison {
   }
 
   step(seen: Observation, nowMs: number): Decision {
-    // The result of a rollback is judged without the errors of the version that it has removed.
+    // The result of a rollback is evaluated without the errors of the version that it has removed.
     if (this.#isRollback && this.#hadOldTasks && !seen.hasOldTasks) this.#reset(nowMs);
     this.#hadOldTasks = seen.hasOldTasks;
     const counts = limitTo(seen.counts, nowMs - this.#sinceMs);
@@ -124,7 +124,7 @@ export class VersionComparison {
       this.#reset(nowMs);
       return PROCEED;
     }
-    if (!this.#isRollback) return judgeUpdate(incident, { ...seen, counts }, nowMs);
+    if (!this.#isRollback) return evaluateUpdate(incident, { ...seen, counts }, nowMs);
     // A rollback is never reverted, and is delayed only by evidence against it.
     if (!seen.hasOldTasks) return hold('restoredFails');
     return findWorse(incident) === 'new' ? hold('restoredIsWorse') : PROCEED;
@@ -155,7 +155,7 @@ export class VersionComparison {
   }
 }
 
-function judgeUpdate(incident: Incident, seen: Observation, nowMs: number): Decision {
+function evaluateUpdate(incident: Incident, seen: Observation, nowMs: number): Decision {
   const worse = findWorse(incident);
   if (worse === 'old') return PROCEED;
   const isFailing = isStillFailing(seen.counts);

@@ -97,7 +97,7 @@ export function listProxyCertificates(state: ReadonlyState): readonly AssignedCe
 }
 
 /**
- * The store does not judge the secrets' content, because the answer depends on each manager's version of OpenSSL.
+ * The store does not evaluate the secrets' content, because the answer depends on each manager's version of OpenSSL.
  *
  * @param stored The service's labels so far. A certificate that has expired since does not block other changes.
  * @throws SwarmError `SWARM_INVALID`.

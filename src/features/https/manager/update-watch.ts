@@ -129,7 +129,7 @@ export class UpdateWatch {
         if (!watched.has(name)) this.#comparisons.delete(name);
       await Promise.all(
         Array.from(watched, ([name, service]) =>
-          this.#judge(
+          this.#evaluate(
             service,
             answers.filter(({ update }) => update === name),
           ),
@@ -149,7 +149,7 @@ export class UpdateWatch {
     this.#asked.delete(nodeId);
   }
 
-  async #judge(service: ServiceObject, counts: readonly NodeCounts[]): Promise<void> {
+  async #evaluate(service: ServiceObject, counts: readonly NodeCounts[]): Promise<void> {
     const { state } = this.#group.replica;
     const nowMs = performance.now();
     const start = {

@@ -1,6 +1,6 @@
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { readPlatform } from '../../../cli/compose/build.js';
-import { clientOf, type SocketFlags } from '../../../cli/flags.js';
+import { createAgentClient, type SocketFlags } from '../../../cli/flags.js';
 import { platformOf } from '../../../cli/local-engine.js';
 import { shortImageName } from '../../../model/image-name.js';
 import { formatBuiltImage } from '../../../model/images.js';
@@ -11,7 +11,7 @@ import { withImageSession } from './session.js';
 type PushFlags = SocketFlags<'quiet', 'platform'>;
 
 function push(name: string, flags: PushFlags): Promise<void> {
-  return withImageSession(clientOf(flags), flags.quiet === true, async (session) => {
+  return withImageSession(createAgentClient(flags), flags.quiet === true, async (session) => {
     const { engine, sender, nodes, warn } = session;
     const local = await engine.inspect(name);
     if (local === undefined) throw engine.failure(`has no image ${name}: pull or build it first`);

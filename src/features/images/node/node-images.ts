@@ -115,7 +115,7 @@ export class NodeImages implements ImagePeers {
   }
 
   #engine(): EngineImages | undefined {
-    return this.#options.engine?.isAway === false ? this.#engineImages : undefined;
+    return this.#options.engine?.isUnreachable === false ? this.#engineImages : undefined;
   }
 
   async #isEngineShort(threshold: DiskThreshold): Promise<boolean> {

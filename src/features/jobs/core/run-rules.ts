@@ -1,4 +1,4 @@
-/** These rules judge the runs of scheduled jobs. Only managers know them. */
+/** These rules evaluate the runs of scheduled jobs. Only managers know them. */
 import { formatUtc } from '../../../model/cron.js';
 import { findNextRunMs } from '../../../model/job-schedule.js';
 import { readLabel } from '../../../model/labels.js';

@@ -2,7 +2,7 @@ import { printable } from '../../../base/printable.js';
 import { isNotFound, refusalStatus } from '../../../cli/client/agent-client.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { EXIT_FAILURE, EXIT_OK, usage } from '../../../cli/error.js';
-import { clientOf, type SocketFlags } from '../../../cli/flags.js';
+import { createAgentClient, type SocketFlags } from '../../../cli/flags.js';
 import { printJson } from '../../../cli/output.js';
 import type { CheckAnswer } from '../index.js';
 import { addSuggestCommand } from './suggest.js';
@@ -38,7 +38,7 @@ function addCheckCommand(policy: ShoalCommand): void {
     )
     .agentAction(async (from: string, to: string, flags: SocketFlags<'json'>) => {
       const path = `/shoal/v1/policy/check?${new URLSearchParams({ from, to })}` as const;
-      const answer = await clientOf(flags).call('GET', path).catch(asUsage);
+      const answer = await createAgentClient(flags).call('GET', path).catch(asUsage);
       if (flags.json) printJson(answer);
       else console.log(formatCheck(answer));
       const passes = answer.rulings.some(({ verdict }) => ['allowed', 'audited'].includes(verdict));

@@ -8,7 +8,7 @@ import { Budget } from '../../../cli/compose/budget.js';
 import { isTree } from '../../../cli/compose/merge.js';
 import { readYamlFile } from '../../../cli/compose/yaml-file.js';
 import { refusedWith, usage } from '../../../cli/error.js';
-import { clientOf, collect, type SocketFlags } from '../../../cli/flags.js';
+import { collect, createAgentClient, type SocketFlags } from '../../../cli/flags.js';
 import { formatAge } from '../../../cli/terminal/units.js';
 import { withRouteNetworks } from '../../../model/route-networks.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
@@ -142,7 +142,7 @@ function readBase(paths: readonly string[]): ComposeBase {
 
 async function suggest(flags: SuggestFlags): Promise<void> {
   const base = flags.composeFile && readBase(flags.composeFile);
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const [services, networks, swarm] = await Promise.all([
     client.get('/services'),
     client.get('/networks'),

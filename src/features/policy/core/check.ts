@@ -163,7 +163,7 @@ function ruleByReach(
         reason: `shoal.reach has no effect on ${name}, which is on the network host`,
       },
     ];
-  // A proxy keeps its way out when it joins the networks of routes.
+  // A proxy keeps its egress when it joins the networks of routes.
   if (
     networks.length > 0 &&
     networks.every(({ internal }) => internal) &&

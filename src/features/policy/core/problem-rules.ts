@@ -103,10 +103,10 @@ const refusedFlows =
  * A denial is a failure if it cuts off most clients of a service. Clients count and not flows, because a denied one retries
  * quickly while an admitted one keeps its connections. A stranger is a client only of a service that admits no other.
  */
-function judgeDenial(context: RuleContext, problem: DetectedProblem): DetectedProblem {
+function classifyDenial(context: RuleContext, problem: DetectedProblem): DetectedProblem {
   const { nodes, nodeById, services, atMs } = context;
-  const judged = services.find(({ name }) => name === problem.object?.name);
-  const { name, labels = {}, stored, tasks = [] } = judged ?? {};
+  const evaluated = services.find(({ name }) => name === problem.object?.name);
+  const { name, labels = {}, stored, tasks = [] } = evaluated ?? {};
   const all = nodes
     .flatMap(({ report }) => report?.guardedClients ?? [])
     .filter(({ service }) => service === name);
@@ -157,7 +157,7 @@ const deniedFlows = refusedFlows('policy_denied', 'denied');
 export const POLICY_RULES: Rules = {
   policy_audit: refusedFlows('policy_audit', 'audited'),
   policy_denied: (context) =>
-    deniedFlows(context).map((problem) => problem && judgeDenial(context, problem)),
+    deniedFlows(context).map((problem) => problem && classifyDenial(context, problem)),
   policy_ineffective: ({ policyFlaws = [], isPublic }) =>
     Array.from(groupBy(policyFlaws, ({ scope, name }) => `${scope} ${name}`).values(), (flaws) => {
       const first = flaws.find(({ isMistake }) => isMistake) ?? flaws[0];

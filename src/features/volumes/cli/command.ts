@@ -2,7 +2,7 @@ import { type Command, Option } from 'commander';
 import { printable } from '../../../base/printable.js';
 import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { clientOf } from '../../../cli/flags.js';
+import { createAgentClient } from '../../../cli/flags.js';
 import { findNode } from '../../../cli/node-reference.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { VOLUME_RUNTIMES } from '../../../model/data-values.js';
@@ -54,7 +54,7 @@ export function addVolumeCommands(program: ShoalCommand): void {
       .description(description)
       .examples(...examples)
       .agentAction(async function (this: Command) {
-        const client = clientOf(this.opts());
+        const client = createAgentClient(this.opts());
         const all = await survey(client);
         await action(client, all, this.processedArgs as Operands, this.opts() as Flags);
       });

@@ -41,16 +41,18 @@ export function requireAnswer(node: VolumeNode): VolumeNode {
   throw refusal(`the volumes of node ${node.hostname} cannot be reached: ${node.error}`);
 }
 
-const ENGINE_AWAY = 'its container engine does not answer';
+const ENGINE_UNREACHABLE = 'its container engine does not answer';
 
 /** Returns why the node may have volumes that it has not listed. */
 export const explainGap = ({ error, isEngineAway }: VolumeNode) =>
-  error ?? (isEngineAway ? ENGINE_AWAY : undefined);
+  error ?? (isEngineAway ? ENGINE_UNREACHABLE : undefined);
 
 /** Precedes each statement that the node lacks a volume. */
 export function requireEngine({ hostname, isEngineAway }: VolumeNode): void {
   if (isEngineAway)
-    throw refusal(`the volumes of node ${hostname} are unknown, because ${ENGINE_AWAY}: start it`);
+    throw refusal(
+      `the volumes of node ${hostname} are unknown, because ${ENGINE_UNREACHABLE}: start it`,
+    );
 }
 
 export function checkVolumeName(name: string): void {

@@ -2,7 +2,7 @@ import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { describeWait } from '../../../model/data-identity.js';
 import { isVolumeName } from '../../../model/pins.js';
 import type { NodeVolume, SwarmVolumes } from '../../../model/volumes.js';
-import { judgeNode } from '../core/data-copies.js';
+import { checkNodeData } from '../core/data-copies.js';
 import {
   type Choice,
   findAnswering,
@@ -96,8 +96,8 @@ function findSource(all: SwarmVolumes, name: string, pins: readonly ListedPin[],
     );
   // A volume that only another replica of the group lacks, such as one of a removed service, stays missing on any node.
   const [fault] = [
-    ...findPins(all, name).map((one) => judgeNode(one, from)),
-    ...pins.flatMap((one) => volumes.map((volume) => judgeNode(one, from, volume.name))),
+    ...findPins(all, name).map((one) => checkNodeData(one, from)),
+    ...pins.flatMap((one) => volumes.map((volume) => checkNodeData(one, from, volume.name))),
   ].filter((one) => one !== undefined);
   if (fault !== undefined)
     throw refusal(

@@ -4,7 +4,7 @@ import { askUser } from '../../../cli/prompt.js';
 import { compareVersions, describeWait, readMark } from '../../../model/data-identity.js';
 import { isClaimOf, isVolumeName } from '../../../model/pins.js';
 import type { SwarmVolumes } from '../../../model/volumes.js';
-import { judgeNode } from '../core/data-copies.js';
+import { checkNodeData } from '../core/data-copies.js';
 import {
   type Choice,
   findAnswering,
@@ -88,7 +88,7 @@ export async function setPins(
 /** Returns what the replicas would lack on the node. Data that a user has put there, as by an import, needs no confirmation. */
 function describeLoss(group: readonly ListedPin[], node: VolumeNode) {
   const find = (name: string) => node.volumes.find((one) => one.name === name && !one.isEmpty);
-  const waits = group.flatMap((pin) => judgeNode(pin, node) ?? []);
+  const waits = group.flatMap((pin) => checkNodeData(pin, node) ?? []);
   const stale = waits.find(({ reason }) => reason === 'superseded' || reason === 'older');
   if (stale !== undefined)
     return `on ${node.hostname} ${describeWait(stale)}, so the later writes would be missing`;
@@ -106,8 +106,8 @@ function describeLoss(group: readonly ListedPin[], node: VolumeNode) {
 function describeDoubt({ nodes }: SwarmVolumes, [pin]: readonly ListedPin[], node: VolumeNode) {
   const home = nodes.find(({ id }) => id === pin?.nodeId);
   if (pin === undefined || home === undefined || home === node) return undefined;
-  const other = judgeNode(pin, node);
-  if (other?.reason !== 'foreign' || judgeNode(pin, home) !== undefined) return undefined;
+  const other = checkNodeData(pin, node);
+  if (other?.reason !== 'foreign' || checkNodeData(pin, home) !== undefined) return undefined;
   return `${home.hostname} has the data on which ${nameReplica(pin)} last ran, and volume ${other.volume} on ${node.hostname} may lack the latest writes`;
 }
 
@@ -158,7 +158,7 @@ export function explainNeed(all: SwarmVolumes, { node, volume }: Located): strin
       mark.id === currentMark?.id &&
       !mark.superseded &&
       compareVersions(mark, currentMark) > 0;
-    if (!home || !current || isNewer || judgeNode(pin, home, name) !== undefined)
+    if (!home || !current || isNewer || checkNodeData(pin, home, name) !== undefined)
       return `volume ${name} on ${node.hostname} may be the newest copy of the data of ${replica}, since ${pin.hostname} has no current one: see 'shoal status'`;
   }
   return undefined;

@@ -1,7 +1,7 @@
 /** These functions compare the claims of pins with the copies that the nodes have listed. */
 import {
+  checkDataCopy,
   type DataWait,
-  judgeCopy,
   readMark,
   type VolumeRuntime,
 } from '../../../model/data-identity.js';
@@ -15,7 +15,7 @@ export const isUnlisted = ({ error, isEngineAway }: VolumeNode, runtime: VolumeR
   error !== undefined || (isEngineAway === true && runtime === 'engine');
 
 /** Returns why the replica would not start on what the node has of its volumes, or of the one named. */
-export function judgeNode(pin: Pin, node: VolumeNode, only?: string): DataWait | undefined {
+export function checkNodeData(pin: Pin, node: VolumeNode, only?: string): DataWait | undefined {
   for (const claim of listPinnedVolumes(pin)) {
     const { name, runtime = 'engine' } = claim;
     if (name !== (only ?? name)) continue;
@@ -25,7 +25,7 @@ export function judgeNode(pin: Pin, node: VolumeNode, only?: string): DataWait |
     // A node of release 0.5 knows no marks.
     const copy =
       volume && (node.digestFormat ? volume : { ...volume, mark: 'unreadable' as const });
-    const wait = judgeCopy({ ...claim, runtime }, copy);
+    const wait = checkDataCopy({ ...claim, runtime }, copy);
     if (wait !== undefined) return wait;
   }
   return undefined;

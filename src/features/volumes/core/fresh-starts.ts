@@ -13,7 +13,7 @@ import {
 } from '../../../model/pins.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
 import type { SwarmVolumes } from '../../../model/volumes.js';
-import { isUnlisted, judgeNode } from './data-copies.js';
+import { checkNodeData, isUnlisted } from './data-copies.js';
 
 type ListedPin = SwarmVolumes['pins'][number];
 type VolumeNode = SwarmVolumes['nodes'][number];
@@ -61,7 +61,8 @@ export function listAbandoned(
 function isDeleted({ nodes }: SwarmVolumes, { pin, claim, volume }: Held): boolean {
   const home = nodes.find(({ id }) => id === pin.nodeId);
   const { reason } =
-    (home && judgeNode({ ...pin, data: [volume.name], claims: [{ ...claim, ...volume }] }, home)) ??
+    (home &&
+      checkNodeData({ ...pin, data: [volume.name], claims: [{ ...claim, ...volume }] }, home)) ??
     {};
   if (reason !== 'missing' && reason !== 'emptied') return false;
   return home?.deleted?.some((one) => isClaimOf(one, volume)) === true;

@@ -1,4 +1,4 @@
-/** These rules judge whether replicas stay with their data. */
+/** These rules evaluate whether replicas stay with their data. */
 import type { DataWait } from '../../../model/data-identity.js';
 import { readLabel } from '../../../model/labels.js';
 import { isVolumeName, listData, toMounting } from '../../../model/pins.js';
@@ -88,7 +88,7 @@ export const waitingReplicas = serviceRule(({ id, tasks }, context) => {
   const node = context.nodeById.get(first.nodeId ?? '');
   const wait = node?.state === 'down' ? undefined : first.status.data?.wait;
   const away = wait === undefined ? node : undefined;
-  const sinceMs = away === undefined ? first.status.atMs : away.awaySinceMs;
+  const sinceMs = away === undefined ? first.status.atMs : away.unreachableSinceMs;
   const others = waiting.slice(1);
   const hasBackup = (context.backups?.items ?? []).some(
     ({ item, success }) => success && item === slotName(first),

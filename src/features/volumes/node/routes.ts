@@ -73,11 +73,11 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
   const hostStore = openHostStore(join(config.dataDir, 'host'));
   const engineStore = engine && openEngineStore(engine);
   const local = new LocalVolumes({
-    stores: () => (engineStore && !engine.isAway ? [engineStore, hostStore] : [hostStore]),
+    stores: () => (engineStore && !engine.isUnreachable ? [engineStore, hostStore] : [hostStore]),
     findTasks: (volume) => findTasks(node, volume),
     disks: new DiskRecords(join(config.dataDir, 'volume-disks.json')),
   });
-  const list = async () => ({ isEngineAway: engine?.isAway, ...(await local.list()) });
+  const list = async () => ({ isEngineAway: engine?.isUnreachable, ...(await local.list()) });
   const survey = () => surveyVolumes(node.manager, nodes, list);
   const handover = new Handover(async (nodeId, volume, json) => {
     if (nodeId === node.manager.group.nodeId) return local.mark(volume, json);

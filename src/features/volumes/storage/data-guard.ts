@@ -6,10 +6,10 @@ import { entryOf } from '../../../base/collections.js';
 import { errorMessage } from '../../../base/error.js';
 import { newId } from '../../../base/io/ids.js';
 import {
+  checkDataCopy,
   type DataWait,
   describeWait,
   findOtherWriter,
-  judgeCopy,
   stampVersion,
   type TaskClaim,
   type TaskData,
@@ -119,7 +119,8 @@ export class DataGuard {
     const copy = volume && (await this.#marks.read(volume));
     const old = copy && readStoredMark(copy);
     if (phase !== 'adopt') {
-      const wait = judgeCopy(claim, copy) ?? (await this.#findWriter(check, claim, volume, old));
+      const wait =
+        checkDataCopy(claim, copy) ?? (await this.#findWriter(check, claim, volume, old));
       if (wait !== undefined) return wait;
     }
     if (phase === 'prepare' || use.claims === undefined) return undefined;
@@ -204,7 +205,7 @@ export class DataGuard {
   }
 }
 
-/** Returns the containers that write to the volume and are not this node's tasks, which `findOtherWriter` has judged. */
+/** Returns the containers that write to the volume and are not this node's tasks, which `findOtherWriter` has evaluated. */
 const listOutsiders = ({ use, others }: DataCheck, { containers }: StoredVolume) =>
   containers.filter(
     ({ isWriter, taskId }) => isWriter && ![use, ...others].some((one) => one.taskId === taskId),

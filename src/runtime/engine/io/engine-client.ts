@@ -101,7 +101,7 @@ export class EngineClient {
     const { msMax = CALL_MS_MAX } = call;
     const timer = setTimeout(() => head.abort(), msMax);
     try {
-      // Fails first while the engine is away: each `AbortSignal.any` leaves a reference in a long-lived signal.
+      // Fails first while the engine is unreachable: each `AbortSignal.any` leaves a reference in a long-lived signal.
       await this.apiVersion(head.signal);
       return await this.#send(call, AbortSignal.any([head.signal, call.signal]));
     } finally {

@@ -161,7 +161,7 @@ export class Images {
       await peers.obtain({ image, signal, onProgress, pull: failure ? undefined : pull });
     } catch (error) {
       signal.throwIfAborted();
-      // If the engine is away, this throws the error that makes the task wait for it.
+      // If the engine is unreachable, this throws the error that makes the task wait for it.
       if (!(await this.#has(tag, signal))) throw new EngineError(0, failure + errorMessage(error));
     }
     return (await this.#has(image, signal)) ? image : tag;

@@ -1,7 +1,7 @@
 import { chmod, chown, mkdir, rm, writeFile } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
-import { makeMemoryFolder } from '../../../base/io/memory-folder.js';
 import { labelForContainers } from '../../../base/io/selinux.js';
+import { makeTmpfsDirectory } from '../../../base/io/tmpfs-directory.js';
 import type { FileTarget } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { failed } from '../../core/runtime-error.js';
@@ -24,7 +24,7 @@ export class TaskFiles {
   async write(task: RuntimeTask): Promise<readonly TaskFile[]> {
     const wanted = wantedFiles(task);
     if (wanted.length === 0) return [];
-    makeMemoryFolder(this.#root);
+    makeTmpfsDirectory(this.#root);
     const folder = join(this.#root, task.id);
     await rm(folder, { recursive: true, force: true });
     await mkdir(folder, { mode: 0o711 });

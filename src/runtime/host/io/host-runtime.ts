@@ -40,8 +40,8 @@ import { HostTask } from './host-task.js';
 import { readLogs } from './log-reader.js';
 import { processesOf, usageOfProcesses } from './process.js';
 import { findShim, type Shim, startSupervisor } from './shim.js';
-import type { TaskFolder } from './task-folder.js';
-import { TaskFolders } from './task-folders.js';
+import { TaskDirectories } from './task-directories.js';
+import type { TaskDirectory } from './task-directory.js';
 
 export interface HostRuntimeOptions {
   /** Contains the folders `tasks`, `volumes` and `trash`. */
@@ -82,7 +82,7 @@ function withOomScore(task: RuntimeTask): RuntimeTask {
 class HostRuntime implements Runtime {
   readonly kind = 'host';
   readonly #options: HostRuntimeOptions;
-  readonly #folders: TaskFolders;
+  readonly #folders: TaskDirectories;
   readonly #volumes: string;
   readonly #shim: Shim;
   readonly #cgroupParent: string;
@@ -96,7 +96,7 @@ class HostRuntime implements Runtime {
 
   private constructor(options: HostRuntimeOptions, shim: Shim) {
     this.#options = options;
-    this.#folders = new TaskFolders(options.dataDir, options.runDir);
+    this.#folders = new TaskDirectories(options.dataDir, options.runDir);
     this.#volumes = join(options.dataDir, 'volumes');
     this.#shim = shim;
     this.#cgroupParent = options.cgroupParent ?? CGROUP_PARENT;
@@ -223,7 +223,7 @@ class HostRuntime implements Runtime {
   }
 
   /** Deletes the control groups and the folder of a task without processes. */
-  async #discard(id: TaskId, folder: TaskFolder, cgroups: readonly string[]): Promise<void> {
+  async #discard(id: TaskId, folder: TaskDirectory, cgroups: readonly string[]): Promise<void> {
     await removeCgroups(id, cgroups);
     await this.#folders.remove(folder);
   }
@@ -284,7 +284,7 @@ class HostRuntime implements Runtime {
     throw taskNotFound(`no such task: ${id}`);
   }
 
-  async #adopt(folder: TaskFolder): Promise<void> {
+  async #adopt(folder: TaskDirectory): Promise<void> {
     const record = folder.record();
     const supervisor = folder.supervisor();
     if (record !== undefined && supervisor !== undefined) {

@@ -19,7 +19,7 @@ import { runExec } from './exec.js';
 import { type HealthChecks, startHealthChecks } from './health-checker.js';
 import { killProcess, type ProcessId } from './process.js';
 import type { Shim } from './shim.js';
-import type { Exit, Start, TaskFolder } from './task-folder.js';
+import type { Exit, Start, TaskDirectory } from './task-directory.js';
 
 const EXIT_KILLED = 137;
 const HEALTH_FILE = 'health.json';
@@ -36,7 +36,7 @@ const describeExit = ({ run: _, oomKilled, ...exit }: Exit): TaskExit =>
 export class HostTask {
   readonly id: TaskId;
   readonly record: TaskRecord;
-  readonly folder: TaskFolder;
+  readonly folder: TaskDirectory;
   readonly #shim: Shim;
   readonly #supervisor: ProcessId;
   readonly #listener: (event: RuntimeEvent) => void;
@@ -51,7 +51,7 @@ export class HostTask {
   constructor(
     shim: Shim,
     record: TaskRecord,
-    folder: TaskFolder,
+    folder: TaskDirectory,
     supervisor: ProcessId,
     listener: (event: RuntimeEvent) => void,
   ) {

@@ -14,7 +14,7 @@ const EXAMPLES: Readonly<Record<Unit, string>> = {
 
 export type Expectation = ReturnType<typeof parseExpectations>[number];
 
-export type ExpectationVerdict = ReturnType<typeof judgeExpectation>;
+export type ExpectationVerdict = ReturnType<typeof evaluateExpectation>;
 
 /** Parses `tcp1>=5Gbit,p99<=2ms,tcp4>=90%,pps>=80% of earlier`. @throws CliError CLI_USAGE */
 export function parseExpectations(list: string, bench: Bench) {
@@ -57,24 +57,24 @@ function parseLimit(
  * Lists the rows that do not meet the condition, with their values. A value that was not measured fails, and so does a
  * row that only one of two compared runs has.
  */
-export function judgeExpectation(
+export function evaluateExpectation(
   expectation: Expectation,
   rows: readonly ResultRow[],
   earlierRows: readonly ResultRow[] = [],
 ) {
   const { text, metric, reference, holds } = expectation;
   const measured = rows.filter(({ values }) => values[metric.name] !== undefined);
-  const judged = metric.isSparse && measured.length > 0 ? measured : rows;
+  const evaluated = metric.isSparse && measured.length > 0 ? measured : rows;
   if (reference === 'earlier') {
     const present = rowsByLabel(rows);
     const lost = earlierRows.map(resultLabel).filter((label) => !present.has(label));
-    const failures = failuresAgainst(expectation, judged, earlierRows);
+    const failures = failuresAgainst(expectation, evaluated, earlierRows);
     return {
       condition: text,
       failures: [...lost.map((label) => `${label} not measured`), ...failures],
     };
   }
-  const failures = judged.flatMap((row) => {
+  const failures = evaluated.flatMap((row) => {
     const own = row.values[metric.name];
     const value = reference ? percentOf(own, row.baseline?.values[metric.name]) : own;
     if (value === undefined) return `${resultLabel(row)} not measured`;

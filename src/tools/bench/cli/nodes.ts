@@ -41,8 +41,10 @@ export function chooseNodes(
     .filter(({ role }) => kind === 'node' || role === kind)
     .map((node) => {
       const { id, hostname } = node;
-      const hasTwin = ready.some((other) => other.hostname === hostname && other.id !== id);
-      return { ...node, name: hasTwin ? `${hostname}.${id.slice(0, 6)}` : hostname };
+      const hasDuplicateName = ready.some(
+        (other) => other.hostname === hostname && other.id !== id,
+      );
+      return { ...node, name: hasDuplicateName ? `${hostname}.${id.slice(0, 6)}` : hostname };
     })
     .sort((a, b) => compareNames(a.name, b.name));
   const named = wanted?.map((reference) => {

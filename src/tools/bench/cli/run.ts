@@ -2,14 +2,14 @@ import { FULL_VERSION } from '../../../base/io/build-info.js';
 import { untilAborted } from '../../../base/io/until-aborted.js';
 import { printable, printableJson } from '../../../base/printable.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../../../cli/error.js';
-import { clientOf } from '../../../cli/flags.js';
+import { createAgentClient } from '../../../cli/flags.js';
 import { stopOnSignals } from '../../../cli/foreground.js';
 import { checkWritable, printBeside, writeTextOutput } from '../../../cli/output-file.js';
 import { askUser } from '../../../cli/prompt.js';
 import { formatNumber, pageHtml } from '../../page/index.js';
 import { BENCHES, type BenchName } from '../core/metrics.js';
 import { benchControl } from './control.js';
-import { judgeExpectation, parseExpectations } from './expect.js';
+import { evaluateExpectation, parseExpectations } from './expect.js';
 import { meshNotes } from './explain.js';
 import { benchMesh, meshFits } from './mesh.js';
 import { benchNames } from './names.js';
@@ -37,7 +37,7 @@ export async function runSwarmBench(bench: BenchName, flags: BenchFlags): Promis
 
   const { result, failure } = await measure(bench, flags);
   const verdicts = expectations.map((expectation) =>
-    judgeExpectation(expectation, result.rows, earlier?.rows),
+    evaluateExpectation(expectation, result.rows, earlier?.rows),
   );
   const report = new Report(result, verdicts, earlier);
   const units = Object.fromEntries(BENCHES[bench].metrics.map(({ name, unit }) => [name, unit]));
@@ -54,7 +54,7 @@ export async function runSwarmBench(bench: BenchName, flags: BenchFlags): Promis
 
 async function measure(bench: BenchName, flags: BenchFlags) {
   const settings = readSettings(flags);
-  const client = clientOf(flags);
+  const client = createAgentClient(flags);
   const listed = await client.call('GET', '/shoal/v1/nodes');
   const fits = (count: number) => bench !== 'mesh' || meshFits(count, settings);
   const { nodes, notes } = chooseNodes(bench, listed, settings.nodes, fits);

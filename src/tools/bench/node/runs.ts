@@ -6,14 +6,14 @@ import { BENCH_LABEL, BENCH_NAME, runOf } from '../wire/objects.js';
 import type { RunAnswer } from '../wire/protocol.js';
 
 const SWEEP_INTERVAL_MS = 1000;
-/** Sweeps in a row that must find a run's manager away before other managers remove the run. */
-export const AWAY_SWEEPS = 20;
+/** Sweeps in a row that must find a run's manager unreachable before other managers remove the run. */
+export const UNREACHABLE_SWEEPS = 20;
 
 /** The runs of `shoal bench` that this manager owns, and the removal of what ended runs have left in the swarm. */
 export class BenchRuns {
   readonly #open = new Set<string>();
   #manager: Manager | undefined;
-  #awaySweeps = new Map<string, number>();
+  #unreachableSweeps = new Map<string, number>();
   #timer: NodeJS.Timeout | undefined;
 
   /** Sweeps while objects of a run exist. */
@@ -67,11 +67,13 @@ export class BenchRuns {
       const owner = manager.node(ownerOf(run));
       return owner?.manager === undefined || owner.state !== 'ready';
     });
-    this.#awaySweeps = new Map(away.map(({ run }) => [run, (this.#awaySweeps.get(run) ?? 0) + 1]));
+    this.#unreachableSweeps = new Map(
+      away.map(({ run }) => [run, (this.#unreachableSweeps.get(run) ?? 0) + 1]),
+    );
     await this.#removeObjects(manager, (run) =>
       ownerOf(run) === manager.group.nodeId
         ? !this.#open.has(run)
-        : (this.#awaySweeps.get(run) ?? 0) >= AWAY_SWEEPS,
+        : (this.#unreachableSweeps.get(run) ?? 0) >= UNREACHABLE_SWEEPS,
     );
   }
 
@@ -84,7 +86,7 @@ export class BenchRuns {
 
 function objectsOf(manager: Manager) {
   const removeNetwork = async (id: string) => {
-    // An endpoint's address stays allocated while its node is away; each refusal would be a log entry.
+    // An endpoint's address stays allocated while its node is unreachable; each refusal would be a log entry.
     if (!manager.attachments().some(({ networkId }) => networkId === id))
       await manager.removeNetwork(id);
   };

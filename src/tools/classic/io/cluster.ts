@@ -293,7 +293,7 @@ export interface ClassicMember extends ListOrigin {
   readonly problem?: string;
   /** The node is neither drained nor paused. */
   readonly isActive: boolean;
-  /** Only the node's agent is away: its containers still run. */
+  /** Only the node's agent is unreachable: its containers still run. */
   readonly isRestarting?: boolean;
 }
 

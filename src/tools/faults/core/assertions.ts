@@ -189,7 +189,7 @@ function describeWaits({ text, waits }: StepRecord): string {
  *
  * @param steps The measurements were taken during these steps.
  */
-export function judgeAssertion(
+export function evaluateAssertion(
   { text, metric, limit }: Assertion,
   measurements: Measurements,
   steps: readonly StepRecord[],

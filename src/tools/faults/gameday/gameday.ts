@@ -2,7 +2,7 @@ import { printable } from '../../../base/printable.js';
 import { readText } from '../../../cli/compose/read-text.js';
 import { COMPOSE_BYTES_MAX } from '../../../cli/compose/yaml-file.js';
 import { EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../../../cli/error.js';
-import { clientOf, type SocketFlags } from '../../../cli/flags.js';
+import { createAgentClient, type SocketFlags } from '../../../cli/flags.js';
 import { stopOnSignals } from '../../../cli/foreground.js';
 import { formatTable } from '../../../cli/output.js';
 import { checkWritable } from '../../../cli/output-file.js';
@@ -79,7 +79,7 @@ export async function runGameday(
 async function prepareSwarm(scenarios: readonly Scenario[], flags: GamedayFlags): Promise<Runner> {
   if (flags.socket === undefined) guardLabShell(COMMAND, false, process.env);
   const socket = flags.socket ?? (await findDefaultAgent(COMMAND));
-  const plan = await planOnSwarm(clientOf({ socket }), scenarios);
+  const plan = await planOnSwarm(createAgentClient({ socket }), scenarios);
   for (const { scenario, target } of plan.runs)
     if (flags.check && target.warning) warn(`${scenario.name}: ${target.warning}`);
   return (signal) => runOnSwarm(plan, signal);

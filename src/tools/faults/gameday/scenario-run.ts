@@ -27,7 +27,7 @@ import {
 } from './step-spec.js';
 import { collectLogs } from './task-logs.js';
 import { TaskFinder } from './tasks.js';
-import { judgeRun } from './verdicts.js';
+import { evaluateRun } from './verdicts.js';
 import { findHolder, SwarmWatch } from './watch.js';
 import { commandWorkload, controlPlaneWorkload, httpWorkload, type Workload } from './workloads.js';
 
@@ -124,7 +124,7 @@ export class ScenarioRun {
     } finally {
       this.#runner.closeIdleShells();
     }
-    const { measurements, verdicts, warnings, failedAt } = judgeRun({
+    const { measurements, verdicts, warnings, failedAt } = evaluateRun({
       scenario,
       steps: this.#steps,
       recording,

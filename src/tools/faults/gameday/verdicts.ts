@@ -2,7 +2,7 @@
 import {
   type Assertion,
   type AssertionVerdict,
-  judgeAssertion,
+  evaluateAssertion,
   type Measurements,
   measureUnderFaults,
 } from '../core/assertions.js';
@@ -20,7 +20,7 @@ import { readTerms, type Term } from '../wire/sides.js';
 import type { Scenario } from './scenario.js';
 import type { ScenarioStep } from './step-spec.js';
 
-export interface JudgedRun {
+export interface RunToEvaluate {
   readonly scenario: Scenario;
   /** With `each` expanded, so that they match the recorded steps. */
   readonly steps: readonly ScenarioStep[];
@@ -29,7 +29,13 @@ export interface JudgedRun {
   readonly isComplete: boolean;
 }
 
-export function judgeRun({ scenario, steps, recording, watchesTasks, isComplete }: JudgedRun) {
+export function evaluateRun({
+  scenario,
+  steps,
+  recording,
+  watchesTasks,
+  isComplete,
+}: RunToEvaluate) {
   const verdicts: AssertionVerdict[] = [];
   const warnings: string[] = [];
   /** When things went wrong, for the choice of log lines. */
@@ -45,13 +51,13 @@ export function judgeRun({ scenario, steps, recording, watchesTasks, isComplete 
     verdicts.push(verdict);
     if (!verdict.passed) failedAt.push(...windows);
   };
-  const judge = (
+  const evaluate = (
     assertion: Assertion,
     measured: Measurements,
     records: readonly StepRecord[],
     prefix = '',
   ) => {
-    const verdict = judgeAssertion(assertion, measured, records);
+    const verdict = evaluateAssertion(assertion, measured, records);
     const reason = !verdict.passed && assertion.metric === 'writes.lost' && explainAudit(recording);
     add(
       { ...verdict, assertion: prefix + assertion.text, ...(reason && { reason }) },
@@ -76,14 +82,14 @@ export function judgeRun({ scenario, steps, recording, watchesTasks, isComplete 
       if (check.kind === 'check' && check.step === i) add(verdictOfCheck(check, index), [check]);
     const faults = recording.faults.filter(({ step }) => step === i);
     for (const assertion of expect)
-      judge(assertion, measure(record, faults), [record], `${record.text}: `);
+      evaluate(assertion, measure(record, faults), [record], `${record.text}: `);
   }
   warnings.push(...listBypassed(scenario, recording));
   const measurements = measure({ fromMs: 0, toMs: Infinity });
   // Lost writes are a finding even if the run stopped early.
   for (const assertion of scenario.expect)
     if (isComplete || (assertion.metric === 'writes.lost' && recording.audit?.lost.length))
-      judge(assertion, measurements, recording.steps);
+      evaluate(assertion, measurements, recording.steps);
   return { measurements, verdicts, warnings, failedAt };
 }
 

@@ -52,8 +52,9 @@ function writeIndex({ answered, unanswered, missing, isWholeSwarm }: Gathered, n
 
 /** An agent that does not start is worth a report too, and the service's log says why. */
 async function gatherWithoutAgent(socket: string, error: unknown): Promise<Gathered> {
-  const isAway = errorCode(error) === 'CLI_UNREACHABLE';
-  const log = isAway && locateAgent({}).socket === socket ? await readJournalTail() : undefined;
+  const isUnreachable = errorCode(error) === 'CLI_UNREACHABLE';
+  const log =
+    isUnreachable && locateAgent({}).socket === socket ? await readJournalTail() : undefined;
   if (log === undefined) throw error;
   return {
     files: new Map([['log.jsonl', Buffer.from(redactLog(log))]]),

@@ -5,13 +5,13 @@ import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, unfinished, usage } from '../../../cli/error.js';
-import { clientOf, parseDurationFlag, type SocketFlags } from '../../../cli/flags.js';
+import { createAgentClient, parseDurationFlag, type SocketFlags } from '../../../cli/flags.js';
 import { formatValue, printJson } from '../../../cli/output.js';
 import { describeTerminal, paint } from '../../../cli/terminal/lines.js';
 import {
   describeNodeState,
+  evaluateHealth,
   findUnreadyNodes,
-  judgeHealth,
   type Overview,
 } from '../problems/index.js';
 import { readOverview } from './read-overview.js';
@@ -69,7 +69,7 @@ function describeUnready(overview: Overview): string | undefined {
 
 function findProblem(overview: Overview, ignoresWarnings: boolean): string | undefined {
   const { problems, state } = overview;
-  const health = judgeHealth(overview);
+  const health = evaluateHealth(overview);
   if (health === 'failing' || (health === 'degraded' && !ignoresWarnings))
     return problems[0]?.summary;
   if (health === 'not ready' && !ignoresWarnings) return describeUnready(overview);
@@ -98,7 +98,7 @@ async function waitForHealth(flags: StatusFlags, timeoutMs: number): Promise<Wai
   const leftMs = () => deadlineMs - performance.now();
   for (let reported: string | undefined; ; await delay(Math.min(POLL_MS, leftMs()))) {
     const answerMs = Math.round(Math.min(ANSWER_MS_MAX, Math.max(leftMs(), 3 * POLL_MS)));
-    const result = await readOverview(clientOf(flags, answerMs)).then(
+    const result = await readOverview(createAgentClient(flags, answerMs)).then(
       (overview) => ({ overview, obstacle: findObstacle(overview, flags.ignoreWarnings === true) }),
       (error) => (isPassing(error) ? { obstacle: error.message } : Promise.reject(error)),
     );
@@ -111,7 +111,7 @@ async function waitForHealth(flags: StatusFlags, timeoutMs: number): Promise<Wai
   }
 }
 
-/** An agent that is away or starting may answer later. Missing rights and a wrong socket do not mend. */
+/** An agent that is unreachable or starting may answer later. Missing rights and a wrong socket do not mend. */
 function isPassing(error: unknown): error is CliError {
   if (!(error instanceof CliError)) return false;
   if (error.detail.code === 'CLI_REFUSED') return error.detail.status >= 500;
@@ -144,7 +144,7 @@ async function showStatus(flags: StatusFlags): Promise<boolean> {
   if (flags.timeout !== undefined && !wait) throw usage('--timeout needs --wait');
   if (ignoreWarnings && !check && !wait) throw usage('--ignore-warnings needs --check or --wait');
   const timeoutMs = parseDurationFlag('--timeout', timeout, '1s', '24h');
-  const client = clientOf(flags, ANSWER_MS_MAX);
+  const client = createAgentClient(flags, ANSWER_MS_MAX);
   const waited = wait ? await waitForHealth(flags, timeoutMs) : {};
   let { overview } = waited;
   const getOverview = async () => {
@@ -153,7 +153,7 @@ async function showStatus(flags: StatusFlags): Promise<boolean> {
   };
   if (!wait || overview !== undefined) await printStatus(client, flags, getOverview);
   if (waited.obstacle !== undefined) {
-    const goal = overview && judgeHealth(overview) === 'healthy' ? 'settled' : 'healthy';
+    const goal = overview && evaluateHealth(overview) === 'healthy' ? 'settled' : 'healthy';
     throw unfinished(`not ${goal} after ${timeout}: ${waited.obstacle}`);
   }
   return !check || findProblem(await getOverview(), ignoreWarnings) === undefined;

@@ -4,8 +4,8 @@ import {
   countProblems,
   describeNodeState,
   describeSample,
+  evaluateHealth,
   formatSpan,
-  judgeHealth,
   listWords,
   type Overview,
 } from '../problems/index.js';
@@ -46,7 +46,7 @@ export function layOutStatus(overview: Overview, { columns, rows }: Size): Line[
 /** Says in one line how the swarm is, and which node says so. */
 export function layOutVerdict(overview: Overview): Span[] {
   const { problems, scope, node, state, nodes } = overview;
-  const health = judgeHealth(overview);
+  const health = evaluateHealth(overview);
   if (state === 'inactive' && health === 'healthy')
     return [toned('Node is in no swarm', 'warning'), toned(` (${node})`, 'muted')];
   const self = nodes.find(({ name }) => name === node);

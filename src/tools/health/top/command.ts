@@ -3,7 +3,7 @@ import { Argument, type Command, Option } from 'commander';
 import type { PortItem } from '../../../api/index.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { CliError, EXIT_OK, refusedWith } from '../../../cli/error.js';
-import { clientOf, parseDurationFlag, type SocketFlags } from '../../../cli/flags.js';
+import { createAgentClient, parseDurationFlag, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { FullScreen } from '../../../cli/terminal/full-screen.js';
 import { describeTerminal, paint } from '../../../cli/terminal/lines.js';
@@ -86,7 +86,8 @@ async function showLive(
 
 async function top(table: TopTableName | undefined, flags: TopFlags): Promise<number> {
   const intervalMs = parseDurationFlag('--interval', flags.interval, '1s', '1h');
-  const take = () => takeSample(clientOf(flags, OVERVIEW_MS_MAX), clientOf(flags, NODE_MS_MAX));
+  const take = () =>
+    takeSample(createAgentClient(flags, OVERVIEW_MS_MAX), createAgentClient(flags, NODE_MS_MAX));
   const next = () => delay(intervalMs).then(take);
   const first = await take();
   const { state, problems } = first.overview;
@@ -129,7 +130,7 @@ function formatPorts(ports: readonly PortItem[]): string {
 async function topServices(own: Partial<TopFlags>, command: Command): Promise<void> {
   const flags = { ...command.optsWithGlobals<TopFlags>(), ...own };
   if (own.once) return void (await top('services', flags));
-  const ports = await clientOf(flags).call('GET', '/shoal/v1/ports');
+  const ports = await createAgentClient(flags).call('GET', '/shoal/v1/ports');
   if (flags.json) printJson(ports);
   else console.log(formatPorts(ports));
 }

@@ -20,7 +20,7 @@ export const replicasOf = (mode: ServiceSpecJson['Mode']) =>
  * @param mustRun False if it is enough that the tasks could be started.
  * @returns `refusal` says why it is of no use to wait.
  */
-export function judgeTasks(
+export function evaluateTasks(
   spec: ServiceSpecJson,
   tasks: readonly TaskJson[],
   earlier: ReadonlySet<string>,

@@ -1,5 +1,5 @@
 import { setMaxListeners } from 'node:events';
-import { AgentClient, isAgentAway } from '../../../cli/client/agent-client.js';
+import { AgentClient, isAgentUnreachable } from '../../../cli/client/agent-client.js';
 import { CliError } from '../../../cli/error.js';
 import type { TemporaryNode } from './temporary-lab.js';
 
@@ -28,7 +28,7 @@ export async function firstResponse<Result>(
     const { errors } = failure as AggregateError;
     const names = nodes.map(({ name }) => name).join(', ');
     throw (
-      errors.find((error) => !isAgentAway(error)) ??
+      errors.find((error) => !isAgentUnreachable(error)) ??
       new CliError(
         { code: 'LAB_STATE' },
         `no response from ${names}: heal the lab first, or start it with more managers`,

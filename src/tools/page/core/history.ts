@@ -1,6 +1,6 @@
 const WINDOW_MS = 3_600_000;
 /** Older samples are thinned to this interval, at which an agent without a browser takes them. */
-export const RESTING_INTERVAL_MS = 60_000;
+export const IDLE_INTERVAL_MS = 60_000;
 /** All samples of this recent time are kept. */
 const DETAILED_MS = 120_000;
 /** Several browsers share the samples. */
@@ -38,7 +38,7 @@ export class SampleHistory {
       const ageMs = sample.atMs - next.atMs;
       if (ageMs > WINDOW_MS) continue;
       const [before, last] = [kept.at(-2), kept.at(-1)];
-      const isShort = before && last && last.atMs - before.atMs < RESTING_INTERVAL_MS;
+      const isShort = before && last && last.atMs - before.atMs < IDLE_INTERVAL_MS;
       if (isShort && ageMs > DETAILED_MS) kept.splice(-1, 1, joinIntervals(last, next));
       else kept.push(next);
     }

@@ -4,9 +4,9 @@ import { entryOf } from '../../../base/collections.js';
 import { titleCase } from '../../../cli/format/units.js';
 import {
   countProblems,
+  evaluateHealth,
   formatSpan,
   isRootFailure,
-  judgeHealth,
   type Overview,
   type Problem,
   type ProblemObjectKind,
@@ -47,7 +47,7 @@ export const problemCell = ([worst]: readonly Problem[] = []) =>
 
 export function verdict(overview: Overview): Block {
   const { problems, scope, node } = overview;
-  const health = judgeHealth(overview);
+  const health = evaluateHealth(overview);
   const tone = health === 'healthy' ? 'good' : health === 'failing' ? 'bad' : 'warning';
   const subject = scope === 'swarm' ? 'The swarm' : node;
   const isNote = ({ severity }: Problem) => severity === 'note';

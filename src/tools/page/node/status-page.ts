@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { freemem, totalmem } from 'node:os';
 import type { OwnNode, SwarmParts, SwarmView } from '../../../agent/swarm/swarm-view.js';
-import { parseProcessorTime } from '../../../agent/tasks/usage-counters.js';
+import { parseCpuTime } from '../../../agent/tasks/usage-counters.js';
 import {
   type ApiBackend,
   json,
@@ -16,10 +16,10 @@ import type { TaskObject } from '../../../model/service-model.js';
 import { type NodeOverview, type Overview, reportPort } from '../../health/problems/index.js';
 import type { Overviews } from '../../health/problems/node/overviews.js';
 import { publicNodeError, publicReason } from '../core/disclosure.js';
-import { type HistorySample, RESTING_INTERVAL_MS, SampleHistory } from '../core/history.js';
+import { type HistorySample, IDLE_INTERVAL_MS, SampleHistory } from '../core/history.js';
 import { LOAD_PATH, PAGE_PATH, type Page, pageHtml, VIEW_PATH } from '../index.js';
-import { PageAnswers } from './answers.js';
 import type { NodeUsageView } from './remote.js';
+import { ResponseCache } from './response-cache.js';
 
 const EVENTS_MAX = 200;
 const LOAD_FRESH_MS = 1000;
@@ -34,10 +34,10 @@ export class StatusPage {
   readonly #nodes: SwarmNodes;
   readonly #overviews: Overviews;
   readonly #history = new SampleHistory();
-  readonly #recentOverviews = new PageAnswers<Overview>();
-  readonly #loads = new PageAnswers<NodeUsageView | undefined>();
-  readonly #flows = new PageAnswers<SwarmFlows>();
-  readonly #logs = new PageAnswers<readonly string[] | Error>();
+  readonly #recentOverviews = new ResponseCache<Overview>();
+  readonly #loads = new ResponseCache<NodeUsageView | undefined>();
+  readonly #flows = new ResponseCache<SwarmFlows>();
+  readonly #logs = new ResponseCache<readonly string[] | Error>();
   /** Events of this node that are not in the managers' history. */
   readonly #events: SwarmEvent[] = [];
 
@@ -66,7 +66,7 @@ export class StatusPage {
     let dueMs = 0;
     const stop = addHousekeeping(() => {
       if (performance.now() < dueMs) return;
-      dueMs = performance.now() + RESTING_INTERVAL_MS;
+      dueMs = performance.now() + IDLE_INTERVAL_MS;
       // A sample fails while the agent is out of descriptors, which must not end the agent.
       sample().catch(() => {});
     });
@@ -167,7 +167,7 @@ const portSeries = (kind: 'flows' | 'failures', port: string, service: string) =
 
 /** Reads what the page plots. The counters of packets and ports are those of the last `DataClient.refresh`. */
 function takePageSample(swarm: SwarmView<'dataplane' | 'ingress' | 'paths'>): HistorySample {
-  const { cpuCount, cpuMs } = parseProcessorTime(readFileSync('/proc/stat', 'utf8'));
+  const { cpuCount, cpuMs } = parseCpuTime(readFileSync('/proc/stat', 'utf8'));
   const { rxBytes, txBytes } = swarm.dataplane.counters.totals;
   // The rate of `processor` is a percentage of all cores.
   const counters = new Map(Object.entries({ processor: cpuMs / cpuCount / 10, rxBytes, txBytes }));

@@ -246,7 +246,7 @@ export function checkDuplicates(
   const earlier = hosts.slice(0, hosts.indexOf(host));
   const same = earlier.find(({ facts }) => facts.identity === host.facts.identity);
   if (same !== undefined) return [`is the same host as ${same.name}: name it once`];
-  // A member whose agent is away or locked would be told to remove its own node.
+  // A member whose agent is unreachable or locked would be told to remove its own node.
   const mayBeMember = host.agent ? host.agent.state !== 'inactive' : isSetUp(host.facts);
   if (mayBeMember) return [];
   const name = hostnameOf(host);

@@ -1,7 +1,7 @@
 import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
 import { DEFAULT_SETTINGS } from '../../../../src/features/backup/model/settings.js';
 import type { Credential } from '../../../../src/model/access.js';
-import type { TurnRef, TurnRequest } from '../../../../src/model/releases.js';
+import type { DeployLockRef, DeployLockRequest } from '../../../../src/model/releases.js';
 import {
   NAMESPACE_LABEL,
   type PortConfig,
@@ -292,8 +292,8 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
   service_remove: few.map((n) => ({ kind: 'service_remove', id: serviceId(n) })),
   stack_turn: fc
     .tuple(
-      make<TurnRef>({ stack: fc.constantFrom('a', 'b'), id: fc.constantFrom('one', 'two') }),
-      fc.constantFrom<TurnRequest>(
+      make<DeployLockRef>({ stack: fc.constantFrom('a', 'b'), id: fc.constantFrom('one', 'two') }),
+      fc.constantFrom<DeployLockRequest>(
         { action: 'take', version: 0, origin: { kind: 'deploy' } },
         { action: 'take', version: 0, origin: { kind: 'deploy' }, dependsOn: [['a_web', 'a_db']] },
         { action: 'take', version: 0, origin: { kind: 'deploy' }, vips: ['10.0.1.2'] },

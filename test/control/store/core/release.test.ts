@@ -5,11 +5,11 @@ import { describeStack } from '../../../../src/control/store/core/decide-release
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
 import { State } from '../../../../src/control/store/core/state.js';
 import {
+  DEPLOY_LOCK_LEASE_MS,
+  type DeployLockRef,
   describeChange,
   describeOutcome,
   type ReleaseResult,
-  TURN_LEASE_MS,
-  type TurnRef,
 } from '../../../../src/model/releases.js';
 import {
   NAMESPACE_LABEL,
@@ -27,7 +27,7 @@ function createStore(level = 9) {
   run(clusterCreate());
   run({ kind: 'cluster_level', level });
   const row = (n: number) => state.row('service', serviceId(n));
-  const put = (n: number, image: string, turn?: TurnRef, more: Partial<ServiceSpec> = {}) => {
+  const put = (n: number, image: string, turn?: DeployLockRef, more: Partial<ServiceSpec> = {}) => {
     const labels = { [NAMESPACE_LABEL]: 'shop' };
     const spec = serviceSpec(`s${n}`, { labels, task: { container: { image } }, ...more });
     const common = { id: serviceId(n), spec, ...(turn && { turn }) };
@@ -41,7 +41,7 @@ function createStore(level = 9) {
     run({ kind: 'stack_turn', turn, action: 'take', version, origin: { kind: 'deploy', by: id } });
     return turn;
   };
-  const end = (turn: TurnRef, result: ReleaseResult = { outcome: 'deployed' }) =>
+  const end = (turn: DeployLockRef, result: ReleaseResult = { outcome: 'deployed' }) =>
     run({ kind: 'stack_turn', turn, action: 'end', result });
   const report = (n: number, update: UpdateState, more = {}) =>
     run({
@@ -82,11 +82,11 @@ t.test('a turn excludes others until it expires, and then its writes are refused
   const { clock, put, take, end, lines, history } = createStore();
   const first = take('a');
   put(1, 'web:1', first);
-  clock.nowMs = TURN_LEASE_MS - 1;
+  clock.nowMs = DEPLOY_LOCK_LEASE_MS - 1;
   t.throws(() => take('b'), { code: 'SWARM_OUT_OF_SEQUENCE' });
-  clock.nowMs = -TURN_LEASE_MS;
+  clock.nowMs = -DEPLOY_LOCK_LEASE_MS;
   t.equal(history().turn, undefined, 'a clock that goes back does not prolong it');
-  clock.nowMs = TURN_LEASE_MS;
+  clock.nowMs = DEPLOY_LOCK_LEASE_MS;
   const { version } = history();
   put(2, 'db:1', first);
   t.throws(() => take('b', version), { code: 'SWARM_OUT_OF_SEQUENCE' }, 'its plan is outdated');
@@ -239,7 +239,7 @@ t.test('the turn of a stack that never got a service leaves no row', async (t) =
     version: 0,
     origin,
   });
-  clock.nowMs = TURN_LEASE_MS;
+  clock.nowMs = DEPLOY_LOCK_LEASE_MS;
   end(take('b'));
   t.equal(state.size('stack'), 0);
 });

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import dns from 'dns-packet';
 import t from 'tap';
 import { fetchText } from '../../../../src/base/io/fetch-text.js';
-import { judgeProbes } from '../../../../src/features/https/acme/core/check.js';
+import { evaluateProbes } from '../../../../src/features/https/acme/core/check.js';
 import { readAcmeSettings } from '../../../../src/features/https/acme/core/settings.js';
 import {
   AcmeClient,
@@ -274,7 +274,7 @@ t.test(
     t.match(await check('missing.test'), { verdict: 'unresolved' });
     t.match(await check('failing.test'), { verdict: 'silent', detail: /DNS server/ });
     const unroutable = { address: '2001:db8::1', result: 'unroutable', detail: '' } as const;
-    t.equal(judgeProbes([unroutable, { ...unroutable, result: 'reached' }]).verdict, 'reached');
-    t.equal(judgeProbes([unroutable]).verdict, 'silent');
+    t.equal(evaluateProbes([unroutable, { ...unroutable, result: 'reached' }]).verdict, 'reached');
+    t.equal(evaluateProbes([unroutable]).verdict, 'silent');
   },
 );

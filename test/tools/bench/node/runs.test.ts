@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { Manager } from '../../../../src/control/index.js';
-import { AWAY_SWEEPS, BenchRuns } from '../../../../src/tools/bench/node/runs.js';
+import { BenchRuns, UNREACHABLE_SWEEPS } from '../../../../src/tools/bench/node/runs.js';
 import { BENCH_LABEL } from '../../../../src/tools/bench/wire/objects.js';
 
 t.test(
@@ -32,7 +32,7 @@ t.test(
     const runs = new BenchRuns();
     await runs.open(manager, new AbortController().signal);
     const left = () => configs.map(({ id }) => id).join();
-    for (let i = 1; i < AWAY_SWEEPS; i++) await runs.sweep(manager);
+    for (let i = 1; i < UNREACHABLE_SWEEPS; i++) await runs.sweep(manager);
     t.equal(left(), 'lost,ready,no label,other name,open');
     await runs.sweep(manager);
     t.equal(left(), 'ready,no label,other name,open');

@@ -29,7 +29,7 @@ class FakeEngine {
   hasImage = true;
   canPull = true;
   isSilent = false;
-  isAway = false;
+  isUnreachable = false;
   readonly #server = createServer();
 
   constructor(t: Test, name: string) {
@@ -57,7 +57,7 @@ class FakeEngine {
 
   #answer(asked: string, body: string): readonly [number, unknown] {
     const [, path = ''] = /^\w+ ([^?]*)/.exec(asked) ?? [];
-    if (this.isAway) return [503, { message: 'the container engine cannot be reached' }];
+    if (this.isUnreachable) return [503, { message: 'the container engine cannot be reached' }];
     if (path === '/info') return [200, { Driver: 'vfs', Labels: ['storage=ssd'] }];
     if (path === '/containers/json')
       return [200, this.containers.map((one) => ({ ...one, Labels: one.body['Labels'] }))];
@@ -254,7 +254,7 @@ t.test('lists containers of an unreachable node and places none on it', async (t
     const list = json as { Names: string[]; Status?: string }[];
     return list.find(({ Names }) => Names[0] === `/node2${lost}`)?.Status;
   };
-  engines[1].isAway = true;
+  engines[1].isUnreachable = true;
   t.equal(await readStatus(), 'Host Down', 'only the agent answers');
   problems.set('node2', 'gone');
   t.equal(await readStatus(), 'Host Down');

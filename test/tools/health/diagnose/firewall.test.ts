@@ -59,18 +59,18 @@ t.test('a rule is worded for the program that manages the chain', async (t) => {
 });
 
 t.test('tasks have egress if one target can be reached', async (t) => {
-  const judge = (...stages: EgressProbe['stage'][]) =>
+  const evaluate = (...stages: EgressProbe['stage'][]) =>
     egressProblems(stages.map((stage, i) => ({ address: `t${i}`, stage, blocker: undefined })))
       .map(({ text }) => text.replace(/.* to (?=t\d)/, ''))
       .join();
-  t.equal(judge(), '');
-  t.equal(judge('left'), '', 'a silent gateway');
-  t.equal(judge('received', 'left'), '');
-  t.equal(judge('answered', 'complete'), '');
-  t.equal(judge('left', 'answered'), 't1 get answers that the host does not pass on');
-  t.equal(judge('received', 'received'), 't0 do not leave the host');
-  t.equal(judge('unmasqueraded'), 't0 leave the host without masquerading');
-  t.equal(judge('sent'), "t0 do not reach the host's bridge");
+  t.equal(evaluate(), '');
+  t.equal(evaluate('left'), '', 'a silent gateway');
+  t.equal(evaluate('received', 'left'), '');
+  t.equal(evaluate('answered', 'complete'), '');
+  t.equal(evaluate('left', 'answered'), 't1 get answers that the host does not pass on');
+  t.equal(evaluate('received', 'received'), 't0 do not leave the host');
+  t.equal(evaluate('unmasqueraded'), 't0 leave the host without masquerading');
+  t.equal(evaluate('sent'), "t0 do not reach the host's bridge");
 });
 
 t.test("only a difference from the host's own connection is a finding", async (t) => {
@@ -84,7 +84,7 @@ t.test("only a difference from the host's own connection is a finding", async (t
 
 t.test('a proxy that reaches no task blames the firewall only with a reason', async (t) => {
   const published = [80, 81].map((port) => ({ port, service: 'web' }));
-  const judge = (more: Partial<Arrivals>) =>
+  const evaluate = (more: Partial<Arrivals>) =>
     pairFindings([
       {
         id: 'a',
@@ -94,18 +94,18 @@ t.test('a proxy that reaches no task blames the firewall only with a reason', as
       },
     ]).map(({ remedy }) => commandsOf(remedy));
   const untraced = { ...IPTABLES, isPolicy: false, isGuess: true };
-  t.strictSame(judge({}), [], 'an older agent');
-  t.strictSame(judge({ unserved: [], untraced }), []);
-  t.strictSame(judge({ unserved: [81], untraced }), ['shoal trace web:81 --published']);
-  t.strictSame(judge({ unserved: [80, 81] }), [
+  t.strictSame(evaluate({}), [], 'an older agent');
+  t.strictSame(evaluate({ unserved: [], untraced }), []);
+  t.strictSame(evaluate({ unserved: [81], untraced }), ['shoal trace web:81 --published']);
+  t.strictSame(evaluate({ unserved: [80, 81] }), [
     'shoal trace web:80 --published',
     'shoal trace web:81 --published',
   ]);
-  t.strictSame(judge({ unserved: [80, 81], untraced }), [
+  t.strictSame(evaluate({ unserved: [80, 81], untraced }), [
     'iptables -I OUTPUT -o shoal-ingress -j ACCEPT',
   ]);
   t.strictSame(
-    judge({ unserved: [80], drops: [{ traffic: { kind: 'from_tasks' }, blocker: IPTABLES }] }),
+    evaluate({ unserved: [80], drops: [{ traffic: { kind: 'from_tasks' }, blocker: IPTABLES }] }),
     ['iptables -A INPUT -i shoal-ingress -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT'],
   );
 });

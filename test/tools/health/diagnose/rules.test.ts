@@ -61,10 +61,10 @@ t.test('limits of disks, certificates and engines', async (t) => {
   t.equal(certificate(7300, 7000), '');
   t.equal(certificate(7300, 7250), 'warning certificate_expiry');
   const engine = (apiVersion: string) =>
-    causes(engineProblems({ socketPath: '/e', isAway: false, apiVersion }));
+    causes(engineProblems({ socketPath: '/e', isUnreachable: false, apiVersion }));
   t.strictSame(['1.9', '1.41', '1.100', '2.0'].map(engine), ['warning engine_old', '', '', '']);
   t.equal(
-    causes(engineProblems({ socketPath: undefined, isAway: true, apiVersion: '' })),
+    causes(engineProblems({ socketPath: undefined, isUnreachable: true, apiVersion: '' })),
     'note engine_missing',
   );
 });
@@ -75,12 +75,12 @@ t.test('an engine outside the table of the manual gets a note', async (t) => {
     Array.from(page.matchAll(/^\| (docker|podman) \| (\S+) \|/gm), ([, ...row]) => row),
     Object.entries(TESTED_ENGINES).flatMap(([name, all]) => all.map((series) => [name, series])),
   );
-  const judge = (text: string) => {
+  const evaluate = (text: string) => {
     const [name = '', version = ''] = text.split(' ');
     return causes(engineVersionProblems({ name, version }));
   };
   for (const text of ['docker 20.10.24+dfsg1', 'docker 28.5.2', 'podman 5.8.2', 'host 6.1.0'])
-    t.equal(judge(text), '', text);
+    t.equal(evaluate(text), '', text);
   for (const text of [
     'docker 24.0.7',
     'docker 26.10.0',
@@ -88,7 +88,7 @@ t.test('an engine outside the table of the manual gets a note', async (t) => {
     'docker dev',
     'podman 4.9.3',
   ])
-    t.equal(judge(text), 'note engine_untested', text);
+    t.equal(evaluate(text), 'note engine_untested', text);
 });
 
 /** Node a probes node b, whose overlay gets the frames for which `arrives` holds. */

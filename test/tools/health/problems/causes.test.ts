@@ -2,10 +2,10 @@
 
 import t from 'tap';
 import {
+  type FlowKind,
   type FlowOutcome,
   OutcomeTable,
   packPort,
-  type Way,
 } from '../../../../src/model/outcomes.js';
 import type { ServiceDependency } from '../../../../src/model/releases.js';
 import {
@@ -61,7 +61,7 @@ const ROLLBACK = 'shoal service rollback app';
 function fails(
   subject: string,
   outcome: FlowOutcome,
-  way: Way = 'name',
+  way: FlowKind = 'name',
   port = way === 'vip' ? packPort('tcp', 80) : 0,
 ) {
   const table = new OutcomeTable(way);
@@ -259,7 +259,11 @@ t.test('a UDP target port that no task has bound', async (t) => {
     ...one,
     seen: [],
   }));
-  const judge = (ports: ServiceFacts['ports'], listensOn: number[], outcomes: typeof silent = []) =>
+  const evaluate = (
+    ports: ServiceFacts['ports'],
+    listensOn: number[],
+    outcomes: typeof silent = [],
+  ) =>
     commands(
       find([{ ...APP, ports }], {
         outcomes,
@@ -269,11 +273,11 @@ t.test('a UDP target port that no task has bound', async (t) => {
   const republish = [
     ['shoal service update --publish-rm 8082:81/udp --publish-add 8082:80/udp app'],
   ];
-  t.strictSame(judge([udp], [80]), republish);
-  t.strictSame(judge([udp, ...APP.ports], [80], silent), republish);
-  t.strictSame(judge([udp, ...APP.ports], [80]), [], 'an optional port without clients');
-  t.strictSame(judge([udp], [40_000]), [], "a client's socket");
-  t.strictSame(judge([udp], [81], silent), [], 'a receiver that never replies');
+  t.strictSame(evaluate([udp], [80]), republish);
+  t.strictSame(evaluate([udp, ...APP.ports], [80], silent), republish);
+  t.strictSame(evaluate([udp, ...APP.ports], [80]), [], 'an optional port without clients');
+  t.strictSame(evaluate([udp], [40_000]), [], "a client's socket");
+  t.strictSame(evaluate([udp], [81], silent), [], 'a receiver that never replies');
 });
 
 t.test('a standby need not listen while another replica does', async (t) => {
@@ -337,7 +341,10 @@ t.test('an update that waits for an agent is not to be rolled back', async (t) =
 t.test('a standby may fail its check while another replica passes', async (t) => {
   const serving = { tcp: [], udp: [], standbyPorts: [80] };
   const standby = makeTask('running', 900, { slot: 2, status: { ...RUNNING.status, serving } });
-  const judge = (...tasks: TaskObject[]) =>
+  const evaluate = (...tasks: TaskObject[]) =>
     brief(find([service('app', {}, tasks)], { failingTasks: [`app-${standby.id}`] }));
-  t.strictSame([judge(RUNNING, standby), judge(standby)], [[], ['failure tasks_unhealthy app']]);
+  t.strictSame(
+    [evaluate(RUNNING, standby), evaluate(standby)],
+    [[], ['failure tasks_unhealthy app']],
+  );
 });

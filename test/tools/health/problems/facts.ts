@@ -43,7 +43,7 @@ export const down = (seconds: number): Partial<NodeFacts> => ({
   state: 'down',
   answer: 'not_asked',
   report: undefined,
-  awaySinceMs: ago(seconds),
+  unreachableSinceMs: ago(seconds),
 });
 
 export const reporting = (more: Partial<NodeReport>) => ({ report: makeReport(more) });

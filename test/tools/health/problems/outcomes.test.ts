@@ -3,12 +3,12 @@ import t from 'tap';
 import { Prng } from '../../../../src/base/prng.js';
 import {
   EXPECTED_MS,
+  type FlowKind,
   type FlowOutcome,
   type LookupResult,
   OutcomeTable,
   type OutcomeTally,
   packPort,
-  type Way,
 } from '../../../../src/model/outcomes.js';
 import { NAMESPACE_LABEL } from '../../../../src/model/service-model.js';
 import { OUTCOME_RULES } from '../../../../src/tools/health/problems/core/outcome-rules.js';
@@ -53,7 +53,7 @@ type Load = readonly [from: number, to: number, rate: number, flow: Flow, port?:
 const findCause = () => undefined;
 
 /** Returns the failures of the list at each second up to `seconds`. */
-function simulate(way: Way, loads: readonly Load[], seconds: number, seed: number): string[] {
+function simulate(way: FlowKind, loads: readonly Load[], seconds: number, seed: number): string[] {
   const prng = new Prng(seed);
   const table = new OutcomeTable(way);
   const events = loads
@@ -92,7 +92,7 @@ const SEEDS = [1, 2, 3];
 
 t.test('an outage is a failure within 30 s, and ends soon after its repair', async (t) => {
   const during = (rate: number, flow: Flow): Load => [30, 100, rate, flow];
-  const outages: Record<string, [Way, string, ...Load[]]> = {
+  const outages: Record<string, [FlowKind, string, ...Load[]]> = {
     'tasks refuse': ['vip', 'service_failing', during(2, UNREACHABLE)],
     'no task is ready': ['port', 'port_failing', during(50, NO_TASK)],
     'tasks hang': ['vip', 'service_failing', during(0.4, SILENT)],
@@ -134,7 +134,7 @@ t.test('what is normal is no failure at any moment', async (t) => {
   const always = (rate: number, flow: Flow, port?: number): Load =>
     port === undefined ? [0, 120, rate, flow] : [0, 120, rate, flow, port];
   const scan = Array.from({ length: 40 }, (_, i) => always(0.5, UNREACHABLE, 100 + i));
-  const normal: Record<string, [Way, ...Load[]]> = {
+  const normal: Record<string, [FlowKind, ...Load[]]> = {
     'syslog over TCP': ['vip', always(2, SILENT), always(2, CLOSED)],
     'syslog over UDP': ['port', always(5, [[0, (tally, nowMs) => tally.addDatagramFlow(nowMs)]])],
     'idle connections': ['vip', [0, 1, 1, SERVED], always(5, IDLE)],
@@ -159,7 +159,7 @@ t.test('what is normal is no failure at any moment', async (t) => {
 });
 
 /** Returns the outcomes of a published port or a VIP whose flows have all ended in this way for `seconds`. */
-function failFor(seconds: number, outcome: FlowOutcome, way: Way = 'port') {
+function failFor(seconds: number, outcome: FlowOutcome, way: FlowKind = 'port') {
   const table = new OutcomeTable(way);
   const port = packPort('tcp', way === 'port' ? 8080 : 80);
   for (let at = 0; at <= seconds; at++) table.tally('web', port).add(outcome, 1000 * at);
@@ -174,18 +174,30 @@ const OLD = { services: [makeService([makeTask('running', 900)])] };
 const PORT_FAILS = ['failure port_failing'];
 
 t.test('the state of the service decides which failures count', async (t) => {
-  const judge = (seconds: number, ...service: Parameters<typeof makeService>) =>
+  const evaluate = (seconds: number, ...service: Parameters<typeof makeService>) =>
     list(
       { 2: reporting({ outcomes: failFor(seconds, 'no_task') }) },
       { services: [makeService(...service)] },
     );
-  t.strictSame(judge(40, [makeTask('preparing', 50)]), [], 'a first start');
-  t.strictSame(judge(50, [makeTask('preparing', 60)]), PORT_FAILS, 'that takes too long');
-  t.strictSame(judge(25, [], 0), PORT_FAILS, 'clients of a service that is scaled to zero');
+  t.strictSame(evaluate(40, [makeTask('preparing', 50)]), [], 'a first start');
+  t.strictSame(evaluate(50, [makeTask('preparing', 60)]), PORT_FAILS, 'that takes too long');
+  t.strictSame(evaluate(25, [], 0), PORT_FAILS, 'clients of a service that is scaled to zero');
   const before = makeTask('running', 900, { slot: 2 });
-  t.strictSame(judge(25, [makeTask('running', 9), before], 2), PORT_FAILS, 'a new task that fails');
-  t.strictSame(judge(25, [makeTask('running', 2), before], 2), [], 'a new task since the failures');
-  t.strictSame(judge(25, [before], 1, { updatedAtMs: ago(2) }), [], 'an update since the failures');
+  t.strictSame(
+    evaluate(25, [makeTask('running', 9), before], 2),
+    PORT_FAILS,
+    'a new task that fails',
+  );
+  t.strictSame(
+    evaluate(25, [makeTask('running', 2), before], 2),
+    [],
+    'a new task since the failures',
+  );
+  t.strictSame(
+    evaluate(25, [before], 1, { updatedAtMs: ago(2) }),
+    [],
+    'an update since the failures',
+  );
 });
 
 t.test('status --wait goes on while a change fails its first clients', async (t) => {
@@ -284,7 +296,7 @@ t.test('a policy is a failure if it cuts off most clients', async (t) => {
   const refusedFlows = [{ ...flow, verdict: 'denied', lastAgeMs: 0 } as const];
   let receiver: Partial<NodeFacts> = reporting({ guardedClients: [] });
   /** Each client is `peer state [seconds since its last flow]`. */
-  const judge = (accept: string, ...clients: string[]) => {
+  const evaluate = (accept: string, ...clients: string[]) => {
     const guardedClients = clients.map((text): GuardedClient => {
       const [peer = '', state = '', seconds = 0] = text.split(' ');
       return { service: 'web', peer, port: '80/tcp', state, lastAgeMs: 1000 * Number(seconds) };
@@ -295,18 +307,18 @@ t.test('a policy is a failure if it cuts off most clients', async (t) => {
       { services },
     )[0]?.split(' ')[0];
   };
-  t.equal(judge('b', 'a denied', 'a revoked'), 'failure', 'the only client');
-  t.equal(judge('none', 'a denied', 'a revoked'), 'failure', 'also by none');
-  t.equal(judge('b', 'a denied', 'a revoked', 'b admitted 900'), 'failure', 'beside a rare one');
-  t.equal(judge('a:81', 'a denied'), 'failure', 'from the start');
-  t.equal(judge('none', 'a denied'), 'note', 'a service that wants no clients');
-  t.equal(judge('b', 'a denied', 'b admitted 3000'), 'note', 'a stranger');
-  t.equal(judge('b', 'a denied', 'a revoked', 'b admitted'), 'note', 'one of two');
-  t.equal(judge('b', 'a revoked'), 'note', 'a client that has stopped trying');
+  t.equal(evaluate('b', 'a denied', 'a revoked'), 'failure', 'the only client');
+  t.equal(evaluate('none', 'a denied', 'a revoked'), 'failure', 'also by none');
+  t.equal(evaluate('b', 'a denied', 'a revoked', 'b admitted 900'), 'failure', 'beside a rare one');
+  t.equal(evaluate('a:81', 'a denied'), 'failure', 'from the start');
+  t.equal(evaluate('none', 'a denied'), 'note', 'a service that wants no clients');
+  t.equal(evaluate('b', 'a denied', 'b admitted 3000'), 'note', 'a stranger');
+  t.equal(evaluate('b', 'a denied', 'a revoked', 'b admitted'), 'note', 'one of two');
+  t.equal(evaluate('b', 'a revoked'), 'note', 'a client that has stopped trying');
   receiver = reporting({});
-  t.equal(judge('b', 'a denied'), 'note', 'the task is on a node of 0.5');
+  t.equal(evaluate('b', 'a denied'), 'note', 'the task is on a node of 0.5');
   receiver = { report: undefined };
-  t.equal(judge('b', 'a denied'), 'note', "the task's agent is away");
+  t.equal(evaluate('b', 'a denied'), 'note', "the task's agent is away");
 });
 
 t.test('a table is bounded, and keeps the ports that answer', async (t) => {

@@ -10,10 +10,10 @@ import type {
 import {
   buildOverview,
   checkKernelPath,
-  distinguishTwins,
+  disambiguateNodeNames,
+  evaluateHealth,
   type Facts,
   findProblems,
-  judgeHealth,
   lacksAes,
   PROBLEM_CODES,
   PROBLEMS,
@@ -299,22 +299,22 @@ t.test('a service that stays below its replicas is named, whatever the reason', 
 t.test('a schedule that does not complete its runs is named', async (t) => {
   const { spec } = makeService([]).stored as ServiceObject;
   const labels = { 'shoal.schedule': '@yearly' };
-  const judge = (more: Partial<JobSchedule>) => {
+  const evaluate = (more: Partial<JobSchedule>) => {
     const schedule = { handledMs: ago(5), isRunning: false, failedRuns: 0, ...more };
     const job = { iteration: 1, lastExecutionMs: ago(5), schedule };
     return find(withTasks([], 0, { spec: { ...spec, labels, mode: { kind: 'global-job' } }, job }));
   };
-  t.strictSame(judge({ isRunning: true, replacedRuns: 1 }), []);
+  t.strictSame(evaluate({ isRunning: true, replacedRuns: 1 }), []);
   t.match(
-    judge({ isRunning: true, replacedRuns: 2 }),
+    evaluate({ isRunning: true, replacedRuns: 2 }),
     exactly([{ code: 'run_failed', summary: /^the last 2 runs of web did not complete/ }]),
   );
   t.match(
-    judge({ handledMs: ago(-3_000) }),
+    evaluate({ handledMs: ago(-3_000) }),
     exactly([{ code: 'run_late', summary: /has no run before/ }]),
   );
   t.match(
-    judge({ skippedMs: ago(5), ranSpans: [[ago(9), ago(-9)]] }),
+    evaluate({ skippedMs: ago(5), ranSpans: [[ago(9), ago(-9)]] }),
     exactly([{ code: 'run_late', evidence: exactly([/had its run before/]) }]),
   );
 });
@@ -733,7 +733,7 @@ t.test('a large swarm gives a short list', async (t) => {
   t.equal(first?.summary, 'node101, node102, node103 and 97 more became unreachable together');
   t.equal(first?.evidence.length, 12);
   t.equal(first?.evidence.at(-1), '90 more are left out');
-  t.equal(judgeHealth(buildOverview(facts, find(facts))), 'failing');
+  t.equal(evaluateHealth(buildOverview(facts, find(facts))), 'failing');
   const overview = buildOverview(facts, []);
   t.equal(overview.services.filter(({ running }) => running === 1).length, 100);
 });
@@ -741,7 +741,7 @@ t.test('a large swarm gives a short list', async (t) => {
 t.test('nodes with the same host name are told apart', async (t) => {
   const factsWith = (twin: Partial<Facts['self']>) => {
     const facts = makeFacts({ 4: { ...down(5), name: 'node1', ...twin } });
-    return { ...facts, nodes: distinguishTwins(facts.nodes, facts.self.id) };
+    return { ...facts, nodes: disambiguateNodeNames(facts.nodes, facts.self.id) };
   };
   t.strictSame(brief(factsWith({})), ['failure node_unreachable node1 (n4)'], 'on another host');
   const reinstalled = factsWith({ address: '192.0.2.1', state: 'disconnected' });
@@ -761,7 +761,7 @@ t.test('nodes with the same host name are told apart', async (t) => {
     nodes.filter(({ name }) => name === node).map(({ id }) => id),
     ['n1'],
   );
-  const both = distinguishTwins(makeFacts({ 3: { name: 'node2' } }, {}, 3).nodes, 'n1');
+  const both = disambiguateNodeNames(makeFacts({ 3: { name: 'node2' } }, {}, 3).nodes, 'n1');
   t.strictSame(
     both.map(({ name }) => name),
     ['node1', 'node2 (n2)', 'node2 (n3)'],

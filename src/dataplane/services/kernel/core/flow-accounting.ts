@@ -35,7 +35,7 @@ interface Entry {
   readonly service: FlowService;
   readonly ticket: Ticket;
   /**
-   * Holds protocol and port of a flow to a VIP, because outlier detection judges each port separately. It is 0
+   * Holds protocol and port of a flow to a VIP, because outlier detection evaluates each port separately. It is 0
    * otherwise.
    */
   readonly port: number;

@@ -246,7 +246,7 @@ export class ServiceTables {
       else leaving.push(entry.backend);
     }
     /** Writes the slots before the count that covers them, and deletes surplus slots after it. */
-    this.#writeTurns(row, nowMs, changed);
+    this.#writeSlots(row, nowMs, changed);
     for (const backend of leaving) this.#writeBackend(row, backend, true);
   }
 
@@ -277,7 +277,7 @@ export class ServiceTables {
     row.frontends = keys;
   }
 
-  #writeTurns(row: ServiceRow, nowMs: number, changed?: ReadonlySet<number>): void {
+  #writeSlots(row: ServiceRow, nowMs: number, changed?: ReadonlySet<number>): void {
     const { service, slots: before } = row;
     const { balancer } = service;
     const key = encode('service_id', service);

@@ -36,7 +36,7 @@ const SWEEP_INTERVAL_MS = 60_000;
  *   TAP `shoal-flows` ──► Upcalls ──► FlowSender ──► the same TAP
  *   timers ──► FlowSweep ──► maps of flows
  *
- * Pending events are delivered before each upcall and each batch of a sweep, so that neither judges a flow by an
+ * Pending events are delivered before each upcall and each batch of a sweep, so that neither evaluates a flow by an
  * outdated account. Writes to the maps go through `KernelHost.guard`, so an error ends the kernel path and not the
  * process.
  */

@@ -12,7 +12,7 @@ export class ClientShares {
 
   /** Counts one more flow. @returns False if the client is at its limit. */
   acquire(address: string): boolean {
-    const client = clientOf(address);
+    const client = clientKey(address);
     const count = this.#counts.get(client) ?? 0;
     if (count >= this.#flowsPerClient) return false;
     this.#counts.set(client, count + 1);
@@ -20,15 +20,15 @@ export class ClientShares {
   }
 
   release(address: string): void {
-    addCount(this.#counts, clientOf(address), -1);
+    addCount(this.#counts, clientKey(address), -1);
   }
 
   isSameClient(a: string, b: string): boolean {
-    return a === b || clientOf(a) === clientOf(b);
+    return a === b || clientKey(a) === clientKey(b);
   }
 }
 
-function clientOf(address: string): string {
+function clientKey(address: string): string {
   const words = addressWords(address);
   reduceToClient(words);
   return words.join();

@@ -10,7 +10,7 @@ export interface NameProbe {
 export type NameCheckResult = Pick<NameCheck, 'verdict' | 'detail'>;
 
 /** The issuer may choose any address, and prefers IPv6, so the worst answer decides. */
-export function judgeProbes(probes: readonly NameProbe[]): NameCheckResult {
+export function evaluateProbes(probes: readonly NameProbe[]): NameCheckResult {
   if (probes.length === 0) return { verdict: 'unresolved', detail: 'it has no A or AAAA record' };
   const find = (result: NameProbe['result']) => probes.find((probe) => probe.result === result);
   const worst = find('foreign') ?? find('silent') ?? find('reached') ?? find('unroutable');
@@ -22,7 +22,7 @@ export function judgeProbes(probes: readonly NameProbe[]): NameCheckResult {
   };
 }
 
-/** Returns `before` if nothing has changed. One failure that follows another keeps its time, so that the patience ends. */
+/** Returns `before` if nothing has changed. One failure that follows another keeps its time, so that the grace period ends. */
 export function recordCheck(
   before: NameCheck | undefined,
   found: NameCheckResult,

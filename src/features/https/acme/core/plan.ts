@@ -53,7 +53,7 @@ const BACKOFFS = {
 } as const satisfies Record<string, OrderBackoff>;
 
 /** The leader may see less than the issuer, so it orders after these times although its check fails. */
-const PATIENCE_MS: Readonly<Record<NameCheck['verdict'], number>> = {
+const GRACE_MS: Readonly<Record<NameCheck['verdict'], number>> = {
   reached: 0,
   silent: 20_000,
   unresolved: 5 * MINUTE_MS,
@@ -105,8 +105,9 @@ export function waitForOrder(
     return longest(limits, after(isCorrected ? { firstMs: 0, maxMs: 0 } : BACKOFFS.newOrder));
   }
   const isRequested = requests > (issued?.requests ?? 0) && check.verdict !== 'no-proxy';
-  const patienceMs = PATIENCE_MS[check.verdict];
-  const untilMs = patienceMs === Infinity ? Infinity : endOf(check.sinceMs, patienceMs, nowMs);
+  const gracePeriodMs = GRACE_MS[check.verdict];
+  const untilMs =
+    gracePeriodMs === Infinity ? Infinity : endOf(check.sinceMs, gracePeriodMs, nowMs);
   return longest(limits, after(BACKOFFS.despiteCheck), { untilMs: isRequested ? 0 : untilMs });
 }
 
@@ -149,7 +150,7 @@ export function planStep(view: AcmeView, memory: IssuanceMemory, nowMs: number):
   if (names.length === 0 || settings.fault !== undefined) return { kind: 'wait', untilMs };
   const isIssuerFree = hasCome(waitForIssuer(view, nowMs).untilMs);
   const { connected } = memory;
-  // Without the issuer's time, no stored time can be judged.
+  // Without the issuer's time, no stored time can be evaluated.
   if (connected?.settingsId !== view.settingsId || account?.registration === undefined)
     return isIssuerFree ? { kind: 'connect' } : { kind: 'wait', untilMs };
   const isOld = hasCome(endOf(connected.atMs, RECONNECT_MS, nowMs));

@@ -185,7 +185,7 @@ export class AcmeClient {
     const options = { method, headers, ca: this.#settings.rootPem, signal: this.#signal };
     const reply = await fetchText(url, options, LIMITS, body).catch((error: unknown) => {
       this.#signal.throwIfAborted();
-      throw acmeError(writeReason('issuerAway', { error: describeError(error) }));
+      throw acmeError(writeReason('issuerUnreachable', { error: describeError(error) }));
     });
     const nonce = reply.headers['replay-nonce'];
     if (typeof nonce === 'string' && /^[\w-]{1,1024}$/.test(nonce)) this.#nonce = nonce;

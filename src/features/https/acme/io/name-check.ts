@@ -5,7 +5,7 @@ import ipaddr from 'ipaddr.js';
 import { attempt } from '../../../../base/attempt.js';
 import { formatHostPort } from '../../../../base/host-port.js';
 import { describeError, fetchText } from '../../../../base/io/fetch-text.js';
-import { judgeProbes, type NameCheckResult, type NameProbe } from '../core/check.js';
+import { evaluateProbes, type NameCheckResult, type NameProbe } from '../core/check.js';
 
 export interface CheckOptions {
   readonly thumbprint: string;
@@ -38,7 +38,7 @@ export async function checkHostName(name: string, options: CheckOptions): Promis
   );
   if (addresses.length === 0 && error !== undefined)
     return { verdict: 'silent', detail: `the leader's DNS server gives no answer (${error})` };
-  return judgeProbes(await Promise.all(addresses.map((one) => probe(name, one, options))));
+  return evaluateProbes(await Promise.all(addresses.map((one) => probe(name, one, options))));
 }
 
 async function probe(name: string, address: string, options: CheckOptions): Promise<NameProbe> {

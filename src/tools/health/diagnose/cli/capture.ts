@@ -7,7 +7,7 @@ import { printable } from '../../../../base/printable.js';
 import { AgentClient } from '../../../../cli/client/agent-client.js';
 import { parseBytes, parseDuration } from '../../../../cli/compose/units.js';
 import { EXIT_FAILURE, EXIT_OK, specError, usage } from '../../../../cli/error.js';
-import { clientOf, type SocketFlags } from '../../../../cli/flags.js';
+import { createAgentClient, type SocketFlags } from '../../../../cli/flags.js';
 import { stopOnSignals } from '../../../../cli/foreground.js';
 import { isReaderGone } from '../../../../cli/standard-streams.js';
 import { CaptureFile } from '../core/capture-file.js';
@@ -61,7 +61,7 @@ function nodesOf(all: SwarmMember[], list: string | undefined): SwarmMember[] {
 
 export async function capture(flags: CaptureFlags): Promise<number> {
   const { request, limits, path } = readCaptureFlags(flags);
-  const local = clientOf(flags);
+  const local = createAgentClient(flags);
   const nodes = nodesOf(await fetchNodes(local), flags.nodes);
   const stop = stopOnSignals('SIGINT', 'SIGTERM', 'SIGHUP');
   setMaxListeners(0, stop.signal);

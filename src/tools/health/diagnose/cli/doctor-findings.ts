@@ -110,7 +110,7 @@ export function joinFindings(
   // A node that is cut off from the quorum needs some time to call all others dead.
   const isCutOff = problems.some(({ code }) => code === 'no_leader');
   const isGone = (node: (typeof nodes)[number]) =>
-    isNodeAway(node) || (isCutOff && node.answer === 'none');
+    isNodeUnreachable(node) || (isCutOff && node.answer === 'none');
   const away = new Set(nodes.filter(isGone).map(({ name }) => name));
   const added = new Map(problems.map((problem) => [problem, [] as DoctorEntry[]]));
   const own: DoctorEntry[] = [];
@@ -165,17 +165,20 @@ function describeLosses({ code, nodes }: Problem, losses: readonly ProbeLoss[]):
 }
 
 /** The node is down or without its agent, so it cannot be examined. */
-export const isNodeAway = ({ state, answer }: Overview['nodes'][number]) =>
+export const isNodeUnreachable = ({ state, answer }: Overview['nodes'][number]) =>
   (state === 'down' || state === 'disconnected') && answer !== 'full' && answer !== 'older';
 
 function explains(problem: Problem, finding: DoctorEntry, away: ReadonlySet<string>): boolean {
   const { code, nodes } = problem;
   const ends = endsOf(finding);
   const others = ends.slice(1);
-  const isOfAway = (name: string) => away.has(name) && nodes.includes(name);
+  const namesUnreachableNode = (name: string) => away.has(name) && nodes.includes(name);
   // The sender's own firewall or routes may be why the other node is lost.
   const isSendersFault = finding.cause === 'port_blocked' && finding.to !== undefined;
-  if (isOfAway(finding.node) || (!isSendersFault && others.length > 0 && others.every(isOfAway)))
+  if (
+    namesUnreachableNode(finding.node) ||
+    (!isSendersFault && others.length > 0 && others.every(namesUnreachableNode))
+  )
     return true;
   if (code === 'node_silent' && finding.cause === 'node_unreachable')
     return nodes.includes(finding.node);
@@ -227,7 +230,7 @@ function toEntry(problem: Problem, self: string, probed: readonly DoctorEntry[])
   const severity = code === 'volume_unpinned' ? 'warning' : problem.severity;
   const only = nodes.length === 1 ? nodes[0] : undefined;
   const name = object.kind === 'node' ? object.name : (only ?? self);
-  // Probes of a node that is known to be away add nothing to its severity.
+  // Probes of a node that is known to be unreachable add nothing to its severity.
   const counting = code === 'agent_down' || code === 'node_unreachable' ? [] : probed;
   const worst = SEVERITIES.find((rank) =>
     [{ severity }, ...counting].some((one) => one.severity === rank),

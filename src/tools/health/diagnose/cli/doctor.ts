@@ -11,7 +11,7 @@ import {
 } from '../../../../cli/client/agent-client.js';
 import { adviseOnUnreachable } from '../../../../cli/client/unreachable.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../../../../cli/error.js';
-import { clientOf, type SocketFlags } from '../../../../cli/flags.js';
+import { createAgentClient, type SocketFlags } from '../../../../cli/flags.js';
 import { printJson } from '../../../../cli/output.js';
 import { createProblem } from '../../../../model/problem-texts.js';
 import { spreadSample } from '../../../../model/sample.js';
@@ -29,7 +29,7 @@ import {
   probes,
   toDoctorForm,
 } from '../index.js';
-import { describeErrors, isNodeAway, joinFindings } from './doctor-findings.js';
+import { describeErrors, isNodeUnreachable, joinFindings } from './doctor-findings.js';
 import {
   fetchNodes,
   isManager,
@@ -54,14 +54,14 @@ export interface DoctorReport {
   readonly findings: DoctorEntry[];
 }
 
-type Patient = SwarmMember & Examined;
+type DiagnosedNode = SwarmMember & Examined;
 
 const EVIDENCE_LINES_MAX = 6;
 /** Nodes that probe the published ports of another. Each probe is a connection to a task. */
 const PUBLISHED_PROBERS = 2;
 
 export async function doctor(flags: DoctorFlags): Promise<number> {
-  const report = await examine(clientOf(flags, STEP_MS_MAX), flags);
+  const report = await examine(createAgentClient(flags, STEP_MS_MAX), flags);
   const rank = ({ severity }: DoctorEntry) => SEVERITIES.indexOf(severity);
   report.findings.sort((a, b) => rank(a) - rank(b));
   if (flags.json) printJson(report);
@@ -90,7 +90,7 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
   const nodes = isNamed ? wanted : sampleNodes(wanted, overview?.problems ?? []);
   const asked = nodes.filter(({ isSelf }) => isSelf || mayAsk);
   const known = overview?.nodes ?? [];
-  const away = new Set(known.filter(isNodeAway).map(({ id }) => id));
+  const away = new Set(known.filter(isNodeUnreachable).map(({ id }) => id));
   const listed = new Set(known.filter(({ answer }) => answer === 'full').map(({ id }) => id));
   const present = asked.filter(({ id }) => !away.has(id));
   const probed = await examineSwarm(client, nodes, present, listed);
@@ -155,8 +155,8 @@ async function examineAlone(client: AgentClient, flags: DoctorFlags, why: CliErr
 /** @param listed The list of problems has the notices of the nodes with these ids. */
 async function examineSwarm(
   client: AgentClient,
-  nodes: readonly Patient[],
-  asked: readonly Patient[],
+  nodes: readonly DiagnosedNode[],
+  asked: readonly DiagnosedNode[],
   listed: ReadonlySet<string>,
 ): Promise<DoctorReport> {
   const run = newRun();
@@ -187,7 +187,11 @@ async function examineSwarm(
 }
 
 /** Each node begins with its successors, and probes the published ports of the first few; its own if it is alone. */
-function targetsOf(from: Patient, nodes: readonly Patient[], watching: readonly Patient[]) {
+function targetsOf(
+  from: DiagnosedNode,
+  nodes: readonly DiagnosedNode[],
+  watching: readonly DiagnosedNode[],
+) {
   const at = nodes.indexOf(from);
   const targets = [...nodes.slice(at + 1), ...nodes.slice(0, watching.length > 1 ? at : at + 1)];
   const near = targets.filter(({ network }) => network !== undefined).slice(0, PUBLISHED_PROBERS);

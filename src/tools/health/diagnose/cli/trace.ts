@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto';
 import { canonicalAddress } from '../../../../base/ip-address.js';
 import { printable } from '../../../../base/printable.js';
 import { EXIT_FAILURE, EXIT_OK, usage } from '../../../../cli/error.js';
-import { clientOf, type SocketFlags } from '../../../../cli/flags.js';
+import { createAgentClient, type SocketFlags } from '../../../../cli/flags.js';
 import { findNode } from '../../../../cli/node-reference.js';
 import { printJson } from '../../../../cli/output.js';
 import { markProbeSequence } from '../../../../dataplane/core/policy.js';
@@ -48,7 +48,7 @@ export async function trace(target: string, flags: TraceFlags): Promise<number> 
   const { service, address, port } = parseTarget(target, flags);
   if (flags.http !== undefined && !TRACE_HTTP_PATH.test(flags.http))
     throw usage(`--http takes a percent-encoded path such as /health, not '${flags.http}'`);
-  const client = clientOf(flags, STEP_MS_MAX);
+  const client = createAgentClient(flags, STEP_MS_MAX);
   const nodes: (SwarmMember & Witness)[] = await fetchNodes(client);
   const from = findNode(nodes, flags.from ?? nodes.find(({ isSelf }) => isSelf)?.id ?? '');
   const sequence = markProbeSequence(randomInt(2 ** 31));

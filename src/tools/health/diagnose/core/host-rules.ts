@@ -71,13 +71,17 @@ const ENGINE_API_MINOR_MIN = 41;
 
 export interface EngineFacts {
   readonly socketPath: string | undefined;
-  readonly isAway: boolean;
+  readonly isUnreachable: boolean;
   readonly apiVersion: string;
 }
 
-export function engineProblems({ socketPath, isAway, apiVersion }: EngineFacts): DetectedProblem[] {
+export function engineProblems({
+  socketPath,
+  isUnreachable,
+  apiVersion,
+}: EngineFacts): DetectedProblem[] {
   if (socketPath === undefined) return [createProblem('engine_missing/none')];
-  if (isAway) return [createProblem('engine_missing/away', { socketPath })];
+  if (isUnreachable) return [createProblem('engine_missing/away', { socketPath })];
   const minor = /^1\.(\d+)/.exec(apiVersion)?.[1];
   if (minor === undefined || Number(minor) >= ENGINE_API_MINOR_MIN) return [];
   return [createProblem('engine_old', { apiVersion, wantedMinor: ENGINE_API_MINOR_MIN })];

@@ -31,7 +31,7 @@ interface Pair {
 }
 
 /** A problem of one end of a pair, with the published ports that it is about. */
-type Blame = readonly ['from' | 'to', DetectedProblem, DoctorEntry['published']?];
+type Attribution = readonly ['from' | 'to', DetectedProblem, DoctorEntry['published']?];
 
 const VXLAN_PORT = 4789;
 const USES = { data: 'overlay', gossip: 'gossip', control: 'control' } as const;
@@ -45,7 +45,7 @@ export function pairFindings(nodes: readonly Examined[]): DoctorEntry[] {
       const to = byId.get(sent.node);
       if (to === undefined) continue;
       const pair = { from, to, sender, sent };
-      for (const [end, problem, published] of judge(pair)) {
+      for (const [end, problem, published] of evaluate(pair)) {
         const other = end === 'from' ? 'to' : 'from';
         const entry = entryOf(merged, `${pair[end].id} ${problem.text}`, () => ({
           ...toEntry(pair[end], problem, published),
@@ -54,7 +54,7 @@ export function pairFindings(nodes: readonly Examined[]): DoctorEntry[] {
         entry[other]?.push(pair[other].hostname);
       }
     }
-  return [...merged.values(), ...nodes.flatMap(judgeProxy)];
+  return [...merged.values(), ...nodes.flatMap(diagnoseProxy)];
 }
 
 /** The probes of one direction between two nodes. */
@@ -102,7 +102,7 @@ function findDrop({ arrivals }: Examined, traffic: Traffic, mayGuess = false) {
 }
 
 /** A client completes its handshake with the proxy before the proxy connects to a task. */
-function judgeProxy(node: Examined): DoctorEntry[] {
+function diagnoseProxy(node: Examined): DoctorEntry[] {
   const unserved = new Set(node.arrivals?.unserved);
   const ports = node.network?.published.filter(({ port }) => unserved.has(port)) ?? [];
   if (ports.length === 0) return [];
@@ -121,14 +121,14 @@ function judgeProxy(node: Examined): DoctorEntry[] {
 const pathOf = (from: Examined, to: Examined) =>
   from.network?.paths.find(({ node }) => node === to.id);
 
-function judge(pair: Pair): Blame[] {
-  if (isBehindNat(pair)) return [['to', createProblem('nat')], ...judgeOverlay(pair, false)];
+function evaluate(pair: Pair): Attribution[] {
+  if (isBehindNat(pair)) return [['to', createProblem('nat')], ...diagnoseOverlay(pair, false)];
   const { attempts } = pair.sent;
-  const ports = attempts.map((attempt) => judgePort(pair, attempt));
+  const ports = attempts.map((attempt) => diagnosePort(pair, attempt));
   const isDataBlocked = attempts.some(
     ({ use }, index) => use === 'data' && ports[index] !== undefined,
   );
-  return [...ports.filter((blame) => blame !== undefined), ...judgeOverlay(pair, isDataBlocked)];
+  return [...ports.filter((blame) => blame !== undefined), ...diagnoseOverlay(pair, isDataBlocked)];
 }
 
 /** A path knows that it crosses a NAT, but not at which end: that is the one which no probe reaches. */
@@ -142,10 +142,10 @@ function isBehindNat({ from, to, sender, sent }: Pair): boolean {
 const hasConnected = ({ attempts }: Pair['sent']) =>
   attempts.some(({ protocol, result }) => protocol === 'tcp' && result === 'ok');
 
-function judgePort(
+function diagnosePort(
   { from, to, sender }: Pair,
   { use, protocol, port, result }: ProbeAttempt,
-): Blame | undefined {
+): Attribution | undefined {
   const isIn = (probes: Arrivals['beforeFirewall'] = []) =>
     probes.some(
       (probe) => probe.sender === sender && probe.protocol === protocol && probe.port === port,
@@ -164,7 +164,7 @@ function judgePort(
   const service = published[0]?.service ?? '';
   const what = `${key} (${use === 'published' ? `published by ${service}` : USES[use]})`;
   const probed = { key, what, service, port, errno: result };
-  const blame = (end: Blame[0], problem: DetectedProblem): Blame =>
+  const blame = (end: Attribution[0], problem: DetectedProblem): Attribution =>
     // A published port may be meant for clients only, so its code is a warning.
     use === 'published'
       ? [end, { ...problem, code: 'published_port_blocked' }, published]
@@ -200,7 +200,7 @@ function judgePort(
 }
 
 /** @param isExplained The data port is blocked, and reported as such. */
-function judgeOverlay({ from, to, sender, sent }: Pair, isExplained: boolean): Blame[] {
+function diagnoseOverlay({ from, to, sender, sent }: Pair, isExplained: boolean): Attribution[] {
   const path = pathOf(from, to);
   const link = from.network?.link ?? '';
   const problems: DetectedProblem[] = [];
@@ -211,12 +211,12 @@ function judgeOverlay({ from, to, sender, sent }: Pair, isExplained: boolean): B
   if (frames === undefined || sent.overlayBytes === undefined) {
     if (path?.cause === 'port_blocked' && hasConnected(sent) && !isExplained)
       problems.push(createProblem('port_blocked/path', path));
-  } else if (frames.length > 0) problems.push(...judgeFrames(frames, sent.overlayBytes, link));
+  } else if (frames.length > 0) problems.push(...diagnoseFrames(frames, sent.overlayBytes, link));
   else if (!isExplained) problems.push(createProblem('overlay_broken'));
   return problems.map((problem) => ['from', problem]);
 }
 
-function judgeFrames(frames: NonNullable<Arrivals['overlay']>, fullBytes: number, link: string) {
+function diagnoseFrames(frames: NonNullable<Arrivals['overlay']>, fullBytes: number, link: string) {
   const intact = (kind: string) =>
     frames.filter((frame) => frame.kind === kind && frame.isIntact).length;
   /** Random loss does not take all of one kind and spare most of another. */

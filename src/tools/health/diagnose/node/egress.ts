@@ -72,7 +72,7 @@ async function examineTasks(swarm: Swarm, families: readonly FamilyTargets[]) {
   let unlinked = 0;
   for (const netns of namespaces)
     try {
-      const client = await clientOf(netns);
+      const client = await readEgressClient(netns);
       if (client.addresses.length === 0) unlinked++;
       else if ((await throughBridge(client, targets)).length === targets.length)
         return await compare(client, families);
@@ -96,13 +96,13 @@ async function examineScratch(swarm: Swarm, families: readonly FamilyTargets[]) 
   try {
     const netns = netnsPathOfPid(holder.pid ?? 0);
     await swarm.host.joinEgress(netns);
-    return await compare(await clientOf(netns), families);
+    return await compare(await readEgressClient(netns), families);
   } finally {
     holder.stdin.destroy();
   }
 }
 
-function clientOf(netns: string): Promise<Client> {
+function readEgressClient(netns: string): Promise<Client> {
   return withNetlink(netns, async (netlink) => {
     const link = await findEgressLink(netlink);
     const cidrs = link === undefined ? [] : await listAddresses(netlink, link.index);

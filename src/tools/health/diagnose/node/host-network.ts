@@ -133,7 +133,7 @@ export async function takenPorts(data: number, gossip: number, control: number |
     ({ linkinfo }) => linkinfo?.info_data?.port === data,
   );
   const problems = devices
-    // The kernel path keeps its device while the agent is away.
+    // The kernel path keeps its device while the agent is unreachable.
     .filter(({ ifname }) => ifname !== DEVICE_NAME)
     .slice(0, LISTED_MAX)
     .map(({ ifname = '' }) => createProblem('port_taken/vxlan', { port: data, device: ifname }));

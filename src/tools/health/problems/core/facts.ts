@@ -40,12 +40,12 @@ export interface NodeFacts extends Omit<NodeOverview, 'paths' | 'ports' | 'tasks
   /** The ages in the report count from this time, and without it from `Facts.atMs`. */
   readonly reportAtMs?: number | undefined;
   /** The node stopped being ready at this time. */
-  readonly awaySinceMs?: number | undefined;
+  readonly unreachableSinceMs?: number | undefined;
   /** Its data process answers, although the node is not ready. */
   readonly isForwarding?: boolean | undefined;
   /** The node has left the swarm for good. */
   readonly hasLeft?: boolean | undefined;
-  /** The node is away, and another node has its host name and its address. */
+  /** The node is unreachable, and another node has its host name and its address. */
   readonly isSuperseded?: boolean | undefined;
   /** The node is a manager to which the answering manager has no connection. */
   readonly isUnreachableManager?: boolean | undefined;

@@ -1,4 +1,4 @@
-/** Judges the filesystems that a node depends on. docs/reference/disks.md has the thresholds. */
+/** Evaluates the filesystems that a node depends on. docs/reference/disks.md has the thresholds. */
 import { sumOf } from '../../../../base/collections.js';
 import { sizeText } from '../../../../base/docker-units.js';
 import {

@@ -8,7 +8,7 @@ import { listProtectedOn } from './policy-facts.js';
 import {
   earliest,
   exactly,
-  isAway,
+  isUnreachable,
   linkBetween,
   type Rule,
   type RuleContext,
@@ -29,8 +29,9 @@ const CUTS_OFF = { loss: 0.3, delay: 500 };
 
 const isManager = ({ role }: NodeFacts) => role !== 'worker';
 const isLost = (node: NodeFacts) =>
-  node.isSuperseded === true || (isAway(node) && node.state === 'down' && !node.isForwarding);
-const hasLostAgent = (node: NodeFacts) => isAway(node) && !isLost(node);
+  node.isSuperseded === true ||
+  (isUnreachable(node) && node.state === 'down' && !node.isForwarding);
+const hasLostAgent = (node: NodeFacts) => isUnreachable(node) && !isLost(node);
 const conditions = (kind: 'lost' | 'node' | 'disk' | 'clock', nodes: readonly NodeFacts[]) =>
   nodes.map(({ id }): Condition => `${kind} ${id}`);
 
@@ -74,7 +75,7 @@ const noLeader: Rule = (context) => {
   // A quorum has confirmed a read since the node made its report. An older agent's status does not say that.
   if (scope === 'swarm' && staleMs === undefined && self.answer === 'full') return [];
   const managers = nodes.filter(isManager);
-  const missing = managers.filter((node) => isAway(node) || node.isUnreachableManager);
+  const missing = managers.filter((node) => isUnreachable(node) || node.isUnreachableManager);
   const isExplained = 2 * missing.length >= managers.length && missing.length > 0;
   return [
     {
@@ -116,11 +117,13 @@ const noManager: Rule = (context) => {
 
 /** Groups the lost nodes by when they were lost. Those that have left, were superseded or were drained each stand alone. */
 function groupLost({ nodes }: RuleContext): NodeFacts[][] {
-  const lost = nodes.filter(isLost).sort((a, b) => (a.awaySinceMs ?? 0) - (b.awaySinceMs ?? 0));
+  const lost = nodes
+    .filter(isLost)
+    .sort((a, b) => (a.unreachableSinceMs ?? 0) - (b.unreachableSinceMs ?? 0));
   const groups: NodeFacts[][] = [];
   for (const node of lost.filter((one) => !isRetired(one))) {
     const group = groups.at(-1);
-    const gapMs = (node.awaySinceMs ?? 0) - (group?.at(-1)?.awaySinceMs ?? 0);
+    const gapMs = (node.unreachableSinceMs ?? 0) - (group?.at(-1)?.unreachableSinceMs ?? 0);
     if (group !== undefined && gapMs <= TOGETHER_MS) group.push(node);
     else groups.push([node]);
   }
@@ -130,9 +133,9 @@ function groupLost({ nodes }: RuleContext): NodeFacts[][] {
 const isRetired = ({ hasLeft, isSuperseded, availability }: NodeFacts) =>
   hasLeft || isSuperseded || availability === 'drain';
 
-const aboutAway = (context: RuleContext, nodes: readonly NodeFacts[]) => ({
+const outageFields = (context: RuleContext, nodes: readonly NodeFacts[]) => ({
   nodes,
-  since: exactly(context, nodes[0]?.awaySinceMs),
+  since: exactly(context, nodes[0]?.unreachableSinceMs),
   causes: conditions('lost', nodes),
   explains: conditions('node', nodes),
 });
@@ -142,7 +145,7 @@ const partitions: Rule = (context) =>
     .filter((nodes) => nodes.length > 1)
     .map((nodes) => ({
       ...createSwarmProblem('partition', { ...context, nodes, margin: findMargin(context, nodes) }),
-      ...aboutAway(context, nodes),
+      ...outageFields(context, nodes),
     }));
 
 const unreachableNodes: Rule = (context) =>
@@ -154,7 +157,7 @@ const unreachableNodes: Rule = (context) =>
     const margin = findMargin(context, [node]);
     return {
       ...createSwarmProblem(key, { node, agentless, margin, scope: context.scope }),
-      ...aboutAway(context, [node]),
+      ...outageFields(context, [node]),
       severity: isRetired(node) ? 'warning' : 'failure',
     };
   });
@@ -162,7 +165,7 @@ const unreachableNodes: Rule = (context) =>
 /** Counts the managers if the swarm could not lose one more. */
 function findMargin({ nodes, self }: RuleContext, lost: readonly NodeFacts[]) {
   const managers = nodes.filter(isManager);
-  const left = managers.filter((node) => !isAway(node)).length;
+  const left = managers.filter((node) => !isUnreachable(node)).length;
   const isLast = left === Math.floor(managers.length / 2) + 1 && !self.report?.cutOff;
   return isLast && lost.some(isManager) ? { left, total: managers.length } : undefined;
 }
@@ -175,12 +178,12 @@ const lostAgents: Rule = (context) =>
       margin: findMargin(context, [node]),
       guarded: listProtectedOn(context, node),
     }),
-    ...aboutAway(context, [node]),
+    ...outageFields(context, [node]),
     severity: node.state === 'down' && !isRetired(node) ? 'failure' : 'warning',
   }));
 
 const silentNodes: Rule = (context) => {
-  const silent = context.nodes.filter((node) => node.answer === 'none' && !isAway(node));
+  const silent = context.nodes.filter((node) => node.answer === 'none' && !isUnreachable(node));
   const causesOf = ({ id }: NodeFacts): Condition[] => [
     `lost ${id}`,
     linkBetween(id, context.self.id),

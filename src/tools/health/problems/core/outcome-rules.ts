@@ -1,7 +1,12 @@
 /** The general rule: what mostly fails is a failure, whatever its cause. These rules say which outcomes count. */
 import { groupBy } from '../../../../base/collections.js';
 import { portKeyOf } from '../../../../model/floating-addresses.js';
-import { type FailedOutcome, packPort, unpackPort, type Way } from '../../../../model/outcomes.js';
+import {
+  type FailedOutcome,
+  type FlowKind,
+  packPort,
+  unpackPort,
+} from '../../../../model/outcomes.js';
 import type { Condition, DetectedProblem } from '../../../../model/problem-codes.js';
 import type { ReportedOutcomes } from '../wire/node-report.js';
 import { indexByDnsName } from './dependencies.js';
@@ -22,15 +27,15 @@ const TRIED_PORTS_MAX = 2;
 /** A label that has admitted no client counts as a mistake for this long after an update. */
 export const UNPROVEN_MS = 3_600_000;
 
-/** A `verdict` takes the place of slices if the node has judged: the ports of release 0.5, and the proxy's stalled requests. */
+/** A `verdict` takes the place of slices if the node has evaluated: the ports of release 0.5, and the proxy's stalled requests. */
 type Entry = ReportedOutcomes & { readonly node: NodeFacts; readonly verdict?: Streak };
-type Judged = Omit<Streak, 'lastAgeMs' | 'lead'>;
+type FailureSummary = Omit<Streak, 'lastAgeMs' | 'lead'>;
 type Found = { readonly node: NodeFacts; readonly streak: Streak };
 type Entries = readonly [Entry, ...Entry[]];
 
 function listEntries({ nodes, services }: RuleContext): Entry[] {
   return nodes.flatMap((node) => {
-    const toEntry = (name: string, way: Way, port: number, streak: Judged): Entry => {
+    const toEntry = (name: string, way: FlowKind, port: number, streak: FailureSummary): Entry => {
       const subject = services.find((service) => service.name === name)?.id ?? '';
       const verdict = { ...streak, lastAgeMs: -Infinity, lead: Infinity };
       return { node, way, subject, port, seen: [], slices: [], verdict };
@@ -62,14 +67,14 @@ function listEntries({ nodes, services }: RuleContext): Entry[] {
 const hasSeen = (entries: readonly Entry[], outcome: string) =>
   entries.some(({ seen }) => seen.includes(outcome));
 
-const groupByPort = (entries: readonly Entry[], way: Way) => [
+const groupByPort = (entries: readonly Entry[], way: FlowKind) => [
   ...groupBy(
     entries.filter((entry) => entry.way === way),
     ({ port }) => port,
   ).values(),
 ];
 
-/** Each node is judged alone, because the clients of one node may fail while those of the others are served. */
+/** Each node is evaluated alone, because the clients of one node may fail while those of the others are served. */
 const findStreaks = (entries: readonly Entry[], excused?: readonly FailedOutcome[]): Found[] =>
   entries.flatMap(({ node, slices, verdict }) => {
     const streak = verdict ?? findStreak(slices, excused);
@@ -96,8 +101,8 @@ function conclude(
   };
 }
 
-/** Judges one way to a service. @param all The service's entries of all ways and nodes. */
-function judgeWay(
+/** Evaluates one way to a service. @param all The service's entries of all ways and nodes. */
+function evaluateFlowKind(
   context: RuleContext,
   service: ServiceFacts,
   all: readonly Entry[],
@@ -192,7 +197,7 @@ function relate(
 
 const failingPorts = outcomeRule((context, service, all) =>
   groupByPort(all, 'port').map((entries) =>
-    judgeWay(context, service, all, entries, (failing) => {
+    evaluateFlowKind(context, service, all, entries, (failing) => {
       const { protocol, port } = unpackPort(entries[0].port);
       const published = findPublished(service, entries[0].port);
       const key = published ? keyOfPort(service, published) : portKeyOf(protocol, port);
@@ -215,10 +220,10 @@ const failingServices = outcomeRule((context, service, all) => {
   );
   // Ports that have never accepted a client count only if they are all that the service's clients ask for.
   const used = ports.filter(([{ port }]) => open.has(port));
-  const judged = used.length > 0 || ports.length > TRIED_PORTS_MAX ? used : ports;
-  return [...groupByPort(all, 'name'), ...judged].map((entries) => {
+  const evaluated = used.length > 0 || ports.length > TRIED_PORTS_MAX ? used : ports;
+  return [...groupByPort(all, 'name'), ...evaluated].map((entries) => {
     const [{ way, port }] = entries;
-    const problem = judgeWay(context, service, all, entries, (failing) => ({
+    const problem = evaluateFlowKind(context, service, all, entries, (failing) => ({
       ...(way === 'name'
         ? createOutcomeProblem('service_failing/name', { ...failing, service })
         : createOutcomeProblem('service_failing/vip', {
@@ -235,7 +240,7 @@ const failingServices = outcomeRule((context, service, all) => {
 const failingNames: Rule = (context) => {
   const entries = listEntries(context).filter(({ way }) => way === 'resolver' || way === 'lookup');
   return [...groupBy(entries, ({ subject }) => subject)].map(([subject, same]) => {
-    if (same[0].way === 'lookup') return judgeLookup(context, same);
+    if (same[0].way === 'lookup') return evaluateLookup(context, same);
     const servers = context.isPublic ? undefined : subject;
     return conclude(context, findStreaks(same), (failing) =>
       createOutcomeProblem('names_failing', { ...failing, servers }),
@@ -243,8 +248,8 @@ const failingNames: Rule = (context) => {
   });
 };
 
-/** Judges one name for which the tasks of a service ask. The problem is that of the asking service. */
-function judgeLookup(context: RuleContext, entries: Entries): DetectedProblem | undefined {
+/** Evaluates one name for which the tasks of a service ask. The problem is that of the asking service. */
+function evaluateLookup(context: RuleContext, entries: Entries): DetectedProblem | undefined {
   const { services, atMs } = context;
   const [id, name = ''] = entries[0].subject.split(' ');
   const service = services.find((one) => one.id === id);
@@ -254,7 +259,14 @@ function judgeLookup(context: RuleContext, entries: Entries): DetectedProblem | 
   if (target === service || atMs - (target?.stored?.createdAtMs ?? 0) < START.ms) return undefined;
   const word: Parameters<typeof conclude>[2] = (failing) =>
     createOutcomeProblem('names_failing/service', { ...failing, service, name, target });
-  const problem = judgeWay(context, service, entries, entries, word, target ? [] : ['denied']);
+  const problem = evaluateFlowKind(
+    context,
+    service,
+    entries,
+    entries,
+    word,
+    target ? [] : ['denied'],
+  );
   // A client that crashes or fails its checks because of the name is the symptom, and not the cause.
   const ofNodes = problem?.causes?.filter((cause) => cause !== `service ${id}`) ?? [];
   const ofTarget: Condition[] = target ? [`service ${target.id}`, `clients ${target.id}`] : [];

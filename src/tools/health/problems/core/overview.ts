@@ -21,7 +21,7 @@ import { byName, formatSpan } from './words.js';
 /** For this long after a change of a service, failing clients may be the start of an outage that it has caused. */
 const SUSPECTED_MS = 60_000;
 
-type Judged = Pick<Overview, 'problems' | 'nodes' | 'scope' | 'node'>;
+type HealthInput = Pick<Overview, 'problems' | 'nodes' | 'scope' | 'node'>;
 
 export const describeNodeState = ({ state, answer }: NodeOverview) =>
   state === 'ready' && answer === 'none' ? 'silent' : state;
@@ -41,7 +41,7 @@ export function describeCertificate({ state, notAfterMs }: RouteOverview, nowMs:
 }
 
 /** Returns the nodes that are silent or not ready, but have no problem yet because the rules wait for what may pass. */
-export function findUnreadyNodes({ problems, nodes, scope, node }: Judged): NodeOverview[] {
+export function findUnreadyNodes({ problems, nodes, scope, node }: HealthInput): NodeOverview[] {
   const named = new Set(problems.flatMap((one) => (one.severity === 'note' ? [] : one.nodes)));
   return nodes
     .filter(({ name }) => (scope === 'swarm' || name === node) && !named.has(name))
@@ -49,7 +49,9 @@ export function findUnreadyNodes({ problems, nodes, scope, node }: Judged): Node
 }
 
 /** The swarm is `healthy` if it has no warning or failure, and all nodes are ready and have answered. */
-export function judgeHealth(overview: Judged): 'healthy' | 'not ready' | 'degraded' | 'failing' {
+export function evaluateHealth(
+  overview: HealthInput,
+): 'healthy' | 'not ready' | 'degraded' | 'failing' {
   const has = (wanted: Problem['severity']) =>
     overview.problems.some(({ severity }) => severity === wanted);
   if (has('failure')) return 'failing';

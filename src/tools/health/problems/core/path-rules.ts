@@ -1,4 +1,4 @@
-/** These rules judge the data paths. All paths with the same trouble that share a node are one problem. */
+/** These rules evaluate the data paths. All paths with the same trouble that share a node are one problem. */
 import { groupBy } from '../../../../base/collections.js';
 import type { Condition } from '../../../../model/problem-codes.js';
 import type { Age, ReportedPath } from '../wire/node-report.js';
@@ -16,7 +16,7 @@ interface Path {
   readonly path: ReportedPath;
 }
 
-interface Trouble {
+interface PathSymptom {
   /** Returns since when the path has this trouble, or `undefined` if it has not. */
   ageOf(path: ReportedPath): Age | undefined;
   readonly key:
@@ -47,7 +47,7 @@ const causesOf = ({ from, to, path }: Path): Condition[] => [
 const isLimitedBy = ({ report }: NodeFacts, { mtuBytes = 0 }: ReportedPath) =>
   report?.link !== undefined && mtuBytes >= report.link.mtuBytes;
 
-function pathRule({ ageOf, key, harmsFlows }: Trouble): Rule {
+function pathRule({ ageOf, key, harmsFlows }: PathSymptom): Rule {
   return (context) => {
     const troubled = context.nodes.flatMap((from) =>
       (from.report?.paths ?? []).flatMap((path) => {

@@ -49,5 +49,5 @@ export const earliest = (all: readonly (Age | undefined)[]) =>
   all.reduce((a, b) => (b && (a === undefined || b.ageMs > a.ageMs) ? b : a), undefined);
 
 /** The node is not ready, and has not answered for itself. */
-export const isAway = ({ state, report }: NodeFacts) =>
+export const isUnreachable = ({ state, report }: NodeFacts) =>
   report === undefined && (state === 'down' || state === 'disconnected');

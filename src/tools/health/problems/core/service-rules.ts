@@ -1,4 +1,4 @@
-/** These rules judge the tasks of services. A start, a rolling update and a single restart are normal. */
+/** These rules evaluate the tasks of services. A start, a rolling update and a single restart are normal. */
 import { groupBy, sumOf } from '../../../../base/collections.js';
 import { readDevices } from '../../../../model/devices.js';
 import type { Condition, DetectedProblem } from '../../../../model/problem-codes.js';
@@ -20,7 +20,14 @@ import type { Age } from '../wire/node-report.js';
 import type { ServiceOverview } from '../wire/overview.js';
 import type { ServiceFacts } from './facts.js';
 import { findUndonePolicy } from './policy-facts.js';
-import { exactly, isAway, type Rule, type RuleContext, type Rules, serviceRule } from './rule.js';
+import {
+  exactly,
+  isUnreachable,
+  type Rule,
+  type RuleContext,
+  type Rules,
+  serviceRule,
+} from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
 import { byName } from './words.js';
 
@@ -154,7 +161,7 @@ function findSeriesStart(context: RuleContext, name: string, failures: TaskObjec
 }
 
 /** A worker knows only its own tasks, so it cannot tell an outage. */
-const judgeLoss = ({ stored }: ServiceFacts, working: number) =>
+const lossSeverity = ({ stored }: ServiceFacts, working: number) =>
   working === 0 && stored !== undefined && stored.job === undefined ? 'failure' : 'warning';
 
 const nodesOf = ({ nodeById }: RuleContext, tasks: readonly TaskObject[]) => [
@@ -198,10 +205,10 @@ const crashingTasks = serviceRule((service, context) => {
     severity:
       last.status.state === 'complete' && !isServer(service)
         ? 'warning'
-        : judgeLoss(service, running),
+        : lossSeverity(service, running),
     nodes: nodesOf(context, failures),
     since: findSeriesStart(context, service.name, failures),
-    causes: findCauses(last.status.error).includes('engineAway') ? ['engine'] : [],
+    causes: findCauses(last.status.error).includes('engineUnreachable') ? ['engine'] : [],
     explains: [`service ${service.id}`],
   };
 });
@@ -230,7 +237,9 @@ function findGap(context: RuleContext, service: ServiceFacts, slot: Slot, isDue:
   const next = slot.find(isWanted);
   const [failed] = failuresOf(service, slot);
   const live = slot.filter(({ status }) => !isTerminal(status.state));
-  const lost = nodesOf(context, live).filter((node) => node.state === 'down' || isAway(node));
+  const lost = nodesOf(context, live).filter(
+    (node) => node.state === 'down' || isUnreachable(node),
+  );
   const causes = lost.map(({ id }): Condition => `node ${id}`);
   const ran = slot.find((task) => task.runningAtMs !== undefined && isTerminal(task.status.state));
   const isGivenUp = next === undefined && isStoppedForGood(service, slot[0]);
@@ -239,7 +248,7 @@ function findGap(context: RuleContext, service: ServiceFacts, slot: Slot, isDue:
   const emptyMs = failed
     ? endOf(failed)
     : Math.max(slot[0].createdAtMs, previous ? endOf(previous) : 0);
-  const sinceMs = lost[0]?.awaySinceMs ?? emptyMs;
+  const sinceMs = lost[0]?.unreachableSinceMs ?? emptyMs;
   const after = (durationMsMin: number, gap: DetectedProblem, more: Condition[] = ['quorum']) =>
     !isDue && context.atMs - sinceMs < durationMsMin
       ? undefined
@@ -308,7 +317,7 @@ const missingTasks = serviceRule((service, context) => {
   const wanted = Math.max(desired, running + gaps.length);
   return {
     ...createSwarmProblem('tasks_missing/gaps', { service, running, wanted, gaps }),
-    severity: judgeLoss(service, running),
+    severity: lossSeverity(service, running),
     since: exactly(context, first.sinceMs),
     causes: [`service ${id}`, ...first.causes],
     explains: [`service ${id}`, ...(first.explains ?? [])],
@@ -342,7 +351,7 @@ function findShortage(
   const [running, task] = [slots.length - empty.length, short[0]?.[0]];
   return {
     ...createSwarmProblem('tasks_missing/short', { context, service, running, task }),
-    severity: judgeLoss(service, running),
+    severity: lossSeverity(service, running),
     since: isDated ? exactly(context, sinceMs) : undefined,
     durationMsMin: DURATION_MS_MIN.start,
     causes: ['quorum'],
@@ -359,7 +368,7 @@ function noNode(context: RuleContext, service: ServiceFacts): DetectedProblem {
     context.nodes.some(
       ({ state, availability }) => state === 'ready' && availability === 'active',
     ) && (service.stored?.spec.task.placement?.constraints?.length ?? 0) > 0;
-  const away = nodesOf(context, service.tasks).filter(isAway);
+  const away = nodesOf(context, service.tasks).filter(isUnreachable);
   const devices = service.stored ? readDevices(service.stored.spec.task).names : [];
   return {
     ...(devices.length > 0
@@ -512,7 +521,7 @@ const unhealthyTasks: Rule = (context) => {
         nodes,
         isOfLabel,
       }),
-      severity: judgeLoss(service, running.length - sick.length),
+      severity: lossSeverity(service, running.length - sick.length),
       nodes,
       causes: [`service ${id}`],
       explains: [`service ${id}`],

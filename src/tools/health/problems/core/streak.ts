@@ -1,4 +1,4 @@
-/** Decides whether clients mostly fail. Every way to a service, and everything that tasks need, is judged here (ADR 63). */
+/** Decides whether clients mostly fail. Every way to a service, and everything that tasks need, is evaluated here (ADR 63). */
 import { addCounts, groupBy, sumOf } from '../../../../base/collections.js';
 import {
   FAILED_EXCHANGES,
@@ -32,7 +32,7 @@ export interface Streak {
 type Counts = OutcomeSlice['counts'];
 
 /**
- * Returns the streak that goes on now. Opening and exchange are judged apart, so that connections which ask nothing, such
+ * Returns the streak that goes on now. Opening and exchange are evaluated apart, so that connections which ask nothing, such
  * as scans and idle ones, hide no missing answers.
  *
  * @param excused These outcomes are normal here, as `silent` is for a port that never answers.

@@ -100,7 +100,7 @@ export class DiskWatch {
     this.#nextDiscoveryMs = nowMs + DISCOVERY_MS;
   }
 
-  /** The first path on a filesystem decides how strictly it is judged. */
+  /** The first path on a filesystem decides how strictly it is evaluated. */
   #listPaths(): Watched[] {
     const { path: dataDir } = this.#data;
     const engine = this.#engineDirectories;

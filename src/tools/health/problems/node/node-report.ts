@@ -51,7 +51,7 @@ export class NodeReporter {
     const { config, engine, node } = sources;
     this.#disks = new DiskWatch({
       dataDir: config.dataDir,
-      engine: () => (engine?.isAway === false ? engine.storage : undefined),
+      engine: () => (engine?.isUnreachable === false ? engine.storage : undefined),
       tasks: () => node.active?.assignments.tasks ?? [],
     });
   }

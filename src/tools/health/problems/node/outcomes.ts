@@ -18,7 +18,7 @@ export async function gatherOutcomes(swarm: SwarmView<'data'>): Promise<PortOutc
 
 type Attempt = ReturnType<typeof listOutsideAttempts>[number];
 
-/** One destination that has never answered, such as an absent collector, says nothing about the way out. */
+/** One destination that has never answered, such as an absent collector, says nothing about egress. */
 export function withoutStrayAttempts(attempts: readonly Attempt[]): readonly Attempt[] {
   const failing = new Set(attempts.flatMap((one) => (one.reached === 'since' ? [] : one.address)));
   return attempts.filter(({ reached }) => reached !== 'never' || failing.size >= DESTINATIONS_MIN);
@@ -44,10 +44,10 @@ function readOutside({ data }: SwarmView<'data'>): PortOutcomes[] {
   const nowMs = Date.now();
   const isDenied = ({ address, port }: Attempt) => denied.has(`${address} ${port}`);
   // `shoal.reach` does its job when it denies a destination that tasks have not used before.
-  const judged = attempts.filter(
+  const evaluated = attempts.filter(
     (one) => !own.has(one.address) && !(isDenied(one) && one.reached === 'never'),
   );
-  for (const attempt of withoutStrayAttempts(judged)) {
+  for (const attempt of withoutStrayAttempts(evaluated)) {
     const { ageMs, reached } = attempt;
     const failure = isDenied(attempt) ? 'denied' : 'unreachable';
     table.tally('').add(reached === 'since' ? 'connected' : failure, nowMs - ageMs);

@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { json, plainRoute, type Route, type RoutePath } from '../../../../api/index.js';
 import type { PartState } from '../../../faults/index.js';
 import type { Facts, NodeReport, Overview, ProblemList } from '../index.js';
-import type { Examiner, Question } from './examiner.js';
+import type { HealthEvaluator, Question } from './health-evaluator.js';
 import type { ReportSources } from './sources.js';
 
 /** A scrape that has waited this long for a new list takes the previous one, unless that is old. */
@@ -11,7 +11,7 @@ const SCRAPE = { waitMs: 300, ageMsMax: 120_000 };
 /** Serves the overview of the swarm with its problems. Nothing is loaded or gathered before the first request. */
 export class Overviews {
   readonly #sources: ReportSources;
-  #examiner: Promise<Examiner> | undefined;
+  #evaluator: Promise<HealthEvaluator> | undefined;
   #last: { readonly list: ProblemList; readonly atMs: number } | undefined;
 
   constructor(sources: ReportSources) {
@@ -73,8 +73,10 @@ export class Overviews {
     return (await this.#load()).answer(question);
   }
 
-  #load(): Promise<Examiner> {
-    this.#examiner ??= import('./examiner.js').then(({ Examiner }) => new Examiner(this.#sources));
-    return this.#examiner;
+  #load(): Promise<HealthEvaluator> {
+    this.#evaluator ??= import('./health-evaluator.js').then(
+      ({ HealthEvaluator }) => new HealthEvaluator(this.#sources),
+    );
+    return this.#evaluator;
   }
 }

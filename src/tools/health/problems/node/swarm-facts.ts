@@ -9,7 +9,7 @@ import type { TaskObject } from '../../../../model/service-model.js';
 import { NODE_LEFT_MESSAGE, type NodeState } from '../../../../model/swarm-model.js';
 import { readReason } from '../../../../model/task-reasons.js';
 import {
-  distinguishTwins,
+  disambiguateNodeNames,
   type Facts,
   type Labelled,
   type NodeFacts,
@@ -39,7 +39,7 @@ export interface Gathering {
   readonly sources: ReportSources;
   readonly own: Promise<NodeReport>;
   readonly survey: Survey;
-  /** Nodes outside it are judged by their state and by the paths to them. */
+  /** Nodes outside it are evaluated by their state and by the paths to them. */
   readonly sample: NodeSample;
   /** `doctor` asks for this: no answer is reused, and nodes on metered links are asked too. */
   readonly isThorough?: boolean;
@@ -96,10 +96,12 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
   const history = readHistory(swarm);
   const described = swarm.assignments.nodes.map((entry) => ({
     ...describeNode(swarm, entry, members.get(entry.id), answers.get(entry.id), atMs),
-    awaySinceMs: toUnixMs(swarm.timeline.awaySinceMs(entry.id)) ?? history.awayAtMs.get(entry.id),
+    unreachableSinceMs:
+      toUnixMs(swarm.timeline.unreachableSinceMs(entry.id)) ??
+      history.unreachableAtMs.get(entry.id),
     isForwarding: forwarding.has(entry.id),
   }));
-  const nodes = distinguishTwins(described, identity.nodeId);
+  const nodes = disambiguateNodeNames(described, identity.nodeId);
   // The managers may have removed this node.
   const self =
     nodes.find(({ id }) => id === identity.nodeId) ??
@@ -173,18 +175,18 @@ function describeNode(
 }
 
 function readHistory({ manager }: SwarmView) {
-  const awayAtMs = new Map<string, number>();
+  const unreachableAtMs = new Map<string, number>();
   const taskFailures = new Map<string, number[]>();
   const entries = manager?.history() ?? [];
   for (const { objectKind, id, name, note, atMs } of entries) {
     if (objectKind === 'node' && readReason('nodeNote', note)?.before === 'ready')
-      awayAtMs.set(id, atMs);
+      unreachableAtMs.set(id, atMs);
     // A task's name is that of its service, its slot and its id.
     if (objectKind === 'task' && note !== undefined)
       entryOf(taskFailures, name.split('.').slice(0, -2).join('.'), () => []).push(atMs);
   }
   const recordedFromMs = entries.length < LONG_HISTORY ? 0 : (entries[0]?.atMs ?? 0);
-  return { awayAtMs, taskFailures, recordedFromMs };
+  return { unreachableAtMs, taskFailures, recordedFromMs };
 }
 
 function storedServices(manager: NonNullable<SwarmView['manager']>): ServiceFacts[] {

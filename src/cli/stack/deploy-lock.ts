@@ -1,16 +1,16 @@
-/** One deployment at a time changes a stack: the one that has its turn (ADR 64). */
+/** One deployment at a time changes a stack: the one that holds its deploy lock (ADR 64). */
 
 import { newId } from '../../base/io/ids.js';
 import { RESERVED_VIPS_MAX } from '../../model/fixed-vips.js';
 import {
   CAUSE_CHARS_MAX,
   DEPENDENCIES_MAX,
+  DEPLOY_LOCK_LEASE_MS,
+  type DeployLockRequest,
   describeOrigin,
   type ReleaseOrigin,
   type ReleaseResult,
   type StackHistory,
-  TURN_LEASE_MS,
-  type TurnRequest,
 } from '../../model/releases.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import type { StackService } from '../compose/convert.js';
@@ -18,12 +18,12 @@ import { CliError, ignoreCliError } from '../error.js';
 import { fixedVipsOf } from './vips.js';
 import { poll, type WaitOptions } from './wait.js';
 
-const RENEW_MS = TURN_LEASE_MS / 4;
+const RENEW_MS = DEPLOY_LOCK_LEASE_MS / 4;
 
 const isRefused = (error: unknown, code: string) =>
   error instanceof CliError && error.detail.code === 'CLI_REFUSED' && error.detail.refusal === code;
 
-/** Waits until no other deployment has the turn. Returns `undefined` if the swarm keeps no releases. */
+/** Waits until no other deployment holds the deploy lock. Returns `undefined` if the swarm keeps no releases. */
 export async function awaitFreeStack(api: SwarmApi, stack: string, options: WaitOptions) {
   const remedy = 'nothing was changed; try again when that has ended';
   const print = options.notify ?? options.print;
@@ -38,8 +38,8 @@ export async function awaitFreeStack(api: SwarmApi, stack: string, options: Wait
 }
 
 /** A held deploy lock on a stack. It is a lease, which expires if the client fails to release it. */
-export class DeployTurn {
-  /** The managers refuse the writes of this client once the turn is lost. */
+export class DeployLock {
+  /** The managers refuse the writes of this client once the deploy lock is lost. */
   readonly api: SwarmApi;
   readonly #path: string;
   readonly #lost = new AbortController();
@@ -65,18 +65,18 @@ export class DeployTurn {
     const declared = origin.kind === 'deploy' && { dependsOn };
     const vips = services.flatMap(fixedVipsOf).slice(0, RESERVED_VIPS_MAX);
     const reserved = vips.length > 0 && { vips };
-    const turn = new DeployTurn(api, stack);
+    const lock = new DeployLock(api, stack);
     try {
-      await turn.#send({ action: 'take', version, origin, ...declared, ...reserved });
+      await lock.#send({ action: 'take', version, origin, ...declared, ...reserved });
     } catch (error) {
       if (isRefused(error, 'SWARM_OUT_OF_SEQUENCE')) return undefined;
       throw error;
     }
-    turn.#keep();
-    return turn;
+    lock.#keep();
+    return lock;
   }
 
-  /** Aborts with the managers' refusal when the turn is lost. */
+  /** Aborts with the managers' refusal when the deploy lock is lost. */
   get signal(): AbortSignal {
     return this.#lost.signal;
   }
@@ -85,7 +85,7 @@ export class DeployTurn {
     return this.#send({ action: 'renew', result: { outcome: 'unconfirmed' } });
   }
 
-  /** A turn that cannot be ended expires. */
+  /** A deploy lock that cannot be ended expires. */
   async end(given: ReleaseResult | undefined): Promise<void> {
     clearInterval(this.#timer);
     const result = given?.cause
@@ -102,7 +102,7 @@ export class DeployTurn {
     this.#timer = setInterval(renew, RENEW_MS).unref();
   }
 
-  async #send(request: TurnRequest): Promise<void> {
+  async #send(request: DeployLockRequest): Promise<void> {
     await this.api.client.call('POST', this.#path, request);
   }
 }

@@ -1,14 +1,14 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { Convoy } from '../../../src/agent/network/convoy.js';
+import { CompletionBarrier } from '../../../src/agent/network/completion-barrier.js';
 
 t.test('overlapping operations end together, each with its own outcome', async (t) => {
-  const convoy = new Convoy();
+  const barrier = new CompletionBarrier();
   const ended: unknown[] = [];
   const note = (outcome: unknown) => ended.push(outcome);
   let fail = (_: string) => {};
-  void convoy.join(Promise.resolve('quick')).then(note);
-  void convoy
+  void barrier.join(Promise.resolve('quick')).then(note);
+  void barrier
     .join(
       new Promise((_, reject) => {
         fail = reject;
@@ -20,5 +20,5 @@ t.test('overlapping operations end together, each with its own outcome', async (
   fail('failed');
   await setImmediate();
   t.strictSame(ended, ['quick', 'failed']);
-  t.equal(await convoy.join(Promise.resolve('alone')), 'alone');
+  t.equal(await barrier.join(Promise.resolve('alone')), 'alone');
 });

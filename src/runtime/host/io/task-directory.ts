@@ -44,7 +44,7 @@ export function logNumbers(names: readonly string[]): number[] {
 }
 
 /** Files and pipes shared by a task's supervisor and the agent; see `docs/internals/task-folder.md`. */
-export class TaskFolder {
+export class TaskDirectory {
   /** Is in memory for an attempt of a crash loop, and else the same as `diskPath`. */
   readonly path: string;
   /** Has the anonymous volumes. An attempt may never need this folder. */

@@ -1,7 +1,7 @@
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
-import { usableProcessors } from '../../../src/base/io/processors.js';
+import { usableCpus } from '../../../src/base/io/cpus.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
 
 const V1 = '4:memory:/m\n3:cpuset:/\n2:cpu,cpuacct:/a\n0::/\n';
@@ -30,5 +30,5 @@ for (const [what, cgroup, files, usable] of CASES)
     };
     write('proc/self/cgroup', cgroup);
     for (const [path, text] of Object.entries(files)) write(`sys/fs/cgroup/${path}`, `${text}\n`);
-    t.equal(usableProcessors(root, 16), usable);
+    t.equal(usableCpus(root, 16), usable);
   });

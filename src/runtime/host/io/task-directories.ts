@@ -3,10 +3,10 @@ import { existsSync, mkdirSync, readdirSync, renameSync, rmdirSync } from 'node:
 import { rm } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { errorCode } from '../../../base/error.js';
-import { makeMemoryFolder } from '../../../base/io/memory-folder.js';
 import { SERVICE_RUN_DIR } from '../../../base/io/run-directory.js';
+import { makeTmpfsDirectory } from '../../../base/io/tmpfs-directory.js';
 import type { RuntimeTask } from '../../core/runtime.js';
-import { TaskFolder } from './task-folder.js';
+import { TaskDirectory } from './task-directory.js';
 
 /** Further attempts get folders on disk. A folder in memory takes at most about 200 kB. */
 const MEMORY_FOLDERS_MAX = 256;
@@ -15,7 +15,7 @@ const MEMORY_FOLDERS_MAX = 256;
  * Places the folders of a node's tasks. That of a crash loop's attempt is in memory, because a new folder on ext4 costs
  * far more than its files. The supervisor fills the folder on disk when the attempt turns out to need it.
  */
-export class TaskFolders {
+export class TaskDirectories {
   readonly #disk: string;
   readonly #trash: string;
   readonly #memory: string;
@@ -30,7 +30,7 @@ export class TaskFolders {
   }
 
   /** Returns the folders that earlier agents have left. */
-  async open(): Promise<TaskFolder[]> {
+  async open(): Promise<TaskDirectory[]> {
     for (const path of [this.#disk, this.#trash]) mkdirSync(path, { recursive: true, mode: 0o700 });
     for (const name of readdirSync(this.#trash))
       await rm(join(this.#trash, name), { recursive: true, force: true });
@@ -39,7 +39,7 @@ export class TaskFolders {
   }
 
   /** Returns a folder that is ready for a new supervisor. A task that has had one goes on where its log is. */
-  create({ id, attempt }: RuntimeTask): TaskFolder {
+  create({ id, attempt }: RuntimeTask): TaskDirectory {
     const old = this.#locate(id);
     if (old.logPath !== old.path) old.freeMemory();
     if (attempt !== undefined && !existsSync(old.diskPath)) this.#reserveMemory(id);
@@ -48,7 +48,7 @@ export class TaskFolders {
     return folder;
   }
 
-  async remove(folder: TaskFolder): Promise<void> {
+  async remove(folder: TaskDirectory): Promise<void> {
     // Renamed first, so that a crash never leaves a partly deleted task.
     const trash = join(this.#trash, `${basename(folder.path)}-${process.hrtime.bigint()}`);
     try {
@@ -66,15 +66,15 @@ export class TaskFolders {
     return existsSync(this.#memory) ? readdirSync(this.#memory) : [];
   }
 
-  #locate(name: string): TaskFolder {
+  #locate(name: string): TaskDirectory {
     const [memory, disk] = [join(this.#memory, name), join(this.#disk, name)];
-    return new TaskFolder(existsSync(memory) ? memory : disk, disk);
+    return new TaskDirectory(existsSync(memory) ? memory : disk, disk);
   }
 
   #reserveMemory(name: string): void {
     if (this.#listMemory().length >= MEMORY_FOLDERS_MAX) return;
     try {
-      makeMemoryFolder(dirname(this.#memory));
+      makeTmpfsDirectory(dirname(this.#memory));
       mkdirSync(join(this.#memory, name), { recursive: true, mode: 0o700 });
     } catch {
       // The attempt runs from the disk.

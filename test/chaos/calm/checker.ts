@@ -7,8 +7,8 @@ import { STRAY_TARGET } from './stack.js';
 /** A run in which more polls or requests fail was no healthy one, and proves nothing. */
 const FAILED_SHARE_MAX = 0.25;
 
-/** Collects what status says and what the clients get, and judges the run. */
-export class CalmJudge {
+/** Collects what status says and what the clients get, and checks the run. */
+export class CalmChecker {
   readonly #say: (text: string) => void;
   readonly #clients = new Map<string, PeerCounts['counts']>();
   readonly #polls = { answered: 0, failed: 0 };

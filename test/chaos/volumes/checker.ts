@@ -1,4 +1,4 @@
-/** The judge is a client of every PostgreSQL that an engine lists, whether the swarm knows it or not. */
+/** The checker is a client of every PostgreSQL that an engine lists, whether the swarm knows it or not. */
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -24,7 +24,7 @@ interface ContainerJson {
   readonly Mounts: readonly { readonly Name?: string; readonly Destination: string }[];
 }
 
-export class Judge {
+export class Checker {
   readonly faults = new Set<string>();
   readonly acknowledged: number[] = [];
   /** The operator has named these new volumes in the file. The client writes no rows to them, and expects none. */

@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path';
 import { readOrEmpty } from './read-or-empty.js';
 
 /** Returns how many processors this process can keep busy. Node 20 ignores the quotas of cgroups. */
-export function usableProcessors(root = '/', processors = availableParallelism()): number {
+export function usableCpus(root = '/', processors = availableParallelism()): number {
   const read = (...path: string[]) => readOrEmpty(join(root, ...path)).trim();
   let usable = processors;
   for (const line of read('proc/self/cgroup').split('\n')) {

@@ -3,7 +3,7 @@ import type { TaskId } from '../../../src/model/swarm-model.js';
 import { type Container, type Copy, type Host, volumeOf } from './host.js';
 
 /** Knows the last write to each volume and of each replica from the processes that have run, without pins and marks. */
-export class Judge {
+export class Checker {
   readonly counts: Record<string, number> = {};
   failure: string | undefined;
   /** The last write to a volume of each name, which a replica must find if that volume is new to it. */

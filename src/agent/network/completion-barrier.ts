@@ -1,5 +1,5 @@
 /** Lets operations that overlap end in one event loop turn. The caller limits how many overlap. */
-export class Convoy {
+export class CompletionBarrier {
   #running = 0;
   readonly #waiting: (() => void)[] = [];
 

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 
 /** A view waits this long for a new answer if it has an older one. */
-const PATIENCE_MS = 300;
+const REFRESH_WAIT_MS = 300;
 /** An answer that no view has wanted for this long is too old to show, and is forgotten. */
 const UNUSED_MS = 10_000;
 const KEYS_MAX = 64;
@@ -13,7 +13,7 @@ interface Entry<Value> {
 }
 
 /** Keeps the answers of other nodes while a browser asks, so that viewers share them and a silent node delays no view. */
-export class PageAnswers<Value> {
+export class ResponseCache<Value> {
   readonly #entries = new Map<string, Entry<Value>>();
 
   /** @param freshMs An answer that is younger than this is used without asking again. */
@@ -24,7 +24,7 @@ export class PageAnswers<Value> {
     if (last !== undefined && performance.now() - last.atMs < freshMs) return last.value;
     entry.pending ??= this.#renew(entry, ask());
     if (last === undefined) return entry.pending;
-    return Promise.race([entry.pending, delay(PATIENCE_MS, last.value)]);
+    return Promise.race([entry.pending, delay(REFRESH_WAIT_MS, last.value)]);
   }
 
   async #renew(entry: Entry<Value>, answer: Promise<Value>): Promise<Value> {

@@ -28,7 +28,7 @@ interface Source {
 }
 
 /** Gathers facts and applies the rules to them. */
-export class Examiner {
+export class HealthEvaluator {
   readonly reporter: NodeReporter;
   readonly #sources: ReportSources;
   readonly #brief: Source;

@@ -1,4 +1,4 @@
-/** The judges read only what clients, commands and the wire have shown. They import nothing of the product. */
+/** The checkers read only what clients, commands and the wire have shown. They import nothing of the product. */
 import {
   addressOf,
   GATEWAYS,
@@ -11,10 +11,10 @@ import {
   type TaskReport,
 } from './names.js';
 
-export type JudgeName = 'data' | 'isolation' | 'service' | 'truth' | 'recovery';
+export type CheckerName = 'data' | 'isolation' | 'service' | 'truth' | 'recovery';
 
 export interface Finding {
-  readonly judge: JudgeName;
+  readonly checker: CheckerName;
   readonly text: string;
 }
 
@@ -83,7 +83,7 @@ function summarize(what: string, requests: readonly Request[]): string[] {
   });
 }
 
-function judgeData({
+function checkData({
   requests,
   readings,
   rewinds,
@@ -110,7 +110,7 @@ function judgeData({
   ];
 }
 
-function judgeIsolation({ requests, versions }: Observations): string[] {
+function checkIsolation({ requests, versions }: Observations): string[] {
   const isRight = (request: Request) =>
     ({
       page: versions.some((one) => request.answer === `shop ${one.name}` && overlaps(one, request)),
@@ -128,7 +128,7 @@ function judgeIsolation({ requests, versions }: Observations): string[] {
   );
 }
 
-function judgeRoute({ reports, routedAtMs }: Observations): string[] {
+function checkRoute({ reports, routedAtMs }: Observations): string[] {
   const allowed = GATEWAYS.map((host) => `caller ${addressOf(host)}`);
   const leaks = reports.filter(
     ({ atMs, line }) => atMs >= routedAtMs && line.startsWith('caller ') && !allowed.includes(line),
@@ -142,7 +142,7 @@ function judgeRoute({ reports, routedAtMs }: Observations): string[] {
 
 export const hasFailed = ({ answer }: Request) => !answer;
 
-function judgeService({ requests, excuses }: Observations): string[] {
+function checkService({ requests, excuses }: Observations): string[] {
   const followsAnswer = ({ probe, startMs }: Request, withinMs: number) =>
     requests.some(
       (one) =>
@@ -163,7 +163,7 @@ function judgeService({ requests, excuses }: Observations): string[] {
   );
 }
 
-function judgeStatus({ requests, statuses, disturbances, upgradedAtMs }: Observations): string[] {
+function checkStatus({ requests, statuses, disturbances, upgradedAtMs }: Observations): string[] {
   const firstMs = requests[0]?.startMs ?? Number.POSITIVE_INFINITY;
   const lastMs = requests.at(-1)?.endMs ?? 0;
   const wrong = statuses.flatMap((status) => {
@@ -189,7 +189,7 @@ function judgeStatus({ requests, statuses, disturbances, upgradedAtMs }: Observa
   return [...new Set(wrong)];
 }
 
-function judgeNodes({ downs, disturbances }: Observations): string[] {
+function checkNodes({ downs, disturbances }: Observations): string[] {
   const hasCause = (host: Host, atMs: number) =>
     disturbances.some(
       (one) => one.hosts.includes(host) && overlaps(one, { startMs: atMs, endMs: atMs }),
@@ -201,7 +201,7 @@ function judgeNodes({ downs, disturbances }: Observations): string[] {
     );
 }
 
-function judgeRecovery({ requests, reports }: Observations): string[] {
+function checkRecovery({ requests, reports }: Observations): string[] {
   const backups = reports.filter(({ line }) => line.startsWith('backup')).map(({ atMs }) => atMs);
   const [first, last] = [requests[0], requests.at(-1)];
   if (first === undefined || last === undefined) return [];
@@ -211,16 +211,16 @@ function judgeRecovery({ requests, reports }: Observations): string[] {
     .map((ms) => `the scheduled backup has not run for six minutes after ${formatTime(ms)}`);
 }
 
-export function judgeAll(seen: Observations): Finding[] {
-  const judges = {
-    data: judgeData,
-    isolation: () => [...judgeIsolation(seen), ...judgeRoute(seen)],
-    service: judgeService,
-    truth: () => [...judgeStatus(seen), ...judgeNodes(seen)],
-    recovery: judgeRecovery,
+export function checkInvariants(seen: Observations): Finding[] {
+  const checkers = {
+    data: checkData,
+    isolation: () => [...checkIsolation(seen), ...checkRoute(seen)],
+    service: checkService,
+    truth: () => [...checkStatus(seen), ...checkNodes(seen)],
+    recovery: checkRecovery,
   };
-  const judged = Object.entries(judges).flatMap(([judge, read]) =>
-    read(seen).map((text) => ({ judge: judge as JudgeName, text })),
+  const evaluated = Object.entries(checkers).flatMap(([checker, read]) =>
+    read(seen).map((text) => ({ checker: checker as CheckerName, text })),
   );
-  return [...seen.findings, ...judged];
+  return [...seen.findings, ...evaluated];
 }

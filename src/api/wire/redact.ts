@@ -6,15 +6,15 @@ import type { Labels } from '../../model/swarm-model.js';
 import { badRequest } from './errors.js';
 import { asObject, asTexts } from './json-values.js';
 
-export const HIDDEN_MARK = '(hidden-by-shoal)';
+export const REDACTION_MARK = '(hidden-by-shoal)';
 
 const isMap = (value: unknown) => asObject(value) === value;
 
 const mapValues = (map: unknown, change: (value: unknown, key: string) => unknown) =>
   Object.fromEntries(Object.entries(asObject(map)).map(([key, one]) => [key, change(one, key)]));
 
-const hideVariable = (entry: string) =>
-  entry.includes('=') ? `${entry.slice(0, entry.indexOf('='))}=${HIDDEN_MARK}` : entry;
+const redactVariable = (entry: string) =>
+  entry.includes('=') ? `${entry.slice(0, entry.indexOf('='))}=${REDACTION_MARK}` : entry;
 
 /**
  * Hides the values of the environment, and of the options of log and volume drivers, which hold tokens and passwords.
@@ -22,14 +22,14 @@ const hideVariable = (entry: string) =>
  *
  * @param value A spec, or an engine's answer about containers, images, volumes or plugins.
  */
-export function hideValues(value: unknown, key = '', parentKey = ''): unknown {
+export function redact(value: unknown, key = '', parentKey = ''): unknown {
   if (Array.isArray(value))
-    return key === 'Env' ? asTexts(value).map(hideVariable) : value.map((one) => hideValues(one));
-  if (!isMap(value)) return isHashLabel(key) ? HIDDEN_MARK : value;
+    return key === 'Env' ? asTexts(value).map(redactVariable) : value.map((one) => redact(one));
+  if (!isMap(value)) return isHashLabel(key) ? REDACTION_MARK : value;
   if (key === 'RootFS' || key === 'ContainerConfig') return {};
   if (key === 'Options' || (key === 'Config' && parentKey === 'LogConfig'))
-    return mapValues(value, () => HIDDEN_MARK);
-  return mapValues(value, (member, name) => hideValues(member, name, key));
+    return mapValues(value, () => REDACTION_MARK);
+  return mapValues(value, (member, name) => redact(member, name, key));
 }
 
 /** @param labels The labels of a service, network, secret or config. */
@@ -38,22 +38,22 @@ export const isOwnObject = (caller: Caller, labels: Labels): boolean =>
 
 /** Returns the labels of a service as the caller may see them. Filters must compare these. */
 export const showLabels = (caller: Caller, labels: Labels): Labels =>
-  isOwnObject(caller, labels) ? labels : (hideValues(labels) as Labels);
+  isOwnObject(caller, labels) ? labels : (redact(labels) as Labels);
 
 /** Returns the JSON of a service's spec as the caller may see it. */
 export const showSpec = (caller: Caller, spec: { readonly Labels: Labels }): unknown =>
-  isOwnObject(caller, spec.Labels) ? spec : hideValues(spec);
+  isOwnObject(caller, spec.Labels) ? spec : redact(spec);
 
 /** Podman and older Docker engines report the URL of their proxy with its password. */
-export const hideProxyLogins = (info: unknown): unknown =>
+export const redactProxyLogins = (info: unknown): unknown =>
   mapValues(info, (value, key) =>
-    /^Https?Proxy$/i.test(key) && String(value).includes('@') ? HIDDEN_MARK : value,
+    /^Https?Proxy$/i.test(key) && String(value).includes('@') ? REDACTION_MARK : value,
   );
 
 /** @throws ApiError API_BAD_REQUEST, also for an admin: the mark would replace the real value. */
-export function refuseHiddenValues(spec: object): void {
-  if (JSON.stringify(spec).includes(HIDDEN_MARK))
+export function assertNotRedacted(spec: object): void {
+  if (JSON.stringify(spec).includes(REDACTION_MARK))
     throw badRequest(
-      `the spec has the value '${HIDDEN_MARK}', so it was read without the right to see it: give the real values`,
+      `the spec has the value '${REDACTION_MARK}', so it was read without the right to see it: give the real values`,
     );
 }
