@@ -3,7 +3,6 @@ import { existsSync } from 'node:fs';
 import { connect } from 'node:net';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { identifyNamespace } from '../agent/host/namespaces.js';
 import { errorMessage } from '../base/error.js';
 import { FULL_VERSION } from '../base/io/build-info.js';
 import { MEMORY_ENVIRONMENT } from '../base/io/memory-settings.js';
@@ -13,6 +12,7 @@ import type { PathReport } from '../dataplane/paths/index.js';
 import { endedCounters } from '../dataplane/services/index.js';
 import { ProcessChannel } from './channel.js';
 import { isRefusal } from './errors.js';
+import { identifyNamespace } from './namespaces.js';
 import {
   endProxies,
   endProxy,

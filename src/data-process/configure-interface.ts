@@ -1,4 +1,4 @@
-import { INGRESS_IFNAME } from '../agent/host/interfaces.js';
+import { INGRESS_IFNAME } from '../dataplane/host/index.js';
 import { configureLink } from '../dataplane/io/index.js';
 import { openGuestLinks } from '../features/guests/io/guest-links.js';
 import type { LinkRow } from './rows.js';

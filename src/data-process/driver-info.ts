@@ -1,6 +1,6 @@
-import type { AgentConfig } from '../agent/host/config.js';
 import { loadNative, nativeUnavailableReason } from '../dataplane/io/index.js';
 import { kernelUnavailableReason } from '../dataplane/kernel/index.js';
+import type { DataPathConfig } from './config.js';
 
 export interface DriverInfo {
   readonly name: string;
@@ -22,7 +22,7 @@ export function dataPathDriverName(kind: keyof typeof DATA_PATH_DRIVERS): string
   return DATA_PATH_DRIVERS[kind];
 }
 
-export function kernelChosenReason(configured: AgentConfig['dataPathDriver']): string {
+export function kernelChosenReason(configured: DataPathConfig['dataPathDriver']): string {
   return configured === 'kernel' ? 'configured' : 'the kernel runs the eBPF programs';
 }
 
@@ -32,7 +32,7 @@ export const kernelOffReason = (cause: string) => `the kernel path is off becaus
 let probed: { readonly cause: string | undefined } | undefined;
 
 /** The packet driver that will be used once this node is in a swarm. */
-export function plannedDataPathDriver({ dataPathDriver }: AgentConfig): DriverInfo {
+export function plannedDataPathDriver({ dataPathDriver }: DataPathConfig): DriverInfo {
   if (dataPathDriver === 'native' || dataPathDriver === 'portable')
     return planned(dataPathDriver, DATA_PATH_DRIVERS);
   probed ??= { cause: kernelUnavailableReason() };
@@ -44,7 +44,7 @@ export function plannedDataPathDriver({ dataPathDriver }: AgentConfig): DriverIn
 }
 
 /** The proxy driver that will be used once this node is in a swarm. */
-export function plannedIngressDriver({ ingressDriver }: AgentConfig): DriverInfo {
+export function plannedIngressDriver({ ingressDriver }: DataPathConfig): DriverInfo {
   return planned(ingressDriver, INGRESS_DRIVERS);
 }
 

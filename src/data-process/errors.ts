@@ -1,7 +1,7 @@
 /** Errors as JSON, so that the agent can treat those of the data process as its own. */
 
-import { PreflightError } from '../agent/host/preflight.js';
 import { SysError } from '../dataplane/io/index.js';
+import { PreflightError } from '../model/preflight-error.js';
 import { SwarmError } from '../model/swarm-error.js';
 
 const CLASSES = { SwarmError, SysError, PreflightError };

@@ -1,6 +1,5 @@
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { Socket } from 'node:net';
-import type { AgentConfig } from '../agent/host/config.js';
 import { bindUdp } from '../base/io/bind-udp.js';
 import { withoutPrefix } from '../base/ip-address.js';
 import {
@@ -22,8 +21,9 @@ import {
   type TakeSocket,
 } from '../dataplane/services/proxy/index.js';
 import { SwarmError } from '../model/swarm-error.js';
+import type { DataPathConfig } from './config.js';
 
-export type IngressDriverConfig = Pick<AgentConfig, 'ingressDriver' | 'ingressThreads'>;
+export type IngressDriverConfig = Pick<DataPathConfig, 'ingressDriver' | 'ingressThreads'>;
 
 const sockets: NamespaceSockets = {
   tcp: tcpSocketIn,

@@ -1,5 +1,4 @@
 import { closeSync } from 'node:fs';
-import { currentIdentityOf } from '../agent/host/namespaces.js';
 import { errorMessage } from '../base/error.js';
 import { OperationQueue } from '../base/io/operation-queue.js';
 import type { Logger } from '../base/logger.js';
@@ -8,6 +7,7 @@ import { deleteLink, duplicate, linkNames, openTap } from '../dataplane/io/index
 import { listGuestItems, removeGuestLinks } from '../features/guests/io/guest-links.js';
 import { assignedAddresses, configureInterface, isIngressLink } from './configure-interface.js';
 import type { Dataplane } from './dataplane.js';
+import { currentIdentityOf } from './namespaces.js';
 import type { PacketFds } from './processes.js';
 import type { LinkRow } from './rows.js';
 

@@ -1,6 +1,5 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { currentIdentityOf, identifyNamespace } from '../agent/host/namespaces.js';
 import { findPortHolder } from '../base/io/port-holder.js';
 import type { Logger } from '../base/logger.js';
 import {
@@ -16,6 +15,7 @@ import type { PortOutcomes } from '../model/outcomes.js';
 import { type IngressDriverConfig, openIngressDriver } from './ingress-driver.js';
 import { NameRows } from './name-rows.js';
 import { NameServers } from './name-servers.js';
+import { currentIdentityOf, identifyNamespace } from './namespaces.js';
 import { decodePorts } from './port-rows.js';
 import type { NotifyAgent, ProcessStats } from './protocol.js';
 import type { AppliedChange, DataRowChange, Rows } from './rows.js';

@@ -1,6 +1,5 @@
 import { randomInt } from 'node:crypto';
 import { closeSync } from 'node:fs';
-import { currentIdentityOf } from '../agent/host/namespaces.js';
 import { addCounts, sumOf } from '../base/collections.js';
 import { errorMessage } from '../base/error.js';
 import { readOrEmpty } from '../base/io/read-or-empty.js';
@@ -22,6 +21,7 @@ import type { Guest } from '../features/guests/model/guest.js';
 import { OutcomeTable } from '../model/outcomes.js';
 import { parseSearchDomains, SECOND_NAME_SERVER_ADDRESS } from '../model/resolv-conf.js';
 import { tcpSocketIn, udpSocketIn } from './ingress-driver.js';
+import { currentIdentityOf } from './namespaces.js';
 
 const DNS_PORT = 53;
 

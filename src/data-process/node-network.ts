@@ -1,4 +1,3 @@
-import { INGRESS_IFNAME } from '../agent/host/interfaces.js';
 import type { Logger } from '../base/logger.js';
 import {
   acceptOnlyReplies,
@@ -6,6 +5,7 @@ import {
   EgressBridge,
   guardDataPort,
   HostState,
+  INGRESS_IFNAME,
   IngressRouting,
   ReachFilter,
   SourcePortNat,

@@ -1,16 +1,16 @@
-import type { AgentConfig } from '../agent/host/config.js';
-import { INGRESS_IFNAME } from '../agent/host/interfaces.js';
 import { errorMessage } from '../base/error.js';
+import { INGRESS_IFNAME } from '../dataplane/host/index.js';
 import { boundPort, duplicate } from '../dataplane/io/index.js';
 import { KernelPath, removeKernelPath, UPCALL_TAP } from '../dataplane/kernel/index.js';
 import { KernelFlows } from '../dataplane/services/kernel/index.js';
 import { SwarmError } from '../model/swarm-error.js';
+import type { DataPathConfig } from './config.js';
 import { Dataplane, type DataplaneConfig } from './dataplane.js';
 import { kernelChosenReason, kernelOffReason } from './driver-info.js';
 import type { PacketFds } from './processes.js';
 
 type Config = Omit<DataplaneConfig, 'driver' | 'kernel' | 'explain'> & {
-  readonly driver: AgentConfig['dataPathDriver'];
+  readonly driver: DataPathConfig['dataPathDriver'];
   readonly kernelFlows: number;
   /** A predecessor's `packetFdsOf`. They are copied. */
   readonly inherited: PacketFds;

@@ -1,6 +1,5 @@
 /** The calls between the agent, its data process, and that process's successor. See docs/adr/0044. */
 
-import type { AgentConfig } from '../agent/host/config.js';
 import type { EgressBridge, HostState, ItemStatus } from '../dataplane/host/index.js';
 import type { PacketIoConfig, PacketIoKind, PacketIoStats } from '../dataplane/io/index.js';
 import type { KernelPath } from '../dataplane/kernel/index.js';
@@ -11,16 +10,14 @@ import type { IngressStats } from '../dataplane/services/proxy/index.js';
 import type { AddressStatus } from '../features/floating/index.js';
 import type { RouteFacts } from '../features/routes/core/rows.js';
 import type { PortOutcomes } from '../model/outcomes.js';
+import type { DataPathConfig } from './config.js';
 import type { PacketState } from './dataplane-worker.js';
-import type { IngressDriverConfig } from './ingress-driver.js';
 import type { NameTotals } from './name-servers.js';
 import type { ProcessCommand } from './processes.js';
 import type { DataRowChange, LinkRow } from './rows.js';
 
 /** The part of the agent's configuration that a data process has for its life. */
-export interface DataSettings
-  extends IngressDriverConfig,
-    Pick<AgentConfig, 'dataPathDriver' | 'kernelFlows' | 'relayBytesPerSecond' | 'outsideSubnet'> {
+export interface DataSettings extends DataPathConfig {
   readonly nodeId: string;
   readonly io: PacketIoConfig;
   /** Default: 1. */

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { closeSync } from 'node:fs';
 import { connect } from 'node:net';
-import { INGRESS_IFNAME } from '../agent/host/interfaces.js';
+import { INGRESS_IFNAME } from '../dataplane/host/index.js';
 import { createMemoryFile, type InheritedSockets } from '../dataplane/io/index.js';
 import type { FlowItem } from '../dataplane/services/index.js';
 import { ProcessChannel } from './channel.js';

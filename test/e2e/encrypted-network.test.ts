@@ -1,5 +1,5 @@
 import t from 'tap';
-import { INGRESS_IFNAME } from '../../src/agent/host/interfaces.js';
+import { INGRESS_IFNAME } from '../../src/dataplane/host/index.js';
 import { ENCRYPTED_MARKER, LANE_MARKER, LANES_MAX } from '../../src/dataplane/wire/encrypted.js';
 import type { EncryptionStatus } from '../../src/model/encryption.js';
 import { PacketSocket } from '../support/driver-lab.js';

@@ -8,6 +8,7 @@ import {
   resolveReference,
   type TaskPorts,
 } from '../../api/index.js';
+import { currentIdentityOf, identifyNamespace } from '../../data-process/namespaces.js';
 import {
   inNetnsOrHere,
   listeningPorts,
@@ -16,7 +17,6 @@ import {
 } from '../../dataplane/io/index.js';
 import { compareTaskStates } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
-import { currentIdentityOf, identifyNamespace } from '../host/namespaces.js';
 import type { OwnNode } from '../swarm/swarm-view.js';
 import { nodeUpstream } from './containers.js';
 import { localTask } from './local-tasks.js';

@@ -3,7 +3,7 @@ import { dirname, join, resolve } from 'node:path';
 import { errorCode } from '../../base/error.js';
 import { startTimeOf } from '../../base/io/process-stat.js';
 import { readTextIfAny } from '../../base/io/read-or-empty.js';
-import { PreflightError } from './preflight.js';
+import { PreflightError } from '../../model/preflight-error.js';
 
 const LOCK_FILE = 'agent.lock';
 

@@ -6,9 +6,9 @@ import type { HostFacts } from '../../api/index.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { BUILD_INFO } from '../../base/io/build-info.js';
 import { readOrEmpty } from '../../base/io/read-or-empty.js';
+import { PreflightError } from '../../model/preflight-error.js';
 import { OWNER_LABEL } from '../../runtime/index.js';
 import type { AgentConfig } from './config.js';
-import { PreflightError } from './preflight.js';
 
 function operatingSystem(): string {
   return /^PRETTY_NAME="?([^"\n]*)"?$/m.exec(readOrEmpty('/etc/os-release'))?.[1] ?? 'Linux';

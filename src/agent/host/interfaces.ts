@@ -1,12 +1,9 @@
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import ipaddr from 'ipaddr.js';
-import { EGRESS_BRIDGE } from '../../dataplane/host/index.js';
+import { EGRESS_BRIDGE, INGRESS_IFNAME } from '../../dataplane/host/index.js';
 import { findRoute, Netlink, queryAddresses, queryLink } from '../../dataplane/io/index.js';
 import type { HostAddress } from './addresses.js';
-
-/** The host's own interface in the ingress network. */
-export const INGRESS_IFNAME = 'shoal-ingress';
 
 const isAgentLink = (name: string) => name === EGRESS_BRIDGE || name === INGRESS_IFNAME;
 

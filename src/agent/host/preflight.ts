@@ -1,34 +1,10 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
-import { AgentError } from '../../base/error.js';
 import { EGRESS_BRIDGE } from '../../dataplane/host/index.js';
 import { findOverlap } from '../../model/egress-subnet.js';
+import { type PreflightCode, PreflightError } from '../../model/preflight-error.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
-import { createProblem, formatProblem } from '../../model/problem-texts.js';
-
-type PreflightCode =
-  | 'PREFLIGHT_NOT_ROOT'
-  | 'PREFLIGHT_CAPABILITY'
-  | 'PREFLIGHT_DEVICE'
-  | 'PREFLIGHT_COMMAND'
-  | 'PREFLIGHT_SUBNET'
-  /** The data directory cannot be written, or a file in it is corrupt. */
-  | 'PREFLIGHT_DATA_DIR'
-  /** An agent on another host uses the same identity. */
-  | 'PREFLIGHT_CLONED'
-  /** Another agent uses the same data directory. */
-  | 'PREFLIGHT_LOCKED';
-
-/** The host does not meet a requirement for running the agent. */
-export class PreflightError extends AgentError<{ readonly code: PreflightCode }> {
-  /** The requirements that `shoal doctor` checks without an agent have one. */
-  readonly problem: DetectedProblem | undefined;
-
-  constructor(detail: { readonly code: PreflightCode }, cause: string | DetectedProblem) {
-    super(detail, typeof cause === 'string' ? cause : formatProblem(cause));
-    this.problem = typeof cause === 'string' ? undefined : cause;
-  }
-}
+import { createProblem } from '../../model/problem-texts.js';
 
 const unmet = (code: PreflightCode, cause: DetectedProblem) => new PreflightError({ code }, cause);
 

@@ -2,8 +2,8 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import { PreflightError } from '../../model/preflight-error.js';
 import { lockHolder } from './data-dir.js';
-import { PreflightError } from './preflight.js';
 
 /** Longer than an agent's own limit for stopping. */
 const STOP_MS_MAX = 15_000;

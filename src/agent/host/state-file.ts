@@ -2,8 +2,8 @@ import * as z from 'zod';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { readTextIfAny } from '../../base/io/read-or-empty.js';
 import { parseJson } from '../../base/json.js';
+import { PreflightError } from '../../model/preflight-error.js';
 import { createProblem } from '../../model/problem-texts.js';
-import { PreflightError } from './preflight.js';
 
 /** Name in the data folder. */
 export const STATE_FILE = 'agent.json';

@@ -1,7 +1,7 @@
 import type { DataClient } from '../../data-process/client.js';
 import type { RowTypes } from '../../data-process/rows.js';
 import type { ItemStatus } from '../../dataplane/host/index.js';
-import { INGRESS_IFNAME } from '../host/interfaces.js';
+import { INGRESS_IFNAME } from '../../dataplane/host/index.js';
 import type { SavedAttachment } from '../host/state-file.js';
 
 /** Passes the agent's requests about the host's state to the data process, which owns that state. */

@@ -5,7 +5,9 @@ import { withoutPrefix } from '../../base/ip-address.js';
 import type { Assignments } from '../../control/index.js';
 import type { DataClient } from '../../data-process/client.js';
 import { ingressDriverKind } from '../../data-process/ingress-driver.js';
+import { currentIdentityOf } from '../../data-process/namespaces.js';
 import { encodePorts } from '../../data-process/port-rows.js';
+import { INGRESS_IFNAME } from '../../dataplane/host/index.js';
 import { ingressSubnets } from '../../dataplane/overlay/index.js';
 import {
   addPortStats,
@@ -19,9 +21,7 @@ import { createProblem } from '../../model/problem-texts.js';
 import type { ServiceEntry } from '../../model/service-model.js';
 import type { PublishedTask } from '../../runtime/index.js';
 import type { AgentConfig } from '../host/config.js';
-import { INGRESS_IFNAME } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
-import { currentIdentityOf } from '../host/namespaces.js';
 import type { Attachment } from './attachment.js';
 import type { Attachments } from './attachments.js';
 

@@ -5,13 +5,13 @@ import type { Throttle } from '../../base/io/throttle.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
 import type { DataClient } from '../../data-process/client.js';
 import { addNameTotals, hostUpstreams, type NameTotals } from '../../data-process/name-servers.js';
+import { currentIdentityOf } from '../../data-process/namespaces.js';
 import { HostState } from '../../dataplane/host/index.js';
 import { segmentMtuBytes } from '../../dataplane/overlay/index.js';
 import type { Gossip } from '../../gossip/index.js';
 import { NAME_SERVER_ADDRESS } from '../../model/resolv-conf.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import { ownAddresses, underlayMtuBytes } from '../host/interfaces.js';
-import { currentIdentityOf } from '../host/namespaces.js';
 import { OwnLinks } from '../host/own-links.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
 import {

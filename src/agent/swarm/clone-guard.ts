@@ -2,8 +2,8 @@ import { rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { type ControlAddress, findOtherAgent, type NodeIdentity } from '../../control/index.js';
+import { PreflightError } from '../../model/preflight-error.js';
 import { AGENT_ID_FILE } from '../host/facts.js';
-import { PreflightError } from '../host/preflight.js';
 
 const BOOT_FILE = 'checked-boot';
 

@@ -1,12 +1,11 @@
 import { attempt } from '../../base/attempt.js';
-import { type HostState, removeHostState } from '../../dataplane/host/index.js';
+import { identifyNamespace } from '../../data-process/namespaces.js';
+import { type HostState, INGRESS_IFNAME, removeHostState } from '../../dataplane/host/index.js';
 import { deleteLink } from '../../dataplane/io/index.js';
 import { removeKernelPath } from '../../dataplane/kernel/index.js';
 import { removeGuestLinks } from '../../features/guests/io/guest-links.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import type { Runtime } from '../../runtime/index.js';
-import { INGRESS_IFNAME } from '../host/interfaces.js';
-import { identifyNamespace } from '../host/namespaces.js';
 import type { SavedAttachment } from '../host/state-file.js';
 import { guestLinksOf, netnsOf } from '../network/attachment.js';
 

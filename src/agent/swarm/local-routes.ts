@@ -6,7 +6,7 @@ import {
   serverBlocks,
   subnetConflict,
 } from '../../control/index.js';
-import { EGRESS_BRIDGE } from '../../dataplane/host/index.js';
+import { EGRESS_BRIDGE, INGRESS_IFNAME } from '../../dataplane/host/index.js';
 import { findOverlap } from '../../model/egress-subnet.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import { createProblem, formatProblem } from '../../model/problem-texts.js';
@@ -17,7 +17,7 @@ import {
   sitesOf,
 } from '../../model/surroundings.js';
 import type { NetworkObject } from '../../model/swarm-model.js';
-import { hostAddresses, INGRESS_IFNAME } from '../host/interfaces.js';
+import { hostAddresses } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import { readDnsServers, readPeers, readPolicyRoutes } from '../host/neighbors.js';
 import { parseGateways, parseRoutes, readRouteTable } from '../host/routes.js';

@@ -1,6 +1,6 @@
 import type { Assignments } from '../../control/index.js';
 import type { DataClient } from '../../data-process/client.js';
-import { currentIdentityOf } from '../host/namespaces.js';
+import { currentIdentityOf } from '../../data-process/namespaces.js';
 import type { EgressHooks } from './egress-tasks.js';
 
 interface UdpServersDependencies {

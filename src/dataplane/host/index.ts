@@ -1,5 +1,6 @@
 export type { ItemStatus } from '../../model/listings.js';
 export { EGRESS_BRIDGE } from './core/egress-items.js';
+export { INGRESS_IFNAME } from './core/ingress-items.js';
 export { type HostItem, isPlainName, isShoalLink, itemName } from './core/items.js';
 export { selectOwnedPorts, type UdpServer } from './core/source-ports.js';
 export { EGRESS_OWNER, EgressBridge } from './io/egress-bridge.js';

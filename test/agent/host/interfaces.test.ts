@@ -1,10 +1,7 @@
 import type { NetworkInterfaceInfo } from 'node:os';
 import t from 'tap';
-import {
-  hostAddresses,
-  INGRESS_IFNAME,
-  underlayMtuBytes,
-} from '../../../src/agent/host/interfaces.js';
+import { hostAddresses, underlayMtuBytes } from '../../../src/agent/host/interfaces.js';
+import { INGRESS_IFNAME } from '../../../src/dataplane/host/index.js';
 import { inNetns } from '../../../src/dataplane/io/netns.js';
 import { makeNetns } from '../../support/netns-fixture.js';
 import { skipUnless } from '../../support/prerequisites.js';

@@ -171,7 +171,7 @@ t.test('recovery: the backup may pause for a fault, but not for six minutes', as
 
 t.test('the judges and the clients import nothing of the product', async (t) => {
   for (const name of [
-    'life/judges.ts',
+    'life/checkers.ts',
     'life/names.ts',
     'life/leftovers.ts',
     'programs/life-clients.ts',

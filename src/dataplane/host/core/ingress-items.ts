@@ -10,6 +10,9 @@
 import { subnetOfCidr } from '../../../base/ip-address.js';
 import type { HostItem } from './items.js';
 
+/** The host's own interface in the ingress network. */
+export const INGRESS_IFNAME = 'shoal-ingress';
+
 const INGRESS_TABLE = 9475;
 /** Avoids the low 16 bits, which kube-proxy and wg-quick use, and the bits of Tailscale. */
 export const REPLY_MARK = 0x2502_0000;

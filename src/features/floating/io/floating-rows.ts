@@ -1,10 +1,10 @@
-import { INGRESS_IFNAME } from '../../../agent/host/interfaces.js';
 import { entryOf, groupBy, MultiMap } from '../../../base/collections.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Listeners } from '../../../data-process/listeners.js';
 import type { PortServiceRow } from '../../../data-process/port-rows.js';
 import type { AppliedChange, LinkRow, Rows } from '../../../data-process/rows.js';
+import { INGRESS_IFNAME } from '../../../dataplane/host/index.js';
 import type { HostState } from '../../../dataplane/host/index.js';
 import { type Dependencies, findDependencies } from '../core/dependencies.js';
 import {

@@ -1,10 +1,10 @@
 import { setImmediate } from 'node:timers/promises';
-import { currentIdentityOf } from '../../../agent/host/namespaces.js';
 import type { OwnEndpoint } from '../../../agent/swarm/own-records.js';
 import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
 import { attempt } from '../../../base/attempt.js';
 import { entryOf, groupBy } from '../../../base/collections.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
+import { currentIdentityOf } from '../../../data-process/namespaces.js';
 import { listTcpConnections, type TcpConnections } from '../../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../../dataplane/overlay/index.js';
 import { createEvaluator } from '../core/verdicts.js';

@@ -1,7 +1,7 @@
-import { currentIdentityOf } from '../../../agent/host/namespaces.js';
 import type { EgressHooks } from '../../../agent/tasks/egress-tasks.js';
 import type { Assignments } from '../../../control/index.js';
 import type { DataClient } from '../../../data-process/client.js';
+import { currentIdentityOf } from '../../../data-process/namespaces.js';
 import { readReach } from '../index.js';
 
 export interface TaskReachDependencies {

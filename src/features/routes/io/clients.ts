@@ -1,5 +1,5 @@
-import { currentIdentityOf } from '../../../agent/host/namespaces.js';
 import { errorMessage } from '../../../base/error.js';
+import { currentIdentityOf } from '../../../data-process/namespaces.js';
 import type { Rows } from '../../../data-process/rows.js';
 import { planClientRoutes } from '../core/client-plan.js';
 import type { ClientFailure } from '../core/rows.js';

@@ -1,7 +1,7 @@
 import { setNamespaceSysctls } from '../../../agent/host/namespace-sysctls.js';
-import { currentIdentityOf } from '../../../agent/host/namespaces.js';
 import { errorMessage } from '../../../base/error.js';
 import { canonicalAddress, isInSubnet } from '../../../base/ip-address.js';
+import { currentIdentityOf } from '../../../data-process/namespaces.js';
 import type { Rows } from '../../../data-process/rows.js';
 import { type BridgePort, REACH_TABLE } from '../../../dataplane/host/core/reach-items.js';
 import type { EgressBridge, HostState } from '../../../dataplane/host/index.js';

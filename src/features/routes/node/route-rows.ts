@@ -1,11 +1,11 @@
 import { isDeepStrictEqual } from 'node:util';
-import { identifyNamespace } from '../../../agent/host/namespaces.js';
 import type { OwnEndpoint } from '../../../agent/swarm/own-records.js';
 import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
 import type { TableEndpoint } from '../../../agent/swarm/table-inputs.js';
 import type { TableFollower, TableSources } from '../../../agent/swarm/table-publisher.js';
 import { compareText, groupBy, setOrDelete } from '../../../base/collections.js';
 import { canonicalAddress, withoutPrefix } from '../../../base/ip-address.js';
+import { identifyNamespace } from '../../../data-process/namespaces.js';
 import type { RowTable, RowTypes } from '../../../data-process/rows.js';
 import { type NetworkRoute, readRoutes } from '../../../model/network-routes.js';
 import type { ServiceEntry } from '../../../model/service-model.js';

@@ -7,9 +7,9 @@ import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentConfig } from '../../../../agent/host/config.js';
-import { currentIdentityOf } from '../../../../agent/host/namespaces.js';
 import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { withoutPrefix } from '../../../../base/ip-address.js';
+import { currentIdentityOf } from '../../../../data-process/namespaces.js';
 import { EGRESS_OWNER } from '../../../../dataplane/host/index.js';
 import { decodeIp, decodeSegment, flowFilter } from '../../../../dataplane/inspect/index.js';
 import {

@@ -5,12 +5,13 @@ import { type AgentConfig, ConfigError, loadConfig } from '../../../../agent/hos
 import { lockHolder } from '../../../../agent/host/data-dir.js';
 import { Engine } from '../../../../agent/host/engine.js';
 import { ownAddresses } from '../../../../agent/host/interfaces.js';
-import { PreflightError, preflight } from '../../../../agent/host/preflight.js';
+import { preflight } from '../../../../agent/host/preflight.js';
 import { STATE_FILE, StateFile } from '../../../../agent/host/state-file.js';
 import { DamagedFileError } from '../../../../base/damaged-file.js';
 import { errorMessage } from '../../../../base/error.js';
 import { silentLogger } from '../../../../base/logger.js';
 import { loadIdentity, savedDataPathPort } from '../../../../control/index.js';
+import { PreflightError } from '../../../../model/preflight-error.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
 import { checkApiCertificate, checkIdentity } from '../../problems/node/certificates.js';

@@ -1,8 +1,8 @@
 /** Watches what becomes of the probes of `shoal doctor` inside this node: in its firewall, and behind its proxy. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { INGRESS_IFNAME } from '../../../../agent/host/interfaces.js';
 import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { entryOf } from '../../../../base/collections.js';
+import { INGRESS_IFNAME } from '../../../../dataplane/host/index.js';
 import { decodeIp, PORT_PROBE_MATCH, PROTOCOL_TCP } from '../../../../dataplane/inspect/index.js';
 import {
   findLink,
