@@ -195,18 +195,13 @@ const findImports = (isWrong: (from: string, to: string) => boolean) =>
 /** Returns the folder of the feature or tool that has the file. */
 const homeOf = (path: string) => /^src\/(?:features|tools)\/[^/]+\//.exec(path)?.[0];
 
-/** Managers replay the store's rules as one unit, and one table has all labels. So both may use a feature's model. */
-const usesModel = (from: string, to: string) =>
-  (from.startsWith('src/control/store/core/') || from === 'src/model/labels.ts') &&
-  /^src\/features\/[^/]+\/model\//.test(to);
-
 t.test('no plane imports a feature or a tool', async (t) => {
   const plane = /^src\/(api|base|control|dataplane|gossip|model|runtime)\//;
   t.strictSame(
-    findImports((from, to) => plane.test(from) && isExtension(to) && !usesModel(from, to)),
+    findImports((from, to) => plane.test(from) && isExtension(to)),
     [],
   );
-  t.ok(findImports(usesModel).length > 0, 'imports of features are found');
+  t.ok(findImports((_, to) => isExtension(to)).length > 0, 'imports of features are found');
 });
 
 t.test('only the lists of features import HTTPS, images and volumes', async (t) => {
@@ -217,10 +212,7 @@ t.test('only the lists of features import HTTPS, images and volumes', async (t) 
   const isBackup = (from: string, to: string) =>
     from.startsWith('src/features/backup/') && /^src\/features\/(images|volumes)\//.test(to);
   t.strictSame(
-    findImports(
-      (from, to) =>
-        crosses(from, to) && !isList(from) && !isBackup(from, to) && !usesModel(from, to),
-    ),
+    findImports((from, to) => crosses(from, to) && !isList(from) && !isBackup(from, to)),
     [],
   );
   t.ok(findImports(crosses).length > 5, 'imports of the lists are found');

@@ -1,11 +1,16 @@
-import { MOUNT_TARGETS, SHELL_COMMAND } from '../features/backup/model/label-values.js';
+import { ACCESS_LEVEL } from './access.js';
+import { MOUNT_TARGETS, SHELL_COMMAND } from './backup/label-values.js';
+import { CRON_PATTERN, TIME_ZONE } from './cron.js';
+import { CDI_KIND, DEVICE_LIST, UNIT_REQUEST } from './device-values.js';
+import { FIXED_VIPS, STABLE_VIP_LEVEL } from './fixed-vips.js';
+import { ADDRESS_MODES, FLOATING_ADDRESSES } from './floating-addresses.js';
 import {
   ACME_DIRECTORY,
   BINDING_SECRET,
   DNS_SERVER,
   EMAIL_ADDRESS,
   ROOT_CERTIFICATES,
-} from '../features/https/model/acme-values.js';
+} from './https/acme-values.js';
 import {
   CERTIFICATE_SOURCE,
   HOST_NAMES,
@@ -16,12 +21,7 @@ import {
   SECRET_NAME,
   TASK_PORT,
   TASK_PROTOCOL,
-} from '../features/https/model/http-values.js';
-import { ACCESS_LEVEL } from './access.js';
-import { CRON_PATTERN, TIME_ZONE } from './cron.js';
-import { CDI_KIND, DEVICE_LIST, UNIT_REQUEST } from './device-values.js';
-import { FIXED_VIPS, STABLE_VIP_LEVEL } from './fixed-vips.js';
-import { ADDRESS_MODES, FLOATING_ADDRESSES } from './floating-addresses.js';
+} from './https/http-values.js';
 
 import {
   ADDRESS_RANGES,

@@ -7,7 +7,7 @@ import type { Command, CommandBody } from '../../src/control/store/core/command.
 import { levelRefusal } from '../../src/control/store/core/level.js';
 import { StoreMachine } from '../../src/control/store/core/machine.js';
 import { ONLY_ROW, type ReadonlyState } from '../../src/control/store/core/state.js';
-import { DEFAULT_SETTINGS } from '../../src/features/backup/model/settings.js';
+import { DEFAULT_SETTINGS } from '../../src/model/backup/settings.js';
 import { buildReleased } from '../chaos/released.js';
 import {
   ACTOR,

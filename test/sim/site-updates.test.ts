@@ -1,7 +1,7 @@
 /** Updates of a service with a host name and no update config, while leaders come and go. */
 import t from 'tap';
 import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
-import { readRoutes, toRoutedServices } from '../../src/features/https/model/http-routes.js';
+import { readRoutes, toRoutedServices } from '../../src/model/https/http-routes.js';
 import type { DeployLockRef } from '../../src/model/releases.js';
 import type { ServiceSpec } from '../../src/model/service-model.js';
 import { nodeOf } from '../control/orchestrate/objects.js';

@@ -1,5 +1,6 @@
 import type { ManagerFeature, ManagerHooks, ManagerParts } from '../../control/index.js';
 import type { CommandBody } from '../../control/store/index.js';
+import { isProxy, isProxyTask } from '../../model/https/http-routes.js';
 import { readLabel } from '../../model/labels.js';
 import { NAMESPACE_LABEL, type ServiceSpec, type TaskObject } from '../../model/service-model.js';
 import { invalidRequest } from '../../model/swarm-error.js';
@@ -14,7 +15,6 @@ import {
 } from './manager/own-certificates.js';
 import { ProxyReconciler } from './manager/proxy-reconciler.js';
 import { type ProxyNodes, UpdateWatch } from './manager/update-watch.js';
-import { isProxy, isProxyTask } from './model/http-routes.js';
 
 export const httpsOnManager: ManagerFeature = (manager, wake) =>
   new HttpsManager(manager, wake, process.env['SHOAL_ACME_DIRECTORY'] ?? 'letsencrypt');

@@ -2,9 +2,9 @@ import type { AgentParts, NodeFeature } from '../../agent/swarm/node-feature.js'
 import type { OwnNode } from '../../agent/swarm/swarm-view.js';
 import { askAgent, json, plainRoute, type Route, readBody, readingRoute } from '../../api/index.js';
 import type { Metrics } from '../../base/io/metrics.js';
+import { listProbedRoutes } from '../../model/https/http-routes.js';
 import { declareMetrics } from '../../tools/metrics/node/declare.js';
 import { HttpsManager } from './manager.js';
-import { listProbedRoutes } from './model/http-routes.js';
 import { NodeProxies } from './node/node-proxies.js';
 import { ProxyFiles } from './node/proxy-files.js';
 import { ProxyRequests } from './node/proxy-requests.js';

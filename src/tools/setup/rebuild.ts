@@ -3,7 +3,6 @@ import { parseManagerUrl, readKnownSwarms } from '../../cli/client/known-swarms.
 import { CliError, ignoreCliError, unfinished, usage } from '../../cli/error.js';
 import { type AccessFlags, readAccess } from '../../features/backup/cli/access-flags.js';
 import { operate } from '../../features/backup/cli/client.js';
-import type { RepositoryAccess } from '../../features/backup/model/settings.js';
 import { awaitRunning, restoreItem } from '../../features/backup/restore/cli/restore.js';
 import { nameItem } from '../../features/backup/restore/core/pin-changes.js';
 import { matchHosts } from '../../features/backup/restore/core/rebuild-plan.js';
@@ -12,6 +11,7 @@ import type {
   LostReplica,
   RebuildRequest,
 } from '../../features/backup/restore/wire/requests.js';
+import type { RepositoryAccess } from '../../model/backup/settings.js';
 import type { AddressPlan } from './address-plan.js';
 import { hostnameOf } from './core/checks.js';
 import type { Host } from './host.js';

@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { NodeReadiness } from '../../../src/agent/readiness/node-readiness.js';
-import { listProbedRoutes } from '../../../src/features/https/model/http-routes.js';
+import { listProbedRoutes } from '../../../src/model/https/http-routes.js';
 import type { Predecessor, TaskServing } from '../../../src/model/readiness.js';
 import type { Evidence, ProbeAnswer, Witness } from '../../../src/model/readiness-evidence.js';
 import type { PortConfig } from '../../../src/model/service-model.js';

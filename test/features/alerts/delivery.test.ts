@@ -8,11 +8,11 @@ import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { readSettings } from '../../../src/features/alerts/cli/settings.js';
 import { describeAlerts } from '../../../src/features/alerts/core/status.js';
-import type { AlertSettings } from '../../../src/features/alerts/model/settings.js';
-import { configure } from '../../../src/features/alerts/model/state.js';
 import { deliver } from '../../../src/features/alerts/node/deliver.js';
 import { encodeMessage } from '../../../src/features/alerts/wire/formats.js';
 import type { FiringAlert } from '../../../src/features/alerts/wire/message.js';
+import type { AlertSettings } from '../../../src/model/alerts/settings.js';
+import { configure } from '../../../src/model/alerts/state.js';
 import { ALERT_SETTINGS, makeAlert } from './samples.js';
 
 const web = { ...makeAlert('web'), remedy: 'run ssh root@node2', evidence: ['exit 3'] };

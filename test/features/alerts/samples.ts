@@ -1,8 +1,5 @@
-import {
-  type AlertSettings,
-  DEFAULT_SETTINGS,
-} from '../../../src/features/alerts/model/settings.js';
-import type { OpenAlert } from '../../../src/features/alerts/model/state.js';
+import { type AlertSettings, DEFAULT_SETTINGS } from '../../../src/model/alerts/settings.js';
+import type { OpenAlert } from '../../../src/model/alerts/state.js';
 
 export const ALERT_SETTINGS: AlertSettings = {
   ...DEFAULT_SETTINGS,

@@ -2,12 +2,8 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { type Delivery, Notifier } from '../../../src/features/alerts/core/notifier.js';
-import {
-  applyRecord,
-  configure,
-  OPEN_ALERTS_MAX,
-} from '../../../src/features/alerts/model/state.js';
 import type { Message } from '../../../src/features/alerts/wire/message.js';
+import { applyRecord, configure, OPEN_ALERTS_MAX } from '../../../src/model/alerts/state.js';
 import type { Problem } from '../../../src/tools/health/problems/index.js';
 import { ALERT_SETTINGS, makeAlert } from './samples.js';
 

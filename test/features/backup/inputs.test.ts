@@ -6,7 +6,6 @@ import t from 'tap';
 import type { AgentConfig } from '../../../src/agent/host/config.js';
 import { isRepositoryMissing } from '../../../src/features/backup/core/restic-script.js';
 import { wrapCommand } from '../../../src/features/backup/core/task-script.js';
-import { accessSchema, parseLocation } from '../../../src/features/backup/model/settings.js';
 import { ownApi } from '../../../src/features/backup/node/call-node.js';
 import { runInTask } from '../../../src/features/backup/node/task-command.js';
 import { obtainImage } from '../../../src/features/backup/restic/container.js';
@@ -16,6 +15,7 @@ import {
   parsePrivateKey,
   parseS3Credentials,
 } from '../../../src/features/backup/wire/credentials.js';
+import { accessSchema, parseLocation } from '../../../src/model/backup/settings.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
 import { fc } from '../../support/properties.js';
 

@@ -1,11 +1,11 @@
 import t from 'tap';
 import { decryptStored } from '../../../src/base/io/aead.js';
-import { nodeAccessSchema } from '../../../src/features/backup/model/settings.js';
 import {
   decryptState,
   deriveNodeAccess,
   encryptState,
 } from '../../../src/features/backup/restic/keys.js';
+import { nodeAccessSchema } from '../../../src/model/backup/settings.js';
 
 const ID = 'a'.repeat(64);
 const ACCESS = { repository: '/backups', password: 'secret' };

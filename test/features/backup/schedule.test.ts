@@ -7,12 +7,8 @@ import {
 import { planReplicas } from '../../../src/features/backup/core/replicas.js';
 import { isPending, planEvent } from '../../../src/features/backup/core/schedule.js';
 import { describeBackups } from '../../../src/features/backup/core/status.js';
-import { DEFAULT_SETTINGS } from '../../../src/features/backup/model/settings.js';
-import {
-  applyEvent,
-  type BackupEvent,
-  configure,
-} from '../../../src/features/backup/model/state.js';
+import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.js';
+import { applyEvent, type BackupEvent, configure } from '../../../src/model/backup/state.js';
 import type { RuleContext } from '../../../src/tools/health/problems/core/rule.js';
 
 const HOUR_MS = 3_600_000;

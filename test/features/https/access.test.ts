@@ -11,7 +11,7 @@ import { Prng } from '../../../src/base/prng.js';
 import { formatRoutes } from '../../../src/features/https/cli/routes.js';
 import { formatRange, matchRanges } from '../../../src/features/https/core/address-patterns.js';
 import { readHtpasswd } from '../../../src/features/https/core/htpasswd.js';
-import { listRoutedPorts } from '../../../src/features/https/model/http-routes.js';
+import { listRoutedPorts } from '../../../src/model/https/http-routes.js';
 import { labelRefusal } from '../../../src/model/label-problems.js';
 import type { Labels } from '../../../src/model/swarm-model.js';
 import { serviceSpec } from '../../control/store/core/commands.js';

@@ -4,12 +4,12 @@ import {
   deriveSites,
   listNamesToCertify,
   type RoutedService,
-} from '../../../src/features/https/model/http-routes.js';
+} from '../../../src/model/https/http-routes.js';
 import {
   CERTIFICATE_SOURCE,
   HOST_NAMES,
   PATH_PREFIX,
-} from '../../../src/features/https/model/http-values.js';
+} from '../../../src/model/https/http-values.js';
 import { labelRefusal } from '../../../src/model/label-problems.js';
 import type { NetworkId, ServiceId } from '../../../src/model/swarm-model.js';
 

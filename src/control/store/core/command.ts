@@ -1,6 +1,6 @@
-import type { AlertConfiguration, AlertRecord } from '../../../features/alerts/model/state.js';
-import type { BackupConfiguration, BackupEvent } from '../../../features/backup/model/state.js';
 import type { Credential } from '../../../model/access.js';
+import type { AlertConfiguration, AlertRecord } from '../../../model/alerts/state.js';
+import type { BackupConfiguration, BackupEvent } from '../../../model/backup/state.js';
 import type { EncryptionRequest } from '../../../model/encryption.js';
 import type { Actor, RequestItem } from '../../../model/history.js';
 import type { RouteChanges } from '../../../model/network-routes.js';

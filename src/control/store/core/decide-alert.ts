@@ -1,4 +1,4 @@
-import { applyRecord, configure } from '../../../features/alerts/model/state.js';
+import { applyRecord, configure } from '../../../model/alerts/state.js';
 import { type CommandOf, change, type Decision } from './decision.js';
 import { ONLY_ROW, type ReadonlyState } from './state.js';
 

@@ -1,4 +1,4 @@
-import { applyEvent, configure } from '../../../features/backup/model/state.js';
+import { applyEvent, configure } from '../../../model/backup/state.js';
 import { type CommandOf, change, type Decision } from './decision.js';
 import { ONLY_ROW, type ReadonlyState } from './state.js';
 

@@ -5,7 +5,7 @@ import {
   findProxyPort,
   findSpecFault,
   keepProtections,
-} from '../../../features/https/model/http-checks.js';
+} from '../../../model/https/http-checks.js';
 import {
   findInStack,
   HTTP_LEVEL,
@@ -17,7 +17,7 @@ import {
   routeKeyOf,
   taskIdOfRouteKey,
   toRoutedServices,
-} from '../../../features/https/model/http-routes.js';
+} from '../../../model/https/http-routes.js';
 import { LABELS, ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
 import { findRouteNetwork } from '../../../model/route-networks.js';
 import {

@@ -1,4 +1,4 @@
-import { taskIdOfRouteKey } from '../../../features/https/model/http-routes.js';
+import { taskIdOfRouteKey } from '../../../model/https/http-routes.js';
 import { isPrefixWithin } from '../../../model/network-route-syntax.js';
 import {
   isGatewayAttachment,

@@ -1,7 +1,7 @@
 import { compareText } from '../../../base/collections.js';
-import { ALERT_LEVEL } from '../../../features/alerts/model/state.js';
-import { BACKUP_LEVEL } from '../../../features/backup/model/state.js';
 import { ACCESS_LEVEL, PUBLIC_KEY_LEVEL } from '../../../model/access.js';
+import { ALERT_LEVEL } from '../../../model/alerts/state.js';
+import { BACKUP_LEVEL } from '../../../model/backup/state.js';
 import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { STABLE_VIP_LEVEL } from '../../../model/fixed-vips.js';

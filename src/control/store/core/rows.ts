@@ -1,6 +1,6 @@
-import type { AlertRow } from '../../../features/alerts/model/state.js';
-import type { BackupRow } from '../../../features/backup/model/state.js';
 import type { Credential } from '../../../model/access.js';
+import type { AlertRow } from '../../../model/alerts/state.js';
+import type { BackupRow } from '../../../model/backup/state.js';
 import type { ServicePins } from '../../../model/pins.js';
 import type { StackRow } from '../../../model/releases.js';
 import type { ServiceObject, TaskObject } from '../../../model/service-model.js';

@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { createAgentClient } from '../../../cli/flags.js';
-import { ALERT_SEVERITIES, DEFAULT_SETTINGS, FORMATS } from '../model/settings.js';
+import { ALERT_SEVERITIES, DEFAULT_SETTINGS, FORMATS } from '../../../model/alerts/settings.js';
 import { formatSettings, listAlerts } from './list.js';
 import { readSettings, type SetupFlags } from './settings.js';
 import { testAlerts } from './test.js';

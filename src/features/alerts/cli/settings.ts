@@ -1,7 +1,7 @@
 import { readText } from '../../../cli/compose/read-text.js';
 import { usage } from '../../../cli/error.js';
 import { parseDurationFlag } from '../../../cli/flags.js';
-import { type Channel, settingsSchema } from '../model/settings.js';
+import { type Channel, settingsSchema } from '../../../model/alerts/settings.js';
 
 const FILE_BYTES_MAX = 16_384;
 

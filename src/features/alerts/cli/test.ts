@@ -3,8 +3,8 @@ import { errorMessage } from '../../../base/error.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { refusedWith } from '../../../cli/error.js';
 import { formatTable } from '../../../cli/output.js';
-import { CHANNELS } from '../model/settings.js';
-import type { DeliveryErrors } from '../model/state.js';
+import { CHANNELS } from '../../../model/alerts/settings.js';
+import type { DeliveryErrors } from '../../../model/alerts/state.js';
 
 async function testFrom(client: AgentClient, nodeId: string): Promise<Partial<DeliveryErrors>> {
   const outcome = await client

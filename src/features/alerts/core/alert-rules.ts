@@ -1,6 +1,6 @@
+import type { DeliveryErrors } from '../../../model/alerts/state.js';
 import { defineProblems } from '../../../model/problem-texts.js';
 import type { Rule } from '../../../tools/health/problems/core/rule.js';
-import type { DeliveryErrors } from '../model/state.js';
 
 declare module '../../../tools/health/problems/core/facts.js' {
   interface Facts {

@@ -5,8 +5,8 @@
  * and recorded afterwards, because the worst problems stop the store's writes. Until the store has a record, it is
  * overlaid on the row. All times are monotonic.
  */
-import { CHANNELS, type Channel } from '../model/settings.js';
-import type { AlertRecord, AlertRow, OpenAlert } from '../model/state.js';
+import { CHANNELS, type Channel } from '../../../model/alerts/settings.js';
+import type { AlertRecord, AlertRow, OpenAlert } from '../../../model/alerts/state.js';
 import type { Message } from '../wire/message.js';
 import type { Observation } from './observation.js';
 import { deriveTiming } from './timing.js';

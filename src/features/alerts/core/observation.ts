@@ -1,9 +1,9 @@
 /** Turns the problem list into what one manager may alert on. */
+import type { AlertSeverity } from '../../../model/alerts/settings.js';
+import type { OpenAlert } from '../../../model/alerts/state.js';
 import { PROBLEMS_MAX } from '../../../tools/health/problems/core/problems.js';
 import { isUnreachable } from '../../../tools/health/problems/core/rule.js';
 import type { Facts, NodeFacts, Problem } from '../../../tools/health/problems/index.js';
-import type { AlertSeverity } from '../model/settings.js';
-import type { OpenAlert } from '../model/state.js';
 import { findPlanned } from './drains.js';
 
 export interface Observation {

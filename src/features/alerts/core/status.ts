@@ -1,5 +1,5 @@
-import type { Channel } from '../model/settings.js';
-import type { AlertRow } from '../model/state.js';
+import type { Channel } from '../../../model/alerts/settings.js';
+import type { AlertRow } from '../../../model/alerts/state.js';
 import { toPublicAlert } from '../wire/message.js';
 
 /** The API's view of the row. It names each field, so that no URL can get into it. */

@@ -5,8 +5,8 @@
  * not. A glitch never fills it, but a crash loop does, although its tasks look healthy between crashes. A timer that
  * restarts at each recovery would miss that. Only observed time counts, so clock steps and elections fire nothing.
  */
+import { OPEN_ALERTS_MAX, type OpenAlert } from '../../../model/alerts/state.js';
 import type { Problem } from '../../../tools/health/problems/index.js';
-import { OPEN_ALERTS_MAX, type OpenAlert } from '../model/state.js';
 import { type FiringAlert, truncate } from '../wire/message.js';
 import { keyOf, type Observation } from './observation.js';
 import type { Timing } from './timing.js';

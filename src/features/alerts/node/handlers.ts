@@ -7,8 +7,8 @@ import {
   type Reply,
   readBody,
 } from '../../../api/index.js';
+import { CHANNELS, DEFAULT_SETTINGS, settingsSchema } from '../../../model/alerts/settings.js';
 import { describeAlerts } from '../core/status.js';
-import { CHANNELS, DEFAULT_SETTINGS, settingsSchema } from '../model/settings.js';
 import { encodeMessage } from '../wire/formats.js';
 import { deliver } from './deliver.js';
 import { findAlerts } from './state.js';

@@ -1,11 +1,11 @@
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import type { Manager } from '../../../control/index.js';
+import type { AlertRow } from '../../../model/alerts/state.js';
 import { type FirstSeen, findProblems } from '../../../tools/health/problems/index.js';
 import { findMaintenance } from '../core/drains.js';
 import { Notifier } from '../core/notifier.js';
 import { type Observation, observeAsLeader, observeWithoutQuorum } from '../core/observation.js';
 import { deriveTiming } from '../core/timing.js';
-import type { AlertRow } from '../model/state.js';
 import { encodeMessage } from '../wire/formats.js';
 import type { Message } from '../wire/message.js';
 import { deliver } from './deliver.js';

@@ -1,6 +1,6 @@
 /** Encodes a message for each kind of receiver. Problems quote text from users and tasks, which must stay inert. */
 import { printable } from '../../../base/printable.js';
-import type { AlertSettings } from '../model/settings.js';
+import type { AlertSettings } from '../../../model/alerts/settings.js';
 import { countBytes, type Message, toPublicAlert, truncate } from './message.js';
 
 export interface Payload {

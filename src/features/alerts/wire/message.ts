@@ -1,4 +1,4 @@
-import type { OpenAlert } from '../model/state.js';
+import type { OpenAlert } from '../../../model/alerts/state.js';
 
 export interface FiringAlert extends OpenAlert {
   readonly remedy: string;

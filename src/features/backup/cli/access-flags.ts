@@ -2,7 +2,7 @@ import { dirname, resolve } from 'node:path';
 import type * as z from 'zod';
 import { readText } from '../../../cli/compose/read-text.js';
 import { usage } from '../../../cli/error.js';
-import { accessSchema, type RepositoryAccess } from '../model/settings.js';
+import { accessSchema, type RepositoryAccess } from '../../../model/backup/settings.js';
 import {
   parseCertificates,
   parseHostKeys,

@@ -1,8 +1,8 @@
 import { type Command, Option } from 'commander';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { createAgentClient } from '../../../cli/flags.js';
+import { DEFAULT_SETTINGS, VERIFY_MODES } from '../../../model/backup/settings.js';
 import { formatRetention } from '../core/retention.js';
-import { DEFAULT_SETTINGS, VERIFY_MODES } from '../model/settings.js';
 import { addAccessOptions } from './access-options.js';
 import { listBackups } from './list.js';
 import { runBackup } from './run.js';

@@ -1,8 +1,8 @@
 import { printable } from '../../../base/printable.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { usage } from '../../../cli/error.js';
+import { KEEP_RULES, settingsSchema } from '../../../model/backup/settings.js';
 import { parseRetention } from '../core/retention.js';
-import { KEEP_RULES, settingsSchema } from '../model/settings.js';
 import type { SetupResult } from '../node/setup.js';
 import { type AccessFlags, checkFlags, readAccess } from './access-flags.js';
 import { operate } from './client.js';

@@ -5,7 +5,7 @@
  */
 import * as z from 'zod';
 import { parseJson } from '../../../base/json.js';
-import { METHODS } from '../model/state.js';
+import { METHODS } from '../../../model/backup/state.js';
 
 const count = z
   .string()

@@ -1,5 +1,6 @@
 /** Decides which pinned data is backed up, and how. */
 import { createHash } from 'node:crypto';
+import type { ItemState } from '../../../model/backup/state.js';
 import { readLabel } from '../../../model/labels.js';
 import {
   chooseVolumeRuntime,
@@ -10,7 +11,6 @@ import {
   selectsTarget,
 } from '../../../model/pins.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../../model/service-model.js';
-import type { ItemState } from '../model/state.js';
 import { DUMP_FILE } from '../wire/manifest.js';
 import type { ReplicaRequest } from '../wire/requests.js';
 

@@ -1,6 +1,6 @@
 /** The wrapper that runs restic, both on a host and in a container, and the meaning of restic's errors. */
+import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.js';
 import { shQuote } from '../../../runtime/host/core/portable-script.js';
-import { parseLocation, type RepositoryAccess } from '../model/settings.js';
 
 /**
  * Arguments: a private in-memory directory, the file for standard output, and restic's arguments.

@@ -1,6 +1,6 @@
 import { entryOf } from '../../../base/collections.js';
+import { KEEP_RULES, type Retention } from '../../../model/backup/settings.js';
 import { formatUtc } from '../../../model/cron.js';
-import { KEEP_RULES, type Retention } from '../model/settings.js';
 import { type Backup, listGood, type Snapshot } from './catalog.js';
 
 const HOUR_MS = 3_600_000;

@@ -1,6 +1,6 @@
+import type { BackupSettings } from '../../../model/backup/settings.js';
+import type { BackupRow, ItemState } from '../../../model/backup/state.js';
 import { listBuiltImages, type SwarmState } from '../../images/core/directory.js';
-import type { BackupSettings } from '../model/settings.js';
-import type { BackupRow, ItemState } from '../model/state.js';
 import { type PinnedState, planReplicas } from './replicas.js';
 import { findNextRunMs, isOverdue } from './schedule.js';
 

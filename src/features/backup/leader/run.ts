@@ -5,19 +5,19 @@ import { errorMessage } from '../../../base/error.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { printable } from '../../../base/printable.js';
 import { type Manager, saveSnapshotFile } from '../../../control/index.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { listBuiltImages } from '../../images/core/directory.js';
-import { planReplicas, type ReplicaPlan } from '../core/replicas.js';
-import { selectExpired } from '../core/retention.js';
-import { isCheckDue, isPending } from '../core/schedule.js';
-import { describeBackups } from '../core/status.js';
 import {
   BACKUP_LEVEL,
   type BackupEvent,
   type BackupRow,
   type ItemOutcome,
   type Success,
-} from '../model/state.js';
+} from '../../../model/backup/state.js';
+import { levelOf } from '../../../model/feature-level.js';
+import { listBuiltImages } from '../../images/core/directory.js';
+import { planReplicas, type ReplicaPlan } from '../core/replicas.js';
+import { selectExpired } from '../core/retention.js';
+import { isCheckDue, isPending } from '../core/schedule.js';
+import { describeBackups } from '../core/status.js';
 import { callNode } from '../node/call-node.js';
 import { withScratch } from '../node/scratch.js';
 import { requireBackups } from '../node/state.js';

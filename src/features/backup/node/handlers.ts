@@ -2,8 +2,12 @@ import * as z from 'zod';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import { type Call, json, longOperation, type Reply, readBody } from '../../../api/index.js';
 import { KeyedQueue } from '../../../base/io/operation-queue.js';
+import {
+  DEFAULT_SETTINGS,
+  nodeAccessSchema,
+  settingsSchema,
+} from '../../../model/backup/settings.js';
 import { describeBackups } from '../core/status.js';
-import { DEFAULT_SETTINGS, nodeAccessSchema, settingsSchema } from '../model/settings.js';
 import { Repository } from '../restic/repository.js';
 import { replicaRequest } from '../wire/requests.js';
 import { saveReplica } from './save-replica.js';

@@ -1,10 +1,10 @@
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import { errorMessage } from '../../../base/error.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
+import { type BackupSettings, parseLocation } from '../../../model/backup/settings.js';
+import { BACKUP_LEVEL } from '../../../model/backup/state.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { planReplicas } from '../core/replicas.js';
-import { type BackupSettings, parseLocation } from '../model/settings.js';
-import { BACKUP_LEVEL } from '../model/state.js';
 import { Repository } from '../restic/repository.js';
 import { probeResponse } from '../wire/requests.js';
 import { callNode } from './call-node.js';

@@ -1,7 +1,7 @@
 import { conflict } from '../../../api/index.js';
 import type { Manager } from '../../../control/index.js';
 import { ONLY_ROW } from '../../../control/store/index.js';
-import type { BackupRow } from '../model/state.js';
+import type { BackupRow } from '../../../model/backup/state.js';
 
 export const findBackups = ({ group }: Manager) => group.replica.state.row('backup', ONLY_ROW);
 

@@ -9,6 +9,7 @@ import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import { formatSpan } from '../../../base/duration.js';
 import { onAbort, withTimeLimit } from '../../../base/io/abort-with.js';
 import { readBounded } from '../../../base/io/read-bounded.js';
+import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.js';
 import { isHostImage } from '../../../model/host-image.js';
 import {
   describeAccess,
@@ -18,7 +19,6 @@ import {
   RESTIC_SCRIPT,
   WRONG_PASSWORD,
 } from '../core/restic-script.js';
-import { parseLocation, type RepositoryAccess } from '../model/settings.js';
 import { withScratch } from '../node/scratch.js';
 import { type Launch, obtainImage, runContainer } from './container.js';
 

@@ -3,6 +3,8 @@ import { existsSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { parseJson } from '../../../base/json.js';
+import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.js';
+import type { Success } from '../../../model/backup/state.js';
 import { SNAPSHOT_FILE_BYTES_MAX } from '../../../model/snapshot-file.js';
 import {
   type Backup,
@@ -12,8 +14,6 @@ import {
   parseSnapshots,
   type Snapshot,
 } from '../core/catalog.js';
-import { parseLocation, type RepositoryAccess } from '../model/settings.js';
-import type { Success } from '../model/state.js';
 import { withScratch } from '../node/scratch.js';
 import { MANIFEST_FILE, type Manifest, manifestSchema, STATE_FILE } from '../wire/manifest.js';
 import { probeResponse, type RunContext } from '../wire/requests.js';

@@ -1,9 +1,9 @@
 /** Requests from a manager to the node that runs restic. */
 import * as z from 'zod';
 import type { Parsed } from '../../../base/parsed.js';
+import { nodeAccessSchema, VERIFY_MODES } from '../../../model/backup/settings.js';
+import { METHODS } from '../../../model/backup/state.js';
 import { taskClaimsSchema } from '../../../model/data-schemas.js';
-import { nodeAccessSchema, VERIFY_MODES } from '../model/settings.js';
-import { METHODS } from '../model/state.js';
 import { replicaSchema } from './manifest.js';
 
 const runSchema = z.object({

@@ -7,8 +7,8 @@ import { unfinished, usage } from '../../../cli/error.js';
 import { createAgentClient, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { formatUtc } from '../../../model/cron.js';
+import { canonicalHost } from '../../../model/https/http-values.js';
 import type { AccountRotation, CertificateStatus } from '../core/certificate-status.js';
-import { canonicalHost } from '../model/http-values.js';
 import type { RouteStatus } from '../wire/route-status.js';
 import { addRoutesCommand } from './routes.js';
 

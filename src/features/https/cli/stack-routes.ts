@@ -7,24 +7,24 @@ import type { Stack, StackService } from '../../../cli/compose/convert.js';
 import { specError } from '../../../cli/error.js';
 import type { DeployStep, PlannedServices } from '../../../cli/stack/step.js';
 import { poll, type WaitOptions } from '../../../cli/stack/wait.js';
-import { ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import type { Labels } from '../../../model/swarm-model.js';
-import { readHtpasswd } from '../core/htpasswd.js';
-import { checkFor, readOwnCertificate } from '../manager/own-certificate.js';
 import {
   findPortConflict,
   findProxyPort,
   findSpecFault,
   type PortUser,
-} from '../model/http-checks.js';
+} from '../../../model/https/http-checks.js';
 import {
   findInStack,
   isManagedProxy,
   isProxy,
   listClaimedHosts,
   listLabelSecrets,
-} from '../model/http-routes.js';
+} from '../../../model/https/http-routes.js';
+import { ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
+import { NAMESPACE_LABEL } from '../../../model/service-model.js';
+import type { Labels } from '../../../model/swarm-model.js';
+import { readHtpasswd } from '../core/htpasswd.js';
+import { checkFor, readOwnCertificate } from '../manager/own-certificate.js';
 import { describeOpenRoutes, describeRoute, fetchRoutes, urlOf } from './routes.js';
 
 const labelsOf = (spec: Json) => (spec['Labels'] ?? {}) as Labels;

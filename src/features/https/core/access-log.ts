@@ -1,6 +1,6 @@
 /** This file makes Caddy send one datagram for each request, and reads it (ADR 65). */
 import { parseJson } from '../../../base/json.js';
-import type { HttpRoute } from '../model/http-routes.js';
+import type { HttpRoute } from '../../../model/https/http-routes.js';
 import type { ServedSite } from './served-sites.js';
 
 /**

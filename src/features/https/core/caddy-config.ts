@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { formatHostPort } from '../../../base/host-port.js';
-import { type HttpRoute, PROXY_PORTS } from '../model/http-routes.js';
+import { type HttpRoute, PROXY_PORTS } from '../../../model/https/http-routes.js';
 import { ACCESS_LOGGING, REFUSALS, SKIP_OLD_UPGRADES } from './access-log.js';
 import { formatRange, matchClient, matchRanges } from './address-patterns.js';
 import type { ServedSite } from './served-sites.js';

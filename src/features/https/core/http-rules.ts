@@ -1,5 +1,6 @@
 /** These rules evaluate whether host names are served. Only managers have their facts. */
 import { groupBy } from '../../../base/collections.js';
+import { isProxy, MANAGED_PROXY_NAME } from '../../../model/https/http-routes.js';
 import { readLabel } from '../../../model/labels.js';
 import type { Condition, DetectedProblem } from '../../../model/problem-codes.js';
 import { defineProblems } from '../../../model/problem-texts.js';
@@ -11,7 +12,6 @@ import {
 } from '../../../tools/health/problems/core/port-rules.js';
 import { exactly, type Rules, sinceAge } from '../../../tools/health/problems/core/rule.js';
 import { listNodes, listWords } from '../../../tools/health/problems/core/words.js';
-import { isProxy, MANAGED_PROXY_NAME } from '../model/http-routes.js';
 import type { RouteStatus } from '../wire/route-status.js';
 
 declare module '../../../tools/health/problems/core/facts.js' {

@@ -9,12 +9,6 @@ import {
 } from '../../../control/store/index.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { hasRuntime } from '../../../model/host-image.js';
-import { PROXY_LABELS, proxyLevelNeed } from '../../../model/label-levels.js';
-import { ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
-import { isTerminal, type ServiceObject, type ServiceSpec } from '../../../model/service-model.js';
-import { SwarmError } from '../../../model/swarm-error.js';
-import type { Labels, ServiceId } from '../../../model/swarm-model.js';
-import { listWords } from '../../../tools/health/problems/core/words.js';
 import {
   HTTP_LEVEL,
   isManagedProxy,
@@ -23,7 +17,13 @@ import {
   PROXY_PORTS,
   readRoutes,
   toRoutedServices,
-} from '../model/http-routes.js';
+} from '../../../model/https/http-routes.js';
+import { PROXY_LABELS, proxyLevelNeed } from '../../../model/label-levels.js';
+import { ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
+import { isTerminal, type ServiceObject, type ServiceSpec } from '../../../model/service-model.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { Labels, ServiceId } from '../../../model/swarm-model.js';
+import { listWords } from '../../../tools/health/problems/core/words.js';
 
 const DEFAULT_IMAGE = 'caddy:2.11';
 

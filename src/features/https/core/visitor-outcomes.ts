@@ -3,13 +3,13 @@
  * tell: an API answers 401, a site may only redirect, and one client may poll a broken path of a healthy site.
  */
 import { dropOldest } from '../../../base/collections.js';
+import type { HttpRoute } from '../../../model/https/http-routes.js';
 import {
   EXPECTED_MS,
   type FlowOutcome,
   OUTCOME_WINDOW_MS,
   StrayFilter,
 } from '../../../model/outcomes.js';
-import type { HttpRoute } from '../model/http-routes.js';
 import type { LoggedRequest } from './access-log.js';
 
 const REMEMBERED_MAX = 256;

@@ -5,6 +5,13 @@ import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import type { ManagerParts } from '../../../control/index.js';
 import { clusterLevel, ONLY_ROW, type StoreChange } from '../../../control/store/index.js';
 import { ACCESS_LEVEL } from '../../../model/access.js';
+import {
+  deriveSites,
+  HTTP_LEVEL,
+  type HttpSite,
+  listNamesToCertify,
+  toRoutedServices,
+} from '../../../model/https/http-routes.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import {
   describeOrdered,
@@ -20,13 +27,6 @@ import type {
   PendingDeactivation,
 } from '../core/certificate-status.js';
 import { listServiceTasks, listStoredProxies } from '../core/managed-proxy.js';
-import {
-  deriveSites,
-  HTTP_LEVEL,
-  type HttpSite,
-  listNamesToCertify,
-  toRoutedServices,
-} from '../model/http-routes.js';
 import { listOwnSites } from './own-certificates.js';
 
 /** For this time after the creation of the proxy, orders wait for all its tasks, because the issuer may ask any of them. */

@@ -3,11 +3,6 @@
 import { entryOf } from '../../../base/collections.js';
 import type { AssignedCertificate } from '../../../control/index.js';
 import type { ReadonlyState, SecretRow } from '../../../control/store/index.js';
-import { readLabel } from '../../../model/labels.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import { invalidRequest } from '../../../model/swarm-error.js';
-import type { Labels } from '../../../model/swarm-model.js';
-import { readHtpasswd } from '../core/htpasswd.js';
 import {
   accountsIdOf,
   deriveSites,
@@ -16,7 +11,12 @@ import {
   listClaimedHosts,
   readRoutes,
   toRoutedServices,
-} from '../model/http-routes.js';
+} from '../../../model/https/http-routes.js';
+import { readLabel } from '../../../model/labels.js';
+import { NAMESPACE_LABEL } from '../../../model/service-model.js';
+import { invalidRequest } from '../../../model/swarm-error.js';
+import type { Labels } from '../../../model/swarm-model.js';
+import { readHtpasswd } from '../core/htpasswd.js';
 import { checkFor, type OwnCertificate, readOwnCertificate } from './own-certificate.js';
 
 /** A host name has a certificate from secrets, or a fault that keeps it from being served. */

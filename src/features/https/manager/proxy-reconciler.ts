@@ -7,10 +7,10 @@ import {
   type StoreChange,
 } from '../../../control/store/index.js';
 import { isHostImage } from '../../../model/host-image.js';
+import { HTTP_LEVEL, isProxyTask } from '../../../model/https/http-routes.js';
 import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
 import type { ServiceId } from '../../../model/swarm-model.js';
 import { planProxy } from '../core/managed-proxy.js';
-import { HTTP_LEVEL, isProxyTask } from '../model/http-routes.js';
 
 /** Returns whether the change may give the leader work for the HTTP proxy at once. */
 function concernsProxy({ table, before, after }: StoreChange): boolean {

@@ -4,6 +4,7 @@ import { entryOf } from '../../../base/collections.js';
 import { Prng } from '../../../base/prng.js';
 import type { ManagerParts, OwnClock } from '../../../control/index.js';
 import { clusterLevel } from '../../../control/store/index.js';
+import { isProxy } from '../../../model/https/http-routes.js';
 import { usesHeuristics } from '../../../model/readiness.js';
 import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
@@ -23,7 +24,6 @@ import {
   planReplay,
   supportsTrial,
 } from '../core/version-tasks.js';
-import { isProxy } from '../model/http-routes.js';
 import {
   type ErrorCounts,
   INTERVAL_MS,

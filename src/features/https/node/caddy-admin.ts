@@ -2,7 +2,7 @@ import { closeSync, constants, lstatSync, openSync } from 'node:fs';
 import { fetchText } from '../../../base/io/fetch-text.js';
 import { parseJson } from '../../../base/json.js';
 import { listeningPorts, preferNewerListener } from '../../../dataplane/io/index.js';
-import { PROXY_PORTS } from '../model/http-routes.js';
+import { PROXY_PORTS } from '../../../model/https/http-routes.js';
 
 /** asm-generic/fcntl.h has this value. */
 const O_PATH = 0o10000000;

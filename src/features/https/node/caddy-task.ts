@@ -3,6 +3,7 @@ import type { Attachments } from '../../../agent/network/attachments.js';
 import { errorMessage } from '../../../base/error.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Assignments } from '../../../control/index.js';
+import { isProxyTask, PROXY_PORTS, taskIdOfRouteKey } from '../../../model/https/http-routes.js';
 import { compareTaskStates, type TaskObject } from '../../../model/service-model.js';
 import {
   buildCaddyConfig,
@@ -11,7 +12,6 @@ import {
   type NewerSetting,
 } from '../core/caddy-config.js';
 import { digestSites, listServedSites } from '../core/served-sites.js';
-import { isProxyTask, PROXY_PORTS, taskIdOfRouteKey } from '../model/http-routes.js';
 import { type LoadResult, loadCaddyConfig, prepareReload } from './caddy-admin.js';
 import { type ProxyFiles, RUN_FOLDER } from './proxy-files.js';
 

@@ -1,6 +1,13 @@
 import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
 import { entryOf } from '../../../base/collections.js';
 import { newId } from '../../../base/io/ids.js';
+import {
+  type HttpRoute,
+  isProxy,
+  listRoutedPorts,
+  readRoutes,
+  toRoutedServices,
+} from '../../../model/https/http-routes.js';
 import { proxyLevelNeed } from '../../../model/label-levels.js';
 import type { ServiceId } from '../../../model/swarm-model.js';
 import { LISTED_MAX, type NodeReport } from '../../../tools/health/problems/index.js';
@@ -10,15 +17,8 @@ import { formatRange } from '../core/address-patterns.js';
 import { createHttpProblem, type HttpFacts, type RouteFacts } from '../core/http-rules.js';
 import { listOldProxyNodes, planProxy } from '../core/managed-proxy.js';
 import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.js';
-import { listOwnSites, listProxyCertificates, readAccounts } from '../manager/own-certificates.js';
 import { HttpsManager } from '../manager.js';
-import {
-  type HttpRoute,
-  isProxy,
-  listRoutedPorts,
-  readRoutes,
-  toRoutedServices,
-} from '../model/http-routes.js';
+import { listOwnSites, listProxyCertificates, readAccounts } from '../manager/own-certificates.js';
 import type { NodeProxies } from './node-proxies.js';
 
 const routedTasks = new WeakMap<NodeProxies, ListenWatch>();

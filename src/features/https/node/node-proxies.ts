@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '../../../base/error.js';
+import { isProxyTask } from '../../../model/https/http-routes.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
 import type { RuntimeTask, TaskNetworks } from '../../../runtime/index.js';
-import { isProxyTask } from '../model/http-routes.js';
 import {
   type CaddyStatus,
   CaddyTask,

@@ -12,6 +12,7 @@ import {
   openTcpClientInNetns,
   openUdpInNetns,
 } from '../../../dataplane/io/index.js';
+import { type HttpRoute, isProxyTask } from '../../../model/https/http-routes.js';
 import { readLabel } from '../../../model/labels.js';
 import { OutcomeTable } from '../../../model/outcomes.js';
 import { usesHeuristics } from '../../../model/readiness.js';
@@ -29,7 +30,6 @@ import {
 import { RequestCounter } from '../core/request-counter.js';
 import { listServedSites, type ServedSite } from '../core/served-sites.js';
 import { VisitorOutcomes } from '../core/visitor-outcomes.js';
-import { type HttpRoute, isProxyTask } from '../model/http-routes.js';
 import type { ErrorCounts, WatchedUpdate } from '../wire/error-counts.js';
 import type { ReplayFailures, ReplayRequest } from '../wire/replay.js';
 import { replayRequests } from './replay.js';

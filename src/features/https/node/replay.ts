@@ -1,9 +1,9 @@
 /** Replays failed requests from the proxy's namespace, so tasks and network policy see the usual client (ADR 65). */
 import { askTask } from '../../../agent/readiness/ask-task.js';
 import { openTcpClientInNetns } from '../../../dataplane/io/index.js';
+import type { HttpRoute } from '../../../model/https/http-routes.js';
 import { passesProbe } from '../../../runtime/index.js';
 import type { LoggedRequest } from '../core/access-log.js';
-import type { HttpRoute } from '../model/http-routes.js';
 import type { ReplayFailures, ReplayRequest, ReplayTarget } from '../wire/replay.js';
 
 const TIMEOUT_MS = 5_000;

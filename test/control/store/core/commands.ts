@@ -1,6 +1,6 @@
 import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
-import { DEFAULT_SETTINGS } from '../../../../src/features/backup/model/settings.js';
 import type { Credential } from '../../../../src/model/access.js';
+import { DEFAULT_SETTINGS } from '../../../../src/model/backup/settings.js';
 import type { DeployLockRef, DeployLockRequest } from '../../../../src/model/releases.js';
 import {
   NAMESPACE_LABEL,

@@ -11,7 +11,7 @@ import {
   planProxy,
 } from '../../../../src/features/https/core/managed-proxy.js';
 import { ProxyReconciler } from '../../../../src/features/https/manager/proxy-reconciler.js';
-import { taskIdOfRouteKey } from '../../../../src/features/https/model/http-routes.js';
+import { taskIdOfRouteKey } from '../../../../src/model/https/http-routes.js';
 import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.js';
 import type { SecretId } from '../../../../src/model/swarm-model.js';
 import { Bench, networkId, node, nodeId } from '../../support.js';

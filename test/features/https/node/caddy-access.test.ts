@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { buildCaddyConfig } from '../../../../src/features/https/core/caddy-config.js';
 import { listServedSites } from '../../../../src/features/https/core/served-sites.js';
-import type { RoutedService } from '../../../../src/features/https/model/http-routes.js';
+import type { RoutedService } from '../../../../src/model/https/http-routes.js';
 import type { NetworkId, ServiceId } from '../../../../src/model/swarm-model.js';
 import { ACCOUNT, appArgv, curl, grpcArgv } from '../../../e2e/support/https.js';
 import { scratch } from '../../../e2e/support/lab.js';

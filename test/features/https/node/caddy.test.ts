@@ -6,8 +6,8 @@ import {
   buildCaddyConfig,
 } from '../../../../src/features/https/core/caddy-config.js';
 import { listServedSites } from '../../../../src/features/https/core/served-sites.js';
-import type { RoutedService } from '../../../../src/features/https/model/http-routes.js';
 import { loadCaddyConfig, prepareReload } from '../../../../src/features/https/node/caddy-admin.js';
+import type { RoutedService } from '../../../../src/model/https/http-routes.js';
 import type { NetworkId, ServiceId } from '../../../../src/model/swarm-model.js';
 import { appArgv, curl } from '../../../e2e/support/https.js';
 import { scratch } from '../../../e2e/support/lab.js';

@@ -2,13 +2,13 @@
 import { randomBytes } from 'node:crypto';
 import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
 import type { Manager } from '../../../../control/index.js';
+import { BACKUP_LEVEL } from '../../../../model/backup/state.js';
 import { levelOf } from '../../../../model/feature-level.js';
 import { hasRuntime } from '../../../../model/host-image.js';
 import { readLabel } from '../../../../model/labels.js';
 import { chooseVolumeRuntime, isVolumeName, listDataMounts } from '../../../../model/pins.js';
 import type { ServiceSpec } from '../../../../model/service-model.js';
 import type { NodeObject } from '../../../../model/swarm-model.js';
-import { BACKUP_LEVEL } from '../../model/state.js';
 import { requireBackups } from '../../node/state.js';
 import { deriveNodeAccess } from '../../restic/keys.js';
 import { Repository } from '../../restic/repository.js';

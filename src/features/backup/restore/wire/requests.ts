@@ -1,8 +1,8 @@
 import * as z from 'zod';
 import type { Parsed } from '../../../../base/parsed.js';
+import { accessSchema, nodeAccessSchema } from '../../../../model/backup/settings.js';
 import { VOLUME_RUNTIMES } from '../../../../model/data-values.js';
 import { isVolumeName } from '../../../../model/pins.js';
-import { accessSchema, nodeAccessSchema } from '../../model/settings.js';
 import { replicaSchema } from '../../wire/manifest.js';
 
 const reference = z.string().min(1).max(128);

@@ -1,5 +1,5 @@
 /** The store's alert row and its transitions. Managers replay them, so their results must not change. */
-import type { ProblemObjectKind } from '../../../model/problem-codes.js';
+import type { ProblemObjectKind } from '../problem-codes.js';
 import type { AlertSettings, AlertSeverity, Channel } from './settings.js';
 
 export const ALERT_LEVEL = 10;

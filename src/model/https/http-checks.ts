@@ -1,9 +1,9 @@
 /** The store and `shoal stack deploy` share these rules. Those of a released level must not change. */
 
-import { ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
-import { findRouteNetwork } from '../../../model/route-networks.js';
-import { listNetworks, type ServiceSpec } from '../../../model/service-model.js';
-import type { Labels } from '../../../model/swarm-model.js';
+import { ROUTE_LEVEL, readLabel } from '../labels.js';
+import { findRouteNetwork } from '../route-networks.js';
+import { listNetworks, type ServiceSpec } from '../service-model.js';
+import type { Labels } from '../swarm-model.js';
 import { isProxy, isWildcard, listClaimedHosts, mapRedirects, PROXY_PORTS } from './http-routes.js';
 
 /** Returns why the names of a service cannot be served, whatever other services there are. */

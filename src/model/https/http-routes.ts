@@ -1,17 +1,17 @@
 /** This file defines what the labels `shoal.http.*` mean. Managers and nodes derive the same routes from it. */
-import type { AddressRange } from '../../../base/address-ranges.js';
-import { compareText } from '../../../base/collections.js';
-import { LABELS, readLabel } from '../../../model/labels.js';
-import { readHttpPorts, withTaskPorts } from '../../../model/readiness.js';
-import { findRouteNetwork } from '../../../model/route-networks.js';
+import type { AddressRange } from '../../base/address-ranges.js';
+import { compareText } from '../../base/collections.js';
+import { LABELS, readLabel } from '../labels.js';
+import { readHttpPorts, withTaskPorts } from '../readiness.js';
+import { findRouteNetwork } from '../route-networks.js';
 import {
   listNetworks,
   NAMESPACE_LABEL,
   type ServiceEntry,
   type ServiceObject,
   type TaskObject,
-} from '../../../model/service-model.js';
-import type { Labels, NetworkId, ServiceId } from '../../../model/swarm-model.js';
+} from '../service-model.js';
+import type { Labels, NetworkId, ServiceId } from '../swarm-model.js';
 import type { CertificateSource, TaskProtocol } from './http-values.js';
 
 export const HTTP_LEVEL = LABELS['shoal.http.host'].level;
