@@ -84,6 +84,9 @@ function copySources(target) {
     'ARCHITECTURE.md',
     'CHANGELOG.md',
     'bench/README.md',
+    ...['dataplane', 'gossip', 'control', 'runtime', 'api'].map(
+      (plane) => `src/${plane}/README.md`,
+    ),
     ...pages,
   ]) {
     const text = read(page);

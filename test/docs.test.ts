@@ -12,7 +12,11 @@ const homes = ['src/features', 'src/tools'].flatMap((parent) =>
     .filter((entry) => entry.isDirectory())
     .map(({ name }) => join(parent, name)),
 );
+const planes = ['dataplane', 'gossip', 'control', 'runtime', 'api'].map((name) =>
+  join('src', name),
+);
 const pages = ['.', 'bench', 'docs', 'docs/adr', 'docs/internals', 'docs/reference', ...homes]
+  .concat(planes)
   .flatMap((folder) => readdirSync(join(root, folder)).map((name) => join(folder, name)))
   .filter((path) => path.endsWith('.md'))
   .map((path) => {
