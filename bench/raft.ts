@@ -1,4 +1,4 @@
-import { mkdirSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -10,14 +10,17 @@ import {
   numberOf,
   progress,
   readOptions,
+  refuse,
 } from '../test/support/command-line.js';
 import { requireTools } from '../test/support/require-tools.js';
 import type { Cluster, Load } from './raft/cluster.js';
 import { fillMegabytes } from './raft/cluster.js';
 import { measureDisk } from './raft/disk.js';
 import { compileEtcdLoad, ETCD_TOOLS, EtcdCluster } from './raft/etcd.js';
+import { workerPath } from './raft/processes.js';
 import { ShoalCluster } from './raft/shoal.js';
 import { type StoreFigures, StoreSwarm } from './raft/store.js';
+import { type Build, readBuild } from './support/other-build.js';
 import {
   describe,
   formatFigure,
@@ -25,11 +28,18 @@ import {
   formatRatio,
   machineInfo,
   ownVersions,
+  printRatios,
   printTable,
   versionOf,
   writeReport,
 } from './support/report.js';
-import { type Figure, figureOf, ratioOf } from './support/statistics.js';
+import {
+  type Figure,
+  figureOf,
+  type PairedRatios,
+  pairRatio,
+  ratioOf,
+} from './support/statistics.js';
 
 const HELP = `shoal bench raft: the managers' replicated log compared with etcd, in one run and on one disk
 
@@ -40,12 +50,13 @@ Unless --only shoal is given, needs etcd-server, golang-go and golang-etcd-serve
   --json FILE       write all results as JSON, with ratios of Shoal to etcd
   --html FILE       write a page with plots
   --svg FILE        write a plot
-  --rounds N        rounds of writes, in turn (default 3); results are medians
+  --rounds N        interleaved rounds of writes (default 6, the minimum for confidence intervals)
   --seconds N       duration of each load (default 3)
   --clients LIST    numbers of clients (default: 1,16,64,256)
   --kills N         kills of each leader (default 5)
   --parts LIST      writes,failover,install,store (default: all)
   --only NAME       etcd or shoal
+  --other DIR       also measure the built checkout in DIR, as other-shoal (all parts except store)
   --dir DIR         data folder, on the disk to measure (default: the system's temporary folder)
   --prof DIR        write a CPU profile of each of Shoal's processes to this folder
 `;
@@ -54,6 +65,11 @@ const PARTS = ['writes', 'failover', 'install', 'store'] as const;
 
 const NAMES = ['etcd', 'shoal'] as const;
 type Name = Cluster['name'];
+const COMPARISONS = [
+  ['shoal', 'etcd'],
+  ['shoal', 'other-shoal'],
+  ['other-shoal', 'etcd'],
+] as const;
 
 const DISK_SECONDS = 1;
 const SETTLE_MS = 1_000;
@@ -67,13 +83,24 @@ const KILL_POLL_MS = 250;
 const RECOVERED_WRITES_MIN = 20;
 
 type Samples = Record<string, number[]>;
+type Figures = Record<Name, Record<string, Figure>>;
+
+function readOtherBuild(dir: string): Build {
+  const build = readBuild('other', dir);
+  const member = workerPath('kv-member', build);
+  if (!existsSync(member))
+    refuse(
+      `--other: ${member} is missing: run 'npm run bench -- raft --help' in that checkout to build it`,
+    );
+  return build;
+}
 
 function readFlags() {
   const values = readOptions(HELP, {
     json: { type: 'string' },
     html: { type: 'string' },
     svg: { type: 'string' },
-    rounds: { type: 'string', default: '3' },
+    rounds: { type: 'string', default: '6' },
     seconds: { type: 'string', default: '3' },
     clients: { type: 'string', default: '1,16,64,256' },
     kills: { type: 'string', default: '5' },
@@ -81,7 +108,11 @@ function readFlags() {
     only: { type: 'string', default: NAMES.join(',') },
     dir: { type: 'string', default: tmpdir() },
     prof: { type: 'string' },
+    other: { type: 'string' },
   });
+  const other = values.other === undefined ? undefined : readOtherBuild(values.other);
+  const names: Name[] = [...namesOf('only', values.only, NAMES)];
+  if (other !== undefined) names.push('other-shoal');
   return {
     json: values.json,
     html: values.html,
@@ -91,7 +122,8 @@ function readFlags() {
     clients: values.clients.split(',').map((one) => countOf('clients', one)),
     kills: countOf('kills', values.kills),
     parts: namesOf('parts', values.parts, PARTS),
-    names: namesOf('only', values.only, NAMES),
+    names,
+    other,
     dir: values.dir,
     prof: values.prof,
   };
@@ -105,7 +137,7 @@ class Run {
   readonly #etcdLoad: string;
   readonly #dir: string;
   readonly #signal: AbortSignal;
-  readonly #samples: Record<Name, Samples> = { etcd: {}, shoal: {} };
+  readonly #samples: Record<Name, Samples> = { etcd: {}, shoal: {}, 'other-shoal': {} };
 
   constructor(options: Options, etcdLoad: string, dir: string, signal: AbortSignal) {
     this.#options = options;
@@ -114,7 +146,7 @@ class Run {
     this.#signal = signal;
   }
 
-  figures(): Record<Name, Record<string, Figure>> {
+  figures(): Figures {
     const of = (samples: Samples) =>
       Object.fromEntries(
         Object.entries(samples).flatMap(([metric, values]) => {
@@ -122,16 +154,17 @@ class Run {
           return figure === undefined ? [] : [[metric, figure]];
         }),
       ) as Record<string, Figure>;
-    return { etcd: of(this.#samples.etcd), shoal: of(this.#samples.shoal) };
+    const { etcd, shoal, 'other-shoal': other } = this.#samples;
+    return { etcd: of(etcd), shoal: of(shoal), 'other-shoal': of(other) };
   }
 
   async writes(): Promise<void> {
     const { rounds, clients, seconds } = this.#options;
     await this.#withAll('writes', async (all) => {
       for (let round = 0; round < rounds; round++)
-        // Measure them in turn, so that a slow minute of the machine affects both.
+        // Interleave the clusters and alternate their order, so that drift in the machine's speed favours none.
         for (const count of clients)
-          for (const cluster of all) {
+          for (const cluster of round % 2 === 0 ? all : all.toReversed()) {
             if (this.#signal.aborted) return;
             progress(`round ${round + 1} of ${rounds}, ${count} clients, ${cluster.name}`);
             const cpuMs = cluster.cpuMs();
@@ -193,6 +226,7 @@ class Run {
   async #open(name: Name, forInstall = false): Promise<Cluster> {
     const dir = join(this.#dir, name);
     if (name === 'shoal') return ShoalCluster.open(dir, profiling(this.#options.prof));
+    if (name === 'other-shoal') return ShoalCluster.open(dir, [], this.#options.other);
     return forInstall
       ? EtcdCluster.openForInstall(this.#etcdLoad, dir)
       : EtcdCluster.open(this.#etcdLoad, dir);
@@ -276,7 +310,7 @@ const UNITS: Readonly<Record<string, string>> = {
 const unitOf = (metric: string) => UNITS[metric.replace(/(at)?\d+$/, '')] ?? '';
 
 /** Ratios of Shoal's medians to etcd's. */
-function ratiosOf({ etcd, shoal }: Record<Name, Record<string, Figure>>): Record<string, number> {
+function ratiosOf({ etcd, shoal }: Figures): Record<string, number> {
   const ratios: Record<string, number> = {};
   const add = (name: string, ratio: number | undefined) => {
     if (ratio !== undefined) ratios[name] = ratio;
@@ -290,6 +324,20 @@ function ratiosOf({ etcd, shoal }: Record<Name, Record<string, Figure>>): Record
     } else add(metric, ratioOf(ours, theirs));
   }
   return ratios;
+}
+
+/** Per-round ratios of the write metrics with their confidence intervals, keyed like `shoal / etcd`. */
+function intervalsOf(figures: Figures, clients: readonly number[]): Record<string, PairedRatios> {
+  const metrics = clients.flatMap((count) => [`writes${count}`, `p50at${count}`, `p99at${count}`]);
+  const intervals: Record<string, PairedRatios> = {};
+  for (const [ours, theirs] of COMPARISONS) {
+    const ratios = metrics.flatMap((metric) => {
+      const ratio = pairRatio(figures[ours][metric], figures[theirs][metric]);
+      return ratio === undefined ? [] : [[metric, ratio] as const];
+    });
+    if (ratios.length > 0) intervals[`${ours} / ${theirs}`] = Object.fromEntries(ratios);
+  }
+  return intervals;
 }
 
 async function main(): Promise<number> {
@@ -322,19 +370,21 @@ async function main(): Promise<number> {
         : {};
     const figures = run.figures();
     const ratios = ratiosOf(figures);
+    const intervals = intervalsOf(figures, options.clients);
+    const columns = [...new Set([...NAMES, ...options.names])];
     const metrics = [...new Set([...Object.keys(figures.etcd), ...Object.keys(figures.shoal)])];
     printTable([
-      ['median (min–max)', 'etcd', 'shoal', 'against etcd'],
+      ['median (min–max)', ...columns, 'against etcd'],
       ...metrics.map((metric) => [
         `${metric} [${unitOf(metric)}]`,
-        formatFigure(figures.etcd[metric]),
-        formatFigure(figures.shoal[metric]),
+        ...columns.map((name) => formatFigure(figures[name][metric])),
         formatRatio(
           ratios[metric === 'failover' ? 'failoverMedian' : metric],
           unitOf(metric).endsWith('/s') ? 'higher' : 'lower',
         ),
       ]),
     ]);
+    printRatios(intervals);
     if (Object.keys(store).length > 0) {
       process.stdout.write(
         '\nstore of a swarm with three managers, label changes of nodes per second\n',
@@ -361,14 +411,15 @@ async function main(): Promise<number> {
       seconds,
       clients,
       units: Object.fromEntries(metrics.map((metric) => [metric, unitOf(metric)])),
-      figures,
+      figures: Object.fromEntries(columns.map((name) => [name, figures[name]])),
       ratios,
+      intervals,
       store,
     };
     const panels = metrics.map((metric) => ({
       title: metric,
       unit: unitOf(metric),
-      bars: NAMES.map((name) => ({ name, figure: figures[name][metric] })),
+      bars: columns.map((name) => ({ name, figure: figures[name][metric] })),
     }));
     writeReport(options, report, `Raft on ${describe(machine, { commit })}`, panels);
     return signal.aborted ? 130 : 0;

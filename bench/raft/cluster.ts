@@ -23,7 +23,7 @@ export interface Install {
 
 /** Three members, each in its own process, and clients in another one. */
 export interface Cluster {
-  readonly name: 'etcd' | 'shoal';
+  readonly name: 'etcd' | 'shoal' | 'other-shoal';
   write(clients: number, seconds: number): Promise<Load>;
   /** CPU time of the members since their start. */
   cpuMs(): number;

@@ -1,8 +1,10 @@
 import { type ChildProcess, execFile, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import type { Build } from '../support/other-build.js';
 
 const run = promisify(execFile);
 
@@ -31,6 +33,13 @@ export async function endOf(child: ChildProcess): Promise<void> {
   if (child.exitCode === null && child.signalCode === null) await once(child, 'exit');
 }
 
+/** Path of one of this benchmark's programs, in `build` or else in the running build. */
+export function workerPath(name: string, build?: Build): string {
+  return build === undefined
+    ? fileURLToPath(new URL(`./${name}.js`, import.meta.url))
+    : join(build.dir, 'dist/bench/raft', `${name}.js`);
+}
+
 type Message = { readonly kind: string };
 type Response = { readonly call: number; readonly result?: unknown; readonly error?: string };
 
@@ -40,9 +49,8 @@ export class Worker<Request extends Message> {
   readonly #pending = new Map<number, (response: Response) => void>();
   #lastCall = 0;
 
-  constructor(name: string, execArgv: readonly string[] = []) {
-    const path = fileURLToPath(new URL(`./${name}.js`, import.meta.url));
-    this.child = fork(path, { execArgv: [...execArgv] });
+  constructor(name: string, execArgv: readonly string[] = [], build?: Build) {
+    this.child = fork(workerPath(name, build), { execArgv: [...execArgv] });
     this.child.on('message', (response: Response) => {
       this.#pending.get(response.call)?.(response);
       this.#pending.delete(response.call);

@@ -12,6 +12,7 @@ import {
 } from '../../src/control/identity/index.js';
 import type { ClusterId, NodeId } from '../../src/model/swarm-model.js';
 import { cpuMsOf, rssBytesOf } from '../../test/support/proc.js';
+import type { Build } from '../support/other-build.js';
 import {
   type Cluster,
   fillMegabytes,
@@ -38,23 +39,33 @@ interface Member {
 
 /** The replicated logs of three managers, with disk encryption and mutual TLS, and a key-value store on top. */
 export class ShoalCluster implements Cluster {
-  readonly name = 'shoal';
+  readonly name: Cluster['name'];
+  readonly #other: Build | undefined;
   readonly #dir: string;
   readonly #issue: Issue;
   readonly #execArgv: readonly string[];
   readonly #members: Member[] = [];
   #client: Worker<ClientRequest> | undefined;
 
-  private constructor(dir: string, issue: Issue, execArgv: readonly string[]) {
+  private constructor(dir: string, issue: Issue, execArgv: readonly string[], other?: Build) {
+    this.name = other === undefined ? 'shoal' : 'other-shoal';
+    this.#other = other;
     this.#dir = dir;
     this.#issue = issue;
     this.#execArgv = execArgv;
   }
 
-  /** @param execArgv Node options of the members' and clients' processes. */
-  static async open(dir: string, execArgv: readonly string[] = []): Promise<ShoalCluster> {
+  /**
+   * @param execArgv Node options of the members' and clients' processes.
+   * @param other Runs the members and clients from this build.
+   */
+  static async open(
+    dir: string,
+    execArgv: readonly string[] = [],
+    other?: Build,
+  ): Promise<ShoalCluster> {
     mkdirSync(dir, { recursive: true });
-    const cluster = new ShoalCluster(dir, await newAuthority(), execArgv);
+    const cluster = new ShoalCluster(dir, await newAuthority(), execArgv, other);
     try {
       const founders: MemberInfo[] = [];
       for (const id of [1, 2, 3]) founders.push(await cluster.#newMember(id));
@@ -146,7 +157,7 @@ export class ShoalCluster implements Cluster {
   }
 
   #startMember(): Worker<MemberRequest> {
-    return new Worker('kv-member', this.#execArgv);
+    return new Worker('kv-member', this.#execArgv, this.#other);
   }
 
   #opening(self: MemberInfo, founders: readonly MemberInfo[]): MemberRequest {
@@ -159,7 +170,7 @@ export class ShoalCluster implements Cluster {
   }
 
   async #openClient(): Promise<void> {
-    this.#client = new Worker('kv-client', this.#execArgv);
+    this.#client = new Worker('kv-client', this.#execArgv, this.#other);
     const self = { id: 0, address: '', port: 0, ...(await this.#issue()) };
     await this.#call({ kind: 'open', self, members: this.#members.map(({ info }) => info) });
   }
