@@ -1,23 +1,42 @@
-// Opens flows, for first packets from the other programs, the data process and the host's firewall.
+// The eBPF load balancer's slow path: creates the NAT entry for the first packet of a flow to a virtual IP (VIP) or
+// published port. Later packets only need the lookups in flows.h.
+//
+// `open_flow` finds the service, picks a backend, finds a free source port, stores the flow, and reinjects the packet,
+// which then follows the new entry. Round robin is done here. Other algorithms and retries go to the data process
+// (userspace), which sends the packet back with a backend. If that process is down, round robin applies.
+//
+// Other programs get here by redirecting to a TAP device. Tail calls would not survive a restart, because the kernel
+// clears a program array when userspace closes it (ADR 32).
+//
+// Invariants:
+// - An external client's flow is opened only after the host's firewall has accepted its first packet (ADR 43).
+// - A source port is chosen only if no open flow has the same post-NAT addresses and ports.
+// - A flow with no usable backend or port falls back to userspace.
 #include "deliver.h"
 
-/** Linux chooses client ports from here upwards. */
+/** Start of Linux's default ephemeral port range. Translated source ports stay below it to avoid collisions. */
 #define EPHEMERAL_MIN 32768
 #define MOVED_MIN 1024
 #define PORT_ATTEMPTS 4
 
-/** A port that the client is unlikely to use for the backend directly; `claim_ports` covers the case that it does. */
+/**
+ * Maps a number to a source port below the ephemeral range, where it is unlikely to collide with the client's direct
+ * connections to the backend. `claim_ports` in send.c resolves any collision.
+ */
 INLINE __be16 moved_port(__u32 number) {
   return be16(MOVED_MIN + number % (EPHEMERAL_MIN - MOVED_MIN));
 }
 
-/** The frame continues as if the attachment had sent it. */
+/** Reinjects the frame at the endpoint's veth, so that it is processed as if the endpoint had just sent it. */
 INLINE int resend(Skb skb, const struct port* port, struct mac destination) {
   set_macs(skb, destination, port->mac);
   return bpf_redirect(port->veth, BPF_F_INGRESS);
 }
 
-/** Leaves a flow to the proxy, or one to a VIP to the packet thread, which refuses and counts it. */
+/**
+ * Hands a flow to userspace: an external client's to the proxy, and a VIP flow to the thread that rejects and counts
+ * it.
+ */
 INLINE int decline(Skb skb, const struct port* port, const struct flow_key* key,
                    struct flow* flow) {
   if (!flow->ingress_ifindex) {
@@ -37,7 +56,7 @@ INLINE __u32 next_round_robin(const struct flow* flow, struct service* service) 
   key.item %= service->slot_count;
   __u32* backend = bpf_map_lookup_elem(&backend_slots, &key);
   if (backend) return *backend;
-  // The data process has just shortened the list.
+  // We raced with userspace shrinking the backend list, so fall back to its first entry.
   key.item = 0;
   backend = bpf_map_lookup_elem(&backend_slots, &key);
   return backend ? *backend : 0;
@@ -55,20 +74,23 @@ INLINE bool locate_backend(__u32 vni, const struct flow_key* key, struct flow* f
   if (!mac) return false;
   flow->mac = *mac;
   if (is_same_address(&flow->server, &key->client)) {
-    // A task that calls itself sees the VIP as its client.
+    // Hairpin: the task was chosen as its own backend. Reflect the packets, so that it sees the VIP as the client.
     flow->server = key->server;
     flow->mac = VIP_MAC;
   }
   return true;
 }
 
-/** `from_outside` has checked the client's own port. */
+/**
+ * Whether the userspace proxy could bind the flow's source port, which it needs for an external client's oversized UDP
+ * datagrams. Only a translated port is tested: `from_outside` has checked the original one.
+ */
 INLINE bool suits_proxy(Skb skb, const struct flow_key* key, const struct flow* flow) {
   return !flow->ingress_ifindex || key->protocol != IPPROTO_UDP ||
          flow->client_port == key->client_port || !is_port_held(skb, key, flow->client_port);
 }
 
-/** Moves the client's port until no other flow has the same replies, and the proxy can send large datagrams from it. */
+/** Finds a source port that collides with no other flow to the backend: the current one, or else a few random ones. */
 INLINE bool find_port(Skb skb, const struct flow_key* key, struct flow* flow) {
   struct flow_key back = *key;
   struct reply side = backend_of(flow);
@@ -87,7 +109,8 @@ INLINE bool find_port(Skb skb, const struct flow_key* key, struct flow* flow) {
 INLINE void keep_first_frame(Skb skb, __u32 id) {
   __u32* slot = lookup(&firsts, id % FIRST_FRAMES);
   __u64 last = skb->len - 1;
-  // The verifier must see the bound on the register that is passed.
+  // Compiler barrier: keeps the bounds check on the register that is passed to the helper, as the BPF verifier
+  // requires.
   asm volatile("" : "+r"(last));
   if (slot && last < FIRST_FRAME_BYTES && !bpf_skb_load_bytes(skb, 0, slot, last + 1)) *slot = id;
 }
@@ -101,7 +124,7 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
   struct flow* old = FIND(flows, key);
   if (old && (action <= DO_OPEN || action == DO_DIRECT) && is_usable(&segment, old))
     return resend(skb, port, VIP_MAC);
-  // Only `from_outside` begins the flows of published ports.
+  // A flow to a published port must already have a pending entry, which `from_outside` creates on arrival.
   if (!old && (port->flags & IS_INGRESS)) return drop(DROP_VIP_NO_FLOW);
 
   struct flow flow = {.opened = now(), .backend = backend, .client_port = key->client_port};
@@ -122,13 +145,14 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
     flow.number = id->number;
     service = bpf_map_lookup_elem(&services, id);
   }
-  // The packet thread refuses and counts it.
+  // If network policy denies the flow, treat the service as missing. Userspace then rejects and counts the flow.
   if (service && !flow.ingress_ifindex && is_denied_at_vip(port, key)) service = 0;
   if (service && action == DO_BALANCE && !flow.backend &&
       (service->needs_upcall || flow.attempts) && has_data_process())
     return to_balancer(skb, port->veth, ASK_BACKEND);
   if (old) flow_retire(key, old);
-  // Without a data process, only the proxy can try further backends and ports at once.
+  // An external TCP retry gets here only if userspace could not be asked for a backend. Leave it to the proxy, which
+  // can try several backends without waiting for further SYNs.
   bool needs_retries =
       action == DO_BALANCE && flow.ingress_ifindex && flow.attempts && !is_udp(&segment);
   if ((!service && !is_direct) || needs_retries) return decline(skb, port, key, &flow);
@@ -143,7 +167,7 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
   flow.id = (__sync_fetch_and_add(&state->last_id, 1) & 0x3fffffff) + 1;
   flow.state = FLOW_OPENING;
   flow_store(&new_flows, &new_replies, key, &flow);
-  // Without its entry the frame would come back for ever.
+  // Drop if the insert failed: without a flow entry, the reinjected frame would loop back here forever.
   if (!bpf_map_lookup_elem(&new_flows, key)) return drop(DROP_FLOW_TABLE_FULL);
   if (is_vip_mac(&flow.mac) && (is_udp(&segment) || !is_probe_sequence(segment.header.sequence)))
     count_hairpin(port, key);
@@ -152,7 +176,7 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
   return resend(skb, port, VIP_MAC);
 }
 
-/** At the balancer's TAP. Each frame starts with a `struct upcall_header`. */
+/** Entry point on the load balancer's TAP device. A `struct upcall_header` in place of the MACs says what to do. */
 PROGRAM(from_balancer)(Skb skb) {
   struct upcall_header header;
   if (!LOAD(skb, 0, &header)) return drop(DROP_FRAME_TRUNCATED);
@@ -161,14 +185,17 @@ PROGRAM(from_balancer)(Skb skb) {
   if (header.action == DO_SEND) return resend(skb, port, header.argument);
   __u32 number = be16(header.argument.words[1]) << 16 | be16(header.argument.words[2]);
   if (header.action != DO_ANSWER)
-    // Only the data process writes an argument.
+    // Only DO_OPEN and DO_REOPEN, which userspace sends, carry a backend id. Otherwise the field is a leftover MAC.
     return open_flow(skb, port, header.action,
                      header.action == DO_OPEN || header.action == DO_REOPEN ? number : 0);
   set_macs(skb, port->mac, VIP_MAC);
   return number ? to_external_dev(skb, port->veth, number) : deliver(skb, port->veth, port->flags);
 }
 
-/** At the egress of the loopback device: takes the first packets of outside clients that the firewall has accepted. */
+/**
+ * Entry point at loopback egress. nftables copies an external client's first packet here once the host's firewall has
+ * accepted it, and this program opens its flow.
+ */
 PROGRAM(from_firewall)(Skb skb) {
   if (skb->priority != FIREWALL_ACCEPTED) return TC_ACT_UNSPEC;
   struct flow_setup* setup = lookup(&flow_setup, 0);

@@ -1,7 +1,18 @@
-// The flow tables, and the state of each flow as its packets show it.
+// Connection tracking for the eBPF load balancer. Packets redirected at the tc hook bypass the kernel's conntrack, so
+// this file keeps the NAT state itself (ADR 32). flow-layout.h has the state diagram.
 //
-// Each table is two maps. Flows begin and end in a small LRU map (`new_…`), and are copied to the large one for as long
-// as they are established. So a flood of first packets replaces no established flow.
+// `flows` is keyed by the client's view of a flow. `replies` maps the backend's view back to that key. "Up" means from
+// client to backend. State changes are reported to the data process (userspace) through a ring buffer.
+//
+// A full LRU map evicts old entries, so a SYN flood would displace idle connections. Each table is therefore two maps:
+// flows begin and end in a small LRU map (`new_…`), and are copied to a large hash map while established.
+// https://docs.kernel.org/bpf/map_hash.html
+//
+// Invariants:
+// - A TCP flow is established only when the client acknowledges the backend's sequence number.
+// - A reply entry is valid only if its id matches the flow's, since the two are evicted independently.
+// - After the SYN-ACK, a RST counts only at the expected sequence number:
+// https://www.rfc-editor.org/rfc/rfc5961#section-3.2
 #pragma once
 
 #include "tcp-ends.h"
@@ -14,21 +25,24 @@ extern char flow_setup, flow_state, frontends, services, backend_slots, backends
 #define MILLISECOND 1000000ll
 #define SECOND (1000 * MILLISECOND)
 
-/** All VIPs have this MAC, and so has the gateway to outside clients. */
+/** The MAC shared by all virtual IPs, and by the virtual gateway through which tasks reply to external clients. */
 #define VIP_MAC ((struct mac){{be16(0x0253), be16(0x484f), be16(0x414c)}})
 
 #define FIND(table, key) (LOOKUP_HOT(table, key) ?: LOOKUP_HOT(new_##table, key))
 
-/** Written by the programs alone. */
+/** Global connection tracking state. Only the eBPF programs write it, never userspace. */
 struct flow_state {
   __u32 last_id;
-  /** Flows of outside clients that have begun in this second, less those that were established. */
+  /** SYN flood accounting: the current second, and how many external flows began in it without becoming established. */
   __u32 second;
   __s32 half_open;
   __u8 marks[MARK_COUNT];
 };
 
-/** Set for each server that has ever had a flow: all other traffic saves the look-ups. */
+/**
+ * Returns a destination's flag in a one-hash Bloom filter. It is set once the destination has had a load-balanced flow,
+ * so that other traffic can skip the flow table lookups.
+ */
 INLINE __u8* mark_of(const struct flow_key* key) {
   struct flow_state* state = lookup(&flow_state, 0);
   __u32 hash = mix(mix(key->veth, key->server.words[3]), key->server_port);
@@ -45,7 +59,10 @@ INLINE void set_mark(const struct flow_key* key) {
   if (mark && !*mark) *mark = 1;
 }
 
-/** The mark of all flows of an attachment: without it, packets need not even be read. */
+/**
+ * Bloom filter key for a whole interface. If its flag is unset, the interface has no tracked flows and parsing is
+ * skipped.
+ */
 #define ATTACHMENT(index) (&(struct flow_key){.veth = index})
 
 INLINE __u64 now(void) { return bpf_ktime_get_coarse_ns(); }
@@ -59,7 +76,10 @@ INLINE void set_macs(Skb skb, struct mac destination, struct mac source) {
   bpf_skb_store_bytes(skb, 0, macs, sizeof macs, 0);
 }
 
-/** Passes the frame to `from_balancer` (DO_…) or to the data process (ASK_…). The source MAC becomes the argument. */
+/**
+ * Redirects a frame to the `from_balancer` program (DO_… actions) or to userspace (ASK_… actions). The interface and
+ * action overwrite the destination MAC, and the source MAC serves as the action's argument.
+ */
 INLINE int to_balancer(Skb skb, __u32 veth, __u16 action) {
   struct flow_setup* setup = lookup(&flow_setup, 0);
   struct upcall_header header = {.veth = veth, .action = action};
@@ -73,7 +93,7 @@ INLINE struct reply backend_of(const struct flow* flow) {
   return (struct reply){flow->server, flow->client_port, flow->server_port, flow->id};
 }
 
-/** Turns the key of a flow into that of its replies, or back. `side` gets what the key had. */
+/** Converts a flow key between its pre-NAT and post-NAT forms, by swapping its server address and ports with `side`. */
 INLINE void flow_key_swap(struct flow_key* key, struct reply* side) {
   struct reply old = {key->server, key->client_port, key->server_port, side->id};
   key->server = side->server;
@@ -82,7 +102,9 @@ INLINE void flow_key_swap(struct flow_key* key, struct reply* side) {
   *side = old;
 }
 
-/** Finds the flow of a backend's packet, or its successor, which has another id than `front`. */
+/**
+ * Finds the flow for a backend's reply without checking its id, so the result may be a newer flow that reuses the key.
+ */
 INLINE struct flow* find_latest_by_reply(struct flow_key* key, struct reply* front) {
   struct reply* reply = is_marked(key) ? FIND(replies, key) : 0;
   if (!reply) return 0;
@@ -93,21 +115,21 @@ INLINE struct flow* find_latest_by_reply(struct flow_key* key, struct reply* fro
   return flow && flow->state >= FLOW_OPENING ? flow : 0;
 }
 
-/** The flow of a backend's packet. @param front Set to the flow's other side. */
+/** Finds the flow for a backend's reply. @param front Set to the pre-NAT address and ports that the client used. */
 INLINE struct flow* find_by_reply(struct flow_key* key, struct reply* front) {
   struct flow* flow = find_latest_by_reply(key, front);
   return flow && flow->id == front->id ? flow : 0;
 }
 
 /**
- * Whether a socket of this host has a UDP port that an outside client would use towards its backend. The proxy would then
- * send the flow's large datagrams from another port, and the task would see two peers. The proxy does share the port that
- * the datagram goes to.
+ * Whether a local socket occupies the UDP source port chosen for an external client's flow. Oversized datagrams go
+ * through the userspace proxy, which must bind the same port, or the task would see two peers. The published port
+ * itself is exempt, because the proxy can share it.
  */
 INLINE bool is_port_held(Skb skb, const struct flow_key* key, __be16 port) {
   if (port == key->server_port) return false;
   struct settings* config = lookup(&settings, 0);
-  // `select_socket` hides these.
+  // Check our own userspace tunnel ports explicitly: the `select_socket` program hides them from socket lookups.
   if (!config || be16(port) == config->agent_port4 || be16(port) == config->agent_port6)
     return true;
   struct bpf_sock_tuple tuple = {};
@@ -126,7 +148,9 @@ INLINE bool is_port_held(Skb skb, const struct flow_key* key, __be16 port) {
   return true;
 }
 
-/** A full ring loses the event; the data process's sweep corrects its counts. */
+/**
+ * Sends a flow event to userspace. If the ring buffer is full it is lost, and a periodic map scan corrects the counts.
+ */
 INLINE void flow_report(const struct flow_key* key, const struct flow* flow, __u32 kind) {
   struct event* event = bpf_ringbuf_reserve(&events, sizeof *event, 0);
   if (!event) return;
@@ -136,12 +160,16 @@ INLINE void flow_report(const struct flow_key* key, const struct flow* flow, __u
   bpf_ringbuf_submit(event, 0);
 }
 
-/** Counts a flow that stays in the LRU maps, where newer ones may replace it. Its packet goes on. */
+/**
+ * Increments the "flow table full" counter if an insert failed for lack of space. The packet is not actually dropped.
+ */
 INLINE void count_if_full(int error) {
   if (error == -E2BIG) drop(DROP_FLOW_TABLE_FULL);
 }
 
-/** Writes a flow and its reply. If a map is full, the flow stays where it was. */
+/**
+ * Writes a flow and its reverse entry to the given maps. If one is full, any existing copy of the flow stays in use.
+ */
 INLINE void flow_store(void* flow_map, void* reply_map, struct flow_key* key,
                        const struct flow* flow) {
   struct reply side = backend_of(flow);
@@ -151,7 +179,7 @@ INLINE void flow_store(void* flow_map, void* reply_map, struct flow_key* key,
   count_if_full(error ?: bpf_map_update_elem(flow_map, key, flow, BPF_ANY));
 }
 
-/** Deletes a flow from the large maps; the pointer is then stale. */
+/** Deletes a flow and its reverse entry from the maps of established flows. `flow` must not be used afterwards. */
 INLINE void flow_release(struct flow_key* key, const struct flow* flow) {
   struct reply side = backend_of(flow);
   bpf_map_delete_elem(&flows, key);
@@ -161,7 +189,7 @@ INLINE void flow_release(struct flow_key* key, const struct flow* flow) {
   flow_key_swap(key, &side);
 }
 
-/** Deletes a flow whose key a new one takes. */
+/** Closes and deletes an old flow, because a new one is about to reuse its addresses and ports. */
 INLINE void flow_retire(struct flow_key* key, const struct flow* flow) {
   if (flow->id && flow->state != FLOW_CLOSED) {
     flow_report(key, flow, EVENT_CLOSED);
@@ -178,20 +206,20 @@ INLINE void flow_establish(struct flow_key* key, struct flow* flow) {
   flow_store(&flows, &replies, key, flow);
 }
 
-/** The flow stays in the LRU maps, for retransmissions. */
+/** Marks a flow as closed and moves it back to the LRU maps, so that late retransmissions are still translated. */
 INLINE void flow_close(struct flow_key* key, struct flow* flow, __u32 kind) {
   bool is_established = flow->state == FLOW_ESTABLISHED;
   flow->state = FLOW_CLOSED;
   flow_report(key, flow, kind);
   if (!is_established) return;
   struct flow* copy = bpf_map_lookup_elem(&new_flows, key);
-  // A short flow is still there.
+  // A short-lived flow still has its original LRU entry, so overwrite that instead of inserting again.
   if (copy && age(flow->opened) < 100 * MILLISECOND) *copy = *flow;
   else flow_store(&new_flows, &new_replies, key, flow);
   flow_release(key, flow);
 }
 
-/** Reports the first data of each direction. */
+/** Reports the first request and the first response of a flow to userspace, which measures response times from them. */
 INLINE void track_data(const struct flow_key* key, struct flow* flow, bool is_up) {
   __u16 reached = is_up ? EXCHANGE_REQUESTED : EXCHANGE_ANSWERED;
   if (flow->exchange >= reached) return;
@@ -199,7 +227,10 @@ INLINE void track_data(const struct flow_key* key, struct flow* flow, bool is_up
   flow_report(key, flow, is_up ? EVENT_REQUEST : EVENT_RESPONSE);
 }
 
-/** The backend's SYN sets the sequence numbers. In an established flow it must answer one of the client. */
+/**
+ * Initializes sequence tracking from the backend's SYN-ACK. On an established flow, only after a new SYN from the
+ * client.
+ */
 INLINE void track_syn(const struct segment* segment, struct flow* flow, bool is_up) {
   if (flow->state == FLOW_ESTABLISHED && !(flow->fin_up & END_SYN)) {
     if (is_up) flow->fin_up |= END_SYN;
@@ -214,7 +245,7 @@ INLINE void track_syn(const struct segment* segment, struct flow* flow, bool is_
   flow_report(&segment->key, flow, EVENT_ACCEPTED);
 }
 
-/** @returns An event that changes the state, or 0. */
+/** Tracks a TCP segment's sequence numbers and flags. @returns The event that establishes or closes the flow, or 0. */
 INLINE __u32 track_tcp(const struct segment* segment, struct flow* flow, bool is_up) {
   __u32 sequence = be32(segment->header.sequence);
   __u32 acknowledgment = be32(segment->header.acknowledgment);
@@ -241,18 +272,18 @@ INLINE __u32 track_tcp(const struct segment* segment, struct flow* flow, bool is
   if (flow->state != FLOW_ACCEPTED) *peer_ends |= acknowledges_fin(segment, *peer_next);
   __u32 bytes = advance(segment, next);
   *(is_up ? &flow->bytes_up : &flow->bytes_down) += bytes;
-  // A backend that closes has answered.
+  // A backend's FIN counts as a response even without data, so that it is not mistaken for a hung backend.
   if (bytes || (!is_up && (*ends & END_FIN))) track_data(&segment->key, flow, is_up);
   if (*ends & *peer_ends & END_FIN) return flow->state == FLOW_CLOSED ? 0 : EVENT_CLOSED;
-  // Only the client's true host knows the backend's sequence number. And if a late packet revives a connection that
-  // has ended, the peer answers with a reset at this number, which closes the flow again.
+  // Require the exact acknowledgment number to establish or revive a flow: a spoofed client cannot know it. If a late
+  // packet revives a dead connection, the peer sends a RST at this number, which closes the flow again.
   if (!is_next(acknowledgment, *peer_next, *peer_ends)) return 0;
   bool is_proven = (is_up && flow->state == FLOW_ACCEPTED) || (*ends & END_RESET);
   *ends &= ~END_RESET;
   return is_proven ? EVENT_ESTABLISHED : 0;
 }
 
-/** A second datagram in one direction establishes the flow. */
+/** Counts a UDP datagram's bytes. The flow becomes established with the second datagram in the same direction. */
 INLINE __u32 track_udp(const struct segment* segment, struct flow* flow, bool is_up) {
   __u64* bytes = is_up ? &flow->bytes_up : &flow->bytes_down;
   bool is_repeated = *bytes;
@@ -261,7 +292,10 @@ INLINE __u32 track_udp(const struct segment* segment, struct flow* flow, bool is
   return is_repeated && flow->state == FLOW_OPENING ? EVENT_ESTABLISHED : 0;
 }
 
-/** `segment` has the key of the flow. The pointer to the flow is stale afterwards. */
+/**
+ * Updates a flow's state for one packet; `segment->key` must be the pre-NAT key. May move the flow, invalidating
+ * `flow`.
+ */
 INLINE void flow_track(struct segment* segment, struct flow* flow, bool is_up) {
   flow->seen = now();
   __u32 kind = 0;
@@ -276,10 +310,12 @@ INLINE struct backend* find_backend(const struct flow* flow) {
   return bpf_map_lookup_elem(&backends, &key);
 }
 
-/** A repeated SYN gets another backend; the first retransmission comes after 1 s (RFC 6298 §2). */
+/**
+ * A SYN repeated after this time is balanced again. Just below TCP's initial retransmission timeout, 1 s (RFC 6298 §2).
+ */
 #define RETRY_AFTER (900 * MILLISECOND)
 
-/** Whether a client's packet can follow the flow as it is. */
+/** Whether a client's packet can use this existing flow entry, instead of needing a new backend choice. */
 INLINE bool is_usable(const struct segment* segment, const struct flow* flow) {
   if (flow->state < FLOW_OPENING) return false;
   if (!may_open(segment)) return true;
@@ -288,7 +324,7 @@ INLINE bool is_usable(const struct segment* segment, const struct flow* flow) {
   return age(flow->opened) < RETRY_AFTER;
 }
 
-/** Rewrites a client's packet, except for the MACs. @returns The backend's MAC. */
+/** Applies NAT to a client's packet and updates its flow. @returns The backend's MAC, which the caller must write. */
 INLINE struct mac to_backend(Skb skb, struct segment* segment, struct flow* flow) {
   struct mac mac = flow->mac;
   struct reply to = backend_of(flow);
@@ -297,7 +333,9 @@ INLINE struct mac to_backend(Skb skb, struct segment* segment, struct flow* flow
   return mac;
 }
 
-/** @param vni 0 for a published port. */
+/**
+ * Finds the service for a packet's destination. @param vni The virtual IP's VXLAN network, or 0 for a published port.
+ */
 INLINE struct service_id* find_frontend(__u32 vni, const struct flow_key* key) {
   struct flow_setup* setup = lookup(&flow_setup, 0);
   if (!setup || !setup->is_current) return 0;

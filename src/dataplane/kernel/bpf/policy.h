@@ -1,5 +1,18 @@
-// Evaluates and counts the flows to endpoints of this node. The twin of overlay/core/policy-stage.ts, which explains the
-// sessions.
+// Enforces network policy on frames to this node's endpoints, and counts their flows (ADR 49). Must behave like its
+// userspace counterpart, overlay/core/policy-stage.ts.
+//
+// Addresses are reused, so rules name identities (services or attachments), which are looked up by source MAC. Rules
+// only allow. They are stored in a longest-prefix-match trie, so that one entry can cover a range of ports:
+// https://docs.kernel.org/bpf/map_lpm_trie.html
+//
+// Evaluating rules for every packet would be slow, so an allowed flow leaves a "session" in an LRU map. Each table
+// change increments a generation number, which forces every session to be evaluated again.
+//
+// Invariants:
+// - Every TCP SYN is evaluated. Other segments without a session pass, so an eviction never breaks a connection.
+// - For other protocols, the side that sent first owns the session. Replies pass while the peer's policy allows the
+//   flow.
+// - While the maps are incomplete, frames that need evaluation are dropped (fail closed).
 #pragma once
 
 #include "policy-flow-key.h"
@@ -13,13 +26,17 @@ INLINE struct identity* find_identity(__u32 vni, const struct mac* mac) {
   return bpf_map_lookup_elem(&identities, &key);
 }
 
-/** An unknown MAC has the identity 0. */
+/** Returns the numeric policy identity of a local endpoint, or 0 if its MAC is unknown. */
 INLINE __u64 number_of(const struct port* port) {
   struct identity* identity = find_identity(port->vni, &port->mac);
   return identity ? identity->number : 0;
 }
 
-/** Sets the verdict of a flow whose other fields are set. @param group That of its source. */
+/**
+ * Sets `flow->verdict`. The flow is allowed if its destination has no policy, or if a rule matches its source, the
+ * source's stack or any source. Otherwise it gets the policy's default verdict.
+ * @param group The identity of the stack that the source belongs to, or 0.
+ */
 INLINE void decide(struct count_key* flow, __u64 group) {
   struct policy_key key = {flow->destination, flow->vni, 0};
   __u32* default_verdict = bpf_map_lookup_elem(&policies, &key);
@@ -34,7 +51,10 @@ INLINE void decide(struct count_key* flow, __u64 group) {
   if (!bpf_map_lookup_elem(&rules, &rule)) flow->verdict = *default_verdict;
 }
 
-/** @param flows 0 only notes that an earlier flow is still in use. */
+/**
+ * Adds `flows` to a flow counter, or to the overflow counter if the map is full. Pass 0 to only mark it as still
+ * active.
+ */
 INLINE void count_flow(const struct count_key* key, __u64 flows) {
   __u64* count = bpf_map_lookup_elem(&flow_counts, key);
   if (!count) {
@@ -56,12 +76,16 @@ INLINE __u32 protocol_of(const struct session_key* key) {
                                                                               : PROTOCOL_OTHER;
 }
 
-/** Drops a denied frame. Within the rate it goes to the packet thread, which answers it in the endpoint's name. */
+/**
+ * Rejects a denied frame. Up to a rate limit it goes to userspace, which sends the client an error; the rest are
+ * dropped.
+ */
 INLINE int refuse(Skb skb, const struct port* port) {
   int dropped = drop(DROP_POLICY_DENIED);
   struct policy_state* state = lookup(&denials, 0);
   struct mac destination;
-  // A super-frame may still have the state of its tunnel. Its retransmission is answered.
+  // Send no error for multicast, or for GSO packets, which may still carry tunnel offload state. A retransmission gets
+  // one.
   if (!state || skb->gso_size || !LOAD(skb, 0, &destination) || is_group(&destination))
     return dropped;
   __u32 second = now() / SECOND;
@@ -82,7 +106,7 @@ INLINE struct session* find_session(const struct policy_flow_key* flow_key) {
                                           : LOOKUP_HOT(tcp_peers, &flow_key->session);
 }
 
-/** Writes in place if it can: an update of an LRU map takes locks. */
+/** Saves a flow's policy state. Overwrites an existing entry in place, because updating an LRU map takes locks. */
 INLINE void store_session(const struct policy_flow_key* flow_key, const struct session* next) {
   struct session* session = find_session(flow_key);
   if (session) *session = *next;
@@ -91,13 +115,19 @@ INLINE void store_session(const struct policy_flow_key* flow_key, const struct s
   else bpf_map_update_elem(&tcp_peers, &flow_key->session, next, BPF_ANY);
 }
 
-/** Keeps a session from ending, and has its next frame evaluated. */
+/**
+ * Resets a session's idle timer, and gives it an old generation so that its next frame is checked against the rules.
+ */
 INLINE void renew(struct session* session, const struct policy_setup* setup) {
   session->checked = now();
   session->generation = setup->generation - 1;
 }
 
-/** Whether the peer's policy denies the flow that the local endpoint has opened. @param flow Scratch space. */
+/**
+ * Whether the peer's policy denies a flow that the local endpoint opened. If so, the peer's packets do not count as
+ * replies.
+ * @param flow Scratch space.
+ */
 INLINE bool is_denied_by_peer(const struct port* port, const struct session_key* key, __u64 peer,
                               struct count_key* flow) {
   struct identity* own = find_identity(port->vni, &port->mac);
@@ -109,13 +139,14 @@ INLINE bool is_denied_by_peer(const struct port* port, const struct session_key*
 }
 
 /**
- * Evaluates a frame that has no current session. The calls of `forget` let the verifier follow each step once.
+ * Slow path: checks a frame against the policy rules, and caches an allowed flow as a session. The `forget` calls
+ * change no data. They discard the BPF verifier's knowledge of values, so that it explores each step only once.
  *
- * @param session A copy of the session that the frame continues, or zeros.
+ * @param session A copy of the flow's existing session, or zeros for a new flow.
  */
 INLINE int evaluate(Skb skb, struct policy_flow_key* flow_key, struct session* session) {
   const struct session_key* key = &flow_key->session;
-  // Such frames come from this node's own balancer, which has evaluated their flow.
+  // Frames from the virtual IP's MAC come from this node's load balancer, which has already checked the policy.
   if (is_vip_mac(&key->peer)) return CONTINUE;
   struct policy_setup* setup = lookup(&policy, 0);
   struct port* port = lookup(&ports, key->veth);
@@ -149,14 +180,14 @@ INLINE int evaluate(Skb skb, struct policy_flow_key* flow_key, struct session* s
   return CONTINUE;
 }
 
-/** The clock of `passed` ticks after 0.13 to 1.3 s, depending on the kernel's HZ. The kernel inlines a read of jiffies. */
+/** Lifetime of the per-CPU cache of allowed TCP flows: 0.13 to 1.3 s, depending on HZ. Jiffies are cheap to read. */
 #define JIFFIES_PER_TICK 128
 
 /**
- * Returns the key's slot in this CPU's cache. Only another generation can deny a TCP segment whose key has passed, and the
- * counts need a session only every few seconds. So a key in the cache saves the look-up of its session.
+ * Returns a TCP flow's slot in the per-CPU cache of recently allowed flows. A hit saves the session lookup. Entries
+ * expire when the policy changes, and after about a second at most, so that flow statistics stay current.
  *
- * @param entry Set to what the slot must hold: the key, and a stamp that rises with the generation and with the clock.
+ * @param entry Set to the slot's contents for a hit: the flow key, and a stamp of policy generation plus time.
  */
 INLINE __u64* find_passed(const struct session_key* key, __u32 generation, __u64 entry[2]) {
   __u64 stamp = generation + bpf_jiffies64() / JIFFIES_PER_TICK;
@@ -167,9 +198,9 @@ INLINE __u64* find_passed(const struct session_key* key, __u32 generation, __u64
   return slots ? &slots[2 * ((__u64)mix(key->veth, tail) * PASSED_SLOTS >> 32)] : 0;
 }
 
-/** For each frame to a local endpoint. @returns CONTINUE if it may be delivered. */
+/** Applies network policy to a frame for a local endpoint. @returns CONTINUE if it may be delivered. */
 INLINE int check_received(Skb skb, __u32 veth, __u16 flags) {
-  // The host's own attachment to the ingress network gets only answers.
+  // Exempt the host's own interface on the ingress network: it only receives replies from published ports.
   if ((flags & (IS_INGRESS | IS_ON_HOST)) == (IS_INGRESS | IS_ON_HOST)) return CONTINUE;
   struct policy_flow_key flow_key;
   read_flow_key(skb, veth, false, &flow_key);
@@ -197,12 +228,13 @@ INLINE int check_received(Skb skb, __u32 veth, __u16 flags) {
   return evaluate(skb, &flow_key, &session);
 }
 
-/** For each frame from a local endpoint, with the destination that it has on the wire. */
+/** Tracks a frame sent by a local endpoint, so that policy lets the replies in. Call after destination NAT. */
 INLINE void note_sent(Skb skb, const struct port* port) {
   if (port->flags & IS_INGRESS) return;
   struct policy_flow_key flow_key;
   read_flow_key(skb, port->veth, true, &flow_key);
-  // The look-up is cheaper than a deletion that finds nothing.
+  // An outgoing SYN makes this a client port, so drop any inbound session for it. Look up first: a miss is cheaper that
+  // way.
   if (flow_key.kind == FRAME_SYN && bpf_map_lookup_elem(&tcp_peers, &flow_key.session))
     bpf_map_delete_elem(&tcp_peers, &flow_key.session);
   if (flow_key.kind != FRAME_DATAGRAM || is_group(&flow_key.session.peer)) return;
@@ -223,7 +255,7 @@ INLINE void note_sent(Skb skb, const struct port* port) {
   bpf_map_update_elem(&udp_peers, &flow_key.session, &next, BPF_ANY);
 }
 
-/** Whether the endpoint drops what no rule allows. */
+/** Whether the endpoint's policy is default-deny. Also true while the policy maps are incomplete. */
 INLINE bool is_enforcing(const struct port* port) {
   struct policy_setup* setup = lookup(&policy, 0);
   struct policy_key key = {number_of(port), port->vni, 0};
@@ -231,7 +263,10 @@ INLINE bool is_enforcing(const struct port* port) {
   return !setup || setup->is_incomplete || (default_verdict && *default_verdict == VERDICT_DENIED);
 }
 
-/** Evaluates a local client's new flow to a VIP. The destination stays 0 if the service has no policy. */
+/**
+ * Applies policy to a local client's new flow to a virtual IP. `flow->destination` stays 0 if the service has no
+ * policy.
+ */
 INLINE void decide_at_vip(const struct port* port, const struct flow_key* key,
                           struct count_key* flow) {
   *flow = (struct count_key){.vni = port->vni, .protocol = key->protocol, .port = key->server_port};
@@ -250,7 +285,7 @@ INLINE bool is_denied_at_vip(const struct port* port, const struct flow_key* key
   return flow.verdict == VERDICT_DENIED;
 }
 
-/** Counts the flow of a task that is its own backend, whose frames are not evaluated on arrival. */
+/** Counts a hairpin flow, in which a task reaches itself through its virtual IP. The receive path skips such frames. */
 INLINE void count_hairpin(const struct port* port, const struct flow_key* key) {
   struct count_key flow;
   decide_at_vip(port, key, &flow);

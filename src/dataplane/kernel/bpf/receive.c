@@ -1,11 +1,25 @@
-// Datagrams from the underlay. The programs deliver what overlay/core/vtep-rx.ts would deliver unchanged.
+// The eBPF receive path for VXLAN datagrams from other nodes: https://www.rfc-editor.org/rfc/rfc7348#section-5
 //
-// A datagram takes one of three ways: `from_ethernet` decapsulates it, the vxlan device does, or it goes to the packet
-// thread. The device holds the VXLAN port, and `select_socket` diverts to the packet thread by the source port. The tc
-// programs choose by rewriting that port, which survives reassembly and leaves the packet's mark to the host.
+// A datagram takes one of three paths, fastest first:
+// 1. `from_ethernet` decapsulates it at the tc hook, and redirects it to the endpoint.
+// 2. The kernel's vxlan device decapsulates what tc cannot, such as outer IPv6, and `from_device` delivers it.
+// 3. Everything else, such as encrypted or broadcast traffic, is "punted" to the userspace packet thread.
+//
+// Paths 2 and 3 share one UDP port, which the vxlan device binds. The tc program encodes its choice in the outer source
+// port, which survives IP reassembly and leaves the packet mark to the host. `select_socket` reads it during socket
+// lookup, and diverts low ports to userspace: https://docs.kernel.org/bpf/prog_sk_lookup.html
+//
+// Invariants:
+// - These programs deliver only what overlay/core/vtep-rx.ts would deliver. When in doubt, the tc programs punt.
+// - A frame is accepted only from the node that hosts its source MAC, and never in plaintext on an encrypted network.
+//
+// ADR 29 has the rejected designs.
 #include "forward.h"
 
-/** The local endpoint for a frame whose source, `from`, is known to be behind `sender`; otherwise null. */
+/**
+ * Returns a frame's local destination endpoint, or null if there is none or the frame fails the anti-spoofing check:
+ * its source `from` must be an unencrypted remote endpoint on the node with the address `sender`.
+ */
 INLINE struct endpoint* admit(__u32 vni, const struct ethernet* ethernet,
                               const struct endpoint* from, const struct address* sender) {
   if (!from || (from->flags & (IS_LOCAL | IS_ENCRYPTED)) || !is_same_address(&from->vtep, sender))
@@ -14,7 +28,9 @@ INLINE struct endpoint* admit(__u32 vni, const struct ethernet* ethernet,
   return to && (to->flags & IS_LOCAL) ? to : 0;
 }
 
-/** Why `admit` has refused a frame. It repeats the checks, so that admitted frames pay nothing for the reason. */
+/**
+ * Returns the drop reason for a frame that `admit` rejected. Repeats the checks, to keep this work off the fast path.
+ */
 INLINE enum drop_reason explain_refusal(__u32 vni, const struct ethernet* ethernet,
                                         const struct endpoint* from, const struct address* sender) {
   if (!from) return DROP_MAC_UNKNOWN;
@@ -32,7 +48,10 @@ INLINE void count_received(struct counters* count, __u32 bytes, __u32 datagrams)
 
 INLINE bool selects_device(__be16 source_port) { return be16(source_port) >= SOURCE_PORT_MIN; }
 
-/** Leaves the datagram to the host's stack, for the device or for the packet thread. */
+/**
+ * Passes a datagram up the host's stack, rewriting its source port to steer it to the vxlan device (high) or userspace
+ * (low).
+ */
 INLINE int pass(Skb skb, __u32 offset, const struct tunnel* tunnel, bool to_device) {
   __be16 old = tunnel->source_port;
   if (selects_device(old) == to_device) return TC_ACT_UNSPEC;
@@ -40,17 +59,23 @@ INLINE int pass(Skb skb, __u32 offset, const struct tunnel* tunnel, bool to_devi
   if (tunnel->checksum)
     bpf_l4_csum_replace(skb, offset + __builtin_offsetof(struct tunnel, checksum), old, port,
                         BPF_F_MARK_MANGLED_0 | sizeof port);
-  // With an adjusted UDP checksum, the sum over the packet is unchanged.
+  // Update skb->csum only if there is no UDP checksum. Otherwise the port and checksum changes cancel out.
   bpf_skb_store_bytes(skb, offset, &port, sizeof port, tunnel->checksum ? 0 : BPF_F_RECOMPUTE_CSUM);
   return TC_ACT_UNSPEC;
 }
 
-/** The first word of an envelope (paths/wire/envelope.ts): its marker, and its `port bit` field clear. */
+/**
+ * Whether the payload is an envelope (Shoal's encrypted probe and NAT traversal format) instead of VXLAN: its first
+ * byte is 0x50, and the field reserved for `pass_envelope` is zero. See paths/wire/envelope.ts.
+ */
 INLINE bool is_envelope(const struct tunnel* tunnel) {
   return (tunnel->flags & be32(0xff00ffff)) == be32(0x50000000);
 }
 
-/** Passes an envelope to the packet thread, which must learn a NAT's port: its top bit moves into the envelope. No sum changes. */
+/**
+ * Steers a NAT traversal message (envelope) to userspace by clearing the top bit of its source port. Userspace needs
+ * the real port to reply, so the bit is saved in the payload, which also leaves the checksum unchanged.
+ */
 INLINE int pass_envelope(Skb skb, __u32 offset, struct tunnel* tunnel) {
   if (!selects_device(tunnel->source_port)) return TC_ACT_UNSPEC;
   if (skb->gso_size) return pass(skb, offset, tunnel, false);
@@ -60,13 +85,15 @@ INLINE int pass_envelope(Skb skb, __u32 offset, struct tunnel* tunnel) {
   return TC_ACT_UNSPEC;
 }
 
-/** Longer than a packet waits in the queues of the vxlan device, and than a tick of the coarse clock. */
+/**
+ * Upper bound on a packet's delay through the vxlan device, allowing for the coarse clock. Used to prevent reordering.
+ */
 #define DEVICE_DELAY_MAX (50 * MILLISECOND)
 
 /**
- * A super-frame with the state of its tunnel is lost when UDP segments it, and would mislead a NIC that an endpoint
- * routes it to. TCP receives it whole. Where a super-frame has taken the way through the device, the next packets of its
- * connection follow it, or they would overtake it.
+ * Whether a packet can be decapsulated here on a kernel that cannot clear its tunnel GSO flags. Stale flags are
+ * harmless for TCP that ends at the endpoint, but break UDP segmentation and onward forwarding, so those GSO packets
+ * use the vxlan device. A TCP connection's next packets briefly follow them, to prevent reordering.
  */
 INLINE bool may_keep_tunnel_state(Skb skb, const struct tunnel* tunnel,
                                   const struct ethernet* ethernet, const struct packet* inner) {
@@ -80,7 +107,10 @@ INLINE bool may_keep_tunnel_state(Skb skb, const struct tunnel* tunnel,
   return false;
 }
 
-/** Removes the outer headers of an IPv4 datagram without UDP checksum. The Ethernet header is still the outer one. */
+/**
+ * Strips the VXLAN encapsulation of an IPv4 datagram without a UDP checksum. The caller must rewrite the Ethernet
+ * header.
+ */
 INLINE bool decapsulate(Skb skb, __u16 features, const struct tunnel* tunnel,
                         const struct ethernet* ethernet, const struct packet* inner) {
   struct ipv4 ip;
@@ -95,7 +125,7 @@ INLINE bool decapsulate(Skb skb, __u16 features, const struct tunnel* tunnel,
   if (features & SETTING_DECAP_GSO) flags |= DECAP_L4_UDP;
   else if (!may_keep_tunnel_state(skb, tunnel, ethernet, inner)) return false;
   if (bpf_skb_adjust_room(skb, -OVERHEAD_BYTES, BPF_ADJ_ROOM_MAC, flags)) return false;
-  // An inner checksum that the NIC or GRO has verified stays verified.
+  // One header layer is gone, so lower the checksum level. An inner checksum verified by the NIC or GRO stays verified.
   bpf_csum_level(skb, BPF_CSUM_LEVEL_DEC);
   return true;
 }
@@ -107,15 +137,18 @@ INLINE bool is_whole_vxlan(Skb skb, const struct packet* outer, const struct tun
 }
 
 /**
- * Packet threads send trains of datagrams with checksums. The receiving one joins them to super-frames, and must get
- * the single datagrams between them too, to keep the order.
+ * Whether the datagram may be part of a UDP GSO batch from a peer's userspace path, which sets UDP checksums. Our
+ * userspace path coalesces such batches, and must also get the single datagrams between them to preserve order.
  */
 INLINE bool may_be_train(Skb skb, const struct tunnel* tunnel) {
   return tunnel->checksum &&
          (skb->protocol == be16(ETH_P_IP) || !selects_device(tunnel->source_port));
 }
 
-/** @param from The sender's endpoint, if known. The address that this node answers it from needs no look-up. */
+/**
+ * Whether the outer destination is one of this node's addresses.
+ * @param from The sending endpoint, if known. It caches our address towards its node, which saves a map lookup.
+ */
 INLINE bool is_to_node(const struct packet* outer, const struct endpoint* from) {
   if (from && (from->flags & SEND_DIRECT) && is_mapped(&outer->destination) &&
       from->source == outer->destination.words[3])
@@ -123,7 +156,11 @@ INLINE bool is_to_node(const struct packet* outer, const struct endpoint* from) 
   return bpf_map_lookup_elem(&addresses, &outer->destination);
 }
 
-/** TC_ACT_UNSPEC leaves a packet to the next filter and the host. @param port Set if it is decapsulated. */
+/**
+ * Classifies a packet from the physical network, and decapsulates it if possible.
+ * @param port Set to the destination endpoint if the packet was decapsulated.
+ * @returns CONTINUE if it was, and otherwise a tc verdict; TC_ACT_UNSPEC leaves the packet to the host.
+ */
 INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   struct packet outer;
   if (skb->pkt_type != PACKET_HOST || skb->vlan_present ||
@@ -134,7 +171,7 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   struct counters* count = lookup(&counters, 0);
   if (!config || !count || (config->flags & SETTING_BYPASS)) return TC_ACT_UNSPEC;
   struct tunnel tunnel = {};
-  // A datagram too short for VXLAN is punted as well.
+  // If the datagram is too short for VXLAN, read just its UDP header, so that it still goes to userspace.
   if (!LOAD_HOT(skb, outer.transport, &tunnel))
     bpf_skb_load_bytes(skb, outer.transport, &tunnel, UDP_BYTES);
   if (tunnel.destination_port != config->udp_port) return TC_ACT_UNSPEC;
@@ -155,7 +192,8 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   ethernet.destination = to.mac;
   struct packet inner;
   if (!read_packet(skb, frame + ETH_HLEN, ethernet.type, &inner)) goto punt;
-  // The device would cut up TCP that GRO has joined without finishing it. The packet thread finishes it.
+  // GRO has merged these TCP segments without fixing their headers. The vxlan device would split them wrongly, so let
+  // userspace repair the packet.
   if (is_train && skb->gso_size && inner.end < skb->len && inner.end - frame > skb->gso_size)
     goto punt;
   if (is_train) return pass(skb, outer.transport, &tunnel, true);
@@ -179,14 +217,14 @@ punt:
   return pass(skb, outer.transport, &tunnel, false);
 }
 
-/** At an underlay with Ethernet headers. */
+/** Entry point at tc ingress of a host interface that has Ethernet headers. */
 PROGRAM(from_ethernet)(Skb skb) {
   struct port port = {};
   int verdict = receive(skb, ETH_HLEN, &port);
   return verdict == CONTINUE ? arrive(skb, port.vni, port.veth, port.flags) : verdict;
 }
 
-/** At an underlay without link headers, such as WireGuard or TUN. */
+/** Entry point at tc ingress of a host interface without link-layer headers, such as WireGuard or TUN. */
 PROGRAM(from_ip)(Skb skb) { return receive(skb, 0, 0); }
 
 INLINE bool read_tunnel_key(Skb skb, __u32* vni, struct address* sender) {
@@ -200,7 +238,10 @@ INLINE bool read_tunnel_key(Skb skb, __u32* vni, struct address* sender) {
   return true;
 }
 
-/** At the vxlan device. It checks the sender itself: while no data process runs, the device gets the punted datagrams too. */
+/**
+ * Entry point for frames that the kernel's vxlan device has decapsulated. Validates the sender again, because while the
+ * userspace process is down, the device also receives the unvalidated datagrams meant for it.
+ */
 PROGRAM(from_device)(Skb skb) {
   struct settings* config = lookup(&settings, 0);
   struct counters* count = lookup(&counters, 0);
@@ -221,9 +262,12 @@ PROGRAM(from_device)(Skb skb) {
   return arrive(skb, vni, to.ifindex, to.flags);
 }
 
-/** Whether `receive` has seen the datagram, and so has chosen its source port. */
+/**
+ * Whether the datagram arrived on an interface and address that our tc program handles, so its source port can be
+ * trusted.
+ */
 INLINE bool was_checked(struct settings* config, volatile struct bpf_sk_lookup* context) {
-  // GRO looks the socket up for every segment, where two hash look-ups are too slow. `local_ip4` is 0 for IPv6.
+  // Cache one known IPv4 interface and address: GRO runs this per segment, where two hash lookups would be too slow.
   __be32 local4 = context->local_ip4;
   __u64 arrival = (__u64)context->ingress_ifindex << 32 | local4;
   if (local4 && arrival == config->checked) return true;
@@ -235,13 +279,15 @@ INLINE bool was_checked(struct settings* config, volatile struct bpf_sk_lookup* 
   return true;
 }
 
-/** At the socket look-up of the namespace, for as long as the data process runs. */
+/**
+ * sk_lookup hook that diverts datagrams on the VXLAN port to the userspace socket. Detaches when that process exits.
+ */
 PROGRAM(select_socket)(struct bpf_sk_lookup* context) {
   if (context->protocol != IPPROTO_UDP) return SK_PASS;
   struct settings* config = lookup(&settings, 0);
   if (!config) return SK_PASS;
   bool is_ipv6 = context->family != AF_INET;
-  // The data process's own port would be a way around firewall rules for the VXLAN port.
+  // Drop datagrams sent directly to the userspace socket's port: they would bypass firewall rules for the VXLAN port.
   if (context->local_port == (is_ipv6 ? config->agent_port6 : config->agent_port4)) return SK_DROP;
   if (context->local_port != be16(config->udp_port)) return SK_PASS;
   if (!(config->flags & SETTING_BYPASS) && selects_device(context->remote_port) &&
