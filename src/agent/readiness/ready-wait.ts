@@ -1,3 +1,19 @@
+/**
+ * Waits until a newly started task is ready to serve, or decides that it has failed.
+ *
+ * A rolling update stops old tasks as new ones become ready, so accepting a broken task causes an outage. But killing a
+ * slow one can interrupt a migration. This loop polls the task's listening ports and probe responses, and passes them
+ * to `assess`. If the task falls short, the loop asks a manager for "evidence": how the previous version and the other
+ * replicas respond to the same probes right now.
+ *
+ * Invariants:
+ * - A timeout that the user has set is never extended.
+ * - The default timeout fails a task only if the previous version can take over, and the task has no writable volume.
+ *   Otherwise the task keeps waiting, and reports why (a "reprieve").
+ * - A task that becomes ready promptly causes no request to a manager.
+ *
+ * See ADR 62.
+ */
 import { hasWritableVolume } from '../../model/update-config.js';
 import {
   assess,
@@ -16,13 +32,13 @@ import {
 import { EvidencePoller } from './evidence-poller.js';
 import type { ReadinessDependencies, WatchedTask } from './watched-task.js';
 
-/** The pause between two looks is a tenth of the task's age, within these bounds. */
+/** Bounds of the polling interval, which is a tenth of the task's age. `overdue` replaces `max` after the timeout. */
 const POLL_MS = { min: 20, max: 500, overdue: 2000 };
-/** Without evidence after this time, a task is evaluated by what its assignment says about the previous one. */
+/** How long to wait for live probe results of other replicas, before relying on stored data about the previous task. */
 const EVIDENCE_WAIT_MS = { replacing: 30_000, otherwise: LISTEN_GRACE_MS };
-/** A sign of work extends the timeout by this much, and a log line counts as one for as long. */
+/** The readiness timeout is extended by this much while the task shows activity, such as a log line this recent. */
 const BUSY_MS = 30_000;
-/** Time for a program to finish logging the last probe. */
+/** Delay before measuring a task's activity, so that it can finish handling and logging our last probe. */
 const AFTER_PROBE_MS = 500;
 
 /** Polls a new task until it is ready or has failed. */
@@ -52,7 +68,7 @@ export class ReadyWait {
     if (task.probes.length === 0 && task.service.ports.length === 0 && !predecessor)
       return undefined;
     for (;;) {
-      // The age at the start of the look counts, so that a frozen agent fails no task by an old result.
+      // Read the age before probing. If the agent freezes in between, a stale result then cannot trigger the timeout.
       const { ageMs } = task;
       await task.look(true);
       const { limitMs, open, results } = task;
@@ -80,14 +96,20 @@ export class ReadyWait {
     }
   }
 
-  /** Most tasks open their ports within seconds, and cost no request. */
+  /**
+   * Asks a manager how the other replicas are doing, for comparison. Does so immediately after a bad response, but for
+   * a closed port only after a grace period, since most tasks open their ports within seconds.
+   */
   #refreshEvidence(blocking: readonly Lack[], ageMs: number): void {
     const has = (kind: Lack['kind']) => blocking.some((lack) => lack.kind === kind);
     if (has('response') || ageMs >= Math.min(LISTEN_GRACE_MS, this.#task.limitMs / 4))
       this.#evidence.refreshIfDue(ageMs, has('inherited'));
   }
 
-  /** Reports why the task waits. @returns The error, if it has failed. */
+  /**
+   * Applies the readiness timeout. Returns an error if the task has failed, and otherwise reports what it is waiting
+   * for.
+   */
   async #checkTimeout(lack: Lack, ageMs: number): Promise<string | undefined> {
     const { limitMs, hasExplicitLimit } = this.#task;
     const share = findErrorShare(lack, hasExplicitLimit);
@@ -98,12 +120,12 @@ export class ReadyWait {
     let reprieve = hasExplicitLimit
       ? undefined
       : findReprieve(lack, this.#evidence.current, hasVolume);
-    // After an outage that hit both versions, the new one may need a moment longer to recover.
+    // While the old version fails too, keep extending the deadline: the new one may recover slightly later.
     if (reprieve === 'bothFail') this.#extension = { untilMs: ageMs + BUSY_MS, reprieve };
     if (isOverdue && !hasExplicitLimit) reprieve ??= await this.#extend(ageMs);
     if (isOverdue && reprieve === undefined) return describeFailure(this.#describe(lack), ageMs);
     if (ageMs < LISTEN_GRACE_MS) return undefined;
-    // An update that is held by an outage says so immediately.
+    // If both versions return errors, say so in the status immediately, without waiting for the timeout.
     const message =
       reprieve && (isOverdue || (reprieve === 'bothFail' && lack.kind === 'response'))
         ? describeOverdue(this.#describe(lack), reprieve)
@@ -112,11 +134,12 @@ export class ReadyWait {
     return undefined;
   }
 
-  /** Gives an overdue task more time while it is visibly working. */
+  /** Extends the timeout of a task that still shows activity, up to `BUSY_FACTOR` times the original. */
   async #extend(ageMs: number): Promise<Reprieve | undefined> {
     if (this.#extension && ageMs < this.#extension.untilMs) return this.#extension.reprieve;
     if (ageMs >= BUSY_FACTOR * this.#task.limitMs) return undefined;
-    // The work and the log lines that probes cause are no progress.
+    // Our own probes cause CPU use and log lines. Let those settle and ignore earlier logs, so they do not count as
+    // activity.
     const wasProbed = this.#task.results.some(({ answer }) => answer !== undefined);
     if (wasProbed) await this.#deps.pause(AFTER_PROBE_MS, this.#watch.signal);
     if (!(await this.#deps.isWorking(this.#watch.task, wasProbed ? 0 : BUSY_MS))) return undefined;
@@ -125,8 +148,8 @@ export class ReadyWait {
   }
 
   /**
-   * While no other task serves, withholding flows helps no client: other paths and ports of the task may work, and the
-   * members of a cluster may open their ports only after they have reached each other.
+   * Sends traffic to a task that is not ready if no other replica is serving. Withholding it would help no client:
+   * other paths or ports may work, and clustered programs may open their ports only after reaching each other.
    */
   async #announceIfAlone(blocking: readonly Lack[], ageMs: number): Promise<void> {
     if (this.#isAnnounced || blocking.some(({ kind }) => kind === 'closed' || kind === 'check'))
@@ -138,7 +161,7 @@ export class ReadyWait {
     const isListening = this.#task.open.tcp.size > 0 && this.#hasPublishedPorts();
     if (!isAlone || (!isListening && ageMs < LISTEN_GRACE_MS)) return;
     this.#isAnnounced = true;
-    // The routes need the HTTP port.
+    // Report the task's ports first: the HTTP proxy needs them to route requests to it.
     this.#task.report();
     await this.#watch.announce();
   }
@@ -154,7 +177,7 @@ export class ReadyWait {
     const { open } = this.#task;
     const { netns, task } = this.#watch;
     const all = this.#deps.listeningPorts(netns, 'tcp', true);
-    // Read again, or a port that has opened since the last look would be reported as loopback only.
+    // Re-read the reachable ports. Otherwise one that opened since the last poll would be misreported as loopback-only.
     const reachable = this.#deps.listeningPorts(netns, 'tcp');
     return {
       lack,

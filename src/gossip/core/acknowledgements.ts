@@ -1,32 +1,41 @@
+/**
+ * A cluster-wide barrier: waits until all live members confirm some conditions, called facts.
+ *
+ * A rolling update may stop a task only once no node sends it traffic, and a fixed delay would be either too long or
+ * too short (ADR 20). So the task's node long-polls the others for facts such as "has applied my records up to version
+ * N". Each member is asked until it confirms, dies or is marked unresponsive ("silent"), or the wait times out. Members
+ * that join during a wait are asked too.
+ *
+ * Facts are opaque strings here. Per member, a fact moves from `unsent` into a request, and then to `known`. If the
+ * request fails or the response omits the fact, it returns to `unsent`.
+ *
+ * Invariant for callers: once a fact is true on a member, it stays true until that member restarts. This lets
+ * concurrent waits share both requests and results.
+ */
 import { unreachable } from '../../base/assert.js';
 import { MultiMap } from '../../base/collections.js';
 import type { Core } from '../../base/core.js';
 import { ROUND_FACTS_MAX } from '../wire/round.js';
 
-/**
- * A member gets this many requests at once. It holds them until a fact is true (long polls), which must not delay
- * further ones.
- */
+/** Maximum concurrent requests per member. Requests are long polls, so a single one would block those behind it. */
 const REQUESTS_MAX = 4;
-/**
- * After a burst, requests to a member are paced, so that each carries the facts of many tasks.
- */
+/** Burst size of the per-member rate limit. Later requests are `PACE_MS` apart, so each batches more conditions. */
 const BURST_REQUESTS = 6;
 const PACE_MS = 150;
 export const REQUEST_FACTS_MAX = ROUND_FACTS_MAX;
-/** A member holds a request for this time at most. It then answers with an empty list, which shows that it is alive. */
+/** Maximum duration of a long poll. The member then sends an empty response, which shows that it is alive. */
 export const HOLD_MS = 2000;
-/** A request times out after this, which leaves as much again for the round trip. */
+/** Request timeout: the long-poll duration, plus the same again for network delay. */
 export const REQUEST_MS_MAX = 2 * HOLD_MS;
-/** The delay after a failed request or an empty answer begins with this, and doubles each time. */
+/** Initial backoff after a failed request or an empty response. Doubles with each failure. */
 const RETRY_MS = 50;
 const RETRY_MS_MAX = 1000;
-/** This many waits run at once. Further ones fail immediately, as after a timeout. */
+/** Maximum number of concurrent waits. Further ones fail immediately, as if they had timed out. */
 export const ACKNOWLEDGEMENT_WAITS_MAX = 8192;
 
 export type AcknowledgementInput =
   | { readonly kind: 'timeout' }
-  /** Waits up to `forMs` until all members acknowledge all facts. `id` must be new. */
+  /** Waits up to `forMs` until every member confirms every condition in `facts`. `id` must be unique. */
   | {
       readonly kind: 'wait';
       readonly id: number;
@@ -34,20 +43,20 @@ export type AcknowledgementInput =
       readonly forMs: number;
       /** Only these members must acknowledge. */
       readonly among?: ReadonlySet<string>;
-      /** Each member is asked once for these too, and the wait does not depend on the answer. */
+      /** Extra conditions that each member is asked about once. The result is reported, but never blocks the wait. */
       readonly optional?: readonly string[];
-      /** The wait depends on silent members too. */
+      /** Also wait for members that are marked unresponsive, which are normally skipped. */
       readonly waitsForSilent?: boolean;
-      /** Further waits may follow at once, so the requests leave with the next other input. */
+      /** Hold the requests back until the next input, so that several waits started together share them. */
       readonly isDeferred?: boolean;
     }
   /** Ends a wait without reporting it as settled. */
   | { readonly kind: 'cancel'; readonly id: number }
   /** Names the members to ask, which are the alive and the suspect ones. */
   | { readonly kind: 'members'; readonly ids: readonly string[] }
-  /** Names the members that do not answer at present. They are not asked, and waits end without them. */
+  /** Sets the members that are currently unresponsive. They get no requests, and by default are not waited for. */
   | { readonly kind: 'silent'; readonly ids: readonly string[] }
-  /** Lists the facts of each request that hold. A request that has failed has none. */
+  /** Delivers responses: the conditions that were confirmed for each request. A failed request confirms none. */
   | {
       readonly kind: 'answers';
       readonly answers: readonly { readonly request: number; readonly facts: readonly string[] }[];
@@ -63,13 +72,13 @@ export interface Settled {
   readonly id: number;
   /** These members had not acknowledged by the timeout. */
   readonly missing: readonly string[];
-  /** The wait has ended without these members, because they are silent. */
+  /** Members that were not waited for because they are marked unresponsive. */
   readonly skipped: readonly string[];
-  /** These members have not acknowledged all optional facts. */
+  /** Members that did not confirm all of the wait's optional conditions. */
   readonly lacking: readonly string[];
 }
 
-/** The effects must be performed in this order. */
+/** Effects for the caller to perform in order: send the requests, then report the finished waits. */
 export interface AcknowledgementReady {
   readonly requests: readonly AcknowledgementRequest[];
   readonly settled: readonly Settled[];
@@ -81,40 +90,32 @@ interface Wait {
   readonly waitsForSilent: boolean;
   readonly deadlineMs: number;
   readonly among: ReadonlySet<string> | undefined;
-  /** Members that have not acknowledged all facts yet. */
+  /** Members that have not yet confirmed all required conditions. */
   readonly missing: Set<string>;
 }
 
 class Member {
-  /** The member has acknowledged these facts. They are kept only while a wait needs them. */
+  /** Conditions that this member has confirmed, cached for as long as any wait refers to them. */
   readonly known = new Set<string>();
-  /** A wait needs these facts from the member, which has not acknowledged them. */
+  /** Conditions that this member has yet to confirm. */
   readonly needed = new Set<string>();
-  /** These needed facts are in no pending request. */
+  /** The subset of `needed` that is not part of any request in flight. */
   readonly unsent = new Set<string>();
-  /** This time advances by one interval per request (GCRA). */
+  /** Rate limiter state (GCRA, a leaky bucket): each request moves this time forward by `PACE_MS`. */
   pacedUntilMs = 0;
   readonly requests = new Map<number, Pick<Wait, 'facts' | 'deadlineMs'>>();
   retryAtMs = 0;
   failures = 0;
 }
 
-/**
- * Waits until all live members acknowledge facts, for instance that they have applied this node's records. Each member
- * is asked repeatedly until it acknowledges, dies or is silent, or the wait times out. A member that appears during a wait is
- * asked too.
- *
- * Facts are opaque strings. Once a fact holds on a member, it must hold until the member restarts. So waits share
- * facts, and one request carries those of many waits. For each member a fact is first `needed` and `unsent`, then in a
- * request, and then `known`; if the request fails or its answer lacks the fact, it is `unsent` again.
- */
+/** Tracks waits for cluster-wide acknowledgements, and decides which member to ask for what, and when. */
 export class Acknowledgements implements Core<AcknowledgementInput, AcknowledgementReady> {
   readonly #waits = new Map<number, Wait>();
-  /** Ids of the waits for each fact. */
+  /** For each condition, the ids of the waits that refer to it. */
   readonly #waitsByFact = new MultiMap<string, number>();
   readonly #members = new Map<string, Member>();
   readonly #memberOf = new Map<number, string>();
-  /** These facts are in one request to each member at most. */
+  /** Conditions that are asked about only once per member, and never retried. */
   readonly #optional = new Set<string>();
   #silent: ReadonlySet<string> = new Set();
   #requestCount = 0;
@@ -246,7 +247,7 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
     while (this.#nextRequestMs(name, member) <= nowMs) {
       const facts = [...member.unsent].slice(0, REQUEST_FACTS_MAX);
       for (const fact of facts) member.unsent.delete(fact);
-      // A full request cannot gain from waiting.
+      // The rate limit exists to encourage batching, so full requests are exempt.
       if (facts.length < REQUEST_FACTS_MAX)
         member.pacedUntilMs = Math.max(member.pacedUntilMs, nowMs) + PACE_MS;
       this.#requestCount += 1;
@@ -293,7 +294,7 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
   }
 }
 
-/** Makes the wait depend on a member, if it concerns that member. */
+/** Adds a member to a wait and queues its unconfirmed conditions, unless it is excluded or has confirmed them all. */
 function include(wait: Wait, name: string, { known, needed, unsent }: Member): void {
   if (wait.among?.has(name) === false) return;
   if (wait.facts.every((fact) => known.has(fact))) return;

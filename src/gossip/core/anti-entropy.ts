@@ -1,3 +1,17 @@
+/**
+ * Anti-entropy: two nodes find and repair the differences between their record tables.
+ *
+ * Broadcasts can be lost, and sending whole tables would be too expensive. An exchange therefore narrows down:
+ * 1. The initiator sends one digest per topic. If all match, the exchange ends.
+ * 2. For topics that differ, both sides send version vectors, with one version per writing node.
+ * 3. Each side sends the writes that the other lacks, in pages. The receiver requests each further page with `more`,
+ *    which provides backpressure.
+ *
+ * Invariants: a delta that spans pages is merged only when complete, so an aborted exchange leaves no partial state. A
+ * protocol violation ends the exchange and never throws.
+ *
+ * Steps 2 and 3 resemble Scuttlebutt reconciliation: https://www.cs.cornell.edu/home/rvr/papers/flowgossip.pdf
+ */
 import { assert, unreachable } from '../../base/assert.js';
 import { type Delta, EVENTS_MAX, eventBytes, type RecordEvent } from '../wire/record-delta.js';
 import {
@@ -11,17 +25,20 @@ import {
 } from '../wire/record-exchange.js';
 import type { Merged, RecordTable } from './record-table.js';
 
-/** Size of events per page: well below the largest message, as the last event may exceed it. */
+/** Target size of one page of writes. Well below the message size limit, because the last write may overshoot it. */
 const PAGE_BYTES = 256 * 1024;
-/** Size of a part without its events, with the longest names. */
+/** Worst-case header size of one delta fragment in a page, counted towards the page size. */
 const PART_BYTES = 160;
 const PAGES_MAX = 16_384;
 
-/** Concurrent exchanges opened by other members. */
+/** Maximum number of concurrent exchanges initiated by peers. Further ones are refused. */
 const INBOUND_MAX = 32;
 const IDLE_MS_MAX = 5_000;
 
-/** While this process is behind, messages may wait in the socket. A timeout is then postponed by this, up to the count. */
+/**
+ * While this process is overloaded, replies may be waiting unread, so a timeout is extended by `ms`, up to `count`
+ * times.
+ */
 const GRACE = { ms: 1_000, count: 25 };
 
 type Outcome = 'complete' | 'closed' | 'timeout' | 'unexpected' | 'refused';
@@ -33,7 +50,7 @@ export interface ExchangeEnd {
   readonly outcome: Outcome;
   /** The exchange delivered new records. */
   readonly learned: boolean;
-  /** More topics differ than fit into one message. */
+  /** Not all differing topics fit in one message, so another exchange is needed. */
   readonly partial: boolean;
 }
 
@@ -50,13 +67,13 @@ interface MissingWrites {
 }
 
 interface Session extends Pick<ExchangeEnd, 'exchange' | 'member' | 'initiator'> {
-  /** Expected message, besides pages and `more`. */
+  /** Current protocol phase, named after the kind of message that the peer must send next. */
   expects: 'digests' | 'vectors' | 'pages';
   deadlineMs: number;
   /** Number of times that the deadline was extended. */
   graces: number;
   missing: MissingWrites[];
-  /** The delta that the last page ended in, and the number of its events sent so far. */
+  /** A delta that did not fit in the previous page, and how many of its writes have been sent. */
   unfinished: { readonly delta: Delta; readonly sent: number } | undefined;
   sentLast: boolean;
   receivedLast: boolean;
@@ -67,13 +84,7 @@ interface Session extends Pick<ExchangeEnd, 'exchange' | 'member' | 'initiator'>
   partial: boolean;
 }
 
-/**
- * Anti-entropy exchanges: two nodes find and repair the differences between their tables.
- *
- * Equal tables cost one digest per topic. For others, the nodes exchange version vectors and then
- * exactly the missing writes. A delta is merged only when it is complete, as a log must not contain
- * a part of a state.
- */
+/** State machine for all of this node's anti-entropy exchanges, both inbound and outbound. */
 export class AntiEntropy {
   readonly #table: RecordTable;
   readonly #onMerge: (merged: Merged, delta: Delta) => void;
@@ -115,11 +126,7 @@ export class AntiEntropy {
     else if (inbound.length > INBOUND_MAX) this.#end(session, 'refused');
   }
 
-  /**
-   * Ignores late messages of completed exchanges.
-   *
-   * @returns The sender.
-   */
+  /** Handles a peer's message. @returns The peer's id, or `undefined` if the exchange has already ended. */
   receive(exchange: number, message: ExchangeMessage, nowMs: number): string | undefined {
     const session = this.#sessions.get(exchange);
     if (session === undefined) return undefined;
@@ -235,7 +242,7 @@ export class AntiEntropy {
     this.#send(session, { kind: 'page', parts, last: session.sentLast });
   }
 
-  /** Skips topics that were unsubscribed in the meantime. */
+  /** Returns the next delta that the peer lacks, skipping topics that we have unsubscribed from meanwhile. */
   #nextDelta(session: Session): { readonly delta: Delta; readonly sent: number } | undefined {
     for (let next = session.missing.shift(); next !== undefined; next = session.missing.shift()) {
       const delta = this.#table.deltaFor(next.topic, next.owner, next.have);
@@ -266,7 +273,9 @@ export class AntiEntropy {
     return outcomeOf(session);
   }
 
-  /** The complete delta, after its final part. */
+  /**
+   * Reassembles a fragmented delta. Returns `undefined` until the last part, and `unexpected` for an inconsistent one.
+   */
   #assemble(session: Session, part: DeltaPart): Delta | undefined | 'unexpected' {
     const before = session.assembling;
     session.assembling = undefined;

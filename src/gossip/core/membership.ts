@@ -1,3 +1,26 @@
+/**
+ * Cluster membership: decides which nodes (members) are alive, without a coordinator.
+ *
+ * Heartbeats between all pairs do not scale, and one lost packet must not evict a node. In SWIM, each member probes one
+ * other per interval and piggybacks state changes on its packets. A member that fails a probe is first only suspected,
+ * and can refute that by incrementing its incarnation number. Lifeguard lengthens the timeouts of a member that is
+ * itself slow, so that it accuses fewer healthy ones.
+ *
+ *   alive ──probe fails──► suspect ──timeout──► dead
+ *     ▲                       │                   │
+ *     └───────────────────────┴──── refutation ───┘
+ *
+ * Shoal differs from the papers in three ways:
+ * - A refused TCP connection shows that a process has exited. Two such reports end a suspicion early.
+ * - A host that responds to neither UDP nor TCP is "silent", which also ends a suspicion early.
+ * - Another member's `dead` report, unless it proves an exit, only starts a short suspicion.
+ *
+ * Invariants: updates are ordered by (incarnation, state), so their arrival order does not matter. Only a member
+ * increments its own incarnation, so others cannot keep a running member dead.
+ *
+ * SWIM (§4.2 for suspicion): https://www.cs.cornell.edu/projects/Quicksilver/public_pdfs/SWIM.pdf
+ * Lifeguard: https://arxiv.org/abs/1707.00788
+ */
 import { unreachable } from '../../base/assert.js';
 import type { Core } from '../../base/core.js';
 import type { Prng } from '../../base/prng.js';
@@ -30,30 +53,36 @@ import { overrides } from './update.js';
 export type SwimInput =
   | { readonly kind: 'timeout' }
   | { readonly kind: 'packet'; readonly source: GossipRoute; readonly packet: Packet }
-  /** Result of the `Connect` with this id. */
+  /** Result of the TCP connection attempt that was requested with this id. */
   | { readonly kind: 'connect'; readonly id: number; readonly result: ConnectResult }
   /** Contacts the seeds until a member answers, and again whenever no other member is active. */
   | { readonly kind: 'join'; readonly seeds: readonly MemberEndpoint[] }
   /** Hint that the member may have failed, such as a broken connection: checks it immediately. */
   | { readonly kind: 'check'; readonly member: MemberId }
-  /** Finds a route to the member; one across a metered link is probed again until it answers. */
+  /** Re-checks that a member is reachable, even across a metered link, where routine probes are skipped. */
   | { readonly kind: 'verify'; readonly member: MemberId }
-  /** A stream to the member is available. It may be the only way to find the others. */
+  /** A TCP stream to the member has opened. Behind NAT, syncing over it may be the only way to discover the cluster. */
   | { readonly kind: 'connected'; readonly member: MemberId }
-  /** Names the members across a metered link, and this member if it is behind one. */
+  /**
+   * Sets the members that are reached over a metered (pay-per-byte) link. Includes this one if its uplink is metered.
+   */
   | { readonly kind: 'metered'; readonly members: ReadonlySet<string> }
   | { readonly kind: 'move'; readonly endpoint: MemberEndpoint }
-  /** `isRestart`: announces the exit of this process instead of a departure for good. */
+  /** Announces that this member is leaving: temporarily if `isRestart` is set, otherwise permanently. */
   | { readonly kind: 'leave'; readonly isRestart?: boolean };
 
-/** The effects must be performed in this order: report `changes`, send, connect, and close if `hasLeft`. */
+/**
+ * Effects for the caller to perform, in order: report `changes`, send packets, open connections, close if `hasLeft`.
+ */
 export interface SwimReady {
   readonly changes: readonly MembershipChange[];
   readonly sends: readonly Send[];
   readonly connects: readonly Connect[];
-  /** Direct probes have measured these. */
+  /** Smoothed round-trip times to the members that have just acked a direct probe. */
   readonly roundTrips: readonly RoundTrip[];
-  /** Only detours reach these members. It is the same object until its contents change. */
+  /**
+   * Members reachable only through a NAT mapping or a relay. Replaced on change, so callers can compare by reference.
+   */
   readonly indirect: ReadonlySet<string>;
   /** The leave messages are sent: the socket may be closed. */
   readonly hasLeft: boolean;
@@ -70,37 +99,20 @@ export interface MembershipChange {
   readonly forgotten: boolean;
 }
 
-/**
- * Limits refutations against another process with the same member id: a burst, then one per period.
- */
+/** Token bucket for refuting another process that uses our member id: a burst of this many, then one per period. */
 const CONFLICT_REFUTATIONS_MAX = 3;
 const CONFLICT_REFUTATION_PERIOD_MS = 60_000;
-/** `#correctSender` corrects one member at most this often. */
+/** Minimum interval between telling a member that we list it as failed, or at a newer incarnation than its own. */
 const CORRECTION_INTERVAL_MS = 200;
 /** Delays the first broadcast after an idle time, so that it carries more updates. */
 const GOSSIP_DELAY_MS_MAX = 10;
-/** This many members are sent a new address directly, and the leave message twice. */
+/** Number of members that are told directly when this member leaves or changes its address. */
 const LEAVE_FANOUT = 16;
 const LEAVE_REPEAT_MS = 100;
 
 /**
- * Decides which members are alive, by SWIM with Lifeguard. It is a pure core without sockets, encryption and clocks.
- *
- *            a probe fails              the suspicion times out
- *   alive ─────────────────► suspect ──────────────────────────► dead
- *     ▲                         │                                  │
- *     └─────────────────────────┴──────────────────────────────────┘
- *       the member refutes: it announces a higher incarnation
- *
- * A member that leaves announces `left`. Dead and left members are forgotten after `forgetAfterMs`. Only a member
- * raises its own incarnation, so no report of others can keep a running member dead.
- *
- * This differs from the papers in three ways. A refused TCP connection shows that a process has exited, and two such
- * reports end a suspicion early. So does a host that answers neither UDP nor TCP (`#onSilent`). And another member's
- * `dead` without the evidence of an exit counts only as a short suspicion (`#dispute`).
- *
- * Received updates are applied in `#onUpdate`, and failures of own probes in `#onProbeFailure`. `Prober` sends the
- * probes, and `StateSync` repairs what the broadcasts have missed.
+ * The SWIM state machine, without I/O. `#onUpdate` applies received updates, and `#onProbeFailure` handles failed
+ * probes. `Prober` sends the probes, and `StateSync` compares member lists to repair missed broadcasts.
  */
 export class SwimMembership implements Core<SwimInput, SwimReady> {
   readonly #config: SwimConfig;
@@ -139,10 +151,10 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     suspicions: 0,
     deaths: 0,
     deathsByEvidence: 0,
-    /** `dead` updates that only counted as a suspicion at first, see `SwimConfig.disputeMs`. */
+    /** Number of `dead` reports that were downgraded to a suspicion, to give the member a chance to refute them. */
     disputes: 0,
     refutations: 0,
-    /** Updates about this member's id with another address. */
+    /** Counts updates that list our member id at another address, which may indicate a cloned node. */
     idConflicts: 0,
     /** Suspicions not refuted because the incarnation is at its maximum. */
     incarnationsExhausted: 0,
@@ -219,7 +231,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
       case 'join':
         this.#seeds = input.seeds.slice(0, this.#config.seedsMax);
         this.#nextJoinMs = nowMs;
-        // New seeds indicate a change of members, which gossip may have missed.
+        // New seeds suggest a membership change that we missed, so allow the next sync even over a metered link.
         this.#nextMeteredSyncMs = nowMs;
         this.#onTimeout(nowMs);
         break;
@@ -284,7 +296,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     if (this.#nextGossipMs !== undefined && nowMs >= this.#nextGossipMs) this.#gossip(nowMs);
   }
 
-  // ---- routes
+  // ---- reachability and address changes
 
   #verify(id: MemberId, nowMs: number): void {
     const member = this.#table.get(id);
@@ -374,15 +386,15 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     const member = roundTrip === undefined ? undefined : this.#table.get(roundTrip.member);
     if (roundTrip === undefined || member === undefined) return;
     const { rttMs } = roundTrip;
-    // Smoothed as in TCP (RFC 6298 §2.3).
+    // Smooth the round-trip time with a moving average, as TCP does (RFC 6298 §2.3).
     member.rttMs = member.rttMs === undefined ? rttMs : (7 * member.rttMs + rttMs) / 8;
     this.#roundTrips.push({ member: roundTrip.member, rttMs: member.rttMs });
   }
 
   /**
-   * A packet proves that its sender is alive. If the table says otherwise, or has a newer
-   * incarnation, the sender receives that update and refutes it. A state sync follows with senders
-   * that are unknown, dead or left.
+   * Reconciles our member table with the fact that a packet's sender is alive. If we list it as failed or at a newer
+   * incarnation, we send it that entry so that it can refute it. If it is unknown, dead or left, we also sync member
+   * lists with it.
    */
   #correctSender(source: GossipRoute, packet: Packet, nowMs: number): void {
     const member = this.#table.get(packet.from);
@@ -392,7 +404,8 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     }
     const { update } = member;
     if (packet.incarnation > update.incarnation) {
-      // From its known endpoint, the packet itself refutes the suspicion. Otherwise the member may have moved.
+      // A higher incarnation from the known address counts as a refutation. From another address, the member may have
+      // moved, so sync member lists to find out.
       const isAtEndpoint = sameEndpoint(source, update.endpoint);
       if (!isActiveMember(member) || !isAtEndpoint) this.#stateSync.start(source, false, nowMs);
       if (isAtEndpoint) this.#apply(refutedBy(packet, update), undefined, nowMs, true);
@@ -452,9 +465,8 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
 
   #onUpdateAboutSelf(update: MemberUpdate, nowMs: number): void {
     if (!overrides(update, this.#ownUpdate())) return;
-    // The update may be about this member's previous process at another address: a few refutations
-    // are free. With another live process they would never end; the higher incarnation then keeps
-    // the id.
+    // Our id is listed at another address. If that was our previous process, one refutation fixes it. If it is a live
+    // duplicate, the two would refute each other forever, so rate-limit refutations.
     if (!sameEndpoint(update.endpoint, this.#self.endpoint)) {
       this.#stats.idConflicts += 1;
       if (!this.#mayRefuteConflict(nowMs)) return;
@@ -465,12 +477,12 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     }
     if (update.state !== 'alive') {
       this.#stats.refutations += 1;
-      // A suspicion means that this member answered too slowly. After a restart it may refer to the
-      // previous process; the higher score then does no harm.
+      // Being suspected suggests that we are slow, so lengthen our own probe timeouts (Lifeguard). This is harmless if
+      // the suspicion was about our previous process.
       this.#awareness.change(1);
       this.#prober.wake(nowMs);
     }
-    // With an equal incarnation the suspicion would override this update.
+    // Refute with a higher incarnation: at an equal one, `suspect` and `dead` take precedence over `alive`.
     this.#announce((update.incarnation + 1) as Incarnation);
   }
 
@@ -556,8 +568,9 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
   }
 
   /**
-   * Passes the report on at once, and pings the host itself: the reporter may have been on the other side of a partition
-   * that has just healed. Detours and metered links take too long for that, so they keep the full timeout.
+   * Handles a report that a host responds to neither UDP nor TCP. Gossips it immediately, but pings the host a few
+   * times before declaring it dead, because the report may stem from a partition that has just healed. Members behind a
+   * relay, NAT or metered link respond too slowly for this shortcut, and keep the full suspicion timeout.
    */
   #onSilent(update: MemberUpdate, nowMs: number): void {
     const member = this.#table.get(update.member);
@@ -571,7 +584,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     this.#nextGossipMs = nowMs;
   }
 
-  /** Sends an exit report directly to a few members, which then check it themselves. */
+  /** Tells a few members directly that a peer's process has exited, so that they can confirm it quickly. */
   #spreadExitReport(update: MemberUpdate): void {
     const wanted = (member: KnownMember) =>
       isAlive(member) && member.update.member !== update.member;
@@ -580,7 +593,10 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     }
   }
 
-  /** Receivers of a direct exit report check the member; of an indirect one, only a random few. */
+  /**
+   * Verifies a report that a member's process has exited: always if it came straight from the reporter, and otherwise
+   * with a probability that makes only a few members in the cluster check.
+   */
   #maybeCheckExit(update: MemberUpdate, from: MemberId, nowMs: number): void {
     const member = this.#table.get(update.member);
     if (member?.suspicion === undefined || update.state !== 'suspect') return;
@@ -684,7 +700,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     this.#nextJoinMs = nowMs + retryMs * (0.75 + this.#prng.nextFloat() / 2);
   }
 
-  /** Gossip may miss members: syncs are frequent after a change, then at doubling intervals. */
+  /** Syncs member lists with a random member to repair missed gossip. The interval backs off exponentially. */
   #syncWithRandom(nowMs: number): void {
     this.#syncIntervalMs = Math.min(2 * this.#syncIntervalMs, this.#config.syncIntervalMs);
     this.#nextSyncMs = undefined;
@@ -720,7 +736,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
       this.#prober.pingOnce(member, nowMs);
     }
     const suspects = this.#prng.shuffle([...this.#table.suspects]);
-    // A suspect may only be overloaded, and pings from all members would keep it so.
+    // Ping suspects with a probability that bounds the cluster-wide rate: a suspect may merely be overloaded.
     const share = (RECONNECTORS * suspects.length) / Math.max(1, this.#table.activeCount);
     for (const member of suspects.slice(0, config.reconnectFanout))
       if (share >= 1 || this.#prng.chance(share)) this.#prober.pingOnce(member, nowMs);
@@ -733,7 +749,10 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     this.#nextReconnectMs = nowMs + (isFast ? Math.min(fastMs, slowMs) : slowMs);
   }
 
-  /** Across a metered link, pings are rare and end early: a member that returns connects to a hub. */
+  /**
+   * Whether to ping a dead member now to see if it is back. Over a metered link, only recently dead members are pinged,
+   * and rarely: one that returns will connect to a manager by itself.
+   */
   #isPingDue(member: KnownMember, isRecent: boolean, isSlowDue: boolean): boolean {
     if (member.update.state !== 'dead') return false;
     return this.#table.isMetered(member) ? isRecent && isSlowDue : isRecent || isSlowDue;
@@ -754,7 +773,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     this.#hasLeft = true;
   }
 
-  /** Both states override `alive` and `suspect` of the same incarnation. */
+  /** Announces `left`, or `dead` for a restart. Both override `alive`, so no new incarnation is needed. */
   #sendLeave(): void {
     const update: MemberUpdate = this.#isRestart
       ? { ...this.#ownUpdate(), state: 'dead', exited: true }
@@ -817,7 +836,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     ]) {
       if (atMs !== undefined) deadlineMs = Math.min(deadlineMs, atMs);
     }
-    // A confirmation may move a deadline into the past. That must not look like a late timer.
+    // Clamp to now: a confirmed suspicion can move a deadline into the past, which would look like a process pause.
     this.#deadlineMs =
       deadlineMs === Number.POSITIVE_INFINITY ? undefined : Math.max(deadlineMs, nowMs);
   }
@@ -831,11 +850,11 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
 const SEEDS_PER_ATTEMPT = 3;
 /** About this many members ping each suspect or recently dead one per interval, however large the group is. */
 const RECONNECTORS = 8;
-/** About this many updates fit into a packet, with node ids as member ids. */
+/** Estimated number of membership updates that fit in one packet. */
 const UPDATES_PER_PACKET = 30;
 /** A member gets at most this many packets in one gossip interval. */
 const GOSSIP_PACKETS_MAX = 4;
-/** The sync interval begins with this after a change, and doubles up to `syncIntervalMs`. */
+/** Initial interval between member list syncs, also after a dead member returns. Doubles up to `syncIntervalMs`. */
 const SYNC_INTERVAL_MS_MIN = 1_000;
 const METERED_SYNC_INTERVAL_MS = 3_600_000;
 const METERED_JOIN_RETRY_MS = 30_000;

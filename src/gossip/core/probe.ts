@@ -1,3 +1,22 @@
+/**
+ * The SWIM failure detector. It reports failed probes, and `membership.ts` decides what they mean.
+ *
+ * A missing ack may mean a lost packet, a broken link, a slow process or a dead host. A probe narrows this down:
+ * 1. Ping the next member. An ack ends the probe.
+ * 2. After a timeout, ask a few other members (relays) to ping it. Also try a TCP connection, and the "detours": the
+ *    member's NAT mapping and a stream through a manager.
+ * 3. If nothing has responded by the end of the probe period, report a failure.
+ *
+ * Two faster tests run alongside. An exit check reports that the process is gone if a ping is not acked and the host
+ * refuses a TCP connection. A silence test reports that the host is gone if repeated pings and connections all time
+ * out. In a stable cluster the prober goes quiescent (idle mode): it probes rarely, and relies on heartbeats from its
+ * successor on a hash ring (ADR 38).
+ *
+ * Invariants: at most one regular probe is in flight, and a pause of this process does not count against its target.
+ *
+ * SWIM §3.1: https://www.cs.cornell.edu/projects/Quicksilver/public_pdfs/SWIM.pdf
+ * Lifeguard (nacks and local health): https://arxiv.org/abs/1707.00788
+ */
 import type { Prng } from '../../base/prng.js';
 import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.js';
 import type { Packet, SwimMessage } from '../wire/packet.js';
@@ -17,15 +36,15 @@ import type { GossipRoute } from './reachability.js';
 import { RingWatch } from './ring-watch.js';
 import { type SilenceRound, SilenceTests } from './silence.js';
 
-// The low bits of a sequence number are flags, by which an ack shows which ping it answers.
-/** The ping was not sent by the direct route. */
+// The two low bits of a ping's sequence number are flags. The ack echoes them, which tells us which ping got through.
+/** Sequence number flag: the ping went through a relay or NAT mapping instead of to the advertised address. */
 const DETOUR = 1;
-/** The ping is not the first of its probe. */
+/** Sequence number flag: the ping is a retransmission, so its ack is not a valid round-trip sample. */
 const REPEATED = 2;
 const SEQ_STEP = 4;
-/** The probe of a distant member lasts this many round trips, so that lost packets can be repeated. */
+/** Minimum probe duration in round-trip times, which leaves time for retransmissions to distant members. */
 const PROBE_ROUND_TRIPS = 6;
-/** A longer round trip is taken for a stall of either member. */
+/** Round-trip samples above this are discarded: they indicate a stalled process, not network latency. */
 const ROUND_TRIP_MS_MAX = 2_000;
 
 /**
@@ -36,7 +55,7 @@ export type ConnectResult = 'answered' | 'connected' | 'refused' | 'timeout';
 
 export interface ProbeFailure {
   readonly member: MemberId;
-  /** `exited`: its host refused a TCP connection. `silent`: its host has failed a silence test. */
+  /** `exited`: the member's host refused a TCP connection. `silent`: repeated pings and connections all timed out. */
   readonly evidence?: 'exited' | 'silent';
 }
 
@@ -49,11 +68,11 @@ interface Probe {
   readonly member: MemberId;
   readonly seq: number;
   sentMs: number;
-  /** The indirect probe starts then. This is `undefined` afterwards. */
+  /** When to ask other members to ping the target; cleared once they have been asked. */
   indirectAtMs: number | undefined;
-  /** The ping is repeated then, in a probe period that local health awareness extends. */
+  /** When to retransmit the ping. Only reached if the probe period has been extended beyond one interval. */
   repeatAtMs: number;
-  /** The next probe starts then, if this one is answered. */
+  /** When to start the next probe if this one succeeds. */
   nextMs: number;
   endMs: number;
   nacksMissing: number;
@@ -63,7 +82,7 @@ interface Probe {
 interface Relay {
   readonly requester: GossipRoute;
   readonly requesterSeq: number;
-  /** The `nack` is sent then. This is `undefined` afterwards. */
+  /** When to tell the requester that the target has not responded (a nack); cleared once it is sent. */
   nackAtMs: number | undefined;
   endMs: number;
 }
@@ -71,26 +90,14 @@ interface Relay {
 /** Checks whether a member's process has exited: no ack over UDP, and a refused TCP connection. */
 interface Check {
   readonly member: MemberId;
-  /** From then on the ack counts as missing. This is `undefined` afterwards. */
+  /** Deadline for the ping's ack; cleared once it has passed. */
   timeoutAtMs: number | undefined;
   endMs: number;
   connecting: boolean;
   refused: boolean;
 }
 
-/**
- * Detects failed members, as SWIM does. One probe runs at a time:
- *
- * 1. A ping goes to the next member. An ack ends the probe.
- * 2. Without an ack in time, a few other members are asked to ping it. The ping is also repeated by detours, and a TCP
- *    connection is tried.
- * 3. If nothing has answered by the end of the period, the probe fails, and `Membership` suspects the member.
- *
- * A *check* runs beside the probes, after a hint such as a closed connection. It reports an exit only if a ping gets no
- * ack and the host refuses a TCP connection. A missing ack of either kind also starts one of the `SilenceTests`, which
- * find lost hosts. While nothing changes the member rests: `RingWatch` then does most of the watching, and probes are
- * rare (ADR 38).
- */
+/** Schedules probes of other members, responds to their pings, and relays their indirect probes. */
 export class Prober {
   readonly #config: SwimConfig;
   readonly #self: Self;
@@ -102,14 +109,14 @@ export class Prober {
   readonly #watch: RingWatch;
   readonly #silence: SilenceTests;
   #probe: Probe | undefined;
-  /** The last failed probe. A late ack shows that its member is distant. */
+  /** The last failed probe, kept so that a late ack still updates the member's round-trip estimate. */
   #failed: Probe | undefined;
   readonly #relays = new Map<number, Relay>();
   readonly #checks = new Map<number, Check>();
   #nextProbeMs: number | undefined;
   #quiesceFromMs = 0;
   #seq: number;
-  /** A NAT maps this member's socket to this endpoint, if there is a NAT. */
+  /** This member's public address and port as peers observe them, if it is behind NAT. */
   #mapping: MemberEndpoint | undefined;
   readonly stats = {
     probes: 0,
@@ -149,7 +156,7 @@ export class Prober {
     this.#watch.start(nowMs, this.#prng);
   }
 
-  /** Ends or postpones the rest. */
+  /** Leaves idle mode, in which probes are rare, and restarts the countdown for entering it. */
   wake(nowMs: number): void {
     const { probeIntervalMs, restAfterIntervals } = this.#config;
     this.#quiesceFromMs = nowMs + restAfterIntervals * probeIntervalMs;
@@ -267,7 +274,10 @@ export class Prober {
     return { member, rttMs };
   }
 
-  /** Only members that are reached directly see this one's mapping as all others would. */
+  /**
+   * Records a public (post-NAT) address that a peer reports, either its own or ours. Ours is accepted only from a
+   * directly reachable peer, because other peers may see a mapping that is not valid for everyone.
+   */
   onMapping(member: MemberId, endpoint: MemberEndpoint, from: MemberId): void {
     const reachability = this.#table.get(from)?.reachability;
     if (member === from) reachability?.onReport(endpoint);
@@ -370,7 +380,7 @@ export class Prober {
     if (probe !== undefined && this.#probe === probe) {
       this.stats.probesFailed += 1;
       this.#failed = probe;
-      // Each relay that sent neither ack nor nack indicates a problem of this member itself.
+      // A relay that sent neither ack nor nack suggests that our own connectivity is bad, so lengthen our timeouts.
       this.#awareness.change(probe.nacksMissing);
       failures.push({ member: probe.member });
     }
@@ -379,7 +389,10 @@ export class Prober {
     this.#startProbe(this.#nextMember(), nowMs);
   }
 
-  /** Suspicions need confirmations, and the ring cannot watch members that only detours reach. */
+  /**
+   * Whether to enter idle mode, in which probes are rare. Requires good local health, no suspicions that need
+   * confirming, and no member behind a relay or NAT, which the idle-mode heartbeats could not monitor.
+   */
   #mayQuiesce(): boolean {
     const table = this.#table;
     const isWatchable = (member: KnownMember) =>
@@ -413,7 +426,7 @@ export class Prober {
     this.#sendPing(member, seq, nowMs);
   }
 
-  /** Members across a metered link are probed only until they answer. */
+  /** Picks the next probe target. To save traffic, skips members across a metered link once they have responded. */
   #nextMember(): KnownMember | undefined {
     for (let left = this.#table.activeCount; left > 0; left--) {
       const member = this.#table.get(this.#order.next() ?? ('' as MemberId));
@@ -434,7 +447,9 @@ export class Prober {
     return Math.max(this.#awareness.scale(configuredMs), roundTrips * reachability.roundTripMs);
   }
 
-  /** A TCP probe proves nothing if the address belongs to another host here, as private addresses may. */
+  /**
+   * Whether a TCP probe would reach this member. Behind NAT, its private address may belong to another host on our LAN.
+   */
   #mayConnect({ reachability, update }: KnownMember): boolean {
     return !reachability.isIndirect && !sameEndpoint(update.endpoint, this.#self.endpoint);
   }
@@ -446,7 +461,7 @@ export class Prober {
     if (target === undefined) return;
     this.stats.probesIndirect += 1;
     this.#testSilence(target, nowMs);
-    // Without relays, the missing ack counts like one missing nack.
+    // Expect one nack per relay. With no relays, use 1 so that a failed probe still worsens our local health score.
     probe.nacksMissing = Math.max(1, this.#askRelays(target, probe.seq));
     this.#pingDetours(target, probe.seq + REPEATED, nowMs);
     if (!this.#mayConnect(target)) return;
@@ -474,7 +489,10 @@ export class Prober {
     return relays.length;
   }
 
-  /** Silence means something only at an address that has answered before. */
+  /**
+   * Starts a burst of pings and TCP connections to test whether the member's host is down. Only done for an address
+   * that has responded directly before, since timeouts elsewhere prove nothing.
+   */
   #testSilence(member: KnownMember, nowMs: number): void {
     const isOpen = member.suspicion?.isSilent !== true && !this.#table.isMetered(member);
     if (isOpen && member.reachability.isDirect) this.#silence.start(member, this.#nextSeq(), nowMs);
@@ -487,7 +505,10 @@ export class Prober {
     if (asksWitnesses) this.#askRelays(member, seq);
   }
 
-  /** Makes the next successor that has never answered do so, because only then can its silence be tested. */
+  /**
+   * Pings one of our successors on the hash ring that has not responded to us yet. Fast host-failure detection only
+   * works for members that have responded at least once.
+   */
   #verifySuccessors(nowMs: number): void {
     const unknown = this.#watch.successors
       .slice(1)
@@ -526,7 +547,10 @@ export class Prober {
     }
   }
 
-  /** A quiescent member also probes at once, because no other member would do so soon. */
+  /**
+   * Escalates an unanswered ping: tests whether the host is down, and checks the next successor on the hash ring too.
+   * In idle mode it also starts a regular probe, because no other member would probe the target soon.
+   */
   #onMissingAck(member: KnownMember, nowMs: number): void {
     const { isQuiescent, successors } = this.#watch;
     this.wake(nowMs);
@@ -535,7 +559,7 @@ export class Prober {
     if (next?.reachability.isDirect && successors.includes(member)) this.check(next, false, nowMs);
     if (!isQuiescent) return;
     this.#startProbe(member, nowMs);
-    // A direct ping has failed already. The requests also wake their receivers.
+    // A direct ping has already failed, so go straight to the indirect probe. That also ends the relays' idle mode.
     if (this.#probe !== undefined) this.#startIndirectProbe(this.#probe, nowMs);
   }
 
@@ -551,11 +575,11 @@ export class Prober {
     return { member: check.member, evidence: 'exited' };
   }
 
-  /** The direct route is always tried: that shows when it works again. */
+  /** Pings a member. Always tries its direct address, even while a relay is in use, to notice when it works again. */
   #sendPing(member: KnownMember, seq: number, nowMs: number, triesDetours = false): void {
     const { isIndirect } = member.reachability;
     const ping = this.#ping(member, seq, nowMs);
-    // An update is sent only a few times, which must not be spent on a member that is probably gone.
+    // Each gossip update has a limited number of transmissions, so do not piggyback any on a ping that is likely lost.
     if (isIndirect || !isAlive(member)) this.#out.sendBare(member.update.endpoint, ping);
     else this.#out.send(member.update.endpoint, ping);
     if (isIndirect || triesDetours) this.#pingDetours(member, seq, nowMs);

@@ -1,3 +1,20 @@
+/**
+ * Replicates each node's records (its overlay endpoints) to the nodes that subscribe to the same topic (network).
+ *
+ * Changes must arrive within milliseconds, yet survive lost messages and partitions. Three mechanisms carry deltas,
+ * which are ranges of one node's writes:
+ * - A round (`rounds.ts`) broadcasts along a spanning tree. It costs each receiver one message, but the sender must
+ *   know all receivers.
+ * - Gossipsub needs no such knowledge, but delivers duplicates. It carries the directory of subscriptions, and is the
+ *   fallback when a round cannot be planned or fails.
+ * - An anti-entropy exchange (`anti-entropy.ts`) repairs all differences between two nodes. One starts when a periodic
+ *   digest comparison finds a difference, or when writes may have been missed: after a sequence gap, a new subscription
+ *   or connection, or a member's recovery.
+ *
+ * Invariant: convergence depends on anti-entropy alone. The other two may lose, duplicate or reorder messages.
+ *
+ * See ADR 51 for the choice of mechanisms, and ADR 60 for the behaviour under overload.
+ */
 import { unreachable } from '../../base/assert.js';
 import { addCount, sumOf } from '../../base/collections.js';
 import type { Core } from '../../base/core.js';
@@ -15,9 +32,9 @@ import { type RoundPayload, Rounds, type RoundsReady } from './rounds.js';
 
 export type { RecordMember };
 
-/** Collects writes for this time into one message. */
+/** Writes made within this window are batched into one message. */
 const COALESCE_MS = 10;
-/** A write that is not urgent waits this long for one that is. */
+/** Maximum delay of a low-priority write, which waits to be batched with an urgent one. */
 const UNHURRIED_MS = 2000;
 /** Size at which pending writes are sent immediately. */
 const GOSSIP_BYTES = 64 * 1024;
@@ -25,35 +42,35 @@ const GOSSIP_BYTES = 64 * 1024;
 const GOSSIP_BYTES_MAX = 256 * 1024;
 const COMPARISON_MS = 10_000;
 /**
- * After this many periodic comparisons without a write or a change of connections, only one in as many starts an exchange. The members
- * that know a new record keep the full rate, and reach those that missed it.
+ * Idle backoff: after this many digest comparisons with no change, only every Nth comparison is run. A node that has
+ * new records returns to the full rate, so peers that missed them are still repaired promptly.
  */
 const QUIET_COMPARISONS = 3;
-/** A member behind a metered link starts the comparisons across it, at this interval. */
+/** Interval of digest comparisons over a metered (pay-per-byte) link. The node behind the link initiates them. */
 const METERED_COMPARISON_MS = 3_600_000;
 const COMPARISON_JITTER = 0.3;
 /**
- * After a new subscription or connection, gossipsub may not know all receivers yet. For
- * `FREQUENT_MS`, exchanges therefore run every `FREQUENT_COMPARISON_MS`.
+ * After a new subscription or connection, broadcasts may miss receivers that are not known yet. To compensate, digests
+ * are compared every `FREQUENT_COMPARISON_MS` for this long.
  */
 const FREQUENT_MS = 5_000;
 const FREQUENT_COMPARISON_MS = 1_000;
-/** Delay after an exchange that the peer aborted. */
+/** Delay before retrying an anti-entropy exchange that the peer aborted. */
 const CLOSED_RETRY_MS = 1_000;
-/** Delay before an exchange fills a gap: gossip may only have reordered the messages. */
+/** Delay before fetching missing writes, in case their message was only reordered and is still in flight. */
 const GAP_MS = 60;
 const GAP_RETRY_MS = 500;
-/** New records from an exchange start comparisons with this many members, after a random delay. */
+/** After learning new records through anti-entropy, compare digests with this many peers to pass the records on. */
 const RUMOR_FANOUT = 3;
 const RUMOR_MS = 150;
-/** Concurrent exchanges started by this node. */
+/** Maximum number of concurrent anti-entropy exchanges that this node initiates. */
 const OUTBOUND_MAX = 4;
-/** Shortest interval of exchanges started with the same member. */
+/** Minimum delay before another anti-entropy exchange with a peer that already has one in progress. */
 const REPEAT_MS = 100;
 
 /**
- * A plan of the connections and an exchange pass over all members, and while many come or go, the next one would outdate
- * them. Plans are therefore this far apart for each member that a full mesh would not hold, and rumors half as far.
+ * Throttles work that is O(members) during churn. The interval between recomputations of the connection topology grows
+ * by this much per member beyond the full-mesh size. Passing on repaired records uses half that interval.
  */
 const PAUSE_MS_PER_MEMBER = 20;
 const PAUSE_MS_MAX = 2000;
@@ -63,7 +80,7 @@ const TIMEOUTS_MAX = 2;
 
 export interface RecordCoreConfig {
   readonly self: string;
-  /** Higher than all earlier epochs of this owner: the wall clock at start, in milliseconds. */
+  /** Generation number of this node's writes. Must exceed those of earlier runs, so it is the start time in Unix ms. */
   readonly epoch: number;
   readonly seed: number;
   readonly hash: Hash;
@@ -72,23 +89,23 @@ export interface RecordCoreConfig {
 export type RecordInput =
   | { readonly kind: 'timeout' }
   | { readonly kind: 'subscribe' | 'unsubscribe'; readonly topic: string }
-  /** Requires a subscription. `value` undefined deletes the record. */
+  /** Writes a record to a subscribed topic. An undefined `value` deletes the record. */
   | {
       readonly kind: 'publish';
       readonly topic: string;
       readonly key: string;
       readonly value: Uint8Array | undefined;
-      /** No other node needs this write soon. */
+      /** Marks a low-priority write, which may be delayed to share a message with a later one. */
       readonly mayWait?: boolean | undefined;
     }
-  /** Makes the waiting writes of a topic urgent. */
+  /** Sends a topic's delayed low-priority writes without waiting any longer. */
   | { readonly kind: 'expedite'; readonly topic: string }
-  /** Sends the requests in rounds, together with the urgent writes. Their members must take rounds. */
+  /** Broadcasts acknowledgement requests along with any due writes. All addressees must support tree broadcasts. */
   | { readonly kind: 'ask'; readonly requests: readonly AcknowledgementRequest[] }
-  /** Lists the facts of a question that hold on this node. */
+  /** This node's response to a peer's acknowledgement request: which of the requested conditions are true here. */
   | { readonly kind: 'answer'; readonly question: number; readonly facts: readonly string[] }
   | { readonly kind: 'round_message'; readonly member: string; readonly message: RoundMessage }
-  /** Messages of rounds to or from the member may have been lost. */
+  /** The stream that carries tree broadcasts to and from this member has failed, so messages may have been lost. */
   | { readonly kind: 'round_link_failed'; readonly member: string }
   | { readonly kind: 'members'; readonly members: readonly RecordMember[] }
   /** Members to stay connected to, whatever SWIM knows about them. */
@@ -103,9 +120,9 @@ export type RecordInput =
   | { readonly kind: 'gossip'; readonly delta: Delta }
   /** Gossipsub had no peer to send this node's delta to. */
   | { readonly kind: 'undelivered'; readonly topic: string }
-  /** A member has writes that are missing here; gossip may still deliver them. */
+  /** Requests an anti-entropy exchange, because this member is known to have writes that we have not received. */
   | { readonly kind: 'sync'; readonly member: string }
-  /** A member opened a stream. `exchange` is negative and new. */
+  /** A peer has started an anti-entropy exchange. Inbound ids are negative, so they never collide with ours. */
   | { readonly kind: 'exchange_opened'; readonly exchange: number; readonly member: string }
   | {
       readonly kind: 'exchange_message';
@@ -114,15 +131,15 @@ export type RecordInput =
     }
   | { readonly kind: 'exchange_closed'; readonly exchange: number };
 
-/** Effects, in the order to perform them. */
+/** Side effects for the I/O layer to perform, in the order of the fields. */
 export interface RecordReady {
-  /** Gossipsub topics. */
+  /** Gossipsub topics to join. */
   readonly subscribe: readonly string[];
   readonly unsubscribe: readonly string[];
   /** Members to disconnect, which includes canceling a dial. */
   readonly disconnects: readonly string[];
   readonly dials: readonly DialTarget[];
-  /** The link to a member keeps their order, and dials it if necessary. */
+  /** Broadcast and digest messages. The I/O layer must send them in order per member, and dial if necessary. */
   readonly sends: Readonly<RoundsReady['sends']>;
   readonly gossip: readonly Delta[];
   /** Streams to open over existing connections. */
@@ -133,9 +150,11 @@ export interface RecordReady {
    */
   readonly ends: readonly ExchangeEnd[];
   readonly changed: readonly TopicChange[];
-  /** Each needs an `answer`. They follow `changed`, because their facts are often about those changes. */
+  /**
+   * Peers' acknowledgement requests, each needing an `answer` input. Handle `changed` first: they often ask about it.
+   */
   readonly questions: Readonly<RoundsReady['questions']>;
-  /** Inputs for `Acknowledgements`. */
+  /** Responses to this node's acknowledgement requests, to be passed to `Acknowledgements`. */
   readonly results: Readonly<RoundsReady['results']>;
 }
 
@@ -158,17 +177,7 @@ export type RecordCounter =
   | 'own_keys_over_limit'
   | 'connections_stalled';
 
-/**
- * Decides how writes travel, when to start anti-entropy exchanges, and which members to connect to.
- *
- * A write travels in a round, which costs each receiver one message. Gossip costs several, but needs no knowledge of the
- * receivers: it carries the directory, and takes over where a round cannot be planned or has failed.
- *
- * Both are fast, but may lose, duplicate and reorder messages. Consistency depends on anti-entropy
- * alone: a comparison with a random connected member every ten seconds (thirty at rest), and an exchange when records
- * may be missing: after a gap in gossip, a subscription, a new connection, the recovery of a
- * member, a write that gossip did not deliver, or new records from an exchange.
- */
+/** State machine that decides how to send each write, when to run anti-entropy, and which members to connect to. */
 export class RecordCore implements Core<RecordInput, RecordReady> {
   readonly table: RecordTable;
   readonly #self: string;
@@ -177,10 +186,10 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   readonly #exchanges: AntiEntropy;
   readonly #rounds: Rounds;
   readonly #lag = new Lag();
-  /** When to start an exchange, by member. */
+  /** When the next anti-entropy exchange with each member is due. */
   readonly #due = new Map<string, number>();
   readonly #outbound = new Set<string>();
-  /** Exchanges that timed out since the member's last message. */
+  /** Per member, the number of anti-entropy exchanges that have timed out since its last message. */
   readonly #timeouts = new Map<string, number>();
   readonly #pendingBytes = new Map<string, number>();
   /** When the pending writes of each topic are due to be sent. */
@@ -197,7 +206,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   #exchangeCount = 0;
   #isPlanStale = false;
   #nextPlanMs = Number.NEGATIVE_INFINITY;
-  /** An exchange has brought new records, which are not passed on yet. */
+  /** Set while records learned through anti-entropy still have to be passed on: when to do so, and who sent them. */
   #rumor: { readonly atMs: number; readonly source: string | undefined } | undefined;
   #nextRumorMs = Number.NEGATIVE_INFINITY;
   readonly #subscribes: string[] = [];
@@ -240,7 +249,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#lag.expect(Math.max(this.#deadlineMs, nowMs));
   }
 
-  /** Keeps the time of the last step, because merging calls back without it. */
+  /** Time of the current step, for callbacks that do not receive it as an argument. */
   #nowMs = 0;
   #deadlineMs = Number.POSITIVE_INFINITY;
 
@@ -284,7 +293,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   #apply(input: RecordInput, nowMs: number): void {
     switch (input.kind) {
       case 'timeout':
-        // Other inputs leave due writes alone: on a slow node their `ask` comes late, and would need a second round.
+        // Flush due writes on the timer, not on every input. On a slow node, this lets the acknowledgement request that
+        // follows a write share its broadcast.
         if (Math.min(...this.#flushes.values()) <= nowMs) this.#flush(nowMs + COALESCE_MS, []);
         break;
       case 'subscribe':
@@ -323,7 +333,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
         break;
       case 'connected':
         this.#dialer.onConnected(input.member, input.outbound, nowMs);
-        // The dialing side starts the exchange; the other one only if no exchange arrives.
+        // The dialer starts anti-entropy immediately. The other side schedules it later, as a fallback.
         this.#scheduleExchange(input.member, nowMs + (input.outbound ? 0 : 2 * RUMOR_MS));
         this.#compareOften(nowMs);
         break;
@@ -346,7 +356,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
         break;
       case 'exchange_opened':
         this.#exchanges.open(input.exchange, input.member, false, nowMs);
-        // This exchange replaces the scheduled one.
+        // The peer's exchange syncs both directions, so cancel the one that we had scheduled.
         this.#due.delete(input.member);
         break;
       case 'exchange_message':
@@ -368,9 +378,9 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     }
     this.#subscribes.push(topic);
     this.#isPlanStale = true;
-    // A task may be waiting for the topic's records.
+    // Connect to the topic's subscribers without the usual throttling: a task may be waiting for its records.
     this.#nextPlanMs = nowMs;
-    // A full directory gives all topics new epochs.
+    // Flush every topic: if our subscription list was full, subscribing has republished all of them under new epochs.
     this.#flushSoon(this.table.topics(), nowMs);
     this.#compareOften(nowMs);
     const connected = this.#connectedTo(topic);
@@ -389,7 +399,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
 
   #publish(input: Extract<RecordInput, { kind: 'publish' }>, nowMs: number): void {
     const { topic, key, value, mayWait } = input;
-    // Flush before the limit is exceeded: a delta must end at a complete write, see `RecordLog`.
+    // If this write would overflow the message, send the pending ones first: a delta cannot be split afterwards.
     const pendingBytes = this.#pendingBytes.get(topic) ?? 0;
     const bytes = eventBytes({ key, seq: 0, value });
     if (pendingBytes + bytes > GOSSIP_BYTES) this.#rounds.start(this.#announce(topic), [], nowMs);
@@ -411,10 +421,12 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#planConnections(nowMs);
     for (const member of members) {
       const was = before.get(member.id)?.state;
-      // A new connection with a dead member stays: it may be the only route for the refutation.
+      // Disconnect only on the transition to dead or left. A later connection may be the member's only way to refute
+      // it.
       if (gone(member) && was !== member.state) this.#dialer.disconnect(member.id);
       else if (member.state === 'alive' && was !== undefined && was !== 'alive') {
-        // An open connection may be stalled in TCP retransmission: an exchange will show it.
+        // The member is back. An old connection may be stuck in TCP backoff, so test it with an anti-entropy exchange
+        // and close it on the first timeout.
         this.#dialer.dialNow(member.id, nowMs);
         if (!this.#dialer.isConnected(member.id)) continue;
         this.#scheduleExchange(member.id, nowMs);
@@ -430,7 +442,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.table.setAdmitted(ids);
     this.#updateRoundMembers(nowMs);
     this.#isPlanStale = true;
-    // Earlier deltas of the new member were rejected: fetch them.
+    // We rejected the new member's writes until it was admitted, so compare digests with two peers to fetch them.
     if (added)
       for (const member of this.#pick(this.#dialer.connected(), 2))
         this.#compareWith(member, nowMs);
@@ -466,7 +478,11 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     for (const source of sources) this.#scheduleExchange(source, nowMs + GAP_MS);
   }
 
-  /** @param isTracked The owner learns which members the delta has not reached, so no exchange needs to find them. */
+  /**
+   * Follows up on a merge: schedules repair after a sequence gap, and republishes if a peer has a version of our own
+   * records that we never wrote.
+   * @param isTracked The sender tracks delivery of this delta, so anti-entropy can stay at its idle rate.
+   */
   #onMerge(merged: Merged, { topic, owner, epoch }: Delta, isTracked = false): void {
     this.#count(merged);
     if (merged === 'merged' && !isTracked) this.#quietComparisons = 0;
@@ -520,7 +536,10 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
       this.#compareWith(member, nowMs);
   }
 
-  /** Across a metered link the exchange is also what finds a broken connection. */
+  /**
+   * Sends our digests to a member, which starts anti-entropy if they differ. Starts it directly for older peers, and
+   * over metered links, where its timeout is also what detects a broken connection.
+   */
   #compareWith(member: string, nowMs: number): void {
     if (!this.table.takesRounds(member) || this.#members.get(member)?.isMetered) {
       this.#scheduleExchange(member, nowMs);
@@ -577,7 +596,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#fromRounds.push(ready);
     for (const delta of ready.received) this.#onMerge(this.table.merge(delta, nowMs), delta, true);
     for (const delta of ready.undelivered) this.#sendGossip(delta);
-    // If the exchange times out too, the connection is replaced.
+    // Test unresponsive peers with an anti-entropy exchange. Repeated timeouts close the connection.
     for (const member of ready.stalled) this.#scheduleExchange(member, nowMs);
     this.#count('round_messages_sent', ready.sends.length);
     this.#count('round_deltas_undelivered', ready.undelivered.length);
@@ -611,13 +630,13 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
 
   #spreadSoon(source: string, nowMs: number): void {
     const atMs = Math.max(nowMs + this.#prng.nextFloat() * RUMOR_MS, this.#nextRumorMs);
-    // With two sources, each may lack what the other has sent.
+    // Normally skip the peer that sent the records. With several senders skip none: each may lack the others' records.
     this.#rumor = { atMs: this.#rumor?.atMs ?? atMs, source: this.#rumor ? undefined : source };
   }
 
   /**
-   * Passes new records on by further comparisons, as a healed partition requires. This ends where they are already
-   * known.
+   * Passes newly learned records on by comparing digests with a few other peers, for example after a partition heals.
+   * The epidemic stops at peers that already have the records.
    */
   #spread(source: string | undefined, nowMs: number): void {
     this.#rumor = undefined;
@@ -641,7 +660,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
       this.#flushes.set(topic, Math.min(this.#flushes.get(topic) ?? Infinity, nowMs + afterMs));
   }
 
-  /** Sends the writes that are due by `untilMs`, and the requests with them. */
+  /** Broadcasts all writes that are due by `untilMs`, with the acknowledgement requests piggybacked. */
   #flush(untilMs: number, requests: readonly AcknowledgementRequest[]): void {
     let payloads: RoundPayload[] = [];
     let bytes = 0;
@@ -658,7 +677,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#rounds.start(payloads, requests, this.#nowMs);
   }
 
-  /** Takes the pending writes of a topic, and returns what a round should carry of them. */
+  /** Takes a topic's unsent writes as a payload for a tree broadcast. Uses gossipsub if no tree can be planned. */
   #announce(topic: string): RoundPayload[] {
     this.#pendingBytes.delete(topic);
     this.#flushes.delete(topic);
@@ -674,7 +693,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     return [{ delta, receivers: receivers ?? [] }];
   }
 
-  /** Returns `undefined` if this node may not know all receivers, or if one of them takes no rounds. */
+  /** Lists the receivers of a tree broadcast, or `undefined` if some may be unknown or do not support the protocol. */
   #receiversByRound(topic: string): readonly string[] | undefined {
     if (topic === DIRECTORY || this.#nowMs < this.#compareOftenUntilMs) return undefined;
     const receivers = [...this.#dialTargets().keys()].filter((id) =>
@@ -702,7 +721,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   #planConnections(nowMs: number): void {
     if (!this.#isPlanStale || nowMs < this.#nextPlanMs) return;
     this.#isPlanStale = false;
-    // A node without connections has nothing to keep, and must not wait for its first ones.
+    // Throttle recomputing the topology only once connected, so that a new node's first dials are not delayed.
     if (this.#dialer.connected().length > 0) this.#nextPlanMs = nowMs + this.#pauseMs();
     const topics = this.table
       .topics()

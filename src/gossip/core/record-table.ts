@@ -1,3 +1,20 @@
+/**
+ * This node's replica of the gossiped records: one topic per overlay network, and one log per topic and owner.
+ *
+ * Deltas arrive late, twice or out of order, and nodes restart without their counters. To converge anyway, each record
+ * has a single writer, its owner, and each log has a version (epoch, seq). `seq` counts writes. The epoch is a
+ * generation number that starts at the process's start time and increases with each subscription.
+ *
+ * A special topic, the directory, lists every owner's subscriptions and their epochs. It tells senders who the
+ * receivers are, and invalidates the records of topics that their owner has left.
+ *
+ * Invariants:
+ * - An owner never reuses an epoch, and a higher version supersedes a lower one. Merging is therefore idempotent,
+ *   commutative and associative.
+ * - A log has no holes. A delta that arrives early is buffered until the writes before it arrive.
+ *
+ * Per-owner versioning resembles Scuttlebutt: https://www.cs.cornell.edu/home/rvr/papers/flowgossip.pdf
+ */
 import { assert } from '../../base/assert.js';
 import { ByteWriter, UINT48_MAX } from '../../base/bytes.js';
 import { compareText, MultiMap, setOrDelete } from '../../base/collections.js';
@@ -32,11 +49,11 @@ export type Hash = (bytes: Uint8Array) => Uint8Array;
 export const RECORD_LIMITS = {
   topicsMax: 512,
   ownersMax: 8192,
-  /** Live records per owner and topic. */
+  /** Maximum number of live records that one node may publish in one topic. */
   keysPerOwnerMax: 2048,
   tombstonesPerOwnerMax: 1024,
   tombstoneMsMax: 3_600_000,
-  /** Deltas received before earlier ones: per owner and topic, and in total. */
+  /** Limits on buffered out-of-order deltas: per owner and topic here, and in total below. */
   pendingPerOwnerMax: 8,
   pendingMax: 256,
   pendingMsMax: 30_000,
@@ -44,13 +61,12 @@ export const RECORD_LIMITS = {
 
 export type RecordLimits = Readonly<typeof RECORD_LIMITS>;
 
-/** Largest accepted clock difference: a hundred years. */
+/** How far a peer's message may advance our clock-based epoch: 100 years. Keeps the 48-bit value from overflowing. */
 const EPOCH_RAISE_MS_MAX = 3.16e12;
 
 /**
- * Result of `merge`. `own_echo`: this node's own delta returned. `own_ahead`: a delta with this
- * node as owner that it did not write, because its clock was set back before a restart or its
- * identity was copied.
+ * Result of merging a delta. `own_echo`: one of our own deltas came back. `own_ahead`: it names us as its writer but is
+ * newer than anything we wrote, because our clock went back across a restart or our identity was cloned.
  */
 export type Merged =
   | 'merged'
@@ -73,38 +89,26 @@ interface PendingDelta {
 
 interface Topic {
   readonly logs: Map<string, RecordLog>;
-  /** The key is the owner. */
+  /** Buffered out-of-order deltas, by the id of the node that wrote them. */
   readonly pending: Map<string, PendingDelta[]>;
-  /** Own writes up to here were passed to gossip. */
+  /** Sequence number of the last local write that was handed out for broadcast; -1 before the first broadcast. */
   announcedSeq: number;
   vectorDigest: Uint8Array | undefined;
   recordsDigest: string | undefined;
   records: readonly GossipRecord[] | undefined;
 }
 
-/**
- * The replicated records of this node: one topic per overlay network, and one log per owner and
- * topic.
- *
- * Each record has a single writer, its owner. Of two logs of an owner, the one with the higher
- * (epoch, seq) contains all writes of the other. Merging is therefore idempotent, commutative and
- * associative without clocks or tie-breaks.
- *
- * An owner never reuses an epoch: the first one is its start time, and each subscription takes the
- * next. The directory is a topic of all members that contains each owner's topics and their epochs.
- * It invalidates records of topics that their owner no longer subscribes to, and lists the
- * subscribers of each topic.
- */
+/** Stores the records of all subscribed topics, applies local writes, and merges deltas from other nodes. */
 export class RecordTable {
   readonly #self: string;
   readonly #hash: Hash;
   readonly #limits: RecordLimits;
   readonly #topics = new Map<string, Topic>();
   readonly #subscriptions = new Map<string, ReadonlyMap<string, Subscription>>();
-  /** Holds the other owners with an active subscription, by topic. */
+  /** For each topic, the other nodes that currently subscribe to it. */
   readonly #subscribers = new MultiMap<string, string>();
   #hasNewSubscribers = false;
-  /** Owners by topic. */
+  /** For each topic, the nodes whose records have changed since the last `takeChanged`. */
   readonly #changed = new MultiMap<string, string>();
   #admitted: ReadonlySet<string> = new Set();
   #suspended: ReadonlySet<string> = new Set();
@@ -112,10 +116,7 @@ export class RecordTable {
   #epoch: number;
   #pendingCount = 0;
 
-  /**
-   * @param epoch Higher than all earlier epochs of this owner: the wall clock at start, in
-   * milliseconds.
-   */
+  /** @param epoch Generation number of this node's writes. Must exceed earlier runs', so pass the Unix time in ms. */
   constructor(self: string, epoch: number, hash: Hash, limits: RecordLimits = RECORD_LIMITS) {
     assert(epoch > 0 && epoch < UINT48_MAX - 2 * EPOCH_RAISE_MS_MAX, 'an epoch is a 48-bit time');
     this.#self = self;
@@ -130,7 +131,9 @@ export class RecordTable {
     return this.#pendingCount;
   }
 
-  /** The directory comes first, as it may invalidate records of other topics. */
+  /**
+   * Subscribed topics. The subscription directory comes first, because merging it can invalidate the others' records.
+   */
   topics(): readonly string[] {
     return [...this.#topics.keys()];
   }
@@ -139,7 +142,7 @@ export class RecordTable {
     return this.#topics.has(topic);
   }
 
-  /** @returns False if there are too many topics. */
+  /** Subscribes to a topic and announces that to peers. @returns False if the topic limit is reached. */
   subscribe(topic: string, nowMs: number): boolean {
     if (this.#topics.has(topic)) return true;
     if (this.#topics.size >= this.#limits.topicsMax) return false;
@@ -148,7 +151,7 @@ export class RecordTable {
     return true;
   }
 
-  /** Removes the topic here, and this node's records of it on all nodes. */
+  /** Drops the local copy of a topic, and announces that, so that all peers delete this node's records in it. */
   unsubscribe(topic: string, nowMs: number): void {
     assert(topic !== DIRECTORY, 'the directory is always subscribed');
     const state = this.#topics.get(topic);
@@ -160,7 +163,7 @@ export class RecordTable {
     this.#announce(topic, { epoch, active: false }, nowMs);
   }
 
-  /** @returns False if this node has too many keys. Requires a subscription. */
+  /** Writes a record to a subscribed topic; `undefined` deletes it. @returns False if the key limit is reached. */
   publish(topic: string, key: string, value: Uint8Array | undefined, nowMs: number): boolean {
     const state = this.#topics.get(topic);
     assert(state !== undefined, 'publishing requires a subscription');
@@ -176,13 +179,12 @@ export class RecordTable {
     return true;
   }
 
-  /** Returns own writes that were not passed to gossip yet, once. */
+  /** Returns the local writes that have not been broadcast yet, and marks them as broadcast. */
   takeAnnouncement(topic: string): Delta | undefined {
     const state = this.#topics.get(topic);
     if (state === undefined) return undefined;
     const log = this.#ownLog(state);
-    // A new subscription is announced even without writes: its epoch invalidates records from
-    // before a restart.
+    // Broadcast a new subscription even with no writes, so that peers discard our records from before a restart.
     const since = Math.max(state.announcedSeq, 0);
     if (state.announcedSeq >= log.seq) return undefined;
     state.announcedSeq = log.seq;
@@ -190,7 +192,7 @@ export class RecordTable {
     return delta && { topic, owner: this.#self, ...delta };
   }
 
-  /** Never throws. */
+  /** Merges a received delta, or buffers it if earlier writes are missing. Returns a reason instead of throwing. */
   merge(delta: Delta, nowMs: number): Merged {
     const { topic, owner } = delta;
     if (owner === this.#self) return this.isAhead(topic, delta.epoch, delta.to);
@@ -204,7 +206,7 @@ export class RecordTable {
     if (fit === 'gap') return this.#defer(state, { delta, receivedMs: nowMs });
     if (log === undefined && state.logs.size >= this.#limits.ownersMax) return 'owners_over_limit';
 
-    // Epoch 0 is lower than all others, so the first delta applies even without writes.
+    // Start an unknown node's log below any real epoch, so that even an empty first delta counts as newer.
     const grown = log ?? new RecordLog(0);
     if (grown.liveCountAfter(delta) > this.#limits.keysPerOwnerMax) return 'keys_over_limit';
     grown.merge(delta, nowMs);
@@ -216,7 +218,7 @@ export class RecordTable {
     return 'merged';
   }
 
-  /** Returns whether (epoch, seq) is beyond this node's own writes. */
+  /** Classifies a received version of our own records: newer than anything we wrote, or just an echo. */
   isAhead(topic: string, epoch: number, seq: number): 'own_ahead' | 'own_echo' {
     const state = this.#topics.get(topic);
     if (state === undefined) return epoch > this.#epoch ? 'own_ahead' : 'own_echo';
@@ -225,11 +227,11 @@ export class RecordTable {
   }
 
   /**
-   * Overrides unknown writes with this node as owner, up to `epoch`: all topics get higher epochs
-   * and this node's records are written again. This repairs accidents such as a clock that was set
-   * back; it is no defense against a malicious member.
+   * Republishes all of this node's records under epochs (generation numbers) above `epoch`, so that they supersede
+   * whatever peers hold in our name. This repairs accidents such as a clock that was set back; it is no defense against
+   * a malicious member.
    *
-   * @returns False without any effect if `epoch` is implausibly high: epochs must not run out.
+   * @returns False, with no effect, if `epoch` is so high that the counter could overflow.
    */
   raiseEpoch(epoch: number, nowMs: number): boolean {
     const lowest = Math.max(this.#epoch, epoch);
@@ -268,7 +270,7 @@ export class RecordTable {
     return log.seq > have.seq;
   }
 
-  /** Returns `undefined` without records of the owner or a subscription. */
+  /** The version of our copy of a node's records in a topic, or `undefined` if we have no copy. */
   versionOf(topic: string, owner: string): Omit<OwnerVersion, 'owner'> | undefined {
     const log = this.#topics.get(topic)?.logs.get(owner);
     return log && { epoch: log.epoch, seq: log.seq };
@@ -279,7 +281,7 @@ export class RecordTable {
     return [...logs].map(([owner, { epoch, seq }]) => ({ owner, epoch, seq }));
   }
 
-  /** 32 bytes; equal on two nodes if and only if their version vectors of the topic are. */
+  /** A 32-byte hash of the topic's version vector. Two nodes compare it to find out whether they are in sync. */
   vectorDigest(topic: string): Uint8Array {
     const state = this.#topics.get(topic);
     if (state?.vectorDigest !== undefined) return state.vectorDigest;
@@ -304,7 +306,7 @@ export class RecordTable {
     return [...new Set(theirs.filter(differs).map(({ topic }) => topic))];
   }
 
-  /** Hexadecimal; equal on two nodes if and only if their live records are, suspended or not. */
+  /** A hex hash of the topic's record contents, including those of dead nodes, for checking that replicas agree. */
   recordsDigest(topic: string): string {
     const state = this.#topics.get(topic);
     if (state?.recordsDigest !== undefined) return state.recordsDigest;
@@ -336,19 +338,22 @@ export class RecordTable {
     return records;
   }
 
-  /** A value keeps its identity until it is written or received again. */
+  /** One node's records in a topic. Unchanged values stay the same object, so callers can compare by reference. */
   recordsOf(topic: string, owner: string): readonly (readonly [key: string, value: Uint8Array])[] {
     return [...(this.#topics.get(topic)?.logs.get(owner)?.live() ?? [])];
   }
 
-  /** False only if another owner is known not to subscribe. Its records may arrive before its directory entry. */
+  /**
+   * Whether a node may be subscribed to the topic. Errs towards true: a node counts if its subscriptions are unknown,
+   * or if its records have arrived ahead of its subscription announcement.
+   */
   mayReceive(topic: string, owner: string): boolean {
     const topics = this.#subscriptions.get(owner);
     if (topics === undefined || topics.get(topic)?.active === true) return true;
     return this.#topics.get(topic)?.logs.has(owner) === true;
   }
 
-  /** Other owners that subscribe to the topic. */
+  /** Ids of the other nodes that subscribe to the topic. */
   subscribersOf(topic: string): readonly string[] {
     return [...(topic === DIRECTORY ? this.#subscriptions.keys() : this.#subscribers.get(topic))];
   }
@@ -360,13 +365,13 @@ export class RecordTable {
     return hasNew;
   }
 
-  /** Returns whether an owner is this node, or has announced that it takes part in rounds. */
+  /** Whether a node supports tree broadcasts (rounds). Nodes advertise this with their subscriptions. */
   takesRounds(owner: string): boolean {
     const [subscription] = this.#subscriptions.get(owner)?.values() ?? [];
     return owner === this.#self || subscription?.takesRounds === true;
   }
 
-  /** Removes records of owners that are not in `admitted`, and rejects their deltas. */
+  /** Sets the nodes that belong to the swarm. Deletes the records of all others, and rejects their future deltas. */
   setAdmitted(admitted: ReadonlySet<string>): void {
     this.#admitted = admitted;
     for (const owner of this.#subscriptions.keys()) {
@@ -407,7 +412,7 @@ export class RecordTable {
     }
   }
 
-  /** Topics changed since the last call, without the directory. */
+  /** Returns the topics whose records have changed since the last call, except the internal subscription directory. */
   takeChanged(): readonly TopicChange[] {
     const changed = [...this.#changed.keys()].map((topic) => ({
       topic,
@@ -452,7 +457,7 @@ export class RecordTable {
   #announce(topic: string, subscription: Omit<Subscription, 'takesRounds'>, nowMs: number): void {
     const value = encodeSubscription({ ...subscription, takesRounds: true });
     if (this.publish(DIRECTORY, topic, value, nowMs)) return;
-    // Earlier topics fill this node's directory. A new epoch removes them.
+    // Our subscription list is full of topics that we have left. Republishing under a new epoch drops those entries.
     this.raiseEpoch(this.#epoch, nowMs);
   }
 
@@ -463,14 +468,14 @@ export class RecordTable {
     if (topic !== DIRECTORY) this.#changed.set(topic, owner);
   }
 
-  /** Returns whether the directory invalidates the owner's records of `epoch`. */
+  /** Whether a node's records of this epoch are obsolete: it has since unsubscribed, or restarted without the topic. */
   #isVoid(topic: string, owner: string, epoch: number): boolean {
     if (topic === DIRECTORY) return false;
     const directory = this.#topics.get(DIRECTORY)?.logs.get(owner);
     if (directory === undefined) return false;
     const subscription = this.#subscriptions.get(owner)?.get(topic);
     if (subscription === undefined) return epoch < directory.epoch;
-    // The log of an active subscription replaces the earlier one in a single step when it arrives.
+    // While the node is subscribed, keep its old records until the new ones replace them atomically.
     return !subscription.active && epoch <= subscription.epoch;
   }
 
@@ -523,7 +528,7 @@ export class RecordTable {
     const deltas = state.pending.get(owner);
     if (deltas === undefined) return;
     this.#dropPending(state, owner);
-    // Terminates: a merge consumes its delta, and deltas that are still early become pending again.
+    // This recursion terminates: each successful merge consumes a delta, and the rest are only buffered again.
     const byStart = (a: PendingDelta, b: PendingDelta) =>
       a.delta.epoch - b.delta.epoch || a.delta.from - b.delta.from;
     for (const { delta } of deltas.sort(byStart)) this.merge(delta, nowMs);

@@ -1,3 +1,21 @@
+/**
+ * Tree broadcast with aggregated acknowledgements. One broadcast and its responses are called a round.
+ *
+ * Before a task starts or stops receiving traffic, its node must know that all others have applied the change. Asking
+ * each directly costs that node O(N) connections. Instead the origin plans a spanning tree over existing connections,
+ * and sends one request with its record deltas and the conditions ("facts") to confirm. Each member forwards the
+ * request to its children, and reports back for its whole subtree.
+ *
+ * A member that does not respond in time is marked "silent". All members are notified, so a frozen agent costs the
+ * cluster only one timeout. As in SWIM, the member clears the mark by incrementing an incarnation number.
+ *
+ * Invariants:
+ * - A request carries the receiver's subtree, so members need not agree on the membership.
+ * - The origin gets one outcome per member, so it knows exactly whom it has not reached.
+ * - A round is never retried. Gossipsub resends its deltas, and `Acknowledgements` issues new requests.
+ *
+ * ADR 51 has the costs and the rejected alternatives.
+ */
 import { groupBy } from '../../base/collections.js';
 import type { Delta } from '../wire/record-delta.js';
 import type {
@@ -13,23 +31,30 @@ import { ANSWERED, RoundHop } from './round-hop.js';
 import { RoundTrees } from './round-tree.js';
 import { SilentMembers } from './silent-members.js';
 
-/** A member whose subtree has not answered by then reports what it has, which shows that it runs. */
+/**
+ * If its subtree has not responded within this time, a member sends its parent a partial report to show it is alive.
+ */
 const RECEIPT_MS = 150;
-/** A child without a report is silent after this time, or after twice the time that its last first report took. */
+/** Minimum time before a child in the broadcast tree counts as unresponsive. A slow child gets twice its last delay. */
 export const SILENT_MS = 600;
-/** A hop ends after this time. It is also the timeout for a member that is dialed, or across a metered link or a detour. */
+/**
+ * Overall timeout for a subtree's responses. Children that need dialing, or use a metered or relayed link, get all of
+ * it.
+ */
 const HOP_MS_MAX = 4000;
-/** A timer later than this means that this process was paused: reports may wait in the sockets. */
+/** A timer this late means that our process was paused. Children's timeouts restart, as their reports may be unread. */
 const LATE_MS = 100;
-/** A member that has failed a round of this node relays none for this time. */
+/** After a member fails to respond to our broadcast, prefer not to route through it for this long. */
 const AVOIDED_MS = 10_000;
 const NOTICE_INTERVAL_MS = 250;
-/** Further requests are not passed on, so their origins use gossip and ask again. */
+/**
+ * Limit on concurrent broadcasts. Beyond it, we report the subtree as unreached and the sender falls back to gossip.
+ */
 const HOPS_MAX = 4096;
 
 export interface RoundPayload {
   readonly delta: Delta;
-  /** Lists the other members that the round must bring it to. It is empty if gossip does that. */
+  /** Members that the tree broadcast must deliver the delta to. Empty if it was sent by gossipsub instead. */
   readonly receivers: readonly string[];
 }
 
@@ -46,9 +71,9 @@ export interface RoundsReady {
   readonly received: Delta[];
   readonly questions: RoundQuestion[];
   readonly results: RoundResult[];
-  /** These deltas of this node have not reached all their receivers. */
+  /** Our own deltas that did not reach all receivers. The caller resends them by gossipsub. */
   readonly undelivered: Delta[];
-  /** The connections to these children may be broken. */
+  /** Children in the broadcast tree that timed out. The caller should test its connections to them. */
   readonly stalled: string[];
 }
 
@@ -59,54 +84,50 @@ export interface RoundPeers {
 
 interface Running {
   readonly hop: RoundHop;
-  /** `parent` is `undefined` at the origin. */
+  /** The member that forwarded this broadcast to us, or `undefined` if we started it. */
   readonly parent: string | undefined;
   readonly startedMs: number;
-  /** At the origin, this holds the number of the request to each asked member. */
+  /** The id of the acknowledgement request for each member. Empty unless we started the broadcast. */
   readonly requests: ReadonlyMap<string, number>;
-  /** These children had no connection at the start. */
+  /** Children that we had to dial first, and that therefore get a longer timeout. */
   readonly dialed: readonly string[];
-  /** At the origin, these are left to gossip if the round fails. */
+  /** Deltas to resend by gossipsub if the broadcast misses a member. Empty unless we started it. */
   deltas: readonly Delta[];
   reportMs: number;
   hasReported: boolean;
-  /** The silence of children is measured from here. */
+  /** Start time for the children's response timeouts. Reset after a pause of this process. */
   listeningMs: number;
 }
 
-/**
- * Sends this node's deltas and requests for acknowledgement down a tree, and sums up the answers on the way back. It
- * does the same for the rounds of other nodes. On average a member handles one request and one report in each
- * direction, whatever the size of the swarm (docs/adr/0051).
- *
- * A request contains its subtree, so the members need not agree on the membership, and the origin learns exactly whom
- * it has not reached. A round is never repeated: gossip takes over its deltas, and `Acknowledgements` asks again.
- */
+/** Starts this node's tree broadcasts, forwards those of other nodes, and aggregates the responses. */
 export class Rounds {
   readonly #self: string;
   readonly #peers: RoundPeers;
   readonly #trees: RoundTrees;
   readonly #silent: SilentMembers;
   readonly #running = new Map<number, Running>();
-  /** The fault may also be in the link to an avoided member, so trees prefer other parents for it. */
+  /** Members that recently failed to respond, and their tree parents then. New trees avoid these members and links. */
   readonly #avoided = new Map<
     string,
     { readonly untilMs: number; readonly parents: Set<string> }
   >();
-  /** Holds the time that the last first report of each child took, if that was long. */
+  /** Last response delay of each slow child in the broadcast tree, used to lengthen its timeout. */
   readonly #slowMs = new Map<string, number>();
-  /** Holds the time of the request that each silent child has left unanswered. */
+  /** For each child that timed out, when we began waiting, so that a late response still yields its delay. */
   readonly #overdueMs = new Map<string, number>();
   #members: ReadonlyMap<string, RecordMember> = new Map();
   #lastRound: number;
-  /** The next notice goes to these members, or to all. */
+  /** Recipients of the next broadcast of the list of unresponsive members. */
   #notified: Set<string> | 'all' = new Set();
-  /** At this time a round says who is silent, and that this member is not. */
+  /** When to broadcast the list of unresponsive members, which also proves us responsive. Infinity if not scheduled. */
   #noticeMs = Number.POSITIVE_INFINITY;
   #noticedMs = Number.NEGATIVE_INFINITY;
   #ready = emptyReady();
 
-  /** @param firstRound It differs between the starts of an agent, so that no late report fits a new round. */
+  /**
+   * @param firstRound Initial broadcast id. Must differ between restarts, so that a late report matches no new
+   *   broadcast.
+   */
   constructor(self: string, firstRound: number, peers: RoundPeers) {
     this.#self = self;
     this.#lastRound = firstRound;
@@ -115,7 +136,7 @@ export class Rounds {
     this.#silent = new SilentMembers(self);
   }
 
-  /** @param members These are the admitted members that have neither died nor left. */
+  /** Sets the swarm members that have neither died nor left, and stops waiting for any others. */
   setMembers(members: ReadonlyMap<string, RecordMember>, nowMs: number): void {
     const before = this.#members;
     this.#members = members;
@@ -128,7 +149,7 @@ export class Rounds {
     }
   }
 
-  /** Starts one round for each different list of facts. The first carries the deltas. */
+  /** Starts one broadcast per distinct list of conditions to acknowledge. The record deltas travel with the first. */
   start(
     payloads: readonly RoundPayload[],
     requests: readonly AcknowledgementRequest[],
@@ -156,7 +177,7 @@ export class Rounds {
     this.#advance(message.round, running, nowMs);
   }
 
-  /** @param holding These facts of the question hold. */
+  /** Supplies this node's own response to a broadcast. @param holding The requested conditions that are true here. */
   answer(question: number, holding: readonly string[], nowMs: number): void {
     const running = this.#running.get(question);
     if (running === undefined) return;
@@ -166,7 +187,7 @@ export class Rounds {
     this.#advance(question, running, nowMs);
   }
 
-  /** Messages to or from a member may have been lost. */
+  /** Handles a broken stream to a member: drops broadcasts that came from it, and fails it in those sent to it. */
   linkFailed(member: string, nowMs: number): void {
     this.#overdueMs.delete(member);
     for (const [round, running] of this.#running) {
@@ -224,7 +245,8 @@ export class Rounds {
     const topics = payloads.map(({ receivers }) => receivers);
     const targets = new Set([...requests.keys(), ...topics.flat(), ...notified]);
     if (targets.size === 0) return;
-    // A silent member is not asked, and gossip may carry the deltas. After a restart it would never learn what to refute.
+    // Always include members that are marked unresponsive. Otherwise one that has restarted would never learn of the
+    // mark, and so never clear it.
     for (const id of this.#silent.ids) if (this.#isReachable(id)) targets.add(id);
     for (const [id, { untilMs }] of this.#avoided) if (untilMs <= nowMs) this.#avoided.delete(id);
     const tree = this.#trees.plan({
@@ -266,7 +288,8 @@ export class Rounds {
     if (this.#members.has(origin)) this.#silent.hear(origin, incarnation);
     for (const member of silent) {
       if (member.id === this.#self) {
-        // An origin that repeats what is refuted has missed the notice, or has not read it yet.
+        // We are listed as unresponsive. Refute that to everyone the first time, and later only to a sender that missed
+        // it.
         this.#noticeSoon(this.#silent.refute(member.incarnation) ? undefined : origin, nowMs);
       } else if (this.#isRunning(member.id)) this.#silent.add(member, nowMs);
     }
@@ -347,12 +370,12 @@ export class Rounds {
       running.hasReported = true;
       running.reportMs = Number.POSITIVE_INFINITY;
     } else if (running.hasReported && hop.hasNews) {
-      // The intervals double, so that a slow round has few more reports than a fast one.
+      // Back off exponentially between partial reports, so that a slow broadcast causes few extra messages.
       running.reportMs = Math.min(running.reportMs, 2 * nowMs - running.startedMs);
     }
   }
 
-  /** Turns the new outcomes of this node's round into answers, and repairs what has failed. */
+  /** For a broadcast that we started, emits the newly received acknowledgements and handles members that it missed. */
   #conclude(running: Running, nowMs: number): void {
     const { tree, facts } = running.hop.request;
     const answers: { readonly request: number; readonly facts: readonly string[] }[] = [];
@@ -370,20 +393,21 @@ export class Rounds {
   #onMissed(running: Running, index: number, verdict: OutcomeRun['verdict'], nowMs: number): void {
     const { silent, facts, tree } = running.hop.request;
     const { id } = tree[index] as TreeMember;
-    // The request waits in the link to a member that was known to be silent.
+    // A member already marked unresponsive needs no resend: the request is queued on its connection.
     if (id === this.#self || silent.some((member) => member.id === id)) return;
     this.#ready.undelivered.push(...running.deltas);
     running.deltas = [];
     if (verdict === 'unreached' || !this.#isRunning(id)) return;
     const parents = new Set(this.#avoided.get(id)?.parents).add(running.hop.parentAt(index));
     this.#avoided.set(id, { untilMs: nowMs + AVOIDED_MS, parents });
-    // Only a confirmation is waited for. If notices found members silent, an overloaded swarm would never stop sending them.
+    // Only a missed acknowledgement marks a member unresponsive. Each mark triggers a broadcast, so if those could
+    // cause further marks, an overloaded swarm would never stop sending them.
     if (verdict !== 'silent' || facts.length === 0 || nowMs < this.#silent.nextFindingMs) return;
     const member = { id, incarnation: this.#silent.incarnationOf(id) };
     if (this.#silent.add(member, nowMs)) this.#noticeSoon(undefined, nowMs);
   }
 
-  /** @param only Without it, all members are notified. */
+  /** Schedules a rate-limited broadcast of the list of unresponsive members, to `only` or else to everyone. */
   #noticeSoon(only: string | undefined, nowMs: number): void {
     if (only === undefined) this.#notified = 'all';
     else if (this.#notified !== 'all' && this.#members.has(only)) this.#notified.add(only);

@@ -1,3 +1,16 @@
+/**
+ * Computes, diffs and applies assignments: the part of the cluster state that a manager sends to an agent.
+ *
+ * Sending everything on each change would not scale. Assignments are therefore split into a shared part (networks,
+ * nodes, services, keys), which is diffed once for all agents, and a per-node part (tasks, attachments, secrets,
+ * configs, certificates). An agent gets a full copy or a catch-up from its saved version, and then only diffs.
+ *
+ * Invariants:
+ * - Entries are immutable, and keep their object identity until a field that agents receive changes. Diffs compare by
+ *   reference.
+ * - An agent keeps a secret or config only while one of its tasks refers to it. So removals need not be sent, but a
+ *   task must never arrive later than its secrets.
+ */
 import { setOrDelete } from '../../../base/collections.js';
 import { parseHostPort } from '../../../base/host-port.js';
 import { listNamedDevices, readDevices } from '../../../model/devices.js';
@@ -29,13 +42,13 @@ import { restartGraceMsOf } from './liveness.js';
 import { type OwnAssignments, referencesOf } from './own-assignments.js';
 import type { Removal } from './removals.js';
 
-/** Assignments that all nodes share. Rows are immutable: a changed row is a new object. */
+/** The cluster state that is sent to every node. Rows are immutable: a changed row is a new object. */
 export interface SharedAssignments {
-  /** Rises when the swarm is recovered with older state; versions are ordered within an era. */
+  /** Increases at each disaster recovery, which may rewind `version`. Versions are comparable only within one era. */
   readonly era: number;
   readonly version: number;
   readonly cluster: ClusterFacts;
-  /** The first key encrypts, all keys decrypt. */
+  /** The gossip key ring. The first key encrypts and all decrypt, which allows rotation. */
   readonly gossipKeys: readonly GossipKeyText[];
   readonly networks: ReadonlyMap<NetworkId, NetworkObject>;
   readonly nodes: ReadonlyMap<NodeId, NodeEntry>;
@@ -46,10 +59,10 @@ export interface SharedAssignments {
 export interface AssignmentTables extends SharedAssignments, OwnAssignments {}
 
 export interface AssignmentsSource {
-  /** See `SharedAssignments.era`. The default is 0. */
+  /** The cluster's disaster recovery generation. Defaults to 0, for a cluster that was never recovered. */
   readonly era?: number;
   readonly version: number;
-  /** The leader, if known; agents prefer other managers. */
+  /** The Raft leader, if known. Agents prefer to connect to other managers, which keeps load off it. */
   readonly leader?: NodeId | undefined;
   readonly cluster: ClusterObject;
   readonly gossipKeys: readonly GossipKeyText[];
@@ -63,8 +76,7 @@ export interface AssignmentsSource {
 const entries = new WeakMap<NodeObject, NodeEntry>();
 
 /**
- * The entry of a node. Keeps its identity, by which entries are compared, unless a field that agents
- * receive has changed.
+ * Reduces a node to the fields that agents need. Returns `before` if they are unchanged, as diffs compare by reference.
  */
 function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
   const known = entries.get(node);
@@ -91,7 +103,7 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
 
 const serviceEntries = new WeakMap<ServiceObject, ServiceEntry>();
 
-/** Returns the previous entry if nothing in it has changed, so `version` is that of the entry's last change. */
+/** Reduces a service to the fields that agents need. If they are unchanged, returns `before` with its older version. */
 function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined): ServiceEntry {
   const known = serviceEntries.get(service);
   if (known !== undefined) return known;
@@ -113,7 +125,10 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
   return kept ? before : entry;
 }
 
-/** An older node ignores `shoal.address`, and would open the ports on all its addresses. `shoal.bind` keeps them closed. */
+/**
+ * Copies a service's floating IPs (`shoal.address`) into `shoal.bind`. Older nodes only understand the latter, and
+ * would otherwise expose the ports on all their addresses.
+ */
 function withBindOfFloating(labels: ServiceEntry['labels']): ServiceEntry['labels'] {
   const addresses = readLabel('shoal.address', labels);
   return addresses === undefined ? labels : { ...labels, 'shoal.bind': addresses.join() };
@@ -128,7 +143,10 @@ export interface ServiceChange {
 const isListed = (service: ServiceObject | undefined): service is ServiceObject =>
   service !== undefined && service.pendingDelete !== true;
 
-/** Passes over all services only if it must. A rolling update changes its service often, but never the entry. */
+/**
+ * Computes the service entries for agents, and the devices that services request. Works incrementally, and scans all
+ * services only if the changes are unknown or involve devices.
+ */
 function projectServices(
   source: AssignmentsSource,
   before: SharedAssignments | undefined,
@@ -156,8 +174,9 @@ function projectServices(
 }
 
 /**
+ * Extracts from the store the state that is sent to every node.
  * @param before The previous result; unchanged entries are reused.
- * @param changes All changes of services since then, in order, if they are known.
+ * @param changes All service changes since then, in order, if they are known.
  */
 export function projectShared(
   source: AssignmentsSource,
@@ -170,7 +189,7 @@ export function projectShared(
   const managerAt = ({ manager }: NodeObject) => manager && parseHostPort(manager.address);
   const leader = nodes.find((node) => node.id === source.leader);
   const leaderAddress = leader && managerAt(leader);
-  // Autolock is turned on so that a stolen disk reveals no secret.
+  // With autolock, nodes keep secrets in memory by default, since its purpose is that a stolen disk reveals none.
   const secretStorage =
     readLabel('shoal.secret-storage', spec.labels) ?? (spec.autolock ? 'memory' : 'disk');
   const reservedSubnets = readLabel('shoal.reserved-subnets', spec.labels);
@@ -216,7 +235,7 @@ function diffTable<Id, Row>(
   return put.length + remove.length === 0 ? undefined : { put, remove };
 }
 
-/** Returns `undefined` if nothing that agents receive has changed. */
+/** Diffs the state that is sent to every node. Returns `undefined` if nothing has changed. */
 export function diffShared(
   before: SharedAssignments,
   after: SharedAssignments,
@@ -238,13 +257,13 @@ export function diffShared(
   };
 }
 
-/** Changes of one node's own tables. */
+/** Changes to the tables that are specific to one node. */
 type OwnChange = Pick<
   AssignmentsChange,
   'attachments' | 'tasks' | 'secrets' | 'configs' | 'certificates'
 >;
 
-/** The change omits removals of secrets and configs, because the node drops those that no task uses. */
+/** Diffs one node's tables. Omits removals of secrets and configs: the node drops those that no task uses. */
 export function diffOwn(before: OwnAssignments, after: OwnAssignments): OwnChange | undefined {
   const attachments = diffTable(before.attachments, after.attachments);
   const tasks = diffTable(before.tasks, after.tasks);
@@ -273,7 +292,7 @@ function same(a: unknown, b: unknown): boolean {
   return a === b || JSON.stringify(a) === JSON.stringify(b);
 }
 
-/** JSON characters of the rows in one part. Fits a frame at three bytes per character. */
+/** Maximum JSON characters per message of a split update. Fits the frame limit even at three UTF-8 bytes each. */
 export const PART_CHARS_MAX = 1 << 20;
 
 const putAll = <Row>(table: ReadonlyMap<unknown, Row>) => ({
@@ -311,7 +330,7 @@ const allCertificates = ({ certificates }: OwnAssignments): OwnChange =>
 
 export interface AssignmentsSince {
   readonly version: number;
-  /** These concern the agent's node. */
+  /** Rows deleted since `version` that this agent needs to know about. */
   readonly removals: readonly Removal[];
   /** The agent has restarted: it needs all its secrets, which may not be saved on disk. */
   readonly lacksSecrets: boolean;
@@ -327,7 +346,7 @@ export function changeSince(
   source: Pick<AssignmentsSource, 'networks' | 'nodes' | 'services'>,
 ): AssignmentsChange {
   const { era, cluster, gossipKeys, networks, nodes, services } = assignments;
-  // The source may be newer than the assignments; rows added since follow with the next change.
+  // Skip store rows that are not in the computed assignments yet. They are sent with the next update.
   const newer = <Id, Row>(
     rows: Iterable<{ readonly id: Id; readonly version: number }>,
     table: ReadonlyMap<Id, Row>,
@@ -347,7 +366,7 @@ export function changeSince(
       const id = one.id as Extract<Removal, { readonly table: Name }>['id'];
       return one.table === table && !present.has(id) ? [id] : [];
     });
-  // An agent that has just been upgraded may have saved these rows without their routes.
+  // Always resend networks that have routes: before an upgrade, the agent may have saved them without that field.
   const routed = [...networks.values()].filter(({ routes }) => routes !== undefined);
   return {
     era,

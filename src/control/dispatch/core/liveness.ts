@@ -1,3 +1,23 @@
+/**
+ * Decides whether each node is `ready`, `disconnected` or `down`.
+ *
+ * Marking a node down moves its tasks, and neither available signal is reliable alone. A session (the agent's TCP
+ * connection to a manager) stays open long after a power loss, and gossip's UDP may be blocked where TCP works. So:
+ * - An open session times out after three missed heartbeats. A gossip suspicion only triggers a probe on it.
+ * - A node without a session is down once gossip reports it dead, or has suspected it for `SUSPECT_PROBE_MS`.
+ * - While its host is up, it is only `disconnected`: it gets no new tasks, and keeps its own for a grace period.
+ *
+ * Each manager monitors the nodes whose latest session is with it. The leader also monitors the nodes of unreachable
+ * managers, and allows them time to fail over.
+ *
+ * Invariants:
+ * - A report names a session number, and the store ignores it once the node has a newer session. Managers therefore
+ *   cannot contradict each other.
+ * - A report is repeated until the store reflects it, which covers lost commands and leader changes.
+ * - A manager without a quorum reports nothing.
+ *
+ * See ADR 28 and ADR 52. `session-timers.ts` derives the timeouts.
+ */
 import { entryOf } from '../../../base/collections.js';
 import type { Core } from '../../../base/core.js';
 import { readLabel } from '../../../model/labels.js';
@@ -23,11 +43,11 @@ import {
  */
 export type MembershipState = 'alive' | 'suspect' | 'restarting' | 'stalled' | 'dead' | 'left';
 
-/** Time for a manager that was without a quorum to hear of the nodes again. */
+/** After regaining the quorum, a manager waits this long for nodes to reconnect before it reports their states. */
 const RESUME_MS = 5_000;
-/** Time for gossip to find a node again that was down and has opened a session. */
+/** After a down node reconnects, gossip's outdated `dead` verdict is ignored for this long. */
 const RETURN_MS = 10_000;
-/** Interval at which a report is repeated until the state shows it. */
+/** Retry interval for proposing a node's new state, until the store reflects it. */
 const REPORT_RETRY_MS = 2_000;
 
 export type NodeRow = Pick<NodeObject, 'id' | 'state' | 'session'> & {
@@ -45,10 +65,10 @@ export type LivenessInput =
       readonly reachable: ReadonlySet<NodeId>;
     }
   | { readonly kind: 'quorum'; readonly hasQuorum: boolean }
-  /** A session with this manager. The node's row has its number, or will have it. */
+  /** A node has opened a session with this manager. The session number may not be committed to the store yet. */
   | { readonly kind: 'session_open'; readonly nodeId: NodeId; readonly number: number }
   | { readonly kind: 'session_close'; readonly nodeId: NodeId; readonly number: number }
-  /** Any message on the session. */
+  /** A message has arrived from the node. Any message counts as a heartbeat. */
   | { readonly kind: 'received'; readonly nodeId: NodeId; readonly number: number }
   | { readonly kind: 'membership'; readonly states: ReadonlyMap<string, MembershipState> }
   | { readonly kind: 'heartbeat_interval'; readonly heartbeatMs: number }
@@ -73,7 +93,7 @@ export interface SessionClose {
 export interface LivenessReady {
   readonly reports: readonly LivenessReport[];
   readonly closes: readonly SessionClose[];
-  /** Nodes to probe on their sessions. */
+  /** Nodes to ping over their open session, because gossip suspects that they have failed. */
   readonly probes: readonly NodeId[];
 }
 
@@ -90,7 +110,7 @@ class MonitoredNode {
   local: LocalSession | undefined;
   /** Start of the time without a session, if this manager is responsible for the node. */
   lostSinceMs: number | undefined;
-  /** Start of gossip's suspicion. */
+  /** When gossip began to report the node as suspect or stalled; `undefined` while it does not. */
   suspectSinceMs: number | undefined;
   reportedMs: number | undefined;
   /** When the node registered a session while gossip still reported it as failed. */
@@ -99,21 +119,7 @@ class MonitoredNode {
   wasRestarting = false;
 }
 
-/**
- * Decides which nodes are ready or down. Each manager is responsible for the nodes whose row names it as
- * their manager; the leader also for nodes whose manager is unreachable. A report names the session it is
- * about, and the store ignores it once the node has a newer one, so managers cannot contradict each other.
- *
- * A session without messages for three heartbeats times out. While a session is open, gossip only triggers a
- * probe: a TCP connection to a host without power stays open for long, and gossip (UDP) may be blocked where TCP
- * is not. A node without a session is down once gossip reports it as dead or suspects it for `SUSPECT_PROBE_MS`.
- *
- * While its host is up, such a node is only `disconnected`: it keeps its tasks for its restart grace, and gets no new
- * ones. If its manager has failed, it always has the time that an agent needs to notice that and to move.
- *
- * Decisions are not stored here. A report is repeated until the state shows it, which makes up for lost
- * commands and leader changes.
- */
+/** State machine that combines session heartbeats with gossip, and proposes changes to nodes' up/down states. */
 export class Liveness implements Core<LivenessInput, LivenessReady> {
   readonly #self: NodeId;
   readonly #nodes = new Map<NodeId, MonitoredNode>();
@@ -122,12 +128,12 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   #membership: ReadonlyMap<string, MembershipState> = new Map();
   #heartbeatMs: number;
   #quorumLostMs: number | undefined;
-  /** No report is made before this time. */
+  /** Node state changes are suppressed until this time, after the quorum has been regained. */
   #resumeAtMs = Number.NEGATIVE_INFINITY;
   readonly #reports: LivenessReport[] = [];
   readonly #closes: SessionClose[] = [];
   readonly #probes: NodeId[] = [];
-  /** `#deadlineMs` is never later than the earliest deadline. */
+  /** When to re-evaluate all nodes. May be earlier than necessary, but never later. */
   #deadlineMs: number | undefined;
 
   constructor(self: NodeId, heartbeatMs: number) {
@@ -211,7 +217,10 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
       if (states.get(nodeId) !== before.get(nodeId)) this.#evaluate(nodeId, node, nowMs);
   }
 
-  /** A manager that is cut off misses all nodes. What it concludes meanwhile must not be committed when it is back. */
+  /**
+   * Tracks the quorum. To a partitioned manager all nodes look lost, so after an outage longer than an election it
+   * restarts their timeouts instead of marking them down.
+   */
   #onQuorum(hasQuorum: boolean, nowMs: number): void {
     const lostMs = this.#quorumLostMs;
     this.#quorumLostMs = hasQuorum ? undefined : (lostMs ?? nowMs);
@@ -239,7 +248,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     else this.#evaluate(nodeId, node, nowMs);
   }
 
-  /** Only postpones deadlines, so no evaluation is needed. */
+  /** Records a heartbeat. This can only postpone deadlines, so the node need not be re-evaluated. */
   #onReceived(nodeId: NodeId, number: number, nowMs: number): void {
     const local = this.#nodes.get(nodeId)?.local;
     if (local?.number !== number || !local.open) return;
@@ -262,7 +271,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     if (member === 'suspect' || member === 'stalled') node.suspectSinceMs ??= nowMs;
     else node.suspectSinceMs = undefined;
     if (member !== 'dead') node.returnedMs = undefined;
-    // After a refutation, a probe that is delayed by packet loss must not close the session.
+    // Gossip says the node is alive, so cancel the probe's deadline: a delayed response must not close the session.
     if (local !== undefined && member === 'alive') local.probeDeadlineMs = undefined;
     if (local?.open === true) this.#evaluateSession(nodeId, node, local, nowMs);
     if (local?.open === true) {
@@ -286,7 +295,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
       local.open = false;
       this.#closes.push({ nodeId, number, reason: 'timeout' });
     } else {
-      // A response after the start of the suspicion refutes it.
+      // Ignore gossip's suspicion if the node has sent us a message since it began.
       const isSuspected = suspectSinceMs !== undefined && local.receivedMs <= suspectSinceMs;
       if (
         local.probeDeadlineMs === undefined &&
@@ -327,7 +336,8 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     const wasLocal = responsibility === 'own' && local?.number === ifSession;
     node.lostSinceMs ??= wasLocal && !node.wasRestarting ? local.receivedMs : nowMs;
     const isStalled = this.#membership.get(nodeId) === 'stalled';
-    // Ignore suspicions about sessions of other managers: after a start they may be out of date.
+    // Act on a mere suspicion only if the node's last session was with this process. A manager that has just started
+    // may have outdated suspicions about other nodes.
     const suspectSinceMs =
       local?.number === ifSession && !isStalled ? node.suspectSinceMs : undefined;
     const goneAtMs = (suspectSinceMs ?? Number.POSITIVE_INFINITY) + SUSPECT_PROBE_MS;
@@ -349,14 +359,16 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   /** Returns how long a node may be without a session, unless gossip reports it as failed. */
   #gracePeriodMs(row: NodeRow, responsibility: 'own' | 'orphan'): number {
     const heartbeatMs = this.#heartbeatMsOf(row);
-    // A node in the state `unknown` has no session to leave.
+    // A node in state `unknown` has no old session that must time out first, so it only needs time to connect.
     if (row.state === 'unknown') return Math.max(silenceMsMax(heartbeatMs), MOVE_MS_MAX);
     if (this.#gossipOf(row) !== undefined)
       return Math.max(reconnectMsMax(heartbeatMs), restartGraceMsOf(row));
     return responsibility === 'own' ? silenceMsMax(heartbeatMs) : reconnectMsMax(heartbeatMs);
   }
 
-  /** The time to open a session starts when the restart ends. */
+  /**
+   * Marks a node whose agent is restarting as disconnected. Its reconnect timeout starts only when the restart ends.
+   */
   #onRestarting(row: NodeRow, node: MonitoredNode, nowMs: number): void {
     node.wasRestarting = true;
     node.lostSinceMs = undefined;
@@ -389,7 +401,10 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     this.#wakeAt((node.reportedMs ?? nowMs) + REPORT_RETRY_MS);
   }
 
-  /** A returning agent opens its session before its gossip port; reporting it as down would move tasks again. */
+  /**
+   * Whether gossip reports the node as dead or left. Ignored just after the node reconnects: an agent opens its session
+   * before it rejoins gossip, and marking it down again would move its tasks.
+   */
   #isDead(nodeId: NodeId, { returnedMs }: MonitoredNode, nowMs: number): boolean {
     if (returnedMs !== undefined && nowMs < returnedMs + RETURN_MS) {
       this.#wakeAt(returnedMs + RETURN_MS);
@@ -399,7 +414,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     return state === 'dead' || state === 'left';
   }
 
-  /** Gossip does not poll a metered node, so its state says nothing about it. */
+  /** The node's gossip state, or `undefined` if it is behind a metered link, where gossip does not probe regularly. */
   #gossipOf({ id, description }: NodeRow): MembershipState | undefined {
     return isMetered(description?.engineLabels ?? {}) ? undefined : this.#membership.get(id);
   }

@@ -1,3 +1,18 @@
+/**
+ * The manager's end of agent sessions: streams assignments (each node's share of the cluster state) to agents, and
+ * commits their registrations, task statuses and requests.
+ *
+ * An agent may connect to any manager, including one that lags behind or has no quorum. The handshake handles both:
+ * 1. The agent sends `hello`, with a session number and the version of its saved assignments.
+ * 2. The manager waits briefly to catch up with that version, or rejects the agent as `behind`.
+ * 3. It commits the session through Raft. If that takes too long, the session opens provisionally, marked stale.
+ * 4. It sends `welcome`, what the agent has missed, and from then on batched diffs.
+ *
+ * Invariants: an agent is never served by a manager with older state than its own. A node has one session per manager,
+ * and a higher session number replaces a lower one. A node known to be removed gets no further keys.
+ *
+ * `core/liveness.ts` decides when a node has failed, and `session.ts` is the agent's end.
+ */
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isSameSet } from '../../../base/collections.js';
@@ -57,16 +72,16 @@ import {
 import { AgentSession, type PeerFacts, SharedChange } from './agent-session.js';
 
 const HELLO_MS_MAX = 5_000;
-/** Unanswered requests per agent; the session is closed beyond it. */
+/** Maximum requests in flight per agent. An agent that exceeds it is disconnected. */
 const REQUESTS_MAX = 256;
 const REGISTER_RETRY_MS = 1_000;
-/** Each report of gossip costs a pass over all members, so the next one waits: up to 50 ms among 1,000 members. */
+/** Throttles gossip membership updates, which cost O(members) each: 1 ms of delay per this many members. */
 const MEMBERS_PER_DELAY_MS = 20;
-/** Changes within this time are sent together. */
+/** Base delay for batching store changes into one update to the agents. */
 const PUBLISH_DELAY_MS = 5;
-/** Lengthens the delay: each update costs a message per session. */
+/** Adds 1 ms to the batching delay per this many sessions, because an update costs one message per session. */
 const SESSIONS_PER_DELAY_MS = 10;
-/** This lengthens it too, because an update may compare all nodes and services. */
+/** Adds 1 ms to the batching delay per this many nodes and services, because an update may diff them all. */
 const ROWS_PER_DELAY_MS = 100;
 
 type Hello = Extract<AgentMessage, { kind: 'hello' }>;
@@ -78,7 +93,7 @@ export interface DispatchBackend {
   nowMs?(): number;
   source(): AssignmentsSource;
   own(node: NodeId): OwnSource;
-  /** Returns `undefined` if the node is no member, or if the local state is not up to date. */
+  /** Looks up a node. `undefined` if it is not in the swarm, or if this manager has not applied its join yet. */
   node(id: NodeId): NodeObject | undefined;
   /** Returns true if the node was removed. A new node may be missing from `node` without being removed. */
   isRemoved?(node: NodeId): boolean;
@@ -89,8 +104,8 @@ export interface DispatchBackend {
   /** Returns true while this manager has no quorum: its state may be out of date. */
   stale?(): boolean;
   /**
-   * Commits a node's registration and, with `session`, its state `ready` and its session. Resolves
-   * when it is applied here.
+   * Commits a node's self-description. With `session`, also records that session and marks the node `ready`. Resolves
+   * once this manager has applied the change.
    */
   register(
     node: NodeId,
@@ -130,20 +145,20 @@ export interface StoreRowChange {
 export class Dispatcher {
   readonly #backend: DispatchBackend;
   readonly #sessions = new Map<NodeId, AgentSession>();
-  /** All connections, including those before the `welcome`. */
+  /** All agent connections, including those that have not completed the handshake. */
   readonly #all = new Set<AgentSession>();
   readonly #liveness: CoreDriver<LivenessInput, LivenessReady>;
   readonly #removals: Removals;
-  /** The state has changed, or this dispatcher has closed. */
+  /** Fires when the store changes or the dispatcher closes, to wake handshakes that wait for a store version. */
   readonly #changed = new Emitter();
   #shared: SharedAssignments;
-  /** Version of the state sent last. */
+  /** The store version that was last published to agents. */
   #version: number;
-  /** The shared assignments have changed since. */
+  /** Whether state that all agents receive may have changed since it was last published. */
   #isSharedOutdated = false;
-  /** Holds the changes of services since then, unless a snapshot has hidden them. */
+  /** Service changes not yet published to agents. `undefined` after a snapshot restore, which forces a full scan. */
   #serviceChanges: ServiceChange[] | undefined = [];
-  /** Nodes whose own assignments have changed since. */
+  /** Nodes whose tasks, secrets or other per-node state have changes that are not yet published. */
   readonly #outdatedOwn = new Set<NodeId>();
   #publishTimer: NodeJS.Timeout | undefined;
   #waitingMembership: ReadonlyMap<string, MembershipState> | undefined;
@@ -155,7 +170,9 @@ export class Dispatcher {
   #leader: NodeId | undefined;
   #closed = false;
   #stale = false;
-  /** Sessions are refused for an invalid, excessive or missing message, and `behind` if the agent has newer state. */
+  /**
+   * `refusedSessions` counts protocol violations; `behind` counts agents rejected because this manager's state lags.
+   */
   readonly #counts = { refusedSessions: 0, behind: 0, fullSends: 0, partialSends: 0 };
 
   constructor(backend: DispatchBackend) {
@@ -192,13 +209,13 @@ export class Dispatcher {
       this.#liveness.input({ kind: 'managers', ...this.#managers });
     }
     const { leader } = this.#backend.source();
-    // Sends the new leader: agents prefer the other managers.
+    // Tell agents about the new leader, because they prefer to connect to the other managers.
     if (leader !== this.#leader) this.changed([]);
     this.#leader = leader;
     this.#announceStale();
   }
 
-  /** Tells agents at once, not with the next heartbeat, when this manager loses or regains the quorum. */
+  /** Sends all agents an immediate heartbeat when this manager loses or regains the quorum. */
   #announceStale(): void {
     const stale = this.#backend.stale?.() === true;
     if (stale === this.#stale || this.#closed) return;
@@ -221,7 +238,7 @@ export class Dispatcher {
     if (states) this.#liveness.input({ kind: 'membership', states: new Map(states) });
   }
 
-  /** @param nodeId The node named by the connection's certificate. */
+  /** Takes over an agent's authenticated connection. @param nodeId The node named in its TLS certificate. */
   accept(stream: Duplex, nodeId: NodeId, remoteAddress: string, peer?: PeerFacts): void {
     const timer = setTimeout(() => this.#refuse(session), HELLO_MS_MAX);
     let hasWarned = false;
@@ -262,7 +279,7 @@ export class Dispatcher {
         this.#markOwn(change);
         if (change.table === 'service') this.#serviceChanges?.push(change as ServiceChange);
       }
-    // The leader is not stored in a row, so its changes come as an empty list.
+    // An empty list signals a leader change, which has no row in the store but must be published too.
     if (changes === undefined || changes.length === 0 || changes.some(isShared))
       this.#isSharedOutdated = true;
     this.#changed.emit();
@@ -274,7 +291,7 @@ export class Dispatcher {
     if (session !== undefined) this.#end(session, 'removed');
   }
 
-  /** Ends all sessions; agents connect to other managers at once. */
+  /** Ends all sessions with a goodbye message, so that agents fail over to other managers immediately. */
   close(): void {
     this.#closed = true;
     this.#liveness.stop();
@@ -308,7 +325,7 @@ export class Dispatcher {
       const row = (after ?? before) as KeyedAttachment | undefined;
       if (row !== undefined) this.#outdatedOwn.add(row.nodeId);
     }
-    // A label may have changed whether nodes save the secret.
+    // Resend an updated secret: its labels control whether nodes may save it to disk.
     const isRelabelled = table === 'secret' && before !== undefined && after !== undefined;
     const isRerouted = table === 'service' && routingOf(before) !== routingOf(after);
     if (
@@ -317,7 +334,7 @@ export class Dispatcher {
       (table === 'certificate' && chainOf(before) !== chainOf(after))
     )
       for (const nodeId of this.#sessions.keys()) this.#outdatedOwn.add(nodeId);
-    // A label may name a new secret already.
+    // A service's HTTPS labels may already refer to this new secret, so refresh the nodes that hold certificates.
     else if (table === 'secret' && before === undefined)
       for (const { nodeId, sentOwn } of this.#sessions.values())
         if (sentOwn.certificates.size > 0) this.#outdatedOwn.add(nodeId);
@@ -369,7 +386,7 @@ export class Dispatcher {
     if (asker.requests++ > 0) return this.#refuse(asker);
     const session = this.#sessions.get(asker.nodeId);
     const isLive = session !== undefined && (await session.responds());
-    // A manager's own agent connects from the loopback address.
+    // This manager's own agent connects over loopback, so report its advertised address instead.
     const isLocal = asker.nodeId === this.#backend.self;
     const address =
       (isLocal && this.#backend.node(asker.nodeId)?.address) || session?.remoteAddress;
@@ -426,7 +443,7 @@ export class Dispatcher {
   ): Promise<GoodbyeReason | undefined> {
     if (this.#backend.isRemoved?.(nodeId) === true) return 'removed';
     if (!(await this.#waitForVersion(era, version))) return 'behind';
-    // A node that has just joined through another manager may be missing from the local state.
+    // An unknown node may have just joined through another manager. Catch up with the leader before calling it removed.
     if (this.#backend.node(nodeId) === undefined && !(await this.#isCurrent())) return 'behind';
     if (this.#backend.node(nodeId) === undefined) return 'removed';
     return number < this.#latestNumberOf(nodeId) ? 'replaced' : undefined;
@@ -491,7 +508,7 @@ export class Dispatcher {
   #onRegistered(session: AgentSession): void {
     if (session.isRegistered) return;
     session.isRegistered = true;
-    // The session was provisional: a second `welcome` makes it a regular one.
+    // If the session was opened before its registration committed, a second `welcome` tells the agent that it now has.
     if (session.sentShared !== undefined)
       session.send({ kind: 'welcome', ...this.#heartbeatOf(session) });
   }
@@ -499,7 +516,7 @@ export class Dispatcher {
   #open(session: AgentSession, { era, version }: Hello): void {
     const { nodeId, number, channel } = session;
     if (session.sentShared !== undefined || this.#closed || channel.closed) return;
-    // A node that was removed since its hello must not get the keys that follow.
+    // Check again: a node that was removed during the handshake must not receive the cluster's encryption keys.
     const isRemoved = this.#backend.isRemoved?.(nodeId) === true;
     if (isRemoved || number < this.#latestNumberOf(nodeId)) {
       this.#reject(session, isRemoved ? 'removed' : 'replaced');
@@ -514,7 +531,9 @@ export class Dispatcher {
     this.#liveness.input({ kind: 'session_open', nodeId, number });
   }
 
-  /** @param version Version of the agent's saved assignments; 0 if it needs all. */
+  /**
+   * Sends a new session's initial state, as a diff if possible. @param version What the agent has saved; 0 for nothing.
+   */
   #sendFirst(session: AgentSession, version: number): void {
     const { nodeId: self, lacksSecrets } = session;
     const own = projectOwn(this.#backend.own(self), NO_OWN_ASSIGNMENTS);
@@ -555,7 +574,7 @@ export class Dispatcher {
     if (message.kind === 'status') await this.#backend.report(nodeId, message.reports);
     else if (message.kind === 'detach') await this.#backend.detach(nodeId, message.id);
     else {
-      // First, or the open session would contradict the new state `down`.
+      // Mark the session closed first. Otherwise the liveness check would set the departing node back to `ready`.
       this.#liveness.input({ kind: 'session_close', nodeId, number });
       if (message.kind === 'leave') await this.#backend.leave(nodeId);
       else await this.#backend.setState(nodeId, 'down', NODE_SHUT_DOWN_MESSAGE, number);
@@ -564,8 +583,8 @@ export class Dispatcher {
   }
 
   /**
-   * Sends changes. Shared assignments are compared and encoded once for all sessions; own assignments
-   * only for nodes where they have changed.
+   * Sends pending changes to the agents. Cluster-wide state is diffed and encoded once for all sessions. Per-node state
+   * is recomputed only for the nodes that it changed for.
    */
   #publish(): void {
     clearTimeout(this.#publishTimer);
@@ -610,7 +629,7 @@ export class Dispatcher {
     for (const { nodeId, number, reason } of closes) {
       const session = this.#sessions.get(nodeId);
       if (session?.number !== number) continue;
-      // An agent that does not respond would not receive a `goodbye` either.
+      // After a timeout, just drop the connection: the agent would not read a `goodbye` message.
       if (reason === 'timeout') session.channel.destroy();
       else this.#end(session, 'replaced', this.#latestNumberOf(nodeId));
     }
@@ -640,7 +659,10 @@ function isShared({ table }: StoreRowChange): boolean {
   return SHARED_TABLES.has(table);
 }
 
-/** Returns what decides whether a service's names have an own certificate or accounts, and which. */
+/**
+ * Fingerprints the labels that determine which user-supplied TLS certificates and HTTP passwords a service needs, so
+ * that changes can be detected. `undefined` if it uses neither.
+ */
 function routingOf(row: unknown): string | undefined {
   const { labels = {} } = isHidden(row) ? {} : (row as ServiceObject).spec;
   const read = (name: string) => labels[`shoal.http.${name}`];

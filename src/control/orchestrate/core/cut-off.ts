@@ -19,22 +19,34 @@ import {
   slotRows,
 } from './task-state.js';
 
-// A node that is down may only be cut off, and still serve its site. A desired state cannot be taken back, so its
-// tasks are stopped only when their replacements start, and a running job not even then.
+// Decides what happens to the tasks of a node that is down.
+//
+// Managers cannot tell a dead node from a partitioned one that still serves its site, and an order to stop a task
+// cannot be revoked. So the original task stays desired through two phases:
+// 1. Kept: no replacement exists, until `shoal.replace-after` has passed. Pinned replicas and running global tasks stay
+//    in this phase.
+// 2. Standby: a replacement exists. By default the original is stopped when the replacement starts. If the node returns
+//    first, the replacement is withdrawn instead.
+//
+// Invariants: a replica for which no other node is available is not stopped by an outage, and neither is a running job.
+// The price is that a replica can have two desired tasks. See ADR 34.
 
-/** Time for a returning node to report tasks that have ended. */
+/** Grace period for a node that has come back to report which of its tasks exited during the outage. */
 const REPORT_MS = 5_000;
-/** Time for the other nodes of a site to return after the first one. */
+/** After one node of a partitioned site comes back, how long to wait for the others before moving their tasks. */
 const SITE_RETURN_MS = 30_000;
 
-/** Fills `draft.kept` and `draft.standby`, and decides between the two tasks of a slot. Call before reconciling. */
+/**
+ * Decides for each task on a down node whether to wait (`draft.kept`) or to replace it (`draft.standby`), and whether
+ * the original or its replacement survives. Call before reconciling the service.
+ */
 export function settleCutOff(draft: Draft): void {
   const { labels, mode } = draft.service.spec;
   const { clusterLabels } = draft.scope.view;
   const delayMs = readLabel('shoal.replace-after', labels, clusterLabels);
   for (const task of draft.tasks.values()) {
     if (!isCutOff(draft, task)) continue;
-    // No other node can take over the task of a global service, or a pinned one.
+    // Never replace a global service's task or a replica pinned to its volumes: no other node could take over.
     const isBound = draft.isPinned || (mode.kind === 'global' && task.status.state === 'running');
     const sinceMs = (task.nodeId && draft.scope.unreachableAtMs.get(task.nodeId)) ?? draft.nowMs;
     const mayRun = draft.nodeOf(task)?.stateMessage !== NODE_SHUT_DOWN_MESSAGE;
@@ -61,11 +73,11 @@ function settleSlot(
       replace(draft, original, rows);
     return;
   }
-  // Other pairs belong to a start-first update.
+  // One outdated and one current task is a start-first update, which the updater handles.
   if (outdated.has(original) !== outdated.has(replacement)) return;
   const node = draft.nodeOf(original);
   if (!isUnreachable && (isInvalid(node) || draft.isNoncompliant(original))) return;
-  // The successor of an update that another has overtaken may never have served.
+  // If the second task stems from an update that a newer one interrupted, it may never have worked, so it must not win.
   const isOvertaken = outdated.has(original) && original.specVersion !== replacement.specVersion;
   const isTakenOver = hasStarted(replacement) && !keepsOriginal && !isOvertaken;
   if (isTakenOver || (isUnreachable && outdated.has(original))) draft.desire(original, 'shutdown');
@@ -74,7 +86,10 @@ function settleSlot(
   else withdraw(draft, rows.slice(rows.indexOf(original) + 1));
 }
 
-/** A task that the managers gave up with its node counts as failed while that is down, and may still complete. */
+/**
+ * Handles a job's task on a down node. It counts as failed and may be retried elsewhere, but is not stopped, because it
+ * may still complete. If its node returns, retries that have not started are cancelled.
+ */
 function settleJobSlot(draft: Draft, all: readonly TaskObject[]): void {
   if (draft.service.job?.schedule?.isRunning === false) {
     for (const task of all)
@@ -91,14 +106,14 @@ function settleJobSlot(draft: Draft, all: readonly TaskObject[]): void {
   );
   for (const task of lost) draft.setStandby(task);
   const newest = rows.at(-1);
-  // No other node can take over the task of a global job.
+  // Slot 0 means a global job, whose task cannot be retried on another node.
   if (newest === undefined || newest.slot === 0) return;
   const isVacant = rows.every((task) => !isWanted(task) || lost.includes(task));
   if (isVacant && lost.includes(newest) && shouldRestart(draft, newest, rows))
     draft.create({ slot: newest.slot, desiredState: 'ready', startsAtMs: draft.nowMs });
 }
 
-/** Returns whether a task goes on although its run has ended, which it has only if the task was given up with its node. */
+/** Whether a scheduled job's task may keep running after its run was closed because its node was down. */
 export function mayOutliveRun(draft: Draft, task: TaskObject): boolean {
   const isReplaced =
     !isOfIteration(draft, task) &&
@@ -108,7 +123,7 @@ export function mayOutliveRun(draft: Draft, task: TaskObject): boolean {
   return draft.isScheduled && hasStarted(task) && !isReplaced && mayStay;
 }
 
-/** Returns whether such a task is known to run, because its node is back. The next run must not overlap it. */
+/** Whether the job still has a started task on a node that is up, so that the next scheduled run would overlap it. */
 export function hasReturnedTask(draft: Draft): boolean {
   return [...draft.tasks.values()].some(
     (task) => isWanted(task) && hasStarted(task) && !isDown(draft.nodeOf(task)),
@@ -124,15 +139,15 @@ function replace(draft: Draft, task: TaskObject, rows: readonly TaskObject[]): v
   draft.create({ slot: task.slot, desiredState: 'ready', startsAtMs: draft.nowMs });
 }
 
-/** Replacements that never started leave no history, and do not count as restart attempts. */
+/** Cancels replacement tasks. Those that never ran are deleted, so that they do not count as restart attempts. */
 function withdraw(draft: Draft, replacements: readonly TaskObject[]): void {
   for (const task of replacements)
     draft.desire(task, task.runningAtMs === undefined ? 'remove' : 'shutdown');
 }
 
 /**
- * Returns whether a pending replacement waits although a node may be free. The nodes of a site return one by one, and the
- * first must not get the tasks that run on the others.
+ * Whether to delay scheduling a replacement because the original's node is back, or may be soon. After a partition a
+ * site's nodes return one by one, and the first must not be given the tasks that still run on the others.
  */
 export function awaitsSite(draft: Draft, task: TaskObject): boolean {
   const original = draft.standby.get(keyOf(task));
@@ -155,8 +170,8 @@ function isCutOff(draft: Draft, task: TaskObject): boolean {
 }
 
 /**
- * Returns whether the choice waits for a node that has just returned, whose task may have ended. A replacement that is
- * on its way to a start cannot wait: it would win by starting.
+ * Whether to postpone choosing between a task and its replacement, until the node that just returned has reported
+ * whether the task survived. Never for a replacement that is assigned and about to start, which would then win.
  */
 function awaitsReport(
   draft: Draft,

@@ -1,3 +1,20 @@
+/**
+ * The leader's reconciliation loop: creates, schedules and stops tasks until they match the services' specs.
+ *
+ * Leadership can change at any time, so progress must not live in memory. Store changes only mark services as dirty. A
+ * pass then builds a `Draft` (a working copy of the tasks) for each dirty service, applies the restart, update and
+ * cleanup rules to it, schedules pending tasks, and emits store commands.
+ *
+ * Invariants:
+ * - Decisions follow from the committed state (the view). Fields hold only caches and timers that a new leader can
+ *   rebuild or restart.
+ * - One batch of commands is in flight at a time, so no pass repeats a decision that is not committed yet.
+ * - Task creation is bounded per pass and rate-limited after node failures, because this thread also sends Raft
+ *   heartbeats.
+ *
+ * The behaviour follows SwarmKit's, and ADR 15 lists the differences:
+ * https://github.com/moby/swarmkit/blob/master/design/orchestrators.md
+ */
 import { unreachable } from '../../../base/assert.js';
 import { entryOf } from '../../../base/collections.js';
 import type { Core } from '../../../base/core.js';
@@ -39,19 +56,18 @@ import { slotsAwaitingStop, stopBlockingTasks } from './start-first.js';
 import { isDown, isDrained, isFinished, isUpdating, isWanted, keyOf } from './task-state.js';
 import type { CommandGroup, View, ViewChange } from './view.js';
 
-/** Changes within this time are reconciled in one pass. */
+/** Debounce window: store changes within this time are reconciled in one pass. */
 const BATCH_MS = 20;
-/**
- * Limits the tasks created per pass, and likewise the tasks scheduled. The next pass follows at
- * once.
- */
+/** Maximum tasks created, and maximum scheduled, in one pass. If work remains, another pass follows immediately. */
 const TASKS_PER_PASS_MAX = 1_000;
 /**
- * When many nodes change at once, their services are reconciled at a pace that leaves the leader time for heartbeats and
- * users. Each service, and each task that it creates, takes its time from the burst, which refills in real time.
+ * Token bucket for reconciliation after node changes, so that a mass failure cannot starve Raft heartbeats. It holds
+ * `burstMs` and refills in real time. Each service costs `serviceMs`, and each new task `taskMs`.
  */
 const PACE = { burstMs: 1_400, serviceMs: 0.9, taskMs: 2.7, pauseMs: 100 };
-/** For this time after its return, a node reports the end of the tasks that were replaced meanwhile. */
+/**
+ * For this long after a down node returns, status changes of its already replaced tasks are handled at low priority.
+ */
 const RETURNING_MS = 60_000;
 /** Delay before a service is reconciled again after the store refused a command. */
 const REFUSED_RETRY_MS = 5_000;
@@ -59,7 +75,7 @@ const REFUSED_RETRY_MS = 5_000;
 export interface OrchestratorConfig {
   readonly newTaskId: () => TaskId;
   readonly prng: Prng;
-  /** Returns the Unix time for schedules. The default is the time of the step. */
+  /** Wall clock for cron schedules, in Unix milliseconds. Defaults to the time passed to `step`. */
   readonly wallMs?: () => number;
   readonly recoveredAtMs?: number;
 }
@@ -71,33 +87,29 @@ export interface CommandRefusal {
 }
 
 export type OrchestratorInput =
-  /** The view has changed. */
+  /** Rows of the committed cluster state have changed. */
   | { readonly kind: 'changes'; readonly changes: readonly ViewChange[] }
-  /** All groups of the last `Ready` are committed and visible in the view, or refused. */
+  /** Every command of the previous batch has been either committed and applied, or rejected. */
   | { readonly kind: 'settled'; readonly refused: readonly CommandRefusal[] }
   | { readonly kind: 'timeout' };
 
-/** Commands to commit in this order. No others follow until the `settled` input. */
+/** A batch of store commands to commit in order. The next batch is only produced after the `settled` input. */
 export interface OrchestratorReady {
   readonly groups: readonly CommandGroup[];
 }
 
-/**
- * Reconciles services: creates, schedules and stops tasks until they match the desired state. Runs
- * on the leader. All decisions follow from the view, so that another leader can continue at any
- * time; fields are caches.
- */
+/** State machine on the leader that tracks which services need reconciling, and turns them into store commands. */
 export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> {
   readonly #config: OrchestratorConfig;
   readonly #view: View;
   readonly times: OwnTimes;
   readonly #loads = new NodeLoads();
   readonly #dirty = new Set<ServiceId>();
-  /** These services have tasks on nodes that have changed, and wait for their turn. */
+  /** Rate-limited queue of services to reconcile because a node that runs their tasks has changed. */
   readonly #affected = new Set<ServiceId>();
   #pacedUntilMs = Number.NEGATIVE_INFINITY;
   readonly #dirtyNodes = new Set<NodeId>();
-  /** These services have a task on each node. */
+  /** Global services and jobs (one task per node), which must be reconciled whenever a node changes. */
   readonly #global = new Set<ServiceId>();
   readonly #pending = new Set<TaskId>();
   readonly #wakes = new Map<ServiceId, number>();
@@ -106,11 +118,14 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   readonly #returnedAtMs = new Map<NodeId, number>();
   readonly #drainedAtMs = new Map<NodeId, number>();
   readonly #staleNodes = new StaleNodes();
-  /** Services that had standby tasks in their last pass. */
+  /** Services with a standby task: an old task that keeps running until its replacement takes over. */
   readonly #withStandby = new Set<ServiceId>();
-  /** These keep tasks on nodes that are down. Their waits end together, so they are paced then too. */
+  /**
+   * Services that are delaying the replacement of tasks on down nodes. Their timers expire together, so are
+   * rate-limited.
+   */
   readonly #withKept = new Set<ServiceId>();
-  /** Services with refused commands, and the reason. */
+  /** Services whose last commands the store rejected, with the reason and the time to retry. */
   readonly #refused = new Map<ServiceId, { readonly untilMs: number; readonly reason: string }>();
   #shouldSchedule = true;
   #passAtMs: number | undefined;
@@ -125,7 +140,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     for (const node of view.nodes()) {
       this.#loads.setNode(node.id, node);
       this.#dirtyNodes.add(node.id);
-      // The last change of a node that is unreachable is usually that of its state.
+      // A new leader does not know when the node became unreachable, so approximate that by its last update.
       if (isUnreachable(node))
         this.#unreachableAtMs.set(node.id, Math.min(node.updatedAtMs, nowMs));
       this.#staleNodes.observe(node.id, node, Math.min(node.updatedAtMs, nowMs));
@@ -211,10 +226,10 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     if (lacksAgent(after))
       for (const service of this.#view.services())
         if (isUpdating(service.updateStatus)) this.#dirty.add(service.id);
-    // A restart of the agent does not affect the node's own tasks.
+    // Recheck the node's tasks only if its properties changed, or it is or was down. An agent restart is neither.
     if (!isSameHost || isDown(before) || isDown(after)) {
       this.#dirtyNodes.add(id);
-      // Tasks that were replaced while their node was down matter again only when they have ended.
+      // When a node returns, skip tasks that were already replaced. They are handled when they report their exit.
       const hasReturned = isSameHost && !isDown(after);
       for (const task of this.#view.tasksOnNode(id))
         if (!hasReturned || isWanted(task)) this.#affected.add(task.serviceId);
@@ -263,7 +278,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     if (this.#pending.has(task.id) && this.#shouldSchedule) this.#schedulePass(nowMs);
   }
 
-  /** Returns whether the task is no longer wanted, and on a node that has just returned. */
+  /** Whether the task has been told to stop and is on a node that recently came back from being down. */
   #isLeftOver(task: TaskObject | undefined, nowMs: number): boolean {
     if (task?.nodeId === undefined || isWanted(task)) return false;
     return nowMs - (this.#returnedAtMs.get(task.nodeId) ?? Number.NEGATIVE_INFINITY) < RETURNING_MS;
@@ -289,10 +304,10 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     }
     if (before.status.state === after.status.state) return false;
     if (isTerminal(after.status.state)) return true;
-    // A replacement takes over from its standby task when it starts.
+    // If old tasks are waiting for their replacements to start, every state from `ready` on may trigger the handover.
     if (this.#withStandby.has(after.serviceId))
       return compareTaskStates(after.status.state, 'ready') >= 0;
-    // The task of a scheduled job starts only after it is ready.
+    // Reaching `ready` matters only for jobs: a scheduled job's task is not told to start before that.
     if (after.status.state === 'ready') return after.jobIteration !== undefined;
     if (after.status.state !== 'running') return false;
     // A running task lets a rolling update continue, and a paused one finish the slots it has
@@ -367,7 +382,8 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   }
 
   #reconcileDirty(pass: Pass, nowMs: number): void {
-    // The scheduler must know which pending tasks are replacements of standby tasks.
+    // Before scheduling, also reconcile services whose pending tasks may replace tasks that are still running. Only
+    // reconciliation identifies those pairs, and the scheduler may have to delay them.
     const dirty = new Set(this.#dirty);
     for (const id of this.#shouldSchedule ? this.#pending : []) {
       const serviceId = this.#view.task(id)?.serviceId;
@@ -421,8 +437,8 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   }
 
   /**
-   * Schedules pending tasks, unless nothing has changed since the last attempt.
-   * @returns All drafts, in the order in which their tasks get resources and addresses.
+   * Assigns pending tasks to nodes, unless nothing has changed since the last attempt.
+   * @returns The planned changes of each service, in the order in which their tasks get resources and addresses.
    */
   #scheduleTasks(pass: Pass, nowMs: number): readonly Draft[] {
     if (this.#shouldSchedule)
@@ -469,7 +485,7 @@ class Pass {
 function reconcile(draft: Draft): void {
   const { service, nowMs } = draft;
   for (const task of [...draft.tasks.values()]) {
-    // The task keeps its state until its node stops it; the message explains why.
+    // If the node no longer meets the task's requirements, record why. The state changes once the node stops the task.
     const node = draft.nodeOf(task);
     if (draft.isNoncompliant(task))
       draft.setStatus(task, {
@@ -525,7 +541,10 @@ function removeService(draft: Draft): void {
   if (draft.tasks.size === 0) draft.push({ kind: 'service_purge', id: draft.service.id });
 }
 
-/** @param refusal Why the store refused the service's last commands, if it did. */
+/**
+ * Assigns a service's pending tasks to nodes, or records why they cannot be placed.
+ * @param refusal Why the store rejected the service's last commands, if it did.
+ */
 function scheduleTasks(
   draft: Draft,
   scope: SchedulerScope,
@@ -546,8 +565,8 @@ function scheduleTasks(
     if (error !== undefined && task.specVersion === draft.service.specVersion) unplaced.push(task);
     if (error !== undefined && error === task.status.error) continue;
     if (!draft.takeBudget()) break;
-    // The store may again lack an address on this node. No event reports a freed address, so retry
-    // later.
+    // The assignment may fail again for lack of a free IP address. No event signals a freed address, so set a retry
+    // timer.
     if (assignment !== undefined && task.status.error !== undefined)
       draft.wakeAt(draft.nowMs + REFUSED_RETRY_MS);
     if (assignment !== undefined) draft.assign(task, assignment);
@@ -563,7 +582,7 @@ function place({ nodeId }: TaskObject, scheduler: GroupScheduler): PinPlacement 
   const assignment = nodeId === undefined ? scheduler.next() : scheduler.onNode(nodeId);
   if (assignment !== undefined) return { assignment };
   const obstacles = scheduler.explain(nodeId);
-  // A preassigned task has no other node to consider.
+  // A task that is bound to one node reports that node's problem, without the "no suitable node" prefix.
   return { error: nodeId === undefined ? writeNoNode(obstacles) : obstacles };
 }
 
@@ -572,8 +591,9 @@ function isPending(task: TaskObject): boolean {
 }
 
 /**
- * Global services come first, because their tasks can run on one node only. Then come those that lack the fewest
- * tasks, so that what a crashed task has freed goes to its replacement, and not to a service that is too large.
+ * Orders services for scheduling. Global services come first, since each of their tasks fits only one node. Then come
+ * those with the fewest pending tasks, so that resources freed by a crash go to the replacement and not to an oversized
+ * service.
  */
 function inSchedulingOrder(drafts: Iterable<Draft>): Draft[] {
   const rank = ({ service, tasks }: Draft) =>
@@ -587,7 +607,7 @@ function inSchedulingOrder(drafts: Iterable<Draft>): Draft[] {
 const isUnreachable = (node: NodeObject | undefined) =>
   node?.state === 'down' || node?.state === 'disconnected';
 
-/** Compares the fields that matter for reconciliation, except for the state. */
+/** Whether two versions of a node have the same spec, address, role and description. Ignores its up/down state. */
 function isEquivalent(a: NodeObject, b: NodeObject): boolean {
   return (
     a.spec === b.spec &&

@@ -1,3 +1,19 @@
+/**
+ * Chooses a node for each pending task.
+ *
+ * Tasks of one service and spec version have the same requirements, so they are placed as a group that shares the
+ * filtering and sorting of nodes:
+ * 1. Filters remove unsuitable nodes. Soft constraints apply at first, and are dropped when no node satisfies them.
+ * 2. Placement preferences arrange the nodes in a tree by label, such as zone and then rack. At each level, the branch
+ *    with the fewest tasks of the service wins.
+ * 3. The strategy picks a node in that leaf. `spread` and `binpack` rank nodes on which the service keeps failing last;
+ *    `random` does not rank.
+ *
+ * Invariant: the caller adds each placed task to its node's load before asking for the next. Only that node's rank
+ * changes, and loads only grow, so a node that no longer fits can be discarded for the whole group.
+ *
+ * Preferences follow SwarmKit: https://github.com/moby/swarmkit/blob/master/design/topology.md
+ */
 import { entryOf } from '../../../base/collections.js';
 import type { Prng } from '../../../base/prng.js';
 import { labelOf, PREFERENCES_MAX, parseConstraints } from '../../../model/constraint.js';
@@ -21,11 +37,11 @@ export interface SchedulerScope {
   >;
   readonly prng: Prng;
   readonly nowMs: number;
-  /** The reservations of pinned replicas that have no task. */
+  /** Protects the resources of replicas that are pinned to a node but currently have no task there. */
   readonly holds?: { filterFor(task: TaskObject): Filter };
-  /** Nodes must pass this filter besides those of the task. */
+  /** An extra node filter, applied in addition to the task's own requirements. */
   readonly filter?: Filter;
-  /** A rebalance names the nodes from which it took a task of the service. They win over nodes with as many of its tasks. */
+  /** During a rebalance, identifies the nodes that the tasks came from. They win ties, which avoids needless moves. */
   readonly isVacated?: (load: KnownNodeLoad) => boolean;
 }
 
@@ -42,12 +58,12 @@ export class GroupScheduler {
   readonly #scope: SchedulerScope;
   readonly #task: TaskObject;
   readonly #filters: readonly Filter[];
-  /** The first stage has the nodes that also satisfy the soft constraints, and the next all suitable nodes. */
+  /** Candidate sets to try in order: nodes that also satisfy the soft constraints, then all suitable nodes. */
   readonly #stages: (() => DecisionTree)[];
   #stage: DecisionTree | undefined;
   #explanation: string | undefined;
 
-  /** @param task Any task of the group. */
+  /** @param task A representative of the tasks to place, which all have the same service and spec version. */
   constructor(task: TaskObject, scope: SchedulerScope) {
     this.#scope = scope;
     this.#task = task;
@@ -94,7 +110,7 @@ export class GroupScheduler {
     return assignmentTo(this.#task, load as KnownNodeLoad);
   }
 
-  /** Returns whether the node of `other` would be suitable without that task. */
+  /** Whether a new task would fit on the node of `other` if `other` were stopped. */
   fitsInsteadOf(other: TaskObject): boolean {
     if (other.nodeId === undefined) return false;
     const { loads } = this.#scope;
@@ -104,13 +120,13 @@ export class GroupScheduler {
     return fits;
   }
 
-  /** @param id Limits the explanation to this node. */
+  /** Describes why no node can take the task. @param id Considers only this node. */
   explain(id?: NodeId): string {
     if (id === undefined && this.#explanation !== undefined) return this.#explanation;
     const only = id === undefined ? undefined : this.#scope.loads.get(id);
     const loads = id === undefined ? this.#scope.loads.all() : only?.node ? [only] : [];
     const explanation = explainMisfits(this.#filters, loads as Iterable<KnownNodeLoad>);
-    // The explanation holds for all tasks of the group.
+    // Cache the explanation: all tasks of this service version have the same requirements.
     if (id === undefined) this.#explanation = explanation;
     return explanation;
   }
@@ -135,7 +151,7 @@ export class GroupScheduler {
 }
 
 function levelNeedsOf(task: TaskObject, view: SchedulerScope['view']): LevelNeed[] {
-  // A change of the service's labels replaces no task, so those in the task may be outdated.
+  // Prefer the service's current labels: a label change does not replace tasks, so the task's copy may be stale.
   const spec = view.service(task.serviceId)?.spec;
   const serviceLabels = spec?.labels ?? task.serviceLabels;
   const networks = [...(task.spec.networks ?? []), ...(spec?.networks ?? [])];
@@ -167,7 +183,7 @@ function assignmentTo(task: TaskObject, load: KnownNodeLoad): TaskAssignment {
   return { nodeId: load.node.id, assignedResources };
 }
 
-/** Comparison of suitable nodes, best first, or a random choice. */
+/** How to pick among suitable nodes: a comparator that sorts the best first, or a generator for a random pick. */
 type Ranking = ((a: KnownNodeLoad, b: KnownNodeLoad) => number) | Prng;
 
 function rankingOf(strategy: Strategy, task: TaskObject, scope: SchedulerScope): Ranking {
@@ -190,7 +206,10 @@ function rankingOf(strategy: Strategy, task: TaskObject, scope: SchedulerScope):
     a.activeTasks - b.activeTasks;
 }
 
-/** After a failure, thousands of services each lack a task or two. Sorting all nodes pays only for more tasks than this. */
+/**
+ * The first this many tasks are placed by linear search. Sorting the nodes only pays off for more, and after a node
+ * failure most services need just one or two.
+ */
 const SEARCHED_TASKS_MAX = 8;
 
 interface TreeRules extends Pick<Filter, 'fits'>, Pick<TaskObject, 'serviceId'> {
@@ -261,7 +280,9 @@ class DecisionTree {
     return order < 0;
   }
 
-  /** Whether the next task of this branch would go to a node that a rebalance has vacated. */
+  /**
+   * Whether this subtree's next pick would be a node that a rebalance took a task from, so that the task need not move.
+   */
   #takesVacated(): boolean {
     const { isVacated, fits, serviceId } = this.#rules;
     if (isVacated === undefined) return false;
@@ -295,7 +316,10 @@ class DecisionTree {
     return nodes[0];
   }
 
-  /** Returns the first of the best suitable nodes, and moves it behind all others. Only a better node is filtered. */
+  /**
+   * Finds the best suitable node by linear search, and moves it to the end so that ties rotate. The filters run only on
+   * nodes that outrank the best so far.
+   */
   #search(ranking: (a: KnownNodeLoad, b: KnownNodeLoad) => number): KnownNodeLoad | undefined {
     let best: KnownNodeLoad | undefined;
     for (const load of this.#nodes)
@@ -304,7 +328,7 @@ class DecisionTree {
     return best;
   }
 
-  /** The first node has received a task: moves it behind the nodes of equal rank. */
+  /** Restores the sort order after the first node got a task, by binary insertion behind the nodes of equal rank. */
   #reinsertFirst(ranking: (a: KnownNodeLoad, b: KnownNodeLoad) => number): void {
     const nodes = this.#nodes;
     const [first] = nodes;

@@ -1,3 +1,20 @@
+/**
+ * Rolling updates and rollbacks: replaces a service's outdated tasks in batches.
+ *
+ * The unit of work is a slot: one replica's position, such as the 2 in `web.2`. `slot.rows` is its task history, oldest
+ * first, and `slot.live` has the tasks that should be running. With `stop-first`, the old task is told to stop when the
+ * new one is created. With `start-first`, both are live until the new one has run for an overlap period.
+ *
+ * Each call stops superseded tasks, derives every slot's progress, pauses or rolls back if too many new tasks have
+ * failed, and otherwise starts as many replacements as `parallelism` and `delay` allow.
+ *
+ * Invariants:
+ * - Progress is derived from stored tasks alone, so a new leader resumes with the same failure count. The tasks that
+ *   record it must therefore be exempt from history cleanup.
+ * - A rollback is never rolled back.
+ *
+ * Compare SwarmKit's update supervisor: https://github.com/moby/swarmkit/blob/master/design/orchestrators.md
+ */
 import { isTerminal, type TaskObject, type UpdateStatus } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
@@ -15,15 +32,12 @@ import { awaitNodes } from './stale-nodes.js';
 import { hasEndedByItself, isHeld, isUpdating, isWanted } from './task-state.js';
 import { reportWait, withoutWait } from './update-waits.js';
 
-/**
- * Extends monitoring if the delay is at least as long: otherwise monitoring would end before the
- * last delay.
- */
+/** If the update delay is at least the monitor period, the final monitoring lasts for the delay plus this margin. */
 const AFTER_DELAY_MS = 1_000;
 
 type Config = EffectiveUpdate & { readonly overlapMs: number };
 
-/** Progress of a rolling update in one slot. */
+/** Progress of a rolling update for one replica. */
 interface Progress {
   readonly slot: Slot;
   readonly isOutdated: boolean;
@@ -35,11 +49,10 @@ interface Progress {
 }
 
 /**
- * Rolling update: replaces outdated tasks in batches. The progress is derived from the tasks, so
- * that a new leader continues the update.
+ * Advances a service's rolling update by one step.
  *
- * @param frozen Slots that are not updated now, but may have an update in progress.
- * @returns Tasks that record the progress, which the reaper must keep.
+ * @param frozen Replicas that must not be replaced now, but whose earlier progress still counts.
+ * @returns Tasks that record the update's progress, which history cleanup must keep.
  */
 export function update(
   draft: Draft,
@@ -78,7 +91,8 @@ function advance(
   );
   const awaited = awaitNodes(draft, hasOutdated ? undefined : lastDoneMs);
   if (isUpdating(status)) reportWait(draft, status, awaited);
-  // A rollback replaces a bad version, so only its completion waits for nodes.
+  // Nodes whose agent is down still send traffic to the old tasks, so an update waits for them. A rollback removes a
+  // bad version, so it proceeds and only delays its completion.
   const mustWait = awaited.length > 0 && !isRollingBack(draft.service);
   if (hasOutdated) replaceNextBatch(draft, progress, outdated, config, mustWait);
   else if (awaited.length === 0) finishUpdate(draft, status, progress, config);
@@ -91,13 +105,13 @@ function configOf(draft: Draft): Config {
   return { ...config, overlapMs: chooseOverlapMs(spec, kind, config) };
 }
 
-/** Stops the other tasks of a slot once an up-to-date one has taken over. */
+/** Stops a replica's other tasks once an up-to-date one has taken over. */
 function stopSuperseded(draft: Draft, slot: Slot, outdated: Outdated, config: Config): void {
   if (slot.live.length < 2) return;
   const current = slot.live.filter((task) => !outdated.has(task));
   const keep = current.find(isRunning) ?? current[0];
   if (keep === undefined) return;
-  // With start-first, the outdated task stays in reserve until the new one has run for the overlap.
+  // With start-first, keep the old task as a fallback until the new one has run for the overlap period.
   const takeoverMs = (keep.runningAtMs ?? 0) + config.overlapMs;
   const overlaps = isRunning(keep) && takeoverMs > draft.nowMs;
   if (overlaps) draft.wakeAt(takeoverMs);
@@ -105,7 +119,7 @@ function stopSuperseded(draft: Draft, slot: Slot, outdated: Outdated, config: Co
   const isNeeded =
     isHeld(draft.service.updateStatus) ||
     (config.order === 'start-first' && awaitNodes(draft, keep.runningAtMs).length > 0);
-  // A task that is newer than `keep` is being rolled back, and gets the requests until it stops.
+  // Only tasks older than `keep` may stay as fallbacks. A newer one is being rolled back, and would keep the traffic.
   const reserves = isNeeded ? slot.live.slice(0, slot.live.indexOf(keep)) : [];
   for (const task of slot.live)
     if (
@@ -128,8 +142,8 @@ function progressOf(draft: Draft, slot: Slot, outdated: Outdated): Progress {
   );
   const replaced = rows[lastOutdated];
   if (replaced === undefined) return { slot, isOutdated };
-  // The first task of the new version counts, even if it has failed and was restarted. Tasks that
-  // were stopped or lost with their node do not count; their replacements do.
+  // Track the first task of the new version even if it has crashed, so that a restart cannot hide the failure. Skip
+  // tasks that were stopped or lost with their node.
   const { startedAtMs = 0 } = service.updateStatus ?? {};
   const update = rows
     .slice(lastOutdated + 1)
@@ -156,7 +170,10 @@ function progressTasks(progress: readonly Progress[]): ReadonlySet<TaskId> {
   );
 }
 
-/** @param mustWait Only slots without a running task may be replaced. */
+/**
+ * Replaces as many outdated replicas as the update's parallelism and delay allow.
+ * @param mustWait Replace only replicas that have no running task.
+ */
 function replaceNextBatch(
   draft: Draft,
   progress: readonly Progress[],
@@ -176,7 +193,7 @@ function replaceNextBatch(
     busy++;
     if (freeAtMs !== undefined) draft.wakeAt(freeAtMs);
   }
-  // Slots without a running task first: replacing them interrupts nothing.
+  // Replicas without a running task go first: replacing them interrupts nothing.
   const serves = ({ slot }: Progress) => slot.live.some(isRunning);
   const order = [...left.filter((each) => !serves(each)), ...(mustWait ? [] : left.filter(serves))];
   const batch = new Set(order.slice(0, Math.max(0, limit - busy)));
@@ -184,7 +201,10 @@ function replaceNextBatch(
   for (const { slot } of batch) replaceSlot(draft, slot, outdated, config, isLast);
 }
 
-/** @param isLast No slot outside this batch has a running task. */
+/**
+ * Creates a replica's new task and stops its outdated ones, except one running task with start-first.
+ * @param isLast No replica outside this batch has a running task.
+ */
 function replaceSlot(
   draft: Draft,
   slot: Slot,
@@ -218,7 +238,8 @@ function stopOnFailures(
   { failureAction, maxFailureRatio, monitorMs, delayMs }: Config,
 ): boolean {
   if (failureAction === 'continue') return false;
-  // As in Docker, the final monitoring lasts as long as the delay. A worker whose old version exited as early is exempt.
+  // As in Docker, a long update delay extends the monitoring after the last batch. The extension is skipped for a
+  // replica whose old task was just as short-lived, such as a worker that exits regularly.
   const isFinal = progress.every(({ isOutdated }) => !isOutdated);
   const finalMs = isFinal && delayMs >= monitorMs ? delayMs + AFTER_DELAY_MS : monitorMs;
   const failed = progress.flatMap(({ update, replaced }) => {
@@ -236,7 +257,7 @@ function stopOnFailures(
     state,
     message: writeReason(reason, { task: last.id }),
   });
-  // A failed rollback is only paused.
+  // Pause a failing rollback instead of reverting it, so that two bad versions cannot alternate forever.
   if (status.state === 'rollback_started')
     draft.setUpdateStatus(stopped('rollback_paused', 'rollbackPaused'));
   else if (failureAction === 'rollback' && draft.service.previousSpec !== undefined)
@@ -245,7 +266,7 @@ function stopOnFailures(
   return true;
 }
 
-/** Failed by itself during start or monitoring, rather than stopped or lost with its node. */
+/** Whether the task exited by itself during startup or within `monitorMs`, as opposed to being stopped or lost. */
 function hasFailed(task: TaskObject, monitorMs: number): boolean {
   const { runningAtMs, endedAtMs = 0 } = task;
   if (!hasEndedByItself(task)) return false;
@@ -256,7 +277,7 @@ function startStatus({ nowMs }: Draft): UpdateStatus {
   return { state: 'updating', startedAtMs: nowMs, message: writeReason('updating') };
 }
 
-/** All slots are updated: completes the update after the monitoring time. */
+/** Called once no replica is outdated. Marks the update as completed when the monitor period has passed. */
 function finishUpdate(
   draft: Draft,
   status: UpdateStatus,
@@ -267,7 +288,7 @@ function finishUpdate(
   const updated = progress.filter(({ update }) => update !== undefined);
   let endMs = 0;
   for (const { doneAtMs, slot } of updated) {
-    // The slot is not finished while a new task starts or an outdated one still runs.
+    // Keep waiting while any replica's new task is still starting, or its old task is still wanted.
     if (doneAtMs === undefined || slot.live.length > 1) return;
     endMs = Math.max(endMs, doneAtMs + delayMs);
   }

@@ -1,4 +1,19 @@
-/** The store keeps the pins, so that a pin and the assignment that it records are one change. */
+/**
+ * Store rules for pins, which bind a replica (a service name and slot number) to the node that holds its volumes.
+ *
+ * Without a pin, a database that is rescheduled after an outage would start on an empty volume. `withPins`
+ * post-processes each command's changes, and pins a replica when its task is assigned. A pin also holds "claims": the
+ * identity and minimum version of each volume. Claims are learned from task status reports and copied into tasks, so
+ * that a node can verify its data without a manager. `changePin` handles a user's move or release.
+ *
+ * Invariants:
+ * - A pin is written atomically with the assignment, so no leader change can separate the two.
+ * - Each assignment increments the pin's version. A move commits only if the version did not change during the copy.
+ * - Pins are keyed by service name, and outlive the service.
+ * - All managers must compute identical changes, so iteration is sorted and newer rules check the feature level.
+ *
+ * See ADR 54.
+ */
 import { compareText, entryOf, groupBy } from '../../../base/collections.js';
 import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.js';
 import { readLabel } from '../../../model/labels.js';
@@ -38,7 +53,7 @@ import {
 import { exhausted, invalid, precondition } from './refuse.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 
-/** The pins of removed services remain, so the limit is twice that of services. */
+/** Limit on services with node pins. Twice the service limit, because pins are kept after a service is removed. */
 const PINNED_SERVICES_MAX = 8_192;
 
 const wasAssigned = ({ nodeId, status }: TaskObject) =>
@@ -107,7 +122,10 @@ class PinEdit {
     this.#pins.delete(slot);
   }
 
-  /** A spec without mounts leaves the recorded names, because the data is still there. */
+  /**
+   * Records each replica's volumes and bind mounts in its pin. A spec with none keeps the old list: the data still
+   * exists.
+   */
   recordData({ spec }: ServiceObject, slots: Iterable<number> = [...this.#pins.keys()]): void {
     for (const slot of slots) {
       const pin = this.#pins.get(slot);
@@ -116,7 +134,7 @@ class PinEdit {
     }
   }
 
-  /** Pins the replicas of a service that becomes pinned where they run, or ran last. */
+  /** When pinning is enabled for an existing service, pins each replica to the node where it runs, or last ran. */
   adopt(service: ServiceObject, except?: number): void {
     const tasks = listTasks(this.#state, service).filter(
       (task) => wasAssigned(task) && task.desiredState !== 'remove' && task.slot !== except,
@@ -132,7 +150,7 @@ class PinEdit {
     }
   }
 
-  /** Gives claims to the pins that have none: those of level 8, and those of a service that has just become pinned. */
+  /** Backfills the expected volumes (claims) of pins that lack them: new pins, and pins from before feature level 9. */
   identify(service: ServiceObject | undefined, except?: number): void {
     const tasks = groupBy(service ? listTasks(this.#state, service) : [], (task) => task.slot);
     for (const [slot, pin] of this.#pins) {
@@ -141,7 +159,7 @@ class PinEdit {
       const last = rows.findLast(hasRun);
       const recorded = pin.data.filter(isVolumeName).map((name) => ({ name }));
       const mounted = service ? listIdentified(last ? toMounting(last) : service.spec, slot) : [];
-      // A replica whose first task is about to start has no volumes yet.
+      // A replica whose first task is about to start has no volumes yet, so do not require them to exist.
       const isNew = last === undefined && rows.some(mayRun);
       this.#pins.set(slot, claimExisting(pin, isNew ? [] : service ? mounted : recorded));
       for (const task of rows.filter(mayRun))
@@ -149,7 +167,10 @@ class PinEdit {
     }
   }
 
-  /** Copies the claims that have changed into the tasks that may start, and into `affected`. */
+  /**
+   * Copies each pin's expected volume versions (claims) into its unfinished tasks, so that their node can verify the
+   * data without a manager. Covers pins whose claims have changed, and the tasks in `affected`.
+   */
   informTasks(changes: StoreChange[], affected: readonly TaskObject[], atMs: number): void {
     const state = this.#state;
     const stored = new Map(state.row('pin', this.#name)?.pins.map((pin) => [pin.slot, pin]));
@@ -172,7 +193,9 @@ class PinEdit {
     }
   }
 
-  /** Stops the tasks that a pin contradicts, and those of a slot that was released. */
+  /**
+   * Shuts down tasks that are not on their replica's pinned node, and the tasks of a replica that was just unpinned.
+   */
   stopMisplaced(service: ServiceObject, atMs: number, released?: number): StoreChange[] {
     return listTasks(this.#state, service)
       .filter((task) => task.nodeId !== undefined && isWanted(task))
@@ -201,14 +224,16 @@ function findServiceAfter(state: ReadonlyState, changes: readonly StoreChange[],
   return found?.table === 'service' ? found.after : state.row('service', id);
 }
 
-/** The oldest task comes first, because the order of an index differs between managers. */
+/**
+ * Lists a service's tasks, oldest first. Sorting keeps the result deterministic: index order differs between managers.
+ */
 function listTasks(state: ReadonlyState, { id }: ServiceObject): TaskObject[] {
   return [...state.tasksOfService(id)]
     .flatMap((taskId) => state.row('task', taskId) ?? [])
     .sort((a, b) => a.createdAtMs - b.createdAtMs || compareText(a.id, b.id));
 }
 
-/** Adds to any decision what its changes of tasks, services and the feature level mean for the pins. */
+/** Extends a command's changes with the updates to replica-to-node pins that they imply, so both commit atomically. */
 export function withPins(state: ReadonlyState, decision: Decision, atMs: number): Decision {
   const more: StoreChange[] = [];
   const edits = new Map<string, PinEdit>();
@@ -220,7 +245,8 @@ export function withPins(state: ReadonlyState, decision: Decision, atMs: number)
       for (const { slot } of row?.pins ?? []) edit(name).delete(slot);
     if (!isPinned(service.spec, row)) return;
     if (!isServicePinned(state, before)) {
-      // Existing pins know where the data is, and the tasks of a spec without mounts do not.
+      // Derive pins from task placement only if there are none yet. While the service had no mounts, its tasks may have
+      // moved away from the data.
       if (row === undefined) edit(name).adopt(service);
       if (row === undefined && hasIdentities) edit(name).identify(service);
       more.push(...edit(name).stopMisplaced(service, atMs));
@@ -233,7 +259,7 @@ export function withPins(state: ReadonlyState, decision: Decision, atMs: number)
   for (const { table, before, after } of decision.changes) {
     if (after === undefined) continue;
     if (table === 'cluster' && !isActive && (after.featureLevel ?? 1) >= PINS_LEVEL) {
-      // An older release has stored the label and ignored it.
+      // This upgrade enables pinning. Apply it to existing services, whose label older releases stored but ignored.
       const services = [...state.rows('service')].filter((one) => one.pendingDelete !== true);
       for (const service of services.sort((a, b) => compareText(a.id, b.id)))
         settle(undefined, service);
@@ -284,7 +310,10 @@ export function withPins(state: ReadonlyState, decision: Decision, atMs: number)
   return { ...decision, changes };
 }
 
-/** Updates the other claims that a task's start affects: on the volumes that it replaces, and of other pins on its own. */
+/**
+ * Updates volume expectations after a task has started. Volumes that its mounts replaced stop counting as its current
+ * data, and other replicas that share its volumes may no longer start on empty ones.
+ */
 function settleStart(
   state: ReadonlyState,
   edit: (name: string) => PinEdit,
@@ -306,7 +335,10 @@ function settleStart(
       edit(service).update(slot, (pin) => closeClaims(pin, started));
 }
 
-/** The services that share a pinned replica's data when the level rises go on doing so. */
+/**
+ * Migrates all pins when the cluster upgrades to volume identities. Services that already mount the same data are
+ * recorded as allowed to share it, so that the new single-writer check does not block them.
+ */
 function identifyAll(state: ReadonlyState, edits: ReadonlyMap<string, PinEdit>): void {
   const sharers = edits.size === 0 ? undefined : listSharers(state);
   for (const [name, edit] of edits) {
@@ -327,7 +359,7 @@ function checkRoom(state: ReadonlyState, name: string): void {
     );
 }
 
-/** Sets or releases the pin of a replica that does not run, or whose node is down. */
+/** Pins a replica to a node, or unpins it. Rejected while the replica is running on a different, live node. */
 export function changePin(state: ReadonlyState, command: CommandOf<'volume_pin'>): Decision {
   const { service: name, slot, nodeId, copiedVersion, volumes, sharedWith, atMs } = command;
   if (!Number.isSafeInteger(slot) || slot < 1) throw invalid('replicas are numbered from 1');
@@ -370,7 +402,10 @@ function checkPinnable(state: ReadonlyState, name: string, service: ServiceObjec
   );
 }
 
-/** A removed service of the same name may still have a task on the pin's node. */
+/**
+ * Throws if the replica may be running on a node other than the target. Matches tasks by service name, because a
+ * removed service of the same name may still have one.
+ */
 function checkStopped(
   state: ReadonlyState,
   { service: name, slot, nodeId, copiedVersion }: PinChange,
@@ -383,7 +418,7 @@ function checkStopped(
   ];
   const isInUse = state.pick('task', ids).some((task) => {
     if (task.serviceName !== name || task.slot !== slot || !mayRun(task)) return false;
-    // A task that waits for its data has no process. It may start during a copy, though.
+    // A task blocked by its volume check has no process, so ignore it, except in a move: it could start mid-copy.
     if (task.status.data?.wait !== undefined && copiedVersion === undefined) return false;
     const node = state.row('node', task.nodeId ?? '');
     const isGone = node === undefined || (node.state === 'down' && copiedVersion === undefined);

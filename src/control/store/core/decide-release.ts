@@ -1,4 +1,20 @@
-/** These rules record the releases of stacks, and give each stack to one deployment at a time (ADR 64). */
+/**
+ * Store rules for a stack's release history and deploy lock.
+ *
+ * Docker's API has no stack object: clients write services one at a time. To allow rolling back a whole stack, each
+ * service write also updates a release, which holds the full specs of all the stack's services. Writes under one deploy
+ * lock form one release. Writes without a lock, such as the Docker CLI's, are grouped by caller and time.
+ *
+ * The deploy lock (stored as `turn`) is a lease with a fencing token. Commands carry the lock's id, and are rejected
+ * once another client has taken the lock.
+ *
+ * Invariants:
+ * - A release is updated atomically with its service, so the history is complete even if the client is killed.
+ * - Clocks only decide when a lock may be taken over. Mutual exclusion depends on the id alone.
+ * - The history is bounded in count and size, but always includes the newest release.
+ *
+ * See ADR 64.
+ */
 import { compareText } from '../../../base/collections.js';
 import {
   CAUSE_CHARS_MAX,
@@ -28,14 +44,16 @@ import { exhausted, precondition } from './refuse.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 
 const RELEASES_MAX = 10;
-/** Limits of the specs in releases, as JSON. The newest release of a stack is always kept. */
+/**
+ * Size limits of the release history in JSON characters, per stack and per swarm. The newest release is always kept.
+ */
 const STACK_CHARS_MAX = 4 << 20;
 const SWARM_CHARS_MAX = 32 << 20;
-/** A deploy lock may begin before its stack has a service, so the limit of services does not bound the rows. */
+/** Stacks need their own limit: acquiring a deploy lock creates a stack's row before it has any service. */
 const STACKS_MAX = 16_384;
-/** Changes without a deploy lock are one release while they follow each other this closely, as those of `docker stack deploy` do. */
+/** Service writes without a deploy lock, as from `docker stack deploy`, join one release if at most this far apart. */
 const GROUP_MS = 10_000;
-/** Scaling and restarting by hand make no release. */
+/** Changing only these fields outside a deployment (manual scaling or a restart) does not create a release. */
 const MINOR_FIELDS: ReadonlySet<string> = new Set(['replicas', 'force_update']);
 
 const stackOf = (row: ServiceObject | undefined) =>
@@ -69,7 +87,11 @@ export function isRepeatedSpec(state: ReadonlyState, row: ServiceObject, spec: S
 export const isStackRollback = (state: ReadonlyState, command: SingleCommand) =>
   'turn' in command && checkDeployLock(state, command.turn).origin.kind === 'rollback';
 
-/** A deploy lock that has expired is still valid until another client takes it. @throws SwarmError `SWARM_PRECONDITION`. */
+/**
+ * Checks that the client still holds the stack's deploy lock. An expired lock stays valid until another client takes
+ * it.
+ * @throws SwarmError `SWARM_PRECONDITION`.
+ */
 export function checkDeployLock(state: ReadonlyState, { stack, id }: DeployLockRef): StackLock {
   const turn = state.row('stack', stack)?.turn;
   if (turn?.id === id) return turn;
@@ -78,7 +100,11 @@ export function checkDeployLock(state: ReadonlyState, { stack, id }: DeployLockR
   );
 }
 
-/** @throws SwarmError `SWARM_OUT_OF_SEQUENCE` if the deploy lock cannot be taken now, `SWARM_PRECONDITION` if it was lost. */
+/**
+ * Acquires, renews or releases a stack's deploy lock.
+ * @throws SwarmError `SWARM_OUT_OF_SEQUENCE` if the lock is held or the stack has changed, `SWARM_PRECONDITION` if the
+ *   lock was lost.
+ */
 export function changeDeployLock(state: ReadonlyState, command: CommandOf<'stack_turn'>): Decision {
   const { atMs } = command;
   const { stack, id } = command.turn;
@@ -112,24 +138,27 @@ export function changeDeployLock(state: ReadonlyState, command: CommandOf<'stack
   return { id, changes: [putRow(state, after)] };
 }
 
-/** A client that does not wait knows nothing of a failed update, and must not erase it. */
+/**
+ * Stores the deployment result that a client reports. A recorded failure is only replaced by another failure with a
+ * cause, because a client that did not wait for the rollout would report success.
+ */
 function withResult(release: Release, result: ReleaseResult): Release {
   const isKept = hasReleaseFailed(release) && !(hasReleaseFailed(result) && result.cause);
   return isKept ? release : { ...release, ...result };
 }
 
-/** Adds what a command means for the releases of its service's stack. */
+/** If a command changes a service in a stack, adds the matching update of that stack's release history. */
 export function withReleases(
   state: ReadonlyState,
   decision: Decision,
   command: SingleCommand,
 ): Decision {
-  // Only the move of the ingress network changes several services, and neither their specs nor their updates.
+  // One service is enough: the only command that changes several (moving the ingress network) affects no release.
   const changed = decision.changes.find((one) => one.table === 'service');
   if (changed === undefined || clusterLevel(state) < RELEASES_LEVEL) return decision;
   const { before, after } = changed;
   const isWrite = ['service_create', 'service_update', 'service_remove'].includes(command.kind);
-  // An update can move a service from one stack to another.
+  // Update the history of both the old and the new stack, since a label change can move a service between them.
   const rows = [...new Set([stackOf(before), stackOf(after)])].flatMap((stack) => {
     if (stack === undefined) return [];
     const [old, now] = [before, after].map((one) => (stackOf(one) === stack ? one : undefined));
@@ -140,7 +169,9 @@ export function withReleases(
   return { ...decision, changes: [...decision.changes, ...rows] };
 }
 
-/** Returns `undefined` for a repeated spec, unless that resumes a paused update. */
+/**
+ * Describes a service write for the release history. `undefined` if it changes nothing and resumes no paused update.
+ */
 function toChange(
   before: ServiceObject | undefined,
   after: ServiceObject | undefined,
@@ -159,7 +190,10 @@ const hasSpec = ({ services }: Release, wanted: ServiceSpec) =>
     ({ spec }) => spec.name === wanted.name && isSameSpec({ ...spec, mode: wanted.mode }, wanted),
   );
 
-/** An update keeps the service's previous spec if it overtakes one whose version has not proved itself. */
+/**
+ * Marks releases as `unconfirmed` if a new update interrupts their rollout. This case shows in `previousSpec`: the
+ * service keeps its older rollback target instead of the spec that was just replaced.
+ */
 function markOvertaken(row: StackRow, before?: ServiceObject, after?: ServiceObject): StackRow {
   if (!before || !after?.previousSpec || isSameSpec(after.previousSpec, before.spec)) return row;
   const releases = row.releases.map((one) =>
@@ -200,14 +234,18 @@ function recordChange(
     ...open.services.filter(({ spec }) => spec.name !== made.service),
     ...(after ? [toEntry(after)] : []),
   ];
-  // `docker stack rm` removes only the services. A deployment may prune the last one before it creates the next.
+  // Delete the history with the last service, since `docker stack rm` only removes services. Keep it under a deploy
+  // lock: that deployment may be about to create new ones.
   if (services.length === 0 && turn === undefined)
     return state.row('stack', row.name) && change(state, 'stack', row.name, undefined);
   const filled = { ...open, origin, services, changes: [...open.changes, made], changedAtMs: atMs };
   return putRow(state, withinLimits(state, row, releases.with(-1, filled)));
 }
 
-/** Appends a release of the present services. Those that an older version has deployed first get one of their own. */
+/**
+ * Appends a release with the stack's current services. If the stack predates release tracking, first adds a baseline
+ * release to roll back to.
+ */
 function withNewRelease(
   state: ReadonlyState,
   { name, releases }: StackRow,
@@ -227,7 +265,7 @@ function withNewRelease(
   });
   const foundAtMs = present.reduce((latest, one) => Math.max(latest, one.updatedAtMs), 0);
   const earlier = releases.length === 0 && present.length > 0 ? [create([], foundAtMs)] : releases;
-  // The outcome holds if the client never reports another.
+  // Start as `interrupted`, which stays correct if the client dies before it reports a result.
   const lockFields = turn && ({ turnId: turn.id, outcome: 'interrupted' } as const);
   return [...earlier, { ...create(earlier, atMs), ...lockFields }];
 }
@@ -235,7 +273,7 @@ function withNewRelease(
 function withinLimits(state: ReadonlyState, row: StackRow, all: readonly Release[]): StackRow {
   let room = SWARM_CHARS_MAX + row.chars;
   for (const { chars } of state.rows('stack')) room -= chars;
-  // The newest release may still fail, so the last good one before it comes next.
+  // Retention priority: the newest release, then the last good one as its rollback target, then the rest by recency.
   const good = all.slice(0, -1).findLast(isGoodRelease) ?? [];
   const ranked = new Set(all.slice(-1).concat(good, all.toReversed()));
   const releases: Release[] = [];
@@ -249,14 +287,17 @@ function withinLimits(state: ReadonlyState, row: StackRow, all: readonly Release
   return { ...row, releases: releases.sort((a, b) => a.number - b.number), chars };
 }
 
-/** A paused or undone update fails the release that brought its spec, and the later ones that have that spec too. */
+/**
+ * When a service's update pauses or rolls back, records the failure in the release that introduced its spec, and in
+ * later releases with the same spec.
+ */
 function recordFailure(
   state: ReadonlyState,
   row: StackRow,
   before: ServiceObject,
   { updateStatus: status }: ServiceObject,
 ): StoreChange | undefined {
-  // A pause for a node whose agent is down ends by itself, and says nothing about the release.
+  // Treat a pause that only waits for a node's agent as still updating: it resumes by itself, and is not a failure.
   const stateOf = (one: ServiceObject['updateStatus']) =>
     one?.state === 'paused' && one.awaitedNodes ? 'updating' : one?.state;
   if (status === undefined || stateOf(status) === 'updating') return undefined;
@@ -264,7 +305,7 @@ function recordFailure(
   if (status.state !== 'rollback_started' && !status.state.endsWith('paused')) return undefined;
   const { name, task } = before.spec;
   const error = findTaskError(state, before);
-  // The updater also pauses when a task that is meant to end does so at once.
+  // A one-shot task that exits quickly without an error also pauses the update. Do not count that as a failure.
   const mayEnd = (task.restart?.condition ?? 'any') !== 'any';
   if (status.state === 'paused' && mayEnd && error === undefined) return undefined;
   const first = row.releases.findLastIndex(({ changes }) =>

@@ -1,3 +1,16 @@
+/**
+ * The replicated state machine: applies committed Raft entries to the cluster store, and takes and restores snapshots.
+ *
+ * The log holds commands, not their results, so every manager evaluates every command. A proposer that loses its leader
+ * cannot know whether its command was committed, and retries. Each command therefore carries a deduplication id, and a
+ * repeat returns the cached outcome. See §8 of the Raft paper: https://raft.github.io/raft.pdf
+ *
+ * Invariants:
+ * - The same entries produce the same snapshot on every manager and in every release. Snapshots include the cached
+ *   outcomes, so even the wording of a rejection must not change.
+ * - A command that throws is rejected. Crashing would stop all managers, again at each replay.
+ * - An entry that cannot be decoded stops this machine. Skipping it would silently diverge from the other managers.
+ */
 import { dropOldest, entryOf } from '../../../base/collections.js';
 import type { HistoryItem } from '../../../model/history.js';
 import type { SwarmError } from '../../../model/swarm-error.js';
@@ -23,7 +36,9 @@ export interface CommandResult {
 
 type Outcome = { readonly ids: readonly string[] } | { readonly refusal: Refusal };
 
-/** Shared by all proposers. They retry within seconds; no leader commits more commands than this in that time. */
+/**
+ * Size of the deduplication cache, shared by all proposers. A retry that comes more commands later is applied again.
+ */
 const OUTCOMES_MAX = 4_096;
 
 export interface MachineEntry {
@@ -39,9 +54,9 @@ export interface StoreMachineConfig {
   onFatal(error: ControlError): void;
   /** Called when a command failed because of a bug. Every manager refuses it in the same way. */
   onFault?(error: unknown, command: Command): void;
-  /** Called for each change of a caller, and each setting that Shoal has changed, also when the log is replayed. */
+  /** Called with each audit entry: a user's change, or a setting that Shoal changed. Also fires during log replay. */
   onRecord?(entry: HistoryItem, command: Command): void;
-  /** Called with the state at each `state_check`. */
+  /** Receives the state whenever a `state_check` command is applied, so that managers can compare their replicas. */
   onCheck?(index: number, state: StateSnapshot): void;
 }
 
@@ -51,10 +66,7 @@ export type ChangeListener = (changes: readonly StoreChange[]) => void;
 /** Encodes a log entry. Its commands are applied in order, each with its own outcome. */
 export const encodeBatch: (commands: readonly BatchItem<Command>[]) => Uint8Array = encodeItems;
 
-/**
- * The cluster's state as a deterministic function of the log. Managers that applied the same
- * entries produce identical snapshots, including refusals and after restoring a snapshot.
- */
+/** Holds the cluster state, which is a deterministic function of the Raft log entries applied so far. */
 export class StoreMachine {
   readonly #config: StoreMachineConfig;
   readonly #state = new State();
@@ -62,7 +74,7 @@ export class StoreMachine {
   #outcomes = new Map<string, Outcome>();
   readonly #history = new History();
   readonly #listeners = new Set<ChangeListener>();
-  /** A repeated command is answered with its first outcome. */
+  /** Counts commands that were deduplicated (`repeated`), and commands that threw because of a bug (`faults`). */
   readonly #stats = { repeated: 0, faults: 0 };
   #pendingChanges: StoreChange[] = [];
   #failure: ControlError | undefined;
@@ -71,12 +83,12 @@ export class StoreMachine {
     this.#config = config;
   }
 
-  /** Stays the same object after a restore. */
+  /** A live, read-only view of the state. The reference stays valid when a snapshot is restored. */
   get state(): ReadonlyState {
     return this.#state;
   }
 
-  /** Oldest first. */
+  /** The history of recent changes to the store, oldest first. */
   history(): readonly HistoryItem[] {
     return this.#history.entries();
   }
@@ -94,7 +106,9 @@ export class StoreMachine {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Never throws. Results are in the order of the commands; a refusal is a `SwarmError`. */
+  /**
+   * Applies one log entry, and returns one result per command. A rejection is returned as a `SwarmError`, not thrown.
+   */
   apply(entry: MachineEntry): readonly (CommandResult | SwarmError)[] {
     if (this.#failure !== undefined) return [];
     const items = decodeItems(entry.data);
@@ -130,7 +144,8 @@ export class StoreMachine {
   }
 
   /**
-   * @throws ControlError `CONTROL_STORE_CORRUPT`, `CONTROL_STORE_SCHEMA`; the state is unchanged.
+   * Replaces the state with a snapshot, and notifies listeners of the differences.
+   * @throws ControlError `CONTROL_STORE_CORRUPT`, `CONTROL_STORE_SCHEMA`; the state is then unchanged.
    */
   restore(data: Uint8Array): void {
     const parts = partsOf(data);
@@ -173,7 +188,7 @@ export class StoreMachine {
       // each start.
       this.#stats.faults++;
       this.#config.onFault?.(error, command);
-      // Stored in the outcome, like every refusal: never reword.
+      // Never reword this message: it is replicated state, and must be identical on managers of different versions.
       const message = 'the command could not be judged: this is a bug of shoal, see its log';
       return { refusal: { detail: { code: 'SWARM_INTERNAL' }, message } };
     }
@@ -213,7 +228,7 @@ function* linesOf(
 
 const LINE_NAMES: ReadonlySet<string> = new Set([...TABLE_NAMES, '=outcome', '=history']);
 
-/** @throws ControlError `CONTROL_STORE_CORRUPT`, `CONTROL_STORE_SCHEMA`. */
+/** Decodes a snapshot. @throws ControlError `CONTROL_STORE_CORRUPT`, `CONTROL_STORE_SCHEMA`. */
 function partsOf(data: Uint8Array) {
   const decoded = decodeSnapshot(data);
   const file = 'snapshot';

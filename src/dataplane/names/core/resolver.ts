@@ -1,3 +1,17 @@
+/**
+ * Decides how a task's embedded DNS server responds to a query. It performs no I/O.
+ *
+ * Service discovery must work without managers or upstream servers, and must not hide public names by accident. A query
+ * is therefore resolved in this order:
+ * 1. Service and task names on the task's networks are answered from the local table.
+ * 2. A task's hostname is usually only a fallback, for when upstream servers do not know the name.
+ * 3. A missing replica of a known service, such as `web.7`, gets NXDOMAIN.
+ * 4. Anything else is forwarded upstream.
+ *
+ * Invariants: malformed input never throws, and a reply fits the client's size limit. A known name without records of
+ * the requested type gets an empty NOERROR (NODATA), because NXDOMAIN would deny all types:
+ * https://www.rfc-editor.org/rfc/rfc2308#section-2.2
+ */
 import type { Prng } from '../../../base/prng.js';
 import type { LookupResult } from '../../../model/outcomes.js';
 import {
@@ -19,7 +33,7 @@ import { canonicalName, type NameHit, NameIndex, type Names, serviceOfSlot } fro
  */
 export const NAME_TTL_SECONDS = 2;
 
-/** RFC 1035 §4.2.2. */
+/** Largest DNS message over TCP, whose length prefix has 16 bits (RFC 1035 §4.2.2). */
 const TCP_MESSAGE_BYTES_MAX = 65_535;
 
 export type DnsTransport = 'udp' | 'tcp';
@@ -31,7 +45,7 @@ export type QueryOutcome =
       readonly kind: 'forward';
       readonly failure: Buffer;
       readonly name: string;
-      /** The name is a task's hostname: send this reply instead, unless the name exists outside the swarm. */
+      /** Set if the name is a task's hostname: the reply to send if the upstream servers do not know the name. */
       readonly fallback?: Buffer;
       /** Set for an A or AAAA query whose name has no dot, so that search domains can be applied. */
       readonly search?: {
@@ -41,7 +55,9 @@ export type QueryOutcome =
     }
   | { readonly kind: 'drop'; readonly reason: DnsDrop };
 
-/** A client has asked for the address of a single label, which is or may be the name of a service. */
+/**
+ * The result of a query for a dotless name, which may be a service name. Counted to detect failing service discovery.
+ */
 export type Lookup = { readonly name: string; readonly result: LookupResult };
 
 /**
@@ -70,7 +86,7 @@ export class Resolver {
     return this.#index.nameCount;
   }
 
-  /** Never throws, for any bytes. */
+  /** Decides whether to reply to a raw DNS message, forward it or drop it. Never throws, even on malformed input. */
   resolve(message: Buffer, transport: DnsTransport): QueryOutcome & { lookup?: Lookup } {
     const request = decodeRequest(message);
     if (request.kind === 'drop') return request;
@@ -80,7 +96,10 @@ export class Resolver {
     return { ...this.#resolveQuery(request.query, transport), ...(lookup && { lookup }) };
   }
 
-  /** Clients ask for both families, so `A` stands for the lookup. The names of tasks come and go, and do not count. */
+  /**
+   * Classifies a query for the service discovery statistics. Only A queries count, since clients send A and AAAA
+   * together. Names of individual tasks are skipped, because they are short-lived.
+   */
   #lookupOf({ name, type }: DnsQuery): Lookup | undefined {
     if (type !== 'A' || name.includes('.')) return undefined;
     const hit = this.#index.lookup(name) ?? this.#index.lookupHostname?.(name);
@@ -99,18 +118,19 @@ export class Resolver {
     if (records !== undefined) return reply(query, transport, 'NOERROR', records);
     const byHostname = this.#resolveHostname(query, transport);
     if (byHostname !== undefined) return byHostname;
-    // An empty slot is answered at once: no public name ends in a number, so upstream servers cannot know it.
+    // A missing replica such as `web.7` gets NXDOMAIN without forwarding: no public name ends in a number.
     if (this.#index.isServiceName(serviceOfSlot(query.name)))
       return reply(query, transport, 'NXDOMAIN', []);
     if (this.#hasUpstreams) return forward(query, transport);
-    // A single label cannot be a public name. Whether others exist is unknown.
+    // With no upstream server, a dotless name certainly does not exist (NXDOMAIN). For others we cannot tell
+    // (SERVFAIL).
     const rcode = query.name.includes('.') ? 'SERVFAIL' : 'NXDOMAIN';
     return reply(query, transport, rcode, []);
   }
 
   /**
-   * Tasks are often named after their node or their public site, and must not capture the traffic for that name. So a
-   * hostname yields to an outside name, except for a single label among the tasks of one service.
+   * Resolves a task's hostname. Tasks are often named after their node or public site, and must not capture that name's
+   * traffic, so upstream DNS takes precedence. The exception is a dotless name of a task in the client's own service.
    */
   #resolveHostname(query: DnsQuery, transport: DnsTransport): QueryOutcome | undefined {
     const hit = this.#index.lookupHostname?.(query.name);
@@ -123,12 +143,13 @@ export class Resolver {
     );
     const isDotted = query.name.includes('.');
     if (!this.#hasUpstreams || (hit.isPeer && !isDotted)) return local;
-    // A domain can have MX or TXT records without having an address.
+    // Forward non-address queries without a local fallback: the public domain may have MX or TXT records but no
+    // address.
     if (isDotted && query.type !== 'A' && query.type !== 'AAAA') return undefined;
     return { ...forward(query, transport), fallback: local.message };
   }
 
-  /** @returns `undefined` if the name is unknown. */
+  /** Looks up local records, shuffled to spread load. `undefined` if the name is unknown; empty if only the type is. */
   #recordsOf(query: DnsQuery): readonly DnsRecord[] | undefined {
     if (query.type === 'PTR') {
       const target = this.#index.lookupPointer(query.name);

@@ -1,3 +1,21 @@
+/**
+ * The load balancer for one published port or virtual IP on this node. The proxy, the userspace packet path and the
+ * eBPF path all use this class, so that they choose backends by the same rules (ADR 19).
+ *
+ * A new flow gets the first available of: the client's previous backend (with affinity), a local backend (if
+ * preferred), any healthy backend, a reserve (an old task kept during an update), and finally an ejected backend. The
+ * configured algorithm picks among the local, healthy or ejected ones.
+ *
+ * Choices run on the packet path and must not allocate. Per-backend state is therefore in typed arrays, indexed by a
+ * "slot". Callers hold a "ticket": a numeric handle that becomes invalid when its backend is removed.
+ *
+ * Invariants:
+ * - Each ticket from `choose` or `resume` is returned exactly once, through `ended` or `withdraw`.
+ * - A backend keeps its flow count and health history when other backends change.
+ * - Hash algorithms use a cluster-wide seed, so nodes with the same available backends make the same choice.
+ *
+ * Maglev hashing: https://research.google/pubs/pub44824/
+ */
 import { Prng } from '../../../base/prng.js';
 import { finishHash, hashAddress, mixHash } from '../../core/hash.js';
 import { AffinityTable } from './affinity.js';
@@ -16,25 +34,22 @@ import { ResponseTimes } from './response-times.js';
 
 /** Smallest share of its weight that a backend gets during slow start. */
 const SLOW_START_SHARE_MIN = 0.1;
-/** A slow backend's ejection is shortened if the others' response time exceeds its own by this factor. */
+/** A backend ejected as slow is retried early once its response time is within this factor of the current median. */
 const RELIEF_FACTOR = 2;
-/** Slow start of a backend after an ejection. */
+/** Time over which a backend's traffic ramps back up after an ejection (slow start). */
 const READMISSION_MS = 3000;
 /** Weight of the latest value in the moving average of connect times. */
 const LATENCY_WEIGHT = 0.3;
 /** Connect time assumed for a new backend; low, so that it is tried soon. */
 const LATENCY_UNKNOWN_MS = 0.1;
-/** Random draws that may hit an ejected backend before `p2c` searches all backends. */
+/** Random picks that power-of-two-choices tries for an available backend before it falls back to a full scan. */
 const DRAWS = 4;
 
 const NONE_TRIED: readonly Ticket[] = [];
 
 /**
- * Chooses a backend for each new flow of one service, on one published port or VIP of this node.
- * Allocates nothing per choice.
- *
- * For each ticket returned by `choose`, the caller calls `ended` exactly once, and before that reports
- * the outcome of the flow.
+ * Chooses a backend for each new flow of one service. For each handle (ticket) that `choose` returns, the caller
+ * reports the flow's outcome and then calls `ended` exactly once.
  */
 export class Balancer {
   readonly #set: BackendSet;
@@ -44,30 +59,32 @@ export class Balancer {
   readonly #sharedSeed: number;
   /** Moving average of connect times; 0: unknown. */
   #latencyMs = new Float64Array(0);
-  /** Current weights of smooth weighted round robin; with `rr`, fractions of a turn in slow start. */
+  /**
+   * Per-backend credit: the current weight in smooth weighted round robin, or a fraction of a pick during slow start.
+   */
   #credit = new Float64Array(0);
-  /** End of the last probation. */
+  /** When each backend was last readmitted after an ejection, which starts its traffic ramp-up. */
   #readmittedMs = new Float64Array(0);
   #config: BalanceConfig;
   readonly #failing = new Set<string>();
   #affinity: AffinityTable | undefined;
   #maglev: Int16Array = new Int16Array(0);
-  /** Position in `ready` of the next turn. */
+  /** Round-robin position: the index of the next backend in the ready list. */
   #cursor = 0;
   #lastKey: string | undefined;
-  /** End of all current slow starts. */
+  /** When the last backend finishes its slow start. From then on, all backends have their full weight. */
   #slowUntilMs = Number.NEGATIVE_INFINITY;
 
-  // Parameters of the current choice.
+  // Parameters of the `choose` call in progress, kept in fields so that it allocates nothing.
   #nowMs = 0;
   #tried: readonly Ticket[] = NONE_TRIED;
   #localOnly = false;
   #ignoreEjection = false;
 
   /**
-   * @param nodeSeed Different on each node, and unpredictable.
-   * @param sharedSeed The same on all nodes, different for each service.
-   * @param onEjected Called while a backend in use is being ejected. It must not use the balancer.
+   * @param nodeSeed Seeds random choices. Must be unpredictable, and differ between nodes.
+   * @param sharedSeed Seeds consistent hashing. The same on all nodes, and different for each service.
+   * @param onEjected Called during a backend's ejection. Must not call back into the balancer.
    */
   constructor(config: BalanceConfig, nodeSeed: number, sharedSeed: number, onEjected?: () => void) {
     this.#config = config;
@@ -80,7 +97,9 @@ export class Balancer {
     this.#affinity = config.affinityMs > 0 ? new AffinityTable(nodeSeed) : undefined;
   }
 
-  /** `ejected` includes the ready backends whose health checks fail. `refused` counts those beyond `BACKENDS_MAX`. */
+  /**
+   * Backend counts. `ejected` includes those failing health checks; `refused` are those over the `BACKENDS_MAX` limit.
+   */
   get counts() {
     const { size, ready, refusedCount } = this.#set;
     const ejected = this.#outliers.ejectedCount + this.#outliers.failingCount;
@@ -146,7 +165,7 @@ export class Balancer {
     return this.#set.ready.length > 0;
   }
 
-  /** Returns whether a ready backend is neither ejected nor excluded by its check. */
+  /** Whether at least one ready backend is neither ejected nor failing its health check. */
   get hasHealthy(): boolean {
     return this.#set.ready.length > this.#outliers.ejectedCount + this.#outliers.failingCount;
   }
@@ -156,7 +175,7 @@ export class Balancer {
     return this.#failing.size > 0 && this.#outliers.isFailing(this.#set.slotOf(ticket));
   }
 
-  /** `NO_BACKEND` for an unknown key. The backend is not counted as used. */
+  /** Returns a backend's handle without counting a flow to it, or `NO_BACKEND` if the key is unknown. */
   findTicket(key: string): Ticket {
     return this.#set.ticketOfKey(key);
   }
@@ -165,7 +184,7 @@ export class Balancer {
     return this.#set.keyOf(ticket);
   }
 
-  /** Returns `undefined` if the backend was removed. */
+  /** The backend's lifecycle state, such as ready or draining, or `undefined` if it was removed. */
   stateOf(ticket: Ticket): BackendState | undefined {
     return this.#set.stateOf(ticket);
   }
@@ -205,13 +224,16 @@ export class Balancer {
     return ticket;
   }
 
-  /** Counts a flow that this backend already serves, whether it is ready or draining, and returns its ticket. */
+  /** Adopts an existing flow to this backend, even a draining one: counts it, and returns the backend's handle. */
   resume(key: string): Ticket {
     const slot = this.#set.slotOf(this.#set.ticketOfKey(key));
     return slot === -1 ? NO_BACKEND : this.#count(slot);
   }
 
-  /** Keys of the backends that new flows go to, as far as that depends on neither client nor load. */
+  /**
+   * Keys of the backends eligible for new flows: healthy local ones if preferred, else healthy ones, else all ready
+   * ones.
+   */
   candidates(): string[] {
     const { ready, isLocal } = this.#set;
     const healthy = ready.filter((slot) => !this.#outliers.isEjected(slot));
@@ -220,7 +242,7 @@ export class Balancer {
     return Array.from(slots, (slot) => this.keyOf(this.#set.ticketOf(slot)) as string);
   }
 
-  /** Returns whether the `candidates` are simply the ready backends. */
+  /** Whether every ready backend is eligible for new flows: none is ejected, and local ones are not preferred. */
   get usesAllReady(): boolean {
     return !this.#config.preferLocal && this.counts.ejected === 0;
   }
@@ -229,7 +251,7 @@ export class Balancer {
     return this.stateOf(this.#set.ticketOfKey(key)) === 'ready';
   }
 
-  /** Returns whether the next flows take the `candidates` in turn. */
+  /** Whether selection is currently plain round robin, which the eBPF programs can do without this balancer. */
   isRoundRobin(nowMs: number): boolean {
     return this.#config.method === 'rr' && this.isPredictable(nowMs);
   }
@@ -250,7 +272,7 @@ export class Balancer {
     );
   }
 
-  /** Undoes an unused choice, including its turn; several are undone in reverse order. */
+  /** Undoes a choice that was made in advance and not used, and rewinds the round robin. Undo the newest first. */
   withdraw(ticket: Ticket): void {
     this.ended(ticket);
     const slot = this.#set.slotOf(ticket);
@@ -263,7 +285,7 @@ export class Balancer {
     }
     let total = 0;
     for (const other of ready) {
-      // Excluded backends take no part in round robin.
+      // Backends that fail their health check gained no credit from the choice, so there is none to take back.
       if (this.#outliers.isFailing(other)) continue;
       const own = weight[other] as number;
       total += own;
@@ -341,12 +363,15 @@ export class Balancer {
     const { slowFactor } = this.#config.outlier;
     if (slowFactor === 0) return false;
     const times = this.#responseTimes;
-    // The statistics may lack timeouts of the last milliseconds.
+    // Refresh the cached statistics before blaming this backend: the others may have just timed out too.
     if (!times.areTimeoutsUsual) times.update(slowFactor, nowMs, 0);
     return times.areTimeoutsUsual;
   }
 
-  /** @returns Whether the backend is slow; it is then ejected, if the ceiling allows. */
+  /**
+   * Records a response time. @returns Whether the backend is a slow outlier; it is then ejected, within the ejection
+   * limit.
+   */
   #handleResponseTime(slot: number, waitedMs: number, nowMs: number): boolean {
     const { slowFactor } = this.#config.outlier;
     if (slowFactor === 0) return false;
@@ -366,7 +391,9 @@ export class Balancer {
     return true;
   }
 
-  /** Confirms the result with current statistics, which are expensive. */
+  /**
+   * Whether the backend is a slow outlier. Tests cached statistics first, and recomputes them only to confirm a hit.
+   */
   #isSlow(slot: number, waitedMs: number, slowFactor: number, nowMs: number): boolean {
     const times = this.#responseTimes;
     if (!times.isSlow(slot, waitedMs, nowMs)) return false;
@@ -374,14 +401,17 @@ export class Balancer {
     return times.isSlow(slot, waitedMs, nowMs);
   }
 
-  /** Starts a slow start after probation: the full load may have caused the failure. */
+  /** Ramps traffic up gradually for a backend whose ejection has ended, since full load may have caused its failure. */
   #readmit(slot: number, nowMs: number): void {
     this.#readmittedMs[slot] = nowMs;
     this.#credit[slot] = 0;
     this.#slowUntilMs = Math.max(this.#slowUntilMs, nowMs + READMISSION_MS);
   }
 
-  /** If the ceiling does not allow to exclude all failing backends, the same ones stay excluded. */
+  /**
+   * Excludes backends that fail health checks. The order is stable, so at the ejection limit the same ones stay
+   * excluded.
+   */
   #setFailing(): void {
     const { ready } = this.#set;
     const failing = (this.#failing.size === 0 ? [] : [...ready]).filter((slot) =>
@@ -414,7 +444,9 @@ export class Balancer {
     return this.#isOpen(slot) ? slot : -1;
   }
 
-  /** Local backends first if configured, then all, then those in reserve, then ejected ones. */
+  /**
+   * Tries local backends (if preferred), then all healthy ones, then old tasks kept as fallbacks, then ejected ones.
+   */
   #byPreference(client: Int32Array, ports: number): number {
     this.#ignoreEjection = false;
     if (this.#config.preferLocal) {
@@ -432,7 +464,7 @@ export class Balancer {
 
   #byMethod(client: Int32Array, ports: number): number {
     if (this.#set.ready.length === 0) return -1;
-    // All nodes choose the same backend for a client, without sharing their affinity tables.
+    // With session affinity, hash the client's address, so that all nodes agree without sharing their affinity tables.
     if (this.#affinity !== undefined) return this.#byRendezvous(client);
     switch (this.#config.method) {
       case 'rr':
@@ -462,7 +494,7 @@ export class Balancer {
     return this.#tried.length === 0 || !this.#tried.includes(this.#set.ticketOf(slot));
   }
 
-  /** Backends in slow start are skipped in proportion to their share. */
+  /** Picks the next available backend. One in slow start is picked on only a fraction of its visits. */
   #roundRobin(): number {
     const { ready } = this.#set;
     const isSlow = this.#nowMs < this.#slowUntilMs;
@@ -479,7 +511,7 @@ export class Balancer {
     return -1;
   }
 
-  /** Adds a fraction of a turn. @returns Whether that completes one. */
+  /** Adds `share` to a backend's slow-start credit. @returns Whether it reached 1, which is then spent on this pick. */
   #addCredit(slot: number, share: number): boolean {
     const credit = (this.#credit[slot] as number) + share;
     const isEnough = credit >= 1 - 1e-9;
@@ -487,7 +519,9 @@ export class Balancer {
     return isEnough;
   }
 
-  /** Smooth weighted round robin as in nginx: the turns of a backend are evenly spread. */
+  /**
+   * Smooth weighted round robin, as in nginx: a heavy backend's picks are interleaved with the others, not consecutive.
+   */
   #weightedRoundRobin(): number {
     const { ready, weight } = this.#set;
     let total = 0;
@@ -505,7 +539,7 @@ export class Balancer {
     return best;
   }
 
-  /** Round robin among equally loaded backends. */
+  /** Picks the backend with the lowest weighted load, and breaks ties by round robin. */
   #leastLoaded(byLatency: boolean): number {
     const { ready } = this.#set;
     let best = -1;
@@ -545,7 +579,9 @@ export class Balancer {
     return -1;
   }
 
-  /** Rendezvous hashing (highest random weight): a client's backend changes only if it is removed. */
+  /**
+   * Weighted rendezvous hashing of the client address: adding or removing a backend moves only that backend's clients.
+   */
   #byRendezvous(client: Int32Array): number {
     const { ready, weight, keyHash } = this.#set;
     const hash = hashAddress(client, this.#sharedSeed);

@@ -1,42 +1,57 @@
+/**
+ * Outlier detection (passive health checking): temporarily ejects backends whose real flows fail or are slow.
+ *
+ * A task can be running and still not serve. After enough consecutive failures it gets no new flows for a while. It
+ * then goes on probation, with one trial flow at a time. Three successes readmit it, and a failure ejects it again for
+ * twice as long.
+ *
+ * Ejection must not turn a partial failure into an outage, so:
+ * - No backend is ejected once ejected and health-check-failing backends reach a share of all, the "ceiling".
+ * - A response timeout counts only if another backend responds on the same port. Some protocols never respond.
+ * - Slow backends are ejected one at a time, and get only half of the ceiling.
+ *
+ * Each node decides from its own flows (ADR 19). Envoy has a similar mechanism:
+ * https://www.envoyproxy.io/docs/envoy/latest/intro/arch_overview/upstream/outlier
+ */
 import { grown } from './backend-set.js';
 import { EJECTION_MS_MAX, type OutlierConfig, RESPONSE_TIMEOUT_MS } from './config.js';
 
-/** Share of the ejection ceiling that is available for slow backends; one may always be ejected. */
+/**
+ * Fraction of the ejection limit that may be used for backends that are merely slow, rounded to at least one backend.
+ */
 const SLOW_CEILING = 0.5;
 /** Minimum interval between ejections of slow backends, in which the others take over the load. */
 const SLOW_EJECTION_INTERVAL_MS = 1000;
-/** Successful flows in a row that end a probation. */
+/** Consecutive successful trial flows that an ejected backend needs to be readmitted. */
 const PROBATION_FLOWS = 3;
 
-/**
- * Outlier detection (passive health checks): backends that fail while others work are ejected for a
- * time, then put on probation with one flow after the other. Arrays are indexed by the slots of a
- * `BackendSet`.
- */
+/** Tracks failures and ejections for one service's backends. Each array has one element per backend. */
 export class Outliers {
   config: OutlierConfig;
-  /** Consecutive failures. */
+  /** Number of consecutive failed flows, per backend. */
   #failures = new Int32Array(0);
-  /** Consecutive ejections, which determine the duration of the next. */
+  /** Consecutive ejections per backend. Each doubles the duration of the next. */
   #ejections = new Int32Array(0);
-  /** 0: not ejected; in the past: on probation. */
+  /**
+   * When each backend's ejection expires; 0 if not ejected. Once expired, it gets trial flows until it is readmitted.
+   */
   #ejectedUntilMs = new Float64Array(0);
   #ejectedAtMs = new Float64Array(0);
-  /** Start of the first of the consecutive ejections. */
+  /** When each backend's current streak of ejections began. */
   #firstEjectedAtMs = new Float64Array(0);
-  /** 1 while a probation flow is open. */
+  /** 1 while an ejected backend has a trial flow in progress. */
   #isOnTrial = new Uint8Array(0);
-  /** Number of successful probation flows, by slot. */
+  /** Successful trial flows per backend since its last ejection. */
   #passed = new Uint8Array(0);
   /** Response time that the backend was ejected for; 0 if it was ejected for failures. */
   #slowMs = new Float64Array(0);
-  /** Original end of an ejection that was cut short by `relieve`. */
+  /** Original expiry of an ejection that was ended early. The ejection resumes until then if the trial flows fail. */
   #relievedMs = new Float64Array(0);
   /** 1 if excluded because its active health checks fail. */
   #isFailing = new Uint8Array(0);
-  /** Backends excluded because their active health checks fail. */
+  /** Number of backends that are excluded because their active health checks fail. */
   failingCount = 0;
-  /** Backends that are ejected or on probation, without those of `failingCount`. */
+  /** Number of backends that are ejected or still on trial. Does not include `failingCount`. */
   ejectedCount = 0;
   #slowEjectedMs = Number.NEGATIVE_INFINITY;
   readonly #responses = new LastResponses();
@@ -74,10 +89,8 @@ export class Outliers {
   }
 
   /**
-   * Excludes backends whose active health checks fail, as many as the ceiling allows. They are exempt
-   * from outlier detection.
-   *
-   * @param slots In order of preference.
+   * Excludes backends whose active health checks fail, up to the ejection limit, and clears their passive ejections.
+   * @param slots The failing backends. Earlier ones are excluded first.
    */
   setFailing(slots: readonly number[], readyCount: number): void {
     for (const slot of slots) if (this.#ejectedUntilMs[slot] !== 0) this.forget(slot);
@@ -100,11 +113,10 @@ export class Outliers {
   }
 
   /**
-   * Called for a response.
-   *
-   * @param requestMs Time of the client's request.
-   * @param port Port of the service.
-   * @returns Whether it ends the backend's probation.
+   * Records a successful response, which resets the backend's failure count.
+   * @param requestMs When the client sent its request.
+   * @param port The service port that responded.
+   * @returns Whether this readmits an ejected backend.
    */
   succeeded(slot: number, requestMs: number, port: number): boolean {
     this.#responses.add(port, slot, requestMs);
@@ -113,7 +125,7 @@ export class Outliers {
   }
 
   #pass(slot: number): boolean {
-    // Flows from before the ejection do not count.
+    // Only a trial flow counts towards readmission, not a late response to a flow from before the ejection.
     if (this.#ejectedUntilMs[slot] === 0 || this.#isOnTrial[slot] === 0) return false;
     this.#isOnTrial[slot] = 0;
     this.#passed[slot] = (this.#passed[slot] as number) + 1;
@@ -123,8 +135,8 @@ export class Outliers {
   }
 
   /**
-   * Called for a response timeout. It is a failure only if another backend has responded to a request of
-   * that time; otherwise the service may be one that does not respond.
+   * Records a response timeout. It counts as a failure only if another backend has responded to an equally recent
+   * request, because some services never send a response.
    */
   timedOut(slot: number, readyCount: number, nowMs: number, port: number): void {
     if (nowMs - this.#responses.ofOthersMs(port, slot) <= RESPONSE_TIMEOUT_MS)
@@ -132,22 +144,23 @@ export class Outliers {
   }
 
   /**
-   * Called for a response timeout during probation: it counts as a success if no other backend has
-   * responded since the ejection.
-   *
-   * @returns Whether it ends the probation.
+   * Counts a trial flow's timeout as a success if no other backend has responded since the ejection either.
+   * @returns Whether this readmits the ejected backend.
    */
   timedOutLikeOthers(slot: number, port: number): boolean {
     if (this.#responses.ofOthersMs(port, slot) >= (this.#ejectedAtMs[slot] as number)) return false;
     return this.#pass(slot);
   }
 
-  /** Call when a flow ends, so that the next trial can start. */
+  /** Call when a flow ends, so that an ejected backend can get its next trial flow. */
   ended(slot: number): void {
     this.#isOnTrial[slot] = 0;
   }
 
-  /** @param readyCount Ready backends, including ejected ones. */
+  /**
+   * Records a failed flow, and ejects the backend at the failure threshold or after a failed trial.
+   * @param readyCount Number of ready backends, including ejected ones.
+   */
   failed(slot: number, readyCount: number, nowMs: number): void {
     if (this.isFailing(slot)) return;
     this.#failures[slot] = (this.#failures[slot] as number) + 1;
@@ -177,10 +190,9 @@ export class Outliers {
   }
 
   /**
-   * Starts the probation of slow backends early, once per ejection, if the others have become as slow:
-   * possibly because they took over the load.
-   *
-   * @param usualMs Backends ejected for at most this response time are affected.
+   * Retries backends that were ejected as slow ahead of time if the others have become similarly slow, perhaps from
+   * taking over their load. Happens at most once per ejection.
+   * @param usualMs Applies to backends that were ejected for a response time up to this.
    */
   relieve(slots: Int32Array, usualMs: number, nowMs: number): void {
     for (let at = 0; this.ejectedCount > 0 && at < slots.length; at++) {
@@ -195,7 +207,10 @@ export class Outliers {
     }
   }
 
-  /** @returns Whether a new ejection started, rather than one being refused or resumed. */
+  /**
+   * Ejects a backend, with exponential backoff. @returns False if the limit prevents it, or an earlier ejection
+   * resumes.
+   */
   #eject(slot: number, readyCount: number, nowMs: number): boolean {
     if (this.#ejectedUntilMs[slot] === 0) {
       const excluded = this.ejectedCount + this.failingCount;
@@ -242,8 +257,8 @@ export class Outliers {
 const RESPONSE_PORTS_MAX = 16;
 
 /**
- * Request times of the latest responses, by port of the service: from the backend that responded last,
- * and from any other one. Ports are separate because some never respond, such as a log sink.
+ * Answers "when did any other backend last respond?" in constant space, by keeping the last two distinct responders.
+ * Tracked per port, because some ports never respond, such as a log sink's.
  */
 class LastResponses {
   readonly #ports = new Int32Array(RESPONSE_PORTS_MAX).fill(-1);

@@ -1,3 +1,17 @@
+/**
+ * Finds backends whose time to first byte is far above that of the service's other backends.
+ *
+ * A fixed threshold cannot work, because services differ and some requests, such as long polls, are slow by design. So
+ * a response is "slow" if it takes a multiple of the median backend's average. A likelihood-ratio test then compares
+ * two hypotheses for a backend: 90 % of its responses are slow, or the same share p as at the median backend.
+ *
+ * evidence = slow × ln(0.9 / p) + fast × ln(0.1 / (1 − p))
+ *
+ * The backend is an outlier above ln(10^8). That takes 19 slow responses in a row if p is 1/3, and 5 if p is 1 %.
+ *
+ * Invariants: no backend is an outlier while it is warming up, or while most backends are slow or unmeasured. Recording
+ * a response is O(1); the medians are cached, and recomputed only after slow responses. See ADR 19.
+ */
 import { type BackendSet, grown } from './backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from './config.js';
 import type { Outliers } from './outliers.js';
@@ -11,52 +25,49 @@ const BUCKETS = BOUNDS_MS.length + 1;
 const TIMEOUT_BUCKET = BUCKETS - 1;
 
 /**
- * Responses are counted per window; the current and the previous one are evaluated. A window ends after
- * this many responses per ready backend, within the two durations below.
+ * Statistics cover the current and the previous time window. A window ends after this many responses per ready backend,
+ * but lasts between `WINDOW_MS_MIN` and `WINDOW_MS_MAX`.
  */
 const WINDOW_RESPONSES = 16;
 const WINDOW_MS_MIN = 500;
 const WINDOW_MS_MAX = 8000;
-/** Backends with fewer responses are not evaluated. */
+/** Minimum number of responses for a backend's measurements to be used in the medians. */
 const RESPONSES_MIN = 5;
 const UPDATE_MS = 20;
-/** A backend must have been slow for this long: a single pause of a program delays flows started within less. */
+/**
+ * Slow requests must span at least this long, so that one short pause, such as for garbage collection, ejects nothing.
+ */
 const SLOW_FOR_MS_MIN = 400;
 /** New backends warm up for this long before they are evaluated. */
 const WARM_UP_MS = 10_000;
 
-/** Share of slow responses that is expected of a slow backend. */
+/** The statistical test's model of a degraded backend: this fraction of its responses is slow. */
 const SLOW_SHARE = 0.9;
-/** If the median backend has a larger share of slow responses, no backend is considered slow. */
+/** If more than this fraction of the median backend's responses is slow, slowness is normal and nothing is ejected. */
 const USUAL_SHARE_MAX = 0.6;
-/** If the median backend has a larger share of responses above `SLOW_MS_MIN`, the whole node is overloaded. */
+/**
+ * If this fraction of the median backend's responses exceeds `SLOW_MS_MIN`, assume general overload and eject nothing.
+ */
 const DELAYED_SHARE_MAX = 0.5;
-/** Logarithm of the likelihood ratio "slow" to "like the others" that is required for a decision. */
+/**
+ * Log-likelihood threshold: the responses must be 10^8 times likelier from a degraded backend than from a typical one.
+ */
 const EVIDENCE_MIN = Math.log(1e8);
 
 type Measure = (slot: number, responses: number) => number;
 
-/**
- * Finds backends whose time to first byte is far above that of the service's other backends.
- *
- * A response is slow if it takes a multiple of the median backend's average. The decision is a
- * likelihood ratio against the share of slow responses at the median backend: if every third request
- * is a long poll, dozens of slow responses are needed; if none is, a few.
- *
- * Arrays are indexed by the slots of a `BackendSet`. A response costs a few additions; the statistics
- * over all backends are updated at most 50 times per second, and only after a slow response.
- */
+/** Keeps a response time histogram per backend, and tests whether one backend is much slower than the median. */
 export class ResponseTimes {
   readonly #backends: BackendSet;
   readonly #outliers: Outliers;
-  // Two windows per slot, used alternately.
+  // Response time histograms. Each backend has two, which alternate as the current and the previous time window.
   #buckets = new Int32Array(0);
   #sumMs = new Float64Array(0);
   /** Start of the earliest flow in the window whose response took longer than `SLOW_MS_MIN`. */
   #slowSinceMs = new Float64Array(0);
-  /** Start of the latest flow with a response that was not slow. */
+  /** Per backend, the start time of the latest request that got a fast response. */
   #lastQuickMs = new Float64Array(0);
-  /** Number of the window that a slot's counts belong to. */
+  /** Per backend, the time window in which its histograms were last rotated. Older counts are cleared lazily. */
   #windowOf = new Int32Array(0);
 
   #window = 2;
@@ -68,7 +79,7 @@ export class ResponseTimes {
   #values = new Float64Array(0);
   /** Average response time of the median backend; infinite if most backends have too few responses. */
   usualMs = Number.POSITIVE_INFINITY;
-  /** Responses are slow from here on; infinite if most backends have too few responses. */
+  /** Response time from which a response counts as slow; infinite if most backends have too few samples. */
   slowFromMs = Number.POSITIVE_INFINITY;
   #usualSlowShare = 1;
   #usualDelayedShare = 1;
@@ -100,7 +111,7 @@ export class ResponseTimes {
     return this.#usualTimeoutShare > 0 && this.#usualTimeoutShare !== Number.POSITIVE_INFINITY;
   }
 
-  /** @param waitedMs Time to first byte; `RESPONSE_TIMEOUT_MS` for a timeout. */
+  /** Records one response. @param waitedMs Time to first byte; `RESPONSE_TIMEOUT_MS` for a timeout. */
   add(slot: number, waitedMs: number, nowMs: number): void {
     this.#advanceWindow(nowMs);
     this.#advanceSlot(slot);
@@ -138,7 +149,7 @@ export class ResponseTimes {
     this.usualMs = median((slot, all) => (sums[slot * 2]! + sums[slot * 2 + 1]!) / all);
     this.slowFromMs = Math.max(SLOW_MS_MIN, factor * this.usualMs);
     const slow = this.#slowBucket;
-    // Laplace's rule of succession: never 0 or 1.
+    // Laplace smoothing keeps the share strictly between 0 and 1, so that the log-likelihood ratio stays finite.
     this.#usualSlowShare = median((slot, all) => (this.#countFrom(slow, slot) + 1) / (all + 2));
     this.#usualDelayedShare = shareFrom(1);
     this.#usualTimeoutShare = shareFrom(TIMEOUT_BUCKET);
@@ -147,8 +158,7 @@ export class ResponseTimes {
   }
 
   /**
-   * Returns whether a backend is slow, by the last update.
-   *
+   * Whether a backend is a slow outlier, according to the medians cached by `update`.
    * @param waitedMs Its latest response time.
    */
   isSlow(slot: number, waitedMs: number, nowMs: number): boolean {
@@ -160,8 +170,7 @@ export class ResponseTimes {
       this.#slowSinceMs[slot * 2] as number,
       this.#slowSinceMs[slot * 2 + 1] as number,
     );
-    // The other backends must have been quick during that time: a short pause of the node affects the
-    // flows of all backends.
+    // Count only the period in which other backends were responding quickly: a pause of this node delays all of them.
     const provenMs = Math.min(nowMs - waitedMs, this.#usualLastQuickMs);
     if (provenMs - slowSinceMs < SLOW_FOR_MS_MIN) return false;
     const slow = this.#countFrom(this.#slowBucket, slot);
@@ -177,9 +186,8 @@ export class ResponseTimes {
   }
 
   /**
-   * Median over the backends of a value, the lower one of two. Ejected, new and insufficiently measured
-   * backends count as the highest values; otherwise, with the slow ones ejected or not yet measured, the
-   * next slower ones would become the outliers.
+   * The lower median of `measure` over the backends. Ejected, new and undersampled backends count as infinitely high.
+   * Otherwise each ejection would lower the median, and make the next slowest backend an outlier.
    */
   #median(nowMs: number, measure: Measure): number {
     let known = 0;
@@ -199,7 +207,7 @@ export class ResponseTimes {
     return this.#values.subarray(0, known).sort()[middle] as number;
   }
 
-  /** Responses of a slot in this bucket and the slower ones, in both windows. */
+  /** Counts a backend's responses in this histogram bucket and all slower ones, over both time windows. */
   #countFrom(bucket: number, slot: number): number {
     this.#advanceSlot(slot);
     let count = 0;
@@ -215,7 +223,7 @@ export class ResponseTimes {
     const ageMs = nowMs - this.#windowStartMs;
     const isComplete = this.#responses >= readyCount * WINDOW_RESPONSES && ageMs >= WINDOW_MS_MIN;
     if (!isComplete && ageMs < WINDOW_MS_MAX) return;
-    // After a time without flows the previous window is outdated, too.
+    // After a long idle period, advance by two windows so that the previous window's samples expire too.
     this.#window += ageMs < 2 * WINDOW_MS_MAX ? 1 : 2;
     this.#windowStartMs = nowMs;
     this.#responses = 0;
@@ -236,14 +244,14 @@ export class ResponseTimes {
   }
 }
 
-/** Bounds that are at most `ms`. */
+/** Number of histogram bounds that are at most `ms`, which is the index of the bucket for `ms`. */
 function countUpTo(ms: number): number {
   let count = 0;
   while (count < BOUNDS_MS.length && (BOUNDS_MS[count] as number) <= ms) count += 1;
   return count;
 }
 
-/** Bounds that are below `ms`. */
+/** Number of histogram bounds that are strictly below `ms`. */
 function countBelow(ms: number): number {
   let count = 0;
   while (count < BOUNDS_MS.length && (BOUNDS_MS[count] as number) < ms) count += 1;

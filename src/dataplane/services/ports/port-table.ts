@@ -1,3 +1,18 @@
+/**
+ * The state of a node's published ports: balancers, access limits and counters. It performs no I/O.
+ *
+ * One port's flows can take two paths, the userspace proxy and the eBPF programs. Separate balancers would each see
+ * only part of the load and the failures, so both share one per port, and only keep separate counters.
+ *
+ * The proxy calls `accepted`, then `choose` for each connection attempt, then reports the outcome, and finally calls
+ * `released` and `ended`. The eBPF path uses `offloadView`. `choose` also decides whether the proxy can connect from
+ * the client's own address, which requires that the task's replies return through this node (ADR 23).
+ *
+ * Invariants:
+ * - A port keeps its listener number while it belongs to the same service. Numbers are never reused.
+ * - A closed listener stays until its last flow has ended, so that draining still sees those flows.
+ * - Access limits are checked once per flow, not per attempt.
+ */
 import ipaddr from 'ipaddr.js';
 import { rangesInclude } from '../../../base/address-ranges.js';
 import { groupBy } from '../../../base/collections.js';
@@ -39,7 +54,7 @@ import { ClientRates } from './client-rates.js';
 import type { TasksChange } from './ingress-tasks.js';
 import { backendsOf } from './published-ports.js';
 
-/** Ranges of client addresses that are valid in a task's namespace too: all but loopback and link-local. */
+/** Address ranges whose clients can keep their source IP. Loopback and link-local mean something else inside a task. */
 const CLIENT_RANGES: ReadonlySet<string> = new Set([
   'unicast',
   'private',
@@ -51,18 +66,20 @@ const CLIENT_RANGES: ReadonlySet<string> = new Set([
   'amt',
 ]);
 
-/** The labels of a service deny a flow for one of these reasons. */
+/** Reasons for rejecting a client under a service's access limits: source allowlist, connection limit, rate limit. */
 const REFUSALS = ['allow_from', 'connections_max', 'rate'] as const;
 type Refusal = (typeof REFUSALS)[number];
 
-/** The proxy's flows that end in these ways have had no backend. A refusal is counted with its reason. */
+/**
+ * For proxy flows that ended without reaching a backend, the outcome to record. Access denials are recorded elsewhere.
+ */
 const UNOPENED: Partial<Record<FlowEnd, FlowOutcome>> = {
   no_backend: 'no_task',
   unreachable: 'unreachable',
   limit: 'limited',
 };
 
-/** What one executor has counted of a port's flows since the port was opened. */
+/** Cumulative flow counters of one published port on one path, either the proxy or eBPF. */
 class FlowTally {
   accepted = 0;
   active = 0;
@@ -90,7 +107,7 @@ export interface BackendStats extends Pick<PortStats, 'active' | 'connects' | 'c
 
 type ListenerPort = { readonly listener: number; readonly port: PublishedPort };
 
-/** The driver must close the first list of listeners before it opens the second. Kept listeners need no action. */
+/** Socket changes for the proxy. It must close `closed` before opening `opened`, which may reuse the same ports. */
 export interface ListenerChanges {
   readonly closed: readonly number[];
   readonly opened: readonly ListenerPort[];
@@ -101,21 +118,23 @@ class Listener {
   readonly number: number;
   port: PublishedPort;
   readonly balancer: Balancer;
-  /** The current backends; `port.backends` has those of the last `apply`. */
+  /** The current backends, including incremental changes. `port.backends` only reflects the last full update. */
   backends = new Map<string, Backend>();
   readonly proxy = new FlowTally();
   readonly kernel = new FlowTally();
   readonly refusals = zeros(REFUSALS);
   tasks = new Map<string, { connects: number; connectFailures: number }>();
-  /** Counts the tickets that the proxy's flows and preselected backends hold. */
+  /** Backend selections that the proxy currently holds, for open flows or in advance. Enforces the connection limit. */
   ticketCount = 0;
   rates: ClientRates | undefined;
-  /** These two fields cache the policy's results for `port`, which each flow needs. */
+  /** Cached from the port's configuration: whether it has access limits, and (below) whether eBPF may serve it. */
   isLimited = false;
   allowsKernel = false;
-  /** The kernel path has last opened a flow at this time, so the host's firewall had admitted it. */
+  /** When the eBPF path last opened a flow, which proves that the host's firewall allowed this port at that time. */
   admittedMs = Number.NEGATIVE_INFINITY;
-  /** Maps a `clientKey` to the task that its flow had in another process: see `resume`. */
+  /**
+   * UDP flows inherited from the previous process in an upgrade: the task for each client, and when the list expires.
+   */
   resumable: { readonly tasks: Map<string, string>; readonly untilMs: number } | undefined;
 
   constructor(number: number, port: PublishedPort, balancer: Balancer) {
@@ -125,15 +144,12 @@ class Listener {
   }
 }
 
-/**
- * Keeps the published ports of a node with their balancers and counters. The proxy and the kernel path share each
- * port's balancer, so both see all of its load and its ejections. Each of them has its own `FlowTally`.
- *
- * A port keeps its listener number while it belongs to the same service. Numbers are never reused, because flows can
- * outlive their listener.
- */
+/** Holds a node's published ports, each with its counters and a balancer that the proxy and the eBPF path share. */
 export class PortTable {
-  /** Finds the backend that the kernel path has given to a flow. It is set only if that path is in use. */
+  /**
+   * Finds the backend that eBPF chose for a UDP flow, so that the proxy sends the flow's oversized datagrams to the
+   * same one. Unset if the eBPF path is not in use.
+   */
   findDetour:
     | ((client: number[], clientPort: number, port: number) => number | undefined)
     | undefined;
@@ -151,9 +167,9 @@ export class PortTable {
   offloadedCount = 0;
 
   /**
-   * @param seed Specific to this node.
-   * @param onFailed Called with the task of each flow that has failed.
-   * @param onEjected Called while a task of the listener is being ejected. It must not use the table.
+   * @param seed Random seed for the balancers, different on each node.
+   * @param onFailed Called with the backend's task id whenever a flow fails.
+   * @param onEjected Called during a backend's ejection. Must not call back into this table.
    */
   constructor(
     seed: number,
@@ -166,8 +182,8 @@ export class PortTable {
   }
 
   /**
-   * Sets the subnets of the ingress network. Clients can keep their own addresses if it has a subnet of their family:
-   * then responses are routed back through this node.
+   * Sets the subnets of the ingress overlay network. A client's source IP can be preserved only if there is a subnet of
+   * its IP family, through which the task's replies return to this node.
    */
   setIngressSubnets(subnets: readonly string[] | undefined): void {
     this.#subnets = subnets?.flatMap((text) =>
@@ -233,11 +249,13 @@ export class PortTable {
     }
   }
 
-  /** The next flow of this client to the port continues one of another process, and gets the same task. */
+  /**
+   * Registers a UDP flow inherited from the previous process, so that the client's next datagram gets the same task.
+   */
   resume(key: string, address: string, port: number, taskId: string, nowMs: number): void {
     const listener = this.#byKey.get(key);
     if (listener === undefined) return;
-    // Until then the flows would have timed out in the other process.
+    // Inherited flows expire after the UDP idle timeout, as they would have in the previous process.
     listener.resumable ??= { tasks: new Map(), untilMs: nowMs + IDLE_MS.proxiedUdp };
     listener.resumable.tasks.set(clientKey(addressWords(address), port), taskId);
   }
@@ -311,7 +329,9 @@ export class PortTable {
     listener.balancer.withdraw(ticket);
   }
 
-  /** The backends of a closed listener are no longer updated; its flows keep them. */
+  /**
+   * Whether a flow may stay with its backend. Always true on a closed port, whose backend list is no longer updated.
+   */
   keepsBackend(number: number, ticket: Ticket, isTcp: boolean): boolean {
     const listener = this.#byNumber.get(number);
     if (listener === undefined) return false;
@@ -342,7 +362,7 @@ export class PortTable {
     if (response === 'late' || listener.port.protocol === 'udp') tally.retract('silent');
     if (response !== 'none') tally.add('answered', nowMs);
     else if (waitedMs !== undefined) tally.add('closed', nowMs);
-    // The balancer has counted a late response as a timeout.
+    // Do not report a late response as a success: the balancer has already counted that flow as a timeout.
     if (response !== 'late') listener.balancer.succeeded(ticket, nowMs, waitedMs);
   }
 
@@ -381,7 +401,10 @@ export class PortTable {
     this.#countEnd(listener, listener.proxy, end, bytesUp, bytesDown);
   }
 
-  /** What the kernel path needs of a port; `undefined` in host mode, and until the host is on the ingress network. */
+  /**
+   * Exposes a port's balancer, backends and counters to the eBPF path. `undefined` for host-mode ports, and until this
+   * node has joined the ingress network.
+   */
   offloadView(number: number) {
     const listener = this.#byNumber.get(number);
     if (listener?.port.mode !== 'ingress' || this.#subnets === undefined) return undefined;
@@ -417,7 +440,10 @@ export class PortTable {
     };
   }
 
-  /** Counts the attempts at ports that have had a client within `EXPECTED_MS`. The others are closed on purpose. */
+  /**
+   * Counts connection attempts that the host's firewall blocked. Ports that have admitted no client within
+   * `EXPECTED_MS` are skipped, on the assumption that the operator closed them on purpose.
+   */
   countBlocked(clients: readonly BlockedClient[], nowMs: number): PortOutcomes[] {
     const table = new OutcomeTable('port');
     const byPort = groupBy(
@@ -433,7 +459,7 @@ export class PortTable {
     return table.read(nowMs);
   }
 
-  /** See `Balancer.forgetFault`. @returns The listeners that had ejected backends. */
+  /** Clears the ejections caused by a fault injected at `sinceMs`. @returns The listeners that had ejected backends. */
   forgetFault(sinceMs: number): number[] {
     return [...this.#byNumber].flatMap(([number, { balancer }]) => {
       const { ejected } = balancer.counts;
@@ -445,7 +471,7 @@ export class PortTable {
   /** Open and connecting TCP flows to a task, including those of closed ports. */
   flowsTo(taskId: string): number {
     let count = 0;
-    // UDP flows have no end to wait for.
+    // Count only TCP: a drain waits for this number to reach zero, and UDP flows never close.
     for (const { port, balancer } of this.#byNumber.values())
       if (port.protocol === 'tcp') count += balancer.activeOf(taskId);
     return count;
@@ -494,8 +520,9 @@ export class PortTable {
   }
 
   /**
-   * Returns the counters of one executor, which add up to those of the port. Ejections and the counters of tasks belong
-   * to both. They are reported with the proxy's, because a retired process still has its proxy.
+   * Returns per-port counters for either the proxy or the eBPF path; their sum is the total. Shared counters
+   * (ejections, per-task counts) are reported only with the proxy's, which keeps running in the old process after an
+   * upgrade.
    */
   stats(executor: 'proxy' | 'kernel' = 'proxy'): readonly PortStats[] {
     const isProxy = executor === 'proxy';
@@ -590,7 +617,7 @@ export class PortTable {
     return rates?.take(this.#client, nowMs) === false ? 'rate' : undefined;
   }
 
-  /** Returns whether the backend can be connected from the client's own address, and the address for IPv6 clients. */
+  /** Decides whether the proxy may connect with the client's source IP (`asClient`), and to which address for IPv6. */
   #clientTargets(
     clientAddress: string,
     protocol: PublishedPort['protocol'],
@@ -602,13 +629,14 @@ export class PortTable {
     const target6 = address6 ?? (address.includes(':') ? address : undefined);
     const accepts6 =
       target6 !== undefined && (isTcp || answersDatagrams6) && this.#routesBack('ipv6');
-    // Drivers use `address` for clients of its family, so an IPv4 address that does not accept them excludes IPv6 too.
+    // The proxy would apply `asClient` to IPv4 clients too, so if those cannot keep their source IP, disable it for
+    // both families, unless the backend is IPv6-only.
     if (!accepts4 && !(accepts6 && target6 === address)) return {};
     const targets = {
       asClient: true,
       ...(accepts6 && target6 !== address && { address6: target6 }),
     };
-    // Preselected for an unknown client: the driver checks its address.
+    // An empty address means that the backend is chosen in advance. The proxy checks the client's address later.
     if (clientAddress === '') return targets;
     if (!ipaddr.isValid(clientAddress)) return {};
     const client = ipaddr.process(clientAddress);
@@ -621,10 +649,10 @@ export class PortTable {
     return this.#subnets?.some(([subnet]) => subnet.kind() === kind) === true;
   }
 
-  /** Returns whether a client's address is valid in a task's namespace. */
+  /** Whether a task could route replies to this client address, so that it can be preserved as the source. */
   #isRoutable(client: ipaddr.IPv4 | ipaddr.IPv6): boolean {
     if (!CLIENT_RANGES.has(client.range())) return false;
-    // Addresses of the ingress network belong to its endpoints.
+    // Exclude clients inside the ingress subnet: replies would go to the overlay endpoint with that address.
     return (
       this.#subnets?.some(
         ([subnet, bits]) => subnet.kind() === client.kind() && client.match(subnet, bits),
@@ -633,7 +661,7 @@ export class PortTable {
   }
 
   #readClient(address: string): void {
-    // Many calls in a row have the same client: none, for preselected backends.
+    // Skip parsing if the address is unchanged. That is common: backends chosen in advance all pass an empty one.
     if (address === this.#clientText) return;
     this.#clientText = address;
     this.#client.set(addressWords(address));
@@ -642,7 +670,7 @@ export class PortTable {
 
 const clientKey = (words: Int32Array, port: number) => `${words.join()} ${port}`;
 
-/** Continues a UDP flow of another executor, unless it has to leave that task. */
+/** Adopts a UDP flow from eBPF or a previous process. `undefined` if it must move, for example off a draining task. */
 function resumeDatagrams(balancer: Balancer, taskId: string): Ticket | undefined {
   return keepsBackend(balancer, balancer.findTicket(taskId), false)
     ? balancer.resume(taskId)
@@ -672,6 +700,6 @@ function proxyProtocolOf({ clientAddress, protocol }: PublishedPort) {
 function isSameListener(a: PublishedPort, b: PublishedPort): boolean {
   if (a.serviceId !== b.serviceId || a.mode !== b.mode) return false;
   if (a.floating?.number !== b.floating?.number) return false;
-  // In host mode a port belongs to one task.
+  // A host-mode port belongs to one task, so a different task needs a new listener.
   return a.mode === 'ingress' || a.backends[0]?.key === b.backends[0]?.key;
 }

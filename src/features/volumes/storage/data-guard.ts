@@ -1,4 +1,18 @@
-/** Checks the data of a task before it starts, and records the start in its volumes' marks. No manager is needed. */
+/**
+ * Verifies a task's local volumes before it starts.
+ *
+ * Being on the right node does not prove that the data is right: a volume may have been deleted, restored from an old
+ * disk, or moved elsewhere. So each volume has a "mark", a metadata file with its identity and version, and each task
+ * of a pinned replica carries "claims", the versions that it requires. Comparing them needs no manager (ADR 54).
+ *
+ * There are three phases. `prepare` only checks. `start` checks again, and records the start in the mark. `adopt`
+ * updates the mark of a task that is already running.
+ *
+ * Invariants:
+ * - A mark is checked and updated under one lock.
+ * - If listing or checking the volumes throws, the start is blocked. If only writing a mark fails, it proceeds.
+ * - A running task is never blocked.
+ */
 
 import { readdir, stat } from 'node:fs/promises';
 import type { Log } from '../../../agent/host/log.js';
@@ -24,7 +38,9 @@ import type { LocalVolumes } from './local-volumes.js';
 import { type Marks, readStoredMark, type StoredMark } from './marks.js';
 import type { StoredVolume } from './stores.js';
 
-/** A mark learns this soon that its volume has got its first file, or has lost its last. */
+/**
+ * How often to check whether a volume in use has become empty or non-empty, and to record that in its metadata file.
+ */
 const WATCH_MS = 10_000;
 
 export interface DataGuardOptions {
@@ -37,7 +53,7 @@ export interface DataGuardOptions {
 export class DataGuard {
   readonly #options: DataGuardOptions;
   readonly #marks: Marks;
-  /** The folders of the volumes on which each task has started. */
+  /** The volume directories of each running task, by task id. Their metadata is refreshed periodically. */
   readonly #watched = new Map<string, Set<string>>();
   #timer: NodeJS.Timeout | undefined;
 
@@ -61,7 +77,7 @@ export class DataGuard {
     };
   }
 
-  /** Records the state in which a task has left its volumes. */
+  /** When a task exits, records the time and whether each of its volumes is empty in their metadata files. */
   onEnded(id: TaskId): void {
     for (const folder of this.#watched.get(id) ?? []) void this.#refresh(folder, Date.now());
     this.#watched.delete(id);
@@ -76,12 +92,12 @@ export class DataGuard {
   async #checkVolumes(check: DataCheck): Promise<TaskData> {
     const { use, phase } = check;
     const { runtime } = use;
-    // Below level 9, as after the restore of an old snapshot, only the mark of a move is obeyed.
+    // Below feature level 9, tasks carry no required volume versions. Accept any volume not marked as moved away.
     const claims =
       use.claims ??
       use.volumes.map(({ name }) => ({ name, runtime, generation: 0, isOpen: true }) as const);
     const [first] = claims;
-    // A global service has no pins.
+    // Only replicas pinned to a node have volumes to verify. Slot 0 means a global service, which is never pinned.
     if (!use.isPinned || use.slot === 0 || first === undefined) return {};
     const { volumes } = this.#options;
     const versions = [];
@@ -171,7 +187,8 @@ export class DataGuard {
     );
     if (outsider !== undefined)
       return { ...wait, other: `container ${outsider.name}`, sharer: outsider.name };
-    // No runtime lists the host tasks of an agent whose data folder is gone.
+    // The volume was last used under another node id, so the agent's state was reset. Its old non-container tasks may
+    // still be running untracked, so search /proc for a process that has the volume mounted.
     const isInherited = mark?.nodeId !== undefined && mark.nodeId !== this.#options.node.id;
     if (runtime !== 'host' || phase !== 'prepare' || !isInherited) return undefined;
     const target = use.volumes.find((one) => one.name === name)?.target ?? '';
@@ -191,7 +208,8 @@ export class DataGuard {
     const refresh = async () => {
       const copy = await this.#marks.read({ folder, isForeign: false });
       const mark = readStoredMark(copy);
-      // On a shared volume the mark may name another task. That of an import or a move names none.
+      // Refresh only metadata that some task has written. After an import or move it names no task, and must stay as it
+      // is.
       if (mark?.taskId === undefined) return;
       const hasFiles = !copy.isEmpty;
       if (hasFiles !== mark.hasFiles || usedAtMs !== undefined)
@@ -205,13 +223,13 @@ export class DataGuard {
   }
 }
 
-/** Returns the containers that write to the volume and are not this node's tasks, which `findOtherWriter` has evaluated. */
+/** Lists containers that write to the volume, except this node's swarm tasks, which are checked separately. */
 const listOutsiders = ({ use, others }: DataCheck, { containers }: StoredVolume) =>
   containers.filter(
     ({ isWriter, taskId }) => isWriter && ![use, ...others].some((one) => one.taskId === taskId),
   );
 
-/** Returns a process that has the folder mounted at `target`. */
+/** Returns the pid of a process that has the directory mounted at `target`, by comparing inodes through /proc. */
 async function findProcess(folder: string, target: string): Promise<string | undefined> {
   const { dev, ino } = await stat(folder);
   for (const pid of (await readdir('/proc')).filter((name) => /^\d+$/.test(name))) {

@@ -1,3 +1,19 @@
+/**
+ * Runs tasks as containers, through the Docker Engine API of Docker or Podman.
+ *
+ * A task needs its overlay interfaces before its process starts, but the engine creates a network namespace only when
+ * it starts a container. So each task has a "sandbox": a pause container that starts first and holds the namespace,
+ * which the task's container joins (ADR 17, ADR 73).
+ *
+ * The engine is the source of truth. Containers are found by label, so a new agent can adopt them. Engine events can be
+ * lost, so they only trigger an inspection, whose result is compared with what was last reported.
+ *
+ * Invariants:
+ * - `prepare` and `remove` are idempotent, and cope with a half-created task.
+ * - A task's starts and event-driven inspections are serialized, so its events are emitted in order.
+ * - Each run of a container, identified by its start time, emits at most one exit event.
+ * - Searches are limited to containers with this agent's owner label.
+ */
 import { readdir } from 'node:fs/promises';
 import * as z from 'zod';
 import { errorMessage } from '../../../base/error.js';
@@ -71,46 +87,46 @@ import { findSandbox, type Sandbox, startSandbox } from './sandbox.js';
 import { TaskFiles } from './task-files.js';
 import { checkVolumeOwners } from './volume-owner.js';
 
-/** Concurrent inspect requests of `list`. */
+/** Maximum number of concurrent engine requests when inspecting or killing many containers. */
 const INSPECTS_MAX = 16;
-/** Containers created at a time: all tasks that waited for a pull continue at once. */
+/** Limits concurrent container creations, since all tasks that waited for one image pull resume together. */
 const CREATIONS_MAX = 8;
 const CREATION_SLOT_MS = 10_000;
-/** Time to exit after SIGKILL; a process that takes longer hangs in the kernel. */
+/** How long to wait for an exit after SIGKILL. A process that takes longer is assumed to be stuck in the kernel. */
 const KILL_MS_MAX = 30_000;
 
 /** Events after which a task's state may differ; excludes the exec events of health checks. */
 const CHANGES = /^(?:start|die|stop|kill|oom|destroy|pause|unpause|health_status.*)$/;
 
-/** The words of Docker and of podman. */
+/** Matches the error messages of Docker and Podman for a missing image. */
 const IMAGE_MISSING = /no such image|image not known/i;
 
-/** SIGHUP, SIGUSR1 and SIGUSR2 make programs reload. */
+/** SIGHUP, SIGUSR1 and SIGUSR2 usually request a reload, so they do not count as attempts to stop a container. */
 const RELOAD_SIGNALS = ['1', '10', '12'];
-/** A later exit is the program's own. */
+/** An exit within this time after the engine sent a stop signal is attributed to that signal, not to the program. */
 const SIGNAL_MEMORY_MS = 60_000;
 
 export interface EngineRuntimeConfig extends PullOptions {
   readonly socketPath: EngineSocket;
   /** Distinguishes this agent's containers from those of other agents on the same engine. */
   readonly owner: string;
-  /** Folder for secrets and configs; the engine must see it at the same path. */
+  /** Directory for secret and config files. The engine must see it at the same path to bind-mount them. */
   readonly filesDir: string;
-  /** Folder for the containers' `hosts` and `resolv.conf`. */
+  /** Directory for the containers' `hosts` and `resolv.conf` files. */
   readonly namesDir: string;
-  /** The stream of the engine's events has ended. */
+  /** Called when the engine's event stream closes, which usually means that the engine has stopped. */
   readonly onLost?: () => void;
 }
 
-/** What listeners know of a task's current run. */
+/** The state last reported for a task's container, kept so that only changes are emitted as events. */
 interface Reported {
-  /** Identifies the run; in the engine's format. */
+  /** The engine's `StartedAt` timestamp, which distinguishes one run of the container from the next. */
   startedAt: string;
   hasExited: boolean;
   health: Health;
   /** This runtime has begun to stop the task. */
   isStopping?: true;
-  /** The engine last sent a signal that stops a program at this monotonic time, as it does before its own restart. */
+  /** Monotonic time at which the engine last sent the container a stop signal, as it does when it shuts down. */
   signalledAtMs?: number;
   sandboxSignalledAtMs?: number;
   exit?: TaskExit;
@@ -120,8 +136,8 @@ const created = z.object({ Id: z.string(), Warnings: z.array(z.string()).nullish
 const waited = z.object({ StatusCode: z.number() });
 
 /**
- * Runs tasks as containers of a Docker Engine. Each task has a sandbox, a second container that only holds the network
- * namespace: so interfaces exist before the task's first instruction and survive a restart.
+ * Runs each task as two containers: a pause container (the sandbox) that holds the network namespace, and the task's
+ * own.
  */
 export class EngineRuntime implements Runtime {
   readonly kind = 'engine';
@@ -136,11 +152,11 @@ export class EngineRuntime implements Runtime {
   readonly #creations = new WorkSlots(CREATIONS_MAX, CREATION_SLOT_MS);
   readonly #listeners = new Set<(event: RuntimeEvent) => void>();
   readonly #reported = new Map<TaskId, Reported>();
-  /** The containers that `prepare` has returned. A search by label makes the engine walk all of its containers. */
+  /** Caches each prepared task's container id, because a lookup by label makes the engine scan all containers. */
   readonly #prepared = new Map<TaskId, string>();
   /** The operations of a task run one by one, so events stay in order. */
   readonly #operations = new KeyedQueue<TaskId>();
-  /** The first list starts this removal, and every list awaits it, so no task is prepared meanwhile. */
+  /** One-time cleanup of orphaned task files. Every `list` awaits it, so it cannot race with preparing a new task. */
   #sweep: Promise<void> | undefined;
 
   constructor(config: EngineRuntimeConfig, log: Logger) {
@@ -152,7 +168,7 @@ export class EngineRuntime implements Runtime {
     this.#files = new TaskFiles(config.filesDir);
     this.#names = new NameFiles(config.namesDir);
     this.#events = new EngineEvents(this.#client, {
-      // Changes may have been missed while the engine was unreachable.
+      // Re-inspect all tasks after connecting: events may have been missed while the engine was unreachable.
       onConnected: () => {
         for (const id of this.#reported.keys()) void this.#refresh(id);
       },
@@ -211,7 +227,7 @@ export class EngineRuntime implements Runtime {
       this.#prepared.set(task.id, prepared.containerId);
       return prepared;
     };
-    // A prune can remove the image before its container is created.
+    // Retry once if the image is missing: a prune can remove it between the pull and the container's creation.
     return withRuntimeErrors(() =>
       attempt().catch((error: Error) =>
         IMAGE_MISSING.test(error.message) ? attempt() : Promise.reject(error),
@@ -271,7 +287,7 @@ export class EngineRuntime implements Runtime {
     for (const folder of [this.#config.filesDir, this.#names.root])
       for (const name of await readdir(folder).catch(() => [])) {
         const id = name.replace(SANDBOX_PREFIX, '') as TaskId;
-        // The sandboxes of `docker run` have shorter names, and their own records.
+        // Skip names that are not task ids: they belong to `docker run` containers, which are cleaned up separately.
         if (id.length !== ID_CHARS || kept.has(id)) continue;
         await this.#removeFiles(id).catch((error: Error) =>
           this.#log.warn({ task: id, error: error.message }, 'files of a task not removed'),
@@ -299,7 +315,7 @@ export class EngineRuntime implements Runtime {
         const before = this.#reported.get(id);
         if (state === 'exited' && !before?.hasExited) {
           const cause = await this.#readExit(id, inspected, before);
-          // The caller may discard this list, so the next one needs the same cause.
+          // Cache the exit cause: the caller may discard this list, and the next call must report the same cause.
           this.#reportOf(id, inspected, true).exit ??= cause;
         }
         const exit = state === 'exited' && this.#reportOf(id, inspected, true).exit;
@@ -310,13 +326,13 @@ export class EngineRuntime implements Runtime {
         const sandbox = sandboxes.get(id);
         const found =
           sandbox === undefined ? undefined : await findSandbox(this.#client, sandbox, id);
-        // Without its sandbox's process the container cannot start.
+        // A created container cannot start if its pause container is not running, so report it as partly created.
         if (state === 'prepared' && found === undefined && !containerUsesHostNetwork(inspected))
           return [orphanTask(id, containerId)];
         const task = { ...knownTask(inspected, id, found?.netns), ...exit };
         return [found === undefined && state === 'exited' ? { ...task, isReleased: true } : task];
       });
-      // Sandboxes whose task container was never created: the caller must know them to remove them.
+      // Also list pause containers whose task container was never created, so that the caller removes them.
       const orphans = [...sandboxes].filter(([id]) => !tasks.has(id as TaskId));
       return [
         ...known.flat(),
@@ -369,7 +385,9 @@ export class EngineRuntime implements Runtime {
     return this.#killSandboxes(SANDBOX_LABEL);
   }
 
-  /** A sandbox ignores SIGTERM, so the engine would wait 10 s for it. */
+  /**
+   * Stops pause containers with SIGKILL. They ignore SIGTERM, so a normal stop would take the engine's 10 s timeout.
+   */
   async #killSandboxes(label: string): Promise<void> {
     const sandboxes = await this.#listOwn([label]);
     await mapConcurrently(sandboxes, INSPECTS_MAX, ({ Id }) => this.#kill(Id, 'SIGKILL'));
@@ -388,7 +406,7 @@ export class EngineRuntime implements Runtime {
     signal: AbortSignal,
   ): Promise<PreparedTask> {
     signal.throwIfAborted();
-    // Write them for an existing container too: the files are in memory, and are lost at a reboot.
+    // Write secrets and configs even if the container exists: they are on a tmpfs, and do not survive a reboot.
     const files = await this.#files.write(task);
     signal.throwIfAborted();
     if (task.network === 'host') {
@@ -419,9 +437,10 @@ export class EngineRuntime implements Runtime {
         msMax: WORK_MS_MAX,
       });
     } catch (error) {
-      // The container may run: the caller starts it again, which changes nothing then.
+      // If the engine is unreachable, the start may have succeeded. Record no exit: the caller retries, which is
+      // idempotent.
       if (error instanceof EngineError && error.isUnavailable) throw error;
-      // The status 404 may also mean that the sandbox was removed.
+      // A 404 can refer to the task's container or to its pause container. Report "not found" only for the former.
       if (error instanceof EngineError && error.status === 404) await this.#requireContainer(id);
       const inspected = await this.#inspect(containerId).catch(() => undefined);
       if (inspected !== undefined) this.#reportOf(id, inspected, true);
@@ -429,14 +448,14 @@ export class EngineRuntime implements Runtime {
     }
     const inspected = await this.#inspect(containerId);
     const health = healthOf(inspected);
-    // The answer reports this health; events report later changes only.
+    // The return value carries the initial health, so record it as reported and emit events only for later changes.
     this.#reportOf(id, inspected, false).health = health;
     return { containerId, pid: inspected.State.Pid, health };
   }
 
   /**
-   * Creates the container before its sandbox, because the sandbox sets the host name, which is the container's short id
-   * as in Docker.
+   * Creates the task's container before its pause container. The pause container sets the hostname, which by Docker's
+   * convention is the short id of the task's container.
    */
   async #createInSandbox(
     task: RuntimeTask,
@@ -445,7 +464,7 @@ export class EngineRuntime implements Runtime {
   ): Promise<string> {
     const json = containerJson(task, this.#config.owner, sandboxName(task.id), files);
     if (!(await this.#client.isPodman())) return this.#createTask(task, json, signal);
-    // Podman requires the sandbox to exist.
+    // Podman can only join the namespace of an existing container, so create the pause container first.
     const { hostname } = await this.#sandbox(task, task.id, signal);
     return this.#createTask(task, podmanJson(json, hostname, task.container.sysctls), signal);
   }
@@ -463,9 +482,8 @@ export class EngineRuntime implements Runtime {
   }
 
   /**
-   * Creates the sandbox of a task if necessary, and starts it.
-   *
-   * @param id Its beginning is the host name, unless the service sets one.
+   * Starts the pause container that holds a task's network namespace, creating it if necessary.
+   * @param id Shortened to form the hostname, unless the service sets one.
    */
   async #sandbox(task: RuntimeTask, id: string, signal: AbortSignal): Promise<Sandbox> {
     await this.#images.ensureSandbox();
@@ -476,7 +494,8 @@ export class EngineRuntime implements Runtime {
     };
     const sandboxId =
       (await this.#container(SANDBOX_LABEL, task.id)) ??
-      // An authorization plugin of the engine may forbid containers without seccomp.
+      // Try without seccomp, which starts faster. If an authorization plugin forbids that (403), use the default
+      // profile.
       (await create(false).catch(ignoreStatuses(403))) ??
       (await create(true));
     return startSandbox(this.#client, sandboxId, task.id, signal);
@@ -491,7 +510,7 @@ export class EngineRuntime implements Runtime {
       msMax: WORK_MS_MAX,
       signal,
     });
-    // A warning may name a limit that the kernel lacks, which the engine discards.
+    // Log the engine's warnings: they may say that it ignored a resource limit that the kernel does not support.
     for (const warning of warnings ?? [])
       this.#log.warn({ container: name, warning }, 'engine warns about a container');
     return Id;
@@ -502,7 +521,7 @@ export class EngineRuntime implements Runtime {
       const query = { signal };
       await this.#client.act({ method: 'POST', path: `/containers/${containerId}/kill`, query });
     } catch (error) {
-      // The container has exited (409, from some engines 500) or been removed (404).
+      // Ignore the error if the container has already exited (409, or 500 on some engines) or been removed (404).
       ignoreStatuses(404, 409, 500)(error);
       const state = await this.#inspect(containerId).catch(ignoreMissing);
       if (state?.State.Running === true) throw error;
@@ -536,7 +555,7 @@ export class EngineRuntime implements Runtime {
       });
     } catch (error) {
       if (!(error instanceof EngineError && error.status === 409)) return ignoreMissing(error);
-      // Another removal is in progress.
+      // 409 means that another removal is in progress, so wait for that one to finish.
       await this.#wait(containerId, 'removed');
     }
   }
@@ -560,7 +579,7 @@ export class EngineRuntime implements Runtime {
 
   async #containers(label: string, id: string): Promise<string[]> {
     const labelled = await this.#listOwn([`${label}=${id}`], { all: '1' });
-    // An image can give its containers the label of another task's sandbox.
+    // Verify each match: containers inherit their image's labels, so one could pose as another task's pause container.
     return labelled.flatMap(({ Id, Labels }) => (taskOf(Labels) === id ? Id : []));
   }
 
@@ -614,16 +633,18 @@ export class EngineRuntime implements Runtime {
   }
 
   /**
-   * A sandbox never ends by itself, so one that has ended with its task shows that the engine has stopped both.
+   * Determines why a container exited. A pause container never exits by itself, so if it stopped together with the
+   * task, the engine must have stopped both.
    *
-   * @param reported Absent if the task ended before this agent knew it. Nobody has seen the engine's signals then.
+   * @param reported Absent if the task exited before this agent saw it, in which case any stop signals were missed.
    */
   async #readExit(id: TaskId, inspected: Inspected, reported?: Reported): Promise<TaskExit> {
     const exit = readContainerExit(inspected);
     if (reported?.isStopping) return exit;
     const { signalledAtMs = -Infinity, sandboxSignalledAtMs = Infinity } = reported ?? {};
     const sandbox = await this.#inspect(sandboxName(id)).catch(ignoreMissing);
-    // An engine that shuts down still answers while the sandbox ignores its signal.
+    // During an engine shutdown the pause container may still be running, because it ignores SIGTERM. So also treat
+    // stop signals to both containers at about the same time as a shutdown.
     const areBothSignalled = Math.abs(sandboxSignalledAtMs - signalledAtMs) < SIGNAL_MEMORY_MS;
     const mayBeSignalled = reported === undefined || signalledAtMs >= 0;
     if (areBothSignalled || (sandbox && hasEndedWithSandbox(inspected, sandbox, mayBeSignalled)))
@@ -634,7 +655,7 @@ export class EngineRuntime implements Runtime {
     return isStopped ? { error: writeReason('engineStopped'), ...exit } : exit;
   }
 
-  /** @returns The report on the run that `inspected` shows, created if the run is new. */
+  /** Returns the last reported state of the container's current run, or a fresh record if it has restarted. */
   #reportOf(
     id: TaskId,
     { State: { StartedAt: startedAt } }: Inspected,
@@ -678,7 +699,7 @@ function toRuntimeError(error: EngineError): RuntimeError {
 
 function codeOf({ isUnavailable, status }: EngineError): RuntimeError['code'] {
   if (isUnavailable) return 'RUNTIME_UNAVAILABLE';
-  // A permanent error: the request itself is invalid.
+  // 400 means that the request is invalid, so the task is rejected: a retry would fail in the same way.
   return status === 400 ? 'RUNTIME_REJECTED' : 'RUNTIME_FAILED';
 }
 

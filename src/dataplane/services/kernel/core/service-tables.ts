@@ -1,3 +1,22 @@
+/**
+ * Writes services and their backends to the four BPF maps that the eBPF load balancer follows for each new flow:
+ *
+ * 1. `frontends`: virtual IP or published port → service id
+ * 2. `services`: service id → round-robin cursor and slot count
+ * 3. `backend_slots`: service id and slot (list index) → backend number
+ * 4. `backends`: service id and backend number → IP addresses
+ *
+ * The programs walk the slots themselves for plain round robin, and whenever the data process is down. Otherwise they
+ * pass each first packet to userspace (an upcall). See ADR 32.
+ *
+ * The programs read while this code writes. The kernel replaces one hash map element atomically, but has no
+ * transactions across elements: https://docs.kernel.org/bpf/map_hash.html
+ *
+ * Invariants:
+ * - An entry is written before anything that refers to it, and deleted afterwards.
+ * - The maps outlive the process. Inherited entries keep serving until they are overwritten, or a `settle…` method
+ *   deletes them.
+ */
 import { entryOf, setOrDelete } from '../../../../base/collections.js';
 import { Mirror } from '../../../kernel/core/mirror.js';
 import { decode, encode, indexKey, MAPS } from '../../../kernel/wire/layout.js';
@@ -5,17 +24,19 @@ import type { FlowBackend, FlowService, FrontendId } from '../../offload.js';
 import { keepsBackend } from '../../policy.js';
 import type { FlowMaps } from './flow-store.js';
 
-/** Published ports beyond this share of the frontends stay with the proxy, so that all VIPs fit. */
+/**
+ * Share of the map capacity that published ports may use. The rest is reserved for VIPs; excess ports use the proxy.
+ */
 const PUBLISHED_SHARE = 0.75;
 
 /** One service on the kernel path, with a record of what has been written to the BPF maps for it. */
 export class ServiceRow {
   service: FlowService;
-  /** The key is the backend's number, by which the programs know it. */
+  /** The service's backends, by the numeric id that identifies them in the BPF maps. */
   readonly backends = new Map<number, { readonly key: string; readonly backend: FlowBackend }>();
-  /** Maps the balancer's key of a backend to its number. */
+  /** Maps each backend's key in the balancer to its numeric id in the BPF maps. */
   readonly numbers = new Map<string, number>();
-  /** UDP flows must leave the backends with these numbers: see `parkedKey`. */
+  /** Ids of backends that keep their TCP connections but must lose their UDP flows, for example while draining. */
   readonly parked = new Set<number>();
   frontends: Buffer[] = [];
   slots: number[] = [];
@@ -24,7 +45,7 @@ export class ServiceRow {
   hasAllReady = false;
   ejected = 0;
   ejections = 0;
-  /** The service uses this many of the entries for published ports. */
+  /** How many map entries this service counts against the quota for published ports. */
   entries = 0;
 
   constructor(service: FlowService) {
@@ -37,30 +58,17 @@ export const textOfId = ({ vni, number }: FrontendId) => `${vni} ${number}`;
 const itemKey = ({ vni, number }: FrontendId, item: number) =>
   encode('service_item', { vni, number, item });
 
-/** A VNI has 24 bits, so this bit is free to mark a parked backend. */
+/** Key flag that hides ("parks") a backend's map entry from eBPF. VXLAN ids have 24 bits, so this bit is unused. */
 const PARKED = 1 << 24;
 
 /**
- * The programs look up the backend of each datagram, and choose again if it is missing. So a backend that UDP flows
- * must leave is parked under a key that they never use. The entry tells the next data process that the connections to
- * it may stay.
+ * The map key of a parked backend, which eBPF never looks up. UDP flows find their backend missing and pick another.
+ * The entry is kept so that, after a restart, this process knows that the backend's TCP connections may stay.
  */
 const parkedKey = ({ vni, number }: FrontendId, item: number) =>
   itemKey({ vni: vni | PARKED, number }, item);
 
-/**
- * Writes services and their backends to four maps, which the programs follow for each new flow:
- *
- *   frontends ──► services ──► backend_slots ──► backends
- *   address       cursor and    number of the     its addresses
- *   or port       slot count    backend
- *
- * The programs read while this class writes. So an entry is written before any that leads to it, and deleted after
- * those. The slots have the backends that the balancer would choose from. The programs go through them for plain round
- * robin, and for all services while no data process runs; otherwise they ask for each flow (`Upcalls`).
- *
- * Entries of an earlier process stay in use until they are written again or a `settle…` method deletes them.
- */
+/** Keeps the eBPF load balancer's maps in sync with the services and their balancers. */
 export class ServiceTables {
   readonly #live: FlowMaps['services'];
   readonly #maps: Readonly<Record<'frontends' | 'services' | 'backend_slots' | 'backends', Mirror>>;
@@ -88,17 +96,21 @@ export class ServiceTables {
     return this.#rows.get(textOfId(id));
   }
 
-  /** Returns whether the backend exists, in this process's tables or in those of an earlier one. */
+  /** Whether the BPF map has the backend, even if its entry is hidden from new flows or left by a previous process. */
   hasBackend(id: FrontendId, number: number): boolean {
     return this.isInUse(id, number) || this.#maps.backends.has(parkedKey(id, number));
   }
 
-  /** Returns whether the programs find the backend, for new flows and for datagrams. */
+  /** Whether the backend is visible to the eBPF programs, which look it up for new flows and for each UDP datagram. */
   isInUse(id: FrontendId, number: number): boolean {
     return this.#maps.backends.has(itemKey(id, number));
   }
 
-  /** Adds or updates a service: see `FlowOffload.set`. @returns The numbers of the removed backends. */
+  /**
+   * Adds or updates a service in the BPF maps.
+   * @param changed If given, only the backends with these keys have changed.
+   * @returns The ids of the removed backends.
+   */
   set(wanted: FlowService, nowMs: number, changed?: readonly string[]): number[] {
     const known = this.get(wanted);
     const row = entryOf(this.#rows, textOfId(wanted), () => new ServiceRow(wanted));
@@ -125,13 +137,13 @@ export class ServiceTables {
     for (const number of removed) this.#deleteBackend(row, number);
     if (only) return removed;
     this.#writeFrontends(row, service.addresses);
-    // Delete the frontends that an earlier process had for this port: a label may have closed them since.
+    // Delete listen addresses that a previous process left for this port: the service may no longer bind to them.
     const id = encode('service_id', service);
     if (!known && service.published) this.#maps.frontends.settle((_, value) => value.equals(id));
     return removed;
   }
 
-  /** @returns The numbers of the removed backends. */
+  /** Deletes a service from the BPF maps. @returns The ids of its backends. */
   remove(id: FrontendId): number[] {
     const row = this.get(id);
     if (row === undefined) return [];
@@ -146,7 +158,7 @@ export class ServiceTables {
     return [...row.backends.keys()];
   }
 
-  /** Follows ejections and the end of slow starts. */
+  /** Rewrites a service's map entries if a backend was ejected or readmitted, or a slow start has ended. */
   refresh(id: FrontendId, nowMs: number): void {
     const row = this.get(id);
     if (row === undefined) return;
@@ -159,7 +171,7 @@ export class ServiceTables {
       this.#writeRow(row, nowMs, new Set());
   }
 
-  /** Leaves a backend's IPv6 clients to the proxy, until `retryIpv6`. */
+  /** Clears a backend's IPv6 address in the map, so that its IPv6 clients fall back to the proxy until `retryIpv6`. */
   suspendIpv6(row: ServiceRow, number: number): void {
     const backend = row.backends.get(number)?.backend;
     if (backend === undefined) return;
@@ -173,12 +185,14 @@ export class ServiceTables {
     this.#withoutIpv6.clear();
   }
 
-  /** Deletes the entries of an earlier process that this one has not written again. */
+  /** Garbage-collects map entries that were inherited from a previous process and have not been rewritten since. */
   settle(): void {
     for (const map of Object.values(this.#maps)) map.settle();
   }
 
-  /** Deletes an earlier process's backends that have one of these addresses. */
+  /**
+   * Deletes backends inherited from a previous process that have one of these addresses, before the address is reused.
+   */
   settleBackends(addresses: readonly (readonly number[])[]): void {
     if (addresses.length === 0) return;
     const stale = new Set(addresses.map(String));
@@ -189,9 +203,8 @@ export class ServiceTables {
   }
 
   /**
-   * Deletes the services that an earlier process had on these networks, except for those that this one has or expects.
-   *
-   * @param vnis 0 stands for the published ports.
+   * Deletes services inherited from a previous process on these networks, unless they are current or in `expected`.
+   * @param vnis VXLAN network ids; 0 selects the published ports.
    */
   settleNetworks(vnis: ReadonlySet<number>, expected: readonly FrontendId[] = []): void {
     const kept = new Set(expected.map(textOfId));
@@ -221,9 +234,10 @@ export class ServiceTables {
   }
 
   /**
-   * Writes a backend before its slot and parks it after, so the programs never read a dangling slot.
+   * Writes a service's backends and round-robin list. Backends are added before the list and hidden after it, so that
+   * eBPF never follows a dangling reference.
    *
-   * @param updated Backends that must be written even if they stay where they are.
+   * @param updated Backends whose entries must be rewritten even if their visibility is unchanged.
    * @param changed If given, no other backends have changed.
    */
   #writeRow(
@@ -233,7 +247,8 @@ export class ServiceTables {
     changed?: ReadonlySet<number>,
   ): void {
     const { balancer } = row.service;
-    // Whether flows must leave one backend depends on the others only if some are excluded, or none is ready.
+    // Checking only the changed backends is enough, unless some are excluded or none is ready. In those cases, whether
+    // a backend keeps its UDP flows depends on whether a better one exists.
     const areIndependent =
       row.hasAllReady && balancer.usesAllReady && row.slots.length > 0 && balancer.hasReady;
     const leaving: FlowBackend[] = [];
@@ -245,7 +260,6 @@ export class ServiceTables {
       if (isKept) this.#writeBackend(row, entry.backend, false);
       else leaving.push(entry.backend);
     }
-    /** Writes the slots before the count that covers them, and deletes surplus slots after it. */
     this.#writeSlots(row, nowMs, changed);
     for (const backend of leaving) this.#writeBackend(row, backend, true);
   }
@@ -289,17 +303,18 @@ export class ServiceTables {
     row.ejected = balancer.counts.ejected;
     for (; row.ejections < balancer.ejectionsTotal; row.ejections++) service.counters.ejected?.();
     row.ejections = balancer.ejectionsTotal;
+    // eBPF reads concurrently: write new list entries before the length, and delete surplus ones after it.
     for (let at = 0; at < slots.length; at++)
       if (before[at] !== slots[at])
         this.#maps.backend_slots.write(itemKey(service, at), indexKey(slots[at] as number));
-    // This leaves an earlier process's entry in place until this one knows a backend.
+    // With no backends, remove our service entry. One inherited from a previous process stays, and keeps serving.
     if (slots.length === 0) this.#maps.services.write(key, undefined);
     else this.#writeService(row, key, before.length === 0);
     for (let at = slots.length; at < before.length; at++)
       this.#maps.backend_slots.write(itemKey(service, at), undefined);
   }
 
-  /** Keeps the cursor, so that the next flow continues at the same position. */
+  /** Writes the service's map entry, preserving the round-robin cursor that the eBPF programs advance. */
   #writeService({ service, slots, needsUpcall }: ServiceRow, key: Buffer, isNew: boolean): void {
     const fields = {
       slot_count: slots.length,
@@ -316,7 +331,7 @@ export class ServiceTables {
   }
 }
 
-/** Returns the new slots. Backends keep their positions as far as possible, so that a change costs few writes. */
+/** Builds the round-robin list of backend ids. Backends keep their positions where possible, to minimize map writes. */
 function arranged({ service: { balancer, backends }, slots: before }: ServiceRow): number[] {
   const wanted = new Set(balancer.candidates().flatMap((key) => backends.get(key)?.number ?? []));
   const kept = Array.from({ length: wanted.size }, (_, at) =>
@@ -326,7 +341,7 @@ function arranged({ service: { balancer, backends }, slots: before }: ServiceRow
   return kept.map((number) => number ?? (rest.next().value as number));
 }
 
-/** Does the work of `arranged` faster, if all ready backends have a slot and only those in `changed` may differ. */
+/** Updates the round-robin list incrementally. Valid only if it lists all ready backends and only `changed` differ. */
 function adjusted(
   { service, backends, slots: before }: ServiceRow,
   changed: ReadonlySet<number>,
@@ -342,8 +357,8 @@ function adjusted(
 }
 
 /**
- * Returns false if two backends have one number, before or after a change. That happens to a task of a lost node and
- * the next task with its address.
+ * Whether all backend ids are unique before and after a change, as an incremental update requires. Ids derive from IP
+ * addresses, so a lost node's task can collide with the next task that gets its address.
  */
 function areApart({ service, backends, numbers }: ServiceRow, changed: readonly string[]): boolean {
   const claims = new Map<number, string>();

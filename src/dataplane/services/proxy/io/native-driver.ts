@@ -1,3 +1,18 @@
+/**
+ * The TypeScript half of the native proxy for published ports.
+ *
+ * C++ threads accept and relay flows, at about half the CPU cost of `node:net`, while backend selection stays in
+ * TypeScript (ADR 22). The threads queue fixed-size events, which this driver reads in batches and passes to the
+ * balancing policy. It replies with numeric ids of backends that it has registered with the threads.
+ *
+ * Asking this thread about every connection adds latency. So while choices are predictable, as with round robin and no
+ * failures, a busy port gets a queue of "preselected" backends, whose length adapts to the connection rate.
+ *
+ * Invariants:
+ * - Unused preselections are returned, newest first, before the balancer changes. This rewinds the round robin.
+ * - A backend id is reused only when no flow or preselection refers to it.
+ * - Flow ids are reused, so a reply to the threads also carries the flow's generation.
+ */
 import { performance } from 'node:perf_hooks';
 import { getSystemErrorName } from 'node:util';
 import { entryOf } from '../../../../base/collections.js';
@@ -31,16 +46,16 @@ import type {
   TakeSocket,
 } from '../core/proxy-driver.js';
 
-/** Open TCP flows, two descriptors each; fewer if the process may not open enough. */
+/** Maximum open TCP flows. Each needs two file descriptors, so a low descriptor limit reduces this. */
 const NATIVE_FLOWS_MAX = 65_536;
-/** Open UDP flows, one descriptor each; fewer if the process may not open enough. */
+/** Maximum open UDP flows. Each needs one file descriptor, so a low descriptor limit reduces this. */
 const NATIVE_UDP_FLOWS_MAX = 16_384;
-/** Backends of all ports in use by the native threads. */
+/** Maximum number of backends registered with the C++ threads, across all ports. */
 const NATIVE_BACKENDS_MAX = 16_384;
-/** Backends preselected for one port, so that its flows need not wait for this thread. */
+/** Maximum number of backend choices made in advance for one port, so that new flows need not wait for JavaScript. */
 const PRESELECTED_MAX = 1024;
 const PRESELECTED_MIN = 16;
-/** Backends are preselected for a port if it requests them at shorter intervals than this. */
+/** A port whose flows arrive less than this far apart counts as busy, and gets backends chosen in advance. */
 const BUSY_INTERVAL_MS = 1000;
 /** A port that uses up half of its preselected backends within this time gets twice as many. */
 const FAST_USE_MS = 50;
@@ -60,22 +75,22 @@ export function proxyThreads(processors: number): number {
 
 export interface NativeDriverOptions extends ProxyDriverOptions {
   readonly binding: ProxyBinding;
-  /** Default: 1; the agent uses `proxyThreads`. */
+  /** Number of C++ relay threads. Defaults to 1; production passes the result of `proxyThreads`. */
   readonly threads?: number;
   readonly spliceAfterBytes?: number;
   readonly closingTimeoutMs?: number;
   readonly busyPollMicros?: number;
-  /** Backends preselected for one port; 0: each flow requests one. */
+  /** Maximum backend choices made in advance per port. With 0, every flow asks JavaScript for its backend. */
   readonly preselectedMax?: number;
 }
 
-/** A ticket of one listener as the native threads know it: by number. */
+/** One port's backend as registered with the C++ threads, which refer to it by `id`. */
 interface NativeBackend {
   readonly id: number;
   readonly listener: number;
   readonly ticket: Ticket;
   readonly upstream: ChosenBackend;
-  /** Flows and preselections that use the ticket. */
+  /** Reference count: open flows plus queued advance choices that use this backend. */
   useCount: number;
 }
 
@@ -90,18 +105,14 @@ interface NativeFlow {
 
 interface Preselection {
   size: number;
-  /** Preselected backends may be left in the native queue. */
+  /** Whether the C++ queue may still hold unused backend choices for this port. */
   isQueued: boolean;
-  /** Time of the last request or refill. */
+  /** When the port last asked for a backend or ran low on queued ones. Used to estimate its connection rate. */
   atMs: number;
 }
 
 /**
- * Selects backends for the flows that the addon's threads accept and relay.
- *
- * While the next choices are predictable (round-robin without failures), backends are preselected and queued for the
- * threads. Unused ones are returned before anything changes, which undoes their turns. Other flows request a backend
- * each.
+ * Selects backends for the flows that the C++ proxy threads accept and relay, and reports their outcomes to the policy.
  */
 export class NativeProxyDriver implements ProxyDriver {
   readonly kind = 'native';
@@ -110,12 +121,12 @@ export class NativeProxyDriver implements ProxyDriver {
   readonly #handle: ProxyHandle;
   readonly #takeSocket: TakeSocket | undefined;
   readonly #preselectedMax: number;
-  /** The key is an open listener. */
+  /** State of each open listener's queue of backends chosen in advance, by listener number. */
   readonly #preselections = new Map<number, Preselection>();
   readonly #udpListeners = new Set<number>();
-  /** The newest of each listener and ticket. Flows may still use earlier ones, which only `#byId` has. */
+  /** Current backend registrations, by listener and balancer handle. Superseded ones remain only in `#byId`. */
   readonly #backends = new Map<number, Map<Ticket, NativeBackend>>();
-  /** The index is the id; 0 means no backend. */
+  /** All registered backends, indexed by the id that the C++ threads use. Id 0 is reserved for "no backend". */
   readonly #byId: (NativeBackend | undefined)[] = [undefined];
   readonly #freeIds: number[] = [];
   readonly #events = new Int32Array(EVENTS_MAX * EVENT_WORDS);
@@ -123,9 +134,9 @@ export class NativeProxyDriver implements ProxyDriver {
   readonly #bytes = new Uint8Array(this.#events.buffer);
   readonly #assignments = new Int32Array(EVENTS_MAX * ASSIGNMENT_WORDS);
   #assignmentCount = 0;
-  /** Failed backends of flows that are not connected yet. */
+  /** For each flow that is still connecting, the backends that have already failed, so that retries skip them. */
   readonly #tried = new Map<number, Ticket[]>();
-  /** Flows denied by the policy, until they have ended. */
+  /** Flows rejected by access limits, remembered so that their end event is reported as `refused`. */
   readonly #refused = new Set<number>();
   readonly #flows = new Map<number, NativeFlow>();
   #eventsMs = 0;
@@ -231,7 +242,7 @@ export class NativeProxyDriver implements ProxyDriver {
   resetGone(): void {
     for (const backend of this.#byId) {
       if (backend === undefined) continue;
-      // TCP flows of a closed port continue.
+      // Reset flows to removed backends only on open ports. Connections on a closed port are left to finish.
       const isOpen = this.#preselections.has(backend.listener);
       if (backend.useCount === 0) this.#removeBackend(backend);
       else if (isOpen && !this.#policy.isLive(backend.listener, backend.ticket))
@@ -330,7 +341,7 @@ export class NativeProxyDriver implements ProxyDriver {
 
   #onAccepted(at: number, listener: number): void {
     const events = this.#events;
-    // Rejected for lack of room; its end follows.
+    // Generation 0 means that the flow limit was hit and no flow was created. An `ended` event follows.
     if (events[at + EVENT.generation] === 0) return;
     const word = at + EVENT.client;
     this.#flows.set(events[at + EVENT.flow] as number, {
@@ -353,7 +364,9 @@ export class NativeProxyDriver implements ProxyDriver {
     this.#policy.connected(listener, ticket, latencyMs);
   }
 
-  /** @param waitedMs 0: the backend sent first. */
+  /**
+   * Handles a backend's first response. @param waitedMs Time since the client's request; 0 if the backend spoke first.
+   */
   #onResponded(backend: NativeBackend, at: number, waitedMs: number): void {
     const { listener, ticket } = backend;
     if (this.#udpListeners.has(listener)) {
@@ -362,7 +375,7 @@ export class NativeProxyDriver implements ProxyDriver {
     }
     const response = RESPONSES[this.#events[at + EVENT.detail] as number];
     this.#policy.responded(listener, ticket, waitedMs === 0 ? undefined : waitedMs, response);
-    // A slow response counts against the backend.
+    // A slow response may have ejected the backend, which invalidates the choices made in advance.
     this.#unqueueUnlessPredictable(backend);
   }
 
@@ -386,7 +399,7 @@ export class NativeProxyDriver implements ProxyDriver {
     const flow = events[at + EVENT.flow] as number;
     const hasFailed = events[at + EVENT.detail] === 1;
     const tried = hasFailed ? (this.#tried.get(flow) ?? []) : [];
-    // The next choice must be made now and not after those in the queue.
+    // Before a retry, return the choices made in advance, so that round robin continues from its true position.
     if (hasFailed) this.#unqueue(listener);
     else this.#tried.delete(flow);
     const byte = (at + EVENT.client) * 4;
@@ -422,7 +435,7 @@ export class NativeProxyDriver implements ProxyDriver {
     this.#unqueueUnlessPredictable(backend);
   }
 
-  /** After a failure the backend may be ejected, which invalidates the preselection. */
+  /** Takes back the port's queued backend choices if they are no longer valid, for example after an ejection. */
   #unqueueUnlessPredictable(backend: NativeBackend): void {
     if (!this.#policy.canPreselect(backend.listener)) this.#unqueue(backend.listener);
   }

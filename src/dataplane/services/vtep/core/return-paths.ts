@@ -1,3 +1,19 @@
+/**
+ * Routes a task's replies to external clients back through the node on which each flow entered the swarm.
+ *
+ * Published ports preserve the client's source IP (ADR 23). That address is not on the overlay, so forwarding tables
+ * cannot route the reply. The task's node therefore records the source MAC of each such flow, its "return path", and
+ * uses it as the destination of replies. `kernel/bpf/returns.h` is the eBPF counterpart.
+ *
+ * A client may use one source port towards two nodes, which may pick the same task. The task could not tell these flows
+ * apart, so the second is rejected as a conflict, and its node retries from another port. TCP state is tracked only to
+ * know when an entry is free again.
+ *
+ * Invariants:
+ * - An active entry is never taken over by another node.
+ * - Any packet from the client recreates a lost entry, so an eviction costs a retransmission.
+ * - A client's RST counts only at the expected sequence number: https://www.rfc-editor.org/rfc/rfc5961#section-3.2
+ */
 import type { PacketBatch } from '../../../core/batch.js';
 import { ETHERNET_SOURCE_OFFSET, ETHERNET_TYPE_OFFSET } from '../../../wire/ethernet.js';
 import { ICMP_HEADER_BYTES, isIcmpError } from '../../../wire/icmp.js';
@@ -23,15 +39,18 @@ import { RETURN_NUMBER, RETURN_SLOT, RETURN_WORDS, ReturnPathTable } from './ret
 import { acknowledgesFin, advance, isInOrder, isNear, isNext } from './tcp-ends.js';
 import { VipPacket } from './vip-packet.js';
 
-/** TCP connections, and as many UDP flows, for which one node remembers the return path. */
+/** Table capacity: the number of external TCP connections, and separately UDP flows, whose entry node is remembered. */
 export const RETURNS_MAX = 65_536;
-/** Fragmented replies tracked at a time; a task sends the fragments of one right after each other. */
+/** Number of fragmented replies tracked concurrently. Few are needed, as a packet's fragments are sent back to back. */
 const RETURN_FRAGMENTS_MAX = 1024;
 
-/** Above the proxy's keep-alive of one minute and its UDP flow timeout of two. */
+/**
+ * Idle time after which another node may take over an entry. Exceeds the proxy's keep-alive (60 s) and UDP timeout (120
+ * s).
+ */
 const IDLE_MS_MAX = 150_000;
 
-// State of an entry, as flags.
+// Bit flags for the connection state of a table entry.
 const OPEN = 1;
 const CLIENT_FIN = 2;
 const TASK_FIN = 4;
@@ -39,22 +58,22 @@ const TASK_FIN = 4;
 const CLOSED = OPEN | CLIENT_FIN | TASK_FIN;
 /** The task closed first, so that its kernel keeps the connection in TIME-WAIT. */
 const TASK_FIN_FIRST = 8;
-/** Another node may reuse the addresses and ports, unless the task goes on sending. */
+/** The connection was reset, so another node may reuse its addresses and ports. Cleared if the task keeps sending. */
 const RESET = 16;
 
 /**
- * Linux keeps TIME-WAIT for 60 s (RFC 9293 §3.6.1). Until then it accepts a new connection with the
- * same addresses and ports only if sequence number or timestamp are higher, which is not given when
- * another node sends the SYN.
+ * How long an entry stays reserved after the task closed first: Linux's TIME-WAIT (RFC 9293 §3.6.1). Until then, the
+ * task accepts a SYN on the same ports only with a higher sequence number or timestamp, which a SYN from another node
+ * need not have.
  */
 const TIME_WAIT_MS = 60_000;
 
 const isOver = (state: number) => (state & CLOSED) === CLOSED || (state & RESET) !== 0;
 
-/** A return path, serialized for handover to another process. */
+/** One flow's reply route, serialized for handover to the next process during an upgrade. */
 export interface SavedReturnPath {
   readonly vni: number;
-  /** The `RETURN_WORDS`. */
+  /** The flow's lookup key as 32-bit words: client and task addresses, ports and network. */
   readonly key: readonly number[];
   readonly isDatagram: boolean;
   readonly mac: readonly [high: number, low: number];
@@ -63,27 +82,21 @@ export interface SavedReturnPath {
   readonly idleMs: number;
 }
 
-/** `other`: the packet needs no return path. */
+/**
+ * `conflict`: another node already forwards a flow with these addresses and ports. `other`: the packet is not tracked.
+ */
 export type LearnResult = 'learned' | 'conflict' | 'other';
 
-/**
- * Return paths of flows that nodes forward with the client's source address: that address belongs to
- * no endpoint, so a task's reply is sent to the MAC that the request came from. Every packet to the
- * task refreshes the entry; a lost entry costs one retransmission.
- *
- * Two nodes may forward flows with the same client address, client port and task, because clients use
- * one port for several destinations. The second is a conflict: the caller rejects it, and the node
- * retries from another port of the client or from its own address.
- */
+/** Remembers which node forwarded each external client's flow, and addresses the task's replies to that node. */
 export class ReturnPaths {
   readonly #connections: ReturnPathTable;
-  /** Separate, so that a flood of forged datagrams replaces no connection. */
+  /** UDP has its own table, so that a flood of spoofed datagrams cannot evict TCP connections. */
   readonly #datagrams: ReturnPathTable;
   readonly #fragments: ReturnPathTable;
   readonly #isKnownMac: (slot: number, macHigh: number, macLow: number) => boolean;
   /** The key of the last packet, with the client's address in words 0 to 3 and the task's in 4 to 7. */
   readonly key = new Int32Array(RETURN_WORDS);
-  // These two read a packet's addresses straight into the key.
+  // Parsers that write a packet's addresses directly into `key`. The one for replies swaps source and destination.
   readonly #request = new VipPacket(this.key.subarray(0, 4), this.key.subarray(4, 8));
   readonly #reply = new VipPacket(this.#request.destination, this.#request.source);
   /** The TCP sequence number of the last packet. */
@@ -93,12 +106,12 @@ export class ReturnPaths {
   #flags = 0;
   #acknowledgment = 0;
   #payloadBytes = 0;
-  /** The key is that of a packet quoted by an ICMP error. */
+  /** Whether the last packet was an ICMP error, in which case `key` describes the packet embedded in it. */
   #isQuoted = false;
 
   /**
-   * @param isKnownMac Whether the MAC is in the FDB; entries of removed nodes cause no conflict.
-   * @param capacity A power of 2.
+   * @param isKnownMac Whether a MAC is still in the forwarding table. A removed node's entries can be taken over.
+   * @param capacity Entries per table; must be a power of 2.
    */
   constructor(
     seed: number,
@@ -111,7 +124,7 @@ export class ReturnPaths {
     this.#isKnownMac = isKnownMac;
   }
 
-  /** Called for a frame to a task whose source address belongs to no endpoint. */
+  /** Records the source MAC of a frame from an external client to a local task, as the next hop for replies. */
   learn(batch: PacketBatch, slot: number, frame: number, end: number, nowMs: number): LearnResult {
     const { view } = batch;
     if (!this.#read(view, slot, frame, end, this.#request) || !this.#request.isFirst)
@@ -148,15 +161,18 @@ export class ReturnPaths {
     view.setUint16(frame, macHigh);
     view.setInt32(frame + 2, macLow);
     if (!reply.isFirst || this.#isQuoted) return true;
-    // TCP entries are refreshed by the client's node, which sends keep-alives; a UDP client may only
-    // be receiving.
+    // Replies refresh a UDP entry, since its client may only be receiving. TCP entries are refreshed by keep-alives.
     if (this.#protocol === PROTOCOL_UDP) table.lastMs[at] = nowMs;
     else this.#trackTask(table, at);
     if (reply.isFragment) this.#rememberFragments(macHigh, macLow, nowMs);
     return true;
   }
 
-  /** `ServiceVtep.saveFlows` describes `sinceMs`. @param vniOf Returns the VNI of a slot. */
+  /**
+   * Exports the entries for the next process during an upgrade.
+   * @param vniOf Maps a local network index to its VXLAN id.
+   * @param sinceMs If given, exports only entries used since then, including closed ones.
+   */
   save(
     vniOf: (slot: number) => number | undefined,
     nowMs: number,
@@ -184,7 +200,7 @@ export class ReturnPaths {
     return saved;
   }
 
-  /** Adds or replaces an entry of `save`. */
+  /** Imports an entry that the previous process exported with `save`, replacing any with the same key. */
   restore(saved: SavedReturnPath, slot: number, nowMs: number): void {
     const table = saved.isDatagram ? this.#datagrams : this.#connections;
     this.#isUsed = true;
@@ -232,7 +248,9 @@ export class ReturnPaths {
     }
   }
 
-  /** The task is on this node, so its segments are believed: they show whether it has the connection, and what it expects. */
+  /**
+   * Updates TCP state from a segment that the local task sent. Unlike a client's, these need no sequence validation.
+   */
   #trackTask(table: ReturnPathTable, at: number): void {
     let state = (table.state[at] as number) & ~RESET;
     if ((this.#flags & TCP_RST) !== 0) state |= RESET;
@@ -283,7 +301,7 @@ export class ReturnPaths {
     );
   }
 
-  /** Completes the key: with the ports, or a later fragment's identification. */
+  /** Adds the ports to the flow key, or the IP identification for a non-first fragment, which has no ports. */
   #readPorts(view: DataView, packet: VipPacket): boolean {
     const { protocol, transport: at, end } = packet;
     if (protocol !== PROTOCOL_TCP && protocol !== PROTOCOL_UDP) return false;
@@ -292,7 +310,8 @@ export class ReturnPaths {
       this.key[RETURN_NUMBER] = packet.identification;
       return true;
     }
-    // `end` ignores an IPv4 length below that of the header. Only 0 is valid, in a super-frame.
+    // Reject an IPv4 total length that is shorter than the header, which the parser tolerates. 0 is valid for GSO
+    // packets.
     const total = packet.is4 ? view.getUint16(packet.ip + IPV4_TOTAL_LENGTH_OFFSET) : 0;
     if (at + UDP_HEADER_BYTES > end || (total > 0 && packet.ip + total < at)) return false;
     const ports = view.getInt32(at);
