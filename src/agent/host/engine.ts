@@ -14,7 +14,7 @@ const ENGINE_SOCKETS = ['/run/docker.sock', '/var/run/docker.sock', '/run/podman
 /** The agent's start waits for the first ping; later ones allow for a busy engine. */
 const FIRST_PING_MS_MAX = 2_000;
 const PING_MS_MAX = 5_000;
-/** An engine that answers is pinged less often by this factor, because the end of its events shows that it has exited. */
+/** A reachable engine is pinged less often by this factor, because a closed event stream already signals an exit. */
 const PRESENT_FACTOR = 5;
 
 export interface EngineOptions {

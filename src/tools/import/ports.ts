@@ -57,7 +57,7 @@ export async function waitPorts(
   });
 }
 
-/** A text if the node cannot be asked now; `undefined` if its agent is too old for the question. */
+/** Returns the node's ingress status, an error message, or `undefined` if its agent lacks this route. */
 function readIngress(here: AgentClient, nodeId: string) {
   return here.call('GET', `/shoal/v1/nodes/${nodeId}/status`).then(
     (status) => (status as { ingress?: IngressStatus }).ingress ?? 'its agent is starting',

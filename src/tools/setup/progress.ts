@@ -22,7 +22,7 @@ export class SetupProgress {
     this.#write(`${printable(text)}\n`);
   }
 
-  /** A pipe gets the text only after a long silence. */
+  /** Shows a status line. Updates are throttled, more strongly when the output is not a TTY. */
   status(text: string): void {
     const intervalMs = this.#isLive ? TERMINAL_INTERVAL_MS : PIPE_INTERVAL_MS;
     if (performance.now() - this.#writtenAtMs < intervalMs) return;

@@ -10,7 +10,7 @@ import { isDrained, isInvalid, isWanted } from './task-state.js';
 
 /** A successor that does not run after this time is given up. The time allows for the pull of a large image. */
 const START_MS_MAX = 15 * 60_000;
-/** No event reports that the scheduler has found a fault with a pending task. */
+/** Poll interval for pending tasks: a scheduling failure does not trigger reconciliation. */
 export const PENDING_CHECK_MS = 500;
 
 /** Stops the original of each move that has succeeded, and the successor of each that has failed. Call before `settleCutOff`. */

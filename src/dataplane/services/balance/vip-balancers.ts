@@ -18,7 +18,7 @@ export interface BalancedVip<Target> extends VipId {
 
 const keyOf = ({ vni, serviceId }: VipId) => `${vni} ${serviceId}`;
 
-/** The balancers of VIPs. The packet thread has one instance, and the agent one for the kernel path. */
+/** One balancer per VIP. The data process has one instance in its packet thread, and another for the kernel path. */
 export class VipBalancers<Entry extends BackendEntry, Target> {
   readonly #seed: number;
   readonly #toTarget: (entry: Entry) => Target;

@@ -17,7 +17,7 @@ export const UNUSED_MS = 3_600_000;
 const PARTIAL_MS = 24 * UNUSED_MS;
 /** A full disk shortens both times to this one. */
 const PRESSED_MS = 600_000;
-/** Images leave a tenth of the disk free, and at most this much. */
+/** Free-space reserve that images may not use: 10 % of the disk, capped at 2 GiB. */
 const RESERVE_BYTES_MAX = 2 ** 31;
 const PARTIAL = '.part';
 const SAVING = 'saving-';
