@@ -1,4 +1,4 @@
-# Publishes a release when a tag such as v0.7.0 is pushed.
+# Publishes a release when a tag such as v0.7.0 is pushed and its tests pass.
 name: release
 
 on:
@@ -9,6 +9,9 @@ permissions:
   contents: read
 
 jobs:
+  test:
+    uses: ./.github/workflows/test.yml
+
   build:
     runs-on: ubuntu-24.04
     # Binaries that are built on Debian 12 run on all supported distributions.
@@ -38,7 +41,7 @@ jobs:
           if-no-files-found: error
 
   publish:
-    needs: build
+    needs: [test, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

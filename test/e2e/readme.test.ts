@@ -23,13 +23,12 @@ const WARNING = /service \w+ publishes a port and runs as root.*--user nobody/;
 
 t.test("the README's first commands", { skip }, async (t) => {
   const readme = readFileSync(join(packageRoot(), 'README.md'), 'utf8');
-  const [up = '', connect = '', create = '', curl = '', shown = '', down = ''] = (
-    readme.split('```')[1] ?? ''
-  )
+  const [up = '', connect = '', create = '', curl = '', shown = ''] = (readme.split('```')[1] ?? '')
     .split('\n')
     .slice(1)
     // The script `lab` builds, then runs this command.
     .map((line) => line.replace(/^# npm run (?:-s )?lab --/, 'bin/shoal lab').replace(/^# /, ''));
+  const [down = 'false'] = /shoal lab down.*/.exec(readme) ?? [];
 
   // A built clone and a Node that only root can reach, as in /root.
   const lab = new TestLab(labFolder(t));

@@ -1,0 +1,86 @@
+/**
+ * Runs the README's root commands in order, and compares their piped output with the page. The commands for real hosts
+ * are covered by first-stack.test.ts and tutorial.test.ts.
+ */
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import t, { type Test } from 'tap';
+import { packageRoot } from '../../src/base/io/package-root.js';
+import { selectApps } from '../apps/catalog.js';
+import { importStandIn, listImages, listNeeds } from '../apps/images.js';
+import { TestEngine } from '../support/engine.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { labFolder } from './support/lab.js';
+import { run } from './support/process.js';
+
+const README = readFileSync(join(packageRoot(), 'README.md'), 'utf8');
+const OUTPUT_LINES_MAX = 60;
+
+interface Step {
+  readonly command: string;
+  readonly shown: readonly string[];
+}
+
+function readSteps(heading: string): Step[] {
+  const block = /```console\n([^`]+)```/.exec(README.split(`\n## ${heading}\n`)[1] ?? '')?.[1];
+  if (block === undefined) throw new Error(`the README has no commands under '${heading}'`);
+  return block
+    .split(/^# /m)
+    .slice(1)
+    .map((step) => {
+      const [command = '', ...shown] = step.trimEnd().split('\n');
+      // The npm script builds first, which the test runner has already done.
+      return { command: command.replace('npm run lab --', 'bin/shoal lab'), shown };
+    });
+}
+
+/** Measurements, their units, task placement and column widths vary between runs. `…` marks a truncated line. */
+const normalize = (line: string) =>
+  line
+    .replace(/\d[\d.,]*/g, '0')
+    .replace(/[kMG]bit/g, 'bit')
+    .replace(/[\s…]+/g, ' ')
+    .trim();
+
+/** Simulates one shell in a checkout: exported variables persist in a file between commands. */
+async function runSteps(t: Test, steps: readonly Step[], env: Record<string, string> = {}) {
+  const lab = labFolder(t);
+  const checkout = dirname(lab);
+  for (const name of ['bin', 'examples'])
+    symlinkSync(join(packageRoot(), name), join(checkout, name));
+  mkdirSync(lab);
+  mkdirSync(join(checkout, '.shoal'));
+  symlinkSync(lab, join(checkout, '.shoal/lab'));
+  writeFileSync(join(checkout, 'env'), '');
+  for (const { command, shown } of steps) {
+    const script = `cd ${checkout}; . ./env; exec 2>&1\n${command}\ncode=$?; export -p >env; exit $code`;
+    const { code, stdout } = await run(['sh', '-c', script], { env, timeoutMs: 600_000 });
+    t.comment(`${command}\n${stdout}`);
+    if (!t.equal(code, shown[0]?.startsWith('FAILED') ? 1 : 0, command)) return;
+    const lines = stdout.split('\n').map(normalize);
+    const missing = shown.filter((one) => !lines.some((line) => line.startsWith(normalize(one))));
+    t.strictSame(missing, [], 'prints what the README shows');
+    t.ok(lines.length <= OUTPUT_LINES_MAX, `prints ${lines.length} lines to a pipe`);
+  }
+}
+
+t.test('the lab, the overlay and the benchmark', { skip: skipUnless('lab', 'curl') }, (t) =>
+  runSteps(
+    t,
+    ['Try it on one machine', 'Create and attach an overlay network', 'Benchmark the mesh'].flatMap(
+      readSteps,
+    ),
+  ),
+);
+
+const apps = selectApps(['redis-sentinel']);
+
+t.test('the partition test', { skip: skipUnless(...listNeeds(apps)) }, async (t) => {
+  const [pull, ...steps] = readSteps('Test an application under partitions');
+  // The tests run offline, so the image is built from Debian's Redis instead of pulled.
+  const engine = await TestEngine.up(t);
+  const image = pull?.command.replace('docker pull ', '') ?? '';
+  t.ok(listImages(apps).includes(image), 'the example uses the image that the README pulls');
+  await importStandIn([engine.socket], image, { isSelfContained: true });
+  await runSteps(t, steps, { SHOAL_BUILDER: `unix://${engine.socket}` });
+});
