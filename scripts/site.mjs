@@ -83,6 +83,8 @@ function copySources(target) {
     'README.md',
     'ARCHITECTURE.md',
     'CHANGELOG.md',
+    'CONTRIBUTING.md',
+    'SECURITY.md',
     'bench/README.md',
     ...['dataplane', 'gossip', 'control', 'runtime', 'api'].map(
       (plane) => `src/${plane}/README.md`,
