@@ -1,3 +1,4 @@
-import { addAgentCommand, runCommands, runProcess } from './cli/program.js';
+import { runCommands, runProcess } from './cli/program.js';
+import { addAgentCommand } from './commands.js';
 
 runProcess((line) => runCommands(line, addAgentCommand));

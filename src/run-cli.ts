@@ -1,3 +1,4 @@
-import { runCli, runProcess } from './cli/program.js';
+import { runProcess } from './cli/program.js';
+import { runCli } from './commands.js';
 
 runProcess(runCli);

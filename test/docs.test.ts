@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path';
 import { type Command, CommanderError } from 'commander';
 import t from 'tap';
 import { packageRoot } from '../src/base/io/package-root.js';
-import { makeProgram } from '../src/cli/program.js';
+import { makeProgram } from '../src/commands.js';
 
 const root = packageRoot();
 const read = (path: string) => readFileSync(join(root, path), 'utf8');

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { Command } from 'commander';
 import t from 'tap';
 import { packageRoot } from '../src/base/io/package-root.js';
-import { makeProgram } from '../src/cli/program.js';
+import { makeProgram } from '../src/commands.js';
 
 /** Every example is safe to paste on a public host. */
 

@@ -204,6 +204,33 @@ t.test('no plane imports a feature or a tool', async (t) => {
   t.ok(findImports((_, to) => isExtension(to)).length > 0, 'imports of features are found');
 });
 
+t.test('the data process imports neither the agent nor the CLI, even indirectly', async (t) => {
+  const imports = new Map(files.map((file) => [file.path, file]));
+  const reached = new Set(
+    [...imports.keys()].filter((path) => path.startsWith('src/data-process/')),
+  );
+  const wrong: string[] = [];
+  for (const path of reached)
+    for (const to of targetsOf(imports.get(path) ?? { path, text: '' })) {
+      if (/^src\/(agent|cli)\//.test(to)) wrong.push(`${path} imports ${to}`);
+      else reached.add(to);
+    }
+  t.strictSame(wrong, []);
+  t.ok(reached.has('src/base/error.ts'), 'imports are followed');
+});
+
+t.test('the entry points pass in the lists of features and tools', async (t) => {
+  const isEntry = (path: string) => /^src\/[^/]+$/.test(path);
+  const isList = (path: string) => /^src\/(features|tools)\/[^/]+$/.test(path);
+  const isWrong = (from: string, to: string) => {
+    if (from === 'src/agent/agent.ts' && isExtension(to)) return true;
+    return !isEntry(from) && (isEntry(to) || (isList(to) && !isExtension(from)));
+  };
+  t.strictSame(findImports(isWrong), []);
+  t.ok(isWrong('src/cli/program.ts', 'src/features/cli.ts'));
+  t.notOk(isWrong('src/commands.ts', 'src/features/cli.ts'));
+});
+
 t.test('only the lists of features import HTTPS, images and volumes', async (t) => {
   const isList = (path: string) => /^src\/features\/\w+\.ts$/.test(path);
   const crosses = (from: string, to: string) =>

@@ -70,7 +70,7 @@ export async function stageProgram(tree) {
     JSON.stringify({ name: 'koffi', version: koffi, type, main: 'index.cjs' }),
   );
 
-  const { makeProgram } = await import(pathToFileURL(join(root, 'dist/src/cli/program.js')).href);
+  const { makeProgram } = await import(pathToFileURL(join(root, 'dist/src/commands.js')).href);
   const program = await makeProgram(['help', 'agent']);
   put(join(tree, 'packaging/shoal.1'), manPage(program, version));
   return { version, description, ...readJson(join(root, 'dist/build-info.json')) };

@@ -9,22 +9,9 @@ import { protectFromOomKiller } from '../base/io/oom-score.js';
 import { SERVICE_RUN_DIR } from '../base/io/run-directory.js';
 import { Throttle } from '../base/io/throttle.js';
 import { plannedDataPathDriver, plannedIngressDriver } from '../data-process/driver-info.js';
-import { NODE_FEATURES } from '../features/node.js';
 import { labelWarnings } from '../model/label-problems.js';
 import { PreflightError } from '../model/preflight-error.js';
 import { createProblem, formatProblem } from '../model/problem-texts.js';
-import { benchRoutes } from '../tools/bench/node/routes.js';
-import { classicCommands } from '../tools/classic/node/classic-commands.js';
-import { type OpenClassic, openClassic } from '../tools/classic/node/classic-endpoint.js';
-import { beforeAgentStarts, faultRoutes } from '../tools/faults/node/faults.js';
-import { diagnoseRoutes } from '../tools/health/diagnose/node/routes.js';
-import { Overviews } from '../tools/health/problems/node/overviews.js';
-import { inspectRoutes } from '../tools/health/report/inspect-routes.js';
-import type { LabServices } from '../tools/lab/node/index.js';
-import { createMetrics } from '../tools/metrics/node/agent-metrics.js';
-import { serveMetrics } from '../tools/metrics/node/metrics-server.js';
-import { publicReason } from '../tools/page/core/disclosure.js';
-import { StatusPage } from '../tools/page/node/status-page.js';
 import { createBackend } from './api/backend.js';
 import { EngineNetworks } from './api/container-networks.js';
 import { createContainerBackend, swarmNodes } from './api/containers.js';
@@ -32,6 +19,7 @@ import { evidenceRoutes } from './api/evidence-routes.js';
 import { rebalanceRoutes } from './api/rebalance-routes.js';
 import { taskPortRoutes, taskPorts } from './api/task-ports.js';
 import { openTcpListeners, tcpWarnings } from './api/tcp-listeners.js';
+import type { AgentExtensions, ToolListener } from './extensions.js';
 import type { AgentConfig } from './host/config.js';
 import { explainDataDirError, lockDataDir } from './host/data-dir.js';
 import { Engine } from './host/engine.js';
@@ -71,20 +59,24 @@ class ExitCode {
  * @returns 0 after a signal, 1 after an unrecoverable error, 70 after a bug.
  * @throws PreflightError, ConfigError, ApiError or SwarmError if it cannot start.
  */
-export async function runAgent(config: AgentConfig, load: () => AgentConfig): Promise<number> {
+export async function runAgent(
+  config: AgentConfig,
+  load: () => AgentConfig,
+  extensions: AgentExtensions,
+): Promise<number> {
   preflight(config.outsideSubnet);
   protectFromOomKiller();
   let unlock = () => {};
   try {
-    await beforeAgentStarts(config, async () => {
+    await extensions.tools.beforeStart(config, async () => {
       const { cleanUpHost } = await import('./cleanup.js');
       // The agent must return in any case.
-      await cleanUpHost(config, 0).catch(({ message }: Error) =>
+      await cleanUpHost(config, extensions.nodeFeatures, 0).catch(({ message }: Error) =>
         openLog(config).error({ error: message }, 'simulated reboot incomplete'),
       );
     });
     unlock = lockDataDir(config.dataDir);
-    return await runLocked(config, load);
+    return await runLocked(config, load, extensions);
   } catch (error) {
     throw explainDataDirError(config.dataDir, error);
   } finally {
@@ -92,15 +84,12 @@ export async function runAgent(config: AgentConfig, load: () => AgentConfig): Pr
   }
 }
 
-/** Loads the lab's services if `shoal lab` has started this agent with an engine. */
-async function openLab({ engineSocket }: AgentConfig, log: Log): Promise<LabServices | undefined> {
-  const dir = process.env['SHOAL_LAB_STATE_DIR'];
-  if (!dir || engineSocket === undefined) return undefined;
-  const { openLabServices } = await import('../tools/lab/node/index.js');
-  return openLabServices(dir, engineSocket, log.child({ part: 'lab' }));
-}
-
-async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<number> {
+async function runLocked(
+  config: AgentConfig,
+  load: () => AgentConfig,
+  extensions: AgentExtensions,
+): Promise<number> {
+  const { nodeFeatures, managerFeatures } = extensions;
   const output = new LogOutput(config.logFile);
   const log = openLog(config, output);
   const serviceManager = new ServiceManager(process.env, log);
@@ -131,7 +120,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     );
   };
   const engine = await Engine.watch(config, log);
-  const lab = await openLab(config, log);
+  const lab = await extensions.tools.openLab(config, log);
   const imageSource = lab?.imageSource;
   const docker = {
     onRequest: (...request: Parameters<ApiServer['onRequest']>) => api.onRequest(...request),
@@ -146,14 +135,16 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     log,
     onFatal,
     docker,
+    nodeFeatures,
+    managerFeatures,
     runtimes: () => runtimes,
     features: () => features,
     throttle,
     pinImage: async (image) => provided.pinImage?.(image) ?? image,
   });
   const nodes = swarmNodes(node);
-  const gatherFacts = () => overviews.freshFacts();
-  const features: readonly AgentHooks[] = NODE_FEATURES.map((feature) =>
+  const gatherFacts = () => tools.gatherFacts();
+  const features: readonly AgentHooks[] = nodeFeatures.map((feature) =>
     feature.open({ config, log, node, nodes, engine, imageSource, throttle, gatherFacts }),
   );
   const provided: FeatureServices = Object.assign({}, ...features.map(({ provides }) => provides));
@@ -167,28 +158,22 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     Object.assign(facts, { labels, genericResources });
     if (isChanged) node.active?.session.refreshRegistration();
   });
-  const classic = {
+  const hostRuntime = runtimes.all.find(({ kind }) => kind === 'host');
+  const tools = extensions.tools.open({
     config,
     facts,
-    node,
     state,
-    docker,
     log,
+    output,
     reloader,
-    endpoints: new Set<symbol>(),
-  };
-  const hostRuntime = runtimes.all.find(({ kind }) => kind === 'host');
-  const overviews: Overviews = new Overviews({
-    config,
     node,
     nodes,
+    docker,
     engine,
-    hostRuntimeError: runtimes.hostError,
-    limitProblems,
+    runtimes,
     features,
-    labels: () => facts.labels,
+    limitProblems,
   });
-  const metrics = createMetrics(node, overviews, features);
   const backend = createBackend({
     provided,
     facts,
@@ -203,16 +188,14 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
       ].map((text) => `WARNING: ${text}`),
     ],
     node,
-    classic: classicCommands(classic),
+    classic: tools.classic,
     reload: () => reloader.reload(),
     status: async () => {
       await node.active?.data.refresh();
       return node.status();
     },
-    metrics: () => metrics.text(),
+    metrics: tools.metrics,
   });
-  const page = new StatusPage(node, nodes, overviews, backend);
-  node.onActive.add((swarm) => page.record(swarm));
   const networks =
     engine &&
     new EngineNetworks({
@@ -223,18 +206,9 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
       backend,
       log: log.child({ part: 'containers' }),
     });
-  const faults = faultRoutes(config, reloader, {
-    dataDir: config.dataDir,
-    log: log.child({ part: 'faults' }),
-    node,
-    nodes,
-    backend,
-    emit: backend.emit,
-    onParts: (parts) => overviews.setFaults(parts),
-    stop(restart) {
-      exitCode.restart = restart;
-      exitCode.request(0);
-    },
+  const served = tools.serve(backend, (restart) => {
+    exitCode.restart = restart;
+    exitCode.request(0);
   });
   mkdirSync(dirname(config.socket), { recursive: true, mode: 0o755 });
   const api = await ApiServer.listen(
@@ -249,28 +223,18 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
       },
       nodes,
       routes: [
-        ...benchRoutes(node, config.relayBytesPerSecond),
-        ...inspectRoutes({
-          node,
-          facts,
-          output,
-          publicOverview: () => overviews.get(publicReason),
-        }),
         ...rebalanceRoutes(node),
         ...taskPortRoutes(node),
         ...evidenceRoutes(node),
         ...features.flatMap(({ routes = [] }) => routes),
-        ...faults,
-        ...overviews.routes(),
-        ...page.routes(),
-        ...diagnoseRoutes({ config, node, runtimes, overviews, log }),
+        ...served.routes,
       ],
     },
   );
   let closePullProxy = () => {};
   let stopRenewal = () => {};
-  let classicEndpoint: OpenClassic | undefined;
-  let metricsServer: { close(): Promise<void> } | undefined;
+  let classicEndpoint: ToolListener | undefined;
+  let metricsServer: ToolListener | undefined;
   const stop = async () => {
     stopRenewal();
     closePullProxy();
@@ -285,18 +249,11 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     engine?.close();
   };
   try {
-    if (config.metricsAddress !== undefined) {
-      metricsServer = await serveMetrics(config.metricsAddress, {
-        contentType: metrics.contentType,
-        metrics: () => metrics.text(),
-        health: () => page.health(),
-        view: (query) => page.view(query, false),
-      });
-    }
+    metricsServer = await served.openMetrics();
     const pullProxyPort = config.transfers?.pullProxyPort;
     if (throttle && pullProxyPort) closePullProxy = await openPullProxy(pullProxyPort, throttle);
     stopRenewal = await openTcpListeners({ api, config, node, log, reloader });
-    if (config.classic !== undefined) classicEndpoint = await openClassic(classic, config.classic);
+    classicEndpoint = await served.openClassic();
     await node.restore();
     networks?.open();
   } catch (error) {

@@ -7,7 +7,6 @@ import { silentLogger } from '../base/logger.js';
 import { savedTasks } from '../control/index.js';
 import { endProxies } from '../data-process/processes.js';
 import { HostState } from '../dataplane/host/index.js';
-import { removeFeatureFiles } from '../features/node.js';
 import { FAULT_SOCKET } from '../model/fault-names.js';
 import { isHostImage } from '../model/host-image.js';
 import { isBuiltImage } from '../model/images.js';
@@ -31,6 +30,7 @@ import { stopAgent } from './host/replace.js';
 import { removeDetachedGroup } from './host/service-cgroup.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
 import { removeNetworking, removeTasks, TASK_GRACE_MS_MAX } from './swarm/leftovers.js';
+import { type NodeFeature, removeFeatureFiles } from './swarm/node-feature.js';
 import { taskJournalPath } from './tasks/node-tasks.js';
 import { engineFilesOf, Runtimes } from './tasks/runtimes.js';
 
@@ -43,11 +43,14 @@ import { engineFilesOf, Runtimes } from './tasks/runtimes.js';
  */
 export function cleanUpHost(
   config: AgentConfig,
+  features: readonly NodeFeature[],
   graceMsMax = TASK_GRACE_MS_MAX,
 ): Promise<readonly string[] | undefined> {
   const { dataDir } = config;
   return takeOver(dataDir, async () => {
-    const left = await removeWorkloads(config, graceMsMax).finally(() => endProxies(dataDir));
+    const left = await removeWorkloads(config, features, graceMsMax).finally(() =>
+      endProxies(dataDir),
+    );
     const { attachments } = new StateFile(join(dataDir, STATE_FILE));
     await removeNetworking(attachments, new HostState(dataDir, openWarnings(config)));
     removeDetachedGroup();
@@ -160,6 +163,7 @@ async function withRuntimes(
 /** @returns A description of each thing that could not be removed. */
 async function removeWorkloads(
   config: AgentConfig,
+  features: readonly NodeFeature[],
   graceMsMax: number,
 ): Promise<readonly string[]> {
   const tasks = await assignedTasks(config.dataDir);
@@ -172,7 +176,7 @@ async function removeWorkloads(
   // A mount point only where /run is not a tmpfs.
   spawnSync('umount', [secrets]);
   rmSync(secrets, { recursive: true, force: true });
-  removeFeatureFiles(config.dataDir);
+  removeFeatureFiles(features, config.dataDir);
   if (hasEngine || tasks.every(({ spec }) => isHostImage(spec.container.image))) return [];
   return [
     `the container engine does not respond, so containers of tasks are left: start it, then run: docker rm -f $(docker ps -aq --filter label=${OWNER_LABEL}=${id})`,

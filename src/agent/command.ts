@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import { FAULT_RESTART_VARIABLE } from '../model/fault-names.js';
+import type { AgentExtensions } from './extensions.js';
 import { CONFIG_FILE_DEFAULT, loadConfig } from './host/config.js';
 
 /** The help of each flag that takes one value or none. */
@@ -98,7 +99,10 @@ function toKeys(options: Readonly<Record<string, unknown>>): Record<string, unkn
 }
 
 /** @returns The exit code. */
-export async function runAgentCommand(options: Readonly<Record<string, unknown>>): Promise<number> {
+export async function runAgentCommand(
+  options: Readonly<Record<string, unknown>>,
+  loadExtensions: () => Promise<AgentExtensions>,
+): Promise<number> {
   const { validate, replace, ...flags } = toKeys(options);
   const config = loadConfig(flags);
   if (validate) {
@@ -107,6 +111,7 @@ export async function runAgentCommand(options: Readonly<Record<string, unknown>>
     return 0;
   }
   const { runAgent } = await import('./agent.js');
+  const extensions = await loadExtensions();
   // After a restart by a fault, the agent to replace would be this process.
   if (replace && process.env[FAULT_RESTART_VARIABLE] === undefined) {
     const { preflight } = await import('./host/preflight.js');
@@ -121,5 +126,5 @@ export async function runAgentCommand(options: Readonly<Record<string, unknown>>
     // Stop the old agent as late as possible: by now this program has loaded and accepted its configuration.
     await stopAgent(config.dataDir);
   }
-  return runAgent(config, () => loadConfig(flags));
+  return runAgent(config, () => loadConfig(flags), extensions);
 }

@@ -1,6 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import type { NodeFeature } from '../agent/swarm/node-feature.js';
 import { attempt } from '../base/attempt.js';
 import { errorMessage } from '../base/error.js';
 import { packageRoot } from '../base/io/package-root.js';
@@ -25,7 +26,10 @@ const AGENT_FLAGS = [
 ] as const;
 type AgentFlags = FlagValues<typeof AGENT_FLAGS>;
 
-export function addInstallCommands(program: ShoalCommand): void {
+export function addInstallCommands(
+  program: ShoalCommand,
+  loadFeatures: () => Promise<readonly NodeFeature[]>,
+): void {
   program
     .command('install')
     .description("Run this host's agent as a systemd service, now and at every boot")
@@ -36,7 +40,7 @@ export function addInstallCommands(program: ShoalCommand): void {
       "Stop this host's agent and its tasks; remove its service, interfaces and rules; keep its data",
     )
     .examples('shoal uninstall && npm uninstall -g shoal')
-    .action(uninstall);
+    .action(async (flags) => uninstall(flags, await loadFeatures()));
   addOptions(program.command('shutdown'), AGENT_FLAGS)
     .description("Stop this host's agent, tasks and proxy before the host goes down")
     .notes('Under systemd this is automatic.')
@@ -80,7 +84,7 @@ export function unitText(root: string, node: string, name = UNIT): string {
   return HEADER + unit;
 }
 
-async function uninstall(flags: AgentFlags): Promise<void> {
+async function uninstall(flags: AgentFlags, features: readonly NodeFeature[]): Promise<void> {
   const config = await locate(flags);
   const { lockHolder } = await import('../agent/host/data-dir.js');
   const { cleanUpHost, endFaults, removeImages } = await import('../agent/cleanup.js');
@@ -93,7 +97,7 @@ async function uninstall(flags: AgentFlags): Promise<void> {
   const ownsConfig = hasService && isUnitOurs(UNIT);
   if (hasService) removeUnits();
   endFaults(config.dataDir);
-  const left = await cleanUpHost(config);
+  const left = await cleanUpHost(config, features);
   // After an incomplete cleanup, the next attempt needs the recorded locations.
   if (hasService && !left?.length) await removeServiceFiles(ownsConfig);
   if (left === undefined) {

@@ -4,7 +4,6 @@ import { AgentError } from '../base/error.js';
 import { BUILD_INFO } from '../base/io/build-info.js';
 import { printable } from '../base/printable.js';
 import { SUPPORTED_LEVEL } from '../model/feature-level.js';
-import { addClientCommands } from './client-commands.js';
 import { ShoalCommand } from './command-tree.js';
 import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, exitCodeOf, explainSystemError, usage } from './error.js';
 import { arrangeHelp, expandHelp, SUMMARY } from './help.js';
@@ -27,11 +26,6 @@ export function runProcess(run: (line: readonly string[]) => Promise<number>): v
   watchStandardStreams();
   void run(process.argv.slice(2)).then(exitAfterOutput);
 }
-
-export const runCli = (line: readonly string[]) => runCommands(line, addAnyCommand);
-
-/** Builds the part of the command tree that `argv` needs, for a faster start; all of it for `help agent`. */
-export const makeProgram = (argv: readonly string[]) => buildProgram(argv, addAnyCommand);
 
 /**
  * Runs the `shoal` command.
@@ -101,7 +95,10 @@ function oneLine(text: string): string {
   return printable(text.trim().replaceAll(/\s+/g, (space) => (space.includes('\n') ? ' ' : space)));
 }
 
-async function buildProgram(argv: readonly string[], add: AddCommands): Promise<ShoalCommand> {
+export async function buildProgram(
+  argv: readonly string[],
+  add: AddCommands,
+): Promise<ShoalCommand> {
   const program = new ShoalCommand('shoal')
     .description(SUMMARY)
     .version(versionText(), '-v, --version', 'print the version')
@@ -129,25 +126,4 @@ function versionText(): string {
   const { version, commit } = BUILD_INFO;
   const platform = `node ${process.versions.node}, ${process.platform} ${process.arch}`;
   return `shoal ${version} (${platform}, commit ${commit || 'unknown'}, feature level ${SUPPORTED_LEVEL})`;
-}
-
-async function addAnyCommand(program: ShoalCommand, argv: readonly string[]): Promise<void> {
-  await addAgentCommand(program, argv);
-  const isOwn = ['agent', 'version', '--version', '-v'].includes(argv[0] ?? '');
-  if (!isOwn) await addClientCommands(program, argv[0]);
-}
-
-export async function addAgentCommand(program: ShoalCommand, argv: readonly string[]) {
-  const agent = program.command('agent').description('Run the agent on this host');
-  if (!argv.includes('agent')) return;
-  const { addAgentFlags, runAgentCommand } = await import('../agent/command.js');
-  addAgentFlags(agent);
-  agent
-    .acceptsDash('text-output', '--log-file')
-    .examples(
-      'shoal agent',
-      'shoal agent --data-dir /srv/shoal --socket /run/shoal/docker.sock --log-level debug',
-      'shoal agent --config /etc/shoal/agent.json',
-    )
-    .action(runAgentCommand);
 }

@@ -24,8 +24,3 @@ export const NODE_FEATURES: readonly NodeFeature[] = [
   alertsOnNode,
   routesOnNode,
 ];
-
-/** Deletes what the features keep outside the data directory, after the node's tasks have ended. */
-export function removeFeatureFiles(dataDir: string): void {
-  for (const feature of NODE_FEATURES) feature.removeFiles?.(dataDir);
-}

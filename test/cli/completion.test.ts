@@ -6,7 +6,7 @@ import t, { type Test } from 'tap';
 import { readBashLine } from '../../src/cli/completion/bash-words.js';
 import { expectedAt } from '../../src/cli/completion/candidates.js';
 import { installCompletion, uninstallCompletion } from '../../src/cli/completion/scripts.js';
-import { makeProgram } from '../../src/cli/program.js';
+import { makeProgram } from '../../src/commands.js';
 import { fuzzRuns } from '../support/fuzz.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { fc } from '../support/properties.js';

@@ -5,7 +5,7 @@ import t, { type Test } from 'tap';
 import { namesOf, resolveCommand } from '../../src/cli/command-tree.js';
 import { splitWords } from '../../src/cli/compose/words.js';
 import { FILTER_KEYS, type FilterKind } from '../../src/cli/format/filters.js';
-import { makeProgram } from '../../src/cli/program.js';
+import { makeProgram } from '../../src/commands.js';
 import type { TaskObject } from '../../src/model/service-model.js';
 import type { TaskId } from '../../src/model/swarm-model.js';
 import { AT_MS } from '../api/fake-backend.js';

@@ -5,7 +5,7 @@ import t from 'tap';
 import { manPage } from '../../scripts/package/manual.mjs';
 import { pathOf, ShoalCommand } from '../../src/cli/command-tree.js';
 import { SUMMARY } from '../../src/cli/help.js';
-import { makeProgram } from '../../src/cli/program.js';
+import { makeProgram } from '../../src/commands.js';
 import { startRunner } from './shoal.js';
 
 const program = await makeProgram(['help', 'agent']);

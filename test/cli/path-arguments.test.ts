@@ -8,7 +8,7 @@ import {
   placeholderName,
   takesPath,
 } from '../../src/cli/path-arguments.js';
-import { makeProgram } from '../../src/cli/program.js';
+import { makeProgram } from '../../src/commands.js';
 
 /** Paths that cannot be a stream, besides sockets and directories. */
 const NEEDS_A_NAME = [

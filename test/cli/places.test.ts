@@ -4,8 +4,8 @@ import { dirname, join, relative } from 'node:path';
 import type { Command } from 'commander';
 import t from 'tap';
 import { pathOf } from '../../src/cli/command-tree.js';
-import { makeProgram } from '../../src/cli/program.js';
 import { type CommandPlace, checkPlace, placeOf } from '../../src/cli/remote/places.js';
+import { makeProgram } from '../../src/commands.js';
 import { root, scratch, shoal } from './shoal.js';
 
 /**

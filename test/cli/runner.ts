@@ -1,4 +1,4 @@
-import { runCli } from '../../src/cli/program.js';
+import { runCli } from '../../src/commands.js';
 
 // This process runs one command line after another for `startRunner`, which saves a start of Node for each.
 

@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
 import t from 'tap';
 import { loadConfig } from '../../src/agent/host/config.js';
-import { makeProgram } from '../../src/cli/program.js';
+import { makeProgram } from '../../src/commands.js';
 import { labelWarnings } from '../../src/model/label-problems.js';
 import type { LabelScope } from '../../src/model/labels.js';
 import { PROBLEMS } from '../../src/model/problem-codes.js';

@@ -6,7 +6,7 @@ import type { Command } from 'commander';
 import t from 'tap';
 import { mapConcurrently } from '../../src/base/io/map-concurrently.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { makeProgram } from '../../src/cli/program.js';
+import { makeProgram } from '../../src/commands.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { scratch, shared, shoalArgv, TestLab } from './support/lab.js';

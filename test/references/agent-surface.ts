@@ -6,6 +6,7 @@ import { parseConfig } from '../../src/agent/host/config.js';
 import { ApiServer } from '../../src/api/index.js';
 import type { ServedRoute } from '../../src/api/io/call.js';
 import { type MetricSource, Metrics } from '../../src/base/io/metrics.js';
+import { loadAgentExtensions } from '../../src/commands.js';
 import { makeTempDir } from '../support/cleanup/index.js';
 
 export interface AgentSurface {
@@ -39,7 +40,7 @@ export async function readAgentSurface(): Promise<AgentSurface> {
     throw cutShort;
   });
   try {
-    await runAgent(config, () => config);
+    await runAgent(config, () => config, await loadAgentExtensions());
   } catch (error) {
     if (error !== cutShort) throw error;
   } finally {

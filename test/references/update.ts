@@ -9,7 +9,7 @@ import { Command } from 'commander';
 import { addAgentFlags } from '../../src/agent/command.js';
 import { AGENT_RULES } from '../../src/api/core/route-table.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
-import { makeProgram } from '../../src/cli/program.js';
+import { makeProgram } from '../../src/commands.js';
 import { readAgentSurface } from './agent-surface.js';
 import { describeCommands } from './commands.js';
 import { describeLabels } from './labels.js';

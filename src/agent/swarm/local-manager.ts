@@ -32,13 +32,12 @@ import {
   settleRecovered,
   storedEra,
 } from '../../control/index.js';
-import { MANAGER_FEATURES } from '../../features/manager.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { Log } from '../host/log.js';
 import { STATE_FILE } from '../host/state-file.js';
 
 export interface LocalManagerOptions
-  extends Pick<ManagerOptions, 'dataDir' | 'onFatal' | 'addressHint' | 'pinImage'> {
+  extends Pick<ManagerOptions, 'dataDir' | 'onFatal' | 'addressHint' | 'pinImage' | 'features'> {
   readonly log: Log;
 }
 
@@ -257,6 +256,6 @@ export class LocalManager {
 
   #managerOptions({ listen, advertise }: ManagerAddresses): ManagerOptions {
     const log = this.#options.log.child({ part: 'control' });
-    return { ...this.#options, listen, advertise, log, features: MANAGER_FEATURES };
+    return { ...this.#options, listen, advertise, log };
   }
 }

@@ -21,6 +21,11 @@ export interface NodeFeature {
   removeFiles?(dataDir: string): void;
 }
 
+/** Deletes what the features keep outside the data directory. Call it after the node's tasks have ended. */
+export function removeFeatureFiles(features: readonly NodeFeature[], dataDir: string): void {
+  for (const feature of features) feature.removeFiles?.(dataDir);
+}
+
 export interface AgentParts {
   readonly config: AgentConfig;
   readonly log: Log;

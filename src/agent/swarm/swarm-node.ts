@@ -8,6 +8,7 @@ import {
   hasStore,
   joinSwarm,
   type Manager,
+  type ManagerFeature,
   ManagerSession,
   type NodeIdentity,
   type NodeRegistration,
@@ -16,7 +17,6 @@ import {
 } from '../../control/index.js';
 import { endProxies } from '../../data-process/processes.js';
 import { HostState } from '../../dataplane/host/index.js';
-import { removeFeatureFiles } from '../../features/node.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import { createProblem, formatProblem } from '../../model/problem-texts.js';
 import {
@@ -48,7 +48,7 @@ import { LocalManager } from './local-manager.js';
 import { ingressHint } from './local-routes.js';
 import { gossipAddress, watchManagers } from './manager-hints.js';
 import { isObsolete, ManagerRole } from './manager-role.js';
-import type { AgentHooks } from './node-feature.js';
+import { type AgentHooks, type NodeFeature, removeFeatureFiles } from './node-feature.js';
 import { registrationOf } from './registration.js';
 import { describeDataPath, describeSwarm, findWarnings, NO_SWARM } from './status.js';
 import type { OwnNode, SwarmParts } from './swarm-view.js';
@@ -63,6 +63,8 @@ const ADDRESS_POLL_MS = 1000;
 export interface SwarmNodeOptions
   extends Pick<ActiveSwarmOptions, 'config' | 'log' | 'state' | 'docker' | 'throttle'> {
   readonly facts: StaticFacts;
+  readonly nodeFeatures: readonly NodeFeature[];
+  readonly managerFeatures: readonly ManagerFeature[];
   readonly onFatal: (error: Error) => void;
   readonly pinImage?: (image: string) => Promise<string>;
   /** The runtimes and the features are opened after the node, and before its first operation. */
@@ -112,6 +114,7 @@ export class SwarmNode implements OwnNode {
       dataDir: config.dataDir,
       log,
       onFatal,
+      features: options.managerFeatures,
       pinImage: options.pinImage,
       addressHint: (nodeId) => this.active && gossipAddress(this.active, nodeId),
     });
@@ -360,7 +363,7 @@ export class SwarmNode implements OwnNode {
           state.attachments,
           new HostState(config.dataDir, log),
         );
-        removeFeatureFiles(config.dataDir);
+        removeFeatureFiles(this.#options.nodeFeatures, config.dataDir);
       }
       await this.#local.close();
       await this.#forget();

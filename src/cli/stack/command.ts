@@ -2,7 +2,6 @@ import { Option } from 'commander';
 import { groupBy } from '../../base/collections.js';
 import { compareNames } from '../../base/compare-names.js';
 import { printable } from '../../base/printable.js';
-import { loadDeploySteps } from '../../features/cli.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
 import type { ShoalCommand } from '../command-tree.js';
@@ -125,10 +124,13 @@ function credentialsOf({ withRegistryAuth }: StackFlags): ImageOptions['authOf']
   return (image) => (withRegistryAuth ? registryAuthOf(image, process.env, warnOnce) : undefined);
 }
 
+type LoadSteps = () => Promise<readonly DeployStep[]>;
+
 /** Runs a deployment or a rollback, which Ctrl-C ends between two of its steps. */
 async function runInterruptibly(
   name: string,
   flags: StackFlags,
+  loadSteps: LoadSteps,
   work: (api: SwarmApi, options: DeployOptions) => Promise<void>,
 ): Promise<void> {
   const interrupted = new AbortController();
@@ -142,7 +144,7 @@ async function runInterruptibly(
   process.once('SIGINT', onSignal);
   try {
     await work(new SwarmApi(createAgentClient(flags)), {
-      steps: await loadDeploySteps(),
+      steps: await loadSteps(),
       variablesOf: () => () => undefined,
       prune: flags.prune === true,
       wait: flags.wait === true || flags['detach=false'] === true || flags.detach === false,
@@ -163,13 +165,13 @@ async function runInterruptibly(
   }
 }
 
-async function deploy(name: string, flags: StackFlags): Promise<void> {
+async function deploy(name: string, flags: StackFlags, loadSteps: LoadSteps): Promise<void> {
   checkStackName(name);
   parseWaitTimeout(flags.waitTimeout);
   const loaded = await withMissingImages(name, load(flags, name), flags);
-  const stack = await prepare(name, loaded, flags, await loadDeploySteps());
+  const stack = await prepare(name, loaded, flags, await loadSteps());
   const { variablesOf, locations } = loaded;
-  await runInterruptibly(name, flags, (api, options) =>
+  await runInterruptibly(name, flags, loadSteps, (api, options) =>
     deployStack(api, stack, { ...options, variablesOf }).catch((error) => {
       throw withLocation(error, locations);
     }),
@@ -185,12 +187,18 @@ async function withMissingImages(name: string, loaded: LoadedCompose, flags: Sta
   return withBuilds(loaded, missing);
 }
 
-async function rollBack(name: string, flags: StackFlags & { readonly to?: string }) {
+async function rollBack(
+  name: string,
+  flags: StackFlags & { readonly to?: string },
+  loadSteps: LoadSteps,
+) {
   checkStackName(name);
   if (flags.to !== undefined && !/^[1-9]\d{0,8}$/.test(flags.to))
     throw usage(`--to must be a number of 'shoal stack history ${name}', not '${flags.to}'`);
   const to = flags.to === undefined ? undefined : Number(flags.to);
-  await runInterruptibly(name, flags, (api, options) => rollBackStack(api, name, to, options));
+  await runInterruptibly(name, flags, loadSteps, (api, options) =>
+    rollBackStack(api, name, to, options),
+  );
 }
 
 async function showHistory(name: string, flags: SocketFlags<'json'>): Promise<void> {
@@ -273,7 +281,7 @@ function warnAsDeployment(loaded: LoadedCompose): void {
   }
 }
 
-export function addStackCommands(program: ShoalCommand): void {
+export function addStackCommands(program: ShoalCommand, loadSteps: LoadSteps): void {
   const stack = program.command('stack').description('Manage stacks defined by compose files');
   addOptions(
     stack.command('deploy').acceptsDash('text-input', '--compose-file', '--env-file'),
@@ -305,7 +313,7 @@ and no 'image' is built on this machine, and its image is sent to the swarm.`)
       'shoal stack deploy --wait shop',
       'shoal stack deploy -c compose.yml -c compose.prod.yml --prune --wait shop',
     )
-    .agentAction(deploy);
+    .agentAction((name, flags) => deploy(name, flags, loadSteps));
   stack
     .command('history')
     .argument('<stack>')
@@ -327,7 +335,7 @@ and no 'image' is built on this machine, and its image is sent to the swarm.`)
     .notes(`Services that were added since are removed, and removed ones return. Volumes are not touched, and migrations and
 other services that run once do not run again.`)
     .examples('shoal stack rollback --wait shop', 'shoal stack rollback --to 7 shop')
-    .agentAction(rollBack);
+    .agentAction((name, flags) => rollBack(name, flags, loadSteps));
   addListFlags(stack.command('ls').alias('list')).description('List stacks').action(list);
   addListFlags(stack.command('services'), 'service')
     .argument('<stack>')

@@ -1,5 +1,6 @@
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { removeFeatureFiles } from '../../agent/swarm/node-feature.js';
 import { LAB_RUN_ROOT, labRunDir, SERVICE_RUN_DIR } from '../../base/io/run-directory.js';
 import { endTasks, findAgents, identifyingArguments } from './agent.js';
 import { removeUnusedCgroup } from './cgroups.js';
@@ -56,10 +57,10 @@ export async function tearDown(dir: string, prefix: string): Promise<void> {
   const ownerUid = findOwnerUid(prefix) ?? state?.ownerUid;
   if (ownerUid !== undefined) removeSocketDir(socketDirOf(prefix, ownerUid));
   // Loaded on demand, so that other commands start faster.
-  const { removeFeatureFiles } = await import('../../features/node.js');
+  const { NODE_FEATURES } = await import('../../features/node.js');
   for (const node of nodes) {
     rmSync(node.dataDir, { recursive: true, force: true });
-    removeFeatureFiles(node.dataDir);
+    removeFeatureFiles(NODE_FEATURES, node.dataDir);
   }
   removeRunDirs([join(LAB_RUN_ROOT, prefix), ...nodes.map(({ dataDir }) => labRunDir(dataDir))]);
   if (nodes.length > 0 && ![LAB_RUN_ROOT, SERVICE_RUN_DIR].some((path) => existsSync(path)))

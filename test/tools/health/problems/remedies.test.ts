@@ -8,7 +8,7 @@ import { CommanderError } from 'commander';
 import t from 'tap';
 import { packageRoot } from '../../../../src/base/io/package-root.js';
 import { Prng } from '../../../../src/base/prng.js';
-import { makeProgram } from '../../../../src/cli/program.js';
+import { makeProgram } from '../../../../src/commands.js';
 import { PROBLEM_TABLES } from '../../../../src/model/problem-texts.js';
 import { CAUSES, DATA_WAITS, OBSTACLES, type Wording } from '../../../../src/model/task-reasons.js';
 import { findCommands } from '../../../support/remedies.js';

@@ -1,0 +1,111 @@
+/**
+ * The composition root of the `shoal` command: it lists the commands, and passes them the features and tools.
+ *
+ * Each entry point (`run-*.ts`) is bundled separately and imports one function from here. The bundler drops the tables
+ * that this function does not reach, provided that they remain plain object literals with dynamic imports.
+ */
+import type { CommandModules, ShoalCommand } from './cli/command-tree.js';
+import { buildProgram, runCommands } from './cli/program.js';
+import { COMMON_FEATURE_COMMANDS, FEATURE_COMMANDS, loadDeploySteps } from './features/cli.js';
+
+const loadNodeFeatures = async () => (await import('./features/node.js')).NODE_FEATURES;
+
+/** `run-common.js` has only these commands. `main.ts` names them too. */
+const COMMON_MODULES: CommandModules = {
+  network: async () => (await import('./cli/network.js')).addNetworkCommands,
+  swarm: async () => (await import('./cli/swarm.js')).addSwarmCommands,
+  service: async () => (await import('./cli/service/command.js')).addServiceCommands,
+  'secret config': async () => (await import('./cli/blobs.js')).addBlobCommands,
+  // Every command from a laptop starts this one on the node.
+  'dial-stdio': async () => (await import('./cli/remote/dial-stdio.js')).addDialStdioCommand,
+};
+
+/** All other commands except `agent`, `version` and those of the features. */
+const MODULES: CommandModules = {
+  node: async () => (await import('./cli/node.js')).addNodeCommands,
+  run: async () => (await import('./cli/run/command.js')).addRunCommand,
+  'port-forward': async () => (await import('./cli/port-forward/command.js')).addPortForwardCommand,
+  hello: async () => (await import('./cli/hello/command.js')).addHelloCommand,
+  stack: async () => {
+    const { addStackCommands } = await import('./cli/stack/command.js');
+    return (program) => addStackCommands(program, loadDeploySteps);
+  },
+  import: async () => (await import('./tools/import/command.js')).addImportCommand,
+  status: async () => (await import('./tools/health/status/command.js')).addStatusCommand,
+  top: async () => (await import('./tools/health/top/command.js')).addTopCommand,
+  report: async () => (await import('./tools/health/report/command.js')).addReportCommand,
+  ui: async () => (await import('./tools/page/cli.js')).addUiCommand,
+  reload: async () => (await import('./cli/reload.js')).addReloadCommand,
+  flows: async () => (await import('./cli/flows.js')).addFlowsCommand,
+  host: async () => (await import('./cli/host.js')).addHostCommands,
+  'doctor trace capture': async () =>
+    (await import('./tools/health/diagnose/cli/command.js')).addDiagnoseCommands,
+  history: async () => (await import('./cli/history.js')).addHistoryCommand,
+  snapshot: async () => (await import('./cli/snapshot.js')).addSnapshotCommands,
+  recover: async () => (await import('./cli/recover.js')).addRecoverCommand,
+  'certificate access': async () => (await import('./cli/access.js')).addAccessCommands,
+  'install uninstall shutdown': async () => {
+    const { addInstallCommands } = await import('./cli/install.js');
+    return (program) => addInstallCommands(program, loadNodeFeatures);
+  },
+  plugin: async () => (await import('./cli/plugin.js')).addPluginCommands,
+  completion: async () => (await import('./cli/completion/scripts.js')).addCompletionCommand,
+  fault: async () => (await import('./tools/faults/cli.js')).addFaultCommands,
+  gameday: async () => (await import('./tools/faults/gameday/command.js')).addGamedayCommand,
+  lab: async () => (await import('./tools/lab/command.js')).addLabCommands,
+  bench: async () => (await import('./tools/bench/cli/command.js')).addBenchCommands,
+};
+
+type Loader = CommandModules[string];
+
+function findModules(tables: readonly CommandModules[], name: string): Loader[] {
+  const rows = tables.flatMap((table) => Object.entries(table));
+  return rows.filter(([names]) => names.split(' ').includes(name)).map(([, load]) => load);
+}
+
+async function addModules(program: ShoalCommand, loaders: readonly Loader[]): Promise<void> {
+  for (const add of await Promise.all(loaders.map((load) => load()))) add(program);
+}
+
+/** Loads only the modules of the command `name`, for a faster start. Another word loads all modules. */
+function addClientCommands(program: ShoalCommand, name = ''): Promise<void> {
+  const tables = [COMMON_MODULES, MODULES, COMMON_FEATURE_COMMANDS, FEATURE_COMMANDS];
+  const named = findModules(tables, name);
+  return addModules(program, named.length > 0 ? named : tables.flatMap(Object.values));
+}
+
+export const addCommonCommands = (program: ShoalCommand, name: string): Promise<void> =>
+  addModules(program, findModules([COMMON_MODULES, COMMON_FEATURE_COMMANDS], name));
+
+async function addAnyCommand(program: ShoalCommand, argv: readonly string[]): Promise<void> {
+  await addAgentCommand(program, argv);
+  const isOwn = ['agent', 'version', '--version', '-v'].includes(argv[0] ?? '');
+  if (!isOwn) await addClientCommands(program, argv[0]);
+}
+
+export async function addAgentCommand(program: ShoalCommand, argv: readonly string[]) {
+  const agent = program.command('agent').description('Run the agent on this host');
+  if (!argv.includes('agent')) return;
+  const { addAgentFlags, runAgentCommand } = await import('./agent/command.js');
+  addAgentFlags(agent);
+  agent
+    .acceptsDash('text-output', '--log-file')
+    .examples(
+      'shoal agent',
+      'shoal agent --data-dir /srv/shoal --socket /run/shoal/docker.sock --log-level debug',
+      'shoal agent --config /etc/shoal/agent.json',
+    )
+    .action((options) => runAgentCommand(options, loadAgentExtensions));
+}
+
+export async function loadAgentExtensions() {
+  const nodeFeatures = await loadNodeFeatures();
+  const { MANAGER_FEATURES } = await import('./features/manager.js');
+  const { NODE_TOOLS } = await import('./tools/node.js');
+  return { nodeFeatures, managerFeatures: MANAGER_FEATURES, tools: NODE_TOOLS };
+}
+
+export const runCli = (line: readonly string[]) => runCommands(line, addAnyCommand);
+
+/** Builds the part of the command tree that `argv` needs, for a faster start; all of it for `help agent`. */
+export const makeProgram = (argv: readonly string[]) => buildProgram(argv, addAnyCommand);
