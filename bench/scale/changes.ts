@@ -154,7 +154,7 @@ export class SimulatedNode {
     });
     const [rows, reader] = [new Rows(), new TableRowReader()];
     const ignore = () => {};
-    return new TablePublisher({
+    const publisher = new TablePublisher({
       self: 'self',
       underlay: { address: '198.19.0.1', family: 'ipv4', mtuBytes: 1500 },
       staticVteps: [],
@@ -179,7 +179,6 @@ export class SimulatedNode {
           vips.apply(update, 0);
         },
       },
-      followers: [(sources) => new PolicyRows(sources)],
       inherited: () => new Map(),
       nameServersOf: () => ({ requested: [] }),
       data: {
@@ -198,6 +197,8 @@ export class SimulatedNode {
       checks: { update: ignore },
       acknowledgements: { tablesPublished: ignore },
     });
+    publisher.addFollower((sources) => new PolicyRows(sources));
+    return publisher;
   }
 
   #message(n: number, state: EndpointRecord['state']): Buffer {

@@ -146,7 +146,6 @@ class Node {
           for (const { table, key, row } of rows) this.data.set(table, key, row);
         },
       },
-      followers: [(sources) => new PolicyRows(sources)],
       inherited: () => new Map(),
       nameServersOf: () => ({ requested: [] }),
       data: this.data,
@@ -154,6 +153,7 @@ class Node {
       checks: { update: ignore },
       acknowledgements: { tablesPublished: ignore },
     });
+    this.publisher.addFollower((sources) => new PolicyRows(sources));
     this.publisher.publish();
   }
 

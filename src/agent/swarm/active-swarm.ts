@@ -71,12 +71,12 @@ export interface ActiveSwarmOptions extends PlaneOptions {
 }
 
 const LEAVE_GOSSIP_MS = 2000;
-/** Timeout for the nodes of a network with policy to learn a new endpoint's identity. */
+/** How long to wait for peers to learn about a new endpoint on a network that has a network policy. */
 const IDENTITY_MS_MAX = 5000;
 const COMPLETE_CHECK_MS = 100;
-/** After this time the kernel path stops waiting for complete tables by itself. */
+/** Stop polling for complete tables after 30 s, when the data process deletes stale entries anyway. */
 const COMPLETE_CHECKS_MAX = 300;
-/** Tasks that have not stopped by then are killed. */
+/** How long tasks may take to stop when the node leaves the swarm, before they are killed. */
 const LEAVE_TASKS_MS = 15_000;
 
 const readMtuBytes = (address: string, { nodes }: Assignments) =>
@@ -85,7 +85,23 @@ const readMtuBytes = (address: string, { nodes }: Assignments) =>
     nodes.map((node) => node.dataPathAddress),
   );
 
-/** The subsystems of a node that is in a swarm: gossip, the data process, attachments, names, ingress and tasks. */
+/**
+ * Owns and connects the subsystems that exist only while the node is in a swarm: gossip, the data process client,
+ * network attachments, published ports and tasks. `SwarmNode` creates one instance each time the node becomes active.
+ *
+ * The subsystems depend on each other in cycles. For example, forwarding tables are derived from attachments, and a new
+ * attachment waits for the tables. Also, tasks and the data process outlive the agent, so startup must not disturb
+ * traffic that is already flowing. `open` therefore works in stages:
+ *
+ * - Construct every subsystem. Cycles are broken with callbacks, which must not be called during construction.
+ * - Pass the finished object to the features, and register their hooks.
+ * - Subscribe to the managers' assignments and to gossip. From here on, changes reach the data process.
+ * - Restore the saved attachments, and then adopt or start the tasks.
+ * - Once the tables are complete, allow the data process to delete stale kernel entries.
+ *
+ * There are two ways to stop. `close` is for an agent restart, and leaves tasks, interfaces and forwarding in place.
+ * `leave` is for leaving the swarm, and removes them all.
+ */
 export class ActiveSwarm implements SwarmParts {
   readonly session: ManagerSession;
   readonly gossip: Gossip;
@@ -103,13 +119,12 @@ export class ActiveSwarm implements SwarmParts {
   readonly encryption: EncryptionReport;
   readonly acknowledgements: NodeAcknowledgements;
   readonly routes: LocalRoutes;
-  readonly evidence: EvidenceExchange = openEvidence(this);
+  readonly evidence: EvidenceExchange;
   readonly checks: NodeChecks;
   readonly paths: NodePaths;
   readonly ownLinks: OwnLinks;
   readonly timeline: Timeline;
   readonly endpoints: Endpoints;
-  readonly features: readonly SwarmHooks[];
   readonly #options: ActiveSwarmOptions;
   readonly #links: PortLinks;
   readonly #peerServer: PeerServer;
@@ -119,8 +134,9 @@ export class ActiveSwarm implements SwarmParts {
   readonly #subscriptions: Subscriptions;
   readonly #tables: TablePublisher;
   readonly #unsubscribe: (() => void)[] = [];
-  /** Shared by the ports that are added together. */
+  /** The pending table update for new interfaces. Interfaces added in the same tick share one update. */
   #portsPublished: Promise<void> | undefined;
+  #features: readonly SwarmHooks[] = [];
   #isClosed = false;
 
   private constructor(options: ActiveSwarmOptions, gossip: Gossip, data: DataClient) {
@@ -145,7 +161,8 @@ export class ActiveSwarm implements SwarmParts {
       apply: async () => {
         this.#tables.publish();
         await Promise.all([data.applied(), this.attachments.lowerMtus()]);
-        // This fails without a data process, whose eBPF programs would go on with the old tables.
+        // Check that the data process is alive. If it is down, its eBPF programs still forward with the old tables, so
+        // this call must throw before the new encryption setting is reported as applied.
         await data.call('facts');
       },
     });
@@ -247,7 +264,6 @@ export class ActiveSwarm implements SwarmParts {
       },
     });
     this.ingress.mayAttach = (network) => this.routes.mayAttachHost(network);
-    this.checks = openChecks(this, log);
     this.paths = new NodePaths({
       self,
       isMetered: config.linkProfile === 'wan',
@@ -265,7 +281,6 @@ export class ActiveSwarm implements SwarmParts {
     this.ownLinks = new OwnLinks([saved.advertise.address, address], () =>
       this.paths.setLinkMtu(readMtuBytes(this.underlay.address, this.assignments)),
     );
-    this.features = options.features.flatMap((feature) => feature.join?.(this) ?? []);
     const udpServers = new UdpServers({
       data,
       gossipPort: config.gossipPort,
@@ -276,8 +291,8 @@ export class ActiveSwarm implements SwarmParts {
       data,
       hostUpstreams,
       apply: () => this.applyRows(),
-      hooks: [udpServers, ...this.features.flatMap(({ egress }) => egress ?? [])],
     });
+    this.egressTasks.addHooks(udpServers);
     this.#tables = new TablePublisher({
       self,
       underlay: this.underlay,
@@ -292,11 +307,13 @@ export class ActiveSwarm implements SwarmParts {
       nameServersOf: (...endpoint) => this.#nameServersOf(...endpoint),
       paths: this.paths,
       ingress: this.ingress,
-      checks: this.checks,
+      checks: { update: () => this.checks.update() },
       acknowledgements: this.acknowledgements,
-      followers: this.features.flatMap(({ followTables }) => followTables ?? []),
       onPublished: () => this.endpoints.changed(),
     });
+    // These two keep a reference to the whole object, so they are created last.
+    this.checks = openChecks(this, log);
+    this.evidence = openEvidence(this);
   }
 
   /**
@@ -307,6 +324,7 @@ export class ActiveSwarm implements SwarmParts {
   static async open(options: ActiveSwarmOptions): Promise<ActiveSwarm> {
     const { gossip, data } = await openPlanes(options);
     const swarm = new ActiveSwarm(options, gossip, data);
+    swarm.#joinFeatures();
     swarm.#subscribe();
     await swarm.attachments.restore();
     for (const feature of swarm.features) await feature.beforeTasks?.();
@@ -314,6 +332,10 @@ export class ActiveSwarm implements SwarmParts {
     swarm.encryption.start();
     void swarm.#markComplete();
     return swarm;
+  }
+
+  get features(): readonly SwarmHooks[] {
+    return this.#features;
   }
 
   get identity(): NodeIdentity {
@@ -380,12 +402,12 @@ export class ActiveSwarm implements SwarmParts {
   async shutDown(): Promise<void> {
     for (const feature of this.features) await feature.beforeTasksStop?.();
     await this.tasks?.shutDown();
-    // Without this report the managers wait for the node as for one whose link is down.
+    // Tell the managers, so that they replace the tasks now instead of waiting out a possible network outage.
     const isAwaited = this.session.hasQuorum && this.assignments.nodes.length > 1;
     if (isAwaited) await this.session.reportShutdown(LEAVE_GOSSIP_MS).catch(() => {});
   }
 
-  /** Tasks keep running and their records stay published; attachments are restored at the next start. */
+  /** Stops for an agent restart. Tasks keep running, and their endpoint records stay published. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#ownRecords.close(false);
@@ -394,6 +416,7 @@ export class ActiveSwarm implements SwarmParts {
     await this.gossip.close();
   }
 
+  /** @param forget The node is leaving the swarm, so its tasks, interfaces and host networking are removed too. */
   async #stop(forget: boolean): Promise<void> {
     if (this.#isClosed) return;
     this.encryption.close();
@@ -423,6 +446,15 @@ export class ActiveSwarm implements SwarmParts {
     await removeHostNetworking(new HostState(config.dataDir, log));
   }
 
+  /** Passes the fully constructed object to each feature, and registers the hooks that the feature returns. */
+  #joinFeatures(): void {
+    this.#features = this.#options.features.flatMap((feature) => feature.join?.(this) ?? []);
+    for (const { egress, followTables } of this.#features) {
+      if (egress) this.egressTasks.addHooks(egress);
+      if (followTables) this.#tables.addFollower(followTables);
+    }
+  }
+
   #subscribe(): void {
     this.#unsubscribe.push(
       this.session.onAssignments((assignments) => this.#onAssignments(assignments)),
@@ -432,9 +464,9 @@ export class ActiveSwarm implements SwarmParts {
       this.gossip.records.onChange((...change) => this.#tables.recordsChanged(...change)),
     );
     // Members and assignments may have changed while the ports were opened, which takes seconds on a busy host.
-    // Assignments first: they contain the grace periods of restarting members.
+    // Catch up on the assignments first, because they contain the grace periods of restarting members.
     this.#onAssignments(this.session.assignments() ?? this.assignments);
-    // A pass reads all members, and gossip reports the changes of a rack one by one.
+    // Coalesce events: `#onMembers` scans all members, and a rack failure produces one event for each node.
     this.#unsubscribe.push(this.gossip.onMembers(oncePerTick(() => this.#onMembers())));
     this.#onMembers();
     const networkIds = new Set(this.assignments.networks.map(({ id }) => id));
@@ -496,7 +528,10 @@ export class ActiveSwarm implements SwarmParts {
     return this.#tables.isCurrent && this.#view.isComplete(others.map(({ id }) => id));
   }
 
-  /** Lets the kernel path delete what an earlier process has left in it. */
+  /**
+   * Waits until the tables are complete, and then lets the data process delete the kernel entries that are not in them.
+   * Deleting earlier would cut off endpoints that this agent has not heard about yet.
+   */
   async #markComplete(): Promise<void> {
     for (let i = 0; i < COMPLETE_CHECKS_MAX && !this.#isClosed && !this.#areTablesComplete(); i++)
       await delay(COMPLETE_CHECK_MS, undefined, { ref: false });
@@ -504,7 +539,9 @@ export class ActiveSwarm implements SwarmParts {
     this.data.flushChanges();
   }
 
-  /** A data process that starts without the state of the last one knows only the rows. */
+  /**
+   * Replays the link and host setup calls after a data process crash, because only table rows are resent automatically.
+   */
   async #repeatCalls(): Promise<void> {
     for (const attachment of await this.#links.repeat())
       this.#options.log.warn({ attachment }, 'interface not adopted');
@@ -520,7 +557,8 @@ export class ActiveSwarm implements SwarmParts {
   async usable(networkIds: readonly string[]): Promise<void> {
     await this.#subscriptions.joined(networkIds);
     if (!this.#tables.isCurrent) this.#tables.publish();
-    // A receiver that still knows the last holder of the address would evaluate the new endpoint as that one.
+    // Addresses are reused. Wait until peers have the new endpoint record, or they would apply the network policy of
+    // the address's previous owner.
     const guarded = networkIds.filter((id) => this.#tables.hasPolicyOn(id));
     if (guarded.length > 0) await this.acknowledgements.published(guarded, IDENTITY_MS_MAX);
     await Promise.all([this.data.applied(), this.endpoints.followed()]);
@@ -558,7 +596,7 @@ export class ActiveSwarm implements SwarmParts {
     this.#ownRecords.withdraw(saved.networkId, saved.id);
   }
 
-  /** The overlay works without it. */
+  /** Adds outbound connectivity. Best effort: a failure is logged, and the overlay attachment stays. */
   async #addEgress({ id, target }: LocalAttachment): Promise<void> {
     const netns = netnsOf(target);
     const networkIds = this.attachments

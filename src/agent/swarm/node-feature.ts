@@ -50,7 +50,7 @@ export interface AgentHooks {
   /** Returns what is wrong on this host, in a swarm or not. */
   warnings?(): Promise<readonly DetectedProblem[]>;
   /** Called each time that the node becomes active in a swarm, before any assignment is applied or row is sent. */
-  join?(swarm: Omit<SwarmParts, 'egressTasks' | 'features' | 'recordStats'>): SwarmHooks;
+  join?(swarm: Omit<SwarmParts, 'features'>): SwarmHooks;
   /** Called after the node has stopped, and before the runtimes close. */
   close?(): Promise<void>;
 }

@@ -37,7 +37,7 @@ import {
   type TableEndpoint,
 } from './table-inputs.js';
 
-/** The host's addresses are read again this long after a change: that is slow with many interfaces. */
+/** Delay between a table update and rereading the host's addresses, which is too slow to do in every update. */
 const HOST_REFRESH_MS = 5000;
 
 const decoder = new TextDecoder();
@@ -49,16 +49,16 @@ export interface TableSources {
   readonly networks: ReadonlyMap<string, NetworkObject>;
 }
 
-/** A feature's rows that must change in the same update as the forwarding tables. */
+/** Lets a feature derive its own table rows, and send them in the same update as the forwarding tables. */
 export interface TableFollower {
   /** A network was joined, left or changed. */
   networksChanged(): void;
   setService(before: ServiceEntry | undefined, after: ServiceEntry | undefined): void;
-  /** `undefined` removes the endpoint. Its network is among `networks` already. */
+  /** Sets an endpoint, or removes it if `undefined`. `TableSources.networks` is updated before this call. */
   setEndpoint(id: string, endpoint: TableEndpoint | undefined, isLocal: boolean): void;
   /** Writes the rows that have changed. They are flushed together with `change`. */
   write(change: TablesChange): void;
-  /** Returns whether something on the network is protected. */
+  /** Returns whether a network policy applies to anything on the network. */
   hasPolicyOn(networkId: string): boolean;
 }
 
@@ -72,13 +72,15 @@ export interface TablePublisherOptions {
   readonly assignments: () => Assignments;
   readonly ownAddresses: () => readonly string[];
   readonly gossip: GossipView;
-  /** Endpoints of the previous agent that are not attached again yet; they keep their names and flows. */
+  /**
+   * Local endpoints from before an agent restart. They stay in the tables until reattached, so that traffic continues.
+   */
   readonly inherited: () => ReadonlyMap<string, OwnEndpoint>;
   readonly attachments: Pick<Attachments, 'list'>;
   readonly dataplane: Pick<NodeDataplane, 'publish'>;
-  /** `ingress.flush` sends the rows that are set here. */
+  /** Buffers rows for the data process. They are sent by `ingress.flush` at the end of an update. */
   readonly data: Pick<DataClient, 'set'>;
-  /** The settings of the resolver that a container or task decides. */
+  /** Returns the DNS settings, such as upstream servers and search domains, of an attachment's container or task. */
   readonly nameServersOf: (
     attachmentId: string,
     taskId: string | undefined,
@@ -86,7 +88,6 @@ export interface TablePublisherOptions {
   readonly paths: Pick<NodePaths, 'adapt' | 'noteRecord'>;
   readonly ingress: Pick<NodeIngress, 'update' | 'flush'>;
   readonly checks: Pick<NodeChecks, 'update'>;
-  readonly followers: readonly FollowTables[];
   readonly onPublished?: () => void;
   readonly acknowledgements: Pick<NodeAcknowledgements, 'tablesPublished'>;
 }
@@ -96,16 +97,28 @@ export type RecordStats = Readonly<DeriveStats> & { readonly malformed: number }
 
 /** A network that this node takes part in. */
 interface JoinedNetwork {
-  /** Identifies its names; `undefined` on the ingress network, whose tasks are reached through published ports only. */
+  /** The network's key in the DNS tables. `undefined` for the ingress network, which has no DNS names. */
   readonly names: string | undefined;
-  /** Encoded records by owner and key. */
+  /** The encoded endpoint records as of the last update, by owner node and record key. */
   readonly values: Map<string, Map<string, Uint8Array>>;
 }
 
 /**
- * Passes changes of members, assignments, endpoint records and attachments to the forwarding tables, names and
- * published ports, once per event loop turn. Inputs are immutable rows: changes are found by comparing identities
- * with the last pass, for records only among those of the owners that wrote.
+ * Derives the data process's tables (forwarding, DNS names, load-balancer backends) from four inputs: gossip
+ * membership, the managers' assignments, other nodes' endpoint records, and this node's attachments.
+ *
+ * A large swarm has many thousands of endpoints, so rebuilding the tables after each change would be too slow. Instead,
+ * a notification only marks its input as dirty, and one update (`#pass`) runs per event-loop iteration. It compares the
+ * dirty inputs with the previous update's, and rewrites only the affected rows. Endpoint records are compared only for
+ * the owners (the nodes that publish them) for which gossip has reported a change.
+ *
+ * Invariants:
+ * - Input objects are immutable, because changes are detected by reference. A change made in place would be missed.
+ * - The rows of one update, including those of features, are flushed together. So an endpoint does not become reachable
+ *   before its policy rules arrive.
+ * - Peers' records are acknowledged only after the update that contains them. Rolling updates rely on this to know that
+ *   every node has seen a new task.
+ * - Local endpoints come from attachments, or from the previous agent's saved state, and never from gossip.
  */
 export class TablePublisher {
   readonly #options: TablePublisherOptions;
@@ -114,7 +127,7 @@ export class TablePublisher {
   readonly #reserves = new Reserves(
     (id) => readLabel('shoal.slow-start', this.#services.get(id)?.labels ?? {}) > 0,
   );
-  readonly #followers: readonly TableFollower[];
+  readonly #followers: TableFollower[] = [];
 
   readonly #members = new Map<string, OwnerState>();
   readonly #networks = new Map<string, NetworkObject>();
@@ -123,7 +136,7 @@ export class TablePublisher {
   readonly #inherited = new Map<string, OwnEndpoint>();
   #serviceList: Assignments['services'] = [];
 
-  /** The key is the network id. */
+  /** The networks that this node takes part in, keyed by network id. */
   readonly #joined = new Map<string, JoinedNetwork>();
   readonly #servicesByNetwork = new MultiMap<string, string>();
   /** This node's endpoints whose interface is up. */
@@ -131,11 +144,11 @@ export class TablePublisher {
     string,
     Omit<OwnEndpoint, 'record'> & { readonly record: TableEndpoint }
   >();
-  /** The attachments that give a namespace a resolver. */
+  /** For each network namespace, the attachments whose networks its DNS resolver serves, in attachment order. */
   readonly #resolvingByNamespace = new MultiMap<string, string>();
   readonly #malformed = new Set<string>();
 
-  /** The key is the network id. */
+  /** For each network id, the nodes whose endpoint records have changed since the last update. */
   readonly #changedOwners = new MultiMap<string, string>();
   #hasOtherChanges = true;
   #scheduled: NodeJS.Immediate | undefined;
@@ -155,8 +168,12 @@ export class TablePublisher {
       staticVteps: staticVteps.map(({ port, ...vtep }) => ({ ...vtep, udpPort: port })),
     });
     this.#tables.setOwnAddresses(options.ownAddresses());
-    const sources = { data: options.data, assignments, networks: this.#networks };
-    this.#followers = options.followers.map((follow) => follow(sources));
+  }
+
+  /** Call this before the first update: a follower receives only the changes made after it was added. */
+  addFollower(follow: FollowTables): void {
+    const { data, assignments } = this.#options;
+    this.#followers.push(follow({ data, assignments, networks: this.#networks }));
   }
 
   get stats(): RecordStats {
@@ -168,28 +185,28 @@ export class TablePublisher {
     return this.#backends.remoteIdOf(taskId)?.split(' ')[1];
   }
 
-  /** Returns whether a local task would put another one in reserve by becoming ready. */
+  /** Returns whether this local task, once ready, will take over the traffic of an older task of the same replica. */
   hasPredecessor(attachmentId: string): boolean {
     return this.#reserves.hasPredecessor(attachmentId);
   }
 
-  /** Returns false if an input has changed since the last pass. */
+  /** False while an input change is waiting for the next update. */
   get isCurrent(): boolean {
     return this.#scheduled === undefined;
   }
 
-  /** Returns whether something on the network was protected at the last pass. */
+  /** Returns whether a network policy applied to anything on the network at the last update. */
   hasPolicyOn(networkId: string): boolean {
     return this.#followers.some((one) => one.hasPolicyOn(networkId));
   }
 
-  /** Members, assignments, attachments or subscriptions have changed. */
+  /** Schedules an update. Call it when members, assignments, attachments or gossip subscriptions change. */
   schedule(): void {
     this.#hasOtherChanges = true;
     this.#passSoon();
   }
 
-  /** This node's VTEP has a new address. */
+  /** Changes the address of this node's VXLAN tunnel endpoint (VTEP). */
   move(address: string): void {
     this.#tables.setOwnAddresses(this.#options.ownAddresses());
     this.#tables.move(address);
@@ -206,7 +223,7 @@ export class TablePublisher {
     this.#passSoon();
   }
 
-  /** Publishes the tables at once, whereas `schedule` waits for the end of the event-loop turn. */
+  /** Updates the tables immediately, whereas `schedule` defers the update to batch changes. */
   publish(): void {
     this.#hasOtherChanges = true;
     this.#pass();
@@ -242,7 +259,7 @@ export class TablePublisher {
     this.#hostRefresh ??= setTimeout(() => this.#refreshHost(), HOST_REFRESH_MS).unref();
   }
 
-  /** @param id An attachment's id, or one that `#setRecord` has built. */
+  /** Recomputes one endpoint's rows. @param id An attachment id, or `NETWORK OWNER KEY` for a remote endpoint. */
   #setAgain(id: string): void {
     const [networkId = '', owner, ...rest] = id.split(' ');
     const key = rest.join(' ');
@@ -256,6 +273,7 @@ export class TablePublisher {
       );
   }
 
+  /** Marks the endpoint of a replaced task as a fallback, which gets new flows only if its successor fails. */
   #withReserve<Endpoint>(id: string, endpoint: Endpoint): Endpoint {
     return endpoint && this.#reserves.has(id) ? { ...endpoint, isReserve: true } : endpoint;
   }
@@ -360,7 +378,7 @@ export class TablePublisher {
   #syncRecords(networkId: string, owner: string): void {
     const { self, gossip } = this.#options;
     const values = this.#joined.get(networkId)?.values;
-    // This node's endpoints are taken from its attachments.
+    // Skip this node's own records: `#setLocal` derives local endpoints from the attachments.
     if (values === undefined || owner === self) return;
     const known = entryOf(values, owner, () => new Map<string, Uint8Array>());
     for (const { id, after } of syncRows(known, gossip.records.entriesOf(networkId, owner)))
@@ -368,6 +386,7 @@ export class TablePublisher {
     if (known.size === 0) values.delete(owner);
   }
 
+  /** Writes all rows derived from one remote endpoint record, or deletes them if `value` is `undefined`. */
   #setRecord(
     networkId: string,
     owner: string,
@@ -413,6 +432,7 @@ export class TablePublisher {
       this.#setLocal(id);
   }
 
+  /** Writes or deletes all rows derived from one local endpoint. */
   #setLocal(id: string): void {
     const attachment = this.#attachments.get(id);
     const port = attachment && localEndpointOf(attachment);
@@ -421,7 +441,8 @@ export class TablePublisher {
       port && attachment.state === 'up'
         ? { netns: attachment.netns, netnsId: attachment.saved.netnsId, record: port }
         : this.#inherited.get(id);
-    // A guest's link is in the host's namespace, but it must not share the host's resolver.
+    // A guest (such as a VM) has its link in the host's namespace. Key its DNS resolver by the link's name, so that it
+    // does not share the host's resolver.
     const isOnHost = own !== undefined && own.netns === undefined;
     const guest = isOnHost && this.#options.nameServersOf(id, undefined).guest;
     const serving = own && guest ? { ...own, netnsId: guest.port } : own;
@@ -430,11 +451,12 @@ export class TablePublisher {
     const networkId = endpoint?.networkId ?? '';
     const network = this.#networks.get(networkId);
     const isIngress = network?.spec.ingress === true;
-    // The order of attaching decides between equal names on several networks, also after a restart.
+    // If a name exists on several networks, the network attached first wins. Remove the entry from before the agent
+    // restart, so that it is added again below in attachment order.
     if (before && before !== serving && before === this.#inherited.get(id))
       this.#resolvingByNamespace.set(before.netnsId, id, false);
     setOrDelete(this.#serving, id, serving);
-    // While an inherited port is attached again, only its record has the derived IPv6 address.
+    // Take the addresses from `endpoint`: during reattachment, only the saved record has the derived IPv6 address.
     this.#tables.setPort(
       id,
       endpoint &&
@@ -447,7 +469,7 @@ export class TablePublisher {
       isIngress ? ingressEndpointOf(serving && endpoint, network.vni, true) : undefined,
     );
     if (before && before.netnsId !== serving?.netnsId) this.#setResolver(before.netnsId, id, false);
-    // The host's own interface on the ingress network must not give the host a resolver.
+    // The host joins the ingress network only to proxy published ports, so that interface gets no DNS resolver.
     const isHostIngress =
       attachment?.assigned?.purpose === 'ingress' || (isIngress && endpoint?.service === undefined);
     if (serving) this.#setResolver(serving.netnsId, id, !endpoint?.isGateway && !isHostIngress);

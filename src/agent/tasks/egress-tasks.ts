@@ -18,7 +18,6 @@ export interface EgressTasksDependencies {
   apply(): Promise<void>;
   /** The name servers in the host's resolv.conf. */
   hostUpstreams(): readonly string[];
-  readonly hooks: readonly EgressHooks[];
 }
 
 interface EgressTask {
@@ -32,6 +31,7 @@ interface EgressTask {
  */
 export class EgressTasks {
   readonly #deps: EgressTasksDependencies;
+  readonly #hooks: EgressHooks[] = [];
   readonly #tasks = new Map<string, EgressTask>();
   readonly #running = new Set<string>();
   /** The identities of the namespaces with an open resolver, by task. */
@@ -47,6 +47,11 @@ export class EgressTasks {
     }
   }
 
+  /** Call this before the first task is added: hooks are not told about existing tasks. */
+  addHooks(hooks: EgressHooks): void {
+    this.#hooks.push(hooks);
+  }
+
   /** Whether one of the host's name servers cannot be reached from another namespace. */
   get hasLocalUpstream(): boolean {
     const own = Object.values(networkInterfaces()).flatMap((all = []) =>
@@ -58,7 +63,7 @@ export class EgressTasks {
   /** Returns the namespaces of the running tasks whose flows to the outside are neither denied nor audited. */
   namespaces(): string[] {
     const open = [...this.#running].filter(
-      (id) => !this.#deps.hooks.some((one) => one.isRestricted(id)),
+      (id) => !this.#hooks.some((one) => one.isRestricted(id)),
     );
     return open.flatMap((id) => this.#tasks.get(id)?.netns ?? []);
   }
@@ -70,7 +75,7 @@ export class EgressTasks {
   /** A task whose resolver is open keeps it, because its resolv.conf names it. */
   add(id: string, { netns, needsResolver }: EgressTask): void {
     this.#tasks.set(id, { netns, needsResolver: needsResolver || this.#resolvers.has(id) });
-    for (const hooks of this.#deps.hooks) hooks.add(id, netns);
+    for (const hooks of this.#hooks) hooks.add(id, netns);
   }
 
   /**
@@ -85,7 +90,7 @@ export class EgressTasks {
 
   /** Readies a task that is about to start. @throws Error if its rules cannot be enforced. */
   async starting(id: string): Promise<void> {
-    for (const hooks of this.#deps.hooks) await hooks.confirm(id);
+    for (const hooks of this.#hooks) await hooks.confirm(id);
     await this.started(id);
   }
 
@@ -124,6 +129,6 @@ export class EgressTasks {
   remove(id: string): void {
     this.stopped(id);
     this.#tasks.delete(id);
-    for (const hooks of this.#deps.hooks) hooks.remove(id);
+    for (const hooks of this.#hooks) hooks.remove(id);
   }
 }

@@ -99,7 +99,6 @@ function open(t: Test, inputs: Inputs) {
     },
     attachments: { list: () => [...inputs.attachments.values()] },
     dataplane: { publish: (change) => changes.push(change) },
-    followers: [(sources) => new PolicyRows(sources)],
     inherited: () => inputs.inherited,
     nameServersOf: () => ({ requested: [] }),
     data: {
@@ -114,6 +113,7 @@ function open(t: Test, inputs: Inputs) {
     checks: { update: ignore },
     acknowledgements: { tablesPublished: ignore },
   });
+  publisher.addFollower((sources) => new PolicyRows(sources));
   t.teardown(() => publisher.close());
   publisher.publish();
   const known = ({ names }: NamespaceNames) =>
