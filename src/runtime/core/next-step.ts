@@ -14,47 +14,54 @@ import {
 import type { ActionDraft, DataCheck } from './task-input.js';
 
 export type TaskStep =
-  /** Starts an action that counts as failed after `timeoutMs`. With `undefined` it has no limit. */
+  /** Starts an action, which times out after `timeoutMs` unless that is `undefined`. */
   | { readonly kind: 'act'; readonly draft: ActionDraft; readonly timeoutMs: number | undefined }
   | { readonly kind: 'report'; readonly state: TaskState; readonly message: string }
   | { readonly kind: 'finish'; readonly state: 'shutdown' | 'rejected'; readonly error?: string }
   | { readonly kind: 'check'; readonly phase: DataCheck['phase'] }
-  /** Waits for a preparation slot. */
+  /** Queues the task for preparation, because only a limited number are prepared concurrently. */
   | { readonly kind: 'enqueue' }
   /** The task has ended: restarts it if its policy says so and no manager can replace it. */
   | { readonly kind: 'restart' }
   | { readonly kind: 'forget' };
 
 /**
- * A task that is to stop waits this long for its interfaces. Otherwise `wire` has no limit here: it waits in a queue,
- * and only the queue can tell whether it moves.
+ * Timeout for attaching the interfaces (`wire`) of a task that must stop. Other tasks have no timeout here: attachments
+ * are queued, and only the queue can distinguish a long backlog from a hang.
  */
 export const WIRE_MS_MAX = 30_000;
 const CHOOSE_MS_MAX = 10_000;
-/** The worker's own limit is shorter; this one covers a worker that hangs. */
+/** Backstop timeout for `announce`. The code that executes the action normally times out first. */
 const ANNOUNCE_MS_MAX = 15_000;
-/** The limit is longer than the longest drain time that a service can set. */
+/** Backstop timeout for `drain`, longer than the longest drain time that a service can configure. */
 const DRAIN_MS_MAX = 70_000;
 /** A stop may take this much longer than its grace period. */
 export const STOP_EXTRA_MS_MAX = 10_000;
 const REMOVE_MS_MAX = 60_000;
-/** Docker's default grace period. */
+/** Docker's default grace period between the stop signal and SIGKILL. */
 export const GRACE_MS = 10_000;
 
 /**
- * Returns the next step of a task without an action in progress. It is derived from the task's present state alone, so
- * any order of events, and a restart of the agent, lead to the right one. An undisturbed task takes these steps:
+ * Returns the next step for a task that has no action in progress.
+ *
+ * Events arrive in any order, and the agent can restart between any two steps. So there is no stored position in a
+ * script: the step is derived from the entry's current state alone. Without failures, the sequence is:
  *
  *   prepare ──► wire ──► start ──► choose ──► watch ──► announce ──► (runs) ──► drain ──► stop ──► release ──► remove
  *   reported:    ready    starting                       running                          shutdown
  *
- * `wire` comes before `start`, so the first instruction has its network. `watch` and `announce` come before the report
- * `running`, and `drain` before `stop`, so a rolling update loses no request.
- * `choose` picks the numbers of host ports that have
- * none. A task with local data has a `check` before `prepare`, and another before `start`.
+ * - `prepare` pulls the image and creates the container.
+ * - `wire` attaches the interfaces. It precedes `start`, so the process never runs without its networks.
+ * - `choose` picks free host ports where the spec gives no number.
+ * - `watch` probes readiness, and `announce` adds the task to every node's load balancers. Both precede the `running`
+ *   report, which lets a rolling update stop the next old task.
+ * - `drain` removes the task from the load balancers and waits for its connections, so that `stop` loses no request.
+ * - `release` frees the namespaces, and `remove` deletes the files and logs.
  *
- * @param takenPorts Returns the host ports of all tasks, as `portKey`.
- * @returns `undefined` if there is nothing to do until something changes.
+ * A task with local volumes also has a `check` of those volumes before `prepare`, and another before `start`.
+ *
+ * @param takenPorts Returns the host ports that this node's tasks use, such as `tcp/80`.
+ * @returns `undefined` if there is nothing to do until the entry changes.
  */
 export function nextStep(
   entry: TaskEntry,
@@ -92,7 +99,7 @@ function stepToStart(entry: TaskEntry): TaskStep | undefined {
   return act({ kind: 'start' }, undefined);
 }
 
-/** Returns the steps from the start of the process until the task is reported as running. */
+/** Returns the next step between the start of the process and the `running` report. */
 function stepToReady(
   entry: TaskEntry,
   takenPorts: () => ReadonlySet<string>,
@@ -106,15 +113,15 @@ function stepToReady(
   }
   if (entry.markedFor !== listGenerations(entry)) return { kind: 'check', phase: 'adopt' };
   const isAdopted = !isBefore(entry, 'running');
-  // A health check has its own start period, so the limit of `watch` begins after it.
+  // Wait for the container's health check first, so that its start period does not use up the readiness timeout.
   if (!isAdopted && entry.health === 'starting') return undefined;
-  const { assigned, netns, isWatched, serving } = entry;
+  const { assigned, netns, readiness, serving } = entry;
   const isHealthy = entry.health === 'healthy';
   const standby = serving?.standbyPorts && { standbyPorts: serving.standbyPorts };
   if (
     assigned?.isWatched &&
     netns !== undefined &&
-    !isWatched &&
+    readiness.kind === 'unverified' &&
     !(isAdopted && serving && !standby)
   )
     return isWaiting
@@ -124,17 +131,19 @@ function stepToReady(
           undefined,
         );
   if (isAdopted) return undefined;
-  // Rolling updates continue once a task is running, so by then all nodes must balance to it.
-  if (entry.isWired && !entry.isAnnounced) return act({ kind: 'announce' }, ANNOUNCE_MS_MAX);
+  // A rolling update proceeds on the `running` report, so add the task to all load balancers before sending it.
+  if (entry.network === 'attached') return act({ kind: 'announce' }, ANNOUNCE_MS_MAX);
   return { kind: 'report', state: 'running', message: 'started' };
 }
 
 function stepToStop(entry: TaskEntry): TaskStep | undefined {
-  // A task of the previous agent may still have connections. If attaching it fails, it stops without a drain.
+  // A task adopted after an agent restart may have open connections, and must be reattached before it can be drained.
+  // Try that once; if it fails, stop the task without draining.
   const isAdopted = !isConnected(entry) && entry.state === 'running' && entry.retries === 0;
   const adoption = isAdopted && !entry.hasStopTimedOut ? wire(entry, 'draining') : undefined;
   if (adoption !== undefined) return adoption;
-  if (entry.isWired && !entry.isDrained) return act({ kind: 'drain' }, DRAIN_MS_MAX);
+  if (entry.network === 'attached' || entry.network === 'announced')
+    return act({ kind: 'drain' }, DRAIN_MS_MAX);
   return entry.retryAtMs === undefined ? stop(entry, {}) : undefined;
 }
 
@@ -156,12 +165,12 @@ function stepAfterEnd(entry: TaskEntry): TaskStep | undefined {
   }
   const isUseless =
     isForgotten ||
-    entry.isSurplus ||
+    entry.retention === 'evicted' ||
     presence === 'partial' ||
     presence === 'prepared' ||
     compareTaskStates(entry.desired, 'remove') >= 0;
-  const mayRunAgain = entry.restart !== undefined && !entry.isAcknowledged && shouldRun(entry);
-  if (!isUseless && (mayRunAgain || entry.isReleased)) return { kind: 'restart' };
+  const mayRunAgain = entry.recovery.kind === 'local' && shouldRun(entry);
+  if (!isUseless && (mayRunAgain || entry.retention === 'files')) return { kind: 'restart' };
   if (entry.retryAtMs !== undefined) return undefined;
   return act({ kind: isUseless ? 'remove' : 'release' }, REMOVE_MS_MAX);
 }

@@ -19,6 +19,7 @@ import {
   hostPorts,
   isBefore,
   isEnded,
+  isUnhealthy,
   listGenerations,
   mayWrite,
   mustStop,
@@ -45,13 +46,15 @@ import { planRestart, restoreStatus, TaskTransitions } from './task-transitions.
 
 /** At most this many ended tasks keep their files and logs. */
 export const ENDED_KEPT_MAX = 500;
-/** Further tasks are rejected. Above the scheduler's limit there is room for ended tasks, and as many stopping ones. */
+/**
+ * Tasks beyond this number are rejected. It is the scheduler's per-node limit, plus room for ended and stopping tasks.
+ */
 export const KEPT_TASKS_MAX = NODE_TASKS_MAX + 2 * ENDED_KEPT_MAX;
 
 export interface TaskCoreConfig {
   /** Maximum number of concurrent preparations. */
   readonly preparesMax: number;
-  /** A longer preparation no longer counts towards `preparesMax`; neither does one that pulls an image. */
+  /** A preparation stops counting towards `preparesMax` after this time, or once it starts pulling an image. */
   readonly prepareSlotMs: number;
   /** The node restarts tasks itself after no manager was reachable for this long. */
   readonly isolatedMs: number;
@@ -59,13 +62,18 @@ export interface TaskCoreConfig {
 
 /** A cancelled preparation has this long to return before its leftovers are removed. */
 const CANCEL_MS_MAX = 10_000;
-/** A start in progress has this long to return once the task is to stop. */
+/** How long to wait for a `start` in progress once the task must stop. */
 const START_MS_MAX = 10_000;
 const WAITS_FOR_PREDECESSOR = writeReason('awaitsPredecessor');
-/** Owns the data of a task that runs and was never assigned to this agent, such as an attempt that was not saved. */
+/**
+ * Placeholder `dataOwner` for a task that was found in the runtime without an assignment, so its volumes are unknown.
+ */
 const UNKNOWN_OWNER = '?';
 
-/** A task with an unknown owner may write to any volume, so it holds up all tasks with data for as long as it runs. */
+/**
+ * Returns whether `entry` must delay its start because `other` may still be writing to the same data. A running task
+ * whose volumes are unknown blocks every task that has local data.
+ */
 function mustWaitFor(entry: TaskEntry, other: TaskEntry): boolean {
   if (other.dataOwner === UNKNOWN_OWNER)
     return entry.dataUse !== undefined && other.presence === 'running';
@@ -75,26 +83,29 @@ function mustWaitFor(entry: TaskEntry, other: TaskEntry): boolean {
 }
 
 /**
- * Decides what happens to all tasks of a node (ADR 18).
+ * The state machine that runs all tasks of a node (ADR 18). It does no I/O: `TaskWorker` feeds it events, executes the
+ * actions that it emits, and feeds back their results.
  *
- * Each entry joins three sources: what the managers desire (`assigned`, `desired`), what the runtime has (`presence`),
- * and what was reported (`state`). Inputs only update the entry; `nextStep` then derives the next action from it.
+ * Tasks outlive the agent, the runtime can hang or lose events, and the managers can be unreachable. To cope with all
+ * of these in one way, the core is a reconciliation loop. An input only updates the task's `TaskEntry`. `nextStep` then
+ * compares what the managers want with what the runtime has, and derives the next action.
  *
- * - A task has at most one action in progress, so it never runs twice. Tasks wait for each other only for preparation
- *   slots, and for a task of their replica that still uses its data after the managers have replaced it.
- * - No action is taken for a task until its runtime has been listed, so a new agent adopts tasks and starts no second
- *   copy.
- * - Only assignments that a manager has confirmed to this process revoke a task. Those from the disk remove nothing.
- * - An action that times out is abandoned. If its answer comes after all, what it created is removed.
+ * Invariants, most of which `task-core-model.test.ts` checks under random failures:
+ * - A task has at most one action in progress, so it is never started twice.
+ * - No action is taken before the runtime's tasks have been listed, so a restarted agent adopts running tasks instead
+ *   of starting duplicates.
+ * - Only assignments received from a manager can revoke a task. The copy on disk may be stale, and never does.
+ * - A `prepare` or `start` that times out is abandoned. If it succeeds later, whatever it created is removed.
+ * - The node restarts an ended task on its own (a local restart) only while no manager is reachable, and only if the
+ *   managers have not acknowledged the task's end.
+ * - Tasks wait for each other only to limit concurrent preparations, and to avoid two writers on the same data.
  */
 export class TaskCore implements Core<TaskInput, TaskReady> {
   readonly #config: TaskCoreConfig;
   readonly #remembered: ReadonlyMap<TaskId, RememberedTask>;
   readonly #entries = new Map<TaskId, TaskEntry>();
   readonly #listed = new Set<RuntimeKind>();
-  /**
-   * Maps the runtimes that do not run at present to their error. Their tasks wait until the runtime is listed again.
-   */
+  /** The error of each runtime that is unreachable. Its tasks wait until it can be listed again. */
   readonly #unavailable = new Map<RuntimeKind, string>();
   /** Maps each task that waits for its data to the task that still uses it. */
   readonly #predecessors = new Map<TaskEntry, TaskEntry>();
@@ -102,7 +113,10 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   readonly #out = new TaskOutputs();
   readonly #transitions = new TaskTransitions(this.#out);
   #isConfirmed = false;
-  /** No manager has been reachable since then. This is `undefined` while one is. */
+  /**
+   * When the last manager became unreachable; `undefined` while one is reachable. The first input sets the initial
+   * time.
+   */
   #isolatedSinceMs: number | undefined = Number.NEGATIVE_INFINITY;
 
   /** @param remembered Task statuses that the previous agent saved. */
@@ -199,7 +213,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     return entry?.userRestart !== undefined && !isEnded(entry);
   }
 
-  /** Empty until the task is prepared. */
+  /** Returns the task's container id, or an empty string if the task has not been prepared. */
   containerId(id: TaskId): string {
     return this.#entries.get(id)?.containerId ?? '';
   }
@@ -222,7 +236,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       if (isNew) entry.dataOwner = nameDataOwner(assigned.task);
       entry.dataUse = assigned.data;
       if (isNew) entry.assigned = this.#admit(assigned);
-      // A refusal is final: it has been reported.
+      // Keep the old assignment if the node has rejected the task, because that rejection has already been reported.
       else if (entry.assigned?.refusal === undefined) entry.assigned = assigned;
       this.#reconcile(entry, assigned.task, isNew, nowMs);
     }
@@ -241,7 +255,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       if (entry.runtime === runtime) this.#advance(entry, nowMs);
   }
 
-  /** Reports why a task does not start, if its runtime is unavailable. */
+  /** Returns whether the task cannot start because its runtime is unreachable, and reports that as the task's error. */
   #isWaiting(entry: TaskEntry): boolean {
     const error = this.#unavailable.get(entry.runtime);
     if (error === undefined || entry.presence === 'running') return false;
@@ -270,20 +284,20 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   #reconcile(entry: TaskEntry, task: TaskObject, isNew: boolean, nowMs: number): void {
     const { status } = task;
     if (isTerminal(status.state)) {
-      // An end that the managers have stored is final, even if the task still runs here.
+      // A terminal state that the managers have stored is final. Adopt it, even if the process is still running here.
       if (!isEnded(entry)) {
         restoreStatus(entry, status);
         this.#out.unwire(entry);
       }
-      entry.isAcknowledged = true;
+      entry.recovery = { kind: 'managers' };
     } else if (entry.state === 'new') {
       if (compareTaskStates(status.state, 'accepted') < 0)
         this.#out.setState(entry, 'accepted', 'accepted');
       else restoreStatus(entry, status);
     } else if (isNew) {
-      // The task was found running without a saved status, but the managers know which ports were chosen.
+      // If the locally saved status was lost, recover the chosen host ports from the managers' copy.
       if (entry.knownPorts.length === 0) entry.knownPorts = status.ports ?? [];
-      // The task may have ended before this agent started, or before its restart policy was known.
+      // Plan the local restart of a task that ended before its assignment, which has the restart policy, was known.
       if (isEnded(entry)) planRestart(entry, nowMs);
       this.#out.report(entry);
     }
@@ -315,7 +329,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   }
 
   /**
-   * Takes over the runtime's state of a task. For a known task it applies only what a missed event would have changed.
+   * Initializes an entry from the runtime's task list. If it is already initialized, applies only a missed exit or
+   * health event.
    */
   #adopt(entry: TaskEntry, task: KnownTask, nowMs: number): void {
     if (entry.presence !== 'unknown') {
@@ -329,7 +344,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     entry.containerId = task.containerId;
     entry.netns = task.netns;
     entry.health = task.health;
-    entry.isReleased = task.isReleased === true;
+    if (task.isReleased === true) entry.retention = 'files';
     switch (task.state) {
       case 'prepared':
         entry.presence = 'prepared';
@@ -337,7 +352,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       case 'running':
         entry.presence = 'running';
         entry.pid = task.pid;
-        entry.isUnhealthy = task.health === 'unhealthy';
+        if (task.health === 'unhealthy') entry.readiness = { kind: 'failed' };
         entry.exitCode = undefined;
         if (isBefore(entry, 'starting')) {
           entry.state = 'starting';
@@ -352,7 +367,10 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     }
   }
 
-  /** The runtime does not list the task. If it was pruned from an engine, its secrets are left, so it counts as partial. */
+  /**
+   * Handles a task that is missing from the runtime's list. A pruned container leaves its secret files behind, so a
+   * task that existed before becomes `partial`, which causes a cleanup.
+   */
   #onAbsent(entry: TaskEntry, nowMs: number): void {
     switch (entry.presence) {
       case 'unknown':
@@ -381,7 +399,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   #onAcknowledged(id: TaskId, nowMs: number): void {
     const entry = this.#entries.get(id);
     if (entry === undefined || !isEnded(entry)) return;
-    entry.isAcknowledged = true;
+    entry.recovery = { kind: 'managers' };
     this.#advance(entry, nowMs);
   }
 
@@ -397,7 +415,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     if (entry === undefined) return;
     if (entry.presence !== 'running' && entry.pending?.kind !== 'start') return;
     entry.health = health;
-    if (health === 'unhealthy') entry.isUnhealthy = true;
+    if (health === 'unhealthy' && !isUnhealthy(entry)) entry.readiness = { kind: 'failed' };
     this.#advance(entry, nowMs);
   }
 
@@ -439,7 +457,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     this.#advance(entry, nowMs);
   }
 
-  /** Handles the answer to an abandoned action: what that action created must be removed. */
+  /** Handles the late result of an action that timed out, by recording what it created so that it gets cleaned up. */
   #onLate(entry: TaskEntry, action: number, outcome: ActionOutcome, nowMs: number): void {
     if (entry.abandonedAction !== action) return;
     entry.abandonedAction = undefined;
@@ -447,7 +465,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     if (outcome.kind === 'started') {
       entry.presence = 'running';
       entry.pid = outcome.pid;
-      // A stop in progress may have come too early for this process.
+      // A stop in progress may have been sent before this process existed. Drop it, so that a new one is sent.
       if (entry.pending?.kind !== 'remove') entry.pending = undefined;
     }
     this.#advance(entry, nowMs);
@@ -471,7 +489,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       this.#slots.dequeue(entry.id);
       return;
     }
-    // The runtime may never be listed, and the task's successor waits for this report.
+    // Report a task that was never prepared as shut down without waiting for its unreachable runtime, which may never
+    // return. The task's replacement is waiting for this report.
     const isStranded = entry.presence === 'unknown' && this.#unavailable.has(entry.runtime);
     if (isStranded && shouldStop(entry) && isBefore(entry, 'preparing'))
       this.#transitions.finish(entry, 'shutdown', nowMs);
@@ -517,7 +536,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     }
   }
 
-  /** The check may take any time, since it waits for a disk or an engine. */
+  /** Starts a check of the task's volumes. It has no timeout, because it may have to wait for a slow disk or engine. */
   #check(entry: TaskEntry, phase: DataCheck['phase']): boolean {
     const use = entry.dataUse;
     entry.markedFor = listGenerations(entry);
@@ -526,7 +545,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       return true;
     }
     if (phase !== 'adopt' && this.#waitsForPredecessor(entry)) return false;
-    // A task of a runtime that has not been listed may run.
+    // Collect the other possible writers. Assume that a started task is still running if its runtime is not listed yet.
     const others = [...this.#entries.values()].flatMap((other) => {
       const mayRun =
         other.presence === 'unknown' && !isEnded(other) && !isBefore(other, 'starting');
@@ -561,7 +580,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     const mustEnd = shouldStop(entry) || isEnded(entry);
     const isDroppable = ['announce', 'choose', 'check', 'watch'].includes(pending.kind);
     const isRestarted = pending.kind === 'watch' && entry.userRestart !== undefined;
-    if (isRestarted || (isDroppable && (mustEnd || entry.isUnhealthy))) {
+    if (isRestarted || (isDroppable && (mustEnd || isUnhealthy(entry)))) {
       entry.pending = undefined;
       return;
     }
@@ -595,38 +614,35 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       kept.delete(id);
       const entry = this.#entries.get(id);
       if (entry === undefined) continue;
-      entry.isSurplus = true;
+      entry.retention = 'evicted';
       this.#advance(entry, nowMs);
     }
   }
 
   /** Returns when this node restarts the task itself, because no manager can replace it. */
   #restartDueMs(entry: TaskEntry): number | undefined {
-    const { restart, presence, pending, retryAtMs } = entry;
-    if (this.#isolatedSinceMs === undefined || restart === undefined) return undefined;
+    const { recovery, presence, pending, retryAtMs } = entry;
+    if (this.#isolatedSinceMs === undefined || recovery.kind !== 'local') return undefined;
     if (presence === 'unknown' || pending !== undefined || retryAtMs !== undefined)
       return undefined;
-    if (entry.isAcknowledged || !shouldRun(entry) || !isEnded(entry)) return undefined;
-    return Math.max(restart.atMs, this.#isolatedSinceMs + this.#config.isolatedMs);
+    if (!shouldRun(entry) || !isEnded(entry)) return undefined;
+    return Math.max(recovery.atMs, this.#isolatedSinceMs + this.#config.isolatedMs);
   }
 
   #restartIfDue(entry: TaskEntry, nowMs: number): boolean {
     const dueMs = this.#restartDueMs(entry);
-    if (dueMs === undefined || dueMs > nowMs) return false;
+    if (entry.recovery.kind !== 'local' || dueMs === undefined || dueMs > nowMs) return false;
     entry.restartsMs.push(nowMs);
     if (entry.restartsMs.length > RESTARTS_REMEMBERED_MAX) entry.restartsMs.shift();
-    entry.lastDelayMs = entry.restart?.delayMs;
-    entry.restart = undefined;
+    entry.lastDelayMs = entry.recovery.delayMs;
+    entry.recovery = { kind: 'none' };
     // The task is prepared again, because namespaces and files of secrets do not survive a reboot.
     if (entry.presence === 'exited') entry.presence = 'partial';
     entry.exitCode = undefined;
     entry.error = undefined;
-    entry.isUnhealthy = false;
-    entry.isWatched = false;
+    entry.readiness = { kind: 'unverified' };
     entry.serving = undefined;
-    entry.unreadyError = undefined;
-    entry.isAnnounced = false;
-    entry.isDrained = false;
+    if (entry.network !== 'detached') entry.network = 'attached';
     entry.hasStopTimedOut = false;
     entry.dataCheck = 'none';
     this.#transitions.kept.delete(entry.id);

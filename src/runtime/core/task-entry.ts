@@ -15,39 +15,84 @@ import type { RuntimeKind } from './runtime.js';
 import type { ActionDraft, RuntimeAssignment, TaskStatusDraft } from './task-input.js';
 
 /**
- * Says what the runtime has of a task. `unknown` means that the runtime has not been listed yet. `partial` means
- * possible leftovers of a preparation that failed or was cancelled, or of an earlier run.
+ * The task's state in the runtime. `unknown`: the runtime's tasks have not been listed yet. `partial`: resources may be
+ * left over from a failed or cancelled preparation, or from an earlier run.
  */
 type Presence = 'unknown' | 'absent' | 'partial' | 'prepared' | 'running' | 'exited';
 
-/** `exit`: the task was stopped and its exit code has not arrived yet. */
+/** What a task can wait for: an action's result, or (`exit`) the exit event that follows a successful stop. */
 export type PendingKind = ActionDraft['kind'] | 'exit';
 
 export interface PendingAction {
   readonly kind: PendingKind;
   readonly action: number;
-  /** The action counts as failed from then on. With `undefined` it never does. */
+  /** When the action times out; `undefined` for no timeout. */
   deadlineMs: number | undefined;
   isCancelled: boolean;
 }
 
 export type HostPorts = NonNullable<TaskStatusDraft['ports']>;
 
-/** The worker's state of one task. */
+/**
+ * How far the task's overlay endpoints have progressed. Removing its interfaces resets any phase to `detached`.
+ *
+ * - `attached`: the interfaces exist.
+ * - `announced`: all nodes send traffic to the task, or the wait for their confirmation has timed out.
+ * - `drained`: the task has left load balancing, and its connections have ended or the wait has timed out.
+ */
+type NetworkPhase = 'detached' | 'attached' | 'announced' | 'drained';
+
+/** The result of the readiness probe and health checks. `failed` stops the task, and only a local restart resets it. */
+type Readiness =
+  | { readonly kind: 'unverified' | 'verified' }
+  /** `error` comes from the readiness probe. Without it, the container's health check has failed. */
+  | { readonly kind: 'failed'; readonly error?: string };
+
+/**
+ * What the node keeps of a task after it has ended.
+ *
+ * - `all`: its files, its logs, and the process that holds its namespaces.
+ * - `files`: only its files and logs.
+ * - `evicted`: nothing, even if it is still assigned, because the node has more than `ENDED_KEPT_MAX` ended tasks.
+ */
+type Retention = 'all' | 'files' | 'evicted';
+
+/** Who is responsible for running an ended task again. */
+type Recovery =
+  | { readonly kind: 'none' }
+  /** This node restarts the task at `atMs` or later, provided that no manager is reachable. */
+  | { readonly kind: 'local'; readonly atMs: number; readonly delayMs: number }
+  /** The managers have stored the terminal state and will decide on a replacement, so this node must not restart it. */
+  | { readonly kind: 'managers' };
+
+/**
+ * Everything that a node knows about one task.
+ *
+ * A single lifecycle enum cannot describe a task, because three parties change it independently: the managers
+ * (`assigned`, `desired`), the runtime (`presence`), and this node's reports (`state`). They can disagree: a process may
+ * still be running after the managers have recorded it as failed. So each aspect has its own small state machine, and
+ * `nextStep` derives the next action from their combination.
+ *
+ * `desired` only advances, and revocation is permanent. Entries are not persisted: after an agent restart they are
+ * rebuilt from the last reported status, the assignments and the runtime's task list.
+ */
 export class TaskEntry {
   readonly id: TaskId;
   readonly runtime: RuntimeKind;
   assigned: RuntimeAssignment | undefined;
   desired: TaskState = 'new';
-  /** A manager no longer assigns the task to this node: it is removed, even if it is assigned again. */
+  /** The managers have withdrawn the task from this node. It is stopped, even if it is assigned again. */
   isRevoked = false;
-  /** Names the task's replica if it has data on this node. The name stays after the task is revoked. */
+  /** The replica (`SERVICE.SLOT`) whose local data the task uses. Kept after revocation, since the task may still write. */
   dataOwner: string | undefined;
-  /** The use of the data stays after the task is revoked, too. */
+  /** The volumes that the task writes; kept after revocation. */
   dataUse: DataUse | undefined;
-  /** How far the checks of the task's data have come. From `claiming` on the task counts as a writer. */
+  /**
+   * Volumes are checked before preparation (`passed`) and again just before the start (`claiming`, then `claimed`).
+   * From `claiming` on, other tasks treat this one as a writer, so two concurrent starts cannot miss each other.
+   */
   dataCheck: 'none' | 'passed' | 'claiming' | 'claimed' = 'none';
-  /** The marks have been written for claims with these generations. */
+  /** The generations of the volume claims at the last check. When they change, the volumes' identity marks are rewritten. */
   markedFor: string | undefined;
   data: TaskData | undefined;
 
@@ -56,53 +101,41 @@ export class TaskEntry {
   pid = 0;
   netns: string | undefined;
   health: Health = 'none';
-  isWired = false;
-  /** No earlier `start` has gone unanswered or found the container gone. */
-  isFirstStart = true;
-  /** A `watch` of the present run has ended. */
-  isWatched = false;
+  network: NetworkPhase = 'detached';
+  readiness: Readiness = { kind: 'unverified' };
+  retention: Retention = 'all';
   serving: TaskServing | undefined;
-  /** Why the task has not become ready. It is then stopped like an unhealthy one. */
-  unreadyError: string | undefined;
-  /** All nodes balance to the task, or had time to start doing so. */
-  isAnnounced = false;
-  isDrained = false;
-  isUnhealthy = false;
-  /** The task outlived the grace period of a stop; the next one kills it. */
+  /** Cleared when a `start` finds the runtime unreachable or the container deleted. Limits retries of the preparation. */
+  isFirstStart = true;
+  /** A `stop` has timed out, so the next one kills the process without a grace period. */
   hasStopTimedOut = false;
-  /** `userRestart` is set from a user's request for a restart until the task runs again or has ended. */
+  /** The options of a restart that a user requested; cleared once the task is running again or has ended. */
   userRestart: StopOptions | undefined;
-  /** Includes the ports that the node chose for ports without a published number. */
+  /** The host ports known so far, including those that the node chose because the spec gave no number. */
   knownPorts: HostPorts = [];
-  /** The task is beyond `ENDED_KEPT_MAX`, so it is removed although it is still assigned. */
-  isSurplus = false;
-  /** No process holds the namespaces of the ended task any more. */
-  isReleased = false;
 
   state: TaskState = 'new';
   message = '';
   error: string | undefined;
   exitCode: number | undefined;
-  /** Keeps an exit event that arrived before the answer to `start`, or to the `stop` of a restart. */
+  /** An exit event that raced ahead of the result of `start`, or of a restart's `stop`. It is handled with that result. */
   earlyExit:
     | { readonly exitCode: number | undefined; readonly error: string | undefined }
     | undefined;
 
   pending: PendingAction | undefined;
-  /** This `prepare` or `start` has timed out, and may still be answered. */
+  /** The id of a `prepare` or `start` that timed out, kept so that a late success can be cleaned up. */
   abandonedAction: number | undefined;
-  /** A failed action is retried then. */
+  /** When to retry the last failed action; cleared once that time has passed. */
   retryAtMs: number | undefined;
   retries = 0;
 
-  /** A manager has stored the end of the task and is responsible for its replacement. */
-  isAcknowledged = false;
-  /** From `atMs` on the task may be restarted locally, if no manager is reachable. */
-  restart: { readonly atMs: number; readonly delayMs: number } | undefined;
-  /** The delay before the last local restart. */
+  recovery: Recovery = { kind: 'none' };
+  /** The delay before the last local restart, from which the next backoff is computed. */
   lastDelayMs: number | undefined;
-  /** This agent reported the present run as `running` then. */
+  /** When this agent reported the task as `running`; `undefined` if it adopted a task that was already running. */
   runningAtMs: number | undefined;
+  /** The times of recent local restarts, which count against the restart policy's limit. */
   readonly restartsMs: number[] = [];
 
   constructor(id: TaskId, runtime: RuntimeKind) {
@@ -111,13 +144,20 @@ export class TaskEntry {
   }
 }
 
+/** Returns whether the managers want the task stopped. */
 export function shouldStop(entry: TaskEntry): boolean {
   return entry.isRevoked || compareTaskStates(entry.desired, 'shutdown') >= 0;
 }
 
-/** Returns whether a running task is to end for good. */
+/**
+ * Returns whether the process must be stopped: on the managers' request, as unhealthy, or as already reported ended.
+ */
 export function mustStop(entry: TaskEntry): boolean {
-  return shouldStop(entry) || entry.isUnhealthy || isEnded(entry);
+  return shouldStop(entry) || isUnhealthy(entry) || isEnded(entry);
+}
+
+export function isUnhealthy(entry: TaskEntry): boolean {
+  return entry.readiness.kind === 'failed';
 }
 
 export function nameDataOwner(task: TaskObject): string | undefined {
@@ -126,14 +166,15 @@ export function nameDataOwner(task: TaskObject): string | undefined {
 }
 
 /**
- * Returns whether a task may have a process although the managers take it for ended. That happens if they stored its
- * failure, and the node restarted it because their acknowledgement was lost.
+ * Returns whether the process may be running although the managers consider the task ended. This happens if they stored
+ * its failure but their acknowledgement was lost, so that the node restarted it locally.
  */
 export function outlivesItsEnd(entry: TaskEntry): boolean {
   const mayRun = entry.presence === 'running' || entry.pending?.kind === 'start';
   return mayRun && (isEnded(entry) || entry.isRevoked);
 }
 
+/** Returns whether the task may be writing to its volumes, or is about to start and do so. */
 export function mayWrite(entry: TaskEntry): boolean {
   const { presence, pending, dataCheck, abandonedAction } = entry;
   if (presence === 'running' || pending?.kind === 'start') return true;
@@ -143,7 +184,7 @@ export function mayWrite(entry: TaskEntry): boolean {
 export const listGenerations = ({ dataUse }: TaskEntry) =>
   dataUse?.claims?.map(({ generation }) => generation).join();
 
-/** Also returns false for a task that is only to be prepared. */
+/** Returns whether the managers want the task running, as opposed to stopped or only prepared. */
 export function shouldRun(entry: TaskEntry): boolean {
   return !shouldStop(entry) && compareTaskStates(entry.desired, 'running') >= 0;
 }
@@ -161,7 +202,7 @@ export function hasNetworks(entry: TaskEntry): boolean {
 }
 
 export function isConnected(entry: TaskEntry): boolean {
-  return entry.isWired || !hasNetworks(entry);
+  return entry.network !== 'detached' || !hasNetworks(entry);
 }
 
 export function statusOf(entry: TaskEntry): TaskStatusDraft {

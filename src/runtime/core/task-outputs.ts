@@ -26,8 +26,9 @@ export class TaskOutputs {
 
   unwire(entry: TaskEntry): void {
     // Unwire also if `wire` was only in progress, because it may have created interfaces.
-    if (entry.isWired || hasNetworks(entry)) this.#actions.push({ kind: 'unwire', id: entry.id });
-    entry.isWired = false;
+    if (entry.network !== 'detached' || hasNetworks(entry))
+      this.#actions.push({ kind: 'unwire', id: entry.id });
+    entry.network = 'detached';
   }
 
   act(entry: TaskEntry, draft: ActionDraft, deadlineMs: number | undefined): void {

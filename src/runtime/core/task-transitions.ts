@@ -9,6 +9,7 @@ import type { RunningTask } from './runtime.js';
 import {
   isBefore,
   isEnded,
+  isUnhealthy,
   mustStop,
   type PendingAction,
   type PendingKind,
@@ -20,15 +21,27 @@ import type { TaskOutputs } from './task-outputs.js';
 
 /** The exit event has this long to arrive after a successful stop. */
 const EXIT_MS_MAX = 1000;
-/** The data of a task that waits is checked this often. */
+/** How often to recheck the volumes of a task that is waiting for its data. */
 const RECHECK_MS = 2000;
 const RETRY_MS = 1000;
 const RETRY_MS_MAX = 30_000;
 
-/** Applies results of actions, and the end of a task, to its entry. */
+/**
+ * Updates a task's entry when an action succeeds, fails or times out, or when the process exits. What to do next is
+ * decided separately, by `nextStep`.
+ *
+ * A failure is handled according to what is at stake:
+ * - A failed `prepare` or `start`, or a failed `wire` before the start, ends the task, so that the managers replace it.
+ *   If the runtime is merely unreachable, the task waits for it instead.
+ * - `announce` and `drain` are best effort and count as done, so that an unreachable peer cannot block an update.
+ * - Other actions are retried with exponential backoff.
+ *
+ * If it is unknown whether a `start` took effect, a task that must stop is assumed to be running: a redundant stop is
+ * harmless, but a leaked process is not. `finish` is idempotent, so each run reports only one terminal state.
+ */
 export class TaskTransitions {
   readonly #out: TaskOutputs;
-  /** Holds the ended tasks that still have files and logs. The one that ended first comes first. */
+  /** The ended tasks that still have files and logs, oldest first, which is the order of eviction. */
   readonly kept = new Set<TaskId>();
 
   constructor(outputs: TaskOutputs) {
@@ -39,7 +52,7 @@ export class TaskTransitions {
     switch (outcome.kind) {
       case 'prepared':
         entry.presence = 'prepared';
-        entry.isReleased = false;
+        if (entry.retention === 'files') entry.retention = 'all';
         entry.containerId = outcome.containerId;
         entry.netns = outcome.netns;
         return;
@@ -50,8 +63,7 @@ export class TaskTransitions {
         this.#onChecked(entry, outcome, nowMs);
         return;
       case 'unready':
-        entry.isUnhealthy = true;
-        entry.unreadyError = outcome.error;
+        entry.readiness = { kind: 'failed', error: outcome.error };
         return;
       case 'chosen':
         entry.retries = 0;
@@ -64,15 +76,15 @@ export class TaskTransitions {
     }
     entry.retries = 0;
     if (kind === 'wire') {
-      entry.isWired = true;
+      entry.network = 'attached';
       if (entry.presence === 'running' && entry.error !== undefined) {
         entry.error = undefined;
         this.#out.report(entry);
       }
-    } else if (kind === 'watch') entry.isWatched = true;
-    else if (kind === 'announce') entry.isAnnounced = true;
-    else if (kind === 'drain') entry.isDrained = true;
-    else if (kind === 'release') entry.isReleased = true;
+    } else if (kind === 'watch') entry.readiness = { kind: 'verified' };
+    else if (kind === 'announce') advanceNetwork(entry, 'announced');
+    else if (kind === 'drain') advanceNetwork(entry, 'drained');
+    else if (kind === 'release' && entry.retention === 'all') entry.retention = 'files';
     else if (kind === 'remove') this.#onRemoved(entry);
     else if (kind === 'stop' && entry.userRestart !== undefined)
       this.#onStoppedForRestart(entry, nowMs);
@@ -92,12 +104,13 @@ export class TaskTransitions {
     if (error === undefined) {
       entry.dataCheck = entry.dataCheck === 'none' ? 'passed' : 'claimed';
       if (hasWaited || entry.presence !== 'running') entry.error = undefined;
-      // The report `starting` follows a claim at once.
+      // The check just before the start needs no report of its own, because the `starting` report follows immediately.
       if (entry.dataCheck === 'passed' || entry.presence === 'running') this.#out.report(entry);
       return;
     }
     entry.dataCheck = 'none';
-    // The managers take such a task for started, and would not see that it waits. Its replacement does the waiting.
+    // The managers already consider this task started, and its state cannot go back to show that it is waiting for
+    // data. Fail it, so that its replacement waits visibly instead.
     if (entry.restartsMs.length > 0 || !isBefore(entry, 'starting'))
       return void this.finish(entry, 'failed', nowMs, error);
     entry.error = error;
@@ -105,7 +118,7 @@ export class TaskTransitions {
     this.#out.report(entry);
   }
 
-  /** A stopped task is like a prepared one: it has its container and its interfaces. */
+  /** Completes the stop of a user's restart. Container and interfaces remain, so the task goes back to `prepared`. */
   #onStoppedForRestart(entry: TaskEntry, nowMs: number): void {
     const { earlyExit } = entry;
     entry.earlyExit = undefined;
@@ -114,7 +127,10 @@ export class TaskTransitions {
     else entry.presence = 'prepared';
   }
 
-  /** The stop failed, perhaps for an unknown signal: the task goes on unless it has exited. */
+  /**
+   * Cancels a user's restart whose stop failed, for example on an unknown signal. The task continues unless it has
+   * exited.
+   */
   #abandonRestart(entry: TaskEntry, nowMs: number): void {
     const { earlyExit } = entry;
     entry.earlyExit = undefined;
@@ -127,7 +143,7 @@ export class TaskTransitions {
     entry.containerId = outcome.containerId;
     entry.pid = outcome.pid;
     entry.userRestart = undefined;
-    // A health event that arrived during the start is newer than the outcome.
+    // Keep a health event that arrived during the start, because it is newer than the start's result.
     if (entry.health === 'none') entry.health = outcome.health;
     const { earlyExit } = entry;
     entry.earlyExit = undefined;
@@ -135,7 +151,7 @@ export class TaskTransitions {
     else this.#out.report(entry);
   }
 
-  /** @param failure Without `error`: the action timed out. */
+  /** Handles a failed action. @param failure Has no `error` if the action timed out. */
   onFailed(
     entry: TaskEntry,
     kind: PendingKind,
@@ -155,12 +171,14 @@ export class TaskTransitions {
       case 'start':
         entry.earlyExit = undefined;
         if (isUnavailable) {
-          // The process may run: a task that is to stop is stopped as if it did.
+          // The runtime is unreachable, so the process may or may not have started. If it must stop, assume that it
+          // has.
           entry.presence = shouldStop(entry) ? 'running' : 'prepared';
           entry.isFirstStart = false;
           return;
         }
-        // A prune removes containers that have not started, and leaves their sandboxes.
+        // `docker system prune` deletes containers that have not started yet, but leaves their network sandboxes
+        // behind.
         entry.presence = isGone ? 'partial' : 'exited';
         if (!isGone) this.kept.add(entry.id);
         if (isGone && mayPrepareAgain(entry)) this.#prepareAgain(entry);
@@ -175,14 +193,15 @@ export class TaskTransitions {
         this.#retryLater(entry, error, nowMs);
         return;
       case 'watch':
-        // The namespace could not be read, so the task has probably ended.
+        // The probe could not read the task's namespace. The task has probably exited; retry without reporting an
+        // error.
         this.#retryLater(entry, undefined, nowMs);
         return;
       case 'announce':
-        entry.isAnnounced = true;
+        advanceNetwork(entry, 'announced');
         return;
       case 'drain':
-        entry.isDrained = true;
+        advanceNetwork(entry, 'drained');
         return;
       case 'stop':
         if (isGone) this.onEnded(entry, undefined, undefined, nowMs);
@@ -201,7 +220,7 @@ export class TaskTransitions {
     }
   }
 
-  /** The same prune may have removed the task's volumes, so they are checked again too. */
+  /** Starts over after the container was pruned. Its volumes may have been pruned too, so they are checked again. */
   #prepareAgain(entry: TaskEntry): void {
     entry.isFirstStart = false;
     entry.dataCheck = 'none';
@@ -244,7 +263,7 @@ export class TaskTransitions {
     }
   }
 
-  /** The process has exited, or its start failed. */
+  /** Handles the exit of the process, and chooses the terminal state: `shutdown`, `complete`, or a failure. */
   onEnded(
     entry: TaskEntry,
     exitCode: number | undefined,
@@ -269,14 +288,11 @@ export class TaskTransitions {
     else if (
       exitCode === 0 &&
       hasRun &&
-      !entry.isUnhealthy &&
+      !isUnhealthy(entry) &&
       !readReason('engineRestarted', error)
     )
       this.finish(entry, 'complete', nowMs, mayBeStopped && error);
-    else {
-      const reason = entry.unreadyError ?? exitMessage(exitCode, entry.isUnhealthy, error);
-      this.#fail(entry, reason, nowMs, exitCode);
-    }
+    else this.#fail(entry, exitMessage(entry, exitCode, error), nowMs, exitCode);
     this.kept.add(entry.id);
   }
 
@@ -291,7 +307,7 @@ export class TaskTransitions {
     entry.userRestart = undefined;
     if (isEnded(entry)) return;
     this.#out.unwire(entry);
-    // A task that an earlier agent has started may have run for long.
+    // The start time of an adopted task is unknown. Treat it as long-running, so that it gets no crash-loop backoff.
     const ranMs = entry.state === 'running' ? nowMs - (entry.runningAtMs ?? -Infinity) : 0;
     entry.state = state;
     entry.error = error;
@@ -304,7 +320,7 @@ export class TaskTransitions {
     entry.knownPorts = [];
     if (state === 'complete') entry.message = 'finished';
     if (state === 'shutdown') entry.message = 'shutdown';
-    entry.isAcknowledged = false;
+    entry.recovery = { kind: 'none' };
     planRestart(entry, nowMs, ranMs);
     this.#out.report(entry);
   }
@@ -316,7 +332,15 @@ export class TaskTransitions {
   }
 }
 
-/** A task that may have run is not run twice, unless this node restarts it anyway. */
+/** Records the end of an `announce` or `drain`, unless the interfaces were removed while it was in progress. */
+function advanceNetwork(entry: TaskEntry, phase: 'announced' | 'drained'): void {
+  if (entry.network !== 'detached') entry.network = phase;
+}
+
+/**
+ * Returns whether to recreate a container that was missing at `start`. This is safe only if the task cannot have run
+ * before, or if this node is deliberately restarting it.
+ */
 const mayPrepareAgain = ({ isFirstStart, userRestart, restartsMs }: TaskEntry) =>
   restartsMs.length > 0 || (isFirstStart && userRestart === undefined);
 
@@ -324,13 +348,14 @@ const mayPrepareAgain = ({ isFirstStart, userRestart, restartsMs }: TaskEntry) =
 export function planRestart(entry: TaskEntry, nowMs: number, ranMs = Infinity): void {
   const { assigned, state } = entry;
   const wasStopped = shouldStop(entry) || state === 'shutdown' || state === 'orphaned';
-  entry.restart = undefined;
+  if (entry.recovery.kind === 'managers') return;
+  entry.recovery = { kind: 'none' };
   if (assigned === undefined || assigned.refusal !== undefined || wasStopped) return;
   const { task } = assigned;
   if (!mayRestart(task, state !== 'complete', entry.restartsMs, nowMs)) return;
   const run = { delayMs: entry.lastDelayMs ?? plannedDelayMs(task), ranMs };
   const delayMs = nextDelayMs(task.spec, { ...run, isComplete: state === 'complete' });
-  entry.restart = { atMs: nowMs + delayMs, delayMs };
+  entry.recovery = { kind: 'local', atMs: nowMs + delayMs, delayMs };
 }
 
 export function restoreStatus(
@@ -348,13 +373,14 @@ export function restoreStatus(
   entry.exitCode = container.exitCode;
 }
 
-/** Builds the error of an exit. The first and the last form are Docker's. */
+/** Builds the error message for a task that has exited, using Docker's wording where it has one. */
 function exitMessage(
+  { readiness }: TaskEntry,
   exitCode: number | undefined,
-  isUnhealthy: boolean,
   error: string | undefined,
 ): string {
-  const cause = isUnhealthy ? writeReason('unhealthy') : error;
+  if (readiness.kind === 'failed' && readiness.error !== undefined) return readiness.error;
+  const cause = readiness.kind === 'failed' ? writeReason('unhealthy') : error;
   if (exitCode === undefined) return cause ?? 'task: exited, exit code unknown';
   if (exitCode === 0) return cause ?? 'task: exited before it was started';
   return writeReason('exit', { exitCode, cause: cause === undefined ? '' : `: ${cause}` });

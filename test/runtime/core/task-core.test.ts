@@ -635,6 +635,18 @@ t.test('prepares a task again if the runtime has lost it before a restart', asyn
   t.strictSame(driven.takeActionKinds(), ['unwire', 'prepare']);
 });
 
+t.test('announces a task again after a prune has replaced its interfaces', async (t) => {
+  const driven = runningTask().step({ kind: 'managers', isReachable: false }).pass(60_000);
+  bringUp(driven.step({ kind: 'exited', id: ID, exitCode: 1 }).pass(5000))
+    .step({ kind: 'restart', id: ID })
+    .answer('stop', DONE)
+    .answer('start', { kind: 'failed', error: 'no such task', isGone: true })
+    .answer('prepare', PREPARED)
+    .answer('wire', DONE)
+    .answer('start', STARTED);
+  t.strictSame(driven.takeActionKinds().slice(-3), ['wire', 'start', 'announce']);
+});
+
 t.test('a task whose container is pruned before its start is prepared once more', async (t) => {
   const GONE: ActionOutcome = { kind: 'failed', error: 'no such task', isGone: true };
   const prepare = (driven: Driven) => driven.answer('prepare', PREPARED).answer('wire', DONE);
