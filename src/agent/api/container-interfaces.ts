@@ -11,6 +11,7 @@ import {
 import { errorCode, errorMessage } from '../../base/error.js';
 import { withoutPrefix } from '../../base/ip-address.js';
 import type { Assignments, Manager } from '../../control/index.js';
+import { setNamespaceSysctls } from '../../data-process/namespace-sysctls.js';
 import { parseUpstreams, usableUpstreams } from '../../dataplane/names/index.js';
 import type { ContainerPort } from '../../model/container-ports.js';
 import { IPV6_SYSCTLS, UNPRIVILEGED_SYSCTLS } from '../../model/network-sysctls.js';
@@ -29,7 +30,6 @@ import {
   userSysctls,
 } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
-import { setNamespaceSysctls } from '../host/namespace-sysctls.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import type { ContainerRecord, ContainerRecords, RequestedNetwork } from './container-records.js';
 

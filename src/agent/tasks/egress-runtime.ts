@@ -1,4 +1,5 @@
 import { errorMessage } from '../../base/error.js';
+import { setNamespaceSysctls } from '../../data-process/namespace-sysctls.js';
 import {
   isInterfaceSysctl,
   type Sysctls,
@@ -7,7 +8,6 @@ import {
 import type { TaskId } from '../../model/swarm-model.js';
 import { type Runtime, rejected } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
-import { setNamespaceSysctls } from '../host/namespace-sysctls.js';
 import type { HostClient } from '../network/host-client.js';
 import type { EgressTasks } from './egress-tasks.js';
 

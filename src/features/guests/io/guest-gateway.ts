@@ -1,8 +1,8 @@
 import { createSocket, type Socket } from 'node:dgram';
 import { closeSync } from 'node:fs';
-import { setNamespaceSysctls } from '../../../agent/host/namespace-sysctls.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
 import type { Logger } from '../../../base/logger.js';
+import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.js';
 import {
   addVeth,
   configured,

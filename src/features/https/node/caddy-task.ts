@@ -1,8 +1,8 @@
-import { setNamespaceSysctls } from '../../../agent/host/namespace-sysctls.js';
 import type { Attachments } from '../../../agent/network/attachments.js';
 import { errorMessage } from '../../../base/error.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Assignments } from '../../../control/index.js';
+import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.js';
 import { isProxyTask, PROXY_PORTS, taskIdOfRouteKey } from '../../../model/https/http-routes.js';
 import { compareTaskStates, type TaskObject } from '../../../model/service-model.js';
 import {

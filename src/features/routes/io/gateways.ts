@@ -1,6 +1,6 @@
-import { setNamespaceSysctls } from '../../../agent/host/namespace-sysctls.js';
 import { errorMessage } from '../../../base/error.js';
 import { canonicalAddress, isInSubnet } from '../../../base/ip-address.js';
+import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.js';
 import { currentIdentityOf } from '../../../data-process/namespaces.js';
 import type { Rows } from '../../../data-process/rows.js';
 import { type BridgePort, REACH_TABLE } from '../../../dataplane/host/core/reach-items.js';

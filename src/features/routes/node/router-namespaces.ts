@@ -1,13 +1,13 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
-import { setNamespaceSysctls } from '../../../agent/host/namespace-sysctls.js';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
 import { setOrDelete } from '../../../base/collections.js';
 import { errorMessage } from '../../../base/error.js';
 import { addHousekeeping } from '../../../base/io/housekeeping.js';
 import { readOrEmpty } from '../../../base/io/read-or-empty.js';
+import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.js';
 import {
   endProxy,
   findHolders,
