@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { connect } from 'node:net';
+import { getPriority } from 'node:os';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '../base/error.js';
@@ -13,6 +14,7 @@ import { endedCounters } from '../dataplane/services/index.js';
 import { ProcessChannel } from './channel.js';
 import { isRefusal } from './errors.js';
 import { identifyNamespace } from './namespaces.js';
+import { AGENT_NICE_VARIABLE } from './priority.js';
 import {
   endProxies,
   endProxy,
@@ -406,6 +408,7 @@ export class DataClient {
         ...(LD_LIBRARY_PATH && { LD_LIBRARY_PATH }),
         ...(PATH && { PATH }),
         ...MEMORY_ENVIRONMENT,
+        [AGENT_NICE_VARIABLE]: String(getPriority()),
       },
     };
   }

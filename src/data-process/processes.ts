@@ -12,20 +12,18 @@ import {
   realpathSync,
   rmSync,
 } from 'node:fs';
-import { getPriority, setPriority } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { attempt } from '../base/attempt.js';
 import { bootId, startTimeOf } from '../base/io/process-stat.js';
 import { findRunDir } from '../base/io/run-directory.js';
+import { applyPriority } from './priority.js';
 
 /** Preferred to the data directory, whose path may be too long for a socket, and whose disk may be full. */
 const socketDirOf = (dataDir: string): string => join(findRunDir(dataDir), 'proxy');
 const END_MS_MAX = 2000;
 /** A process that ends first hands its floating addresses over, for at most this long. */
 export const LEAVE_ADDRESSES_MS_MAX = 8000;
-/** The priority is above applications, but not so high that ksoftirqd (nice 0) starves and the NIC's ring overflows. */
-const NICENESS = -10;
 /** Number of inherited sockets, which start at descriptor 3. */
 export const INHERITED_VARIABLE = 'SHOAL_LISTEN_FDS';
 /** The numbers of the descriptors that follow them, as the JSON of `PacketFds`. */
@@ -108,19 +106,6 @@ export function packetFdsVariable(fds: PacketFds, first: number): Record<string,
   return { [PACKET_FDS_VARIABLE]: JSON.stringify(Object.fromEntries(numbers)) };
 }
 
-/**
- * Puts a process ahead of others in its scheduling group. All its threads need that: beside a busy packet thread, a main
- * thread of lower priority would not answer names or upcalls for many seconds. The group keeps its weight (sched(7)):
- * `sched_yield` does not act between groups, so a heavier one that polls would delay the application it waits for.
- */
-export function raisePriority(pid: number): void {
-  try {
-    for (const thread of readdirSync(`/proc/${pid}/task`)) setPriority(Number(thread), NICENESS);
-  } catch {
-    // The process lacks CAP_SYS_NICE.
-  }
-}
-
 /** Starts a process that outlives this one. @returns Its pid. */
 export async function spawnProxy(
   { argv: [program = '', ...args], env }: ProcessCommand,
@@ -139,8 +124,8 @@ export async function spawnProxy(
   });
   child.unref();
   await once(child, 'spawn');
-  // The child has inherited a raised priority, but must not delay applications while it loads.
-  if (getPriority() === NICENESS) setPriority(child.pid as number, 0);
+  // A successor inherits this process's priority, but must not delay applications while it loads.
+  applyPriority(child.pid as number, 'loading', env);
   return child.pid as number;
 }
 

@@ -10,7 +10,8 @@ import { Journal } from './journal.js';
 import { Listeners } from './listeners.js';
 import { NodeNetwork, type ProcessContext } from './node-network.js';
 import { NonceCounter, nonceFile } from './nonce-counter.js';
-import { LEAVE_ADDRESSES_MS_MAX, type PacketFds, raisePriority } from './processes.js';
+import { applyPriority } from './priority.js';
+import { LEAVE_ADDRESSES_MS_MAX, type PacketFds } from './processes.js';
 import type { OpenRequest, ProcessCalls, ProcessStats } from './protocol.js';
 import { type AppliedChange, type DataRowChange, ROWS_FORMAT, Rows, type SetRow } from './rows.js';
 import { STARTS_MAX, Standby } from './standby.js';
@@ -179,6 +180,8 @@ export class DataProcess {
     predecessor: ProcessChannel<ProcessCalls>,
     given: DataRowChange[],
   ): Promise<void> {
+    // Nobody handles upcalls from the predecessor's `yield` until this process has started.
+    applyPriority(process.pid, 'serving');
     const { settings, rows } = await predecessor.call('yield');
     const own = this.#options.settings;
     this.#predecessor = predecessor;
@@ -220,7 +223,7 @@ export class DataProcess {
     // The verifier takes its time while the predecessor still serves.
     if (stopPredecessor !== undefined && this.rows.hasPorts)
       network.dataplane.kernel?.programs.preloadPorts();
-    raisePriority(process.pid);
+    applyPriority(process.pid, 'serving');
     const state = await stopPredecessor?.(network);
     network.dataplane.restore(state ?? { paths: this.rows.one('savedPaths') });
     network.start();

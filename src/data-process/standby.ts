@@ -3,11 +3,11 @@ import { rmSync, writeFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { attempt } from '../base/attempt.js';
 import type { Logger } from '../base/logger.js';
+import { applyPriority } from './priority.js';
 import {
   INHERITED_VARIABLE,
   type PacketFds,
   packetFdsVariable,
-  raisePriority,
   standbyMarker,
 } from './processes.js';
 
@@ -66,7 +66,7 @@ export class Standby {
       this.#retry = setTimeout(() => this.#start(), RETRY_MS).unref();
       return;
     }
-    raisePriority(child.pid);
+    applyPriority(child.pid, 'recovering');
     (child.stdin as Socket).on('error', () => {});
     const marker = standbyMarker(socketStem, child.pid);
     this.#shell = { child, marker };

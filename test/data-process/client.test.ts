@@ -2,7 +2,7 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
-import { getPriority } from 'node:os';
+import { getPriority, setPriority } from 'node:os';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
 import { ProcessChannel } from '../../src/data-process/channel.js';
@@ -243,15 +243,35 @@ for (const step of ['hello', 'open'])
     },
   );
 
-t.test('the threads that answer names and carry packets have one priority', { skip }, async (t) => {
-  const { open, publish, running } = await makeHost(t);
+/** The distinct nice values of a process's threads, and that of its autogroup if the kernel has them. */
+function priorityOf(pid: number) {
+  const threads = readdirSync(`/proc/${pid}/task`).map((id) => getPriority(Number(id)));
+  const path = `/proc/${pid}/autogroup`;
+  const group = existsSync(path) && Number(readFileSync(path, 'utf8').split(' ')[2]);
+  return { threads: [...new Set(threads)], group };
+}
+
+t.test('only the data process and its standby get a higher priority', { skip }, async (t) => {
+  const { dataDir, open, publish, running } = await makeHost(t);
+  const expected = (nice: number) => ({
+    threads: [nice],
+    group: existsSync('/proc/self/autogroup') && nice,
+  });
+  // The test runner may have lowered this process's priority.
+  setPriority(0);
   await publish(await open());
   const { pid } = running()[0]!;
-  const threads = readdirSync(`/proc/${pid}/task`).map((id) => getPriority(Number(id)));
-  t.equal(getPriority(pid), -10, 'the main thread');
-  t.ok(threads.filter((niceness) => niceness === -10).length >= 3, 'the packet and proxy threads');
-  if (existsSync(`/proc/${pid}/autogroup`))
-    t.match(readFileSync(`/proc/${pid}/autogroup`, 'utf8'), /nice 0$/m);
+  const standby = findStandbys(dataDir)[0]!.pid;
+  t.strictSame(priorityOf(pid), expected(-10));
+  t.strictSame(priorityOf(standby), expected(-20));
+  const agent = priorityOf(process.pid);
+  t.notOk(
+    [...agent.threads, Number(agent.group)].some((nice) => nice < 0),
+    'tasks inherit no boost',
+  );
+  process.kill(pid, 'SIGKILL');
+  await until(() => running()[0]?.pid === standby);
+  t.strictSame(priorityOf(standby), expected(-10), 'the recovery boost ends');
 });
 
 t.test('after a crash without an agent the standby serves the same rows', { skip }, async (t) => {

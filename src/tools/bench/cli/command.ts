@@ -18,6 +18,7 @@ const PROGRAMS: Readonly<Record<string, string>> = {
   floating: 'Compare the outage of a floating address with keepalived',
   start:
     'Measure the processor time that commands and nodes need to start, and the memory of a worker',
+  gap: 'Measure the traffic gap when the data process restarts on a saturated host',
   wear: 'Measure what a crash loop writes to the disk',
   backup: 'Measure the pause and the memory of a backup',
   faults: "Measure how exact the faults of 'shoal fault' are",
