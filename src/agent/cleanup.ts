@@ -5,6 +5,7 @@ import { removeStaleSocket } from '../api/index.js';
 import { errorMessage } from '../base/error.js';
 import { silentLogger } from '../base/logger.js';
 import { savedTasks } from '../control/index.js';
+import { removeNetworkCgroup } from '../data-process/cgroup.js';
 import { endProxies } from '../data-process/processes.js';
 import { HostState } from '../dataplane/host/index.js';
 import { FAULT_SOCKET } from '../model/fault-names.js';
@@ -54,6 +55,7 @@ export function cleanUpHost(
     const { attachments } = new StateFile(join(dataDir, STATE_FILE));
     await removeNetworking(attachments, new HostState(dataDir, openWarnings(config)));
     removeDetachedGroup();
+    removeNetworkCgroup();
     // An agent that was killed has left its socket. One on which another process listens stays.
     await removeStaleSocket(config.socket).catch(() => {});
     return left;

@@ -11,6 +11,7 @@ import { builtProgram } from '../base/io/package-root.js';
 import type { Logger } from '../base/logger.js';
 import type { PathReport } from '../dataplane/paths/index.js';
 import { endedCounters } from '../dataplane/services/index.js';
+import { findServiceCgroup, placeInCgroup } from './cgroup.js';
 import { ProcessChannel } from './channel.js';
 import { isRefusal } from './errors.js';
 import { identifyNamespace } from './namespaces.js';
@@ -49,13 +50,13 @@ import {
 
 const START_MS_MAX = 30_000;
 const START_POLL_MS = 10;
-/** Two starts are at least this far apart. */
+/** Minimum interval between spawns, which throttles a crash loop. */
 const RESTART_MS = 1000;
-/** Status and metrics use the previous counters after this time. */
+/** How long status and metrics wait for a process before they use its previous counters. */
 const REFRESH_MS_MAX = 3000;
-/** If more processes than this are retired, the oldest is ended. */
+/** Limit on retired processes that are still draining connections. Beyond it, the oldest is terminated. */
 const RETIRED_MAX = 8;
-/** A call is sent to this many processes, if they crash. */
+/** Attempts for a call or a start that a crash interrupts. */
 const ATTEMPTS_MAX = 3;
 /** A small young generation and few helper threads save memory. */
 const NODE_FLAGS = ['--max-semi-space-size=1', '--v8-pool-size=1'];
@@ -65,14 +66,14 @@ export interface DataClientOptions {
   readonly dataDir: string;
   /** The node's private key. */
   readonly seed: Uint8Array;
-  /** The node's advertised data path address, until a row has it. */
+  /** The node's advertised data path address. The `address` row overrides it. */
   readonly address: string;
   readonly log: Logger;
 }
 
-/** The calls of the data process that the agent's parts handle. */
+/** Notifications from the data process that other parts of the agent handle. */
 type Events = Omit<AgentCalls, 'log' | 'finished' | 'factsChanged'> & {
-  /** Another process has the rows now, and may lack the state that calls had set in the last one. */
+  /** A new process has taken over. It has the rows, but state that was set by calls must be set again. */
   restarted(): void;
 };
 
@@ -83,31 +84,41 @@ interface Connection extends ProxyProcess {
 }
 
 /**
- * Connects the agent to the data process. It adopts that of the previous agent, replaces one of another version, and
- * follows it through crashes.
+ * The agent's connection to the data process.
+ *
+ * Either side can restart at any time, and traffic must not notice. A new agent needs a while to rebuild its tables,
+ * while the running process still has complete ones. So the client holds the desired state in `rows`, reads the
+ * process's rows when it connects, and later sends only the difference. The same reconciliation covers adopting a
+ * running process, replacing one with another version or settings, and reconnecting after a crash.
  *
  *           found or spawned             first `flush`
- *   starting ──────────────► open ──────────────────► in step
+ *   starting ──────────────► open ──────────────────► in sync
  *      ▲                      │                          │
  *      └──────────────────────┴──────────────────────────┘
  *       the process exits, hangs, or fails to apply an update
  *
  * - *Starting*: there is no `#current`. Calls wait for `#serving`, and rows are only collected.
- * - *Open*: the process serves the rows that it came with (`#held`). A starting agent stays here until its tables are
- *   complete, so that packets never meet half of them. After a crash it flushes at once.
- * - *In step*: the process has all `rows` except `#changes`, which the next `flush` sends.
+ * - *Open*: the process serves the rows that it already had (`#held`). A starting agent stays here until its tables are
+ *   complete. After a crash of the process they already are, so the client flushes immediately.
+ * - *In sync*: the process has all `rows` except `#changes`, which the next `flush` sends.
  *
- * Retired processes stay in `#connections` until their connections end, because their flows still count.
+ * Invariants:
+ *
+ * - Partial tables are never sent: nothing goes out before the first `flush` or after `freeze`.
+ * - A process that fails an update is killed and replaced, because its state is unknown.
+ * - `call` retries after a crash, so every method that it invokes must be idempotent.
+ * - Retired processes stay in `#connections` while they drain, because their flows still count. When a process exits,
+ *   its last known port counters move into a row exactly once, so totals do not drop.
  */
 export class DataClient {
   readonly rows = new Rows();
   readonly events: Partial<Events> = {};
   /** Holds the rows of the previous agent, and is empty after the first `flush`. */
   inherited = new Rows();
-  /** `refresh` updates the facts and the counters. */
+  /** The facts and counters are cached; `refresh` updates them. */
   facts!: NetworkFacts;
   counters!: NetworkStats;
-  /** The latest report of each path, until `events.path` is set. */
+  /** Buffers the latest report for each peer until `events.path` is set. */
   readonly firstPaths = new Map<string, PathReport>();
   readonly #options: DataClientOptions;
   readonly #owner: string;
@@ -116,9 +127,9 @@ export class DataClient {
   #current: Connection | undefined;
   /** Resolves to `#current`, or rejects if the latest start has failed. */
   #serving!: Promise<Connection>;
-  /** Holds the rows that `#current` came with, until it has those of this agent. Then it lacks only `#changes`. */
+  /** The rows that `#current` had when it connected. The next `flush` diffs against them, and clears this. */
   #held: Rows | undefined;
-  /** The last change of each row. */
+  /** Unsent changes, coalesced by table and key. */
   readonly #changes = new Map<string, DataRowChange>();
   #applied: Promise<unknown> = Promise.resolve();
   #startedMs = Number.NEGATIVE_INFINITY;
@@ -132,7 +143,7 @@ export class DataClient {
   }
 
   /**
-   * Resolves when a process of this version has the data path. It goes on with the previous agent's rows.
+   * Resolves when a process of this version owns the data path. It keeps serving the previous agent's rows.
    *
    * @throws SwarmError SWARM_PORT_TAKEN; SWARM_UNSUPPORTED if a configured driver is not available.
    */
@@ -147,7 +158,7 @@ export class DataClient {
     return client;
   }
 
-  /** Begins anew if a process dies during its start or in the middle of an upgrade. */
+  /** Retries with a new client if a process dies during its start or in the middle of an upgrade. */
   static async #startFirst(options: DataClientOptions): Promise<DataClient> {
     for (let attempt = 1; ; attempt++) {
       const client = new DataClient(options);
@@ -182,7 +193,7 @@ export class DataClient {
     if (this.#held !== undefined) this.inherited = new Rows();
     this.#held = undefined;
     this.#changes.clear();
-    // A process that fails to apply changes is replaced.
+    // On failure, closing the channel makes `#onClosed` replace the process.
     if (changes.length > 0)
       this.#applied = channel.call('update', changes).catch(({ message }: Error) => {
         if (!this.#isClosed)
@@ -195,7 +206,7 @@ export class DataClient {
     void this.#applied.then(() => this.#askAll((each) => each.channel.call('resume')));
   }
 
-  /** Calls `flush`, except before the first one, which needs complete tables. */
+  /** Like `flush`, but does nothing before the first one, when the tables may be incomplete. */
   flushChanges(): void {
     if (this.#hasFlushed) this.flush();
   }
@@ -210,7 +221,7 @@ export class DataClient {
     }
   }
 
-  /** Calls the process that serves. After its crash the call goes to the next one. */
+  /** Calls the serving process, and retries on its successor if it crashes. */
   async call<Name extends keyof ProcessCalls>(
     method: Name,
     ...args: Parameters<ProcessCalls[Name]>
@@ -226,7 +237,7 @@ export class DataClient {
     }
   }
 
-  /** Makes a call without waiting for its answer. The call may be lost. */
+  /** Makes a call without waiting for the response. The call may be lost. */
   notify<Name extends keyof ProcessCalls>(
     method: Name,
     ...args: Parameters<ProcessCalls[Name]>
@@ -237,7 +248,7 @@ export class DataClient {
   /** Counts the open and connecting TCP flows to each of the tasks, once the flushed rows are in effect. */
   async flowsTo(taskIds: readonly string[]): Promise<number[]> {
     const ask = () => this.#askAll(({ channel }) => channel.call('flowsTo', taskIds));
-    // A process runs its calls in order, so this one need not wait for the update's answer, unless the process ends.
+    // A process handles calls in order, so pipeline the query behind the update. Repeat it if the process has exited.
     const asked = this.#current;
     const [early] = await Promise.all([ask(), this.applied()]);
     const answers = asked?.channel.isClosed === false ? early : await this.applied().then(ask);
@@ -285,13 +296,13 @@ export class DataClient {
     }));
   }
 
-  /** Ignores further rows: a stopping agent empties its tables, and packets must flow on. */
+  /** Ignores further changes. A stopping agent empties its tables, which must not interrupt traffic. */
   freeze(): void {
     this.flushChanges();
     this.#isClosed = true;
   }
 
-  /** @param forget Ends the processes, which otherwise go on if they have something to serve. */
+  /** @param forget Terminates the processes. Otherwise they keep running while they have something to serve. */
   async close(forget: boolean): Promise<void> {
     this.freeze();
     const current = await soon(this.#serving.catch(() => undefined));
@@ -319,6 +330,7 @@ export class DataClient {
       this.inherited = new Rows(INHERITED_FORMATS.includes(found[1].format) ? found[1].rows : []);
     const isCurrent = found !== undefined && this.#isCurrent(found[1]);
     const connection = isCurrent ? found[0] : await this.#spawn(found?.[0]);
+    this.#placeInCgroup(connection);
     const predecessor = found && { socketPath: found[0].socketPath, format: found[1].format };
     try {
       await this.#open(connection, isCurrent ? undefined : predecessor);
@@ -340,6 +352,16 @@ export class DataClient {
     return connection;
   }
 
+  #placeInCgroup({ pid }: Connection): void {
+    const cgroup = findServiceCgroup();
+    if (cgroup === undefined) return;
+    const agent = { cgroup, nice: getPriority() };
+    // Move the parent first, so that a standby spawned in the meantime is not left behind.
+    placeInCgroup(pid, agent);
+    for (const standby of findStandbys(this.#options.dataDir).filter(isRunning))
+      placeInCgroup(standby.pid, agent);
+  }
+
   async #open(connection: Connection, predecessor: OpenRequest['predecessor']): Promise<void> {
     const seed = Buffer.from(this.#options.seed).toString('base64');
     const address = this.rows.one('address') ?? this.#options.address;
@@ -350,11 +372,11 @@ export class DataClient {
     this.counters = connection.stats.network ?? this.counters;
   }
 
-  /** Connects to all processes that it does not know. @returns The one that serves. */
+  /** Connects to all unknown processes, and retires all but the newest that has rows. @returns That one. */
   async #find(): Promise<[Connection, Hello] | undefined> {
     const { dataDir } = this.#options;
     const known = new Set(Array.from(this.#connections, ({ pid }) => pid));
-    // They are listed first, because one loses its marker when it listens.
+    // List standbys first: a standby swaps its marker for a socket, so the opposite order could miss it in both lists.
     const standbys = findStandbys(dataDir);
     let serving: [Connection, Hello] | undefined;
     const adopt = async (found: ProxyProcess, connecting: Promise<[Connection, Hello]>) => {
@@ -362,7 +384,7 @@ export class DataClient {
       const [connection, hello] = await connecting;
       if (hello.settings.owner !== this.#owner) throw new Error('it belongs to another node');
       if (hello.rows.length === 0) return void (await connection.channel.call('retire'));
-      // The previous agent ended in the middle of an upgrade.
+      // Two processes have rows if the previous agent died during a handover. The newer one wins.
       await serving?.[0].channel.call('retire').catch(() => {});
       serving = [connection, hello];
     };
@@ -432,7 +454,7 @@ export class DataClient {
     const { events } = this;
     const channel = new ProcessChannel<ProcessCalls>(socket, {
       log: (level, fields, message) => this.#options.log[level](fields, message),
-      // The process exits on the answer, so the rows must have its counters by then: this agent may be killed.
+      // A drained process exits on our response. Store its counters in the serving process first, in case this agent dies.
       finished: async (stats) => {
         if (this.#isClosed) throw new Error('the agent is stopping');
         connection.stats = stats;
@@ -465,7 +487,7 @@ export class DataClient {
     else this.events.path(report);
   }
 
-  /** Moves the counters of a process that ends into a row, once. */
+  /** Forgets an exiting process, and adds its counters to the `ended` row. Idempotent. */
   #keepCounters(connection: Connection): void {
     if (!this.#connections.delete(connection)) return;
     const { ingress, network } = connection.stats ?? {};
@@ -500,12 +522,15 @@ export class DataClient {
   }
 }
 
-/** Gives up on a process that does not answer. */
+/** Resolves to `undefined` if the process does not respond within `REFRESH_MS_MAX`. */
 function soon<Result>(answer: Promise<Result> | undefined): Promise<Result | undefined> {
   return Promise.race([answer, delay(REFRESH_MS_MAX, undefined, { ref: false })]);
 }
 
-/** Returns whether the change shows that the overlay of this node or another is back after a restart of release 0.2. */
+/**
+ * In release 0.2 a node's overlay went down while its agent restarted, and the proxy holds new connections during such
+ * a pause. Returns whether this change shows that the local or a remote overlay is back, so that they can resume.
+ */
 function endsPause({ table, key, row }: DataRowChange, before: Rows): boolean {
   if (table === 'overlay') return before.of(table).get(key) === 'down';
   if (table !== 'backends' || row?.state !== 'ready') return false;

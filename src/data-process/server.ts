@@ -1,3 +1,26 @@
+/**
+ * The lifecycle of a data process.
+ *
+ * Traffic must survive upgrades and crashes of this process, even while the agent is down. So all its configuration is
+ * held in rows (`rows.ts`), from which any process can rebuild the network. There are three ways to start:
+ *
+ * - Fresh (`open`): the rows arrive with the agent's first `update`.
+ * - After a crash (`restore`): the standby has kept the journal of rows and the loaded eBPF programs open.
+ * - By handover (`open` with a predecessor): this process has inherited the predecessor's sockets and TAPs, and calls:
+ *     1. `yield`: the predecessor stops changing the host and the eBPF maps, returns its rows, and keeps forwarding.
+ *     2. `savePackets`: copies flows and replay windows incrementally, like the pre-copy phase of a VM migration.
+ *     3. `stopPackets`: returns the last changes. Packets queue in the shared descriptors until our thread starts.
+ *     4. `retire`: the predecessor stops listening, and exits once its proxied connections have closed.
+ *
+ * Invariants:
+ *
+ * - At most one process changes the host and the maps, and at most one reads packets.
+ * - No packet is read before the tables are loaded and a nonce range is reserved on disk.
+ * - Once the process serves, a row is journaled before it takes effect.
+ * - At most one standby is waiting, since two would both start after a crash. There is none from step 3 until the end
+ *   of `#start`; the agent that requested the handover recovers from a crash in that window.
+ */
+
 import { once } from 'node:events';
 import { closeSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -16,18 +39,17 @@ import type { OpenRequest, ProcessCalls, ProcessStats } from './protocol.js';
 import { type AppliedChange, type DataRowChange, ROWS_FORMAT, Rows, type SetRow } from './rows.js';
 import { STARTS_MAX, Standby } from './standby.js';
 
-/** A node that has relayed for others stays for this long without an agent. */
+/** Without an agent, an otherwise unused process stays up this long after it last relayed traffic for other nodes. */
 const RELAY_LINGER_MS = 300_000;
-/** Each copy of the packet thread's state has what changed during the last, so little is left for the pause. */
+/** Pre-copy passes in a handover. Each transfers what changed during the previous one, which shortens the final pause. */
 const EARLY_COPIES = 3;
 
 export interface DataProcessOptions extends ProcessContext {
   readonly sockets: InheritedSockets;
-  /** The process closes them. */
+  /** Inherited descriptors. `DataProcess` owns them, and closes them once the network has made its copies. */
   readonly packetFds: PacketFds;
 }
 
-/** The life of a data process: it starts empty, after a crash, or from a predecessor, and applies rows until it retires. */
 export class DataProcess {
   readonly rows = new Rows();
   readonly listeners: Listeners;
@@ -55,7 +77,7 @@ export class DataProcess {
     return this.#network !== undefined && !this.#hasYielded;
   }
 
-  /** `hasAgentRows` is false until the first update, and again once the process is retired. */
+  /** False until the process has rows from an agent, and again once it is retired. */
   get hasAgentRows(): boolean {
     return this.rows.one('ports') !== undefined;
   }
@@ -67,7 +89,7 @@ export class DataProcess {
     return this.#network;
   }
 
-  /** Whether anything depends on this process. */
+  /** Whether exiting would interrupt connections, tasks, published ports or relayed traffic. */
   get isNeeded(): boolean {
     if (this.listeners.stats().ingress.flows > 0) return true;
     // A process that has yielded carries packets until its successor retires it.
@@ -91,7 +113,7 @@ export class DataProcess {
       { table: 'address', key: '', row: address },
     ];
     if (predecessor === undefined) return this.#start(given);
-    // With a full disk this fails while the predecessor still has everything.
+    // Reserve first: if the disk is full, the handover fails before the predecessor has given anything up.
     this.#reserveNonces();
     const socket = connect(predecessor.socketPath);
     await once(socket, 'connect');
@@ -101,7 +123,11 @@ export class DataProcess {
     return this.#start(given);
   }
 
-  /** Goes on with the rows of a process that has crashed. @param start Counts from 1 since a process served. */
+  /**
+   * Resumes from the journal of a crashed process.
+   *
+   * @param start The attempt number, from 1. The last attempt starts without a standby, which ends a crash loop.
+   */
   async restore(files: readonly [number, number], start: number): Promise<void> {
     if (start < STARTS_MAX) this.#replaceStandby(files, this.#packetFds, start + 1);
     const rows = new Journal(files).read();
@@ -112,10 +138,11 @@ export class DataProcess {
 
   async update(changes: readonly DataRowChange[]): Promise<void> {
     const { network } = this;
-    // Until this process has the ports, connections and datagrams wait in the sockets.
+    // A predecessor with another row format serves until this first update. Clients then queue in the shared sockets.
     const flows = this.#predecessor && (await this.#retirePredecessor());
     const applied = this.#write(changes);
-    // Balancers and resolvers choose by address. They must drop its last holder before the tables name the next one.
+    // Order matters when an address is reused: balancers and resolvers must drop the old task before the forwarding
+    // tables point to the new one, or a request could reach the wrong service.
     const opened = this.listeners.apply(applied, flows);
     network.apply(applied);
     network.revocations.apply(applied);
@@ -123,7 +150,7 @@ export class DataProcess {
     network.floating.apply(applied);
   }
 
-  /** Lets go of namespaces that were deleted while no agent ran. */
+  /** Releases network namespaces that were deleted while the agent was down. */
   async sweep(): Promise<void> {
     if (!this.isOpen) return;
     const gone = this.listeners.findGone();
@@ -135,23 +162,24 @@ export class DataProcess {
     return { ...this.listeners.stats(), network: this.isOpen ? this.network.stats() : undefined };
   }
 
-  /** `ProcessCalls.yield` describes this call. */
+  /** Handover step 1, in the predecessor. */
   async yield(): Promise<void> {
     this.#hasYielded = true;
     await this.#network?.yield();
   }
 
+  /** Handover step 2. */
   savePackets(): Promise<PacketState> | undefined {
     return this.#network?.dataplane.save();
   }
 
-  /** `ProcessCalls.stopPackets` describes this call. The successor has the node from here on. */
+  /** Handover step 3. The successor now owns the node, so a crash of this process must not restart it. */
   stopPackets(): Promise<PacketState> | undefined {
     this.#standby?.dismiss();
     return this.#network?.dataplane.stop();
   }
 
-  /** `ProcessCalls.retire` describes this call. */
+  /** Handover step 4. @returns The proxy's UDP flows for the successor to adopt. */
   async retire(): Promise<readonly FlowItem[]> {
     this.#standby?.dismiss();
     await this.yield();
@@ -163,7 +191,7 @@ export class DataProcess {
     return flows;
   }
 
-  /** Resets the proxy's connections. The links of tasks stay. */
+  /** Shuts down without a successor. Proxied connections are reset, but tasks keep their interfaces. */
   async close(): Promise<void> {
     this.#isClosing = true;
     this.#standby?.dismiss();
@@ -188,13 +216,14 @@ export class DataProcess {
     if (settings.dataPathDriver === own.dataPathDriver && settings.io.udpPort === own.io.udpPort)
       return this.#start([...rows, ...given], async ({ dataplane }) => {
         for (let copy = 0; copy < EARLY_COPIES; copy++) {
-          // A predecessor without this call gives all at the stop.
+          // An older predecessor lacks this call, and returns its whole state from `stopPackets`.
           dataplane.restore(await predecessor.call('savePackets').catch(() => undefined));
           await dataplane.ask('barrier');
         }
         return predecessor.call('stopPackets');
       });
-    // Another driver needs the data port for itself, and other links. The agent creates those.
+    // With another driver or port the descriptors cannot be shared. Stop the predecessor first to free the port, and
+    // drop its links, which the agent recreates.
     const state = await predecessor.call('stopPackets');
     this.#closePacketFds();
     const flows = await this.#retirePredecessor();
@@ -202,7 +231,7 @@ export class DataProcess {
     return this.#start([...others, ...given], async () => state, flows);
   }
 
-  /** @param stopPredecessor Called when all is ready for the first packet. */
+  /** @param stopPredecessor Traffic pauses from this call until `network.start`, so slow work belongs before or after. */
   async #start(
     rows: readonly DataRowChange[],
     stopPredecessor?: (network: NodeNetwork) => Promise<PacketState | undefined>,
@@ -220,34 +249,34 @@ export class DataProcess {
     if (settings.ingressDriver === 'auto') listeners.setOffload(network.dataplane.kernel?.flows);
     network.apply(applied);
     await Promise.all([network.dataplane.applied(), network.faults.sync()]);
-    // The verifier takes its time while the predecessor still serves.
+    // The eBPF verifier is slow, so load the programs for published ports while the predecessor still serves.
     if (stopPredecessor !== undefined && this.rows.hasPorts)
       network.dataplane.kernel?.programs.preloadPorts();
+    // After a crash this lowers the priority: the recovery boost must end before a flood can keep the process busy.
     applyPriority(process.pid, 'serving');
     const state = await stopPredecessor?.(network);
     network.dataplane.restore(state ?? { paths: this.rows.one('savedPaths') });
     network.start();
-    // The rest must not take the processor from the thread while packets wait for it.
+    // Wait until the packet thread is running, so that the remaining work does not compete with its start.
     await network.dataplane.ask('barrier');
     const files = [createMemoryFile('rows'), createMemoryFile('rows')] as const;
     this.#journal = new Journal(files);
     this.#journal.write([], this.rows);
     void network.routes.apply(applied);
-    // The rows of release 0.2 come with the agent's first update.
+    // A predecessor with another row format (release 0.2) keeps its listeners until the first `update`.
     if (stopPredecessor !== undefined || this.#predecessor === undefined)
       await listeners.apply(applied, flows ?? (await this.#retirePredecessor()));
     network.floating.apply(applied);
     const programs = network.dataplane.kernel?.programs;
     const renewStandby = () => this.#replaceStandby(files, programs?.loaded ?? {}, 1);
     renewStandby();
-    // The restart after a crash must not wait for the verifier.
+    // Pass programs that are loaded later to a new standby, so that crash recovery skips the verifier.
     if (programs !== undefined)
       programs.onLoaded = () => this.isOpen && !this.#isClosing && renewStandby();
   }
 
   #replaceStandby(journal: readonly [number, number], programs: PacketFds, nextStart: number) {
     const { settings, log } = this.#options;
-    // Two would both start after a crash.
     this.#standby?.dismiss();
     this.#standby = new Standby({ ...settings, journal, programs, nextStart, log });
   }

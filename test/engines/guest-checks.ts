@@ -24,6 +24,7 @@ export async function checkGuest(t: Test, guest: Guest, suite: Suite): Promise<v
   await step('limits and usage of a container task', checkLimits('container', '$BASE'));
   await step('limits and usage of a host task', checkLimits('process', 'host'));
   await step('the kernel carries the traffic', checkKernelPath);
+  await step('the data process has a weighted cgroup', checkCpuWeight);
   await step('the node returns from a reboot, with its volume', checkReboot);
   await step('the kernel carries the traffic again', checkKernelPath);
   await step('doctor finds no fault', checkDoctor);
@@ -94,6 +95,11 @@ const checkKernelPath: Check = async (t, guest, suite) => {
   const port = ingress.ports.find(({ key }: { key: string }) => key === `tcp/${PUBLISHED_PORT}`);
   t.has(port, { path: 'kernel' }, 'the published port needs no proxy');
   t.equal(await guest.sh('cat /proc/sys/kernel/tainted'), '0', 'the kernel has given no warning');
+};
+
+const checkCpuWeight: Check = async (t, { sh }) => {
+  t.equal(await sh('cat /proc/$(pgrep -nx shoal-proxy)/cgroup'), '0::/shoal-network');
+  t.equal(await sh('cat /sys/fs/cgroup/shoal-network/cpu.weight'), '1000');
 };
 
 const checkReboot: Check = async (t, guest, suite) => {

@@ -2,6 +2,7 @@
 import { mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { attempt } from '../../base/attempt.js';
+import { findServiceCgroup } from '../../data-process/cgroup.js';
 
 const ROOT = '/sys/fs/cgroup';
 /** This cgroup is a sibling of `shoal`, which holds the tasks' cgroups and may not contain processes itself. */
@@ -12,7 +13,7 @@ const DETACHED = join(ROOT, 'shoal-detached');
  * `shoal.service`. They stay on a host without the unified hierarchy.
  */
 export function detachFromService(): void {
-  const own = /^0::(.*\/shoal\.service)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1];
+  const own = findServiceCgroup();
   if (own === undefined) return;
   // A process may have exited, or the hierarchy be another. Only warnings in the journal depend on the result.
   attempt(() => {

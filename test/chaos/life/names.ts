@@ -31,9 +31,9 @@ export const REPORT_PORT = 7001;
 /** Only encrypted networks and TLS carry this text. */
 export const SECRET_TEXT = 'for-the-shop-only';
 
-/** A host's shell lists Shoal's processes with this. A stop of the service moves those that stay to the second group. */
+/** Lists Shoal's processes on a host, including those in `shoal-detached` and `shoal-network`. */
 export const LIST_PROCESSES =
-  'cat /sys/fs/cgroup/system.slice/shoal.service/cgroup.procs /sys/fs/cgroup/shoal-detached/cgroup.procs 2>/dev/null || true';
+  'cat /sys/fs/cgroup/system.slice/shoal.service/cgroup.procs /sys/fs/cgroup/shoal-*/cgroup.procs 2>/dev/null || true';
 
 /** `page`, `slow`, `order` and `route` go to the shop, `blog` and `knock` to the blog, and `udp` to the clock. */
 export const PROBES = ['page', 'slow', 'order', 'route', 'blog', 'knock', 'udp'] as const;
