@@ -8,60 +8,42 @@ export const SOURCE = 'docs/benchmarks.md';
 export const PLOT = 'docs/headline.svg';
 
 /**
- * Returns the first number of a cell. Section, row and column are the first whose titles begin with the given text.
+ * Each bar is a ratio to the peer in which more is better.
  *
- * @typedef {(section: string, row: string, column: string) => number} ReadFigure
+ * @param {(row: string, peer: string) => number} read
  */
-
-/** Each bar is a ratio to the peer in which more is better. @param {ReadFigure} read */
 function groupsOf(read) {
-  const overlay = (/** @type {string} */ row) => read('Overlay', row, 'kernel');
-  const encrypted = (/** @type {string} */ row) => read('Encrypted networks', row, 'TCP');
-  const port = (/** @type {string} */ column) =>
-    read('Published ports', 'ratio to DNAT into vxlan', column);
-  const writes = (/** @type {string} */ clients) => read('Control plane', clients, 'ratio');
+  const [vxlan, dnat] = ['kernel VXLAN', 'DNAT into VXLAN'];
   return {
-    "Overlay, against the kernel's vxlan": {
-      'TCP, one stream': overlay('TCP, one stream'),
-      'Packets of 64 bytes': overlay('64-byte UDP, packets'),
-      'Median round trip, inverted': 1 / overlay('latency p50'),
+    'Overlay, against kernel VXLAN': {
+      'TCP, one stream': read('TCP, Gbit/s', vxlan),
+      '64-byte packets': read('64-byte UDP, packets/s', vxlan),
+      'Median round trip, inverted': 1 / read('round trip p50, µs', vxlan),
     },
     'Encrypted overlay, TCP': {
-      'Against wireguard-go': encrypted('Shoal') / encrypted('wireguard-go'),
-      'Against vxlan without encryption': encrypted('Shoal') / encrypted("the kernel's vxlan"),
+      'Against wireguard-go': read('encrypted TCP, Gbit/s', 'wireguard-go'),
+      'Against unencrypted VXLAN': read('encrypted TCP, Gbit/s', vxlan),
     },
-    "Published port, against DNAT into the kernel's vxlan": {
-      'New connections': port('new connections'),
-      'Keep-alive requests': port('keep-alive requests'),
-      'TCP, one stream': port('bulk'),
+    'Published port, against DNAT into kernel VXLAN': {
+      'New connections': read('published port, connections/s', dnat),
+      'Keep-alive requests': read('published port, keep-alive requests/s', dnat),
     },
     'Control plane, against etcd': {
-      'Writes of one client': writes('1'),
-      'Writes of 64 clients': writes('64'),
+      'Writes with one client': read('1 client, writes/s', 'etcd'),
+      'Writes with 64 clients': read('64 clients, writes/s', 'etcd'),
     },
   };
 }
 
-/** @param {string} markdown @returns {ReadFigure} */
-function figureReader(markdown) {
-  const sections = markdown.replace(/[`*]/g, '').split(/^#+ /m);
-  // The row "1" must not match "16".
-  const isTitled = (/** @type {string} */ title, text = '') =>
-    text.toLowerCase().startsWith(title.toLowerCase()) && !/\d/.test(text.charAt(title.length));
-  return (section, row, column) => {
-    const lines = sections.find((text) => isTitled(section, text))?.match(/^\|.*/gm) ?? [];
-    const [header = [], ...rows] = lines.map((line) =>
-      line
-        .split('|')
-        .slice(1)
-        .map((cell) => cell.trim()),
-    );
-    const cells = rows.find(([title]) => isTitled(row, title));
-    const cell = cells?.[header.findIndex((title) => isTitled(column, title))] ?? '';
-    const figure = Number.parseFloat(cell.replace(/,(?=\d{3})/g, ''));
-    if (figure > 0) return figure;
+/** Reads ratios from the tables that `npm run bench -- headline` writes. @param {string} markdown */
+function ratioReader(markdown) {
+  const rows = markdown.split('\n').map((line) => line.split('|').map((cell) => cell.trim()));
+  return (/** @type {string} */ row, /** @type {string} */ peer) => {
+    const cells = rows.find(([, title, , against]) => title === row && against === peer);
+    const ratio = Number.parseFloat(cells?.[5] ?? '');
+    if (ratio > 0) return ratio;
     throw new Error(
-      `${SOURCE} has no figure in section '${section}', row '${row}', column '${column}': restore it, or change scripts/plot.mjs`,
+      `${SOURCE} has no ratio of '${row}' to ${peer}: run 'npm run bench -- headline', or change scripts/plot.mjs`,
     );
   };
 }
@@ -82,7 +64,7 @@ svg { font: 13px system-ui, sans-serif; fill: #17212b }
 
 /** Returns the SVG. @param {string} markdown This is the text of docs/benchmarks.md. */
 export function drawPlot(markdown) {
-  const groups = Object.entries(groupsOf(figureReader(markdown)));
+  const groups = Object.entries(groupsOf(ratioReader(markdown)));
   const longest = Math.max(1, ...groups.flatMap(([, bars]) => Object.values(bars)));
   const width = (/** @type {number} */ ratio) => Math.round((BARS_WIDTH * ratio) / longest);
   const peerX = BARS_LEFT + width(1);

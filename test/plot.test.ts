@@ -14,25 +14,16 @@ t.test("the README's plot shows the current figures", async (t) => {
 });
 
 const TABLES = `
-## Overlay
-| | vxlan | \`kernel\` | offload | \`kernel\` |
-|---|---|---|---|---|
-| TCP, one stream, Gbit/s | 5 | 1.1 | 9 | 9 |
-| 64-byte UDP, packets/s | 50 k | 1.2 | 9 | 9 |
-| latency p50 / p99, µs | 50 / 90 | 0.5 / 0.9 | 9 | 9 |
-### Encrypted networks
-| | TCP |
-| the kernel's vxlan | 6,000, 9 |
-| **Shoal** | 3,000, 9 |
-| wireguard-go | 1,000, 9 |
-## Published ports
-| | new connections/s | keep-alive requests/s | bulk |
-| ratio to DNAT into vxlan | 1.3 | 1.4 | 1.5, 9 |
-## Control plane
-| clients | ratio |
-| 16 | 9 |
-| 1 | 1.6 |
-| 64 | 1.7 |
+| routed TCP, Gbit/s | 9 | kernel VXLAN | 9 | 9 |
+| TCP, Gbit/s | 9 | kernel VXLAN | 9 | 1.1 (1.0–1.2) |
+| 64-byte UDP, packets/s | 9 | kernel VXLAN | 9 | 1.2 |
+| round trip p50, µs | 9 | kernel VXLAN | 9 | 0.5 |
+| encrypted TCP, Gbit/s | 9 | kernel VXLAN | 9 | 0.5 |
+| encrypted TCP, Gbit/s | 9 | wireguard-go | 9 | 3 |
+| published port, connections/s | 9 | DNAT into VXLAN | 9 | 1.3 |
+| published port, keep-alive requests/s | 9 | DNAT into VXLAN | 9 | 1.4 |
+| 1 client, writes/s | 9 | etcd | 9 | 1.6 |
+| 64 clients, writes/s | 9 | etcd | 9 | 1.7 |
 `;
 
 t.test('the plot takes each figure from its cell, and names one that is missing', async (t) => {
@@ -40,10 +31,10 @@ t.test('the plot takes each figure from its cell, and names one that is missing'
     drawPlot(TABLES)
       .match(/(?<=>)[\d.]+(?=×)/g)
       .map(Number),
-    [1.1, 1.2, 2, 3, 0.5, 1.3, 1.4, 1.5, 1.6, 1.7],
+    [1.1, 1.2, 2, 3, 0.5, 1.3, 1.4, 1.6, 1.7],
   );
   t.throws(
     () => drawPlot(TABLES.replace('| 1.7 |', '| – |')),
-    /no figure in section 'Control plane', row '64', column 'ratio'/,
+    /no ratio of '64 clients, writes\/s' to etcd/,
   );
 });

@@ -7,6 +7,7 @@ import { runForeground } from '../../../cli/foreground.js';
 import { BENCH_NAMES, BENCHES, PORT_DEFAULT } from '../core/metrics.js';
 
 const PROGRAMS: Readonly<Record<string, string>> = {
+  headline: "Regenerate the manual's headline benchmark tables and the README's plot",
   overlay: 'Compare overlay throughput, packet rate and latency with the kernel',
   ingress: 'Compare published ports with HAProxy, nginx and kernel DNAT',
   cost: 'Measure the processor time of a packet and of a new flow',

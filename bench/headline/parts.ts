@@ -1,0 +1,93 @@
+/** The benchmark runs behind the headline tables, and how to read their JSON reports. */
+
+import { OTHER } from '../support/other-build.js';
+import type { Machine } from '../support/report.js';
+import { type Figure, figureOf } from '../support/statistics.js';
+
+interface Part {
+  readonly command: string;
+  readonly rounds: number;
+  readonly paths?: string;
+  /** The paths that also run with the build of `--other`. A part without `paths` always runs that build. */
+  readonly compared?: string;
+}
+
+const PLAIN = { paths: 'kernel,kernel-path', compared: 'kernel-path' };
+
+/** Six rounds are the minimum for a 95 % interval. With nine, it excludes the best and the worst round. */
+export const PARTS = {
+  overlay: { command: 'overlay --wires wire --loads tcp,udp,latency', rounds: 6, ...PLAIN },
+  offload: { command: 'overlay --wires pass-through --loads tcp', rounds: 6, ...PLAIN },
+  routes: {
+    command: 'overlay --wires wire,pass-through --loads tcp',
+    rounds: 6,
+    paths: 'kernel-routed,kernel-path-routed',
+  },
+  encrypted: {
+    command: 'overlay --wires wire --loads tcp',
+    rounds: 9,
+    paths: 'kernel,wireguard-go,nat-sealed,kernel-path-sealed',
+    compared: 'kernel-path-sealed',
+  },
+  latency: {
+    command: 'overlay --wires wire --loads latency,mixed',
+    rounds: 9,
+    paths: 'wireguard-go,kernel-path-sealed',
+    compared: 'kernel-path-sealed',
+  },
+  'no-aes': {
+    command: 'overlay --wires wire --loads tcp',
+    rounds: 6,
+    paths: 'wireguard-go,no-aes-sealed',
+    compared: 'no-aes-sealed',
+  },
+  ports: {
+    command: 'ingress --parts connect,keep',
+    rounds: 9,
+    paths: 'dnat-port,kernel-port,dnat-vip,kernel-vip',
+    compared: 'kernel-port,kernel-vip',
+  },
+  raft: { command: 'raft --parts writes --clients 1,64,256 --seconds 1', rounds: 9 },
+  gap: { command: 'gap', rounds: 6 },
+  'first-run': { command: 'start --parts first-run,install', rounds: 6 },
+} satisfies Record<string, Part>;
+export type PartName = keyof typeof PARTS;
+
+/** Returns the name of the benchmark, followed by its arguments. */
+export function commandOf(name: PartName, other?: string, rounds = PARTS[name].rounds): string[] {
+  const { command, paths, compared }: Part = PARTS[name];
+  const argv = [...command.split(' '), '--rounds', String(rounds)];
+  if (paths === undefined) return other === undefined ? argv : [...argv, '--other', other];
+  if (other === undefined || compared === undefined) return [...argv, '--paths', paths];
+  const all = [paths, ...compared.split(',').map((path) => OTHER + path)];
+  return [...argv, '--paths', all.join(','), '--other', other];
+}
+
+/** JSON turns the NaN of a failed round into `null`. */
+type Samples = readonly (number | null | undefined)[];
+type FiguresByPath = Record<string, Record<string, { readonly samples: Samples }>>;
+type Runs = Partial<Record<'ours' | 'other', readonly Record<string, number>[]>>;
+
+/** The fields that the tables use, from the reports of all benchmarks. */
+export interface Report {
+  readonly machine: Machine;
+  readonly versions?: Readonly<Record<string, string>>;
+  readonly figures?: FiguresByPath;
+  readonly wires?: Record<string, { readonly figures: FiguresByPath }>;
+  readonly firstRun?: Runs;
+  readonly install?: Runs;
+}
+export type Section = 'wire' | 'pass-through' | 'firstRun' | 'install';
+
+export function readFigure(
+  report: Report | undefined,
+  section: Section | undefined,
+  path: string,
+  metric: string,
+): Figure | undefined {
+  const samples: Samples | undefined =
+    section === 'firstRun' || section === 'install'
+      ? report?.[section]?.[path.startsWith(OTHER) ? 'other' : 'ours']?.map((run) => run[metric])
+      : (section ? report?.wires?.[section] : report)?.figures?.[path]?.[metric]?.samples;
+  return figureOf((samples ?? []).map((sample) => sample ?? Number.NaN));
+}

@@ -1,0 +1,89 @@
+/** The rows of the headline tables. `scripts/plot.mjs` selects its bars by their titles and peers. */
+
+import type { PartName, Section } from './parts.js';
+
+/** Where a row's samples are. */
+interface Source {
+  readonly part: PartName;
+  readonly section?: Section;
+  readonly path: string;
+}
+
+export const PEER_TITLES = {
+  kernel: 'kernel VXLAN',
+  'kernel-routed': 'VXLAN with masquerading',
+  'kernel-path-sealed': 'Shoal without NAT',
+  'wireguard-go': 'wireguard-go',
+  'dnat-port': 'DNAT into VXLAN',
+  'dnat-vip': 'DNAT into VXLAN',
+  etcd: 'etcd',
+};
+
+export type Row = readonly [
+  title: string,
+  source: Source,
+  metric: string,
+  peer?: keyof typeof PEER_TITLES,
+];
+
+const onWire = (part: PartName, path: string): Source => ({ part, section: 'wire', path });
+const plain = onWire('overlay', 'kernel-path');
+const offload: Source = { ...plain, part: 'offload', section: 'pass-through' };
+const routed = onWire('routes', 'kernel-path-routed');
+const routedOffload: Source = { ...routed, section: 'pass-through' };
+const encrypted = onWire('encrypted', 'kernel-path-sealed');
+const nat = onWire('encrypted', 'nat-sealed');
+const noAes = onWire('no-aes', 'no-aes-sealed');
+const latency = onWire('latency', 'kernel-path-sealed');
+const port: Source = { part: 'ports', path: 'kernel-port' };
+const vip: Source = { part: 'ports', path: 'kernel-vip' };
+const raft: Source = { part: 'raft', path: 'shoal' };
+const gap: Source = { part: 'gap', path: 'shoal' };
+const clone: Source = { part: 'first-run', section: 'firstRun', path: 'shoal' };
+const install: Source = { ...clone, section: 'install' };
+
+/** Keyed by the name of the table's marker in docs/benchmarks.md. */
+export const TABLES: Readonly<Record<string, readonly Row[]>> = {
+  overlay: [
+    ['TCP, Gbit/s', plain, 'tcp1', 'kernel'],
+    ['TCP with tunnel offload, Gbit/s', offload, 'tcp1', 'kernel'],
+    ['CPU time, s/GB', plain, 'cpuPerGb', 'kernel'],
+    ['64-byte UDP, packets/s', plain, 'udp64', 'kernel'],
+    ['round trip p50, µs', plain, 'latencyP50', 'kernel'],
+  ],
+  routes: [
+    ['routed TCP, Gbit/s', routed, 'tcp1', 'kernel-routed'],
+    ['routed TCP with tunnel offload, Gbit/s', routedOffload, 'tcp1', 'kernel-routed'],
+  ],
+  encrypted: [
+    ['encrypted TCP, Gbit/s', encrypted, 'tcp1', 'kernel'],
+    ['encrypted TCP, Gbit/s', encrypted, 'tcp1', 'wireguard-go'],
+    ['its CPU time, s/GB', encrypted, 'cpuPerGb', 'kernel'],
+    ['TCP through NAT, Gbit/s', nat, 'tcp1', 'kernel-path-sealed'],
+    ['TCP without AES instructions, Gbit/s', noAes, 'tcp1', 'wireguard-go'],
+    ['back-to-back requests p50, µs', latency, 'latencyP50', 'wireguard-go'],
+    ['isolated requests p50, µs', latency, 'restLatencyP50', 'wireguard-go'],
+    ['requests beside bulk TCP p99, µs', latency, 'bulkLatencyP99', 'wireguard-go'],
+  ],
+  ports: [
+    ['published port, connections/s', port, 'newConnections', 'dnat-port'],
+    ['published port, keep-alive requests/s', port, 'keepAlive', 'dnat-port'],
+    ['VIP, connections/s', vip, 'newConnections', 'dnat-vip'],
+    ['VIP, keep-alive requests/s', vip, 'keepAlive', 'dnat-vip'],
+  ],
+  raft: [
+    ['1 client, writes/s', raft, 'writes1', 'etcd'],
+    ['64 clients, writes/s', raft, 'writes64', 'etcd'],
+    ['256 clients, writes/s', raft, 'writes256', 'etcd'],
+  ],
+  gap: [
+    ['longest gap when replaced, ms', gap, 'replace'],
+    ['longest gap after SIGKILL, ms', gap, 'kill'],
+  ],
+  'first-run': [
+    ['fresh clone to a running lab, s', clone, 'wallSeconds'],
+    ['install.sh, s', install, 'wallSeconds'],
+    ['install.sh, CPU seconds', install, 'cpuSeconds'],
+    ['install.sh, npm packages', install, 'packages'],
+  ],
+};
