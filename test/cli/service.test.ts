@@ -191,6 +191,33 @@ t.test('warns of each removal that matches nothing', async (t) => {
   ]);
 });
 
+t.test('ports with one target are removed and replaced by mode', async (t) => {
+  const host = (published: number) => `published=${published},target=80,mode=host`;
+  const spec = created({ name: 'web', publish: ['8080:80', host(8081), '8082:80/udp'] });
+  for (const [flag, value, expected] of [
+    ['publishRm', host(8081), [8080, 8082]],
+    ['publishRm', 'mode=host,target=80', [8080, 8082]],
+    ['publishRm', 'target=80,mode=ingress', [8081, 8082]],
+    ['publishRm', '8080:80', [8081, 8082]],
+    ['publishRm', '8081:80', [8080, 8082]],
+    ['publishRm', '80', [8082]],
+    ['publishAdd', '9000:80', [8081, 8082, 9000]],
+    ['publishAdd', host(9000), [8080, 8082, 9000]],
+    ['publishAdd', host(8080), [8082, 8080]],
+  ] as const) {
+    const endpoint = updatedSpec(spec, { [flag]: [value] }, undefined)['EndpointSpec'];
+    const { Ports } = endpoint as { Ports: { PublishedPort: number }[] };
+    t.strictSame(
+      Ports.map((port) => port.PublishedPort),
+      expected,
+      `${flag} ${value}`,
+    );
+  }
+  t.match(removalWarnings(spec, { publishRm: ['target=80,protocol=udp,mode=host'] }), [
+    'removes nothing: 80/udp is published with mode=ingress',
+  ]);
+});
+
 t.test('scales replicated services and jobs, not global services', async (t) => {
   const scaled = (flags: Partial<ServiceFlags>) =>
     updatedSpec(created({ name: 'web', ...flags }), { replicas: '4' }, undefined)['Mode'];

@@ -5,6 +5,7 @@ import { usage } from '../error.js';
 import { flagOfKey, labelsAfter, mappingOf } from '../flags.js';
 import { type ListName, UPDATE_LISTS, type UpdateFlags } from './flags.js';
 import { containerSpec, convertRestart, logDriverOf, resourcesOf, updateOf } from './spec.js';
+import { describePorts, updatePorts } from './update-ports.js';
 import {
   fileOf,
   genericResourceOf,
@@ -13,7 +14,6 @@ import {
   parseExtraHost,
   parseNetworkFlag,
   preferenceOf,
-  publishOf,
   ulimitOf,
 } from './values.js';
 
@@ -56,8 +56,6 @@ function listAfter(before: readonly Json[], name: keyof typeof OBJECT_LISTS, fla
   return changed(before, flags[`${name}Rm`], (flags[`${name}Add`] ?? []).map(parse), keyOf);
 }
 
-const portKey = (port: Json) => `${port['TargetPort']}/${port['Protocol'] ?? 'tcp'}`;
-
 const constraintKey = (constraint: string) => constraint.replaceAll(' ', '');
 
 /** Deep merge: fields of `after` replace those of `before`. */
@@ -78,10 +76,7 @@ export function updatedSpec(
 ): Json {
   const template = objectAt(spec, 'TaskTemplate') ?? {};
   const endpoint = objectAt(spec, 'EndpointSpec');
-  // Ports are removed by target: `80`, `80/tcp` and `8080:80` name the same port.
-  const removed = flags.publishRm?.flatMap(publishOf).map(portKey);
-  const added = flags.publishAdd?.flatMap(publishOf) ?? [];
-  const ports = changed(listAt(endpoint, 'Ports'), removed, added, portKey);
+  const ports = updatePorts(listAt(endpoint, 'Ports'), flags.publishRm, flags.publishAdd);
   const force = Number(template['ForceUpdate'] ?? 0) + (flags.force ? 1 : 0);
   const after: Json = {
     ...spec,
@@ -248,17 +243,14 @@ export function removalWarnings(spec: Json, flags: UpdateFlags): string[] {
   return (Object.keys(UPDATE_LISTS) as ListName[]).flatMap((list) => {
     const without = (values: readonly string[]) =>
       updatedSpec(spec, { [`${list}Rm`]: values }, undefined);
-    const remedy = list === 'publish' ? describePorts(spec) : "see 'shoal service inspect'";
+    const remedy = (value: string) =>
+      list === 'publish'
+        ? describePorts(listAt(objectAt(spec, 'EndpointSpec'), 'Ports'), value)
+        : "see 'shoal service inspect'";
     return (flags[`${list}Rm`] ?? [])
       .filter((value) => isSame(without([]), without([value])))
-      .map((value) => `${flagOfKey(list)}-rm ${value} removes nothing: ${remedy}`);
+      .map((value) => `${flagOfKey(list)}-rm ${value} removes nothing: ${remedy(value)}`);
   });
-}
-
-function describePorts(spec: Json): string {
-  const targets = new Set(listAt(objectAt(spec, 'EndpointSpec'), 'Ports').map(portKey));
-  if (targets.size === 0) return 'the service publishes no port';
-  return `give the port inside the task, not the published one (${[...targets].slice(0, 10).join(', ')})`;
 }
 
 export function isSame(before: Json, after: Json): boolean {
