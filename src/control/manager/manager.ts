@@ -95,6 +95,7 @@ import {
   findStoredNetwork,
   levelObstacles,
   listNewSharers,
+  movedVipWarnings,
   ONLY_ROW,
   serviceProblem,
   subnetConflict,
@@ -544,10 +545,11 @@ export class Manager {
       ...(turn && { turn }),
     };
     const before = this.#features.flatMap((feature) => feature.beforeCreate?.(spec) ?? []);
+    const warnings = movedVipWarnings(this.#state, spec);
     const id = await this.#propose(
       before.length > 0 ? { kind: 'transaction', commands: [...before, create] } : create,
     );
-    return this.#answerFor(id);
+    return this.#answerFor(id, warnings);
   }
 
   /** @throws SwarmError as `createService`, and `SWARM_NOT_FOUND`, `SWARM_OUT_OF_SEQUENCE`. */
@@ -567,6 +569,8 @@ export class Manager {
       return this.#answerFor(id);
     const { labels = {} } = this.service(id)?.spec ?? {};
     if (!rollback) for (const feature of this.#features) feature.checkService?.(spec, labels);
+    const applied = rollback ? this.service(id)?.previousSpec : spec;
+    const warnings = applied && movedVipWarnings(this.#state, applied);
     await this.#propose({
       kind: 'service_update',
       id: id as ServiceId,
@@ -576,7 +580,7 @@ export class Manager {
       ...(encoded !== undefined && { registryAuth: encoded }),
       ...(turn && { turn }),
     });
-    return this.#answerFor(id);
+    return this.#answerFor(id, warnings);
   }
 
   /** Lets the named services of the same file write to a service's volumes. Proposes nothing if they already may. */
@@ -751,14 +755,17 @@ export class Manager {
     });
   }
 
-  #answerFor(id: string): ServiceAnswer {
+  #answerFor(id: string, warnings: readonly string[] = []): ServiceAnswer {
     const service = this.service(id);
     const ids = new Set(service?.endpoint.virtualIps.map(({ networkId }) => networkId));
     const networks = [...ids].flatMap((one) => this.network(one) ?? []);
     const shortages = networks.flatMap(
       (network) => (service && addressShortage(this.#state, service, network)) ?? [],
     );
-    return { id, warnings: [...this.subnetConflicts(networks).map(formatProblem), ...shortages] };
+    return {
+      id,
+      warnings: [...this.subnetConflicts(networks).map(formatProblem), ...shortages, ...warnings],
+    };
   }
 
   #refuse(socket: TLSSocket): void {

@@ -33,5 +33,6 @@ export {
   type StoreChange,
 } from './core/state.js';
 export { checkDefaultPools } from './core/subnets.js';
+export { movedVipWarnings } from './core/virtual-ips.js';
 export { listNewSharers } from './core/volume-sharing.js';
 export type { BatchItem } from './wire/batch.js';

@@ -1,5 +1,6 @@
 import { MultiMap } from '../../../base/collections.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
+import { isGatewayAttachment } from '../../../model/network-routes.js';
 import { isDeployLockHeld } from '../../../model/releases.js';
 import type { VirtualIp } from '../../../model/service-model.js';
 import type { NetworkId, NetworkObject, Subnet } from '../../../model/swarm-model.js';
@@ -180,8 +181,13 @@ export class AddressPlan {
       throw invalid(`address ${address} is ${reservedFor} of network ${network.spec.name}`);
     const user = this.#state.addressesOn(network.id).get(address);
     if (user !== undefined) {
+      const attachment = this.#state.row('attachment', user);
+      if (attachment !== undefined && isGatewayAttachment(attachment))
+        throw invalid(
+          `address ${address} is already in use by the route gateway on node ${attachment.name}`,
+        );
       const service = this.#state.row('service', user);
-      const name = this.#state.row('attachment', user)?.name ?? service?.spec.name ?? '';
+      const name = attachment?.name ?? service?.spec.name ?? '';
       const what = service === undefined ? 'task' : 'service';
       throw invalid(`address ${address} is already in use by ${what} ${user} (${name})`);
     }

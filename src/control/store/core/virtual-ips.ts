@@ -1,15 +1,17 @@
 /** Chooses the VIPs of a service: fixed by its label, kept, retained under its name, or new (ADR 89). */
 import { withoutPrefix } from '../../../base/ip-address.js';
+import { listNames } from '../../../model/encryption.js';
 import { STABLE_VIP_LEVEL } from '../../../model/fixed-vips.js';
 import { readLabel } from '../../../model/labels.js';
 import {
+  listNetworks,
   NAMESPACE_LABEL,
   type ServiceObject,
   type ServiceSpec,
   type VirtualIp,
 } from '../../../model/service-model.js';
 import { SwarmError } from '../../../model/swarm-error.js';
-import type { NetworkObject } from '../../../model/swarm-model.js';
+import type { NetworkId, NetworkObject } from '../../../model/swarm-model.js';
 import { AddressPlan } from './address-plan.js';
 import { subnetOf } from './addresses.js';
 import { clusterLevel } from './level.js';
@@ -66,6 +68,37 @@ export function releaseVips(
     else virtualIps.push(vip);
   }
   return { virtualIps, changes: plan.changes() };
+}
+
+/**
+ * Warns if a spec takes a VIP that another service has released, while nodes on its network cannot be told. Call it before
+ * the spec is stored. A refusal would prevent moving a VIP during the very outage that requires it.
+ */
+export function movedVipWarnings(state: ReadonlyState, spec: ServiceSpec): string[] {
+  const fixed = readLabel('shoal.vip', spec.labels);
+  if (fixed === undefined) return [];
+  return listNetworks(spec).flatMap(({ target }) => {
+    const { retained = [] } = state.row('cursor', target) ?? {};
+    const moved = retained.filter(
+      (one) => one.serviceName !== spec.name && fixed.includes(one.address),
+    );
+    const nodes = moved.length === 0 ? [] : listUnreachableNodes(state, target as NetworkId);
+    if (nodes.length === 0) return [];
+    return moved.map(
+      ({ address, serviceName }) =>
+        `service ${spec.name}: clients on the unreachable ${listNames('node', nodes)} may still reach service ${serviceName} at ${address}: choose an unused address for shoal.vip if that is not acceptable`,
+    );
+  });
+}
+
+function listUnreachableNodes(state: ReadonlyState, networkId: NetworkId): string[] {
+  const names = new Set<string>();
+  for (const id of state.addressesOn(networkId).values()) {
+    const attachment = state.row('attachment', id);
+    const node = attachment && state.row('node', attachment.nodeId);
+    if (node !== undefined && node.state !== 'ready') names.add(node.description.hostname);
+  }
+  return [...names];
 }
 
 /** No client caches a VIP of the ingress network. */

@@ -194,3 +194,14 @@ t.test('a label that an older release stored stays inactive', async (t) => {
     t.equal(swarm.settle(), '1; 1');
   }
 });
+
+t.test('a VIP conflict names the gateway that has the address', async (t) => {
+  const swarm = new Swarm();
+  swarm.network(1, { ipam: [{ subnet: '10.20.0.0/24' }], ...routed(`${LAN} via e2`) });
+  swarm.settle();
+  const spec = specOn([1], { 'shoal.vip': '10.20.0.2' });
+  t.match(
+    swarm.refusal({ kind: 'service_create', id: serviceId(1), spec })?.message,
+    'in use by the route gateway on node e2: choose another address',
+  );
+});

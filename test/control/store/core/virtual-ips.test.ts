@@ -4,6 +4,7 @@ import { withoutPrefix } from '../../../../src/base/ip-address.js';
 import { Prng } from '../../../../src/base/prng.js';
 import { apply } from '../../../../src/control/store/core/decide.js';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
+import { movedVipWarnings } from '../../../../src/control/store/core/virtual-ips.js';
 import { FIXED_VIPS } from '../../../../src/model/fixed-vips.js';
 import { NAMESPACE_LABEL, type ServiceSpec } from '../../../../src/model/service-model.js';
 import type { NetworkSpec } from '../../../../src/model/swarm-model.js';
@@ -99,6 +100,29 @@ t.test('an unusable address is refused with its cause', async (t) => {
   t.match(bench.refusal(dnsrr)?.message, /dnsrr has no VIP/);
   for (const text of ['', ',', '10.9.0.8/24', '10.9.8', 'fe80::1%eth0', 'web', '::1,'.repeat(33)])
     t.equal(FIXED_VIPS.parse(text), undefined, text);
+});
+
+t.test('moving a VIP warns of unreachable nodes on its network', async (t) => {
+  const bench = new VipBench();
+  const observe = (n: number, state: 'ready' | 'down') => {
+    if (!bench.state.row('node', nodeId(n)))
+      bench.do({ kind: 'node_create', node: node(nodeId(n)) });
+    bench.do({ kind: 'node_observe', nodeId: nodeId(n), observation: { state } });
+  };
+  const warnings = (name: string, vip = '10.9.0.50') =>
+    movedVipWarnings(bench.state, create(2, name, vip).spec);
+  observe(1, 'ready');
+  observe(2, 'down');
+  bench.attach(1, 'net1');
+  bench.add(1, 'old', '10.9.0.50');
+  bench.update(1, 'old', '10.9.0.51');
+  t.strictSame(warnings('new'), [], 'the unreachable node is not on the network');
+  observe(1, 'down');
+  t.match(warnings('new'), [/unreachable node \S+ may still reach service old at 10.9.0.50/]);
+  t.strictSame(warnings('new', '10.9.0.60'), [], 'an unused address');
+  t.strictSame(warnings('old'), [], 'the same service');
+  bench.add(2, 'new', '10.9.0.50');
+  t.strictSame(warnings('new'), [], 'a later update');
 });
 
 t.test('level 9 neither fixes nor retains, and its stored label blocks no update', async (t) => {
