@@ -5,6 +5,7 @@ import {
   type Blocker,
   type EgressProbe,
   egressProblems,
+  gatewayProblems,
   pairFindings,
   type Traffic,
 } from '../../../../src/tools/health/diagnose/index.js';
@@ -117,4 +118,17 @@ t.test("a remedy that would override the operator's rule says so", async (t) => 
     ])[0]?.remedy;
   t.match(remedy(false), / -I .*change nothing if you restrict tasks on purpose/);
   t.match(remedy(true), / -A .*save the rules$/);
+});
+
+t.test("a gateway's firewall is blamed only with evidence", async (t) => {
+  const text = (blocker?: Blocker, hostStage?: EgressProbe['stage']) =>
+    gatewayProblems([
+      { address: 'printer', stage: 'complete', blocker: undefined },
+      { address: 'camera', stage: 'received', blocker, hostStage },
+    ])[0]?.text;
+  const guess: Blocker = { ...IPTABLES, isGuess: true };
+  t.match(text(NFT), /to camera; the firewall drops them in chain forward/);
+  t.match(text(guess, 'complete'), /probably in chain/);
+  t.equal(text(guess, 'sent'), undefined, 'the device is switched off');
+  t.equal(text(), undefined);
 });

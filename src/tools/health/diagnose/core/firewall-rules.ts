@@ -123,6 +123,10 @@ const createEgressProblem = defineProblems({
     remedy:
       "check whether the host's policy routing or NAT rules give forwarded packets another link or source address, and whether the network filters by TTL",
   }),
+  'no_egress/route': (f: { address: string; drop: { place: string; remedy: string } }) => ({
+    text: `this gateway does not forward routed connections to ${f.address}; the firewall drops them ${f.drop.place}`,
+    remedy: `${f.drop.remedy}; but change nothing if you block this destination on purpose`,
+  }),
 });
 
 /** The remedy goes before the rule that drops, which may close only the LAN. */
@@ -152,4 +156,21 @@ export function egressProblems(all: readonly EgressProbe[]): DetectedProblem[] {
   const problem = createProblem('no_egress/lost', { address, stage, drop });
   if (drop === undefined || blocker?.isPolicy) return [problem];
   return [{ ...problem, remedy: `${problem.remedy}; ${UNLESS_DELIBERATE}` }];
+}
+
+/**
+ * Reports the first routed destination that a gateway's firewall blocks. A probe to a device that is switched off never
+ * leaves the host either, so an untraced firewall is blamed only if the host itself reaches the device.
+ */
+export function gatewayProblems(probes: readonly EgressProbe[]): DetectedProblem[] {
+  for (const { address, stage, blocker, hostStage } of probes) {
+    if (blocker === undefined || stage === 'complete') continue;
+    if (blocker.isGuess && hostStage !== 'complete') continue;
+    const drop = {
+      place: describeBlocker(blocker),
+      remedy: allowRemedy(blocker, { kind: 'egress' }),
+    };
+    return [createEgressProblem('no_egress/route', { address, drop })];
+  }
+  return [];
 }

@@ -69,7 +69,7 @@ function* stepsOf(
     yield {
       step: 'reply',
       text: `no connection to ${destination} (${connect?.result})`,
-      remedy: `check that the host ${gateway.node.hostname} reaches it, and that its firewall forwards packets from shoal-out; 'shoal doctor' checks the path to that host`,
+      remedy: `check that the host ${gateway.node.hostname} reaches it, and that its firewall forwards packets from shoal-out; for IPv4, run 'shoal doctor' within a minute to check that firewall`,
     };
   if (http !== undefined) yield httpStep(http, "see the server's log");
 }

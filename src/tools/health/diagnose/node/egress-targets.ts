@@ -3,13 +3,16 @@ import { isIP } from 'node:net';
 import ipaddr from 'ipaddr.js';
 import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { readOrEmpty } from '../../../../base/io/read-or-empty.js';
+import { listOutsideAttempts } from '../../../../dataplane/host/index.js';
 import { findDefaultRoute, findRoute, withNetlink } from '../../../../dataplane/io/index.js';
 import { parseUpstreams } from '../../../../dataplane/names/index.js';
+import { findRouteTo, isExcludedFromRoute } from '../../../../model/network-route-lookup.js';
 import { defaultRoute } from './host-network.js';
 
 /** A firewall that allows anything outwards allows this port. */
 const GATEWAY_PORT = 443;
 const DNS_PORT = 53;
+const ROUTED_TARGETS_MAX = 8;
 /** The second file has the servers behind systemd-resolved's stub. */
 const RESOLV_CONFS = ['/etc/resolv.conf', '/run/systemd/resolve/resolv.conf'];
 
@@ -63,4 +66,21 @@ export function findTargets({
     }
     return families;
   });
+}
+
+/**
+ * Returns the destinations behind this gateway whose latest connections got no reply. Guessed targets would disturb
+ * devices, and would mistake an allow list for a failure. `findTargets` covers default routes.
+ */
+export function findRoutedTargets({ data }: SwarmView<'data'>): Target[] {
+  const routes = data.facts.routes?.served.filter(({ prefix }) => !prefix.endsWith('/0')) ?? [];
+  if (routes.length === 0) return [];
+  const targets = new Map<string, Target>();
+  for (const { address: host, port, reached } of listOutsideAttempts().reverse()) {
+    if (targets.size === ROUTED_TARGETS_MAX) break;
+    if (reached === 'since' || targets.has(host)) continue;
+    const route = findRouteTo(host, routes);
+    if (route && !isExcludedFromRoute(host, route.prefix)) targets.set(host, { host, port });
+  }
+  return [...targets.values()];
 }

@@ -1,6 +1,7 @@
 /**
  * Opens connections from a task's namespace, or from a scratch one, watches how far they get, and compares that with the
  * host's own. The targets are the host's gateways, another node and the host's name servers. They need not answer.
+ * The gateway of a route also repeats the routed connections that have failed recently.
  */
 import { spawn } from 'node:child_process';
 import { randomInt } from 'node:crypto';
@@ -29,9 +30,14 @@ import {
 } from '../../../../dataplane/io/index.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
-import { BUILT_IN_CHAINS, type EgressProbe, egressProblems } from '../index.js';
+import { BUILT_IN_CHAINS, type EgressProbe, egressProblems, gatewayProblems } from '../index.js';
 import { CONNECT_MS_MAX, connectFrom } from './connect.js';
-import { type FamilyTargets, findTargets, type Target } from './egress-targets.js';
+import {
+  type FamilyTargets,
+  findRoutedTargets,
+  findTargets,
+  type Target,
+} from './egress-targets.js';
 import { findUntraced, identifyBlocker, isOwnDrop } from './firewall.js';
 
 const TASKS_TRIED_MAX = 8;
@@ -61,8 +67,9 @@ export async function examineEgress(
   const probed = (await examineTasks(swarm, families)) ?? (await examineScratch(swarm, families));
   // The scratch namespace may have created the bridge after the caller read the list of problems.
   await swarm.data.refreshFacts();
+  const routed = probed.length === 0 ? await examineRoutes(swarm) : [];
   const known = swarm.data.facts.hostProblems.filter(({ owner }) => owner === EGRESS_OWNER);
-  return [...known.map(({ problem }) => problem), ...probed];
+  return [...known.map(({ problem }) => problem), ...probed, ...routed];
 }
 
 /** Returns `undefined` if no task is suitable. */
@@ -87,6 +94,18 @@ async function examineTasks(swarm: Swarm, families: readonly FamilyTargets[]) {
 
 async function examineScratch(swarm: Swarm, families: readonly FamilyTargets[]) {
   if (families.length === 0) return [];
+  return withScratchClient(swarm, (client) => compare(client, families));
+}
+
+async function examineRoutes(swarm: Swarm) {
+  const targets = findRoutedTargets(swarm);
+  if (targets.length === 0) return [];
+  const probes = await withScratchClient(swarm, (client) => probeAll(client, targets));
+  const ofHost = probes.some(({ blocker }) => blocker?.isGuess) ? await probeFromHost(targets) : [];
+  return gatewayProblems(probes.map((one, i) => ({ ...one, hostStage: ofHost[i] })));
+}
+
+async function withScratchClient<Result>(swarm: Swarm, use: (client: Client) => Promise<Result>) {
   // The bridge knows a namespace by a process. This one ends with its input, so also if the agent is killed.
   const holder = await withNewNetns(async (path) => {
     const child = inNetns(path, () => spawn('cat', { stdio: ['pipe', 'ignore', 'ignore'] }));
@@ -96,7 +115,7 @@ async function examineScratch(swarm: Swarm, families: readonly FamilyTargets[]) 
   try {
     const netns = netnsPathOfPid(holder.pid ?? 0);
     await swarm.host.joinEgress(netns);
-    return await compare(await readEgressClient(netns), families);
+    return await use(await readEgressClient(netns));
   } finally {
     holder.stdin.destroy();
   }
@@ -141,9 +160,7 @@ async function compareFamily(client: Client, { near, nameServers }: FamilyTarget
     const targets = await throughBridge(client, candidates);
     const first = await probeAll(client, targets);
     if (first.some(({ stage }) => stage === 'complete')) return [];
-    const ofHost = await Promise.all(
-      targets.map((target) => probe(HOST, target, newSequence(), () => false, ANSWER_MS_MAX)),
-    );
+    const ofHost = await probeFromHost(targets);
     // A single lost packet must not count as a difference, so the second attempt waits for retransmissions.
     const isDoubtful = first.some(({ stage }, i) => stage === 'left' && ofHost[i] === 'complete');
     const probes = isDoubtful ? await probeAll(client, targets, CONNECT_MS_MAX) : first;
@@ -153,6 +170,11 @@ async function compareFamily(client: Client, { near, nameServers }: FamilyTarget
 }
 
 const newSequence = () => 2 * randomInt(1, 2 ** 31 - 1);
+
+const probeFromHost = (targets: readonly Target[]) =>
+  Promise.all(
+    targets.map((target) => probe(HOST, target, newSequence(), () => false, ANSWER_MS_MAX)),
+  );
 
 async function probeAll(
   client: Client,
