@@ -16,7 +16,7 @@ constexpr int64_t EXPIRE_INTERVAL_NANOS = 50'000'000;
 
 }  // namespace
 
-void ProxyThread::connect_to(Flow* flow, int32_t id, int32_t connect_millis, Source source) {
+void ProxyThread::connect_to(Flow* flow, int32_t id, int32_t connect_millis, SourceKind source) {
   flow->backend = id;
   const Backend* backend = proxy_->backend_at(id);
   flow->source = source;
@@ -41,7 +41,7 @@ void ProxyThread::on_connecting(Flow* flow, uint32_t events) {
     int error = 0;
     socklen_t length = sizeof error;
     getsockopt(flow->sides[BACKEND].fd, SOL_SOCKET, SO_ERROR, &error, &length);
-    if (flow->source != Source::NODE) retry_from_next_source(flow, error);
+    if (flow->source != SourceKind::NODE) retry_from_next_source(flow, error);
     else if (is_local_error(error)) reset(flow, FlowEnd::LIMIT);
     else on_refused(flow);
     return;
@@ -61,11 +61,12 @@ void ProxyThread::on_connecting(Flow* flow, uint32_t events) {
 void ProxyThread::retry_from_next_source(Flow* flow, int error) {
   const Backend* backend = proxy_->backend_at(flow->backend);
   const bool has_ipv6 = backend != nullptr && has_separate_ipv6(*backend, flow->client);
-  Source next = Source::NODE;
-  if (error == ECONNREFUSED && flow->source == Source::CLIENT) next = Source::CLIENT_ANY_PORT;
-  if (error == ECONNREFUSED && flow->source == Source::CLIENT_ANY_PORT && has_ipv6)
-    next = Source::NODE_IPV6;
-  flow->was_ipv6_refused = flow->source == Source::NODE_IPV6 && error == ECONNREFUSED;
+  SourceKind next = SourceKind::NODE;
+  if (error == ECONNREFUSED && flow->source == SourceKind::CLIENT)
+    next = SourceKind::CLIENT_ANY_PORT;
+  if (error == ECONNREFUSED && flow->source == SourceKind::CLIENT_ANY_PORT && has_ipv6)
+    next = SourceKind::NODE_IPV6;
+  flow->was_ipv6_refused = flow->source == SourceKind::NODE_IPV6 && error == ECONNREFUSED;
   const int32_t left_millis =
       static_cast<int32_t>((flow->connect_by_nanos - now_nanos_) / 1'000'000LL);
   unqueue_connecting(flow);
@@ -78,7 +79,8 @@ void ProxyThread::retry_from_next_source(Flow* flow, int error) {
 /** Selects another backend; no data of the client is lost, since none was sent yet. */
 void ProxyThread::on_refused(Flow* flow) {
   // After a timeout, responses to the client's address may be misrouted; the next backend is not tried that way.
-  flow->is_snat_only |= flow->source == Source::CLIENT || flow->source == Source::CLIENT_ANY_PORT;
+  flow->is_snat_only |=
+      flow->source == SourceKind::CLIENT || flow->source == SourceKind::CLIENT_ANY_PORT;
   flow->was_ipv6_refused = false;
   if (flow->state == FlowState::CONNECTING) unqueue_connecting(flow);
   if (flow->sides[BACKEND].fd >= 0) close(flow->sides[BACKEND].fd);
@@ -111,14 +113,15 @@ void ProxyThread::on_connected(Flow* flow) {
 void ProxyThread::note_ipv6_support(const Flow& flow) {
   const Backend* backend = proxy_->backend_at(flow.backend);
   if (backend == nullptr || !has_separate_ipv6(*backend, flow.client)) return;
-  if (flow.source != Source::NODE) backend->ipv4_only.on_ipv6_accepted();
+  if (flow.source != SourceKind::NODE) backend->ipv4_only.on_ipv6_accepted();
   else if (flow.was_ipv6_refused) backend->ipv4_only.on_ipv6_refused(now_nanos_);
 }
 
 /** After a timeout over IPv6, further clients use IPv4 at once. */
 void ProxyThread::note_ipv6_timeout(const Flow& flow) {
   const Backend* backend = proxy_->backend_at(flow.backend);
-  if (backend != nullptr && flow.source != Source::NODE && has_separate_ipv6(*backend, flow.client))
+  if (backend != nullptr && flow.source != SourceKind::NODE &&
+      has_separate_ipv6(*backend, flow.client))
     backend->ipv4_only.on_ipv6_refused(now_nanos_);
 }
 

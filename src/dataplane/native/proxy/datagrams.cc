@@ -12,12 +12,12 @@
 namespace shoal {
 namespace {
 
-constexpr int EVENTS_MAX = 128;
+constexpr int UDP_EVENTS_MAX = 128;
 /** epoll's data. Upper half: generation or a port's descriptor; lower half: a flow's slot or a port's number. */
 constexpr uint64_t NUMBER_MASK = (1u << 29) - 1;
 constexpr uint64_t SECOND_PORT_BIT = 1u << 29;
 constexpr uint64_t PORT_BIT = 1u << 30;
-constexpr uint64_t WAKE_BIT = 1u << 31;
+constexpr uint64_t UDP_WAKE_BIT = 1u << 31;
 /** Minimum interval of idle checks. */
 constexpr int64_t EXPIRE_NANOS = 20'000'000;
 /**
@@ -72,7 +72,7 @@ DatagramRelay::~DatagramRelay() {
 
 bool DatagramRelay::open() {
   epoll_ = epoll_create1(EPOLL_CLOEXEC);
-  if (epoll_ < 0 || !mailbox_.open(epoll_, WAKE_BIT, EPOLLIN)) return false;
+  if (epoll_ < 0 || !mailbox_.open(epoll_, UDP_WAKE_BIT, EPOLLIN)) return false;
   up_ = std::make_unique<Batch>();
   down_ = std::make_unique<Batch>();
   down_->arm(0, false);
@@ -152,15 +152,15 @@ void DatagramRelay::stop() {
 // --- Event loop ---
 
 void DatagramRelay::run() {
-  epoll_event events[EVENTS_MAX];
+  epoll_event events[UDP_EVENTS_MAX];
   while (!is_stopping_) {
     now_nanos_ = monotonic_nanos();
-    const int count = epoll_wait(epoll_, events, EVENTS_MAX, timeout_millis());
+    const int count = epoll_wait(epoll_, events, UDP_EVENTS_MAX, timeout_millis());
     now_nanos_ = monotonic_nanos();
     for (int i = 0; i < count; ++i) {
       const uint64_t tag = events[i].data.u64;
       const int32_t number = static_cast<int32_t>(tag & NUMBER_MASK);
-      if (tag & WAKE_BIT) {
+      if (tag & UDP_WAKE_BIT) {
         mailbox_.on_readable();
       } else if (tag & PORT_BIT) {
         const auto port = ports_.find(number);

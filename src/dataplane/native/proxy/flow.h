@@ -58,7 +58,7 @@ struct Flow {
   /** A backend failed before. */
   bool has_failed = false;
   /** Source address of the current connection attempt. */
-  Source source = Source::NODE;
+  SourceKind source = SourceKind::NODE;
   /** Further backends are connected from this node's address only. */
   bool is_snat_only = false;
   /** Nothing listens at the backend's IPv6 address. */

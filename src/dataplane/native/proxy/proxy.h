@@ -91,9 +91,9 @@ class ProxyThread {
   void start_flow(int fd, int32_t listener, const Endpoint& client, Listener* from);
   Flow* at(int32_t slot) const { return pool_.at(slot); }
   void request_backend(Flow* flow);
-  void connect_to(Flow* flow, int32_t backend, int32_t connect_millis, Source source);
-  static Source first_source(const Flow& flow) {
-    return flow.is_snat_only ? Source::NODE : Source::CLIENT;
+  void connect_to(Flow* flow, int32_t backend, int32_t connect_millis, SourceKind source);
+  static SourceKind first_source(const Flow& flow) {
+    return flow.is_snat_only ? SourceKind::NODE : SourceKind::CLIENT;
   }
   void on_connecting(Flow* flow, uint32_t events);
   void on_refused(Flow* flow);

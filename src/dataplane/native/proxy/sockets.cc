@@ -173,14 +173,15 @@ bool bind_as_client(int fd, const Endpoint& client) {
 
 /** @returns False with `errno` set, which may be EINPROGRESS. */
 bool connect_from(int fd, const Backend& backend, const Endpoint& client, const Endpoint& to,
-                  Source source) {
+                  SourceKind source) {
   if (!backend.link.empty() && to.any.sa_family == AF_INET) {
     const auto length = static_cast<socklen_t>(backend.link.size());
     if (setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, backend.link.data(), length) != 0) return false;
-    if (source == Source::NODE && !bind_as_client_any_port(fd, backend.node_address)) return false;
+    if (source == SourceKind::NODE && !bind_as_client_any_port(fd, backend.node_address))
+      return false;
   }
-  if (source == Source::CLIENT && !bind_as_client(fd, client)) return false;
-  if (source == Source::CLIENT_ANY_PORT && !bind_as_client_any_port(fd, client)) return false;
+  if (source == SourceKind::CLIENT && !bind_as_client(fd, client)) return false;
+  if (source == SourceKind::CLIENT_ANY_PORT && !bind_as_client_any_port(fd, client)) return false;
   return connect(fd, &to.any, to.length()) == 0;
 }
 
@@ -285,12 +286,12 @@ bool has_separate_ipv6(const Backend& backend, const Endpoint& client) {
 }
 
 int start_connect(const Backend& backend, const Endpoint& client, int64_t now_nanos,
-                  Source* source) {
-  const Endpoint* target = *source == Source::NODE_IPV6 ? &backend.address6 : nullptr;
-  if (*source == Source::CLIENT) target = transparent_target(backend, client, now_nanos);
-  if (*source == Source::CLIENT_ANY_PORT)
+                  SourceKind* source) {
+  const Endpoint* target = *source == SourceKind::NODE_IPV6 ? &backend.address6 : nullptr;
+  if (*source == SourceKind::CLIENT) target = transparent_target(backend, client, now_nanos);
+  if (*source == SourceKind::CLIENT_ANY_PORT)
     target = has_separate_ipv6(backend, client) ? &backend.address6 : &backend.address;
-  if (target == nullptr) *source = Source::NODE;
+  if (target == nullptr) *source = SourceKind::NODE;
   const Endpoint& to = target == nullptr ? backend.address : *target;
   const int fd = open_socket_in(backend.netns, to.any.sa_family, SOCK_STREAM);
   if (fd < 0) return fd;
@@ -299,9 +300,9 @@ int start_connect(const Backend& backend, const Endpoint& client, int64_t now_na
   set_option(fd, IPPROTO_TCP, TCP_QUICKACK, 0);
   if (connect_from(fd, backend, client, to, *source) || errno == EINPROGRESS) return fd;
   const int error = failed(fd);
-  if (*source == Source::NODE) return error;
+  if (*source == SourceKind::NODE) return error;
   // The address and port are in use towards this backend, or IP_TRANSPARENT is not permitted.
-  *source = *source == Source::CLIENT ? Source::CLIENT_ANY_PORT : Source::NODE;
+  *source = *source == SourceKind::CLIENT ? SourceKind::CLIENT_ANY_PORT : SourceKind::NODE;
   return start_connect(backend, client, now_nanos, source);
 }
 
@@ -330,7 +331,7 @@ int connect_datagrams(const Backend& backend, const Endpoint& client, bool is_po
   if (as_client && client.port() != 0) set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1);
   const bool shares_port = as_client && is_port_shared;
   if (shares_port) share_port(fd, true);
-  if (connect_from(fd, backend, client, to, as_client ? Source::CLIENT : Source::NODE)) {
+  if (connect_from(fd, backend, client, to, as_client ? SourceKind::CLIENT : SourceKind::NODE)) {
     if (shares_port) share_port(fd, false);
     return fd;
   }

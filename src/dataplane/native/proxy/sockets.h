@@ -92,7 +92,7 @@ class Ipv4Only {
 };
 
 /** Source address of a connection to a backend, in the order in which they are tried. */
-enum class Source : uint8_t {
+enum class SourceKind : uint8_t {
   /** The client's address and port. */
   CLIENT,
   /** The client's address with another port: its own is in use towards that backend, here or on another node. */
@@ -155,7 +155,7 @@ int bind_at(const ListenAddress& address, uint16_t port);
  * @returns The descriptor, or a negative errno.
  */
 int start_connect(const Backend& backend, const Endpoint& client, int64_t now_nanos,
-                  Source* source);
+                  SourceKind* source);
 
 /**
  * Opens a connected UDP socket, which reports ICMP errors.
