@@ -15,6 +15,12 @@ import { MemoryGroup } from '../test/support/memory-group.js';
 import { cpuMsOf, endedChildrenCpuMs, processesIn } from '../test/support/proc.js';
 import { requireRoot } from '../test/support/require-tools.js';
 import { run } from '../test/support/run.js';
+import {
+  type FirstCommand,
+  findCommit,
+  type Timing,
+  timeInFreshClone,
+} from './start/fresh-clone.js';
 import { type Build, readBuild } from './support/other-build.js';
 import {
   describe,
@@ -26,12 +32,14 @@ import {
 } from './support/report.js';
 import { figureOf, formatPairedRatio, pairRatio } from './support/statistics.js';
 
-const PARTS = ['commands', 'nodes', 'memory'];
+const DEFAULT_PARTS = ['commands', 'nodes', 'memory'];
+const PARTS = [...DEFAULT_PARTS, 'first-run', 'install'];
 
 const HELP = `shoal bench start: the processor time that commands and nodes need to start, and a worker's memory
 
-  --parts LIST  of ${PARTS.join(', ')} (default: all)
-  --other DIR   a built checkout to compare the nodes with
+  --parts LIST  of ${PARTS.join(', ')} (default: ${DEFAULT_PARTS.join(',')})
+                first-run and install time 'npm run lab -- up' and install.sh in fresh clones, and need npm's registry
+  --other DIR   a built checkout to compare with, in nodes, first-run and install
   --rounds N    rounds that count, after those that fill the code caches (default 6)
   --limit MIB   limit of the worker's cgroup, which sizes its eBPF maps, or none (default 256)
   --json FILE   write the results as JSON
@@ -181,9 +189,36 @@ async function measureMemory(rounds: number, limitMib: number | undefined) {
   return readings;
 }
 
+async function measureClones(command: FirstCommand, rounds: number, builds: readonly Build[]) {
+  const series = builds.map((build) => ({ commit: findCommit(build), timings: [] as Timing[] }));
+  for (let round = 1; round <= rounds; round++) {
+    for (const { commit, timings } of round % 2 === 1 ? series : series.toReversed()) {
+      progress(`${command}, round ${round}: ${commit}`);
+      timings.push(await timeInFreshClone(command, commit));
+      signal.throwIfAborted();
+    }
+  }
+  const [ours = [], other] = series.map(({ timings }) => timings);
+  const samples = (name: keyof Timing) =>
+    [ours.map((timing) => timing[name]), other?.map((timing) => timing[name]) ?? []] as const;
+  const ratio = (name: keyof Timing) =>
+    pairRatio(figureOf(samples(name)[0]), figureOf(samples(name)[1]));
+  printTable([
+    [command, 'this build', ...(other ? ['other', 'ratio'] : [])],
+    formatRow('wall time, s', ...samples('wallSeconds')),
+    formatRow('CPU time, s', ...samples('cpuSeconds')),
+    formatRow('npm packages', ...samples('packages')),
+  ]);
+  return {
+    ours,
+    other,
+    ratios: { wallSeconds: ratio('wallSeconds'), cpuSeconds: ratio('cpuSeconds') },
+  };
+}
+
 async function main(): Promise<void> {
   const values = readOptions(HELP, {
-    parts: { type: 'string', default: PARTS.join(',') },
+    parts: { type: 'string', default: DEFAULT_PARTS.join(',') },
     other: { type: 'string' },
     rounds: { type: 'string', default: '6' },
     limit: { type: 'string', default: '256' },
@@ -198,10 +233,14 @@ async function main(): Promise<void> {
   delete process.env['NODE_EXTRA_CA_CERTS'];
   const about = { machine: machineInfo(), versions: ownVersions() };
   console.log(describe(about.machine, about.versions));
+  const inClones = (command: FirstCommand) =>
+    parts.includes(command) ? measureClones(command, rounds, [own, ...others]) : undefined;
   const results = {
     commands: parts.includes('commands') ? await measureCommands(rounds) : undefined,
     nodes: parts.includes('nodes') ? await measureNodes(rounds, [own, ...others]) : undefined,
     memory: parts.includes('memory') ? await measureMemory(rounds, limitMib) : undefined,
+    firstRun: await inClones('first-run'),
+    install: await inClones('install'),
   };
   writeReport(values, { ...about, ...results }, 'start', []);
 }
