@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { root, setup } from './setup.mjs';
 
-setup({ native: false, typescript: false });
+await setup('tools');
 for (const [tool, ...args] of [
   ['biome', 'check', '.'],
   ['tsc', '--noEmit'],

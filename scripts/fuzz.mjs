@@ -10,7 +10,7 @@ if (!/^[1-9]\d*$/.test(factor)) {
   process.stderr.write(`fuzz: FACTOR must be a positive integer, not '${factor}'\n`);
   process.exit(2);
 }
-setup();
+await setup();
 const files = testFilesOf('test').filter((path) =>
   /FUZZ_FACTOR|\/(fuzz|properties|seeds)\.js'/.test(readFileSync(join(root, path), 'utf8')),
 );

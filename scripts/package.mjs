@@ -8,7 +8,7 @@ import { parseArgs } from 'node:util';
 import { ARCHITECTURES, architectureOf } from './package/architectures.mjs';
 import { packDeb, packNpm, packTarball } from './package/formats.mjs';
 import { readNeeds } from './package/libraries.mjs';
-import { addNode, stageArchitecture, stageProgram } from './package/tree.mjs';
+import { addNode, addReferences, stageArchitecture, stageProgram } from './package/tree.mjs';
 import { root, setup } from './setup.mjs';
 
 const USAGE = `Usage: npm run package -- [options]
@@ -90,7 +90,7 @@ async function main(work) {
       .map((one) => [one, chooseNode(one, given.get(one))]),
   );
   const out = resolve(values.out ?? join(root, 'build/packages'));
-  setup();
+  await setup();
   process.umask(0o022);
   mkdirSync(out, { recursive: true });
   // So that `shoal_*.deb` matches only the new package.
@@ -99,7 +99,8 @@ async function main(work) {
       if (/^shoal[-_].*\.(deb|tgz|tar\.gz)$/.test(name)) rmSync(join(out, name));
 
   const program = join(work, 'program');
-  const release = { ...(await stageProgram(program)), work, out };
+  const release = { ...stageProgram(program), work, out };
+  await addReferences(program, release.version);
   const files = [];
   for (const architecture of architectures) {
     const layers = [program, stageArchitecture(join(work, architecture.name), architecture)];

@@ -3,7 +3,7 @@ import { cpSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { NATIVE, root, setup } from './setup.mjs';
 
-setup();
+await setup();
 // In a folder of their architecture: the package may be installed on another one.
 for (const { output } of NATIVE) {
   const built = join(root, 'build', output);

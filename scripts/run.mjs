@@ -4,7 +4,7 @@ import { pathToFileURL } from 'node:url';
 import { root, setup } from './setup.mjs';
 
 const [node = '', , program = '', ...args] = process.argv;
-setup();
+await setup(program === 'main.js' && args[0] === 'lab' ? 'program' : 'all');
 const path = join(root, 'dist', program);
 process.argv = [node, path, ...args];
 await import(pathToFileURL(path).href);

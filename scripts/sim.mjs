@@ -4,7 +4,7 @@ import { setup } from './setup.mjs';
 import { runTests } from './tap.mjs';
 
 const [first = '100'] = process.argv.slice(2);
-setup({ native: false, typescript: false });
+await setup('tools');
 if (/^[1-9]\d*$/.test(first)) process.exit(await gossip(Number(first)));
 await import('./test-loader/typescript.mjs');
 await import('../test/sim/main.js');

@@ -101,7 +101,7 @@ function copySources(target) {
   }
 }
 
-setup({ native: false, typescript: false });
+await setup('tools');
 const output = resolve(process.argv[2] ?? join(root, 'build/site'));
 const book = mkdtempSync(join(tmpdir(), 'shoal-site-'));
 try {

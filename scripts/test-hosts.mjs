@@ -2,7 +2,7 @@
 import { setup } from './setup.mjs';
 import { runTests } from './tap.mjs';
 
-setup();
+await setup();
 process.exitCode = await runTests(['test/hosts/hosts.test.ts'], {
   env: { SHOAL_TEST_HOSTS: process.argv.slice(2).join(' ') || 'all' },
   timeoutSeconds: 0,

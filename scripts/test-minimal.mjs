@@ -49,7 +49,7 @@ function checkLabs(account, tallyFile) {
   }
 }
 
-setup({ native: false, typescript: false });
+await setup('tools');
 for (const account of accounts) {
   process.stdout.write(`== npm test on a minimal Debian, as ${account}\n`);
   const directory = mkdtempSync(join(tmpdir(), 'shoal-minimal-'));

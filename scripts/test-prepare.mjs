@@ -5,7 +5,7 @@ import { setup } from './setup.mjs';
 import { bundlePackages } from './test-loader/packages.mjs';
 import { writeTree } from './test-loader/tree.mjs';
 
-setup();
+await setup();
 await bundlePackages();
 await writeTree();
 await buildReleases();

@@ -3,7 +3,7 @@
 import { setup } from './setup.mjs';
 import { runTests } from './tap.mjs';
 
-setup();
+await setup();
 process.exitCode = await runTests(['test/e2e/problems.test.ts'], {
   env: { SHOAL_TEST_PROBLEMS: process.argv.slice(2).join(' ') || 'all' },
   timeoutSeconds: 0,

@@ -31,7 +31,7 @@ console.log(progress.text);
 if (status) process.exitCode = progress.isComplete ? 0 : 1;
 else {
   installTools({ isForRelease: true });
-  setup();
+  await setup();
   // A part's own runner needs its full grace period first.
   stopChildrenOnSignal(TEARDOWN_SECONDS + 10);
   const selected = Object.fromEntries(

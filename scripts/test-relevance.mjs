@@ -111,7 +111,7 @@ const OTHERS = {
 
 /** Every test depends on these files. */
 export const GLOBAL_INPUTS =
-  /^(package(-lock)?\.json|tsconfig.*|scripts\/(setup\.mjs|tools?(-paths)?\.mjs|test-loader\/.*))$/;
+  /^(package(-lock)?\.json|tsconfig.*|scripts\/(setup\.mjs|setup\/.*|tools?(-paths)?\.mjs|test-loader\/.*))$/;
 
 /** @param {string} glob */
 const toPattern = (glob) => glob.replaceAll('.', '\\.').replaceAll('*', '.*');

@@ -95,7 +95,7 @@ console.log(
 );
 if (isListing || files.length === 0) for (const note of options.notes ?? []) console.log(note);
 else {
-  setup();
+  await setup();
   if (files.some(needsReleases)) await buildReleases();
   process.exitCode = await runTests(files, options);
 }

@@ -3,7 +3,12 @@
 import { existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 
-const FOLDERS = ['bin', 'scripts/package', 'node_modules/node-api-headers/include'];
+const FOLDERS = [
+  'bin',
+  'scripts/package',
+  'scripts/setup',
+  'node_modules/node-api-headers/include',
+];
 const SCRIPTS = ['setup', 'bpf', 'bpf-layouts', 'build-info'].map((name) => `scripts/${name}.mjs`);
 
 const UNPACK_AND_RUN = `

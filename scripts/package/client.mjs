@@ -1,14 +1,16 @@
 // `node scripts/package/client.mjs FOLDER`: builds a checkout, and writes the tree that install.sh installs.
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { buildNative, NATIVE, root, setup } from '../setup.mjs';
+import { compiler } from '../setup/compile.mjs';
+import { buildNative, NATIVE } from '../setup/native.mjs';
+import { root, setup } from '../setup.mjs';
 import { ARCHITECTURES } from './architectures.mjs';
 import { put } from './files.mjs';
 import { addKoffi, hasCompiler, stageProgram } from './tree.mjs';
 
 const [tree = ''] = process.argv.slice(2);
-setup({ native: false });
-await stageProgram(tree);
+await setup('program', { native: process.platform === 'linux' && compiler() !== undefined });
+stageProgram(tree);
 
 // The client needs no binary. With them it can send itself to hosts, and run an agent.
 const architecture = ARCHITECTURES.find(({ name }) => name === process.arch);

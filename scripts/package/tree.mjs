@@ -4,7 +4,10 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { buildNative, bundleInto, compiler, NATIVE, root } from '../setup.mjs';
+import { readBundleManifest } from '../setup/bundle.mjs';
+import { compiler } from '../setup/compile.mjs';
+import { buildNative, NATIVE } from '../setup/native.mjs';
+import { root } from '../setup/steps.mjs';
 import { put, readJson, runTool } from './files.mjs';
 import { manPage } from './manual.mjs';
 
@@ -34,20 +37,26 @@ const COPIED = [
  * Writes all files that do not depend on the architecture.
  *
  * @param {string} tree
- * @returns {Promise<{ version: string, description: string, commit: string, builtAtMs: number }>}
+ * @returns {{ version: string, description: string, commit: string, builtAtMs: number }}
  */
-export async function stageProgram(tree) {
+export function stageProgram(tree) {
   const pages = readdirSync(join(root, 'docs'), { encoding: 'utf8', recursive: true }).filter(
     (name) => /\.(md|svg|png)$/.test(name),
   );
   const gamedays = readdirSync(join(root, 'packaging/gameday')).map((name) =>
     join('packaging/gameday', name),
   );
-  for (const path of [...COPIED, ...gamedays, ...pages.map((name) => join('docs', name))])
+  const { inputs, outputs } = readBundleManifest();
+  for (const path of [
+    ...COPIED,
+    ...outputs,
+
+    ...gamedays,
+    ...pages.map((name) => join('docs', name)),
+  ])
     put(join(tree, path), readFileSync(join(root, path)));
   put(join(tree, 'bin/shoal'), readFileSync(join(root, 'bin/shoal')), 0o755);
-  // Bundled again: `dist` also holds caches, and files of earlier builds.
-  put(join(tree, 'THIRD-PARTY-LICENSES'), licensesOf(bundleInto(join(tree, 'dist'))));
+  put(join(tree, 'THIRD-PARTY-LICENSES'), licensesOf(inputs));
 
   const { name, version, description, license, type, engines, bin, exports, dependencies } =
     readJson(join(root, 'package.json'));
@@ -70,10 +79,20 @@ export async function stageProgram(tree) {
     JSON.stringify({ name: 'koffi', version: koffi, type, main: 'index.cjs' }),
   );
 
-  const { makeProgram } = await import(pathToFileURL(join(root, 'dist/src/commands.js')).href);
-  const program = await makeProgram(['help', 'agent']);
-  put(join(tree, 'packaging/shoal.1'), manPage(program, version));
   return { version, description, ...readJson(join(root, 'dist/build-info.json')) };
+}
+
+/**
+ * Writes the man page and the declarations of `shoal/lab`. They need a complete build, and only packages install them.
+ *
+ * @param {string} tree
+ * @param {string} version
+ */
+export async function addReferences(tree, version) {
+  for (const path of ['dist/lab/index.d.ts', 'dist/lab/types.d.ts'])
+    put(join(tree, path), readFileSync(join(root, path)));
+  const { makeProgram } = await import(pathToFileURL(join(root, 'dist/src/commands.js')).href);
+  put(join(tree, 'packaging/shoal.1'), manPage(await makeProgram(['help', 'agent']), version));
 }
 
 /** @param {string[]} inputs Files in the bundle. */

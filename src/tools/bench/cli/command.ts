@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
-import { builtProgram } from '../../../base/io/package-root.js';
+import { join } from 'node:path';
+import { builtProgram, packageRoot } from '../../../base/io/package-root.js';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { toolFailed } from '../../../cli/error.js';
 import { collect } from '../../../cli/flags.js';
@@ -45,6 +46,11 @@ export function addBenchCommands(program: ShoalCommand): void {
 
 async function runBench(name: string, args: readonly string[]): Promise<number> {
   const path = builtProgram(`bench/${name}.js`);
+  // A checkout's first run builds only the program.
+  if (!existsSync(path) && existsSync(join(packageRoot(), `bench/${name}.ts`))) {
+    const code = await runForeground(process.execPath, [join(packageRoot(), 'scripts/setup.mjs')]);
+    if (code !== 0) return code;
+  }
   if (!existsSync(path)) {
     const message = `${path} is missing: benchmarks run from a source checkout, after 'npm run build'`;
     throw toolFailed(name, message);
