@@ -8,19 +8,19 @@
 /** The datagrams of one super-frame. */
 constexpr uint32_t BATCH = 46;
 
-extern "C" bool has_vector_code() { return shoal::Cipher::has_vector_code(); }
+extern "C" int choose_backend() { return static_cast<int>(shoal::Cipher::choose_backend()); }
 
 /**
  * Encrypts and decrypts datagrams of `text_bytes` for `seconds`, and writes the seconds that each
  * took per datagram to `result`. Returns false if the cipher fails.
  */
-extern "C" bool time_cipher(bool uses_vectors, uint32_t text_bytes, double seconds,
-                            double result[2]) {
+extern "C" bool time_cipher(shoal::Algorithm algorithm, shoal::AesBackend backend,
+                            uint32_t text_bytes, double seconds, double result[2]) {
   using Clock = std::chrono::steady_clock;
   using namespace shoal;
   if (!Cipher::is_available()) return false;
-  const EncryptionKey key = {};
-  Cipher sender(key, true, uses_vectors), receiver(key, false, uses_vectors);
+  const EncryptionKey key = {{}, {}, {}, algorithm};
+  Cipher sender(key, true, backend), receiver(key, false, backend);
   const uint32_t length = text_bytes + ENCRYPTION_BYTES;
   std::vector<uint8_t> datagrams(BATCH * length);
   std::chrono::duration<double> encrypting{}, decrypting{};

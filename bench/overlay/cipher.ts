@@ -11,11 +11,19 @@ const PAYLOAD_BYTES = TEXT_BYTES - 8 - 14 - 20 - 32;
 const SOURCES = [
   'bench/load/cipher.cc',
   'src/dataplane/native/packets/cipher.cc',
+  'src/dataplane/native/packets/direct-gcm.cc',
   'src/dataplane/native/packets/vector-gcm.cc',
 ];
 
-/** `cipher` is what the addon chooses on this processor, and `cipher-openssl` always the OpenSSL of this Node. */
-export const CIPHERS = ['cipher', 'cipher-openssl'] as const;
+/** Indexed by `AesBackend`. */
+const BACKENDS = [
+  `EVP of OpenSSL ${process.versions.openssl}`,
+  `low-level OpenSSL ${process.versions.openssl}`,
+  'own vector code',
+];
+
+/** `cipher` is the AES-GCM that the addon chooses on this CPU. The others use OpenSSL's EVP interface. */
+export const CIPHERS = ['cipher', 'cipher-openssl', 'cipher-chacha'] as const;
 type CipherName = (typeof CIPHERS)[number];
 
 export const isCipher = (path: string): path is CipherName => CIPHERS.some((name) => name === path);
@@ -26,15 +34,14 @@ export function bareCipher(name: CipherName, dir: string) {
   const sources = SOURCES.map((path) => join(packageRoot(), path));
   run('c++', '-std=c++17', '-O3', '-fPIC', '-shared', ...sources, '-o', library);
   const loaded = koffi.load(library);
-  const timeCipher = loaded.func('bool time_cipher(bool, uint32_t, double, double *)');
-  const usesVectors = name === 'cipher' && loaded.func('bool has_vector_code()')() === true;
-  const code = usesVectors ? 'own vector code' : `OpenSSL ${process.versions.openssl}`;
+  const timeCipher = loaded.func('bool time_cipher(uint8_t, int, uint32_t, double, double *)');
+  const backend: number = name === 'cipher' ? loaded.func('int choose_backend()')() : 0;
   return {
     name,
-    title: `bare ${name}, ${code}`,
+    title: `bare ${name}, ${BACKENDS[backend]}`,
     measure(seconds: number): Partial<Round> {
       const times = new Float64Array(2);
-      if (!timeCipher(usesVectors, TEXT_BYTES, seconds, times))
+      if (!timeCipher(Number(name === 'cipher-chacha'), backend, TEXT_BYTES, seconds, times))
         throw new Error("the cipher does not work with this Node's OpenSSL");
       const [encrypting = 0, decrypting = 0] = times;
       return {

@@ -112,6 +112,13 @@ export class NodePaths {
     }));
   }
 
+  /** Returns whether frames to the peer at this address are encrypted with ChaCha20-Poly1305. */
+  usesChaCha(address: string | undefined): boolean {
+    return [...this.#peers.values()].some(
+      (peer) => peer.address === address && peer.report?.usesChaCha,
+    );
+  }
+
   /** Returns the peers that are sent single datagrams, because GSO batches do not reach them. */
   withoutGso(): readonly Pick<Peer, 'hostname' | 'address'>[] {
     return [...this.#peers.values()].filter(({ report }) => report?.isGsoOff);

@@ -4,6 +4,10 @@ import { type CipherKey, createCipheriv, createDecipheriv, randomBytes } from 'n
 export const AEAD_TAG_BYTES = 16;
 const NONCE_BYTES = 12;
 const CIPHER = 'aes-256-gcm';
+const OPTIONS = { authTagLength: AEAD_TAG_BYTES };
+
+/** Node's API is the same for both, although its type declarations have separate overloads. */
+type Algorithm = typeof CIPHER | 'chacha20-poly1305';
 
 /**
  * Writes the ciphertext of the parts, and then the tag, to `target`.
@@ -18,8 +22,9 @@ export function encryptAead(
   nonce: Uint8Array,
   aad: Uint8Array,
   parts: readonly Uint8Array[],
+  algorithm: Algorithm = CIPHER,
 ): void {
-  const cipher = createCipheriv(CIPHER, key, nonce);
+  const cipher = createCipheriv(algorithm as typeof CIPHER, key, nonce, OPTIONS);
   cipher.setAAD(aad);
   let at = offset;
   for (const part of parts) {
@@ -39,10 +44,11 @@ export function decryptAead(
   nonce: Uint8Array,
   aad: Uint8Array,
   encrypted: Uint8Array,
+  algorithm: Algorithm = CIPHER,
 ): Buffer | undefined {
   const end = encrypted.length - AEAD_TAG_BYTES;
   if (end < 0) return undefined;
-  const decipher = createDecipheriv(CIPHER, key, nonce, { authTagLength: AEAD_TAG_BYTES });
+  const decipher = createDecipheriv(algorithm as typeof CIPHER, key, nonce, OPTIONS);
   decipher.setAAD(aad);
   decipher.setAuthTag(encrypted.subarray(end));
   const plain = decipher.update(encrypted.subarray(0, end));

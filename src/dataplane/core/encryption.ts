@@ -1,3 +1,15 @@
+/** Named as in `node:crypto`. Both have a 32-byte key, a 12-byte nonce and a 16-byte tag, so they share the wire format. */
+export const CIPHERS = ['aes-256-gcm', 'chacha20-poly1305'] as const;
+export type CipherName = (typeof CIPHERS)[number];
+
+/** What a node's CPU and OpenSSL offer. */
+export interface CipherSupport {
+  /** The CPU has no AES instructions. */
+  readonly lacksAes: boolean;
+  /** False in FIPS mode. */
+  readonly hasChaCha: boolean;
+}
+
 /** A key for one direction between two nodes, derived from a key of the swarm's ring. */
 export interface EncryptionKey {
   /** 24 bits, sent with each datagram. Not unique: the receiver tries all keys with this id. */
@@ -6,12 +18,14 @@ export interface EncryptionKey {
   readonly secret: Uint8Array;
   /** The first 4 bytes of every nonce. */
   readonly salt: Uint8Array;
+  /** The only cipher that may use this key. Default: AES-256-GCM. */
+  readonly cipher?: CipherName;
 }
 
 /** Keys for the datagrams exchanged with one VTEP. */
 export interface EncryptionKeys {
   readonly encrypt: EncryptionKey;
-  /** These come from the ring's previous, current and next key: a pair key and a session key from each. */
+  /** These come from the ring's previous, current and next key: from each a pair key, and a session key per cipher. */
   readonly decrypt: readonly EncryptionKey[];
 }
 
@@ -23,7 +37,7 @@ export interface ReplayMark {
   readonly counter: string;
 }
 
-export const DECRYPTION_KEYS_MAX = 6;
+export const DECRYPTION_KEYS_MAX = 9;
 export const KEY_SECRET_BYTES = 32;
 export const KEY_SALT_BYTES = 4;
 

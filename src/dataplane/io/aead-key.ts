@@ -6,7 +6,7 @@ import { ENCRYPTED_HEADER_BYTES } from '../wire/encrypted.js';
 const TEXT = ENCRYPTED_HEADER_BYTES;
 const headerOf = (datagram: Buffer) => datagram.subarray(0, TEXT);
 
-/** AES-256-GCM for datagrams as in wire/encrypted.ts: 12 authenticated bytes that end with the counter, text, tag. */
+/** Encrypts datagrams as in wire/encrypted.ts: 12 authenticated bytes that end with the counter, text, tag. */
 export interface AeadKey {
   /** Fills `datagram` after its header. */
   encrypt(datagram: Buffer, plain: Uint8Array): void;
@@ -20,8 +20,22 @@ export function openAeadKey(key: EncryptionKey): AeadKey {
     Buffer.concat([key.salt, datagram.subarray(KEY_SALT_BYTES, TEXT)]);
   return {
     encrypt: (datagram, plain) =>
-      encryptAead(datagram, TEXT, secret, nonceOf(datagram), headerOf(datagram), [plain]),
+      encryptAead(
+        datagram,
+        TEXT,
+        secret,
+        nonceOf(datagram),
+        headerOf(datagram),
+        [plain],
+        key.cipher,
+      ),
     decrypt: (datagram) =>
-      decryptAead(secret, nonceOf(datagram), headerOf(datagram), datagram.subarray(TEXT)),
+      decryptAead(
+        secret,
+        nonceOf(datagram),
+        headerOf(datagram),
+        datagram.subarray(TEXT),
+        key.cipher,
+      ),
   };
 }

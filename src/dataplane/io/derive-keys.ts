@@ -1,5 +1,6 @@
 import { hkdfSync } from 'node:crypto';
 import {
+  type CipherName,
   type EncryptionKey,
   type EncryptionKeys,
   KEY_SALT_BYTES,
@@ -12,7 +13,11 @@ export interface RingKey {
 }
 
 const LABEL = 'shoal sealed vxlan 1';
-const SESSION_LABEL = 'shoal session 1';
+/** A label per cipher, so that no key is ever used with both. */
+const SESSION_LABELS: Readonly<Record<CipherName, string>> = {
+  'aes-256-gcm': 'shoal session 1',
+  'chacha20-poly1305': 'shoal session chacha20-poly1305 1',
+};
 const ID_BYTES = 3;
 
 /**
@@ -38,8 +43,12 @@ export function deriveEncryptionKeys(
 }
 
 /** Derives the key that stands for a pair key during one run of the sender's data process. */
-export function deriveSessionKey({ secret }: EncryptionKey, session: string): EncryptionKey {
-  return expand(secret, Buffer.from(session, 'hex'), SESSION_LABEL);
+export function deriveSessionKey(
+  { secret }: EncryptionKey,
+  session: string,
+  cipher: CipherName = 'aes-256-gcm',
+): EncryptionKey {
+  return { ...expand(secret, Buffer.from(session, 'hex'), SESSION_LABELS[cipher]), cipher };
 }
 
 function derive({ secret }: RingKey, from: string, to: string, label: string): EncryptionKey {

@@ -1,11 +1,17 @@
 import { setOrDelete } from '../../base/collections.js';
 import {
+  CIPHERS,
   type EncryptionKey,
   type EncryptionKeys,
   KEY_SALT_BYTES,
   KEY_SECRET_BYTES,
 } from '../core/encryption.js';
-import type { KeysHandle, NativeBinding } from './native-binding.js';
+import {
+  AES_BACKENDS,
+  type AesBackend,
+  type KeysHandle,
+  type NativeBinding,
+} from './native-binding.js';
 import type { WindowedKey } from './replay-marks.js';
 
 const KEY_ID_BYTES = 3;
@@ -23,13 +29,18 @@ export class NativeKeys {
 
   /**
    * @param ownTag This node's tag, for envelopes. Default: the table is for encrypted datagrams.
-   * @param mayUseVectors If false, OpenSSL encrypts on every processor.
+   * @param backendLimit The fastest AES backend that may be used.
    * @param lane Each lane has its own marker and nonces under the same keys: see wire/encrypted.ts.
    */
-  constructor(native: NativeBinding, ownTag: Uint8Array = NO_TAG, mayUseVectors = true, lane = 0) {
+  constructor(
+    native: NativeBinding,
+    ownTag: Uint8Array = NO_TAG,
+    backendLimit: AesBackend = AES_BACKENDS.vector,
+    lane = 0,
+  ) {
     this.#lane = lane;
     this.#native = native;
-    this.handle = native.openKeys(ownTag, mayUseVectors ? 1 : 0, lane);
+    this.handle = native.openKeys(ownTag, backendLimit, lane);
   }
 
   /** Allows a range of nonce counters: see `PacketIo.allowNonces`. */
@@ -83,11 +94,15 @@ export class NativeKeys {
 }
 
 /** Packs a key in the layout of `EncryptionKey` in native/packets/cipher.h. */
-function packKey({ id, secret, salt }: EncryptionKey, lane: number): Buffer {
-  const packed = Buffer.alloc(KEY_ID_BYTES + KEY_SECRET_BYTES + KEY_SALT_BYTES);
+function packKey(
+  { id, secret, salt, cipher = 'aes-256-gcm' }: EncryptionKey,
+  lane: number,
+): Buffer {
+  const packed = Buffer.alloc(KEY_ID_BYTES + KEY_SECRET_BYTES + KEY_SALT_BYTES + 1);
   packed.writeUIntBE(id, 0, KEY_ID_BYTES);
   packed.set(secret, KEY_ID_BYTES);
   packed.set(salt, KEY_ID_BYTES + KEY_SECRET_BYTES);
   packed.writeUInt8((salt[0] as number) ^ lane, KEY_ID_BYTES + KEY_SECRET_BYTES);
+  packed.writeUInt8(CIPHERS.indexOf(cipher), packed.length - 1);
   return packed;
 }

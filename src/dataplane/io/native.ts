@@ -1,5 +1,6 @@
 import { assert } from '../../base/assert.js';
 import { errorCode } from '../../base/error.js';
+import { isMemoryTight } from '../../base/io/memory-settings.js';
 import { PacketBatch } from '../core/batch.js';
 import type { EncryptionKeys, ReplayMark } from '../core/encryption.js';
 import type {
@@ -18,15 +19,20 @@ import { portTaken } from './portable-sys.js';
 import { applyReplayMarks, readReplayMarks } from './replay-marks.js';
 import { readStats, STATS_FIELDS } from './stats.js';
 
-/** Room for one egress batch: 16 full super-frames, or 64 smaller ones. */
-const EGRESS_ROW_BYTES = 1024 * 1024 + 128 * 1024;
+/** Slots for the backlog of bulk TCP (native/packets/flow-queues.h). They occupy memory only under load. */
+const QUEUE_SLOTS = isMemoryTight() ? 0 : 256;
+/** Room for one densely packed egress batch, followed by the queue slots. */
+const EGRESS_ROW_BYTES = 1152 * 1024 + QUEUE_SLOTS * 65_728;
 /** 256 receive slots of 65,728 bytes: a super-datagram of 64 KiB, its sender, and headroom. */
 const INGRESS_ROW_BYTES = 256 * 65_728;
 /** A lane reads fewer at a time, because each lane costs this memory under load. */
 const LANE_ROW_BYTES = 32 * 65_728;
 /** Interval between calls of `poll` while packets arrive. */
 const POLL_INTERVAL_MS = 100;
-/** `poll` follows this many batches of an interval at once, so that a path probe needs no second wake-up. */
+/**
+ * `poll` runs immediately after this many path probes per interval, so that an idle node wakes only once for each.
+ * It does not follow forwarded frames, whose receiver may be waiting for this CPU.
+ */
 const EARLY_POLLS = 4;
 /** A super-frame in small segments, each with its headers. */
 const FINISHED_BYTES_MAX = 256 * 1024;
@@ -108,7 +114,7 @@ export class NativePacketIo implements PacketIo {
     assert(this.#stats.length >= STATS_FIELDS.length, 'the array has room for every counter');
     const ingressRowBytes = dependencies.lane ? LANE_ROW_BYTES : INGRESS_ROW_BYTES;
     this.#ingress = new PacketBatch(ingressRowBytes);
-    this.#keys = new NativeKeys(this.#native, undefined, true, dependencies.lane);
+    this.#keys = new NativeKeys(this.#native, undefined, undefined, dependencies.lane);
     this.#handle = this.#open(config, ingressRowBytes);
     this.#native.shareGsoFlags(this.#handle, this.gso.memory);
     this.wakeFd = this.#native.wakeFd(this.#handle);
@@ -248,10 +254,10 @@ export class NativePacketIo implements PacketIo {
       const found = native.wait(handle, intervalMs);
       this.#hasRead = false;
       // The underlay first: local TCP senders wait for the acknowledgements that it delivers.
-      if ((found & UNDERLAY_READY) !== 0) this.#handleUnderlay(handler);
+      const mayBeProbe = (found & UNDERLAY_READY) !== 0 && this.#handleUnderlay(handler);
       if ((found & PORTS_READY) !== 0) this.#handlePorts(handler);
       const isWoken = (found & WOKEN) !== 0;
-      if (isWoken || (this.#hasRead && earlyPolls > 0)) {
+      if (isWoken || (mayBeProbe && earlyPolls > 0)) {
         earlyPolls = isWoken ? EARLY_POLLS : earlyPolls - 1;
         if (!this.#poll() || this.#stopping) return;
         intervalMs = Math.max(POLL_INTERVAL_MS, Math.ceil(this.#sleepMs()));
@@ -262,17 +268,21 @@ export class NativePacketIo implements PacketIo {
     }
   }
 
-  #handleUnderlay(handler: PacketHandler): void {
+  /** @returns Whether a batch was consumed without any output, as path probes are. */
+  #handleUnderlay(handler: PacketHandler): boolean {
+    let isConsumed = false;
     const batch = this.#ingress;
     // Read one batch per address family; the rest is read in the next iteration.
     for (let family = 0; family < 2; family += 1) {
       batch.clear();
       batch.rowCount = this.#native.readUnderlay(this.#handle);
-      if (batch.rowCount === 0) return;
+      if (batch.rowCount === 0) break;
       this.#hasRead = true;
       handler.ingress(batch);
       if (batch.outCount > 0) this.#native.performIngress(this.#handle, batch.outCount);
+      else isConsumed = true;
     }
+    return isConsumed;
   }
 
   #handlePorts(handler: PacketHandler): void {

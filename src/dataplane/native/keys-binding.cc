@@ -25,13 +25,13 @@ const NodeTag* read_tag(napi_env env, napi_value value) {
 
 EXPORTED("canEncrypt", can_encrypt) { return boolean_value(env, Cipher::is_available()); }
 
-EXPORTED("hasVectorCipher", has_vector_cipher) {
-  return boolean_value(env, Cipher::has_vector_code());
+EXPORTED("chooseAesBackend", choose_aes_backend) {
+  return integer_value(env, static_cast<int>(Cipher::choose_backend(AesBackend{args.integer(0)})));
 }
 
 EXPORTED("openKeys", open_keys) {
   auto* keys = new Encryption(read_tag(env, args.values[0]),
-                              args.integer(1) != 0 && Cipher::has_vector_code(),
+                              Cipher::choose_backend(AesBackend{args.integer(1)}),
                               static_cast<uint8_t>(args.integer(2)));
   const auto destroy = [](napi_env, void* data, void*) { delete static_cast<Encryption*>(data); };
   napi_value external;
@@ -55,7 +55,7 @@ KEYS_FUNCTION("setKeys", set_keys) {
   const Bytes packed(env, args.values[2]);
   const NodeTag* tag = read_tag(env, args.values[3]);
   if (packed.length % sizeof(EncryptionKey) != 0)
-    return fail(env, "EINVAL", "a key must have 39 bytes");
+    return fail(env, "EINVAL", "a key must have 40 bytes");
   const int peer = args.integer(1);
   const auto* first = reinterpret_cast<const EncryptionKey*>(packed.data);
   const auto count = static_cast<uint32_t>(packed.length / sizeof(EncryptionKey));

@@ -1,15 +1,22 @@
-// Tests that both of the addon's AES-GCM implementations must pass.
+// Tests that each of the addon's cipher implementations must pass.
 import assert from 'node:assert/strict';
 import { createCipheriv } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { Test } from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import type { EncryptionKey } from '../../../src/dataplane/core/encryption.js';
-import type { NativeBinding } from '../../../src/dataplane/io/native-binding.js';
+import { AES_BACKENDS, type NativeBinding } from '../../../src/dataplane/io/native-binding.js';
 import { NativeKeys } from '../../../src/dataplane/io/native-keys.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 
-type Cipher = 'VectorGcm' | 'OpenSSL';
+const BACKENDS = {
+  VectorGcm: AES_BACKENDS.vector,
+  DirectGcm: AES_BACKENDS.direct,
+  OpenSSL: AES_BACKENDS.evp,
+  // The key selects this cipher, whatever the AES backend.
+  ChaCha20: AES_BACKENDS.vector,
+};
+type Cipher = keyof typeof BACKENDS;
 
 const [HEADER, TAG] = [12, 16];
 const prng = new Prng(1);
@@ -18,8 +25,13 @@ const TEXT = random(66_000);
 
 /** A table that decrypts what it encrypts. */
 function open(native: NativeBinding, cipher: Cipher, secret = random(32)) {
-  const key = { id: prng.nextBelow(1 << 24), secret, salt: random(4) };
-  const keys = new NativeKeys(native, undefined, cipher === 'VectorGcm');
+  const key: EncryptionKey = {
+    id: prng.nextBelow(1 << 24),
+    secret,
+    salt: random(4),
+    cipher: cipher === 'ChaCha20' ? 'chacha20-poly1305' : 'aes-256-gcm',
+  };
+  const keys = new NativeKeys(native, undefined, BACKENDS[cipher]);
   keys.allowNonces(random(8).readBigUInt64BE() >> 1n, 2 ** 40);
   keys.setKeys(3, { encrypt: key, decrypt: [key] });
   const encrypt = (text: Buffer) => {
@@ -35,8 +47,16 @@ function open(native: NativeBinding, cipher: Cipher, secret = random(32)) {
   return { key, keys, encrypt };
 }
 
-function encryptByNode({ secret, salt }: EncryptionKey, header: Buffer, text: Buffer): Buffer {
-  const cipher = createCipheriv('aes-256-gcm', secret, Buffer.concat([salt, header.subarray(4)]));
+function encryptByNode(
+  { secret, salt, cipher: name }: EncryptionKey,
+  header: Buffer,
+  text: Buffer,
+): Buffer {
+  const cipher = createCipheriv(
+    name as 'aes-256-gcm',
+    secret,
+    Buffer.concat([salt, header.subarray(4)]),
+  );
   cipher.setAAD(header);
   return Buffer.concat([header, cipher.update(text), cipher.final(), cipher.getAuthTag()]);
 }
@@ -55,7 +75,8 @@ export function cipherConformance(t: Test, native: NativeBinding, cipher: Cipher
     const before = Buffer.from(forged);
     t.equal(keys.decrypt(3, forged), false);
     // Only the vector code verifies the tag before it decrypts in place.
-    t.equal(forged.equals(before) ? 'VectorGcm' : 'OpenSSL', cipher);
+    t.equal(forged.equals(before), cipher === 'VectorGcm');
+    if (cipher !== 'ChaCha20') t.equal(native.chooseAesBackend(BACKENDS[cipher]), BACKENDS[cipher]);
   });
 
   t.test('agrees with node:crypto at all lengths', async (t) => {

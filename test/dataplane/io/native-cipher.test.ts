@@ -1,5 +1,9 @@
 import t from 'tap';
-import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
+import {
+  AES_BACKENDS,
+  loadNative,
+  nativeUnavailableReason,
+} from '../../../src/dataplane/io/native-binding.js';
 import { cipherConformance, cpuHas } from './cipher-conformance.js';
 
 const native = loadNative();
@@ -7,10 +11,20 @@ const skip = native === undefined && nativeUnavailableReason();
 const hasVaes = cpuHas('avx2', 'vaes', 'vpclmulqdq');
 
 t.test('the vector code is enabled exactly if the CPU supports it', { skip }, async (t) => {
-  t.equal(native!.hasVectorCipher(), hasVaes);
+  t.equal(native!.chooseAesBackend(AES_BACKENDS.vector) === AES_BACKENDS.vector, hasVaes);
 });
 
 t.test('OpenSSL', { skip }, async (t) => cipherConformance(t, native!, 'OpenSSL'));
+
+t.test('ChaCha20-Poly1305', { skip }, async (t) => cipherConformance(t, native!, 'ChaCha20'));
+
+// Only a Node with a bundled OpenSSL 3 exports the assembly routines.
+if (
+  cpuHas('avx', 'aes', 'pclmulqdq', 'movbe') &&
+  !process.config.variables.node_shared_openssl &&
+  process.versions.openssl.startsWith('3.')
+)
+  t.test('DirectGcm', { skip }, async (t) => cipherConformance(t, native!, 'DirectGcm'));
 
 // Builds for other architectures contain no vector code.
 if (process.arch === 'x64')

@@ -67,6 +67,27 @@ const MESSAGES: readonly (readonly [PathMessage, string])[] = [
     },
     '00 30 00000007 05 05dc 00 00 000102030405060708090a0b0c0d0e0f aabbccdd 03',
   ],
+  ...(
+    [
+      [{ wantsChaCha: true }, '50'],
+      [{ acceptsChaCha: true }, '90'],
+    ] as const
+  ).map(([flag, hex]): [PathMessage, string] => [
+    {
+      kind: 'probe',
+      id: 7,
+      isVxlan: false,
+      isSearching: false,
+      isNewRoute: false,
+      isMetered: false,
+      intervalSeconds: 5,
+      mtuBytes: 1500,
+      publicEndpoint: undefined,
+      observed: undefined,
+      session: { own: '000102030405060708090a0b0c0d0e0f', echo: 'aabbccdd', ...flag },
+    },
+    `00 ${hex} 00000007 05 05dc 00 00 000102030405060708090a0b0c0d0e0f aabbccdd`,
+  ]),
   [{ kind: 'frame', vni: 0xfedcba, body }, '02 fedcba aabb'],
   [{ kind: 'fragment', id: 9, index: 1, count: 2, body }, '03 00000009 01 02 aabb'],
   [{ kind: 'forward', isProbe: true, target: 0x0102_0304_0506, body }, '04 01 010203040506 aabb'],

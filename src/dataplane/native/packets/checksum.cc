@@ -46,19 +46,19 @@ uint64_t sum_portable(const uint8_t* bytes, size_t length) {
 }
 
 #if defined(__x86_64__)
-// 32-bit words are added in 64-bit lanes, so no carry is lost.
+// Sums 32-bit words in 64-bit lanes without unpacking them. `whole` adds entire lanes and may wrap, `high` adds their
+// upper words, and the sum of the lower words follows from the difference.
 __attribute__((target("avx2"))) uint64_t sum_avx2(const uint8_t* bytes, size_t length) {
-  const __m256i zero = _mm256_setzero_si256();
-  __m256i a = zero, b = zero, c = zero, d = zero;
+  __m256i whole = _mm256_setzero_si256(), high = whole;
   for (; length >= 64; bytes += 64, length -= 64) {
     const __m256i x = _mm256_loadu_si256(reinterpret_cast<const __m256i*>(bytes));
     const __m256i y = _mm256_loadu_si256(reinterpret_cast<const __m256i*>(bytes + 32));
-    a = _mm256_add_epi64(a, _mm256_unpacklo_epi32(x, zero));
-    b = _mm256_add_epi64(b, _mm256_unpackhi_epi32(x, zero));
-    c = _mm256_add_epi64(c, _mm256_unpacklo_epi32(y, zero));
-    d = _mm256_add_epi64(d, _mm256_unpackhi_epi32(y, zero));
+    whole = _mm256_add_epi64(whole, _mm256_add_epi64(x, y));
+    high = _mm256_add_epi64(high,
+                            _mm256_add_epi64(_mm256_srli_epi64(x, 32), _mm256_srli_epi64(y, 32)));
   }
-  const __m256i total = _mm256_add_epi64(_mm256_add_epi64(a, b), _mm256_add_epi64(c, d));
+  const __m256i low = _mm256_sub_epi64(whole, _mm256_slli_epi64(high, 32));
+  const __m256i total = _mm256_add_epi64(low, high);
   uint64_t lanes[4];
   _mm256_storeu_si256(reinterpret_cast<__m256i*>(lanes), total);
   unsigned __int128 sum = lanes[0];

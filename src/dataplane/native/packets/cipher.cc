@@ -1,21 +1,18 @@
 #include "cipher.h"
 
-#include <dlfcn.h>
-
 #include <cstring>
 #include <vector>
+
+#include "symbols.h"
 
 namespace shoal {
 namespace {
 
-/**
- * OpenSSL's functions, looked up in the running process: node exports its bundled copy or links the system's, so the
- * addon needs neither headers nor a library of its own.
- */
-struct OpenSsl {
+/** OpenSSL's EVP interface. */
+struct OpenSsl : Symbols {
   using New = void* (*)();
   using Free = void (*)(void*);
-  using Cipher = const void* (*)();
+  using Lookup = const void* (*)(const char*);
   using Init = int (*)(void*, const void*, void*, const uint8_t*, const uint8_t*);
   using Update = int (*)(void*, uint8_t*, int*, const uint8_t*, int);
   using Final = int (*)(void*, uint8_t*, int*);
@@ -24,30 +21,22 @@ struct OpenSsl {
   New context_new;
   Free context_free;
   Control control;
-  Cipher aes256_gcm;
+  Lookup cipher_by_name;
   Init encrypt_init, decrypt_init;
   Update encrypt_update, decrypt_update;
   Final encrypt_final, decrypt_final;
-  bool is_complete = true;
 
   OpenSsl() {
     find(&context_new, "EVP_CIPHER_CTX_new");
     find(&context_free, "EVP_CIPHER_CTX_free");
     find(&control, "EVP_CIPHER_CTX_ctrl");
-    find(&aes256_gcm, "EVP_aes_256_gcm");
+    find(&cipher_by_name, "EVP_get_cipherbyname");
     find(&encrypt_init, "EVP_EncryptInit_ex");
     find(&decrypt_init, "EVP_DecryptInit_ex");
     find(&encrypt_update, "EVP_EncryptUpdate");
     find(&decrypt_update, "EVP_DecryptUpdate");
     find(&encrypt_final, "EVP_EncryptFinal_ex");
     find(&decrypt_final, "EVP_DecryptFinal_ex");
-  }
-
- private:
-  template <typename Function>
-  void find(Function* to, const char* name) {
-    *to = reinterpret_cast<Function>(dlsym(RTLD_DEFAULT, name));
-    if (*to == nullptr) is_complete = false;
   }
 };
 
@@ -60,21 +49,22 @@ const OpenSsl& open_ssl() {
   return found;
 }
 
-/** Guards against a compiler or a processor that gets `VectorGcm` wrong. The lengths reach all of its branches. */
-bool agrees_with_open_ssl() {
+/** Self-test against a faulty compiler or CPU, or changed OpenSSL internals. The lengths reach all branches. */
+bool agrees_with_evp(AesBackend backend) {
   uint8_t next = 1;
   const auto fill = [&](uint8_t* bytes, size_t length) {
     for (size_t i = 0; i < length; ++i) bytes[i] = next = static_cast<uint8_t>(next * 37 + 11);
   };
-  for (const uint32_t text_bytes : {1, 16, 31, 80, 128, 129, 255, 256, 257, 1444, 4200}) {
+  for (const uint32_t text_bytes : {1, 16, 31, 80, 128, 129, 255, 256, 257, 288, 383, 1444, 4200}) {
     EncryptionKey key;
     fill(reinterpret_cast<uint8_t*>(&key), sizeof key);
+    key.algorithm = Algorithm::AES_GCM;
     const uint32_t length = text_bytes + ENCRYPTION_BYTES;
     std::vector<uint8_t> plain(length);
     fill(plain.data(), length);
     std::vector<uint8_t> wanted = plain, got = plain;
-    Cipher tested(key, true, true);
-    if (!Cipher(key, true, false).encrypt(wanted.data(), length) ||
+    Cipher tested(key, true, backend);
+    if (!Cipher(key, true, AesBackend::EVP).encrypt(wanted.data(), length) ||
         !tested.encrypt(got.data(), length) || got != wanted)
       return false;
     wanted[length - 1 - text_bytes % TAG_BYTES] ^= 1;
@@ -89,20 +79,28 @@ bool agrees_with_open_ssl() {
 
 bool Cipher::is_available() { return open_ssl().is_complete; }
 
-bool Cipher::has_vector_code() {
-  static const bool works = is_available() && VectorGcm::is_supported() && agrees_with_open_ssl();
-  return works;
+AesBackend Cipher::choose_backend(AesBackend limit) {
+  if (limit >= AesBackend::VECTOR && is_available()) {
+    static const bool works = VectorGcm::is_supported() && agrees_with_evp(AesBackend::VECTOR);
+    if (works) return AesBackend::VECTOR;
+  }
+  if (limit >= AesBackend::DIRECT && is_available()) {
+    static const bool works = DirectGcm::is_supported() && agrees_with_evp(AesBackend::DIRECT);
+    if (works) return AesBackend::DIRECT;
+  }
+  return AesBackend::EVP;
 }
 
-Cipher::Cipher(const EncryptionKey& key, bool encrypts, bool uses_vectors) : key_(key) {
-  if (uses_vectors) {
-    vectors_ = std::make_unique<VectorGcm>(key.secret);
-    return;
-  }
+Cipher::Cipher(const EncryptionKey& key, bool encrypts, AesBackend backend) : key_(key) {
+  const bool is_aes = key.algorithm == Algorithm::AES_GCM;
+  if (is_aes && backend == AesBackend::VECTOR) vectors_ = std::make_unique<VectorGcm>(key.secret);
+  if (is_aes && backend == AesBackend::DIRECT) direct_ = std::make_unique<DirectGcm>(key.secret);
+  if (vectors_ || direct_) return;
   const OpenSsl& ssl = open_ssl();
+  const void* cipher = ssl.cipher_by_name(is_aes ? "aes-256-gcm" : "chacha20-poly1305");
   context_ = ssl.context_new();
   const auto init = encrypts ? ssl.encrypt_init : ssl.decrypt_init;
-  if (context_ != nullptr && init(context_, ssl.aes256_gcm(), nullptr, key.secret, nullptr) != 1) {
+  if (context_ != nullptr && init(context_, cipher, nullptr, key.secret, nullptr) != 1) {
     ssl.context_free(context_);
     context_ = nullptr;
   }
@@ -126,6 +124,7 @@ bool Cipher::encrypt(uint8_t* datagram, uint32_t length) {
   uint8_t nonce[NONCE_BYTES];
   write_nonce(nonce, datagram);
   const uint32_t text_length = length - ENCRYPTION_BYTES;
+  if (direct_) return direct_->encrypt(nonce, datagram, text_length);
   if (vectors_) {
     vectors_->encrypt(nonce, datagram, text_length);
     return true;
@@ -144,6 +143,7 @@ bool Cipher::decrypt(uint8_t* datagram, uint32_t length) {
   uint8_t nonce[NONCE_BYTES];
   write_nonce(nonce, datagram);
   const uint32_t text_length = length - ENCRYPTION_BYTES;
+  if (direct_) return direct_->decrypt(nonce, datagram, text_length);
   if (vectors_) return vectors_->decrypt(nonce, datagram, text_length);
   const OpenSsl& ssl = open_ssl();
   int written = 0;

@@ -1,9 +1,10 @@
-// AES-256-GCM for datagrams: by `VectorGcm` where the processor can run it, otherwise by the process's OpenSSL.
+// Authenticated encryption of datagrams with AES-256-GCM or ChaCha20-Poly1305 (ADR 90).
 #pragma once
 
 #include <cstdint>
 #include <memory>
 
+#include "direct-gcm.h"
 #include "vector-gcm.h"
 
 namespace shoal {
@@ -12,25 +13,31 @@ constexpr uint32_t ENCRYPTION_BYTES = ENCRYPTION_HEADER_BYTES + TAG_BYTES;
 /** Offset of the counter in the header. */
 constexpr uint32_t COUNTER_AT = 4;
 
+/** In the order of `CIPHERS` in core/encryption.ts. */
+enum class Algorithm : uint8_t { AES_GCM, CHACHA20_POLY1305 };
+/** The implementations of AES-GCM, from the slowest to the fastest, as in `AES_BACKENDS` of io/native-binding.ts. */
+enum class AesBackend : int { EVP, DIRECT, VECTOR };
+
 /** io/native-keys.ts packs this layout. */
 struct EncryptionKey {
   /** Big-endian. */
   uint8_t id[3];
   uint8_t secret[32];
   uint8_t salt[4];
+  Algorithm algorithm = Algorithm::AES_GCM;
 };
-static_assert(sizeof(EncryptionKey) == 39, "JavaScript packs keys without padding");
+static_assert(sizeof(EncryptionKey) == 40, "JavaScript packs keys without padding");
 
 /** A key for one direction. A datagram is a header that ends with the counter, the text, and the tag. */
 class Cipher {
  public:
   /** Whether the process exports the OpenSSL functions needed. */
   static bool is_available();
-  /** Whether the processor can run `VectorGcm`, and its results agree with OpenSSL's. */
-  static bool has_vector_code();
+  /** Returns the fastest backend up to `limit` that this host supports and that has passed its self-test. */
+  static AesBackend choose_backend(AesBackend limit = AesBackend::VECTOR);
 
-  /** @param uses_vectors Requires `has_vector_code`. */
-  Cipher(const EncryptionKey& key, bool encrypts, bool uses_vectors);
+  /** @param backend A result of `choose_backend`. ChaCha20-Poly1305 always uses EVP. */
+  Cipher(const EncryptionKey& key, bool encrypts, AesBackend backend);
   ~Cipher();
   Cipher(const Cipher&) = delete;
 
@@ -47,7 +54,8 @@ class Cipher {
 
   EncryptionKey key_;
   std::unique_ptr<VectorGcm> vectors_;
-  /** OpenSSL's context, which is reused with a new nonce for each datagram. */
+  std::unique_ptr<DirectGcm> direct_;
+  /** OpenSSL's EVP context, if neither of the above is used. It is reused with a new nonce for each datagram. */
   void* context_ = nullptr;
 };
 

@@ -4,14 +4,7 @@ namespace shoal {
 namespace {
 
 uint32_t hash_flow(const uint8_t* frame, const FrameView& view) {
-  uint64_t key = load32(frame + view.l4);
-  if (view.ipv6) {
-    for (int i = 0; i < 32; i += 4)
-      key = key * 0x9e3779b97f4a7c15ull + load32(frame + view.l3 + 8 + i);
-  } else {
-    key = key * 0x9e3779b97f4a7c15ull + load32(frame + view.l3 + 12);
-    key = key * 0x9e3779b97f4a7c15ull + load32(frame + view.l3 + 16);
-  }
+  const uint64_t key = mix_flow(frame, view);
   return static_cast<uint32_t>(key >> 32) ^ view.protocol;
 }
 

@@ -1,20 +1,11 @@
-// Receive path of the driver: fills batches with frames from TAPs and datagrams from the underlay.
-#include <unistd.h>
-
+// Fills the ingress batch with datagrams from the underlay, decrypting them and joining TCP segments.
 #include <algorithm>
-#include <cerrno>
 
-#include "lane.h"
+#include "driver.h"
 
 namespace shoal {
 namespace {
 
-/** Frames per batch, and per port before the next port is read. */
-constexpr int FRAMES_MAX = 64;
-constexpr int FRAMES_PER_PORT = 16;
-constexpr uint32_t FRAME_BYTES_MAX = 65535 + 14 + 8 + sizeof(LaneHeader);
-/** Room in front of each frame for the VXLAN header. */
-constexpr uint32_t HEADROOM_BYTES = 64;
 /** Upper limit of one read of the underlay: half of a typical L2 cache. */
 constexpr uint32_t READ_BYTES_MAX = 512 * 1024;
 constexpr int TRAINS_PER_READ_MIN = 8;
@@ -54,71 +45,6 @@ bool finish_as_one_datagram(const Train& train) {
 }
 
 }  // namespace
-
-int Driver::read_ports() {
-  std::vector<int>& ready = poller_.ready_ports();
-  int rows = 0;
-  uint32_t cursor = 0;
-  // Round-robin: a port that floods gets no more than its share of a batch.
-  while (rows < FRAMES_MAX && !ready.empty()) {
-    size_t kept = 0;
-    for (size_t i = 0; i < ready.size(); ++i) {
-      const int index = ready[i];
-      if (rows >= FRAMES_MAX) break;
-      if (read_port(index, std::min(FRAMES_PER_PORT, FRAMES_MAX - rows), &rows, &cursor))
-        ready[kept++] = index;
-      if (cursor == UINT32_MAX) break;
-    }
-    if (rows >= FRAMES_MAX || cursor == UINT32_MAX) break;
-    ready.resize(kept);
-  }
-  ready.clear();
-  return rows;
-}
-
-/**
- * @param cursor End of the used part of the arena; UINT32_MAX: full.
- * @returns Whether the port may have more frames.
- */
-bool Driver::read_port(int index, int frames_max, int* rows, uint32_t* cursor) {
-  const Port* port = port_at(index);
-  if (port == nullptr) return false;
-  for (int n = 0; n < frames_max; ++n) {
-    // Packed densely instead of in fixed slots, so small frames share few cache lines.
-    const uint32_t offset = align_up(*cursor + HEADROOM_BYTES + VNET_BYTES, 64);
-    if (offset + FRAME_BYTES_MAX > egress_.row_bytes) {
-      *cursor = UINT32_MAX;
-      return true;
-    }
-    uint8_t* at = egress_.arena + offset - VNET_BYTES;
-    const ssize_t length = ::read(port->fd, at, VNET_BYTES + FRAME_BYTES_MAX);
-    if (length < 0 && errno == EINTR) continue;
-    if (length < static_cast<ssize_t>(VNET_BYTES)) {
-      // The TAP was deleted; epoll would report it forever.
-      if (length < 0 && errno == EBADFD) remove_port(index);
-      return false;
-    }
-    VnetHeader vnet;
-    memcpy(&vnet, at, sizeof vnet);
-    const int row = (*rows)++;
-    const uint32_t frame_length = static_cast<uint32_t>(length) - VNET_BYTES;
-    egress_.row_offset[row] = static_cast<int32_t>(offset);
-    egress_.row_length[row] = static_cast<int32_t>(frame_length);
-    egress_.row_port[row] = index;
-    egress_.row_gso_type[row] = vnet.gso_type & ~GSO_ECN;
-    egress_.row_gso_size[row] = vnet.gso_size;
-    egress_.row_flags[row] = vnet.flags & NEEDS_CHECKSUM;
-    rows_[row].offload = Offload{static_cast<uint8_t>(vnet.flags & NEEDS_CHECKSUM), vnet.gso_type,
-                                 vnet.gso_size, vnet.checksum_start, vnet.checksum_offset};
-    rows_[row].header_vni = -1;
-    stats_.at(Stat::PORT_FRAMES_READ) += 1;
-    stats_.at(Stat::PORT_BYTES_READ) += frame_length;
-    *cursor = offset + frame_length;
-    poller_.on_port_read(index, frame_length);
-    if (poller_.is_fresh()) return false;
-  }
-  return true;
-}
 
 int Driver::read_underlay() {
   for (int family = 0; family < 2 && !has_trains(); ++family) {

@@ -200,6 +200,10 @@ void Driver::send_super_frame(const Destination& to, const uint8_t* frame, uint3
     const uint32_t headers = segmenter.next(block, &payload, &payload_length);
     if (headers == 0) return;
     if (encrypts) {
+      // A frame that waited in a flow queue has left the cache. Fetch its next segment while this one is encrypted.
+      const uint32_t next = static_cast<uint32_t>(payload - frame) + payload_length;
+      for (uint32_t at = next; at < std::min(length, next + payload_length); at += 128)
+        __builtin_prefetch(frame + at, 0, 2);
       send_encrypted(to, {block, headers, payload, payload_length});
     } else {
       to.queue->add(to.address, block, headers, payload, payload_length, to.tos);

@@ -8,18 +8,15 @@
 #include <cerrno>
 
 namespace shoal {
-namespace {
 
-/** Receive slots are far apart: with small pages nearly every datagram would miss the TLB. Best effort. */
-void use_huge_pages(const BatchMemory& memory) {
+/** Applies madvise(2) to the whole pages within a range. Best effort. */
+void Driver::advise(uint8_t* memory, size_t length, int advice) {
   const uintptr_t page = static_cast<uintptr_t>(sysconf(_SC_PAGESIZE));
-  const uintptr_t start = reinterpret_cast<uintptr_t>(memory.arena);
+  const uintptr_t start = reinterpret_cast<uintptr_t>(memory);
   const uintptr_t first = (start + page - 1) & ~(page - 1);
-  const uintptr_t last = (start + memory.row_bytes) & ~(page - 1);
-  if (last > first) madvise(reinterpret_cast<void*>(first), last - first, MADV_HUGEPAGE);
+  const uintptr_t last = (start + length) & ~(page - 1);
+  if (last > first) madvise(reinterpret_cast<void*>(first), last - first, advice);
 }
-
-}  // namespace
 
 Driver::Driver(const DriverConfig& config, const BatchMemory& egress, const BatchMemory& ingress,
                double* stats, Encryption* encryption)
@@ -28,6 +25,7 @@ Driver::Driver(const DriverConfig& config, const BatchMemory& egress, const Batc
       ingress_(ingress),
       stats_(stats),
       poller_(&ports_, config.busy_poll_micros),
+      flow_queues_(count_queue_slots(egress)),
       encryption_(encryption),
       coalescer_(this) {
   rows_.resize(std::max(egress.rows_max, ingress.rows_max));
@@ -41,8 +39,9 @@ Driver::~Driver() {
 }
 
 const char* Driver::open() {
-  use_huge_pages(egress_);
-  use_huge_pages(ingress_);
+  // Slots are far apart: with small pages nearly every datagram would miss the TLB.
+  advise(ingress_.arena, ingress_.row_bytes, MADV_HUGEPAGE);
+  if (count_queue_slots(egress_) > 0) advise_slots(MADV_HUGEPAGE);
   const char* failed_call = poller_.open();
   if (failed_call != nullptr) return failed_call;
 
@@ -88,6 +87,7 @@ void Driver::add_port(int index, int fd) {
 void Driver::remove_port(int index) {
   if (port_at(index) == nullptr) return;
   poller_.remove_port(index);
+  flow_queues_.remove_port(index);
   close(ports_[index].fd);
   ports_[index].fd = -1;
 }
@@ -111,8 +111,11 @@ void Driver::remove_vtep(int index) {
 }
 
 int Driver::wait(int timeout_millis) {
-  const int found = poller_.wait(timeout_millis, has_trains());
+  const int backlog =
+      (has_trains() ? UNDERLAY_READY : 0) | (flow_queues_.is_empty() ? 0 : PORTS_READY);
+  const int found = poller_.wait(timeout_millis, backlog);
   if ((found & WOKEN) == 0) return found;
+  release_idle_slots();
   for (const auto& receiver : receivers_) {
     if (receiver) receiver->count_overflows();
   }

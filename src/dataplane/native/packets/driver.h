@@ -8,6 +8,7 @@
 
 #include "coalesce.h"
 #include "encryption.h"
+#include "flow-queues.h"
 #include "poller.h"
 #include "segment.h"
 #include "underlay.h"
@@ -61,8 +62,8 @@ struct DriverConfig {
 };
 
 /**
- * The lifecycle is in driver.cc, the receive path in driver-receive.cc, the transmit path in driver-transmit.cc, and
- * what both do for envelopes in driver-envelopes.cc.
+ * The lifecycle is in driver.cc. driver-ports.cc reads TAPs, driver-receive.cc reads the underlay, driver-transmit.cc
+ * sends, and driver-envelopes.cc builds and opens envelopes.
  */
 class Driver final : FrameSink {
  public:
@@ -113,8 +114,13 @@ class Driver final : FrameSink {
                       uint32_t segment_bytes);
 
   int wait(int timeout_millis);
-  /** Fills the egress batch with frames from ready ports. @returns The number of rows. */
-  int read_ports();
+  /**
+   * Fills the egress batch with frames from ready ports.
+   *
+   * @param prefix_bytes Length of the header that precedes each Ethernet frame on a lane's TAP.
+   * @returns The number of rows.
+   */
+  int read_ports(uint32_t prefix_bytes = 0);
   /** Fills the ingress batch with datagrams. @returns The number of rows; 0: nothing left to read. */
   int read_underlay();
   void perform_egress(int outputs);
@@ -173,6 +179,20 @@ class Driver final : FrameSink {
     uint32_t body_length;
   };
 
+  /** The progress of one call of `read_ports`. */
+  struct EgressFill {
+    uint32_t prefix_bytes;
+    int reads_left;
+    bool is_first_round = true;
+    int rows = 0;
+    /** Total length of the rows. */
+    uint32_t bytes = 0;
+    /** Arena offset of the end of the last densely packed frame. */
+    uint32_t packed_end = 0;
+  };
+
+  static int count_queue_slots(const BatchMemory& egress);
+  static void advise(uint8_t* memory, size_t length, int advice);
   static uint32_t align_up(uint32_t value, uint32_t to) { return (value + to - 1) & ~(to - 1); }
   const Port* port_at(int index) const {
     if (index < 0 || static_cast<size_t>(index) >= ports_.size()) return nullptr;
@@ -180,7 +200,13 @@ class Driver final : FrameSink {
   }
 
   void link_gso_flags(VtepAddress* address, int slot);
-  bool read_port(int index, int frames_max, int* rows, uint32_t* cursor);
+  bool read_port(int index, EgressFill* fill);
+  bool read_packed(int index, EgressFill* fill);
+  bool read_to_slot(int index, EgressFill* fill);
+  int read_frame(int index, uint32_t offset);
+  void add_egress_row(int port, uint32_t offset, uint32_t length, EgressFill* fill);
+  void release_idle_slots();
+  void advise_slots(int advice);
   bool has_trains() const { return next_train_ < train_count_; }
   bool add_rows(const Train& train, int* rows);
   bool decrypt_row(int row, uint8_t* datagram, uint32_t length);
@@ -214,6 +240,11 @@ class Driver final : FrameSink {
   std::vector<Port> ports_;
   std::vector<VtepAddress> vteps_;
   Poller poller_;
+  FlowQueues flow_queues_;
+  /** When a frame was last read into a slot of `flow_queues_`; 0 while the slots occupy no memory. */
+  int64_t slots_used_micros_ = 0;
+  /** Counts batches, to vary which of the ready ports is read first. */
+  size_t first_port_ = 0;
   Encryption* encryption_;
   /** Null until `carry_envelopes`. */
   Encryption* envelope_keys_ = nullptr;

@@ -35,10 +35,10 @@ void ReplayWindow::refuse_up_to(uint64_t counter) {
   bits_[(newest_ / 64) % WORDS] = UINT64_MAX >> (63 - newest_ % 64);
 }
 
-Encryption::Encryption(const NodeTag* own_tag, bool uses_vectors, uint8_t lane)
+Encryption::Encryption(const NodeTag* own_tag, AesBackend backend, uint8_t lane)
     : header_bytes_(own_tag == nullptr ? ENCRYPTION_HEADER_BYTES : ENVELOPE_HEADER_BYTES),
       own_tag_(own_tag == nullptr ? NodeTag{} : *own_tag),
-      uses_vectors_(uses_vectors),
+      backend_(backend),
       marker_(lane == 0 ? ENCRYPTED_MARKER : LANE_MARKER + lane) {}
 
 void Encryption::change(Change change) {
@@ -89,6 +89,7 @@ void Encryption::set_keys(int index, const NodeTag& tag, const EncryptionKey* ke
   if (index < 0 || index >= PEERS_MAX || !Cipher::is_available()) return;
   if (!has(index) && count == 0) return;
   if (!has(index)) peers_.resize(index + 1);
+  last_found_ = {};
   Peer previous = std::move(peers_[index]);
   Peer& peer = peers_[index] = Peer{};
   for (const auto& key : previous.receive_keys) {
@@ -102,17 +103,16 @@ void Encryption::set_keys(int index, const NodeTag& tag, const EncryptionKey* ke
     peer.send_key = std::move(previous.send_key);
   } else {
     // The key may have been removed and added again. No counter of a key can be beyond this one, so none repeats.
-    peer.send_key.reset(new SendKey{Cipher(keys[0], true, uses_vectors_), first_counter_ + used_});
+    peer.send_key.reset(new SendKey{Cipher(keys[0], true, backend_), first_counter_ + used_});
   }
   for (uint32_t i = 1; i < count; ++i) {
     // A key that stays keeps its replay window.
     const auto same =
         std::find_if(previous.receive_keys.begin(), previous.receive_keys.end(),
                      [&](const auto& key) { return key && key->cipher.has_key(keys[i]); });
-    peer.receive_keys.emplace_back(
-        same == previous.receive_keys.end()
-            ? new ReceiveKey{Cipher(keys[i], false, uses_vectors_), index, {}}
-            : same->release());
+    peer.receive_keys.emplace_back(same == previous.receive_keys.end()
+                                       ? new ReceiveKey{Cipher(keys[i], false, backend_), index, {}}
+                                       : same->release());
     // A ring may list a key twice. A second window would accept a replay.
     const auto is_same = [&](const EncryptionKey& key) {
       return peer.receive_keys.back()->cipher.has_key(key);
@@ -125,6 +125,7 @@ void Encryption::set_keys(int index, const NodeTag& tag, const EncryptionKey* ke
 void Encryption::suspend() {
   for (Peer& peer : peers_) peer.is_active = false;
   receive_keys_.clear();
+  last_found_ = {};
 }
 
 ReplayWindow* Encryption::window(int peer, size_t position) {
@@ -147,7 +148,10 @@ bool Encryption::encrypt(int peer, uint8_t* datagram, uint32_t length) {
 int Encryption::decrypt(uint8_t* datagram, uint32_t length) {
   if (length < header_bytes_ + (is_envelope() ? 1 : VXLAN_BYTES) + TAG_BYTES)
     return ~static_cast<int>(DecryptDrop::TRUNCATED);
-  const auto [first, last] = receive_keys_.equal_range(read_key_name(datagram));
+  const uint64_t name = read_key_name(datagram);
+  if (last_found_.first == last_found_.second || last_found_.first->first != name)
+    last_found_ = receive_keys_.equal_range(name);
+  const auto [first, last] = last_found_;
   if (first == last) return ~static_cast<int>(DecryptDrop::UNKNOWN_KEY);
   datagram += header_bytes_ - ENCRYPTION_HEADER_BYTES;
   length -= header_bytes_ - ENCRYPTION_HEADER_BYTES;

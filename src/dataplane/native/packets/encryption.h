@@ -56,7 +56,7 @@ class alignas(64) Encryption {
   using Change = std::function<void()>;
 
   /** @param own_tag Null for encrypted VXLAN datagrams; otherwise the format is that of envelopes. */
-  Encryption(const NodeTag* own_tag, bool uses_vectors, uint8_t lane);
+  Encryption(const NodeTag* own_tag, AesBackend backend, uint8_t lane);
 
   /** Runs a change of the keys or of their driver at once, or queues it for the lane that uses them. */
   void change(Change change);
@@ -108,12 +108,15 @@ class alignas(64) Encryption {
 
   const uint32_t header_bytes_;
   const NodeTag own_tag_;
-  const bool uses_vectors_;
+  const AesBackend backend_;
   const uint8_t marker_;
   Mailbox<Change>* owner_ = nullptr;
   std::vector<Peer> peers_;
   /** By the name that a header gives them; different keys may have the same. */
-  std::unordered_multimap<uint64_t, ReceiveKey*> receive_keys_;
+  using KeysByName = std::unordered_multimap<uint64_t, ReceiveKey*>;
+  KeysByName receive_keys_;
+  /** Caches the last lookup in `receive_keys_`, because a batch has one sender. Cleared by every change. */
+  std::pair<KeysByName::iterator, KeysByName::iterator> last_found_{};
   uint64_t first_counter_ = 0;
   uint64_t allowed_ = 0;
   uint64_t used_ = 0;

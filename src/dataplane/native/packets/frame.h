@@ -113,6 +113,15 @@ inline bool view_frame(const uint8_t* frame, uint32_t length, FrameView* view) {
   return true;
 }
 
+/** Hashes the addresses and ports of a parsed frame. */
+inline uint64_t mix_flow(const uint8_t* frame, const FrameView& view) {
+  const uint8_t* addresses = frame + view.l3 + (view.ipv6 ? 8 : 12);
+  uint64_t hash = load32(frame + view.l4);
+  for (int at = 0; at < (view.ipv6 ? 32 : 8); at += 4)
+    hash = hash * 0x9e3779b97f4a7c15ull + load32(addresses + at);
+  return hash;
+}
+
 /** Sum of the pseudo-header without its length field. */
 inline uint64_t sum_addresses(const uint8_t* frame, uint32_t l3, bool ipv6, uint8_t protocol) {
   const uint64_t addresses = ipv6 ? sum_words(frame + l3 + 8, 32) : sum_words(frame + l3 + 12, 8);

@@ -55,7 +55,7 @@ void Lane::apply_changes() {
 
 int Lane::encrypt() {
   const BatchMemory& batch = driver_->egress();
-  const int rows = driver_->read_ports();
+  const int rows = driver_->read_ports(sizeof(LaneHeader));
   for (int row = 0; row < rows; ++row) {
     LaneHeader header;
     memcpy(&header, batch.arena + batch.row_offset[row], sizeof header);

@@ -16,6 +16,8 @@ namespace {
 constexpr int EVENTS_MAX = 64;
 /** Idle time after which a descriptor returns to epoll, and a bulk transfer counts as ended. */
 constexpr int64_t IDLE_MICROS = 2000;
+/** This many reads without an idle period count as steady traffic. */
+constexpr int STEADY_READS = 16;
 /** Larger frames and trains belong to a bulk transfer, from which polling only takes processor time. */
 constexpr uint32_t BULK_BYTES = 16 * 1024;
 
@@ -58,8 +60,9 @@ void Poller::on_read(uint32_t tag, uint32_t bytes, BusyPoll* next) {
   next_ = next;
   if (bytes > BULK_BYTES) last_bulk_micros_ = now_micros_;
   Source& read = source(tag);
+  if (now_micros_ - read.last_read_micros > IDLE_MICROS) read.recent_reads = 0;
   read.last_read_micros = now_micros_;
-  if (read.is_active) return;
+  if (read.is_active || ++read.recent_reads < STEADY_READS) return;
   epoll_ctl(epoll_, EPOLL_CTL_DEL, read.fd, nullptr);
   read.is_active = true;
   active_tags_.push_back(tag);
@@ -77,7 +80,8 @@ void Poller::watch_idle() {
   }
 }
 
-int Poller::wait(int timeout_millis, bool has_backlog) {
+int Poller::wait(int timeout_millis, int backlog) {
+  const bool has_backlog = backlog != 0;
   watch_idle();
   ready_ports_.clear();
   is_fresh_ = false;
@@ -88,7 +92,8 @@ int Poller::wait(int timeout_millis, bool has_backlog) {
   if (found == 0) found = find_ready(has_backlog ? 0 : timeout_millis);
   now_micros_ = monotonic_micros();
   if (busy_poll != nullptr) busy_poll->end_pause(now_micros_ - start_micros);
-  if (has_backlog) found |= UNDERLAY_READY;
+  if (!has_backlog && now_micros_ - start_micros > IDLE_MICROS) is_fresh_ = true;
+  found |= backlog;
   // Control messages are handled at this interval even under full load.
   if (now_micros_ - last_woken_micros_ >= int64_t{timeout_millis} * 1000) found |= WOKEN;
   if ((found & WOKEN) != 0) last_woken_micros_ = now_micros_;

@@ -21,6 +21,8 @@ struct Source {
   /** Watched by poll(2) instead of epoll. */
   bool is_active = false;
   int64_t last_read_micros = 0;
+  /** The number of reads since the descriptor was last idle, counted while it is in epoll. */
+  int recent_reads = 0;
 };
 
 /** A TAP. */
@@ -29,8 +31,8 @@ struct Port : Source {
 };
 
 /**
- * A descriptor that delivered a packet is taken out of epoll until it has been idle for a while: the kernel runs
- * epoll's callback for every single packet of a watched descriptor.
+ * The kernel runs epoll's callback for every packet of a watched descriptor. So a descriptor with steady traffic is
+ * moved from epoll to poll(2) until it has been idle for a while. Isolated packets do not pay for that move.
  */
 class Poller {
  public:
@@ -48,15 +50,24 @@ class Poller {
   /** @param which 0: IPv4, 1: IPv6. */
   bool watch_receiver(int which, int fd);
 
-  /** Waits until a descriptor is ready or `timeout_millis` have passed. With a backlog it does not wait. */
-  int wait(int timeout_millis, bool has_backlog);
+  /**
+   * Waits until a descriptor is ready or `timeout_millis` have passed.
+   *
+   * @param backlog The result bits for which the caller has packets left over. If any is set, the call does not block.
+   */
+  int wait(int timeout_millis, int backlog);
+  /** The time at which the last `wait` ended. */
+  int64_t now_micros() const { return now_micros_; }
 
   /** An eventfd that ends `wait` with `WOKEN`. */
   int wake_fd() const { return wake_fd_; }
   std::vector<int>& ready_ports() { return ready_ports_; }
   bool* receiver_ready() { return receiver_ready_; }
 
-  /** Whether the last `wait` ended by polling. The packet is then probably alone, and a second read would only delay it. */
+  /**
+   * Whether the last `wait` ended by busy polling or after a long sleep. The packet is then probably alone, and trying
+   * to read a second one would only delay it.
+   */
   bool is_fresh() const { return is_fresh_; }
 
   /** Records that a port delivered a frame. */

@@ -66,6 +66,8 @@ export interface PathReport
   readonly hasNat: boolean;
   /** GSO batches do not reach the peer intact, so it is sent single datagrams. */
   readonly isGsoOff?: true;
+  /** Frames to the peer are encrypted with ChaCha20-Poly1305 instead of AES-256-GCM. */
+  readonly usesChaCha?: true;
 }
 
 export interface CarrierOptions {
@@ -515,7 +517,13 @@ export class Carrier {
     const { isBehindNat } = path;
     const hasNat = isBehindNat || this.#finder.isBehindNat;
     const report = { peer, state, route, rttMs, loss, mtuBytes, innerMtuBytes, hasNat };
-    return { ...report, isBehindNat, ...(this.#gso.isOff(peer.id) && { isGsoOff: true }) };
+    const usesChaCha = this.#options.cipher.sessions.sendCipher(peer.id) === 'chacha20-poly1305';
+    return {
+      ...report,
+      isBehindNat,
+      ...(usesChaCha && { usesChaCha }),
+      ...(this.#gso.isOff(peer.id) && { isGsoOff: true }),
+    };
   }
 }
 

@@ -1,60 +1,108 @@
+/**
+ * Agrees with each peer on the keys and the cipher for data frames, without a handshake.
+ *
+ * A node that is restored from a disk image would repeat its nonces, which breaks both ciphers (RFC 5116 §5.1.1). So
+ * every data process draws a random *session* value at startup and mixes it into its sending keys (ADR 61). Each path
+ * probe and reply carries the sender's session and an echo of the receiver's, so one round trip repairs any lost state.
+ *
+ * The cipher is negotiated in the same authenticated messages (ADR 90). A node without AES instructions sets
+ * `wantsChaCha`. If either node of a pair wants it, each installs ChaCha20-Poly1305 receive keys beside its AES ones, and
+ * sets `acceptsChaCha`. Releases up to 0.6 ignore both flags, and keep using AES.
+ *
+ * Invariant: a node sends only under a key that the peer has confirmed. Until then it uses the *pair keys*, which both
+ * nodes derive from the swarm's key ring alone, so no frame waits for the negotiation.
+ */
+import { CIPHERS, type CipherName, type CipherSupport } from '../../core/encryption.js';
 import { SESSION_ECHO_BYTES, type SessionOffer } from '../wire/messages.js';
 
 const ECHO_DIGITS = 2 * SESSION_ECHO_BYTES;
 
-/** Names the sessions whose keys protect the frames between this node and a peer. `undefined` means the pair keys. */
+/** What has been agreed with one peer. */
 export interface PeerSessions {
-  /** This node's session, while the peer's last probe or answer has echoed it. */
+  /** This node's session if the peer's latest message echoed it. Otherwise frames are sent under the pair key. */
   readonly sending: string | undefined;
+  /** The peer's session, if known. */
   readonly receiving: string | undefined;
-  /** `SessionOffer.lanes` of the peer. */
+  /** The number of encryption threads that the peer has announced, if more than one. */
   readonly lanes?: number | undefined;
+  /** The two cipher flags of the peer's latest message. */
+  readonly wantsChaCha?: true | undefined;
+  readonly acceptsChaCha?: true | undefined;
 }
 
 const NONE: PeerSessions = { sending: undefined, receiving: undefined };
+const FIELDS = ['sending', 'receiving', 'lanes', 'wantsChaCha', 'acceptsChaCha'] as const;
 
-/**
- * A session is a random number that a data process draws at its start, and mixes into the keys of its frames (ADR 61).
- * Each probe and answer carries it, with an echo of the peer's. So one round trip repairs whatever either side has lost.
- */
 export class PathSessions {
-  /** Each listener is called before the echo of a new session leaves, and must install its keys at once. */
+  /** Listeners must install the peer's keys synchronously, because the next message confirms them to the peer. */
   readonly onChange = new Set<(peer: string) => void>();
   readonly own: string;
-  /** The number of lanes that this node announces. */
+  /** The number of encryption threads that this node announces. */
   lanes = 1;
+  readonly #support: CipherSupport;
   readonly #peers = new Map<string, PeerSessions>();
 
-  constructor(own: string) {
+  constructor(own: string, support: CipherSupport = { lacksAes: false, hasChaCha: true }) {
     this.own = own;
+    this.#support = support;
   }
 
   of(peer: string): PeerSessions {
     return this.#peers.get(peer) ?? NONE;
   }
 
-  offerTo(peer: string): SessionOffer {
-    const echo = this.of(peer).receiving?.slice(0, ECHO_DIGITS) ?? '0'.repeat(ECHO_DIGITS);
-    return { own: this.own, echo, ...(this.lanes > 1 && { lanes: this.lanes }) };
+  /** The cipher of the frames that are sent to a peer. */
+  sendCipher(peer: string): CipherName {
+    const { sending, acceptsChaCha } = this.of(peer);
+    const isAgreed = sending !== undefined && acceptsChaCha && this.#support.hasChaCha;
+    return isAgreed ? 'chacha20-poly1305' : 'aes-256-gcm';
   }
 
-  /** @param offer `undefined` if the peer's release has no sessions, or if the peer was removed. */
+  /** The ciphers that a peer may use. AES is always among them, so frames in flight survive a switch. */
+  receiveCiphers(peer: string): readonly CipherName[] {
+    return this.#acceptsChaCha(peer) ? CIPHERS : ['aes-256-gcm'];
+  }
+
+  offerTo(peer: string): SessionOffer {
+    const { lacksAes, hasChaCha } = this.#support;
+    return {
+      own: this.own,
+      echo: this.of(peer).receiving?.slice(0, ECHO_DIGITS) ?? '0'.repeat(ECHO_DIGITS),
+      ...(this.lanes > 1 && { lanes: this.lanes }),
+      ...(lacksAes && hasChaCha && { wantsChaCha: true }),
+      ...(this.#acceptsChaCha(peer) && { acceptsChaCha: true }),
+    };
+  }
+
+  /** Records a peer's latest offer. @param offer `undefined` if the peer predates sessions, or was removed. */
   accept(peer: string, offer: SessionOffer | undefined): void {
     const isEchoed = offer !== undefined && this.own.slice(0, ECHO_DIGITS) === offer.echo;
-    const next = {
+    const next: PeerSessions = {
       sending: isEchoed ? this.own : undefined,
       receiving: offer?.own,
       lanes: offer?.lanes,
+      wantsChaCha: offer?.wantsChaCha,
+      acceptsChaCha: offer?.acceptsChaCha,
     };
-    const { sending, receiving, lanes } = this.of(peer);
-    if (next.sending === sending && next.receiving === receiving && next.lanes === lanes) return;
+    const previous = this.of(peer);
+    if (FIELDS.every((field) => next[field] === previous[field])) return;
     if (offer === undefined) this.#peers.delete(peer);
     else this.#peers.set(peer, next);
     for (const listener of this.onChange) listener(peer);
   }
 
-  /** Takes a peer's session from an earlier process, because the peer goes on using it. */
-  restore(peer: string, session: string, lanes?: number): void {
-    this.accept(peer, { own: session, echo: '', ...(lanes !== undefined && { lanes }) });
+  /** Adopts what the previous data process knew of a peer, which keeps sending under the same keys. */
+  restore(peer: string, session: string, lanes?: number, wantsChaCha?: boolean): void {
+    this.accept(peer, {
+      own: session,
+      echo: '',
+      ...(lanes !== undefined && { lanes }),
+      ...(wantsChaCha && { wantsChaCha }),
+    });
+  }
+
+  #acceptsChaCha(peer: string): boolean {
+    const { lacksAes, hasChaCha } = this.#support;
+    return hasChaCha && (lacksAes || this.of(peer).wantsChaCha === true);
   }
 }

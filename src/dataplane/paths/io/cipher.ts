@@ -1,6 +1,6 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { keyAgreement } from '../../../base/io/ed25519.js';
-import type { EncryptionKeys, ReplayMark } from '../../core/encryption.js';
+import type { CipherSupport, EncryptionKeys, ReplayMark } from '../../core/encryption.js';
 import {
   applyReplayMarks,
   deriveEncryptionKeys,
@@ -43,6 +43,7 @@ export interface PeerMarks {
   readonly marks: readonly ReplayMark[];
   readonly session?: string | undefined;
   readonly lanes?: number | undefined;
+  readonly wantsChaCha?: boolean | undefined;
 }
 
 export function nodeTag(id: string): number {
@@ -56,7 +57,7 @@ export function nodeTag(id: string): number {
  */
 export class RingCipher implements EnvelopeCipher {
   readonly keys: NativeKeys | PortableKeys;
-  readonly sessions = new PathSessions(randomBytes(SESSION_BYTES).toString('hex'));
+  readonly sessions: PathSessions;
   readonly #self: string;
   readonly #agree: ReturnType<typeof keyAgreement>;
   readonly #peers = new Map<string, Peer>();
@@ -66,7 +67,13 @@ export class RingCipher implements EnvelopeCipher {
   #ring: readonly RingKey[] = [];
 
   /** @param seed This node's private key. */
-  constructor(self: string, seed: Uint8Array, native?: ReturnType<typeof loadNative>) {
+  constructor(
+    self: string,
+    seed: Uint8Array,
+    native?: ReturnType<typeof loadNative>,
+    support?: CipherSupport,
+  ) {
+    this.sessions = new PathSessions(randomBytes(SESSION_BYTES).toString('hex'), support);
     const ownTag = encodeTag(nodeTag(self));
     this.keys = native?.canEncrypt() ? new NativeKeys(native, ownTag) : new PortableKeys(ownTag);
     this.#agree = keyAgreement(seed);
@@ -118,14 +125,15 @@ export class RingCipher implements EnvelopeCipher {
       marks: marks ?? readReplayMarks(this.#receiveKeys(index)),
       session: this.sessions.of(peer).receiving,
       lanes: this.sessions.of(peer).lanes,
+      wantsChaCha: this.sessions.of(peer).wantsChaCha,
     }));
   }
 
   setReplayMarks(all: readonly PeerMarks[]): void {
-    for (const { peer: id, marks, session, lanes } of all) {
+    for (const { peer: id, marks, session, lanes, wantsChaCha } of all) {
       const peer = this.#peers.get(id);
       if (peer === undefined) continue;
-      if (session !== undefined) this.sessions.restore(id, session, lanes);
+      if (session !== undefined) this.sessions.restore(id, session, lanes, wantsChaCha);
       if (peer.hasKeys) applyReplayMarks(this.#receiveKeys(peer.index), marks);
       else peer.marks = marks;
     }
@@ -189,8 +197,10 @@ export class RingCipher implements EnvelopeCipher {
     const { receiving } = this.sessions.of(id);
     if (receiving === undefined) return undefined;
     return {
-      encrypt: deriveSessionKey(encrypt, this.sessions.own),
-      decrypt: decrypt.map((key) => deriveSessionKey(key, receiving)),
+      encrypt: deriveSessionKey(encrypt, this.sessions.own, this.sessions.sendCipher(id)),
+      decrypt: this.sessions
+        .receiveCiphers(id)
+        .flatMap((cipher) => decrypt.map((key) => deriveSessionKey(key, receiving, cipher))),
     };
   }
 

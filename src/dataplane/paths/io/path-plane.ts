@@ -5,6 +5,7 @@ import { nowMs } from '../../../base/io/driver.js';
 import { Prng } from '../../../base/prng.js';
 import type { PacketHandler, PacketIo } from '../../core/packet-io.js';
 import {
+  detectCipherSupport,
   loadNative,
   NativeKeys,
   NativePacketIo,
@@ -111,6 +112,7 @@ export class PathPlane {
       self,
       config.seed,
       io.kind === 'native' ? loadNative() : undefined,
+      detectCipherSupport(),
     );
     const { sessions } = this.cipher;
     this.vtepKeys = new VtepKeys(lanes, sessions);

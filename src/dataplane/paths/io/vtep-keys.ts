@@ -38,12 +38,17 @@ export class VtepKeys {
 
   #install({ index, peer, keys }: PeerKeysUpdate): void {
     const { sending, receiving } = this.#sessions.of(peer);
+    const cipher = this.#sessions.sendCipher(peer);
+    const accepted = this.#sessions.receiveCiphers(peer);
     this.#io.setKeys(
       index,
       keys && {
-        encrypt: sending === undefined ? keys.encrypt : deriveSessionKey(keys.encrypt, sending),
+        encrypt:
+          sending === undefined ? keys.encrypt : deriveSessionKey(keys.encrypt, sending, cipher),
         decrypt: keys.decrypt.flatMap((key) =>
-          receiving === undefined ? key : [key, deriveSessionKey(key, receiving)],
+          receiving === undefined
+            ? key
+            : [key, ...accepted.map((one) => deriveSessionKey(key, receiving, one))],
         ),
       },
     );

@@ -16,6 +16,10 @@ export interface SessionOffer {
   readonly echo: string;
   /** The number of the sender's lanes (ADR 72), if it has more than one. */
   readonly lanes?: number;
+  /** The sender's CPU has no AES instructions, so it asks to use ChaCha20-Poly1305 (ADR 90). */
+  readonly wantsChaCha?: true;
+  /** The sender decrypts ChaCha20-Poly1305 under the session that it echoes. */
+  readonly acceptsChaCha?: true;
 }
 
 export const SESSION_BYTES = 16;
@@ -76,7 +80,16 @@ export const FORWARD_HEADER_BYTES = 2 + NODE_TAG_BYTES;
 const KINDS = ['probe', 'answer', 'frame', 'fragment', 'forward', 'control'] as const;
 const KIND_FRAME = KINDS.indexOf('frame');
 const KIND_FORWARD = KINDS.indexOf('forward');
-const FLAG = { vxlan: 1, searching: 2, newRoute: 4, metered: 8, session: 16, lanes: 32 };
+const FLAG = {
+  vxlan: 1,
+  searching: 2,
+  newRoute: 4,
+  metered: 8,
+  session: 16,
+  lanes: 32,
+  wantsChaCha: 64,
+  acceptsChaCha: 128,
+};
 
 /** @param paddedBytes Smallest size of a probe. */
 export function encodePathMessage(message: PathMessage, paddedBytes = 0): Buffer {
@@ -168,7 +181,9 @@ function writeProbe(writer: ByteWriter, probe: PathProbe): void {
       (probe.isNewRoute ? FLAG.newRoute : 0) |
       (probe.isMetered ? FLAG.metered : 0) |
       (probe.session ? FLAG.session : 0) |
-      (probe.session?.lanes ? FLAG.lanes : 0),
+      (probe.session?.lanes ? FLAG.lanes : 0) |
+      (probe.session?.wantsChaCha ? FLAG.wantsChaCha : 0) |
+      (probe.session?.acceptsChaCha ? FLAG.acceptsChaCha : 0),
   );
   writer.u32(probe.id);
   writer.varint(probe.intervalSeconds);
@@ -197,6 +212,8 @@ function readProbe(reader: ByteReader, kind: PathProbe['kind']): PathProbe {
         own: reader.bytes(SESSION_BYTES).toString('hex'),
         echo: reader.bytes(SESSION_ECHO_BYTES).toString('hex'),
         ...((flags & FLAG.lanes) !== 0 && { lanes: reader.u8() }),
+        ...((flags & FLAG.wantsChaCha) !== 0 && { wantsChaCha: true }),
+        ...((flags & FLAG.acceptsChaCha) !== 0 && { acceptsChaCha: true }),
       },
     }),
   };

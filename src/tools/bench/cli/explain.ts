@@ -9,9 +9,6 @@ import { listRows, percentOf, type ResultRow, resultLabel } from './result.js';
 /** Values by their label; `undefined` if unknown. */
 type Labelled = Readonly<Record<string, string | undefined>>;
 
-/** Encrypted networks and all transports but `vxlan` use this cipher. */
-const CIPHER = 'AES-256-GCM';
-
 const rate = (value: number | undefined) => formatQuantity(value, 'bit/s');
 const percent = (value: number | undefined) => formatQuantity(value, '%');
 
@@ -54,6 +51,7 @@ function pairFacts({ conditions }: ResultRow): Labelled {
   const transports = { transport: describeTransport(sender), return: describeTransport(receiver) };
   if (sender.path === undefined || sender.path.transport === 'unreachable') return transports;
   const isEncrypted = isNetworkEncrypted || sender.path.transport !== 'vxlan';
+  const cipher = sender.host?.usesChaCha ? 'ChaCha20-Poly1305' : 'AES-256-GCM';
   // The eBPF programs forward only plain VXLAN, and pass the rest to the packet threads.
   const ends = [sender, receiver].map(({ driver }) =>
     driver === 'kernel' && !isEncrypted ? 'kernel' : 'userspace',
@@ -61,7 +59,7 @@ function pairFacts({ conditions }: ResultRow): Labelled {
   return {
     ...transports,
     forwarding: [...new Set(ends)].join(' → '),
-    encryption: isEncrypted ? CIPHER : 'none',
+    encryption: isEncrypted ? cipher : 'none',
   };
 }
 

@@ -30,5 +30,6 @@ export function describeBenchHost(
     cpuModel: cpus()[0]?.model,
     relayBitsPerSecond: 8 * relayBytesPerSecond,
     isGsoOff: paths.withoutGso().some(({ address }) => address === peerAddress),
+    ...(paths.usesChaCha(peerAddress) && { usesChaCha: true }),
   };
 }

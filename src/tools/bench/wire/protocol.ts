@@ -149,6 +149,8 @@ export const benchHost = z.object({
   relayBitsPerSecond: z.number(),
   /** GSO batches do not reach the peer, so the node sends single datagrams. */
   isGsoOff: z.boolean(),
+  /** Encrypted traffic to the peer uses ChaCha20-Poly1305 instead of AES-256-GCM. */
+  usesChaCha: z.boolean().optional(),
   /** The interface that leads to the peer. */
   link: hostLink.optional(),
 });

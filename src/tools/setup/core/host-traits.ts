@@ -72,7 +72,7 @@ const HOST_TRAITS: readonly HostTrait[] = [
     severity: 'note',
     describe: ({ facts }) =>
       facts.lacksAes &&
-      "the CPU has no AES instructions, so encrypted traffic is several times slower: in a virtual machine, choose the CPU type 'host'",
+      "the CPU has no AES instructions, so encrypted traffic uses ChaCha20-Poly1305, which is slower: in a virtual machine, choose the CPU type 'host'",
   },
 ];
 

@@ -14,7 +14,6 @@ import {
   evaluateHealth,
   type Facts,
   findProblems,
-  lacksAes,
   PROBLEM_CODES,
   PROBLEMS,
   type ReportedFault,
@@ -123,14 +122,6 @@ t.test('a slower driver is reported unless the operator chose it', async (t) => 
   t.match(check('native', 'kernel', false, { yieldsToIpsec: true }), /^note/);
   t.match(check('native', 'auto', true), /^warning: .*no eBPF/);
   t.match(check('native', 'auto', true, { hasFullMap: true }), /^warning: .*map is full/);
-});
-
-t.test('AES instructions are missing only if the CPU lists its features', async (t) => {
-  t.ok(lacksAes('processor\t: 0\nFeatures\t: fp asimd evtstrm crc32 cpuid\n'));
-  t.ok(lacksAes('flags\t\t: fpu sse2 vaes\n'));
-  t.notOk(lacksAes('Features\t: fp asimd aes pmull\n'));
-  t.notOk(lacksAes('vmx flags\t: ept\nflags\t\t: fpu aes\n'));
-  t.notOk(lacksAes(''));
 });
 
 t.test('what is normal for a service is no problem', async (t) => {

@@ -15,7 +15,7 @@ export const createLimitProblem = defineProblems({
     remedy: `update that node's kernel, NIC firmware or hypervisor, or run 'ethtool -K ${f.link} tx-udp-segmentation off' there and make that permanent`,
   }),
   encryption_slow: () => ({
-    text: 'the CPU has no AES instructions, so encrypted networks are several times slower',
+    text: 'the CPU has no AES instructions, so encrypted networks are slower: they use ChaCha20-Poly1305, or software AES with nodes before 0.7',
     remedy:
       "give a virtual machine the host's CPU type; otherwise place services with heavy traffic on other nodes",
   }),
@@ -47,10 +47,4 @@ export function checkKernelPath(
   if (facts.yieldsToIpsec) return createProblem('kernel_path_off/ipsec', facts);
   if (!hadKernelPath) return createLimitProblem('kernel_path_off/unavailable', facts);
   return createProblem(`kernel_path_off/${facts.hasFullMap ? 'full' : 'failed'}`, facts);
-}
-
-/** Reads the text of /proc/cpuinfo: `flags` on x86, `Features` on ARM. Without either, nothing is known to be missing. */
-export function lacksAes(cpuinfo: string): boolean {
-  const features = cpuinfo.split('\n').find((line) => /^(?:flags|Features)\b/.test(line));
-  return features !== undefined && !features.split(' ').includes('aes');
 }

@@ -1,13 +1,10 @@
 import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
-import { readOrEmpty } from '../../../../base/io/read-or-empty.js';
+import { detectCipherSupport } from '../../../../dataplane/io/index.js';
 import { sendsEncrypted } from '../../../../model/encryption.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { readCgroupLayout } from '../../../../runtime/index.js';
 import { underlayLink } from '../../diagnose/node/host-network.js';
-import { checkKernelPath, createLimitProblem, isPlainWord, lacksAes } from '../index.js';
-
-/** Read on first use, and only once: /proc/cpuinfo is slow on large hosts. */
-let isAesMissing: boolean | undefined;
+import { checkKernelPath, createLimitProblem, isPlainWord } from '../index.js';
 
 /** Finds what this node's kernel, CPU or NIC keeps it from doing. @param driver The configured data path driver. */
 export async function findHostLimits(
@@ -37,8 +34,7 @@ function checkAes({ assignments: { nodes, networks }, attachments }: SwarmView<'
   const attached = new Set<string>(attachments.list().map(({ saved }) => saved.networkId));
   const encrypts = networks.some((network) => attached.has(network.id) && sendsEncrypted(network));
   if (!encrypts || nodes.length < 2) return undefined;
-  isAesMissing ??= lacksAes(readOrEmpty('/proc/cpuinfo'));
-  return isAesMissing ? createLimitProblem('encryption_slow') : undefined;
+  return detectCipherSupport().lacksAes ? createLimitProblem('encryption_slow') : undefined;
 }
 
 function checkMemoryLimits({ assignments, tasks }: SwarmView<'tasks'>) {

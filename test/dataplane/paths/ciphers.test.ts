@@ -1,0 +1,127 @@
+import assert from 'node:assert/strict';
+import t from 'tap';
+import { lacksAes } from '../../../src/dataplane/core/cpu-features.js';
+import type { CipherSupport, EncryptionKeys } from '../../../src/dataplane/core/encryption.js';
+import { DatagramCipher } from '../../../src/dataplane/io/datagram-cipher.js';
+import { deriveEncryptionKeys, deriveSessionKey } from '../../../src/dataplane/io/derive-keys.js';
+import { loadNative } from '../../../src/dataplane/io/native-binding.js';
+import { RingCipher } from '../../../src/dataplane/paths/io/cipher.js';
+import { VtepKeys } from '../../../src/dataplane/paths/io/vtep-keys.js';
+import { keysOf } from '../../sim/paths-world.js';
+
+const [AES, CHACHA] = ['aes-256-gcm', 'chacha20-poly1305'] as const;
+const RING = [1, 2, 3].map((fill) => ({ secret: Buffer.alloc(32, fill) }));
+const FRAME = Buffer.alloc(60, 7);
+const STATS = { add() {} } as never;
+const HOSTS = {
+  server: { lacksAes: false, hasChaCha: true },
+  pi: { lacksAes: true, hasChaCha: true },
+  // Like release 0.6, this host sets and heeds neither flag.
+  fips: { lacksAes: true, hasChaCha: false },
+};
+
+/** The keys of one node, for envelopes and for encrypted networks. */
+function openNode(self: 'a' | 'b', support: CipherSupport, firstCounter = 1n) {
+  const peer = self === 'a' ? 'b' : 'a';
+  const envelopes = new RingCipher(
+    self,
+    keysOf(self).seed,
+    self === 'b' ? loadNative() : undefined,
+    support,
+  );
+  envelopes.setRing(RING);
+  envelopes.allowNonces(firstCounter, 100);
+  envelopes.addPeer(peer, keysOf(peer).publicKey);
+  const datagrams = new DatagramCipher();
+  datagrams.allow(firstCounter, 100);
+  let installed: EncryptionKeys | undefined;
+  const setKeys = (index: number, keys?: EncryptionKeys) => {
+    installed = keys;
+    datagrams.setKeys(index, keys);
+  };
+  new VtepKeys({ setKeys }, envelopes.sessions).apply([
+    { index: 0, peer, keys: deriveEncryptionKeys(RING, self, peer) },
+  ]);
+  return {
+    self,
+    envelopes,
+    cipher: () => installed!.encrypt.cipher ?? AES,
+    send: () => [envelopes.encrypt(peer, FRAME)!, datagrams.encrypt(0, 1, FRAME, STATS)!],
+    receive: ([envelope, datagram]: Buffer[]) => [
+      envelopes.decrypt(envelope!)?.message,
+      datagrams.decrypt(datagram!, STATS)?.payload.subarray(8),
+    ],
+  };
+}
+
+type Node = ReturnType<typeof openNode>;
+
+function probe(from: Node, to: Node) {
+  to.envelopes.sessions.accept(from.self, from.envelopes.sessions.offerTo(to.self));
+}
+
+/** Completes the negotiation, with frames in flight in both directions during each step. */
+function negotiate(a: Node, b: Node) {
+  for (let step = 0; step < 4; step++) {
+    const [toB, toA] = [a.send(), b.send()];
+    if (step % 2 === 0) probe(a, b);
+    else probe(b, a);
+    assert.deepEqual([...b.receive(toB), ...a.receive(toA)], Array(4).fill(FRAME));
+    assert.deepEqual([...b.receive(toB), ...a.receive(toA)], Array(4).fill(undefined), 'replays');
+  }
+}
+
+t.test('two nodes use ChaCha20 exactly if one lacks AES and both have it', async (t) => {
+  const chaChaPairs = ['server pi', 'pi server', 'pi pi'];
+  for (const [first, ofFirst] of Object.entries(HOSTS))
+    for (const [second, ofSecond] of Object.entries(HOSTS)) {
+      const [a, b] = [openNode('a', ofFirst), openNode('b', ofSecond)];
+      negotiate(a, b);
+      const wanted = chaChaPairs.includes(`${first} ${second}`) ? CHACHA : AES;
+      t.strictSame([a.cipher(), b.cipher()], [wanted, wanted], `${first} and ${second}`);
+    }
+});
+
+t.test('a new data process decrypts ChaCha20 before its first probe', async (t) => {
+  const [a, b] = [openNode('a', HOSTS.pi), openNode('b', HOSTS.server)];
+  negotiate(a, b);
+  const seen = a.send();
+  b.receive(seen);
+  const saved = JSON.parse(JSON.stringify(b.envelopes.replayMarks()));
+  const next = openNode('b', HOSTS.server, 1000n);
+  next.envelopes.setReplayMarks(saved);
+  t.equal(next.envelopes.decrypt(seen[0]!), undefined, 'it keeps the replay window');
+  t.strictSame(next.receive(a.send()), [FRAME, FRAME]);
+
+  const older = openNode('b', HOSTS.fips, 2000n);
+  older.envelopes.setReplayMarks(saved);
+  t.strictSame(older.receive(a.send()), [undefined, undefined], 'both formats use ChaCha20');
+  probe(older, a);
+  t.strictSame(older.receive(a.send()), [FRAME, FRAME], 'one probe restores AES after a downgrade');
+});
+
+t.test('each cipher and each session has its own key', async (t) => {
+  const pair = deriveEncryptionKeys(RING, 'a', 'b')!.encrypt;
+  const keys = ['00', '01'].flatMap((session) =>
+    [AES, CHACHA].map((cipher) => deriveSessionKey(pair, session.repeat(16), cipher)),
+  );
+  t.equal(
+    new Set([pair, ...keys].map(({ secret }) => Buffer.from(secret).toString('hex'))).size,
+    5,
+  );
+});
+
+t.test('AES instructions are missing only if the CPU lists its features', async (t) => {
+  t.ok(lacksAes('processor\t: 0\nFeatures\t: fp asimd evtstrm crc32 cpuid\n'));
+  t.ok(lacksAes('flags\t\t: fpu sse2 vaes\n'));
+  t.notOk(lacksAes('Features\t: fp asimd aes pmull\n'));
+  t.notOk(lacksAes('vmx flags\t: ept\nflags\t\t: fpu aes\n'));
+  t.notOk(lacksAes(''));
+});
+
+t.test('OPENSSL_ia32cap can hide the AES instructions', async (t) => {
+  for (const mask of ['~0x200000200000000', '~0X200000000000000:~0x20', '0', '0x10:0'])
+    t.ok(lacksAes('flags : aes', mask), mask);
+  for (const mask of ['', ':~0x20', '~0x200000000', '0x200000000000000', '~'])
+    t.notOk(lacksAes('flags : aes', mask), mask);
+});
