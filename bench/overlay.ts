@@ -79,12 +79,15 @@ Needs root, iperf3, ethtool and gcc.
                       kernel-routed       the kernel's vxlan with masquerading to such a server
                       wireguard-go,nebula the programs of these names on the PATH
                       cipher              Shoal's cipher without I/O, the limit of encrypted TCP
-                      cipher-openssl      the same by this Node's OpenSSL, even if the processor has VAES
+                      cipher-openssl      the same through OpenSSL's EVP interface, the fallback
+                      cipher-chacha       the same with ChaCha20-Poly1305
+                      no-aes-sealed       kernel-path-sealed with the AES instructions hidden from OpenSSL (x86-64)
                       other-PATH          one of Shoal's paths with the build of --other
                     A path whose program is missing is skipped.
   --other DIR       a built checkout of another version; the default paths gain other-kernel-path and
                     other-kernel-path-sealed
   --loads LIST      by default tcp,udp,latency,busy,idle; busy runs beside a busy loop on every core.
+                    mixed measures the latency of small requests beside a TCP stream.
                     multicast searches the highest rate to three nodes without loss, on each of Shoal's direct paths
   --attachments N   namespaces attached at the server's host, up to 1000 (default 1)
   --wires LIST      wire,wire-no-gro,pass-through (default: all)
@@ -124,8 +127,8 @@ const PATHS = [
   ...SHOAL_NAMES.map((name) => `${OTHER}${name}`),
 ];
 
-const DEFAULT_LOADS = [...(Object.keys(LOADS) as LoadName[]), 'idle' as const];
-const LOAD_NAMES = [...DEFAULT_LOADS, 'multicast' as const];
+const DEFAULT_LOADS = ['tcp', 'udp', 'latency', 'busy', 'idle'] as const;
+const LOAD_NAMES = [...(Object.keys(LOADS) as LoadName[]), 'idle', 'multicast'] as const;
 const ATTACHMENTS_MAX = 1000;
 /** V8 shrinks the heaps of the agent's threads until then. */
 const SETTLE_MS = 40_000;

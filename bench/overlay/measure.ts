@@ -23,6 +23,9 @@ export interface Round {
   latencyP99: number;
   /** One request every 10 ms, so that all threads sleep in between. */
   restLatencyP50: number;
+  /** One request every millisecond, beside a TCP stream between the same two endpoints. */
+  bulkLatencyP50: number;
+  bulkLatencyP99: number;
   /** This and the following fields repeat `tcp1` and `latency…` with a busy loop on every core. */
   busyTcp1: number;
   busyLatencyP50: number;
@@ -42,6 +45,8 @@ export const UNITS: Readonly<Record<keyof Round, string>> = {
   latencyP50: 'µs',
   latencyP99: 'µs',
   restLatencyP50: 'µs',
+  bulkLatencyP50: 'µs',
+  bulkLatencyP99: 'µs',
   busyTcp1: 'Gbit/s',
   busyLatencyP50: 'µs',
   busyLatencyP99: 'µs',
@@ -50,6 +55,8 @@ export const UNITS: Readonly<Record<keyof Round, string>> = {
 
 const PORT = 5301;
 const SERVER_START_MS = 250;
+/** Lets a TCP stream leave slow start before the latency beside it is measured. */
+const QUEUE_FILL_MS = 600;
 const ECHO_OUTSTANDING = 256;
 const CORES_SECONDS = 0.2;
 
@@ -166,6 +173,13 @@ export const LOADS = {
       latencyP99: micros(flowing, 'p99Ns'),
       restLatencyP50: micros(resting, 'p50Ns'),
     };
+  },
+  async mixed(path, tool, seconds) {
+    const [, small] = await Promise.all([
+      tcp(path, 1, seconds + 1),
+      delay(QUEUE_FILL_MS).then(() => pingPong(path, tool, seconds, 1000)),
+    ]);
+    return { bulkLatencyP50: micros(small, 'p50Ns'), bulkLatencyP99: micros(small, 'p99Ns') };
   },
   async busy(path, tool, seconds) {
     const loops = Array.from({ length: availableParallelism() }, () =>

@@ -1,6 +1,7 @@
 import { availableParallelism, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
+import { packageRoot } from '../../src/base/io/package-root.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { countLanes } from '../../src/model/lanes.js';
 import type { LabDriver } from '../../src/tools/lab/agent.js';
@@ -34,11 +35,14 @@ interface Variant {
   readonly isRouted?: boolean;
   /** The value of `--encryption-threads`, unless it is the default. */
   readonly threads?: number;
+  /** OpenSSL is told that the CPU has no AES instructions. */
+  readonly hidesAes?: boolean;
 }
 
 export const SHOAL_PATHS = {
   'kernel-path': { driver: 'kernel', transport: 'vxlan', isEncrypted: false },
   'kernel-path-sealed': { driver: 'kernel', transport: 'vxlan', isEncrypted: true },
+  'no-aes-sealed': { driver: 'kernel', transport: 'vxlan', isEncrypted: true, hidesAes: true },
   'one-thread-sealed': { driver: 'kernel', transport: 'vxlan', isEncrypted: true, threads: 1 },
   'threads-sealed': {
     driver: 'kernel',
@@ -93,6 +97,8 @@ export interface ShoalPath extends DataPath {
 /** The highest values that Shoal accepts. */
 const NO_RELAY_LIMIT = ['--relay-limit-mbit', '100000'];
 const NO_MULTICAST_LIMIT = { 'shoal.multicast-mbit': '10000' };
+/** Masks AES-NI and PCLMULQDQ, whose counterparts a Raspberry Pi 4 lacks. */
+const HIDE_AES = ['env', 'OPENSSL_ia32cap=~0x200000200000000'];
 const ROUTE_LABEL = { 'shoal.routes': `${LAN.prefix} via node2` };
 
 /** A lab with the client on node1 and the server on node2. A third node is the relay, if the path needs one. */
@@ -101,12 +107,12 @@ export async function shoalPath(
   name: ShoalPathName,
   { dir, agentFlags = [], build, endpoints: count = 2 }: ShoalOptions,
 ): Promise<ShoalPath> {
-  const { driver, transport, isEncrypted, hasPolicy, isRouted, threads }: Variant =
+  const { driver, transport, isEncrypted, hasPolicy, isRouted, threads, hidesAes }: Variant =
     SHOAL_PATHS[name];
   const lab = new Lab({ dir: join(dir, prefix), prefix });
   const isRelayed = transport === 'relay';
   const route = transport === 'vxlan' ? `${driver} driver` : `by ${transport}`;
-  const title = `${build ? 'other ' : ''}shoal, ${route}${isEncrypted ? ', encrypted' : ''}${hasPolicy ? ', 1,000 rules' : ''}${isRouted ? ', routed' : ''}${threads ? `, threads: ${threads}` : ''}`;
+  const title = `${build ? 'other ' : ''}shoal, ${route}${isEncrypted ? ', encrypted' : ''}${hidesAes ? ', no AES' : ''}${hasPolicy ? ', 1,000 rules' : ''}${isRouted ? ', routed' : ''}${threads ? `, threads: ${threads}` : ''}`;
   try {
     const nodes = Math.max(count, isRelayed ? 3 : 2);
     const shape = { nodes, wire: nodes > 2 ? 'bridge' : 'direct' } as const;
@@ -121,7 +127,15 @@ export async function shoalPath(
         ...(threads ? [`--encryption-threads=${threads}`] : []),
         ...agentFlags,
       ],
-      command: build && [process.execPath, ...MEMORY_FLAGS, mainOf(build)],
+      command:
+        build || hidesAes
+          ? [
+              ...(hidesAes ? HIDE_AES : []),
+              process.execPath,
+              ...MEMORY_FLAGS,
+              mainOf(build ?? { dir: packageRoot() }),
+            ]
+          : undefined,
     });
     const clients = lab.nodes.map((node) => new AgentClient(node.socket));
     const manager = clients[0] as AgentClient;
