@@ -140,7 +140,7 @@ INLINE bool is_whole_vxlan(Skb skb, const struct packet* outer, const struct tun
  * Whether the datagram may be part of a UDP GSO batch from a peer's userspace path, which sets UDP checksums. Our
  * userspace path coalesces such batches, and must also get the single datagrams between them to preserve order.
  */
-INLINE bool may_be_train(Skb skb, const struct tunnel* tunnel) {
+INLINE bool may_be_gso_batch(Skb skb, const struct tunnel* tunnel) {
   return tunnel->checksum &&
          (skb->protocol == be16(ETH_P_IP) || !selects_device(tunnel->source_port));
 }
@@ -181,8 +181,8 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   __u32 vni = be32(tunnel.vni) >> 8;
   __u32 frame = outer.transport + sizeof tunnel;
   struct ethernet ethernet;
-  bool is_train = may_be_train(skb, &tunnel);
-  if (is_train && !(config->flags & SETTING_HANDOVER)) goto punt;
+  bool is_gso_batch = may_be_gso_batch(skb, &tunnel);
+  if (is_gso_batch && !(config->flags & SETTING_HANDOVER)) goto punt;
   if (!is_whole_vxlan(skb, &outer, &tunnel) || !LOAD_HOT(skb, frame, &ethernet)) goto punt;
   struct endpoint* from = find_endpoint(vni, &ethernet.source);
   struct endpoint* found = admit(vni, &ethernet, from, &outer.source);
@@ -194,9 +194,9 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   if (!read_packet(skb, frame + ETH_HLEN, ethernet.type, &inner)) goto punt;
   // GRO has merged these TCP segments without fixing their headers. The vxlan device would split them wrongly, so let
   // userspace repair the packet.
-  if (is_train && skb->gso_size && inner.end < skb->len && inner.end - frame > skb->gso_size)
+  if (is_gso_batch && skb->gso_size && inner.end < skb->len && inner.end - frame > skb->gso_size)
     goto punt;
-  if (is_train) return pass(skb, outer.transport, &tunnel, true);
+  if (is_gso_batch) return pass(skb, outer.transport, &tunnel, true);
   if ((skb->gso_size && inner.end != skb->len) || !fits(skb, &inner, to.mtu)) goto punt;
 
   __u32 datagrams = datagram_count(skb);

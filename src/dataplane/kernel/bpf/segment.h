@@ -176,7 +176,7 @@ INLINE void rewrite(Skb skb, const struct segment* segment, const struct reply* 
 }
 
 /** Exchanges source and destination of a packet from the client, which leaves all checksums as they are. */
-INLINE void turn_around(Skb skb, const struct flow_key* key) {
+INLINE void swap_endpoints(Skb skb, const struct flow_key* key) {
   if (skb->protocol == be16(ETH_P_IP)) {
     __be32 hosts[2] = {key->server.words[3], key->client.words[3]};
     bpf_skb_store_bytes(skb, IP_FIELD(ipv4, source), hosts, sizeof hosts, 0);

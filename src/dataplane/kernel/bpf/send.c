@@ -5,7 +5,7 @@
 
 /** Returns a frame to its sender, from the VIP: no kernel accepts a packet from its own address. */
 INLINE int hairpin(Skb skb, const struct port* port, const struct flow_key* key) {
-  turn_around(skb, key);
+  swap_endpoints(skb, key);
   set_macs(skb, port->mac, VIP_MAC);
   return bpf_redirect(port->tap, BPF_F_INGRESS);
 }
@@ -86,7 +86,7 @@ INLINE int answer(Skb skb, const struct port* port, bool is_arp) {
 }
 
 /** Checks the sender, and takes ARP and ND. */
-INLINE int screen(Skb skb, const struct port* port, const struct ethernet* ethernet) {
+INLINE int check_source(Skb skb, const struct port* port, const struct ethernet* ethernet) {
   // The kernel has moved a VLAN tag out of the frame.
   if (skb->vlan_present) return punt(port);
   bool is_own = is_same_mac(&ethernet->source, &port->mac);
@@ -105,7 +105,7 @@ PROGRAM(from_endpoint)(Skb skb) {
   struct ethernet ethernet;
   if (!port) return drop(DROP_PORT_UNKNOWN);
   if (!LOAD_HOT(skb, 0, &ethernet)) return drop(DROP_FRAME_TRUNCATED);
-  int verdict = screen(skb, port, &ethernet);
+  int verdict = check_source(skb, port, &ethernet);
   if (verdict == CONTINUE) verdict = translate(skb, port, is_vip_mac(&ethernet.destination));
   if (verdict != CONTINUE) return verdict;
   note_sent(skb, port);
