@@ -110,7 +110,8 @@ t.test(
           const rules = await must(
             lab.lab.commandIn('node2', ['nft', 'list table inet shoal_guard']),
           );
-          return Array.from(rules.matchAll(/iifname "(.*)" udp dport 4789/g), (match) => match[1]);
+          t.match(rules, 'udp dport 4789 goto data_port');
+          return Array.from(rules.matchAll(/iifname "(.*)" drop/g), (match) => match[1]);
         };
         const request = {
           network: 'closed',

@@ -165,47 +165,47 @@ const dynamicSet = ({ name, size, timeoutMs }: typeof TRIED, type: string) =>
   `set ${name} { type ${type}; size ${size}; flags dynamic,timeout; timeout ${timeoutMs / 1000}s; }`;
 
 /**
- * Notes some of the tasks' connections, and the destinations that accept any. The elements' timeouts date them, so nothing
- * has to poll. Attempts are noted before routing and filtering, and answers after their source is translated back.
+ * Samples the tasks' connection attempts, and the destinations that accept any. The elements' timeouts date them, so nothing
+ * has to poll. Attempts are recorded before routing and filtering, and replies after their source is translated back.
+ * `attempts` translates nothing: it has the type `nat` so that only a connection's first packet traverses it.
  */
-const NOTE_ATTEMPT = `iifname "${BRIDGE}" tcp flags & (syn | ack) == syn limit rate 20/second add @${TRIED.name} { ip daddr . tcp dport . tcp sport }`;
 const SAMPLE = `${dynamicSet(TRIED, 'ipv4_addr . inet_service . inet_service')}
     ${dynamicSet(REACHED, 'ipv4_addr . inet_service')}
+    chain attempts {
+      type nat hook prerouting priority -199
+      iifname "${BRIDGE}" tcp flags & (syn | ack) == syn limit rate 20/second add @${TRIED.name} { ip daddr . tcp dport . tcp sport }
+    }
     chain answers {
       type filter hook postrouting priority 101
       oifname "${BRIDGE}" tcp flags & (syn | ack) == (syn | ack) update @${REACHED.name} { ip saddr . tcp sport }
     }`;
+
+const CLAMP_MSS = 'tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu';
 
 /**
  * Packets from outside the subnet are dropped: they would not be masqueraded, and could carry the address of a node.
  * With br_netfilter, frames between a bridge's ports pass the forward hook with that bridge on both sides.
  * The NAT precedes the operator's, whose masquerading would take any port.
  * The MSS is clamped to each connection's own route, because many providers drop larger packets without an ICMP error.
+ * `forward` dispatches by direction first, so that the packets of tasks skip the guards of the uplinks.
  */
 function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostItem {
   const ip = family.isV6 ? 'ip6' : 'ip';
   const leaving = `${ip} saddr ${subnet} oifname != "${BRIDGE}"`;
+  const isolation = family.isolatedLinks
+    .filter(isPlainName)
+    .map((link) => `oifname "${link}" ct status & dnat == 0 drop`);
   const forward = [
-    ...['iifname', 'oifname'].map(
-      (side) =>
-        `${side} "${BRIDGE}" tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu`,
-    ),
-    `oifname "${BRIDGE}" ct state established,related accept`,
-    `oifname "${BRIDGE}" drop`,
-    ...family.isolatedLinks
-      .filter(isPlainName)
-      .map((link) => `iifname "${BRIDGE}" oifname "${link}" ct status & dnat == 0 drop`),
+    `oifname "${BRIDGE}" goto to_tasks`,
+    `iifname "${BRIDGE}" goto from_tasks`,
     ...namedUplinks(family).map(
       ({ name, isBridge }) => `iifname "${name}" ${isBridge ? `oifname != "${name}"` : ''} drop`,
     ),
     ...(family.isHostWide
-      ? [
-          ...namedBridges(family).map((name) => `iifname "${name}" accept`),
-          `iifname != "${BRIDGE}" drop`,
-        ]
+      ? [...namedBridges(family).map((name) => `iifname "${name}" accept`), 'drop']
       : []),
     // The firewalld policy accepts by source address.
-    ...(facts.hasFirewalld ? [`iifname != "${BRIDGE}" ${ip} saddr ${subnet} drop`] : []),
+    ...(facts.hasFirewalld ? [`${ip} saddr ${subnet} drop`] : []),
   ];
   const ports = portRulesOf(
     facts,
@@ -220,7 +220,15 @@ function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostIte
       ${family.isV6 ? `iifname "${BRIDGE}" icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept` : ''}
       ${family.isV6 ? `iifname "${BRIDGE}" icmpv6 type { nd-router-advert, nd-redirect } drop` : ''}
       iifname "${BRIDGE}" ${ip} saddr != ${subnet} drop
-      ${isSampled ? NOTE_ATTEMPT : ''}
+    }
+    chain to_tasks {
+      ${CLAMP_MSS}
+      ct state established,related accept
+      drop
+    }
+    chain from_tasks {
+      ${CLAMP_MSS}
+      ${isolation.join('\n')}
     }
     chain forward {
       type filter hook forward priority 0

@@ -40,14 +40,15 @@ export function guardItems(
         (name) => `-i ${name} -p udp -m udp --dport ${port} -j DROP`,
       ),
     }));
-  const rules = [`${EGRESS_LINKS_PREFIX}*`, ...links].map(
-    (name) => `iifname "${name}" udp dport ${port} drop`,
-  );
+  const rules = [`${EGRESS_LINKS_PREFIX}*`, ...links].map((name) => `iifname "${name}" drop`);
   // Tasks have link-local addresses also on a host without IPv6 egress. The egress tables cover their other addresses.
   const body = `
+    chain data_port {
+      ${rules.join('\n')}
+    }
     chain prerouting {
       type filter hook prerouting priority ${PRIORITY}
-      ${rules.join('\n')}
+      udp dport ${port} goto data_port
     }
     chain output {
       type filter hook output priority ${PRIORITY}

@@ -63,7 +63,7 @@ export function gatewayRules({ subnets, bridgeSubnet, routes }: GatewayFilter): 
     }
     chain forward {
       type filter hook forward priority 0; policy drop
-      iifname "${OVERLAY_LINK}" ct direction reply ct state established drop
+      ct direction reply iifname "${OVERLAY_LINK}" ct state established drop
       ${established.join('\n')}
       ${subnets.map((one) => `${outbound} ${familyOf(one)} saddr ${one} goto destinations`).join('\n')}
       iifname != "${OVERLAY_LINK}" ct direction reply goto destinations

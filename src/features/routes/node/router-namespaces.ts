@@ -28,6 +28,10 @@ const SYSCTLS = {
   'net.ipv4.ip_forward': '0',
   'net.ipv4.conf.all.send_redirects': '0',
   'net.ipv4.conf.default.send_redirects': '0',
+  // These save a socket lookup and a reverse route lookup per packet. The namespace has no sockets, and its filter checks
+  // the source addresses.
+  'net.ipv4.ip_early_demux': '0',
+  'net.ipv4.conf.all.accept_local': '1',
   'net.ipv6.conf.all.forwarding': '0',
   'net.ipv6.conf.all.disable_ipv6': '0',
   'net.ipv6.conf.default.accept_ra': '0',
