@@ -108,11 +108,11 @@ class LaneNode {
     return until('a packet arrives', WAIT, () => readOne(this.wire));
   }
 
-  /** Several datagrams arrive as one train, which the first of them steers. */
+  /** Several datagrams arrive as one GSO batch, which the first of them steers. */
   receive(...datagrams: Buffer[]): void {
-    const [train, to] = [Buffer.concat(datagrams), encodeSocketAddress(LOOPBACK, this.port)];
+    const [gsoBatch, to] = [Buffer.concat(datagrams), encodeSocketAddress(LOOPBACK, this.port)];
     calls().setsockopt(this.wire, IPPROTO_UDP, UDP_SEGMENT, int32(datagrams[0]!.length), 4);
-    calls().sendto(this.wire, train, train.length, 0, to, to.length);
+    calls().sendto(this.wire, gsoBatch, gsoBatch.length, 0, to, to.length);
   }
 
   async delivered(lane: number) {
@@ -178,7 +178,11 @@ t.test('a datagram is accepted once, and only by its lane', { skip }, async (t) 
   receiver.receive(await sender.encrypt(1, frameOf(2)), datagram);
   receiver.receive(await sender.encrypt(1, frameOf(3)));
   for (const n of [2, 3])
-    t.same((await receiver.delivered(1)).frame, frameOf(n), 'a train carries it to no other lane');
+    t.same(
+      (await receiver.delivered(1)).frame,
+      frameOf(n),
+      'a GSO batch carries it to no other lane',
+    );
 
   const fewer = new LaneNode(t, 1, keysOf('b', 'a'), receiver.lanes.stop());
   const more = new LaneNode(t, 4, keysOf('b', 'a'), fewer.lanes.stop());

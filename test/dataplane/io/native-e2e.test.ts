@@ -168,7 +168,7 @@ t.test('reports the process that uses the port', { skip }, async (t) => {
   });
 });
 
-t.test('the copies of flooded frames leave in one train for each VTEP', { skip }, async (t) => {
+t.test('the copies of flooded frames leave in one GSO batch for each VTEP', { skip }, async (t) => {
   const [frames, vteps, frameBytes] = [12, 3, 1000];
   const lab = makeLab(t);
   const netns = `/run/netns/${lab.apps[0]}`;
@@ -201,7 +201,7 @@ t.test('the copies of flooded frames leave in one train for each VTEP', { skip }
     ingress: () => undefined,
   });
   t.equal(flooded, frames);
-  // The kernel counts a train as one datagram; OutDatagrams is the fourth column.
+  // The kernel counts a GSO batch as one datagram; OutDatagrams is the fourth column.
   const snmp = inside(lab.hosts[0], 'cat', '/proc/net/snmp');
   t.equal(Number(/^Udp: \d+ \d+ \d+ (\d+)/m.exec(snmp)?.[1]), vteps);
 });

@@ -163,20 +163,20 @@ class Bed {
     return readAll(this.#pair[1]!).map(({ bytes }) => bytes);
   }
 
-  /** Datagrams of one size go as a train, as GRO would join them. */
-  send(datagrams: readonly Buffer[], trainMax = 1): void {
+  /** Datagrams of one size go as a GSO batch, as GRO would join them. */
+  send(datagrams: readonly Buffer[], gsoBatchMax = 1): void {
     for (const rest = [...datagrams]; rest.length > 0; ) {
       const size = rest[0]!.length;
-      const other = rest.findIndex(({ length }, i) => length !== size || i === trainMax);
-      this.sendTrain(Buffer.concat(rest.splice(0, other === -1 ? rest.length : other)), size);
+      const other = rest.findIndex(({ length }, i) => length !== size || i === gsoBatchMax);
+      this.sendGsoBatch(Buffer.concat(rest.splice(0, other === -1 ? rest.length : other)), size);
     }
   }
 
-  sendTrain(train: Buffer, segmentBytes: number): void {
+  sendGsoBatch(gsoBatch: Buffer, segmentBytes: number): void {
     const { fd } = this.peers.near;
     const to = encodeSocketAddress(LOOPBACK, boundPort(this.io.receiverFds[0]!));
     calls().setsockopt(fd, IPPROTO_UDP, UDP_SEGMENT, int32(segmentBytes), 4);
-    assert.ok(calls().sendto(fd, train, train.length, 0, to, to.length) >= 0);
+    assert.ok(calls().sendto(fd, gsoBatch, gsoBatch.length, 0, to, to.length) >= 0);
   }
 
   #configure(): void {
@@ -349,7 +349,7 @@ t.test('finishes TCP that GRO has joined for a tunnel socket', { skip }, async (
       const payload = Buffer.alloc(2500, frame.payload.length);
       const whole = { ...frame, protocol: TCP, flags: 0x10, gsoSize: 1000, payload } as const;
       const [first] = segmentsOf(superFrame(whole)) as [Buffer];
-      bed.sendTrain(Buffer.concat([header, first, payload.subarray(1000)]), 1000);
+      bed.sendGsoBatch(Buffer.concat([header, first, payload.subarray(1000)]), 1000);
       yield* bed.settle();
       const [written] = bed.readPort() as [Buffer];
       // The driver does not keep the size of the segments.

@@ -56,7 +56,7 @@ t.test('offers its socket only where the datagrams get the data port', { skip },
       inside(there.name, 'ethtool', '-K', 'eth0', 'rx', offload);
       const fd = socketTo(address);
       const to = encodeSocketAddress(address, 9);
-      // Before Linux 6.11 a train needs the offload.
+      // Before Linux 6.11 a GSO batch needs the offload.
       const texts = offload === 'on' ? ['aaabbb', 'c'] : ['aaa', 'bbb', 'c'];
       for (const text of texts) {
         calls().setsockopt(fd, IPPROTO_UDP, UDP_SEGMENT, int32(text.length > 3 ? 3 : 0), 4);

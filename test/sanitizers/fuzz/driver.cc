@@ -31,13 +31,13 @@ constexpr uint32_t SLOTS = 4;
 constexpr size_t UDP_PAYLOAD_BYTES_MAX = 65527;
 constexpr std::array<uint8_t, 16> PEER{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 127, 0, 0, 1};
 
-struct GroBatch {
+struct InboundBatch {
   Buffer bytes;
   int segment_size;
 };
 
 /** State of the replaced system calls. */
-std::vector<GroBatch> inbound;
+std::vector<InboundBatch> inbound;
 Buffer tap_frame;
 int tap_fd = -1;
 bool rejects_udp_gso = false;
@@ -194,7 +194,7 @@ void fuzz_receive(const Packets& packets) {
   for (const Packet& packet : packets) queue_inbound(node, packet);
   const bool uses_lane = packets[0].mode & LANE;
   if (uses_lane) node.driver.carry_envelopes(nullptr);
-  while (!inbound.empty() || node.driver.has_trains()) {
+  while (!inbound.empty() || node.driver.has_gro_batches()) {
     node.driver.poller_.receiver_ready()[0] = true;
     if (uses_lane) node.lane->decrypt();
     else receive_batch(node.driver);

@@ -8,7 +8,7 @@ namespace {
 
 /** Upper limit of one read of the underlay: half of a typical L2 cache. */
 constexpr uint32_t READ_BYTES_MAX = 512 * 1024;
-constexpr int TRAINS_PER_READ_MIN = 8;
+constexpr int GRO_BATCHES_PER_READ_MIN = 8;
 /** MTU of an inner network, to segment super-frames whose segment size is unknown. */
 constexpr uint32_t ASSUMED_INNER_MTU = 1280;
 /** Clear in encrypted datagrams and in envelopes. */
@@ -21,21 +21,19 @@ void write_sender(uint8_t* at, const sockaddr_storage* sender) {
 }
 
 /**
- * Recognizes a VXLAN datagram that has the segment size of its inner packet, and so only looks like a train.
+ * Recognizes a VXLAN datagram that has the segment size of its inner packet, and so only looks like a GRO batch.
  *
  * One source is a UDP super-frame that a kernel has encapsulated and never segmented (veth). The other is GRO from
  * Linux 6.16, which joins inner TCP for the only tunnel socket of a namespace and then finds this socket. It has
  * verified the checksums, but leaves the headers of the first segment, which are corrected here.
  */
-bool finish_as_one_datagram(const Train& train) {
-  if (!train.is_joined || !(train.bytes[0] & VXLAN_FLAG_I) || train.length <= VXLAN_BYTES)
-    return false;
-  uint8_t* frame = train.bytes + VXLAN_BYTES;
-  const uint32_t length = train.length - VXLAN_BYTES;
+bool finish_as_one_datagram(const GroBatch& gro) {
+  if (!gro.is_joined || !(gro.bytes[0] & VXLAN_FLAG_I) || gro.length <= VXLAN_BYTES) return false;
+  uint8_t* frame = gro.bytes + VXLAN_BYTES;
+  const uint32_t length = gro.length - VXLAN_BYTES;
   FrameView view;
-  if (!view_frame(frame, length, &view) || VXLAN_BYTES + view.end <= train.segment_size)
-    return false;
-  if (view.protocol == TCP && view.end < length && view.end - view.payload == train.segment_size) {
+  if (!view_frame(frame, length, &view) || VXLAN_BYTES + view.end <= gro.segment_size) return false;
+  if (view.protocol == TCP && view.end < length && view.end - view.payload == gro.segment_size) {
     SuperFrame whole;
     whole.begin(frame, view, true);
     whole.payload_bytes = length - view.payload;
@@ -47,57 +45,58 @@ bool finish_as_one_datagram(const Train& train) {
 }  // namespace
 
 int Driver::read_underlay() {
-  for (int family = 0; family < 2 && !has_trains(); ++family) {
+  for (int family = 0; family < 2 && !has_gro_batches(); ++family) {
     const int which = next_receiver_;
     next_receiver_ ^= 1;
     bool& is_ready = poller_.receiver_ready()[which];
     if (!is_ready) continue;
-    const int count = receivers_[which]->read(poller_.is_fresh() ? 1 : trains_per_read_, trains_);
-    if (count < trains_per_read_) is_ready = false;
-    train_count_ = std::max(count, 0);
-    next_train_ = 0;
-    train_offset_ = 0;
-    if (train_count_ == 0) continue;
+    const int count =
+        receivers_[which]->read(poller_.is_fresh() ? 1 : gro_batches_per_read_, gro_batches_);
+    if (count < gro_batches_per_read_) is_ready = false;
+    gro_batch_count_ = std::max(count, 0);
+    next_gro_batch_ = 0;
+    gro_offset_ = 0;
+    if (gro_batch_count_ == 0) continue;
 
     uint32_t bytes = 0;
-    for (int i = 0; i < train_count_; ++i) bytes += trains_[i].length;
+    for (int i = 0; i < gro_batch_count_; ++i) bytes += gro_batches_[i].length;
     stats_.at(Stat::DATAGRAM_BYTES_RECEIVED) += bytes;
-    // Fewer trains per read when they are large, so they are still cached when written to the ports.
-    const uint32_t average = std::max(1u, bytes / static_cast<uint32_t>(train_count_));
+    // Fewer GRO batches per read when they are large, so they are still cached when written to the ports.
+    const uint32_t average = std::max(1u, bytes / static_cast<uint32_t>(gro_batch_count_));
     const int fitting = static_cast<int>(READ_BYTES_MAX / average);
-    trains_per_read_ = std::min(std::max(fitting, TRAINS_PER_READ_MIN), slots_);
+    gro_batches_per_read_ = std::min(std::max(fitting, GRO_BATCHES_PER_READ_MIN), slots_);
     poller_.on_receiver_read(which, average);
   }
   int rows = 0;
-  while (has_trains() && add_rows(trains_[next_train_], &rows)) {
-    next_train_ += 1;
-    train_offset_ = 0;
+  while (has_gro_batches() && add_rows(gro_batches_[next_gro_batch_], &rows)) {
+    next_gro_batch_ += 1;
+    gro_offset_ = 0;
   }
   end_joined_row();
   return rows;
 }
 
-/** @returns False if the batch is full; the rest of the train goes into the next batch. */
-bool Driver::add_rows(const Train& train, int* rows) {
-  uint8_t* sender = train.bytes - SLOT_HEAD_BYTES;
-  write_sender(sender, train.sender);
-  const uint32_t segment = finish_as_one_datagram(train) ? train.length : train.segment_size;
-  for (uint32_t at = train_offset_; at < train.length; at += segment) {
+/** @returns False if the batch is full; the rest of the GRO batch goes into the next batch. */
+bool Driver::add_rows(const GroBatch& gro, int* rows) {
+  uint8_t* sender = gro.bytes - SLOT_HEAD_BYTES;
+  write_sender(sender, gro.sender);
+  const uint32_t segment = finish_as_one_datagram(gro) ? gro.length : gro.segment_size;
+  for (uint32_t at = gro_offset_; at < gro.length; at += segment) {
     if (*rows >= static_cast<int>(ingress_.rows_max)) {
-      train_offset_ = at;
+      gro_offset_ = at;
       return false;
     }
     stats_.at(Stat::DATAGRAMS_RECEIVED) += 1;
-    const uint32_t length = std::min(segment, train.length - at);
+    const uint32_t length = std::min(segment, gro.length - at);
     const int row = *rows;
-    const bool is_message = decrypt_envelope(row, train.bytes + at, length);
-    if (!is_message && !decrypt_row(row, train.bytes + at, length)) continue;
+    const bool is_message = decrypt_envelope(row, gro.bytes + at, length);
+    if (!is_message && !decrypt_row(row, gro.bytes + at, length)) continue;
     if (join_row(row)) continue;
     end_joined_row();
-    if (!is_message) describe_ingress_row(row, train);
+    if (!is_message) describe_ingress_row(row, gro);
     ingress_.row_sender[row] = static_cast<int32_t>(sender - ingress_.arena);
     // Single datagrams of several flows alternate, and the coalescer joins those better.
-    if (train.is_joined) begin_joined_row(row, train);
+    if (gro.is_joined) begin_joined_row(row, gro);
     *rows += 1;
   }
   return true;
@@ -137,11 +136,11 @@ uint32_t Driver::frame_start(int row) const {
   return is_frame ? FRAME_MESSAGE_HEADER_BYTES : 0;
 }
 
-void Driver::begin_joined_row(int row, const Train& train) {
+void Driver::begin_joined_row(int row, const GroBatch& gro) {
   const uint32_t start = frame_start(row);
   if (start != 0 && rows_[row].offload.flags == 0 &&
       joiner_.begin(ingress_.arena + ingress_.row_offset[row] + start,
-                    ingress_.row_length[row] - start, train.bytes + SLOT_BYTES))
+                    ingress_.row_length[row] - start, gro.bytes + SLOT_BYTES))
     joined_row_ = row;
 }
 
@@ -169,7 +168,7 @@ void Driver::end_joined_row() {
 }
 
 /** Detects a frame whose checksum or segmentation was left to a NIC that it never passed (veth), or that GRO joined. */
-void Driver::describe_ingress_row(int row, const Train& train) {
+void Driver::describe_ingress_row(int row, const GroBatch& gro) {
   const uint8_t* frame = ingress_.arena + ingress_.row_offset[row] + VXLAN_BYTES;
   const uint32_t length = static_cast<uint32_t>(ingress_.row_length[row]) - VXLAN_BYTES;
   Offload offload;
@@ -183,10 +182,10 @@ void Driver::describe_ingress_row(int row, const Train& train) {
     if (view.protocol == TCP && view.end - view.l3 > ASSUMED_INNER_MTU) {
       offload.gso_type = view.ipv6 ? GSO_TCP6 : GSO_TCP4;
       offload.gso_size = static_cast<uint16_t>(ASSUMED_INNER_MTU - headers);
-    } else if (view.protocol == UDP && train.is_joined &&
-               train.segment_size < view.end - view.payload) {
+    } else if (view.protocol == UDP && gro.is_joined &&
+               gro.segment_size < view.end - view.payload) {
       offload.gso_type = GSO_UDP;
-      offload.gso_size = static_cast<uint16_t>(train.segment_size);
+      offload.gso_size = static_cast<uint16_t>(gro.segment_size);
     }
   }
   rows_[row].offload = offload;

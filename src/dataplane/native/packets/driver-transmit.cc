@@ -24,7 +24,7 @@ uint8_t read_dscp_bits(const uint8_t* frame, uint32_t length) {
 }  // namespace
 
 void Driver::perform_egress(int outputs) {
-  // Only consecutive datagrams to one node form a train, and the copies of flooded frames alternate
+  // Only consecutive datagrams to one node form a GSO batch, and the copies of flooded frames alternate
   // between the nodes. So the outputs are grouped by target, and those of each keep their order.
   output_order_.clear();
   for (int i = 0; i < outputs; ++i) output_order_.emplace_back(egress_.out_target[i], i);
@@ -211,11 +211,11 @@ void Driver::send_super_frame(const Destination& to, const uint8_t* frame, uint3
   }
 }
 
-/** Datagrams are built one after the other, so that a train is one piece of memory. */
+/** Datagrams are built one after the other, so that a GSO batch is one piece of memory. */
 void Driver::send_encrypted(const Destination& to, const Pieces& plain) {
   const uint32_t length_max = plain.head_length + plain.body_length + OVERHEAD_BYTES_MAX;
-  // After a full train the same memory is used again, which is still cached.
-  if (encrypted_used_ + length_max > ENCRYPTED_BYTES_MAX || to.queue->has_full_train())
+  // After a full GSO batch the same memory is used again, which is still cached.
+  if (encrypted_used_ + length_max > ENCRYPTED_BYTES_MAX || to.queue->has_full_gso_batch())
     drain_queues();
   if (encrypted_.empty()) encrypted_.resize(ENCRYPTED_BYTES_MAX);
   uint8_t* datagram = encrypted_.data() + encrypted_used_;

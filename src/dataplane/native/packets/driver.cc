@@ -54,12 +54,12 @@ const char* Driver::open() {
       return "bind";
     }
     const int slots = static_cast<int>(
-        std::min<uint32_t>(Receiver::TRAINS_MAX, ingress_.row_bytes / SLOT_STRIDE));
+        std::min<uint32_t>(Receiver::GRO_BATCHES_MAX, ingress_.row_bytes / SLOT_STRIDE));
     for (int slot = 0; slot < slots; ++slot)
       receivers_[i]->set_slot(slot, ingress_.arena + slot * SLOT_STRIDE + SLOT_HEAD_BYTES,
                               SLOT_BYTES);
     slots_ = slots;
-    trains_per_read_ = slots;
+    gro_batches_per_read_ = slots;
     if (!poller_.watch_receiver(i, receivers_[i]->fd())) return "epoll_ctl";
     for (uint32_t n = 0; n < config_.underlay.source_ports; ++n) {
       auto queue = open_sender(families[i], &stats_);
@@ -112,7 +112,7 @@ void Driver::remove_vtep(int index) {
 
 int Driver::wait(int timeout_millis) {
   const int backlog =
-      (has_trains() ? UNDERLAY_READY : 0) | (flow_queues_.is_empty() ? 0 : PORTS_READY);
+      (has_gro_batches() ? UNDERLAY_READY : 0) | (flow_queues_.is_empty() ? 0 : PORTS_READY);
   const int found = poller_.wait(timeout_millis, backlog);
   if ((found & WOKEN) == 0) return found;
   release_idle_slots();

@@ -137,7 +137,7 @@ class Driver final : FrameSink {
   /** Encrypted datagrams queued for sending; small enough to stay in the cache. */
   static constexpr uint32_t ENCRYPTED_BYTES_MAX = 256 * 1024;
   /**
-   * A receive slot: 128 bytes for the sender's address, then the largest train. The stride is not a power of two,
+   * A receive slot: 128 bytes for the sender's address, then the largest GRO batch. The stride is not a power of two,
    * so slots do not compete for the same cache sets.
    */
   static constexpr uint32_t SLOT_HEAD_BYTES = 128;
@@ -207,15 +207,15 @@ class Driver final : FrameSink {
   void add_egress_row(int port, uint32_t offset, uint32_t length, EgressFill* fill);
   void release_idle_slots();
   void advise_slots(int advice);
-  bool has_trains() const { return next_train_ < train_count_; }
-  bool add_rows(const Train& train, int* rows);
+  bool has_gro_batches() const { return next_gro_batch_ < gro_batch_count_; }
+  bool add_rows(const GroBatch& gro, int* rows);
   bool decrypt_row(int row, uint8_t* datagram, uint32_t length);
   bool decrypt_envelope(int row, uint8_t* envelope, uint32_t length);
   uint32_t frame_start(int row) const;
   bool join_row(int row);
-  void begin_joined_row(int row, const Train& train);
+  void begin_joined_row(int row, const GroBatch& gro);
   void end_joined_row();
-  void describe_ingress_row(int row, const Train& train);
+  void describe_ingress_row(int row, const GroBatch& gro);
 
   bool is_in_bounds(const BatchMemory& batch, int output) const;
   Offload offload_at(const BatchMemory& batch, int row, int32_t offset) const;
@@ -261,12 +261,12 @@ class Driver final : FrameSink {
   std::unique_ptr<Receiver> receivers_[2];
   int next_receiver_ = 0;
   int slots_ = 0;
-  int trains_per_read_ = Receiver::TRAINS_MAX;
-  /** Trains of the last read. `next_train_` is not, or only up to byte `train_offset_`, converted to rows. */
-  Train trains_[Receiver::TRAINS_MAX];
-  int train_count_ = 0;
-  int next_train_ = 0;
-  uint32_t train_offset_ = 0;
+  int gro_batches_per_read_ = Receiver::GRO_BATCHES_MAX;
+  /** GRO batches of the last read. `next_gro_batch_` is not, or only up to byte `gro_offset_`, converted to rows. */
+  GroBatch gro_batches_[Receiver::GRO_BATCHES_MAX];
+  int gro_batch_count_ = 0;
+  int next_gro_batch_ = 0;
+  uint32_t gro_offset_ = 0;
   InPlaceJoiner joiner_;
   /** The last row so far, if `joiner_` has its frame; otherwise -1. */
   int joined_row_ = -1;

@@ -78,7 +78,7 @@ int Lane::decrypt() {
   const int rows = driver_->read_underlay();
   headers_.clear();
   for (int row = 0; row < rows; ++row) {
-    // Only a forged train brings a lane anything but its own datagrams.
+    // Only a forged GRO batch brings a lane anything but its own datagrams.
     if (batch.row_vtep[row] == 0) continue;
     coalescer_.deliver(find_header(row), batch.arena + batch.row_offset[row] + VXLAN_BYTES,
                        batch.row_length[row] - VXLAN_BYTES, batch.row_flags[row] & NEEDS_CHECKSUM,

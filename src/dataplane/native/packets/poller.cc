@@ -18,7 +18,7 @@ constexpr int EVENTS_MAX = 64;
 constexpr int64_t IDLE_MICROS = 2000;
 /** This many reads without an idle period count as steady traffic. */
 constexpr int STEADY_READS = 16;
-/** Larger frames and trains belong to a bulk transfer, from which polling only takes processor time. */
+/** Larger frames and GRO batches belong to a bulk transfer, from which polling only takes processor time. */
 constexpr uint32_t BULK_BYTES = 16 * 1024;
 
 }  // namespace

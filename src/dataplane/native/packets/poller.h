@@ -75,7 +75,7 @@ class Poller {
     on_read(static_cast<uint32_t>(index), bytes, &after_port_);
   }
 
-  /** Records that a receiver delivered datagrams or trains of this average size. */
+  /** Records that a receiver delivered datagrams or GRO batches of this average size. */
   void on_receiver_read(int which, uint32_t bytes) {
     on_read(RECEIVER_TAG + static_cast<uint32_t>(which), bytes, &after_receiver_);
   }

@@ -176,7 +176,7 @@ SendQueue::~SendQueue() { close(fd_); }
 void SendQueue::add(VtepAddress* to, const uint8_t* head, uint32_t head_length, const uint8_t* body,
                     uint32_t body_length, uint8_t tos) {
   const uint32_t size = head_length + body_length;
-  if (size > TRAIN_BYTES_MAX) {
+  if (size > GSO_BYTES_MAX) {
     drop(1);
     return;
   }
@@ -184,15 +184,15 @@ void SendQueue::add(VtepAddress* to, const uint8_t* head, uint32_t head_length, 
   Message* message = message_count_ == 0 ? nullptr : &messages_[message_count_ - 1];
   const bool joins = message != nullptr && !message->is_closed && message->to == to &&
                      message->tos == tos && size <= message->segment_size &&
-                     message->bytes + size <= TRAIN_BYTES_MAX;
+                     message->bytes + size <= GSO_BYTES_MAX;
   if (joins) {
     message->segments += 1;
     message->bytes += size;
     message->is_closed = size < message->segment_size || message->segments == SEGMENTS_MAX;
   } else {
-    // Sends large trains early, while their bytes are still cached.
+    // Sends large GSO batches early, while their bytes are still cached.
     if (message != nullptr &&
-        (message->bytes > TRAIN_BYTES_MAX / 2 || message_count_ == MESSAGES_MAX))
+        (message->bytes > GSO_BYTES_MAX / 2 || message_count_ == MESSAGES_MAX))
       flush();
     if (size >= to->gso_failed_bytes && monotonic_micros() > to->gso_retry_micros)
       to->gso_failed_bytes = UINT32_MAX;
@@ -206,7 +206,7 @@ void SendQueue::add(VtepAddress* to, const uint8_t* head, uint32_t head_length, 
   message->piece_count = piece_count_ - message->first_piece;
 }
 
-/** Adjacent pieces of a train become one, which the kernel copies faster. */
+/** Adjacent pieces of a GSO batch become one, which the kernel copies faster. */
 void SendQueue::add_piece(const Message& message, const uint8_t* bytes, uint32_t length) {
   if (length == 0) return;
   iovec* last = piece_count_ > message.first_piece ? &pieces_[piece_count_ - 1] : nullptr;
@@ -217,16 +217,16 @@ void SendQueue::add_piece(const Message& message, const uint8_t* bytes, uint32_t
   }
 }
 
-bool SendQueue::has_full_train() const {
+bool SendQueue::has_full_gso_batch() const {
   if (is_empty()) return false;
   const Message& last = messages_[message_count_ - 1];
-  return last.bytes + last.segment_size > TRAIN_BYTES_MAX;
+  return last.bytes + last.segment_size > GSO_BYTES_MAX;
 }
 
 void SendQueue::flush() {
   waits_left_ = WAITS_MAX;
   if (raw_port_ == 0) {
-    send_trains();
+    send_gso_batches();
   } else {
     for (int i = 0; i < message_count_; ++i) send_singly(messages_[i]);
   }
@@ -234,7 +234,7 @@ void SendQueue::flush() {
   piece_count_ = 0;
 }
 
-void SendQueue::send_trains() {
+void SendQueue::send_gso_batches() {
   const int total = message_count_;
   for (int i = 0; i < total; ++i) {
     const Message& message = messages_[i];
@@ -298,7 +298,7 @@ bool SendQueue::wait_for_buffer(int error) {
   return true;
 }
 
-/** Cuts a train into its datagrams, and sends them with one system call. */
+/** Cuts a GSO batch into its datagrams, and sends them with one system call. */
 void SendQueue::send_singly(const Message& message) {
   VtepAddress to = *message.to;
   const in_port_t port = port_in(&to.address);
@@ -346,7 +346,7 @@ Receiver::~Receiver() { close(fd_); }
 
 Receiver::Receiver(int fd, Stats* stats) : fd_(fd), stats_(stats) {
   memset(headers_, 0, sizeof headers_);
-  for (int i = 0; i < TRAINS_MAX; ++i) {
+  for (int i = 0; i < GRO_BATCHES_MAX; ++i) {
     msghdr& header = headers_[i].msg_hdr;
     header.msg_name = &senders_[i];
     header.msg_namelen = sizeof senders_[i];
@@ -367,25 +367,25 @@ void Receiver::count_overflows() {
   overflows_ = overflows;
 }
 
-int Receiver::read(int trains_max, Train* trains) {
-  const uint32_t count = static_cast<uint32_t>(std::min(trains_max, TRAINS_MAX));
+int Receiver::read(int batches_max, GroBatch* batches) {
+  const uint32_t count = static_cast<uint32_t>(std::min(batches_max, GRO_BATCHES_MAX));
   const int received = recvmmsg(fd_, headers_, count, MSG_DONTWAIT, nullptr);
   if (received <= 0) return 0;
   for (int i = 0; i < received; ++i) {
     msghdr& header = headers_[i].msg_hdr;
-    Train& train = trains[i];
-    train.sender = &senders_[i];
-    train.bytes = static_cast<uint8_t*>(pieces_[i].iov_base);
-    train.length = headers_[i].msg_len;
-    train.segment_size = train.length;
-    train.is_joined = false;
+    GroBatch& gro = batches[i];
+    gro.sender = &senders_[i];
+    gro.bytes = static_cast<uint8_t*>(pieces_[i].iov_base);
+    gro.length = headers_[i].msg_len;
+    gro.segment_size = gro.length;
+    gro.is_joined = false;
     for (cmsghdr* c = CMSG_FIRSTHDR(&header); c != nullptr; c = CMSG_NXTHDR(&header, c)) {
       if (c->cmsg_level == IPPROTO_UDP && c->cmsg_type == UDP_GRO) {
         int size = 0;
         memcpy(&size, CMSG_DATA(c), sizeof size);
-        if (size > 0 && static_cast<uint32_t>(size) < train.length) {
-          train.segment_size = static_cast<uint32_t>(size);
-          train.is_joined = true;
+        if (size > 0 && static_cast<uint32_t>(size) < gro.length) {
+          gro.segment_size = static_cast<uint32_t>(size);
+          gro.is_joined = true;
         }
       }
     }

@@ -45,7 +45,7 @@ struct VtepAddress {
 /**
  * A sending socket with its queue.
  *
- * Consecutive datagrams to one VTEP are joined to a train if they have the same traffic class and size (the last one may be shorter):
+ * Consecutive datagrams to one VTEP are joined to a GSO batch if they have the same traffic class and size (the last one may be shorter):
  * it passes the kernel's stack once and is segmented at its end (UDP_SEGMENT).
  */
 class SendQueue {
@@ -55,7 +55,7 @@ class SendQueue {
   /** UDP_MAX_SEGMENTS of older kernels. */
   static constexpr uint32_t SEGMENTS_MAX = 64;
   /** Below the maximum UDP payload, which is 65,507 bytes over IPv4 and less with IPv6 options. */
-  static constexpr uint32_t TRAIN_BYTES_MAX = 65000;
+  static constexpr uint32_t GSO_BYTES_MAX = 65000;
 
   struct Message {
     VtepAddress* to;
@@ -79,12 +79,12 @@ class SendQueue {
            uint32_t body_length, uint8_t tos = 0);
   void flush();
   bool is_empty() const { return message_count_ == 0; }
-  /** Whether the last train has no room for another datagram of its size. */
-  bool has_full_train() const;
+  /** Whether the last GSO batch has no room for another datagram of its size. */
+  bool has_full_gso_batch() const;
 
  private:
   void add_piece(const Message& message, const uint8_t* bytes, uint32_t length);
-  void send_trains();
+  void send_gso_batches();
   void send_singly(const Message& message);
   bool wait_for_buffer(int error);
   void count(const Message& message);
@@ -106,7 +106,7 @@ class SendQueue {
 };
 
 /** Datagrams of one sender that the kernel joined (UDP_GRO), or a single one. */
-struct Train {
+struct GroBatch {
   const sockaddr_storage* sender;
   uint8_t* bytes;
   uint32_t length;
@@ -119,17 +119,17 @@ struct Train {
 class Receiver {
  public:
   /** Enough for the coalescer to build large frames of several flows even from single datagrams. */
-  static constexpr int TRAINS_MAX = 256;
+  static constexpr int GRO_BATCHES_MAX = 256;
 
   Receiver(int fd, Stats* stats);
   ~Receiver();
   Receiver(const Receiver&) = delete;
 
   int fd() const { return fd_; }
-  /** Sets the buffer for train `i` of each read. */
+  /** Sets the buffer for GRO batch `i` of each read. */
   void set_slot(int i, uint8_t* bytes, uint32_t length) { pieces_[i] = {bytes, length}; }
-  /** Reads up to `trains_max` trains into the first slots. @returns The number read. */
-  int read(int trains_max, Train* trains);
+  /** Reads up to `batches_max` GRO batches into the first slots. @returns The number read. */
+  int read(int batches_max, GroBatch* batches);
   /** Adds datagrams dropped by the full socket since the last call to the drop counter. */
   void count_overflows();
 
@@ -137,10 +137,10 @@ class Receiver {
   int fd_;
   Stats* stats_;
   uint32_t overflows_ = 0;
-  sockaddr_storage senders_[TRAINS_MAX];
-  iovec pieces_[TRAINS_MAX];
-  mmsghdr headers_[TRAINS_MAX];
-  alignas(cmsghdr) uint8_t controls_[TRAINS_MAX][64];
+  sockaddr_storage senders_[GRO_BATCHES_MAX];
+  iovec pieces_[GRO_BATCHES_MAX];
+  mmsghdr headers_[GRO_BATCHES_MAX];
+  alignas(cmsghdr) uint8_t controls_[GRO_BATCHES_MAX][64];
 };
 
 /** @returns nullptr with `errno` set on failure. */

@@ -28,7 +28,7 @@ interface Loaded {
 
 /**
  * Provides UDP sockets whose datagrams leave from the data port although the vxlan device holds it. Unlike a raw socket
- * they can send trains. A program at the link's egress rewrites their source port, from Linux 6.6. It ends with this
+ * they can send GSO batches. A program at the link's egress rewrites their source port, from Linux 6.6. It ends with this
  * process.
  *
  * Routing rules, IPsec, the host's NAT or its firewall may keep a datagram from the program. So an empty one is sent
