@@ -18,7 +18,10 @@ export interface BackendEntry {
   readonly isFailing?: boolean | undefined;
 }
 
-/** Handle of a backend: its slot and the slot's generation, so that handles of removed backends are detected. */
+/**
+ * Handle of a backend. From the lowest bit: its slot; the slot's generation, which detects handles of removed backends;
+ * and the number of the flow's trial if the backend was ejected, else 0. Compare backends through `withoutTrial`.
+ */
 export type Ticket = number;
 export const NO_BACKEND: Ticket = -1;
 
@@ -26,7 +29,15 @@ export const NO_BACKEND: Ticket = -1;
 const CAPACITY_MIN = 8;
 const SLOT_BITS = 10;
 const SLOT_MASK = BACKENDS_MAX - 1;
-const GENERATION_MASK = (1 << (31 - SLOT_BITS)) - 1;
+const GENERATION_BITS = 16;
+const GENERATION_MASK = (1 << GENERATION_BITS) - 1;
+const TRIAL_SHIFT = SLOT_BITS + GENERATION_BITS;
+/** The highest trial number that keeps a ticket a positive 32-bit integer. */
+export const TRIAL_MAX = (1 << (31 - TRIAL_SHIFT)) - 1;
+
+export const trialOf = (ticket: Ticket): number => ticket >>> TRIAL_SHIFT;
+export const withTrial = (ticket: Ticket, trial: number): Ticket => ticket | (trial << TRIAL_SHIFT);
+export const withoutTrial = (ticket: Ticket): Ticket => ticket & ~(TRIAL_MAX << TRIAL_SHIFT);
 
 /** The backends of one service. Arrays are indexed by slot, and replaced when they grow. */
 export class BackendSet {
@@ -91,7 +102,7 @@ export class BackendSet {
   slotOf(ticket: Ticket): number {
     if (ticket < 0) return -1;
     const slot = ticket & SLOT_MASK;
-    return this.#generation[slot] === ticket >>> SLOT_BITS && this.#keys[slot] !== undefined
+    return this.ticketOf(slot) === withoutTrial(ticket) && this.#keys[slot] !== undefined
       ? slot
       : -1;
   }

@@ -26,6 +26,8 @@ import {
   grown,
   NO_BACKEND,
   type Ticket,
+  trialOf,
+  withTrial,
 } from './backend-set.js';
 import { type BalanceConfig, RESPONSE_TIMEOUT_MS, sameBalance } from './config.js';
 import { maglevTable } from './maglev.js';
@@ -276,17 +278,18 @@ export class Balancer {
   withdraw(ticket: Ticket): void {
     this.ended(ticket);
     const slot = this.#set.slotOf(ticket);
-    const { ready, weight } = this.#set;
+    const { ready, weight, isLocal } = this.#set;
     const at = ready.indexOf(slot);
     if (at === -1) return;
     if (this.#config.method === 'rr') {
       this.#advanceAfter((at + ready.length - 1) % ready.length);
       return;
     }
+    const wasLocalOnly = this.#config.preferLocal && isLocal[slot] === 1;
     let total = 0;
     for (const other of ready) {
-      // Backends that fail their health check gained no credit from the choice, so there is none to take back.
-      if (this.#outliers.isFailing(other)) continue;
+      // Backends that were excluded from the choice gained no credit from it, so there is none to take back.
+      if (this.#outliers.isFailing(other) || (wasLocalOnly && isLocal[other] !== 1)) continue;
       const own = weight[other] as number;
       total += own;
       this.#credit[other] = (this.#credit[other] as number) - own;
@@ -304,14 +307,15 @@ export class Balancer {
     const slot = this.#set.slotOf(ticket);
     if (slot === -1) return;
     if (waitedMs !== undefined && this.#handleResponseTime(slot, waitedMs, nowMs)) return;
-    if (this.#outliers.succeeded(slot, nowMs - (waitedMs ?? 0), port)) this.#readmit(slot, nowMs);
+    if (this.#outliers.succeeded(slot, trialOf(ticket), nowMs - (waitedMs ?? 0), port))
+      this.#readmit(slot, nowMs);
   }
 
   /** Reports a response timeout (`RESPONSE_TIMEOUT_MS`). Only counts against the backend if others respond. */
   timedOut(ticket: Ticket, nowMs: number, port = 0): void {
     const slot = this.#set.slotOf(ticket);
     if (slot === -1 || this.#handleResponseTime(slot, RESPONSE_TIMEOUT_MS, nowMs)) return;
-    if (this.#outliers.timedOutLikeOthers(slot, port)) this.#readmit(slot, nowMs);
+    if (this.#outliers.timedOutLikeOthers(slot, trialOf(ticket), port)) this.#readmit(slot, nowMs);
     else if (!this.#areTimeoutsUsual(nowMs))
       this.#outliers.timedOut(slot, this.#set.ready.length, nowMs, port);
   }
@@ -335,7 +339,7 @@ export class Balancer {
   ended(ticket: Ticket): void {
     const slot = this.#set.slotOf(ticket);
     if (slot === -1) return;
-    this.#outliers.ended(slot);
+    this.#outliers.ended(slot, trialOf(ticket));
     this.#set.active[slot] = Math.max(0, (this.#set.active[slot] as number) - 1);
   }
 
@@ -355,8 +359,7 @@ export class Balancer {
 
   #count(slot: number): Ticket {
     this.#set.active[slot] = (this.#set.active[slot] as number) + 1;
-    this.#outliers.chosen(slot);
-    return this.#set.ticketOf(slot);
+    return withTrial(this.#set.ticketOf(slot), this.#outliers.chosen(slot));
   }
 
   #areTimeoutsUsual(nowMs: number): boolean {
@@ -491,7 +494,9 @@ export class Balancer {
       if (this.#set.isLocal[slot] !== 1) return false;
       if (overflowAt > 0 && (this.#set.active[slot] as number) >= overflowAt) return false;
     }
-    return this.#tried.length === 0 || !this.#tried.includes(this.#set.ticketOf(slot));
+    for (let at = 0; at < this.#tried.length; at++)
+      if (this.#set.slotOf(this.#tried[at] as Ticket) === slot) return false;
+    return true;
   }
 
   /** Picks the next available backend. One in slow start is picked on only a fraction of its visits. */

@@ -13,7 +13,7 @@
  * Each node decides from its own flows (ADR 19). Envoy has a similar mechanism:
  * https://www.envoyproxy.io/docs/envoy/latest/intro/arch_overview/upstream/outlier
  */
-import { grown } from './backend-set.js';
+import { grown, TRIAL_MAX } from './backend-set.js';
 import { EJECTION_MS_MAX, type OutlierConfig, RESPONSE_TIMEOUT_MS } from './config.js';
 
 /**
@@ -41,6 +41,11 @@ export class Outliers {
   #firstEjectedAtMs = new Float64Array(0);
   /** 1 while an ejected backend has a trial flow in progress. */
   #isOnTrial = new Uint8Array(0);
+  /**
+   * Number of each backend's latest trial, from 1 to `TRIAL_MAX`, wrapping around. A flow reports with the number that
+   * it started under, so that older flows, including those of earlier trials, do not conclude the current one.
+   */
+  #trial = new Uint8Array(0);
   /** Successful trial flows per backend since its last ejection. */
   #passed = new Uint8Array(0);
   /** Response time that the backend was ejected for; 0 if it was ejected for failures. */
@@ -69,6 +74,7 @@ export class Outliers {
     this.#ejectedAtMs = grown(this.#ejectedAtMs, capacity);
     this.#firstEjectedAtMs = grown(this.#firstEjectedAtMs, capacity);
     this.#isOnTrial = grown(this.#isOnTrial, capacity);
+    this.#trial = grown(this.#trial, capacity);
     this.#passed = grown(this.#passed, capacity);
     this.#slowMs = grown(this.#slowMs, capacity);
     this.#relievedMs = grown(this.#relievedMs, capacity);
@@ -107,26 +113,35 @@ export class Outliers {
     return untilMs === 0 || (untilMs <= nowMs && this.#isOnTrial[slot] === 0);
   }
 
-  /** Call for each new flow. For an ejected backend, this starts a trial. */
-  chosen(slot: number): void {
-    if (this.#ejectedUntilMs[slot] !== 0) this.#isOnTrial[slot] = 1;
+  /**
+   * Call for each new flow. For an ejected backend, this starts a trial. A flow that it gets during a trial, for example
+   * as a last resort, shares that trial.
+   * @returns The trial's number; 0 if the backend is not ejected.
+   */
+  chosen(slot: number): number {
+    if (this.#ejectedUntilMs[slot] === 0) return 0;
+    if (this.#isOnTrial[slot] === 0)
+      this.#trial[slot] = ((this.#trial[slot] as number) % TRIAL_MAX) + 1;
+    this.#isOnTrial[slot] = 1;
+    return this.#trial[slot] as number;
   }
 
   /**
    * Records a successful response, which resets the backend's failure count.
+   * @param trial What `chosen` returned for the flow.
    * @param requestMs When the client sent its request.
    * @param port The service port that responded.
    * @returns Whether this readmits an ejected backend.
    */
-  succeeded(slot: number, requestMs: number, port: number): boolean {
+  succeeded(slot: number, trial: number, requestMs: number, port: number): boolean {
     this.#responses.add(port, slot, requestMs);
     this.#failures[slot] = 0;
-    return this.#pass(slot);
+    return this.#pass(slot, trial);
   }
 
-  #pass(slot: number): boolean {
+  #pass(slot: number, trial: number): boolean {
     // Only a trial flow counts towards readmission, not a late response to a flow from before the ejection.
-    if (this.#ejectedUntilMs[slot] === 0 || this.#isOnTrial[slot] === 0) return false;
+    if (this.#isOnTrial[slot] === 0 || this.#trial[slot] !== trial) return false;
     this.#isOnTrial[slot] = 0;
     this.#passed[slot] = (this.#passed[slot] as number) + 1;
     if ((this.#passed[slot] as number) < PROBATION_FLOWS) return false;
@@ -147,14 +162,14 @@ export class Outliers {
    * Counts a trial flow's timeout as a success if no other backend has responded since the ejection either.
    * @returns Whether this readmits the ejected backend.
    */
-  timedOutLikeOthers(slot: number, port: number): boolean {
+  timedOutLikeOthers(slot: number, trial: number, port: number): boolean {
     if (this.#responses.ofOthersMs(port, slot) >= (this.#ejectedAtMs[slot] as number)) return false;
-    return this.#pass(slot);
+    return this.#pass(slot, trial);
   }
 
-  /** Call when a flow ends, so that an ejected backend can get its next trial flow. */
-  ended(slot: number): void {
-    this.#isOnTrial[slot] = 0;
+  /** Call when a flow ends. If it was the current trial flow, the backend can get its next one. */
+  ended(slot: number, trial: number): void {
+    if (this.#trial[slot] === trial) this.#isOnTrial[slot] = 0;
   }
 
   /**

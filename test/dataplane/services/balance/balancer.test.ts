@@ -432,6 +432,20 @@ t.test('undoes choices made in advance while health checks fail', async () => {
   );
 });
 
+t.test('undoing weighted choices rewinds only the backends that took part in them', async (t) => {
+  for (const preferLocal of [true, false])
+    for (const localCount of [0, 2]) {
+      const backends = times(4, (i) => entry(`task${i}`, 'ready', i < localCount, i + 1));
+      const picksAfter = (undone: number) => {
+        const balancer = balancerOf({ method: 'wrr', preferLocal }, backends);
+        const ahead = times(undone, () => balancer.choose(client(1), 0, 0));
+        for (const ticket of ahead.reverse()) balancer.withdraw(ticket);
+        return times(12, () => pick(balancer)).join();
+      };
+      t.equal(picksAfter(16), picksAfter(0), `${localCount} local, preferred: ${preferLocal}`);
+    }
+});
+
 t.test('does not choose a backend that was tried', async (t) => {
   const balancer = balancerOf({}, entries(3));
   const tried: number[] = [];

@@ -27,7 +27,7 @@ import {
   type ProxyHandle,
 } from '../../../core/proxy-binding.js';
 import { formatAddress, parseAddress } from '../../../wire/address.js';
-import type { Ticket } from '../../balance/backend-set.js';
+import { type Ticket, withoutTrial } from '../../balance/backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
 import {
   type ChosenBackend,
@@ -124,7 +124,7 @@ export class NativeProxyDriver implements ProxyDriver {
   /** State of each open listener's queue of backends chosen in advance, by listener number. */
   readonly #preselections = new Map<number, Preselection>();
   readonly #udpListeners = new Set<number>();
-  /** Current backend registrations, by listener and balancer handle. Superseded ones remain only in `#byId`. */
+  /** Current backend registrations, by listener and `withoutTrial` ticket. Superseded ones remain only in `#byId`. */
   readonly #backends = new Map<number, Map<Ticket, NativeBackend>>();
   /** All registered backends, indexed by the id that the C++ threads use. Id 0 is reserved for "no backend". */
   readonly #byId: (NativeBackend | undefined)[] = [undefined];
@@ -496,8 +496,11 @@ export class NativeProxyDriver implements ProxyDriver {
 
   #unuse(backend: NativeBackend): void {
     backend.useCount -= 1;
-    const isReplaced = this.#backends.get(backend.listener)?.get(backend.ticket) !== backend;
-    if (backend.useCount === 0 && isReplaced) this.#removeBackend(backend);
+    if (backend.useCount === 0 && !this.#isCurrent(backend)) this.#removeBackend(backend);
+  }
+
+  #isCurrent(backend: NativeBackend): boolean {
+    return this.#backends.get(backend.listener)?.get(withoutTrial(backend.ticket)) === backend;
   }
 
   /** Selects a backend and counts its use. Its connect timeout is stored in `#connectMs`. */
@@ -517,11 +520,15 @@ export class NativeProxyDriver implements ProxyDriver {
   }
 
   #backendOf(listener: number, upstream: ChosenBackend): NativeBackend | undefined {
-    const existing = this.#backends.get(listener)?.get(upstream.ticket);
+    const key = withoutTrial(upstream.ticket);
+    const existing = this.#backends.get(listener)?.get(key);
     if (existing !== undefined && isSame(existing.upstream, upstream)) return existing;
     const address = parseAddress(upstream.address);
+    if (address === undefined) return undefined;
+    // A superseded registration is freed when its last flow ends. An idle one has no such flow, so free it now.
+    if (existing?.useCount === 0) this.#removeBackend(existing);
     const id = this.#freeIds.pop() ?? this.#byId.length;
-    if (address === undefined || id > NATIVE_BACKENDS_MAX) return undefined;
+    if (id > NATIVE_BACKENDS_MAX) return undefined;
     const [nodeAddress = '', prefixBits = 0] = upstream.link?.cidr.split('/') ?? [];
     this.#binding.proxySetBackend(this.#handle, id, {
       address,
@@ -536,13 +543,13 @@ export class NativeProxyDriver implements ProxyDriver {
     });
     const backend = { id, listener, ticket: upstream.ticket, upstream, useCount: 0 };
     this.#byId[id] = backend;
-    entryOf(this.#backends, listener, () => new Map()).set(upstream.ticket, backend);
+    entryOf(this.#backends, listener, () => new Map()).set(key, backend);
     return backend;
   }
 
   #removeBackend(backend: NativeBackend): void {
-    const backends = this.#backends.get(backend.listener);
-    if (backends?.get(backend.ticket) === backend) backends.delete(backend.ticket);
+    if (this.#isCurrent(backend))
+      this.#backends.get(backend.listener)?.delete(withoutTrial(backend.ticket));
     this.#byId[backend.id] = undefined;
     this.#freeIds.push(backend.id);
     this.#binding.proxyRemoveBackend(this.#handle, backend.id);
@@ -552,7 +559,8 @@ export class NativeProxyDriver implements ProxyDriver {
 function isSame(a: ChosenBackend, b: ChosenBackend): boolean {
   return (
     a === b ||
-    (a.address === b.address &&
+    (a.ticket === b.ticket &&
+      a.address === b.address &&
       a.port === b.port &&
       a.netns === b.netns &&
       a.link?.cidr === b.link?.cidr &&

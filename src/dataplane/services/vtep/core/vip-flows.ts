@@ -373,7 +373,8 @@ export class VipFlows {
     [flows.sequenceUp[flow], flows.sequenceDown[flow]] = sequences;
     flows.stopWaiting(flow);
     if (backend === undefined) this.#directs += 1;
-    else if (state !== TCP_CLOSING && state !== TCP_CLOSED) balancer?.resume(backend[1]);
+    else if (state !== TCP_CLOSING && state !== TCP_CLOSED)
+      flows.ticket[flow] = balancer?.resume(backend[1]) ?? ticket;
   }
 
   remove(flow: number): void {
