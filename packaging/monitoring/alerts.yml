@@ -85,14 +85,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk of {{ $labels.instance }} is full: writes are paused"
-          description: "Free space on the file system of the data folder."
+          description: "Free space on the file system of the data directory."
       - alert: ShoalDiskSlow
         expr: shoal_raft_log{what="flush_ms_p50"} > 100
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} needs {{ $value | humanize }} ms to flush its log"
-          description: "Move the data folder to a faster or less busy disk."
+          description: "Move the data directory to a faster or less busy disk."
       - alert: ShoalCertificateNotRenewed
         expr: shoal_certificate_remaining_ratio < 0.15
         for: 10m

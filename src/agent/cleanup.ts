@@ -181,7 +181,7 @@ async function removeWorkloads(
   removeFeatureFiles(features, config.dataDir);
   if (hasEngine || tasks.every(({ spec }) => isHostImage(spec.container.image))) return [];
   return [
-    `the container engine does not respond, so containers of tasks are left: start it, then run: docker rm -f $(docker ps -aq --filter label=${OWNER_LABEL}=${id})`,
+    `the container engine does not respond, so task containers are left behind: start it, then run: docker rm -f $(docker ps -aq --filter label=${OWNER_LABEL}=${id})`,
   ];
 }
 

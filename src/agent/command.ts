@@ -22,16 +22,15 @@ const FLAGS = {
   '--log-file <file>':
     "file to append the log to, or '-' for standard output (default: standard output)",
   '--outside <mode>':
-    "external connectivity of tasks by NAT to the node's address: auto or none (default: auto)",
-  '--outside-subnet <cidr>':
-    'IPv4 subnet of the bridge through which tasks reach the outside (default: an unused /21)',
+    "egress (outbound connectivity) for tasks, by NAT to the node's address: auto or none (default: auto)",
+  '--outside-subnet <cidr>': 'IPv4 subnet of the egress bridge (default: an unused /21)',
   '--data-path-driver <driver>': 'packet driver: auto, kernel, native or portable (default: auto)',
   '--kernel-flows <n>':
-    "established flows of the kernel path; below 131072 its other tables shrink too. A change applies after a reboot (default: one for each 16 KiB of the host's or the cgroup's memory, from 16384 to 1048576)",
+    "maximum established flows on the kernel (eBPF) path; below 131072 its other tables shrink too. A change applies after a reboot (default: one for each 16 KiB of the host's or the cgroup's memory, from 16384 to 1048576)",
   '--encryption-threads <n>':
-    'threads for encrypted networks on the kernel path (default: half the CPUs, at most 8, and at most one for each 256 MiB of memory)',
+    'encryption threads on the kernel path (default: half the CPUs, at most 8, and at most one for each 256 MiB of memory)',
   '--ingress-driver <driver>':
-    'driver of published ports: auto uses the kernel path where it can; native or portable sends all clients through that proxy (default: auto)',
+    'driver for published ports: auto uses the kernel path where it can; native or portable sends all clients through that proxy (default: auto)',
   '--ingress-threads <n>':
     'threads of the native proxy driver (default: half the CPUs, at least 2 and at most 4)',
   '--ingress-bind <list>':
@@ -51,22 +50,22 @@ const FLAGS = {
     'listen address of the classic Swarm API with mutual TLS, usually port 3376, or none (default: none)',
   '--classic-plain': 'serve --classic-address without TLS, loopback only',
   '--classic-strategy <strategy>':
-    'placement of containers: spread, binpack or random (default: spread)',
+    'container placement strategy: spread, binpack or random (default: spread)',
   '--classic-discovery <token://…>': 'show only the nodes of this discovery group (default: all)',
-  '--gossip-port <port>': 'UDP and TCP port of gossip (default: 7946)',
-  '--gossip-profile <profile>': 'timing of failure detection: lan, wan or local (default: lan)',
+  '--gossip-port <port>': 'UDP and TCP port for gossip (default: 7946)',
+  '--gossip-profile <profile>': 'failure detection timing: lan, wan or local (default: lan)',
   '--link-profile <profile>':
     'lan, or wan for a worker on a metered link: little idle traffic, slow failure detection (default: lan)',
   '--transfer-bytes-per-second <n>':
-    'limit of logs, exec, copies and images between nodes, together with pulls through --pull-proxy-port (default: none)',
+    'bandwidth limit for logs, exec, copies and images between nodes, shared with pulls through --pull-proxy-port (default: none)',
   '--pull-proxy-port <port>':
     "port of an HTTPS proxy on 127.0.0.1 that limits the container engine's image pulls (default: none)",
   '--busy-poll-micros <n>':
     'busy-poll time after the last packet (default: 50); the native driver extends it up to 5 times if packets keep arriving shortly after',
   '--relay-limit-mbit <n>':
-    'Mbit/s relayed between other nodes; 0: none (default: 100, 0 with --link-profile wan)',
+    'bandwidth limit in Mbit/s for relaying between other nodes; 0 disables relaying (default: 100, 0 with --link-profile wan)',
   '--source-ports <n>': 'outer UDP source ports over which flows are distributed (default: 4)',
-  '--receive-buffer-bytes <n>': 'receive buffer of the VXLAN socket (default: 16777216)',
+  '--receive-buffer-bytes <n>': 'receive buffer size of the VXLAN socket (default: 16777216)',
 };
 
 const repeated = (text: string, all: string[] = []) => [...all, text];
@@ -83,7 +82,7 @@ export function addAgentFlags(command: Command): Command {
     )
     .option(
       '--cdi-spec-dir <path>',
-      'folder of CDI files, repeatable (default: /etc/cdi and /var/run/cdi)',
+      'directory of CDI files, repeatable (default: /etc/cdi and /var/run/cdi)',
       repeated,
     );
 }

@@ -26,7 +26,7 @@ const ROLE_FLAG = ['--role <role>', 'viewer, deployer or admin'] as const;
 const COMMON_FLAGS = [
   ['--name <name>', "name of the client, shown by 'shoal access ls' and in the history", 'client'],
   repeatable('--stack <name>', 'stack that a deployer may change'),
-  repeatable('--grant <kind=name>', 'what a deployer may use beyond its stacks, such as port=25'),
+  repeatable('--grant <kind=name>', 'extra permission for a deployer, such as port=25'),
 ] as const;
 
 type IssueFlags = FlagValues<typeof COMMON_FLAGS> & { readonly role: string };
@@ -84,7 +84,7 @@ async function addSshKeys(file: string, flags: SshKeyFlags): Promise<void> {
     );
   else if (!(await (await openSshKeys(flags)).install({ keys })))
     throw unfinished(
-      'the key is listed, but not in effect on every host: correct that, and repeat the command',
+      'the key is registered, but was not installed on every host: fix the errors above, and repeat the command',
     );
   console.error(`To revoke it: shoal access revoke ${keys.map(({ id }) => shortId(id)).join(' ')}`);
 }
@@ -126,7 +126,7 @@ async function revoke(ref: string, flags: SocketFlags): Promise<void> {
     if (!(await (await openSshKeys(flags)).uninstall({ ...key, publicKey: key.publicKey })))
       throw refusedWith(
         409,
-        `${ref} stays listed until no node has its key: repeat the command after you have corrected that, or removed a lost node with 'shoal node rm'`,
+        `${ref} stays listed until its key is removed from every node: fix the errors above or remove lost nodes with 'shoal node rm', then repeat the command`,
       );
     await client.call('DELETE', `/shoal/v1/credentials/${key.id}?uninstalled=1`);
   }
@@ -154,7 +154,7 @@ export function addAccessCommands(program: ShoalCommand): void {
   const certificate = program
     .command('certificate')
     .description('Issue a client certificate for the Docker API over TLS')
-    .requiredOption('--out <folder>', 'folder for ca.pem, cert.pem and key.pem')
+    .requiredOption('--out <folder>', 'directory for ca.pem, cert.pem and key.pem')
     .option('--days <n>', 'validity in days', '365')
     .option(...ROLE_FLAG, 'admin');
   addOptions(certificate, COMMON_FLAGS)
@@ -176,7 +176,7 @@ export function addAccessCommands(program: ShoalCommand): void {
     .description('Give an ssh key a role, and print its line for authorized_keys')
     .requiredOption(...ROLE_FLAG)
     .option('--install', 'also add the line on all managers, through your own ssh login')
-    .option('--shell', "give an admin's key a full login on all nodes; implies --install");
+    .option('--shell', "give an admin's key shell access on all nodes; implies --install");
   addOptions(sshKey, COMMON_FLAGS)
     .examples(
       'shoal access ssh-key --name ci --role deployer --stack shop --install ci.pub',

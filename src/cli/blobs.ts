@@ -26,7 +26,7 @@ type CreateFlags = SocketFlags<never, 'driver' | 'templateDriver'> & { readonly 
 function readData(file: string | undefined, { driver }: CreateFlags): string {
   if (driver !== undefined) {
     if (file === undefined) return '';
-    throw usage('give a file or --driver, not both');
+    throw usage('specify a file or --driver, not both');
   }
   if (file === undefined)
     throw usage("the content is missing: give a file, or '-' for standard input");
@@ -107,7 +107,7 @@ export function addBlobCommands(program: ShoalCommand): void {
       .description(
         noun === 'secret'
           ? 'Manage secrets: files that only the tasks of chosen services can read'
-          : 'Manage configs: files that the swarm puts into tasks',
+          : 'Manage configs: files that the swarm mounts into tasks',
       );
     const make = group
       .command('create')

@@ -18,12 +18,14 @@ export async function changeEncryption(
   if (!request.required && request.networks.length === 0) return;
   for (const endMs = performance.now() + WAIT_MS_MAX; status.pending.length > 0; ) {
     if (performance.now() > endMs)
-      throw unfinished(`the switch is not complete, and goes on; ${status.pending.join('; ')}`);
+      throw unfinished(
+        `the switch to encryption is not complete, and continues in the background; ${status.pending.join('; ')}`,
+      );
     await delay(POLL_MS);
     status = await client.call('GET', PATH);
   }
   if (status.missedBy.length > 0)
     console.error(
-      `WARNING: the switch went on without ${printable(listNames('node', status.missedBy))}: a node that is down may send plain text, which the others drop, until its agent reaches a manager`,
+      `WARNING: the switch continued without ${printable(listNames('node', status.missedBy))}: a node that is down may send unencrypted traffic, which the others drop, until its agent reaches a manager`,
     );
 }

@@ -54,7 +54,7 @@ async function flows(flags: FlowsFlags): Promise<void> {
   const selecting = SWARM_FLAGS.find((name) => flags[name] !== undefined);
   if (flags.open && selecting)
     throw usage(
-      `--${selecting} is for the flows of the swarm, and --open for this node's: omit one`,
+      `--${selecting} applies to swarm-wide flows, but --open shows only this node's: omit one`,
     );
   // Programs that were written for 0.2 or earlier read the open flows.
   const isProgram = flags.json || !process.stdout.isTTY;
@@ -76,20 +76,25 @@ async function flows(flags: FlowsFlags): Promise<void> {
 export function addFlowsCommand(program: ShoalCommand): void {
   program
     .command('flows')
-    .description('Show who has talked to whom in the last hour, or the clients of published ports')
+    .description(
+      'Show the traffic between services in the last hour, or the clients of published ports',
+    )
     .option('--swarm', 'show the flows between services on all nodes; the default on a terminal')
     .option(
       '--open',
       "show the open flows of this node's published ports; the default for a pipe and --json",
     )
     .option('-f, --follow', 'print new flows every second')
-    .option('--since <duration>', 'show only the flows of this time, up to 1h (default: 1h)')
+    .option('--since <duration>', 'show only flows from this recent period, up to 1h (default: 1h)')
     .option('--service <ref>', 'show only flows from or to this service (id or name)')
     .option('--stack <name>', 'show only flows from or to this stack')
     .option('--network <ref>', 'show only flows on this network')
-    .option('--verdict <verdicts>', 'show only these of allowed, audited and denied')
+    .option(
+      '--verdict <verdicts>',
+      'show only flows with these verdicts: allowed, audited or denied',
+    )
     .option('--limit <n>', 'maximum number of lines, up to 10000', '100')
-    .option('--json', 'print JSON; with --follow, one object a line')
+    .option('--json', 'print JSON; with --follow, one object per line')
     .examples(
       'shoal flows',
       'shoal flows --follow --verdict denied,audited',

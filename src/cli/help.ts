@@ -50,9 +50,9 @@ const EXAMPLES = `
 Examples:
   shoal swarm init                         # make this host the first manager
   shoal stack deploy -c compose.yml shop   # run the services of a compose file
-  shoal status                             # see whether the swarm is well
+  shoal status                             # check the health of the swarm
   shoal -H ssh://root@node1 status         # … from another machine
-  shoal doctor                             # probe all nodes, and get remedies
+  shoal doctor                             # probe all nodes, and suggest fixes
   shoal lab up                             # start a test swarm on this machine
   shoal help service create                # show the flags of a command
   docker -H unix:///run/shoal/docker.sock node ls`;

@@ -11,8 +11,11 @@ import { describeTerminal, paint } from './terminal/lines.js';
 const HISTORY_FLAGS = [
   ['--limit <n>', 'maximum number of changes, up to 10000', '100'],
   ['--object <ref>', 'show only this kind of object, id, name, caller or role'],
-  ['--all', "also show attachments, ids, the store's commands and whole errors, as in a pipe"],
-  ['--json', 'print all of it as JSON'],
+  [
+    '--all',
+    "also show attachments, ids, the store's commands and full errors (the default when piped)",
+  ],
+  ['--json', 'print all details as JSON'],
 ] as const;
 type HistoryFlags = FlagValues<typeof HISTORY_FLAGS>;
 

@@ -31,7 +31,7 @@ export function formatHostFacts({ items, notes }: HostAnswer, showsAll: boolean)
 export function addHostCommands(program: ShoalCommand): void {
   program
     .command('host')
-    .description('Inspect what Shoal keeps on this host')
+    .description('Inspect the network configuration that Shoal manages on this host')
     .command('show')
     .description("List Shoal's links, routes, rules and settings on this host, and what is missing")
     .option('--all', 'also list the links and filters of each task')

@@ -93,7 +93,7 @@ export class LocalEngine {
       reasons.add(reason);
     }
     const remedy = env['SHOAL_BUILDER']?.trim()
-      ? "set SHOAL_BUILDER to podman, a context of docker or an engine's URL, or unset it"
+      ? "set SHOAL_BUILDER to podman, a docker context or an engine's URL, or unset it"
       : 'start Docker or podman on this machine, or name another engine in SHOAL_BUILDER';
     throw toolFailed(
       'docker',

@@ -17,21 +17,24 @@ import { askUser } from './prompt.js';
 const NETWORK_FLAGS = [
   ['-d, --driver <name>', 'network driver', 'overlay'],
   ['--attachable', 'allow containers and processes outside services to attach'],
-  ['--ingress', 'the network of published ports; remove the present one first'],
-  ['--internal', 'no external connectivity'],
+  [
+    '--ingress',
+    'create the ingress (routing mesh) network for published ports; remove the existing one first',
+  ],
+  ['--internal', 'disable external connectivity'],
   ['--ipv4', 'enable IPv4, which every network has'],
   ['--ipv6', 'enable IPv6'],
   repeatable('--subnet <cidr>', 'subnet'),
   repeatable('--gateway <address>', 'gateway of the subnet'),
   repeatable('--ip-range <cidr>', 'range of the subnet from which addresses are allocated'),
-  repeatable('--aux-address <name=address>', 'address that is not allocated'),
-  ['--ipam-driver <name>', 'driver that allocates addresses'],
-  repeatable('--ipam-opt <key=value>', 'option of that driver'),
+  repeatable('--aux-address <name=address>', 'reserved address, excluded from allocation'),
+  ['--ipam-driver <name>', 'IP address management (IPAM) driver'],
+  repeatable('--ipam-opt <key=value>', 'IPAM driver option'),
   repeatable('--label <key=value>', 'label'),
   repeatable('-o, --opt <key=value>', 'driver option'),
   ['--scope <scope>', 'scope: swarm or local'],
-  ['--config-only', 'only hold settings for other networks of the container engine'],
-  ['--config-from <network>', 'copy the settings of such a network'],
+  ['--config-only', 'create a configuration-only network in the container engine'],
+  ['--config-from <network>', 'copy the settings of a configuration-only network'],
 ] as const;
 type CreateFlags = FlagValues<typeof NETWORK_FLAGS>;
 
@@ -71,7 +74,7 @@ function subnetsOf({ subnet = [], gateway = [], ipRange = [], auxAddress }: Crea
 }
 
 async function create(name: string, flags: CreateFlags): Promise<void> {
-  if (flags.ipv4 === false) throw usage('every network has IPv4: leave out --ipv4=false');
+  if (flags.ipv4 === false) throw usage('every network has IPv4: omit --ipv4=false');
   const id = await new SwarmApi(createAgentClient(flags)).createNetwork({
     Name: name,
     Driver: flags.driver,
@@ -96,7 +99,7 @@ async function create(name: string, flags: CreateFlags): Promise<void> {
 async function update(network: string, flags: FlagValues<typeof UPDATE_FLAGS>): Promise<void> {
   const { routeAdd: add = [], routeRm: remove = [] } = flags;
   if ([...add, ...remove].join('').trim() === '')
-    throw usage('there is nothing to update: give --route-add or --route-rm');
+    throw usage('there is nothing to update: pass --route-add or --route-rm');
   await new SwarmApi(createAgentClient(flags)).updateRoutes(network, { add, remove });
   console.log(network);
 }
@@ -131,7 +134,7 @@ async function prune(flags: ForceFlags): Promise<void> {
   const path = `/networks/prune?${query(parseFilterFlags(flags))}`;
   const question = 'Remove the networks that no service, container or attachment uses? [y/N] ';
   if (!flags.force && !/^y(es)?$/i.test(await askUser(question)))
-    throw usage('no network was removed: answer y, or give --force');
+    throw usage('no network was removed: answer y, or pass --force');
   const answer = await createAgentClient(flags).call('POST', path);
   const names = (answer as { NetworksDeleted: readonly string[] | null }).NetworksDeleted ?? [];
   if (names.length > 0) console.log(`Deleted Networks:\n${names.map(printable).join('\n')}\n`);
@@ -210,7 +213,7 @@ export function addNetworkObjectCommands(network: ShoalCommand): void {
   network
     .command('move-ingress')
     .description(
-      "Move the ingress network off the nodes' LANs; restarts all tasks with ingress ports at once",
+      "Move the ingress network to a subnet that does not overlap the nodes' LANs; restarts all tasks with ingress ports simultaneously",
     )
     .agentAction(moveIngress);
 }

@@ -107,7 +107,7 @@ async function installKeys(client: AgentClient, nodeIds: readonly string[]): Pro
 async function update(ref: string, flags: NodeFlags): Promise<void> {
   const { availability, role, labelAdd, labelRm } = flags;
   if ([availability, role, labelAdd, labelRm].every((one) => one === undefined))
-    throw usage('nothing to update: give --availability, --role, --label-add or --label-rm');
+    throw usage('nothing to update: pass --availability, --role, --label-add or --label-rm');
   await change([ref], flags, (spec) => ({
     ...spec,
     ...(availability !== undefined && { Availability: availability }),

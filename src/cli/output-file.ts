@@ -14,7 +14,7 @@ export function checkWritable(path: string): void {
     return /[^/]$/.test(path) && !existing?.isDirectory();
   });
   if (isWritable) return;
-  throw usage(`cannot write '${path}': name a file in a folder that exists and is writable`);
+  throw usage(`cannot write '${path}': name a file in a directory that exists and is writable`);
 }
 
 /** Throws a usage error if a rename onto `path` would replace a device, a pipe, or a link such as `/dev/stdout`. */
@@ -22,10 +22,10 @@ export function checkReplaceable(path: string): void {
   const existing = statSync(path, { throwIfNoEntry: false });
   if (existing === undefined) return;
   if (!existing.isFile())
-    throw usage(`'${path}' is not a regular file: give - and redirect the output`);
+    throw usage(`'${path}' is not a regular file: use '-' and redirect the output`);
   const stdout = fstatSync(1);
   if (existing.dev === stdout.dev && existing.ino === stdout.ino)
-    throw usage(`'${path}' is standard output: give - instead`);
+    throw usage(`'${path}' is standard output: use '-' instead`);
 }
 
 /** Prints a message for the user: on standard error if one of the command's output files is standard output. */

@@ -42,7 +42,10 @@ export function addPluginCommands(program: ShoalCommand): void {
   plugin
     .command('install')
     .description('Install the docker CLI plugin')
-    .option('--dir <path>', 'plugin folder (default: cli-plugins in $DOCKER_CONFIG or ~/.docker)')
+    .option(
+      '--dir <path>',
+      'plugin directory (default: cli-plugins in $DOCKER_CONFIG or ~/.docker)',
+    )
     .examples('shoal plugin install && docker shoal status')
     .action((flags: { readonly dir?: string }) => {
       const folder = pluginFolder(flags.dir);
@@ -60,7 +63,7 @@ export function addPluginCommands(program: ShoalCommand): void {
   plugin
     .command('uninstall')
     .description('Remove the docker CLI plugin')
-    .option('--dir <path>', 'plugin folder')
+    .option('--dir <path>', 'plugin directory')
     .examples('shoal plugin uninstall')
     .action((flags: { readonly dir?: string }) => {
       rmSync(join(pluginFolder(flags.dir), PLUGIN_NAME), { force: true });

@@ -117,7 +117,7 @@ function fromHelper(helper: string, server: string, env: NodeJS.ProcessEnv): Log
     timeout: HELPER_TIMEOUT_MS,
   });
   const failed = (why: string) =>
-    toolFailed(tool, `${tool} gave no credentials for ${server}: ${why}`);
+    toolFailed(tool, `${tool} returned no credentials for ${server}: ${why}`);
   if (status === null) throw failed(error?.message ?? 'it was killed');
   if (status !== 0 && stdout.includes('credentials not found')) return undefined;
   if (status !== 0) throw failed(stderr || stdout);

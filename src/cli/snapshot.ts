@@ -118,7 +118,7 @@ async function send(client: AgentClient, verb: 'inspect' | 'restore', source: Sn
   const answer = await client.upload(`${route}?upload=true`, body);
   if (answer !== undefined) return answer;
   const detail = { code: 'CLI_UNREACHABLE', socket: client.socketPath } as const;
-  throw new CliError(detail, "the agent's answer was cut off: see 'shoal status'");
+  throw new CliError(detail, "the agent's response was truncated: see 'shoal status'");
 }
 
 const inspectAt = (client: AgentClient, source: SnapshotSource) =>
@@ -173,7 +173,7 @@ export function explainRestore(snapshot: SnapshotInfo): string {
           "  - revoked credentials return, unless this node is a running manager of that swarm: check 'shoal access ls';",
         ]
       : []),
-    '  - unless this node is one of its managers, stop all of those for good: otherwise two swarms with the same id run.',
+    '  - unless this node is one of its managers, stop all of them permanently: otherwise two swarms with the same id run.',
   ].join('\n');
 }
 

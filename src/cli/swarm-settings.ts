@@ -34,10 +34,13 @@ const CERT_EXPIRY_FLAG = [
 export const SETTING_FLAGS = [
   [
     '--autolock',
-    "encrypt the managers' state with an unlock key, required after each restart; --autolock=false ends that",
+    "encrypt the managers' state with an unlock key, required after each restart; --autolock=false disables it",
   ],
-  ['--task-history-limit <n>', 'tasks to keep for each slot, with the ended ones'],
-  ['--dispatcher-heartbeat <duration>', 'time between the heartbeats of a node'],
+  [
+    '--task-history-limit <n>',
+    'task history limit: tasks to keep per replica, including finished ones',
+  ],
+  ['--dispatcher-heartbeat <duration>', 'node heartbeat interval'],
   CERT_EXPIRY_FLAG,
   ['--max-snapshots <n>', 'older raft snapshots to keep'],
   ['--snapshot-interval <n>', 'log entries between raft snapshots'],
@@ -86,7 +89,7 @@ type CaFlags = FlagValues<typeof CA_FLAGS>;
 
 async function rotateCa(client: AgentClient, flags: CaFlags): Promise<void> {
   if ((flags.caCert === undefined) !== (flags.caKey === undefined))
-    throw usage('give --ca-cert and --ca-key together');
+    throw usage('pass --ca-cert and --ca-key together');
   const [SigningCACert, SigningCAKey] = [flags.caCert, flags.caKey].map(
     (file) => file && readText(file, PEM_BYTES_MAX, false),
   );
@@ -100,7 +103,7 @@ async function rotateCa(client: AgentClient, flags: CaFlags): Promise<void> {
   if (flags.detach) return;
   const waiting = {
     ...waitingFor(ROTATION_MS_MAX, flags.quiet),
-    remedy: "the rotation goes on until each node is up or removed: see 'shoal node ls'",
+    remedy: "the rotation continues until each node is up or removed: see 'shoal node ls'",
   };
   await poll(waiting, async () => {
     if (!(await client.get('/swarm')).RootRotationInProgress) return { text: '', result: true };

@@ -55,9 +55,9 @@ const JOIN_FLAGS = [
 
 const SWARM_UPDATE_FLAGS = [
   ...SETTING_FLAGS,
-  ['--require-encryption', 'encrypt all present and future networks, also the ingress'],
+  ['--require-encryption', 'encrypt all existing and future networks, including ingress'],
   ['--no-require-encryption', 'allow new networks without encryption again'],
-  repeatable('--encrypt-network <network>', 'switch a network to encryption'),
+  repeatable('--encrypt-network <network>', 'enable encryption on an existing network'),
   LABEL_ADD_FLAG,
   LABEL_RM_FLAG,
 ] as const;

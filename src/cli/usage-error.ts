@@ -21,7 +21,7 @@ export function explainUsage(
   const [, flag] =
     /^error: unknown option '(-H|(?:--host|--context)(?=['=]))/.exec(error.message) ?? [];
   if (flag !== undefined && argv[0] !== 'agent')
-    return `${flag} stands before the command: write 'shoal ${flag} VALUE ${argv[0]} …'`;
+    return `${flag} must come before the command: write 'shoal ${flag} VALUE ${argv[0]} …'`;
   const path = program ? pathOf(resolveCommand(program, argv).command) : 'shoal';
   return `${error.message.replace(/^error: |\.$/g, '')}: see '${path} --help'`;
 }

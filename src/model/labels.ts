@@ -140,13 +140,13 @@ export const LABELS = {
     ...BALANCING,
     syntax: oneOfSyntax('client-ip', 'none'),
     default: 'none',
-    help: 'a client keeps its task while the task is ready',
+    help: 'session affinity (sticky sessions): a client keeps its task while the task is ready',
   },
   'shoal.affinity.lifetime': {
     ...BALANCING,
     syntax: duration(),
     default: '3h',
-    help: "time since the client's last new flow",
+    help: "affinity timeout, counted from the client's last new flow",
   },
   'shoal.locality': {
     ...BALANCING,
@@ -158,20 +158,20 @@ export const LABELS = {
     ...BALANCING,
     syntax: countSyntax('a number of flows'),
     default: '0',
-    help: "open flows of a local task above which other nodes' tasks are used too",
+    help: 'number of open flows on a local task above which traffic spills over to other nodes',
   },
   'shoal.slow-start': {
     ...BALANCING,
     syntax: duration(),
     default: '0',
-    help: "time in which a new task's share rises from 10 % to 100 %; not for sh, maglev or affinity",
+    help: "slow start: ramp-up time in which a new task's share rises from 10 % to 100 %; not for sh, maglev or affinity",
   },
   'shoal.drain': {
     ...BALANCING,
     syntax: duration('a duration up to 1m', 0, 60_000),
     // The default is enough for requests in progress; an update does not wait for long-lived connections.
     default: '5s',
-    help: 'time that open connections of a stopping task get before its stop signal',
+    help: 'connection draining: time for open connections to finish before a task gets its stop signal',
   },
   // `preserve`: as the source address if possible, otherwise as with `snat`, where the source is the accepting node.
   'shoal.client-address': {
@@ -179,7 +179,7 @@ export const LABELS = {
     needsProxy: true,
     syntax: oneOfSyntax('preserve', 'snat', 'proxy-v1', 'proxy-v2'),
     default: 'preserve',
-    help: 'how tasks see clients of ports in ingress mode',
+    help: "how the client's IP address reaches tasks, for ports in ingress mode",
   },
 
   'shoal.outlier': {
@@ -192,13 +192,13 @@ export const LABELS = {
     ...BALANCING,
     syntax: countSyntax('a number of failures'),
     default: '5',
-    help: 'consecutive failures that eject a task',
+    help: 'outlier detection: consecutive failures that eject a task',
   },
   'shoal.outlier.slow': {
     ...BALANCING,
     // Lower factors would eject tasks for normal variation.
     syntax: orWord('off', 0, countSyntax('a factor from 2 to 1000', 2, 1000)),
-    help: "eject a task (TCP) whose answers take this many times as long as the others'",
+    help: "eject a task (TCP) whose responses take this many times as long as the others'",
   },
   'shoal.outlier.ejection': {
     ...BALANCING,
@@ -210,7 +210,7 @@ export const LABELS = {
     ...BALANCING,
     syntax: PERCENTAGE,
     default: '50%',
-    help: 'share of ready tasks that may be ejected or excluded at once',
+    help: 'maximum share of ready tasks that may be ejected or excluded at the same time',
   },
 
   // Without a level, so that it can be set before an upgrade.
@@ -222,23 +222,23 @@ export const LABELS = {
       duration('a duration from 1s to 24h, such as 10m', 1_000, 24 * HOUR_MS),
     ),
     default: '2m',
-    help: 'time after which an unready task fails; unless it is set, only if that helps; the value off disables all heuristics of updates',
+    help: 'readiness timeout, after which an unready task fails; if unset, the task fails only when that helps the service; off disables all update heuristics',
   },
   'shoal.check': {
     ...STRICT,
     syntax: oneOfSyntax('tcp', 'http'),
-    help: "active check by the task's node",
+    help: "active health check, run by the task's node",
   },
   'shoal.check.port': {
     ...STRICT,
     syntax: positive(65_535, 'a port number'),
-    help: 'port of the task that is checked',
+    help: 'task port for the health check',
   },
   'shoal.check.path': {
     ...STRICT,
     syntax: HTTP_PATH,
     default: '/',
-    help: 'path of the HTTP request',
+    help: 'path of the HTTP health check',
   },
   'shoal.check.status': {
     ...STRICT,
@@ -250,13 +250,13 @@ export const LABELS = {
     ...STRICT,
     syntax: duration('a duration from 100ms to 1h', 100, HOUR_MS),
     default: '5s',
-    help: 'time between two checks, ±10 %',
+    help: 'health check interval, ±10 %',
   },
   'shoal.check.timeout': {
     ...STRICT,
     syntax: duration('a duration from 10ms to 1m', 10, 60_000),
     default: '2s',
-    help: 'time after which a check fails',
+    help: 'health check timeout',
   },
   'shoal.check.fall': {
     ...STRICT,
@@ -276,7 +276,7 @@ export const LABELS = {
     isAppliedByProxy: true,
     syntax: ADDRESS_RANGES,
     ifInvalid: [],
-    help: 'clients that may connect',
+    help: 'IP allowlist: clients that may connect',
   },
   'shoal.bind': {
     ...STRICT,
@@ -293,7 +293,7 @@ export const LABELS = {
     ...FLOATING,
     syntax: oneOfSyntax(...ADDRESS_MODES),
     default: 'link',
-    help: 'whether one node holds an address on its link, or all hold it for a routing daemon',
+    help: 'whether one node announces an address on its LAN, or all hold it for a routing daemon (BGP)',
   },
   'shoal.vip': {
     ...STRICT,
@@ -304,18 +304,18 @@ export const LABELS = {
   'shoal.connections-max': {
     ...ACCESS,
     syntax: FLOW_COUNT,
-    help: 'open flows for each port and node',
+    help: 'connection limit: open flows per port and node',
   },
   'shoal.rate': {
     ...ACCESS,
     syntax: FLOW_RATE,
-    help: 'new flows a second for each client, port and node, with a burst of N',
+    help: 'rate limit: new flows per second for each client, port and node, with a burst of N',
   },
 
   'shoal.http.host': {
     ...HTTP,
     syntax: HOST_NAMES,
-    help: 'host names whose requests go to the service',
+    help: 'host names that the HTTP proxy routes to the service',
   },
   'shoal.http.port': {
     ...HTTP,
@@ -338,37 +338,37 @@ export const LABELS = {
     ...HTTP,
     syntax: PATH_PREFIX,
     default: '/',
-    help: 'only requests for this path and those below it go to the service',
+    help: 'path prefix: only requests for this path and those below it go to the service',
   },
   'shoal.http.redirect': {
     ...ROUTE,
     syntax: REDIRECTS,
-    help: 'further names, which redirect to the first host name or to the one after =',
+    help: 'additional names, which redirect to the first host name or to the one after =',
   },
   'shoal.http.auth': {
     ...ROUTE,
     syntax: SECRET_NAME,
     // No secret has this name, so the site is closed.
     ifInvalid: '?',
-    help: 'secret with the users and passwords that the proxy asks for',
+    help: 'secret with an htpasswd file for HTTP basic authentication',
   },
   'shoal.http.trusted-proxies': {
     ...ROUTE,
     syntax: ADDRESS_RANGES,
-    help: "proxies, such as a CDN's, whose X-Forwarded-For names the client",
+    help: "trusted proxies, such as a CDN's, whose X-Forwarded-For identifies the client",
   },
   'shoal.http.certificate': {
     ...HTTP,
     syntax: CERTIFICATE_SOURCE,
     default: 'auto',
-    help: 'where the certificate of the names comes from',
+    help: "source of the host names' TLS certificate",
   },
   'shoal.http.proxy': {
     ...HTTP,
     isAppliedByNode: true,
     syntax: BOOLEAN,
     default: 'false',
-    help: 'the tasks are Caddy, and get all routes and certificates',
+    help: 'marks a Caddy service as the HTTP proxy, which receives all routes and certificates',
   },
   'shoal.http.image': {
     ...HTTP,
@@ -382,17 +382,17 @@ export const LABELS = {
     ...ACME,
     syntax: ACME_DIRECTORY,
     ifInvalid: 'none',
-    help: 'the issuer of certificates',
+    help: 'ACME directory of the certificate issuer',
   },
   'shoal.acme.root': {
     ...ACME,
     syntax: ROOT_CERTIFICATES,
-    help: "roots that verify the issuer's own HTTPS server",
+    help: "root certificates that verify the issuer's own HTTPS server",
   },
   'shoal.acme.email': {
     ...ACME,
     syntax: EMAIL_ADDRESS,
-    help: 'contact address of the account',
+    help: 'contact email of the ACME account',
   },
   'shoal.acme.eab': {
     ...ACME,
@@ -402,14 +402,14 @@ export const LABELS = {
   'shoal.acme.resolver': {
     ...ACME,
     syntax: DNS_SERVER,
-    help: "DNS server for the leader's check of names",
+    help: 'DNS server with which the leader checks host names before ordering certificates',
   },
 
   'shoal.accept': {
     ...POLICY,
     syntax: ACCEPT_RULES,
     ifInvalid: [],
-    help: 'who may open flows to the tasks',
+    help: 'inbound policy: who may connect to the tasks',
   },
   'shoal.reach': {
     ...POLICY,
@@ -417,7 +417,7 @@ export const LABELS = {
     refusedOn: ['service', 'swarm'],
     syntax: REACH_RULES,
     ifInvalid: [],
-    help: 'what the tasks may reach outside the overlay networks',
+    help: 'egress policy: what the tasks may reach outside the overlay networks',
   },
   'shoal.policy': {
     ...POLICY,
@@ -473,7 +473,7 @@ export const LABELS = {
   'shoal.schedule': {
     ...SCHEDULE,
     syntax: CRON_PATTERN,
-    help: 'times at which a job runs',
+    help: 'cron schedule of a job',
   },
   'shoal.schedule.timezone': {
     ...SCHEDULE,
@@ -485,14 +485,14 @@ export const LABELS = {
     ...SCHEDULE,
     syntax: oneOfSyntax('wait', 'skip', 'replace'),
     default: 'wait',
-    help: 'what a run does that is due while the last one goes on',
+    help: 'what happens if a run is due while the previous one is still running',
   },
   'shoal.schedule.deadline': {
     ...SCHEDULE,
     // A shorter deadline would skip runs that the leader handles in time.
     syntax: orWord('none', Infinity, duration('a duration from 1s, such as 30m', 1_000)),
     default: 'none',
-    help: 'delay after which a run that has not begun is skipped',
+    help: 'delay after which a run that has not started is skipped',
   },
 
   'shoal.strategy': {
@@ -500,7 +500,7 @@ export const LABELS = {
     syntax: oneOfSyntax('spread', 'binpack', 'random'),
     default: 'spread',
     ifInvalid: 'spread',
-    help: 'how nodes are chosen for new tasks',
+    help: 'placement strategy for new tasks',
   },
   'shoal.volumes': {
     ...STRICT,
@@ -517,7 +517,7 @@ export const LABELS = {
   'shoal.backup.dump': {
     ...BACKUP,
     syntax: SHELL_COMMAND,
-    help: 'command that writes a backup to standard output, in place of a copy of the volumes',
+    help: 'command that writes a backup to standard output, instead of copying the volumes',
   },
   'shoal.backup.restore': {
     ...BACKUP,
@@ -527,7 +527,7 @@ export const LABELS = {
   'shoal.backup.files': {
     ...BACKUP,
     syntax: MOUNT_TARGETS,
-    help: 'mounts that backups copy as files beside the dump',
+    help: 'mounts that backups copy as files in addition to the dump',
   },
   'shoal.backup.exclude': {
     ...BACKUP,
@@ -554,7 +554,7 @@ export const LABELS = {
     // Gossip forgets a member after a day.
     syntax: duration('a duration from 0 to 24h, such as 90s or 10m', 0, 24 * HOUR_MS),
     default: '60s',
-    help: 'time that a node keeps its tasks while its host is up and its agent is away or does not respond',
+    help: 'time that a node keeps its tasks while its host is up and its agent is down or unresponsive',
   },
 
   'shoal.replace-after': {
@@ -567,7 +567,7 @@ export const LABELS = {
       duration('a duration from 0 to 480h, such as 90s or 10m', 0, 480 * HOUR_MS),
     ),
     default: '20s',
-    help: 'time that a node is away before its tasks are replaced',
+    help: 'time that a node may be unreachable before its tasks are replaced',
   },
   'shoal.on-return': {
     ...SITE,
@@ -611,7 +611,7 @@ export const LABELS = {
   'shoal.paths.punched': {
     ...INTERNAL,
     scopes: ['agent'],
-    help: 'nodes that this node reaches through a hole in a NAT or firewall',
+    help: 'nodes that this node reaches by NAT hole punching',
   },
   'shoal.paths.mtu': {
     ...INTERNAL,

@@ -48,14 +48,14 @@ type Unencrypted = { network: string; node: string };
 
 export const PODMAN_SOCKET_ON = 'systemctl enable --now podman.socket';
 export const LOSSY_LINKS =
-  "check the cables, switches and rate limits on that way; 'ip -s link' on both nodes counts errors and drops";
+  "check the cables, switches and rate limits on that path; 'ip -s link' on both nodes counts errors and drops";
 const MOVE_SERVICES =
   "run 'shoal service update --network-add NEW SERVICE' for all services of the old one, then 'shoal service update --network-rm OLD SERVICE', and finally 'shoal network rm OLD'";
-const FREE_SPACE = 'free some space, or move the data folder (--data-dir)';
-const READ_WARNINGS = "if that goes on, read the agent's log: 'journalctl -u shoal -p warning'";
+const FREE_SPACE = 'free some space, or move the data directory (--data-dir)';
+const READ_WARNINGS = "if this persists, read the agent's log: 'journalctl -u shoal -p warning'";
 const FEWER_ENDPOINTS = 'put fewer endpoints on the networks of this node';
 const LARGER_MAPS = 'raise --kernel-flows on that node and reboot it';
-const SHOW_FLOWS = "'shoal flows --open' shows who has the flows";
+const SHOW_FLOWS = "'shoal flows --open' shows which clients have open flows";
 const SHOW_HOST = "see 'shoal host show' and the agent's log on this node";
 const OTHER_PORT = {
   data: "choose another port with 'shoal swarm init --data-path-port PORT'",
@@ -80,7 +80,7 @@ const EGRESS_LOSSES = {
   sent: "do not reach the host's bridge",
   received: 'do not leave the host',
   unmasqueraded: 'leave the host without masquerading',
-  answered: 'get answers that the host does not pass on',
+  answered: 'get replies that the host does not forward',
 };
 
 const ownLink = ({ name, address }: Link) =>
@@ -89,7 +89,7 @@ const freeSpace = ({ path, freeBytes }: Disk) =>
   `the file system of ${path} has ${Math.floor(freeBytes / 2 ** 20)} MiB free`;
 const freeInodes = ({ path, freeInodes: count }: Disk) => ({
   text: `the file system of ${path} has ${count} inodes left, and each new file needs one`,
-  remedy: `delete files, however small, or move the data folder (--data-dir); 'df -i ${isPlainPath(path) ? path : 'FOLDER'}' on that node names the file system`,
+  remedy: `delete files to free inodes, or move the data directory (--data-dir); 'df -i ${isPlainPath(path) ? path : 'FOLDER'}' on that node names the file system`,
 });
 const isPlainPath = (path: string) => /^\/[\w./-]*$/.test(path);
 const grown = ({ amount, span }: Growth) => `${amount} in the last ${span}`;
@@ -109,7 +109,7 @@ export const createProblem = defineProblems({
   // The node's membership and its stored state
   'swarm_state/inactive': () => ({
     severity: 'note',
-    text: 'is in no swarm',
+    text: 'is not part of a swarm',
     remedy:
       "run 'shoal swarm init', or the command that 'shoal swarm join-token worker' prints on a manager",
   }),
@@ -129,7 +129,7 @@ export const createProblem = defineProblems({
   }),
   'swarm_state/damaged_manager': (f: { cause: string; isStoreIntact: boolean }) => ({
     text: f.cause,
-    remedy: `if the swarm has other managers, run 'shoal swarm leave --force' and join again; otherwise run ${f.isStoreIntact ? "'shoal swarm init --force-new-cluster'" : "'shoal snapshot restore FILE', or restore the data folder from a backup and restart the agent"}`,
+    remedy: `if the swarm has other managers, run 'shoal swarm leave --force' and join again; otherwise run ${f.isStoreIntact ? "'shoal swarm init --force-new-cluster'" : "'shoal snapshot restore FILE', or restore the data directory from a backup and restart the agent"}`,
   }),
   state_differs: (f: { nodeId: string; others: readonly string[] }) => ({
     text: `its state differs from that of ${f.others.join(', ')}`,
@@ -141,7 +141,7 @@ export const createProblem = defineProblems({
       "decide which side continues; on each manager of the other one run 'shoal swarm leave --force', and join again",
   }),
   'unused_state/store': (f: { dataDir: string }) => ({
-    text: `${f.dataDir} holds a manager's state, although the node is in no swarm`,
+    text: `${f.dataDir} holds a manager's state, although the node is not part of a swarm`,
     remedy:
       "'shoal swarm init --force-new-cluster' continues that swarm; a plain init or join moves the state aside",
   }),
@@ -151,7 +151,7 @@ export const createProblem = defineProblems({
   }),
   damaged_file: (f: { error: string }) => ({
     text: f.error,
-    remedy: "start the agent: 'shoal status' names the remedies",
+    remedy: "start the agent: 'shoal status' then shows how to fix this",
   }),
 
   // The agent and its host
@@ -178,7 +178,7 @@ export const createProblem = defineProblems({
     remedy: "correct the agent's configuration, and run 'shoal reload'",
   }),
   native_missing: (f: { missing: readonly string[] }) => ({
-    text: `the agent was built without ${f.missing.join(', ')}, and its portable substitutes are slower and need more memory`,
+    text: `the agent was built without ${f.missing.join(', ')}, and its portable fallbacks are slower and need more memory`,
     remedy: "install g++ where Shoal was built, run 'npm run build' there, and install the result",
   }),
   descriptor_limit: (f: { limit: number; wanted: number }) => ({
@@ -196,15 +196,15 @@ export const createProblem = defineProblems({
   'disk_full/paused': () => ({
     text: "the manager's disk is full, and its writes are paused",
     remedy:
-      'free space or inodes on the file system of the data folder; the manager then continues by itself',
+      'free space or inodes on the file system of the data directory; the manager then continues automatically',
   }),
   disk_unwritable: (f: { path: string; errno: string }) => ({
     text: `${f.path} cannot be written (${f.errno})`,
     remedy: "check its permissions, its mount options and the kernel's log",
   }),
   disk_slow: (f: { path: string; flushMs: number }) => ({
-    text: `a flush in ${f.path} takes ${Math.round(f.flushMs)} ms`,
-    remedy: 'move the data folder to a faster or less busy disk, above all on managers',
+    text: `an fsync in ${f.path} takes ${Math.round(f.flushMs)} ms`,
+    remedy: 'move the data directory to a faster or less busy disk, especially on managers',
   }),
   'clock_skew/manager': (f: { span: string; isAhead: boolean }) => ({
     text: `the clock of this node is ${f.span} ${f.isAhead ? 'ahead of' : 'behind'} the manager's`,
@@ -226,11 +226,12 @@ export const createProblem = defineProblems({
   }),
   'host_state/missing': (f: { name: string; owner: string; error: string }) => ({
     text: `the ${f.name} (${f.owner}) is missing (${f.error})`,
-    remedy: 'repair that, and the agent applies it within a minute',
+    remedy: 'fix that cause; the agent retries within a minute',
   }),
   'host_state/contested': (f: { name: string; owner: string }) => ({
     text: `another program keeps undoing the ${f.name} (${f.owner}), so the agent restores it less often`,
-    remedy: "find it with 'ip monitor' or 'nft monitor', and make it leave that alone",
+    remedy:
+      "find it with 'ip monitor' or 'nft monitor', and configure it to ignore Shoal's interfaces and rules",
   }),
 
   // Engines and tasks
@@ -296,7 +297,7 @@ export const createProblem = defineProblems({
   'duplicate_address/endpoints': () => ({
     text: 'overlay endpoints share an address, and the newer ones are ignored',
     remedy:
-      "after a restore, start the agents that are away; otherwise compare 'shoal network attachments' on the nodes, and attach the newer endpoint again",
+      "after a restore, start the agents that are down; otherwise compare 'shoal network attachments' on the nodes, and attach the newer endpoint again",
   }),
   'subnet_overlap/network': (f: { name: string; subnet: string; other: string }) => ({
     text: `network ${f.name} (${f.subnet}) overlaps ${f.other}, so its tasks cannot reach those addresses`,
@@ -321,10 +322,10 @@ export const createProblem = defineProblems({
     remedy: `send less, or create the network with a higher --opt ${MULTICAST_OPTION}`,
   }),
   'multicast_limit/frames': (f: { network: string; perSecond: number }) => ({
-    text: `broadcasts other than UDP on network ${f.network} exceeded ${f.perSecond} frames a second on this node, and the excess was dropped`,
+    text: `broadcasts other than UDP on network ${f.network} exceeded ${f.perSecond} frames per second on this node, and the excess was dropped`,
     remedy: `find the sender with 'shoal capture --network ${f.network} --for 10s'`,
   }),
-  'no_egress/no_link': () => ({ text: 'tasks have no link to the outside', remedy: SHOW_HOST }),
+  'no_egress/no_link': () => ({ text: 'tasks have no egress interface', remedy: SHOW_HOST }),
   'no_egress/lost': (f: {
     address: string;
     stage: keyof typeof EGRESS_LOSSES;
@@ -371,7 +372,7 @@ export const createProblem = defineProblems({
 
   // The data process and its tables
   'data_process_down/ended': () => ({
-    text: 'the data process has ended, and the agent starts another',
+    text: 'the data process has exited, and the agent is restarting it',
     remedy: READ_WARNINGS,
   }),
   'data_process_down/stopped': (f: { pid: number }) => ({
@@ -401,16 +402,16 @@ export const createProblem = defineProblems({
     remedy: "remove the policies that 'ip xfrm policy' lists, if the host does not need them",
   }),
   'table_full/flows': (f: Growth) => ({
-    text: `the table of flows was full, so new ones may end when they pause: ${grown(f)}`,
+    text: `the flow table was full, so new flows may be dropped when idle: ${grown(f)}`,
     remedy: `${LARGER_MAPS}, or spread the clients over more nodes; ${SHOW_FLOWS}`,
   }),
   'table_full/entries': (f: Growth) => ({
-    text: `a table of the overlay refused entries: ${grown(f)}`,
+    text: `an overlay forwarding table rejected entries: ${grown(f)}`,
     remedy: `${FEWER_ENDPOINTS}; if its --kernel-flows is below 131072, raise that and reboot it`,
   }),
   'table_full/clients': (f: Growth) => ({
-    text: `the proxy was at its limit of flows, and refused clients: ${grown(f)}`,
-    remedy: `spread the clients over more nodes, or raise the agent's limit of open files; ${SHOW_FLOWS}`,
+    text: `the proxy was at its flow limit, and refused clients: ${grown(f)}`,
+    remedy: `spread the clients over more nodes, or raise the agent's open file limit; ${SHOW_FLOWS}`,
   }),
   'table_full/records': (f: { count: number }) => ({
     text: `${f.count} entries do not fit the overlay's tables`,
@@ -430,13 +431,13 @@ export const createProblem = defineProblems({
     text:
       f.table === 'conntrack'
         ? "the host's conntrack table is full, so the kernel drops new connections"
-        : `the host's table of ${f.table} neighbours is full, so the kernel drops packets to further hosts on its links`,
+        : `the host's ${f.table} neighbour table is full, so the kernel drops packets to further hosts on its links`,
     remedy: `run 'sysctl -w ${f.sysctl}=${2 * f.max}' on that node, and make that permanent`,
   }),
   flows_uncounted: () => ({
-    text: "a table of counts was full within the last hour, so 'shoal flows' and 'shoal policy suggest' miss some flows",
+    text: "a flow counter table was full within the last hour, so 'shoal flows' and 'shoal policy suggest' miss some flows",
     remedy:
-      "look for a port scan or for many short-lived attachments with 'shoal flows --swarm'; rules are enforced all the same",
+      "look for a port scan or for many short-lived attachments with 'shoal flows --swarm'; rules are still enforced",
   }),
 
   // Ports
@@ -493,11 +494,11 @@ export const createProblem = defineProblems({
   }),
   'port_blocked/unwatched': (f: Probed & { errno: string }) => ({
     text: `${f.what} accepts no connection (${f.errno})`,
-    remedy: `check that host and agent run, and that firewalls allow ${f.key}`,
+    remedy: `check that the host and its agent are running, and that firewalls allow ${f.key}`,
   }),
   'port_blocked/failing': (f: Probed & Unserved) => ({
     text: `${f.what} passes the firewall, but connections fail`,
-    remedy: `check the way back to the clients, and run 'shoal trace ${f.service}:${f.port} --published' on this node`,
+    remedy: `check the return path to the clients, and run 'shoal trace ${f.service}:${f.port} --published' on this node`,
   }),
   'port_blocked/refused': (f: Probed) => ({
     text: `${f.what} refuses connections`,
@@ -505,7 +506,7 @@ export const createProblem = defineProblems({
   }),
   'port_blocked/replies': (f: Probed) => ({
     text: `${f.what} receives requests, but its replies are lost`,
-    remedy: 'allow established connections in the firewalls, and check the route back',
+    remedy: 'allow established connections in the firewalls, and check the return route',
   }),
   'port_blocked/incoming': (f: Probed) => ({
     text: `${f.what} reaches the host, whose firewall blocks it${f.drop ? ` ${f.drop.place}` : ''}`,
@@ -527,7 +528,7 @@ export const createProblem = defineProblems({
       "unless a firewall drops it, create the swarm with another port: 'shoal swarm init --data-path-port 7789'",
   }),
   nat: () => ({
-    text: 'is behind NAT, and reached through punched holes or relays',
+    text: 'is behind NAT, and reached by hole punching or through relays',
     remedy: 'for plain VXLAN, forward its ports and advertise the public address',
   }),
   'path_mtu/adapted': (f: { link: string; mtuBytes: number | undefined }) => ({
@@ -568,7 +569,7 @@ export const createProblem = defineProblems({
   }),
   'not_checked/error': (f: { check: string; error: string }) => ({
     text: `${f.check} not checked (${f.error})`,
-    remedy: 'remove that obstacle, and try again',
+    remedy: 'fix that cause, and try again',
   }),
   'not_checked/older': () => ({ text: 'runs an older version of shoal', remedy: 'upgrade it' }),
   'not_checked/no_watch': (f: { error: string }) => ({

@@ -231,7 +231,7 @@ t.test('explains that containers need an engine', { skip }, async (t) => {
   ]) {
     t.match(await docker(line), { exit: 0, stderr: '' }, line);
   }
-  t.match((await docker('run x')).stderr, /this needs a container engine on the node/);
+  t.match((await docker('run x')).stderr, /this request needs a container engine on the node/);
 });
 
 t.test('creates, lists, updates and removes a service of host commands', { skip }, async (t) => {

@@ -328,7 +328,7 @@ for (const name of ['blog_web', 'shop_x_db'])
   );
 
 for (const text of ['', 'root', 'host=x', 'bind', 'bind=x', 'bind=/{{.Node.ID}}', 'port=022'])
-  t.equal(parseGrant(text), undefined, `'${text}' is no grant`);
+  t.equal(parseGrant(text), undefined, `'${text}' is not a valid grant`);
 
 t.test('each route checks its body, and answers 403', async (t) => {
   const { ask, backend } = await openRoles(t);

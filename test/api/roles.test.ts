@@ -309,7 +309,7 @@ t.test('a spec with hidden values is never written back', async (t) => {
   const { Spec } = (await ask('viewer', 'GET /services/blog_web')).body as { Spec: object };
   backend.asked.length = 0;
   for (const request of ['POST /services/create', 'POST /services/blog_web/update?version=1'])
-    t.match(await ask('admin', request, Spec), { status: 400, text: 'give the real values' });
+    t.match(await ask('admin', request, Spec), { status: 400, text: 'supply the real values' });
   t.strictSame(backend.asked, []);
 });
 

@@ -396,7 +396,8 @@ t.test('without an engine, lists are empty and other requests return 404 or 501'
     const answer = await call(method, path);
     t.same([answer.status, answer.body], [404, { message }], path);
   }
-  const message = 'this needs a container engine on the node';
+  const message =
+    'this request needs a container engine on the node: install and start Docker or podman';
   const verbs = [
     ['POST', '/containers/create'],
     ['POST', '/images/create?fromImage=x'],

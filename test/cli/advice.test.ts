@@ -55,7 +55,7 @@ t.test('a worker names the managers, and a node without a swarm says how to get 
   t.equal(await messageOf(worker.get('/services')), advice);
   t.equal(
     await messageOf(createMesh(await connect(t, new FakeBackend()))),
-    "this node is in no swarm: run 'shoal swarm init' or 'shoal swarm join'",
+    "this node is not part of a swarm: run 'shoal swarm init' or 'shoal swarm join'",
   );
 });
 

@@ -119,11 +119,11 @@ t.test('misuse is rejected before the agent is called', async (t) => {
       /cannot read a public key from standard input/,
     ],
     ['echo a b=1 | shoal service create --env-file - host', 1, /standard input:1: 'a b' is not/],
-    ['mkfifo fifo; shoal snapshot save --force fifo', 2, /is not a regular file: give -/],
+    ['mkfifo fifo; shoal snapshot save --force fifo', 2, /is not a regular file: use '-'/],
     [
       'ln -s /dev/fd/1 link; shoal snapshot save --force link >out',
       2,
-      /is standard output: give -/,
+      /is standard output: use '-'/,
     ],
   ] as const)
     t.match(await sh(script), { code, stdout: /^$/, stderr }, script);

@@ -59,7 +59,7 @@ esac`;
   t.strictSame(loginOf('b.test/x', config), { identitytoken: 's', serveraddress: 'b.test' });
   t.equal(loginOf('c.test/x', config), undefined);
   t.throws(() => loginOf('d.test/x', config), {
-    message: /docker-credential-absent gave no credentials/,
+    message: /docker-credential-absent returned no credentials/,
   });
 });
 

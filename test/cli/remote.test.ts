@@ -76,7 +76,7 @@ t.test("docker's contexts", { skip: skipUnless('docker') }, async (t) => {
   );
   t.match(await shoal(['--context', 'desktop', 'stack', 'rm', 'x'], { DOCKER_CONFIG }), {
     code: 2,
-    stderr: /^shoal: docker's context desktop leads to a container engine and not to Shoal: /,
+    stderr: /^shoal: docker's context desktop points to a container engine, not to Shoal: /,
   });
   t.match(await shoal(['swarm', 'leave'], { DOCKER_HOST: url }), { stderr: /not to Shoal/ });
   t.strictSame(paths, ['/_ping', '/_ping'], 'a plain engine gets no command');

@@ -276,7 +276,7 @@ t.test('changes nothing if any part of the stack is refused', async (t) => {
     ['foreign: {image: x}', '', /exists outside this stack/],
     [on('b', 80), '', /^services\.b\.ports: port 80\/tcp is published by service st_foreign/],
     [`${on('c', 90)}, ${on('d', 90)}`, '', /^services\.d\.ports: .* st_c/],
-    [`${on('a', 82)}, ${on('b', 81)}`, '', /exchange published ports/],
+    [`${on('a', 82)}, ${on('b', 81)}`, '', /cannot swap published ports/],
   ] as const;
   for (const [services, rest, message] of rows)
     await t.rejects(deploy(api, stackOf(`first: {image: x}, ${services}`, rest), []), { message });
@@ -435,7 +435,7 @@ t.test('a silent registry delays only the first deployment, and only once', asyn
   const seen: string[] = [];
   const warn = (text: string) => seen.push(`${swarm.unanswered} ${text}`);
   for (const _ of [1, 2]) await deploy(api, stack, [], { resolveImage: undefined, warn });
-  t.match(seen, { length: 6, 0: /^4 image .* no answer within 5 s/ });
+  t.match(seen, { length: 6, 0: /^4 image .* no response within 5 s/ });
   t.equal(swarm.objects['services']?.size, 7);
   t.equal(swarm.unanswered, 4);
 });
@@ -482,7 +482,7 @@ t.test('--wait judges this deployment, by all of its services', async (t) => {
       },
       /rolled back: exit 1; the update continues in st_slow, /,
     ],
-    [crashes('1'), status('rollback_started'), /timeout .* its rollback has not ended: exit 1/],
+    [crashes('1'), status('rollback_started'), /timeout .* its rollback has not finished: exit 1/],
     [crashes('1'), status('rollback_paused'), /its rollback did not complete: exit 1/],
     [running, change({ ID: 'other' }), /st_web was changed by another command/],
     [running, (swarm: FakeSwarm) => swarm.objects['services']?.delete(web), /st_web was removed/],
@@ -650,7 +650,10 @@ t.test('finds compose files as compose does', async (t) => {
   t.strictSame(warnings, ['compose.yaml and compose.yml exist: using compose.yaml']);
   t.strictSame(find('listed'), ['a.yml', 'b.yml']);
   t.strictSame(find('listed', { COMPOSE_FILE: 'c;d', COMPOSE_PATH_SEPARATOR: ';' }), ['c', 'd']);
-  t.throws(() => findComposeFiles('/proc', { env: {}, warn: () => {} }), /have no compose.yml/);
+  t.throws(
+    () => findComposeFiles('/proc', { env: {}, warn: () => {} }),
+    /no compose.yml found in this directory/,
+  );
 });
 
 t.test('a service with image and build is built only if its image cannot be had', async (t) => {

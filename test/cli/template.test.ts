@@ -30,7 +30,7 @@ t.test('names the mistake in a template', async (t) => {
     ['{{break}}', /outside a range/],
     ['{{if 1}}{{$a := 1}}{{end}}{{$a}}', /\$a is not declared/],
     ["{{index .Spec.Labels 'ab'}}", /a string needs double quotes/],
-    ['{{"\\q"}}', /no escape sequence/],
+    ['{{"\\q"}}', /not a valid escape sequence/],
     ['{{.Spec.Lables}}', /no field \.Lables: use \.Labels/],
     ['{{.constructor}}', /no field \.constructor/],
     ['{{.ID.length}}', /a string has no field \.length/],

@@ -102,11 +102,11 @@ t.test(
     const full = (freeBlocks: number) =>
       `mount -o remount,nr_blocks=${freeBlocks + 1} "$0"; echo >"$0/filler"`;
     const cases = [
-      ['mount -o remount,ro "$0"', [], 1, /data folder .* read-only file system: mount it/],
+      ['mount -o remount,ro "$0"', [], 1, /data directory .* read-only file system: mount it/],
       ['mkdir "$0/a"; mount -o remount,ro "$0"', [], 1, /read-only file system: mount it/],
-      [full(0), [], 1, /data folder .* full file system: free some space/],
-      [full(1), [], 1, /data folder .* full file system: free some space/],
-      ['touch "$0/a"', [], 1, /is not a folder: remove the file/],
+      [full(0), [], 1, /data directory .* full file system: free some space/],
+      [full(1), [], 1, /data directory .* full file system: free some space/],
+      ['touch "$0/a"', [], 1, /is not a directory: remove the file/],
       ['mkdir "$0/a"; echo { >"$0/a/agent.json"', [], 1, /is corrupt: restore it/],
       [':', ['--tcp-address', '127.0.0.1:9477'], 1, /9477 is in use by process \d+ .*: stop it/],
       [':', ['--gossip-port', 'x'], 2, /--gossip-port/],

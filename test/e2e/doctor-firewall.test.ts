@@ -103,7 +103,7 @@ t.test('one node with few files, a stub resolver and a firewall', { skip }, asyn
     await lab.lab.stopAgent('a');
     await lab.startAgents({ command });
     await onHost(`nft insert rule ip office through ct state established drop`);
-    const lost = /^warning no_egress a: .* get answers .* in chain through .* 'nft insert rule/;
+    const lost = /^warning no_egress a: .* get replies .* in chain through .* 'nft insert rule/;
     await until('doctor finds the lost answers', 3 * EVENT_TIMEOUT_MS, async () =>
       (await doctor()).some((line) => lost.test(line)),
     );

@@ -28,7 +28,7 @@ t.test(
     const killed = await until('the kill is named', WAIT_MS, async () =>
       (await list()).find(({ code }) => code === 'processes_killed'),
     );
-    t.match(killed, { evidence: [/ended 1 in the last/], remedy: '--limit-memory 40M web' });
+    t.match(killed, { evidence: [/killed 1 in the last/], remedy: '--limit-memory 40M web' });
 
     await engine.stop();
     await engine.start();

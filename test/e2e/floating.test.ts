@@ -57,7 +57,7 @@ t.test('a floating address serves its ports and survives its node', { skip }, as
   const conflict = await until('the conflict is reported', EVENT_TIMEOUT_MS, async () =>
     (await readOverview(lab)).problems.find(({ code }) => code === 'address_conflict'),
   );
-  t.match(conflict.summary, /^no node takes 10.213.0.200 of mail: the host with the MAC /);
+  t.match(conflict.summary, /^no node can claim 10.213.0.200 of mail: the host with the MAC /);
   t.strictSame(await findHolders(lab, CLIENT), [], 'no node takes the address of another host');
 
   await t.test('a drain fails no connection', async (t) => {

@@ -76,7 +76,7 @@ t.test(
       const flags = [`--data-dir=${copy}`, `--socket=${copy}/sock`, '--engine-socket=none'];
       t.match(await run(lab.argvOn('router', [...shoalArgv, 'agent', ...flags])), {
         code: 2,
-        stderr: /already runs at 172.20.1.1, .* to get its own/,
+        stderr: /is already running at 172.20.1.1, .* to give it a new identity/,
       });
     });
 

@@ -93,7 +93,7 @@ t.test('exec, port-forward and rebalance', { skip, timeout: 240_000 }, async (t)
       run(argv('node2', 'service', 'exec', 'db', 'true')),
     ]);
     t.equal(missing.code, 127);
-    t.match(slot, { code: 125, stderr: /^shoal: task web\.9 does not run: .* web\.1, web\.2/ });
+    t.match(slot, { code: 125, stderr: /^shoal: task web\.9 is not running: .* web\.1, web\.2/ });
     t.match(worker, { code: 125, stderr: /run the command on a manager \(node1\)/ });
   });
 
@@ -202,7 +202,7 @@ t.test('exec, port-forward and rebalance', { skip, timeout: 240_000 }, async (t)
       EVENT_TIMEOUT_MS,
       async () => (await tasksOn('node2')).length > 0,
     );
-    t.match(await first.stop('SIGINT'), { code: 130, stderr: /complete the current move/ });
+    t.match(await first.stop('SIGINT'), { code: 130, stderr: /finish the current move/ });
     t.equal(
       await must(shoal('service rebalance web')),
       'moving web.4 from node1 to node2 (1/1)\nMoved 1 task.\n',

@@ -63,10 +63,10 @@ volumes: { data: {} }`,
     writeFileSync(cut, whole.subarray(0, whole.indexOf('node2\n') + 2));
     t.match(await attempt(`volume import --node node2 copy ${cut}`), {
       code: 1,
-      stderr: /the archive is cut short: copy or export it again/,
+      stderr: /the archive is truncated: copy or export it again/,
     });
     t.match(await shoal(`volume import --node node2 copy ${archive}`), /1 file, .*, verified/);
-    t.match(await attempt(`volume import copy ${archive}`), { code: 1, stderr: /has data: give/ });
+    t.match(await attempt(`volume import copy ${archive}`), { code: 1, stderr: /has data: pass/ });
 
     t.match(await shoal('volume move shop_db node1'), /verified\nPinned shop_db\.1 to node1/);
     t.equal(await untilRuns(), 'node1');

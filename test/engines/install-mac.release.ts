@@ -20,7 +20,7 @@ t.test(
     const host = await site.add('a');
     t.match(await site.run(`${exports}; shoal node add root@a`), {
       code: 1,
-      stderr: /^shoal: no host was changed, .*: start Docker or podman, or give --package/m,
+      stderr: /^shoal: no host was changed, .*: start Docker or podman, or pass --package/m,
     });
     t.equal(await host.sh('ls /opt /usr/local/bin | grep shoal || true'), '');
   },

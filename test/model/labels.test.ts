@@ -172,7 +172,7 @@ t.test('each warning names its remedy', async (t) => {
       'node',
       'shoal.rates',
       '1/s',
-      'label shoal.rates is unknown and has no effect: did you mean shoal.rate (new flows a second for each client, port and node, with a burst of N)? If so, set it on a service',
+      'label shoal.rates is unknown and has no effect: did you mean shoal.rate (rate limit: new flows per second for each client, port and node, with a burst of N)? If so, set it on a service',
     ],
     [
       'service',

@@ -188,7 +188,9 @@ async function receiveSnapshot(upload: AsyncIterable<Uint8Array>): Promise<Uint8
     if (size <= SNAPSHOT_FILE_BYTES_MAX) chunks.push(chunk);
   }
   if (size <= SNAPSHOT_FILE_BYTES_MAX) return Buffer.concat(chunks);
-  throw invalidRequest('the file is too large for a snapshot');
+  throw invalidRequest(
+    "the file is too large to be a snapshot: use a file from 'shoal snapshot save'",
+  );
 }
 
 async function readSnapshotFile(path: string): Promise<Uint8Array> {
@@ -198,5 +200,7 @@ async function readSnapshotFile(path: string): Promise<Uint8Array> {
   } catch (error) {
     throw invalidRequest(`${path} cannot be read: ${errorMessage(error)}`);
   }
-  throw invalidRequest(`${path} is too large for a snapshot`);
+  throw invalidRequest(
+    `${path} is too large to be a snapshot: use a file from 'shoal snapshot save'`,
+  );
 }

@@ -52,7 +52,7 @@ export function createContainerBackend(
       return {
         ...nodeUpstream(node, nodeId, DOCKER_PREFIX),
         name: `node ${name}`,
-        tooOldText: `the task runs on node ${name}, whose agent does not take this command from other nodes: run it on ${name}, or upgrade that agent`,
+        tooOldText: `the task runs on node ${name}, whose agent does not accept this command from other nodes: run it on ${name}, or upgrade that agent`,
       };
     },
   };
@@ -73,7 +73,10 @@ export function nodeUpstream(node: OwnNode, nodeId: string, prefix: string): Ups
   return peerUpstream(nodeId, prefix, async (signal) => {
     const { active } = node;
     if (active === undefined)
-      throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is no longer part of a swarm');
+      throw new SwarmError(
+        { code: 'SWARM_INACTIVE' },
+        "this node is no longer part of a swarm: join one with 'shoal swarm join'",
+      );
     return active.gossip.openTunnel(nodeId, signal);
   });
 }

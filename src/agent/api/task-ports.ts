@@ -65,11 +65,12 @@ function netnsOf(node: OwnNode, taskId: string): string {
   const pid = status?.state === 'running' ? status.container?.pid : undefined;
   const netns = pid ? netnsPathOfPid(pid) : undefined;
   const identity = netns && currentIdentityOf(netns);
-  if (netns === undefined || identity === undefined) throw conflict(`task ${taskId} does not run`);
+  if (netns === undefined || identity === undefined)
+    throw conflict(`task ${taskId} is not running: see 'shoal service ps SERVICE'`);
   const { desiredState = 'shutdown' } = localTask(node, taskId) ?? {};
   // The client then turns to the task's successor, and open connections can finish.
   if (compareTaskStates(desiredState, 'shutdown') >= 0)
-    throw conflict(`task ${taskId} is stopping`);
+    throw conflict(`task ${taskId} is stopping: connect to another task`);
   // Its loopback is the host's, where other programs listen too.
   if (identity === identifyNamespace(undefined))
     throw conflict(`task ${taskId} uses the network of its host: connect to that host's port`);

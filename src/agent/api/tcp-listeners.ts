@@ -80,7 +80,10 @@ function useFiles(files: NonNullable<ApiTls['files']>, use: (material: TlsMateri
   try {
     use({ certPem: read(files.cert), keyPem: read(files.key), caPem: read(files.ca) });
   } catch (error) {
-    throw invalidConfig('tls-cert', `invalid certificate files of the API: ${errorMessage(error)}`);
+    throw invalidConfig(
+      'tls-cert',
+      `invalid TLS certificate files for the API: ${errorMessage(error)}`,
+    );
   }
 }
 

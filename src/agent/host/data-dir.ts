@@ -50,7 +50,7 @@ export function lockDataDir(dataDir: string): () => void {
     if (pid !== undefined) {
       throw new PreflightError(
         { code: 'PREFLIGHT_LOCKED' },
-        `another agent (process ${pid}) uses ${dataDir}: stop it, or choose another --data-dir; --replace takes its place`,
+        `another agent (process ${pid}) uses ${dataDir}: stop it, or choose another --data-dir; use --replace to take over from it`,
       );
     }
     rmSync(path, { force: true });
@@ -58,7 +58,7 @@ export function lockDataDir(dataDir: string): () => void {
   throw new PreflightError({ code: 'PREFLIGHT_LOCKED' }, `${path} cannot be replaced: delete it`);
 }
 
-const NOT_A_FOLDER = 'is not a folder: remove the file in its path';
+const NOT_A_FOLDER = 'is not a directory: remove the file in its path';
 const NOT_WRITABLE = 'is not writable: correct its permissions';
 const PROBLEMS: Readonly<Record<string, string>> = {
   EROFS: 'is on a read-only file system: mount it read-write',
@@ -84,6 +84,6 @@ export function explainDataDirError(dataDir: string, error: unknown): unknown {
   if (!isRelated || PROBLEMS[code] === undefined) return error;
   return new PreflightError(
     { code: 'PREFLIGHT_DATA_DIR' },
-    `the data folder ${dataDir} ${PROBLEMS[code]}, or choose another --data-dir`,
+    `the data directory ${dataDir} ${PROBLEMS[code]}, or choose another --data-dir`,
   );
 }

@@ -31,7 +31,7 @@ function agentId(dataDir: string): string {
     if (/^[0-9a-f-]{36}$/.test(id)) return id;
     throw new PreflightError(
       { code: 'PREFLIGHT_DATA_DIR' },
-      `${path} is damaged: write the id into it that this node's containers have as the label ${OWNER_LABEL}, or delete it if there are none`,
+      `${path} is damaged: replace its contents with the value of the label ${OWNER_LABEL} on this node's containers, or delete it if there are no containers`,
     );
   }
   const id = randomUUID();

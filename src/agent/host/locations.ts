@@ -41,7 +41,7 @@ export function locateAgent({
 }: Locations & { readonly config?: string | undefined }): AgentConfig {
   const file = readLocations(config ?? CONFIG_FILE_DEFAULT);
   if (file === undefined && config !== undefined)
-    throw invalidConfig('config', `config file ${config} cannot be read: give --data-dir instead`);
+    throw invalidConfig('config', `config file ${config} cannot be read: pass --data-dir instead`);
   const isService = (config ?? flags['data-dir']) === undefined;
   return parseConfig({ ...file, ...(isService && readLocations(RECORD)) }, flags);
 }

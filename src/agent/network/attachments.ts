@@ -265,7 +265,11 @@ export class Attachments {
   }
 
   #refuseIfClosed(): void {
-    if (this.#closed) throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'the agent is stopping');
+    if (this.#closed)
+      throw new SwarmError(
+        { code: 'SWARM_INACTIVE' },
+        'the agent is stopping: try again after it has restarted',
+      );
   }
 
   #changeAssigned(id: string, change: (assigned: Assigned) => Assigned): void {
@@ -495,7 +499,9 @@ function refuseLongNames(name: string, aliases: readonly string[]): void {
   if (aliases.length > ALIASES_MAX)
     throw invalidRequest(`too many aliases: ${aliases.length}, at most ${ALIASES_MAX} are allowed`);
   if (Buffer.byteLength([name, ...aliases].join('')) > NAME_BYTES_MAX)
-    throw invalidRequest(`name and aliases are longer than ${NAME_BYTES_MAX} bytes together`);
+    throw invalidRequest(
+      `name and aliases are longer than ${NAME_BYTES_MAX} bytes together: use fewer or shorter aliases`,
+    );
 }
 
 /** Turns errors of system calls into `SWARM_INVALID`, so that the API answers 400 instead of 500. */

@@ -81,7 +81,9 @@ export class EvidenceExchange {
     const task = state?.row('task', taskId);
     // Not a 404, which callers take for an agent without this route.
     if (state === undefined || task === undefined || (askingNode ?? task.nodeId) !== task.nodeId)
-      throw conflict(`task ${taskId} is not known here: ask a manager, from the task's node`);
+      throw conflict(
+        `task ${taskId} is unknown on this node: send the request from the task's node to a manager`,
+      );
     const { serviceId } = task;
     const all = [...state.tasksOfService(serviceId)].flatMap((id) => state.row('task', id) ?? []);
     const { spec, updateStatus } = state.row('service', serviceId) ?? {};

@@ -48,7 +48,7 @@ export class CloneGuard {
       const files = ['identity', 'agent.json', AGENT_ID_FILE].join(',');
       throw new PreflightError(
         { code: 'PREFLIGHT_CLONED' },
-        `node ${identity.nodeId} already runs at ${address}, and this host has a copy of its identity: to get its own, run "rm -r ${this.#dataDir}/{${files}}" here, start the agent and join the swarm`,
+        `node ${identity.nodeId} is already running at ${address}, and this host has a copy of its identity: to give it a new identity, run "rm -r ${this.#dataDir}/{${files}}" here, start the agent and join the swarm`,
       );
     }
   }

@@ -29,7 +29,7 @@ export function findNetwork(
   if (byPrefix.length > 1) {
     throw new SwarmError(
       { code: 'SWARM_AMBIGUOUS', kind: 'network', ref: reference, count: byPrefix.length },
-      `network ${reference} is ambiguous (${byPrefix.length} matches): give more of the id`,
+      `network ${reference} is ambiguous (${byPrefix.length} matches): use a longer id prefix`,
     );
   }
   return byPrefix[0];

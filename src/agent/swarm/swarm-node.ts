@@ -159,7 +159,7 @@ export class SwarmNode implements OwnNode {
       );
     throw new SwarmError(
       { code: 'SWARM_INACTIVE' },
-      'this node is in no swarm: init or join one first',
+      "this node is not part of a swarm: run 'shoal swarm init' or 'shoal swarm join' first",
     );
   }
 
@@ -319,7 +319,7 @@ export class SwarmNode implements OwnNode {
     if (request.remoteAddresses.length === 0) {
       throw new SwarmError(
         { code: 'SWARM_BAD_ADDRESS', kind: 'remote' },
-        'give the address of at least one manager',
+        'specify the address of at least one manager',
       );
     }
     const remotes = request.remoteAddresses.map(parseRemote);

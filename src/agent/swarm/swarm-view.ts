@@ -114,5 +114,5 @@ export interface OwnNode {
 /** Unlike `requireActive`, this gives one refusal for all states. @throws SwarmError SWARM_INACTIVE */
 export function requireSwarm({ active }: OwnNode): SwarmParts {
   if (active !== undefined) return active;
-  throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');
+  throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is not part of a swarm');
 }

@@ -130,7 +130,7 @@ export function requireManager(backend: Pick<ApiBackend, 'manager' | 'swarm'>): 
     throw new SwarmError({ code: 'SWARM_LOCKED' }, 'unlock this manager first');
   if (state === 'error') throw new SwarmError({ code: 'SWARM_INACTIVE', reason: error }, error);
   if (state === 'inactive')
-    throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');
+    throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is not part of a swarm');
   throw new SwarmError({ code: 'SWARM_NOT_MANAGER' }, 'this node is not a manager');
 }
 

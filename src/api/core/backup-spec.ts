@@ -37,7 +37,7 @@ function dumpWarnings(spec: ServiceSpec): string[] {
     );
   if (new Set(dumped.map(({ source }) => source)).size > 1)
     warnings.push(
-      `backups save only the dump in place of ${dumped.map(({ target }) => target).join(', ')}: list the mounts that it does not contain in the label shoal.backup.files`,
+      `backups save only the dump instead of ${dumped.map(({ target }) => target).join(', ')}: list the mounts that it does not contain in the label shoal.backup.files`,
     );
   if (dumped.length === 0 && others.length > 0)
     warnings.push(

@@ -28,7 +28,7 @@ export function protectionRefusal(spec: ServiceSpec, stored?: ServiceSpec): stri
     const meant = findMeantProtection(key);
     if (meant === undefined || meant in spec.labels) continue;
     if (kept.has(key) && !(stored && meant in stored.labels)) continue;
-    return `label ${quote(key)} ${isLabelName(key) ? 'has no effect on a container' : 'is unknown'}, so the host name would be open: set ${meant} on the service, with '--label' or under 'deploy.labels' in a compose file`;
+    return `label ${quote(key)} ${isLabelName(key) ? 'has no effect on a container' : 'is unknown'}, so the host name would be unprotected: set ${meant} on the service, with '--label' or under 'deploy.labels' in a compose file`;
   }
   return undefined;
 }

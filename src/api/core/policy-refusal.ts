@@ -57,7 +57,7 @@ export function lostPolicyWarnings(
   const lost = groups.flatMap((group) =>
     group.some((label) => label in after) ? [] : (group.find((label) => label in before) ?? []),
   );
-  const ofLoss = `service ${name} has lost ${lost.join(' and ')}, so it is open unless a default applies: if you did not intend that, deploy it again with the file that has its policy`;
+  const ofLoss = `service ${name} has lost ${lost.join(' and ')}, so its traffic is unrestricted unless a default policy applies: if you did not intend that, deploy it again with the file that has its policy`;
   // The loss has its own warning, so only the labels that remain are compared.
   const compared = lost.length > 0 ? { ...before, ...after } : after;
   return [
@@ -81,6 +81,6 @@ function weakerModeWarnings(
 ): string[] {
   return describeWeakening(...modes).map(
     (change) =>
-      `${subject} changes the mode of ${change}, in which flows without a rule pass: if you did not intend that, restore its labels of policy`,
+      `${subject} changes the mode of ${change}, which allows flows that match no rule: if you did not intend that, restore its policy labels`,
   );
 }

@@ -30,15 +30,15 @@ export function scheduleRefusal(spec: ServiceSpec, stored?: ServiceSpec): string
   );
   if (stray === undefined) return undefined;
   const mistake = isLabelName(stray.key) ? 'has no effect on a container' : 'is unknown';
-  return `label ${quote(stray.key)} ${mistake}, so the job would run at once: set shoal.schedule on the service, with '--label' or under 'deploy.labels' in a compose file`;
+  return `label ${quote(stray.key)} ${mistake}, so the job would run immediately: set shoal.schedule on the service, with '--label' or under 'deploy.labels' in a compose file`;
 }
 
 export function scheduleWarnings(spec: ServiceSpec): string[] {
   if (listStrayLabels(spec).length > 0)
-    return ['the job runs at once, because the service has no label shoal.schedule'];
+    return ['the job runs immediately, because the service has no label shoal.schedule'];
   if (!isJob(spec) || !hasSchedule(spec) || !restartsWithoutEnd(spec)) return [];
   return [
-    "the restart policy repeats a failing run without end: limit it with '--restart-max-attempts', or with 'deploy.restart_policy.max_attempts' in a compose file",
+    "the restart policy retries a failing run forever: limit it with '--restart-max-attempts', or with 'deploy.restart_policy.max_attempts' in a compose file",
   ];
 }
 

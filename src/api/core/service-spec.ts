@@ -73,7 +73,7 @@ export function checkServiceSpec(spec: ServiceSpec, stored?: ServiceSpec): void 
   if ((task.placement?.spreadOver?.length ?? 0) > PREFERENCES_MAX)
     throw controlRefusal(
       'InvalidArgument',
-      `a service has at most ${PREFERENCES_MAX} placement preferences`,
+      `a service can have at most ${PREFERENCES_MAX} placement preferences`,
     );
   checkPaths(task.container);
   checkCredentialSpec(task.container);
@@ -127,7 +127,7 @@ function rootWarnings({ name, task: { container }, endpoint }: ServiceSpec): str
   if (!isHostImage(container.image) || !runsAsRoot(container) || !endpoint?.ports?.length)
     return [];
   return [
-    `service ${name} publishes a port and runs as root with the files of its nodes, so a flaw in its program gives clients the host: set another user, such as with '--user nobody' or 'user: nobody' in a compose file`,
+    `service ${name} publishes a port and runs as root with access to the host's files, so a vulnerability in it would give clients control of the host: set another user, such as with '--user nobody' or 'user: nobody' in a compose file`,
   ];
 }
 
@@ -138,7 +138,7 @@ function checkPaths({ dir, mounts = [], secrets = [], configs = [] }: ContainerS
     ...[...secrets, ...configs].map(({ file }) => file?.name),
   ];
   if (paths.some((path = '') => path.length > PATH_CHARS_MAX))
-    throw controlRefusal('InvalidArgument', `a path has at most ${PATH_CHARS_MAX} characters`);
+    throw controlRefusal('InvalidArgument', `a path can have at most ${PATH_CHARS_MAX} characters`);
 }
 
 function checkCredentialSpec({ configs = [], privileges }: ContainerSpec): void {
@@ -159,7 +159,7 @@ export function adjustForVersion(spec: ServiceSpec, version: string): ServiceSpe
   if (compareApiVersions(version, '1.44') >= 0) return spec;
   const isBefore = (other: string) => compareApiVersions(version, other) < 0;
   if (isBefore('1.41') && (spec.mode.kind === 'replicated-job' || spec.mode.kind === 'global-job'))
-    throw badRequest(`jobs need API version 1.41; the client uses ${version}`);
+    throw badRequest(`jobs need API version 1.41; the client uses ${version}: upgrade the client`);
   return { ...spec, task: taskFor(spec.task, isBefore) };
 }
 

@@ -24,7 +24,7 @@ export function socketRefusal({ labels, task }: ServiceSpec): string | undefined
       .slice(0, CANDIDATES_MAX)
       .find(([one]) => findMeantLabel(one) === LABEL) ?? [];
   if (key === undefined) return undefined;
-  return `label ${quote(key)} ${key === LABEL ? 'has no effect on a container' : 'is unknown'}, so the socket would have all rights: set ${LABEL}=${role} on the service, with '--label' or under 'deploy.labels' in a compose file`;
+  return `label ${quote(key)} ${key === LABEL ? 'has no effect on a container' : 'is unknown'}, so the socket would have full access: set ${LABEL}=${role} on the service, with '--label' or under 'deploy.labels' in a compose file`;
 }
 
 /** Names each way in which the tasks get a socket with all rights, unless the label asks for one. */
@@ -44,9 +44,9 @@ export function socketWarnings({ labels, task: { container } }: ServiceSpec): st
   return [
     socket &&
       !role &&
-      `the mount of ${quote(socket.path)} makes its tasks root on their nodes, and on a manager on all nodes: set the label ${LABEL}=viewer if they only read, or ${LABEL}=agent to keep all rights`,
+      `the mount of ${quote(socket.path)} makes its tasks root on their nodes, and on a manager on all nodes: set the label ${LABEL}=viewer if they only read, or ${LABEL}=agent to keep full access`,
     other &&
-      `the mount of ${quote(other.path)} includes a socket with all rights, also if it is read-only, and the label ${LABEL} does not restrict it: mount only what the tasks need${role ? '' : `, or set ${LABEL}=agent to accept that`}`,
+      `the mount of ${quote(other.path)} includes a socket with full access, even when mounted read-only, and the label ${LABEL} does not restrict it: mount only what the tasks need${role ? '' : `, or set ${LABEL}=agent to accept that`}`,
     role &&
       isHostImage(container.image) &&
       runsAsRoot(container) &&
@@ -59,6 +59,6 @@ export function lostRoleWarnings(name: string, before: Labels, after: Labels): s
   const role = findLostRole(before, after);
   if (role === undefined) return [];
   return [
-    `service ${name} has lost ${LABEL}=${role}, so its socket has all rights: if you did not intend that, set it again`,
+    `service ${name} has lost ${LABEL}=${role}, so its socket has full access: if you did not intend that, set it again`,
   ];
 }

@@ -63,7 +63,7 @@ function findOddity({ method, url = '', headers }: IncomingMessage): string | un
     return 'a path with escapes, special characters or empty parts';
   // A forwarded request loses this header, and its body would then be read as a further request.
   if (headers['transfer-encoding'] !== undefined && (method !== 'POST' || headers.upgrade))
-    return 'a body in chunks with this request';
+    return 'a chunked body with this request';
   const header = NODE_HEADERS.find((one) => one in headers);
   return header && `the header ${header}`;
 }

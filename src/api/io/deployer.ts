@@ -72,7 +72,7 @@ export function requirePlainTasks(
   spec: Pick<ServiceSpec, 'name' | 'labels' | 'task'>,
 ): void {
   const list = (scope: DeployerScope) => taskViolations(scope, spec);
-  assertWithinScope(backend, caller, list, `change or enter service ${spec.name}, which has`);
+  assertWithinScope(backend, caller, list, `change or exec into service ${spec.name}, which has`);
 }
 
 /** @param auth The registry's login with which the tasks will pull. */

@@ -82,7 +82,7 @@ const mergesOf = ({ apiVersion, hasOverlay, forward }: MergeOptions): Record<str
     const body = engineRequest(await call.body());
     if (isOverlayRequest(body)) return route.handle({ ...call, body: async () => body });
     if (call.caller.role !== 'admin')
-      throw roleRefusal(call.caller, 'create a network that is no overlay', 'the role admin');
+      throw roleRefusal(call.caller, 'create a network that is not an overlay', 'the role admin');
     const name = asObject(body)['Name'];
     if (typeof name === 'string' && hasOverlay(name))
       throw conflict(`network with name ${name} already exists`);

@@ -28,7 +28,7 @@ export function execSignalRoute(
     // Like a terminal, this also reaches the children of a shell, unless the signal has a meaning for one program only.
     const isSent =
       pid !== undefined && ((!signal.includes('USR') && kill(-pid, signal)) || kill(pid, signal));
-    if (!isSent) throw conflict('the command does not run');
+    if (!isSent) throw conflict('the command is not running, so it cannot receive a signal');
     return empty(204);
   });
 }

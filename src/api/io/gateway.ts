@@ -159,7 +159,8 @@ export class Gateway {
     const body = isLookup ? undefined : readDeployerExec(call.caller, await call.body());
     const task = this.#backend.manager?.task(call.param('id'));
     const id = task?.status.container?.id;
-    if (task?.nodeId === undefined || !id) throw conflict(`task ${call.param('id')} does not run`);
+    if (task?.nodeId === undefined || !id)
+      throw conflict(`task ${call.param('id')} is not running: see 'shoal service ps SERVICE'`);
     const nodeId = task.nodeId === this.#backend.swarm().nodeId ? undefined : task.nodeId;
     const place = { nodeId, taskId: task.id };
     const onHost = nodeId === undefined ? await this.#host?.find(id) : undefined;
@@ -361,7 +362,7 @@ export class Gateway {
     const id = asObject(answer)['Id'];
     if (typeof id === 'string') this.#execs.set(id, place);
     dropOldest(this.#execs, EXECS_MAX);
-    return answer ?? { message: 'the node sent no answer' };
+    return answer ?? { message: 'the node sent no response' };
   }
 }
 

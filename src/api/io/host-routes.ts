@@ -84,7 +84,7 @@ export class HostRoutes {
         return empty(204);
       default:
         throw notSupported(
-          `tasks of the host runtime do not support ${verb === '' ? method : verb}: ${container.name} is a command of its node, not a container`,
+          `tasks of the host runtime do not support ${verb === '' ? method : verb}: ${container.name} is a host process, not a container`,
         );
     }
   }

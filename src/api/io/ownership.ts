@@ -70,7 +70,11 @@ export function resolveOwned(
   const ofTask = (task: TaskObject | undefined) => {
     const service = task && manager.service(task.serviceId);
     if (task === undefined || service === undefined)
-      throw roleRefusal(caller, `use ${kind} ${ref}, which is not of its stacks`, 'the role admin');
+      throw roleRefusal(
+        caller,
+        `use ${kind} ${ref}, which is outside its stacks`,
+        'the role admin',
+      );
     ofObject('service', service);
     // A task keeps the labels and the spec with which it was created.
     requireOwn(`task ${taskName(task)}`, task.serviceLabels);

@@ -79,7 +79,7 @@ export const CLOSE_GRACE_MS = 2_000;
 const PARAM_LENGTH_MAX = 4096;
 
 const CLIENT_ERRORS: Readonly<Record<string, readonly [string, string]>> = {
-  HPE_HEADER_OVERFLOW: ['431 Request Header Fields Too Large', 'the request head is too large'],
+  HPE_HEADER_OVERFLOW: ['431 Request Header Fields Too Large', 'the request headers are too large'],
   ERR_HTTP_REQUEST_TIMEOUT: ['408 Request Timeout', 'the request took too long to arrive'],
 };
 const NOT_HTTP = ['400 Bad Request', 'the request is not HTTP'] as const;

@@ -132,7 +132,10 @@ export function refuseCrossSite({ socket, method, headers }: IncomingMessage): v
     upgrade?.toLowerCase() === 'websocket'
       ? origin !== undefined && !origin.endsWith(`//${host}`)
       : /^(?:cross|same)-site$/.test(String(headers['sec-fetch-site'])) && !isLink;
-  if (isForeign) throw forbidden('requests of other web sites are not allowed');
+  if (isForeign)
+    throw forbidden(
+      'cross-origin requests are not allowed: use the docker or shoal CLI instead of a browser',
+    );
 }
 
 function identify(socket: TLSSocket, material: TlsMaterial | undefined) {

@@ -15,7 +15,7 @@ const tapName = z
   .regex(/^\w[\w.-]{0,14}$/, "expected a TAP name of 1 to 15 letters, digits, '_', '.' and '-'")
   .refine(
     (name) => !/^(?:shoal|sh[vt][0-9a-f]{12})/.test(name),
-    "expected a TAP name unlike those of Shoal's own links",
+    "expected a TAP name that is not reserved for Shoal's own interfaces",
   );
 
 const attachBody = z.object({
@@ -46,7 +46,7 @@ export function readAttach(body: unknown): AttachRequest {
   if (attach.egress === true && attach.target.kind !== 'pid')
     throw badRequest('egress needs a process as the target: give its pid');
   const isTap = attach.target.kind === 'tap';
-  if (isTap && attach.ifname) throw badRequest('a guest names its own interface: omit ifname');
+  if (isTap && attach.ifname) throw badRequest('a VM guest names its own interface: omit ifname');
   if (typeof attach.mac === 'string') {
     const problem = isTap ? findMacProblem(attach.mac) : 'mac needs a TAP as the target';
     if (problem !== undefined) throw badRequest(problem);

@@ -35,7 +35,7 @@ const credentialBody = z.strictObject({
 function readGrant(text: string): string {
   const grant = parseGrant(text);
   if (grant !== undefined) return grant;
-  throw badRequest(`'${text.slice(0, 80)}' is no grant: write ${describeGrantForm(text)}`);
+  throw badRequest(`'${text.slice(0, 80)}' is not a valid grant: use ${describeGrantForm(text)}`);
 }
 
 const publicKeySchema = z
@@ -52,21 +52,23 @@ export function readCredential(body: unknown, publicKey?: string | null): Creden
   const { stacks, grants } = asked;
   const role = ROLES.find((one) => one === asked.role);
   if (role === undefined)
-    throw badRequest(`'${asked.role.slice(0, 80)}' is no role: write viewer, deployer or admin`);
+    throw badRequest(
+      `'${asked.role.slice(0, 80)}' is not a valid role: use viewer, deployer or admin`,
+    );
   if (role === 'deployer' && stacks.length === 0)
     throw badRequest('a deployer needs a stack: name one with --stack');
   if (role !== 'deployer' && stacks.length + grants.length > 0)
     throw badRequest(`the role ${role} has no stacks or grants: use --role deployer`);
   // An admin's certificate could always have any name.
   if (['local', 'shoal'].includes(asked.name) && (role !== 'admin' || kind === 'ssh'))
-    throw badRequest(`the history uses the name ${asked.name} itself: give another --name`);
+    throw badRequest(`the name ${asked.name} is reserved: choose another --name`);
   if (asked.hasShell && (role !== 'admin' || kind !== 'ssh' || !publicKey))
     throw badRequest("only an admin's ssh key can have a shell: use --role admin, or omit --shell");
   const common = { ...asked, role, grants: grants.map(readGrant) };
   if (kind === 'ssh' && days === undefined)
     return { ...common, kind, ...(publicKey && { publicKey: read(publicKeySchema, publicKey) }) };
   if (kind === 'certificate' && days) return { ...common, kind, lifeMs: days * DAY_MS };
-  throw badRequest('a certificate needs days, and an ssh key has none');
+  throw badRequest('days is required for a certificate, and not allowed for an ssh key');
 }
 
 const loginQuery = z.strictObject({

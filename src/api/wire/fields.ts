@@ -20,7 +20,7 @@ export const text = withDefault(z.string(), '');
 export const flag = withDefault(z.boolean(), false);
 /** An integer. May exceed 2^53, as durations of years in nanoseconds do. */
 export const whole = z.number().refine(Number.isInteger, 'expected a whole number');
-export const count = whole.refine((value) => value >= 0, 'expected no negative number');
+export const count = whole.refine((value) => value >= 0, 'expected a non-negative number');
 export const optionalCount = withDefault(count, undefined);
 export const labels = z
   .record(z.string(), z.string())

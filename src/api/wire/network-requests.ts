@@ -100,7 +100,7 @@ export function readNetworkSpec(body: unknown): NetworkSpec {
   // A client that copies the options of an encrypted network sends both.
   const { [ENCRYPTION_OPTION]: reported, ...driverOptions } = network.Options;
   if (reported !== undefined && driverOptions['encrypted'] !== '')
-    throw badRequest(`option ${ENCRYPTION_OPTION} only reports a state: use --opt encrypted`);
+    throw badRequest(`option ${ENCRYPTION_OPTION} is read-only: use --opt encrypted`);
   return {
     name: network.Name,
     labels: network.Labels,

@@ -54,6 +54,6 @@ export const redactProxyLogins = (info: unknown): unknown =>
 export function assertNotRedacted(spec: object): void {
   if (JSON.stringify(spec).includes(REDACTION_MARK))
     throw badRequest(
-      `the spec has the value '${REDACTION_MARK}', so it was read without the right to see it: give the real values`,
+      `the spec contains the redacted value '${REDACTION_MARK}', because it was read without permission to see it: supply the real values`,
     );
 }

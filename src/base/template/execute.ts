@@ -125,7 +125,7 @@ export class Template {
     else if (first.kind === 'group') value = this.#evaluate(first.pipeline, dot);
     else if (first.name !== '.') value = this.#variable(first.name).value;
     if (first.fields.length === 0 && args.length > 0)
-      throw new TemplateError(`${describeValue(value)} is no function, but has arguments`);
+      throw new TemplateError(`${describeValue(value)} is not a function, but has arguments`);
     const { readPath } = this.#dialect;
     if (readPath !== undefined && args.length === 0) {
       for (const field of first.fields) this.#step(1 + (field.length >> 8));

@@ -251,7 +251,7 @@ function readLiteral(literal: string, isLenient = false): string | number {
   if (literal[0] === '"') return readEscapes(body, isLenient);
   const number = literal[0] === "'" ? readCharacter(body) : readNumber(literal);
   if (Number.isFinite(number)) return number;
-  throw new TemplateError(`${literal} is no number or character: a string needs double quotes`);
+  throw new TemplateError(`${literal} is not a number or character: a string needs double quotes`);
 }
 
 function readCharacter(body: string): number {
@@ -271,7 +271,7 @@ function readEscapes(body: string, isLenient = false): string {
       ? Number.parseInt(code, 8)
       : Number.parseInt(code.slice(1), 16);
     const character = point <= 0x10ffff ? String.fromCodePoint(point) : ESCAPED.get(code);
-    if (character === undefined) throw new TemplateError(`${whole} is no escape sequence`);
+    if (character === undefined) throw new TemplateError(`${whole} is not a valid escape sequence`);
     return character;
   });
 }

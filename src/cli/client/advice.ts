@@ -50,7 +50,7 @@ async function advise(refusal: DockerRefusal, lookUp: LookUp): Promise<string> {
     case 'SWARM_NAME_TAKEN':
       return reason;
     case 'SWARM_NOT_PART':
-      return 'this node is in no swarm';
+      return 'this node is not part of a swarm';
     case 'SWARM_ALREADY_ACTIVE':
       return "this node is already part of a swarm: run 'shoal swarm leave' first";
     case 'SWARM_LOCKED':
@@ -65,9 +65,9 @@ async function advise(refusal: DockerRefusal, lookUp: LookUp): Promise<string> {
     case 'SWARM_AMBIGUOUS_ADDRESS':
       return `${text}: give --advertise-addr`;
     case 'SWARM_OUT_OF_SEQUENCE':
-      return 'the object was changed at the same time: repeat the command';
+      return 'the object was modified concurrently: repeat the command';
     case 'SWARM_NODE_NOT_DOWN':
-      return `${text}: run 'shoal swarm leave' on it, or give --force`;
+      return `${text}: run 'shoal swarm leave' on it, or pass --force`;
     case 'SWARM_IN_USE':
       return kind === 'service'
         ? `${text}: remove the service, or take it off the network with --network-rm`
@@ -89,7 +89,7 @@ function explainMissingRoute(refused: Refused, read: DockerRefusal) {
   if (node !== undefined) return `node ${node} runs an older version of shoal: upgrade it`;
   return isAgent
     ? 'the agent runs an older version of shoal than this command: upgrade and restart it'
-    : `${socket} does not belong to a shoal agent: give --socket`;
+    : `${socket} does not belong to a shoal agent: pass --socket`;
 }
 
 interface Member {
@@ -110,7 +110,7 @@ async function whyNoManager(lookUp: LookUp): Promise<string> {
   const info = await lookUp<{ Swarm?: { LocalNodeState?: string } }>('/info');
   const state = info?.Swarm?.LocalNodeState;
   if (state === 'inactive')
-    return "this node is in no swarm: run 'shoal swarm init' or 'shoal swarm join'";
+    return "this node is not part of a swarm: run 'shoal swarm init' or 'shoal swarm join'";
   if (state === 'pending') return "this node is still joining its swarm: see 'shoal status'";
   const managers = ((await listMembers(lookUp)) ?? []).filter(({ role }) => role === 'manager');
   const names = formatNames(managers.map(({ hostname }) => hostname));
@@ -124,12 +124,12 @@ async function whyNoLeader(lookUp: LookUp): Promise<string> {
     lookUp<readonly NodeJson[]>('/nodes'),
   ]);
   if (status?.raft?.readOnly === true)
-    return "this manager's disk is full, so nothing was changed: free some space in its data folder";
+    return "this manager's disk is full, so nothing was changed: free some space in its data directory";
   const lost = (nodes ?? [])
     .filter(({ ManagerStatus }) => ManagerStatus?.Reachability === 'unreachable')
     .map(({ ID, Description }) => Description.Hostname ?? ID);
   return lost.length === 0
-    ? "the swarm does not have a leader: check that more than half of the managers run, and see 'shoal status'"
+    ? "the swarm does not have a leader: check that more than half of the managers are running, and see 'shoal status'"
     : `the swarm does not have a leader: start or reconnect the unreachable managers (${formatNames(lost)}), or see 'shoal recover --help' if they are lost`;
 }
 

@@ -123,7 +123,7 @@ function onlyShoal(dialer: AgentDialer, name: string): AgentDialer {
     response.resume().on('error', () => {});
     if (isAgent(response)) return;
     throw usage(
-      `${name} leads to a container engine and not to Shoal: set SHOAL_HOST=ssh://USER@HOST`,
+      `${name} points to a container engine, not to Shoal: set SHOAL_HOST=ssh://USER@HOST`,
     );
   };
   return {

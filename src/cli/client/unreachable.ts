@@ -32,7 +32,7 @@ const ELSEWHERE =
 const RESTARTING = 'it may be restarting, so try again in a few seconds';
 const REQUEST_REMEDIES: Readonly<Record<string, string>> = {
   ETIMEDOUT:
-    "if that repeats, the agent is stopped or overloaded, so look at it with 'systemctl status shoal', and restart it",
+    "if this persists, the agent is stopped or overloaded, so check it with 'systemctl status shoal', and restart it",
   ECONNRESET: RESTARTING,
   EPIPE: RESTARTING,
 };

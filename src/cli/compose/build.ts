@@ -108,7 +108,7 @@ function convertBuild(
   if (build.dockerfile && build.dockerfile_inline !== undefined)
     throw specError(
       `${where}.dockerfile_inline`,
-      'dockerfile and dockerfile_inline exclude each other: remove one',
+      'dockerfile and dockerfile_inline are mutually exclusive: remove one',
     );
   const withHome = (path: string) => path.replace(/^~(?=\/|$)/, () => context.home);
   const locate = (path: string, folder = context.folder) => resolveIn(folder, withHome(path));
@@ -120,7 +120,8 @@ function convertBuild(
   const contexts: string[] = [];
   for (const [key, value] of Object.entries(build.additional_contexts ?? {})) {
     const at = `${where}.additional_contexts.${key}`;
-    if (!value) throw specError(at, 'the context is missing: give a folder, URL or service:NAME');
+    if (!value)
+      throw specError(at, 'the context is missing: give a directory, URL or service:NAME');
     const other = value.slice(SERVICE_PREFIX.length);
     const base = Object.hasOwn(file.services, other) ? file.services[other] : undefined;
     if (!value.startsWith(SERVICE_PREFIX)) contexts.push(`${key}=${locateContext(value)}`);

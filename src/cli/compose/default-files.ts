@@ -32,7 +32,7 @@ export function findComposeFiles(
     if (main.length > 0) return [...main, ...first(OVERRIDES)];
     if (folder === dirname(folder))
       throw usage(
-        'this folder and its parents have no compose.yml: give -c FILE, or -c - for standard input',
+        'no compose.yml found in this directory or its parents: pass -c FILE, or -c - for standard input',
       );
   }
 }

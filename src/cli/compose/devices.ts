@@ -63,14 +63,14 @@ function convertRequests(
   if (other !== undefined)
     throw specError(
       `${list}[1]`,
-      'a service reserves one kind of device: name others under devices',
+      'a service can reserve only one kind of device: list the others under devices',
     );
   const where = `${list}[0]`;
   const { count, device_ids: ids = [], options } = request;
   if (options !== undefined)
     warn(`${where}.options is ignored: the node's CDI file sets up the device`);
   if (count !== undefined && ids.length > 0)
-    throw specError(where, 'count and device_ids exclude each other: remove one');
+    throw specError(where, 'count and device_ids are mutually exclusive: remove one');
   const kind = findKind(request, where);
   const names = ids.map((id) => (id.startsWith(`${kind}=`) ? id.slice(kind.length + 1) : id));
   const units =

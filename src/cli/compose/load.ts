@@ -54,7 +54,7 @@ export function loadCompose(options: LoadOptions): LoadedCompose {
     if (projectName === undefined) {
       projectName = normalProjectName(project.declaredName(paths, given) || basename(folder));
       warn(
-        `${name} is '${projectName}' here, but the stack's name in a deployment: set it to that`,
+        `${name} is '${projectName}' here, but a deployment uses the stack's name: set it to that name`,
       );
     }
     return projectName;

@@ -76,7 +76,7 @@ function parseShort(text: string, { warn }: VolumeContext, where: string): LongV
   const volume: LongVolume = { type, source: first, target: second };
   const options = modes.split(',');
   if (options.length > OPTIONS_MAX)
-    throw specError(where, `a volume has at most ${OPTIONS_MAX} options`);
+    throw specError(where, `a volume can have at most ${OPTIONS_MAX} options`);
   for (const option of options) {
     const ignore = (why: string) => warn(`${where}: the option '${option}' is ignored: ${why}`);
     if (option === 'ro' || option === 'rw') volume.read_only = option === 'ro';

@@ -155,11 +155,14 @@ export class YamlTree implements Converted {
   #nameOf(key: unknown): string | undefined {
     const node = this.#resolve(key, 0);
     if (!isScalar(node))
-      throw specError(this.#lineOf(key), "a key must be text: quote a value that starts with '{{'");
+      throw specError(
+        this.#lineOf(key),
+        "a key must be a string: quote a value that starts with '{{'",
+      );
     if (node.source === '<<' && node.type === 'PLAIN') return undefined;
     const name = String(node.value ?? '');
     if (name.length > KEY_CHARS_MAX)
-      throw specError(this.#lineOf(key), `a key has at most ${KEY_CHARS_MAX} characters`);
+      throw specError(this.#lineOf(key), `a key can have at most ${KEY_CHARS_MAX} characters`);
     return name;
   }
 }

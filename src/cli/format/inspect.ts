@@ -17,7 +17,7 @@ interface Inspected<Item> {
   readonly pretty?: (item: Item) => string | Promise<string>;
 }
 
-export const PRETTY_FLAG = ['--pretty', 'print a summary for people'] as const;
+export const PRETTY_FLAG = ['--pretty', 'print a human-readable summary'] as const;
 
 export function addInspectFlags(command: Command): Command {
   return command
@@ -32,7 +32,7 @@ export async function printInspected<Item>(
   flags: InspectFlags,
   { type, read, pretty }: Inspected<Item>,
 ): Promise<void> {
-  if (flags.pretty && flags.format) throw usage('give --pretty or --format, not both');
+  if (flags.pretty && flags.format) throw usage('specify --pretty or --format, not both');
   const format = flags.pretty ? 'pretty' : flags.format || undefined;
   const summarize = format === 'pretty' ? pretty : undefined;
   const isJson = format === undefined || format === 'json';

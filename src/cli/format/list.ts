@@ -65,7 +65,7 @@ export function warnIfStale({ staleMs }: AgentClient): void {
   if (staleMs === undefined) return;
   const age = formatGoDuration(Math.ceil(staleMs / 1000) * 1e9);
   console.error(
-    `warning: this answer may be out of date: this manager has had no quorum for ${age}: see 'shoal status'`,
+    `warning: this information may be out of date: this manager has had no quorum for ${age}: see 'shoal status'`,
   );
 }
 

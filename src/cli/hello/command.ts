@@ -4,7 +4,9 @@ import { HELLO_PORT, serveHello } from './responder.js';
 export function addHelloCommand(program: ShoalCommand): void {
   program
     .command('hello')
-    .description("Answer HTTP requests with the task, the node and the client's address")
+    .description(
+      "Run a demo HTTP server that responds with the task, the node and the client's address",
+    )
     .argument('[port]', 'port to listen on', `${HELLO_PORT}`)
     .notes(
       "As the command of a task of the image 'host', it runs on every node and as any user, wherever Shoal is installed.",

@@ -36,7 +36,7 @@ export async function serveHello(args: readonly string[]): Promise<void> {
   });
   const stopped = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
   await once(server.listen(port), 'listening').catch(({ code }: NodeJS.ErrnoException) => {
-    throw toolFailed('hello', `port ${port} cannot be opened (${code}): give hello another one`);
+    throw toolFailed('hello', `port ${port} cannot be opened (${code}): choose another port`);
   });
   console.log(`listening on port ${port}`);
   await stopped;

@@ -72,7 +72,7 @@ async function portForward(target: string, ports: readonly string[], flags: Forw
     warn(`warning: ${task.name} does not listen on port ${remote}${others}`);
   }
   if (!isLoopback(address))
-    warn(`warning: everyone who reaches ${address} can use these ports, without a login`);
+    warn(`warning: anyone who can reach ${address} can use these ports without authentication`);
   // Scripts wait for these lines, so they follow the last port that could fail.
   console.log(lines.map(printable).join('\n'));
   await Promise.race([stopped, follower.watchService(task)]);

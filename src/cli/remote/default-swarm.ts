@@ -137,7 +137,7 @@ export async function chooseManager(swarm: Candidates, isQuiet = false): Promise
   if (answer === undefined)
     throw new CliError(
       { code: 'CLI_UNREACHABLE', socket: first.url },
-      `no manager of ${source} can be used (${swarm.managers.map(({ url }) => url).join(', ')}); the first says: ${cause}; -H or SHOAL_HOST names any other node`,
+      `no manager of ${source} can be used (${swarm.managers.map(({ url }) => url).join(', ')}); the first failed with: ${cause}; select another node with -H or SHOAL_HOST`,
     );
   saveManagers(swarm, answer.managers);
   const say = (line: string) => isQuiet || console.error(printable(line));

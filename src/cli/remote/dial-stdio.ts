@@ -7,14 +7,16 @@ export function addDialStdioCommand(program: ShoalCommand): void {
     .command('dial-stdio')
     .description("Connect standard input and output to this host's agent, for ssh://")
     .option('--socket <path>', 'unix socket of the agent', SOCKET_DEFAULT)
-    .option('--credential <id>', 'give the client only the rights of this credential')
+    .option('--credential <id>', 'restrict the client to the permissions of this credential')
     .notes(
       'The shoal command of another host runs this one, and so does the line that `shoal access ssh-key` prints.',
     )
     .examples('shoal -H ssh://root@node1 status')
     .action(async ({ socket, credential }: { socket: string; credential?: string }) => {
       if (process.stdin.isTTY)
-        throw usage("this command is for programs: run 'shoal -H ssh://USER@HOST status' instead");
+        throw usage(
+          "this command is for internal use: run 'shoal -H ssh://USER@HOST status' instead",
+        );
       const { serveSshSession } = await import('./ssh-session.js');
       await serveSshSession(socket, credential);
     });

@@ -9,7 +9,7 @@ const FLAG = /^(?:(--host|--context)(?:=(.*))?|(-[Hc])=?(.+)?)$/s;
 export function addHostFlags(program: Command): void {
   program
     .option('-H, --host <url>', 'agent to use, such as ssh://root@node1 (default: $SHOAL_HOST)')
-    .option('-c, --context <name>', 'use the agent of this context of docker');
+    .option('-c, --context <name>', 'docker context whose agent to use');
 }
 
 /** Splits the arguments into the address that the first flags name, and the rest. @throws CliError CLI_USAGE */
@@ -21,7 +21,7 @@ export function takeHostFlags(argv: readonly string[]) {
   const value = (attached ?? argv[1])?.trim();
   if (!value) throw usage(`${flag} needs a value: see 'shoal --help'`);
   const rest = argv.slice(attached === undefined ? 2 : 1);
-  if (FLAG.test(rest[0] ?? '')) throw usage('give only one --host or --context');
+  if (FLAG.test(rest[0] ?? '')) throw usage('pass only one --host or --context');
   const isHost = flag === '-H' || flag === '--host';
   return { address: isHost ? checkHost(flag, value) : addressOfContext(value), rest };
 }

@@ -106,8 +106,8 @@ export async function checkPlace(
   const socket: string | undefined = command.getOptionValue('socket');
   if (address !== undefined) {
     if (place === 'here' && needsLinux(command))
-      throw usage(`'${path}' acts only on this machine: give it no --host or --context`);
-    if (socket !== undefined) throw usage('give only one of --socket, --host and --context');
+      throw usage(`'${path}' acts only on this machine: omit --host and --context`);
+    if (socket !== undefined) throw usage('pass only one of --socket, --host and --context');
     if (place !== 'here') command.setOptionValue('socket', address);
   }
   const listed = place === 'any' && (await chooseListed(address ?? socket ?? '', path));

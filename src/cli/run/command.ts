@@ -76,7 +76,7 @@ export function runRequestOf(command: readonly string[], flags: RunFlags, own: N
 
 export function addRunCommand(program: ShoalCommand): void {
   addOptions(program.command('run'), RUN_FLAGS)
-    .description('Run a command of this host on overlay networks')
+    .description('Run a local command on overlay networks')
     .argument('<command...>', "command and arguments, after '--'")
     .passThroughOptions()
     .notes(`The command runs in its own network, mount, UTS and IPC namespaces; it shares files, processes and

@@ -21,7 +21,7 @@ const EXIT_CODE_POLL_MS = 50;
 const EXEC_FLAGS = [
   ['-i, --interactive', 'pass standard input to the command'],
   ['-t, --tty', 'allocate a pseudo-terminal'],
-  repeatable('-e, --env <key=value>', 'environment variable; KEY alone passes its value here'),
+  repeatable('-e, --env <key=value>', 'environment variable; KEY alone passes its local value'),
   ['-u, --user <user>', "user, or user:group (default: the task's)"],
   ['-w, --workdir <path>', "working directory (default: the task's)"],
 ] as const;
@@ -46,7 +46,7 @@ async function exec(target: string, words: readonly string[], flags: ExecFlags):
   const command = words[0] === '--' ? words.slice(1) : words;
   if (command.length === 0) throw usage("the command is missing: see 'shoal service exec --help'");
   if (command[0]?.startsWith('-'))
-    throw usage(`'${command[0]}' is no command: give options before the service`);
+    throw usage(`'${command[0]}' is not a command: put options before the service name`);
   // A terminal never passes on the end of its input, so the command would wait for ever.
   if (flags.tty && flags.interactive && !process.stdin.isTTY)
     throw usage('standard input is not a terminal: omit -t');
@@ -151,7 +151,7 @@ function relaySignals(session: Session) {
     stop = onSignals(FORWARDED, async (signal) => {
       const isInsisting = signal === 'SIGINT' && ++interrupts >= INTERRUPTS_MAX;
       if (!isInsisting && ((await sendSignal(session, signal)) || signal.includes('USR'))) return;
-      const message = `${signal} received: the command may still run in ${session.task.name}`;
+      const message = `${signal} received: the command may still be running in ${session.task.name}`;
       reject(interruptedBy(signal, message));
     });
   });

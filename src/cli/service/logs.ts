@@ -32,8 +32,8 @@ export const LOG_FLAGS = [
   ['--raw', 'do not prefix lines with the task name'],
   ['--details', 'show the details that the log driver adds'],
   ['--no-resolve', 'show the ids of services and nodes instead of their names'],
-  ['--no-task-ids', 'leave out the ids of tasks'],
-  ['--no-trunc', 'do not truncate the ids of tasks'],
+  ['--no-task-ids', 'omit task ids'],
+  ['--no-trunc', 'do not truncate task ids'],
 ] as const;
 
 type LineHandler = (stream: 'stdout' | 'stderr', line: Buffer) => unknown;

@@ -24,7 +24,7 @@ const PLAN_POLL_MS = 1_000;
 const MOVE_MS_MAX = 30 * 60_000;
 
 const WHY_SKIPPED: Readonly<Record<SkipReason, string>> = {
-  volumes: 'its data would stay behind; give --with-volumes to move it anyway',
+  volumes: 'its data would stay behind; pass --with-volumes to move it anyway',
   pinned: "its replicas are pinned to their data; 'shoal volume move' moves one",
   updating: 'its update is not complete',
   strategy: 'its shoal.strategy is not spread',
@@ -36,7 +36,7 @@ type RebalanceFlags = SocketFlags<'dryRun' | 'withVolumes' | 'json'>;
 export function addRebalanceCommand(service: ShoalCommand): void {
   service
     .command('rebalance')
-    .description('Spread running tasks over the nodes again, one task at a time')
+    .description('Rebalance running tasks across the nodes, one task at a time')
     .argument('[service...]', 'services to move (default: all)')
     .option('--dry-run', 'print the moves, and change nothing')
     .option(
@@ -44,14 +44,14 @@ export function addRebalanceCommand(service: ShoalCommand): void {
       'also move tasks with volumes or writable bind mounts; data is not copied',
     )
     .option('--json', 'with --dry-run, print JSON')
-    .notes(`Each task stops only after its successor has run on the other node for the service's --update-monitor.
+    .notes(`Each task stops only after its replacement has run on the other node for the service's --update-monitor.
 The command may be interrupted at any time.`)
     .examples('shoal service rebalance --dry-run', 'shoal service rebalance web')
     .agentAction(rebalance);
 }
 
 async function rebalance(names: readonly string[], flags: RebalanceFlags): Promise<void> {
-  if (flags.json && !flags.dryRun) throw usage('--json prints a plan: give --dry-run too');
+  if (flags.json && !flags.dryRun) throw usage('--json prints a plan: pass --dry-run too');
   const client = createAgentClient(flags);
   const api = new SwarmApi(client);
   const services = await Promise.all(names.map((name) => api.service(name)));
@@ -86,7 +86,7 @@ async function planAfterEarlierMoves(readPlan: () => Promise<RebalancePlan>) {
 }
 
 function interruption(): Promise<never> {
-  const message = 'interrupted: the managers complete the current move, and begin no other';
+  const message = 'interrupted: the managers will finish the current move, but not start another';
   return new Promise((_, reject) => {
     for (const signal of ['SIGINT', 'SIGTERM'] as const)
       process.once(signal, () => reject(interruptedBy(signal, message)));
@@ -132,7 +132,7 @@ async function move(client: AgentClient, planned: PlannedMove): Promise<string |
     const [original, successor] = await Promise.all([find(planned.taskId), find(successorId)]);
     if (successor?.DesiredState !== 'running') {
       const why = successor?.Status.Err || 'it was stopped, or did not start in time';
-      return `its successor on ${planned.to.hostname} failed (${why})`;
+      return `its replacement on ${planned.to.hostname} failed (${why})`;
     }
     if (successor.Status.State === 'running' && !(await mayRun(client, original))) return undefined;
   }
@@ -148,5 +148,5 @@ async function mayRun(client: AgentClient, task: TaskJson | undefined): Promise<
 
 const overdue = (name: string) =>
   unfinished(
-    `the move of ${name} has not ended within ${MOVE_MS_MAX / 60_000} minutes: see 'shoal status'`,
+    `the move of ${name} did not finish within ${MOVE_MS_MAX / 60_000} minutes: see 'shoal status'`,
   );

@@ -47,7 +47,7 @@ export async function findRunningTask(client: AgentClient, target: string): Prom
     { code: 'CLI_NO_TASK' },
     names.length === 0
       ? `service ${service} has no running task: see 'shoal service ps ${service}'`
-      : `task ${service}.${which} does not run: choose one that does, such as ${names.join(', ')}`,
+      : `task ${service}.${which} is not running: choose a running task, such as ${names.join(', ')}`,
   );
 }
 

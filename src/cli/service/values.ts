@@ -22,7 +22,8 @@ export function publishOf(value: string): readonly PortJson[] {
   if (!value.includes('=')) return convertPort(value, where, warnOfAddress);
   const fields = readFields(value, where, ['published', 'target', 'protocol', 'mode']);
   const { target, published, protocol = 'tcp', mode = 'ingress' } = fields;
-  if (target === undefined) throw specError(where, `target is missing in '${value}'`);
+  if (target === undefined)
+    throw specError(where, `target is missing in '${value}': add target=VALUE`);
   const numbers = published === undefined ? target : `${published}:${target}`;
   return convertPort(`${numbers}/${protocol}`, where, warnOfAddress).map((port) => ({
     ...port,
@@ -39,7 +40,7 @@ export function parseNetworkFlag(value: string): Json {
   const [name] = valuesOf('name');
   const aliases = valuesOf('alias');
   const driverOptions = valuesOf('driver-opt');
-  if (name === undefined) throw specError(where, `name is missing in '${value}'`);
+  if (name === undefined) throw specError(where, `name is missing in '${value}': add name=NETWORK`);
   return {
     Target: name,
     ...(aliases.length > 0 && { Aliases: aliases }),
@@ -69,7 +70,8 @@ export function mountOf(value: string): Json {
   const fields = readFields(value, where, MOUNT_FIELDS);
   const { type = 'volume', source = fields.src } = fields;
   const target = fields.target ?? fields.dst ?? fields.destination;
-  if (target === undefined) throw specError(where, `target is missing in '${value}'`);
+  if (target === undefined)
+    throw specError(where, `target is missing in '${value}': add target=VALUE`);
   const { readonly: readOnly = fields.ro, 'tmpfs-size': size, 'tmpfs-mode': mode } = fields;
   const tmpfs = fieldsIfAny({
     SizeBytes: size === undefined ? undefined : parseBytes(size, where),
@@ -97,7 +99,8 @@ export function fileOf(value: string, kind: 'secret' | 'config'): Json {
   if (!value.includes('=')) return convertFileReference(kind, value, { source: value });
   const fields = readFields(value, where, ['source', 'src', 'target', 'uid', 'gid', 'mode']);
   const { source = fields.src, target, uid, gid, mode: octal } = fields;
-  if (source === undefined) throw specError(where, `source is missing in '${value}'`);
+  if (source === undefined)
+    throw specError(where, `source is missing in '${value}': add source=NAME`);
   const mode = octal === undefined ? undefined : Number.parseInt(octal, 8);
   return convertFileReference(kind, source, { source, target, uid, gid, mode });
 }

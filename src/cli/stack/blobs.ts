@@ -79,7 +79,10 @@ export async function planBlobs(
       const twin = planned.get(`${kind} ${name}`);
       if (twin === undefined) planned.set(`${kind} ${name}`, { ...blob, kind, data, versions });
       else if (twin.data !== data)
-        throw specError(where, `${twin.where} has the same name and other content: rename one`);
+        throw specError(
+          where,
+          `${twin.where} has the same name and other content: rename one of them`,
+        );
     }
   }
   return [...planned.values()];

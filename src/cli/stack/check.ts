@@ -209,7 +209,7 @@ function checkOrder(services: readonly PlannedService[]): void {
   if (blocked !== undefined)
     throw specError(
       `${blocked.where}.ports`,
-      'services exchange published ports or host names: deploy once without these; to exchange VIPs, move one service to a free address first',
+      'services cannot swap published ports or host names in one deployment: deploy once without them; to swap VIPs, move one service to a free address first',
     );
 }
 

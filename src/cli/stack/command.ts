@@ -57,7 +57,7 @@ const FILE_FLAGS = [
     "file with variables, or '-' for standard input (default: '.env' next to the compose file)",
   ),
   repeatable('--profile <name>', 'profile to enable'),
-  ['--build', "apply 'build' also in services whose image can be pulled"],
+  ['--build', 'also build services whose image can be pulled'],
 ] as const;
 type FileFlags = FlagValues<typeof FILE_FLAGS> & { readonly skipInterpolation?: boolean };
 
@@ -92,7 +92,7 @@ function load(flags: FileFlags, stack?: string): LoadedCompose {
 
 function checkStackName(name: string): void {
   if (STACK_NAME.test(name)) return;
-  throw usage(`a stack name consists of letters, digits, '-', '_' and '.', not '${name}'`);
+  throw usage(`a stack name may contain only letters, digits, '-', '_' and '.', not '${name}'`);
 }
 
 async function prepare(
@@ -194,7 +194,9 @@ async function rollBack(
 ) {
   checkStackName(name);
   if (flags.to !== undefined && !/^[1-9]\d{0,8}$/.test(flags.to))
-    throw usage(`--to must be a number of 'shoal stack history ${name}', not '${flags.to}'`);
+    throw usage(
+      `--to must be a release number from 'shoal stack history ${name}', not '${flags.to}'`,
+    );
   const to = flags.to === undefined ? undefined : Number(flags.to);
   await runInterruptibly(name, flags, loadSteps, (api, options) =>
     rollBackStack(api, name, to, options),
@@ -292,7 +294,7 @@ export function addStackCommands(program: ShoalCommand, loadSteps: LoadSteps): v
     .description('Deploy a new stack or update an existing stack')
     .option('--prune', 'remove services that are no longer in the compose file')
     .option('--push-images', 'send the images that the engine on this machine has to the swarm')
-    .option('--wait', 'wait until this deployment runs and is served, or has failed')
+    .option('--wait', 'wait until this deployment is running and serving requests, or has failed')
     // Three options: one with an optional value would take the stack's name for it.
     .option('-d, --detach', 'do not wait for the services to converge (default)')
     .addOption(new Option('--detach=true').hideHelp())
@@ -323,12 +325,12 @@ and no 'image' is built on this machine, and its image is sent to the swarm.`)
   stack
     .command('rollback')
     .argument('<stack>')
-    .description('Return a whole stack to an earlier release')
+    .description('Roll back a whole stack to an earlier release')
     .option(
       '--to <release>',
       'number of the release (default: the last earlier one that did not fail)',
     )
-    .option('--wait', 'wait until the release runs and is served, or has failed')
+    .option('--wait', 'wait until the release is running and serving requests, or has failed')
     .option('--wait-timeout <duration>', 'timeout for each service', `${WAIT_SECONDS}s`)
     .option(...REGISTRY_AUTH_FLAG)
     .option('-q, --quiet', 'suppress progress output')

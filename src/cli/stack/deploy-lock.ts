@@ -25,14 +25,14 @@ const isRefused = (error: unknown, code: string) =>
 
 /** Waits until no other deployment holds the deploy lock. Returns `undefined` if the swarm keeps no releases. */
 export async function awaitFreeStack(api: SwarmApi, stack: string, options: WaitOptions) {
-  const remedy = 'nothing was changed; try again when that has ended';
+  const remedy = 'nothing was changed; try again when it has finished';
   const print = options.notify ?? options.print;
   const { history } = await poll({ ...options, print, onStalled: undefined, remedy }, async () => {
     const history = await api.stackHistory(stack);
     if (history?.turn === undefined) return { result: { history }, text: '' };
     const since = new Date(history.turn.startedAtMs).toISOString().slice(11, 19);
     const other = describeOrigin(history.turn.origin);
-    return { text: `${stack}: waiting for the ${other}, begun at ${since} UTC` };
+    return { text: `${stack}: waiting for the ${other}, started at ${since} UTC` };
   });
   return history;
 }

@@ -74,7 +74,7 @@ export function imageResolver(api: SwarmApi, options: ImageOptions, stop: AbortS
     const [registry] = splitRegistry(image);
     const limit = isDefault ? timeoutSignal(PIN_MS_MAX) : undefined;
     const signal = limit ? AbortSignal.any([stop, limit]) : stop;
-    let reason = `${registry} gave no answer within ${PIN_MS_MAX / 1000} s`;
+    let reason = `${registry} gave no response within ${PIN_MS_MAX / 1000} s`;
     try {
       if (!silent.has(registry)) return await api.distribution(image, auth, signal);
     } catch (error) {

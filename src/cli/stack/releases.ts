@@ -24,7 +24,7 @@ export function requireReleases(stack: string, history: StackHistory | undefined
   if (history.releases.length > 0) return history;
   throw refusedWith(
     404,
-    `stack ${stack} has no releases: the next deployment that changes it makes one`,
+    `stack ${stack} has no releases: the next deployment that changes it creates one`,
   );
 }
 
@@ -71,7 +71,7 @@ export async function rollBackStack(
     return { stack, origin: { kind: 'rollback', to: number } as const };
   };
   if (!(await changeStack(api, name, source, { ...options, prune: true, resolveImage: 'never' })))
-    options.print(`${name} is as in release ${number} already: for another one, give --to`);
+    options.print(`${name} already matches release ${number}: select another with --to`);
 }
 
 function chooseRelease({ stack, releases }: StackHistory, to: number | undefined): ReleaseSummary {
@@ -84,7 +84,7 @@ function chooseRelease({ stack, releases }: StackHistory, to: number | undefined
     to === undefined ? 'no earlier release that is known to have worked' : `no release ${to}`;
   throw refusedWith(
     404,
-    `stack ${stack} has ${lack}: give --to a number of 'shoal stack history ${stack}'`,
+    `stack ${stack} has ${lack}: pass --to with a release number from 'shoal stack history ${stack}'`,
   );
 }
 
@@ -101,7 +101,7 @@ async function readRelease(api: SwarmApi, name: string, number: number): Promise
   if (pending !== undefined)
     throw refusedWith(
       409,
-      `service ${pending.Name} waits for its cutover from Docker, now or in release ${number}: deploy a file instead`,
+      `service ${pending.Name} has a pending cutover from Docker, now or in release ${number}: deploy a compose file instead`,
     );
   const where = `release ${number}`;
   const tasks = await api.stackTasks(name);

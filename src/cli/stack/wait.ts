@@ -22,8 +22,7 @@ const UNREACHABLE_MS_MAX = 60_000;
 const STALLED_MS = 15_000;
 /** A task with a long grace period, or on a node that is unreachable, must not fail a deployment that works. */
 const REPLACED_MS_MAX = 30_000;
-export const CONTINUES =
-  "see 'shoal service ps'; only the wait has ended, and the swarm continues the deployment";
+export const CONTINUES = "see 'shoal service ps'; the deployment continues in the background";
 const SPEC_ERRORS: readonly CauseCode[] = [
   'commandNotFound',
   'notExecutable',
@@ -154,7 +153,7 @@ export async function awaitReplaced(
   const name = names.get(left?.ServiceID ?? '');
   if (name === undefined) return;
   (options.notify ?? options.print)(
-    printable(`${name}: an old task still runs: see 'shoal service ps ${name}'`),
+    printable(`${name}: an old task is still running: see 'shoal service ps ${name}'`),
   );
 }
 

@@ -67,7 +67,7 @@ const describeEnd = ({ Status }: TaskJson) => Status.Err || 'the task has exited
 
 const wasNotReady = ({ Status }: TaskJson) => findCauses(Status.Err).includes('notReady');
 const describeLoop = (last: TaskJson) =>
-  `${wasNotReady(last) ? 'has failed' : 'keeps failing'}, and the swarm goes on restarting it: ${describeEnd(last)}`;
+  `${wasNotReady(last) ? 'has failed' : 'keeps failing'}, and the swarm keeps restarting it: ${describeEnd(last)}`;
 
 /** Returns whether a task of the service counts as running only after it has passed a check. */
 function hasCheck({ Spec }: ServiceJson): boolean {
@@ -236,7 +236,7 @@ export class DeployWatch {
     if (identify(service) !== of.identity)
       throw this.#fail(
         of,
-        `was changed by another command, so this deployment is not what runs: see 'shoal stack history ${this.#stack}'`,
+        `was changed by another command, which superseded this deployment: see 'shoal stack history ${this.#stack}'`,
       );
     for (const task of progress.failed) {
       if (!of.failed.has(task.ID) && !this.#old.has(task.ID))
@@ -362,7 +362,7 @@ export class DeployWatch {
       const result = new Map(
         this.#watched.map((one) => [one, services.get(one.name)?.UpdateStatus?.State]),
       );
-      const text = `${of.name}: update failed, and its rollback has not ended: ${cause}${quoteHold(services.get(of.name))}`;
+      const text = `${of.name}: update failed, and its rollback has not finished: ${cause}${quoteHold(services.get(of.name))}`;
       return [...result.values()].includes('rollback_started') ? { text } : { text, result };
     }).catch((error) => {
       this.failure = { error, result: { outcome: 'failed', cause: `${of.name}: ${cause}` } };

@@ -142,7 +142,7 @@ export async function openManager(
     await group.replica.waitApplied(commitIndex, AbortSignal.timeout(APPLY_MS_MAX));
     const cluster = group.replica.state.row('cluster', ONLY_ROW);
     if (cluster !== undefined && cluster.id !== o.identity.clusterId)
-      throw invalidRequest(`${o.dataDir} has the state of a different swarm`);
+      throw invalidRequest(`${o.dataDir} has the state of a different swarm: check --data-dir`);
     if (cluster === undefined)
       await group.join(() => group.managers(), AbortSignal.timeout(LEAD_MS_MAX));
     const identity = await renewExpired(o, group);

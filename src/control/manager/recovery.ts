@@ -127,9 +127,13 @@ export function parseSnapshotFile(bytes: Uint8Array): SnapshotFile {
     throw invalidRequest('not a snapshot file: create one with shoal snapshot save');
   const data = bytes.subarray(end + 1);
   if (data.length !== head.sizeBytes)
-    throw invalidRequest(`the snapshot is incomplete: ${data.length} of ${head.sizeBytes} bytes`);
+    throw invalidRequest(
+      `the snapshot is incomplete: ${data.length} of ${head.sizeBytes} bytes; copy it again, or use another snapshot`,
+    );
   if (createHash('sha256').update(data).digest('hex') !== head.sha256)
-    throw invalidRequest('the snapshot is damaged: checksum mismatch');
+    throw invalidRequest(
+      'the snapshot is damaged: checksum mismatch; copy it again, or use another snapshot',
+    );
   return { head, data };
 }
 
@@ -264,7 +268,7 @@ export async function recoverIdentity(
   const cluster = state.row('cluster', ONLY_ROW);
   const ca = parseCaState(state.row('secrets', ONLY_ROW)?.ca);
   if (cluster === undefined || ca === undefined)
-    throw invalidRequest('the snapshot has no cluster');
+    throw invalidRequest('the snapshot contains no swarm state: use another snapshot');
   return issueOwnIdentity(ca, randomBytes(32), {
     nodeId: newId<NodeId>(),
     clusterId: cluster.id,

@@ -18,7 +18,7 @@ export function verifyManager(socket: TLSSocket, caPem: string): Error | undefin
   const peer = isTimeError ? readPeerCertificate(socket, caPem) : undefined;
   if (peer?.role !== 'manager')
     return Object.assign(
-      new Error(`the certificate is not that of a manager of this swarm (${code})`),
+      new Error(`the certificate does not belong to a manager of this swarm (${code})`),
       { code },
     );
   if (code === 'CERT_NOT_YET_VALID' && Date.now() < peer.expiresAtMs) return undefined;

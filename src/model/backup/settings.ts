@@ -72,7 +72,7 @@ export const NODE_PASSWORD_PREFIX = 'shoal-node-';
 /** Requests between nodes never carry the user's password, which also decrypts the swarm's state. */
 export const nodeAccessSchema = accessSchema.refine(
   ({ password }) => password.startsWith(NODE_PASSWORD_PREFIX),
-  'a node accepts only the password that is derived for nodes',
+  "a node accepts only the derived node password: configure backups with 'shoal backup setup'",
 );
 
 export const KEEP_RULES = ['last', 'hourly', 'daily', 'weekly', 'monthly'] as const;

@@ -61,7 +61,7 @@ async function manage(discovery: string, flags: FlagValues<typeof MANAGE_FLAGS>)
   const files = { ca: flags.tlscacert, cert: flags.tlscert, key: flags.tlskey };
   const given = Object.values(files).filter((file) => file !== undefined);
   if (given.length !== 0 && given.length !== 3)
-    throw usage('give --tlscacert, --tlscert and --tlskey together, or none of them');
+    throw usage('pass --tlscacert, --tlscert and --tlskey together, or none of them');
   const paths = Object.entries(files).map(([name, file]) => [name, file && resolve(file)]);
   const body = {
     host,
@@ -78,7 +78,10 @@ async function manage(discovery: string, flags: FlagValues<typeof MANAGE_FLAGS>)
     }, reject);
   });
   const socket = client.socketPath;
-  throw new CliError({ code: 'CLI_UNREACHABLE', socket }, 'the agent closed the connection');
+  throw new CliError(
+    { code: 'CLI_UNREACHABLE', socket },
+    "the agent closed the connection: see 'shoal status', and repeat the command",
+  );
 }
 
 /** `tcp://0.0.0.0:3376`, `:3376`. */

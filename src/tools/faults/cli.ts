@@ -74,7 +74,7 @@ function warnIfIdle(faults: readonly ListedFault[]): void {
 }
 
 const noAnswerFrom = ({ unreachable }: FaultList) =>
-  `no answer from ${printable(unreachable.join(', '))}`;
+  `no response from ${printable(unreachable.join(', '))}`;
 
 async function list(flags: Flags & { readonly all?: boolean }): Promise<void> {
   const listed = await createAgentClient(flags).call('GET', flags.all ? `${PATH}?ended=1` : PATH);
@@ -106,13 +106,13 @@ async function remove(
   ids: readonly string[],
   flags: Flags & { readonly all?: boolean },
 ): Promise<void> {
-  if (ids.length > 0 === (flags.all ?? false)) throw usage('give either ids of faults or --all');
+  if (ids.length > 0 === (flags.all ?? false)) throw usage('specify either ids of faults or --all');
   const ended = await removeFaults(createAgentClient(flags), ids);
   for (const { id } of ended.faults) console.log(printable(id));
   warnIfIdle(ended.faults);
   const missing = ids.filter((id) => !ended.faults.some((fault) => fault.id === id));
   if (ended.unreachable.length > 0)
-    throw refusedWith(503, `${noAnswerFrom(ended)}: any faults there end when their time is over`);
+    throw refusedWith(503, `${noAnswerFrom(ended)}: any faults there end when they expire`);
   if (missing.length > 0)
     throw refusedWith(
       404,
@@ -155,15 +155,17 @@ Examples:
 export function addFaultCommands(program: ShoalCommand): void {
   const fault = program
     .command('fault')
-    .description('Inject faults into the swarm for a limited time');
+    .description(
+      'Inject faults, such as partitions, packet loss and latency, into the swarm for a limited time',
+    );
   fault
     .command('add')
     .description('Start a fault; run it on a manager, with allow-faults set on the nodes')
     .argument('<fault...>', 'kind, amount, and links, services or nodes')
     .allowUnknownOption()
-    .option('--for <duration>', 'time until the fault ends, up to 1h (default: 1m)')
-    .option('--after <duration>', 'time until it starts')
-    .option('--flap <duration>', 'switch it on and off at this interval')
+    .option('--for <duration>', 'duration of the fault, up to 1h (default: 1m)')
+    .option('--after <duration>', 'delay before the fault starts')
+    .option('--flap <duration>', 'toggle the fault on and off at this interval')
     .option(
       '--plane <planes>',
       'data, gossip, control, or all for every IP packet (default: data,gossip,control)',
@@ -184,13 +186,13 @@ export function addFaultCommands(program: ShoalCommand): void {
   fault
     .command('ls')
     .description('List the faults of all nodes')
-    .option('-a, --all', 'include recently ended faults, and show the counts in a pipe too')
+    .option('-a, --all', 'include recently ended faults, and show the counts even when piped')
     .option('--json', 'print JSON')
     .examples('shoal fault ls')
     .agentAction(list);
   fault
     .command('rm')
-    .description('End faults early; works on any node, also through a partition')
+    .description('End faults early; works on any node, even during a partition')
     .argument('[id...]')
     .option('--all', 'end all faults')
     .examples('shoal fault rm 5c1e09ab', 'shoal fault rm --all')

@@ -12,7 +12,7 @@ export function addImportCommand(program: ShoalCommand): void {
       "socket of a Docker Swarm manager on the agent's host, or its URL",
       '/var/run/docker.sock',
     )
-    .option('--secrets <dir>', 'folder with the value of each secret in a file of its name')
+    .option('--secrets <dir>', 'directory with one file per secret, named after it')
     .option(
       '--exclusive <service>',
       'never run this service in both swarms at once, repeatable',

@@ -41,7 +41,9 @@ export async function runImport(flags: ImportFlags): Promise<void> {
   const source = await readSource(docker);
   const target = { ...(await readInventory(here)), pins: await readPins(here) };
   if (source.id === target.id)
-    throw usage("--from and --socket lead to the same swarm: give Docker's socket and the agent's");
+    throw usage(
+      "--from and --socket point to the same swarm: set --from to Docker's socket, and --socket to the agent's",
+    );
   const unknown = [...exclusive, ...(named ?? [])].find(
     (name) => !source.services.some(({ Spec }) => Spec.Name === name),
   );
@@ -186,7 +188,7 @@ async function readSource(docker: AgentClient): Promise<Inventory> {
 function readSecrets(folder: string | undefined, source: Inventory): Map<string, string> {
   if (folder === undefined) return new Map();
   if (!statSync(folder, { throwIfNoEntry: false })?.isDirectory())
-    throw usage(`--secrets must be a folder with one file for each secret, not '${folder}'`);
+    throw usage(`--secrets must be a directory with one file for each secret, not '${folder}'`);
   const names = readdirSync(folder).filter((name) =>
     source.secrets.some(({ Spec }) => Spec.Name === name),
   );

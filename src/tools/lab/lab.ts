@@ -372,7 +372,7 @@ function shapeOf(options: LabUpOptions): LabShape {
 function checkManagers(managers: number | undefined, nodes: number): void {
   if (managers === undefined) return;
   if (!Number.isInteger(managers) || managers < 1 || managers > LAB_MANAGERS_MAX)
-    throw usage(`a lab has 1 to ${LAB_MANAGERS_MAX} managers, not ${managers}`);
+    throw usage(`a lab can have 1 to ${LAB_MANAGERS_MAX} managers, not ${managers}`);
   if (managers > nodes)
     throw usage(`--managers ${managers} exceeds the number of nodes (${nodes})`);
 }

@@ -127,11 +127,13 @@ export function planLab(
   socketDir?: string,
 ): LabState {
   if (!Number.isInteger(nodeCount) || nodeCount < 1 || nodeCount > LAB_NODES_MAX)
-    throw usage(`a lab has 1 to ${LAB_NODES_MAX} nodes, not ${nodeCount}`);
+    throw usage(`a lab can have 1 to ${LAB_NODES_MAX} nodes, not ${nodeCount}`);
   if (shape.wire === 'direct' && nodeCount !== 2)
     throw usage(`a direct wire connects exactly 2 nodes, not ${nodeCount}`);
   if (existing !== undefined && JSON.stringify(existing.shape) !== JSON.stringify(shape))
-    throw labStateError(`the lab in ${dir} has other settings: run 'shoal lab down' first`);
+    throw labStateError(
+      `the lab in ${dir} was created with different settings: run 'shoal lab down' first`,
+    );
   const nodes = Array.from(
     { length: Math.max(nodeCount, existing?.nodes.length ?? 0) },
     (_, index) => existing?.nodes[index] ?? planNode(dir, prefix, index, shape.ipv6, socketDir),
@@ -152,7 +154,7 @@ export function parseGroups(
   const seen = new Set<string>();
   for (const name of groups.flat()) {
     if (!names.includes(name)) throw usage(`unknown node ${name}: the lab has ${names.join(', ')}`);
-    if (seen.has(name)) throw usage(`${name} is named twice`);
+    if (seen.has(name)) throw usage(`${name} is named twice: list each node in only one group`);
     seen.add(name);
   }
   const rest = names.filter((name) => !seen.has(name));

@@ -72,7 +72,9 @@ function createNodeClient(node: LabNode, signal: AbortSignal | undefined): Agent
 async function anyManager(nodes: readonly LabNode[]): Promise<LabNode> {
   for (const node of nodes)
     if ((await swarmOf(node, 10_000)).ControlAvailable === true) return node;
-  throw labStateError('no node of the lab is a manager');
+  throw labStateError(
+    "no node of the lab is a manager: recreate the lab with 'shoal lab down' and 'shoal lab up'",
+  );
 }
 
 /** Waits while the node joins, or rejoins after a restart of its agent. */

@@ -31,7 +31,7 @@ async function serve(flags: UiFlags): Promise<void> {
   const server = createServer(({ method, url = '' }, response) => {
     if (method === 'GET' && url.startsWith(secret))
       void servePage(url.slice(secret.length) || '/', response, view);
-    else response.writeHead(403).end("Open the whole address that 'shoal ui' printed.\n");
+    else response.writeHead(403).end("Open the full URL that 'shoal ui' printed.\n");
   });
   server.maxConnections = CONNECTIONS_MAX;
   await once(server.listen(listen.port, listen.address), 'listening').catch(({ code }) => {

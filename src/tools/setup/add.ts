@@ -162,7 +162,7 @@ function chooseManagers(
   const count = countPromotions(present, candidates.length, wanted);
   if (count !== undefined) return candidates.slice(0, count);
   throw usage(
-    `--managers ${wanted} needs more hosts: these allow at most ${present + candidates.length}`,
+    `--managers ${wanted} needs more hosts: the given hosts allow at most ${present + candidates.length}`,
   );
 }
 
@@ -289,7 +289,7 @@ async function conclude(rollout: Rollout, swarm: Swarm, hosts: readonly Host[]):
   const managers = nodes.filter(isManagerNode).length;
   if (nodes.length >= 3 && managers < 3)
     rollout.progress.event(
-      `note: the swarm has ${counted(managers, 'manager')}, and needs three to outlast the loss of one: see 'shoal node promote'`,
+      `note: the swarm has ${counted(managers, 'manager')}, and needs three to survive the loss of one: see 'shoal node promote'`,
     );
   rollout.progress.event('Running shoal doctor');
   const isWell = await swarm.doctor();
@@ -302,6 +302,6 @@ async function conclude(rollout: Rollout, swarm: Swarm, hosts: readonly Host[]):
   }
   if (!isWell)
     throw unfinished(
-      "the hosts are in the swarm, but doctor has found a failure, which may be older or elsewhere: follow its remedy, and run 'shoal doctor'",
+      "the hosts are in the swarm, but doctor has found a failure, which may be unrelated: apply the suggested fix, and run 'shoal doctor'",
     );
 }

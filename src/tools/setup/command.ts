@@ -10,7 +10,7 @@ function withCommonFlags(command: ShoalCommand): ShoalCommand {
       collect,
     )
     .option('--accept-new-host-keys', 'trust hosts that ssh does not know yet, without asking')
-    .option('--timeout <duration>', 'time in which each node must become ready', '2m')
+    .option('--timeout <duration>', 'timeout for each node to become ready', '2m')
     .option('--dry-run', 'check the hosts and print the plan, but change nothing')
     .option(...SOCKET_FLAG);
 }
@@ -24,8 +24,14 @@ export function addSetupCommands(node: ShoalCommand): void {
       '--advertise-addr <list>',
       "interfaces, subnets or addresses among which each host's address is chosen",
     )
-    .option('--install-engine', "give hosts without an engine their distribution's, without asking")
-    .option('--no-require-encryption', 'create a swarm without encryption on public addresses too')
+    .option(
+      '--install-engine',
+      "install the distribution's container engine on hosts that have none, without asking",
+    )
+    .option(
+      '--no-require-encryption',
+      'do not require encryption, even if the hosts use public addresses',
+    )
     .option('--restore <repository>', 'rebuild a lost swarm on these hosts from its backups')
     .option('--backup <id>', 'backup of the state to restore (default: the latest)')
     .option('--force', 'restore even if nodes of the former swarm respond');

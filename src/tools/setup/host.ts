@@ -172,7 +172,7 @@ export class Host implements SurveyedHost {
       if (this.agent?.state === 'joining') throw failed(refusal);
     }
     if ((await this.askAgent()) !== 'active')
-      throw failed(`${this.name} has not entered the swarm: see 'journalctl -u shoal' there`);
+      throw failed(`${this.name} has not joined the swarm: see 'journalctl -u shoal' there`);
   }
 
   /** Has the agent compare a scratch namespace with the host. Returns what tasks would not reach, with the remedies. */
@@ -239,7 +239,9 @@ export class Host implements SurveyedHost {
       .run(scripts.asRoot(script), { signal, ...(input && { input }) })
       .catch((error) => {
         if (!signal.aborted) throw error;
-        throw failed(`${step} has not ended on ${this.name} in ${limitMs / 1000} s: try again`);
+        throw failed(
+          `${step} did not finish on ${this.name} within ${limitMs / 1000} s: try again`,
+        );
       });
     const at = result.stdout.indexOf(scripts.BEGIN);
     if (at >= 0) return { ...result, stdout: result.stdout.slice(at + scripts.BEGIN.length) };

@@ -57,12 +57,12 @@ function withContent(facts: PackageFacts, read: () => Promise<Buffer>): Package 
 
 export function readPackage(path: string): Package {
   const stat = statSync(path, { throwIfNoEntry: false });
-  if (!stat?.isFile()) throw usage(`--package ${path} is no file: check the path`);
+  if (!stat?.isFile()) throw usage(`--package ${path} is not a file: check the path`);
   const bytes = stat.size <= PACKAGE_BYTES_MAX ? readFileSync(path) : Buffer.alloc(0);
   const one = parsePackage(basename(path), bytes);
   if (one !== undefined) return one;
   throw usage(
-    `--package ${path} is damaged, or no package of Shoal with Node inside: give shoal-VERSION+node-linux-ARCH.tar.gz, or shoal_VERSION_ARCH.deb under that name`,
+    `--package ${path} is damaged, or is not a Shoal package that includes Node: use shoal-VERSION+node-linux-ARCH.tar.gz, or shoal_VERSION_ARCH.deb under that name`,
   );
 }
 

@@ -29,7 +29,7 @@ export function readRebuildAccess(flags: RebuildFlags): RepositoryAccess | undef
   if (flags.restore !== undefined) return readAccess(flags.restore, flags);
   const { backup, force, passwordFile, s3Credentials, sshKey, sshHostKey, image } = flags;
   if (backup ?? force ?? passwordFile ?? s3Credentials ?? sshKey ?? sshHostKey ?? image)
-    throw usage('--backup, --force and the options of a repository need --restore REPOSITORY');
+    throw usage('--backup, --force and the repository options need --restore REPOSITORY');
   return undefined;
 }
 
@@ -200,7 +200,7 @@ export class Rebuild {
       },
     );
     rollout.stopAtObstacles(
-      'the swarm may be alive, so nothing was restored: shut its hosts down, or give --force to run a second copy',
+      'the swarm may be alive, so nothing was restored: shut its hosts down, or pass --force to run a second copy',
     );
   }
 }

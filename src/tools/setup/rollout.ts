@@ -52,13 +52,15 @@ export class Rollout {
     this.versions = new Set(named.length > 0 ? named : [FULL_VERSION]);
     const [release = '', other] = new Set([...this.versions].map(releaseOf));
     if (other !== undefined)
-      throw usage(`the packages have the versions ${release} and ${other}: give those of one`);
+      throw usage(
+        `the packages have the versions ${release} and ${other}: use packages of a single version`,
+      );
     this.release = release;
     // Each connection logs out in a listener of `exit`, which a deadly signal would not call.
     process.setMaxListeners(0);
     for (const signal of ['SIGINT', 'SIGTERM'] as const)
       process.once(signal, () => {
-        this.progress.event('shoal: interrupted: repeat the command to go on');
+        this.progress.event('shoal: interrupted: repeat the command to continue');
         process.exit(exitCodeOfSignal(signal));
       });
   }

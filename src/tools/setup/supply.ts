@@ -79,7 +79,7 @@ async function download(address: string, name: string): Promise<Package> {
   const bytes = await read(name);
   if (hashOf(bytes) !== listed) throw fail(`the SHA-256 of ${address}/${name} is wrong`);
   const one = parsePackage(name, bytes);
-  if (one === undefined) throw fail(`${address}/${name} is no package of Shoal`);
+  if (one === undefined) throw fail(`${address}/${name} is not a Shoal package`);
   return one;
 }
 
@@ -103,7 +103,7 @@ async function findBuild(architecture: string, own: Package | undefined, say: Sa
   const engine = await finding.catch((error) => void say(`note: ${errorMessage(error)}`));
   if (!engine && own) return [own];
   const fail = (cause: string) =>
-    unfinished(`no host was changed, because ${cause}, or give --package or SHOAL_RELEASE_URL`);
+    unfinished(`no host was changed, because ${cause}, or pass --package or SHOAL_RELEASE_URL`);
   if (!engine && !(await buildHere(architecture, 'check')).isOk)
     throw fail(`this machine cannot compile for Linux on ${architecture}: start Docker or podman`);
   const place = engine ? `in a container of ${engine.name}` : 'on this machine';

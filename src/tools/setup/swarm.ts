@@ -221,7 +221,7 @@ async function findSelected(
       : await rollout.connect(endpoint.destination).catch(explain);
     if (host?.agent?.state === 'active') return host;
     if (isNamed || (!isOwn && host?.agent === undefined)) return undefined;
-    throw suggestNewSwarm(`${name} is no active node of a swarm: see 'shoal status' there`);
+    throw suggestNewSwarm(`${name} is not an active node of a swarm: see 'shoal status' there`);
   }
   const client = new AgentClient(address);
   try {
@@ -237,7 +237,7 @@ async function findSelected(
     const isAmbiguous = isUnreachable && endpoint.kind === 'unix' && readKnownSwarms().length > 0;
     if (isAmbiguous && (await identifySocket(endpoint.path)) === 'unknown') return explain(error);
   }
-  if (isOwn) throw suggestNewSwarm(`the agent at ${address} is no manager of a swarm`);
+  if (isOwn) throw suggestNewSwarm(`the agent at ${address} is not a swarm manager`);
   return undefined;
 }
 

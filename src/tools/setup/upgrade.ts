@@ -101,7 +101,7 @@ async function prepare(
       host.name,
       host.agent?.state === 'active'
         ? [...checkDuplicates(host, named, members), ...checkMembership(host, members)]
-        : [`is no active node: see 'shoal status' there, or use 'shoal node add'`],
+        : [`is not an active node: see 'shoal status' there, or use 'shoal node add'`],
     );
   const hostOf = (node: NodeJson) => named.find(({ nodeId }) => nodeId === node.ID);
   const skipped = nodes.filter((node) => named.length > 0 && hostOf(node) === undefined);
@@ -139,7 +139,7 @@ async function find(rollout: Rollout, swarm: Swarm, node: NodeJson): Promise<Hos
   if (host.nodeId === node.ID) return host;
   const [away] = host.agent === undefined && isSetUp(host.facts) ? checkMembership(host, []) : [];
   if (away !== undefined) throw unfinished(`${name}: ${host.name} ${away}`);
-  throw fail(`no service of Shoal runs this node on ${host.name}`);
+  throw fail(`this node does not run as Shoal's systemd service on ${host.name}`);
 }
 
 /** The swarm is healthy as `shoal status --wait --ignore-warnings` means it. */

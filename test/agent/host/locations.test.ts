@@ -26,5 +26,5 @@ t.test('finds the data folder and the sockets in a file that the agent refuses',
   for (const content of ['', '[]', '\0\0\0', '{"data-dir": 5, "engine-socket": "tcp://a:1"}'])
     t.strictSame(locate(content), defaults, content);
   t.strictSame(locate(`{${keys}`, { 'data-dir': '/flag' }), ['/flag', '/s', '/e']);
-  t.throws(() => locateAgent({ config: t.testdirName }), /cannot be read: give --data-dir/);
+  t.throws(() => locateAgent({ config: t.testdirName }), /cannot be read: pass --data-dir/);
 });

@@ -12,7 +12,10 @@ t.test(
       new CloneGuard(original).trust();
       cpSync(original, copy, { recursive: true });
       const check = (folder: string) => new CloneGuard(folder).check(world.remotes(), identity);
-      const refusal = { code: 'PREFLIGHT_CLONED', message: /already runs at 127.0.0.1.*rm -r/ };
+      const refusal = {
+        code: 'PREFLIGHT_CLONED',
+        message: /is already running at 127.0.0.1.*rm -r/,
+      };
 
       await t.rejects(check(copy), refusal);
       t.ok(session.connected, 'the original is not disturbed');

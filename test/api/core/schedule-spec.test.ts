@@ -21,10 +21,10 @@ t.test('a job with a misspelt or misplaced schedule is refused, unless it is sto
     jobOf({ 'shoal.cron': '@daily' }),
     jobOf({}, { 'shoal.schedule': NIGHT }),
   ]) {
-    t.throws(() => checkServiceSpec(spec), /so the job would run at once: set shoal.schedule/);
-    t.throws(() => checkServiceSpec(spec, scheduled), /would run at once/);
+    t.throws(() => checkServiceSpec(spec), /so the job would run immediately: set shoal.schedule/);
+    t.throws(() => checkServiceSpec(spec, scheduled), /would run immediately/);
     t.doesNotThrow(() => checkServiceSpec(spec, spec));
-    t.ok(warnsOf(spec, /the job runs at once/));
+    t.ok(warnsOf(spec, /the job runs immediately/));
   }
 });
 
@@ -39,7 +39,7 @@ t.test('a doubtful label gives a warning, and that of another program nothing', 
   ];
   for (const [labels, expected] of cases) {
     t.doesNotThrow(() => checkServiceSpec(jobOf(labels)));
-    t.equal(warnsOf(jobOf(labels), /runs at once/), expected, Object.keys(labels).join());
+    t.equal(warnsOf(jobOf(labels), /runs immediately/), expected, Object.keys(labels).join());
   }
 });
 
@@ -52,7 +52,7 @@ t.test('a restart policy that repeats a failing run without end gives a warning'
     [{ condition: 'none' }, false],
   ];
   for (const [restart, expected] of cases) {
-    t.equal(warnsOf(jobOf({ 'shoal.schedule': NIGHT }, {}, { restart }), /without end/), expected);
-    t.notOk(warnsOf(jobOf({}, {}, { restart }), /without end/));
+    t.equal(warnsOf(jobOf({ 'shoal.schedule': NIGHT }, {}, { restart }), /forever/), expected);
+    t.notOk(warnsOf(jobOf({}, {}, { restart }), /forever/));
   }
 });

@@ -78,7 +78,7 @@ const cases: readonly (readonly [string, ServiceSpec, string])[] = [
   [
     'a template with an invalid escape',
     task({}, { hostname: '{{"\\q"}}' }),
-    'expanding hostname failed: \\q is no escape sequence',
+    'expanding hostname failed: \\q is not a valid escape sequence',
   ],
 ];
 

@@ -37,7 +37,10 @@ t.test('a role that would have no effect is refused', async (t) => {
   for (const [spec, error] of [
     [specOf(labelled('veiwer')), /must be viewer, deployer, agent or engine/],
     [specOf(labelled('deployer')), /needs a service of a stack/],
-    [specOf({ 'shoal.docker_socket': 'viewer' }), /is unknown, so the socket would have all/],
+    [
+      specOf({ 'shoal.docker_socket': 'viewer' }),
+      /is unknown, so the socket would have full access/,
+    ],
     [specOf({}, { labels: labelled('Viewer') }), /has no effect on a container/],
   ] as const)
     t.throws(() => checkServiceSpec(spec, spec), error);
@@ -64,7 +67,7 @@ t.test('each way to a socket with all rights is named', async (t) => {
   }
   for (const source of ['/', '/run', '/var/run/', '/run/shoal', '/run/podman/podman.sock']) {
     for (const value of [undefined, 'viewer'])
-      t.match(warn(value, source), `the mount of ${source} includes a socket with all rights`);
+      t.match(warn(value, source), `the mount of ${source} includes a socket with full access`);
     t.equal(warn('agent', source), '');
   }
   for (const source of ['/runner', '/run/lock', '/run/docker', '/srv', 'run'])

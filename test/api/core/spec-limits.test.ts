@@ -9,7 +9,7 @@ const path = (chars: number) => '/'.padEnd(chars, 'a');
 
 /** A task spec of a given size, the largest size, and the refusal above it. */
 const LIMITS: readonly (readonly [(size: number) => TaskSpec, number, RegExp])[] = [
-  [(n) => container({ dir: path(n) }), 4_096, /a path has at most 4096/],
+  [(n) => container({ dir: path(n) }), 4_096, /a path can have at most 4096/],
   [(n) => container({ mounts: [{ source: path(n), target: '/a' }] }), 4_096, /a path/],
   [(n) => container({ mounts: [{ target: path(n) }] }), 4_096, /a path/],
   [(n) => container({ configs: [{ file: { name: path(n) } }] }), 4_096, /a path/],

@@ -30,22 +30,28 @@ t.test('a request for a credential is checked as a whole', async (t) => {
   const { call, backend } = await serve(t);
   const deployer = { ...VIEWER, role: 'deployer', stacks: ['shop'] };
   const refused: readonly (readonly [object, RegExp])[] = [
-    [{ ...VIEWER, role: 'deploy' }, /"'deploy' is no role: write viewer, deployer or admin"/],
+    [
+      { ...VIEWER, role: 'deploy' },
+      /"'deploy' is not a valid role: use viewer, deployer or admin"/,
+    ],
     [{ ...VIEWER, role: undefined }, /role/],
     [{ ...VIEWER, readOnly: true }, /readOnly/],
     [{ ...VIEWER, role: 'admin', stacks: ['shop'] }, /use --role deployer/],
     [{ ...VIEWER, grants: ['host'] }, /use --role deployer/],
-    [{ ...VIEWER, days: 1 }, /an ssh key has none/],
-    [{ ...VIEWER, kind: 'certificate' }, /needs days/],
+    [{ ...VIEWER, days: 1 }, /not allowed for an ssh key/],
+    [{ ...VIEWER, kind: 'certificate' }, /days is required/],
     [{ ...deployer, stacks: [] }, /needs a stack/],
     [{ ...deployer, stacks: ['*'] }, /expected letters/],
-    [{ ...deployer, grants: ['all'] }, /'all' is no grant: write one of network=NAME, /],
-    [{ ...deployer, grants: ['port=80-90'] }, /is no grant: write port=NUMBER"/],
-    [{ ...deployer, grants: ['bind=srv/'] }, /is no grant: write bind=\/PATH"/],
-    [{ ...deployer, grants: ['host=x'] }, /is no grant: write host"/],
-    [{ ...deployer, grants: ['cap=NET_ADMN'] }, /is no grant: write cap=NAME with a name from/],
-    [{ ...VIEWER, role: 'admin', name: 'local' }, /give another --name/],
-    [{ ...VIEWER, kind: 'certificate', days: 1, name: 'shoal' }, /give another --name/],
+    [{ ...deployer, grants: ['all'] }, /'all' is not a valid grant: use one of network=NAME, /],
+    [{ ...deployer, grants: ['port=80-90'] }, /is not a valid grant: use port=NUMBER"/],
+    [{ ...deployer, grants: ['bind=srv/'] }, /is not a valid grant: use bind=\/PATH"/],
+    [{ ...deployer, grants: ['host=x'] }, /is not a valid grant: use host"/],
+    [
+      { ...deployer, grants: ['cap=NET_ADMN'] },
+      /is not a valid grant: use cap=NAME with a name from/,
+    ],
+    [{ ...VIEWER, role: 'admin', name: 'local' }, /choose another --name/],
+    [{ ...VIEWER, kind: 'certificate', days: 1, name: 'shoal' }, /choose another --name/],
     ...['a,OU=b', 'a\nb', 'a\n', 'a"b', "a'b", 'a b', '-a', ''].map(
       (name) => [{ ...VIEWER, name }, /expected a name/] as const,
     ),
@@ -91,7 +97,7 @@ t.test('repeating `access ssh-key` prints the same line, and issues nothing', as
   t.equal((await issue('AAAA', '--stack', 'blog', '--stack', 'shop')).stdout, stdout);
   t.match(await issue('AAAA', '--stack', 'shop'), {
     code: 1,
-    stderr: /other rights: run 'shoal access revoke /,
+    stderr: /different permissions: run 'shoal access revoke /,
   });
   t.equal(backend.credentials().length, 1);
   await issue('BBBB', '--stack', 'shop');

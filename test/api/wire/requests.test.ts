@@ -140,7 +140,7 @@ t.test('names the invalid field of a malformed body', async (t) => {
     ],
     ...[{}, { encrypted: 'false' }].map((others): [() => unknown, RegExp] => [
       () => readNetworkSpec({ Name: 'x', Options: { ...others, 'shoal.encryption': 'on' } }),
-      /only reports a state: use --opt encrypted/,
+      /is read-only: use --opt encrypted/,
     ]),
     [() => readNetworkSpec({ Name: 'x', ConfigOnly: true }), /configuration-only/],
     [

@@ -305,7 +305,10 @@ export const OPERATIONS = {
   /** The removal also replaces the network keys. */
   'remove-and-add': {
     commands: (c) =>
-      replaceNode(c, 'out=$(shoal swarm leave --force 2>&1) || echo "$out" | grep "in no swarm"'),
+      replaceNode(
+        c,
+        'out=$(shoal swarm leave --force 2>&1) || echo "$out" | grep "not part of a swarm"',
+      ),
     ...DRAINS,
     stopsAgents: ({ subject }) => [subject],
   },

@@ -186,7 +186,7 @@ t.test('a wrong build is refused with its line', async (t) => {
     ['build: {contxt: .}', /yml:2: services\.a\.build\.contxt: unknown key/],
     ['build: [.]', /services\.a\.build: must be a mapping/],
     ['build: ', /services\.a: image or build is required/],
-    ['build: {dockerfile: D, dockerfile_inline: x}', /yml:2: .*exclude each other/],
+    ['build: {dockerfile: D, dockerfile_inline: x}', /yml:2: .*are mutually exclusive/],
     ['build: {secrets: [none]}', /secrets\[0\]: no secret 'none' is defined/],
     ['build: {secrets: [outer]}', /cannot read the swarm's secrets/],
     ['build: {shm_size: big}', /build\.shm_size: invalid size/],

@@ -46,7 +46,7 @@ const CASES: Readonly<Record<string, Case>> = {
     text: `x-0: &a0 {}\n${lines(30, (at) => `x-${at + 1}: &a${at + 1} {<<: [*a${at}, *a${at}]}`)}`,
     says: TOO_LARGE,
   },
-  'a long key': { text: `? ${MIB}\n: [${'a,'.repeat(1_000)}]`, says: /a key has at most/ },
+  'a long key': { text: `? ${MIB}\n: [${'a,'.repeat(1_000)}]`, says: /a key can have at most/ },
   'a long path': {
     text: `${HEAD}    volumes: ['.${'/a'.repeat(400_000)}${'/b/..'.repeat(400_000)}:/v']`,
     says: /has more than 4096 characters/,

@@ -51,6 +51,6 @@ t.test('other tasks do not hold it', async (t) => {
 
 t.test('a task that does not stop is named, and fails nothing', async (t) => {
   t.strictSame((await wait([REPLACED], 0)).notices, [
-    "web: an old task still runs: see 'shoal service ps web'",
+    "web: an old task is still running: see 'shoal service ps web'",
   ]);
 });

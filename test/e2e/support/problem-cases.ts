@@ -486,7 +486,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     code: 'egress_failing',
     severity: 'failure',
     object: 'node4',
-    summary: /^most connections from tasks on node4 to the outside fail$/,
+    summary: /^most outbound connections from tasks on node4 fail$/,
     async cause(bed) {
       await bed.lab.createNetwork('walled');
       const url = `${bed.address('node1')}:8080`;
@@ -501,7 +501,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     object: 'node4',
     hasStart: true,
     isQuick: true,
-    summary: /^the agent of node4 is away, while its data process still forwards/,
+    summary: /^the agent of node4 is down, while its data process still forwards/,
     async cause({ lab: { lab } }) {
       await lab.stopAgent('node4');
       return () => lab.startAgent('node4', { driver });
@@ -534,7 +534,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     code: 'wrong_target_port',
     severity: 'failure',
     object: 'tcp/8083',
-    summary: /^port 8083 leads to port 80 of shy, whose tasks listen on it only at the loopback/,
+    summary: /^port 8083 leads to port 80 of shy, whose tasks listen on it only on the loopback/,
     cause: (bed) => bed.create('shy', `-p 8083:80 ${SERVER} --bind 127.0.0.1`),
   },
   'drained nodes': {
@@ -621,7 +621,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     code: 'address_conflict',
     severity: 'failure',
     object: '10.213.0.99',
-    summary: /^no node takes 10.213.0.99 of float: the host with the MAC \S+ answers for it/,
+    summary: /^no node can claim 10.213.0.99 of float: the host with the MAC \S+ answers for it/,
     async cause(bed) {
       await bed.lab.addHost(bed.t, '10.213.0.99/24');
       return bed.create('float', `-p 8086:80 --label shoal.address=10.213.0.99 ${SERVER}`);
@@ -652,7 +652,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     code: 'address_unserved',
     severity: 'failure',
     object: '10.213.0.98',
-    summary: /^node\d holds 10.213.0.98 of float but cannot serve it, and no fitter node/,
+    summary: /^node\d holds 10.213.0.98 of float but cannot serve it, and no healthier node/,
     cause: (bed) =>
       bed.create('float', `-p 8086:80 --label shoal.address=10.213.0.98 host python3 -c "${HUNG}"`),
   },
@@ -660,7 +660,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     code: 'host_unreached',
     severity: 'failure',
     object: 'shop.test',
-    summary: /^shop.test does not lead to the swarm: it has no A or AAAA record/,
+    summary: /^shop.test does not point to the swarm: it has no A or AAAA record/,
     cause: (bed) => orderFrom(bed, '10.213.0.200', []),
   },
   'a host name that the issuer refuses': {
@@ -856,7 +856,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     code: 'agent_down',
     severity: 'warning',
     object: 'node4',
-    summary: /^the agent of node4 is away, while its data process still forwards/,
+    summary: /^the agent of node4 is down, while its data process still forwards/,
     async cause({ lab: { lab } }) {
       const { pid } = lab.node('node4').agent!;
       process.kill(pid, 'SIGSTOP');
@@ -981,7 +981,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     code: 'disk_slow',
     severity: 'warning',
     object: 'node3',
-    summary: /^node3: a flush in \S+ takes \d+ ms/,
+    summary: /^node3: an fsync in \S+ takes \d+ ms/,
     async cause(bed) {
       const library = join(scratch(bed.t), 'slow.so');
       await must(['g++', '-shared', '-fPIC', '-xc++', '-', '-o', library], { input: SLOW_FLUSH });
@@ -1086,7 +1086,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     code: 'table_full',
     severity: 'failure',
     object: 'node4',
-    summary: /^node4: the proxy was at its limit of flows, and refused clients: \d+ in the last/,
+    summary: /^node4: the proxy was at its flow limit, and refused clients: \d+ in the last/,
     async cause(bed) {
       const pid = await bed.dataPid('node4');
       const limit = await bed.sh('node4', `prlimit --pid ${pid} --nofile --noheadings -o SOFT`);

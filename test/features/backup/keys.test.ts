@@ -43,7 +43,7 @@ t.test('an altered, truncated or unencrypted state is rejected', async (t) => {
 });
 
 t.test('nodes get only a password that does not decrypt the state', async (t) => {
-  await t.rejects(decryptState(file, node.password), /another password/);
+  await t.rejects(decryptState(file, node.password), /a different password/);
   t.ok(nodeAccessSchema.safeParse(node).success);
   t.notOk(nodeAccessSchema.safeParse(ACCESS).success);
 });

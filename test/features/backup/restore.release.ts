@@ -149,7 +149,7 @@ async function checkRestores(t: Test, engine: 'docker' | 'podman') {
   );
   await until('status recommends the restore', WAIT, async () =>
     JSON.stringify(await lab.call('node1', 'GET', '/shoal/v1/problems')).includes(
-      "lost for good, 'shoal backup restore s_db.1'",
+      "permanently lost, 'shoal backup restore s_db.1'",
     ),
   );
   t.match(await shoal('backup restore s_db'), /on node1\n.*running/);

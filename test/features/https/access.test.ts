@@ -110,7 +110,7 @@ t.test('a misspelt or misplaced protection is refused', async (t) => {
     'Shoal.HTTP.Auth': 'shoal.http.auth',
   })) {
     const spec = specOf({ ...HOST, [key]: 'x' });
-    t.match(protectionRefusal(spec), `would be open: set ${meant} on`, key);
+    t.match(protectionRefusal(spec), `would be unprotected: set ${meant} on`, key);
     t.equal(protectionRefusal(spec, spec), undefined, 'a stored one stays');
     t.equal(protectionRefusal(specOf({ [key]: 'x' })), undefined);
   }

@@ -111,7 +111,7 @@ t.test('the list shows each state, and a mistyped name gets advice', async (t) =
   ]);
   t.equal(selectOrdered(all, ' Shop.Test. '), all[0]);
   t.throws(() => selectOrdered(all, 'shpo.test'), /did you mean shop.test\?/);
-  t.throws(() => selectOrdered(all, 'own.test'), /has an own certificate/);
+  t.throws(() => selectOrdered(all, 'own.test'), /uses a custom certificate/);
 });
 
 t.test('an old account is named until its issuer has deactivated it', async (t) => {

@@ -124,7 +124,7 @@ t.test('a missing proxy is one problem, with its cause', async (t) => {
 t.test('a proxy without its routes is a problem after a while', async (t) => {
   const failure = { kind: 'refused', error: 'unknown field "protocols"' };
   for (const [more, summary] of [
-    [{ failure }, 'on node4 refuses its configuration: unknown field'],
+    [{ failure }, 'on node4 rejects its configuration: unknown field'],
     [{ failure: { kind: 'silent', error: 'ENOENT' } }, 'does not answer'],
     [{ missingNetworks: ['shop_default'] }, 'not attached to network shop_default'],
   ] satisfies [Partial<Proxy>, string][]) {

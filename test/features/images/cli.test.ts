@@ -277,11 +277,14 @@ esac`,
   const builds = () => readFileSync(join(env.PATH, 'seen'), 'utf8').split('\n').filter(Boolean);
   const from = (base: string) => ({ build: { additional_contexts: [`b=service:${base}`] } });
   for (const [services, message] of [
-    [{ a: { build: '.' }, b: { build: 'absent' } }, /b\.build\.context: no folder .*absent exists/],
-    [{ a: { build: 'seen' } }, /seen is not a folder/],
+    [
+      { a: { build: '.' }, b: { build: 'absent' } },
+      /b\.build\.context: no directory .*absent exists/,
+    ],
+    [{ a: { build: 'seen' } }, /seen is not a directory/],
     [{ a: { build: { dockerfile: 'D' } } }, /a\.build\.dockerfile: no file .*D exists/],
     [{ a: { build: '.', platform: 'linux/s390x' } }, /services\.a: the nodes are/],
-    [{ a: from('b'), b: from('a') }, /the builds need each other/],
+    [{ a: from('b'), b: from('a') }, /the builds have a circular dependency/],
   ] as const) {
     await t.rejects(supply(services), { message });
     t.strictSame(builds(), []);
@@ -302,7 +305,7 @@ t.test('an upload that cannot succeed ends with a remedy', async (t) => {
 
   const saved = { configDigest: '', layers: [], blobs: new Map(), platform: '' };
   for (const [line, attempts, message] of [
-    ['\n\n{"resu', 3, /upload of web broke off, and resumes when you repeat/],
+    ['\n\n{"resu', 3, /upload of web was interrupted, and resumes when you repeat/],
     ['\n{"error": "the disk is full"}\n', 1, /refused the image: the disk is full/],
   ] as const) {
     const { socket, calls } = await fakeAgent(t, ({ path }) => ({

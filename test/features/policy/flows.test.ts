@@ -216,7 +216,7 @@ t.test('sums the nodes, puts denials first, and names what is missing', async (t
   t.strictSame(describeGaps(makeAnswer([], { nodes, uncounted: edges.uncounted })), [
     'b has counted for only 2 min',
     'each of c, d is missing, because it is down',
-    '2 flows are missing, because a table of counts was full',
+    '2 flows are missing, because a flow counter table was full',
   ]);
   for (const [filter, wanted] of [
     [{ service: 'api' }, true],

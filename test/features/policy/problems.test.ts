@@ -94,7 +94,7 @@ t.test('a task that enforces rules on an old node is a failure', async (t) => {
     length: 1,
     0: {
       severity: 'failure',
-      summary: /^the rules of db do not hold on node4,/,
+      summary: /^the rules of db are not enforced on node4,/,
       remedy: /drain node4'/,
     },
   });
@@ -177,7 +177,7 @@ t.test('an automatic rollback says what it has done to the policy', async (t) =>
   t.match(find({}, { 'shoal.docker-socket': 'viewer' }), {
     severity: 'warning',
     summary: /together with its socket's role$/,
-    evidence: exactly([/a new task failed/, /viewer is undone, so the socket has all rights/]),
+    evidence: exactly([/a new task failed/, /viewer is undone, so the socket has full access/]),
   });
   t.match(find({}, rule, 'rollback_paused')?.evidence.join(), /from enforce to off/);
 });

@@ -81,7 +81,7 @@ t.test('names what is wrong with a fault', async (t) => {
     ['rate 10MB a', /kbit, Mbit or Gbit/],
     ['clock +25h a', /-24h to \+24h/],
     ['pause', /pause needs nodes/],
-    ['pause a', /not a fault of the network/, { plane: 'data' }],
+    ['pause a', /not a network fault/, { plane: 'data' }],
     ['pause a', /'for' must be a duration from 100ms to 1h/, { for: '61m' }],
     ['pause a', /'for' must be/, { for: '0' }],
     ['partition a', /unknown plane ''/, { plane: '' }],

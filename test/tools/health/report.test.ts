@@ -141,7 +141,7 @@ t.test('the archive is private, and names what it lacks', async (t) => {
     shoal(['report', '--out', file, '--timeout', '4s', '--socket', agent.socket]);
   const { code, stdout } = await report(out);
   t.equal(code, 0);
-  t.match(stdout, /from 4 of 6 nodes\.\nNo answer came from frozen and lost\./);
+  t.match(stdout, /from 4 of 6 nodes\.\nNo response came from frozen and lost\./);
   t.equal(statSync(out).mode & 0o777, 0o600);
   const tar = (...args: string[]) =>
     execFileSync('tar', ['-zf', out, ...args], { encoding: 'utf8' });

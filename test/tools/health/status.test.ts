@@ -212,7 +212,7 @@ t.test('the screen says what it does not cover', async (t) => {
   t.notMatch(worker, /^service2/m, 'a service without tasks here is not called stopped');
   t.strictSame(show({ ...base, staleMs: 40_000, unanswered: ['node2'] }).slice(1, 3), [
     'No quorum confirms the services and tasks, which are 40 s old.',
-    'No answer came from node2.',
+    'No response came from node2.',
   ]);
 });
 
@@ -443,5 +443,5 @@ t.test('an agent of release 0.2 is judged by its status', async (t) => {
   t.match(text, 'web runs 0 of 2 tasks: no suitable node');
   t.match(text, 'This agent is older than the command');
   answers['/shoal/v1/status'] = { state: 'inactive' };
-  t.match(await read(), /^Node is in no swarm \(node1\)\n.*\n.*shoal swarm init/);
+  t.match(await read(), /^Node is not part of a swarm \(node1\)\n.*\n.*shoal swarm init/);
 });

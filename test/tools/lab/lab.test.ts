@@ -128,7 +128,9 @@ t.test('recreates missing namespaces and adds nodes', { skip }, async (t) => {
   await lab.raise({ nodes: 3 });
   await untilReaches(lab, 'node1', '10.213.0.12');
   await untilReaches(lab, 'node1', '10.213.0.13');
-  await t.rejects(lab.raise({ nodes: 3, mtuBytes: 9000 }), { message: /has other settings/ });
+  await t.rejects(lab.raise({ nodes: 3, mtuBytes: 9000 }), {
+    message: /was created with different settings/,
+  });
 });
 
 t.test('connects two nodes by a direct wire with offloads disabled', { skip }, async (t) => {

@@ -164,7 +164,7 @@ t.test('a host gets a package, or a sentence with the remedy', async (t) => {
     [{ installation: 'foreign' }, [TARBALL], /neither the service of the .deb/],
     [{ machine: 'aarch64' }, [TARBALL], /--package shoal-0.5.0\+node-linux-arm64.tar.gz/],
     [{}, [], /--package shoal-0.5.0\+node-linux-x64.tar.gz/],
-    [{ machine: 'armv7l', is32BitOnly: true }, [TARBALL], /has the processor armv7l/],
+    [{ machine: 'armv7l', is32BitOnly: true }, [TARBALL], /has the CPU architecture armv7l/],
     [
       { machine: 'aarch64', is32BitOnly: true },
       [TARBALL],
@@ -334,7 +334,7 @@ t.test('hosts and names must be distinct', async (t) => {
     [
       /^$/,
       /same host as a/,
-      /host name A, as a has/,
+      /host name A, which a also uses/,
       /'shoal node rm id1'/,
       /^$/,
       /^$/,
@@ -587,8 +587,9 @@ t.test('a package says what it is, or is refused', async (t) => {
   });
   t.has(read('shoal_0.6.0_amd64.deb', '!<arch>\n'), { format: 'deb', architecture: 'x64' });
   const wrong = [tarball.subarray(0, -9), gzipSync(encodeTar(files.slice(1))), '', '!<arch>\n'];
-  for (const content of wrong) t.throws(() => read('wrong', content), /is damaged, or no package/);
-  t.throws(() => readPackage(folder), /is no file/);
+  for (const content of wrong)
+    t.throws(() => read('wrong', content), /is damaged, or is not a Shoal package/);
+  t.throws(() => readPackage(folder), /is not a file/);
 });
 
 t.test('the scripts are valid for a POSIX shell', async (t) => {

@@ -74,7 +74,7 @@ t.test("a release's file is taken only with its listed checksum", async (t) => {
     publish(NEED.fileName, tarball, 'another');
     await t.rejects(find(), /no host was changed, because the SHA-256 of \S+ is wrong/);
     publish(NEED.fileName, 'text');
-    await t.rejects(find(), /is no package of Shoal/);
+    await t.rejects(find(), /is not a Shoal package/);
     rmSync(join(folder, NEED.fileName));
     await t.rejects(find(), /tar.gz cannot be read \((status 404|ENOENT)/);
     publish(DEB.fileName, '!<arch>\n');
@@ -131,7 +131,7 @@ t.test(
     for (const isDryRun of [false, true])
       await t.rejects(
         supplyPackages(NEED, undefined, () => {}, isDryRun),
-        /cannot compile for Linux on \w+: start Docker or podman, or give --package or SHOAL_RELEASE_URL/,
+        /cannot compile for Linux on \w+: start Docker or podman, or pass --package or SHOAL_RELEASE_URL/,
       );
     writeFileSync(join(folder, `${OTHER.machine}-linux-gnu-g++`), '#!/bin/sh\n', { mode: 0o755 });
     const said: string[] = [];

@@ -40,7 +40,7 @@ export function credentialRoutes(
       if (known === undefined) return json(await manager().createCredential(request), 201);
       if (!isSameRights(known, request) || known.hasShell !== request.hasShell)
         throw conflict(
-          `${name} has this key with other rights: run 'shoal access revoke ${known.id}' first`,
+          `${name} already has this key with different permissions: run 'shoal access revoke ${known.id}' first`,
         );
       if (publicKey !== undefined && known.publicKey === undefined)
         await manager()
@@ -60,14 +60,16 @@ export function credentialRoutes(
       const id = resolveCredential(call.param('id'), manager().credentials());
       if (manager().credential(id)?.hasShell && !flagOf(call.query, 'uninstalled'))
         throw conflict(
-          "this key has a shell, and works until its lines are removed: run 'shoal access revoke' of release 0.7 or later",
+          "this key has shell access, and works until it is removed from authorized_keys: run 'shoal access revoke' with Shoal 0.7 or later",
         );
       await manager().revokeCredential(id);
       return empty(204);
     }),
     plainRoute('POST', SSH_LOGIN_PATH, ({ caller, query }) => {
       if (caller.via !== 'socket')
-        throw conflict("only a new connection to the agent's socket can log in");
+        throw conflict(
+          "only a new connection to the agent's socket can log in: reconnect, and log in first",
+        );
       const { credential: id, user: name, from } = readSshLogin(query);
       return {
         kind: 'raw',

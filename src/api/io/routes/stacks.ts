@@ -22,7 +22,10 @@ export function stackRoutes(backend: ApiBackend): Route[] {
       const stacks = requireManager(backend).stacks();
       const { releases = [] } = stacks.find((one) => one.name === name) ?? {};
       const release = releases.find(({ number }) => String(number) === wanted);
-      if (release === undefined) throw apiNotFound(`stack ${name} has no release ${wanted}`);
+      if (release === undefined)
+        throw apiNotFound(
+          `stack ${name} has no release ${wanted}: see 'shoal stack history STACK'`,
+        );
       const specs = release.services.map(({ spec }) => serviceSpecJson(spec));
       return json({ specs: specs.map((spec) => showSpec(call.caller, spec)) });
     }),

@@ -25,7 +25,7 @@ export function swarmRoutes(backend: ApiBackend): Route[] {
     if (cluster === undefined) {
       throw new SwarmError(
         { code: 'SWARM_NO_MANAGER' },
-        'this manager has not received the cluster object yet',
+        'this manager has not received the cluster object yet: try again in a few seconds',
       );
     }
     return cluster;

@@ -82,7 +82,9 @@ const unsupportedBelow = (root: string): ServedRoute[] =>
   ]);
 
 function unsupported(): Reply {
-  throw notSupported('this needs a container engine on the node');
+  throw notSupported(
+    'this request needs a container engine on the node: install and start Docker or podman',
+  );
 }
 
 function notFound(message: string): Reply {

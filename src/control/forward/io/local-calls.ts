@@ -51,7 +51,7 @@ export async function callMethod(
       kind: 'refused',
       refusal: {
         detail: { code: 'SWARM_UNSUPPORTED' },
-        message: `this manager does not support ${name}: update it`,
+        message: `this manager does not support ${name}: upgrade it`,
       },
     };
   try {

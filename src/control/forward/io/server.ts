@@ -110,7 +110,11 @@ export class ForwardServer {
   async #execute(connection: Connection, message: Request): Promise<void> {
     const { request } = message;
     if (connection.open.size >= REQUESTS_MAX) {
-      this.#send(connection, { kind: 'busy', request, reason: 'too many requests at once' });
+      this.#send(connection, {
+        kind: 'busy',
+        request,
+        reason: 'too many concurrent requests: try again later',
+      });
       return;
     }
     const open: OpenRequest = {};

@@ -96,8 +96,8 @@ function unusable(reason: string): SwarmError {
 }
 
 async function constraintOf(root: X509Certificate): Promise<string | undefined> {
-  if (!root.ca) return 'is not of a CA';
-  if (!root.checkIssued(root) || !root.verify(root.publicKey)) return 'is not a root';
+  if (!root.ca) return 'is not a CA certificate';
+  if (!root.checkIssued(root) || !root.verify(root.publicKey)) return 'is not a root certificate';
   const x509 = await loadX509();
   const parsed = new x509.X509Certificate(root.raw);
   if (parsed.getExtension(x509.SubjectKeyIdentifierExtension) === null)
@@ -118,5 +118,5 @@ function keyProblemOf(root: X509Certificate, keyPem: string): string | undefined
   if (key === undefined)
     return 'came with a key that cannot be read (it must be PEM, without a passphrase)';
   if (!canSign(key)) return 'has a key that is neither ECDSA (P-256, P-384, P-521) nor RSA';
-  return root.checkPrivateKey(key) ? undefined : 'does not belong to the key';
+  return root.checkPrivateKey(key) ? undefined : 'does not match the key';
 }

@@ -7,7 +7,9 @@ import { readSettings, type SetupFlags } from './settings.js';
 import { testAlerts } from './test.js';
 
 export function addAlertCommands(program: ShoalCommand): void {
-  const alert = program.command('alert').description('Send lasting problems to a webhook');
+  const alert = program
+    .command('alert')
+    .description('Send alerts about persistent problems to a webhook');
   const { format, severity, afterMs } = DEFAULT_SETTINGS;
   alert
     .command('setup')
@@ -20,7 +22,10 @@ export function addAlertCommands(program: ShoalCommand): void {
       '--heartbeat-file <file>',
       "file with a URL to request every minute, or '-' for standard input",
     )
-    .option('--after <duration>', `how long a problem must last (initially ${afterMs / 60_000}m)`)
+    .option(
+      '--after <duration>',
+      `how long a problem must persist before an alert is sent (initially ${afterMs / 60_000}m)`,
+    )
     .addOption(
       new Option(
         '--severity <severity>',

@@ -25,7 +25,7 @@ function readUrl(channel: Channel, path: string | undefined): string | undefined
 export function readSettings(flags: SetupFlags) {
   const { webhookFile, heartbeatFile, after, format, severity, name } = flags;
   if (webhookFile === '-' && heartbeatFile === '-')
-    throw usage('only one file can be read from standard input');
+    throw usage('only one file can be read from standard input: pass a path for the others');
   const parsed = settingsSchema.partial().safeParse({
     webhook: readUrl('webhook', webhookFile),
     heartbeat: readUrl('heartbeat', heartbeatFile),

@@ -51,7 +51,7 @@ function readS3(path: string) {
 function readSsh({ sshKey, sshHostKey }: AccessFlags) {
   if (sshKey === undefined && sshHostKey === undefined) return undefined;
   if (sshKey === undefined || sshHostKey === undefined)
-    throw usage('give both --ssh-key and --ssh-host-key');
+    throw usage('pass both --ssh-key and --ssh-host-key');
   const { privateKey } = parseFile('--ssh-key', sshKey, parsePrivateKey);
   return { privateKey, hostKeys: parseFile('--ssh-host-key', sshHostKey, parseHostKeys) };
 }
@@ -59,9 +59,9 @@ function readSsh({ sshKey, sshHostKey }: AccessFlags) {
 export function readAccess(repository: string, flags: AccessFlags): RepositoryAccess {
   const { passwordFile, s3Credentials, sshKey, sshHostKey, image } = flags;
   if (passwordFile === undefined)
-    throw usage("give the repository's password with --password-file");
+    throw usage("specify the repository's password with --password-file");
   if ([passwordFile, s3Credentials, sshKey, sshHostKey].filter((path) => path === '-').length > 1)
-    throw usage('only one file can be read from standard input');
+    throw usage('only one file can be read from standard input: pass a path for the others');
   return checkFlags(accessSchema, {
     repository,
     image,

@@ -64,7 +64,7 @@ export function addBackupCommands(program: ShoalCommand): void {
       '--node <node>',
       "node to restore on (default: the replica's, or another if that is lost)",
     )
-    .option('--scratch', 'restore into new volumes as a drill, and leave the service alone')
+    .option('--scratch', 'restore into new volumes as a test, without changing the service')
     .examples('shoal backup restore shop_db', 'shoal backup restore --scratch shop_db')
     .agentAction(async function (this: Command) {
       const { restoreService } = await import('../restore/cli/restore.js');

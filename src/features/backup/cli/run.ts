@@ -53,7 +53,9 @@ export async function runBackup(
       );
     const failed = items.filter(({ failure }) => failure).length;
     if (failed > 0)
-      throw unfinished(`${failed} of ${items.length} items failed; their earlier backups are kept`);
+      throw unfinished(
+        `${failed} of ${items.length} items failed; their earlier backups are kept: fix the errors above, and repeat 'shoal backup run'`,
+      );
     if (maintenanceError === undefined) return;
     throw unfinished(
       `all items were saved, but checking or pruning the repository failed: ${maintenanceError}`,

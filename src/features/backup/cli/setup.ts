@@ -23,7 +23,7 @@ export async function setUpBackups(
   const { schedule, timezone, verify, passwordFile, s3Credentials, sshKey, sshHostKey, image } =
     flags;
   if (repository === undefined && (passwordFile ?? s3Credentials ?? sshKey ?? sshHostKey ?? image))
-    throw usage('to change credentials or --image, give the repository and all its credentials');
+    throw usage('to change credentials or --image, specify the repository and all its credentials');
   const keep = flags.keep === undefined ? undefined : parseRetention(flags.keep);
   if (flags.keep !== undefined && keep === undefined)
     throw usage(

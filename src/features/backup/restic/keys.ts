@@ -56,12 +56,12 @@ export async function decryptState(file: Buffer, password: string): Promise<Buff
   const [header, repositoryId] = HEADER.exec(file.toString('latin1', 0, HEADER_BYTES_MAX)) ?? [];
   if (header === undefined || repositoryId === undefined)
     throw new Error(
-      'the snapshot is not an encrypted one from a backup of this release: choose another',
+      "the snapshot is not in this release's encrypted backup format: choose another",
     );
   const { stateKey } = await deriveKeys(password, repositoryId);
   const state = decryptStored(stateKey, Buffer.from(header), file.subarray(header.length));
   if (state !== undefined) return state;
   throw new Error(
-    "the snapshot has another password, or was altered: give the password that 'shoal backup setup' had when the backup was taken",
+    'the snapshot has a different password, or was altered: use the password that was configured when the backup was taken',
   );
 }

@@ -108,8 +108,8 @@ function explainObstacles({ isPublic, reports }: Fields): string[] {
 
 const createProblem = defineProblems({
   address_conflict: (f: Fields & { isOwn: boolean; mac: string | undefined }) => ({
-    text: `no node takes ${subject(f)}: ${f.isOwn ? 'a node has it as its own address' : `${f.isPublic ? 'another host' : `the host with the MAC ${f.mac}`} answers for it`}`,
-    remedy: `remove the address from that host, and a node takes it; or ${change(f)}`,
+    text: `no node can claim ${subject(f)}: ${f.isOwn ? 'a node has it as its own address' : `${f.isPublic ? 'another host' : `the host with the MAC ${f.mac}`} answers for it`}`,
+    remedy: `remove the address from that host, so that a node can claim it; or ${change(f)}`,
   }),
   'address_unheld/unable': (f: Fields) => ({
     text: `no node can hold ${subject(f)}`,
@@ -122,16 +122,16 @@ const createProblem = defineProblems({
     remedy: `a node needs release 0.5${f.mode === 'routed' ? ', must not be drained, and must reach a task' : ''}: see 'shoal node ls' and 'shoal service ps ${f.services[0]?.name}'`,
   }),
   address_unserved: (f: Fields & { holder: NodeFacts; servedCount: number }) => ({
-    text: `${f.holder.name} holds ${subject(f)} but cannot serve ${f.servedCount === 0 ? 'it' : 'all of its services'}, and no fitter node takes over`,
-    remedy: `run 'shoal doctor' on ${f.holder.name}: a holder must hear its link, have the ports open, and reach a task`,
+    text: `${f.holder.name} holds ${subject(f)} but cannot serve ${f.servedCount === 0 ? 'it' : 'all of its services'}, and no healthier node can take over`,
+    remedy: `run 'shoal doctor' on ${f.holder.name}: the node that holds the address must receive traffic on its interface, have the ports open, and reach a task`,
   }),
   address_split: (f: Fields) => ({
-    text: `${listNodes(f.holders)} each hold ${subject(f)}: they do not hear each other on its link`,
+    text: `${listNodes(f.holders)} each hold ${subject(f)}: they do not receive each other's heartbeats on the LAN`,
     remedy:
       'connect their links, and let the switches pass broadcasts of EtherType 0x88b5; if the links are separate networks with the same subnet, use shoal.address.mode=routed',
   }),
   address_no_standby: (f: Fields) => ({
-    text: `only ${listNodes(f.holders)} can hold ${subject(f)}, which would not survive that node`,
+    text: `only ${listNodes(f.holders)} can hold ${subject(f)}, so it cannot fail over`,
     evidence: explainObstacles(f),
     remedy: 'connect another node of release 0.5 or later to that subnet',
   }),

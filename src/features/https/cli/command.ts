@@ -63,7 +63,7 @@ export function selectOrdered(
   const found = all.find((one) => one.name === name);
   if (found?.issuer === 'own')
     throw usage(
-      `${name} has an own certificate: name new secrets in the label shoal.http.certificate`,
+      `${name} uses a custom certificate: name new secrets in the label shoal.http.certificate`,
     );
   if (found !== undefined) return found;
   const nearest = nearestWord(
@@ -71,7 +71,7 @@ export function selectOrdered(
     all.map((one) => one.name),
   );
   throw usage(
-    `the swarm orders no certificate for '${printable(wanted)}': ${nearest ? `did you mean ${nearest}?` : "see 'shoal https ls'"}`,
+    `the swarm does not manage a certificate for '${printable(wanted)}': ${nearest ? `did you mean ${nearest}?` : "see 'shoal https ls'"}`,
   );
 }
 
@@ -89,15 +89,15 @@ async function renew(wanted: string, flags: HttpsFlags): Promise<void> {
       status.unreached?.verdict === 'no-proxy';
     if (isStuck || performance.now() > endMs)
       throw unfinished(
-        `${name} has no new certificate yet, and the leader goes on trying (${printable(describeState(status, Date.now()))}): see 'shoal status'`,
+        `${name} has no new certificate yet, and the leader keeps trying (${printable(describeState(status, Date.now()))}): see 'shoal status'`,
       );
   }
 }
 
 export function describeRotation({ names, pending }: AccountRotation): string {
   const waits = pending?.map(
-    ({ issuer, reason = 'no answer yet' }) =>
-      `The old account at ${printable(issuer)} is still active (${printable(reason)}). The leader goes on trying: see 'shoal status'.`,
+    ({ issuer, reason = 'no response yet' }) =>
+      `The old account at ${printable(issuer)} is still active (${printable(reason)}). The leader keeps trying: see 'shoal status'.`,
   ) ?? [
     'The old account stays active at its issuer: only managers that all run 0.6 deactivate it.',
   ];
@@ -126,15 +126,13 @@ export function addHttpsCommands(program: ShoalCommand): void {
     .argument('<name>')
     .description('Order a new certificate for a host name now')
     .option('-d, --detach', 'do not wait for the certificate')
-    .notes(`The leader renews certificates by itself. This command ends its wait after a failure, and replaces
+    .notes(`The leader renews certificates automatically. This command skips the backoff after a failure, and replaces
 a valid certificate and its key. Rate limits still apply.`)
     .examples('shoal https renew shop.example.org')
     .agentAction(renew);
   https
     .command('rotate')
-    .description(
-      "Replace the issuer's account and all ordered certificates, after a loss of their keys",
-    )
+    .description('Replace the ACME account and all its certificates after a key compromise')
     .examples('shoal https rotate')
     .agentAction(async (flags: HttpsFlags) => {
       const answer = await createAgentClient(flags).call('POST', '/shoal/v1/certificates/rotate');

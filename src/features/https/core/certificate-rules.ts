@@ -28,7 +28,7 @@ const DIRECTORY_FLAG = "'shoal swarm update --label-add shoal.acme.directory=URL
 
 const UNREACHED_REMEDIES = {
   unresolved: 'create an A or AAAA record with the address of a node',
-  foreign: 'correct or delete that record, so that all records lead to port 80 of a node',
+  foreign: 'correct or delete that record, so that all records point to port 80 of a node',
   silent: 'open port 80 to the internet, and delete the records of hosts that are gone',
 };
 
@@ -45,11 +45,11 @@ const ISSUER_REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/^caa/, "allow the issuer in the domain's CAA records"],
   [
     /^rejectedIdentifier/,
-    'choose a name that the issuer accepts, or give an own certificate with the label shoal.http.certificate',
+    'choose a name that the issuer accepts, or supply your own certificate with the label shoal.http.certificate',
   ],
   [
     /^(dns|connection|unauthorized|incorrectResponse)/,
-    'make all public A and AAAA records of the name lead to port 80 of a node',
+    'make all public A and AAAA records of the name point to port 80 of a node',
   ],
 ];
 
@@ -60,7 +60,7 @@ function adviseOnOrder(reason: string): string {
   const away = readReason('issuerUnreachable', reason);
   // The error is that of Node.js.
   if (away?.error.includes('certificate'))
-    return "check the leader's clock, and give the root of the issuer's HTTPS server in the swarm's label shoal.acme.root";
+    return "check the leader's clock, and put the root certificate of the issuer's HTTPS server in the swarm's label shoal.acme.root";
   if (away || readReason('notAcme', reason)?.what === 'directory')
     return "check the swarm's label shoal.acme.directory, and that every manager can reach it";
   return ISSUER_REMEDIES.find(([type]) => type.test(reason))?.[1] ?? "read the issuer's reason";
@@ -78,12 +78,12 @@ function describeWait({ nextAttemptMs, limit }: CertificateStatus): string[] {
 }
 
 const retry = ({ name, limit, isDue }: CertificateStatus) =>
-  isDue && limit === undefined ? `; 'shoal https renew ${name}' tries at once` : '';
+  isDue && limit === undefined ? `; 'shoal https renew ${name}' tries immediately` : '';
 
 const createProblem = defineProblems({
   host_unreached: (f: Fields & { verdict: keyof typeof UNREACHED_REMEDIES; detail: string }) => ({
     object: objectOf(f),
-    text: `${f.name} does not lead to the swarm${f.isPublic ? '' : `: ${f.detail}`}`,
+    text: `${f.name} does not point to the swarm${f.isPublic ? '' : `: ${f.detail}`}`,
     evidence: describeWait(f),
     remedy: UNREACHED_REMEDIES[f.verdict] + retry(f),
   }),
@@ -101,7 +101,7 @@ const createProblem = defineProblems({
     severity: f.isInUse ? 'warning' : 'note',
     text: `a replaced key can still get certificates${f.isPublic ? '' : ` from ${f.issuer}: ${f.reason ?? 'the issuer has not answered yet'}`}`,
     remedy:
-      'let the managers reach that issuer, because the leader goes on trying; if it refuses the key, ask its operator to deactivate the account',
+      'let the managers reach that issuer, because the leader keeps trying; if it refuses the key, ask its operator to deactivate the account',
   }),
   host_certificate_expiry: (f: CertificateStatus & { notAfterMs: number; leftMs: number }) => ({
     object: objectOf(f),

@@ -57,15 +57,15 @@ export const createHttpProblem = defineProblems({
   'http_proxy_missing/absent': (f: { error: string | undefined }) => ({
     text: `Shoal ${f.error === undefined ? 'is creating' : 'does not create'} the HTTP proxy${detail(f.error)}`,
     remedy:
-      'remove that obstacle, or run Caddy as a service of your own with the label shoal.http.proxy=true',
+      'fix that cause, or run Caddy as a service of your own with the label shoal.http.proxy=true',
   }),
   'http_proxy_missing/no_task': (f: { name: string; error: string | undefined }) => ({
     text: `no task of the HTTP proxy ${f.name} runs${detail(f.error)}`,
     remedy: `see 'shoal service ps --no-trunc ${f.name}'${f.name === MANAGED_PROXY_NAME ? "; 'shoal swarm update --label-add shoal.http.image=IMAGE' chooses another image" : ''}`,
   }),
   'http_proxy_unconfigured/refused': (f: Proxy & { error: string | undefined }) => ({
-    text: `${proxyOn(f)} refuses its configuration${detail(f.error)}`,
-    remedy: `it goes on with its last one: use Caddy 2.6.2 or later, and see 'shoal service logs ${f.service}'`,
+    text: `${proxyOn(f)} rejects its configuration${detail(f.error)}`,
+    remedy: `it keeps its previous configuration: use Caddy 2.6.2 or later, and see 'shoal service logs ${f.service}'`,
   }),
   'http_proxy_unconfigured/silent': (f: Proxy) => ({
     text: `${proxyOn(f)} does not answer at its admin socket`,
@@ -110,8 +110,8 @@ export const createHttpProblem = defineProblems({
     remedy: `correct the label shoal.http.port-by-name of ${f.service}`,
   }),
   'route_unserved/no_port': (f: Route & { onLoopback: readonly number[] }) => ({
-    text: `requests go to port ${f.port}, and its tasks listen ${f.onLoopback.length > 0 ? 'only at the loopback address' : 'on no TCP port'}`,
-    remedy: `let the program listen on 0.0.0.0:${f.port}`,
+    text: `requests go to port ${f.port}, and its tasks listen ${f.onLoopback.length > 0 ? 'only on the loopback address' : 'on no TCP port'}`,
+    remedy: `make the program listen on 0.0.0.0:${f.port}`,
   }),
 });
 

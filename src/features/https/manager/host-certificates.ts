@@ -79,7 +79,7 @@ export class HostCertificates {
     if (fault !== undefined)
       throw new SwarmError(
         { code: 'SWARM_PRECONDITION' },
-        `the swarm orders no certificate, because ${fault}: see 'shoal status'`,
+        `the swarm cannot order a certificate, because ${fault}: see 'shoal status'`,
       );
     await this.#group.proposeForCaller({ kind: 'certificate_request', name });
   }

@@ -23,7 +23,7 @@ export interface BuildOptions {
   readonly isQuiet: boolean;
 }
 
-function checkPath(where: string, path: string, kind: 'folder' | 'file'): void {
+function checkPath(where: string, path: string, kind: 'directory' | 'file'): void {
   let isDirectory: boolean;
   try {
     isDirectory = statSync(path).isDirectory();
@@ -31,13 +31,13 @@ function checkPath(where: string, path: string, kind: 'folder' | 'file'): void {
     const { code, message } = error as NodeJS.ErrnoException;
     throw specError(where, code === 'ENOENT' ? `no ${kind} ${path} exists` : message);
   }
-  if (isDirectory !== (kind === 'folder')) throw specError(where, `${path} is not a ${kind}`);
+  if (isDirectory !== (kind === 'directory')) throw specError(where, `${path} is not a ${kind}`);
 }
 
 /** Finds the usual mistakes before any build has taken its time. @throws CliError CLI_SPEC */
 export function checkPaths({ where, recipe: { context, dockerfile } }: StackBuild): void {
   if (!isFolder(context)) return;
-  checkPath(`${where}.context`, context, 'folder');
+  checkPath(`${where}.context`, context, 'directory');
   if (dockerfile !== undefined) checkPath(`${where}.dockerfile`, dockerfile, 'file');
 }
 

@@ -25,7 +25,7 @@ export async function withSavedImage<Result>(
   const isForeign = image.Os !== '' && platformOf(image) !== wanted;
   const cannotWrite = ({ message }: Error) =>
     engine.failure(
-      `cannot save the image to ${tmpdir()}: ${message}: set TMPDIR to a folder with space for it`,
+      `cannot save the image to ${tmpdir()}: ${message}: set TMPDIR to a directory with space for it`,
     );
   const folder = await mkdtemp(join(tmpdir(), 'shoal-image-')).catch((error) =>
     Promise.reject(cannotWrite(error)),

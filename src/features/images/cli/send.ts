@@ -58,7 +58,9 @@ export class ImageSender {
   async check(): Promise<void> {
     await this.#findMissing([]).catch((error) => {
       if (!isNotFound(error)) throw error;
-      throw refusal('this manager takes no images: upgrade all nodes to release 0.5 or later');
+      throw refusal(
+        'this manager does not accept image uploads: upgrade all nodes to release 0.5 or later',
+      );
     });
   }
 
@@ -89,7 +91,7 @@ export class ImageSender {
         const pauseMs = pausesMs[attempt];
         if (pauseMs === undefined)
           throw unfinished(
-            `the upload of ${name} broke off, and resumes when you repeat the command: ${errorMessage(error)}`,
+            `the upload of ${name} was interrupted, and resumes when you repeat the command: ${errorMessage(error)}`,
           );
         if (attempt === 0) print(`${name}: the connection was lost; trying again`);
         await delay(pauseMs, undefined, { signal });
@@ -167,7 +169,7 @@ export class ImageSender {
     if (typeof outcome !== 'object')
       throw new CliError(
         { code: 'CLI_UNREACHABLE', socket: this.#client.socketPath },
-        'the connection to the agent was lost',
+        'the connection to the agent was lost: repeat the command',
       );
     if ('error' in outcome) throw refusal(`the manager refused the image: ${outcome.error}`);
     return outcome.result;

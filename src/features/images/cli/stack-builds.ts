@@ -148,7 +148,10 @@ class LocalImages {
     }
     const local = this.#known.get(key);
     if (local === undefined)
-      throw specError(`${build.where}.additional_contexts`, 'the builds need each other');
+      throw specError(
+        `${build.where}.additional_contexts`,
+        'the builds have a circular dependency: remove one of the service:NAME contexts',
+      );
     for (const tag of build.tags)
       await about(build.where, this.#session.engine.tag(local.image, tag));
     return local;

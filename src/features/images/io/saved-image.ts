@@ -184,7 +184,7 @@ async function* readFiles(reader: ByteReader) {
       const block = await reader.read(TAR_BLOCK_BYTES);
       if (block.every((byte) => byte === 0)) return await reader.drain();
       const header = decodeTarHeader(block);
-      if (header === undefined) throw damaged('is no tar archive');
+      if (header === undefined) throw damaged('is not a tar archive');
       const bytes = paxBytes ?? header.bytes;
       paxBytes = undefined;
       if (header.type === '0') {
@@ -216,7 +216,7 @@ class ByteReader {
     for (let left = bytes; left > 0; ) {
       if (this.#rest.length === 0) {
         const next = await this.#chunks.next();
-        if (next.done) throw damaged('is cut short');
+        if (next.done) throw damaged('is truncated');
         this.#rest = next.value;
       }
       const part = this.#rest.subarray(0, Math.min(left, this.#rest.length));

@@ -139,7 +139,9 @@ export class BlobStore {
       const presentBytes = await this.partialBytes(digest);
       const incoming = await open(presentBytes);
       if (incoming.offset > presentBytes)
-        throw new Error(`only ${presentBytes} bytes of ${digest} are here: send the image again`);
+        throw new Error(
+          `only ${presentBytes} bytes of ${digest} were received: send the image again`,
+        );
       if (await this.#append(path, digest, incoming)) return fs.rename(path, this.pathOf(digest));
       await fs.rm(path, { force: true });
       throw new WrongContent(digest, incoming.offset === 0);

@@ -55,7 +55,7 @@ export class ImageReplicator {
       };
     } catch (error) {
       const [{ message }] = (error as AggregateError).errors;
-      throw new Error(`no second node has taken a copy of the image (${message})`);
+      throw new Error(`the image could not be replicated to a second node (${message})`);
     }
   }
 

@@ -45,14 +45,14 @@ const failedRun = (
 
 const overlap = ({ name, runningMs }: Due) =>
   runningMs !== undefined && {
-    evidence: [`the present run began ${formatSpan(runningMs)} ago`],
+    evidence: [`the current run began ${formatSpan(runningMs)} ago`],
     remedy: `see 'shoal service ps --no-trunc ${name}'; give the job more time between its runs, or let a new run stop the old one with the label shoal.schedule.overlap=replace`,
   };
 
 const createProblem = defineProblems({
   'run_failed/error': (f: Failed & { task: TaskObject; error: string }) =>
     failedRun(f, f.error.slice(0, ERROR_CHARS_MAX), adviseOnTask(f.name, f.task)),
-  'run_failed/deadline': (f: Failed) => failedRun(f, 'no node took it within its deadline'),
+  'run_failed/deadline': (f: Failed) => failedRun(f, 'no node started it within its deadline'),
   'run_failed/stopped': (f: Failed) => failedRun(f, 'a task was stopped, or lost with its node'),
   'run_failed/replaced': (f: { name: string; count: number }) => ({
     text: `the last ${f.count} runs of ${f.name} did not complete: each was stopped by the next one`,
@@ -60,12 +60,12 @@ const createProblem = defineProblems({
   }),
   'run_late/clock': (f: Due) => ({
     text: `${f.name} has no run before ${formatUtc(f.dueMs)}, because a manager's clock was ahead`,
-    remedy: `check the clocks of the managers; if they are right, 'shoal service update --force ${f.name}' ends the pause, and lets the times that ran early run again`,
+    remedy: `check the clocks of the managers; if they are right, 'shoal service update --force ${f.name}' ends the pause, and allows the runs that started too early to repeat`,
   }),
   'run_late/skipped': (f: Due & { isRepeated: boolean }) => ({
     text: `the run of ${f.name} at ${formatUtc(f.dueMs)} was skipped`,
-    evidence: f.isRepeated ? ["that time had its run before a manager's clock changed"] : [],
-    remedy: `'shoal service run ${f.name}' makes up for it`,
+    evidence: f.isRepeated ? ["it had already run before a manager's clock changed"] : [],
+    remedy: `'shoal service run ${f.name}' runs it now`,
     ...overlap(f),
   }),
   'run_late/waiting': (f: Due) => ({

@@ -26,11 +26,11 @@ function asUsage(error: Error): never {
 function addCheckCommand(policy: ShoalCommand): void {
   policy
     .command('check')
-    .description('Say whether a flow is allowed, and which rule decides')
+    .description('Check whether a flow is allowed, and which rule decides')
     .argument('<source>', 'a service, or container:NAME')
     .argument('<destination>', 'a service, container:NAME, an outside address or host, with :PORT')
     .option('--json', 'print JSON')
-    .notes('No packet is sent. Exits with 1 if the flow passes on no network.')
+    .notes('No packet is sent. Exits with 1 if the flow is blocked on every network.')
     .examples(
       'shoal policy check shop_web shop_db:5432',
       'shoal policy check container:debug dns:53/udp',
@@ -47,9 +47,7 @@ function addCheckCommand(policy: ShoalCommand): void {
 }
 
 export function addPolicyCommands(program: ShoalCommand): void {
-  const policy = program
-    .command('policy')
-    .description('Check and suggest rules about who may talk to whom');
+  const policy = program.command('policy').description('Check and suggest network policy rules');
   addCheckCommand(policy);
   addSuggestCommand(policy);
 }

@@ -64,7 +64,7 @@ async function request(
     if (!(error instanceof CliError && isNotFound(error))) throw error;
     throw new CliError(
       error.detail,
-      "this agent is older than 0.5 and counts no flows: upgrade it, or see 'shoal flows --open'",
+      "this agent is older than 0.5 and does not record flows: upgrade it, or see 'shoal flows --open'",
     );
   }
 }

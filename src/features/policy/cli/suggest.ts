@@ -212,9 +212,12 @@ export function addSuggestCommand(policy: ShoalCommand): void {
       collect,
     )
     .acceptsDash('text-input', '--compose-file')
-    .option('--since <duration>', 'use only the flows of this time, up to 1h (default: 1h)')
-    .option('--audit', 'only report what enforce would deny, in services that enforce nothing yet')
-    .option('--denied', 'allow also the flows that were denied')
+    .option('--since <duration>', 'use only flows from this recent period, up to 1h (default: 1h)')
+    .option(
+      '--audit',
+      'use audit mode, which only reports violations, for services that do not enforce a policy yet',
+    )
+    .option('--denied', 'also allow the flows that were denied')
     .examples(
       'shoal policy suggest --stack shop -c shop.yml > policy.yml',
       'shoal policy suggest --stack shop --audit --since 10m',

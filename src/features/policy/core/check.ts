@@ -212,7 +212,7 @@ function findOnOverlay(
     ({ addresses, networks }) => networks.includes(network) && addresses.includes(address),
   );
   return owner === undefined
-    ? `${address} is on the network ${network.name}, where rules go by names: write its service, or container:NAME`
+    ? `${address} is on the network ${network.name}, where rules match names, not addresses: specify its service, or container:NAME`
     : { kind: 'service', name: owner.name };
 }
 

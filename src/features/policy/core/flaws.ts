@@ -43,7 +43,7 @@ export function findPolicyFlaws(
         ...({ scope: 'service', name, isMistake: true } as const),
         text: `${label} is a label of its containers, where it protects nothing`,
         remedy:
-          "make it a label of the service: '--label' in place of '--container-label', or 'deploy.labels' in a compose file",
+          "make it a label of the service: '--label' instead of '--container-label', or 'deploy.labels' in a compose file",
       })),
   );
   for (const { name, labels, networkIds } of services) {
@@ -83,13 +83,13 @@ export function findPolicyFlaws(
           ...about(`names no ${source.kind} that exists`),
           remedy: nearest
             ? `did you mean ${nearest}?`
-            : `deploy ${source.name}, or take the rule out of shoal.accept`,
+            : `deploy ${source.name}, or remove the rule from shoal.accept`,
           isMistake: nearest !== undefined,
         });
       } else if (own && sender && !sender.networkIds.some((id) => own.networkIds.includes(id)))
         flaws.push({
           ...about(`has no effect, because ${sender.name} shares no network with it`),
-          remedy: 'put both services on one overlay network, or take the rule out of shoal.accept',
+          remedy: 'put both services on one overlay network, or remove the rule from shoal.accept',
           isMistake: false,
         });
     }

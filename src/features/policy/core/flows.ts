@@ -107,7 +107,7 @@ export function describeGaps(answer: SwarmFlows): string[] {
       return `${group.length > 1 ? 'each of ' : ''}${names} ${reason}`;
     }),
     ...(uncounted > 0
-      ? [`${uncounted} flows are missing, because a table of counts was full`]
+      ? [`${uncounted} flows are missing, because a flow counter table was full`]
       : []),
   ];
 }

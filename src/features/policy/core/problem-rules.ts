@@ -77,7 +77,7 @@ const createProblem = defineProblems({
   }),
   policy_unenforced: (f: { service: string; nodes: NodeFacts[]; first: NodeFacts }) => ({
     object: { kind: 'service', name: f.service },
-    text: `the rules of ${f.service} do not hold on ${listNodes(f.nodes)}, where Shoal is older than 0.5`,
+    text: `the rules of ${f.service} are not enforced on ${listNodes(f.nodes)}, where Shoal is older than 0.5`,
     remedy: `upgrade Shoal there, or run 'shoal node update --availability drain ${shellName(f.first)}'`,
   }),
 });

@@ -44,7 +44,7 @@ function checkOutput(file: string, mayOverwrite: boolean): void {
   checkWritable(file);
   checkReplaceable(file);
   if (existsSync(file) && !mayOverwrite)
-    throw usage(`'${file}' exists: name another file, or give --force`);
+    throw usage(`'${file}' exists: name another file, or pass --force`);
 }
 
 /** The file gets its name only when it is complete and on the disk. */
@@ -80,7 +80,7 @@ export async function importVolume(
   checkVolumeName(name);
   const [only, other] = all.nodes;
   const node = chooseVolumeNode(all, name, options) ?? (other === undefined ? only : undefined);
-  if (node === undefined) throw usage(`no node has a volume ${name} yet: give --node`);
+  if (node === undefined) throw usage(`no node has a volume ${name} yet: pass --node`);
   const input = openInput(file);
   try {
     const { start, whole } = await readArchive(input);
@@ -115,7 +115,7 @@ export async function importVolume(
 function openInput(file: string): Readable {
   if (file === '-') return process.stdin;
   if (statSync(file, { throwIfNoEntry: false })?.isDirectory() !== false)
-    throw usage(`'${file}' is not a file: name an archive of 'shoal volume export'`);
+    throw usage(`'${file}' is not a file: use an archive from 'shoal volume export'`);
   return createReadStream(file);
 }
 

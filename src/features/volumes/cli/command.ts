@@ -31,7 +31,7 @@ const NODE_FLAG = [
 ] as const;
 const REPLACE_FLAG = [
   '--replace',
-  'replace data that the volume has there, and keep that under another name',
+  "replace the volume's existing data, which is kept under another name",
 ] as const;
 const FORCE_FLAG = ['-f, --force', 'do not ask for confirmation'] as const;
 const createRuntimeOption = () =>
@@ -68,13 +68,13 @@ export function addVolumeCommands(program: ShoalCommand): void {
     'shoal volume export shop_db db.tar',
     'shoal volume export shop_db - | gzip > db.tar.gz',
   ])
-    .argument('<volume>', 'name of the volume, or a replica such as db.1 that has one')
+    .argument('<volume>', 'name of the volume, or a replica such as db.1 that has a single volume')
     .argument('<file>', "archive to write, or '-' for standard output")
     .acceptsDash('binary-output', '<file>')
     .option(...NODE_FLAG)
     .addOption(createRuntimeOption())
     .option('-f, --force', 'overwrite the file');
-  add('import', 'Fill a volume from an archive, and verify the files', importVolume, [
+  add('import', 'Import a volume from an archive, and verify the files', importVolume, [
     'shoal volume import --node node2 shop_db db.tar',
   ])
     .argument('<volume>', 'name of the volume, which need not exist')
@@ -83,7 +83,7 @@ export function addVolumeCommands(program: ShoalCommand): void {
     .option('--node <node>', 'node of the volume (default: the one where it is pinned or exists)')
     .addOption(createRuntimeOption())
     .option(...REPLACE_FLAG)
-    .option('--unverified', 'accept a tar archive of another program, which has no digest');
+    .option('--unverified', 'accept a tar archive from another program, which has no digest');
   add('move', "Copy a stopped replica's volumes to another node, and pin it there", moveVolumes, [
     'shoal volume move shop_db.1 node3',
   ])
@@ -92,15 +92,18 @@ export function addVolumeCommands(program: ShoalCommand): void {
     .option(...NODE_FLAG)
     .addOption(createRuntimeOption())
     .option(...REPLACE_FLAG);
-  add('pin', 'Pin a replica to the node that has its data, without a copy', setPins, [
+  add('pin', 'Pin a replica to the node that has its data, without copying anything', setPins, [
     'shoal volume pin shop_db.1 node2',
   ])
     .argument('<replica>', 'replica such as db.1')
     .argument('<node>', 'node that has the data')
     .option(...FORCE_FLAG);
-  add('release', 'Let a replica start on another node, without its data', releasePins, [
-    'shoal volume release shop_db.1',
-  ])
+  add(
+    'release',
+    'Unpin a replica, so that it can start on another node, without its data',
+    releasePins,
+    ['shoal volume release shop_db.1'],
+  )
     .argument('<replica>', 'replica such as db.1, or a volume')
     .option(...FORCE_FLAG);
   add('rm', 'Delete volumes that no replica needs', removeVolumes, [

@@ -84,7 +84,7 @@ export function chooseVolumeNode(
   const hostnames = [...new Set([...holders, ...lost].map(({ hostname }) => hostname))];
   if (holders.length > 1 || lost.length > 0)
     throw usage(
-      `volume ${name} is on ${hostnames.sort(compareNames).join(', ')}${lost.length > 0 ? ', which includes a node that was removed' : ''}: give --node`,
+      `volume ${name} is on ${hostnames.sort(compareNames).join(', ')}${lost.length > 0 ? ', which includes a node that was removed' : ''}: pass --node`,
     );
   return holders[0] && requireAnswer(holders[0]);
 }
@@ -94,7 +94,7 @@ export function findOnNode(node: VolumeNode, name: string, { runtime }: Choice) 
     (one) => one.name === name && one.runtime === (runtime ?? one.runtime),
   );
   if (other === undefined) return volume;
-  throw usage(`containers and host tasks each have a volume ${name} there: give --runtime`);
+  throw usage(`containers and host tasks each have a volume ${name} there: pass --runtime`);
 }
 
 export function locate(all: SwarmVolumes, name: string, choice: Choice): Located {
@@ -102,7 +102,7 @@ export function locate(all: SwarmVolumes, name: string, choice: Choice): Located
   const volume = node && findOnNode(node, name, choice);
   if (node !== undefined && volume !== undefined) return { node, volume };
   if (node !== undefined && choice.runtime !== 'host') requireEngine(node);
-  const where = node ? `node ${node.hostname} has no` : 'no node that answers has a';
+  const where = node ? `node ${node.hostname} has no` : 'no reachable node has a';
   throw usage(`${where} volume '${name}': see 'shoal volume ls'`);
 }
 
@@ -117,11 +117,13 @@ export function resolveReplica<Options extends Choice>(
   const isVolume = all.nodes.some(({ volumes }) => volumes.some(({ name }) => name === reference));
   if (pin === undefined || isVolume) return [reference, options];
   if (pins.length > 1)
-    throw usage(`'${reference}' can mean ${nameReplicas(pins)}: name one of these replicas`);
+    throw usage(
+      `'${reference}' is ambiguous, and matches ${nameReplicas(pins)}: name one of these replicas`,
+    );
   const names = pin.data.filter(isVolumeName);
   const [name] = names;
   if (name === undefined || names.length > 1)
-    throw usage(`${reference} has ${names.length} volumes: name one of 'shoal volume ls'`);
+    throw usage(`${reference} has ${names.length} volumes: choose one from 'shoal volume ls'`);
   const isMember = all.nodes.some(({ id }) => id === pin.nodeId);
   return [name, { ...(isMember && { node: pin.nodeId }), ...options }];
 }
@@ -142,7 +144,9 @@ export function findGroup(all: SwarmVolumes, reference: string, from?: string): 
     ({ nodeId, hostname }) => from === undefined || from === hostname || nodeId.startsWith(from),
   );
   if (new Set(named.map(({ nodeId }) => nodeId)).size > 1 || (replicas.length && named.length > 1))
-    throw usage(`'${reference}' can mean ${nameReplicas(named)}: name one of these replicas`);
+    throw usage(
+      `'${reference}' is ambiguous, and matches ${nameReplicas(named)}: name one of these replicas`,
+    );
   const group = new Set(named);
   // The iteration includes what is added meanwhile.
   for (const { nodeId, data } of group)

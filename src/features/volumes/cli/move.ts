@@ -55,7 +55,7 @@ export async function moveVolumes(
   for (const volume of volumes) await copy(client, volume, from, to, options);
   const source = `'shoal volume rm --node ${from.hostname} ${volumes.map(({ name }) => name).join(' ')}'`;
   if (pins.length === 0) {
-    console.log(`No pin leads a replica to the copy. The source stays until you run ${source}.`);
+    console.log(`No replica is pinned to the copy. The source stays until you run ${source}.`);
     return;
   }
   const changes = pins.map(({ service, slot, version }) => ({
@@ -122,7 +122,7 @@ async function copy(
     (one) => one.name === name && one.runtime === runtime && !one.isEmpty,
   );
   if (hasData && (await target.summarize(format)).digest === summary.digest) {
-    console.log(`${name}: ${to.hostname} has an equal copy`);
+    console.log(`${name}: ${to.hostname} has an identical copy`);
     return;
   }
   console.log(`${name}: copying ${describeSize(summary)} from ${from.hostname} to ${to.hostname}`);

@@ -27,7 +27,7 @@ interface Forced extends Choice {
 
 async function confirm(consequence: string, { force }: Forced): Promise<void> {
   if (force) return;
-  if (!process.stdin.isTTY) throw usage(`${consequence}: give --force to confirm that`);
+  if (!process.stdin.isTTY) throw usage(`${consequence}: pass --force to confirm that`);
   if (!/^y(es)?$/i.test(await askUser(`${consequence}. Continue? [y/N] `)))
     throw refusal('nothing was changed');
 }
@@ -40,7 +40,8 @@ export async function releasePins(
 ): Promise<void> {
   const pins = findGroup(all, reference);
   const [first] = pins;
-  if (first === undefined) throw usage(`'${reference}' has no pin: see 'shoal volume ls'`);
+  if (first === undefined)
+    throw usage(`'${reference}' is not pinned to a node: see 'shoal volume ls'`);
   const names = nameReplicas(pins);
   await confirm(
     `${names} may then start on another node, without the data on ${first.hostname}`,
@@ -82,7 +83,9 @@ export async function setPins(
   console.log(`Pinned ${replicas.map(nameReplica).join(', ')} to ${node.hostname}.`);
   const service = replicas[0]?.service;
   if (group.length === 0 && (await client.find(`/services/${service}`)) === undefined)
-    console.error(`warning: no service is called ${service} yet; the pin applies when one is`);
+    console.error(
+      `warning: service ${service} does not exist yet; the pin applies once it is created`,
+    );
 }
 
 /** Returns what the replicas would lack on the node. Data that a user has put there, as by an import, needs no confirmation. */
@@ -114,7 +117,9 @@ function describeDoubt({ nodes }: SwarmVolumes, [pin]: readonly ListedPin[], nod
 function parseReplica(reference: string) {
   const [, service, slot] = /^([a-zA-Z0-9][\w-]{0,62})\.([1-9]\d{0,5})$/.exec(reference) ?? [];
   if (service !== undefined) return { service, slot: Number(slot) };
-  throw usage(`'${reference}' has no pin yet: name a replica as SERVICE.NUMBER, such as db.1`);
+  throw usage(
+    `'${reference}' is not pinned to a node yet: name a replica as SERVICE.NUMBER, such as db.1`,
+  );
 }
 
 export async function removeVolumes(
@@ -124,11 +129,13 @@ export async function removeVolumes(
   options: Forced,
 ): Promise<void> {
   if (client.staleMs !== undefined)
-    throw refusal('the managers have no quorum, so the pins may be out of date: repair that first');
+    throw refusal(
+      'the managers have no quorum, so the pins may be out of date: restore the quorum first',
+    );
   const located = [...new Set(names)].map((name) => locate(all, name, options));
   for (const one of options.force ? [] : located) {
     const need = explainNeed(all, one);
-    if (need !== undefined) throw refusal(`${need}, or give --force to delete it anyway`);
+    if (need !== undefined) throw refusal(`${need}, or pass --force to delete it anyway`);
   }
   for (const { node, volume } of located) {
     await new RemoteVolume(client, node, volume).remove();

@@ -81,11 +81,11 @@ export class RemoteVolume {
     } catch (error) {
       if (isReaderGone(error))
         throw refusal(
-          `the archive of ${this.#name} is incomplete: the program that read it has ended`,
+          `the archive of ${this.#name} is incomplete: the program reading it closed the pipe`,
         );
       if (!(error instanceof CliError) || error.code !== 'CLI_UNREACHABLE') throw error;
       throw refusal(
-        `the archive of ${this.#name} from ${this.#hostname} broke off, because a task wrote to the volume or a connection was lost: repeat the command`,
+        `the archive of ${this.#name} from ${this.#hostname} is incomplete, because a task wrote to the volume or a connection was lost: repeat the command`,
       );
     } finally {
       if (process.stderr.isTTY) process.stderr.write('\x1b[K');

@@ -146,7 +146,7 @@ function adviseOnData(
   restore: string | undefined,
 ) {
   const pin = (to: string) => `'shoal volume pin ${slotName(task)} ${to}'`;
-  const accept = `${pin(node)} starts the replica on what ${node} has`;
+  const accept = `${pin(node)} starts the replica with the data on ${node}`;
   switch (reason) {
     case 'writer':
       return `stop the other writer; if both may write, run 'shoal service update --label-add shoal.volumes.shared-with=${sharer ?? 'NAME'} ${task.serviceName}'`;
@@ -157,7 +157,7 @@ function adviseOnData(
     case 'swapped':
       return `mount volume ${other ?? 'NAME'} again; ${pin(node)} starts the replica on volume ${volume} instead`;
     case 'superseded':
-      return `run ${pin(other ?? 'NODE')} to go on with the newer copy; ${accept}`;
+      return `run ${pin(other ?? 'NODE')} to continue with the newer copy; ${accept}`;
     default:
       return `run ${pin('NODE')} if another node has the data, or ${restore ?? `'shoal volume import --replace ${volume} FILE'`} for a backup; ${accept}`;
   }
@@ -213,10 +213,10 @@ function advise(
   if (restore !== undefined)
     return isGone
       ? `run ${pin} if a node has the data, or ${restore} for its latest backup`
-      : `start or reconnect that node; if it is lost for good, ${restore} restores the latest backup on another node`;
+      : `start or reconnect that node; if it is permanently lost, ${restore} restores the latest backup on another node`;
   if (isGone)
     return `if a node has the data, or gets it from 'shoal volume import --node NODE VOLUME FILE', run ${pin}; ${release}`;
-  return `start or reconnect that node; if it is lost for good, 'shoal volume import --node NODE VOLUME FILE' of a backup and ${pin} bring the data back, and ${release}`;
+  return `start or reconnect that node; if it is permanently lost, 'shoal volume import --node NODE VOLUME FILE' of a backup and ${pin} bring the data back, and ${release}`;
 }
 
 export const unpinnedVolumes = serviceRule(({ name, tasks, volumesAtRisk }, { isPublic }) => {

@@ -60,7 +60,7 @@ function warnOfStrayJob(spec: ServiceSpec, store: Store): string[] {
     if (holders.length === 0)
       return `${subject}, but containers and host tasks have separate volumes: use the same kind of image as the pinned service`;
     if (!holders.some(({ nodeId }) => store.isAllowed(nodeId, task)))
-      return `${subject}, which the job's constraints exclude, so it will not see that data: change them unless you mean that`;
+      return `${subject}, which the job's constraints exclude, so it will not see that data: change them unless that is intended`;
     return mode.kind === 'global-job' && !choosesNodes(spec)
       ? `${subject}, but a global job also runs on nodes without it: use the mode replicated-job`
       : [];
@@ -82,7 +82,7 @@ function warnOfMounts(spec: ServiceSpec, store: Store): string[] {
       if (target === undefined || now === target || !wasMounted) return [];
       const subject = `volume ${name} had its data at ${target}, and is`;
       if (now !== undefined)
-        return `${subject} now at ${now}: correct the mount unless you mean that`;
+        return `${subject} now at ${now}: correct the mount unless that is intended`;
       const next = mounted.find((one) => overlap(one.target, target));
       return `${subject} no longer mounted${next ? ` (volume ${next.name} replaces it)` : ''}: the old data stays in ${name} on ${hostname}; mount that volume again to go back`;
     });

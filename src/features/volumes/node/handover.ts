@@ -124,7 +124,7 @@ export class Handover {
     const target = await this.#ask(to, volume, { copyOf: source.mark });
     if (!target.exists)
       throw conflict(
-        `the copy of volume ${volume.name} has been removed, as by a prune: repeat the command`,
+        `the copy of volume ${volume.name} was removed, possibly by a prune: repeat the command`,
       );
     return {
       ...describeCopy(volume, target.mark),

@@ -40,7 +40,9 @@ const VOLUME_PATH = `${NODE_VOLUMES_PATH}/:runtime/:name` as const;
 
 const volumeId = z.object({
   runtime: z.enum(VOLUME_RUNTIMES),
-  name: z.string().refine(isVolumeName, 'a volume name consists of letters, digits, _, . and -'),
+  name: z
+    .string()
+    .refine(isVolumeName, 'a volume name may contain only letters, digits, _, . and -'),
 });
 const hash = z.string().regex(/^[0-9a-f]{64}$/);
 const digestFormat = z.object({

@@ -140,7 +140,9 @@ export class LocalVolumes {
     const { folder } = await this.#requireIdle(id);
     await pack(folder, formatArchiveHead({ ...head, runtime: id.runtime }), sink, signal);
     if ((await stampTree(folder, signal)) !== stamp)
-      throw conflict(`volume ${id.name} was changed while it was read`);
+      throw conflict(
+        `volume ${id.name} changed while it was being read: stop whatever writes to it, and try again`,
+      );
   }
 
   /** A later import of the volume ends an earlier one, whose client may be gone without a trace. */
@@ -152,7 +154,9 @@ export class LocalVolumes {
   ): Promise<ImportResult> {
     const key = `${id.runtime} ${id.name}`;
     const earlier = this.#imports.get(key);
-    earlier?.stop.abort(conflict(`another import of volume ${id.name} has begun`));
+    earlier?.stop.abort(
+      conflict(`another import of volume ${id.name} has started: wait for it to finish`),
+    );
     const stop = new AbortController();
     const result = Promise.resolve(earlier?.done).then(() =>
       this.#import(id, source, options, AbortSignal.any([signal, stop.signal])),
@@ -173,16 +177,17 @@ export class LocalVolumes {
   async #import(id: VolumeId, source: Readable, options: ImportOptions, signal: AbortSignal) {
     if (id.name.length > NAME_CHARS_MAX || id.name.startsWith(INCOMING_PREFIX))
       throw conflict(
-        `give a name of at most ${NAME_CHARS_MAX} characters that does not begin with ${INCOMING_PREFIX}`,
+        `use a volume name of at most ${NAME_CHARS_MAX} characters that does not begin with ${INCOMING_PREFIX}`,
       );
     const store = this.#storeOf(id);
     await this.#checkTarget(id, options);
     const { start, whole } = await untilAborted(peek(source, ARCHIVE_HEAD_BYTES), signal);
     const head = parseArchiveHead(start);
-    if (start.length === 0) throw conflict('the archive is empty');
+    if (start.length === 0)
+      throw conflict('the archive is empty: check the file, or export the volume again');
     if (head === undefined && !options.unverified)
       throw conflict(
-        "the archive has no digest, so it is damaged or not from 'shoal volume export': give --unverified for a tar archive of another program",
+        "the archive has no digest, so it is damaged or not from 'shoal volume export': pass --unverified for a tar archive from another program",
       );
     const incoming = INCOMING_PREFIX + id.name;
     const discard = async () => {
@@ -243,7 +248,7 @@ export class LocalVolumes {
     const hasData = volume !== undefined && !(await isEmptyFolder(volume.folder));
     if (hasData && !replace)
       throw conflict(
-        `volume ${id.name} has data: give --replace, which keeps that data under another name`,
+        `volume ${id.name} has data: pass --replace, which keeps that data under another name`,
       );
     return hasData;
   }
@@ -251,7 +256,10 @@ export class LocalVolumes {
   async #requireIdle(id: VolumeId): Promise<StoredVolume> {
     const volume = await this.#findIdle(id);
     if (volume !== undefined) return volume;
-    throw new ApiError({ code: 'API_NOT_FOUND' }, `there is no volume ${id.name}`);
+    throw new ApiError(
+      { code: 'API_NOT_FOUND' },
+      `there is no volume ${id.name}: see 'shoal volume ls'`,
+    );
   }
 
   async #findIdle(id: VolumeId): Promise<StoredVolume | undefined> {
@@ -278,8 +286,8 @@ export class LocalVolumes {
     if (store !== undefined) return store;
     throw conflict(
       runtime === 'engine'
-        ? 'no container engine answers: start it, or give --runtime host for a volume of host tasks'
-        : "the node runs no host tasks: read the agent's log",
+        ? 'no container engine is responding: start it, or pass --runtime host for a volume of host tasks'
+        : "the node cannot run host tasks: read the agent's log",
     );
   }
 }
@@ -289,7 +297,9 @@ async function explainRemoval(store: VolumeStore, name: string, error: unknown, 
   const volumes = await store.list().catch(() => undefined);
   const isGone = volumes?.every((one) => one.name !== name) || errorCode(error) === 'ENOENT';
   return isGone
-    ? conflict(`files of ${subject} were removed meanwhile, as by a prune: repeat the command`)
+    ? conflict(
+        `files of ${subject} were removed during the import, possibly by a prune: repeat the command`,
+      )
     : error;
 }
 

@@ -106,7 +106,9 @@ export class PathShortener {
     const known = this.#links.get(target);
     if (known !== undefined) return known;
     if (this.#links.size >= LINKS_MAX)
-      throw new Error(`the archive has very long paths in more than ${LINKS_MAX} folders`);
+      throw new Error(
+        `the archive has very long paths in more than ${LINKS_MAX} directories: shorten the paths, or extract it with tar`,
+      );
     const link = `.shoal-${randomUUID()}`;
     await symlink(Buffer.from(target, 'latin1'), join(this.#folder, link));
     this.#links.set(target, link);

@@ -138,7 +138,7 @@ export function openEngineStore(engine: Upstream): VolumeStore {
     const { status, json } = await requestJson(engine, request);
     if (status < 400) return json;
     const { message = `status ${status}` } = (json ?? {}) as { readonly message?: string };
-    throw conflict(`the container engine refuses: ${message}`);
+    throw conflict(`the container engine rejected the request: ${message}`);
   };
   const readContainers = async () => {
     const all = containersJson.parse(await call({ path: '/containers/json?all=1' }));
@@ -209,7 +209,7 @@ export function openEngineStore(engine: Upstream): VolumeStore {
 export async function isEmptyFolder(path: string): Promise<boolean> {
   const folder = await opendir(path).catch((error) => {
     if (errorCode(error) !== 'ENOENT') throw error;
-    const message = `the agent cannot see the folder ${path}: run it on the engine's host`;
+    const message = `the agent cannot see the directory ${path}: run it on the engine's host`;
     throw conflict(message);
   });
   try {

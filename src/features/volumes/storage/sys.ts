@@ -60,7 +60,10 @@ async function load() {
     async syncFileSystem(path: string): Promise<void> {
       const folder = await open(path, 'r');
       try {
-        if ((await syncfs(folder.fd)) !== 0) throw new Error(`the disk failed to store ${path}`);
+        if ((await syncfs(folder.fd)) !== 0)
+          throw new Error(
+            `the disk failed to store ${path}: check its free space and the kernel log`,
+          );
       } finally {
         await folder.close();
       }

@@ -30,7 +30,7 @@ function startTar(flags: readonly string[]) {
     ([code]) => {
       if (code === 0 && errors === '') return undefined;
       const [line = ''] = errors.split('\n', 1);
-      if (/Unexpected EOF/.test(line)) return 'the archive is cut short: copy or export it again';
+      if (/Unexpected EOF/.test(line)) return 'the archive is truncated: copy or export it again';
       return /unrecognized option/.test(line) ? NEEDS_TAR : line || `tar ended with ${code}`;
     },
     (error: Error) => (errorCode(error) === 'ENOENT' ? NEEDS_TAR : error.message),

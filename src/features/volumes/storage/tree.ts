@@ -148,7 +148,10 @@ async function hashData(file: FileHandle, hash: Hash, chunk: Buffer, signal: Abo
     const length = Math.min(chunk.length, size - start);
     for (let done = 0; done < length; ) {
       const { bytesRead } = await file.read(chunk, done, length - done, start + done);
-      if (bytesRead === 0) throw new Error('a file of the volume was changed while it was read');
+      if (bytesRead === 0)
+        throw new Error(
+          'a file of the volume changed while it was being read: stop whatever writes to it, and try again',
+        );
       done += bytesRead;
     }
     for (let at = 0; at < length; at += ZEROS.length) {

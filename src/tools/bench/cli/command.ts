@@ -11,19 +11,18 @@ const PROGRAMS: Readonly<Record<string, string>> = {
   headline: "Regenerate the manual's headline benchmark tables and the README's plot",
   overlay: 'Compare overlay throughput, packet rate and latency with the kernel',
   ingress: 'Compare published ports with HAProxy, nginx and kernel DNAT',
-  cost: 'Measure the processor time of a packet and of a new flow',
+  cost: 'Measure the CPU time of a packet and of a new flow',
   services: 'Compare creating, scaling, updating and healing services with Docker Swarm',
-  scale: 'Measure the cost of changes in large swarms, and of an agent at rest',
+  scale: 'Measure the cost of changes in large swarms, and of an idle agent',
   gossip: 'Compare failure detection and propagation with serf and memberlist',
   raft: 'Compare writes, failover and snapshot installation of the raft log with etcd',
   sites: 'Measure address changes, relays and the traffic of idle workers',
   floating: 'Compare the outage of a floating address with keepalived',
-  start:
-    'Measure the processor time that commands and nodes need to start, and the memory of a worker',
+  start: 'Measure the CPU time that commands and nodes need to start, and the memory of a worker',
   gap: 'Measure the traffic gap when the data process restarts on a saturated host',
   wear: 'Measure what a crash loop writes to the disk',
   backup: 'Measure the pause and the memory of a backup',
-  faults: "Measure how exact the faults of 'shoal fault' are",
+  faults: 'Measure the accuracy of injected faults',
   targets: 'Check throughput floors and recovery times on an idle machine',
 };
 
@@ -70,21 +69,24 @@ function addSwarmBenches(parent: ShoalCommand): void {
         'host names or ids (default: all that are ready and not metered, or a sample)',
       )
       .option('--seconds <duration>', 'duration of each trial', '1')
-      .option('--time-limit <duration>', 'longest time for the whole run', '10m');
+      .option('--time-limit <duration>', 'time limit for the whole run', '10m');
     if (name === 'mesh')
       command
         .option('--network <name>', 'an attachable network (default: a temporary one)')
-        .option('--parallel <n>', 'pairs of different nodes that are loaded at once', '1');
+        .option('--parallel <n>', 'number of disjoint node pairs to measure concurrently', '1');
     if (name === 'ports')
       command.option('--publish <port>', 'port to publish (default: a free one)');
     if (name === 'control')
       command.option(
         '--failover',
-        'also cut off the leader for some seconds; the managers must allow faults',
+        'also measure failover by isolating the leader for a few seconds; the managers must allow faults',
       );
     if (paths !== undefined)
       command
-        .option('--bandwidth <rate>', 'limit of each trial, such as 100Mbit (default: none)')
+        .option(
+          '--bandwidth <rate>',
+          'bandwidth limit for each trial, such as 100Mbit (default: none)',
+        )
         .option(
           '--port <port>',
           `TCP and UDP port on the nodes for the ${paths[1]} trials`,
@@ -104,7 +106,11 @@ function addSwarmBenches(parent: ShoalCommand): void {
       )
       .acceptsDash('text-output', '--json', '--html')
       .acceptsDash('text-input', '--compare')
-      .option('--expect <conditions>', 'exit with 1 unless every row meets them', collect)
+      .option(
+        '--expect <conditions>',
+        'exit with 1 unless every row meets these conditions',
+        collect,
+      )
       .notes(['Metrics:', ...list].join('\n'))
       .examples(
         `shoal bench ${name} --html ${name}.html`,

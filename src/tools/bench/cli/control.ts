@@ -47,7 +47,7 @@ async function leaderAndFollowers({ client }: BenchSession) {
   );
   if (leader === undefined || followers.length <= managers.length / 2)
     throw usage(
-      "--failover needs a majority of the managers reachable beside the leader: see 'shoal node ls'",
+      "--failover needs a majority of the managers reachable without the leader: see 'shoal node ls'",
     );
   return { leader, followers };
 }
@@ -77,7 +77,10 @@ async function measureFailover(
         const trial = { kind: 'write', clients: 1, durationMs: WRITE_MS } as const;
         const { latency } = await session.controlTrial(node, trial);
         const { raft } = await session.client.call('GET', `/shoal/v1/nodes/${node.id}/status`);
-        if (raft?.leader === leader) throw benchFailure(`${node.name} saw no new leader`);
+        if (raft?.leader === leader)
+          throw benchFailure(
+            `${node.name} saw no new leader: check the managers with 'shoal status'`,
+          );
         row.values['failover'] = latency?.max;
       }),
     );

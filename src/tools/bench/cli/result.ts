@@ -102,6 +102,6 @@ export function readResult(path: string, bench: BenchName): Result {
       ? `invalid ${printable(field)}`
       : 'not a JSON object';
   throw usage(
-    `${inputName(path)} is no result of this benchmark (${cause}): give --compare a file from 'shoal bench ${bench} --json'`,
+    `${inputName(path)} is not a result of this benchmark (${cause}): use a file from 'shoal bench ${bench} --json'`,
   );
 }

@@ -103,6 +103,7 @@ async function warnOfVolume(bytes: number, { yes }: BenchFlags, stop: AbortContr
   );
   if (yes || !process.stdin.isTTY || !process.stderr.isTTY) return;
   const answer = await untilAborted(askUser('Continue? [y/N] '), stop.signal);
-  if (!/^y(es)?$/i.test(answer)) stop.abort(benchFailure('the volume was not confirmed'));
+  if (!/^y(es)?$/i.test(answer))
+    stop.abort(benchFailure('the amount of traffic was not confirmed'));
   stop.signal.throwIfAborted();
 }

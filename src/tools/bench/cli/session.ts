@@ -234,7 +234,10 @@ const pathOf = ({ id }: BenchNode, route: string) => `/shoal/v1/nodes/${id}/benc
 
 function read<Value>(schema: z.ZodType<Value>, answer: unknown, node: BenchNode): Value {
   const { data } = schema.safeParse(answer);
-  if (data === undefined) throw benchFailure(`${node.name} sent a malformed answer`);
+  if (data === undefined)
+    throw benchFailure(
+      `${node.name} sent a malformed response: use the same version of shoal on all nodes`,
+    );
   return data;
 }
 

@@ -36,7 +36,7 @@ const ERRORS = metric('errors', '%', 'Failed operations');
 
 export const BENCHES: Readonly<Record<BenchName, Bench>> = {
   mesh: {
-    description: 'Measure the overlay between all pairs of nodes, beside the underlay',
+    description: 'Measure the overlay between all pairs of nodes, compared with the underlay',
     paths: ['overlay', 'underlay'],
     metrics: [
       TCP1,
@@ -58,7 +58,7 @@ export const BENCHES: Readonly<Record<BenchName, Bench>> = {
     expect: 'tcp1>=5Gbit,p99<=2ms',
   },
   ports: {
-    description: 'Measure a published port on each node, beside a direct connection',
+    description: 'Measure a published port on each node, compared with a direct connection',
     paths: ['published', 'direct'],
     metrics: [
       metric('connections', '/s', `Connections, ${CLIENTS.ports} clients`),

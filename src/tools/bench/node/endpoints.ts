@@ -100,14 +100,17 @@ export class BenchEndpoints {
       finished.abort();
     }
     const result = summarizeLoad(samples, trial);
-    if (result.value <= 0) throw conflict('the transfer stalled');
+    if (result.value <= 0)
+      throw conflict("the transfer stalled: check the path with 'shoal doctor'");
     return result;
   }
 
   #argumentsOf(trial: Trial): (string | number)[] {
     const from = this.#endpoints.get(trial.from);
     if (from === undefined)
-      throw conflict('the endpoint is gone: its agent restarted, or lost its connection');
+      throw conflict(
+        'the benchmark endpoint is gone: its agent restarted, or lost its connection; run the benchmark again',
+      );
     const { kind, address, port, warmUpMs, durationMs, streams, bitsPerSecond, name = '' } = trial;
     const load = [warmUpMs, durationMs, streams, bitsPerSecond, name];
     return [kind, from.netns, from.key, address, port, ...load];

@@ -30,7 +30,9 @@ export function planFault(
   const { on, where, isOneWay } = parsed;
   const groups = on === 'nodes' ? [selectFaultNodes(where, nodes)] : groupsOf(where, nodes);
   if (isOneWay && groups.length > 2)
-    throw invalidFault(`a one-way fault has two sides, and '${where}' has ${groups.length}`);
+    throw invalidFault(
+      `a one-way fault needs exactly two sides, but '${where}' has ${groups.length}`,
+    );
   const sides = [...new Set(groups)].map((group) =>
     group
       .map(({ name }) => name)
@@ -53,7 +55,7 @@ export function planFault(
     parts.set(node.id, { fault, isSubject: on === 'nodes' && named.has(node), peers });
   }
   if (on === 'links' && [...parts.values()].every(({ peers }) => peers.length === 0))
-    throw invalidFault(`'${where}' names no link: a link needs two different nodes`);
+    throw invalidFault(`'${where}' does not specify a link: a link needs two different nodes`);
   return parts;
 }
 

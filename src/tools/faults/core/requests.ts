@@ -48,7 +48,7 @@ export function planRequests(
   });
   if (faults.length > FAULTS_MAX)
     throw invalidFault(
-      `the request expands to ${faults.length} faults, and a node has at most ${FAULTS_MAX}: raise 'flap'`,
+      `the request expands to ${faults.length} faults, but a node can have at most ${FAULTS_MAX}: raise 'flap'`,
     );
   const plan = (parsed: ParsedFault): Plan => {
     if (parsed.between) return planServiceFault(parsed, nodes, parties(), fresh.origin());

@@ -49,7 +49,9 @@ export class Schedule {
   prepare(parts: readonly LocalPart[], nowMs: number): void {
     const added = parts.filter(({ fault }) => !this.#entries.has(fault.id));
     if (this.#live(nowMs).length + added.length > FAULTS_MAX)
-      throw invalidFault(`a node has at most ${FAULTS_MAX} faults: end some with 'shoal fault rm'`);
+      throw invalidFault(
+        `a node can have at most ${FAULTS_MAX} faults: end some with 'shoal fault rm'`,
+      );
     for (const part of added)
       this.#entries.set(part.fault.id, {
         part,

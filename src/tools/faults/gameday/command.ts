@@ -37,7 +37,7 @@ Examples:
 export function addGamedayCommand(program: ShoalCommand): void {
   program
     .command('gameday')
-    .description('Run scenarios of faults under load, and check assertions')
+    .description('Run chaos test scenarios under load, and check assertions')
     .argument('[scenario...]', "files, names of shipped scenarios, or '-' for standard input")
     .acceptsDash('text-input', '<scenario>')
     .option('--list', 'list the shipped scenarios')

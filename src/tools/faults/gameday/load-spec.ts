@@ -67,7 +67,7 @@ function checkHeader(name: string, value: string): void {
     );
   }
   if (/^(?:content-length|transfer-encoding|trailer)$/i.test(name))
-    throw specError('load.headers', `'${name}' follows from the body: omit it`);
+    throw specError('load.headers', `'${name}' is derived from the body: omit it`);
 }
 
 function checkUrl(url: string): void {

@@ -82,7 +82,7 @@ async function cleanUp(
     );
     if (ended?.unreachable.length !== 0)
       console.error(
-        "warning: faults may last until their time is over: run 'shoal fault rm --all' on another node",
+        "warning: faults may last until they expire: run 'shoal fault rm --all' on another node",
       );
   }
   // The managers may need a moment after the faults.

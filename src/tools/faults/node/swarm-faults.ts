@@ -150,12 +150,12 @@ export class SwarmFaults {
       if (refused === undefined) return;
       await this.#control(nodeId, { op: 'end', ids: parts.map(({ fault }) => fault.id) });
       throw invalidFault(
-        `node ${this.#nameOf(nodeId)}: its version of shoal ${needsCurrentAgent(refused.fault) ? 'does not support this fault' : 'has no faults between services'}: upgrade it`,
+        `node ${this.#nameOf(nodeId)}: its version of shoal ${needsCurrentAgent(refused.fault) ? 'does not support this fault' : 'does not support faults between services'}: upgrade it`,
       );
     }
     const reason =
       status === 404
-        ? 'its version of shoal has no faults: upgrade it'
+        ? 'its version of shoal does not support fault injection: upgrade it'
         : (json as { message?: string } | null)?.message;
     const isNewKind = status === 400 && parts.some(({ fault }) => fault.effect.kind === 'reset');
     throw invalidFault(

@@ -76,7 +76,7 @@ export function parseSides(
   const sides = separated.split('|').map((side) => side.split(',').map(parseTerm));
   if (sides.flat().length > NAMES_MAX)
     throw invalidFault(
-      `a fault has at most ${NAMES_MAX} names: name a stack, or add several faults`,
+      `a fault can have at most ${NAMES_MAX} names: name a stack, or add several faults`,
     );
   return sides;
 }

@@ -120,11 +120,11 @@ export function parseFault(
     throw invalidFault(`${kind} needs nodes: write for example ${kind} ${example}`);
   const isOneWay = request['one-way'] ?? false;
   if (on === 'nodes' && (isOneWay || request.plane !== undefined))
-    throw invalidFault(`${kind} is not a fault of the network: omit 'plane' and 'one-way'`);
+    throw invalidFault(`${kind} is not a network fault: omit 'plane' and 'one-way'`);
   const where = words.join(' ').replace(/^"(.*)"$/, '$1');
   const sides = parseSides(where, exists);
   if (on === 'nodes' && request.paths !== undefined)
-    throw invalidFault(`${kind} is not a fault of the network: omit 'paths'`);
+    throw invalidFault(`${kind} is not a network fault: omit 'paths'`);
   if (kind === 'reset' && (sides === undefined || isOneWay))
     throw invalidFault(
       `reset aborts connections of tasks, in both directions: write for example reset ${example}`,
@@ -153,9 +153,7 @@ export function parseFault(
 
 function checkSubjects(kind: string, sides: readonly string[][]): void {
   if (kind !== 'pause' && kind !== 'kill')
-    throw invalidFault(
-      `${kind} is a fault of nodes, not of services: for tasks, use pause or kill`,
-    );
+    throw invalidFault(`${kind} applies to nodes, not to services: for tasks, use pause or kill`);
   const isTasks = readTerms(sides.flat()).every((term) => term.kind !== 'address' && !term.port);
   if (sides.length > 1 || !isTasks)
     throw invalidFault(
@@ -169,7 +167,9 @@ function checkSides(request: FaultRequest, where: string, sides: readonly string
   if (request.paths !== undefined && oneOf('paths', request.paths, PATHS) !== 'all')
     throw invalidFault(`a fault between services always applies on all paths: omit 'paths'`);
   if (request['one-way'] && sides.length > 2)
-    throw invalidFault(`a one-way fault has two sides, and '${where}' has ${sides.length}`);
+    throw invalidFault(
+      `a one-way fault needs exactly two sides, but '${where}' has ${sides.length}`,
+    );
 }
 
 function parseTopology(
@@ -220,7 +220,7 @@ function pathsOf(request: FaultRequest, defaults: FaultDefaults): Fault['paths']
   if (request.paths === undefined) return (hasTaskTraffic && defaults.paths) || 'direct';
   const paths = oneOf('paths', request.paths, PATHS);
   if (paths === 'all' && !hasTaskTraffic)
-    throw invalidFault(`'paths: all' concerns the traffic of tasks: add the plane 'data'`);
+    throw invalidFault(`'paths: all' applies to task traffic: add the plane 'data'`);
   return paths;
 }
 

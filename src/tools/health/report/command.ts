@@ -24,7 +24,7 @@ const REPORT_FLAGS = [
     '--out <file>',
     "file to create, or '-' for standard output (default: shoal-report-TIME.tar.gz)",
   ],
-  ['--timeout <duration>', 'time after which the report is written as it is', '1m'],
+  ['--timeout <duration>', 'time limit, after which a partial report is written', '1m'],
 ] as const;
 type ReportFlags = FlagValues<typeof REPORT_FLAGS>;
 
@@ -107,7 +107,7 @@ async function report(flags: ReportFlags): Promise<void> {
   const asked = counted(answered.length + unanswered.size, 'node');
   const lines = [
     `Wrote ${out === '-' ? 'the report' : out} (${formatBytes(archive.length)}), from ${answered.length} of ${asked}.`,
-    unanswered.size > 0 && `No answer came from ${listWords([...unanswered.keys()])}.`,
+    unanswered.size > 0 && `No response came from ${listWords([...unanswered.keys()])}.`,
     missing.size > 0 && `Its README.txt says why it lacks ${counted(missing.size, 'file')}.`,
     !isWholeSwarm && 'A report on the whole swarm needs a manager.',
     'It has no secrets, but names and addresses: read it before you publish it.',

@@ -146,7 +146,7 @@ class Gatherer {
     try {
       this.#store(file, render(answer));
     } catch {
-      this.missing.set(file, 'the answer is malformed');
+      this.missing.set(file, 'the response is malformed');
     }
     return undefined;
   }

@@ -74,7 +74,7 @@ function findProblem(overview: Overview, ignoresWarnings: boolean): string | und
     return problems[0]?.summary;
   if (health === 'not ready' && !ignoresWarnings) return describeUnready(overview);
   if (state === 'active') return undefined;
-  return `this node is ${state === 'inactive' ? 'in no swarm' : state}`;
+  return `this node is ${state === 'inactive' ? 'not part of a swarm' : state}`;
 }
 
 /** Says what `--wait` still waits for. Tasks that are starting are no problem yet, but a script must not go on. */
@@ -162,20 +162,20 @@ async function showStatus(flags: StatusFlags): Promise<boolean> {
 export function addStatusCommand(program: ShoalCommand): void {
   program
     .command('status')
-    .description('Say on one screen whether the swarm is well')
-    .option('--all', "print all that this host's agent knows, as a tree")
+    .description('Show the health of the swarm on one screen')
+    .option('--all', "print everything that this host's agent knows, as a tree")
     .addOption(
-      new Option('--brief', 'print the one screen also without a terminal').conflicts([
+      new Option('--brief', 'print the summary even when the output is piped').conflicts([
         'all',
         'json',
       ]),
     )
     .option('--json', 'print the tree as JSON')
-    .option('--check', 'exit with 1 unless the verdict is healthy')
-    .option('--wait', 'wait until it is, and all services have converged')
+    .option('--check', 'exit with 1 unless the swarm is healthy')
+    .option('--wait', 'wait until the swarm is healthy and all services have converged')
     .option('--timeout <duration>', `time limit of --wait (default: ${TIMEOUT_DEFAULT})`)
-    .option('--ignore-warnings', 'let only failures count for --check and --wait')
-    .notes(`A manager answers for the whole swarm, any other node for itself.
+    .option('--ignore-warnings', 'ignore warnings in --check and --wait')
+    .notes(`A manager reports on the whole swarm, any other node only on itself.
 Without a terminal the output is the tree, with exact numbers and ids.`)
     .examples(
       'shoal status',

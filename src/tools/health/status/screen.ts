@@ -48,7 +48,7 @@ export function layOutVerdict(overview: Overview): Span[] {
   const { problems, scope, node, state, nodes } = overview;
   const health = evaluateHealth(overview);
   if (state === 'inactive' && health === 'healthy')
-    return [toned('Node is in no swarm', 'warning'), toned(` (${node})`, 'muted')];
+    return [toned('Node is not part of a swarm', 'warning'), toned(` (${node})`, 'muted')];
   const self = nodes.find(({ name }) => name === node);
   const count = (wanted: string) => nodes.filter((one) => describeNodeState(one) === wanted).length;
   const silent = count('silent') > 0 ? `, ${count('silent')} more silent` : '';
@@ -77,7 +77,7 @@ function describeLimits(overview: Overview): string[] {
     staleMs !== undefined &&
       `No quorum confirms the services and tasks, which are ${formatSpan(staleMs)} old.`,
     describeSample(overview),
-    unanswered.length > 0 && `No answer came from ${listWords(unanswered)}.`,
+    unanswered.length > 0 && `No response came from ${listWords(unanswered)}.`,
     older.length > 0 && ofOlder,
   ].filter((text) => typeof text === 'string');
 }

@@ -135,7 +135,8 @@ async function topServices(own: Partial<TopFlags>, command: Command): Promise<vo
   else console.log(formatPorts(ports));
 }
 
-const sortOption = () => new Option('--sort <column>', 'order of the rows').choices(SORT_NAMES);
+const sortOption = () =>
+  new Option('--sort <column>', 'sort order of the rows').choices(SORT_NAMES);
 const intervalOption = () => new Option('--interval <duration>', 'time between samples');
 
 export function addTopCommand(program: ShoalCommand): void {
@@ -149,7 +150,7 @@ export function addTopCommand(program: ShoalCommand): void {
     )
     .addOption(intervalOption().default('2s'))
     .addOption(sortOption().default('cpu'))
-    .option('--once', 'print one sample, as without a terminal')
+    .option('--once', 'print one sample and exit (the default when piped)')
     .option('--json', 'print one sample as JSON')
     .notes(`Keys: 1 to 4 or Tab switch the table; c, m, f, e, b and n sort it, r reverses it; q quits.
 Flows are those of published ports, not those to VIPs.

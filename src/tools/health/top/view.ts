@@ -167,7 +167,7 @@ export function layOutSummary(overview: Overview, load: Load): Line[] {
     shareCell(total.cpuCores, sum('cpuCount')),
     ` of ${formatCount(sum('cpuCount'))} cores, memory ${formatBytes(total.memoryBytes)} of ${formatBytes(sum('memoryTotalBytes'))}`,
   ];
-  const missing = `Processor, memory and bytes are missing for ${listWords(load.unmeasured)}.`;
+  const missing = `CPU, memory and bytes are missing for ${listWords(load.unmeasured)}.`;
   return [
     layOutVerdict(overview),
     ...(problem ? [[toned(problem.summary, SEVERITY_TONES[problem.severity])]] : []),

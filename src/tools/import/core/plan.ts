@@ -223,7 +223,7 @@ function planSecret({ Spec }: BlobJson, { source, target, secrets }: PlanInput):
   if (!isUsed) return decide('skip', 'unused, and no file has its value');
   return decide(
     'blocked',
-    `Docker does not reveal its value: write it to DIR/${Spec.Name} and give --secrets DIR`,
+    `Docker does not reveal its value: write it to DIR/${Spec.Name} and pass --secrets DIR`,
   );
 }
 

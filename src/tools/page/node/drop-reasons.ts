@@ -50,6 +50,6 @@ export const DROP_REASONS: Readonly<Record<Drop, string>> = {
   batch_full: 'The packet thread had no room for more frames.',
   kernel_bypassed: 'The kernel received a datagram that had to pass the packet thread.',
   rewrite_failed: 'The kernel had no memory to rewrite a packet.',
-  flow_table_full: "The kernel's table of flows was full: raise --kernel-flows.",
+  flow_table_full: "The kernel's flow table was full: raise --kernel-flows.",
   backend_refused: 'A task refused a connection, and the client was sent to the next one.',
 };

@@ -120,7 +120,7 @@ export function findPackageNeed(facts: SetupFacts, release: string): PackageNeed
     ];
   const row = ARCHITECTURES.find(({ machine }) => machine === facts.machine);
   if (row === undefined)
-    return [`has the processor ${facts.machine}, and Shoal runs on x86_64 and aarch64`];
+    return [`has the CPU architecture ${facts.machine}, but Shoal runs on x86_64 and aarch64`];
   const { name: architecture, debian } = row;
   if (facts.installation === 'deb')
     return { format: 'deb', architecture, fileName: `shoal_${release}_${debian}.deb` };
@@ -178,7 +178,7 @@ const ENGINE_REMEDIES = {
   offered: 'repeat this command with --install-engine',
   none: 'install Docker or podman',
   docker: "start Docker with 'systemctl enable --now docker'",
-  podman: `switch podman's socket on with '${PODMAN_SOCKET_ON}'`,
+  podman: `enable podman's socket with '${PODMAN_SOCKET_ON}'`,
 };
 
 /** The engine that each package manager installs: its package, and the unit that opens its socket. */
@@ -219,7 +219,7 @@ export function checkMembership(
   if (agent === undefined && isSetUp(facts))
     return [
       facts.installation === 'none'
-        ? "has the keys of a swarm in /var/lib/shoal: run 'shoal install' there to use them, or move the folder away"
+        ? "has the keys of a swarm in /var/lib/shoal: run 'shoal install' there to use them, or move the directory away"
         : "has Shoal, but its agent does not answer: see 'systemctl status shoal' there",
     ];
   if (agent?.state === 'active')
@@ -254,11 +254,11 @@ export function checkDuplicates(
   const rename = "change it with 'hostnamectl set-hostname NAME'";
   const namesake = earlier.find((other) => isNamesake(hostnameOf(other)));
   if (namesake !== undefined)
-    return [`has the host name ${name}, as ${namesake.name} has: ${rename}`];
+    return [`has the host name ${name}, which ${namesake.name} also uses: ${rename}`];
   const member = members.find(({ hostname }) => isNamesake(hostname));
   if (member === undefined) return [];
   const demote = member.isManager ? `shoal node demote ${member.id} && ` : '';
   return [
-    `has the host name ${name}, as a node of the swarm has: ${rename}, or run '${demote}shoal node rm ${member.id}' if that node is gone`,
+    `has the host name ${name}, which a node of the swarm already uses: ${rename}, or run '${demote}shoal node rm ${member.id}' if that node is gone`,
   ];
 }

@@ -54,7 +54,7 @@ export function planEncryption(
   if (swarm === 'new' && !isDeclined)
     return {
       isRequired: true,
-      text: `The swarm will encrypt all networks, because ${cause}; --no-require-encryption declines that.`,
+      text: `The swarm will encrypt all networks, because ${cause}; --no-require-encryption disables that.`,
     };
   return {
     isRequired: false,

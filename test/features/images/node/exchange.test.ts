@@ -237,7 +237,9 @@ t.test('an upload resumes, is verified, and succeeds only with a second copy', a
   t.match(await bed.post('m1', `${UPLOAD_PATHS.commit}?image=${BUILT}`), { error: /missing/ });
   t.match(await bed.upload('m1', v1), { result: { nodes: ['m1', 'w2'] } });
   bed.stop('w2');
-  t.match(await bed.upload('m1', v2), { error: /^no second node has taken a copy.*w2 failed/ });
+  t.match(await bed.upload('m1', v2), {
+    error: /^the image could not be replicated to a second node.*w2 failed/,
+  });
 });
 
 t.test(

@@ -177,7 +177,7 @@ t.test('an archive writes nothing outside its volume', { skip }, async (t) => {
   }
   t.notOk(names().includes('v0'), 'an absolute name is refused');
   const plain = Buffer.concat([entry('file', 'f'), Buffer.alloc(1_024)]);
-  await t.rejects(load('plain', plain), /give --unverified/);
+  await t.rejects(load('plain', plain), /pass --unverified/);
   t.match(await load('plain', plain, { unverified: true }), { isVerified: false });
   t.ok(existsSync(join(folder('plain'), 'f')));
 });
@@ -190,14 +190,14 @@ t.test(
     sh('a', 'echo new > f');
     sh('b', 'echo old > f');
     const archive = await save('a');
-    await t.rejects(load('b', archive), /volume b has data: give --replace/);
+    await t.rejects(load('b', archive), /volume b has data: pass --replace/);
     await t.rejects(load('b', archive.subarray(0, 2_048), { replace: true }));
     const { kept = '' } = await load('b', archive, { replace: true });
     const read = (name: string) => readFileSync(join(folder(name), 'f'), 'utf8');
     t.strictSame([read('b'), read(kept), names()], ['new\n', 'old\n', ['a', 'b', kept]]);
     await t.rejects(
       save('a', () => sh('a', 'echo more >> f')),
-      /was changed while it was read/,
+      /changed while it was being read/,
     );
     users.push('db.1.x');
     for (const work of [() => save('a'), () => load('c', archive), () => volumes.remove(idOf('a'))])
@@ -313,7 +313,10 @@ t.test('an import says that its files were pruned', { skip }, async (t) => {
     });
     renameSync(join(dir, 'volumes/shoal-incoming-b'), join(dir, `outside/${sentBytes}`));
     source.end(archive.subarray(sentBytes));
-    t.match(await failure, /copy of volume b were removed meanwhile, as by a prune: repeat/);
+    t.match(
+      await failure,
+      /copy of volume b were removed during the import, possibly by a prune: repeat/,
+    );
     t.strictSame(names(), ['a']);
   }
 });

@@ -68,7 +68,7 @@ t.test('tasks have egress if one target can be reached', async (t) => {
   t.equal(evaluate('left'), '', 'a silent gateway');
   t.equal(evaluate('received', 'left'), '');
   t.equal(evaluate('answered', 'complete'), '');
-  t.equal(evaluate('left', 'answered'), 't1 get answers that the host does not pass on');
+  t.equal(evaluate('left', 'answered'), 't1 get replies that the host does not forward');
   t.equal(evaluate('received', 'received'), 't0 do not leave the host');
   t.equal(evaluate('unmasqueraded'), 't0 leave the host without masquerading');
   t.equal(evaluate('sent'), "t0 do not reach the host's bridge");

@@ -48,7 +48,7 @@ t.test('kills in the running tasks of a service are one warning', async (t) => {
         code: 'processes_killed',
         severity: 'warning',
         object: { kind: 'service', name: 'web' },
-        evidence: exactly(['it has ended 23 in the last 20 s, on node4 and node5']),
+        evidence: exactly(['it has killed 23 in the last 20 s, on node4 and node5']),
         remedy: "'shoal service update --limit-memory 80M web'",
       },
     ]),

@@ -257,7 +257,7 @@ t.test('a service that stays below its replicas is named, whatever the reason', 
   const cases: [TaskObject[], RegExp][] = [
     [
       [makeTask('shutdown', 10, unplugged)],
-      /stopped, as for the loss of a device, and the restart/,
+      /stopped, for example because a device was lost, and the restart/,
     ],
     [[makeTask('shutdown', 10, { spec: { restart: { maxAttempts: 1 } } })], /was stopped, and/],
     [[makeTask('shutdown', 400)], /^web runs 0 of 1 task$/],
@@ -306,7 +306,7 @@ t.test('a schedule that does not complete its runs is named', async (t) => {
   );
   t.match(
     evaluate({ skippedMs: ago(5), ranSpans: [[ago(9), ago(-9)]] }),
-    exactly([{ code: 'run_late', evidence: exactly([/had its run before/]) }]),
+    exactly([{ code: 'run_late', evidence: exactly([/had already run before/]) }]),
   );
 });
 
@@ -367,7 +367,7 @@ t.test('a task that does not listen on its target port is found without a client
     t.match(
       deaf(11, listensOn, [80]),
       exactly([
-        { severity: 'failure', summary: /only at the loopback/, remedy: /^let .* 0\.0\.0\.0:80;/ },
+        { severity: 'failure', summary: /only on the loopback/, remedy: /^make .* 0\.0\.0\.0:80;/ },
       ]),
     );
   const nowhere = { summary: /listen on no TCP port$/, remedy: /--publish-rm 8080:80 web/ };
@@ -533,7 +533,9 @@ t.test('paths are named by their sides', async (t) => {
       from,
       reporting({ paths: to.map(cut) }),
     ]);
-    return find(makeFacts(Object.fromEntries(nodes))).map(({ summary }) => summary.slice(17));
+    return find(makeFacts(Object.fromEntries(nodes))).map(({ summary }) =>
+      summary.slice('there is no connectivity '.length),
+    );
   };
   t.strictSame(summaries({ 1: [2], 2: [1], 4: [5] }), [
     'between node1 and node2',

@@ -33,7 +33,7 @@ export async function restoreService(
   const pins = findPins(all, reference);
   if (pins.length === 0)
     throw usage(
-      `'${reference}' is no pinned service or replica: see 'shoal backup ls', or deploy it first`,
+      `'${reference}' is not a pinned service or replica: see 'shoal backup ls', or deploy it first`,
     );
   if (pins.length > 1 && flags.backup !== undefined)
     throw usage(`a backup belongs to one replica: name one of ${pins.map(nameReplica).join(', ')}`);

@@ -20,7 +20,7 @@ export function chooseBackups(backups: readonly Backup[], wanted: string | undef
       .slice(0, 20)
       .map(({ id, swarm, atMs }) => `${id} (swarm ${swarm}, ${formatUtc(atMs)})`);
     const cause = state ? 'has backups of several swarms' : `has no state backup ${wanted}`;
-    throw new Error(`the repository ${cause}: give --backup with one of ${choices.join(', ')}`);
+    throw new Error(`the repository ${cause}: pass --backup with one of ${choices.join(', ')}`);
   }
   const own = backups.filter(({ swarm }) => swarm === state.swarm);
   const isNoLater = ({ era, run }: Backup) =>

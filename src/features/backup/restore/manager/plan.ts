@@ -23,7 +23,7 @@ export const listPins = (manager: Manager): ServicePin[] =>
 export function findGroup(manager: Manager, item: string) {
   const pins = listPins(manager);
   const pin = pins.find((one) => nameItem(one) === item);
-  if (pin === undefined) throw new Error(`${item} has no pin: see 'shoal volume ls'`);
+  if (pin === undefined) throw new Error(`${item} is not pinned to a node: see 'shoal volume ls'`);
   return { pin, group: listSharing(pins, pin) };
 }
 

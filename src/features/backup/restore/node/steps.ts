@@ -37,7 +37,7 @@ export async function runStep(
   const requireFences = async () => {
     for (const path of fences)
       if ((await readFileIfAny(path))?.toString() !== job.attempt)
-        throw new Error('another restore of this data has taken over');
+        throw new Error('another restore of this data has taken over: wait for it to finish');
   };
   switch (job.step) {
     case 'stage':
@@ -90,12 +90,12 @@ async function loadDump(
   file: string,
   signal: AbortSignal,
 ) {
-  if (loader === undefined) throw new Error('the request names no task');
+  if (loader === undefined) throw new Error('the request does not specify a task');
   const findContainer = () => {
     const status = agent.node.active?.tasks?.worker.status(loader.taskId as TaskId);
     if (status?.state === 'running' && status.container) return status.container;
     throw new Error(
-      `the service does not run on empty volumes without a network (${status?.error ?? 'it exited'})`,
+      `the service failed to start on empty volumes without a network (${status?.error ?? 'it exited'})`,
     );
   };
   for (let waitedMs = 0; waitedMs < loader.listenMsMax; waitedMs += POLL_MS) {

@@ -117,7 +117,7 @@ export class Workspace {
       const path = isBind(name) ? name : volumes.find((volume) => volume.name === name)?.folder;
       if (path !== undefined && existsSync(path)) return { ...one, path };
       throw new Error(
-        `the restored copy of ${one.source} was removed by a prune or another restore`,
+        `the restored copy of ${one.source} was removed by a prune or another restore: repeat the restore`,
       );
     });
   }
@@ -132,7 +132,9 @@ export class Workspace {
       ({ path, isCopied, isUnfilled }) => !isCopied && !isUnfilled && inspect(path)?.isDirectory(),
     );
     if (isDump && !isLoaded)
-      throw new Error("the command in shoal.backup.restore wrote nothing to the service's mounts");
+      throw new Error(
+        "the command in shoal.backup.restore wrote nothing to the service's mounts: check that it loads the dump from standard input",
+      );
     for (const { path } of staged) await (await loadSys()).syncFileSystem(dirname(path));
     return staged.sort((a, b) => b.source.length - a.source.length);
   }

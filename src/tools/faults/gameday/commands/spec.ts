@@ -49,7 +49,7 @@ export const durationAt = (where: string, key: string, text: string, minMs = 0) 
 export function parseCommand(keys: CommandKeys, where: string, timeout = '5s'): UserCommand {
   const { run, in: task, 'network-of': network } = keys;
   if (task !== undefined && network !== undefined)
-    throw specError(where, "give only one of 'in' and 'network-of'");
+    throw specError(where, "specify only one of 'in' and 'network-of'");
   const text = textOf(run);
   if (text === '' || text.includes('\0'))
     throw specError(`${where}.run`, 'must not be empty or contain a NUL');

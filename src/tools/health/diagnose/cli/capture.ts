@@ -38,11 +38,13 @@ function batchReader(receive: (batch: CaptureBatch) => Promise<void>): Writable 
     rest = Buffer.concat([rest, chunk]);
     for (let end = rest.indexOf('\n'); end >= 0; end = rest.indexOf('\n')) {
       const { data } = captureBatch.safeParse(parseJson(rest.toString('utf8', 0, end)));
-      if (data === undefined) throw new Error('malformed batch of packets');
+      if (data === undefined)
+        throw new Error('malformed batch of packets: use the same version of shoal on all nodes');
       rest = rest.subarray(end + 1);
       await receive(data);
     }
-    if (rest.length > BATCH_BYTES_MAX) throw new Error('batch of packets too large');
+    if (rest.length > BATCH_BYTES_MAX)
+      throw new Error('batch of packets too large: use the same version of shoal on all nodes');
   };
   return new Writable({ write: (chunk, _, done) => void read(chunk).then(() => done(), done) });
 }
@@ -55,7 +57,8 @@ function nodesOf(all: SwarmMember[], list: string | undefined): SwarmMember[] {
   );
   const others = all.filter((node) => !nodes.includes(node)).map(({ hostname }) => hostname);
   if (!mayAsk) tell('A worker captures only its own endpoints; a manager captures on all nodes.');
-  else if (others.length > 0) tell(`Left out, as down or metered: ${others.join(', ')}.`);
+  else if (others.length > 0)
+    tell(`Skipped because they are down or metered: ${others.join(', ')}.`);
   return nodes;
 }
 

@@ -11,18 +11,18 @@ const NODES_FLAG = [
 export function addDiagnoseCommands(program: ShoalCommand): void {
   program
     .command('doctor')
-    .description('Find problems of nodes and of the paths between them, and name the remedies')
+    .description('Diagnose nodes and the network paths between them, and suggest fixes')
     .option(...NODES_FLAG)
     .addOption(new Option('--local', 'examine only this host').conflicts('nodes'))
     .option('--strict', 'exit with 1 after warnings too')
     .option('--config <file>', "the agent's configuration file, if no agent runs")
-    .option('--data-dir <path>', "the agent's data folder, if no agent runs")
+    .option('--data-dir <path>', "the agent's data directory, if no agent runs")
     .option('--json', 'print JSON')
     .examples('shoal doctor', 'shoal doctor --nodes node1,node4 --json')
     .agentAction(async (flags) => (await import('./doctor.js')).doctor(flags));
   program
     .command('trace')
-    .description('Follow one TCP connection to a service through name, VIP, node and task')
+    .description('Trace one TCP connection to a service through DNS, VIP, node and task')
     .argument(
       '<service>',
       'name of the service, optionally with :PORT; or a routed ADDRESS:PORT, with --as',

@@ -50,7 +50,7 @@ const EXPLAINS: Partial<Record<ProblemCode, readonly string[]>> = {
 
 const READ_LOAD =
   "look at the load and the disks of the nodes, and read 'journalctl -u shoal -p warning' there";
-const BLOCKED_AT_TIMES = `the probes found no blocked port, so the path may fail only at times: ${LOSSY_LINKS}`;
+const BLOCKED_AT_TIMES = `the probes found no blocked port, so the path may fail only intermittently: ${LOSSY_LINKS}`;
 
 /** The remedies of these problems send the reader to `shoal doctor`, which gives the next step if it finds no cause. */
 const AFTER_PROBES: Partial<Record<ProblemCode, string>> = {
@@ -63,9 +63,9 @@ const AFTER_PROBES: Partial<Record<ProblemCode, string>> = {
   egress_failing:
     "the probes of other ports have left the host, so check its firewall's rules for forwarding, the router and the destination",
   no_manager:
-    "check that most managers run and reach each other; 'shoal status' on one of them shows that",
+    "check that a majority of the managers are running and can reach each other; 'shoal status' on one of them shows that",
   address_unserved:
-    "a holder must hear its link, have the ports open, and reach a task: see 'shoal address ls', and check that the tasks accept connections",
+    "the node that holds the address must receive traffic on its interface, have the ports open, and reach a task: see 'shoal address ls', and check that the tasks accept connections",
 };
 
 /** A node that cannot give tasks IPv6 knows the cause and the remedy, so probes add nothing. */

@@ -84,7 +84,9 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
   const wanted = all.filter((node) => chosen.has(node) || (node.isSelf && !mayAsk));
   const isNamed = flags.local === true || flags.nodes !== undefined;
   if (isNamed && wanted.length > DOCTOR_NODES_MAX)
-    throw usage(`at most ${DOCTOR_NODES_MAX} nodes are examined at once: name fewer with --nodes`);
+    throw usage(
+      `at most ${DOCTOR_NODES_MAX} nodes can be examined at once: name fewer with --nodes`,
+    );
   const read = () => readOverview(client, isNamed ? wanted : undefined);
   const overview = await read();
   const nodes = isNamed ? wanted : sampleNodes(wanted, overview?.problems ?? []);

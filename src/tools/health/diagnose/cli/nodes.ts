@@ -43,7 +43,7 @@ export async function perform<Answer>(
   if (error === undefined) return data;
   throw refusedWith(
     502,
-    'the answer of the agent is malformed: use the same version of shoal on all nodes',
+    "the agent's response is malformed: use the same version of shoal on all nodes",
   );
 }
 

@@ -98,7 +98,7 @@ export class Steps {
     const { network, durationMs } = request;
     const capture = new Capture(this.#swarm, request);
     if (this.#captures >= CAPTURES_MAX)
-      throw invalidRequest(`${CAPTURES_MAX} captures are running: end one first`);
+      throw invalidRequest(`${CAPTURES_MAX} captures are running: stop one first`);
     this.#captures++;
     this.#context.log.info({ network, durationMs }, 'packet capture started');
     return {

@@ -244,7 +244,7 @@ async function openClient(
   const network = networks.find(({ spec }) => spec.attachable);
   if (network !== undefined) return temporaryClient(swarm, network);
   throw invalidRequest(
-    `nothing on this node is on a network of ${service.name}, and none is attachable: choose another node with --from, or give --published`,
+    `nothing on this node is on a network of ${service.name}, and none is attachable: choose another node with --from, or pass --published`,
   );
 }
 

@@ -21,7 +21,7 @@ export class Watches {
   async start(run: number, open: (keep: Keep) => Read | Promise<Read>): Promise<void> {
     void this.#open.get(run)?.close();
     if (this.#open.size >= WATCHES_MAX)
-      throw invalidRequest(`${WATCHES_MAX} diagnoses are running`);
+      throw invalidRequest(`${WATCHES_MAX} diagnoses are already running: wait for one to finish`);
     const sockets: Closable[] = [];
     const close = () => {
       clearTimeout(timer);

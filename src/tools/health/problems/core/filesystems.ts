@@ -80,7 +80,7 @@ const createProblem = defineProblems({
       f.resource === 'bytes'
         ? `the file system of ${f.path} has ${Math.floor(f.freeBytes / 2 ** 20)} MiB free${f.detail}`
         : `the file system of ${f.path} has ${f.freeInodes} inodes left, and each new file needs one${f.detail}`,
-    remedy: `${f.resource === 'bytes' ? 'free some space' : 'delete files, however small'}: ${f.advice}`,
+    remedy: `${f.resource === 'bytes' ? 'free some space' : 'delete files to free inodes'}: ${f.advice}`,
   }),
 });
 

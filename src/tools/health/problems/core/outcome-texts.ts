@@ -26,9 +26,9 @@ const REASONS: Readonly<Record<FailedOutcome, string>> = {
   denied: 'were denied',
   limited: 'exceeded a limit',
   blocked: "did not pass the host's firewall",
-  silent: 'got no answer',
-  closed: 'were closed without an answer',
-  reset: 'were reset without an answer',
+  silent: 'got no response',
+  closed: 'were closed without a response',
+  reset: 'were reset without a response',
   error: 'were answered with 5xx',
   rejected: 'were answered with 4xx, for pages that used to work',
   looping: 'were redirected in a loop',
@@ -54,7 +54,7 @@ function advise(f: OfService, target?: string): string {
       ? `it is scaled to 0: run 'shoal service scale ${name}=1', or stop its clients`
       : `run 'shoal service ps --no-trunc ${name}'`;
   if (streak.outcome === 'unreachable' && target !== undefined)
-    return `run 'shoal trace ${target}' on ${nodes[0]?.name}: it shows where a connection ends`;
+    return `run 'shoal trace ${target}' on ${nodes[0]?.name}: it shows where a connection fails`;
   return joinAdvice(
     streak.outcome === 'looping'
       ? 'it redirects in a loop: check its base URL, and that it takes the scheme from X-Forwarded-Proto'
@@ -91,15 +91,15 @@ export const createOutcomeProblem = defineProblems({
   }),
   names_failing: (f: Failing & { servers: string | undefined }) => ({
     text: `tasks on ${listNodes(f.nodes)} cannot resolve most outside names`,
-    evidence: countFailures(f, `got no usable answer from ${f.servers ?? 'the name servers'}`),
-    remedy: `check the name servers in /etc/resolv.conf of ${listNodes(f.nodes)}, or those of the service's --dns, and the way to them`,
+    evidence: countFailures(f, `got no usable response from ${f.servers ?? 'the name servers'}`),
+    remedy: `check the name servers in /etc/resolv.conf of ${listNodes(f.nodes)}, or those of the service's --dns, and the route to them`,
   }),
   'names_failing/service': (f: OfService & { name: string; target: ServiceFacts | undefined }) => ({
     text: `tasks of ${f.service.name} on ${listNodes(f.nodes)} cannot resolve the name ${f.name}`,
     evidence: countFailures(f, 'got no address'),
     remedy:
       f.target === undefined
-        ? `bring back the service or alias ${f.name}, or correct the name that ${f.service.name} asks for`
+        ? `restore the service or alias ${f.name}, or correct the name that ${f.service.name} asks for`
         : f.streak.outcome === 'no_task'
           ? advise({ ...f, service: f.target })
           : (adviseOnLostNetwork(f, f.target) ??
@@ -122,8 +122,8 @@ export const createOutcomeProblem = defineProblems({
     };
   },
   egress_failing: (f: Failing) => ({
-    text: `most connections from tasks on ${listNodes(f.nodes)} to the outside fail`,
+    text: `most outbound connections from tasks on ${listNodes(f.nodes)} fail`,
     evidence: countFailures(f, f.streak.outcome === 'denied' ? undefined : 'were not accepted'),
-    remedy: `run 'shoal doctor --nodes ${f.nodes.slice(0, 1).map(shellName)}' on a manager: it probes the way out; if that works, check the router and the destination`,
+    remedy: `run 'shoal doctor --nodes ${f.nodes.slice(0, 1).map(shellName)}' on a manager: it tests outbound connectivity; if that works, check the router and the destination`,
   }),
 });

@@ -73,7 +73,7 @@ type Paths = Pick<Facts, 'services'> & {
 
 const where = ({ scope }: View) => (scope === 'swarm' ? 'here' : 'on a manager');
 const withoutQuorum = ({ staleMs }: View) => [
-  'changes are refused and lost tasks are not replaced; running tasks and networks go on',
+  'changes are refused and lost tasks are not replaced; running tasks and networks keep working',
   ...(staleMs === undefined ? [] : [`this node's state is ${formatSpan(staleMs)} old`]),
 ];
 const when = (isTrue: unknown, sentence: string) => (isTrue ? [sentence] : []);
@@ -82,9 +82,9 @@ function describeUndonePolicy({ context, undone }: Undone) {
   const evidence = [
     ...when(labels.length > 0, `the rollback has undone the change of ${listWords(labels)}`),
     ...weakened.map(
-      (change) => `it has changed the mode of ${change}, in which flows without a rule pass`,
+      (change) => `it has changed the mode of ${change}, which allows flows that match no rule`,
     ),
-    ...when(lostRole, `shoal.docker-socket=${lostRole} is undone, so the socket has all rights`),
+    ...when(lostRole, `shoal.docker-socket=${lostRole} is undone, so the socket has full access`),
   ];
   const subject = lostRole ? "its socket's role" : 'its network policy';
   const isWeaker = weakened.length > 0 || lostRole !== undefined;
@@ -93,7 +93,7 @@ function describeUndonePolicy({ context, undone }: Undone) {
 const describeMargin = ({ margin }: Margin) =>
   when(
     margin,
-    `${margin?.left} of ${margin?.total} managers are left: the loss of another would end the quorum`,
+    `${margin?.left} of ${margin?.total} managers are left: losing another would break the quorum`,
   );
 
 function adviseOnRemoval({ node, agentless, scope }: Lost): string {
@@ -130,8 +130,8 @@ export function explainMismatch({ name, port, task }: Mismatch) {
     };
   if (onLoopback.length > 0)
     return {
-      where: `on ${isMisbound ? 'it' : listWords(onLoopback)} only at the loopback address`,
-      remedy: `let the program listen on 0.0.0.0:${targetPort}; 'shoal service update --env-add NAME=VALUE ${name}' or --args changes its settings`,
+      where: `on ${isMisbound ? 'it' : listWords(onLoopback)} only on the loopback address`,
+      remedy: `make the program listen on 0.0.0.0:${targetPort}; 'shoal service update --env-add NAME=VALUE ${name}' or --args changes its settings`,
     };
   return {
     where: `on no ${port.protocol === 'udp' ? 'such port' : 'TCP port'}`,
@@ -189,9 +189,9 @@ function adviseOnPlacement({ context, service }: OfService, obstacles: ObstacleC
   const update = 'shoal service update';
   const has = (...codes: ObstacleCode[]) => codes.some((code) => obstacles.includes(code));
   if (has('units'))
-    return "run fewer tasks with GPUs, or let them share one: name it in the container label shoal.devices, or under 'devices' in a compose file, in the place of the reservation";
+    return "run fewer tasks with GPUs, or let them share one: name it in the container label shoal.devices, or under 'devices' in a compose file, instead of the reservation";
   if (has('device'))
-    return `plug the device in, or install its CDI file, and the task starts by itself; 'shoal service inspect ${name}' has its name in the labels of the container`;
+    return `plug the device in, or install its CDI file, and the task starts automatically; 'shoal service inspect ${name}' has its name in the labels of the container`;
   if (has('labelLevel', 'imageLevel', 'templateLevel')) return 'upgrade Shoal on the nodes';
   if (has('held'))
     return `add a node, or release what the pinned service holds with '${update} --reserve-cpu 0 --reserve-memory 0 SERVICE'`;
@@ -201,7 +201,7 @@ function adviseOnPlacement({ context, service }: OfService, obstacles: ObstacleC
     const first = blockingConstraints?.()[0] ?? stored?.spec.task.placement?.constraints?.[0] ?? '';
     // Inside double quotes an interactive shell expands each `!` that no `=` follows.
     const isShown = !context.isPublic && /^\w(?:[\w.= -]|!=){0,200}$/.test(first);
-    return `give a node what the constraints ask for, or run '${update} --constraint-rm ${isShown ? `"${first}"` : 'CONSTRAINT'} ${name}'`;
+    return `make a node satisfy the constraints, or run '${update} --constraint-rm ${isShown ? `"${first}"` : 'CONSTRAINT'} ${name}'`;
   }
   if (has('resources'))
     return `add a node, or reserve less with '${update} --reserve-cpu 0 --reserve-memory 0 ${name}'`;
@@ -216,13 +216,13 @@ export const createSwarmProblem = defineProblems({
   fault_active: (f: ReportedFault) => ({
     object: { kind: 'fault', name: f.id },
     text: `the fault '${f.text}' is active`,
-    evidence: [`${f.by} added it, and it ends by itself in ${formatSpan(f.leftMs)}`],
+    evidence: [`${f.by} added it, and it expires in ${formatSpan(f.leftMs)}`],
     remedy: `run 'shoal fault rm ${isPlainWord(f.id) ? f.id : '--all'}'`,
   }),
   'no_leader/missing': (f: View & { missing: Nodes; managers: Nodes }) => ({
     text: `the managers have no quorum: ${f.self.name} cannot reach ${listNodes(f.missing)}, ${f.missing.length} of ${counted(f.managers.length, 'manager')}`,
     evidence: withoutQuorum(f),
-    remedy: `start or reconnect ${listNodes(f.missing)}; only if they are lost for good, run 'shoal recover' ${where(f)}`,
+    remedy: `start or reconnect ${listNodes(f.missing)}; only if they are permanently lost, run 'shoal recover' ${where(f)}`,
   }),
   'no_leader/unknown': (f: View) => ({
     text: 'the managers have no leader',
@@ -246,24 +246,24 @@ export const createSwarmProblem = defineProblems({
     remedy: `check the power and the network that they share, then run 'shoal doctor' on ${f.nodes.toSorted(byName)[0]?.name}`,
   }),
   'node_unreachable/gone': (f: Lost) => ({
-    text: `${f.node.name} ${f.node.isSuperseded ? 'is an earlier node of a host that has joined again' : 'has left the swarm'}`,
+    text: `${f.node.name} ${f.node.isSuperseded ? 'is a stale entry for a host that has joined again' : 'has left the swarm'}`,
     evidence: describeMargin(f),
     remedy: adviseOnRemoval(f),
   }),
   'node_unreachable/down': (f: Lost) => ({
     text: `${f.node.name} is down or cut off`,
     evidence: describeMargin(f),
-    remedy: `start or reconnect ${f.node.name} (${f.node.address}); if it is gone for good, ${adviseOnRemoval(f)}`,
+    remedy: `start or reconnect ${f.node.name} (${f.node.address}); if it is permanently lost, ${adviseOnRemoval(f)}`,
   }),
   agent_down: ({ node, guarded, ...f }: Agentless) => ({
-    text: `the agent of ${node.name} is away${node.isForwarding ? ', while its data process still forwards' : ''}`,
+    text: `the agent of ${node.name} is down${node.isForwarding ? ', while its data process still forwards' : ''}`,
     evidence: [
       node.state === 'down'
         ? `${node.name} counts as down, so other nodes send its tasks nothing, and replace them`
-        : `the tasks of ${node.name} run on, but nothing restarts them, and its tables grow old`,
+        : `the tasks of ${node.name} keep running, but nothing restarts them, and its forwarding tables become stale`,
       ...when(
         guarded.length > 0 && node.state !== 'down',
-        `the network policy of ${listWords(guarded)} drops flows from tasks that have started since, also of allowed clients, because ${node.name} does not know them`,
+        `the network policy of ${listWords(guarded)} drops flows from tasks that have started since, even from allowed clients, because ${node.name} does not know them`,
       ),
       ...when(
         f.hasEncryption,
@@ -279,13 +279,14 @@ export const createSwarmProblem = defineProblems({
     remedy: `look at the load of ${nodes[0]?.name}, and run 'shoal doctor': it probes the gossip port`,
   }),
   stale_answer: (self: NodeFacts) => ({
-    text: `no quorum confirmed the state of ${self.name} in time, so this answer may be out of date`,
-    remedy: "try again, and if it stays, run 'shoal doctor' to find slow disks and blocked ports",
+    text: `no quorum confirmed the state of ${self.name} in time, so this information may be out of date`,
+    remedy:
+      "try again, and if this persists, run 'shoal doctor' to find slow disks and blocked ports",
   }),
 
   // Paths
   path_cut: (f: Paths) => ({
-    text: `no packet passes ${between(f)}`,
+    text: `there is no connectivity ${between(f)}`,
     remedy: `run 'shoal doctor --nodes ${ends(f)}' on a manager: it names the port and the firewall`,
   }),
   'path_relayed/blocked'(f: Paths) {
@@ -295,14 +296,14 @@ export const createSwarmProblem = defineProblems({
     const also = `: clients may not reach its published ${ports.length > 1 ? 'ports' : 'port'} ${listWords(ports)}`;
     const suspect = `all these paths end at ${f.hub?.name}, whose firewall may close its other ports too`;
     return {
-      text: `the data port is blocked ${between(f)}, so packets take a slower detour`,
+      text: `the data port is blocked ${between(f)}, so packets take a slower, indirect path`,
       evidence: when(f.hub, ports.length > 0 ? suspect + also : suspect),
       remedy: `run 'shoal doctor --nodes ${ends(f)}' on a manager: it names the direction and the firewall`,
     };
   },
   'path_relayed/nat': (f: Paths) => ({
     severity: 'note',
-    text: `NAT makes packets ${between(f)} pass a relay`,
+    text: `NAT forces packets ${between(f)} through a relay`,
     remedy: 'for a direct path, forward the data port on one side and advertise its public address',
   }),
   packet_loss: (f: Paths) => ({
@@ -367,7 +368,7 @@ export const createSwarmProblem = defineProblems({
   }),
   'tasks_missing/stopped': ({ service, ...f }: { service: ServiceFacts; hasDevices: boolean }) =>
     f.hasDevices
-      ? givenUp(service, 'was stopped, as for the loss of a device', CHECK_DEVICE)
+      ? givenUp(service, 'was stopped, for example because a device was lost', CHECK_DEVICE)
       : givenUp(service, 'was stopped', `run ${listTasks(service)}`),
   'tasks_missing/unplaced': (f: Unplaced) => ({
     text: quote(f, f.task.status.error),
@@ -430,7 +431,7 @@ export const createSwarmProblem = defineProblems({
   'update_paused/overdue': (f: OfTask) => describeOverdue(f, `a new task of ${f.service.name}`),
   'update_paused/nodes': (f: { name: string; isRollback: boolean; nodes: Nodes }) => ({
     text: `the ${f.isRollback ? 'rollback' : 'update'} of ${f.name} waits for the agent on ${listNodes(f.nodes)}`,
-    remedy: `start that agent, and it continues by itself; for an urgent fix, run 'shoal service update --label-add shoal.ready-timeout=off ${f.name}', although clients on ${listNodes(f.nodes)} will then fail`,
+    remedy: `start that agent, and it continues automatically; for an urgent fix, run 'shoal service update --label-add shoal.ready-timeout=off ${f.name}', although clients on ${listNodes(f.nodes)} will then fail`,
   }),
   update_rolled_back(f: Undone & { task: TaskObject | undefined }) {
     const { evidence, subject, isWeaker } = describeUndonePolicy(f);
@@ -458,9 +459,9 @@ export const createSwarmProblem = defineProblems({
     };
   },
   processes_killed: (f: Kills & { name: string; nodes: Nodes; task: TaskObject }) => ({
-    text: `the tasks of ${f.name} lose processes to the OOM killer, and go on running`,
+    text: `the tasks of ${f.name} lose processes to the OOM killer, but keep running`,
     evidence: [
-      `it has ended ${f.count} in the last ${formatSpan(f.withinMs)}, on ${listNodes(f.nodes)}`,
+      `it has killed ${f.count} in the last ${formatSpan(f.withinMs)}, on ${listNodes(f.nodes)}`,
     ],
     remedy: adviseOnMemory(f.name, f.task),
   }),
@@ -494,7 +495,7 @@ export const createSwarmProblem = defineProblems({
       remedy:
         kind === 'network'
           ? 'leave the label out when you next create the network'
-          : `run 'shoal ${kind} update ${flags}${target}', and add the label that was meant`,
+          : `run 'shoal ${kind} update ${flags}${target}', and add the intended label`,
     };
   },
 });

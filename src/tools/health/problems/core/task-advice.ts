@@ -47,7 +47,7 @@ const ADVICE: readonly (readonly [readonly CauseCode[], Advice])[] = [
   ],
   [
     ['engineStopped', 'engineRestarted'],
-    () => "unless somebody has stopped it or restarted the engine, read the engine's log",
+    () => "unless someone stopped it or restarted the engine, read the engine's log",
   ],
   [
     ['endedUnseen'],
@@ -57,7 +57,7 @@ const ADVICE: readonly (readonly [readonly CauseCode[], Advice])[] = [
   [['outOfMemory'], (_, task, service) => adviseOnMemory(service, task)],
   [
     ['diskFull'],
-    () => "free space or inodes on the task's node, in the folders of Shoal and the engine",
+    () => "free space or inodes on the task's node, in the directories of Shoal and the engine",
   ],
   [
     ['commandNotFound', 'notExecutable', 'noCommand'],
@@ -69,7 +69,10 @@ const ADVICE: readonly (readonly [readonly CauseCode[], Advice])[] = [
     ['noGroup'],
     (update) => `name a group that exists with ${update('--user USER:GROUP')}, or use --group-rm`,
   ],
-  [['workingDirectory'], (update) => `name a folder that exists with ${update('--workdir PATH')}`],
+  [
+    ['workingDirectory'],
+    (update) => `name a directory that exists with ${update('--workdir PATH')}`,
+  ],
   [
     ['noBindSource'],
     (update) =>
