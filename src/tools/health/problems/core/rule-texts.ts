@@ -375,7 +375,7 @@ export const createSwarmProblem = defineProblems({
     remedy: adviseOnPlacement(f, f.obstacles),
   }),
   'tasks_missing/node_away': (f: { nodes: Nodes }) => ({
-    text: `${listNodes(f.nodes)} ${f.nodes.length > 1 ? 'are' : 'is'} away`,
+    text: `${listNodes(f.nodes)} ${f.nodes.length > 1 ? 'are' : 'is'} unreachable`,
     remedy: `start or reconnect ${listNodes(f.nodes)}`,
   }),
   'tasks_missing/error': (f: OfTask) => ({
