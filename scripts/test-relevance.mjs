@@ -16,6 +16,8 @@ const LABS = {
   'scripts/releases.mjs': 'upgrade',
   'scripts/run.mjs': 'readme',
   'src/main.ts': 'readme cli',
+  'src/commands.ts': 'readme cli',
+  'src/tools/node.ts': 'faults monitoring',
   'src/run-': 'readme cli agent-service',
   'src/agent/': 'readme restart',
   'src/agent/api/': 'cli engine',
