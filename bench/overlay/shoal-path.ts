@@ -1,7 +1,6 @@
 import { availableParallelism, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
-import { packageRoot } from '../../src/base/io/package-root.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { countLanes } from '../../src/model/lanes.js';
 import type { LabDriver } from '../../src/tools/lab/agent.js';
@@ -19,6 +18,7 @@ import { type Build, mainOf, OTHER } from '../support/other-build.js';
 import { ACCEPT_LABEL, CLIENT_NAME } from '../support/policy-rules.js';
 import { type Gro, setOffloads, type WireMode } from '../support/wire.js';
 import { addLanDevice, LAN } from './lan.js';
+import { commandWithoutAes } from './no-aes.js';
 import type { DataPath } from './paths.js';
 
 interface Attached {
@@ -97,8 +97,6 @@ export interface ShoalPath extends DataPath {
 /** The highest values that Shoal accepts. */
 const NO_RELAY_LIMIT = ['--relay-limit-mbit', '100000'];
 const NO_MULTICAST_LIMIT = { 'shoal.multicast-mbit': '10000' };
-/** Masks AES-NI and PCLMULQDQ, whose counterparts a Raspberry Pi 4 lacks. */
-const HIDE_AES = ['env', 'OPENSSL_ia32cap=~0x200000200000000'];
 const ROUTE_LABEL = { 'shoal.routes': `${LAN.prefix} via node2` };
 
 /** A lab with the client on node1 and the server on node2. A third node is the relay, if the path needs one. */
@@ -127,15 +125,9 @@ export async function shoalPath(
         ...(threads ? [`--encryption-threads=${threads}`] : []),
         ...agentFlags,
       ],
-      command:
-        build || hidesAes
-          ? [
-              ...(hidesAes ? HIDE_AES : []),
-              process.execPath,
-              ...MEMORY_FLAGS,
-              mainOf(build ?? { dir: packageRoot() }),
-            ]
-          : undefined,
+      command: hidesAes
+        ? commandWithoutAes(build)
+        : build && [process.execPath, ...MEMORY_FLAGS, mainOf(build)],
     });
     const clients = lab.nodes.map((node) => new AgentClient(node.socket));
     const manager = clients[0] as AgentClient;

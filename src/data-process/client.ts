@@ -422,12 +422,13 @@ export class DataClient {
   }
 
   #command(socketStem: string): ProcessCommand {
-    const { LD_LIBRARY_PATH, PATH } = process.env;
+    const { LD_LIBRARY_PATH, OPENSSL_ia32cap, PATH } = process.env;
     const program = builtProgram('shoal-proxy.js');
     return {
       argv: [process.execPath, ...NODE_FLAGS, program, JSON.stringify(this.#settings(socketStem))],
       env: {
         ...(LD_LIBRARY_PATH && { LD_LIBRARY_PATH }),
+        ...(OPENSSL_ia32cap && { OPENSSL_ia32cap }),
         ...(PATH && { PATH }),
         ...MEMORY_ENVIRONMENT,
         [AGENT_NICE_VARIABLE]: String(getPriority()),
