@@ -72,7 +72,9 @@ async function openSubject(dir: string, build: Build | undefined): Promise<Subje
 function untilDataProcess({ manager }: ShoalPath, previousPid?: number): Promise<number> {
   return until('a new data process is serving', WAIT, async () => {
     const status = await manager.call('GET', '/shoal/v1/status').catch(() => undefined);
-    return status?.proxies?.find(({ pid, retired }) => !retired && pid !== previousPid)?.pid;
+    // The list is missing until the agent has rejoined its swarm.
+    const { proxies } = (status ?? {}) as { proxies?: { pid: number; retired: boolean }[] };
+    return proxies?.find(({ pid, retired }) => !retired && pid !== previousPid)?.pid;
   });
 }
 

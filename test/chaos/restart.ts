@@ -23,6 +23,7 @@ import {
   runningTasks,
   untilComplete,
 } from './restart/swarm.js';
+import { equalizeTaskWeights } from './restart/task-weights.js';
 import { withLab } from './with-lab.js';
 
 const HELP = `npm run chaos -- restart: connections, requests, datagrams and name look-ups while agents restart
@@ -210,6 +211,7 @@ export async function restart(args: string[]): Promise<void> {
   await withLab({ driver, keep, nodes, rewire, extraFlags: agentFlags(flags) }, async (test) => {
     await createServices(test, flags.isEncrypted);
     const before = await runningTasks(test);
+    equalizeTaskWeights(before.map((task) => task.replace(/ .*/, '')));
     if (hasNat)
       await untilTransport(
         test.lab,
