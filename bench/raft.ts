@@ -75,6 +75,8 @@ const DISK_SECONDS = 1;
 const SETTLE_MS = 1_000;
 const WARM_CLIENTS = 64;
 const WARM_SECONDS = 3;
+/** Concurrent writes share few log entries, so the per-entry code needs a sequential warm-up before V8 optimizes it. */
+const SEQUENTIAL_WARM_SECONDS = 5;
 /** Writes are watched after the kill of a leader until they succeed again, within these limits. */
 const KILL_WATCH_MS_MIN = 2_000;
 const KILL_WATCH_MS_MAX = 15_000;
@@ -161,6 +163,7 @@ class Run {
   async writes(): Promise<void> {
     const { rounds, clients, seconds } = this.#options;
     await this.#withAll('writes', async (all) => {
+      for (const cluster of all) await cluster.write(1, SEQUENTIAL_WARM_SECONDS);
       for (let round = 0; round < rounds; round++)
         // Interleave the clusters and alternate their order, so that drift in the machine's speed favours none.
         for (const count of clients)
