@@ -7,7 +7,22 @@ import type { LogEntry, LogIndex, RaftDrop, RaftMessage, SnapshotMeta } from './
 
 type Message<Kind extends RaftMessage['kind']> = Extract<RaftMessage, { readonly kind: Kind }>;
 
-/** Handles messages from other members. Never throws on their content: invalid messages are counted by reason. */
+/**
+ * The receiver's rules for all Raft messages (Ongaro's thesis, figure 3.1).
+ *
+ * A message may be delayed, duplicated, or sent by a deposed leader, so it is handled in two stages. First its term is
+ * compared with ours (3.3): an older term is rejected, and a newer one makes this member a follower. Pre-votes (9.6)
+ * and vote requests that would disrupt a live leader (4.2.3) leave our term unchanged. Then the handler for the
+ * message's kind runs.
+ *
+ * Invariants:
+ * - At most one candidate gets our vote in a term (3.4), and only if its log is at least as up to date as ours (3.6.1).
+ * - Entries are appended only after a position where our log matches the leader's (3.5). The log is truncated only at a
+ *   conflict, and never at or below the commit index.
+ * - Vote replies and append replies must survive a crash, so they wait for the disk (3.8). Heartbeat replies do not,
+ *   which keeps a follower's slow disk from deposing the leader.
+ * - A peer's message never causes an exception. An invalid one is dropped, and counted by reason.
+ */
 export class Inbox {
   readonly #roles: Roles;
   readonly #restore: (meta: SnapshotMeta) => void;
@@ -65,7 +80,7 @@ export class Inbox {
 
   // Terms
 
-  /** Returns true for a vote request that the current leader did not initiate. */
+  /** Whether to ignore a vote request because the leader is alive and has not asked for a leadership transfer. */
   #disruptsLeader(message: RaftMessage): boolean {
     const isVote = message.kind === 'pre_vote' || message.kind === 'vote';
     return isVote && !message.transfer && this.#hasLeader;
@@ -79,7 +94,7 @@ export class Inbox {
     this.#roles.becomeFollower(term, fromLeader || kind === 'timeout_now' ? from : 0);
   }
 
-  /** Replies where the sender would otherwise keep its old term and retry forever. */
+  /** Rejects a stale request with our term, so that its sender steps down instead of retrying forever. */
   #onLowerTerm(message: RaftMessage): RaftDrop | undefined {
     const { kind, from } = message;
     if (kind === 'append' || kind === 'heartbeat') this.#reject(from, 0, { index: 0, term: 0 });
@@ -92,7 +107,7 @@ export class Inbox {
     return undefined;
   }
 
-  /** Leaders included: check-quorum makes them step down once they lose their quorum. */
+  /** Whether a leader is known to be alive. A leader counts itself, because it steps down if it loses its quorum. */
   get #hasLeader(): boolean {
     const { leadership, election, nowMs } = this.#roles;
     return leadership !== undefined || election.hasRecentLeader(nowMs);
@@ -104,7 +119,7 @@ export class Inbox {
     const { from, term } = message;
     const { state } = this.#roles;
     const granted = (term > state.term || this.#canVoteFor(message)) && this.#isUpToDate(message);
-    // A candidate matches replies by the term it asked for.
+    // A grant echoes the proposed term, which identifies the campaign. A rejection reports our own term.
     this.#roles.send(from, { kind: 'pre_vote_reply', granted }, granted ? term : state.term);
     return undefined;
   }
@@ -120,7 +135,7 @@ export class Inbox {
     return undefined;
   }
 
-  /** One vote per term; repeated to the same candidate, since a reply may be lost. */
+  /** Allows one vote per term. The same candidate may ask again, because our reply may have been lost. */
   #canVoteFor({ from }: RaftMessage): boolean {
     const { vote, leader } = this.#roles.state;
     return vote === from || (vote === 0 && leader === 0);
@@ -153,7 +168,11 @@ export class Inbox {
 
   // From the leader
 
-  /** @returns False if the term already has another leader, which a correct peer never causes. */
+  /**
+   * Accepts the sender as leader, and resets the election timer.
+   *
+   * @returns False if this term already has a different leader, which is a protocol violation.
+   */
   #follow({ from }: RaftMessage): boolean {
     const { state, role, election, nowMs } = this.#roles;
     if (state.leader !== 0 && state.leader !== from) return false;
@@ -166,8 +185,8 @@ export class Inbox {
   #onHeartbeat(message: Message<'heartbeat'>): RaftDrop | undefined {
     if (!this.#follow(message)) return 'second_leader';
     const { log } = this.#roles.state;
-    // The leader knows from an earlier reply that this member had these entries on disk, but they are gone, as after
-    // a backup was restored. Still reply: silence would only start an election that this member cannot win.
+    // A commit index beyond our log means that we lost acknowledged entries, for example by restoring a backup. Ask the
+    // leader to resend them. Reply to the heartbeat as well, so that the leader keeps its quorum.
     const isKnown = message.commitIndex <= log.lastIndex;
     if (isKnown) this.#roles.commitTo(message.commitIndex);
     else this.#reject(message.from, LOG_LOST_INDEX, { index: log.lastIndex, term: 0 });
@@ -196,7 +215,10 @@ export class Inbox {
     this.#accept(message.from, last);
   }
 
-  /** Appends entries that follow a matching position. Existing equal entries, and those after them, are kept. */
+  /**
+   * Appends entries after a matching position. Truncates only at a conflict: a delayed duplicate must not remove later
+   * entries that we have already acknowledged.
+   */
   #append(entries: readonly LogEntry[]): void {
     const { log, writes, members } = this.#roles.state;
     const first = log.firstNew(entries);
@@ -224,7 +246,7 @@ export class Inbox {
     return undefined;
   }
 
-  /** A snapshot of an earlier term can be useful too. Leaders need none: their log has every committed entry. */
+  /** Whether to install a snapshot from an earlier term. Only a follower does, and only if its log lacks that state. */
   #isUsefulSnapshot(message: RaftMessage): message is Message<'snapshot'> {
     if (message.kind !== 'snapshot' || this.#roles.role !== 'follower') return false;
     return isValidSnapshot(message) && this.#isAhead(message.meta);
@@ -287,7 +309,10 @@ function isContiguous({ term, prevIndex, prevTerm, entries }: Message<'append'>)
   return last.term <= term;
 }
 
-/** Removes the entries that are committed here: they match on every member, and may be compacted. */
+/**
+ * Skips the part of an append that is already committed here. Committed entries are identical on all members, and ours
+ * may be compacted, so they are not compared.
+ */
 function sinceCommitted(
   { prevIndex, prevTerm, entries }: Message<'append'>,
   commitIndex: LogIndex,

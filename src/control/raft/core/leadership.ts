@@ -8,7 +8,24 @@ import type { FollowerStatus, LogEntry, LogIndex, RaftDrop, RaftId, RaftMessage 
 
 type Reply<Kind extends RaftMessage['kind']> = Extract<RaftMessage, { readonly kind: Kind }>;
 
-/** Leader state: created when an election is won, discarded on stepping down. */
+/**
+ * The leader's side of log replication (Ongaro's thesis, 3.5). Created when an election is won, and discarded on
+ * stepping down, so nothing learned in one term affects the next.
+ *
+ * A new leader does not know how much of its log each follower has, and any message may be lost, duplicated or
+ * reordered. It keeps a `Progress` per follower, probes backwards until the logs match, and then pipelines appends
+ * (10.2.2). Replies update that progress; `flush` derives the appends from it once per `Ready`, which batches them.
+ * There is no retransmission timer: a heartbeat reply from a follower that is behind triggers another append.
+ *
+ * The replies also confirm reads (6.4), drive leadership transfer (3.10), and show that the leader still has a quorum
+ * (6.2).
+ *
+ * Invariants:
+ * - Every other member has a `Progress`, but only voters count towards a quorum.
+ * - A member counts towards a commit only with entries that are durable on it. This includes the leader.
+ * - A heartbeat has no log consistency check, so its commit index never exceeds the follower's match index.
+ * - `#uncommittedBytes` is the total size of the entries after the commit index.
+ */
 export class Leadership {
   readonly rounds = new ReadRounds();
   readonly #state: RaftState;
@@ -51,6 +68,12 @@ export class Leadership {
     return this.#progress.has(id);
   }
 
+  /** Whether the follower is receiving the entry stream, but was not part of the latest commit's quorum. */
+  isTrailing(id: RaftId): boolean {
+    const progress = this.#progress.get(id);
+    return progress?.mode === 'replicate' && progress.missedQuorum;
+  }
+
   followers(nowMs: number): FollowerStatus[] {
     const sinceMs = nowMs - this.#state.config.electionTimeoutMs;
     return [...this.#progress].map(([id, { matchIndex, mode, lastContactMs }]) => ({
@@ -76,7 +99,10 @@ export class Leadership {
 
   // Uncommitted bytes
 
-  /** With nothing uncommitted, an entry of any size is accepted; otherwise a large one could never be appended. */
+  /**
+   * Applies backpressure to proposals. If nothing is uncommitted, any size is accepted, so that an entry larger than
+   * the limit is not rejected forever.
+   */
   canAppend(bytes: number): boolean {
     const sum = this.#uncommittedBytes + bytes;
     return this.#uncommittedBytes === 0 || sum <= this.#state.config.uncommittedBytesMax;
@@ -89,12 +115,16 @@ export class Leadership {
   onCommitted(entries: readonly LogEntry[]): void {
     for (const entry of entries) this.#uncommittedBytes -= bytesOf(entry.data);
     assert(this.#uncommittedBytes >= 0, 'committed entries were counted as uncommitted');
+    const commitIndex = entries.at(-1)?.index ?? 0;
+    for (const progress of this.#progress.values())
+      progress.missedQuorum = progress.matchIndex < commitIndex;
   }
 
   // Replication
 
   /**
-   * Returns the last index that is durable on a quorum. This member counts with its own durable index (thesis, 10.2.1).
+   * Returns the last index that is durable on a quorum. The leader writes to its disk in parallel with replication
+   * (thesis, 10.2.1), so it contributes its durable index rather than the end of its log.
    */
   quorumIndex(): LogIndex {
     const { config, members, writes } = this.#state;
@@ -111,6 +141,7 @@ export class Leadership {
     return undefined;
   }
 
+  /** Uses the follower's hint to skip whole terms of conflicting entries, instead of one entry per round trip. */
   #onRejected(progress: Progress, { index, hintIndex, hintTerm }: Reply<'append_reply'>): void {
     const hint = { index: hintIndex, term: hintTerm };
     const matchIndexMax =
@@ -122,7 +153,7 @@ export class Leadership {
     const { log } = this.#state;
     progress.matched(index);
     const isCurrent = index === progress.matchIndex;
-    // A follower that caught up with the start of the log needs no snapshot any more, however it got there.
+    // Resume appends once the follower reaches our compaction point, even if a snapshot is still being sent.
     const hasCaughtUp = progress.mode === 'snapshot' && index >= log.base.index;
     if ((progress.mode === 'probe' && isCurrent) || hasCaughtUp) progress.replicate();
     if (from === this.#transferee && index === log.lastIndex)
@@ -190,7 +221,8 @@ export class Leadership {
   }
 
   /**
-   * Sends the last commit index and starts an election on the best follower, when the leader is removed from the group.
+   * Called when the leader has committed its own removal (thesis, 4.2.2). Sends the final commit index, and tells the
+   * most up-to-date follower to campaign, so that the group need not wait for an election timeout.
    */
   handOff(out: Outbox, nowMs: number): void {
     this.flush(out, false, nowMs);
@@ -213,7 +245,8 @@ export class Leadership {
     const active = members.voters.filter(
       (voter) => voter === config.id || this.#progressOf(voter).lastContactMs > sinceMs,
     );
-    // A late check means that this process was stalled: replies may still be unread, so skip one check.
+    // A late timer means that this process stalled, and replies may be waiting in its sockets. Skip the check, but
+    // never twice in a row: a leader that is both slow and partitioned must still step down.
     const late = nowMs > this.#quorumDeadlineMs + config.heartbeatMs && !this.#checkSkipped;
     this.#checkSkipped = late;
     this.#quorumCheckedMs = nowMs;
@@ -234,6 +267,11 @@ export class Leadership {
 
   // Sending: once per `takeReady`
 
+  /**
+   * Sends the appends that are due, and starts a heartbeat round for pending reads.
+   *
+   * @param ready Whether an entry of this term is committed. Until then, the commit index may be too old for reads.
+   */
   flush(out: Outbox, ready: boolean, nowMs: number): void {
     if (ready && this.rounds.start(this.#state.commitIndex)) this.#heartbeat(out, nowMs);
     for (const [to, progress] of this.#progress) this.#flushTo(to, progress, out);
@@ -254,6 +292,10 @@ export class Leadership {
     if (progress.probeDue || (commitDue && !progress.paused)) this.#append(to, progress, out);
   }
 
+  /**
+   * Sends one append, or requests a snapshot if the entries are compacted. With a full window the append is empty, and
+   * only checks whether earlier ones were lost.
+   */
   #append(to: RaftId, progress: Progress, out: Outbox): void {
     const { log, commitIndex, config } = this.#state;
     const prevIndex = progress.nextIndex - 1;

@@ -10,9 +10,20 @@ interface Inflight {
 }
 
 /**
- * Writes submitted to storage, and what of them is durable.
+ * Tracks which part of the in-memory Raft state is durable.
  *
- * Writes complete in order. So a message that must wait for some state to be durable can wait for the latest write.
+ * Raft requires the term, the vote and log entries to be on disk before other members rely on them (Ongaro's thesis,
+ * 3.8). Blocking on each write would stall heartbeats and replication (10.2.1), so the core changes its state in memory
+ * and continues. `take` turns the accumulated changes into a numbered write, and `persisted` reports its completion.
+ * Writes complete in order, so a message that depends on the current state simply waits for the latest write.
+ *
+ * The difficult case is a new leader replacing entries whose write is still in flight: that write's completion says
+ * nothing about the entries that now have those indexes. See `truncateFrom`.
+ *
+ * Invariants:
+ * - `stableIndex <= submittedIndex <= log.lastIndex`.
+ * - Up to `stableIndex`, the disk has the same log as memory, and no write in flight will change that.
+ * - A message passed to `sendAfter` is released only when all earlier changes to term, vote and log are durable.
  */
 export class PendingWrites {
   #stableIndex: LogIndex;
@@ -32,7 +43,7 @@ export class PendingWrites {
     this.#submittedIndex = lastIndex;
   }
 
-  /** The log is durable on this member up to here. */
+  /** Index of the last entry that is durable on this member. */
   get stableIndex(): LogIndex {
     return this.#stableIndex;
   }
@@ -46,17 +57,17 @@ export class PendingWrites {
     this.#messages.push(message);
   }
 
-  /** The log was truncated: writes in flight make nothing from `index` on durable. */
+  /** Records that the log was truncated: entries from `index` on must be written again before they count as durable. */
   truncateFrom(index: LogIndex): void {
     this.#stableIndex = Math.min(this.#stableIndex, index - 1);
     this.#submittedIndex = Math.min(this.#submittedIndex, index - 1);
-    // An entry may be truncated and later appended again by another leader. Its first write, completing now, would
-    // make it count as durable, although the write that truncates it is still in flight.
+    // Cap the writes in flight too. Comparing index and term on completion would not suffice (an ABA problem): a later
+    // leader may restore the same entry while the write that overwrites it is still in flight.
     for (const inflight of this.#inflights)
       inflight.stableIndex = Math.min(inflight.stableIndex, index - 1);
   }
 
-  /** The log restarts after a durable snapshot. */
+  /** Records that an installed snapshot, which is already durable, has replaced the log. */
   reset(meta: SnapshotMeta): void {
     this.truncateFrom(meta.index + 1);
     this.#reset = meta;
@@ -64,7 +75,10 @@ export class PendingWrites {
     this.#submittedIndex = meta.index;
   }
 
-  /** The next write; or, if there is nothing to write, messages to send immediately. */
+  /**
+   * Returns the next write with the messages that wait for it. The write is empty if its messages only wait for earlier
+   * writes. If there is nothing to write or wait for, returns the messages to send immediately.
+   */
   take(log: RaftLog, now: HardState): RaftPersist | { readonly sendNow: readonly RaftMessage[] } {
     const entries = log.slice(this.#submittedIndex + 1, log.lastIndex);
     const reset = this.#reset;
@@ -92,7 +106,10 @@ export class PendingWrites {
     }
   }
 
-  /** A new commit index alone is not worth a flush: it is written along with other changes. */
+  /**
+   * Whether the hard state must be written. The commit index can be learned again after a restart, so it is only saved
+   * along with other changes, and never causes a flush of its own.
+   */
   #isDue(now: HardState, hasOtherChanges: boolean): boolean {
     const { term, vote, commitIndex } = this.#submitted;
     return (

@@ -28,6 +28,8 @@ export class Progress {
   readRound = 0;
   /** Commit index in the last append sent. */
   sentCommitIndex: LogIndex = 0;
+  /** The latest commit happened before this follower had acknowledged the entry. */
+  missedQuorum = false;
   /** Send an empty append: if messages were lost, the follower rejects it, and probing starts. */
   probeDue = false;
   readonly inflights: Inflights;

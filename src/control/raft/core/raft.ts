@@ -85,6 +85,11 @@ export class Raft implements Core<RaftInput, RaftReady> {
     return this.#roles.leadership?.followers(this.#roles.nowMs) ?? [];
   }
 
+  /** Whether this member is the leader, and made its latest commit without waiting for `follower`. */
+  isTrailing(follower: RaftId): boolean {
+    return this.#roles.leadership?.isTrailing(follower) ?? false;
+  }
+
   nextDeadlineMs(): number | undefined {
     const { leadership, election, forwardedReads } = this.#roles;
     if (leadership !== undefined) return leadership.deadlineMs;

@@ -2,7 +2,7 @@ import type { WalHead, WalRecord } from '../wire/wal-record.js';
 import type { HardState, LogEntry, LogIndex, RaftRestart, SnapshotMeta, Term } from './types.js';
 import type { SegmentScan } from './wal-scan.js';
 
-/** A scanned segment that has a head; see `SegmentScan`. */
+/** A scanned segment with a valid head record, which describes the state of the log where the segment starts. */
 export interface RecoveredSegment extends SegmentScan {
   readonly file: string;
   readonly sequence: number;
@@ -17,7 +17,7 @@ export type WalRecovery =
       readonly kind: 'restart';
       readonly restart: RaftRestart;
       readonly state: LogState;
-      /** The log ends before the snapshot or contradicts it: it restarts after the snapshot. */
+      /** True if the log was discarded, because it ends before the snapshot or conflicts with it. */
       readonly isReset: boolean;
       /** End of the valid part of the last segment. The frame after it is torn and was never acknowledged. */
       readonly torn: { readonly file: string; readonly offsetBytes: number } | undefined;
@@ -32,16 +32,28 @@ export type WalRecovery =
 export const NO_SNAPSHOT: SnapshotMeta = { index: 0, term: 0, members: [] };
 export const NO_HARD_STATE: HardState = { term: 0, vote: 0, commitIndex: 0 };
 
-/** Returns whether a restart from `snapshot` needs no segment before the one with this head. */
+/** Whether recovery can start at this segment: all earlier entries are either in `snapshot` or discarded. */
 export function isSelfContained(head: WalHead, snapshot: SnapshotMeta): boolean {
   return head.isReset || head.lastIndex <= snapshot.index;
 }
 
 /**
- * Computes the state to restart from: `snapshot` and the log entries after it.
+ * Rebuilds the persistent Raft state (Ongaro's thesis, 3.8) from a snapshot and the write-ahead log.
  *
+ * A member that silently forgets a vote or an acknowledged entry can cause committed data to be lost. Recovery must
+ * therefore distinguish the normal effects of a crash, which it repairs, from corruption, which it refuses. It first
+ * checks that the segments form an unbroken chain, then replays their records, and finally reconciles the result with
+ * the snapshot. Snapshot and log are separate files, so a crash during installation can leave a log that ends before
+ * the snapshot or conflicts with it. That log is discarded, as the installation would have done (5.1).
+ *
+ * Invariants:
+ * - Only the last frame of the last segment may be torn, because each frame is durable before the next is written.
+ * - The returned entries are contiguous, and start immediately after the snapshot.
+ * - The returned commit index lies between the snapshot and the end of the log.
+ * - The returned term is at least that of the stored hard state, and that of the snapshot.
+ *
+ * @param segments Oldest first, without unused preallocated ones. The first should satisfy `isSelfContained`.
  * @param snapshot The newest valid snapshot.
- * @param segments In order, without spares; starting with one that is self-contained, if there is any.
  */
 export function recover(
   segments: readonly RecoveredSegment[],
@@ -97,7 +109,7 @@ function checkContinuity(
 
 function restartOf(replay: Replay, snapshot: SnapshotMeta, last: RecoveredSegment): WalRecovery {
   const { base } = replay;
-  // Before the first snapshot, the group's initial members are in the log only.
+  // Prefer the log's own base: until the first snapshot, it is the only record of the initial membership.
   const start = base.index === snapshot.index ? base : snapshot;
   const term = replay.termAt(start.index);
   if (term !== undefined && term !== start.term && replay.hardState.commitIndex >= start.index)
@@ -123,8 +135,8 @@ function restartOf(replay: Replay, snapshot: SnapshotMeta, last: RecoveredSegmen
 }
 
 /**
- * A received snapshot becomes durable before the hard state that goes with it. This member cannot have voted in a term
- * that it learns of from the snapshot.
+ * Advances the hard state to the snapshot, in case of a crash between storing the two. Clearing the vote is safe: a
+ * vote in the newer term would have been stored with that term before it was sent.
  */
 function advancedTo({ term, vote, commitIndex }: HardState, snapshot: SnapshotMeta): HardState {
   return {
@@ -163,7 +175,7 @@ class Replay {
     this.#beforeTerm = head.lastTerm;
   }
 
-  /** @returns An error message if the record does not fit. */
+  /** @returns An error message if the record would leave a gap in the log. */
   apply(record: WalRecord): string | undefined {
     if (record.kind === 'hard_state') this.hardState = record.hardState;
     if (record.kind !== 'entries') return undefined;
@@ -172,7 +184,8 @@ class Replay {
     if (first.index > this.lastIndex + 1)
       return `entries ${this.lastIndex + 1} to ${first.index - 1} are missing`;
     if (first.index <= this.#beforeIndex) {
-      // Replaces entries of segments that were not read: a snapshot covers those.
+      // The record overwrites entries from before the first segment that was read. Restart the replay there. The
+      // preceding term is unknown, but is not needed because the snapshot covers that entry.
       this.#entries = [];
       this.#beforeIndex = first.index - 1;
       this.#beforeTerm = 0;

@@ -1,12 +1,13 @@
-import type { Core } from '../../../base/core.js';
 import { nowMs } from '../../../base/io/driver.js';
-import type { RaftInput, RaftMessage, RaftPersist, RaftReady } from '../core/types.js';
+import type { Raft } from '../core/raft.js';
+import { SendBatcher } from '../core/send-batcher.js';
+import type { LogIndex, RaftInput, RaftMessage, RaftPersist, RaftReady } from '../core/types.js';
 
 /**
- * A mere update of the commit index waits this long for the next entry. Sent alone, it and its reply would double the
- * messages of a client that writes one entry after the other.
+ * Delayed appends are sent when the loop has been idle for this long: the writes have ended, or the quorum has stalled.
+ * A busy loop checks their deadlines in each turn, which is cheaper than setting a timer for each batch.
  */
-const COMMIT_DELAY_MS = 2;
+const IDLE_FLUSH_MS = 4;
 
 /** Callbacks that carry out a `Ready`, listed in the order in which they are called. */
 export interface RaftEffects {
@@ -14,8 +15,8 @@ export interface RaftEffects {
   beforeStep(): void;
   /** Handles status and proposal results, before any message is sent: new members are then known to the transport. */
   onResults(ready: RaftReady): void;
-  /** Queues messages until `flush`. */
-  send(messages: readonly RaftMessage[]): void;
+  /** Queues a message until `flush`. */
+  send(message: RaftMessage): void;
   flush(): void;
   persist(persist: RaftPersist): void;
   /** Handles the rest: committed entries, reads and snapshots. */
@@ -30,22 +31,26 @@ export interface RaftEffects {
  * proposal is not delayed.
  */
 export class RaftLoop {
-  readonly #core: Core<RaftInput, RaftReady>;
+  readonly #core: Raft;
   readonly #effects: RaftEffects;
+  readonly #batcher: SendBatcher;
   readonly #inputs: RaftInput[] = [];
   readonly #durable: RaftPersist[] = [];
+  #appliedIndex: LogIndex = 0;
   #scheduled = false;
   #running = false;
   #stopped = false;
-  /** Updates of the commit index are queued. */
-  #flushDeferred = false;
   #flushTimer: NodeJS.Timeout | undefined;
   #timer: NodeJS.Timeout | undefined;
   #timerMs = Number.POSITIVE_INFINITY;
 
-  constructor(core: Core<RaftInput, RaftReady>, effects: RaftEffects) {
+  constructor(core: Raft, effects: RaftEffects) {
     this.#core = core;
     this.#effects = effects;
+    this.#batcher = new SendBatcher(
+      (follower) => core.isTrailing(follower),
+      (message) => effects.send(message),
+    );
   }
 
   /** Steps `input` in the current or next turn. */
@@ -60,10 +65,17 @@ export class RaftLoop {
     this.wake();
   }
 
-  /** Sends the updates of the commit index that wait for the next entry. */
+  /** Records the state machine's progress. During a turn, this causes no further `Ready`. */
+  applied(index: LogIndex): void {
+    this.#appliedIndex = index;
+    // Outside a turn, a snapshot may have been restored, and `apply` must run to accept the next one.
+    this.wake();
+  }
+
+  /** Immediately sends the appends that `SendBatcher` is delaying. */
   flushDeferred(): void {
-    if (!this.#flushDeferred || this.#stopped) return;
-    this.#flushDeferred = false;
+    if (this.#stopped) return;
+    this.#batcher.release();
     this.#effects.flush();
   }
 
@@ -95,9 +107,9 @@ export class RaftLoop {
       this.#running = false;
       if (this.#stopped) return;
       this.#arm();
-      if (!this.#flushDeferred) return;
+      if (this.#batcher.isEmpty) return;
       this.#flushTimer =
-        this.#flushTimer?.refresh() ?? setTimeout(() => this.flushDeferred(), COMMIT_DELAY_MS);
+        this.#flushTimer?.refresh() ?? setTimeout(() => this.flushDeferred(), IDLE_FLUSH_MS);
     } catch (error) {
       this.stop();
       this.#effects.failed(error);
@@ -109,26 +121,20 @@ export class RaftLoop {
     const durable = this.#durable.splice(0);
     const last = durable.at(-1);
     if (last !== undefined) this.#core.step({ kind: 'persisted', persistId: last.persistId }, now);
-    for (const { messages } of durable) this.#effects.send(messages);
+    for (const { messages } of durable)
+      for (const message of messages) this.#batcher.add(message, now);
+    this.#core.step({ kind: 'applied', index: this.#appliedIndex }, now);
     this.#effects.beforeStep();
     for (const input of this.#inputs.splice(0)) this.#core.step(input, now);
     if ((this.#core.nextDeadlineMs() ?? Number.POSITIVE_INFINITY) <= now)
       this.#core.step({ kind: 'timeout' }, now);
     const ready = this.#core.takeReady();
     this.#effects.onResults(ready);
-    this.#effects.send(ready.messages);
-    this.#flush(ready.messages, durable);
+    for (const message of ready.messages) this.#batcher.add(message, now);
+    this.#batcher.release(now);
+    this.#effects.flush();
     if (ready.persist !== undefined) this.#effects.persist(ready.persist);
     this.#effects.apply(ready);
-  }
-
-  #flush(messages: readonly RaftMessage[], durable: readonly RaftPersist[]): void {
-    const urgent =
-      durable.some((persist) => persist.messages.length > 0) || !messages.every(isCommitUpdate);
-    if (urgent) {
-      this.#flushDeferred = false;
-      this.#effects.flush();
-    } else if (messages.length > 0) this.#flushDeferred = true;
   }
 
   /** Keeps a timer that fires too early: deadlines usually move on before they expire. */
@@ -145,11 +151,6 @@ export class RaftLoop {
       Math.max(0, Math.ceil(deadlineMs - nowMs())),
     );
   }
-}
-
-/** An append without entries only updates the commit index. */
-function isCommitUpdate(message: RaftMessage): boolean {
-  return message.kind === 'append' && message.entries.length === 0;
 }
 
 /** A periodic timer that reports how late it fires: the event loop was blocked, or the process did not run. */

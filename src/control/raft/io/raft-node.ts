@@ -90,9 +90,7 @@ export class RaftNode {
     this.#loop = new RaftLoop(this.#core, {
       beforeStep: () => this.#reads.poll(),
       onResults: (ready) => this.#onResults(ready),
-      send: (messages) => {
-        for (const message of messages) this.#transport.send(message);
-      },
+      send: (message) => this.#transport.send(message),
       flush: () => this.#transport.flush(),
       persist: (persist) => this.#persistQueue.write(persist),
       apply: (ready) => this.#apply(ready),
@@ -124,7 +122,7 @@ export class RaftNode {
         this.#snapshotter.onRestored(meta);
       },
       onProgress: () => {
-        this.#loop.input({ kind: 'applied', index: this.#applier.reportedIndex });
+        this.#loop.applied(this.#applier.reportedIndex);
         this.#reads.onApplied(this.#applier.appliedIndex);
         this.#snapshotter.poll();
       },
@@ -311,7 +309,7 @@ export class RaftNode {
     return this.#snapshotter.take();
   }
 
-  /** Tells the followers at once what is committed, because one of them waits to apply it. */
+  /** Sends delayed entries and commit notifications immediately, because a follower is waiting to apply them. */
   announceCommit(): void {
     this.#loop.flushDeferred();
   }

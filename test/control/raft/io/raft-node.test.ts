@@ -63,6 +63,32 @@ t.test('a single proposal is not delayed by a timer', async (t) => {
   t.ok(each < 1, `${each} ms each, less than the shortest timer`);
 });
 
+t.test('a trailing follower receives batches, and takes over when the quorum stalls', async (t) => {
+  const clock = useVirtualClock(t);
+  const cluster = await three(t, { heartbeatMs: 200 });
+  const leader = await cluster.leader();
+  const [fast, slow] = others(cluster, leader) as [Host, Host];
+  await cluster.settled();
+  fast.disk.flushMs = 1;
+  slow.disk.flushMs = 2;
+  const write = async () => {
+    const index = Number(await leader.running.propose(bytes('x')));
+    const copies = cluster.up.filter(({ disk }) =>
+      disk.entries.some((entry) => entry.index === index),
+    );
+    t.ok(copies.length >= 2, 'an acknowledged write is on a majority of the disks');
+  };
+  const flushesBefore = slow.disk.flushes;
+  for (let i = 0; i < 40; i++) await write();
+  t.ok(slow.disk.flushes - flushesBefore <= 8, `${slow.disk.flushes - flushesBefore} flushes`);
+
+  cluster.part(leader.id, fast.id);
+  const stalledMs = clock.nowMs;
+  for (let i = 0; i < 10; i++) await write();
+  const extraMs = clock.nowMs - stalledMs - 10 * slow.disk.flushMs;
+  t.ok(extraMs <= 10, `only the first write is delayed: ${extraMs} ms`);
+});
+
 t.test('a follower refuses proposals and returns the leader', async (t) => {
   const cluster = await three(t);
   const leader = await cluster.leader();

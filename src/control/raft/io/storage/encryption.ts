@@ -22,7 +22,8 @@ export function fileKey(key: StorageKey, salt: Uint8Array, purpose: string): Buf
 
 /** Nonce of a segment's frame: its counter. */
 export function frameNonce(counter: number): Buffer {
-  const nonce = Buffer.alloc(NONCE_BYTES);
+  // Pooled memory: V8 would have to move a small `Buffer.alloc` off its heap before OpenSSL can read it.
+  const nonce = Buffer.allocUnsafe(NONCE_BYTES).fill(0);
   nonce.writeUInt32BE(counter, NONCE_BYTES - 4);
   return nonce;
 }

@@ -1,4 +1,4 @@
-import { randomBytes } from 'node:crypto';
+import { createSecretKey, type KeyObject, randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { decryptAead, encryptAead } from '../../../../base/io/aead.js';
@@ -32,7 +32,7 @@ export class WalSegment {
   readonly sequence: number;
   readonly keyId: string;
   readonly spare: Spare;
-  readonly #key: Buffer;
+  readonly #key: KeyObject;
   readonly #header: Buffer;
   #sizeBytes: number;
   #offset = SEGMENT_HEADER_BYTES;
@@ -49,7 +49,7 @@ export class WalSegment {
     this.sequence = spare.sequence;
     this.keyId = key.id;
     const salt = randomBytes(SALT_BYTES);
-    this.#key = segmentKey(key, salt, spare.sequence);
+    this.#key = createSecretKey(segmentKey(key, salt, spare.sequence));
     this.#header = encodeSegmentHeader({ sequence: spare.sequence, keyId: key.id, salt }, crc32);
     this.#sizeBytes = spare.sizeBytes;
     this.#endCrc = link;

@@ -33,6 +33,9 @@ export interface PeerConfig {
 /**
  * Connections with one peer. Each side dials the other, so that both detect a failure quickly. Messages are received on
  * both connections, and sent on the dialled one if it exists.
+ *
+ * Append replies are the exception: they return on the connection that delivered the append. TCP then piggybacks its
+ * ACKs on the data, which halves the packets per write. Heartbeat replies still exercise the dialled connection.
  */
 export class RaftPeer {
   readonly id: RaftId;
@@ -40,6 +43,8 @@ export class RaftPeer {
   readonly #dialer: RaftDialer;
   #dialled: RaftConnection | undefined;
   #accepted: RaftConnection | undefined;
+  /** The connection that delivered the peer's latest message. */
+  #lastReceivedOn: RaftConnection | undefined;
   /** False for a removed member, and for a node that connects without being one. */
   #isMember = false;
   /** A connection was lost, and dialling has not succeeded or failed since. */
@@ -99,6 +104,10 @@ export class RaftPeer {
     if (this.#isMember) this.#dialer.dial();
   }
 
+  onReceived(connection: RaftConnection): void {
+    this.#lastReceivedOn = connection;
+  }
+
   /** Queues a message until `flush`. */
   send(message: RaftMessage): void {
     this.#queue.push(message);
@@ -108,7 +117,7 @@ export class RaftPeer {
   /** Sends all queued messages in as few frames as possible. */
   flush(): void {
     if (this.#queue.length === 0) return;
-    const connection = this.#dialled ?? this.#accepted;
+    const connection = this.#chooseConnection();
     if (connection === undefined) {
       const keep =
         this.#dialer.dialling &&
@@ -142,6 +151,13 @@ export class RaftPeer {
     for (const connection of connections)
       if (graceful) connection?.finish();
       else connection?.end('unwanted');
+  }
+
+  #chooseConnection(): RaftConnection | undefined {
+    const prefersAccepted =
+      this.#lastReceivedOn === this.#accepted &&
+      this.#queue.every(({ kind }) => kind === 'append_reply');
+    return prefersAccepted ? (this.#accepted ?? this.#dialled) : (this.#dialled ?? this.#accepted);
   }
 
   #onDialled(stream: Duplex): void {

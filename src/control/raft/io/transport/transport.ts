@@ -190,6 +190,7 @@ export class RaftTransport {
       else connection.end('malformed_frame');
       return;
     }
+    peer.onReceived(connection);
     for (const message of messages) {
       // Only the local snapshot receiver creates `snapshot` messages, once the snapshot is durable.
       const valid =

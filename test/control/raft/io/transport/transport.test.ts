@@ -339,3 +339,36 @@ t.test('messages of a newer version are dropped, and the connection stays', asyn
   await until('the next frame arrives', RAFT_WAIT, () => side.received.length === 1);
   t.equal(side.transport.dropped.unsupported_message, 2);
 });
+
+t.test('append replies use the connection of the append while it is open', async (t) => {
+  useVirtualClock(t);
+  const { one, two, pipes } = pair(t);
+  one.transport.setMembers(members);
+  two.transport.setMembers(members);
+  one.send(append(1, 2, 1));
+  two.send(heartbeat(2, 1));
+  await until('connected', RAFT_WAIT, () => one.received.length + two.received.length === 2);
+  const pipe = pipes[0] as Pipe;
+  const usesPipe = async (message: RaftMessage) => {
+    const count = one.received.length;
+    const bytesBefore = pipe.bytes;
+    two.send(message);
+    await until('the message arrived', RAFT_WAIT, () => one.received.length > count);
+    return pipe.bytes - bytesBefore >= Buffer.concat(encodeFrames([message])).length;
+  };
+  const envelope = { from: two.id, to: one.id, term: 1 };
+  const reply = {
+    ...envelope,
+    kind: 'append_reply',
+    index: 1,
+    accepted: true,
+    hintIndex: 0,
+    hintTerm: 0,
+  } as const;
+  t.equal(await usesPipe(reply), true);
+  t.equal(await usesPipe({ ...envelope, kind: 'heartbeat_reply', readRound: 0 }), false);
+  one.answer = refused;
+  pipe.cut();
+  await until('the leader knows that replies may be lost', RAFT_WAIT, () => one.losses > 0);
+  t.equal(await usesPipe(reply), false, 'falls back to the dialled connection');
+});
