@@ -43,6 +43,14 @@ export function setV8Flags(kind: 'tuned' | 'default'): void {
   else if (COMPILER_FLAGS.length > 0) setFlags('--interrupt-budget=67584');
 }
 
+/**
+ * Makes V8 optimize functions much earlier, in all threads, until the next `setV8Flags`. A code cache that is written
+ * meanwhile would be rejected at the next start.
+ */
+export function optimizeEagerly(): void {
+  if (COMPILER_FLAGS.length > 0 && !isMemoryTight()) setFlags('--interrupt-budget=15000');
+}
+
 /** A start is over after this time, and has usually written its code caches. */
 const START_MS = 10_000;
 /** Compaction frees 3 MiB for 0.2 s and a copy of the heap. That pays with little memory, and pauses a large heap too long. */
