@@ -80,7 +80,7 @@ Needs root, iperf3, ethtool and gcc.
                       wireguard-go,nebula the programs of these names on the PATH
                       cipher              Shoal's cipher without I/O, the limit of encrypted TCP
                       cipher-openssl      the same through OpenSSL's EVP interface, the fallback
-                      cipher-chacha       the same with ChaCha20-Poly1305
+                      cipher-chacha       ChaCha20-Poly1305 without I/O
                       no-aes-sealed       kernel-path-sealed with the AES instructions hidden from OpenSSL (x86-64)
                       other-PATH          one of Shoal's paths with the build of --other
                     A path whose program is missing is skipped.

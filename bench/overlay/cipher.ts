@@ -11,6 +11,7 @@ const PAYLOAD_BYTES = TEXT_BYTES - 8 - 14 - 20 - 32;
 const SOURCES = [
   'bench/load/cipher.cc',
   'src/dataplane/native/packets/cipher.cc',
+  'src/dataplane/native/packets/direct-chacha.cc',
   'src/dataplane/native/packets/direct-gcm.cc',
   'src/dataplane/native/packets/vector-gcm.cc',
 ];
@@ -22,7 +23,7 @@ const BACKENDS = [
   'own vector code',
 ];
 
-/** `cipher` is the AES-GCM that the addon chooses on this CPU. The others use OpenSSL's EVP interface. */
+/** `cipher` is the AES-GCM that the addon chooses on this CPU. `cipher-openssl` always uses OpenSSL's EVP interface. */
 export const CIPHERS = ['cipher', 'cipher-openssl', 'cipher-chacha'] as const;
 type CipherName = (typeof CIPHERS)[number];
 
@@ -38,7 +39,7 @@ export function bareCipher(name: CipherName, dir: string) {
   const backend: number = name === 'cipher' ? loaded.func('int choose_backend()')() : 0;
   return {
     name,
-    title: `bare ${name}, ${BACKENDS[backend]}`,
+    title: `bare ${name}, ${name === 'cipher-chacha' ? 'ChaCha20-Poly1305' : BACKENDS[backend]}`,
     measure(seconds: number): Partial<Round> {
       const times = new Float64Array(2);
       if (!timeCipher(Number(name === 'cipher-chacha'), backend, TEXT_BYTES, seconds, times))

@@ -61,6 +61,10 @@ function encryptByNode(
   return Buffer.concat([header, cipher.update(text), cipher.final(), cipher.getAuthTag()]);
 }
 
+/** Only a Node with a bundled OpenSSL 3 exports the low-level routines. */
+export const canBypassEvp =
+  !process.config.variables.node_shared_openssl && process.versions.openssl.startsWith('3.');
+
 export function cpuHas(...wanted: string[]): boolean {
   const flags = readFileSync('/proc/cpuinfo', 'latin1').split(/\s+/);
   return wanted.every((flag) => flags.includes(flag));
@@ -74,8 +78,11 @@ export function cipherConformance(t: Test, native: NativeBinding, cipher: Cipher
     forged[forged.length - 1]! ^= 1;
     const before = Buffer.from(forged);
     t.equal(keys.decrypt(3, forged), false);
-    // Only the vector code verifies the tag before it decrypts in place.
-    t.equal(forged.equals(before), cipher === 'VectorGcm');
+    // Only the vector code and the low-level ChaCha20 verify the tag before they decrypt in place.
+    t.equal(
+      forged.equals(before),
+      cipher === 'VectorGcm' || (cipher === 'ChaCha20' && canBypassEvp),
+    );
     if (cipher !== 'ChaCha20') t.equal(native.chooseAesBackend(BACKENDS[cipher]), BACKENDS[cipher]);
   });
 

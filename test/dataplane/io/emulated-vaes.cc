@@ -16,6 +16,7 @@
 
 #include "../../../src/dataplane/native/keys-binding.cc"
 #include "../../../src/dataplane/native/packets/cipher.cc"
+#include "../../../src/dataplane/native/packets/direct-chacha.cc"
 #include "../../../src/dataplane/native/packets/direct-gcm.cc"
 #include "../../../src/dataplane/native/packets/encryption.cc"
 #include "../../../src/dataplane/native/packets/vector-gcm.cc"

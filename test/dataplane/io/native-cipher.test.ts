@@ -4,7 +4,7 @@ import {
   loadNative,
   nativeUnavailableReason,
 } from '../../../src/dataplane/io/native-binding.js';
-import { cipherConformance, cpuHas } from './cipher-conformance.js';
+import { canBypassEvp, cipherConformance, cpuHas } from './cipher-conformance.js';
 
 const native = loadNative();
 const skip = native === undefined && nativeUnavailableReason();
@@ -18,12 +18,7 @@ t.test('OpenSSL', { skip }, async (t) => cipherConformance(t, native!, 'OpenSSL'
 
 t.test('ChaCha20-Poly1305', { skip }, async (t) => cipherConformance(t, native!, 'ChaCha20'));
 
-// Only a Node with a bundled OpenSSL 3 exports the assembly routines.
-if (
-  cpuHas('avx', 'aes', 'pclmulqdq', 'movbe') &&
-  !process.config.variables.node_shared_openssl &&
-  process.versions.openssl.startsWith('3.')
-)
+if (canBypassEvp && cpuHas('avx', 'aes', 'pclmulqdq', 'movbe'))
   t.test('DirectGcm', { skip }, async (t) => cipherConformance(t, native!, 'DirectGcm'));
 
 // Builds for other architectures contain no vector code.

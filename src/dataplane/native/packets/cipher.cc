@@ -3,6 +3,7 @@
 #include <cstring>
 #include <vector>
 
+#include "direct-chacha.h"
 #include "symbols.h"
 
 namespace shoal {
@@ -49,8 +50,10 @@ const OpenSsl& open_ssl() {
   return found;
 }
 
+}  // namespace
+
 /** Self-test against a faulty compiler or CPU, or changed OpenSSL internals. The lengths reach all branches. */
-bool agrees_with_evp(AesBackend backend) {
+bool Cipher::agrees_with_evp(Algorithm algorithm, AesBackend backend) {
   uint8_t next = 1;
   const auto fill = [&](uint8_t* bytes, size_t length) {
     for (size_t i = 0; i < length; ++i) bytes[i] = next = static_cast<uint8_t>(next * 37 + 11);
@@ -58,40 +61,51 @@ bool agrees_with_evp(AesBackend backend) {
   for (const uint32_t text_bytes : {1, 16, 31, 80, 128, 129, 255, 256, 257, 288, 383, 1444, 4200}) {
     EncryptionKey key;
     fill(reinterpret_cast<uint8_t*>(&key), sizeof key);
-    key.algorithm = Algorithm::AES_GCM;
+    key.algorithm = algorithm;
     const uint32_t length = text_bytes + ENCRYPTION_BYTES;
     std::vector<uint8_t> plain(length);
     fill(plain.data(), length);
     std::vector<uint8_t> wanted = plain, got = plain;
-    Cipher tested(key, true, backend);
-    if (!Cipher(key, true, AesBackend::EVP).encrypt(wanted.data(), length) ||
-        !tested.encrypt(got.data(), length) || got != wanted)
+    Cipher encrypting(key, true, backend, algorithm != Algorithm::AES_GCM);
+    Cipher decrypting(key, false, backend, algorithm != Algorithm::AES_GCM);
+    if (!Cipher(key, true, AesBackend::EVP, false).encrypt(wanted.data(), length) ||
+        !encrypting.encrypt(got.data(), length) || got != wanted)
       return false;
     wanted[length - 1 - text_bytes % TAG_BYTES] ^= 1;
-    if (tested.decrypt(wanted.data(), length) || !tested.decrypt(got.data(), length) ||
+    if (decrypting.decrypt(wanted.data(), length) || !decrypting.decrypt(got.data(), length) ||
         memcmp(got.data(), plain.data(), length - TAG_BYTES) != 0)
       return false;
   }
   return true;
 }
 
-}  // namespace
-
 bool Cipher::is_available() { return open_ssl().is_complete; }
 
 AesBackend Cipher::choose_backend(AesBackend limit) {
   if (limit >= AesBackend::VECTOR && is_available()) {
-    static const bool works = VectorGcm::is_supported() && agrees_with_evp(AesBackend::VECTOR);
+    static const bool works =
+        VectorGcm::is_supported() && agrees_with_evp(Algorithm::AES_GCM, AesBackend::VECTOR);
     if (works) return AesBackend::VECTOR;
   }
   if (limit >= AesBackend::DIRECT && is_available()) {
-    static const bool works = DirectGcm::is_supported() && agrees_with_evp(AesBackend::DIRECT);
+    static const bool works =
+        DirectGcm::is_supported() && agrees_with_evp(Algorithm::AES_GCM, AesBackend::DIRECT);
     if (works) return AesBackend::DIRECT;
   }
   return AesBackend::EVP;
 }
 
-Cipher::Cipher(const EncryptionKey& key, bool encrypts, AesBackend backend) : key_(key) {
+bool Cipher::has_direct_chacha() {
+  static const bool works = direct_chacha::is_supported() &&
+                            agrees_with_evp(Algorithm::CHACHA20_POLY1305, AesBackend::EVP);
+  return works;
+}
+
+Cipher::Cipher(const EncryptionKey& key, bool encrypts, AesBackend backend)
+    : Cipher(key, encrypts, backend, key.algorithm != Algorithm::AES_GCM && has_direct_chacha()) {}
+
+Cipher::Cipher(const EncryptionKey& key, bool encrypts, AesBackend backend, bool uses_direct_chacha)
+    : key_(key), uses_direct_chacha_(uses_direct_chacha) {
   const bool is_aes = key.algorithm == Algorithm::AES_GCM;
   if (is_aes && backend == AesBackend::VECTOR) vectors_ = std::make_unique<VectorGcm>(key.secret);
   if (is_aes && backend == AesBackend::DIRECT) direct_ = std::make_unique<DirectGcm>(key.secret);
@@ -125,6 +139,10 @@ bool Cipher::encrypt(uint8_t* datagram, uint32_t length) {
   write_nonce(nonce, datagram);
   const uint32_t text_length = length - ENCRYPTION_BYTES;
   if (direct_) return direct_->encrypt(nonce, datagram, text_length);
+  if (uses_direct_chacha_ && text_length <= direct_chacha::TEXT_BYTES_MAX) {
+    direct_chacha::encrypt(key_.secret, nonce, datagram, text_length);
+    return true;
+  }
   if (vectors_) {
     vectors_->encrypt(nonce, datagram, text_length);
     return true;
@@ -144,6 +162,8 @@ bool Cipher::decrypt(uint8_t* datagram, uint32_t length) {
   write_nonce(nonce, datagram);
   const uint32_t text_length = length - ENCRYPTION_BYTES;
   if (direct_) return direct_->decrypt(nonce, datagram, text_length);
+  if (uses_direct_chacha_ && text_length <= direct_chacha::TEXT_BYTES_MAX)
+    return direct_chacha::decrypt(key_.secret, nonce, datagram, text_length);
   if (vectors_) return vectors_->decrypt(nonce, datagram, text_length);
   const OpenSsl& ssl = open_ssl();
   int written = 0;

@@ -36,7 +36,7 @@ class Cipher {
   /** Returns the fastest backend up to `limit` that this host supports and that has passed its self-test. */
   static AesBackend choose_backend(AesBackend limit = AesBackend::VECTOR);
 
-  /** @param backend A result of `choose_backend`. ChaCha20-Poly1305 always uses EVP. */
+  /** @param backend A result of `choose_backend`. It does not apply to ChaCha20-Poly1305. */
   Cipher(const EncryptionKey& key, bool encrypts, AesBackend backend);
   ~Cipher();
   Cipher(const Cipher&) = delete;
@@ -49,10 +49,14 @@ class Cipher {
   bool decrypt(uint8_t* datagram, uint32_t length);
 
  private:
+  Cipher(const EncryptionKey& key, bool encrypts, AesBackend backend, bool uses_direct_chacha);
+  static bool agrees_with_evp(Algorithm algorithm, AesBackend backend);
+  static bool has_direct_chacha();
   /** Nonce: the key's salt, then the counter from the header. */
   void write_nonce(uint8_t nonce[NONCE_BYTES], const uint8_t* header) const;
 
   EncryptionKey key_;
+  bool uses_direct_chacha_;
   std::unique_ptr<VectorGcm> vectors_;
   std::unique_ptr<DirectGcm> direct_;
   /** OpenSSL's EVP context, if neither of the above is used. It is reused with a new nonce for each datagram. */

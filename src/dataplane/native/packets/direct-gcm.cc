@@ -31,8 +31,6 @@ namespace {
 struct GcmFunctions : Symbols {
   using Context = DirectGcm::Context;
 
-  unsigned (*major_version)();
-  int (*is_fips)(void* library);
   int (*expand_key)(const uint8_t*, int bits, void* schedule);
   void *encrypt_block, *counter_mode;
   Context* (*create)(void* schedule, void* encrypt_block);
@@ -44,8 +42,6 @@ struct GcmFunctions : Symbols {
   DirectGcm::Direction encryption, decryption;
 
   GcmFunctions() {
-    find(&major_version, "OPENSSL_version_major");
-    find(&is_fips, "EVP_default_properties_is_fips_enabled");
     find(&expand_key, "aesni_set_encrypt_key");
     find(&encrypt_block, "aesni_encrypt");
     find(&counter_mode, "aesni_ctr32_encrypt_blocks");
@@ -85,9 +81,7 @@ bool can_run_interleaved() {
 }  // namespace
 
 bool DirectGcm::is_supported() {
-  const GcmFunctions& gcm = gcm_functions();
-  return can_run_interleaved() && gcm.is_complete && gcm.major_version() == 3 &&
-         gcm.is_fips(nullptr) == 0;
+  return can_run_interleaved() && may_bypass_evp() && gcm_functions().is_complete;
 }
 
 DirectGcm::DirectGcm(const uint8_t secret[32]) {

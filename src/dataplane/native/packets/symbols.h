@@ -19,4 +19,17 @@ struct Symbols {
   }
 };
 
+/** Whether OpenSSL's internal routines may be called: their layouts are known for version 3, and FIPS mode forbids it. */
+inline bool may_bypass_evp() {
+  struct Library : Symbols {
+    unsigned (*major_version)();
+    int (*is_fips)(void* context);
+    Library() {
+      find(&major_version, "OPENSSL_version_major");
+      find(&is_fips, "EVP_default_properties_is_fips_enabled");
+    }
+  } library;
+  return library.is_complete && library.major_version() == 3 && library.is_fips(nullptr) == 0;
+}
+
 }  // namespace shoal
