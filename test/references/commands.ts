@@ -23,7 +23,7 @@ function readNotes(command: Command): string[] {
 }
 
 function listFlags(command: Command): string[] {
-  if (command.name() === 'agent') return ['[Options of the agent](options.md) lists its flags.'];
+  if (command.name() === 'agent') return ['[Agent options](options.md) lists its flags.'];
   const help = command.createHelp();
   const rows = [
     ...command.registeredArguments

@@ -22,7 +22,11 @@ const SUBJECTS: readonly (readonly [title: string, names: RegExp, page: string])
     /^(ready-timeout|check|outlier)\b/,
     '[When a task is ready](tasks.md#when-a-task-is-ready) and [Unhealthy tasks](balancing.md#unhealthy-tasks)',
   ],
-  ['Network policy', /^(accept|reach|policy)$/, '[Restrict who may connect](../policy.md)'],
+  [
+    'Network policy',
+    /^(accept|reach|policy)$/,
+    '[Restrict traffic with network policy](../policy.md)',
+  ],
   ['Routes', /^routes$/, '[Routes](routes.md)'],
   ['Backups', /^backup\./, '[Backups](backup.md)'],
   ['Volumes', /^volumes\b/, '[Keep data in volumes](../volumes.md)'],
