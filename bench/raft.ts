@@ -50,7 +50,7 @@ Unless --only shoal is given, needs etcd-server, golang-go and golang-etcd-serve
   --json FILE       write all results as JSON, with ratios of Shoal to etcd
   --html FILE       write a page with plots
   --svg FILE        write a plot
-  --rounds N        interleaved rounds of writes (default 6, the minimum for confidence intervals)
+  --rounds N        interleaved rounds of writes (default 3); confidence intervals need 6 or more
   --seconds N       duration of each load (default 3)
   --clients LIST    numbers of clients (default: 1,16,64,256)
   --kills N         kills of each leader (default 5)
@@ -102,7 +102,7 @@ function readFlags() {
     json: { type: 'string' },
     html: { type: 'string' },
     svg: { type: 'string' },
-    rounds: { type: 'string', default: '6' },
+    rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '3' },
     clients: { type: 'string', default: '1,16,64,256' },
     kills: { type: 'string', default: '5' },

@@ -1,9 +1,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { readBundleManifest } from '../../scripts/setup/bundle.mjs';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { BUILD_DEPENDENCIES, installDependencies } from '../../scripts/setup/dependencies.mjs';
 
 /** Records the project of each installation, and fails if its lock file contains the text of the file `reject`. */

@@ -1,8 +1,8 @@
 import {
+  request as ask,
   type ClientRequest,
   type IncomingHttpHeaders,
   type IncomingMessage,
-  request as ask,
   type ServerResponse,
 } from 'node:http';
 import type { Duplex } from 'node:stream';

@@ -68,7 +68,8 @@ constexpr size_t INTERLEAVED_BYTES_MIN = 288;
 
 bool can_run_interleaved() {
 #if defined(__x86_64__)
-  constexpr unsigned NEEDED = bit_AES | bit_PCLMUL | bit_MOVBE;
+  // PCLMULQDQ, MOVBE and AES-NI in ECX of CPUID leaf 1.
+  constexpr unsigned NEEDED = 1u << 1 | 1u << 22 | 1u << 25;
   unsigned eax, ebx, ecx, edx;
   __builtin_cpu_init();
   return __builtin_cpu_supports("avx") && __get_cpuid(1, &eax, &ebx, &ecx, &edx) &&

@@ -4,8 +4,8 @@ import type { Logger } from '../../../base/logger.js';
 import type { Listeners } from '../../../data-process/listeners.js';
 import type { PortServiceRow } from '../../../data-process/port-rows.js';
 import type { AppliedChange, LinkRow, Rows } from '../../../data-process/rows.js';
-import { INGRESS_IFNAME } from '../../../dataplane/host/index.js';
 import type { HostState } from '../../../dataplane/host/index.js';
+import { INGRESS_IFNAME } from '../../../dataplane/host/index.js';
 import { type Dependencies, findDependencies } from '../core/dependencies.js';
 import {
   type AddressStatus,

@@ -17,8 +17,8 @@ import { formatRange } from '../core/address-patterns.js';
 import { createHttpProblem, type HttpFacts, type RouteFacts } from '../core/http-rules.js';
 import { listOldProxyNodes, planProxy } from '../core/managed-proxy.js';
 import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.js';
-import { HttpsManager } from '../manager.js';
 import { listOwnSites, listProxyCertificates, readAccounts } from '../manager/own-certificates.js';
+import { HttpsManager } from '../manager.js';
 import type { NodeProxies } from './node-proxies.js';
 
 const routedTasks = new WeakMap<NodeProxies, ListenWatch>();

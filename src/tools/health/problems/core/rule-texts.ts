@@ -350,7 +350,7 @@ export const createSwarmProblem = defineProblems({
         ? `the tasks of ${f.service.name} keep exiting with 0 immediately, and are restarted`
         : `the tasks of ${f.service.name} keep failing: ${describeEnd(f, f.task)}`,
     evidence: [
-      `${f.running} of ${counted(f.wanted, 'task')} work; the last one ended ${formatSpan(f.agoMs)} ago on ${listNodes(f.nodes)}${f.waitMs > 0 && f.waitMs < Infinity ? `; next attempt in ${formatSpan(f.waitMs)}` : ''}`,
+      `${f.running} of ${counted(f.wanted, 'task')} running; the last one ended ${formatSpan(f.agoMs)} ago on ${listNodes(f.nodes)}${f.waitMs > 0 && f.waitMs < Infinity ? `; next attempt in ${formatSpan(f.waitMs)}` : ''}`,
     ],
     remedy: adviseOnFailure(f),
     symptom: symptomOfFailure(f),
