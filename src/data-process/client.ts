@@ -52,13 +52,16 @@ const START_MS_MAX = 30_000;
 const START_POLL_MS = 10;
 /** Minimum interval between spawns, which throttles a crash loop. */
 const RESTART_MS = 1000;
-/** How long status and metrics wait for a process before they use its previous counters. */
+/** How long status and metrics requests wait for fresh counters from a data process, before using the cached ones. */
 const REFRESH_MS_MAX = 3000;
-/** Limit on retired processes that are still draining connections. Beyond it, the oldest is terminated. */
+/**
+ * After an upgrade, the old data process keeps running until its connections close. This limits the number of such
+ * retired processes; beyond it, the oldest is terminated.
+ */
 const RETIRED_MAX = 8;
-/** Attempts for a call or a start that a crash interrupts. */
+/** Maximum attempts to start the data process, or to make an RPC to it, if it keeps crashing midway. */
 const ATTEMPTS_MAX = 3;
-/** A small young generation and few helper threads save memory. */
+/** Node.js flags that reduce the data process's memory use: a 1 MB V8 semi-space and a single V8 worker thread. */
 const NODE_FLAGS = ['--max-semi-space-size=1', '--v8-pool-size=1'];
 
 export interface DataClientOptions {
@@ -66,14 +69,19 @@ export interface DataClientOptions {
   readonly dataDir: string;
   /** The node's private key. */
   readonly seed: Uint8Array;
-  /** The node's advertised data path address. The `address` row overrides it. */
+  /**
+   * The initial IP address at which peers send overlay traffic to this node. A later `set('address', …)` overrides it.
+   */
   readonly address: string;
   readonly log: Logger;
 }
 
 /** Notifications from the data process that other parts of the agent handle. */
 type Events = Omit<AgentCalls, 'log' | 'finished' | 'factsChanged'> & {
-  /** A new process has taken over. It has the rows, but state that was set by calls must be set again. */
+  /**
+   * The data process has crashed and been replaced. Its configuration tables are restored automatically, but the
+   * handler must repeat any setup that was done through RPCs.
+   */
   restarted(): void;
 };
 
@@ -113,23 +121,41 @@ interface Connection extends ProxyProcess {
 export class DataClient {
   readonly rows = new Rows();
   readonly events: Partial<Events> = {};
-  /** Holds the rows of the previous agent, and is empty after the first `flush`. */
+  /**
+   * The configuration that the running data process had when this agent started, as left by the agent's previous run.
+   * Emptied once the first `flush` has replaced it.
+   */
   inherited = new Rows();
-  /** The facts and counters are cached; `refresh` updates them. */
+  /**
+   * Cached status of the data process, such as its packet driver and any host problems. `refresh` updates it and
+   * `counters`.
+   */
   facts!: NetworkFacts;
   counters!: NetworkStats;
-  /** Buffers the latest report for each peer until `events.path` is set. */
+  /**
+   * The latest connectivity report (route, round-trip time, MTU) for each peer node, buffered during startup until the
+   * `events.path` handler is registered.
+   */
   readonly firstPaths = new Map<string, PathReport>();
   readonly #options: DataClientOptions;
   readonly #owner: string;
-  /** The oldest comes first. All but `#current` are retired, or about to be. */
+  /**
+   * Connections to all running data processes, oldest first. Besides the active one (`#current`), these are processes
+   * that an upgrade has replaced, and that are finishing their open client connections.
+   */
   readonly #connections = new Set<Connection>();
   #current: Connection | undefined;
-  /** Resolves to `#current`, or rejects if the latest start has failed. */
+  /**
+   * Resolves to the connection to the active data process once it is up. Rejects if the latest attempt to start one
+   * failed.
+   */
   #serving!: Promise<Connection>;
-  /** The rows that `#current` had when it connected. The next `flush` diffs against them, and clears this. */
+  /**
+   * The configuration that the data process already had when we connected to it. The next `flush` sends only the
+   * differences from it, and then clears this field.
+   */
   #held: Rows | undefined;
-  /** Unsent changes, coalesced by table and key. */
+  /** Configuration changes not yet sent to the data process. Only the latest change per table and key is kept. */
   readonly #changes = new Map<string, DataRowChange>();
   #applied: Promise<unknown> = Promise.resolve();
   #startedMs = Number.NEGATIVE_INFINITY;
@@ -143,7 +169,8 @@ export class DataClient {
   }
 
   /**
-   * Resolves when a process of this version owns the data path. It keeps serving the previous agent's rows.
+   * Connects to the running data process, or starts one if there is none with this agent's version and settings. Until
+   * the first `flush`, it forwards traffic with the configuration from before the agent's restart.
    *
    * @throws SwarmError SWARM_PORT_TAKEN; SWARM_UNSUPPORTED if a configured driver is not available.
    */
@@ -158,7 +185,10 @@ export class DataClient {
     return client;
   }
 
-  /** Retries with a new client if a process dies during its start or in the middle of an upgrade. */
+  /**
+   * Creates a client and connects it to a data process. Starts over if that process dies while starting or being
+   * upgraded.
+   */
   static async #startFirst(options: DataClientOptions): Promise<DataClient> {
     for (let attempt = 1; ; attempt++) {
       const client = new DataClient(options);
@@ -175,7 +205,10 @@ export class DataClient {
     }
   }
 
-  /** Sets a row, or deletes it with `undefined`. The change takes effect with `flush`. */
+  /**
+   * Sets a row in one of the data process's configuration tables, or deletes it with `undefined`. Buffered until
+   * `flush`.
+   */
   set<T extends RowTable>(table: T, key: string, row: RowTypes[T] | undefined): void {
     if (this.#isClosed || this.rows.of(table).get(key) === row) return;
     const change = { table, key, row } as DataRowChange;
@@ -184,7 +217,10 @@ export class DataClient {
     this.#changes.set(`${table} ${key}`, change);
   }
 
-  /** Sends the changes. The first call replaces all rows of the previous agent, so the rows must be complete by then. */
+  /**
+   * Sends the buffered configuration changes to the data process. The first call also deletes everything left from
+   * before the agent's restart that has not been set again, so the configuration must be complete by then.
+   */
   flush(): void {
     this.#hasFlushed = true;
     if (this.#isClosed || this.#current === undefined) return;
@@ -193,7 +229,8 @@ export class DataClient {
     if (this.#held !== undefined) this.inherited = new Rows();
     this.#held = undefined;
     this.#changes.clear();
-    // On failure, closing the channel makes `#onClosed` replace the process.
+    // A failed update leaves the data process in an unknown state. Close its channel, so that `#onClosed` kills and
+    // replaces it.
     if (changes.length > 0)
       this.#applied = channel.call('update', changes).catch(({ message }: Error) => {
         if (!this.#isClosed)
@@ -206,12 +243,18 @@ export class DataClient {
     void this.#applied.then(() => this.#askAll((each) => each.channel.call('resume')));
   }
 
-  /** Like `flush`, but does nothing before the first one, when the tables may be incomplete. */
+  /**
+   * Sends buffered changes to the data process, but only once `flush` has been called. Before that, the starting
+   * agent's tables may be incomplete, and must not replace those in use.
+   */
   flushChanges(): void {
     if (this.#hasFlushed) this.flush();
   }
 
-  /** Resolves when the flushed rows are in effect, or when no process could be started. */
+  /**
+   * Resolves once the data process has applied all configuration sent by `flush`, or if no data process could be
+   * started.
+   */
   async applied(): Promise<void> {
     for (let attempt = 0; attempt < ATTEMPTS_MAX && !this.#isClosed; attempt++) {
       const connection = await this.#serving.catch(() => undefined);
@@ -221,7 +264,7 @@ export class DataClient {
     }
   }
 
-  /** Calls the serving process, and retries on its successor if it crashes. */
+  /** Makes an RPC to the active data process. If that crashes during the call, retries on its replacement. */
   async call<Name extends keyof ProcessCalls>(
     method: Name,
     ...args: Parameters<ProcessCalls[Name]>
@@ -237,7 +280,7 @@ export class DataClient {
     }
   }
 
-  /** Makes a call without waiting for the response. The call may be lost. */
+  /** Sends a one-way message to the data process. It is lost if the process is down or crashes. */
   notify<Name extends keyof ProcessCalls>(
     method: Name,
     ...args: Parameters<ProcessCalls[Name]>
@@ -245,10 +288,14 @@ export class DataClient {
     this.#current?.channel.notify(method, ...args);
   }
 
-  /** Counts the open and connecting TCP flows to each of the tasks, once the flushed rows are in effect. */
+  /**
+   * Counts each task's open and connecting TCP flows in all data processes, after the configuration sent so far is
+   * applied.
+   */
   async flowsTo(taskIds: readonly string[]): Promise<number[]> {
     const ask = () => this.#askAll(({ channel }) => channel.call('flowsTo', taskIds));
-    // A process handles calls in order, so pipeline the query behind the update. Repeat it if the process has exited.
+    // The counts must reflect the last configuration update. The data process handles calls in order, so we can ask
+    // without waiting for that update's reply. If the process exits meanwhile, ask its replacement.
     const asked = this.#current;
     const [early] = await Promise.all([ask(), this.applied()]);
     const answers = asked?.channel.isClosed === false ? early : await this.applied().then(ask);
@@ -264,7 +311,10 @@ export class DataClient {
     return [...this.#connections].flatMap(({ stats }) => stats ?? []);
   }
 
-  /** Updates `facts`. */
+  /**
+   * Fetches the data process's status, such as its packet driver, into `facts`. Keeps the old value on failure or
+   * timeout.
+   */
   async refreshFacts(): Promise<void> {
     const refreshed = this.#current?.channel.call('facts').then((facts) => {
       this.facts = facts;
@@ -272,12 +322,12 @@ export class DataClient {
     await soon(refreshed?.catch(() => {}));
   }
 
-  /** Updates `facts`, `counters` and `stats`. */
+  /** Refreshes both the cached status and the cached traffic counters of the data processes. */
   async refresh(): Promise<void> {
     await Promise.all([this.refreshFacts(), this.refreshCounters()]);
   }
 
-  /** Updates `counters` and `stats`. */
+  /** Fetches the traffic counters of all data processes, and caches them for `counters` and `stats()`. */
   async refreshCounters(): Promise<void> {
     const counted = this.#askAll(async (connection) => {
       connection.stats = await connection.channel.call('stats');
@@ -296,13 +346,19 @@ export class DataClient {
     }));
   }
 
-  /** Ignores further changes. A stopping agent empties its tables, which must not interrupt traffic. */
+  /**
+   * Sends pending changes, and ignores all later ones. A stopping agent empties its own tables, and passing that on to
+   * the data process would interrupt traffic.
+   */
   freeze(): void {
     this.flushChanges();
     this.#isClosed = true;
   }
 
-  /** @param forget Terminates the processes. Otherwise they keep running while they have something to serve. */
+  /**
+   * Disconnects from the data processes.
+   * @param forget Also terminates them. Otherwise they keep running for as long as they have traffic to serve.
+   */
   async close(forget: boolean): Promise<void> {
     this.freeze();
     const current = await soon(this.#serving.catch(() => undefined));
@@ -322,7 +378,10 @@ export class DataClient {
     return results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
   }
 
-  /** Finds or starts the process that serves, and gives it the rows. */
+  /**
+   * Connects to the running data process, or spawns one if it is missing or outdated, and brings its configuration up
+   * to date.
+   */
   async #start(): Promise<Connection> {
     const { log } = this.#options;
     const found = await this.#find();
@@ -356,7 +415,8 @@ export class DataClient {
     const cgroup = findServiceCgroup();
     if (cgroup === undefined) return;
     const agent = { cgroup, nice: getPriority() };
-    // Move the parent first, so that a standby spawned in the meantime is not left behind.
+    // Move the data process into its cgroup before its watchdog children (standbys). A child that it spawns meanwhile
+    // then inherits the new cgroup, instead of being missed.
     placeInCgroup(pid, agent);
     for (const standby of findStandbys(this.#options.dataDir).filter(isRunning))
       placeInCgroup(standby.pid, agent);
@@ -372,11 +432,15 @@ export class DataClient {
     this.counters = connection.stats.network ?? this.counters;
   }
 
-  /** Connects to all unknown processes, and retires all but the newest that has rows. @returns That one. */
+  /**
+   * Connects to the data processes on this node that we are not yet connected to. Returns the newest one that has a
+   * configuration, and tells the others to finish their connections and exit.
+   */
   async #find(): Promise<[Connection, Hello] | undefined> {
     const { dataDir } = this.#options;
     const known = new Set(Array.from(this.#connections, ({ pid }) => pid));
-    // List standbys first: a standby swaps its marker for a socket, so the opposite order could miss it in both lists.
+    // A standby is a watchdog that turns into a data process after a crash, replacing its marker file with a socket.
+    // List the markers before the sockets, or one that switches between the two scans would appear in neither.
     const standbys = findStandbys(dataDir);
     let serving: [Connection, Hello] | undefined;
     const adopt = async (found: ProxyProcess, connecting: Promise<[Connection, Hello]>) => {
@@ -384,7 +448,8 @@ export class DataClient {
       const [connection, hello] = await connecting;
       if (hello.settings.owner !== this.#owner) throw new Error('it belongs to another node');
       if (hello.rows.length === 0) return void (await connection.channel.call('retire'));
-      // Two processes have rows if the previous agent died during a handover. The newer one wins.
+      // Two data processes are both configured if the agent died in the middle of an upgrade. They are visited oldest
+      // first, so tell the one found earlier to exit, and keep this one.
       await serving?.[0].channel.call('retire').catch(() => {});
       serving = [connection, hello];
     };
@@ -455,7 +520,8 @@ export class DataClient {
     const { events } = this;
     const channel = new ProcessChannel<ProcessCalls>(socket, {
       log: (level, fields, message) => this.#options.log[level](fields, message),
-      // A drained process exits on our response. Store its counters in the serving process first, in case this agent dies.
+      // A replaced data process reports its final counters when its last connection has closed, and exits once we
+      // reply. Save them in the active data process before replying, so that they survive a crash of this agent.
       finished: async (stats) => {
         if (this.#isClosed) throw new Error('the agent is stopping');
         connection.stats = stats;
@@ -488,7 +554,10 @@ export class DataClient {
     else this.events.path(report);
   }
 
-  /** Forgets an exiting process, and adds its counters to the `ended` row. Idempotent. */
+  /**
+   * Stops tracking a data process that is exiting. Adds its per-port counters to the saved totals of all exited
+   * processes, so that metrics do not go backwards. Idempotent.
+   */
   #keepCounters(connection: Connection): void {
     if (!this.#connections.delete(connection)) return;
     const { ingress, network } = connection.stats ?? {};
@@ -506,7 +575,8 @@ export class DataClient {
     }
     this.#options.log.error({ pid: connection.pid }, 'data process lost');
     this.#current = undefined;
-    // Kill it: a hung process would keep its listening sockets.
+    // The lost data process may be hung instead of dead. Kill it before starting another, to free its listening
+    // sockets.
     this.#restartAfter(endProxy(connection, ['SIGKILL']));
   }
 
@@ -529,14 +599,16 @@ function soon<Result>(answer: Promise<Result> | undefined): Promise<Result | und
 }
 
 /**
- * In release 0.2 a node's overlay went down while its agent restarted, and the proxy holds new connections during such
- * a pause. Returns whether this change shows that the local or a remote overlay is back, so that they can resume.
+ * On release 0.2, a node's overlay network is down while its agent restarts, and the proxy delays new connections to
+ * the affected tasks. Returns whether this configuration change shows that the local overlay or a backend task is back,
+ * so that the delayed connections can proceed.
  */
 function endsPause({ table, key, row }: DataRowChange, before: Rows): boolean {
   if (table === 'overlay') return before.of(table).get(key) === 'down';
   if (table !== 'backends' || row?.state !== 'ready') return false;
   const state = before.of(table).get(key)?.state;
-  // An inherited task of this node is set again when it is attached.
+  // After an agent restart, a local backend that was already `ready` is written again once its interface is reattached.
+  // If the overlay was down, that write shows that the task is reachable again.
   const isAdopted = row.isLocal && state === 'ready' && before.one('overlay') === 'down';
   return state === 'draining' || isAdopted;
 }

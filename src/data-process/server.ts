@@ -5,7 +5,7 @@
  * held in rows (`rows.ts`), from which any process can rebuild the network. There are three ways to start:
  *
  * - Fresh (`open`): the rows arrive with the agent's first `update`.
- * - After a crash (`restore`): the standby has kept the journal of rows and the loaded eBPF programs open.
+ * - After a crash (`restore`): a waiting helper, the standby, has kept the rows' journal and the eBPF programs open.
  * - By handover (`open` with a predecessor): this process has inherited the predecessor's sockets and TAPs, and calls:
  *     1. `yield`: the predecessor stops changing the host and the eBPF maps, returns its rows, and keeps forwarding.
  *     2. `savePackets`: copies flows and replay windows incrementally, like the pre-copy phase of a VM migration.
@@ -41,12 +41,18 @@ import { STARTS_MAX, Standby } from './standby.js';
 
 /** Without an agent, an otherwise unused process stays up this long after it last relayed traffic for other nodes. */
 const RELAY_LINGER_MS = 300_000;
-/** Pre-copy passes in a handover. Each transfers what changed during the previous one, which shortens the final pause. */
+/**
+ * During an upgrade, flow state is copied from the old process this many times while it keeps forwarding. Each pass
+ * copies only what changed since the last, so little is left for the final copy, during which traffic pauses.
+ */
 const EARLY_COPIES = 3;
 
 export interface DataProcessOptions extends ProcessContext {
   readonly sockets: InheritedSockets;
-  /** Inherited descriptors. `DataProcess` owns them, and closes them once the network has made its copies. */
+  /**
+   * Descriptors for packet I/O, such as sockets and TAP devices, inherited from the previous process. `DataProcess`
+   * closes them once `NodeNetwork` has duplicated those that it needs.
+   */
   readonly packetFds: PacketFds;
 }
 
@@ -59,7 +65,10 @@ export class DataProcess {
   #network: NodeNetwork | undefined;
   #journal: Journal | undefined;
   #standby: Standby | undefined;
-  /** The predecessor serves ports and names until this process has rows for them. */
+  /**
+   * During an upgrade, the RPC channel to the old process. That process keeps serving published ports and DNS until
+   * this one has the configuration to take them over.
+   */
   #predecessor: ProcessChannel<ProcessCalls> | undefined;
   #relayed = { bytes: 0, untilMs: 0 };
   #hasYielded = false;
@@ -77,12 +86,18 @@ export class DataProcess {
     return this.#network !== undefined && !this.#hasYielded;
   }
 
-  /** False until the process has rows from an agent, and again once it is retired. */
+  /**
+   * Whether this process holds configuration (rows) from the agent. False before it first receives any, and after it
+   * has handed over to a newer process.
+   */
   get hasAgentRows(): boolean {
     return this.rows.one('ports') !== undefined;
   }
 
-  /** @throws If the process is not open. */
+  /**
+   * The node's overlay network. @throws Before this process has started it, or after handing it over to a newer
+   * process.
+   */
   get network(): NodeNetwork {
     if (this.#network === undefined || this.#hasYielded)
       throw new Error('the data process does not serve');
@@ -92,7 +107,8 @@ export class DataProcess {
   /** Whether exiting would interrupt connections, tasks, published ports or relayed traffic. */
   get isNeeded(): boolean {
     if (this.listeners.stats().ingress.flows > 0) return true;
-    // A process that has yielded carries packets until its successor retires it.
+    // In the middle of an upgrade, the old process no longer counts as open, but is still needed: it forwards packets
+    // until the new process takes over.
     if (!this.isOpen) return this.#network !== undefined;
     const { links, dataplane } = this.network;
     const bytes = dataplane.pathCounters.read().bytesRelayed;
@@ -113,7 +129,8 @@ export class DataProcess {
       { table: 'address', key: '', row: address },
     ];
     if (predecessor === undefined) return this.#start(given);
-    // Reserve first: if the disk is full, the handover fails before the predecessor has given anything up.
+    // Reserve a range of encryption nonces on disk before contacting the old process. If the disk is full, the upgrade
+    // then fails while the old process is still fully in service.
     this.#reserveNonces();
     const socket = connect(predecessor.socketPath);
     await once(socket, 'connect');
@@ -124,9 +141,10 @@ export class DataProcess {
   }
 
   /**
-   * Resumes from the journal of a crashed process.
+   * Restarts forwarding after a crash, from the configuration journal that the crashed process left in `files`.
    *
-   * @param start The attempt number, from 1. The last attempt starts without a standby, which ends a crash loop.
+   * @param start The attempt number, from 1. Each attempt but the last first spawns a watchdog (standby) that retries
+   * if this one crashes too, so a crash loop is bounded.
    */
   async restore(files: readonly [number, number], start: number): Promise<void> {
     if (start < STARTS_MAX) this.#replaceStandby(files, this.#packetFds, start + 1);
@@ -138,7 +156,9 @@ export class DataProcess {
 
   async update(changes: readonly DataRowChange[]): Promise<void> {
     const { network } = this;
-    // A predecessor with another row format serves until this first update. Clients then queue in the shared sockets.
+    // If the old process's configuration format was incompatible, it has kept serving until this first update from the
+    // agent. Stop it now. Both processes share the listening sockets, so new clients queue there instead of being
+    // refused.
     const flows = this.#predecessor && (await this.#retirePredecessor());
     const applied = this.#write(changes);
     // Order matters when an address is reused: balancers and resolvers must drop the old task before the forwarding
@@ -162,24 +182,36 @@ export class DataProcess {
     return { ...this.listeners.stats(), network: this.isOpen ? this.network.stats() : undefined };
   }
 
-  /** Handover step 1, in the predecessor. */
+  /**
+   * First step of handing over to a new process: this one stops changing the host and the eBPF maps, but keeps
+   * forwarding.
+   */
   async yield(): Promise<void> {
     this.#hasYielded = true;
     await this.#network?.yield();
   }
 
-  /** Handover step 2. */
+  /**
+   * Second step of handing over to a new process: exports flow and anti-replay state while this process keeps
+   * forwarding.
+   */
   savePackets(): Promise<PacketState> | undefined {
     return this.#network?.dataplane.save();
   }
 
-  /** Handover step 3. The successor now owns the node, so a crash of this process must not restart it. */
+  /**
+   * Third step of handing over to a new process: stops forwarding, and returns the last changes to the flow state. Also
+   * dismisses the watchdog (standby), which must no longer restart this process if it crashes.
+   */
   stopPackets(): Promise<PacketState> | undefined {
     this.#standby?.dismiss();
     return this.#network?.dataplane.stop();
   }
 
-  /** Handover step 4. @returns The proxy's UDP flows for the successor to adopt. */
+  /**
+   * Last step of handing over to a new process: stops listening, and leaves open proxied connections to finish.
+   * @returns The proxy's UDP flows, for the new process to adopt.
+   */
   async retire(): Promise<readonly FlowItem[]> {
     this.#standby?.dismiss();
     await this.yield();
@@ -191,7 +223,9 @@ export class DataProcess {
     return flows;
   }
 
-  /** Shuts down without a successor. Proxied connections are reset, but tasks keep their interfaces. */
+  /**
+   * Shuts down without handing over to a new process. Proxied connections are reset, but tasks keep their interfaces.
+   */
   async close(): Promise<void> {
     this.#isClosing = true;
     this.#standby?.dismiss();
@@ -208,7 +242,8 @@ export class DataProcess {
     predecessor: ProcessChannel<ProcessCalls>,
     given: DataRowChange[],
   ): Promise<void> {
-    // Nobody handles upcalls from the predecessor's `yield` until this process has started.
+    // Raise our CPU priority now, to finish the takeover quickly. From the `yield` call below until we have started,
+    // neither the old process nor this one handles the packets that eBPF passes to userspace for a backend choice.
     applyPriority(process.pid, 'serving');
     const { settings, rows } = await predecessor.call('yield');
     const own = this.#options.settings;
@@ -216,14 +251,15 @@ export class DataProcess {
     if (settings.dataPathDriver === own.dataPathDriver && settings.io.udpPort === own.io.udpPort)
       return this.#start([...rows, ...given], async ({ dataplane }) => {
         for (let copy = 0; copy < EARLY_COPIES; copy++) {
-          // An older predecessor lacks this call, and returns its whole state from `stopPackets`.
+          // Ignore a failure: a process of an older release lacks `savePackets`, and returns all its flow state from
+          // `stopPackets`.
           dataplane.restore(await predecessor.call('savePackets').catch(() => undefined));
           await dataplane.ask('barrier');
         }
         return predecessor.call('stopPackets');
       });
-    // With another driver or port the descriptors cannot be shared. Stop the predecessor first to free the port, and
-    // drop its links, which the agent recreates.
+    // The packet driver or VXLAN port has changed, so the old process's sockets and TAP devices cannot be reused. Stop
+    // that process first to free its port, and discard its list of interfaces, which the agent recreates.
     const state = await predecessor.call('stopPackets');
     this.#closePacketFds();
     const flows = await this.#retirePredecessor();
@@ -231,7 +267,11 @@ export class DataProcess {
     return this.#start([...others, ...given], async () => state, flows);
   }
 
-  /** @param stopPredecessor Traffic pauses from this call until `network.start`, so slow work belongs before or after. */
+  /**
+   * Builds the node's network from the configuration in `rows`, and starts forwarding.
+   * @param stopPredecessor In an upgrade, stops the old process's forwarding and returns its flow state. Traffic pauses
+   * from that call until `network.start`, so no slow work may go between the two.
+   */
   async #start(
     rows: readonly DataRowChange[],
     stopPredecessor?: (network: NodeNetwork) => Promise<PacketState | undefined>,
@@ -252,7 +292,8 @@ export class DataProcess {
     // The eBPF verifier is slow, so load the programs for published ports while the predecessor still serves.
     if (stopPredecessor !== undefined && this.rows.hasPorts)
       network.dataplane.kernel?.programs.preloadPorts();
-    // After a crash this lowers the priority: the recovery boost must end before a flood can keep the process busy.
+    // Switch to the steady-state CPU priority before reading packets. A process that is recovering from a crash starts
+    // at the highest priority, at which a packet flood could starve the rest of the host.
     applyPriority(process.pid, 'serving');
     const state = await stopPredecessor?.(network);
     network.dataplane.restore(state ?? { paths: this.rows.one('savedPaths') });
@@ -263,14 +304,16 @@ export class DataProcess {
     this.#journal = new Journal(files);
     this.#journal.write([], this.rows);
     void network.routes.apply(applied);
-    // A predecessor with another row format (release 0.2) keeps its listeners until the first `update`.
+    // Take over published ports and DNS now, unless the old process is from release 0.2. We cannot read its
+    // configuration, so it keeps serving them until the agent sends ours through `update`.
     if (stopPredecessor !== undefined || this.#predecessor === undefined)
       await listeners.apply(applied, flows ?? (await this.#retirePredecessor()));
     network.floating.apply(applied);
     const programs = network.dataplane.kernel?.programs;
     const renewStandby = () => this.#replaceStandby(files, programs?.loaded ?? {}, 1);
     renewStandby();
-    // Pass programs that are loaded later to a new standby, so that crash recovery skips the verifier.
+    // The standby is a watchdog process that restarts us after a crash. It holds the loaded eBPF programs open, so that
+    // recovery skips the slow verifier. Replace it whenever more programs are loaded, so that it holds those too.
     if (programs !== undefined)
       programs.onLoaded = () => this.isOpen && !this.#isClosing && renewStandby();
   }

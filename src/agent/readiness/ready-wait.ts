@@ -32,11 +32,20 @@ import {
 import { EvidencePoller } from './evidence-poller.js';
 import type { ReadinessDependencies, WatchedTask } from './watched-task.js';
 
-/** Bounds of the polling interval, which is a tenth of the task's age. `overdue` replaces `max` after the timeout. */
+/**
+ * A starting task is polled at intervals of a tenth of its age, clamped between `min` and `max`. Once its readiness
+ * timeout has passed, the upper bound is `overdue` instead.
+ */
 const POLL_MS = { min: 20, max: 500, overdue: 2000 };
-/** How long to wait for live probe results of other replicas, before relying on stored data about the previous task. */
+/**
+ * A new task's readiness is judged by comparing it with the service's other tasks. This is how long to wait for their
+ * current probe results before deciding without them. `replacing` applies if the task replaces an earlier one.
+ */
 const EVIDENCE_WAIT_MS = { replacing: 30_000, otherwise: LISTEN_GRACE_MS };
-/** The readiness timeout is extended by this much while the task shows activity, such as a log line this recent. */
+/**
+ * The readiness timeout is extended in steps of this length while the task is still working on its startup, as shown by
+ * CPU use or by a log line written within this period.
+ */
 const BUSY_MS = 30_000;
 /** Delay before measuring a task's activity, so that it can finish handling and logging our last probe. */
 const AFTER_PROBE_MS = 500;
@@ -68,7 +77,8 @@ export class ReadyWait {
     if (task.probes.length === 0 && task.service.ports.length === 0 && !predecessor)
       return undefined;
     for (;;) {
-      // Read the age before probing. If the agent freezes in between, a stale result then cannot trigger the timeout.
+      // Read the task's age before probing it. Otherwise, if the agent stalled after the probe, an old failed result
+      // would be paired with an age past the timeout, and would fail a task that has since become ready.
       const { ageMs } = task;
       await task.look(true);
       const { limitMs, open, results } = task;
@@ -97,8 +107,9 @@ export class ReadyWait {
   }
 
   /**
-   * Asks a manager how the other replicas are doing, for comparison. Does so immediately after a bad response, but for
-   * a closed port only after a grace period, since most tasks open their ports within seconds.
+   * Asks a manager how the service's other replicas respond to the probes that this task is failing, to tell whether
+   * the failure is specific to it. Asks immediately after an error response, but for a closed port only after a grace
+   * period, since most tasks open their ports within seconds.
    */
   #refreshEvidence(blocking: readonly Lack[], ageMs: number): void {
     const has = (kind: Lack['kind']) => blocking.some((lack) => lack.kind === kind);
@@ -120,12 +131,15 @@ export class ReadyWait {
     let reprieve = hasExplicitLimit
       ? undefined
       : findReprieve(lack, this.#evidence.current, hasVolume);
-    // While the old version fails too, keep extending the deadline: the new one may recover slightly later.
+    // `bothFail`: the service's previous version fails the readiness probe too, perhaps because a shared dependency is
+    // down. Keep pushing the deadline back, so that the new task has time to recover once the old one does.
     if (reprieve === 'bothFail') this.#extension = { untilMs: ageMs + BUSY_MS, reprieve };
     if (isOverdue && !hasExplicitLimit) reprieve ??= await this.#extend(ageMs);
     if (isOverdue && reprieve === undefined) return describeFailure(this.#describe(lack), ageMs);
     if (ageMs < LISTEN_GRACE_MS) return undefined;
-    // If both versions return errors, say so in the status immediately, without waiting for the timeout.
+    // `reprieve` is the reason why this unready task is allowed to outlast its timeout. The task's status normally
+    // shows it only after the timeout. Show it immediately if both the new task and the service's previous version
+    // respond to the probe with errors (`bothFail`).
     const message =
       reprieve && (isOverdue || (reprieve === 'bothFail' && lack.kind === 'response'))
         ? describeOverdue(this.#describe(lack), reprieve)
@@ -148,8 +162,9 @@ export class ReadyWait {
   }
 
   /**
-   * Sends traffic to a task that is not ready if no other replica is serving. Withholding it would help no client:
-   * other paths or ports may work, and clustered programs may open their ports only after reaching each other.
+   * Adds a task that is not ready to the load balancers if no other replica is serving, since clients have no
+   * alternative. URLs or ports other than the probed one may already work, and clustered programs may become ready only
+   * after their replicas can reach each other.
    */
   async #announceIfAlone(blocking: readonly Lack[], ageMs: number): Promise<void> {
     if (this.#isAnnounced || blocking.some(({ kind }) => kind === 'closed' || kind === 'check'))

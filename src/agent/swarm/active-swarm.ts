@@ -63,7 +63,7 @@ export interface ActiveSwarmOptions extends PlaneOptions {
   /** The manager on this node, if any. */
   readonly manager: () => Manager | undefined;
   readonly session: ManagerSession;
-  /** This node's Docker API, served to managers. */
+  /** This node's Docker API handler, to which managers forward requests for the containers that run here. */
   readonly docker: NodeDocker & { readonly accept: AcceptCaller };
   readonly throttle?: Throttle | undefined;
   readonly runtimes: Runtimes;
@@ -74,7 +74,10 @@ const LEAVE_GOSSIP_MS = 2000;
 /** How long to wait for peers to learn about a new endpoint on a network that has a network policy. */
 const IDENTITY_MS_MAX = 5000;
 const COMPLETE_CHECK_MS = 100;
-/** Stop polling for complete tables after 30 s, when the data process deletes stale entries anyway. */
+/**
+ * After startup, the agent polls until its forwarding tables are complete, and then lets the packet-forwarding process
+ * delete stale kernel entries. It gives up after this many polls (30 s), when that process deletes them anyway.
+ */
 const COMPLETE_CHECKS_MAX = 300;
 /** How long tasks may take to stop when the node leaves the swarm, before they are killed. */
 const LEAVE_TASKS_MS = 15_000;
@@ -134,7 +137,9 @@ export class ActiveSwarm implements SwarmParts {
   readonly #subscriptions: Subscriptions;
   readonly #tables: TablePublisher;
   readonly #unsubscribe: (() => void)[] = [];
-  /** The pending table update for new interfaces. Interfaces added in the same tick share one update. */
+  /**
+   * The pending forwarding table update for newly added interfaces. Those added in the same event loop tick share it.
+   */
   #portsPublished: Promise<void> | undefined;
   #features: readonly SwarmHooks[] = [];
   #isClosed = false;
@@ -161,8 +166,8 @@ export class ActiveSwarm implements SwarmParts {
       apply: async () => {
         this.#tables.publish();
         await Promise.all([data.applied(), this.attachments.lowerMtus()]);
-        // Check that the data process is alive. If it is down, its eBPF programs still forward with the old tables, so
-        // this call must throw before the new encryption setting is reported as applied.
+        // This call only serves to throw if the packet-forwarding process is down. Its eBPF programs would then still
+        // be forwarding with the old settings, so the new encryption setting must not be reported as applied.
         await data.call('facts');
       },
     });
@@ -311,7 +316,7 @@ export class ActiveSwarm implements SwarmParts {
       acknowledgements: this.acknowledgements,
       onPublished: () => this.endpoints.changed(),
     });
-    // These two keep a reference to the whole object, so they are created last.
+    // These two subsystems receive `this`, so create them last, when all other fields are initialized.
     this.checks = openChecks(this, log);
     this.evidence = openEvidence(this);
   }
@@ -361,7 +366,10 @@ export class ActiveSwarm implements SwarmParts {
       .map(viewAttachment);
   }
 
-  /** Announces new addresses of this host. Tasks and their interfaces are not touched. */
+  /**
+   * Call when this host's IP addresses change. Tells peers and managers the new ones; tasks and their interfaces are
+   * unaffected.
+   */
   move({ advertise, dataPathAddress: address }: SavedSwarm): void {
     this.underlay = { ...this.underlay, address };
     this.ownLinks.setAddresses([advertise.address, address]);
@@ -407,7 +415,10 @@ export class ActiveSwarm implements SwarmParts {
     if (isAwaited) await this.session.reportShutdown(LEAVE_GOSSIP_MS).catch(() => {});
   }
 
-  /** Stops for an agent restart. Tasks keep running, and their endpoint records stay published. */
+  /**
+   * Shuts down for an agent restart. Tasks keep running, and their addresses stay in gossip, so peers keep sending to
+   * them.
+   */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#ownRecords.close(false);
@@ -446,7 +457,10 @@ export class ActiveSwarm implements SwarmParts {
     await removeHostNetworking(new HostState(config.dataDir, log));
   }
 
-  /** Passes the fully constructed object to each feature, and registers the hooks that the feature returns. */
+  /**
+   * Initializes the optional features, such as HTTPS and volumes, with this fully constructed object, and registers
+   * their hooks.
+   */
   #joinFeatures(): void {
     this.#features = this.#options.features.flatMap((feature) => feature.join?.(this) ?? []);
     for (const { egress, followTables } of this.#features) {
@@ -463,8 +477,8 @@ export class ActiveSwarm implements SwarmParts {
       this.gossip.onMembers((change) => this.#gossipSync.onMember(change)),
       this.gossip.records.onChange((...change) => this.#tables.recordsChanged(...change)),
     );
-    // Members and assignments may have changed while the ports were opened, which takes seconds on a busy host.
-    // Catch up on the assignments first, because they contain the grace periods of restarting members.
+    // Catch up on changes missed during startup, which takes seconds on a busy host. Apply the managers' cluster state
+    // (assignments) before the gossip members, because it says how long a restarting member may stay silent.
     this.#onAssignments(this.session.assignments() ?? this.assignments);
     // Coalesce events: `#onMembers` scans all members, and a rack failure produces one event for each node.
     this.#unsubscribe.push(this.gossip.onMembers(oncePerTick(() => this.#onMembers())));
@@ -519,7 +533,10 @@ export class ActiveSwarm implements SwarmParts {
     this.#tables.schedule();
   }
 
-  /** Whether the tables have the managers' assignments, this node's endpoints, and those of all nodes that are up. */
+  /**
+   * Whether the forwarding tables are fully rebuilt after startup: a manager has sent the current cluster state, all
+   * local endpoints are reattached, and gossip has delivered the endpoints of every node that is up.
+   */
   #areTablesComplete(): boolean {
     if (!this.session.isConfirmed || this.#ownRecords.inherited.size > 0) return false;
     const others = this.assignments.nodes.filter(
@@ -529,8 +546,9 @@ export class ActiveSwarm implements SwarmParts {
   }
 
   /**
-   * Waits until the tables are complete, and then lets the data process delete the kernel entries that are not in them.
-   * Deleting earlier would cut off endpoints that this agent has not heard about yet.
+   * Waits until the forwarding tables are fully rebuilt after startup, and then lets the packet-forwarding process
+   * delete kernel entries that are not in them. Deleting earlier would cut off endpoints that this agent has not heard
+   * about yet.
    */
   async #markComplete(): Promise<void> {
     for (let i = 0; i < COMPLETE_CHECKS_MAX && !this.#isClosed && !this.#areTablesComplete(); i++)
@@ -540,7 +558,8 @@ export class ActiveSwarm implements SwarmParts {
   }
 
   /**
-   * Replays the link and host setup calls after a data process crash, because only table rows are resent automatically.
+   * After the packet-forwarding process crashes, repeats the RPCs that set up interfaces and host networking. Its
+   * replacement gets the forwarding tables automatically, but not the state that these calls created.
    */
   async #repeatCalls(): Promise<void> {
     for (const attachment of await this.#links.repeat())

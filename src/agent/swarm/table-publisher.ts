@@ -45,18 +45,29 @@ const decoder = new TextDecoder();
 export interface TableSources {
   readonly data: Pick<DataClient, 'set'>;
   readonly assignments: () => Pick<Assignments, 'cluster' | 'tasks'>;
-  /** The networks that this node takes part in, by id. */
+  /** The overlay networks on which this node has an interface or whose gossip it subscribes to, by network id. */
   readonly networks: ReadonlyMap<string, NetworkObject>;
 }
 
-/** Lets a feature derive its own table rows, and send them in the same update as the forwarding tables. */
+/**
+ * A hook through which a feature, such as network policy, observes services and endpoints and derives its own tables.
+ * They reach the packet-forwarding process in the same update as the forwarding tables.
+ */
 export interface TableFollower {
-  /** A network was joined, left or changed. */
+  /**
+   * Called when this node has joined or left an overlay network, or when the settings of a joined network have changed.
+   */
   networksChanged(): void;
   setService(before: ServiceEntry | undefined, after: ServiceEntry | undefined): void;
-  /** Sets an endpoint, or removes it if `undefined`. `TableSources.networks` is updated before this call. */
+  /**
+   * Called when an overlay endpoint is added or changed, or with `undefined` when it is removed.
+   * `TableSources.networks` is already up to date, so the endpoint's network can be looked up there.
+   */
   setEndpoint(id: string, endpoint: TableEndpoint | undefined, isLocal: boolean): void;
-  /** Writes the rows that have changed. They are flushed together with `change`. */
+  /**
+   * Called at the end of each update, for the feature to write its changed table rows. They are sent to the
+   * packet-forwarding process in one batch with `change`, the changes to the forwarding tables.
+   */
   write(change: TablesChange): void;
   /** Returns whether a network policy applies to anything on the network. */
   hasPolicyOn(networkId: string): boolean;
@@ -78,7 +89,10 @@ export interface TablePublisherOptions {
   readonly inherited: () => ReadonlyMap<string, OwnEndpoint>;
   readonly attachments: Pick<Attachments, 'list'>;
   readonly dataplane: Pick<NodeDataplane, 'publish'>;
-  /** Buffers rows for the data process. They are sent by `ingress.flush` at the end of an update. */
+  /**
+   * Buffers table changes for the packet-forwarding (data) process. They are sent in one batch at the end of each
+   * update.
+   */
   readonly data: Pick<DataClient, 'set'>;
   /** Returns the DNS settings, such as upstream servers and search domains, of an attachment's container or task. */
   readonly nameServersOf: (
@@ -92,14 +106,16 @@ export interface TablePublisherOptions {
   readonly acknowledgements: Pick<NodeAcknowledgements, 'tablesPublished'>;
 }
 
-/** Endpoint records excluded from the tables, by reason. */
+/** Counts the endpoints received through gossip that were left out of the forwarding tables, by reason. */
 export type RecordStats = Readonly<DeriveStats> & { readonly malformed: number };
 
 /** A network that this node takes part in. */
 interface JoinedNetwork {
   /** The network's key in the DNS tables. `undefined` for the ingress network, which has no DNS names. */
   readonly names: string | undefined;
-  /** The encoded endpoint records as of the last update, by owner node and record key. */
+  /**
+   * The network's gossiped endpoints as of the last table update, by publishing node and key. Kept to detect changes.
+   */
   readonly values: Map<string, Map<string, Uint8Array>>;
 }
 
@@ -144,7 +160,10 @@ export class TablePublisher {
     string,
     Omit<OwnEndpoint, 'record'> & { readonly record: TableEndpoint }
   >();
-  /** For each network namespace, the attachments whose networks its DNS resolver serves, in attachment order. */
+  /**
+   * For each network namespace, the ids of its overlay interfaces in the order of attachment. The namespace's DNS
+   * resolver searches their networks in that order.
+   */
   readonly #resolvingByNamespace = new MultiMap<string, string>();
   readonly #malformed = new Set<string>();
 
@@ -170,7 +189,10 @@ export class TablePublisher {
     this.#tables.setOwnAddresses(options.ownAddresses());
   }
 
-  /** Call this before the first update: a follower receives only the changes made after it was added. */
+  /**
+   * Registers a feature's observer of services and endpoints. Call it before the first table update, because earlier
+   * changes are not replayed.
+   */
   addFollower(follow: FollowTables): void {
     const { data, assignments } = this.#options;
     this.#followers.push(follow({ data, assignments, networks: this.#networks }));
@@ -180,7 +202,10 @@ export class TablePublisher {
     return { ...this.#tables.stats(), malformed: this.#malformed.size };
   }
 
-  /** Returns the node of a task that serves a published port, if that is another node. */
+  /**
+   * Returns the id of the node that runs this backend task of a published port; `undefined` if the task is local or
+   * unknown.
+   */
   nodeOfBackend(taskId: string): string | undefined {
     return this.#backends.remoteIdOf(taskId)?.split(' ')[1];
   }
@@ -190,7 +215,9 @@ export class TablePublisher {
     return this.#reserves.hasPredecessor(attachmentId);
   }
 
-  /** False while an input change is waiting for the next update. */
+  /**
+   * Whether the forwarding tables reflect all known changes. False while an update is scheduled but has not run yet.
+   */
   get isCurrent(): boolean {
     return this.#scheduled === undefined;
   }
@@ -259,7 +286,11 @@ export class TablePublisher {
     this.#hostRefresh ??= setTimeout(() => this.#refreshHost(), HOST_REFRESH_MS).unref();
   }
 
-  /** Recomputes one endpoint's rows. @param id An attachment id, or `NETWORK OWNER KEY` for a remote endpoint. */
+  /**
+   * Recomputes the forwarding, DNS and load balancer entries of one endpoint.
+   * @param id For a local endpoint, its attachment id. For a remote one, its network id, node id and record key,
+   * separated by spaces.
+   */
   #setAgain(id: string): void {
     const [networkId = '', owner, ...rest] = id.split(' ');
     const key = rest.join(' ');
@@ -378,7 +409,8 @@ export class TablePublisher {
   #syncRecords(networkId: string, owner: string): void {
     const { self, gossip } = this.#options;
     const values = this.#joined.get(networkId)?.values;
-    // Skip this node's own records: `#setLocal` derives local endpoints from the attachments.
+    // Ignore what gossip says about this node's own endpoints: `#setLocal` derives them directly from the local
+    // interfaces.
     if (values === undefined || owner === self) return;
     const known = entryOf(values, owner, () => new Map<string, Uint8Array>());
     for (const { id, after } of syncRows(known, gossip.records.entriesOf(networkId, owner)))
@@ -386,7 +418,10 @@ export class TablePublisher {
     if (known.size === 0) values.delete(owner);
   }
 
-  /** Writes all rows derived from one remote endpoint record, or deletes them if `value` is `undefined`. */
+  /**
+   * Writes the forwarding, DNS and load balancer entries for another node's endpoint, or deletes them if `value` is
+   * undefined.
+   */
   #setRecord(
     networkId: string,
     owner: string,
@@ -432,7 +467,9 @@ export class TablePublisher {
       this.#setLocal(id);
   }
 
-  /** Writes or deletes all rows derived from one local endpoint. */
+  /**
+   * Writes the forwarding, DNS and load balancer entries for an endpoint on this node, or deletes them if it is gone.
+   */
   #setLocal(id: string): void {
     const attachment = this.#attachments.get(id);
     const port = attachment && localEndpointOf(attachment);
@@ -441,8 +478,8 @@ export class TablePublisher {
       port && attachment.state === 'up'
         ? { netns: attachment.netns, netnsId: attachment.saved.netnsId, record: port }
         : this.#inherited.get(id);
-    // A guest (such as a VM) has its link in the host's namespace. Key its DNS resolver by the link's name, so that it
-    // does not share the host's resolver.
+    // DNS resolvers are keyed by network namespace. A guest, such as a VM, is attached through an interface in the
+    // host's namespace, so use that interface's name as its key. Otherwise it would share the host's resolver.
     const isOnHost = own !== undefined && own.netns === undefined;
     const guest = isOnHost && this.#options.nameServersOf(id, undefined).guest;
     const serving = own && guest ? { ...own, netnsId: guest.port } : own;
@@ -451,12 +488,14 @@ export class TablePublisher {
     const networkId = endpoint?.networkId ?? '';
     const network = this.#networks.get(networkId);
     const isIngress = network?.spec.ingress === true;
-    // If a name exists on several networks, the network attached first wins. Remove the entry from before the agent
-    // restart, so that it is added again below in attachment order.
+    // A namespace's DNS resolver searches its networks in the order of attachment. If this endpoint was restored from
+    // disk after an agent restart and is now being reattached, remove it from that list, so that it is appended again
+    // below in the right order.
     if (before && before !== serving && before === this.#inherited.get(id))
       this.#resolvingByNamespace.set(before.netnsId, id, false);
     setOrDelete(this.#serving, id, serving);
-    // Take the addresses from `endpoint`: during reattachment, only the saved record has the derived IPv6 address.
+    // Prefer the live interface's data (`port`), but take the addresses from `endpoint`. While an interface is being
+    // reattached after an agent restart, only that saved copy includes its automatically generated IPv6 address.
     this.#tables.setPort(
       id,
       endpoint &&

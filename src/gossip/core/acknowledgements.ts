@@ -17,9 +17,15 @@ import { MultiMap } from '../../base/collections.js';
 import type { Core } from '../../base/core.js';
 import { ROUND_FACTS_MAX } from '../wire/round.js';
 
-/** Maximum concurrent requests per member. Requests are long polls, so a single one would block those behind it. */
+/**
+ * Maximum concurrent requests per member. A member holds a request open until it has something to confirm (a long
+ * poll), so with a limit of one, a slow request would delay all later ones.
+ */
 const REQUESTS_MAX = 4;
-/** Burst size of the per-member rate limit. Later requests are `PACE_MS` apart, so each batches more conditions. */
+/**
+ * This many requests may go to a member back to back. Further ones are spaced `PACE_MS` apart, so that the conditions
+ * awaiting its confirmation accumulate and share a request.
+ */
 const BURST_REQUESTS = 6;
 const PACE_MS = 150;
 export const REQUEST_FACTS_MAX = ROUND_FACTS_MAX;
@@ -47,10 +53,13 @@ export type AcknowledgementInput =
       readonly optional?: readonly string[];
       /** Also wait for members that are marked unresponsive, which are normally skipped. */
       readonly waitsForSilent?: boolean;
-      /** Hold the requests back until the next input, so that several waits started together share them. */
+      /**
+       * Delays this wait's requests until the next call of `step`, so that waits started together can share the same
+       * requests.
+       */
       readonly isDeferred?: boolean;
     }
-  /** Ends a wait without reporting it as settled. */
+  /** Cancels a wait for acknowledgements. No result is reported for it. */
   | { readonly kind: 'cancel'; readonly id: number }
   /** Names the members to ask, which are the alive and the suspect ones. */
   | { readonly kind: 'members'; readonly ids: readonly string[] }
@@ -294,7 +303,10 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
   }
 }
 
-/** Adds a member to a wait and queues its unconfirmed conditions, unless it is excluded or has confirmed them all. */
+/**
+ * Makes a wait depend on a member, and queues the conditions that the member must still confirm. Does nothing if the
+ * wait is restricted to other members, or if this member has already confirmed every required condition.
+ */
 function include(wait: Wait, name: string, { known, needed, unsent }: Member): void {
   if (wait.among?.has(name) === false) return;
   if (wait.facts.every((fact) => known.has(fact))) return;

@@ -101,7 +101,9 @@ export class AntiEntropy {
     return this.#sessions.size;
   }
 
-  /** Starts an exchange, before its stream is open. */
+  /**
+   * Registers a new sync with a peer. If we initiate it, queues our digests, which are sent once the stream has opened.
+   */
   open(exchange: number, member: string, initiator: boolean, nowMs: number): void {
     assert(!this.#sessions.has(exchange), 'an exchange opens once');
     const session: Session = {

@@ -61,10 +61,14 @@ export type SwimInput =
   | { readonly kind: 'check'; readonly member: MemberId }
   /** Re-checks that a member is reachable, even across a metered link, where routine probes are skipped. */
   | { readonly kind: 'verify'; readonly member: MemberId }
-  /** A TCP stream to the member has opened. Behind NAT, syncing over it may be the only way to discover the cluster. */
+  /**
+   * A TCP stream to the member has opened, so member lists can be exchanged over it. For a node behind NAT, which UDP
+   * may not reach, that can be the only way to discover the cluster.
+   */
   | { readonly kind: 'connected'; readonly member: MemberId }
   /**
-   * Sets the members that are reached over a metered (pay-per-byte) link. Includes this one if its uplink is metered.
+   * Sets the members that are reached over a metered (pay-per-byte) link. The set includes the local node if its own
+   * uplink is metered.
    */
   | { readonly kind: 'metered'; readonly members: ReadonlySet<string> }
   | { readonly kind: 'move'; readonly endpoint: MemberEndpoint }
@@ -91,8 +95,8 @@ export interface SwimReady {
 export interface MembershipChange {
   readonly update: MemberUpdate;
   /**
-   * The previous state, or `undefined` for a new member. A change of this member itself means a new
-   * incarnation.
+   * The member's previous state, or `undefined` for a new member. For the local node it is always `alive`, because its
+   * changes only announce a higher incarnation number.
    */
   readonly from: MemberState | undefined;
   /** The member was removed from the table. */
@@ -102,7 +106,10 @@ export interface MembershipChange {
 /** Token bucket for refuting another process that uses our member id: a burst of this many, then one per period. */
 const CONFLICT_REFUTATIONS_MAX = 3;
 const CONFLICT_REFUTATION_PERIOD_MS = 60_000;
-/** Minimum interval between telling a member that we list it as failed, or at a newer incarnation than its own. */
+/**
+ * If a packet's sender is listed here as failed, or with a newer incarnation number than it uses, we send it that entry
+ * so that it can refute it. This is the minimum interval between such messages to one member.
+ */
 const CORRECTION_INTERVAL_MS = 200;
 /** Delays the first broadcast after an idle time, so that it carries more updates. */
 const GOSSIP_DELAY_MS_MAX = 10;
@@ -158,7 +165,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     idConflicts: 0,
     /** Suspicions not refuted because the incarnation is at its maximum. */
     incarnationsExhausted: 0,
-    /** New members ignored because the table contains `membersMax`. */
+    /** Counts new members that were ignored because the member table had reached its size limit, `membersMax`. */
     membersRefused: 0,
     membersForgotten: 0,
     /** Timers that fired more than `lateMs` late. */
@@ -231,7 +238,8 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
       case 'join':
         this.#seeds = input.seeds.slice(0, this.#config.seedsMax);
         this.#nextJoinMs = nowMs;
-        // New seeds suggest a membership change that we missed, so allow the next sync even over a metered link.
+        // New seed addresses suggest a membership change that we missed. Member lists are normally synced only hourly
+        // over a metered (pay-per-byte) link, so lift that limit for the next sync.
         this.#nextMeteredSyncMs = nowMs;
         this.#onTimeout(nowMs);
         break;
@@ -404,8 +412,8 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     }
     const { update } = member;
     if (packet.incarnation > update.incarnation) {
-      // A higher incarnation from the known address counts as a refutation. From another address, the member may have
-      // moved, so sync member lists to find out.
+      // The sender has raised its incarnation number, which refutes any suspicion of it, provided that the packet came
+      // from its known address. Otherwise it may have moved, so sync member lists to learn its address.
       const isAtEndpoint = sameEndpoint(source, update.endpoint);
       if (!isActiveMember(member) || !isAtEndpoint) this.#stateSync.start(source, false, nowMs);
       if (isAtEndpoint) this.#apply(refutedBy(packet, update), undefined, nowMs, true);
@@ -477,8 +485,8 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     }
     if (update.state !== 'alive') {
       this.#stats.refutations += 1;
-      // Being suspected suggests that we are slow, so lengthen our own probe timeouts (Lifeguard). This is harmless if
-      // the suspicion was about our previous process.
+      // Being suspected suggests that this node is slow, so lengthen our own probe timeouts to avoid accusing healthy
+      // members (the Lifeguard extension of SWIM).
       this.#awareness.change(1);
       this.#prober.wake(nowMs);
     }
@@ -528,7 +536,9 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
       requestMoves(this.#table, this.#stateSync, this.#prng);
   }
 
-  /** Starts a suspicion, or confirms the existing one. */
+  /**
+   * Marks a member as suspected of having failed. If it already is, counts the report as an independent confirmation.
+   */
   #suspect(update: MemberUpdate, nowMs: number): void {
     const known = this.#table.get(update.member);
     let suspicion = known?.suspicion;
@@ -549,9 +559,8 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
   }
 
   /**
-   * Handles a `dead` update based on missing acks as a suspicion at first: the reporter may have
-   * been partitioned, and then considers all members dead. The member is pinged and has `disputeMs`
-   * to refute.
+   * Downgrades a peer's report that a member is dead to a suspicion, because a partitioned reporter sees all members as
+   * dead. We ping the accused member, which has `disputeMs` to prove that it is alive.
    */
   #dispute(update: MemberUpdate, nowMs: number): void {
     const { ageSeconds: _, ...rest } = update;
@@ -713,8 +722,8 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
   }
 
   /**
-   * Forgets members that have been inactive for long. Pings some dead members, which may have
-   * returned, and some suspects, which learn of the suspicion earlier than by the next probe.
+   * Periodically handles failed members: deletes those that died or left long ago, and pings a few dead ones in case
+   * they are back. Also pings a few suspects, so that they can refute the suspicion before their next regular probe.
    */
   #reconnect(nowMs: number): void {
     const config = this.#config;
@@ -736,7 +745,8 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
       this.#prober.pingOnce(member, nowMs);
     }
     const suspects = this.#prng.shuffle([...this.#table.suspects]);
-    // Ping suspects with a probability that bounds the cluster-wide rate: a suspect may merely be overloaded.
+    // Ping each suspect only with a probability that falls with the cluster's size. A suspect may merely be overloaded,
+    // and pings from every member would make that worse.
     const share = (RECONNECTORS * suspects.length) / Math.max(1, this.#table.activeCount);
     for (const member of suspects.slice(0, config.reconnectFanout))
       if (share >= 1 || this.#prng.chance(share)) this.#prober.pingOnce(member, nowMs);
@@ -836,7 +846,8 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     ]) {
       if (atMs !== undefined) deadlineMs = Math.min(deadlineMs, atMs);
     }
-    // Clamp to now: a confirmed suspicion can move a deadline into the past, which would look like a process pause.
+    // Never return a deadline in the past, as can happen when confirmations shorten a suspicion's timeout. The timer
+    // would appear to fire late, which `#onLateTimer` takes to mean that this process was paused.
     this.#deadlineMs =
       deadlineMs === Number.POSITIVE_INFINITY ? undefined : Math.max(deadlineMs, nowMs);
   }

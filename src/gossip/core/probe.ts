@@ -70,7 +70,10 @@ interface Probe {
   sentMs: number;
   /** When to ask other members to ping the target; cleared once they have been asked. */
   indirectAtMs: number | undefined;
-  /** When to retransmit the ping. Only reached if the probe period has been extended beyond one interval. */
+  /**
+   * When to retransmit an unanswered ping: one probe interval after it was sent. Most probes have ended by then, so
+   * this only affects those whose timeout was extended for a distant target or a slow local node.
+   */
   repeatAtMs: number;
   /** When to start the next probe if this one succeeds. */
   nextMs: number;
@@ -151,7 +154,8 @@ export class Prober {
 
   add(member: MemberId, nowMs: number): void {
     this.#order.add(member);
-    // The phase is random, so that members that started together don't probe at the same time.
+    // Delay the first probe by a random part of the interval, so that members that started together do not probe in
+    // lockstep.
     this.#nextProbeMs ??= nowMs + this.#prng.nextFloat() * this.#config.probeIntervalMs;
     this.#watch.start(nowMs, this.#prng);
   }
@@ -275,8 +279,9 @@ export class Prober {
   }
 
   /**
-   * Records a public (post-NAT) address that a peer reports, either its own or ours. Ours is accepted only from a
-   * directly reachable peer, because other peers may see a mapping that is not valid for everyone.
+   * Records a public (post-NAT) address that a peer reports: either the peer's own, or ours as the peer sees it. We
+   * trust a report of our address only from a directly reachable peer, because other peers may see a NAT mapping that
+   * is not valid for everyone.
    */
   onMapping(member: MemberId, endpoint: MemberEndpoint, from: MemberId): void {
     const reachability = this.#table.get(from)?.reachability;
@@ -380,7 +385,8 @@ export class Prober {
     if (probe !== undefined && this.#probe === probe) {
       this.stats.probesFailed += 1;
       this.#failed = probe;
-      // A relay that sent neither ack nor nack suggests that our own connectivity is bad, so lengthen our timeouts.
+      // Each member that we asked to ping the target should have replied, with an ack or a nack. Missing replies
+      // suggest that our own connectivity is bad, so lengthen our timeouts.
       this.#awareness.change(probe.nacksMissing);
       failures.push({ member: probe.member });
     }
@@ -390,8 +396,9 @@ export class Prober {
   }
 
   /**
-   * Whether to enter idle mode, in which probes are rare. Requires good local health, no suspicions that need
-   * confirming, and no member behind a relay or NAT, which the idle-mode heartbeats could not monitor.
+   * Whether to enter idle mode, which replaces most probes with heartbeats between pairs of members. Requires that this
+   * node shows no sign of being slow, that no member is suspected, and that no monitored member is behind a relay or
+   * NAT, since the heartbeats need a direct path.
    */
   #mayQuiesce(): boolean {
     const table = this.#table;
@@ -461,7 +468,8 @@ export class Prober {
     if (target === undefined) return;
     this.stats.probesIndirect += 1;
     this.#testSilence(target, nowMs);
-    // Expect one nack per relay. With no relays, use 1 so that a failed probe still worsens our local health score.
+    // Ask other members to ping the target, and expect a nack from each if it is down. Missing nacks lengthen our own
+    // timeouts. Count one as missing even if there is nobody to ask, since the fault may then be ours too.
     probe.nacksMissing = Math.max(1, this.#askRelays(target, probe.seq));
     this.#pingDetours(target, probe.seq + REPEATED, nowMs);
     if (!this.#mayConnect(target)) return;
@@ -490,8 +498,8 @@ export class Prober {
   }
 
   /**
-   * Starts a burst of pings and TCP connections to test whether the member's host is down. Only done for an address
-   * that has responded directly before, since timeouts elsewhere prove nothing.
+   * Starts a burst of pings and TCP connections to test whether the member's host is down. Skipped unless the member
+   * has responded directly before: behind a firewall or NAT, a healthy host would time out too.
    */
   #testSilence(member: KnownMember, nowMs: number): void {
     const isOpen = member.suspicion?.isSilent !== true && !this.#table.isMetered(member);
@@ -506,8 +514,8 @@ export class Prober {
   }
 
   /**
-   * Pings one of our successors on the hash ring that has not responded to us yet. Fast host-failure detection only
-   * works for members that have responded at least once.
+   * Each member monitors the next few members on a hash ring, its successors. Pings one of ours that has not responded
+   * to us yet, because we can only take timeouts as proof that a host is down if it has been reachable before.
    */
   #verifySuccessors(nowMs: number): void {
     const unknown = this.#watch.successors
@@ -548,8 +556,9 @@ export class Prober {
   }
 
   /**
-   * Escalates an unanswered ping: tests whether the host is down, and checks the next successor on the hash ring too.
-   * In idle mode it also starts a regular probe, because no other member would probe the target soon.
+   * Handles an unanswered ping by testing whether the member's host is down. Members monitor their successors on a hash
+   * ring, so we also check the next successor, which may have lost its monitor. If probing has slowed down because the
+   * cluster was stable (idle mode), also starts a full probe, since no other member would do so soon.
    */
   #onMissingAck(member: KnownMember, nowMs: number): void {
     const { isQuiescent, successors } = this.#watch;
@@ -559,7 +568,8 @@ export class Prober {
     if (next?.reachability.isDirect && successors.includes(member)) this.check(next, false, nowMs);
     if (!isQuiescent) return;
     this.#startProbe(member, nowMs);
-    // A direct ping has already failed, so go straight to the indirect probe. That also ends the relays' idle mode.
+    // Our own ping has already gone unanswered, so ask other members to ping the target without waiting for another
+    // timeout.
     if (this.#probe !== undefined) this.#startIndirectProbe(this.#probe, nowMs);
   }
 
@@ -568,7 +578,9 @@ export class Prober {
     this.#out.connect({ id: seq, endpoint, timeoutMs: this.#config.probeTimeoutMs });
   }
 
-  /** Reports the exit when both conditions hold: no ack, and a refused connection. */
+  /**
+   * Reports that a member's process has exited once its ping has timed out and its host has refused a TCP connection.
+   */
   #confirmExit(seq: number, check: Check): ProbeFailure | undefined {
     if (!check.refused || check.timeoutAtMs !== undefined) return undefined;
     this.#checks.delete(seq);

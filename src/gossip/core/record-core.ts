@@ -38,12 +38,15 @@ const COALESCE_MS = 10;
 const UNHURRIED_MS = 2000;
 /** Size at which pending writes are sent immediately. */
 const GOSSIP_BYTES = 64 * 1024;
-/** Larger deltas are left to anti-entropy. The limit of gossipsub messages is 1 MiB. */
+/**
+ * Size limit for broadcasting a batch of writes, well below gossipsub's 1 MiB message limit. A larger batch reaches
+ * peers through anti-entropy (pairwise sync) instead.
+ */
 const GOSSIP_BYTES_MAX = 256 * 1024;
 const COMPARISON_MS = 10_000;
 /**
- * Idle backoff: after this many digest comparisons with no change, only every Nth comparison is run. A node that has
- * new records returns to the full rate, so peers that missed them are still repaired promptly.
+ * Saves traffic while no records change: after this many periodic digest comparisons with peers, only one in this many
+ * is still run. A node that has new records returns to the full rate, so peers that missed them catch up promptly.
  */
 const QUIET_COMPARISONS = 3;
 /** Interval of digest comparisons over a metered (pay-per-byte) link. The node behind the link initiates them. */
@@ -65,12 +68,14 @@ const RUMOR_FANOUT = 3;
 const RUMOR_MS = 150;
 /** Maximum number of concurrent anti-entropy exchanges that this node initiates. */
 const OUTBOUND_MAX = 4;
-/** Minimum delay before another anti-entropy exchange with a peer that already has one in progress. */
+/**
+ * If an anti-entropy exchange is requested while ours with the same peer is still running, it waits at least this long.
+ */
 const REPEAT_MS = 100;
 
 /**
- * Throttles work that is O(members) during churn. The interval between recomputations of the connection topology grows
- * by this much per member beyond the full-mesh size. Passing on repaired records uses half that interval.
+ * Choosing which peers to connect to costs O(members), so it is rate-limited. The minimum interval grows by this much
+ * for each member above `MESH_MEMBERS_MAX`, the cluster size up to which all members simply connect to each other.
  */
 const PAUSE_MS_PER_MEMBER = 20;
 const PAUSE_MS_MAX = 2000;
@@ -100,7 +105,10 @@ export type RecordInput =
     }
   /** Sends a topic's delayed low-priority writes without waiting any longer. */
   | { readonly kind: 'expedite'; readonly topic: string }
-  /** Broadcasts acknowledgement requests along with any due writes. All addressees must support tree broadcasts. */
+  /**
+   * Asks other members to confirm conditions, such as having applied our writes. The requests share a spanning-tree
+   * broadcast with any writes that are due, so every addressee must run a release that supports such broadcasts.
+   */
   | { readonly kind: 'ask'; readonly requests: readonly AcknowledgementRequest[] }
   /** This node's response to a peer's acknowledgement request: which of the requested conditions are true here. */
   | { readonly kind: 'answer'; readonly question: number; readonly facts: readonly string[] }
@@ -108,14 +116,23 @@ export type RecordInput =
   /** The stream that carries tree broadcasts to and from this member has failed, so messages may have been lost. */
   | { readonly kind: 'round_link_failed'; readonly member: string }
   | { readonly kind: 'members'; readonly members: readonly RecordMember[] }
-  /** Members to stay connected to, whatever SWIM knows about them. */
+  /**
+   * Sets the hubs: members that we stay connected to even if the failure detector lists them as dead or does not know
+   * them.
+   */
   | { readonly kind: 'hubs'; readonly hubs: readonly DialTarget[] }
   | { readonly kind: 'admitted'; readonly ids: ReadonlySet<string> }
-  /** The first connection to a member opened, or a second one that this node has dialed. */
+  /**
+   * A connection to a member has opened. Reported for the first connection, and for an additional one only if we dialed
+   * it.
+   */
   | { readonly kind: 'connected'; readonly member: string; readonly outbound: boolean }
   /** The last connection to a member closed, or a dial failed. */
   | { readonly kind: 'disconnected'; readonly member: string }
-  /** A pinned connection carries other streams and must stay open. */
+  /**
+   * Pins or unpins the connection to a member. While pinned, it stays open for other protocols even if gossip does not
+   * need it.
+   */
   | { readonly kind: 'pinned'; readonly member: string; readonly isPinned: boolean }
   | { readonly kind: 'gossip'; readonly delta: Delta }
   /** Gossipsub had no peer to send this node's delta to. */
@@ -151,7 +168,8 @@ export interface RecordReady {
   readonly ends: readonly ExchangeEnd[];
   readonly changed: readonly TopicChange[];
   /**
-   * Peers' acknowledgement requests, each needing an `answer` input. Handle `changed` first: they often ask about it.
+   * Requests from peers to confirm conditions, such as "you have applied my writes". The caller replies to each with an
+   * `answer` input, and should first apply the record changes in `changed`, which may make the conditions true.
    */
   readonly questions: Readonly<RoundsReady['questions']>;
   /** Responses to this node's acknowledgement requests, to be passed to `Acknowledgements`. */
@@ -206,7 +224,10 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   #exchangeCount = 0;
   #isPlanStale = false;
   #nextPlanMs = Number.NEGATIVE_INFINITY;
-  /** Set while records learned through anti-entropy still have to be passed on: when to do so, and who sent them. */
+  /**
+   * Set while records that we learned through anti-entropy have yet to be passed on to other peers. `atMs` is when to
+   * pass them on, and `source` is the peer that sent them, which can be skipped.
+   */
   #rumor: { readonly atMs: number; readonly source: string | undefined } | undefined;
   #nextRumorMs = Number.NEGATIVE_INFINITY;
   readonly #subscribes: string[] = [];
@@ -293,8 +314,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   #apply(input: RecordInput, nowMs: number): void {
     switch (input.kind) {
       case 'timeout':
-        // Flush due writes on the timer, not on every input. On a slow node, this lets the acknowledgement request that
-        // follows a write share its broadcast.
+        // Send due writes only when the timer fires, not on every input. A write is usually followed by a request for
+        // peers to acknowledge it, and this lets both share one broadcast even on a slow node.
         if (Math.min(...this.#flushes.values()) <= nowMs) this.#flush(nowMs + COALESCE_MS, []);
         break;
       case 'subscribe':
@@ -333,7 +354,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
         break;
       case 'connected':
         this.#dialer.onConnected(input.member, input.outbound, nowMs);
-        // The dialer starts anti-entropy immediately. The other side schedules it later, as a fallback.
+        // Sync records over the new connection. The side that dialed starts immediately; the other waits briefly, and
+        // starts only if the dialer has not.
         this.#scheduleExchange(input.member, nowMs + (input.outbound ? 0 : 2 * RUMOR_MS));
         this.#compareOften(nowMs);
         break;
@@ -380,7 +402,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#isPlanStale = true;
     // Connect to the topic's subscribers without the usual throttling: a task may be waiting for its records.
     this.#nextPlanMs = nowMs;
-    // Flush every topic: if our subscription list was full, subscribing has republished all of them under new epochs.
+    // Broadcast pending writes of all topics, not only the new one. If our published list of subscriptions hit its size
+    // limit, the table has just compacted it, which rewrites our records in every topic.
     this.#flushSoon(this.table.topics(), nowMs);
     this.#compareOften(nowMs);
     const connected = this.#connectedTo(topic);
@@ -421,8 +444,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#planConnections(nowMs);
     for (const member of members) {
       const was = before.get(member.id)?.state;
-      // Disconnect only on the transition to dead or left. A later connection may be the member's only way to refute
-      // it.
+      // Disconnect only at the moment when a member is declared dead or left. If it connects again afterwards, keep
+      // that connection: it may be the member's only way to show that it is alive.
       if (gone(member) && was !== member.state) this.#dialer.disconnect(member.id);
       else if (member.state === 'alive' && was !== undefined && was !== 'alive') {
         // The member is back. An old connection may be stuck in TCP backoff, so test it with an anti-entropy exchange
@@ -442,7 +465,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.table.setAdmitted(ids);
     this.#updateRoundMembers(nowMs);
     this.#isPlanStale = true;
-    // We rejected the new member's writes until it was admitted, so compare digests with two peers to fetch them.
+    // We discard writes from nodes that are not on the swarm's node list. A node has just been added to the list, so
+    // sync with two peers to recover any of its writes that arrived too early.
     if (added)
       for (const member of this.#pick(this.#dialer.connected(), 2))
         this.#compareWith(member, nowMs);
@@ -479,9 +503,10 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   }
 
   /**
-   * Follows up on a merge: schedules repair after a sequence gap, and republishes if a peer has a version of our own
-   * records that we never wrote.
-   * @param isTracked The sender tracks delivery of this delta, so anti-entropy can stay at its idle rate.
+   * Handles the result of merging received writes. If earlier writes are missing, schedules a sync to fetch them. If a
+   * peer holds a version of our own records that we never wrote, republishes ours to supersede it.
+   * @param isTracked The sender resends these writes to any node that misses them, so we need not sync with peers more
+   * often to spread them.
    */
   #onMerge(merged: Merged, { topic, owner, epoch }: Delta, isTracked = false): void {
     this.#count(merged);
@@ -537,8 +562,9 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   }
 
   /**
-   * Sends our digests to a member, which starts anti-entropy if they differ. Starts it directly for older peers, and
-   * over metered links, where its timeout is also what detects a broken connection.
+   * Sends hashes of our records to a member, which starts a full sync (anti-entropy) if its own differ. We start the
+   * full sync ourselves if the member's release lacks this message, or if its link is metered: such links are not
+   * probed regularly, so only a sync's timeout reveals a broken connection.
    */
   #compareWith(member: string, nowMs: number): void {
     if (!this.table.takesRounds(member) || this.#members.get(member)?.isMetered) {
@@ -619,8 +645,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   }
 
   /**
-   * Closes a connection after consecutive timeouts: a new one works sooner than a stalled one. A
-   * single timeout may only mean that the member is busy.
+   * Closes the connection to a member after consecutive sync timeouts, because reconnecting is faster than waiting for
+   * a stalled TCP connection to recover. A single timeout may only mean that the member is busy.
    */
   #onExchangeTimeout(member: string): void {
     if (addCount(this.#timeouts, member) < TIMEOUTS_MAX) return;
@@ -630,7 +656,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
 
   #spreadSoon(source: string, nowMs: number): void {
     const atMs = Math.max(nowMs + this.#prng.nextFloat() * RUMOR_MS, this.#nextRumorMs);
-    // Normally skip the peer that sent the records. With several senders skip none: each may lack the others' records.
+    // Schedule passing the new records on to other peers, except the one that they came from. If records from an
+    // earlier sync are also waiting, exclude nobody: each sender may lack what the other sent.
     this.#rumor = { atMs: this.#rumor?.atMs ?? atMs, source: this.#rumor ? undefined : source };
   }
 
@@ -677,7 +704,10 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#rounds.start(payloads, requests, this.#nowMs);
   }
 
-  /** Takes a topic's unsent writes as a payload for a tree broadcast. Uses gossipsub if no tree can be planned. */
+  /**
+   * Takes a topic's unsent writes and pairs them with their receivers, for a broadcast along a spanning tree. If the
+   * receivers are not all known or do not all support that, sends the writes through gossipsub instead.
+   */
   #announce(topic: string): RoundPayload[] {
     this.#pendingBytes.delete(topic);
     this.#flushes.delete(topic);
@@ -693,7 +723,11 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     return [{ delta, receivers: receivers ?? [] }];
   }
 
-  /** Lists the receivers of a tree broadcast, or `undefined` if some may be unknown or do not support the protocol. */
+  /**
+   * Lists the members that should get a topic's writes in a "round", which is a broadcast along a spanning tree.
+   * Returns `undefined` if gossipsub must be used instead, for example because some subscribers may still be unknown or
+   * run a release without rounds.
+   */
   #receiversByRound(topic: string): readonly string[] | undefined {
     if (topic === DIRECTORY || this.#nowMs < this.#compareOftenUntilMs) return undefined;
     const receivers = [...this.#dialTargets().keys()].filter((id) =>

@@ -33,7 +33,8 @@ export interface GossipRecord {
   readonly key: string;
   readonly value: Uint8Array;
   /**
-   * The owner is dead or has left. Its records are kept in case it returns, but must not be used.
+   * The node that published this record is dead or has left. The record is kept in case it returns, but must not be
+   * used.
    */
   readonly suspended: boolean;
 }
@@ -53,7 +54,9 @@ export const RECORD_LIMITS = {
   keysPerOwnerMax: 2048,
   tombstonesPerOwnerMax: 1024,
   tombstoneMsMax: 3_600_000,
-  /** Limits on buffered out-of-order deltas: per owner and topic here, and in total below. */
+  /**
+   * Maximum number of out-of-order write batches buffered per writing node and topic. `pendingMax` limits the total.
+   */
   pendingPerOwnerMax: 8,
   pendingMax: 256,
   pendingMsMax: 30_000,
@@ -61,7 +64,10 @@ export const RECORD_LIMITS = {
 
 export type RecordLimits = Readonly<typeof RECORD_LIMITS>;
 
-/** How far a peer's message may advance our clock-based epoch: 100 years. Keeps the 48-bit value from overflowing. */
+/**
+ * Our records carry a 48-bit generation number (epoch) that starts at the Unix time in ms. We raise it if a peer
+ * reports a higher one for us, but by at most this much (100 years), so that a bogus report cannot overflow it.
+ */
 const EPOCH_RAISE_MS_MAX = 3.16e12;
 
 /**
@@ -132,7 +138,8 @@ export class RecordTable {
   }
 
   /**
-   * Subscribed topics. The subscription directory comes first, because merging it can invalidate the others' records.
+   * Lists the subscribed topics. The internal topic that holds every node's subscriptions comes first, so that it is
+   * synced first: it may show that a node has unsubscribed, which makes that node's records in another topic obsolete.
    */
   topics(): readonly string[] {
     return [...this.#topics.keys()];
@@ -184,7 +191,8 @@ export class RecordTable {
     const state = this.#topics.get(topic);
     if (state === undefined) return undefined;
     const log = this.#ownLog(state);
-    // Broadcast a new subscription even with no writes, so that peers discard our records from before a restart.
+    // A new subscription starts with `announcedSeq` at -1, so it is broadcast once even with no writes. That empty
+    // broadcast makes peers discard the records that we published before a restart.
     const since = Math.max(state.announcedSeq, 0);
     if (state.announcedSeq >= log.seq) return undefined;
     state.announcedSeq = log.seq;
@@ -206,7 +214,8 @@ export class RecordTable {
     if (fit === 'gap') return this.#defer(state, { delta, receivedMs: nowMs });
     if (log === undefined && state.logs.size >= this.#limits.ownersMax) return 'owners_over_limit';
 
-    // Start an unknown node's log below any real epoch, so that even an empty first delta counts as newer.
+    // If we have no records from this node yet, start its log at generation (epoch) 0. Real generations are higher, so
+    // its first batch of writes counts as newer even if it is empty.
     const grown = log ?? new RecordLog(0);
     if (grown.liveCountAfter(delta) > this.#limits.keysPerOwnerMax) return 'keys_over_limit';
     grown.merge(delta, nowMs);
@@ -254,7 +263,10 @@ export class RecordTable {
     return true;
   }
 
-  /** The writes missing in a log at version `have`; `undefined` if there are none. */
+  /**
+   * Returns the writes of node `owner` that a peer lacks if its copy is at version `have`; `undefined` if it lacks
+   * none.
+   */
   deltaFor(topic: string, owner: string, have: OwnerVersion | undefined): Delta | undefined {
     const delta = this.#topics
       .get(topic)
@@ -457,7 +469,8 @@ export class RecordTable {
   #announce(topic: string, subscription: Omit<Subscription, 'takesRounds'>, nowMs: number): void {
     const value = encodeSubscription({ ...subscription, takesRounds: true });
     if (this.publish(DIRECTORY, topic, value, nowMs)) return;
-    // Our subscription list is full of topics that we have left. Republishing under a new epoch drops those entries.
+    // The write failed because our published subscription list has reached its key limit: each unsubscribed topic stays
+    // in it as an inactive entry. Start a new generation (epoch), which rebuilds the list from active topics only.
     this.raiseEpoch(this.#epoch, nowMs);
   }
 
@@ -468,14 +481,18 @@ export class RecordTable {
     if (topic !== DIRECTORY) this.#changed.set(topic, owner);
   }
 
-  /** Whether a node's records of this epoch are obsolete: it has since unsubscribed, or restarted without the topic. */
+  /**
+   * Whether the records that a node published in a topic under this generation number (epoch) are obsolete, because the
+   * node has since unsubscribed from the topic, or has restarted and not subscribed again.
+   */
   #isVoid(topic: string, owner: string, epoch: number): boolean {
     if (topic === DIRECTORY) return false;
     const directory = this.#topics.get(DIRECTORY)?.logs.get(owner);
     if (directory === undefined) return false;
     const subscription = this.#subscriptions.get(owner)?.get(topic);
     if (subscription === undefined) return epoch < directory.epoch;
-    // While the node is subscribed, keep its old records until the new ones replace them atomically.
+    // Only unsubscribing makes the records obsolete. While the node is subscribed, keep even records from before its
+    // restart, so that there is no gap until its new ones arrive and replace them.
     return !subscription.active && epoch <= subscription.epoch;
   }
 
@@ -528,7 +545,8 @@ export class RecordTable {
     const deltas = state.pending.get(owner);
     if (deltas === undefined) return;
     this.#dropPending(state, owner);
-    // This recursion terminates: each successful merge consumes a delta, and the rest are only buffered again.
+    // Retry the buffered out-of-order deltas, oldest first. `merge` calls back into this method, but only after
+    // consuming a delta, so the recursion terminates.
     const byStart = (a: PendingDelta, b: PendingDelta) =>
       a.delta.epoch - b.delta.epoch || a.delta.from - b.delta.from;
     for (const { delta } of deltas.sort(byStart)) this.merge(delta, nowMs);

@@ -35,11 +35,14 @@ import { SilentMembers } from './silent-members.js';
  * If its subtree has not responded within this time, a member sends its parent a partial report to show it is alive.
  */
 const RECEIPT_MS = 150;
-/** Minimum time before a child in the broadcast tree counts as unresponsive. A slow child gets twice its last delay. */
+/**
+ * Minimum time to wait for a child in the broadcast tree before marking it unresponsive. If its last response was slow,
+ * the timeout is twice that response time instead.
+ */
 export const SILENT_MS = 600;
 /**
- * Overall timeout for a subtree's responses. Children that need dialing, or use a metered or relayed link, get all of
- * it.
+ * Overall timeout for the responses from our part of the broadcast tree. It also replaces the shorter per-child timeout
+ * for a child that must be dialed first, or that is behind a metered or relayed link.
  */
 const HOP_MS_MAX = 4000;
 /** A timer this late means that our process was paused. Children's timeouts restart, as their reports may be unread. */
@@ -106,20 +109,29 @@ export class Rounds {
   readonly #trees: RoundTrees;
   readonly #silent: SilentMembers;
   readonly #running = new Map<number, Running>();
-  /** Members that recently failed to respond, and their tree parents then. New trees avoid these members and links. */
+  /**
+   * Members that recently failed to respond to a broadcast, each with the members that tried to forward it to them. New
+   * broadcast trees avoid using such a member as a forwarder, and try to reach it through a different parent.
+   */
   readonly #avoided = new Map<
     string,
     { readonly untilMs: number; readonly parents: Set<string> }
   >();
   /** Last response delay of each slow child in the broadcast tree, used to lengthen its timeout. */
   readonly #slowMs = new Map<string, number>();
-  /** For each child that timed out, when we began waiting, so that a late response still yields its delay. */
+  /**
+   * For each child in the broadcast tree that timed out, when we began waiting. If it responds after all, this gives
+   * its response time, from which its next timeout is derived.
+   */
   readonly #overdueMs = new Map<string, number>();
   #members: ReadonlyMap<string, RecordMember> = new Map();
   #lastRound: number;
   /** Recipients of the next broadcast of the list of unresponsive members. */
   #notified: Set<string> | 'all' = new Set();
-  /** When to broadcast the list of unresponsive members, which also proves us responsive. Infinity if not scheduled. */
+  /**
+   * When to next broadcast our list of unresponsive members; infinite if not scheduled. We also send this broadcast
+   * when others list us as unresponsive, because receiving it clears that mark.
+   */
   #noticeMs = Number.POSITIVE_INFINITY;
   #noticedMs = Number.NEGATIVE_INFINITY;
   #ready = emptyReady();
@@ -149,7 +161,10 @@ export class Rounds {
     }
   }
 
-  /** Starts one broadcast per distinct list of conditions to acknowledge. The record deltas travel with the first. */
+  /**
+   * Broadcasts record writes (`payloads`) and requests for members to confirm conditions. A broadcast carries only one
+   * list of conditions, so requests are grouped by their list. The writes travel with the first group.
+   */
   start(
     payloads: readonly RoundPayload[],
     requests: readonly AcknowledgementRequest[],
@@ -187,7 +202,10 @@ export class Rounds {
     this.#advance(question, running, nowMs);
   }
 
-  /** Handles a broken stream to a member: drops broadcasts that came from it, and fails it in those sent to it. */
+  /**
+   * Handles a broken stream to a member. Abandons the broadcasts that it forwarded to us, since we cannot report back.
+   * In broadcasts that we forwarded to it, records the member as failed and stops waiting for it.
+   */
   linkFailed(member: string, nowMs: number): void {
     this.#overdueMs.delete(member);
     for (const [round, running] of this.#running) {
@@ -288,8 +306,8 @@ export class Rounds {
     if (this.#members.has(origin)) this.#silent.hear(origin, incarnation);
     for (const member of silent) {
       if (member.id === this.#self) {
-        // We are listed as unresponsive. Refute that to everyone the first time, and later only to a sender that missed
-        // it.
+        // The broadcast lists this node as unresponsive. If that claim is new, tell all members that we are alive. If
+        // we have already refuted it, tell only the broadcast's origin, which missed the refutation.
         this.#noticeSoon(this.#silent.refute(member.incarnation) ? undefined : origin, nowMs);
       } else if (this.#isRunning(member.id)) this.#silent.add(member, nowMs);
     }
@@ -393,15 +411,17 @@ export class Rounds {
   #onMissed(running: Running, index: number, verdict: OutcomeRun['verdict'], nowMs: number): void {
     const { silent, facts, tree } = running.hop.request;
     const { id } = tree[index] as TreeMember;
-    // A member already marked unresponsive needs no resend: the request is queued on its connection.
+    // Do not resend the writes for a member that was already marked unresponsive. We did not wait for its reply, but
+    // the broadcast was still sent, and it will read it from its connection when it recovers.
     if (id === this.#self || silent.some((member) => member.id === id)) return;
     this.#ready.undelivered.push(...running.deltas);
     running.deltas = [];
     if (verdict === 'unreached' || !this.#isRunning(id)) return;
     const parents = new Set(this.#avoided.get(id)?.parents).add(running.hop.parentAt(index));
     this.#avoided.set(id, { untilMs: nowMs + AVOIDED_MS, parents });
-    // Only a missed acknowledgement marks a member unresponsive. Each mark triggers a broadcast, so if those could
-    // cause further marks, an overloaded swarm would never stop sending them.
+    // Mark a member as unresponsive only if it timed out on a broadcast that asked it to confirm conditions (`facts`).
+    // Each new mark is itself broadcast, without conditions. If those broadcasts could cause further marks, an
+    // overloaded swarm would never stop sending them.
     if (verdict !== 'silent' || facts.length === 0 || nowMs < this.#silent.nextFindingMs) return;
     const member = { id, incarnation: this.#silent.incarnationOf(id) };
     if (this.#silent.add(member, nowMs)) this.#noticeSoon(undefined, nowMs);

@@ -19,23 +19,33 @@ export type TaskStep =
   | { readonly kind: 'report'; readonly state: TaskState; readonly message: string }
   | { readonly kind: 'finish'; readonly state: 'shutdown' | 'rejected'; readonly error?: string }
   | { readonly kind: 'check'; readonly phase: DataCheck['phase'] }
-  /** Queues the task for preparation, because only a limited number are prepared concurrently. */
+  /**
+   * Queues the task for preparation (creating its container), which only a limited number of tasks may do concurrently.
+   */
   | { readonly kind: 'enqueue' }
-  /** The task has ended: restarts it if its policy says so and no manager can replace it. */
+  /**
+   * Restarts an ended task on this node, if its restart policy allows that and no manager is reachable to replace it.
+   */
   | { readonly kind: 'restart' }
   | { readonly kind: 'forget' };
 
 /**
- * Timeout for attaching the interfaces (`wire`) of a task that must stop. Other tasks have no timeout here: attachments
- * are queued, and only the queue can distinguish a long backlog from a hang.
+ * Timeout for attaching a task's network interfaces, applied only once the task must stop, so that a hang cannot block
+ * its shutdown. Other tasks have no timeout here, since they may just be waiting in a long queue of attachments.
  */
 export const WIRE_MS_MAX = 30_000;
 const CHOOSE_MS_MAX = 10_000;
-/** Backstop timeout for `announce`. The code that executes the action normally times out first. */
+/**
+ * Timeout for adding a task to all nodes' load balancers. Only a safety net: that operation has its own, shorter
+ * timeout.
+ */
 const ANNOUNCE_MS_MAX = 15_000;
-/** Backstop timeout for `drain`, longer than the longest drain time that a service can configure. */
+/**
+ * Timeout for draining a task's connections. Only a safety net: it exceeds the longest drain time that a service can
+ * set.
+ */
 const DRAIN_MS_MAX = 70_000;
-/** A stop may take this much longer than its grace period. */
+/** Stopping a container times out this long after the end of its grace period, when SIGKILL is sent. */
 export const STOP_EXTRA_MS_MAX = 10_000;
 const REMOVE_MS_MAX = 60_000;
 /** Docker's default grace period between the stop signal and SIGKILL. */
@@ -137,8 +147,8 @@ function stepToReady(
 }
 
 function stepToStop(entry: TaskEntry): TaskStep | undefined {
-  // A task adopted after an agent restart may have open connections, and must be reattached before it can be drained.
-  // Try that once; if it fails, stop the task without draining.
+  // After an agent restart, a running task's interfaces must be registered with the agent again (`wire`) before its
+  // connections can be drained. Try that once; if it fails, stop the task without draining.
   const isAdopted = !isConnected(entry) && entry.state === 'running' && entry.retries === 0;
   const adoption = isAdopted && !entry.hasStopTimedOut ? wire(entry, 'draining') : undefined;
   if (adoption !== undefined) return adoption;

@@ -52,27 +52,39 @@ export const ENDED_KEPT_MAX = 500;
 export const KEPT_TASKS_MAX = NODE_TASKS_MAX + 2 * ENDED_KEPT_MAX;
 
 export interface TaskCoreConfig {
-  /** Maximum number of concurrent preparations. */
+  /** Maximum number of tasks that are being prepared (having their container created) at the same time. */
   readonly preparesMax: number;
-  /** A preparation stops counting towards `preparesMax` after this time, or once it starts pulling an image. */
+  /**
+   * A task that is being prepared stops counting towards the concurrency limit, `preparesMax`, after this time or once
+   * it starts pulling an image, so that slow tasks do not block the others.
+   */
   readonly prepareSlotMs: number;
-  /** The node restarts tasks itself after no manager was reachable for this long. */
+  /**
+   * Once no manager has been reachable for this long, the node restarts exited tasks itself instead of awaiting
+   * replacements.
+   */
   readonly isolatedMs: number;
 }
 
-/** A cancelled preparation has this long to return before its leftovers are removed. */
+/**
+ * After cancelling a task's image pull or container creation, wait this long for it to abort before cleaning up anyway.
+ */
 const CANCEL_MS_MAX = 10_000;
-/** How long to wait for a `start` in progress once the task must stop. */
+/**
+ * If a task is told to stop while its container is being started, wait this long for the start before stopping it
+ * anyway.
+ */
 const START_MS_MAX = 10_000;
 const WAITS_FOR_PREDECESSOR = writeReason('awaitsPredecessor');
 /**
- * Placeholder `dataOwner` for a task that was found in the runtime without an assignment, so its volumes are unknown.
+ * `dataOwner` normally names the replica whose volumes a task uses. This placeholder is for a container that was found
+ * on the node before a manager described its task, so that its volumes are unknown.
  */
 const UNKNOWN_OWNER = '?';
 
 /**
- * Returns whether `entry` must delay its start because `other` may still be writing to the same data. A running task
- * whose volumes are unknown blocks every task that has local data.
+ * Whether task `entry` must delay its start because task `other` may still be writing to the same volumes. A running
+ * task whose volumes are unknown blocks every task that uses local volumes.
  */
 function mustWaitFor(entry: TaskEntry, other: TaskEntry): boolean {
   if (other.dataOwner === UNKNOWN_OWNER)
@@ -105,21 +117,24 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   readonly #remembered: ReadonlyMap<TaskId, RememberedTask>;
   readonly #entries = new Map<TaskId, TaskEntry>();
   readonly #listed = new Set<RuntimeKind>();
-  /** The error of each runtime that is unreachable. Its tasks wait until it can be listed again. */
+  /**
+   * The connection error of each unreachable runtime, such as Docker. Its tasks are not started until it responds
+   * again.
+   */
   readonly #unavailable = new Map<RuntimeKind, string>();
-  /** Maps each task that waits for its data to the task that still uses it. */
+  /** Maps each task whose start is delayed to the older task that may still be writing to the same volumes. */
   readonly #predecessors = new Map<TaskEntry, TaskEntry>();
   readonly #slots: PrepareSlots;
   readonly #out = new TaskOutputs();
   readonly #transitions = new TaskTransitions(this.#out);
   #isConfirmed = false;
   /**
-   * When the last manager became unreachable; `undefined` while one is reachable. The first input sets the initial
-   * time.
+   * Since when no manager has been reachable; `undefined` while one is. The initial -Infinity is a placeholder, which
+   * the first call of `step` replaces with the current time.
    */
   #isolatedSinceMs: number | undefined = Number.NEGATIVE_INFINITY;
 
-  /** @param remembered Task statuses that the previous agent saved. */
+  /** @param remembered The task statuses that this node's agent saved to disk before it restarted. */
   constructor(config: TaskCoreConfig, remembered: ReadonlyMap<TaskId, RememberedTask>) {
     this.#config = config;
     this.#remembered = remembered;
@@ -236,7 +251,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       if (isNew) entry.dataOwner = nameDataOwner(assigned.task);
       entry.dataUse = assigned.data;
       if (isNew) entry.assigned = this.#admit(assigned);
-      // Keep the old assignment if the node has rejected the task, because that rejection has already been reported.
+      // Take the managers' latest version of the task, unless this node has rejected the task (`refusal`). Overwriting
+      // would erase a rejection that has already been reported.
       else if (entry.assigned?.refusal === undefined) entry.assigned = assigned;
       this.#reconcile(entry, assigned.task, isNew, nowMs);
     }
@@ -297,7 +313,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     } else if (isNew) {
       // If the locally saved status was lost, recover the chosen host ports from the managers' copy.
       if (entry.knownPorts.length === 0) entry.knownPorts = status.ports ?? [];
-      // Plan the local restart of a task that ended before its assignment, which has the restart policy, was known.
+      // After an agent restart, a task may be found exited before its spec arrives. Now that its restart policy is
+      // known, schedule the restart that this node performs if no manager is reachable.
       if (isEnded(entry)) planRestart(entry, nowMs);
       this.#out.report(entry);
     }
@@ -329,8 +346,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   }
 
   /**
-   * Initializes an entry from the runtime's task list. If it is already initialized, applies only a missed exit or
-   * health event.
+   * Updates our record of a task (`entry`) from the runtime's list of containers. The first time, as after an agent
+   * restart, it copies the container's state. Later it only picks up an exit or health change whose event was missed.
    */
   #adopt(entry: TaskEntry, task: KnownTask, nowMs: number): void {
     if (entry.presence !== 'unknown') {
@@ -368,8 +385,9 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   }
 
   /**
-   * Handles a task that is missing from the runtime's list. A pruned container leaves its secret files behind, so a
-   * task that existed before becomes `partial`, which causes a cleanup.
+   * Handles a task for which the runtime lists no container. If it had one before, that was deleted externally, which
+   * leaves the task's secret files on the host. The task is then marked `partial` (has leftovers), so that they get
+   * removed.
    */
   #onAbsent(entry: TaskEntry, nowMs: number): void {
     switch (entry.presence) {
@@ -465,7 +483,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     if (outcome.kind === 'started') {
       entry.presence = 'running';
       entry.pid = outcome.pid;
-      // A stop in progress may have been sent before this process existed. Drop it, so that a new one is sent.
+      // A start that had timed out has succeeded after all. A stop request in progress may have come too early to
+      // affect the new process, so forget that request, which causes another to be sent.
       if (entry.pending?.kind !== 'remove') entry.pending = undefined;
     }
     this.#advance(entry, nowMs);
@@ -481,7 +500,10 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     this.#advance(entry, nowMs);
   }
 
-  /** Takes steps until an action is in progress or nothing is left to do. */
+  /**
+   * Moves a task through its lifecycle (prepare, start, stop, remove) until it must wait for an action or has nothing
+   * to do.
+   */
   #advance(entry: TaskEntry, nowMs: number): void {
     if (entry.assigned === undefined && !entry.isRevoked) return;
     if (entry.pending !== undefined) this.#reconsider(entry, entry.pending, nowMs);
@@ -489,8 +511,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       this.#slots.dequeue(entry.id);
       return;
     }
-    // Report a task that was never prepared as shut down without waiting for its unreachable runtime, which may never
-    // return. The task's replacement is waiting for this report.
+    // If a task must stop before its container was ever created, report it as shut down even though the runtime is
+    // unreachable. The runtime may never come back, and the task's replacement cannot start without this report.
     const isStranded = entry.presence === 'unknown' && this.#unavailable.has(entry.runtime);
     if (isStranded && shouldStop(entry) && isBefore(entry, 'preparing'))
       this.#transitions.finish(entry, 'shutdown', nowMs);
@@ -501,7 +523,9 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     }
   }
 
-  /** @returns Whether the entry has changed, so that another step may follow. */
+  /**
+   * Performs one lifecycle step of a task. @returns Whether the task's state changed, so that another step may follow.
+   */
   #perform(entry: TaskEntry, step: TaskStep, nowMs: number): boolean {
     switch (step.kind) {
       case 'act':
@@ -545,7 +569,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       return true;
     }
     if (phase !== 'adopt' && this.#waitsForPredecessor(entry)) return false;
-    // Collect the other possible writers. Assume that a started task is still running if its runtime is not listed yet.
+    // Collect the volumes that other tasks may be writing to, to detect conflicts. Just after an agent restart, the
+    // runtime has not yet said which containers exist, so assume that tasks last known as started are still running.
     const others = [...this.#entries.values()].flatMap((other) => {
       const mayRun =
         other.presence === 'unknown' && !isEnded(other) && !isBefore(other, 'starting');
@@ -619,7 +644,10 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     }
   }
 
-  /** Returns when this node restarts the task itself, because no manager can replace it. */
+  /**
+   * While no manager is reachable, the node restarts exited tasks itself. Returns the time of this task's restart, if
+   * any.
+   */
   #restartDueMs(entry: TaskEntry): number | undefined {
     const { recovery, presence, pending, retryAtMs } = entry;
     if (this.#isolatedSinceMs === undefined || recovery.kind !== 'local') return undefined;
@@ -636,7 +664,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     if (entry.restartsMs.length > RESTARTS_REMEMBERED_MAX) entry.restartsMs.shift();
     entry.lastDelayMs = entry.recovery.delayMs;
     entry.recovery = { kind: 'none' };
-    // The task is prepared again, because namespaces and files of secrets do not survive a reboot.
+    // Mark the task as only partly set up, so that it is prepared again before the restart. It may have exited in a
+    // reboot, which destroys its network namespace and secret files.
     if (entry.presence === 'exited') entry.presence = 'partial';
     entry.exitCode = undefined;
     entry.error = undefined;

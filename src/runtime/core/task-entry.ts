@@ -42,10 +42,13 @@ export type HostPorts = NonNullable<TaskStatusDraft['ports']>;
  */
 type NetworkPhase = 'detached' | 'attached' | 'announced' | 'drained';
 
-/** The result of the readiness probe and health checks. `failed` stops the task, and only a local restart resets it. */
+/**
+ * The result of the task's readiness probe and health checks. `failed` causes the task to be stopped, and is only
+ * cleared if this node later restarts the task itself because no manager is reachable.
+ */
 type Readiness =
   | { readonly kind: 'unverified' | 'verified' }
-  /** `error` comes from the readiness probe. Without it, the container's health check has failed. */
+  /** `error` says why the readiness probe failed. It is absent if the container's own health check failed instead. */
   | { readonly kind: 'failed'; readonly error?: string };
 
 /**
@@ -83,16 +86,26 @@ export class TaskEntry {
   desired: TaskState = 'new';
   /** The managers have withdrawn the task from this node. It is stopped, even if it is assigned again. */
   isRevoked = false;
-  /** The replica (`SERVICE.SLOT`) whose local data the task uses. Kept after revocation, since the task may still write. */
+  /**
+   * The replica, such as `db.1`, whose local volumes the task uses. This field stays set after the managers withdraw
+   * the task, because its process may still be writing, and the replica's next task must wait for it.
+   */
   dataOwner: string | undefined;
-  /** The volumes that the task writes; kept after revocation. */
+  /**
+   * Describes the volumes that the task mounts and writes to. This field stays set after the managers withdraw the
+   * task, so that other tasks still see it as a writer until its process exits.
+   */
   dataUse: DataUse | undefined;
   /**
-   * Volumes are checked before preparation (`passed`) and again just before the start (`claiming`, then `claimed`).
-   * From `claiming` on, other tasks treat this one as a writer, so two concurrent starts cannot miss each other.
+   * Progress of verifying the task's volumes, which happens twice: before its container is created (`passed`), and just
+   * before it starts (`claiming` during that check, then `claimed`). From `claiming` on, other tasks count this one as
+   * a writer, so two tasks that start concurrently cannot both get the same volume.
    */
   dataCheck: 'none' | 'passed' | 'claiming' | 'claimed' = 'none';
-  /** The generations of the volume claims at the last check. When they change, the volumes' identity marks are rewritten. */
+  /**
+   * The volume versions that the managers required of this task when its volumes were last checked. If they change
+   * while it runs, the check is repeated, which writes the new versions to the volumes' metadata files.
+   */
   markedFor: string | undefined;
   data: TaskData | undefined;
 
@@ -105,7 +118,10 @@ export class TaskEntry {
   readiness: Readiness = { kind: 'unverified' };
   retention: Retention = 'all';
   serving: TaskServing | undefined;
-  /** Cleared when a `start` finds the runtime unreachable or the container deleted. Limits retries of the preparation. */
+  /**
+   * True until an attempt to start the task finds the runtime unreachable or the container deleted. While it is true,
+   * the task cannot have run yet, so a deleted container can safely be recreated.
+   */
   isFirstStart = true;
   /** A `stop` has timed out, so the next one kills the process without a grace period. */
   hasStopTimedOut = false;
@@ -118,7 +134,10 @@ export class TaskEntry {
   message = '';
   error: string | undefined;
   exitCode: number | undefined;
-  /** An exit event that raced ahead of the result of `start`, or of a restart's `stop`. It is handled with that result. */
+  /**
+   * An exit event that arrived while the call to start the task, or to stop it for a restart, was still in progress.
+   * The event is held here until that call returns.
+   */
   earlyExit:
     | { readonly exitCode: number | undefined; readonly error: string | undefined }
     | undefined;
@@ -131,11 +150,14 @@ export class TaskEntry {
   retries = 0;
 
   recovery: Recovery = { kind: 'none' };
-  /** The delay before the last local restart, from which the next backoff is computed. */
+  /** The backoff delay used when this node last restarted the task on its own. The next delay is computed from it. */
   lastDelayMs: number | undefined;
   /** When this agent reported the task as `running`; `undefined` if it adopted a task that was already running. */
   runningAtMs: number | undefined;
-  /** The times of recent local restarts, which count against the restart policy's limit. */
+  /**
+   * When this node restarted the task on its own, with no manager reachable. Counts against the restart policy's
+   * attempts.
+   */
   readonly restartsMs: number[] = [];
 
   constructor(id: TaskId, runtime: RuntimeKind) {
@@ -150,7 +172,8 @@ export function shouldStop(entry: TaskEntry): boolean {
 }
 
 /**
- * Returns whether the process must be stopped: on the managers' request, as unhealthy, or as already reported ended.
+ * Whether the task's process must be stopped: the managers want that, it is unhealthy, or the task's status already
+ * says that it has ended.
  */
 export function mustStop(entry: TaskEntry): boolean {
   return shouldStop(entry) || isUnhealthy(entry) || isEnded(entry);
@@ -166,8 +189,8 @@ export function nameDataOwner(task: TaskObject): string | undefined {
 }
 
 /**
- * Returns whether the process may be running although the managers consider the task ended. This happens if they stored
- * its failure but their acknowledgement was lost, so that the node restarted it locally.
+ * Whether the task's process may be running although the managers consider the task ended. For example, they stored its
+ * failure but became unreachable before confirming that, so this node restarted the task on its own.
  */
 export function outlivesItsEnd(entry: TaskEntry): boolean {
   const mayRun = entry.presence === 'running' || entry.pending?.kind === 'start';
@@ -234,7 +257,7 @@ export function hostPorts(entry: TaskEntry): HostPorts {
     const at = chosen.findIndex((c) => c.protocol === protocol && c.targetPort === targetPort);
     if (at >= 0)
       return chosen.splice(at, 1).map((c) => ({ ...port, publishedPort: c.publishedPort }));
-    // On the host's own network the target port is the published one.
+    // A task in the host's network namespace has no port mapping, so it is reachable directly on its target port.
     return usesHostNetwork(entry) ? [{ ...port, publishedPort: targetPort }] : [];
   });
 }

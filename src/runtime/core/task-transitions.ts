@@ -19,9 +19,11 @@ import {
 import type { ActionOutcome, RememberedTask } from './task-input.js';
 import type { TaskOutputs } from './task-outputs.js';
 
-/** The exit event has this long to arrive after a successful stop. */
+/** After a successful stop, wait this long for the runtime's exit event before ending the task without an exit code. */
 const EXIT_MS_MAX = 1000;
-/** How often to recheck the volumes of a task that is waiting for its data. */
+/**
+ * How often to check again when a task cannot start because a volume is missing, outdated or in use by another writer.
+ */
 const RECHECK_MS = 2000;
 const RETRY_MS = 1000;
 const RETRY_MS_MAX = 30_000;
@@ -104,13 +106,14 @@ export class TaskTransitions {
     if (error === undefined) {
       entry.dataCheck = entry.dataCheck === 'none' ? 'passed' : 'claimed';
       if (hasWaited || entry.presence !== 'running') entry.error = undefined;
-      // The check just before the start needs no report of its own, because the `starting` report follows immediately.
+      // Report the successful volume check to the managers. Skip that for the final check before the container starts,
+      // because the task's `starting` status is sent immediately afterwards and includes the result.
       if (entry.dataCheck === 'passed' || entry.presence === 'running') this.#out.report(entry);
       return;
     }
     entry.dataCheck = 'none';
-    // The managers already consider this task started, and its state cannot go back to show that it is waiting for
-    // data. Fail it, so that its replacement waits visibly instead.
+    // The volume check failed, which normally makes a task wait. But this task was already reported as started, and
+    // task states cannot move backwards. Fail it instead, so that its replacement does the waiting and shows users why.
     if (entry.restartsMs.length > 0 || !isBefore(entry, 'starting'))
       return void this.finish(entry, 'failed', nowMs, error);
     entry.error = error;
@@ -118,7 +121,10 @@ export class TaskTransitions {
     this.#out.report(entry);
   }
 
-  /** Completes the stop of a user's restart. Container and interfaces remain, so the task goes back to `prepared`. */
+  /**
+   * Called when the stop phase of a user-requested restart has finished. The container and its network interfaces still
+   * exist, so the task returns to `prepared`, from where it is started again.
+   */
   #onStoppedForRestart(entry: TaskEntry, nowMs: number): void {
     const { earlyExit } = entry;
     entry.earlyExit = undefined;
@@ -177,8 +183,8 @@ export class TaskTransitions {
           entry.isFirstStart = false;
           return;
         }
-        // `docker system prune` deletes containers that have not started yet, but leaves their network sandboxes
-        // behind.
+        // `isGone`: the container was deleted before it could start, for example by `docker system prune`. The pause
+        // container that holds its network namespace remains, so mark the task as `partial` (has leftovers).
         entry.presence = isGone ? 'partial' : 'exited';
         if (!isGone) this.kept.add(entry.id);
         if (isGone && mayPrepareAgain(entry)) this.#prepareAgain(entry);
@@ -193,8 +199,8 @@ export class TaskTransitions {
         this.#retryLater(entry, error, nowMs);
         return;
       case 'watch':
-        // The probe could not read the task's namespace. The task has probably exited; retry without reporting an
-        // error.
+        // The readiness probe could not read the task's network namespace, probably because the task has just exited.
+        // Retry without reporting an error, since the exit event will give the real cause.
         this.#retryLater(entry, undefined, nowMs);
         return;
       case 'announce':
@@ -243,7 +249,8 @@ export class TaskTransitions {
         entry.abandonedAction = action;
         return;
       case 'start':
-        // The task is to stop, and its process may or may not exist: stop it as if it did.
+        // The start call has timed out on a task that must stop, so we do not know whether its process exists. Assume
+        // that it does, so that it is stopped instead of leaked.
         entry.presence = 'running';
         entry.abandonedAction = action;
         return;
@@ -296,7 +303,10 @@ export class TaskTransitions {
     this.kept.add(entry.id);
   }
 
-  /** A task that fails before its start is `rejected`, as in Docker. */
+  /**
+   * Ends a task with an error. As in Docker, its state is `rejected` if it never reached `starting`, and otherwise
+   * `failed`.
+   */
   #fail(entry: TaskEntry, error: string | undefined, nowMs: number, exitCode?: number): void {
     if (exitCode !== undefined) entry.exitCode = exitCode;
     const failure = isBefore(entry, 'starting') ? 'rejected' : 'failed';
@@ -307,7 +317,8 @@ export class TaskTransitions {
     entry.userRestart = undefined;
     if (isEnded(entry)) return;
     this.#out.unwire(entry);
-    // The start time of an adopted task is unknown. Treat it as long-running, so that it gets no crash-loop backoff.
+    // Compute how long the task ran, for the restart backoff. If it started before this agent did, its start time is
+    // unknown, so treat it as long-running instead of crash-looping.
     const ranMs = entry.state === 'running' ? nowMs - (entry.runningAtMs ?? -Infinity) : 0;
     entry.state = state;
     entry.error = error;
@@ -332,14 +343,18 @@ export class TaskTransitions {
   }
 }
 
-/** Records the end of an `announce` or `drain`, unless the interfaces were removed while it was in progress. */
+/**
+ * Records that the task was added to the load balancers (`announced`) or removed from them (`drained`). Does nothing if
+ * its network interfaces were removed in the meantime.
+ */
 function advanceNetwork(entry: TaskEntry, phase: 'announced' | 'drained'): void {
   if (entry.network !== 'detached') entry.network = phase;
 }
 
 /**
- * Returns whether to recreate a container that was missing at `start`. This is safe only if the task cannot have run
- * before, or if this node is deliberately restarting it.
+ * Whether to recreate a container that turned out to be deleted when we tried to start it. To avoid running a task
+ * twice by accident, this is allowed only on the first start attempt, or if the node is applying the restart policy
+ * itself.
  */
 const mayPrepareAgain = ({ isFirstStart, userRestart, restartsMs }: TaskEntry) =>
   restartsMs.length > 0 || (isFirstStart && userRestart === undefined);

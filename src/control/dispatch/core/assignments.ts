@@ -44,7 +44,10 @@ import type { Removal } from './removals.js';
 
 /** The cluster state that is sent to every node. Rows are immutable: a changed row is a new object. */
 export interface SharedAssignments {
-  /** Increases at each disaster recovery, which may rewind `version`. Versions are comparable only within one era. */
+  /**
+   * Counts disaster recoveries of the cluster. A recovery may rewind `version`, so versions are comparable only if
+   * `era` is equal.
+   */
   readonly era: number;
   readonly version: number;
   readonly cluster: ClusterFacts;
@@ -103,7 +106,10 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
 
 const serviceEntries = new WeakMap<ServiceObject, ServiceEntry>();
 
-/** Reduces a service to the fields that agents need. If they are unchanged, returns `before` with its older version. */
+/**
+ * Reduces a service to the fields that agents need. If only its version number has changed, returns the previous entry,
+ * `before`, so that the service is not sent to the agents again.
+ */
 function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined): ServiceEntry {
   const known = serviceEntries.get(service);
   if (known !== undefined) return known;
@@ -126,8 +132,8 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
 }
 
 /**
- * Copies a service's floating IPs (`shoal.address`) into `shoal.bind`. Older nodes only understand the latter, and
- * would otherwise expose the ports on all their addresses.
+ * Copies a service's floating IPs from the `shoal.address` label into `shoal.bind`, which restricts the addresses that
+ * its ports listen on. Nodes on older releases only know `shoal.bind`, and would otherwise listen on all addresses.
  */
 function withBindOfFloating(labels: ServiceEntry['labels']): ServiceEntry['labels'] {
   const addresses = readLabel('shoal.address', labels);
@@ -144,8 +150,8 @@ const isListed = (service: ServiceObject | undefined): service is ServiceObject 
   service !== undefined && service.pendingDelete !== true;
 
 /**
- * Computes the service entries for agents, and the devices that services request. Works incrementally, and scans all
- * services only if the changes are unknown or involve devices.
+ * Computes the service entries that are sent to agents, and the list of host devices that services request. Applies
+ * only `changes` to the previous result, unless they are unknown or affect a service that requests devices.
  */
 function projectServices(
   source: AssignmentsSource,
@@ -189,7 +195,8 @@ export function projectShared(
   const managerAt = ({ manager }: NodeObject) => manager && parseHostPort(manager.address);
   const leader = nodes.find((node) => node.id === source.leader);
   const leaderAddress = leader && managerAt(leader);
-  // With autolock, nodes keep secrets in memory by default, since its purpose is that a stolen disk reveals none.
+  // Autolock is meant to keep a stolen disk from revealing secrets, so with it, nodes default to keeping them only in
+  // memory.
   const secretStorage =
     readLabel('shoal.secret-storage', spec.labels) ?? (spec.autolock ? 'memory' : 'disk');
   const reservedSubnets = readLabel('shoal.reserved-subnets', spec.labels);
@@ -337,8 +344,8 @@ export interface AssignmentsSince {
 }
 
 /**
- * Changes since an earlier version: rows with a higher version and removals. May include rows that the
- * node already has.
+ * Builds the catch-up diff for a reconnecting agent: the rows written and deleted since the store version that it has
+ * saved. May include rows that the agent already has.
  */
 export function changeSince(
   { version, removals, lacksSecrets }: AssignmentsSince,
@@ -346,7 +353,8 @@ export function changeSince(
   source: Pick<AssignmentsSource, 'networks' | 'nodes' | 'services'>,
 ): AssignmentsChange {
   const { era, cluster, gossipKeys, networks, nodes, services } = assignments;
-  // Skip store rows that are not in the computed assignments yet. They are sent with the next update.
+  // Collects the agent's view (from `table`) of each store row that is newer than the agent's version. `table` can lag
+  // behind the store, so a row that it lacks is skipped here, and sent with the next update.
   const newer = <Id, Row>(
     rows: Iterable<{ readonly id: Id; readonly version: number }>,
     table: ReadonlyMap<Id, Row>,
@@ -412,8 +420,8 @@ function ownSince(
 }
 
 /**
- * Splits a large change into parts that fit into frames; the first one has no rows. Tasks precede their secrets
- * and configs, which an agent would otherwise drop as unused.
+ * Splits a large update for an agent into messages that fit the size limit. The first carries the cluster settings, and
+ * the rest carry table rows. Tasks precede their secrets and configs, which the agent would otherwise drop as unused.
  */
 export function splitChange(change: AssignmentsChange): readonly AssignmentsChange[] {
   if (JSON.stringify(change).length <= PART_CHARS_MAX) return [change];
@@ -452,8 +460,8 @@ function splitTable<Id, Row>(change: TableChange<Id, Row> | undefined): TableCha
 }
 
 /**
- * Applies a change. `undefined` if the cluster or the gossip keys are missing, which a first change must
- * include.
+ * Applies a manager's update to an agent's copy of the cluster state. Returns `undefined` if there is no copy yet and
+ * the update lacks the cluster settings or gossip keys, which the first update must include.
  */
 export function applyAssignmentChange(
   before: AssignmentTables | undefined,

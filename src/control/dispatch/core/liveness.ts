@@ -56,9 +56,15 @@ export type NodeRow = Pick<NodeObject, 'id' | 'state' | 'session'> & {
 };
 
 export type LivenessInput =
-  /** All nodes of the current state. Rows are immutable: a changed row is a new object. */
+  /**
+   * Supplies all node records from the cluster store. A changed record is a new object, so they are compared by
+   * reference.
+   */
   | { readonly kind: 'nodes'; readonly nodes: Iterable<NodeRow> }
-  /** Whether this manager is the leader, and the reachable managers, which monitor their own sessions. */
+  /**
+   * Says whether this manager is the Raft leader, and which managers are reachable. Each reachable manager monitors the
+   * nodes connected to it, and the leader monitors all other nodes.
+   */
   | {
       readonly kind: 'managers';
       readonly leading: boolean;
@@ -78,7 +84,10 @@ export interface LivenessReport {
   readonly nodeId: NodeId;
   readonly state: 'ready' | 'disconnected' | 'down';
   readonly message: string;
-  /** The report is valid only while this is the node's latest session; 0 if it never had one. */
+  /**
+   * The number of the node's latest manager session, or 0 if it never had one. The store ignores this report if the
+   * node has since opened a newer session, so that a delayed report cannot mark a reconnected node as down.
+   */
   readonly ifSession: number;
 }
 
@@ -108,14 +117,20 @@ class MonitoredNode {
   row: NodeRow | undefined;
   /** Latest session with this manager. */
   local: LocalSession | undefined;
-  /** Start of the time without a session, if this manager is responsible for the node. */
+  /**
+   * When the node lost its manager session, which starts the timeout for marking it down. `undefined` while it is
+   * connected or already down, or if another manager monitors it.
+   */
   lostSinceMs: number | undefined;
   /** When gossip began to report the node as suspect or stalled; `undefined` while it does not. */
   suspectSinceMs: number | undefined;
   reportedMs: number | undefined;
-  /** When the node registered a session while gossip still reported it as failed. */
+  /**
+   * When a node that was marked down opened a new session. Gossip may lag behind, so its `dead` verdict is ignored
+   * briefly.
+   */
   returnedMs: number | undefined;
-  /** Gossip reported a restart since the node's last session. */
+  /** Whether gossip has reported the node's agent as restarting since the node last opened a session with a manager. */
   wasRestarting = false;
 }
 
@@ -271,7 +286,8 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     if (member === 'suspect' || member === 'stalled') node.suspectSinceMs ??= nowMs;
     else node.suspectSinceMs = undefined;
     if (member !== 'dead') node.returnedMs = undefined;
-    // Gossip says the node is alive, so cancel the probe's deadline: a delayed response must not close the session.
+    // When gossip suspects a node, we ping it over its session, and close the session if no reply arrives in time.
+    // Gossip now says that the node is alive, so cancel that deadline.
     if (local !== undefined && member === 'alive') local.probeDeadlineMs = undefined;
     if (local?.open === true) this.#evaluateSession(nodeId, node, local, nowMs);
     if (local?.open === true) {
@@ -280,7 +296,10 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     } else this.#evaluateLost(nodeId, node, nowMs);
   }
 
-  /** Closes the session if it was replaced or has timed out. Sends a probe if gossip doubts the node. */
+  /**
+   * Closes a node's session if it has timed out or the node has opened a newer one. Otherwise, if gossip reports the
+   * node as suspect or dead, pings it over the session with a short deadline.
+   */
   #evaluateSession(nodeId: NodeId, node: MonitoredNode, local: LocalSession, nowMs: number): void {
     const { row, suspectSinceMs } = node;
     const { number } = local;
@@ -336,8 +355,8 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     const wasLocal = responsibility === 'own' && local?.number === ifSession;
     node.lostSinceMs ??= wasLocal && !node.wasRestarting ? local.receivedMs : nowMs;
     const isStalled = this.#membership.get(nodeId) === 'stalled';
-    // Act on a mere suspicion only if the node's last session was with this process. A manager that has just started
-    // may have outdated suspicions about other nodes.
+    // A lasting gossip suspicion is enough to mark the node down only if its last session was with this manager
+    // process, so that we saw it disconnect. Otherwise we may have just started, and our gossip state may be outdated.
     const suspectSinceMs =
       local?.number === ifSession && !isStalled ? node.suspectSinceMs : undefined;
     const goneAtMs = (suspectSinceMs ?? Number.POSITIVE_INFINITY) + SUSPECT_PROBE_MS;
@@ -359,7 +378,8 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   /** Returns how long a node may be without a session, unless gossip reports it as failed. */
   #gracePeriodMs(row: NodeRow, responsibility: 'own' | 'orphan'): number {
     const heartbeatMs = this.#heartbeatMsOf(row);
-    // A node in state `unknown` has no old session that must time out first, so it only needs time to connect.
+    // The longer grace periods below allow for an agent to notice that its old session is dead. A node in state
+    // `unknown` has no such session, so it only needs time to connect.
     if (row.state === 'unknown') return Math.max(silenceMsMax(heartbeatMs), MOVE_MS_MAX);
     if (this.#gossipOf(row) !== undefined)
       return Math.max(reconnectMsMax(heartbeatMs), restartGraceMsOf(row));

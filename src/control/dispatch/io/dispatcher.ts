@@ -116,12 +116,12 @@ export interface DispatchBackend {
   ): Promise<void>;
   attach(node: NodeId, request: AttachmentRequest): Promise<KeyedAttachment>;
   detach(node: NodeId, id: AttachmentId): Promise<void>;
-  /** Commits the status of a node's tasks. Resolves when it is applied here. */
+  /** Commits the statuses of a node's tasks through Raft. Resolves once this manager has applied the change. */
   report(node: NodeId, reports: readonly TaskReport[]): Promise<void>;
   leave(node: NodeId): Promise<void>;
   /**
-   * Commits the state of a node if its latest session still has the number `ifSession`. Repeated by
-   * the caller until the state shows it.
+   * Commits a node's state (ready, disconnected or down), unless the node has opened a newer session than number
+   * `ifSession`. The caller retries until the store shows the new state.
    */
   setState(
     node: NodeId,
@@ -209,7 +209,8 @@ export class Dispatcher {
       this.#liveness.input({ kind: 'managers', ...this.#managers });
     }
     const { leader } = this.#backend.source();
-    // Tell agents about the new leader, because they prefer to connect to the other managers.
+    // Tell the agents which manager is the new leader. They prefer to connect to followers, to keep load off the
+    // leader.
     if (leader !== this.#leader) this.changed([]);
     this.#leader = leader;
     this.#announceStale();
@@ -264,8 +265,9 @@ export class Dispatcher {
   }
 
   /**
-   * Call after each change of the state.
-   * @param changes All changes since the last call; absent if unknown, after a snapshot.
+   * Call after each change of the cluster store, to schedule an update to the agents.
+   * @param changes The rows changed since the last call. Omit it if they are unknown, as after restoring a Raft
+   * snapshot.
    */
   changed(changes?: readonly StoreRowChange[]): void {
     const { version } = this.#backend.source();
@@ -334,7 +336,9 @@ export class Dispatcher {
       (table === 'certificate' && chainOf(before) !== chainOf(after))
     )
       for (const nodeId of this.#sessions.keys()) this.#outdatedOwn.add(nodeId);
-    // A service's HTTPS labels may already refer to this new secret, so refresh the nodes that hold certificates.
+    // A service's labels may name a secret as its TLS certificate or HTTP passwords before that secret exists. So when
+    // a secret is created, recompute the state of the nodes that serve HTTPS, which are those that were sent
+    // certificates.
     else if (table === 'secret' && before === undefined)
       for (const { nodeId, sentOwn } of this.#sessions.values())
         if (sentOwn.certificates.size > 0) this.#outdatedOwn.add(nodeId);
@@ -443,7 +447,8 @@ export class Dispatcher {
   ): Promise<GoodbyeReason | undefined> {
     if (this.#backend.isRemoved?.(nodeId) === true) return 'removed';
     if (!(await this.#waitForVersion(era, version))) return 'behind';
-    // An unknown node may have just joined through another manager. Catch up with the leader before calling it removed.
+    // An unknown node may have just joined through another manager. Catch up with the Raft leader before concluding
+    // that the node was removed from the swarm.
     if (this.#backend.node(nodeId) === undefined && !(await this.#isCurrent())) return 'behind';
     if (this.#backend.node(nodeId) === undefined) return 'removed';
     return number < this.#latestNumberOf(nodeId) ? 'replaced' : undefined;
@@ -508,7 +513,8 @@ export class Dispatcher {
   #onRegistered(session: AgentSession): void {
     if (session.isRegistered) return;
     session.isRegistered = true;
-    // If the session was opened before its registration committed, a second `welcome` tells the agent that it now has.
+    // If Raft was slow, the session has already been opened provisionally. Send a second `welcome` to tell the agent
+    // that its registration is now committed.
     if (session.sentShared !== undefined)
       session.send({ kind: 'welcome', ...this.#heartbeatOf(session) });
   }

@@ -73,11 +73,13 @@ function settleSlot(
       replace(draft, original, rows);
     return;
   }
-  // One outdated and one current task is a start-first update, which the updater handles.
+  // If only one of the replica's two tasks has the current spec, they overlap because of a start-first rolling update,
+  // not because of a node failure. Leave them to the updater.
   if (outdated.has(original) !== outdated.has(replacement)) return;
   const node = draft.nodeOf(original);
   if (!isUnreachable && (isInvalid(node) || draft.isNoncompliant(original))) return;
-  // If the second task stems from an update that a newer one interrupted, it may never have worked, so it must not win.
+  // Two outdated tasks with different spec versions mean that a rolling update was interrupted by a newer one. The
+  // interrupted version may never have worked, so do not stop the original task in favour of it.
   const isOvertaken = outdated.has(original) && original.specVersion !== replacement.specVersion;
   const isTakenOver = hasStarted(replacement) && !keepsOriginal && !isOvertaken;
   if (isTakenOver || (isUnreachable && outdated.has(original))) draft.desire(original, 'shutdown');
@@ -113,7 +115,10 @@ function settleJobSlot(draft: Draft, all: readonly TaskObject[]): void {
     draft.create({ slot: newest.slot, desiredState: 'ready', startsAtMs: draft.nowMs });
 }
 
-/** Whether a scheduled job's task may keep running after its run was closed because its node was down. */
+/**
+ * One run of a cron-scheduled job can be declared over while its task is still running on an unreachable node. Returns
+ * whether such a task may be left to finish, instead of being told to stop.
+ */
 export function mayOutliveRun(draft: Draft, task: TaskObject): boolean {
   const isReplaced =
     !isOfIteration(draft, task) &&
@@ -146,8 +151,9 @@ function withdraw(draft: Draft, replacements: readonly TaskObject[]): void {
 }
 
 /**
- * Whether to delay scheduling a replacement because the original's node is back, or may be soon. After a partition a
- * site's nodes return one by one, and the first must not be given the tasks that still run on the others.
+ * Whether to delay scheduling the replacement for a task on an unreachable node, because that node is back or may be
+ * soon. After a partition, a site's nodes reconnect one by one. Without the delay, the first to reconnect would be
+ * given replacements for tasks that are still running on its neighbours.
  */
 export function awaitsSite(draft: Draft, task: TaskObject): boolean {
   const original = draft.standby.get(keyOf(task));
@@ -170,8 +176,9 @@ function isCutOff(draft: Draft, task: TaskObject): boolean {
 }
 
 /**
- * Whether to postpone choosing between a task and its replacement, until the node that just returned has reported
- * whether the task survived. Never for a replacement that is assigned and about to start, which would then win.
+ * Whether to postpone cancelling a task's replacement until the task's node, which has just come back, has had time to
+ * report whether the original survived. False if the replacement has a node but has not started: it would start during
+ * the wait, and cause a healthy original to be stopped.
  */
 function awaitsReport(
   draft: Draft,
@@ -191,7 +198,10 @@ function hasStarted({ status: { state } }: TaskObject): boolean {
   return compareTaskStates(state, 'starting') >= 0 && !isTerminal(state);
 }
 
-/** Returns whether the time is in the future; the service is then reconciled again at that time. */
+/**
+ * Returns whether `atMs` is still in the future, and if so schedules another reconciliation of the service for that
+ * time.
+ */
 function waitsUntil(draft: Draft, atMs: number): boolean {
   if (atMs <= draft.nowMs) return false;
   if (Number.isFinite(atMs)) draft.wakeAt(atMs);

@@ -66,7 +66,8 @@ const TASKS_PER_PASS_MAX = 1_000;
  */
 const PACE = { burstMs: 1_400, serviceMs: 0.9, taskMs: 2.7, pauseMs: 100 };
 /**
- * For this long after a down node returns, status changes of its already replaced tasks are handled at low priority.
+ * When a down node returns, it stops all its tasks that were replaced elsewhere. For this long after its return, the
+ * reconciliations that their status reports trigger are rate-limited, so that the burst cannot overload the leader.
  */
 const RETURNING_MS = 60_000;
 /** Delay before a service is reconciled again after the store refused a command. */
@@ -82,7 +83,7 @@ export interface OrchestratorConfig {
 
 export interface CommandRefusal {
   readonly group: CommandGroup;
-  /** Shown as the error of the service's pending tasks. */
+  /** Why the store rejected the commands. Users see it as the error of the service's pending tasks. */
   readonly reason: string;
 }
 
@@ -121,8 +122,8 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   /** Services with a standby task: an old task that keeps running until its replacement takes over. */
   readonly #withStandby = new Set<ServiceId>();
   /**
-   * Services that are delaying the replacement of tasks on down nodes. Their timers expire together, so are
-   * rate-limited.
+   * Services that have tasks on down nodes, and are waiting before replacing them. After an outage many of these waits
+   * end at the same moment, so the services are then reconciled through the rate-limited queue.
    */
   readonly #withKept = new Set<ServiceId>();
   /** Services whose last commands the store rejected, with the reason and the time to retry. */
@@ -140,7 +141,8 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     for (const node of view.nodes()) {
       this.#loads.setNode(node.id, node);
       this.#dirtyNodes.add(node.id);
-      // A new leader does not know when the node became unreachable, so approximate that by its last update.
+      // A new leader does not know when the node became unreachable, so use the time at which the node's record last
+      // changed.
       if (isUnreachable(node))
         this.#unreachableAtMs.set(node.id, Math.min(node.updatedAtMs, nowMs));
       this.#staleNodes.observe(node.id, node, Math.min(node.updatedAtMs, nowMs));
@@ -226,7 +228,8 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     if (lacksAgent(after))
       for (const service of this.#view.services())
         if (isUpdating(service.updateStatus)) this.#dirty.add(service.id);
-    // Recheck the node's tasks only if its properties changed, or it is or was down. An agent restart is neither.
+    // Recheck the node's tasks only if its properties (such as labels or address) have changed, or if it is or was
+    // down. Other state changes, such as a brief disconnect while its agent restarts, do not affect its tasks.
     if (!isSameHost || isDown(before) || isDown(after)) {
       this.#dirtyNodes.add(id);
       // When a node returns, skip tasks that were already replaced. They are handled when they report their exit.
@@ -294,7 +297,10 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     }
   }
 
-  /** Returns whether a task's change can affect its service. Most progress of starting tasks does not. */
+  /**
+   * Whether a task's change requires reconciling its service. Most intermediate startup states, such as `preparing`, do
+   * not.
+   */
   #affectsService(before: TaskObject | undefined, after: TaskObject | undefined): boolean {
     if (before === undefined || after === undefined) return true;
     if (before.desiredState !== after.desiredState || before.nodeId !== after.nodeId) return true;
@@ -304,14 +310,16 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     }
     if (before.status.state === after.status.state) return false;
     if (isTerminal(after.status.state)) return true;
-    // If old tasks are waiting for their replacements to start, every state from `ready` on may trigger the handover.
+    // This service keeps old tasks running until their replacements take over. Reconcile it whenever a task reaches
+    // `ready` or a later state, since it may now be time to stop an old task.
     if (this.#withStandby.has(after.serviceId))
       return compareTaskStates(after.status.state, 'ready') >= 0;
-    // Reaching `ready` matters only for jobs: a scheduled job's task is not told to start before that.
+    // A task that reaches `ready` (prepared, but not started) needs reconciling only if it belongs to a job: for a
+    // cron-scheduled job, the orchestrator waits for that state before it tells the task to start.
     if (after.status.state === 'ready') return after.jobIteration !== undefined;
     if (after.status.state !== 'running') return false;
-    // A running task lets a rolling update continue, and a paused one finish the slots it has
-    // started.
+    // A task that reaches `running` matters only during an unfinished update or rollback. An active one can move on to
+    // the next replica, and even a paused one must stop the old task that this one replaces.
     const state = this.#view.service(after.serviceId)?.updateStatus?.state ?? 'completed';
     return state !== 'completed' && state !== 'rollback_completed';
   }
@@ -382,8 +390,9 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   }
 
   #reconcileDirty(pass: Pass, nowMs: number): void {
-    // Before scheduling, also reconcile services whose pending tasks may replace tasks that are still running. Only
-    // reconciliation identifies those pairs, and the scheduler may have to delay them.
+    // A pending task may be the replacement for a task on an unreachable node, and must not be scheduled if that node
+    // is coming back. Only reconciliation links a replacement to its original, so before scheduling, also reconcile the
+    // services that may have such pending tasks.
     const dirty = new Set(this.#dirty);
     for (const id of this.#shouldSchedule ? this.#pending : []) {
       const serviceId = this.#view.task(id)?.serviceId;
@@ -565,8 +574,8 @@ function scheduleTasks(
     if (error !== undefined && task.specVersion === draft.service.specVersion) unplaced.push(task);
     if (error !== undefined && error === task.status.error) continue;
     if (!draft.takeBudget()) break;
-    // The assignment may fail again for lack of a free IP address. No event signals a freed address, so set a retry
-    // timer.
+    // This task has failed to be placed before, perhaps because its network had no free IP address, in which case this
+    // attempt may fail too. No event signals a freed address, so set a retry timer.
     if (assignment !== undefined && task.status.error !== undefined)
       draft.wakeAt(draft.nowMs + REFUSED_RETRY_MS);
     if (assignment !== undefined) draft.assign(task, assignment);

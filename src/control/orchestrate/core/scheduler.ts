@@ -37,7 +37,10 @@ export interface SchedulerScope {
   >;
   readonly prng: Prng;
   readonly nowMs: number;
-  /** Protects the resources of replicas that are pinned to a node but currently have no task there. */
+  /**
+   * Supplies a node filter that keeps capacity free for replicas that are pinned to a node by their volumes, but
+   * currently have no task there. Otherwise other tasks could fill the only node on which they can restart.
+   */
   readonly holds?: { filterFor(task: TaskObject): Filter };
   /** An extra node filter, applied in addition to the task's own requirements. */
   readonly filter?: Filter;
@@ -51,8 +54,8 @@ export interface TaskAssignment {
 }
 
 /**
- * Assigns tasks of one service and spec version to nodes, one after the other. The caller adds each
- * task to the loads before it requests the next node.
+ * Chooses nodes for tasks of one service and spec version, one task at a time. The caller must add each placed task to
+ * its node's resource usage (`scope.loads`) before asking for the next node.
  */
 export class GroupScheduler {
   readonly #scope: SchedulerScope;
@@ -68,7 +71,8 @@ export class GroupScheduler {
     this.#scope = scope;
     this.#task = task;
     const parsed = parseConstraints(task.spec.placement?.constraints ?? []);
-    // Constraints were validated with the service; unreadable ones are ignored.
+    // A string is a parse error. That should not occur, since constraints are validated when the service is saved, so
+    // fall back to no constraints.
     const constraints = typeof parsed === 'string' ? [] : parsed;
     const hard = constraints.filter(({ isSoft }) => !isSoft);
     const ingressPorts = () =>
@@ -102,7 +106,10 @@ export class GroupScheduler {
     }
   }
 
-  /** Assignment to a preassigned node; `undefined` if the node is unsuitable. */
+  /**
+   * Places a task that can only run on the given node, such as a global service's. `undefined` if that node is
+   * unsuitable.
+   */
   onNode(id: NodeId): TaskAssignment | undefined {
     const load = this.#scope.loads.get(id);
     if (load?.node === undefined || !fitsAll(this.#filters, load as KnownNodeLoad))
@@ -207,8 +214,8 @@ function rankingOf(strategy: Strategy, task: TaskObject, scope: SchedulerScope):
 }
 
 /**
- * The first this many tasks are placed by linear search. Sorting the nodes only pays off for more, and after a node
- * failure most services need just one or two.
+ * For up to this many tasks of a service, the best node is found by linear search; after that, the nodes are sorted.
+ * Sorting would be wasted in the common case, a node failure, where most services need only one or two new tasks.
  */
 const SEARCHED_TASKS_MAX = 8;
 
@@ -281,7 +288,8 @@ class DecisionTree {
   }
 
   /**
-   * Whether this subtree's next pick would be a node that a rebalance took a task from, so that the task need not move.
+   * A rebalance takes tasks off their nodes in a simulation, and places them again. Returns whether this group of nodes
+   * would place the next task on such a vacated node, in which case no real task has to move.
    */
   #takesVacated(): boolean {
     const { isVacated, fits, serviceId } = this.#rules;

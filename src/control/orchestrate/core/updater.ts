@@ -32,7 +32,10 @@ import { awaitNodes } from './stale-nodes.js';
 import { hasEndedByItself, isHeld, isUpdating, isWanted } from './task-state.js';
 import { reportWait, withoutWait } from './update-waits.js';
 
-/** If the update delay is at least the monitor period, the final monitoring lasts for the delay plus this margin. */
+/**
+ * After the last batch, an update watches the new tasks for failures during its monitor period. If the delay between
+ * batches is at least that long, it watches for that delay plus this margin instead.
+ */
 const AFTER_DELAY_MS = 1_000;
 
 type Config = EffectiveUpdate & { readonly overlapMs: number };
@@ -91,8 +94,9 @@ function advance(
   );
   const awaited = awaitNodes(draft, hasOutdated ? undefined : lastDoneMs);
   if (isUpdating(status)) reportWait(draft, status, awaited);
-  // Nodes whose agent is down still send traffic to the old tasks, so an update waits for them. A rollback removes a
-  // bad version, so it proceeds and only delays its completion.
+  // A node whose agent is down cannot learn of new tasks, and keeps sending traffic to the old ones. So an update waits
+  // for such nodes before replacing running tasks. A rollback is urgent, so it replaces them anyway, and waits only
+  // before reporting that it has completed.
   const mustWait = awaited.length > 0 && !isRollingBack(draft.service);
   if (hasOutdated) replaceNextBatch(draft, progress, outdated, config, mustWait);
   else if (awaited.length === 0) finishUpdate(draft, status, progress, config);
@@ -119,7 +123,8 @@ function stopSuperseded(draft: Draft, slot: Slot, outdated: Outdated, config: Co
   const isNeeded =
     isHeld(draft.service.updateStatus) ||
     (config.order === 'start-first' && awaitNodes(draft, keep.runningAtMs).length > 0);
-  // Only tasks older than `keep` may stay as fallbacks. A newer one is being rolled back, and would keep the traffic.
+  // `keep` is the replica's up-to-date task. Only tasks created before it may keep running as fallbacks. A task created
+  // after it belongs to a version that is being rolled back, and load balancers would prefer it as the newest.
   const reserves = isNeeded ? slot.live.slice(0, slot.live.indexOf(keep)) : [];
   for (const task of slot.live)
     if (
@@ -238,8 +243,9 @@ function stopOnFailures(
   { failureAction, maxFailureRatio, monitorMs, delayMs }: Config,
 ): boolean {
   if (failureAction === 'continue') return false;
-  // As in Docker, a long update delay extends the monitoring after the last batch. The extension is skipped for a
-  // replica whose old task was just as short-lived, such as a worker that exits regularly.
+  // A new task fails the update if it exits within the monitor period. As in Docker, once all replicas are updated,
+  // that period is extended to cover the delay between batches. Do not extend it for a replica whose previous task did
+  // not outlive the extended period either: it may be a worker that exits regularly by design.
   const isFinal = progress.every(({ isOutdated }) => !isOutdated);
   const finalMs = isFinal && delayMs >= monitorMs ? delayMs + AFTER_DELAY_MS : monitorMs;
   const failed = progress.flatMap(({ update, replaced }) => {
@@ -288,7 +294,8 @@ function finishUpdate(
   const updated = progress.filter(({ update }) => update !== undefined);
   let endMs = 0;
   for (const { doneAtMs, slot } of updated) {
-    // Keep waiting while any replica's new task is still starting, or its old task is still wanted.
+    // The update is not complete while a replica's new task is still starting, or its old task has not been told to
+    // stop.
     if (doneAtMs === undefined || slot.live.length > 1) return;
     endMs = Math.max(endMs, doneAtMs + delayMs);
   }

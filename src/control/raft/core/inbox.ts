@@ -78,7 +78,7 @@ export class Inbox {
     }
   }
 
-  // Terms
+  // ---- Handling of messages whose Raft term is higher or lower than ours.
 
   /** Whether to ignore a vote request because the leader is alive and has not asked for a leadership transfer. */
   #disruptsLeader(message: RaftMessage): boolean {
@@ -88,7 +88,7 @@ export class Inbox {
 
   #enterTerm(message: RaftMessage): void {
     const { kind, from, term } = message;
-    // A pre-vote carries the next term, which no member has entered yet.
+    // Keep our term for a pre-vote or its grant. They carry the term of a proposed election that has not started yet.
     if (kind === 'pre_vote' || (kind === 'pre_vote_reply' && message.granted)) return;
     const fromLeader = kind === 'append' || kind === 'heartbeat' || kind === 'snapshot';
     this.#roles.becomeFollower(term, fromLeader || kind === 'timeout_now' ? from : 0);
@@ -113,13 +113,14 @@ export class Inbox {
     return leadership !== undefined || election.hasRecentLeader(nowMs);
   }
 
-  // Votes
+  // ---- Elections: handling of vote and pre-vote requests, and of their replies.
 
   #onPreVote(message: Message<'pre_vote' | 'vote'>): RaftDrop | undefined {
     const { from, term } = message;
     const { state } = this.#roles;
     const granted = (term > state.term || this.#canVoteFor(message)) && this.#isUpToDate(message);
-    // A grant echoes the proposed term, which identifies the campaign. A rejection reports our own term.
+    // A granted pre-vote echoes the candidate's proposed term, so that it can match the reply to its current attempt. A
+    // rejection carries our own term, so that an outdated candidate can catch up.
     this.#roles.send(from, { kind: 'pre_vote_reply', granted }, granted ? term : state.term);
     return undefined;
   }
@@ -166,7 +167,7 @@ export class Inbox {
     return undefined;
   }
 
-  // From the leader
+  // ---- Messages that a follower receives from the leader: heartbeats, appends and snapshots.
 
   /**
    * Accepts the sender as leader, and resets the election timer.
@@ -240,13 +241,17 @@ export class Inbox {
     if (!isValidSnapshot(message)) return 'snapshot_invalid';
     if (!this.#follow(message)) return 'second_leader';
     if (this.#isAhead(message.meta)) this.#restore(message.meta);
-    // The log already contains the snapshot: keep it, with the entries after it.
+    // Our log already has the snapshot's last entry, so just commit up to it. Installing the snapshot would discard
+    // later entries.
     else if (state.log.has(message.meta)) this.#roles.commitTo(message.meta.index);
     this.#accept(message.from, state.commitIndex);
     return undefined;
   }
 
-  /** Whether to install a snapshot from an earlier term. Only a follower does, and only if its log lacks that state. */
+  /**
+   * Whether to install a snapshot from a sender with an outdated term. That is safe, as snapshots hold only committed
+   * entries, but is done only if we are a follower and our log lacks the snapshot's last entry.
+   */
   #isUsefulSnapshot(message: RaftMessage): message is Message<'snapshot'> {
     if (message.kind !== 'snapshot' || this.#roles.role !== 'follower') return false;
     return isValidSnapshot(message) && this.#isAhead(message.meta);
@@ -280,7 +285,7 @@ export class Inbox {
     return undefined;
   }
 
-  // To the leader
+  // ---- Messages that the leader receives from followers: replies and read requests.
 
   #onFollowerMessage(
     message: Message<'append_reply' | 'heartbeat_reply' | 'read_index'>,

@@ -40,7 +40,9 @@ export class Leadership {
   #transferDeadlineMs = Number.POSITIVE_INFINITY;
   #uncommittedBytes = 0;
 
-  /** The leader's no-op entry must already be in the log. */
+  /**
+   * Call after winning an election, once the no-op entry that Raft requires at the start of a term has been appended.
+   */
   constructor(state: RaftState, nowMs: number) {
     this.#state = state;
     this.#heartbeatDeadlineMs = nowMs + state.config.heartbeatMs;
@@ -68,7 +70,10 @@ export class Leadership {
     return this.#progress.has(id);
   }
 
-  /** Whether the follower is receiving the entry stream, but was not part of the latest commit's quorum. */
+  /**
+   * Whether the follower is replicating normally, but had not yet acknowledged the latest committed entry when faster
+   * members formed the quorum for it.
+   */
   isTrailing(id: RaftId): boolean {
     const progress = this.#progress.get(id);
     return progress?.mode === 'replicate' && progress.missedQuorum;
@@ -84,12 +89,16 @@ export class Leadership {
     }));
   }
 
-  /** Adjusts the set of followers to the membership in effect. */
+  /**
+   * Starts tracking the replication progress of members that have joined the Raft group, and forgets those that have
+   * left.
+   */
   membersChanged(nowMs: number): void {
     const { members, log, config } = this.#state;
     for (const { id } of members.current) {
       if (id === config.id || this.#progress.has(id)) continue;
-      // Start probing at the last entry: the leader's no-op, or the membership that added this follower.
+      // We do not know how much of the log this follower has. Start by sending our last entry, and go back if it is
+      // rejected.
       this.#progress.set(id, new Progress(config, log.lastIndex, nowMs));
     }
     for (const id of this.#progress.keys())
@@ -97,7 +106,7 @@ export class Leadership {
     if (this.#transferee !== 0 && !members.isVoter(this.#transferee)) this.endTransfer();
   }
 
-  // Uncommitted bytes
+  // ---- Backpressure: limits the total size of log entries that are not yet committed.
 
   /**
    * Applies backpressure to proposals. If nothing is uncommitted, any size is accepted, so that an entry larger than
@@ -120,7 +129,7 @@ export class Leadership {
       progress.missedQuorum = progress.matchIndex < commitIndex;
   }
 
-  // Replication
+  // ---- Log replication: handles the followers' replies, and finds the entries that a quorum has stored.
 
   /**
    * Returns the last index that is durable on a quorum. The leader writes to its disk in parallel with replication
@@ -153,7 +162,8 @@ export class Leadership {
     const { log } = this.#state;
     progress.matched(index);
     const isCurrent = index === progress.matchIndex;
-    // Resume appends once the follower reaches our compaction point, even if a snapshot is still being sent.
+    // A follower needs a snapshot only for entries that we have compacted away. Once its log reaches the start of ours
+    // (`log.base`), resume sending entries, even if a snapshot is still in transit.
     const hasCaughtUp = progress.mode === 'snapshot' && index >= log.base.index;
     if ((progress.mode === 'probe' && isCurrent) || hasCaughtUp) progress.replicate();
     if (from === this.#transferee && index === log.lastIndex)
@@ -181,9 +191,12 @@ export class Leadership {
     this.#progress.get(to)?.snapshotSent(ok);
   }
 
-  // Reads
+  // ---- Linearizable reads, which wait until a quorum confirms that this member is still the leader.
 
-  /** Reads confirmed by a quorum. */
+  /**
+   * Returns the pending reads that may now be served, because a quorum has acknowledged a heartbeat sent after they
+   * arrived.
+   */
   confirmedReads(): readonly ConfirmedRead[] {
     if (!this.rounds.hasUnconfirmed) return [];
     const { config, members } = this.#state;
@@ -193,9 +206,12 @@ export class Leadership {
     return this.rounds.confirm(round);
   }
 
-  // Leadership transfer
+  // ---- Leadership transfer: brings a chosen follower up to date, and then tells it to start an election.
 
-  /** @returns False if `to` is not a voter, or is the target already. */
+  /**
+   * Starts transferring leadership to `to`. @returns False if it is not a voter, or a transfer to it is already
+   * running.
+   */
   transfer(to: RaftId, out: Outbox, nowMs: number): boolean {
     const { members, log, config } = this.#state;
     const progress = this.#progress.get(to);
@@ -211,7 +227,9 @@ export class Leadership {
     this.#transferDeadlineMs = Number.POSITIVE_INFINITY;
   }
 
-  /** The active voter with the highest match index; 0 if none. */
+  /**
+   * Picks the best successor as leader: the recently responsive voter that has the most of our log; 0 if there is none.
+   */
   bestFollower(nowMs: number): RaftId | 0 {
     const able = this.followers(nowMs).filter(
       ({ id, active }) => active && this.#state.members.isVoter(id),
@@ -230,7 +248,7 @@ export class Leadership {
     if (target !== 0) out.send(target, { kind: 'timeout_now' });
   }
 
-  // Timeouts
+  // ---- Timers for sending heartbeats, checking the quorum, and abandoning a leadership transfer.
 
   /** @returns False if no quorum has responded within an election timeout: the leader must step down. */
   onTimeout(out: Outbox, nowMs: number): boolean {
@@ -265,10 +283,11 @@ export class Leadership {
       });
   }
 
-  // Sending: once per `takeReady`
+  // ---- Sending to followers. Runs once per batch of inputs, so that several new entries share one message.
 
   /**
-   * Sends the appends that are due, and starts a heartbeat round for pending reads.
+   * Sends new log entries to the followers. If reads are waiting, also sends heartbeats to confirm that we are still
+   * leader.
    *
    * @param ready Whether an entry of this term is committed. Until then, the commit index may be too old for reads.
    */
@@ -293,8 +312,8 @@ export class Leadership {
   }
 
   /**
-   * Sends one append, or requests a snapshot if the entries are compacted. With a full window the append is empty, and
-   * only checks whether earlier ones were lost.
+   * Sends one append message to a follower, or requests a snapshot for it if the entries are compacted. If too many
+   * appends are unacknowledged, the message has no entries, and its reply only shows whether earlier ones were lost.
    */
   #append(to: RaftId, progress: Progress, out: Outbox): void {
     const { log, commitIndex, config } = this.#state;

@@ -35,7 +35,7 @@ export class PendingWrites {
   readonly #inflights: Inflight[] = [];
   #lastPersistId = 0;
 
-  /** @param lastIndex End of the stored log. */
+  /** Starts from the state already on disk. @param lastIndex Index of the last log entry stored there. */
   constructor(hardState: HardState, lastIndex: LogIndex) {
     this.#submitted = hardState;
     this.#durable = hardState;
@@ -52,7 +52,7 @@ export class PendingWrites {
     return this.#durable;
   }
 
-  /** Sends `message` once the current state is durable. */
+  /** Holds `message` back until all changes made so far to the term, vote and log have been written to disk. */
   sendAfter(message: RaftMessage): void {
     this.#messages.push(message);
   }
@@ -61,8 +61,9 @@ export class PendingWrites {
   truncateFrom(index: LogIndex): void {
     this.#stableIndex = Math.min(this.#stableIndex, index - 1);
     this.#submittedIndex = Math.min(this.#submittedIndex, index - 1);
-    // Cap the writes in flight too. Comparing index and term on completion would not suffice (an ABA problem): a later
-    // leader may restore the same entry while the write that overwrites it is still in flight.
+    // Disk writes in flight must not mark the truncated entries as durable when they complete, so lower their indexes
+    // too. Checking the entry's term at completion would not be enough: a later leader may restore the same entry in
+    // memory while a queued write is about to overwrite it on disk (an ABA problem).
     for (const inflight of this.#inflights)
       inflight.stableIndex = Math.min(inflight.stableIndex, index - 1);
   }

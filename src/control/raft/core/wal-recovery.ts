@@ -9,7 +9,10 @@ export interface RecoveredSegment extends SegmentScan {
   readonly head: WalHead;
 }
 
-/** End of the log, as written to the head of the next segment. */
+/**
+ * The log's last index and term, its base snapshot and the Raft hard state. Each new segment file starts with this
+ * summary.
+ */
 export type LogState = Omit<WalHead, 'isReset'>;
 
 export type WalRecovery =
@@ -32,7 +35,10 @@ export type WalRecovery =
 export const NO_SNAPSHOT: SnapshotMeta = { index: 0, term: 0, members: [] };
 export const NO_HARD_STATE: HardState = { term: 0, vote: 0, commitIndex: 0 };
 
-/** Whether recovery can start at this segment: all earlier entries are either in `snapshot` or discarded. */
+/**
+ * Whether recovery can start at the log segment with this header, without reading older segments. It can if all earlier
+ * entries are covered by `snapshot`, or if the log was reset at this segment.
+ */
 export function isSelfContained(head: WalHead, snapshot: SnapshotMeta): boolean {
   return head.isReset || head.lastIndex <= snapshot.index;
 }
@@ -109,7 +115,8 @@ function checkContinuity(
 
 function restartOf(replay: Replay, snapshot: SnapshotMeta, last: RecoveredSegment): WalRecovery {
   const { base } = replay;
-  // Prefer the log's own base: until the first snapshot, it is the only record of the initial membership.
+  // `base` is the snapshot metadata stored in the log itself. Prefer it if both have the same index: before the first
+  // real snapshot, `snapshot` is an empty placeholder, and only `base` lists the group's initial members.
   const start = base.index === snapshot.index ? base : snapshot;
   const term = replay.termAt(start.index);
   if (term !== undefined && term !== start.term && replay.hardState.commitIndex >= start.index)
@@ -135,8 +142,9 @@ function restartOf(replay: Replay, snapshot: SnapshotMeta, last: RecoveredSegmen
 }
 
 /**
- * Advances the hard state to the snapshot, in case of a crash between storing the two. Clearing the vote is safe: a
- * vote in the newer term would have been stored with that term before it was sent.
+ * Raises the term and commit index to those of the snapshot, in case we crashed after saving the snapshot but before
+ * saving them. If the term rises, the vote is cleared. That is safe: had we voted in the newer term, that term would
+ * already be on disk.
  */
 function advancedTo({ term, vote, commitIndex }: HardState, snapshot: SnapshotMeta): HardState {
   return {
@@ -146,13 +154,16 @@ function advancedTo({ term, vote, commitIndex }: HardState, snapshot: SnapshotMe
   };
 }
 
-/** Replays the records of the log. Entries replace earlier ones from their first index on. */
+/**
+ * Rebuilds the Raft log from write-ahead records. A record that starts at an existing index first truncates the log
+ * there.
+ */
 class Replay {
   hardState: HardState;
   base: SnapshotMeta;
-  /** Contiguous, up to the end of the log. */
+  /** The log entries replayed so far, in index order and without gaps. */
   #entries: LogEntry[] = [];
-  /** Position before the first of `#entries`. */
+  /** The log index (and below, the term) of the entry just before the first one in `#entries`. */
   #beforeIndex: LogIndex;
   #beforeTerm: Term;
 
@@ -184,8 +195,9 @@ class Replay {
     if (first.index > this.lastIndex + 1)
       return `entries ${this.lastIndex + 1} to ${first.index - 1} are missing`;
     if (first.index <= this.#beforeIndex) {
-      // The record overwrites entries from before the first segment that was read. Restart the replay there. The
-      // preceding term is unknown, but is not needed because the snapshot covers that entry.
+      // This record truncates the log at an index that lies in an older segment file, which recovery skipped. Discard
+      // all entries replayed so far, and continue from that index. The term of the entry before it is unknown (0), but
+      // is not needed, because the snapshot covers that entry.
       this.#entries = [];
       this.#beforeIndex = first.index - 1;
       this.#beforeTerm = 0;

@@ -53,7 +53,10 @@ import {
 import { exhausted, invalid, precondition } from './refuse.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 
-/** Limit on services with node pins. Twice the service limit, because pins are kept after a service is removed. */
+/**
+ * Maximum number of services with pins, which bind replicas to the nodes that hold their volumes. It is twice the limit
+ * on services, because pins are kept after their service is removed.
+ */
 const PINNED_SERVICES_MAX = 8_192;
 
 const wasAssigned = ({ nodeId, status }: TaskObject) =>
@@ -123,8 +126,8 @@ class PinEdit {
   }
 
   /**
-   * Records each replica's volumes and bind mounts in its pin. A spec with none keeps the old list: the data still
-   * exists.
+   * Records each replica's volumes and bind mounts in its pin (its binding to a node). If the service's spec no longer
+   * mounts any, the pin keeps its previous list, because that data still exists on the node.
    */
   recordData({ spec }: ServiceObject, slots: Iterable<number> = [...this.#pins.keys()]): void {
     for (const slot of slots) {
@@ -150,7 +153,10 @@ class PinEdit {
     }
   }
 
-  /** Backfills the expected volumes (claims) of pins that lack them: new pins, and pins from before feature level 9. */
+  /**
+   * A pin binds a replica to a node, and its claims list the volumes that must exist there. Fills in the claims of pins
+   * that have none: newly created pins, and those stored before claims were introduced (feature level 9).
+   */
   identify(service: ServiceObject | undefined, except?: number): void {
     const tasks = groupBy(service ? listTasks(this.#state, service) : [], (task) => task.slot);
     for (const [slot, pin] of this.#pins) {
@@ -168,8 +174,9 @@ class PinEdit {
   }
 
   /**
-   * Copies each pin's expected volume versions (claims) into its unfinished tasks, so that their node can verify the
-   * data without a manager. Covers pins whose claims have changed, and the tasks in `affected`.
+   * Copies the volume versions that a replica requires (its claims) into its unfinished tasks, so that their node can
+   * verify the volumes without asking a manager. Updates the replicas whose claims have changed, and the tasks in
+   * `affected`.
    */
   informTasks(changes: StoreChange[], affected: readonly TaskObject[], atMs: number): void {
     const state = this.#state;
@@ -245,8 +252,9 @@ export function withPins(state: ReadonlyState, decision: Decision, atMs: number)
       for (const { slot } of row?.pins ?? []) edit(name).delete(slot);
     if (!isPinned(service.spec, row)) return;
     if (!isServicePinned(state, before)) {
-      // Derive pins from task placement only if there are none yet. While the service had no mounts, its tasks may have
-      // moved away from the data.
+      // Pinning replicas to nodes has just become active for this service. If it has no stored pins, pin each replica
+      // where it runs now. Stored pins take precedence: they date from an earlier spec that mounted volumes, and still
+      // point to that data even if the tasks have since moved to other nodes.
       if (row === undefined) edit(name).adopt(service);
       if (row === undefined && hasIdentities) edit(name).identify(service);
       more.push(...edit(name).stopMisplaced(service, atMs));
@@ -259,7 +267,8 @@ export function withPins(state: ReadonlyState, decision: Decision, atMs: number)
   for (const { table, before, after } of decision.changes) {
     if (after === undefined) continue;
     if (table === 'cluster' && !isActive && (after.featureLevel ?? 1) >= PINS_LEVEL) {
-      // This upgrade enables pinning. Apply it to existing services, whose label older releases stored but ignored.
+      // The cluster has just reached the feature level that supports pinning replicas to nodes. Pin the existing
+      // services that request it with the `shoal.volumes` label, which older releases stored but ignored.
       const services = [...state.rows('service')].filter((one) => one.pendingDelete !== true);
       for (const service of services.sort((a, b) => compareText(a.id, b.id)))
         settle(undefined, service);
@@ -311,8 +320,9 @@ export function withPins(state: ReadonlyState, decision: Decision, atMs: number)
 }
 
 /**
- * Updates volume expectations after a task has started. Volumes that its mounts replaced stop counting as its current
- * data, and other replicas that share its volumes may no longer start on empty ones.
+ * Updates which volumes replicas require, after a task has started. If the task mounts a new volume at the path of an
+ * earlier one, the earlier one is marked as no longer current. The task's volumes now hold data, so other replicas that
+ * share them lose their permission to start on empty ones.
  */
 function settleStart(
   state: ReadonlyState,
@@ -336,8 +346,9 @@ function settleStart(
 }
 
 /**
- * Migrates all pins when the cluster upgrades to volume identities. Services that already mount the same data are
- * recorded as allowed to share it, so that the new single-writer check does not block them.
+ * Runs once, when the cluster reaches the feature level that verifies volumes before a task starts. Records the volumes
+ * that each node-bound (pinned) replica requires. That level also allows only one writer per volume, so services that
+ * already share a volume are recorded as exceptions.
  */
 function identifyAll(state: ReadonlyState, edits: ReadonlyMap<string, PinEdit>): void {
   const sharers = edits.size === 0 ? undefined : listSharers(state);
@@ -403,8 +414,8 @@ function checkPinnable(state: ReadonlyState, name: string, service: ServiceObjec
 }
 
 /**
- * Throws if the replica may be running on a node other than the target. Matches tasks by service name, because a
- * removed service of the same name may still have one.
+ * Throws if the replica may be running on a node other than `nodeId`, the one that it is about to be pinned to. Matches
+ * tasks by service name, because a removed service of the same name may still have a running task.
  */
 function checkStopped(
   state: ReadonlyState,
@@ -418,7 +429,8 @@ function checkStopped(
   ];
   const isInUse = state.pick('task', ids).some((task) => {
     if (task.serviceName !== name || task.slot !== slot || !mayRun(task)) return false;
-    // A task blocked by its volume check has no process, so ignore it, except in a move: it could start mid-copy.
+    // A task that is waiting for its volumes to pass verification has no process, so it does not count as running. It
+    // does count when the volumes are being copied to another node, because it could start and write during the copy.
     if (task.status.data?.wait !== undefined && copiedVersion === undefined) return false;
     const node = state.row('node', task.nodeId ?? '');
     const isGone = node === undefined || (node.state === 'down' && copiedVersion === undefined);

@@ -49,9 +49,15 @@ const RELEASES_MAX = 10;
  */
 const STACK_CHARS_MAX = 4 << 20;
 const SWARM_CHARS_MAX = 32 << 20;
-/** Stacks need their own limit: acquiring a deploy lock creates a stack's row before it has any service. */
+/**
+ * Maximum number of stacks. The limit on services does not bound them, because taking a stack's deploy lock stores the
+ * stack before it has any service.
+ */
 const STACKS_MAX = 16_384;
-/** Service writes without a deploy lock, as from `docker stack deploy`, join one release if at most this far apart. */
+/**
+ * `docker stack deploy` updates services one by one, without marking where the deployment begins or ends. Such updates
+ * are grouped into one entry of the stack's release history if they are at most this far apart.
+ */
 const GROUP_MS = 10_000;
 /** Changing only these fields outside a deployment (manual scaling or a restart) does not create a release. */
 const MINOR_FIELDS: ReadonlySet<string> = new Set(['replicas', 'force_update']);
@@ -153,7 +159,8 @@ export function withReleases(
   decision: Decision,
   command: SingleCommand,
 ): Decision {
-  // One service is enough: the only command that changes several (moving the ingress network) affects no release.
+  // Look only at the first changed service. The only command that changes several services moves the ingress network,
+  // and that is not recorded in any stack's release history.
   const changed = decision.changes.find((one) => one.table === 'service');
   if (changed === undefined || clusterLevel(state) < RELEASES_LEVEL) return decision;
   const { before, after } = changed;
@@ -191,8 +198,9 @@ const hasSpec = ({ services }: Release, wanted: ServiceSpec) =>
   );
 
 /**
- * Marks releases as `unconfirmed` if a new update interrupts their rollout. This case shows in `previousSpec`: the
- * service keeps its older rollback target instead of the spec that was just replaced.
+ * If a service is updated again before its previous rollout has finished, marks the releases that contain the
+ * interrupted spec as `unconfirmed`. We detect this from the rollback target, `previousSpec`: it normally becomes the
+ * spec that was just replaced, but keeps its older value after an unfinished rollout.
  */
 function markOvertaken(row: StackRow, before?: ServiceObject, after?: ServiceObject): StackRow {
   if (!before || !after?.previousSpec || isSameSpec(after.previousSpec, before.spec)) return row;
@@ -234,8 +242,8 @@ function recordChange(
     ...open.services.filter(({ spec }) => spec.name !== made.service),
     ...(after ? [toEntry(after)] : []),
   ];
-  // Delete the history with the last service, since `docker stack rm` only removes services. Keep it under a deploy
-  // lock: that deployment may be about to create new ones.
+  // Delete the stack's release history with its last service, since `docker stack rm` only removes services. The
+  // exception is a deployment that holds the stack's lock (`turn`), because it may be about to create new services.
   if (services.length === 0 && turn === undefined)
     return state.row('stack', row.name) && change(state, 'stack', row.name, undefined);
   const filled = { ...open, origin, services, changes: [...open.changes, made], changedAtMs: atMs };
@@ -265,7 +273,8 @@ function withNewRelease(
   });
   const foundAtMs = present.reduce((latest, one) => Math.max(latest, one.updatedAtMs), 0);
   const earlier = releases.length === 0 && present.length > 0 ? [create([], foundAtMs)] : releases;
-  // Start as `interrupted`, which stays correct if the client dies before it reports a result.
+  // A deployment that holds the stack's lock (`turn`) reports its outcome when it ends. Until then, record the release
+  // as `interrupted`, which stays correct if the deploying client dies.
   const lockFields = turn && ({ turnId: turn.id, outcome: 'interrupted' } as const);
   return [...earlier, { ...create(earlier, atMs), ...lockFields }];
 }
@@ -273,7 +282,8 @@ function withNewRelease(
 function withinLimits(state: ReadonlyState, row: StackRow, all: readonly Release[]): StackRow {
   let room = SWARM_CHARS_MAX + row.chars;
   for (const { chars } of state.rows('stack')) room -= chars;
-  // Retention priority: the newest release, then the last good one as its rollback target, then the rest by recency.
+  // Rank the releases to keep within the size limit: first the newest, then the last successful one before it, which a
+  // rollback would need, and then the rest from newest to oldest.
   const good = all.slice(0, -1).findLast(isGoodRelease) ?? [];
   const ranked = new Set(all.slice(-1).concat(good, all.toReversed()));
   const releases: Release[] = [];
@@ -297,7 +307,8 @@ function recordFailure(
   before: ServiceObject,
   { updateStatus: status }: ServiceObject,
 ): StoreChange | undefined {
-  // Treat a pause that only waits for a node's agent as still updating: it resumes by itself, and is not a failure.
+  // An update also pauses while a node's agent is down (`awaitedNodes`). Treat that as still updating: it resumes by
+  // itself when the agent returns, so the release has not failed.
   const stateOf = (one: ServiceObject['updateStatus']) =>
     one?.state === 'paused' && one.awaitedNodes ? 'updating' : one?.state;
   if (status === undefined || stateOf(status) === 'updating') return undefined;
@@ -305,7 +316,8 @@ function recordFailure(
   if (status.state !== 'rollback_started' && !status.state.endsWith('paused')) return undefined;
   const { name, task } = before.spec;
   const error = findTaskError(state, before);
-  // A one-shot task that exits quickly without an error also pauses the update. Do not count that as a failure.
+  // Any early exit of a new task pauses a rolling update, even a clean one. If the restart policy allows tasks to
+  // finish and none has reported an error, do not mark the release as failed.
   const mayEnd = (task.restart?.condition ?? 'any') !== 'any';
   if (status.state === 'paused' && mayEnd && error === undefined) return undefined;
   const first = row.releases.findLastIndex(({ changes }) =>

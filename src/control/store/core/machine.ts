@@ -37,7 +37,8 @@ export interface CommandResult {
 type Outcome = { readonly ids: readonly string[] } | { readonly refusal: Refusal };
 
 /**
- * Size of the deduplication cache, shared by all proposers. A retry that comes more commands later is applied again.
+ * Number of recent command results that are cached, so that a retried command is not applied twice. If more commands
+ * than this are applied before the retry arrives, it is no longer recognized as a duplicate.
  */
 const OUTCOMES_MAX = 4_096;
 

@@ -34,8 +34,8 @@ INLINE int resend(Skb skb, const struct port* port, struct mac destination) {
 }
 
 /**
- * Hands a flow to userspace: an external client's to the proxy, and a VIP flow to the thread that rejects and counts
- * it.
+ * Passes a flow that eBPF cannot load-balance to userspace. An external client's flow goes to the proxy for published
+ * ports. A local task's flow to a virtual IP goes to the packet thread, which rejects it and counts the failure.
  */
 INLINE int decline(Skb skb, const struct port* port, const struct flow_key* key,
                    struct flow* flow) {
@@ -82,8 +82,9 @@ INLINE bool locate_backend(__u32 vni, const struct flow_key* key, struct flow* f
 }
 
 /**
- * Whether the userspace proxy could bind the flow's source port, which it needs for an external client's oversized UDP
- * datagrams. Only a translated port is tested: `from_outside` has checked the original one.
+ * Whether the flow's source port is free for the userspace proxy, which forwards an external client's oversized UDP
+ * datagrams and must send them from the same port. Only a port changed by NAT is tested here, because the client's
+ * original port was tested when the packet arrived.
  */
 INLINE bool suits_proxy(Skb skb, const struct flow_key* key, const struct flow* flow) {
   return !flow->ingress_ifindex || key->protocol != IPPROTO_UDP ||
@@ -124,7 +125,9 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
   struct flow* old = FIND(flows, key);
   if (old && (action <= DO_OPEN || action == DO_DIRECT) && is_usable(&segment, old))
     return resend(skb, port, VIP_MAC);
-  // A flow to a published port must already have a pending entry, which `from_outside` creates on arrival.
+  // Packets on the ingress interface come from external clients of published ports. The `from_outside` program creates
+  // a placeholder flow entry (`old`) when they reach the host. Without it we do not know where to send replies, so
+  // drop.
   if (!old && (port->flags & IS_INGRESS)) return drop(DROP_VIP_NO_FLOW);
 
   struct flow flow = {.opened = now(), .backend = backend, .client_port = key->client_port};
@@ -151,8 +154,8 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
       (service->needs_upcall || flow.attempts) && has_data_process())
     return to_balancer(skb, port->veth, ASK_BACKEND);
   if (old) flow_retire(key, old);
-  // An external TCP retry gets here only if userspace could not be asked for a backend. Leave it to the proxy, which
-  // can try several backends without waiting for further SYNs.
+  // An external client has retransmitted its SYN, so the first backend did not respond. Hand the connection to the
+  // userspace proxy, which can try several backends in a row, whereas eBPF can only try one per SYN.
   bool needs_retries =
       action == DO_BALANCE && flow.ingress_ifindex && flow.attempts && !is_udp(&segment);
   if ((!service && !is_direct) || needs_retries) return decline(skb, port, key, &flow);
@@ -185,7 +188,8 @@ PROGRAM(from_balancer)(Skb skb) {
   if (header.action == DO_SEND) return resend(skb, port, header.argument);
   __u32 number = be16(header.argument.words[1]) << 16 | be16(header.argument.words[2]);
   if (header.action != DO_ANSWER)
-    // Only DO_OPEN and DO_REOPEN, which userspace sends, carry a backend id. Otherwise the field is a leftover MAC.
+    // `number` was read from the frame's source MAC field. It is a backend id only for DO_OPEN and DO_REOPEN, where
+    // userspace has chosen the backend. For other actions the field holds a real MAC, so pass 0 for "not chosen".
     return open_flow(skb, port, header.action,
                      header.action == DO_OPEN || header.action == DO_REOPEN ? number : 0);
   set_macs(skb, port->mac, VIP_MAC);

@@ -60,8 +60,9 @@ INLINE void set_mark(const struct flow_key* key) {
 }
 
 /**
- * Bloom filter key for a whole interface. If its flag is unset, the interface has no tracked flows and parsing is
- * skipped.
+ * Builds a flow key that stands for a whole interface, for the Bloom filter of load-balanced destinations
+ * (`is_marked`). If this key is not in the filter, the interface has no tracked flows, so its packets need not be
+ * parsed.
  */
 #define ATTACHMENT(index) (&(struct flow_key){.veth = index})
 
@@ -77,8 +78,8 @@ INLINE void set_macs(Skb skb, struct mac destination, struct mac source) {
 }
 
 /**
- * Redirects a frame to the `from_balancer` program (DO_… actions) or to userspace (ASK_… actions). The interface and
- * action overwrite the destination MAC, and the source MAC serves as the action's argument.
+ * Redirects a frame to the load balancer's TAP device, where either the `from_balancer` program (DO_… actions) or
+ * userspace (ASK_… actions) handles it. `veth` and `action` are passed by overwriting the frame's destination MAC.
  */
 INLINE int to_balancer(Skb skb, __u32 veth, __u16 action) {
   struct flow_setup* setup = lookup(&flow_setup, 0);
@@ -103,7 +104,8 @@ INLINE void flow_key_swap(struct flow_key* key, struct reply* side) {
 }
 
 /**
- * Finds the flow for a backend's reply without checking its id, so the result may be a newer flow that reuses the key.
+ * Finds the flow for a backend's reply through the reverse NAT map. Unlike `find_by_reply`, it does not check that both
+ * entries have the same flow id, so it may return a newer flow with the same client addresses and ports.
  */
 INLINE struct flow* find_latest_by_reply(struct flow_key* key, struct reply* front) {
   struct reply* reply = is_marked(key) ? FIND(replies, key) : 0;
@@ -122,14 +124,15 @@ INLINE struct flow* find_by_reply(struct flow_key* key, struct reply* front) {
 }
 
 /**
- * Whether a local socket occupies the UDP source port chosen for an external client's flow. Oversized datagrams go
- * through the userspace proxy, which must bind the same port, or the task would see two peers. The published port
- * itself is exempt, because the proxy can share it.
+ * Whether a socket on this host already uses `port`, the source port chosen for an external client's UDP flow. The
+ * flow's oversized datagrams go through the userspace proxy, which must be able to send from that port too, or the task
+ * would see two different clients. The published port never counts as used, because the proxy can share it.
  */
 INLINE bool is_port_held(Skb skb, const struct flow_key* key, __be16 port) {
   if (port == key->server_port) return false;
   struct settings* config = lookup(&settings, 0);
-  // Check our own userspace tunnel ports explicitly: the `select_socket` program hides them from socket lookups.
+  // The ports of our own userspace VXLAN sockets are in use too. Compare them explicitly, because our sk_lookup program
+  // (`select_socket`) hides those sockets from the lookup below.
   if (!config || be16(port) == config->agent_port4 || be16(port) == config->agent_port6)
     return true;
   struct bpf_sock_tuple tuple = {};
@@ -149,7 +152,8 @@ INLINE bool is_port_held(Skb skb, const struct flow_key* key, __be16 port) {
 }
 
 /**
- * Sends a flow event to userspace. If the ring buffer is full it is lost, and a periodic map scan corrects the counts.
+ * Sends a flow event to userspace. If the ring buffer is full, the event is lost; userspace corrects its counts of open
+ * flows by scanning the flow maps periodically.
  */
 INLINE void flow_report(const struct flow_key* key, const struct flow* flow, __u32 kind) {
   struct event* event = bpf_ringbuf_reserve(&events, sizeof *event, 0);
@@ -161,14 +165,16 @@ INLINE void flow_report(const struct flow_key* key, const struct flow* flow, __u
 }
 
 /**
- * Increments the "flow table full" counter if an insert failed for lack of space. The packet is not actually dropped.
+ * Counts a map insert that failed for lack of space. `drop` only increments a counter here: its verdict is ignored, so
+ * the packet continues.
  */
 INLINE void count_if_full(int error) {
   if (error == -E2BIG) drop(DROP_FLOW_TABLE_FULL);
 }
 
 /**
- * Writes a flow and its reverse entry to the given maps. If one is full, any existing copy of the flow stays in use.
+ * Writes a flow to `flow_map`, and the reverse NAT entry for its replies to `reply_map`. A full map is only counted as
+ * an error: if the flow was being copied from another map, packets keep using the entry there.
  */
 INLINE void flow_store(void* flow_map, void* reply_map, struct flow_key* key,
                        const struct flow* flow) {
@@ -206,14 +212,19 @@ INLINE void flow_establish(struct flow_key* key, struct flow* flow) {
   flow_store(&flows, &replies, key, flow);
 }
 
-/** Marks a flow as closed and moves it back to the LRU maps, so that late retransmissions are still translated. */
+/**
+ * Marks a flow as closed. If it was established, moves it from the main maps to the LRU maps for opening and closed
+ * flows, where late retransmissions still get NAT until the entry is evicted.
+ */
 INLINE void flow_close(struct flow_key* key, struct flow* flow, __u32 kind) {
   bool is_established = flow->state == FLOW_ESTABLISHED;
   flow->state = FLOW_CLOSED;
   flow_report(key, flow, kind);
   if (!is_established) return;
   struct flow* copy = bpf_map_lookup_elem(&new_flows, key);
-  // A short-lived flow still has its original LRU entry, so overwrite that instead of inserting again.
+  // Flows start in the LRU map `new_flows`, and return there when they close. If this flow's entry from its start
+  // (`copy`) still exists, overwriting it saves two map inserts. Do that only for a very recent flow: an older one may
+  // have lost its reverse entry in `new_replies`, which is evicted independently.
   if (copy && age(flow->opened) < 100 * MILLISECOND) *copy = *flow;
   else flow_store(&new_flows, &new_replies, key, flow);
   flow_release(key, flow);
@@ -228,8 +239,8 @@ INLINE void track_data(const struct flow_key* key, struct flow* flow, bool is_up
 }
 
 /**
- * Initializes sequence tracking from the backend's SYN-ACK. On an established flow, only after a new SYN from the
- * client.
+ * Handles a SYN from the client (`is_up`) or a SYN-ACK from the backend, which sets the expected sequence numbers. An
+ * established flow ignores a SYN-ACK as a duplicate, unless the client has sent a new SYN to reuse the ports.
  */
 INLINE void track_syn(const struct segment* segment, struct flow* flow, bool is_up) {
   if (flow->state == FLOW_ESTABLISHED && !(flow->fin_up & END_SYN)) {
@@ -275,15 +286,19 @@ INLINE __u32 track_tcp(const struct segment* segment, struct flow* flow, bool is
   // A backend's FIN counts as a response even without data, so that it is not mistaken for a hung backend.
   if (bytes || (!is_up && (*ends & END_FIN))) track_data(&segment->key, flow, is_up);
   if (*ends & *peer_ends & END_FIN) return flow->state == FLOW_CLOSED ? 0 : EVENT_CLOSED;
-  // Require the exact acknowledgment number to establish or revive a flow: a spoofed client cannot know it. If a late
-  // packet revives a dead connection, the peer sends a RST at this number, which closes the flow again.
+  // Only a segment with the exact expected acknowledgment number, which a spoofing client cannot know, may establish a
+  // flow or reopen one that a RST closed. If a delayed segment reopens a connection that really is dead, its receiver
+  // responds with a RST, which closes the flow again.
   if (!is_next(acknowledgment, *peer_next, *peer_ends)) return 0;
   bool is_proven = (is_up && flow->state == FLOW_ACCEPTED) || (*ends & END_RESET);
   *ends &= ~END_RESET;
   return is_proven ? EVENT_ESTABLISHED : 0;
 }
 
-/** Counts a UDP datagram's bytes. The flow becomes established with the second datagram in the same direction. */
+/**
+ * Counts a UDP datagram's bytes. Reports the flow as established at the second datagram in the same direction, so that
+ * single request-reply exchanges such as DNS do not fill the table of long-lived flows.
+ */
 INLINE __u32 track_udp(const struct segment* segment, struct flow* flow, bool is_up) {
   __u64* bytes = is_up ? &flow->bytes_up : &flow->bytes_down;
   bool is_repeated = *bytes;
@@ -311,7 +326,8 @@ INLINE struct backend* find_backend(const struct flow* flow) {
 }
 
 /**
- * A SYN repeated after this time is balanced again. Just below TCP's initial retransmission timeout, 1 s (RFC 6298 §2).
+ * If a client repeats an unanswered SYN after this time, a backend is chosen anew. The value is just below TCP's
+ * initial retransmission timeout of 1 s (RFC 6298 §2), so that the first retransmission qualifies.
  */
 #define RETRY_AFTER (900 * MILLISECOND)
 

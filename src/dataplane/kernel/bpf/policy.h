@@ -84,8 +84,8 @@ INLINE int refuse(Skb skb, const struct port* port) {
   int dropped = drop(DROP_POLICY_DENIED);
   struct policy_state* state = lookup(&denials, 0);
   struct mac destination;
-  // Send no error for multicast, or for GSO packets, which may still carry tunnel offload state. A retransmission gets
-  // one.
+  // Drop silently, instead of having userspace send an error, if the frame is multicast or a GSO batch. A batch may
+  // still carry VXLAN offload flags; its sender gets the error when it retransmits a single segment.
   if (!state || skb->gso_size || !LOAD(skb, 0, &destination) || is_group(&destination))
     return dropped;
   __u32 second = now() / SECOND;
@@ -116,7 +116,8 @@ INLINE void store_session(const struct policy_flow_key* flow_key, const struct s
 }
 
 /**
- * Resets a session's idle timer, and gives it an old generation so that its next frame is checked against the rules.
+ * Resets the idle timer of a tracked flow (session). Also stamps it with an outdated policy version (generation), so
+ * that its next incoming frame is checked against the rules again.
  */
 INLINE void renew(struct session* session, const struct policy_setup* setup) {
   session->checked = now();
@@ -124,8 +125,9 @@ INLINE void renew(struct session* session, const struct policy_setup* setup) {
 }
 
 /**
- * Whether the peer's policy denies a flow that the local endpoint opened. If so, the peer's packets do not count as
- * replies.
+ * For a flow that the local endpoint opened, returns whether the remote endpoint's policy denies it. Replies normally
+ * bypass our own rules, but a denied flow has no real replies, so the caller must check those packets as a new inbound
+ * flow.
  * @param flow Scratch space.
  */
 INLINE bool is_denied_by_peer(const struct port* port, const struct session_key* key, __u64 peer,
@@ -180,14 +182,17 @@ INLINE int evaluate(Skb skb, struct policy_flow_key* flow_key, struct session* s
   return CONTINUE;
 }
 
-/** Lifetime of the per-CPU cache of allowed TCP flows: 0.13 to 1.3 s, depending on HZ. Jiffies are cheap to read. */
+/**
+ * Lifetime of entries in the per-CPU cache of allowed TCP flows: 0.13 to 1.3 s, depending on the kernel's HZ. It is
+ * measured in jiffies because they are cheaper to read than a clock.
+ */
 #define JIFFIES_PER_TICK 128
 
 /**
- * Returns a TCP flow's slot in the per-CPU cache of recently allowed flows. A hit saves the session lookup. Entries
- * expire when the policy changes, and after about a second at most, so that flow statistics stay current.
+ * Returns a TCP flow's slot in the per-CPU cache of recently allowed flows, which saves a hash map lookup per packet.
+ * Entries expire when the policy changes, and after about a second at most, so that flow statistics stay current.
  *
- * @param entry Set to the slot's contents for a hit: the flow key, and a stamp of policy generation plus time.
+ * @param entry Output: the value that the slot holds if this flow is cached. The caller compares the two.
  */
 INLINE __u64* find_passed(const struct session_key* key, __u32 generation, __u64 entry[2]) {
   __u64 stamp = generation + bpf_jiffies64() / JIFFIES_PER_TICK;
@@ -200,7 +205,8 @@ INLINE __u64* find_passed(const struct session_key* key, __u32 generation, __u64
 
 /** Applies network policy to a frame for a local endpoint. @returns CONTINUE if it may be delivered. */
 INLINE int check_received(Skb skb, __u32 veth, __u16 flags) {
-  // Exempt the host's own interface on the ingress network: it only receives replies from published ports.
+  // Skip policy checks for the host's own interface on the ingress network. The host uses it to forward clients of
+  // published ports to tasks, so it only receives those tasks' replies.
   if ((flags & (IS_INGRESS | IS_ON_HOST)) == (IS_INGRESS | IS_ON_HOST)) return CONTINUE;
   struct policy_flow_key flow_key;
   read_flow_key(skb, veth, false, &flow_key);
@@ -233,8 +239,8 @@ INLINE void note_sent(Skb skb, const struct port* port) {
   if (port->flags & IS_INGRESS) return;
   struct policy_flow_key flow_key;
   read_flow_key(skb, port->veth, true, &flow_key);
-  // An outgoing SYN makes this a client port, so drop any inbound session for it. Look up first: a miss is cheaper that
-  // way.
+  // An outgoing SYN means that the local port now acts as a client, so delete any entry that tracks it as a server for
+  // this peer. Usually there is none, so look it up first: a lookup is lock-free, whereas a delete always takes a lock.
   if (flow_key.kind == FRAME_SYN && bpf_map_lookup_elem(&tcp_peers, &flow_key.session))
     bpf_map_delete_elem(&tcp_peers, &flow_key.session);
   if (flow_key.kind != FRAME_DATAGRAM || is_group(&flow_key.session.peer)) return;
@@ -285,7 +291,10 @@ INLINE bool is_denied_at_vip(const struct port* port, const struct flow_key* key
   return flow.verdict == VERDICT_DENIED;
 }
 
-/** Counts a hairpin flow, in which a task reaches itself through its virtual IP. The receive path skips such frames. */
+/**
+ * Adds a hairpin flow, in which a task reaches itself through its service's virtual IP, to the flow statistics. Other
+ * flows are counted by the policy check on receipt, which hairpin frames bypass.
+ */
 INLINE void count_hairpin(const struct port* port, const struct flow_key* key) {
   struct count_key flow;
   decide_at_vip(port, key, &flow);

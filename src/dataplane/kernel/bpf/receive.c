@@ -49,8 +49,9 @@ INLINE void count_received(struct counters* count, __u32 bytes, __u32 datagrams)
 INLINE bool selects_device(__be16 source_port) { return be16(source_port) >= SOURCE_PORT_MIN; }
 
 /**
- * Passes a datagram up the host's stack, rewriting its source port to steer it to the vxlan device (high) or userspace
- * (low).
+ * Passes a VXLAN datagram up the host's network stack. The receiver is encoded in the UDP source port, which is
+ * rewritten if necessary: our socket lookup hook gives high ports to the kernel's vxlan device, and low ports to
+ * userspace.
  */
 INLINE int pass(Skb skb, __u32 offset, const struct tunnel* tunnel, bool to_device) {
   __be16 old = tunnel->source_port;
@@ -65,16 +66,17 @@ INLINE int pass(Skb skb, __u32 offset, const struct tunnel* tunnel, bool to_devi
 }
 
 /**
- * Whether the payload is an envelope (Shoal's encrypted probe and NAT traversal format) instead of VXLAN: its first
- * byte is 0x50, and the field reserved for `pass_envelope` is zero. See paths/wire/envelope.ts.
+ * Whether the UDP payload is an "envelope", Shoal's encrypted message for path probes and NAT traversal, which shares
+ * the VXLAN port. An envelope starts with 0x50, and its third and fourth bytes are zero (paths/wire/envelope.ts).
  */
 INLINE bool is_envelope(const struct tunnel* tunnel) {
   return (tunnel->flags & be32(0xff00ffff)) == be32(0x50000000);
 }
 
 /**
- * Steers a NAT traversal message (envelope) to userspace by clearing the top bit of its source port. Userspace needs
- * the real port to reply, so the bit is saved in the payload, which also leaves the checksum unchanged.
+ * Passes a NAT traversal message (envelope) to userspace. Our socket lookup hook sends low source ports there, so this
+ * clears the port's top bit. Userspace needs the real port to reply, so the bit is moved into a reserved payload field,
+ * which also leaves the UDP checksum unchanged.
  */
 INLINE int pass_envelope(Skb skb, __u32 offset, struct tunnel* tunnel) {
   if (!selects_device(tunnel->source_port)) return TC_ACT_UNSPEC;
@@ -86,14 +88,16 @@ INLINE int pass_envelope(Skb skb, __u32 offset, struct tunnel* tunnel) {
 }
 
 /**
- * Upper bound on a packet's delay through the vxlan device, allowing for the coarse clock. Used to prevent reordering.
+ * Upper bound on a packet's delay through the kernel's vxlan device. After a TCP packet takes that slower path, the
+ * connection's next packets take it too for this long, so that they cannot overtake it.
  */
 #define DEVICE_DELAY_MAX (50 * MILLISECOND)
 
 /**
- * Whether a packet can be decapsulated here on a kernel that cannot clear its tunnel GSO flags. Stale flags are
- * harmless for TCP that ends at the endpoint, but break UDP segmentation and onward forwarding, so those GSO packets
- * use the vxlan device. A TCP connection's next packets briefly follow them, to prevent reordering.
+ * Whether eBPF may decapsulate this packet on an older kernel, which leaves the tunnel offload flags set on a GSO
+ * batch. Those flags are harmless for TCP addressed to the receiving endpoint, but break UDP batches and batches that
+ * it routes onwards, so these go through the kernel's vxlan device instead. The next packets of the same TCP connection
+ * briefly go there too, to prevent reordering.
  */
 INLINE bool may_keep_tunnel_state(Skb skb, const struct tunnel* tunnel,
                                   const struct ethernet* ethernet, const struct packet* inner) {
@@ -137,8 +141,9 @@ INLINE bool is_whole_vxlan(Skb skb, const struct packet* outer, const struct tun
 }
 
 /**
- * Whether the datagram may be part of a UDP GSO batch from a peer's userspace path, which sets UDP checksums. Our
- * userspace path coalesces such batches, and must also get the single datagrams between them to preserve order.
+ * Whether the datagram was probably sent by a peer's userspace forwarder, which sets UDP checksums and sends in GSO
+ * batches. Our userspace forwarder handles those batches, so it must get that sender's single datagrams too, or they
+ * would overtake the batches.
  */
 INLINE bool may_be_gso_batch(Skb skb, const struct tunnel* tunnel) {
   return tunnel->checksum &&
@@ -146,8 +151,9 @@ INLINE bool may_be_gso_batch(Skb skb, const struct tunnel* tunnel) {
 }
 
 /**
- * Whether the outer destination is one of this node's addresses.
- * @param from The sending endpoint, if known. It caches our address towards its node, which saves a map lookup.
+ * Whether the outer destination IP is one of this node's addresses.
+ * @param from The map entry of the remote sender, if known. It holds the local address that we use to reach the
+ * sender's node. That is usually the destination, which saves a map lookup.
  */
 INLINE bool is_to_node(const struct packet* outer, const struct endpoint* from) {
   if (from && (from->flags & SEND_DIRECT) && is_mapped(&outer->destination) &&
@@ -239,8 +245,8 @@ INLINE bool read_tunnel_key(Skb skb, __u32* vni, struct address* sender) {
 }
 
 /**
- * Entry point for frames that the kernel's vxlan device has decapsulated. Validates the sender again, because while the
- * userspace process is down, the device also receives the unvalidated datagrams meant for it.
+ * Entry point for frames that the kernel's vxlan device has decapsulated. Repeats the tc program's anti-spoofing check:
+ * datagrams that fail it there are normally diverted to userspace, but reach this device while that process is down.
  */
 PROGRAM(from_device)(Skb skb) {
   struct settings* config = lookup(&settings, 0);
@@ -263,11 +269,12 @@ PROGRAM(from_device)(Skb skb) {
 }
 
 /**
- * Whether the datagram arrived on an interface and address that our tc program handles, so its source port can be
- * trusted.
+ * Whether the datagram arrived on an interface and address that our tc program handles. Only then does its source port
+ * encode that program's choice between the vxlan device and userspace, instead of being whatever the sender picked.
  */
 INLINE bool was_checked(struct settings* config, volatile struct bpf_sk_lookup* context) {
-  // Cache one known IPv4 interface and address: GRO runs this per segment, where two hash lookups would be too slow.
+  // `config->checked` caches one pair of interface and IPv4 address that has passed this check. GRO calls this hook for
+  // every segment, so the two map lookups below would be too slow for the common case.
   __be32 local4 = context->local_ip4;
   __u64 arrival = (__u64)context->ingress_ifindex << 32 | local4;
   if (local4 && arrival == config->checked) return true;

@@ -28,8 +28,8 @@ import {
 import { canonicalName, type NameHit, NameIndex, type Names, serviceOfSlot } from './name-table.js';
 
 /**
- * TTL of all records. Short, because addresses of removed tasks must expire within seconds, and cheap: queries stay on
- * the loopback interface.
+ * TTL of all local DNS records. It is short so that clients forget a removed task's address within seconds. The extra
+ * queries cost little, because they stay on the loopback interface.
  */
 export const NAME_TTL_SECONDS = 2;
 
@@ -97,8 +97,8 @@ export class Resolver {
   }
 
   /**
-   * Classifies a query for the service discovery statistics. Only A queries count, since clients send A and AAAA
-   * together. Names of individual tasks are skipped, because they are short-lived.
+   * Classifies a query for the statistics on service name lookups. Only A queries count, because clients send A and
+   * AAAA together and would be counted twice. Names of individual tasks are skipped, because they are short-lived.
    */
   #lookupOf({ name, type }: DnsQuery): Lookup | undefined {
     if (type !== 'A' || name.includes('.')) return undefined;
@@ -129,8 +129,9 @@ export class Resolver {
   }
 
   /**
-   * Resolves a task's hostname. Tasks are often named after their node or public site, and must not capture that name's
-   * traffic, so upstream DNS takes precedence. The exception is a dotless name of a task in the client's own service.
+   * Resolves a name that matches a task's hostname. Users often set that to the name of a real host or website, which
+   * must stay reachable, so the task's address is only used if upstream DNS does not know the name. The exception is a
+   * dotless hostname in the client's own service, which is answered locally so that replicas find each other.
    */
   #resolveHostname(query: DnsQuery, transport: DnsTransport): QueryOutcome | undefined {
     const hit = this.#index.lookupHostname?.(query.name);
@@ -143,13 +144,16 @@ export class Resolver {
     );
     const isDotted = query.name.includes('.');
     if (!this.#hasUpstreams || (hit.isPeer && !isDotted)) return local;
-    // Forward non-address queries without a local fallback: the public domain may have MX or TXT records but no
-    // address.
+    // This task's hostname may also be a public domain. Leave queries for other record types, such as MX or TXT,
+    // entirely to the upstream servers, since we only know the task's addresses.
     if (isDotted && query.type !== 'A' && query.type !== 'AAAA') return undefined;
     return { ...forward(query, transport), fallback: local.message };
   }
 
-  /** Looks up local records, shuffled to spread load. `undefined` if the name is unknown; empty if only the type is. */
+  /**
+   * Looks up local records, shuffled to spread load. Returns `undefined` for an unknown name, and an empty list for a
+   * known name that has no records of the requested type.
+   */
   #recordsOf(query: DnsQuery): readonly DnsRecord[] | undefined {
     if (query.type === 'PTR') {
       const target = this.#index.lookupPointer(query.name);

@@ -1,8 +1,8 @@
-// Fills the egress batch with frames from TAP devices.
+// Reads frames from the endpoints' TAP devices ("ports") into the next batch to send.
 //
-// The egress arena has two parts. Normally frames are packed densely into the first, so that small ones share few cache
-// lines. Once a batch holds enough work, further frames are read into the fixed slots of the second part, where bulk
-// TCP waits for a later batch (see flow-queues.h).
+// The send buffer (egress arena) has two parts. Normally frames are packed densely into the first, so that small ones
+// touch few cache lines. Once a batch reaches `BATCH_BYTES`, further frames are read into the fixed-size slots of the
+// second part, where bulk TCP frames can wait for a later batch (see flow-queues.h).
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -14,17 +14,26 @@
 namespace shoal {
 namespace {
 
-/** Frames read per batch, and per port before the next port is read. */
+/** Maximum number of frames read for one batch, and (below) from one TAP device before moving on to the next. */
 constexpr int FRAMES_MAX = 64;
 constexpr int FRAMES_PER_PORT = 16;
-/** The thread reads nothing while it sends a batch, so this size bounds the delay that bulk traffic adds to the rest. */
+/**
+ * Target size of a batch. The thread reads no frames while it sends one, so this bounds how long a bulk transfer can
+ * delay other traffic.
+ */
 constexpr uint32_t BATCH_BYTES = 240 * 1024;
-/** A frame up to this size never starts a queue. */
+/**
+ * A frame up to this size joins the current batch even if that is full, so that interactive traffic does not wait
+ * behind bulk transfers. It is queued only if earlier frames of its TCP flow are.
+ */
 constexpr uint32_t SMALL_FRAME_BYTES = 2048;
 constexpr uint32_t FRAME_BYTES_MAX = 65535 + 14 + 8 + sizeof(LaneHeader);
 /** Room in front of each frame for the VXLAN header. */
 constexpr uint32_t HEADROOM_BYTES = 64;
-/** The size of the arena's first part, and of each slot in the second. io/native.ts allocates by the same numbers. */
+/**
+ * The send buffer starts with `PACKED_BYTES` for frames that are sent immediately, followed by slots of
+ * `QUEUE_SLOT_BYTES` for one queued frame each. Keep both in sync with io/native.ts, which allocates the buffer.
+ */
 constexpr uint32_t PACKED_BYTES = 1152 * 1024;
 constexpr uint32_t QUEUE_SLOT_BYTES = 65728;
 static_assert(HEADROOM_BYTES + FRAME_BYTES_MAX <= QUEUE_SLOT_BYTES, "a slot holds any frame");
@@ -61,10 +70,11 @@ int Driver::read_ports(uint32_t prefix_bytes) {
   return fill.rows;
 }
 
-/** @returns Whether the port should be read again for this batch. */
+/** Reads a few frames from one TAP device. @returns Whether the device should be read again for the current batch. */
 bool Driver::read_port(int index, EgressFill* fill) {
   for (int n = 0; n < FRAMES_PER_PORT && fill->reads_left > 0; ++n) {
-    // A port without a backlog always gets one frame into the batch, even if other ports hold all slots.
+    // For fairness, a TAP device with no queued frames may add its first frame even to a full batch. Otherwise busy
+    // devices could starve it by occupying all queue buffers.
     const bool is_first = n == 0 && fill->is_first_round;
     const bool may_queue =
         flow_queues_.has_port(index) || (fill->bytes >= BATCH_BYTES && !is_first);
@@ -75,7 +85,9 @@ bool Driver::read_port(int index, EgressFill* fill) {
   return true;
 }
 
-/** @returns False if there was no frame, or no room for one. */
+/**
+ * Reads one frame from a TAP device directly into the current batch. @returns False if there was no frame, or no room.
+ */
 bool Driver::read_packed(int index, EgressFill* fill) {
   const uint32_t offset = align_up(fill->packed_end + HEADROOM_BYTES + VNET_BYTES, 64);
   if (offset + FRAME_BYTES_MAX > std::min(PACKED_BYTES, egress_.row_bytes)) return false;
@@ -86,7 +98,11 @@ bool Driver::read_packed(int index, EgressFill* fill) {
   return true;
 }
 
-/** Reads a frame, and either queues it or adds it to the batch. @returns False if there was no frame or no slot. */
+/**
+ * Reads one frame from a TAP device into a queue buffer (slot), and either queues it or adds it to the current batch.
+ * @returns False if the caller should stop reading: there was no frame, no free buffer, or a large non-TCP frame
+ * overfilled the batch.
+ */
 bool Driver::read_to_slot(int index, EgressFill* fill) {
   if (flow_queues_.free_slot() < 0) return false;
   const uint32_t offset = slot_offset(flow_queues_.free_slot());
@@ -102,7 +118,8 @@ bool Driver::read_to_slot(int index, EgressFill* fill) {
   }
   flow_queues_.bypass();
   add_egress_row(index, offset, length, fill);
-  // Bulk UDP is not queued, so reading more of it would only make the batch longer.
+  // Only TCP frames can be queued for later. If a large frame of another protocol has just gone into an already full
+  // batch, stop reading this device, so that the batch does not keep growing.
   return !is_excess;
 }
 
@@ -140,7 +157,10 @@ void Driver::add_egress_row(int port, uint32_t offset, uint32_t length, EgressFi
   rows_[row].header_vni = -1;
 }
 
-/** Returns the slots' memory to the kernel once they have been unused for a while. Call it only between batches. */
+/**
+ * Returns the memory of the frame queues to the kernel once they have been unused for a while. Call it only between
+ * batches, because a batch may still refer to frames in that memory.
+ */
 void Driver::release_idle_slots() {
   constexpr int64_t UNUSED_MICROS = 5'000'000;
   if (slots_used_micros_ == 0 || !flow_queues_.is_empty() ||

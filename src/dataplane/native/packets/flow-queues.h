@@ -36,21 +36,33 @@ class FlowQueues {
   bool has_port(int port) const;
   bool has_flow(int port, uint64_t hash) const { return find(port, hash) < flows_.size(); }
 
-  /** The slot to read the next frame into, or -1 if all are in use. */
+  /** Returns the index of the buffer (slot) to read the next frame into, or -1 if all buffers are in use. */
   int free_slot() const { return free_.empty() ? -1 : free_.back(); }
-  /** Appends the frame in `free_slot` to the queue of its flow. */
+  /** Appends the frame that the caller has just read into the buffer `free_slot()` to its TCP flow's queue. */
   void push(int port, uint64_t hash, uint32_t length);
-  /** Reserves `free_slot` until `recycle`, for a frame that is sent without being queued. */
+  /**
+   * Call instead of `push` if the frame just read into the buffer `free_slot()` is sent without being queued. Keeps
+   * that buffer from being reused until `recycle` is called.
+   */
   void bypass();
-  /** Takes the oldest frame of the next flow in round-robin order. Its slot stays reserved until `recycle`. */
+  /**
+   * Dequeues the oldest frame of the next flow in round-robin order. Its buffer is not reused until `recycle` is
+   * called.
+   */
   Frame pop();
-  /** Frees the slots of the previous batch. */
+  /** Frees the buffers of all frames passed on by `pop` or `bypass`. Call it once those frames have been sent. */
   void recycle();
-  /** Discards the frames of a closed port, whose index may be given to another endpoint. */
+  /**
+   * Discards the queued frames of a closed TAP device, so that they are not attributed to a new one that reuses its
+   * index.
+   */
   void remove_port(int port);
 
  private:
-  /** A linked list of slots, which is never empty. */
+  /**
+   * One TCP flow's queue of frames, as a linked list of buffer indexes. The flow is deleted when its queue becomes
+   * empty.
+   */
   struct Flow {
     uint64_t hash;
     int port, first, last;
@@ -63,10 +75,16 @@ class FlowQueues {
   size_t find(int port, uint64_t hash) const;
 
   std::vector<Slot> slots_;
-  /** A stack, so that the next frame is read into memory that is still cached. */
+  /**
+   * Indexes of unused frame buffers. Used as a stack, so that the next frame is read into memory that is still in the
+   * CPU cache.
+   */
   std::vector<int> free_;
   std::vector<int> in_batch_;
-  /** In the order in which they are served. Searched linearly: few flows have a backlog, and never more than there are slots. */
+  /**
+   * The flows that have queued frames, in round-robin order. A linear search is enough, because there are usually few,
+   * and never more than there are frame buffers.
+   */
   std::vector<Flow> flows_;
 };
 

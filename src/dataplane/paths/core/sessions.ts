@@ -17,15 +17,27 @@ import { SESSION_ECHO_BYTES, type SessionOffer } from '../wire/messages.js';
 
 const ECHO_DIGITS = 2 * SESSION_ECHO_BYTES;
 
-/** What has been agreed with one peer. */
+/**
+ * The encryption parameters negotiated with one peer. A "session" is a random value that a node mixes into its sending
+ * keys.
+ */
 export interface PeerSessions {
-  /** This node's session if the peer's latest message echoed it. Otherwise frames are sent under the pair key. */
+  /**
+   * The random value (session) that we mix into our sending key, set once the peer has confirmed it by echoing it.
+   * While it is `undefined`, we encrypt with a fallback key that both nodes derive from the swarm's shared keys alone.
+   */
   readonly sending: string | undefined;
-  /** The peer's session, if known. */
+  /**
+   * The random value (session) that the peer mixes into its sending key, and that we need to decrypt; `undefined` if
+   * unknown.
+   */
   readonly receiving: string | undefined;
   /** The number of encryption threads that the peer has announced, if more than one. */
   readonly lanes?: number | undefined;
-  /** The two cipher flags of the peer's latest message. */
+  /**
+   * Whether the peer asks for ChaCha20 because its CPU lacks AES instructions, and (below) whether it is ready to
+   * decrypt it.
+   */
   readonly wantsChaCha?: true | undefined;
   readonly acceptsChaCha?: true | undefined;
 }
@@ -34,7 +46,10 @@ const NONE: PeerSessions = { sending: undefined, receiving: undefined };
 const FIELDS = ['sending', 'receiving', 'lanes', 'wantsChaCha', 'acceptsChaCha'] as const;
 
 export class PathSessions {
-  /** Listeners must install the peer's keys synchronously, because the next message confirms them to the peer. */
+  /**
+   * Called when the encryption parameters for a peer change. Listeners must install the new keys synchronously, because
+   * our next message tells the peer that it may use them.
+   */
   readonly onChange = new Set<(peer: string) => void>();
   readonly own: string;
   /** The number of encryption threads that this node announces. */
@@ -74,7 +89,10 @@ export class PathSessions {
     };
   }
 
-  /** Records a peer's latest offer. @param offer `undefined` if the peer predates sessions, or was removed. */
+  /**
+   * Records the key and cipher parameters from a peer's latest message, and notifies listeners if they have changed.
+   * @param offer `undefined` if the peer was removed, or runs an older release that does not negotiate keys.
+   */
   accept(peer: string, offer: SessionOffer | undefined): void {
     const isEchoed = offer !== undefined && this.own.slice(0, ECHO_DIGITS) === offer.echo;
     const next: PeerSessions = {
@@ -91,7 +109,10 @@ export class PathSessions {
     for (const listener of this.onChange) listener(peer);
   }
 
-  /** Adopts what the previous data process knew of a peer, which keeps sending under the same keys. */
+  /**
+   * After a restart or upgrade of this process, restores a peer's saved key parameters. The peer keeps sending under
+   * the same keys, so its frames can be decrypted without waiting for a new negotiation.
+   */
   restore(peer: string, session: string, lanes?: number, wantsChaCha?: boolean): void {
     this.accept(peer, {
       own: session,

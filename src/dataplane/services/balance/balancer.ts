@@ -36,7 +36,10 @@ import { ResponseTimes } from './response-times.js';
 
 /** Smallest share of its weight that a backend gets during slow start. */
 const SLOW_START_SHARE_MIN = 0.1;
-/** A backend ejected as slow is retried early once its response time is within this factor of the current median. */
+/**
+ * A backend that was ejected for being slow is retried early if the others have slowed down too: when the response time
+ * that got it ejected is at most this multiple of the current median.
+ */
 const RELIEF_FACTOR = 2;
 /** Time over which a backend's traffic ramps back up after an ejection (slow start). */
 const READMISSION_MS = 3000;
@@ -62,7 +65,8 @@ export class Balancer {
   /** Moving average of connect times; 0: unknown. */
   #latencyMs = new Float64Array(0);
   /**
-   * Per-backend credit: the current weight in smooth weighted round robin, or a fraction of a pick during slow start.
+   * Credit that each backend accumulates while waiting to be picked. Weighted round robin picks the backend with the
+   * most. In plain round robin, a backend that is still ramping up (slow start) is skipped until its credit reaches 1.
    */
   #credit = new Float64Array(0);
   /** When each backend was last readmitted after an ejection, which starts its traffic ramp-up. */
@@ -158,7 +162,10 @@ export class Balancer {
     this.#rebuild();
   }
 
-  /** The number of backends that a flow can try. */
+  /**
+   * The number of backends that a connection attempt can try: the ready ones, plus old tasks kept as fallbacks in an
+   * update.
+   */
   get usableCount(): number {
     return this.#set.ready.length + this.#set.reserves.size;
   }
@@ -172,7 +179,7 @@ export class Balancer {
     return this.#set.ready.length > this.#outliers.ejectedCount + this.#outliers.failingCount;
   }
 
-  /** Returns whether the backend is excluded because its active check fails. */
+  /** Returns whether the backend is excluded from load balancing because its periodic health check is failing. */
   isFailing(ticket: Ticket): boolean {
     return this.#failing.size > 0 && this.#outliers.isFailing(this.#set.slotOf(ticket));
   }
@@ -226,7 +233,10 @@ export class Balancer {
     return ticket;
   }
 
-  /** Adopts an existing flow to this backend, even a draining one: counts it, and returns the backend's handle. */
+  /**
+   * Registers a flow whose backend was chosen elsewhere, for example by the process before an upgrade. Adds it to the
+   * backend's open flows, even if the backend is draining, and returns the backend's handle.
+   */
   resume(key: string): Ticket {
     const slot = this.#set.slotOf(this.#set.ticketOfKey(key));
     return slot === -1 ? NO_BACKEND : this.#count(slot);
@@ -259,8 +269,8 @@ export class Balancer {
   }
 
   /**
-   * Returns whether the next choices depend on neither clients, time nor the outcome of flows, so that they can
-   * be made in advance. Unused ones are returned through `withdraw`.
+   * Whether backends can be chosen in advance for future flows, because the choice depends on neither the client, the
+   * time nor the outcome of other flows. The caller must undo unused choices with `withdraw`.
    */
   isPredictable(nowMs: number): boolean {
     const { method, overflowAt } = this.#config;
@@ -288,7 +298,8 @@ export class Balancer {
     const wasLocalOnly = this.#config.preferLocal && isLocal[slot] === 1;
     let total = 0;
     for (const other of ready) {
-      // Backends that were excluded from the choice gained no credit from it, so there is none to take back.
+      // A weighted round-robin pick adds each eligible backend's weight to its credit, and this loop reverses that.
+      // Skip the backends that were not eligible, since they gained nothing.
       if (this.#outliers.isFailing(other) || (wasLocalOnly && isLocal[other] !== 1)) continue;
       const own = weight[other] as number;
       total += own;
@@ -344,8 +355,8 @@ export class Balancer {
   }
 
   /**
-   * Forgets the ejections, failures and response times of an injected fault that began at `sinceMs`. Backends that
-   * were already ejected then stay ejected.
+   * Call when a fault injection test ends, so that backends are not penalized for it. Clears their ejections, failure
+   * counts and response times, except for backends that were already ejected when the test began at `sinceMs`.
    */
   forgetFault(sinceMs: number): void {
     for (const key of this.#set.keys()) {
@@ -372,8 +383,9 @@ export class Balancer {
   }
 
   /**
-   * Records a response time. @returns Whether the backend is a slow outlier; it is then ejected, within the ejection
-   * limit.
+   * Records a backend's response time, and ejects the backend if it is far slower than the others, unless too many are
+   * ejected already.
+   * @returns Whether the backend is far slower than the others, even if it was not ejected.
    */
   #handleResponseTime(slot: number, waitedMs: number, nowMs: number): boolean {
     const { slowFactor } = this.#config.outlier;
@@ -395,7 +407,8 @@ export class Balancer {
   }
 
   /**
-   * Whether the backend is a slow outlier. Tests cached statistics first, and recomputes them only to confirm a hit.
+   * Whether the backend is far slower than the others. Compares it with cached medians first, and only if it looks
+   * slow, recomputes the medians and checks again.
    */
   #isSlow(slot: number, waitedMs: number, slowFactor: number, nowMs: number): boolean {
     const times = this.#responseTimes;
@@ -412,8 +425,8 @@ export class Balancer {
   }
 
   /**
-   * Excludes backends that fail health checks. The order is stable, so at the ejection limit the same ones stay
-   * excluded.
+   * Excludes backends that fail health checks from load balancing. Only a limited share may be excluded, so they are
+   * passed in a stable order: if too many fail, each call excludes the same ones.
    */
   #setFailing(): void {
     const { ready } = this.#set;
@@ -499,7 +512,10 @@ export class Balancer {
     return true;
   }
 
-  /** Picks the next available backend. One in slow start is picked on only a fraction of its visits. */
+  /**
+   * Picks the next available backend in rotation. A backend that is still ramping up (slow start) skips some of its
+   * turns.
+   */
   #roundRobin(): number {
     const { ready } = this.#set;
     const isSlow = this.#nowMs < this.#slowUntilMs;
@@ -516,7 +532,11 @@ export class Balancer {
     return -1;
   }
 
-  /** Adds `share` to a backend's slow-start credit. @returns Whether it reached 1, which is then spent on this pick. */
+  /**
+   * Throttles a backend that is ramping up: each round-robin turn earns it `share` (at most 1) of credit, and a pick
+   * costs 1.
+   * @returns Whether the backend had enough credit to be picked now.
+   */
   #addCredit(slot: number, share: number): boolean {
     const credit = (this.#credit[slot] as number) + share;
     const isEnough = credit >= 1 - 1e-9;
@@ -565,8 +585,8 @@ export class Balancer {
   }
 
   /**
-   * The less loaded of two random backends (power of two choices): nodes with the same view do not all
-   * choose the least loaded one.
+   * Picks the less loaded of two random backends (power of two choices). Always picking the least loaded of all would
+   * make every node send its new flows to the same backend.
    */
   #powerOfTwo(byLatency: boolean): number {
     const first = this.#draw(-1);

@@ -17,7 +17,8 @@ import { grown, TRIAL_MAX } from './backend-set.js';
 import { EJECTION_MS_MAX, type OutlierConfig, RESPONSE_TIMEOUT_MS } from './config.js';
 
 /**
- * Fraction of the ejection limit that may be used for backends that are merely slow, rounded to at least one backend.
+ * Only a limited number of backends may be ejected at a time. Backends that are slow but still working may use this
+ * fraction of that limit, or one place if the fraction rounds to zero.
  */
 const SLOW_CEILING = 0.5;
 /** Minimum interval between ejections of slow backends, in which the others take over the load. */
@@ -37,26 +38,34 @@ export class Outliers {
    */
   #ejectedUntilMs = new Float64Array(0);
   #ejectedAtMs = new Float64Array(0);
-  /** When each backend's current streak of ejections began. */
+  /**
+   * When each backend was first ejected. Unlike `#ejectedAtMs`, it is not updated when a failed retry ejects it again.
+   */
   #firstEjectedAtMs = new Float64Array(0);
-  /** 1 while an ejected backend has a trial flow in progress. */
+  /** Per backend, 1 while it is ejected and is serving a trial flow, which tests whether it has recovered. */
   #isOnTrial = new Uint8Array(0);
   /**
-   * Number of each backend's latest trial, from 1 to `TRIAL_MAX`, wrapping around. A flow reports with the number that
-   * it started under, so that older flows, including those of earlier trials, do not conclude the current one.
+   * An ejected backend is tested with one real flow at a time, a trial. This numbers each backend's latest trial,
+   * wrapping at `TRIAL_MAX`. Flows report their result with that number, so a late result cannot decide a newer trial.
    */
   #trial = new Uint8Array(0);
   /** Successful trial flows per backend since its last ejection. */
   #passed = new Uint8Array(0);
   /** Response time that the backend was ejected for; 0 if it was ejected for failures. */
   #slowMs = new Float64Array(0);
-  /** Original expiry of an ejection that was ended early. The ejection resumes until then if the trial flows fail. */
+  /**
+   * A slow backend may be retried before its ejection expires. This keeps the original expiry time, so that the
+   * ejection can resume until then if the retry fails; otherwise 0.
+   */
   #relievedMs = new Float64Array(0);
   /** 1 if excluded because its active health checks fail. */
   #isFailing = new Uint8Array(0);
   /** Number of backends that are excluded because their active health checks fail. */
   failingCount = 0;
-  /** Number of backends that are ejected or still on trial. Does not include `failingCount`. */
+  /**
+   * Number of backends that were ejected for failed or slow flows, and are not yet readmitted. Backends excluded by
+   * health checks are counted separately, in `failingCount`.
+   */
   ejectedCount = 0;
   #slowEjectedMs = Number.NEGATIVE_INFINITY;
   readonly #responses = new LastResponses();
@@ -85,7 +94,7 @@ export class Outliers {
     return this.#ejectedUntilMs[slot] !== 0 || this.isFailing(slot);
   }
 
-  /** Whether the backend has been ejected or on probation without a break since before this time. */
+  /** Whether the backend was ejected before `atMs`, and has not been readmitted since. */
   isEjectedSince(slot: number, atMs: number): boolean {
     return this.#ejectedUntilMs[slot] !== 0 && (this.#firstEjectedAtMs[slot] as number) < atMs;
   }
@@ -95,8 +104,9 @@ export class Outliers {
   }
 
   /**
-   * Excludes backends whose active health checks fail, up to the ejection limit, and clears their passive ejections.
-   * @param slots The failing backends. Earlier ones are excluded first.
+   * Excludes the backends whose periodic health checks fail, up to the limit on excluded backends. This replaces any
+   * ejection that they got for failed client flows.
+   * @param slots Indexes of the failing backends. If they exceed the limit, those listed first are excluded.
    */
   setFailing(slots: readonly number[], readyCount: number): void {
     for (const slot of slots) if (this.#ejectedUntilMs[slot] !== 0) this.forget(slot);
@@ -114,9 +124,9 @@ export class Outliers {
   }
 
   /**
-   * Call for each new flow. For an ejected backend, this starts a trial. A flow that it gets during a trial, for example
-   * as a last resort, shares that trial.
-   * @returns The trial's number; 0 if the backend is not ejected.
+   * Call when a backend is picked for a new flow. If the backend is ejected, the flow becomes a trial of whether it has
+   * recovered, or joins the trial that is already running.
+   * @returns The trial's number, to pass back with the flow's result; 0 if the backend is not ejected.
    */
   chosen(slot: number): number {
     if (this.#ejectedUntilMs[slot] === 0) return 0;
@@ -150,8 +160,8 @@ export class Outliers {
   }
 
   /**
-   * Records a response timeout. It counts as a failure only if another backend has responded to an equally recent
-   * request, because some services never send a response.
+   * Records that a backend did not respond in time. Some services never send responses, so this counts as a failure
+   * only if another backend has responded to a request made within the last `RESPONSE_TIMEOUT_MS`.
    */
   timedOut(slot: number, readyCount: number, nowMs: number, port: number): void {
     if (nowMs - this.#responses.ofOthersMs(port, slot) <= RESPONSE_TIMEOUT_MS)
@@ -159,15 +169,18 @@ export class Outliers {
   }
 
   /**
-   * Counts a trial flow's timeout as a success if no other backend has responded since the ejection either.
-   * @returns Whether this readmits the ejected backend.
+   * Handles the timeout of a flow that tests whether an ejected backend has recovered. If no other backend has
+   * responded since the ejection either, this one is no worse than the rest, so the test counts as passed.
+   * @returns Whether the backend is now readmitted.
    */
   timedOutLikeOthers(slot: number, trial: number, port: number): boolean {
     if (this.#responses.ofOthersMs(port, slot) >= (this.#ejectedAtMs[slot] as number)) return false;
     return this.#pass(slot, trial);
   }
 
-  /** Call when a flow ends. If it was the current trial flow, the backend can get its next one. */
+  /**
+   * Call when a flow ends. An ejected backend gets one test flow (trial) at a time, so if this was it, allow the next.
+   */
   ended(slot: number, trial: number): void {
     if (this.#trial[slot] === trial) this.#isOnTrial[slot] = 0;
   }
@@ -205,9 +218,9 @@ export class Outliers {
   }
 
   /**
-   * Retries backends that were ejected as slow ahead of time if the others have become similarly slow, perhaps from
-   * taking over their load. Happens at most once per ejection.
-   * @param usualMs Applies to backends that were ejected for a response time up to this.
+   * Ends the ejection of slow backends early if the remaining backends have become about as slow, perhaps from taking
+   * over their load. Happens at most once per ejection.
+   * @param usualMs The highest response time that now counts as normal. Backends that were slower stay ejected.
    */
   relieve(slots: Int32Array, usualMs: number, nowMs: number): void {
     for (let at = 0; this.ejectedCount > 0 && at < slots.length; at++) {
@@ -223,8 +236,9 @@ export class Outliers {
   }
 
   /**
-   * Ejects a backend, with exponential backoff. @returns False if the limit prevents it, or an earlier ejection
-   * resumes.
+   * Takes a backend out of load balancing, for twice as long with each consecutive ejection.
+   * @returns False if no new ejection began: either too many backends are ejected already, or this one was retried
+   * ahead of time and now serves the rest of its previous ejection.
    */
   #eject(slot: number, readyCount: number, nowMs: number): boolean {
     if (this.#ejectedUntilMs[slot] === 0) {
@@ -268,7 +282,10 @@ export class Outliers {
   }
 }
 
-/** Ports of a service whose responses are tracked; a further one replaces the port with the oldest response. */
+/**
+ * Maximum number of a service's ports for which the time of the last response is tracked. Beyond it, a new port evicts
+ * the one that has gone longest without a response.
+ */
 const RESPONSE_PORTS_MAX = 16;
 
 /**

@@ -20,7 +20,7 @@ import type { Outliers } from './outliers.js';
 const BOUNDS_MS = [100, 141, 200, 283, 400, 566, 800, RESPONSE_TIMEOUT_MS] as const;
 /** Responses faster than this are never slow, however fast the other backends are. */
 const SLOW_MS_MIN = BOUNDS_MS[0];
-/** One bucket below each bound, and one for timeouts. */
+/** Number of buckets in a response time histogram: one for each upper bound in `BOUNDS_MS`, and one for timeouts. */
 const BUCKETS = BOUNDS_MS.length + 1;
 const TIMEOUT_BUCKET = BUCKETS - 1;
 
@@ -35,7 +35,8 @@ const WINDOW_MS_MAX = 8000;
 const RESPONSES_MIN = 5;
 const UPDATE_MS = 20;
 /**
- * Slow requests must span at least this long, so that one short pause, such as for garbage collection, ejects nothing.
+ * A backend is ejected only if its slow requests span at least this long, so that one short pause, such as for garbage
+ * collection, is tolerated.
  */
 const SLOW_FOR_MS_MIN = 400;
 /** New backends warm up for this long before they are evaluated. */
@@ -63,7 +64,7 @@ export class ResponseTimes {
   // Response time histograms. Each backend has two, which alternate as the current and the previous time window.
   #buckets = new Int32Array(0);
   #sumMs = new Float64Array(0);
-  /** Start of the earliest flow in the window whose response took longer than `SLOW_MS_MIN`. */
+  /** Per backend and time window, the start time of the earliest request whose response took at least `SLOW_MS_MIN`. */
   #slowSinceMs = new Float64Array(0);
   /** Per backend, the start time of the latest request that got a fast response. */
   #lastQuickMs = new Float64Array(0);
@@ -74,7 +75,7 @@ export class ResponseTimes {
   #windowStartMs = Number.NEGATIVE_INFINITY;
   #responses = 0;
 
-  // Statistics over all backends, as of `#updatedMs`. "Usual" refers to the median backend.
+  // When the cached medians over all backends (the `usual…` fields below) were last computed.
   #updatedMs = Number.NEGATIVE_INFINITY;
   #values = new Float64Array(0);
   /** Average response time of the median backend; infinite if most backends have too few responses. */
@@ -132,11 +133,11 @@ export class ResponseTimes {
   }
 
   /**
-   * Updates the statistics over all backends.
+   * Recomputes the cached medians over all backends, against which each backend is compared.
    *
-   * @param factor Multiple of the usual response time that counts as slow.
-   * @param ageMs Age up to which existing statistics are kept.
-   * @returns Whether they were updated and most backends have enough responses.
+   * @param factor A response counts as slow from this multiple of the median backend's average response time.
+   * @param ageMs Does nothing if the cache is younger than this.
+   * @returns Whether the medians were recomputed, and most backends had enough samples for them.
    */
   update(factor: number, nowMs: number, ageMs = UPDATE_MS): boolean {
     if (nowMs - this.#updatedMs < ageMs) return false;
@@ -149,7 +150,8 @@ export class ResponseTimes {
     this.usualMs = median((slot, all) => (sums[slot * 2]! + sums[slot * 2 + 1]!) / all);
     this.slowFromMs = Math.max(SLOW_MS_MIN, factor * this.usualMs);
     const slow = this.#slowBucket;
-    // Laplace smoothing keeps the share strictly between 0 and 1, so that the log-likelihood ratio stays finite.
+    // Estimate the median backend's share of slow responses. Adding 1 and 2 (Laplace smoothing) keeps it strictly
+    // between 0 and 1, because `isSlow` divides by both the share and its complement.
     this.#usualSlowShare = median((slot, all) => (this.#countFrom(slow, slot) + 1) / (all + 2));
     this.#usualDelayedShare = shareFrom(1);
     this.#usualTimeoutShare = shareFrom(TIMEOUT_BUCKET);
@@ -170,7 +172,8 @@ export class ResponseTimes {
       this.#slowSinceMs[slot * 2] as number,
       this.#slowSinceMs[slot * 2 + 1] as number,
     );
-    // Count only the period in which other backends were responding quickly: a pause of this node delays all of them.
+    // Require the backend to have been slow for a minimum time while the others were responding quickly. Slowness after
+    // their last quick response proves nothing: a pause of this node would delay all backends.
     const provenMs = Math.min(nowMs - waitedMs, this.#usualLastQuickMs);
     if (provenMs - slowSinceMs < SLOW_FOR_MS_MIN) return false;
     const slow = this.#countFrom(this.#slowBucket, slot);

@@ -71,7 +71,8 @@ const REFUSALS = ['allow_from', 'connections_max', 'rate'] as const;
 type Refusal = (typeof REFUSALS)[number];
 
 /**
- * For proxy flows that ended without reaching a backend, the outcome to record. Access denials are recorded elsewhere.
+ * Maps each reason why a proxied flow can end without reaching a backend to the outcome counted in the port's
+ * statistics. Clients rejected by access limits are not listed, because `choose` has already counted them.
  */
 const UNOPENED: Partial<Record<FlowEnd, FlowOutcome>> = {
   no_backend: 'no_task',
@@ -124,10 +125,13 @@ class Listener {
   readonly kernel = new FlowTally();
   readonly refusals = zeros(REFUSALS);
   tasks = new Map<string, { connects: number; connectFailures: number }>();
-  /** Backend selections that the proxy currently holds, for open flows or in advance. Enforces the connection limit. */
+  /**
+   * How many backend choices the proxy has taken and not yet released: one per open flow, plus any made in advance for
+   * future flows. The port's connection limit is checked against this number.
+   */
   ticketCount = 0;
   rates: ClientRates | undefined;
-  /** Cached from the port's configuration: whether it has access limits, and (below) whether eBPF may serve it. */
+  /** Whether the port has a source allowlist, connection limit or rate limit. Cached from its configuration. */
   isLimited = false;
   allowsKernel = false;
   /** When the eBPF path last opened a flow, which proves that the host's firewall allowed this port at that time. */
@@ -147,8 +151,8 @@ class Listener {
 /** Holds a node's published ports, each with its counters and a balancer that the proxy and the eBPF path share. */
 export class PortTable {
   /**
-   * Finds the backend that eBPF chose for a UDP flow, so that the proxy sends the flow's oversized datagrams to the
-   * same one. Unset if the eBPF path is not in use.
+   * eBPF passes a UDP flow's oversized datagrams to the userspace proxy. This looks up the backend that eBPF chose for
+   * the flow, so that the proxy uses the same backend. Unset if eBPF is not in use.
    */
   findDetour:
     | ((client: number[], clientPort: number, port: number) => number | undefined)
@@ -330,7 +334,8 @@ export class PortTable {
   }
 
   /**
-   * Whether a flow may stay with its backend. Always true on a closed port, whose backend list is no longer updated.
+   * Whether an open flow may keep using its backend, instead of being reset or moved. Always true once the port is no
+   * longer published: its backend list is then not updated, and its remaining flows are left to finish.
    */
   keepsBackend(number: number, ticket: Ticket, isTcp: boolean): boolean {
     const listener = this.#byNumber.get(number);
@@ -441,8 +446,8 @@ export class PortTable {
   }
 
   /**
-   * Counts connection attempts that the host's firewall blocked. Ports that have admitted no client within
-   * `EXPECTED_MS` are skipped, on the assumption that the operator closed them on purpose.
+   * Counts connection attempts that the host's firewall blocked, per published port. A port is skipped if the firewall
+   * has let no client through within `EXPECTED_MS`, on the assumption that the operator blocked it on purpose.
    */
   countBlocked(clients: readonly BlockedClient[], nowMs: number): PortOutcomes[] {
     const table = new OutcomeTable('port');
@@ -459,7 +464,10 @@ export class PortTable {
     return table.read(nowMs);
   }
 
-  /** Clears the ejections caused by a fault injected at `sinceMs`. @returns The listeners that had ejected backends. */
+  /**
+   * Readmits the backends that were ejected during a fault injection test that began at `sinceMs`.
+   * @returns The ids of the listeners that had ejected backends.
+   */
   forgetFault(sinceMs: number): number[] {
     return [...this.#byNumber].flatMap(([number, { balancer }]) => {
       const { ejected } = balancer.counts;
@@ -468,7 +476,7 @@ export class PortTable {
     });
   }
 
-  /** Open and connecting TCP flows to a task, including those of closed ports. */
+  /** Counts the open and connecting TCP flows to a task, including those on ports that are no longer published. */
   flowsTo(taskId: string): number {
     let count = 0;
     // Count only TCP: a drain waits for this number to reach zero, and UDP flows never close.
@@ -478,9 +486,10 @@ export class PortTable {
   }
 
   /**
-   * Describes the open flows of one service (id or name) or of all, including those of closed ports.
+   * Lists the open flows of one service (by id or name) or of all services, even on ports that are no longer published.
    *
-   * @param find Returns flows of these listeners; `total` also counts those that it leaves out.
+   * @param find Fetches the flows of the given listeners, and may truncate its result.
+   * @returns The fetched flows, and the `total` number of open flows regardless of truncation.
    */
   listFlows(
     service: string | undefined,
@@ -520,9 +529,8 @@ export class PortTable {
   }
 
   /**
-   * Returns per-port counters for either the proxy or the eBPF path; their sum is the total. Shared counters
-   * (ejections, per-task counts) are reported only with the proxy's, which keeps running in the old process after an
-   * upgrade.
+   * Returns per-port counters for the flows of either the userspace proxy or the eBPF programs (`kernel`). Callers add
+   * the two results, so counters that cover both (ejections, per-task counts) are included only for the proxy.
    */
   stats(executor: 'proxy' | 'kernel' = 'proxy'): readonly PortStats[] {
     const isProxy = executor === 'proxy';
@@ -617,7 +625,10 @@ export class PortTable {
     return rates?.take(this.#client, nowMs) === false ? 'rate' : undefined;
   }
 
-  /** Decides whether the proxy may connect with the client's source IP (`asClient`), and to which address for IPv6. */
+  /**
+   * Decides whether the proxy may connect to the backend from the client's own IP address (`asClient`). If so, also
+   * returns the backend's IPv6 address (`address6`) where IPv6 clients need it.
+   */
   #clientTargets(
     clientAddress: string,
     protocol: PublishedPort['protocol'],
@@ -629,14 +640,15 @@ export class PortTable {
     const target6 = address6 ?? (address.includes(':') ? address : undefined);
     const accepts6 =
       target6 !== undefined && (isTcp || answersDatagrams6) && this.#routesBack('ipv6');
-    // The proxy would apply `asClient` to IPv4 clients too, so if those cannot keep their source IP, disable it for
-    // both families, unless the backend is IPv6-only.
+    // One flag (`asClient`) makes the proxy keep the source IP of both IPv4 and IPv6 clients. So if that cannot work
+    // for IPv4, leave it off for IPv6 too, unless the backend has only an IPv6 address.
     if (!accepts4 && !(accepts6 && target6 === address)) return {};
     const targets = {
       asClient: true,
       ...(accepts6 && target6 !== address && { address6: target6 }),
     };
-    // An empty address means that the backend is chosen in advance. The proxy checks the client's address later.
+    // The address is empty when a backend is chosen in advance for a future client. The proxy then decides for itself
+    // whether that client's source IP can be preserved.
     if (clientAddress === '') return targets;
     if (!ipaddr.isValid(clientAddress)) return {};
     const client = ipaddr.process(clientAddress);
@@ -661,7 +673,8 @@ export class PortTable {
   }
 
   #readClient(address: string): void {
-    // Skip parsing if the address is unchanged. That is common: backends chosen in advance all pass an empty one.
+    // Skip parsing if the client address is the same as in the last call. That is common, because backends are chosen
+    // in batches for future clients, always with an empty address.
     if (address === this.#clientText) return;
     this.#clientText = address;
     this.#client.set(addressWords(address));
@@ -670,7 +683,10 @@ export class PortTable {
 
 const clientKey = (words: Int32Array, port: number) => `${words.join()} ${port}`;
 
-/** Adopts a UDP flow from eBPF or a previous process. `undefined` if it must move, for example off a draining task. */
+/**
+ * Keeps an existing UDP flow on the task that eBPF or the previous process chose for it, and returns that backend's
+ * handle. Returns `undefined` if the flow needs a new backend, for example because the task is draining.
+ */
 function resumeDatagrams(balancer: Balancer, taskId: string): Ticket | undefined {
   return keepsBackend(balancer, balancer.findTicket(taskId), false)
     ? balancer.resume(taskId)

@@ -49,7 +49,7 @@ export interface DataGuardOptions {
   readonly log: Pick<Log, 'warn'>;
 }
 
-/** Keeps a task from starting on outdated volume data, or beside another writer. */
+/** Keeps a task from starting if its volumes hold outdated data, or if another task or container is writing to them. */
 export class DataGuard {
   readonly #options: DataGuardOptions;
   readonly #marks: Marks;
@@ -92,7 +92,8 @@ export class DataGuard {
   async #checkVolumes(check: DataCheck): Promise<TaskData> {
     const { use, phase } = check;
     const { runtime } = use;
-    // Below feature level 9, tasks carry no required volume versions. Accept any volume not marked as moved away.
+    // `claims` lists the volume versions that the task requires. Clusters that are not yet upgraded to feature level 9
+    // send none, so default to accepting any version, unless the volume is marked as moved to another node.
     const claims =
       use.claims ??
       use.volumes.map(({ name }) => ({ name, runtime, generation: 0, isOpen: true }) as const);
@@ -160,7 +161,8 @@ export class DataGuard {
           superseded: isSuperseded ? old?.superseded : undefined,
         });
     } catch (error) {
-      // A full disk must not keep the task from starting: it may be the one that frees space.
+      // Writing the volume's metadata failed, perhaps on a full disk. Start the task anyway: it may be what frees the
+      // space.
       this.#warn(error);
       return undefined;
     }
@@ -187,8 +189,8 @@ export class DataGuard {
     );
     if (outsider !== undefined)
       return { ...wait, other: `container ${outsider.name}`, sharer: outsider.name };
-    // The volume was last used under another node id, so the agent's state was reset. Its old non-container tasks may
-    // still be running untracked, so search /proc for a process that has the volume mounted.
+    // If the volume was last used under another node id, this agent's state has been reset since. Tasks that it ran as
+    // plain host processes may have survived untracked, so search /proc for a process that has the volume mounted.
     const isInherited = mark?.nodeId !== undefined && mark.nodeId !== this.#options.node.id;
     if (runtime !== 'host' || phase !== 'prepare' || !isInherited) return undefined;
     const target = use.volumes.find((one) => one.name === name)?.target ?? '';
@@ -208,8 +210,8 @@ export class DataGuard {
     const refresh = async () => {
       const copy = await this.#marks.read({ folder, isForeign: false });
       const mark = readStoredMark(copy);
-      // Refresh only metadata that some task has written. After an import or move it names no task, and must stay as it
-      // is.
+      // Update the volume's metadata file (`mark`) only if it names the task that last used the volume. Otherwise a
+      // volume import or move has rewritten the file since, and we must not overwrite what it recorded.
       if (mark?.taskId === undefined) return;
       const hasFiles = !copy.isEmpty;
       if (hasFiles !== mark.hasFiles || usedAtMs !== undefined)

@@ -95,7 +95,10 @@ const CREATION_SLOT_MS = 10_000;
 /** How long to wait for an exit after SIGKILL. A process that takes longer is assumed to be stuck in the kernel. */
 const KILL_MS_MAX = 30_000;
 
-/** Events after which a task's state may differ; excludes the exec events of health checks. */
+/**
+ * Matches the container engine's events that can change a task's state. Excludes the frequent exec events of health
+ * checks.
+ */
 const CHANGES = /^(?:start|die|stop|kill|oom|destroy|pause|unpause|health_status.*)$/;
 
 /** Matches the error messages of Docker and Podman for a missing image. */
@@ -124,7 +127,7 @@ interface Reported {
   startedAt: string;
   hasExited: boolean;
   health: Health;
-  /** This runtime has begun to stop the task. */
+  /** Set once we have begun to stop the task ourselves, so that its exit is not blamed on the container engine. */
   isStopping?: true;
   /** Monotonic time at which the engine last sent the container a stop signal, as it does when it shuts down. */
   signalledAtMs?: number;
@@ -156,7 +159,10 @@ export class EngineRuntime implements Runtime {
   readonly #prepared = new Map<TaskId, string>();
   /** The operations of a task run one by one, so events stay in order. */
   readonly #operations = new KeyedQueue<TaskId>();
-  /** One-time cleanup of orphaned task files. Every `list` awaits it, so it cannot race with preparing a new task. */
+  /**
+   * The one-time deletion of files whose task no longer has a container. `list` awaits it, and no task is prepared
+   * before `list` has returned, so it cannot delete the files of a task whose container is still being created.
+   */
   #sweep: Promise<void> | undefined;
 
   constructor(config: EngineRuntimeConfig, log: Logger) {
@@ -236,7 +242,9 @@ export class EngineRuntime implements Runtime {
   }
 
   async start(id: TaskId): Promise<RunningTask> {
-    // Serialized with refreshes, so that a failed start is reported by its error only, without an event.
+    // Start in the task's operation queue, which `#refresh` also uses to inspect the container and emit `exited`
+    // events. A failed start marks the exit as reported before any inspection can run, so the caller learns of the
+    // failure only once, from the exception.
     const started = await this.#operations.run(id, () => withRuntimeErrors(() => this.#start(id)));
     void this.#refresh(id);
     return started;
@@ -315,18 +323,21 @@ export class EngineRuntime implements Runtime {
         const before = this.#reported.get(id);
         if (state === 'exited' && !before?.hasExited) {
           const cause = await this.#readExit(id, inspected, before);
-          // Cache the exit cause: the caller may discard this list, and the next call must report the same cause.
+          // Remember why the container exited. The cause is only determined once, and later `list` calls must report it
+          // too.
           this.#reportOf(id, inspected, true).exit ??= cause;
         }
         const exit = state === 'exited' && this.#reportOf(id, inspected, true).exit;
-        // The caller learns this state from the list; events report later changes only.
+        // The returned list tells the caller this container's state and health. Record them as reported, so that no
+        // duplicate exit or health event is emitted.
         if (state !== 'prepared') {
           this.#reportOf(id, inspected, state === 'exited').health = healthOf(inspected);
         }
         const sandbox = sandboxes.get(id);
         const found =
           sandbox === undefined ? undefined : await findSandbox(this.#client, sandbox, id);
-        // A created container cannot start if its pause container is not running, so report it as partly created.
+        // A task's container joins the network namespace of its pause container, and cannot start unless that is
+        // running. Report such a task as only partly created, so that the caller removes it.
         if (state === 'prepared' && found === undefined && !containerUsesHostNetwork(inspected))
           return [orphanTask(id, containerId)];
         const task = { ...knownTask(inspected, id, found?.netns), ...exit };
@@ -373,7 +384,7 @@ export class EngineRuntime implements Runtime {
   async stats(id: TaskId): Promise<TaskStats> {
     return withRuntimeErrors(async () => {
       const path = `/containers/${await this.#requireContainer(id)}/stats`;
-      // Without `one-shot` the engine waits a second for another reading.
+      // Without `one-shot`, the engine delays its response by a second to take a second CPU usage sample.
       const query = { stream: 'false', 'one-shot': 'true' };
       const stats = await this.#client.call(statsJson, { path, query });
       if (stats === undefined) throw failed(`task ${id} does not run`);
@@ -437,10 +448,12 @@ export class EngineRuntime implements Runtime {
         msMax: WORK_MS_MAX,
       });
     } catch (error) {
-      // If the engine is unreachable, the start may have succeeded. Record no exit: the caller retries, which is
-      // idempotent.
+      // If the engine is unreachable, the container may have started anyway, so do not record it as exited. The caller
+      // retries the start, which is harmless for a running container.
       if (error instanceof EngineError && error.isUnavailable) throw error;
-      // A 404 can refer to the task's container or to its pause container. Report "not found" only for the former.
+      // A 404 means that either the task's container or the pause container that holds its network namespace is
+      // missing. `#requireContainer` throws "task not found" in the first case; the second is an ordinary start
+      // failure.
       if (error instanceof EngineError && error.status === 404) await this.#requireContainer(id);
       const inspected = await this.#inspect(containerId).catch(() => undefined);
       if (inspected !== undefined) this.#reportOf(id, inspected, true);
@@ -454,8 +467,8 @@ export class EngineRuntime implements Runtime {
   }
 
   /**
-   * Creates the task's container before its pause container. The pause container sets the hostname, which by Docker's
-   * convention is the short id of the task's container.
+   * Creates a task's container, configured to join the network namespace of a pause container (the sandbox). On Docker
+   * the sandbox is created afterwards, because its hostname defaults to the short id of the task's container.
    */
   async #createInSandbox(
     task: RuntimeTask,
@@ -494,8 +507,8 @@ export class EngineRuntime implements Runtime {
     };
     const sandboxId =
       (await this.#container(SANDBOX_LABEL, task.id)) ??
-      // Try without seccomp, which starts faster. If an authorization plugin forbids that (403), use the default
-      // profile.
+      // Create the pause container without a seccomp profile, which makes it start faster. If the engine's
+      // authorization plugin forbids that (403), use the default profile.
       (await create(false).catch(ignoreStatuses(403))) ??
       (await create(true));
     return startSandbox(this.#client, sandboxId, task.id, signal);
@@ -571,7 +584,7 @@ export class EngineRuntime implements Runtime {
       .catch(ignoreMissing);
   }
 
-  /** Lists this agent's containers that have these labels too. */
+  /** Lists the containers that this agent owns and that have all of the given labels. */
   #listOwn(labels: readonly string[], query = {}) {
     const filters = JSON.stringify({ label: [`${OWNER_LABEL}=${this.#config.owner}`, ...labels] });
     return this.#client.call(listJson, { path: '/containers/json', query: { ...query, filters } });
@@ -597,7 +610,10 @@ export class EngineRuntime implements Runtime {
     return this.#client.call(inspectJson, { path: `/containers/${containerId}/json` });
   }
 
-  /** Emits events for changes of a task since its last report. */
+  /**
+   * Inspects a task's container, and emits an event if it has exited or its health has changed since the last
+   * inspection.
+   */
   #refresh(id: TaskId): Promise<void> {
     return this.#operations
       .run(id, () => this.#emitChanges(id))
@@ -633,10 +649,11 @@ export class EngineRuntime implements Runtime {
   }
 
   /**
-   * Determines why a container exited. A pause container never exits by itself, so if it stopped together with the
-   * task, the engine must have stopped both.
+   * Determines why a task's container exited. The pause container that holds its network namespace never exits by
+   * itself, so if both stopped together, the cause was an engine shutdown or restart.
    *
-   * @param reported Absent if the task exited before this agent saw it, in which case any stop signals were missed.
+   * @param reported What this agent has observed of the container, including stop signals. Absent if it exited before
+   * the agent first saw it.
    */
   async #readExit(id: TaskId, inspected: Inspected, reported?: Reported): Promise<TaskExit> {
     const exit = readContainerExit(inspected);

@@ -25,7 +25,8 @@ import { keepsBackend } from '../../policy.js';
 import type { FlowMaps } from './flow-store.js';
 
 /**
- * Share of the map capacity that published ports may use. The rest is reserved for VIPs; excess ports use the proxy.
+ * Share of the BPF maps' capacity that published ports may use. The rest is reserved for services' virtual IPs. Ports
+ * that do not fit are served by the userspace proxy instead.
  */
 const PUBLISHED_SHARE = 0.75;
 
@@ -36,11 +37,17 @@ export class ServiceRow {
   readonly backends = new Map<number, { readonly key: string; readonly backend: FlowBackend }>();
   /** Maps each backend's key in the balancer to its numeric id in the BPF maps. */
   readonly numbers = new Map<string, number>();
-  /** Ids of backends that keep their TCP connections but must lose their UDP flows, for example while draining. */
+  /**
+   * Ids of backends, such as draining ones, whose TCP connections may finish but whose UDP flows must move to another
+   * backend.
+   */
   readonly parked = new Set<number>();
   frontends: Buffer[] = [];
   slots: number[] = [];
-  /** These four fields record the balancer's state when `slots` was written, so that `refresh` can detect a change. */
+  /**
+   * Whether eBPF must ask userspace to pick each backend. This and the next three fields record the balancer's state at
+   * the last write of the BPF maps, so that `refresh` can tell when to rewrite them.
+   */
   needsUpcall = false;
   hasAllReady = false;
   ejected = 0;
@@ -58,12 +65,16 @@ export const textOfId = ({ vni, number }: FrontendId) => `${vni} ${number}`;
 const itemKey = ({ vni, number }: FrontendId, item: number) =>
   encode('service_item', { vni, number, item });
 
-/** Key flag that hides ("parks") a backend's map entry from eBPF. VXLAN ids have 24 bits, so this bit is unused. */
+/**
+ * Setting this bit in the VXLAN id of a backend's map key hides ("parks") the entry, because eBPF only looks up real
+ * ids, which have 24 bits.
+ */
 const PARKED = 1 << 24;
 
 /**
- * The map key of a parked backend, which eBPF never looks up. UDP flows find their backend missing and pick another.
- * The entry is kept so that, after a restart, this process knows that the backend's TCP connections may stay.
+ * Returns the map key under which a draining or unhealthy backend is hidden from eBPF, so that its UDP flows find it
+ * missing and pick another backend. The entry is hidden instead of deleted so that a restarted process still knows the
+ * backend, and does not reset its TCP connections.
  */
 const parkedKey = ({ vni, number }: FrontendId, item: number) =>
   itemKey({ vni: vni | PARKED, number }, item);
@@ -191,7 +202,8 @@ export class ServiceTables {
   }
 
   /**
-   * Deletes backends inherited from a previous process that have one of these addresses, before the address is reused.
+   * BPF maps outlive the process. Deletes the backends that a previous process left at these IP addresses, so that a
+   * new task that reuses an address does not receive the old service's traffic.
    */
   settleBackends(addresses: readonly (readonly number[])[]): void {
     if (addresses.length === 0) return;
@@ -203,7 +215,8 @@ export class ServiceTables {
   }
 
   /**
-   * Deletes services inherited from a previous process on these networks, unless they are current or in `expected`.
+   * Deletes the services that a previous process left in the BPF maps for these networks, unless this process has
+   * written them too or they are listed in `expected`.
    * @param vnis VXLAN network ids; 0 selects the published ports.
    */
   settleNetworks(vnis: ReadonlySet<number>, expected: readonly FrontendId[] = []): void {
@@ -212,7 +225,8 @@ export class ServiceTables {
   }
 
   #settleServices(isStale: (id: FrontendId) => boolean): void {
-    // The values of `frontends`, and the keys of the other maps, begin with a `service_id`.
+    // Tests whether a map entry belongs to a stale service. One decoder serves all maps, because the values of
+    // `frontends` and the keys of the other maps all begin with a `service_id`.
     const isOfStale = (bytes: Buffer) => {
       const { vni, number } = decode('service_id', bytes);
       return isStale({ vni: vni & ~PARKED, number });
@@ -222,7 +236,10 @@ export class ServiceTables {
     for (const map of Object.values(others)) map.settle(isOfStale);
   }
 
-  /** Returns the service, or a copy without addresses and backends if the maps have no room for this published port. */
+  /**
+   * Charges a published port against its quota of BPF map entries, and returns the service to write. If it does not
+   * fit, returns a copy without addresses and backends, which leaves its traffic to the userspace proxy.
+   */
   #fitting(row: ServiceRow, service: FlowService): FlowService {
     if (service.published === undefined) return service;
     const others = this.#publishedEntries - row.entries;
@@ -234,10 +251,10 @@ export class ServiceTables {
   }
 
   /**
-   * Writes a service's backends and round-robin list. Backends are added before the list and hidden after it, so that
-   * eBPF never follows a dangling reference.
+   * Writes a service's backends and its round-robin list to the BPF maps. New backends are written before the list, and
+   * departing ones are hidden from eBPF only after it, so that the list never refers to a missing backend.
    *
-   * @param updated Backends whose entries must be rewritten even if their visibility is unchanged.
+   * @param updated Backends whose data has changed, and must be rewritten in any case.
    * @param changed If given, no other backends have changed.
    */
   #writeRow(
@@ -247,8 +264,9 @@ export class ServiceTables {
     changed?: ReadonlySet<number>,
   ): void {
     const { balancer } = row.service;
-    // Checking only the changed backends is enough, unless some are excluded or none is ready. In those cases, whether
-    // a backend keeps its UDP flows depends on whether a better one exists.
+    // A draining or unhealthy backend keeps its UDP flows only while there is no healthy one, so a change to one
+    // backend can affect the others. That cannot happen if there are ready backends, all eligible for traffic, both
+    // before and after the change. In that case only the changed backends need rechecking.
     const areIndependent =
       row.hasAllReady && balancer.usesAllReady && row.slots.length > 0 && balancer.hasReady;
     const leaving: FlowBackend[] = [];
@@ -307,7 +325,8 @@ export class ServiceTables {
     for (let at = 0; at < slots.length; at++)
       if (before[at] !== slots[at])
         this.#maps.backend_slots.write(itemKey(service, at), indexKey(slots[at] as number));
-    // With no backends, remove our service entry. One inherited from a previous process stays, and keeps serving.
+    // With no backends, delete the service's map entry if this process wrote it. An entry left by the process before a
+    // restart is not deleted here, so it keeps serving traffic while we learn the backends.
     if (slots.length === 0) this.#maps.services.write(key, undefined);
     else this.#writeService(row, key, before.length === 0);
     for (let at = slots.length; at < before.length; at++)
@@ -341,7 +360,10 @@ function arranged({ service: { balancer, backends }, slots: before }: ServiceRow
   return kept.map((number) => number ?? (rest.next().value as number));
 }
 
-/** Updates the round-robin list incrementally. Valid only if it lists all ready backends and only `changed` differ. */
+/**
+ * Returns the round-robin list with each backend in `changed` added if it is ready, or removed if not. This shortcut
+ * requires that the old list held all ready backends, and that no other backend has changed.
+ */
 function adjusted(
   { service, backends, slots: before }: ServiceRow,
   changed: ReadonlySet<number>,
@@ -358,7 +380,7 @@ function adjusted(
 
 /**
  * Whether all backend ids are unique before and after a change, as an incremental update requires. Ids derive from IP
- * addresses, so a lost node's task can collide with the next task that gets its address.
+ * addresses, so they collide when a task on a failed node is still listed and its address is given to a new task.
  */
 function areApart({ service, backends, numbers }: ServiceRow, changed: readonly string[]): boolean {
   const claims = new Map<number, string>();

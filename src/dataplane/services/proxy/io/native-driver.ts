@@ -57,7 +57,10 @@ const PRESELECTED_MAX = 1024;
 const PRESELECTED_MIN = 16;
 /** A port whose flows arrive less than this far apart counts as busy, and gets backends chosen in advance. */
 const BUSY_INTERVAL_MS = 1000;
-/** A port that uses up half of its preselected backends within this time gets twice as many. */
+/**
+ * A busy port has a queue of backends chosen in advance for its next connections. If half of the queue is used up
+ * within this time, its size is doubled.
+ */
 const FAST_USE_MS = 50;
 const EVENTS_MAX = 1024;
 const ASSIGNMENT_WORDS = 4;
@@ -66,8 +69,9 @@ const PROXY_VERSIONS = { none: 0, v1: 1, v2: 2 } as const;
 const SPLICE_AFTER_BYTES = 256 * 1024;
 
 /**
- * Number of proxy threads: half of the processors, at least two (if there are as many) and at most four. With two
- * processors, a single thread gets too little CPU time besides other programs (`bench/README.md`).
+ * Number of proxy threads: half of the CPUs, clamped to between two and four, and never more than there are CPUs. Even
+ * a two-CPU host gets two, because one thread competing with other programs gets too little CPU time
+ * (`bench/README.md`).
  */
 export function proxyThreads(processors: number): number {
   return Math.min(processors, 4, Math.max(2, processors >> 1));
@@ -90,7 +94,9 @@ interface NativeBackend {
   readonly listener: number;
   readonly ticket: Ticket;
   readonly upstream: ChosenBackend;
-  /** Reference count: open flows plus queued advance choices that use this backend. */
+  /**
+   * Reference count: the open flows to this backend, plus the times that it is queued as the choice for a future flow.
+   */
   useCount: number;
 }
 
@@ -107,7 +113,10 @@ interface Preselection {
   size: number;
   /** Whether the C++ queue may still hold unused backend choices for this port. */
   isQueued: boolean;
-  /** When the port last asked for a backend or ran low on queued ones. Used to estimate its connection rate. */
+  /**
+   * When the C++ threads last asked for a backend for this port, or ran low on backends chosen in advance. The interval
+   * between these events estimates the port's connection rate.
+   */
   atMs: number;
 }
 
@@ -124,7 +133,11 @@ export class NativeProxyDriver implements ProxyDriver {
   /** State of each open listener's queue of backends chosen in advance, by listener number. */
   readonly #preselections = new Map<number, Preselection>();
   readonly #udpListeners = new Set<number>();
-  /** Current backend registrations, by listener and `withoutTrial` ticket. Superseded ones remain only in `#byId`. */
+  /**
+   * The latest registration of each backend with the C++ threads, by listener and then by the balancer's backend
+   * handle. If a backend's settings change, it is registered anew, and the old registration stays in `#byId` until its
+   * flows end.
+   */
   readonly #backends = new Map<number, Map<Ticket, NativeBackend>>();
   /** All registered backends, indexed by the id that the C++ threads use. Id 0 is reserved for "no backend". */
   readonly #byId: (NativeBackend | undefined)[] = [undefined];
@@ -375,7 +388,8 @@ export class NativeProxyDriver implements ProxyDriver {
     }
     const response = RESPONSES[this.#events[at + EVENT.detail] as number];
     this.#policy.responded(listener, ticket, waitedMs === 0 ? undefined : waitedMs, response);
-    // A slow response may have ejected the backend, which invalidates the choices made in advance.
+    // A slow response may have made the balancer eject this backend. If so, take back the backends that were queued in
+    // advance for the port's next connections, since they may include it.
     this.#unqueueUnlessPredictable(backend);
   }
 
@@ -399,7 +413,9 @@ export class NativeProxyDriver implements ProxyDriver {
     const flow = events[at + EVENT.flow] as number;
     const hasFailed = events[at + EVENT.detail] === 1;
     const tried = hasFailed ? (this.#tried.get(flow) ?? []) : [];
-    // Before a retry, return the choices made in advance, so that round robin continues from its true position.
+    // Before choosing another backend for a failed connection, undo the choices that were queued for future
+    // connections. They have advanced the round-robin cursor, which should continue after the last backend actually
+    // used.
     if (hasFailed) this.#unqueue(listener);
     else this.#tried.delete(flow);
     const byte = (at + EVENT.client) * 4;
@@ -525,7 +541,8 @@ export class NativeProxyDriver implements ProxyDriver {
     if (existing !== undefined && isSame(existing.upstream, upstream)) return existing;
     const address = parseAddress(upstream.address);
     if (address === undefined) return undefined;
-    // A superseded registration is freed when its last flow ends. An idle one has no such flow, so free it now.
+    // The backend's settings have changed, so it is registered with the C++ threads again. The old registration is
+    // normally freed when its last flow ends; if it has no flows, free it now.
     if (existing?.useCount === 0) this.#removeBackend(existing);
     const id = this.#freeIds.pop() ?? this.#byId.length;
     if (id > NATIVE_BACKENDS_MAX) return undefined;

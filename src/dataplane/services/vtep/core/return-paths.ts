@@ -39,14 +39,17 @@ import { RETURN_NUMBER, RETURN_SLOT, RETURN_WORDS, ReturnPathTable } from './ret
 import { acknowledgesFin, advance, isInOrder, isNear, isNext } from './tcp-ends.js';
 import { VipPacket } from './vip-packet.js';
 
-/** Table capacity: the number of external TCP connections, and separately UDP flows, whose entry node is remembered. */
+/**
+ * For how many external TCP connections we remember the node that forwarded them, so that replies can return through
+ * it. UDP flows have a separate table of the same size.
+ */
 export const RETURNS_MAX = 65_536;
 /** Number of fragmented replies tracked concurrently. Few are needed, as a packet's fragments are sent back to back. */
 const RETURN_FRAGMENTS_MAX = 1024;
 
 /**
- * Idle time after which another node may take over an entry. Exceeds the proxy's keep-alive (60 s) and UDP timeout (120
- * s).
+ * After a flow has been idle for this long, another node may forward a flow with the same addresses and ports. It is
+ * longer than the proxy's TCP keep-alive interval (60 s) and UDP timeout (120 s), so live flows never expire.
  */
 const IDLE_MS_MAX = 150_000;
 
@@ -54,7 +57,7 @@ const IDLE_MS_MAX = 150_000;
 const OPEN = 1;
 const CLIENT_FIN = 2;
 const TASK_FIN = 4;
-/** Closed by both sides: another node may reuse the addresses and ports. */
+/** Both sides have closed the connection, so another node may forward a new one with the same addresses and ports. */
 const CLOSED = OPEN | CLIENT_FIN | TASK_FIN;
 /** The task closed first, so that its kernel keeps the connection in TIME-WAIT. */
 const TASK_FIN_FIRST = 8;
@@ -62,9 +65,9 @@ const TASK_FIN_FIRST = 8;
 const RESET = 16;
 
 /**
- * How long an entry stays reserved after the task closed first: Linux's TIME-WAIT (RFC 9293 §3.6.1). Until then, the
- * task accepts a SYN on the same ports only with a higher sequence number or timestamp, which a SYN from another node
- * need not have.
+ * If the task closed a connection first, its addresses and ports stay reserved for the node that forwarded it for this
+ * long, Linux's TIME-WAIT (RFC 9293 §3.6.1). During that time the task accepts a new SYN only with a higher sequence
+ * number or timestamp, which a SYN from another node may not have.
  */
 const TIME_WAIT_MS = 60_000;
 
@@ -94,7 +97,10 @@ export class ReturnPaths {
   readonly #datagrams: ReturnPathTable;
   readonly #fragments: ReturnPathTable;
   readonly #isKnownMac: (slot: number, macHigh: number, macLow: number) => boolean;
-  /** The key of the last packet, with the client's address in words 0 to 3 and the task's in 4 to 7. */
+  /**
+   * The flow lookup key of the most recently parsed packet. Words 0 to 3 hold the client's address, and 4 to 7 the
+   * task's.
+   */
   readonly key = new Int32Array(RETURN_WORDS);
   // Parsers that write a packet's addresses directly into `key`. The one for replies swaps source and destination.
   readonly #request = new VipPacket(this.key.subarray(0, 4), this.key.subarray(4, 8));
@@ -110,8 +116,9 @@ export class ReturnPaths {
   #isQuoted = false;
 
   /**
-   * @param isKnownMac Whether a MAC is still in the forwarding table. A removed node's entries can be taken over.
-   * @param capacity Entries per table; must be a power of 2.
+   * @param isKnownMac Whether the node with this MAC is still in the forwarding table. If not, other nodes may reuse
+   * the addresses and ports of the flows that it forwarded.
+   * @param capacity Maximum number of flows per protocol; must be a power of 2.
    */
   constructor(
     seed: number,
@@ -148,7 +155,10 @@ export class ReturnPaths {
     return 'learned';
   }
 
-  /** Sets the destination MAC of a task's frame to a client. @returns False if no path is known. */
+  /**
+   * Addresses a task's reply to the node that forwarded the external client's flow, by rewriting the destination MAC.
+   * @returns False if the flow is unknown.
+   */
   steer(batch: PacketBatch, slot: number, frame: number, end: number, nowMs: number): boolean {
     const { view } = batch;
     const reply = this.#reply;
@@ -161,7 +171,8 @@ export class ReturnPaths {
     view.setUint16(frame, macHigh);
     view.setInt32(frame + 2, macLow);
     if (!reply.isFirst || this.#isQuoted) return true;
-    // Replies refresh a UDP entry, since its client may only be receiving. TCP entries are refreshed by keep-alives.
+    // A task's reply resets the idle timer of a UDP flow, whose client may only be receiving. TCP does not need this,
+    // because keep-alives from the client's side reset the timer.
     if (this.#protocol === PROTOCOL_UDP) table.lastMs[at] = nowMs;
     else this.#trackTask(table, at);
     if (reply.isFragment) this.#rememberFragments(macHigh, macLow, nowMs);
@@ -249,7 +260,8 @@ export class ReturnPaths {
   }
 
   /**
-   * Updates TCP state from a segment that the local task sent. Unlike a client's, these need no sequence validation.
+   * Updates the tracked TCP state from a segment that the local task sent. The task is trusted, so its sequence numbers
+   * are not validated, unlike those of external clients, which could be spoofed.
    */
   #trackTask(table: ReturnPathTable, at: number): void {
     let state = (table.state[at] as number) & ~RESET;
@@ -278,9 +290,9 @@ export class ReturnPaths {
   }
 
   /**
-   * Reads the packet's key, which is the same for both directions.
+   * Parses a packet's addresses and ports into `this.key`. A request and its reply produce the same key.
    *
-   * @param packet `#request` or `#reply`.
+   * @param packet The parser for the packet's direction: `#request` (client to task) or `#reply`.
    * @returns False if the packet belongs to no TCP or UDP flow.
    */
   #read(view: DataView, slot: number, frame: number, end: number, packet: VipPacket): boolean {
