@@ -51,6 +51,8 @@ export async function pipeArchive(what: string, bytes: Uint8Array): Promise<void
     await write(process.stdout, bytes);
   } catch (error) {
     if (!isReaderGone(error)) throw error;
-    throw unfinished(`${what} is incomplete: the program reading it closed the pipe`);
+    throw unfinished(
+      `${what} is incomplete: the program reading it closed the pipe; check that program, and repeat the command`,
+    );
   }
 }

@@ -59,7 +59,7 @@ function checkSingleUse(stream: string, [first, second]: readonly string[]): voi
     first === second
       ? `${first} names ${stream} twice`
       : `${first} and ${second} both use ${stream}`;
-  throw usage(`${conflict}: name a file for one of them`);
+  throw usage(`${conflict}: only one argument can use it, so give a file path in place of one '-'`);
 }
 
 /** Validates each `-` of a parsed command line, before the action has any effect. @throws CliError CLI_USAGE */

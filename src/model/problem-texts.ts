@@ -132,18 +132,18 @@ export const createProblem = defineProblems({
     remedy: `if the swarm has other managers, run 'shoal swarm leave --force' and join again; otherwise run ${f.isStoreIntact ? "'shoal swarm init --force-new-cluster'" : "'shoal snapshot restore FILE', or restore the data directory from a backup and restart the agent"}`,
   }),
   state_differs: (f: { nodeId: string; others: readonly string[] }) => ({
-    text: `its state differs from that of ${f.others.join(', ')}`,
+    text: `this manager's replicated state differs from that of ${f.others.join(', ')}`,
     remedy: `run 'shoal node demote ${f.nodeId}', and 'shoal node promote ${f.nodeId}' when it is a worker`,
   }),
   'state_differs/split': (f: { address: string; isNewer: boolean }) => ({
-    text: `the swarm is split: the manager at ${f.address} runs it too, ${f.isNewer ? 'after' : 'without'} the latest recovery`,
+    text: `the swarm is split into two independent sides: the manager at ${f.address} runs it too, ${f.isNewer ? 'after' : 'without'} the latest recovery`,
     remedy:
       "decide which side continues; on each manager of the other one run 'shoal swarm leave --force', and join again",
   }),
   'unused_state/store': (f: { dataDir: string }) => ({
     text: `${f.dataDir} holds a manager's state, although the node is not part of a swarm`,
     remedy:
-      "'shoal swarm init --force-new-cluster' continues that swarm; a plain init or join moves the state aside",
+      "run 'shoal swarm init --force-new-cluster' to resume that swarm; a plain init or join moves the state aside",
   }),
   'unused_state/set_aside': (f: { folder: string }) => ({
     text: `the state of a former swarm was moved to ${f.folder}`,
@@ -262,14 +262,14 @@ export const createProblem = defineProblems({
   }),
   'task_blocked/socket': (f: { task: string; service: string; error: string }) => ({
     text: `task ${f.task} has lost the agent's socket (${f.error})`,
-    remedy: `replace it with 'shoal service update --force ${f.service}' on a manager`,
+    remedy: `replace the task with 'shoal service update --force ${f.service}' on a manager`,
   }),
   cdi_invalid: (f: { path: string; error: string }) => ({
     text: `the CDI file ${f.path} is ignored (${f.error})`,
     remedy: 'generate it again, or remove it',
   }),
   image_copy: (f: { service: string; error: string }) => ({
-    text: `the image of service ${f.service} lacks a copy (${f.error})`,
+    text: `the image of service ${f.service} could not be replicated to all nodes that store it for failover (${f.error})`,
     remedy: 'correct that cause, and deploy the stack again',
   }),
 
@@ -310,7 +310,7 @@ export const createProblem = defineProblems({
   'subnet_overlap/nearby': (f: { names: readonly string[]; site: string }) => ({
     severity: 'note',
     text: `the host's own network may extend over ${f.site}, which contains ${listNames('network', f.names)}; tasks cannot reach outside hosts in those subnets`,
-    remedy: `if there are any, run 'shoal network move-ingress' for the ingress network; for another, create a new one and ${MOVE_SERVICES}`,
+    remedy: `if tasks need such hosts, run 'shoal network move-ingress' for the ingress network; for another, create a new one and ${MOVE_SERVICES}`,
   }),
   'subnet_overlap/bridge': (f: { name: string; subnet: string; other: string }) => ({
     text: `the bridge ${f.name} has the subnet ${f.subnet}, which overlaps ${f.other}`,
@@ -420,7 +420,7 @@ export const createProblem = defineProblems({
   'table_full/backends': (f: Published & { refusedBackends: number }) => ({
     severity: 'warning',
     object: { kind: 'port', name: f.key },
-    text: `${f.refusedBackends} tasks of ${f.serviceName} do not fit the backends of ${f.key}, and get no flows`,
+    text: `${f.refusedBackends} tasks of ${f.serviceName} exceed the load balancer's backend limit for ${f.key}, and receive no traffic`,
     remedy: `run fewer tasks with 'shoal service scale ${f.serviceName}=N'`,
   }),
   'table_full/kernel': (f: {
@@ -465,7 +465,7 @@ export const createProblem = defineProblems({
   }),
   'published_port_unserved/blocked': (f: { ports: readonly number[]; link: string }) => ({
     text: `the host's firewall drops the proxy's connections to tasks (port ${f.ports.join(', ')}), so published ports fail for the clients that it serves`,
-    remedy: `accept output on ${f.link}`,
+    remedy: `add a firewall rule to accept output on ${f.link}`,
   }),
   'published_port_unserved/traced': (f: { ports: readonly Unserved[]; drop: Drop }) => ({
     text: `${unserved(f.ports)}: the firewall drops its packets on shoal-ingress ${f.drop.place}`,
@@ -529,7 +529,7 @@ export const createProblem = defineProblems({
   }),
   nat: () => ({
     text: 'is behind NAT, and reached by hole punching or through relays',
-    remedy: 'for plain VXLAN, forward its ports and advertise the public address',
+    remedy: 'if you need direct VXLAN paths, forward its ports and advertise the public address',
   }),
   'path_mtu/adapted': (f: { link: string; mtuBytes: number | undefined }) => ({
     severity: 'warning',
@@ -573,7 +573,7 @@ export const createProblem = defineProblems({
   }),
   'not_checked/older': () => ({ text: 'runs an older version of shoal', remedy: 'upgrade it' }),
   'not_checked/no_watch': (f: { error: string }) => ({
-    text: `cannot watch for probes (${f.error})`,
+    text: `cannot capture the probe packets that test its firewall (${f.error})`,
     remedy: 'try again in a minute; the agent needs CAP_NET_RAW',
   }),
   'not_checked/not_root': () => ({
@@ -598,8 +598,8 @@ export const createProblem = defineProblems({
   }),
   'not_checked/outgoing': (f: { what: string; drop: Drop }) => ({
     severity: 'note',
-    text: `cannot probe ${f.what}: its firewall blocks outgoing packets ${f.drop.place}`,
-    remedy: 'try the port from a client',
+    text: `cannot probe ${f.what}: the sending node's firewall blocks outgoing packets ${f.drop.place}`,
+    remedy: 'test this published port by connecting to it from a machine outside the swarm',
   }),
 });
 

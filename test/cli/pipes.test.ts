@@ -48,7 +48,8 @@ t.test('a snapshot that is not delivered completely is a failure', async (t) => 
   const { sh } = await setUp(t);
   t.match(await sh('shoal snapshot save - | head -c 1'), {
     code: 1,
-    stderr: /the snapshot is incomplete: the program reading it closed the pipe\n$/,
+    stderr:
+      /the snapshot is incomplete: the program reading it closed the pipe; check that program, and repeat the command\n$/,
   });
   t.match(await sh('shoal snapshot save - >/dev/full'), { code: 1, stderr: /ENOSPC/ });
   const broken = await setUp(t, { breaksDownload: true });

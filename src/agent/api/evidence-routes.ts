@@ -11,7 +11,10 @@ export function evidenceRoutes(node: OwnNode): Route[] {
     }),
     plainRoute('GET', '/shoal/v1/tasks/:id/sample', async (call) => {
       const sample = await exchange().samples.take(call.param('id'));
-      if (sample === undefined) throw apiNotFound(`task ${call.param('id')} is not running here`);
+      if (sample === undefined)
+        throw apiNotFound(
+          `task ${call.param('id')} is not running here: send the request to the node that 'shoal service ps SERVICE' shows`,
+        );
       return json(sample);
     }),
     plainRoute('GET', '/shoal/v1/vip-usage/:service', async (call) =>

@@ -153,7 +153,11 @@ export function invalidConfig(key: string, message: string): ConfigError {
 
 function readConfigFile(path: string, explicit: boolean): Record<string, unknown> {
   if (!existsSync(path)) {
-    if (explicit) throw invalidConfig('config', `config file ${path} does not exist`);
+    if (explicit)
+      throw invalidConfig(
+        'config',
+        `config file ${path} does not exist: create it, or correct --config`,
+      );
     return {};
   }
   const text = readConfigText(path);

@@ -55,7 +55,10 @@ export function lockDataDir(dataDir: string): () => void {
     }
     rmSync(path, { force: true });
   }
-  throw new PreflightError({ code: 'PREFLIGHT_LOCKED' }, `${path} cannot be replaced: delete it`);
+  throw new PreflightError(
+    { code: 'PREFLIGHT_LOCKED' },
+    `the lock file ${path} cannot be replaced: delete it, and start the agent again`,
+  );
 }
 
 const NOT_A_FOLDER = 'is not a directory: remove the file in its path';

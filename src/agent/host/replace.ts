@@ -44,7 +44,7 @@ export function restartService(dataDir: string, flags: readonly string[]): strin
   if (flags.length > 0)
     throw new PreflightError(
       { code: 'PREFLIGHT_LOCKED' },
-      `the agent runs as ${unit}, which would ignore --${flags[0]}: set it in the configuration file instead`,
+      `the agent runs as the systemd unit ${unit}, which would ignore --${flags[0]}: set it in the configuration file instead`,
     );
   if (systemctl('restart', unit).status !== 0)
     throw new PreflightError(

@@ -340,7 +340,7 @@ export class Attachments {
     );
     if (existing !== undefined) {
       throw invalidRequest(
-        `that namespace is already attached to ${network.name} (as ${existing.saved.ifname})`,
+        `that namespace is already attached to ${network.name} (as ${existing.saved.ifname}): use that interface, or detach it first`,
       );
     }
   }

@@ -21,7 +21,8 @@ export const GRACE_MS_MAX = 20 * 24 * 3_600_000;
 export function parseStop(query: URLSearchParams): StopOptions {
   const signal = query.get('signal') ?? '';
   const seconds = query.get('t') ?? '';
-  if (!/^(?:-?\d{1,15})?$/.test(seconds)) throw badRequest(`invalid value for t: '${seconds}'`);
+  if (!/^(?:-?\d{1,15})?$/.test(seconds))
+    throw badRequest(`invalid value for t: '${seconds}': use a whole number of seconds`);
   const graceMs =
     Number(seconds) < 0 ? GRACE_MS_MAX : Math.min(GRACE_MS_MAX, Number(seconds) * 1000);
   return { ...(signal !== '' && { signal }), ...(seconds !== '' && { graceMs }) };

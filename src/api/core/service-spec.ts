@@ -138,7 +138,10 @@ function checkPaths({ dir, mounts = [], secrets = [], configs = [] }: ContainerS
     ...[...secrets, ...configs].map(({ file }) => file?.name),
   ];
   if (paths.some((path = '') => path.length > PATH_CHARS_MAX))
-    throw controlRefusal('InvalidArgument', `a path can have at most ${PATH_CHARS_MAX} characters`);
+    throw controlRefusal(
+      'InvalidArgument',
+      `a path can have at most ${PATH_CHARS_MAX} characters: shorten the working directory, or the path of the mount, secret or config`,
+    );
 }
 
 function checkCredentialSpec({ configs = [], privileges }: ContainerSpec): void {

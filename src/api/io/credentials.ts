@@ -65,7 +65,7 @@ export function admitUnlisted(
     if (hasExpired({ expiresAtMs }, Date.now()) || !isRootTrusted())
       throw new CredentialRefusal(
         holder,
-        'this certificate has expired, or its CA was replaced: get a new one',
+        'this certificate has expired, or its CA was replaced: get a new one from an admin of the swarm',
       );
     return { ...ADMIN_RIGHTS, ...holder };
   });

@@ -44,7 +44,9 @@ const attachBody = z.object({
 export function readAttach(body: unknown): AttachRequest {
   const attach = read(attachBody, body);
   if (attach.egress === true && attach.target.kind !== 'pid')
-    throw badRequest('egress needs a process as the target: give its pid');
+    throw badRequest(
+      'egress is only available when a process is attached: give a pid as the target, or omit egress',
+    );
   const isTap = attach.target.kind === 'tap';
   if (isTap && attach.ifname) throw badRequest('a VM guest names its own interface: omit ifname');
   if (typeof attach.mac === 'string') {

@@ -68,7 +68,7 @@ export function readCredential(body: unknown, publicKey?: string | null): Creden
   if (kind === 'ssh' && days === undefined)
     return { ...common, kind, ...(publicKey && { publicKey: read(publicKeySchema, publicKey) }) };
   if (kind === 'certificate' && days) return { ...common, kind, lifeMs: days * DAY_MS };
-  throw badRequest('days is required for a certificate, and not allowed for an ssh key');
+  throw badRequest('the field days is required for a certificate, and not allowed for an ssh key');
 }
 
 const loginQuery = z.strictObject({

@@ -161,7 +161,10 @@ export class Template {
     // A long search or name counts as several steps.
     this.#step(Math.floor(((this.#variables.length - at) * (1 + (name.length >> 6))) / 16));
     const found = this.#variables[at];
-    if (found === undefined) throw new TemplateError(`${name} is not declared`);
+    if (found === undefined)
+      throw new TemplateError(
+        `${name} is not declared: declare the variable with := before using it`,
+      );
     return found;
   }
 

@@ -77,7 +77,10 @@ export function parseTemplate(source: string, dialect: Dialect): readonly Node[]
     if (source.length > dialect.sourceCharsMax)
       throw new TemplateError(`it is longer than ${dialect.sourceCharsMax} characters`);
     const { nodes, ending } = parser.nodes();
-    if (ending !== undefined) throw new TemplateError(`{{${ending}}} has no if, with or range`);
+    if (ending !== undefined)
+      throw new TemplateError(
+        `{{${ending}}} has no if, with or range: remove it, or add the opening action`,
+      );
     return nodes;
   } catch (error) {
     throw error instanceof TemplateError
@@ -161,7 +164,8 @@ class Parser {
   #pipeline(isRange = false): Pipeline {
     this.#take(this.#tokens.space);
     const [, first, second, operator] = this.#take(DECLARATION) ?? [];
-    if (second !== undefined && !isRange) throw new TemplateError('only range sets two variables');
+    if (second !== undefined && !isRange)
+      throw new TemplateError('only range sets two variables: declare a single variable here');
     const variables = [first, second].filter((name) => name !== undefined);
     const commands = [this.#command()];
     while (this.#take(/\|/y)) commands.push(this.#command());
@@ -213,7 +217,9 @@ class Parser {
 
   #checkVariable(name: string): void {
     if (!this.#scopes.some((scope) => scope.has(name)))
-      throw new TemplateError(`${name} is not declared`);
+      throw new TemplateError(
+        `${name} is not declared: declare the variable with := before using it`,
+      );
   }
 
   #enter(): void {

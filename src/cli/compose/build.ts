@@ -125,7 +125,11 @@ function convertBuild(
     const other = value.slice(SERVICE_PREFIX.length);
     const base = Object.hasOwn(file.services, other) ? file.services[other] : undefined;
     if (!value.startsWith(SERVICE_PREFIX)) contexts.push(`${key}=${locateContext(value)}`);
-    else if (base === undefined) throw specError(at, `no service '${other}' is defined or enabled`);
+    else if (base === undefined)
+      throw specError(
+        at,
+        `no service '${other}' is defined or enabled: correct the name, or enable its profile`,
+      );
     else if (isBuilt(base, context.buildsAll === true)) bases.push([key, other]);
     else contexts.push(`${key}=docker-image://${base.image}`);
   }
@@ -192,7 +196,7 @@ function secretsOf(
     const { source, target, ...owner } =
       typeof reference === 'string' ? { source: reference, target: undefined } : reference;
     if (!Object.hasOwn(file.secrets, source))
-      throw specError(at, `no secret '${source}' is defined`);
+      throw specError(at, `no secret '${source}' is defined: add it to the top-level 'secrets'`);
     const definition = file.secrets[source] ?? null;
     if (definition?.external)
       throw specError(at, "a build cannot read the swarm's secrets: use file or environment");

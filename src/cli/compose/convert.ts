@@ -133,7 +133,11 @@ function inOrder(services: ComposeFile['services']): readonly string[] {
       services[name]?.depends_on ?? {},
     ).reverse()) {
       if (Object.hasOwn(services, dependency)) stack.push({ name: dependency, isEntered: false });
-      else if (required !== false) throw specError(where, `no service '${dependency}' is defined`);
+      else if (required !== false)
+        throw specError(
+          where,
+          `no service '${dependency}' is defined: correct the name, or remove the dependency`,
+        );
     }
   }
   return [...order];

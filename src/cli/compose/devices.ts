@@ -77,7 +77,10 @@ function convertRequests(
     ids.length > 0 ? `device=${names.join(',')}` : count === '-1' ? 'all' : (count ?? 'all');
   if (UNIT_REQUEST.parse(units) === undefined)
     throw ids.length > 0
-      ? specError(`${where}.device_ids`, 'must be names of one kind of device, such as "0"')
+      ? specError(
+          `${where}.device_ids`,
+          'must list devices of a single kind by index or name, such as ["0", "1"]',
+        )
       : specError(`${where}.count`, 'must be a number or all');
   return { 'shoal.gpus': units, ...(kind !== '*/gpu' && { 'shoal.gpus.kind': kind }) };
 }

@@ -139,7 +139,10 @@ function parseRaw(source: string, path: string, outer: Variables): ReadonlyMap<s
     const name = given === undefined ? key.trimEnd() : key;
     const value = given ?? outer(name);
     if (name === '' || /\s/.test(name))
-      throw specError(`${path}:${at + 1}`, `'${name}' is not a variable name`);
+      throw specError(
+        `${path}:${at + 1}`,
+        `'${name}' is not a variable name: write NAME=VALUE, without spaces in the name`,
+      );
     if (value !== undefined) values.set(name, value);
   }
   return values;

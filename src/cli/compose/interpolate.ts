@@ -88,7 +88,11 @@ function valueOfVariable(name: string, { variables, warn }: Context): string {
 
 function braced(text: string, context: Context, depth: number): Interpolated {
   const name = NAME.exec(text.slice(2))?.[0];
-  if (name === undefined) throw specError(context.where, `missing variable name in '${text}'`);
+  if (name === undefined)
+    throw specError(
+      context.where,
+      `missing variable name in '${text}': add the name, or write $$ for a literal $`,
+    );
   const after = text.slice(2 + name.length);
   if (after.startsWith('}')) return { value: valueOfVariable(name, context), rest: after.slice(1) };
   const operator = /^:?[-?+]/.exec(after)?.[0];

@@ -91,7 +91,11 @@ export function convertPort(
     return pair(parseRange(String(port.target), where), published, port, where);
   }
   const [numbers = '', protocol = '', ...more] = port.split('/');
-  if (more.length > 0) throw specError(where, `invalid port '${port}'`);
+  if (more.length > 0)
+    throw specError(
+      where,
+      `invalid port '${port}': write [[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL], such as 8080:80/tcp`,
+    );
   // An IPv6 address may lack its brackets, so the parts are taken from the end.
   const parts = numbers.split(':');
   const target = parseRange(parts.pop() ?? '', where);

@@ -149,7 +149,7 @@ export class Project {
       budget.spendOn(where, base);
       const [given, other] = isTree(base) ? [base['file'], base['service']] : [undefined, base];
       if (typeof other !== 'string')
-        throw specError(where, 'the service is missing: add service: NAME');
+        throw specError(where, 'the service to extend is missing: add service: NAME');
       const otherPath = typeof given === 'string' ? resolveIn(folder, given) : path;
       const otherFolder = typeof given === 'string' ? dirname(otherPath) : folder;
       if (!Object.hasOwn(servicesOf(this.#read(otherPath, otherFolder)), other))

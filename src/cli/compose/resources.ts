@@ -76,6 +76,9 @@ function swapBytes(
   }
   if (totalBytes === -1) return -1;
   if (totalBytes < memoryBytes)
-    throw specError(where, 'counts memory and swap together: use at least the memory limit');
+    throw specError(
+      where,
+      'is below the memory limit, but counts memory and swap together: use at least the memory limit',
+    );
   return totalBytes - memoryBytes;
 }

@@ -261,7 +261,10 @@ export class ServiceConverter {
       const long = typeof reference === 'string' ? { source: reference } : reference;
       const where = this.#at(`${kind}[${at}]`);
       if (!Object.hasOwn(this.#file[kind], long.source))
-        throw specError(where, `no ${noun} '${long.source}' is defined`);
+        throw specError(
+          where,
+          `no ${noun} '${long.source}' is defined: correct the name, or define it at the top level of the file`,
+        );
       const blob = this.#file[kind][long.source];
       return convertFileReference(noun, nameInSwarm(this.#context.stack, long.source, blob), long);
     });

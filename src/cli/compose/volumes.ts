@@ -69,7 +69,11 @@ export function checkTargets(
 /** Parses `[SOURCE:]TARGET[:ro,…]`; a source that starts with `.`, `/` or `~` is a path on the host. */
 function parseShort(text: string, { warn }: VolumeContext, where: string): LongVolume {
   const parts = text.split(':');
-  if (parts.length > 3 || parts.includes('')) throw specError(where, `invalid volume '${text}'`);
+  if (parts.length > 3 || parts.includes(''))
+    throw specError(
+      where,
+      `invalid volume '${text}': write [SOURCE:]TARGET[:OPTIONS], such as data:/data:ro`,
+    );
   const [first = '', second, modes = ''] = parts;
   if (second === undefined) return { type: 'volume', target: first };
   const type = /^[./~]/.test(first) ? 'bind' : 'volume';
@@ -147,7 +151,10 @@ function volumeMount(volume: LongVolume, context: VolumeContext, where: string):
   const mount = { Type: 'volume', ...common(volume) };
   if (source === undefined) return { ...mount, ...(given && { VolumeOptions: given }) };
   if (!Object.hasOwn(context.definitions, source))
-    throw specError(where, `no volume '${source}' is defined`);
+    throw specError(
+      where,
+      `no volume '${source}' is defined: add it to the top-level 'volumes', or start a host path with ./ or /`,
+    );
   const definition = context.definitions[source];
   const { external, labels, driver, driver_opts: driverOptions } = definition ?? {};
   const name = nameInSwarm(context.stack, source, definition);

@@ -124,7 +124,8 @@ export class YamlTree implements Converted {
   #pairsOf(source: unknown, depth: number): ReadonlyMap<string, Pair> {
     const node = this.#resolve(source, depth);
     const line = this.#lineOf(source);
-    if (!isMap(node)) throw specError(line, "'<<' merges only mappings");
+    if (!isMap(node))
+      throw specError(line, "'<<' merges only mappings: give it a mapping, or the alias of one");
     const pairs = new Map<string, Pair>();
     const own = new Set<string>();
     for (const pair of node.items) {

@@ -19,7 +19,7 @@ export function guardLabShell(path: string, setsUpHosts: boolean, env: NodeJS.Pr
   if (socket === undefined || socket !== env['SHOAL_SOCKET']) return;
   if (setsUpHosts && env[LAB_DIR_VARIABLE])
     throw usage(
-      `'${path}' is for real hosts, but this shell is connected to a lab: first run ${LEAVE_LAB}`,
+      `'${path}' is for real hosts, but this shell is connected to a lab: to leave the lab, first run ${LEAVE_LAB}`,
     );
   const ignored = OVERRIDDEN.find((name) => env[name] && env[name] !== `unix://${socket}`);
   const target = `using ${printable(env['SHOAL_LAB_NODE'] ?? 'a node')} of the lab`;

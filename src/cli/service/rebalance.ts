@@ -51,7 +51,8 @@ The command may be interrupted at any time.`)
 }
 
 async function rebalance(names: readonly string[], flags: RebalanceFlags): Promise<void> {
-  if (flags.json && !flags.dryRun) throw usage('--json prints a plan: pass --dry-run too');
+  if (flags.json && !flags.dryRun)
+    throw usage('--json is only available for a dry run: pass --dry-run too');
   const client = createAgentClient(flags);
   const api = new SwarmApi(client);
   const services = await Promise.all(names.map((name) => api.service(name)));

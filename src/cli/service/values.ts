@@ -169,7 +169,11 @@ export function parseFields(text: string, where: string, known?: readonly string
   const entries = splitCsv(text, where).map((field) => {
     const [name, value] = splitPair(field, 'true');
     const key = name.trim().toLowerCase();
-    if (key === '') throw specError(where, `'${text}' has an empty field`);
+    if (key === '')
+      throw specError(
+        where,
+        `'${text}' has an empty field: write KEY=VALUE pairs separated by single commas`,
+      );
     return [key, value] as const;
   });
   const [stray] = entries.find(([key]) => known?.includes(key) === false) ?? [];

@@ -49,7 +49,7 @@ export async function planStack(
   if (prune && stack.services.length === 0 && stack.untouched === undefined)
     throw specError(
       'services',
-      `none is defined or enabled: to remove all, use 'shoal stack rm ${stack.name}'`,
+      `none is defined or enabled, so pruning would remove every service: if you intend that, use 'shoal stack rm ${stack.name}'`,
     );
   const all = await api.allServices();
   const byName = new Map(all.map((one) => [one.Spec.Name, one]));

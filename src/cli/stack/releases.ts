@@ -101,7 +101,7 @@ async function readRelease(api: SwarmApi, name: string, number: number): Promise
   if (pending !== undefined)
     throw refusedWith(
       409,
-      `service ${pending.Name} has a pending cutover from Docker, now or in release ${number}: deploy a compose file instead`,
+      `service ${pending.Name} has a pending cutover from Docker, now or in release ${number}: it cannot be rolled back, so deploy a compose file instead`,
     );
   const where = `release ${number}`;
   const tasks = await api.stackTasks(name);

@@ -577,5 +577,5 @@ export class ManagerGroup {
 const unknownCommand = () =>
   new SwarmError(
     { code: 'SWARM_UNSUPPORTED' },
-    'the leader does not support this change: upgrade it',
+    'the leader does not support this change: upgrade Shoal on all managers',
   );

@@ -112,7 +112,10 @@ async function remove(
   warnIfIdle(ended.faults);
   const missing = ids.filter((id) => !ended.faults.some((fault) => fault.id === id));
   if (ended.unreachable.length > 0)
-    throw refusedWith(503, `${noAnswerFrom(ended)}: any faults there end when they expire`);
+    throw refusedWith(
+      503,
+      `${noAnswerFrom(ended)}: any faults there end when they expire, or repeat the command when those nodes respond`,
+    );
   if (missing.length > 0)
     throw refusedWith(
       404,

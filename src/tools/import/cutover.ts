@@ -182,7 +182,10 @@ export class Cutover {
       if (isMoved(spec)) return spec;
       this.#wait.signal.throwIfAborted();
       if (digestSpec(service) !== pending.digest)
-        throw specError('', 'it was changed in Docker meanwhile, so repeat the command');
+        throw specError(
+          '',
+          'the service was changed in Docker after it was imported: repeat the command to import the change',
+        );
       this.#isReleased = true;
       return moved(spec, pending);
     });

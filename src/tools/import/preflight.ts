@@ -102,7 +102,10 @@ async function waitTasks(
     if (isReady) return { text: '', result: tasks };
     const isUnplaced = tasks.length === 0 && replicasOf(spec.Mode) === undefined;
     if (isUnplaced && performance.now() - startedMs > SCHEDULING_MS)
-      throw specError('', 'no suitable node: compare its constraints with the nodes here');
+      throw specError(
+        '',
+        "no suitable node: compare the service's placement constraints with the nodes in 'shoal node ls'",
+      );
     const error = tasks.find(({ ID }) => earlier.has(ID))?.Status.Err;
     return { text: error ?? 'its tasks are not ready' };
   });

@@ -35,7 +35,7 @@ export function printEnv(node: string | undefined, flags: EnvFlags): void {
     for (const line of lines) console.log(line + separator);
   };
   if (flags.unset) {
-    if (node !== undefined) throw usage('--unset does not accept a node: omit it');
+    if (node !== undefined) throw usage('--unset does not accept a node: omit the node name');
     print(formatDisconnect(env, kind));
     return;
   }

@@ -225,7 +225,10 @@ export class Lab {
     while (agentRuns(node) && agentRuns(this.node(name))) await delay(25);
     if (agentRuns(node)) {
       this.#replaceNode(node);
-      throw new CliError({ code: 'LAB_AGENT_FAILED', node: name }, `${name}: the new agent exited`);
+      throw new CliError(
+        { code: 'LAB_AGENT_FAILED', node: name },
+        `${name}: the new agent exited: see the agent log of that node`,
+      );
     }
     await untilAgentAnswers(this.node(name), options.signal);
   }

@@ -21,7 +21,10 @@ export async function readKeyFile(ssh: KeyShell) {
   const output = await run(ssh, READ_KEYS);
   const at = output.indexOf(BEGIN);
   if (at < 0)
-    throw toolFailed('ssh', 'the login has no shell, or its authorized_keys exceeds 1 MiB');
+    throw toolFailed(
+      'ssh',
+      'the login has no shell, or its authorized_keys exceeds 1 MiB: log in as a user with a shell, and check the size of that file',
+    );
   const [socket = '', loginId = '', ...lines] = output.slice(at + BEGIN.length).split('\n');
   return { socket, loginId, lines };
 }

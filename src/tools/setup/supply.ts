@@ -68,7 +68,7 @@ async function findSource(need: PackageNeed, own: Package | undefined, say: Say)
 async function download(address: string, name: string): Promise<Package> {
   const fail = (cause: string) =>
     unfinished(
-      `no host was changed, because ${cause}: set SHOAL_RELEASE_URL to the address of this release, or to nothing for a build on this machine`,
+      `no host was changed, because ${cause}: set SHOAL_RELEASE_URL to the download URL of this release, or to an empty string to build the package on this machine`,
     );
   const read = (file: string) =>
     readReleaseFile(address, file).catch((error) => {

@@ -25,5 +25,7 @@ t.test('the grace period of a stop always fits a timer', async (t) => {
     t.strictSame(parse(`t=${seconds}`), { graceMs: GRACE_MS_MAX });
   t.ok(GRACE_MS_MAX < 2 ** 31, 'a longer timer would fire immediately');
   for (const seconds of ['1.5', '1e3', '-', '5s', '9'.repeat(16)])
-    t.throws(() => parse(`t=${seconds}`), { message: `invalid value for t: '${seconds}'` });
+    t.throws(() => parse(`t=${seconds}`), {
+      message: `invalid value for t: '${seconds}': use a whole number of seconds`,
+    });
 });

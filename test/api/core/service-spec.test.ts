@@ -73,7 +73,7 @@ const cases: readonly (readonly [string, ServiceSpec, string])[] = [
   [
     'a mount with an unknown template field',
     task({}, { mounts: [{ type: 'volume', source: '{{end}}', target: '/x' }] }),
-    'expanding mounts failed: {{end}} has no if, with or range',
+    'expanding mounts failed: {{end}} has no if, with or range: remove it, or add the opening action',
   ],
   [
     'a template with an invalid escape',

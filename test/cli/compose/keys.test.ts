@@ -387,7 +387,7 @@ t.test('devices, privileged and GPUs become labels of the container', async (t) 
     ['gpus: some', /must be a number or all/],
     [reserve('{driver: nvida}'), /unknown driver 'nvida'/],
     [reserve('{count: 1, device_ids: [0]}'), /are mutually exclusive/],
-    [reserve('{device_ids: [a.b/c=d, e.f/g=h]}'), /one kind of device/],
+    [reserve('{device_ids: [a.b/c=d, e.f/g=h]}'), /devices of a single kind/],
     [reserve('{count: 1}, {count: 2}'), /can reserve only one kind of device/],
   ] as const)
     t.throws(() => convert(keys), error, keys);

@@ -249,7 +249,7 @@ t.test('finds rules that name nothing, and labels in the wrong place', async (t)
     flaws.map(({ name, text, remedy, isMistake }) => `${isMistake} ${name}: ${text}; ${remedy}`),
     exactly([
       /^true shop_api: shoal.accept is a label of its containers/,
-      /^true shop_agent: it is on the network host, where shoal.reach cannot protect it/,
+      /^true shop_agent: it uses the host network, where shoal.reach cannot protect it/,
       /^true shop_db: the rule 'apu:1\/tcp' names no service that exists; did you mean api\?/,
       /^false shop_db: the rule 'web' has no effect, because shop_web shares no network/,
       /^false shop_db: the rule 'nightly' names no service that exists; deploy nightly/,

@@ -80,7 +80,7 @@ t.test('names what is wrong with a fault', async (t) => {
     ['delay 10ms±20ms a', /jitter that is not larger/],
     ['rate 10MB a', /kbit, Mbit or Gbit/],
     ['clock +25h a', /-24h to \+24h/],
-    ['pause', /pause needs nodes/],
+    ['pause', /pause needs a target/],
     ['pause a', /not a network fault/, { plane: 'data' }],
     ['pause a', /'for' must be a duration from 100ms to 1h/, { for: '61m' }],
     ['pause a', /'for' must be/, { for: '0' }],

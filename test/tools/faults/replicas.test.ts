@@ -139,7 +139,7 @@ t.test('rejects what it cannot do, with a remedy', async (t) => {
     ['partition service:db', /must be an integer/, { topology: 'random', seed: -1 }],
     ['partition service:db', /add 'topology'/, { seed: 1 }],
     ['partition service:db', /always applies on all paths/, { paths: 'direct' }],
-    ['partition n1', /add the plane 'data'/, { paths: 'all', plane: 'gossip' }],
+    ['partition n1', /add 'data' to 'plane'/, { paths: 'all', plane: 'gossip' }],
   ];
   for (const [fault, message, flags] of cases) t.throws(() => plan(fault, flags), message, fault);
 });

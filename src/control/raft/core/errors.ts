@@ -132,7 +132,10 @@ export function refusalError(refused: ProposalRefusal, leader: RaftId | 0): Raft
     case 'members_busy':
       return membersError(refused, 'another change of the managers is in progress; try again');
     case 'members_invalid':
-      return membersError(refused, 'invalid change of the managers; check the list of managers');
+      return membersError(
+        refused,
+        "invalid change of the managers; check the list of managers with 'shoal node ls'",
+      );
     case 'learner_behind':
       return membersError(refused, 'the new manager has not caught up yet; try again');
   }

@@ -99,9 +99,9 @@ const createProblem = defineProblems({
   old_account_active: (f: PendingDeactivation & Pick<RuleContext, 'isPublic'>) => ({
     object: SWARM,
     severity: f.isInUse ? 'warning' : 'note',
-    text: `a replaced key can still get certificates${f.isPublic ? '' : ` from ${f.issuer}: ${f.reason ?? 'the issuer has not answered yet'}`}`,
+    text: `a replaced ACME account key can still get certificates${f.isPublic ? '' : ` from ${f.issuer}: ${f.reason ?? 'the issuer has not answered yet'}`}`,
     remedy:
-      'let the managers reach that issuer, because the leader keeps trying; if it refuses the key, ask its operator to deactivate the account',
+      'check that the managers can reach the issuer, because the leader keeps trying to deactivate the old account; if the issuer refuses the key, ask its operator to deactivate the account',
   }),
   host_certificate_expiry: (f: CertificateStatus & { notAfterMs: number; leftMs: number }) => ({
     object: objectOf(f),

@@ -82,19 +82,19 @@ export const createHttpProblem = defineProblems({
     remedy: f.cause.remedy,
   }),
   'route_unserved/taken': (f: Route & { holder: string | undefined }) => ({
-    text: `${f.host}${f.path} is routed to ${f.holder}`,
-    remedy: 'give one of the two services another name or path',
+    text: `${f.host}${f.path} is already routed to ${f.holder}`,
+    remedy: 'give one of the two services another host name or path',
   }),
   'route_unserved/certificate': (f: Route & { error: string }) => ({
     text: `the certificate of ${f.host} is not usable (${f.error})`,
     remedy: 'name other secrets in the label shoal.http.certificate',
   }),
   'route_unserved/accounts': (f: { host: string; auth: string; error: string }) => ({
-    text: `${f.host} is closed, because its secret ${f.auth} is not usable (${f.error})`,
+    text: `${f.host} rejects all requests, because its basic auth secret ${f.auth} is not usable (${f.error})`,
     remedy: 'name a secret with an htpasswd file in the label shoal.http.auth',
   }),
   'route_unserved/old_proxy': (f: { label: string; oldNodes: readonly string[] }) => ({
-    text: `the proxy ignores its label ${f.label} on ${listWords(f.oldNodes)}`,
+    text: `the HTTP proxy is too old for the label ${f.label} on ${listWords(f.oldNodes)}, and ignores it`,
     remedy: 'upgrade Shoal there, or drain these nodes',
   }),
   'route_unserved/denied': (f: Route & { proxy: string }) => ({

@@ -59,7 +59,7 @@ const createProblem = defineProblems({
     remedy: `see 'shoal service ps --no-trunc ${f.name}'; give the job more time between its runs, or let each run end with the label shoal.schedule.overlap=wait`,
   }),
   'run_late/clock': (f: Due) => ({
-    text: `${f.name} has no run before ${formatUtc(f.dueMs)}, because a manager's clock was ahead`,
+    text: `${f.name} is not scheduled to run before ${formatUtc(f.dueMs)}, because a manager's clock was ahead`,
     remedy: `check the clocks of the managers; if they are right, 'shoal service update --force ${f.name}' ends the pause, and allows the runs that started too early to repeat`,
   }),
   'run_late/skipped': (f: Due & { isRepeated: boolean }) => ({

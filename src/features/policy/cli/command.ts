@@ -19,7 +19,8 @@ export function formatCheck({ source, destination, ports, rulings }: CheckAnswer
 
 /** A script must be able to tell a mistyped name from a denial, so it exits with 2. */
 function asUsage(error: Error): never {
-  if (isNotFound(error)) throw usage('this agent has no network policy: upgrade it');
+  if (isNotFound(error))
+    throw usage('this agent is too old to support network policies: upgrade it');
   throw refusalStatus(error) === 400 ? usage(error.message) : error;
 }
 

@@ -51,7 +51,7 @@ export function findPolicyFlaws(
     if (unused.length > 0 && readLabel('shoal.policy', labels) !== 'off')
       flaws.push({
         ...({ scope: 'service', name, isMistake: true } as const),
-        text: `it is on the network host, where ${unused.join(' and ')} cannot protect it`,
+        text: `it uses the host network, where ${unused.join(' and ')} cannot protect it`,
         remedy: "put it on an overlay network, or remove the labels and use the host's firewall",
       });
   }

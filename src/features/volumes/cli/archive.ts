@@ -80,7 +80,8 @@ export async function importVolume(
   checkVolumeName(name);
   const [only, other] = all.nodes;
   const node = chooseVolumeNode(all, name, options) ?? (other === undefined ? only : undefined);
-  if (node === undefined) throw usage(`no node has a volume ${name} yet: pass --node`);
+  if (node === undefined)
+    throw usage(`no node has a volume ${name} yet: pass --node to choose where to create it`);
   const input = openInput(file);
   try {
     const { start, whole } = await readArchive(input);

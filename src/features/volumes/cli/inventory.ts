@@ -84,7 +84,7 @@ export function chooseVolumeNode(
   const hostnames = [...new Set([...holders, ...lost].map(({ hostname }) => hostname))];
   if (holders.length > 1 || lost.length > 0)
     throw usage(
-      `volume ${name} is on ${hostnames.sort(compareNames).join(', ')}${lost.length > 0 ? ', which includes a node that was removed' : ''}: pass --node`,
+      `volume ${name} is on ${hostnames.sort(compareNames).join(', ')}${lost.length > 0 ? ', which includes a node that was removed' : ''}: pass --node to choose which copy to use`,
     );
   return holders[0] && requireAnswer(holders[0]);
 }
@@ -94,7 +94,9 @@ export function findOnNode(node: VolumeNode, name: string, { runtime }: Choice) 
     (one) => one.name === name && one.runtime === (runtime ?? one.runtime),
   );
   if (other === undefined) return volume;
-  throw usage(`containers and host tasks each have a volume ${name} there: pass --runtime`);
+  throw usage(
+    `containers and host tasks each have a volume ${name} on that node: pass --runtime engine or --runtime host`,
+  );
 }
 
 export function locate(all: SwarmVolumes, name: string, choice: Choice): Located {

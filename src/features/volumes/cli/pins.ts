@@ -29,7 +29,7 @@ async function confirm(consequence: string, { force }: Forced): Promise<void> {
   if (force) return;
   if (!process.stdin.isTTY) throw usage(`${consequence}: pass --force to confirm that`);
   if (!/^y(es)?$/i.test(await askUser(`${consequence}. Continue? [y/N] `)))
-    throw refusal('nothing was changed');
+    throw refusal('nothing was changed, because you did not confirm: answer y, or pass --force');
 }
 
 export async function releasePins(

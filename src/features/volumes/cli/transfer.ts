@@ -81,7 +81,7 @@ export class RemoteVolume {
     } catch (error) {
       if (isReaderGone(error))
         throw refusal(
-          `the archive of ${this.#name} is incomplete: the program reading it closed the pipe`,
+          `the archive of ${this.#name} is incomplete: the program reading it closed the pipe; check that program, and repeat the command`,
         );
       if (!(error instanceof CliError) || error.code !== 'CLI_UNREACHABLE') throw error;
       throw refusal(

@@ -64,7 +64,7 @@ const createProblem = defineProblems({
     isPublic: boolean;
   }) => ({
     severity: 'warning',
-    text: `${f.name} is pinned, but loses what it writes to ${f.isPublic ? 'an anonymous volume' : `the anonymous volume at ${f.paths.join(', ')}`} with each task`,
+    text: `${f.name} is pinned, but loses what it writes to ${f.isPublic ? 'an anonymous volume' : `the anonymous volume at ${f.paths.join(', ')}`} whenever its task is replaced`,
     remedy:
       "mount a named volume at that path, which the image's VOLUME names, or a tmpfs if the data may be lost",
   }),

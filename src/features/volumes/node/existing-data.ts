@@ -83,7 +83,7 @@ export async function prepareService(
     // The pins are set before the update, so the stored spec must allow them.
     if (holders.length > 0 && service && !isPinned(service.spec, { service: name, pins: [] }))
       throw conflict(
-        `${names.join(', ')} of service ${name} has data on ${listNames(holders)}: make this change with 0 replicas, and then scale the service up`,
+        `${names.join(', ')} of service ${name} has data on ${listNames(holders)}: to pin the service to that data, make this change with 0 replicas, and then scale the service up`,
       );
     for (const [at, { id }] of holders.entries())
       changes.push({ service: name, slot: slots[at] ?? slot, nodeId: id as NodeId });

@@ -59,7 +59,10 @@ async function measureFailover(
 ): Promise<void> {
   const { leader, followers } = await leaderAndFollowers(session);
   const writers = measured.filter(({ node }) => followers.includes(node.id));
-  if (writers.length === 0) throw usage('--failover is measured on followers: add one to --nodes');
+  if (writers.length === 0)
+    throw usage(
+      '--failover is measured on followers: add a manager that is not the leader to --nodes',
+    );
   session.progress('cutting off the leader');
   // Use a new client: the session's is aborted by an interruption, after which the fault must still be removed.
   const client = new AgentClient(session.client.socketPath);

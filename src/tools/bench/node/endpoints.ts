@@ -60,7 +60,8 @@ export class BenchEndpoints {
     // Fails if the agent has noticed the end of the namespace first.
     onEnd(() => void swarm.attachments.detach({ id }).catch(() => {}));
     const address = addresses.find((cidr) => !cidr.includes(':'))?.split('/')[0];
-    if (address === undefined) throw conflict('the network has no IPv4 subnet: choose another');
+    if (address === undefined)
+      throw conflict('the network has no IPv4 subnet: choose another with --network');
     return { ...facts, address };
   }
 
@@ -140,7 +141,12 @@ export class BenchEndpoints {
       child.on('error', ({ message }) => reject(conflict(message)));
       child.on('close', (_, killedBy) => {
         this.#processes -= 1;
-        reject(conflict(reason.trim() || `the load generator was ended by ${killedBy}`));
+        reject(
+          conflict(
+            reason.trim() ||
+              `the load generator was ended by ${killedBy}: check whether the node ran out of memory, and run the benchmark again`,
+          ),
+        );
       });
       child.stderr.on('data', (text) => {
         reason += text;

@@ -94,7 +94,7 @@ function imageOf(query: URLSearchParams): string {
 const oneEngineOnly = (verb: string) =>
   new ApiError(
     { code: 'API_UNSUPPORTED' },
-    `docker ${verb} works on a single engine: use the socket of a node`,
+    `docker ${verb} works on a single engine: use the socket of a node (docker -H) instead of the cluster endpoint`,
   );
 
 /** Pulls an image on all nodes. Reports each node's progress in the classic Swarm's format. */

@@ -39,7 +39,9 @@ export function resolveNames(
     if (term.kind === 'port') return term;
     if (term.kind === 'address') {
       if (findReplicas(term.value, parties).length === 0) return term;
-      throw invalidFault(`${term.value} is not an external address: write task:${term.value}`);
+      throw invalidFault(
+        `${term.value} is not an external address, but the name of a task: write task:${term.value}`,
+      );
     }
     const values = stack === undefined ? [term.value] : [`${stack}_${term.value}`, term.value];
     for (const value of values)

@@ -48,7 +48,7 @@ export function planRequests(
   });
   if (faults.length > FAULTS_MAX)
     throw invalidFault(
-      `the request expands to ${faults.length} faults, but a node can have at most ${FAULTS_MAX}: raise 'flap'`,
+      `the request expands to ${faults.length} faults, but a node can have at most ${FAULTS_MAX}: raise 'flap', the duration of each phase, so that the schedule has fewer phases`,
     );
   const plan = (parsed: ParsedFault): Plan => {
     if (parsed.between) return planServiceFault(parsed, nodes, parties(), fresh.origin());

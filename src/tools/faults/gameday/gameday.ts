@@ -93,7 +93,7 @@ function prepareLabs(scenarios: readonly Scenario[], flags: GamedayFlags): Runne
   const plans = scenarios.map((scenario) => {
     if (scenario.compose === undefined)
       throw usage(
-        `${printable(scenario.name)} has no 'compose' and would disrupt your swarm: run it separately from scenarios that use a lab`,
+        `${printable(scenario.name)} has no 'compose' key, so it gets no lab and would disrupt your swarm: run it separately from scenarios that use a lab`,
       );
     // In a real run, the deployment prints the compose file's warnings.
     return {
@@ -124,7 +124,9 @@ function readScenarios(paths: readonly string[], flags: GamedayFlags): Scenario[
   const scenarios = paths.map((path) => readScenario(path, { ...flags, variables }));
   for (const name of variables.keys())
     if (!scenarios.some((scenario) => scenario.variables.includes(name)))
-      throw usage(`--set: no scenario has a variable '${name}': see --print`);
+      throw usage(
+        `--set: no scenario has a variable '${name}': see --print for each scenario's variables`,
+      );
   for (const { name, unset } of scenarios)
     if (unset.length > 0)
       throw usage(

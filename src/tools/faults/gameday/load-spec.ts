@@ -27,7 +27,9 @@ export function parseLoad(
   if (misplaced !== undefined)
     throw specError(
       `load.${misplaced}`,
-      run === undefined ? "needs 'run'" : "is for HTTP load: omit it, or omit 'run'",
+      run === undefined
+        ? "needs 'run', because it applies only to a command: add 'run', or remove this key"
+        : "applies only to HTTP requests, but 'run' makes the load a command: remove this key or 'run'",
     );
   if (url !== undefined) at(flags.url ? '--url' : 'load.url', () => checkUrl(url));
   const timeoutMs = durationAt('load', 'timeout', keys.timeout ?? DEFAULT_TIMEOUT, 1);

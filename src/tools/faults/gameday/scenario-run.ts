@@ -194,7 +194,10 @@ export class ScenarioRun {
 
   #findHolder(): Promise<string> {
     const url = this.#requestTargets()[0]?.url;
-    if (!url) throw runFailure("{holder} needs a floating address in the load's 'url'");
+    if (!url)
+      throw runFailure(
+        "{holder} needs a floating address in the load's 'url': set load.url to a service's shoal.address, or name a node instead of {holder}",
+      );
     return findHolder(this.#context.client, url);
   }
 

@@ -100,7 +100,10 @@ export function parseScenario(tree: unknown, fileName: string, overrides: Overri
     expect.push(parseAssertion('writes.lost == 0'));
   for (const key of ['nodes', 'internet'] as const)
     if (file[key] !== undefined && file.compose === undefined)
-      throw specError(key, "needs 'compose'");
+      throw specError(
+        key,
+        "needs 'compose', because it configures the lab that runs a compose file: add 'compose', or remove this key",
+      );
   if (file.compose !== undefined) checkMeasurable(file, overrides, assertionsOf({ steps, expect }));
   return {
     name: file.name ?? basename(fileName).replace(/\.\w+$/, ''),
@@ -137,7 +140,11 @@ function parseSupplied(variables: ScenarioKeys['variables'], overrides: Override
     const later = placeholdersOf(variable.command).find(
       (other) => Object.hasOwn(variables, other) && variables[other] && !supplied.has(other),
     );
-    if (later !== undefined) throw specError(where, `{${later}} must be declared before it`);
+    if (later !== undefined)
+      throw specError(
+        where,
+        `uses {${later}} before it is declared: move that variable above this one`,
+      );
     supplied.set(name, variable);
   }
   return supplied;
@@ -155,7 +162,10 @@ function checkMeasurable(
   if (!hasLoad && (asserts('requests.') || Object.keys(file.load).length > 0))
     throw specError('load', "nothing sends requests: add 'service', 'url' or 'run' to 'load'");
   if (!file.writes && asserts('writes.'))
-    throw specError('expect', "nothing writes to the application: add 'writes'");
+    throw specError(
+      'expect',
+      "an assertion checks writes, but nothing writes to the application: add 'writes' to the scenario, or remove the assertion",
+    );
 }
 
 type Asserting = { readonly expect: readonly Assertion[] };

@@ -36,23 +36,29 @@ export function parseStep(
   const faults: FaultRequest[] = given.map((one) => ({ ...flags, ...one }));
   const [flag] = Object.keys(flags);
   if (faults.length === 0 && flag !== undefined)
-    throw specError(`${where}.${flag}`, "needs 'fault' or 'faults'");
+    throw specError(
+      `${where}.${flag}`,
+      "needs 'fault' or 'faults' in the same step: add a fault, or remove this key",
+    );
   if (faults.length + checks.length === 0 && wait === undefined && run === undefined)
     throw specError(where, "a step needs 'fault', 'faults', 'checks', 'run' or 'wait'");
   if (until !== undefined && (faults.length === 0 || checks.length === 0))
-    throw specError(`${where}.until`, "needs a fault and 'checks'");
+    throw specError(
+      `${where}.until`,
+      "needs a fault and 'checks' in the same step, because it ends the fault when the checks are done: add them, or remove 'until'",
+    );
   for (const one of faults) at(where, () => validateFault(one, supplied));
   const { fromMs, toMs } = overlapOf(faults);
   if (checks.length > 0 && fromMs >= toMs)
     throw specError(
       `${where}.checks`,
-      'checks run while all faults of their step are active, but these do not overlap: split the step',
+      'checks run while all faults of their step are active, but the faults do not overlap in time: split the step',
     );
   for (const [i, { after = '0' }] of checks.entries())
     if (fromMs + durationAt(`${where}.checks[${i}]`, 'after', after) >= toMs)
       throw specError(
         `${where}.checks[${i}].after`,
-        "the fault would be over by then: raise 'for'",
+        "the fault would be over before this check starts: lower the check's 'after', or raise the fault's 'for'",
       );
   if (
     until !== undefined &&
@@ -60,7 +66,7 @@ export function parseStep(
   )
     throw specError(
       `${where}.until`,
-      "would skip phases of the random schedule: remove it, and set 'for'",
+      "cannot be combined with 'topology: random', because ending early would skip some of its faults: remove 'until', and set 'for' to the total duration, such as 1m",
     );
   const waitMs = durationAt(where, 'wait', wait ?? '0');
   const factor = isShort ? Math.min(1, SHORT_MS.fault / faultsLengthMs(faults)) : 1;

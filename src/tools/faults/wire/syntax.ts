@@ -117,7 +117,7 @@ export function parseFault(
       `${kind} needs ${amount?.wanted}, not '${value}': write for example ${kind} ${example}`,
     );
   if (words.length === 0)
-    throw invalidFault(`${kind} needs nodes: write for example ${kind} ${example}`);
+    throw invalidFault(`${kind} needs a target: write for example ${kind} ${example}`);
   const isOneWay = request['one-way'] ?? false;
   if (on === 'nodes' && (isOneWay || request.plane !== undefined))
     throw invalidFault(`${kind} is not a network fault: omit 'plane' and 'one-way'`);
@@ -127,7 +127,7 @@ export function parseFault(
     throw invalidFault(`${kind} is not a network fault: omit 'paths'`);
   if (kind === 'reset' && (sides === undefined || isOneWay))
     throw invalidFault(
-      `reset aborts connections of tasks, in both directions: write for example reset ${example}`,
+      `reset aborts connections of tasks, in both directions, so it accepts neither nodes nor 'one-way': write for example reset ${example}`,
     );
   if (sides !== undefined && on === 'nodes') checkSubjects(kind, sides);
   else if (sides !== undefined) checkSides(request, where, sides);
@@ -194,7 +194,9 @@ function parseTopology(
       `a topology sets the direction: omit 'one-way', or use the topology 'one-way'`,
     );
   if (parsed.effect.kind === 'reset' && (topology === 'one-way' || topology === 'random'))
-    throw invalidFault(`reset applies in both directions: use isolate, majority or bridge`);
+    throw invalidFault(
+      `reset applies in both directions, but this topology can be one-way: use isolate, majority or bridge`,
+    );
   if (topology === 'random') checkPhases(parsed);
   if (request.seed === undefined) return { topology };
   const seed = /^\d{1,10}$/.test(String(request.seed).trim()) ? Number(request.seed) : Infinity;
@@ -205,7 +207,7 @@ function parseTopology(
 function checkPhases({ afterMs, forMs, flapMs = forMs }: ParsedFault): void {
   if (Math.floor(forMs / flapMs) > RANDOM_PHASES_MAX || afterMs + forMs > DURATION_MS_MAX)
     throw invalidFault(
-      `a random schedule has at most ${RANDOM_PHASES_MAX} phases, and ends within 1h: raise 'flap', or lower 'for'`,
+      `a random schedule has at most ${RANDOM_PHASES_MAX} phases, and ends within 1h: raise 'flap' (the duration of a phase), or lower 'for' (the total duration)`,
     );
 }
 
@@ -220,7 +222,9 @@ function pathsOf(request: FaultRequest, defaults: FaultDefaults): Fault['paths']
   if (request.paths === undefined) return (hasTaskTraffic && defaults.paths) || 'direct';
   const paths = oneOf('paths', request.paths, PATHS);
   if (paths === 'all' && !hasTaskTraffic)
-    throw invalidFault(`'paths: all' applies to task traffic: add the plane 'data'`);
+    throw invalidFault(
+      `'paths: all' applies to task traffic, which 'plane' excludes: add 'data' to 'plane', or omit 'paths'`,
+    );
   return paths;
 }
 

@@ -31,7 +31,7 @@ export async function firstResponse<Result>(
       errors.find((error) => !isAgentUnreachable(error)) ??
       new CliError(
         { code: 'LAB_STATE' },
-        `no response from ${names}: heal the lab first, or start it with more managers`,
+        `no response from ${names}: heal the lab's partitions and faults first, or start it with more managers`,
         { cause: failure },
       )
     );

@@ -264,7 +264,11 @@ t.test(
     t.strictSame(replicator.problems, []);
     bed.stop('w1');
     await tick();
-    t.match(replicator.problems, [{ text: /^the image of service web lacks a copy \(w1 failed/ }]);
+    t.match(replicator.problems, [
+      {
+        text: /^the image of service web could not be replicated to all nodes that store it for failover \(w1 failed/,
+      },
+    ]);
   },
 );
 

@@ -302,7 +302,7 @@ t.test('a schedule that does not complete its runs is named', async (t) => {
   );
   t.match(
     evaluate({ handledMs: ago(-3_000) }),
-    exactly([{ code: 'run_late', summary: /has no run before/ }]),
+    exactly([{ code: 'run_late', summary: /is not scheduled to run before/ }]),
   );
   t.match(
     evaluate({ skippedMs: ago(5), ranSpans: [[ago(9), ago(-9)]] }),

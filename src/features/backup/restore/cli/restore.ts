@@ -36,7 +36,9 @@ export async function restoreService(
       `'${reference}' is not a pinned service or replica: see 'shoal backup ls', or deploy it first`,
     );
   if (pins.length > 1 && flags.backup !== undefined)
-    throw usage(`a backup belongs to one replica: name one of ${pins.map(nameReplica).join(', ')}`);
+    throw usage(
+      `a backup belongs to one replica, so --backup cannot restore several: name one of ${pins.map(nameReplica).join(', ')}`,
+    );
   const nodeId = flags.node === undefined ? undefined : findAnswering(all, flags.node).id;
   for (const pin of pins)
     await restoreItem(client, {

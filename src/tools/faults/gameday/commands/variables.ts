@@ -62,7 +62,7 @@ export class SuppliedVariables {
     const value = read(outcome);
     if (value !== undefined) return value;
     throw runFailure(
-      `{${name}} got no value within ${formatMs(withinMs)} (${outcome.place}: ${describeOutcome(outcome)}): its command must succeed and ${match ? 'match' : 'print'} one word of letters, digits and _.:/@+-`,
+      `the variable {${name}} got no value within ${formatMs(withinMs)} (${outcome.place}: ${describeOutcome(outcome)}): its command must succeed and ${match ? 'match' : 'print'} one word of letters, digits and _.:/@+-`,
     );
   }
 }

@@ -68,7 +68,7 @@ function* stepsOf(traced: Traced, from: Witness, nodes: readonly Witness[]): Gen
     else
       yield {
         step,
-        text: `${text}: none keeps the connection`,
+        text: `${text}: no task accepted the connection and kept it open`,
         remedy: `check that the tasks listen on port ${traced.targetPort}, see 'shoal top services', and ${DOCTOR}`,
       };
   }
@@ -99,7 +99,8 @@ export function policyStep(
   return {
     ...step,
     text: `${step.text}, but the connection succeeded`,
-    remedy: "check with 'shoal status' that the task's node is up to date and reaches a manager",
+    remedy:
+      "the task's node is not enforcing the current policy: check with 'shoal status' that it runs the same Shoal version as the managers and is connected to one",
   };
 }
 

@@ -32,7 +32,7 @@ function findClientRoute(swarm: Swarm, client: NamedIdentity, address: string) {
   const netnsId = own.find(([id]) => id === endpoint?.saved.id)?.[1].netnsId;
   if (endpoint === undefined || netnsId === undefined)
     throw invalidRequest(
-      `${client.name} has no endpoint on this node: choose its node with --from`,
+      `${client.name} has no endpoint on this node: choose a node that runs it with --from`,
     );
   const { networks } = swarm.assignments;
   const attached = own.flatMap(([, one]) => (one.netnsId === netnsId ? one.record.networkId : []));
@@ -42,7 +42,7 @@ function findClientRoute(swarm: Swarm, client: NamedIdentity, address: string) {
   );
   if (overlay !== undefined)
     throw invalidRequest(
-      `${address} is on the network ${overlay.spec.name}: trace its service by name`,
+      `${address} is on the network ${overlay.spec.name}, not behind a gateway: trace its service by name`,
     );
   const row = swarm.data.rows.of('routeClients').get(netnsId);
   const routes = networks

@@ -200,7 +200,7 @@ function findHeld({ data }: SwarmView<'data'>, addresses: readonly string[]): st
   );
   if (held !== undefined) return held.address;
   throw invalidRequest(
-    `this node does not hold ${addresses[0]}: trace from the node that 'shoal address ls' names`,
+    `this node does not hold ${addresses[0]}, a floating address that one node serves at a time: find that node with 'shoal address ls', and pass it to --from`,
   );
 }
 
@@ -244,7 +244,7 @@ async function openClient(
   const network = networks.find(({ spec }) => spec.attachable);
   if (network !== undefined) return temporaryClient(swarm, network);
   throw invalidRequest(
-    `nothing on this node is on a network of ${service.name}, and none is attachable: choose another node with --from, or pass --published`,
+    `no task on this node shares a network with ${service.name}, and its networks are not attachable: choose another node with --from, or pass --published`,
   );
 }
 

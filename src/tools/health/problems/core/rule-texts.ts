@@ -149,7 +149,7 @@ const listTasks = ({ name }: ServiceFacts) => `'shoal service ps --no-trunc ${na
 const retry = ({ name }: ServiceFacts) =>
   `after that, 'shoal service update --force ${name}' tries again`;
 const givenUp = (service: ServiceFacts, end: string, advice: string) => ({
-  text: `the last one ${end}, and the restart policy starts no other`,
+  text: `the last task ${end}, and the restart policy starts no other`,
   remedy: `${advice}; ${retry(service)}`,
 });
 
