@@ -105,7 +105,7 @@ extern "C" int LLVMFuzzerInitialize(int* argc, char*** argv) {
     exit(2);
   }
   CHECK(Cipher::is_available());
-  CHECK(Cipher::has_vector_code() == VectorGcm::is_supported());
+  CHECK((Cipher::choose_backend() == AesBackend::VECTOR) == VectorGcm::is_supported());
   return atexit(print_outcomes);
 }
 
