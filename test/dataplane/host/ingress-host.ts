@@ -1,4 +1,4 @@
-/** Keeps the ingress routing of a namespace: `DATA-DIR CIDR`. Lines of input: `alone`, `without-filter` and `clear`. */
+/** Keeps the ingress routing of a namespace: `DATA-DIR CIDR`. Lines of input: `alone`, `again`, `without-filter` and `clear`. */
 import { createInterface } from 'node:readline';
 import {
   acceptOnlyReplies,
@@ -26,6 +26,7 @@ process.stdout.write('ready\n');
 for await (const line of createInterface({ input: process.stdin })) {
   if (line === 'alone') hasPredecessor = false;
   if (line === 'without-filter') await routing.set(cidr, false);
+  if (line === 'again') await routing.set(cidr, true).then(() => process.stdout.write('set\n'));
   if (line === 'clear') await routing.clear();
 }
 await host.close(true);

@@ -90,6 +90,9 @@ t.test('the ingress subnet is also in use behind the gateway', { skip }, async (
   }
 
   sh('ip link set ingress0 down; nft delete table ip shoal_proxy; ip rule flush table 9475');
+  child.stdin.write('again\n');
+  await once(child.stdout, 'data');
+  t.notOk(hasAddress(), 'a link that is down for a moment does not cause the fallback');
   sh('ip link set ingress0 up');
   resolveNode();
   await until('the routing is repaired', 30_000, () =>

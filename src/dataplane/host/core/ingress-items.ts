@@ -20,7 +20,18 @@ export const REPLY_MARK = 0x2502_0000;
 const LINK_ADDRESS = '169.254.94.75/32';
 
 /** @param cidr The node's IPv4 address on the ingress network. */
-export function ingressRouteItems(link: string, cidr: string, priority: number): HostItem[] {
+export function ingressRouteItem(link: string, cidr: string): HostItem {
+  return {
+    kind: 'route',
+    link,
+    destination: subnetOfCidr(cidr),
+    table: INGRESS_TABLE,
+    via: 'direct',
+  };
+}
+
+/** The rules and link settings that the route depends on. */
+export function ingressPolicyItems(link: string, priority: number): HostItem[] {
   const table = INGRESS_TABLE;
   const rule = { kind: 'rule', isV6: false, priority, table } as const;
   return [
@@ -28,7 +39,6 @@ export function ingressRouteItems(link: string, cidr: string, priority: number):
     { kind: 'sysctl', link, isV6: false, name: 'src_valid_mark', value: '1' },
     // A client on this host would otherwise be the ARP sender, and a task may have the same address.
     { kind: 'sysctl', link, isV6: false, name: 'arp_announce', value: '2' },
-    { kind: 'route', link, destination: subnetOfCidr(cidr), table, via: 'direct' },
     { ...rule, outputLink: link },
     { ...rule, inputLink: 'lo', markBits: REPLY_MARK },
   ];

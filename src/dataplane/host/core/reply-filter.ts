@@ -36,7 +36,7 @@ export function replyFilter(link: string, cidr: string): TableItem {
 }
 
 /**
- * `replies` sets the mark of `ingressRouteItems`. It runs last, because other programs restore marks from conntrack.
+ * `replies` sets the mark of `ingressPolicyItems`. It runs last, because other programs restore marks from conntrack.
  *
  * `overlapping` sends a client whose address lies in the ingress subnet to the proxy, which substitutes the node's
  * address: a task would look for that client on its own link. The kernel path tags a first packet in its priority, and

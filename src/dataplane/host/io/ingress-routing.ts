@@ -1,9 +1,10 @@
-import { ingressRouteItems } from '../core/ingress-items.js';
+import { ingressPolicyItems, ingressRouteItem } from '../core/ingress-items.js';
 import type { HostItem } from '../core/items.js';
 import type { HostState } from './host-state.js';
 import { checksReversePath } from './reverse-path-rules.js';
 
 const OWNER = 'routes of the proxy';
+const ROUTE_OWNER = 'ingress route of the proxy';
 const FALLBACK_OWNER = 'fallback route of the proxy';
 const PREDECESSOR_POLL_MS = 2000;
 
@@ -35,9 +36,12 @@ export class IngressRouting {
     const [host, link, generation] = [this.#host, this.#link, this.#generation];
     const error = await host.follow(OWNER, ['rules'], async (kernel) =>
       handlesReplies
-        ? ingressRouteItems(link, cidr, (await kernel.rulePriorities(false)).proxyReplies)
+        ? ingressPolicyItems(link, (await kernel.rulePriorities(false)).proxyReplies)
         : [],
     );
+    if (generation !== this.#generation) return;
+    // Adding the route fails while the link is down. It is retried, so that error must not select the fallback.
+    await host.want(ROUTE_OWNER, handlesReplies ? [ingressRouteItem(link, cidr)] : []);
     if (generation !== this.#generation) return;
     const address: HostItem = { kind: 'address', link, cidr };
     await host.follow(FALLBACK_OWNER, ['chains'], async (kernel) => {
@@ -50,7 +54,9 @@ export class IngressRouting {
 
   async clear(): Promise<void> {
     this.stop();
-    await Promise.all([OWNER, FALLBACK_OWNER].map((owner) => this.#host.want(owner, [])));
+    await Promise.all(
+      [ROUTE_OWNER, OWNER, FALLBACK_OWNER].map((owner) => this.#host.want(owner, [])),
+    );
   }
 
   /** Leaves the items in place. */

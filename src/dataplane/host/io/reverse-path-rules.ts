@@ -1,6 +1,6 @@
 /**
  * Finds firewall rules that check the reverse path of IPv4 packets. They look up the source in the host's ordinary
- * routing, and so would drop the replies of `ingressRouteItems`. The numbers are those of linux/netfilter/nf_tables.h.
+ * routing, and so would drop the replies of `ingressPolicyItems`. The numbers are those of linux/netfilter/nf_tables.h.
  */
 import {
   decodeAttributeList,
