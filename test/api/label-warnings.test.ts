@@ -7,7 +7,7 @@ import { type Answer, serve, temporaryFolder } from './harness.js';
 
 const Labels = { 'shoal.alow-from': '10.0.0.0/8' };
 const MISSPELT =
-  'label shoal.alow-from is unknown and has no effect: did you mean shoal.allow-from (clients that may connect)?';
+  'label shoal.alow-from is unknown and has no effect: did you mean shoal.allow-from (IP allowlist: clients that may connect)?';
 const MISPLACED =
   "label shoal.rate has no effect on a container: set it on the service, with '--label' or under 'deploy.labels' in a compose file";
 
