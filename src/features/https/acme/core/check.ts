@@ -22,7 +22,7 @@ export function evaluateProbes(probes: readonly NameProbe[]): NameCheckResult {
   };
 }
 
-/** Returns `before` if nothing has changed. One failure that follows another keeps its time, so that the grace period ends. */
+/** Returns `before` if nothing changed. Consecutive failures keep the first `sinceMs`, so they cannot extend the grace period. */
 export function recordCheck(
   before: NameCheck | undefined,
   found: NameCheckResult,
