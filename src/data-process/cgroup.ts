@@ -10,6 +10,7 @@ import { mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { attempt } from '../base/attempt.js';
 import { readOrEmpty } from '../base/io/read-or-empty.js';
+import { countCgroupPrograms } from '../dataplane/kernel/index.js';
 
 const MOUNT = '/sys/fs/cgroup';
 const NETWORK_CGROUP = 'shoal-network';
@@ -32,6 +33,12 @@ const DEFAULTS = {
   'pids.max': 'max',
 };
 
+/**
+ * systemd implements `IPAddressDeny`, `IPAccounting`, `RestrictNetworkInterfaces`, `DeviceAllow` and `SocketBindDeny`
+ * as eBPF programs on these hooks (`enum bpf_attach_type`), which have no control files.
+ */
+const FILTER_HOOKS = { ingress: 0, egress: 1, device: 6, bind4: 8, bind6: 9 };
+
 const readWords = (...path: string[]) => readOrEmpty(join(...path)).split(/\s/);
 
 /** Returns this process's cgroup v2 path if it runs in `shoal.service`. */
@@ -39,13 +46,16 @@ export function findServiceCgroup(): string | undefined {
   return /^0::(.*\/shoal\.service)$/m.exec(readOrEmpty('/proc/self/cgroup'))?.[1];
 }
 
+const hasFilter = (directory: string): boolean =>
+  Object.values(FILTER_HOOKS).some((hook) => attempt(() => countCgroupPrograms(directory, hook)));
+
 function hasResourceSettings(mount: string, cgroup: string): boolean {
   if (cgroup === '/') return false;
   const isSet = Object.entries(DEFAULTS).some(([file, unset]) => {
     const [value] = readWords(mount, cgroup, file);
     return value !== '' && value !== unset;
   });
-  return isSet || hasResourceSettings(mount, dirname(cgroup));
+  return isSet || hasFilter(join(mount, cgroup)) || hasResourceSettings(mount, dirname(cgroup));
 }
 
 /**

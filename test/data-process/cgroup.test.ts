@@ -1,9 +1,21 @@
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import {
+  closeSync,
+  mkdirSync,
+  openSync,
+  rmdirSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
 import { readOrEmpty } from '../../src/base/io/read-or-empty.js';
 import { placeInCgroup } from '../../src/data-process/cgroup.js';
+import { bpf } from '../../src/dataplane/kernel/io/bpf.js';
 import { makeTempDir } from '../support/cleanup/index.js';
+import { skipUnless } from '../support/prerequisites.js';
 
 const UNIT = '/system.slice/shoal.service';
 const UNCONFIGURED = {
@@ -55,3 +67,44 @@ t.test('nothing moves without the cpu controller, or if the write fails', async 
   t.strictSame(place({ 'cgroup.subtree_control': 'cpuset memory' }), [undefined, '100']);
   t.equal(place({ 'shoal-network/cgroup.procs/obstacle': '' })[0], undefined);
 });
+
+const hierarchy = /^\S+ (\S+) cgroup2 rw/m.exec(readOrEmpty('/proc/mounts'))?.[1] ?? '';
+const skip = skipUnless('root') || (hierarchy === '' && 'needs cgroup v2');
+/** `r0 = 1; exit`, which allows everything. */
+const ALLOW = Buffer.from('b7000000010000009500000000000000', 'hex');
+
+for (const [setting, cgroup, programType, hook] of [
+  ['IPAddressDeny', UNIT, 8, 0],
+  ['IPEgressFilterPath', dirname(UNIT), 8, 1],
+  ['DeviceAllow', UNIT, 15, 6],
+  ['SocketBindDeny=ipv4', UNIT, 18, 8],
+  ['SocketBindDeny=ipv6', UNIT, 18, 9],
+] as const)
+  t.test(`a filter like ${setting} on ${cgroup} keeps applying`, { skip }, async (t) => {
+    // Only the slice is a real cgroup, so the test does not depend on the host's controllers.
+    const mount = makeTempDir('shoal-cgroup-');
+    const slice = join(hierarchy, `shoal-test-${process.pid}`);
+    const child = spawn('sleep', ['600']);
+    t.teardown(async () => {
+      child.kill('SIGKILL');
+      await once(child, 'exit');
+      for (const path of [join(mount, UNIT), slice]) rmdirSync(path);
+      rmSync(mount, { recursive: true });
+    });
+    mkdirSync(slice);
+    symlinkSync(slice, join(mount, dirname(UNIT)));
+    mkdirSync(join(mount, UNIT));
+    writeFileSync(join(mount, 'cgroup.subtree_control'), 'cpu');
+    const movesToUnit = () => {
+      placeInCgroup(child.pid as number, { cgroup: UNIT, nice: 0 }, mount);
+      return readOrEmpty(join(mount, UNIT, 'cgroup.procs')) === `${child.pid}\n`;
+    };
+    t.equal(movesToUnit(), false, 'without the filter');
+
+    const license = Buffer.from('Apache-2.0\0');
+    const program = bpf('PROG_LOAD', programType, 2, ALLOW, license, 0, 0, null, 0, 0, '', 0, hook);
+    const directory = openSync(join(mount, cgroup), 'r');
+    const link = bpf('LINK_CREATE', program, directory, hook);
+    t.equal(movesToUnit(), true);
+    for (const fd of [link, directory, program]) closeSync(fd);
+  });

@@ -100,6 +100,12 @@ const checkKernelPath: Check = async (t, guest, suite) => {
 const checkCpuWeight: Check = async (t, { sh }) => {
   t.equal(await sh('cat /proc/$(pgrep -nx shoal-proxy)/cgroup'), '0::/shoal-network');
   t.equal(await sh('cat /sys/fs/cgroup/shoal-network/cpu.weight'), '1000');
+  await sh(
+    'systemctl set-property --runtime shoal IPAddressDeny=203.0.113.99 && systemctl restart shoal',
+  );
+  await until("the unit's IP filter covers the data process", GUEST_TIMEOUT_MS, async () =>
+    (await sh('cat /proc/$(pgrep -nx shoal-proxy)/cgroup')).endsWith('/shoal.service'),
+  );
 };
 
 const checkReboot: Check = async (t, guest, suite) => {

@@ -4,6 +4,7 @@ export {
   attachEgress,
   attachIngress,
   BpfMap,
+  countCgroupPrograms,
   createMap,
   linkProgram,
   loadProgram,
