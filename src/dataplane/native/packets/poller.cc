@@ -3,6 +3,7 @@
 #include <sched.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -20,6 +21,15 @@ constexpr int64_t IDLE_MICROS = 2000;
 constexpr int STEADY_READS = 16;
 /** Larger frames and GRO batches belong to a bulk transfer, from which polling only takes processor time. */
 constexpr uint32_t BULK_BYTES = 16 * 1024;
+/** An iteration of the polling loop that takes longer than this may have run another thread. */
+constexpr int64_t SLOW_POLL_MICROS = 10;
+
+/** Counts how often this thread has lost its CPU while runnable, which includes `sched_yield`. */
+long count_preemptions() {
+  rusage usage{};
+  getrusage(RUSAGE_THREAD, &usage);
+  return usage.ru_nivcsw;
+}
 
 }  // namespace
 
@@ -100,22 +110,30 @@ int Poller::wait(int timeout_millis, int backlog) {
   return found;
 }
 
-/** Polls for as long as `busy_poll` allows, and tells it the outcome. @returns 0 if nothing is ready. */
+/**
+ * Polls for as long as `busy_poll` allows, and tells it the outcome. @returns 0 if nothing is ready.
+ *
+ * A poll that shared its core counts as a failure, even if a packet arrived. This thread outweighs the applications
+ * (ADR 92), and `sched_yield` does not give up that weight, so polling may delay the very reply that it is waiting for.
+ */
 int Poller::spin(BusyPoll* busy_poll) {
   const int64_t poll_micros = busy_poll->begin_pause();
   if (poll_micros == 0) return 0;
   int found = find_ready(0);
   if (found != 0) return found;
+  const long preemptions = count_preemptions();
+  bool was_slow = false;
   int64_t now = monotonic_micros();
   const int64_t end_micros = now + poll_micros;
   while (found == 0 && now < end_micros) {
     sched_yield();
     found = find_ready(0);
-    now = monotonic_micros();
+    const int64_t previous = std::exchange(now, monotonic_micros());
+    was_slow |= now - previous > SLOW_POLL_MICROS;
   }
   // A packet after the end means that `sched_yield` gave a busy thread a time slice, which a wake-up would have cut short.
   is_fresh_ = found != 0 && now < end_micros;
-  if (is_fresh_) {
+  if (is_fresh_ && !(was_slow && count_preemptions() != preemptions)) {
     busy_poll->on_success();
   } else {
     busy_poll->on_failure();
