@@ -67,6 +67,7 @@ Needs root, iperf3, ethtool and gcc.
   --svg FILE        write a plot
   --rounds N        rounds per wire (default 9); results are medians, and six or more give each ratio an interval
   --seconds N       duration of each measurement, rounded up for TCP (default 1)
+  --settle N        seconds to wait before the first round, while new agents still compile and collect garbage
   --paths LIST      by default veth,kernel,kernel-path,kernel-path-sealed,native,native-sealed,portable
                     kernel is the kernel's vxlan with bridge and veth; kernel-path is Shoal's eBPF path;
                     a path that ends with -sealed has an encrypted network. Further paths:
@@ -142,6 +143,7 @@ function readFlags() {
     svg: { type: 'string' },
     rounds: { type: 'string', default: '9' },
     seconds: { type: 'string', default: '1' },
+    settle: { type: 'string' },
     paths: { type: 'string' },
     other: { type: 'string' },
     loads: { type: 'string', default: DEFAULT_LOADS.join(',') },
@@ -157,6 +159,7 @@ function readFlags() {
     svg: values.svg,
     rounds: countOf('rounds', values.rounds),
     seconds: numberOf('seconds', values.seconds, { min: 1 }),
+    settleMs: values.settle ? numberOf('settle', values.settle, { max: 3600 }) * 1000 : 0,
     paths,
     other: findOtherBuild(values.other, paths),
     wires: namesOf('wires', values.wires, Object.keys(WIRES) as WireName[]),
@@ -323,6 +326,8 @@ async function main(): Promise<number> {
     const machine = { ...machineInfo(), ...ownVersions(), iperf3, ...peers };
     const { node, commit } = machine;
     process.stdout.write(`${describe(machine, { node, iperf3, ...peers, commit })}\n`);
+    // An interruption only ends the wait; the loop below then stops.
+    await delay(options.settleMs, undefined, { signal }).catch(() => {});
     const startedIdle = await measureIdle();
     const startedMemory = workerMemory(paths);
     const wires: Record<string, ReturnType<typeof summaryOf>> = {};

@@ -24,19 +24,19 @@ export const PARTS = {
     paths: 'kernel-routed,kernel-path-routed',
   },
   encrypted: {
-    command: 'overlay --wires wire --loads tcp',
+    command: 'overlay --wires wire --loads tcp --settle 40',
     rounds: 9,
     paths: 'kernel,wireguard-go,nat-sealed,kernel-path-sealed',
     compared: 'kernel-path-sealed',
   },
   latency: {
-    command: 'overlay --wires wire --loads latency,mixed',
+    command: 'overlay --wires wire --loads latency,mixed --settle 40',
     rounds: 9,
     paths: 'wireguard-go,kernel-path-sealed',
     compared: 'kernel-path-sealed',
   },
   'no-aes': {
-    command: 'overlay --wires wire --loads tcp',
+    command: 'overlay --wires wire --loads tcp --settle 40',
     rounds: 6,
     paths: 'wireguard-go,no-aes-sealed',
     compared: 'no-aes-sealed',
