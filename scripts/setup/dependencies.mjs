@@ -1,5 +1,5 @@
 // Installs npm packages at the lock file's versions: all of them, or only those that the program is built from.
-import { spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import {
   copyFileSync,
@@ -78,7 +78,10 @@ async function installForProgram(checkout) {
     write('package.json', { ...manifest, devDependencies });
     if (existsSync(join(checkout, '.npmrc')))
       copyFileSync(join(checkout, '.npmrc'), join(cwd, '.npmrc'));
-    const { stdout } = spawnSync('npm', ['config', 'get', 'registry'], { cwd, encoding: 'utf8' });
+    // Asynchronous, so that the compilers start meanwhile.
+    const stdout = await new Promise((resolve) =>
+      execFile('npm', ['config', 'get', 'registry'], { cwd }, (_, output) => resolve(output)),
+    );
     write('package-lock.json', stdout ? withTarballUrls(lock, stdout.trim()) : lock);
     await run('npm', INSTALL, { cwd, stdio: ['ignore', 2, 'ignore'] }).catch(() => {
       // The registry may use other URLs. This attempt also prints npm's errors.
