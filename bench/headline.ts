@@ -25,7 +25,7 @@ const PAGE = join(packageRoot(), 'docs/benchmarks.md');
 
 const HELP = `shoal bench headline: regenerate the headline tables of docs/benchmarks.md and the README's plot
 
-Needs root and an idle machine. With --other it takes about 20 minutes on two cores, plus 30 for first-run.
+Needs root and an idle machine. With --other it takes about 45 minutes on two cores, half of them for first-run.
 
   --other DIR    also measure a built checkout of another version; its ratios are printed, not written to the docs
   --parts LIST   run only these parts, and use the stored results of the others:
