@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { request } from 'node:http';
+import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
@@ -30,8 +31,10 @@ interface Surface {
   readonly metrics: Readonly<Record<string, string>>;
   readonly errorCodes: readonly string[];
   readonly npmScripts: readonly string[];
+  /** The module `shoal/lab`. */
+  readonly lab?: Readonly<Record<'exports' | 'types' | 'errorCodes', readonly string[]>>;
 }
-const releases = ['0.1', '0.2', '0.5', '0.6'].map(
+const releases = ['0.1', '0.2', '0.5', '0.6', '0.7'].map(
   (name) => JSON.parse(readFileSync(join(folder, `surface-${name}.json`), 'utf8')) as Surface,
 );
 const ofAll = <Item>(read: (release: Surface) => readonly Item[]) => releases.flatMap(read);
@@ -91,6 +94,17 @@ t.test('error codes and npm scripts exist', async (t) => {
   const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   for (const name of ofAll(({ npmScripts }) => npmScripts))
     t.type(scripts[name], 'string', `npm run ${name}`);
+});
+
+t.test('shoal/lab has its exports', { skip: skipUnless('build') }, async (t) => {
+  const module = await import(createRequire(import.meta.url).resolve('shoal/lab'));
+  for (const name of ofAll(({ lab }) => lab?.exports ?? []))
+    t.equal(typeof module[name], 'function', name);
+  const types = readFileSync(join(root, 'src/tools/lab/api/types.ts'), 'utf8');
+  const declared = Array.from(types.matchAll(/^export \w+ (\w+)/gm), ([, name]) => name);
+  for (const name of ofAll(({ lab }) => lab?.types ?? [])) t.ok(declared.includes(name), name);
+  for (const code of ofAll(({ lab }) => lab?.errorCodes ?? []))
+    t.ok(types.includes(`'${code}'`), code);
 });
 
 t.test('problem codes and alerts exist', async (t) => {

@@ -1,0 +1,48 @@
+import { execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import t from 'tap';
+import { labFolder, scratch, shoalArgv, TestLab } from '../e2e/support/lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+
+/** The restic repository of the swarm in `data-0.7.tar.gz`: its state, a dump with files, and a copy of a volume. */
+const archive = fileURLToPath(new URL('backup-0.7.tar.gz', import.meta.url));
+const skip = skipUnless('lab', 'tar', 'restic', 'caddy');
+
+t.test('a backup of 0.7 rebuilds its swarm', { skip, timeout: 300_000 }, async (t) => {
+  const repository = scratch(t);
+  execFileSync('tar', ['-xzf', archive, '-C', repository]);
+  const lab = new TestLab(labFolder(t));
+  await lab.lab.raise({ nodes: 1 });
+  await lab.lab.startAgent('node1');
+
+  // These are the requests of `shoal node add --restore`, which itself needs an SSH host.
+  const rebuild = async (request: object) =>
+    t.match(await lab.call('node1', 'POST', '/shoal/v1/backup/rebuild', request), {
+      result: Object,
+      error: undefined,
+    });
+  const access = { repository, password: 'correct horse', image: 'host' };
+  await rebuild({ step: 'state', access, advertiseAddress: lab.address('node1') });
+  const [node] = (await lab.call('node1', 'GET', '/nodes')) as [{ ID: string }];
+  await rebuild({ step: 'activate', labels: { [node.ID]: { zone: 'a' } } });
+  await until(
+    'the node is ready',
+    20_000,
+    async () => (await lab.nodeStates()).get('node1') === 'ready',
+  );
+  for (const service of ['shop_db', 'wiki_app'])
+    await lab.on('node1', ...shoalArgv, 'backup', 'restore', service);
+
+  const read = (volume: string, file: string) =>
+    readFileSync(
+      join(lab.lab.node('node1').dataDir, 'host/volumes', volume, '_data', file),
+      'utf8',
+    );
+  t.equal(read('data', 'secret'), 'hunter2', 'a task runs with the restored secret');
+  t.equal(read('shop_rows', 'loaded'), 'rows\n', 'the dump is loaded');
+  t.equal(read('shop_uploads', 'photo'), 'photo\n', 'the files beside the dump are restored');
+  t.equal(read('wiki_pages', 'page'), 'home\n', 'the copied volume is restored');
+});
