@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t, { type Test } from 'tap';
@@ -195,13 +195,6 @@ async function checkNodeOf07(t: Test, lab: TestLab): Promise<void> {
   t.ok(existsSync(locateFence(dataDir, 'host', 'shop_uploads')), 'the fence is found');
 }
 
-/** An agent restores a guest only in the host namespace that it recorded, so the lab's node takes that one's place. */
-async function adoptGuest(lab: TestLab): Promise<void> {
-  const path = join(lab.lab.node('node1').dataDir, 'agent.json');
-  const netnsId = await lab.on('node1', 'stat', '-Lc', '%d:%i', '/proc/self/ns/net');
-  writeFileSync(path, readFileSync(path, 'utf8').replace('7:4026533047', netnsId));
-}
-
 for (const release of ['0.1', '0.2', '0.5', '0.6', '0.7'])
   t.test(
     `a data folder of ${release} opens whole`,
@@ -212,7 +205,6 @@ for (const release of ['0.1', '0.2', '0.5', '0.6', '0.7'])
       const dataDir = join(lab.dir, 'node1');
       mkdirSync(dataDir, { recursive: true });
       execFileSync('tar', ['-xzf', join(folder, `data-${release}.tar.gz`), '-C', dataDir]);
-      if (release === '0.7') await adoptGuest(lab);
       await lab.lab.startAgent('node1', { extraFlags: ['--tls-address', TLS_ADDRESS] });
       const get = (path: string) => lab.call('node1', 'GET', path);
       await until('the manager leads', 20_000, async () => {

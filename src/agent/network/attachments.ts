@@ -361,9 +361,12 @@ export class Attachments {
     const network = this.#deps.network(saved.networkId);
     try {
       if (network === undefined) throw invalidRequest('its network no longer exists');
-      if (identifyNamespace(netnsOf(saved.target)) !== saved.netnsId)
+      const netns = netnsOf(saved.target);
+      const netnsId = identifyNamespace(netns);
+      // The host's own namespace may get a new identity at a reboot, for example in LXC or with another kernel.
+      if (netns !== undefined && netnsId !== saved.netnsId)
         throw invalidRequest('its namespace no longer exists');
-      await this.#open(saved, network);
+      await this.#open({ ...saved, netnsId }, network);
     } catch (error) {
       const detail = { attachment: saved.id, error: errorMessage(error) };
       this.#deps.log.warn(detail, 'attachment not restored');
