@@ -5,6 +5,7 @@ import {
   mkdirSync,
   readdirSync,
   readFileSync,
+  rmdirSync,
   statSync,
   writeFileSync,
 } from 'node:fs';
@@ -77,4 +78,27 @@ for (const kind of ['docker', 'podman'] as const)
     t.ok(readFileSync(join(target, 'file')).equals(data));
     t.has(statSync(join(target, 'file')), { uid: 999, gid: 998, mode: 0o102750 });
     await until('the containers are removed', 60_000, () => daemon.docker('ps', '-aq') === '');
+
+    const scratch = join(dataDir, 'scratch');
+    mkdirSync(scratch);
+    const create = (name: string, directory: string) =>
+      daemon.docker(
+        'create',
+        '--rm',
+        '--network=host',
+        '--name',
+        name,
+        '-v',
+        `${directory}:/scratch`,
+        IMAGE,
+        'sh',
+      );
+    create('shoal-restic-000000000001', scratch);
+    create('shoal-restic-000000000002', source);
+    create('shoal-restic-of-a-user', scratch);
+    rmdirSync(scratch);
+    await repository.list();
+    const listNames = () => daemon.docker('ps', '-a', '--format={{.Names}}').split('\n').sort();
+    await until("a killed agent's container is removed", 60_000, () => listNames().length <= 2);
+    t.strictSame(listNames(), ['shoal-restic-000000000002', 'shoal-restic-of-a-user']);
   });

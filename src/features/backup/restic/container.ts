@@ -1,6 +1,8 @@
 /** Runs restic's wrapper in a container of the node's engine. */
 import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { finished } from 'node:stream/promises';
+import * as z from 'zod';
 import { requestJson, requestStream, type Upstream } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
 import { withTimeLimit } from '../../../base/io/abort-with.js';
@@ -13,6 +15,15 @@ const DEFAULT_TAG = 'restic/restic:0.18.1';
 const DEFAULT_IMAGE =
   'docker.io/restic/restic@sha256:39d9072fb5651c80d75c7a811612eb60b4c06b32ffe87c2e9f3c7222e1797e76';
 const PULL_MS_MAX = 900_000;
+const NAME_PREFIX = 'shoal-restic-';
+
+const ContainerList = z.array(
+  z.object({
+    Id: z.string(),
+    State: z.string(),
+    Mounts: z.array(z.object({ Source: z.string() })),
+  }),
+);
 
 export interface Launch {
   readonly argv: readonly string[];
@@ -52,14 +63,28 @@ export async function obtainImage(
   );
 }
 
-/** Resolves when the container has exited. The engine removes it, even if the agent has died. */
+/**
+ * Removes the containers that a killed agent created but never started, to which `AutoRemove` does not apply. Their
+ * scratch directories are gone, which distinguishes them from a container that is about to start.
+ */
+export async function removeAbandonedContainers(engine: Upstream): Promise<void> {
+  const filters = JSON.stringify({ name: [`^/?${NAME_PREFIX}[0-9a-f]{12}$`] });
+  const { json } = await requestJson(engine, {
+    path: `/containers/json?${new URLSearchParams({ all: '1', filters })}`,
+  });
+  for (const { Id, State, Mounts } of ContainerList.parse(json))
+    if (State === 'created' && Mounts.some(({ Source }) => !existsSync(Source)))
+      await requestJson(engine, { method: 'DELETE', path: `/containers/${Id}` });
+}
+
+/** Resolves when the container has exited. Once started, the engine removes it, even if the agent has died. */
 export async function runContainer(
   engine: Upstream,
   image: string,
   { argv, cwd, mounts }: Launch,
   signal: AbortSignal,
 ): Promise<void> {
-  const name = `shoal-restic-${randomBytes(6).toString('hex')}`;
+  const name = NAME_PREFIX + randomBytes(6).toString('hex');
   const id = await post(engine, `/containers/create?name=${name}`, {
     Image: image,
     Entrypoint: argv.slice(0, 1),

@@ -20,7 +20,7 @@ import {
   WRONG_PASSWORD,
 } from '../core/restic-script.js';
 import { withScratch } from '../node/scratch.js';
-import { type Launch, obtainImage, runContainer } from './container.js';
+import { type Launch, obtainImage, removeAbandonedContainers, runContainer } from './container.js';
 
 /** How long to wait for a cancelled restic. Its wrapper kills it sooner, unless the engine or a mount hangs. */
 const EXIT_GRACE_MS = 30_000;
@@ -68,7 +68,10 @@ async function chooseLauncher(
   { image }: RepositoryAccess,
   signal: AbortSignal,
 ): Promise<Launcher> {
-  if (engine?.socketPath === undefined || isHostImage(image ?? '')) return runOnHost;
+  if (engine?.socketPath === undefined) return runOnHost;
+  // Best effort, and in the background: the host's restic must not depend on the engine.
+  removeAbandonedContainers(engine).catch(() => {});
+  if (isHostImage(image ?? '')) return runOnHost;
   const local = await obtainImage(engine, imageSource, image, signal);
   return (launch, limit) => runContainer(engine, local, launch, limit);
 }
