@@ -34,7 +34,9 @@ const INSTALL = [
   // In `prepare`, the options of the calling npm are in the environment.
   '--global=false',
   '--dry-run=false',
+  // These override `omit` in the user's configuration. The binaries of esbuild, tsc and koffi are optional dependencies.
   '--include=dev',
+  '--include=optional',
   '--ignore-scripts',
   '--no-audit',
   '--no-fund',

@@ -95,3 +95,18 @@ t.test('the first run installs every package that is bundled', async (t) => {
     'add these to BUILD_DEPENDENCIES',
   );
 });
+
+t.test("npm's omit setting leaves out no package", { timeout: 120_000 }, async (t) => {
+  const dir = t.testdir({
+    'package.json': JSON.stringify({
+      devDependencies: { tool: 'file:tool' },
+      optionalDependencies: { binary: 'file:binary' },
+    }),
+    'package-lock.json': '{}',
+    '.npmrc': 'omit[]=dev\nomit[]=optional\noffline=true\nupdate-notifier=false\ncache=cache\n',
+    tool: { 'package.json': '{"version":"1.0.0"}' },
+    binary: { 'package.json': '{"version":"1.0.0"}' },
+  });
+  await installDependencies('all', dir);
+  for (const name of ['tool', 'binary']) t.ok(existsSync(join(dir, 'node_modules', name)), name);
+});
