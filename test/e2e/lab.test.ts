@@ -131,7 +131,11 @@ t.test('exec, env, status, partition, heal and invalid arguments', { skip }, asy
     [['up', '--nodes', 'many'], 2, /--nodes must be a number, not 'many'/],
     [['up', '--nodes', '1000'], 2, /1 to 100 nodes/],
     [['up', '--mtu', '100'], 2, /--mtu must be 1400 to/],
-    [['up', '--mtu', '9000'], 1, /was created with different settings: run 'shoal lab down' first/],
+    [
+      ['up', '--mtu', '9000'],
+      1,
+      /was created with different settings \(--mtu 1500\): repeat them, or delete the lab/,
+    ],
     [['up', '--driver', 'magic'], 2, /--driver must be auto, kernel, native or portable/],
     [['up', '--managers', '3'], 2, /--managers 3 exceeds the number of nodes \(2\)/],
     [['up', '--managers', '8'], 2, /a lab can have 1 to 7 managers, not 8/],

@@ -113,6 +113,19 @@ export function planNode(
 export const ADDRESS_PREFIX_BITS = 16;
 export const ADDRESS6_PREFIX_BITS = 64;
 
+/** Lists the existing lab's settings that a request would change. */
+function describeDifferences(existing: LabShape, wanted: LabShape): string {
+  const describe = ({ wire, wireOffloads, mtuBytes, ipv6 }: LabShape): string[] => [
+    `wire ${wire}`,
+    `wire offloads ${wireOffloads}`,
+    `--mtu ${mtuBytes}`,
+    ipv6 ? '--ipv6' : 'no --ipv6',
+  ];
+  return describe(existing)
+    .filter((setting) => !describe(wanted).includes(setting))
+    .join(', ');
+}
+
 /**
  * The existing lab, with nodes added up to `nodeCount`.
  *
@@ -132,7 +145,7 @@ export function planLab(
     throw usage(`a direct wire connects exactly 2 nodes, not ${nodeCount}`);
   if (existing !== undefined && JSON.stringify(existing.shape) !== JSON.stringify(shape))
     throw labStateError(
-      `the lab in ${dir} was created with different settings: run 'shoal lab down' first`,
+      `the lab in ${dir} was created with different settings (${describeDifferences(existing.shape, shape)}): repeat them, or delete the lab with 'shoal lab down'`,
     );
   const nodes = Array.from(
     { length: Math.max(nodeCount, existing?.nodes.length ?? 0) },

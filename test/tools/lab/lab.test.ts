@@ -128,8 +128,8 @@ t.test('recreates missing namespaces and adds nodes', { skip }, async (t) => {
   await lab.raise({ nodes: 3 });
   await untilReaches(lab, 'node1', '10.213.0.12');
   await untilReaches(lab, 'node1', '10.213.0.13');
-  await t.rejects(lab.raise({ nodes: 3, mtuBytes: 9000 }), {
-    message: /was created with different settings/,
+  await t.rejects(lab.raise({ nodes: 3, mtuBytes: 9000, ipv6: true }), {
+    message: /was created with different settings \(--mtu 1500, no --ipv6\)/,
   });
 });
 
