@@ -178,3 +178,9 @@ t.test('an expectation against the earlier run checks each pair', async (t) => {
     'a plain percentage refers to the underlay',
   );
 });
+
+t.test('an underlay that reaches --bandwidth is not the limit', async (t) => {
+  const evidence = { values: { tcp1: 18e6, tcp4: 19e6 }, baseline: { values: { tcp1: 21e6 } } };
+  t.equal(likelyLimit(evidence, 20e6), 'bandwidth');
+  t.equal(likelyLimit(evidence, 100e6), 'underlay');
+});

@@ -60,7 +60,7 @@ export function chooseNodes(
   const min = bench === 'mesh' ? 2 : 1;
   if (nodes.length < min || nodes.length > NODES_MAX)
     throw usage(
-      `this benchmark needs ${min} to ${NODES_MAX} ready ${kind}s, not ${nodes.length}: name them with --nodes`,
+      `this benchmark needs ${min} to ${NODES_MAX} ready ${kind}s, not ${nodes.length}: ${named ? 'change the list in' : 'name them with'} --nodes`,
     );
   const others = named ? [] : all.filter((node) => !usable.includes(node));
   const reasons = others.map(

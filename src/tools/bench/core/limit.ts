@@ -32,7 +32,8 @@ export function likelyLimit(
   const { tcp1, tcp4, loss = 0, retrans = 0, p50 = 0 } = values;
   if (!tcp1 || !tcp4) return undefined;
   const { sender, receiver, faults = [], relayBitsPerSecond } = conditions ?? {};
-  if (bandwidth > 0 && tcp1 >= 0.95 * bandwidth) return 'bandwidth';
+  const isCapped = (rate = 0): boolean => bandwidth > 0 && rate >= 0.95 * bandwidth;
+  if (isCapped(tcp1)) return 'bandwidth';
 
   const isPerStream = tcp4 > 1.3 * tcp1;
   const isRelayed = ['relay', 'tcp'].includes(sender?.path?.transport ?? '');
@@ -49,7 +50,8 @@ export function likelyLimit(
     if (isNear(tcp1, relayBitsPerSecond)) return 'relay-limit';
     if (isNear(tcp1, sender?.host?.link?.bitsPerSecond)) return 'sender-link';
     if (isNear(tcp1, receiver?.host?.link?.bitsPerSecond)) return 'receiver-link';
-    if (isNear(tcp1, underlay)) return 'underlay';
+    // An underlay that reached the cap has not shown its own limit.
+    if (isNear(tcp1, underlay)) return isCapped(underlay) ? 'bandwidth' : 'underlay';
   }
   if (isRelayed && underlay !== undefined && tcp1 < underlay / 2) return 'detour';
   const [isSenderBusy, isReceiverBusy] = [cpu?.sender, cpu?.receiver].map(
