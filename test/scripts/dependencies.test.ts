@@ -96,7 +96,7 @@ t.test('the first run installs every package that is bundled', async (t) => {
   );
 });
 
-t.test("npm's omit setting leaves out no package", { timeout: 120_000 }, async (t) => {
+t.test("npm's omit setting leaves out no package", async (t) => {
   const dir = t.testdir({
     'package.json': JSON.stringify({
       devDependencies: { tool: 'file:tool' },
