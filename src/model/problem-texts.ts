@@ -399,7 +399,8 @@ export const createProblem = defineProblems({
   'kernel_path_off/ipsec': (f: { driver: string; reason: string }) => ({
     severity: 'note',
     text: `packets take the slower ${f.driver} driver (${f.reason})`,
-    remedy: "remove the policies that 'ip xfrm policy' lists, if the host does not need them",
+    remedy:
+      "list the IPsec policies with 'ip xfrm policy' on that node, and remove those that it does not need",
   }),
   'table_full/flows': (f: Growth) => ({
     text: `the flow table was full, so new flows may be dropped when idle: ${grown(f)}`,

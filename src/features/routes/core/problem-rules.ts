@@ -33,11 +33,11 @@ const createProblem = defineProblems({
     text: `network ${f.network} has no working gateway for ${f.destination}${f.where}`,
     remedy: f.isUnheld
       ? `choose a free source address in the subnet of a link that the gateways share, and set it with ${changeRoute(f)}`
-      : `run 'shoal doctor' and repair a gateway, or add another with ${changeRoute(f)}`,
+      : `fix the cause listed for a gateway, or add another with ${changeRoute(f)}`,
   }),
   gateway_down: (f: Fields & { gateways: string }) => ({
     text: `network ${f.network} cannot use ${f.gateways} for ${f.destination}, and relies on its other gateways`,
-    remedy: `run 'shoal doctor' and repair the gateway, or replace it with ${changeRoute(f)}`,
+    remedy: `fix the cause listed for the gateway, or replace it with ${changeRoute(f)}`,
   }),
   'routes_not_applied/conflict': (f: { endpoints: string; destination: string }) => ({
     text: `${f.endpoints} cannot reach ${f.destination}, which several attached networks route through different gateways`,
