@@ -121,11 +121,15 @@ async function follow(t: Test, { remedy, object }: Problem, at: string): Promise
     const script = filled.replace(/^shoal service (?:update|scale|rollback|run)/, '$& --detach');
     const { code, stdout, stderr } = await bed.attempt(node, script);
     const isRead = READS.test(line) || line === 'shoal recover';
-    t.ok(
-      code === 0 || (isRead && code === 1 && !/^shoal: /m.test(stderr)),
-      `${node} accepts '${filled}'`,
-      { stdout, stderr },
-    );
+    // The lab's issuer always rejects the name, and the command must report that outcome.
+    if (line.startsWith('shoal https renew'))
+      t.match({ code, stderr }, { code: 1, stderr: /no new certificate yet.*rejectedIdentifier/ });
+    else
+      t.ok(
+        code === 0 || (isRead && code === 1 && !/^shoal: /m.test(stderr)),
+        `${node} accepts '${filled}'`,
+        { stdout, stderr },
+      );
     if (isRead && !line.includes(' logs ')) t.not(stdout + stderr, '', 'and tells something');
     if (line.startsWith('shoal doctor'))
       t.notMatch(stdout, `remedy: ${remedy}`, 'and not the same');

@@ -395,16 +395,17 @@ export const CASES: Readonly<Record<string, Case>> = {
     summary: /^the policy of guarded denies flows from caller$/,
     cause: (bed) => callGuarded(bed, 'enforce'),
   },
+  // Flows are recorded by service name, so reusing `guarded` would include the previous case's denials.
   'a rule that cuts off the only client': {
     code: 'policy_denied',
     severity: 'failure',
-    object: 'guarded',
-    summary: /^the policy of guarded denies flows from caller$/,
+    object: 'isolated',
+    summary: /^the policy of isolated denies flows from caller$/,
     async cause(bed) {
       await bed.lab.createNetwork('cut');
-      const removeServer = await bed.create('guarded', `--network cut ${SERVER}`);
-      const removeClient = await keepCalling(bed, 'guarded', '--network cut');
-      await bed.sh('node1', 'shoal service update -d --label-add shoal.accept=caller:81 guarded');
+      const removeServer = await bed.create('isolated', `--network cut ${SERVER}`);
+      const removeClient = await keepCalling(bed, 'isolated', '--network cut');
+      await bed.sh('node1', 'shoal service update -d --label-add shoal.accept=caller:81 isolated');
       return () => removeClient().then(removeServer);
     },
   },
