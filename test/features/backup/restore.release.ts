@@ -75,7 +75,12 @@ async function checkRestores(t: Test, engine: 'docker' | 'podman') {
   const sql = (text: string) =>
     until(text, { ...WAIT, pollMs: 2_000 }, async () => {
       const target = `host=${lab.address('node1')} user=app dbname=postgres connect_timeout=10`;
-      return (await onManager(`${POSTGRES}/psql`, target, '-Atc', text)).stdout.trim();
+      const { code, stdout, stderr } = await onManager(`${POSTGRES}/psql`, target, '-Atc', text);
+      if (code === 0) return stdout.trim();
+      // Code 2 is a connection error. PostgreSQL listens before it accepts connections.
+      if (code !== 2) throw new Error(`${text}: ${stderr}`);
+      t.comment(`retrying: ${stderr}`);
+      return undefined;
     });
   const count = () => sql('select count(*) from orders');
   const dir = scratch(t);
