@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
 import { errorMessage } from '../../../base/error.js';
 import {
@@ -13,10 +14,12 @@ import { listBuiltImages, listReplicaHolders, type SwarmState } from '../core/di
 import { PEER_PATHS } from '../wire/protocol.js';
 import { UNUSED_MS } from './blob-store.js';
 import type { FetchParts } from './fetch.js';
-import { askUntilDone } from './swarm.js';
+import { askUntilDone, PeerError } from './swarm.js';
 
 /** Copies are checked and old images removed this often. */
 const SWEEP_MS = 600_000;
+/** A gossip connection may be replaced during a copy. The request is idempotent, and the node keeps copying meanwhile. */
+const COPY_ATTEMPTS = 3;
 
 /** Keeps the copies of built images that the swarm needs, and removes the images that it needs no more. */
 export class ImageReplicator {
@@ -51,7 +54,10 @@ export class ImageReplicator {
       };
     try {
       return {
-        nodes: [...nodes, await Promise.any(others.map((one) => this.#copyTo(one, image)))],
+        nodes: [
+          ...nodes,
+          await Promise.any(others.map((one) => this.#copyTo(one, image, COPY_ATTEMPTS))),
+        ],
       };
     } catch (error) {
       const [{ message }] = (error as AggregateError).errors;
@@ -96,14 +102,19 @@ export class ImageReplicator {
     this.#repaired = problems.length === 0 ? wanted : '';
   }
 
-  async #copyTo(node: NodeView, image: string): Promise<string> {
+  async #copyTo(node: NodeView, image: string, attempts = 1): Promise<string> {
     const call = { nodeId: node.id, path: PEER_PATHS.copy, json: { image } };
-    try {
-      await askUntilDone(this.#parts.swarm, call, z.object({}), this.#closing);
-      return hostnameOf(node);
-    } catch (error) {
-      throw new Error(`${hostnameOf(node)} failed: ${errorMessage(error)}`);
-    }
+    const { swarm } = this.#parts;
+    for (let attempt = 1; ; attempt++)
+      try {
+        await askUntilDone(swarm, call, z.object({}), this.#closing);
+        return hostnameOf(node);
+      } catch (error) {
+        const isUnanswered = error instanceof PeerError && error.status === 0;
+        if (!isUnanswered || attempt >= attempts)
+          throw new Error(`${hostnameOf(node)} failed: ${errorMessage(error)}`);
+        await delay(swarm.times.pauseMs * 4 ** attempt, undefined, { signal: this.#closing });
+      }
   }
 
   /** The replica holders have what a rollback needs, and the engine keeps the images of the tasks in the history. */

@@ -105,6 +105,8 @@ export interface BedNode {
   readonly disk: { freeBytes: number };
   readonly times: { answerMs: number };
   socket: string;
+  /** This many further connections to the node fail. */
+  failures: number;
 }
 
 /** Runs the exchange and the API of several nodes in this process. Their tunnels are unix sockets. */
@@ -258,6 +260,7 @@ export class Bed {
           apiVersion: '1.45',
           headers: headersOf(id),
           connect: async (signal) => {
+            if (this.node(to).failures-- > 0) throw new Error('connection lost');
             const link = (await connectUnix(this.node(to).socket, signal)) as Socket;
             this.#links.push({ from: id, to, socket: link });
             return link;
@@ -286,7 +289,7 @@ export class Bed {
       images.close();
       engine.server.close().closeAllConnections();
     });
-    this.#nodes.set(id, { exchange, engine, folder, disk, times, socket });
+    this.#nodes.set(id, { exchange, engine, folder, disk, times, socket, failures: 0 });
   }
 }
 

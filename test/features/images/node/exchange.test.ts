@@ -242,6 +242,14 @@ t.test('an upload resumes, is verified, and succeeds only with a second copy', a
   });
 });
 
+t.test('an upload survives a lost connection to its only replica holder', async (t) => {
+  const bed = await Bed.open(t, { m1: {}, w1: {} });
+  bed.node('w1').failures = 2;
+  t.strictSame((await bed.upload('m1', v1)).result, { nodes: ['m1', 'w1'] });
+  bed.node('w1').failures = 3;
+  t.match(await bed.upload('m1', v2), { error: /w1 failed: connection lost/ });
+});
+
 t.test(
   'replica holders repair lost and damaged copies, and report those that they cannot',
   async (t) => {
