@@ -151,15 +151,15 @@ async function runFile(
   { timeoutSeconds = TIMEOUT_SECONDS, env, isVerbose, isLowPriority },
 ) {
   const startMs = performance.now();
-  // With extra certificates, Node parses all root certificates at each start. Tests reach no public server.
+  // With extra certificates, Node parses all root certificates at each start. Only tests that run npm need them.
   const {
-    NODE_EXTRA_CA_CERTS: _certificates,
+    NODE_EXTRA_CA_CERTS: certificates = process.env['SHOAL_TEST_NPM_CA'],
     SHOAL_TEST_TALLY: _tally,
     ...inherited
   } = process.env;
   const child = spawn(program, args, {
     cwd: root,
-    env: { ...inherited, SHOAL_ACME_DIRECTORY: 'none', ...env },
+    env: { ...inherited, SHOAL_TEST_NPM_CA: certificates, SHOAL_ACME_DIRECTORY: 'none', ...env },
     stdio: ['ignore', 'pipe', 'inherit'],
     timeout: timeoutSeconds && (timeoutSeconds + TEARDOWN_SECONDS) * 1000,
     detached: isLowPriority,

@@ -75,8 +75,8 @@ export async function runAsUser(
   { home, exports }: { home: string; exports: string },
   script: string,
 ) {
-  // The runner of the tests drops the first variable, and npm needs the roots that this machine trusts.
-  const certificates = process.env['NODE_EXTRA_CA_CERTS'] ?? process.env['SSL_CERT_FILE'];
+  // The test runner renames NODE_EXTRA_CA_CERTS, which npm may need to reach its registry.
+  const certificates = process.env['SHOAL_TEST_NPM_CA'] ?? process.env['SSL_CERT_FILE'];
   await bash(`git clone -q --bare --depth 1 file://${packageRoot()} ${home}/shoal.git
     cp ${certificates ?? '/dev/null'} ${home}/ca.pem; chown -hR nobody ${home}`);
   const user = ['setpriv', '--reuid=nobody', '--regid=nogroup', '--clear-groups'];

@@ -13,7 +13,10 @@ export async function createProject(t: Teardown, packages: string, ...npmArgs: r
   cpSync(CONSUMER_DIR, dir, { recursive: true });
   writeFileSync(join(dir, 'package.json'), '{"private": true}');
   const tarball = join(packages, `shoal-${BUILD_INFO.version}.tgz`);
-  const options = { env: { NODE_OPTIONS: '' }, timeoutMs: 300_000 };
+  const options = {
+    env: { NODE_OPTIONS: '', NODE_EXTRA_CA_CERTS: process.env['SHOAL_TEST_NPM_CA'] ?? '' },
+    timeoutMs: 300_000,
+  };
   await must(
     ['npm', 'install', '--prefix', dir, '--no-audit', '--ignore-scripts', tarball, ...npmArgs],
     options,
