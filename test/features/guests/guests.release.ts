@@ -81,7 +81,8 @@ async function checkRoutes(t: Test, sh: Shell) {
   const { changeRoutes } = await sharedLab();
   const expectGreeting = async (pattern: RegExp) => {
     for (const family of FAMILIES) {
-      const script = `busybox nc -w 3 ${lanAddress(family, DEVICE)} 80 </dev/null 2>&1 || true`;
+      // A connection that loses its route after the greeting never receives a FIN.
+      const script = `busybox timeout 20 busybox nc -w 3 ${lanAddress(family, DEVICE)} 80 </dev/null 2>&1 || true`;
       t.ok(
         await until(`IPv${family}: ${pattern}`, WAIT, async () => pattern.test(await sh(script))),
       );
