@@ -2,6 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { addHousekeeping } from '../base/io/housekeeping.js';
 import { needsDetour, type PathEvent, type PathReport } from '../dataplane/paths/index.js';
 import type { Dataplane } from './dataplane.js';
+import { EnvelopeBatcher } from './envelope-batcher.js';
 import type { NotifyAgent } from './protocol.js';
 import type { AppliedChange, Rows, SetRow } from './rows.js';
 
@@ -28,6 +29,10 @@ export class PathLink {
   #stopTrafficChecks: (() => void) | undefined;
   #sent = { txFrames: 0, floodFrames: 0 };
   #isClosed = false;
+  readonly #envelopes = new EnvelopeBatcher((peer, bytes) => {
+    this.#options.notify('sendEnvelopes', peer, bytes.toString('base64'));
+    this.#options.dataplane.commandPaths({ kind: 'tcp-taken', bytes: bytes.length });
+  });
 
   constructor(options: PathLinkOptions) {
     this.#options = options;
@@ -56,10 +61,8 @@ export class PathLink {
 
   onEvent(event: Exclude<PathEvent, { kind: 'control' }>): void {
     const { dataplane, notify } = this.#options;
-    if (event.kind === 'tcp-send') {
-      notify('sendEnvelopes', event.peer, Buffer.from(event.bytes).toString('base64'));
-      dataplane.commandPaths({ kind: 'tcp-taken', bytes: event.bytes.length });
-    } else if (this.#isClosed) return;
+    if (event.kind === 'tcp-send') this.#envelopes.add(event.peer, event.bytes);
+    else if (this.#isClosed) return;
     else if (event.kind === 'raise-counters') dataplane.raiseCounters();
     else if (event.kind === 'session') this.#saveSoon();
     else {
