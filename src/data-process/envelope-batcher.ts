@@ -7,7 +7,7 @@
  */
 import { entryOf } from '../base/collections.js';
 
-/** A batch of more than one full packet indicates a bulk transfer, which gains more from a long window than it loses. */
+/** How long to collect packets after a send. A batch above `BULK_BYTES` selects the longer wait, trading latency for throughput. */
 const WINDOW_MS = { interactive: 2, bulk: 10 };
 const BULK_BYTES = 2048;
 const BATCH_BYTES = 128 * 1024;
