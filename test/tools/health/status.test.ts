@@ -211,7 +211,7 @@ t.test('the screen says what it does not cover', async (t) => {
   );
   t.notMatch(worker, /^service2/m, 'a service without tasks here is not called stopped');
   t.strictSame(show({ ...base, staleMs: 40_000, unanswered: ['node2'] }).slice(1, 3), [
-    'No quorum confirms the services and tasks, which are 40 s old.',
+    'There is no quorum, so the state of services and tasks is 40 s old.',
     'No response came from node2.',
   ]);
 });

@@ -75,7 +75,7 @@ function describeLimits(overview: Overview): string[] {
       scope === 'node' &&
       'This is what one node knows: a manager shows the whole swarm.',
     staleMs !== undefined &&
-      `No quorum confirms the services and tasks, which are ${formatSpan(staleMs)} old.`,
+      `There is no quorum, so the state of services and tasks is ${formatSpan(staleMs)} old.`,
     describeSample(overview),
     unanswered.length > 0 && `No response came from ${listWords(unanswered)}.`,
     older.length > 0 && ofOlder,

@@ -179,6 +179,23 @@ t.test('what is normal for a service is no problem', async (t) => {
     t.strictSame(brief(withTasks(...service)), [], name);
 });
 
+t.test('a promoted node that has not joined does not count towards the quorum', async (t) => {
+  const nodes = {
+    1: reporting({ cutOff: { since: { ageMs: 20_000 } } }),
+    2: down(21),
+    3: { ...down(22), isPromotionPending: true },
+  };
+  const problem = find(makeFacts(nodes, { staleMs: 20_000 })).find(
+    ({ code }) => code === 'no_leader',
+  );
+  t.match(problem?.summary, /cannot reach node2, 1 of 2 managers/);
+});
+
+t.test('a task without an address needs a larger subnet', async (t) => {
+  const error = 'no available IPv4 address is left on network tiny';
+  t.match(find(withTasks([makeTask('new', 400, { error })], 1))[0]?.remedy, /larger subnet$/);
+});
+
 t.test('services that are short of tasks or crash', async (t) => {
   const pending = makeTask('pending', 60, { error: NO_NODE });
   const loop = [makeTask('failed', 13, EXIT), makeTask('failed', 7, EXIT)];

@@ -49,6 +49,8 @@ export interface NodeFacts extends Omit<NodeOverview, 'paths' | 'ports' | 'tasks
   readonly isSuperseded?: boolean | undefined;
   /** The node is a manager to which the answering manager has no connection. */
   readonly isUnreachableManager?: boolean | undefined;
+  /** The node was promoted but has not joined the Raft group, so it does not count towards the quorum. */
+  readonly isPromotionPending?: boolean | undefined;
 }
 
 export interface ServiceFacts

@@ -27,7 +27,7 @@ const SILENT_MS = 10_000;
 /** A milder fault of links does not make a node look down. */
 const CUTS_OFF = { loss: 0.3, delay: 500 };
 
-const isManager = ({ role }: NodeFacts) => role !== 'worker';
+const isManager = (node: NodeFacts) => node.role !== 'worker' && !node.isPromotionPending;
 const isLost = (node: NodeFacts) =>
   node.isSuperseded === true ||
   (isUnreachable(node) && node.state === 'down' && !node.isForwarding);

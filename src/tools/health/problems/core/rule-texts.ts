@@ -380,7 +380,9 @@ export const createSwarmProblem = defineProblems({
   }),
   'tasks_missing/error': (f: OfTask) => ({
     text: quote(f, f.task.status.error),
-    remedy: `run ${listTasks(f.service)}`,
+    remedy: findCauses(f.task.status.error).includes('noAddress')
+      ? 'run fewer tasks on the network, or replace it with one that has a larger subnet'
+      : `run ${listTasks(f.service)}`,
   }),
   'tasks_missing/failed': (f: OfTask) => ({
     text: `the last one failed (${describeEnd(f, f.task)})`,

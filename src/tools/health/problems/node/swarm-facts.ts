@@ -171,6 +171,7 @@ function describeNode(
       : (STATES[member ?? (isStarting ? 'suspect' : 'dead')] ?? state),
     hasLeft: stored ? stored.stateMessage === NODE_LEFT_MESSAGE : member === 'left',
     isUnreachableManager: stored?.manager?.reachability === 'unreachable',
+    isPromotionPending: role === 'manager' && stored !== undefined && stored.manager === undefined,
   };
 }
 
