@@ -12,6 +12,7 @@ import type { SwarmApi } from '../client/swarm-api.js';
 import type { StackService } from '../compose/convert.js';
 import { about, type CliError, specError } from '../error.js';
 import { readLastLines } from '../service/logs.js';
+import { describeClosedPorts } from './closed-ports.js';
 import { findAwaited, type StartingService, type Startup } from './crash-loops.js';
 import {
   awaitReplaced,
@@ -211,6 +212,7 @@ export class DeployWatch {
     }
     const listTasks = () => this.#api.stackTasks(this.#stack);
     await awaitReplaced(this.#api, this.#services, listTasks, this.#options);
+    for (const line of await describeClosedPorts(this.#api, this.#services)) this.#notify(line);
   }
 
   /** Prints the progress of each service, and returns those that are not done. */

@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import t from 'tap';
+import { CliError } from '../../../src/cli/error.js';
 import { waitingFor } from '../../../src/cli/stack/wait.js';
 import { DeployWatch } from '../../../src/cli/stack/watch.js';
 import { writeReason } from '../../../src/model/task-reasons.js';
@@ -42,12 +43,14 @@ async function watchStack(
       TaskTemplate: { ContainerSpec: {} },
       UpdateConfig: { Monitor: 1 },
     },
+    Endpoint: { Ports: Name === 'web' ? [{ Protocol: 'tcp', PublishedPort: 80 }] : [] },
     UpdateStatus: Name === 'app' ? { State, Message } : {},
   });
   const api = {
     client: { socketPath },
     service: async (name: string) => service(name),
     services: async () => Object.keys(needs).map(service),
+    overview: async () => ({ problems: [] as object[] }),
     stackTasks: async () => tasks,
     tasks: async (filters: { service: string[] }) =>
       tasks.filter(({ ServiceID }) => filters.service.includes(ServiceID)),
@@ -61,7 +64,7 @@ async function watchStack(
       undefined,
     );
   tasks = all;
-  return { watch, notices };
+  return { api, watch, notices };
 }
 
 t.test('a service may crash until an indirect dependency has started', async (t) => {
@@ -158,4 +161,25 @@ t.test('an update that waits for a node names it, and suggests no rollback', asy
   await t.rejects(watch.check());
   t.equal(watch.failure?.error.message, `app: ${pauses}`);
   t.equal(watch.failure?.result.outcome, 'unconfirmed');
+});
+
+t.test('a deployment warns about its own ports that are not open, and succeeds', async (t) => {
+  const { api, watch, notices } = await watchStack({ web: [] }, [task('web', 'running')], 60_000);
+  const problems = ['port_taken', 'port_blocked'].flatMap((code) =>
+    ['tcp/80', 'udp/80', 'tcp/81', 'tcp/80@192.0.2.9'].map((name) => ({
+      code,
+      object: { name },
+      summary: `${name} is not open`,
+    })),
+  );
+  api.overview = async () => ({ problems });
+  await watch.wait();
+  t.strictSame(notices.splice(0), [
+    'warning: tcp/80 is not open: free the port, or publish another',
+  ]);
+
+  api.overview = () =>
+    Promise.reject(new CliError({ code: 'CLI_REFUSED', status: 404, refusal: undefined }, 'older'));
+  await watch.wait();
+  t.strictSame(notices, [], 'an older agent has no overview');
 });

@@ -1,0 +1,29 @@
+/** Reports published ports that a node could not open, usually because another program listens on them. */
+import { portKeyOf } from '../../model/floating-addresses.js';
+import { readLabel } from '../../model/labels.js';
+import type { ServiceJson } from '../client/docker-json.js';
+import type { SwarmApi } from '../client/swarm-api.js';
+import { ignoreCliError } from '../error.js';
+
+/**
+ * Returns a warning for each such port of these services. The tasks run, and other nodes may serve the port, so the
+ * deployment does not fail. An agent that cannot report its problems yields no warnings.
+ */
+export async function describeClosedPorts(
+  api: SwarmApi,
+  services: readonly ServiceJson[],
+): Promise<string[]> {
+  const keys = new Set(services.flatMap(listPortKeys));
+  if (keys.size === 0) return [];
+  const overview = await api.overview().catch(ignoreCliError);
+  return (overview?.problems ?? [])
+    .filter(({ code, object }) => code === 'port_taken' && keys.has(object.name))
+    .map(({ summary }) => `warning: ${summary}: free the port, or publish another`);
+}
+
+function listPortKeys({ Spec, Endpoint }: ServiceJson): string[] {
+  const addresses = readLabel('shoal.address', Spec.Labels ?? {});
+  return (Endpoint?.Ports ?? []).map(({ Protocol = 'tcp', PublishedPort = 0 }) =>
+    portKeyOf(Protocol, PublishedPort, addresses),
+  );
+}
