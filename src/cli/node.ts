@@ -73,12 +73,16 @@ async function change(
   const promoted: string[] = [];
   try {
     for (const ref of refs) {
-      const { ID, Version, Spec } = await nodeOf(client, ref);
+      const { ID, Version, Spec, Status } = await nodeOf(client, ref);
       const spec = after(Spec);
-      const needsKeys =
-        Spec.Role !== 'manager' && spec.Role === 'manager' && (await hasSshKeys(client));
+      const isPromotion = Spec.Role !== 'manager' && spec.Role === 'manager';
+      const needsKeys = isPromotion && (await hasSshKeys(client));
       await client.call('POST', `/nodes/${ID}/update?version=${Version.Index}`, spec);
       console.log(ref);
+      if (isPromotion && Status.State === 'down')
+        console.error(
+          `warning: ${ref} is down, and joins the quorum only if it returns: start it, or demote it again`,
+        );
       if (needsKeys) promoted.push(ID);
     }
   } finally {

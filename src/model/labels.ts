@@ -74,7 +74,7 @@ export interface Label<Value = unknown> {
   readonly olderValues?: readonly string[];
   /** The task's node applies the label, so the scheduler keeps the task off nodes below `level`. */
   readonly isAppliedByNode?: true;
-  /** On a service with a host name the HTTP proxy applies the label, which needs nodes of `ROUTE_LEVEL`. */
+  /** On a service with a hostname the HTTP proxy applies the label, which needs nodes of `ROUTE_LEVEL`. */
   readonly isAppliedByProxy?: true;
   /** Any value but the default takes published ports off the kernel path. */
   readonly needsProxy?: true;
@@ -315,7 +315,7 @@ export const LABELS = {
   'shoal.http.host': {
     ...HTTP,
     syntax: HOST_NAMES,
-    help: 'host names that the HTTP proxy routes to the service',
+    help: 'hostnames that the HTTP proxy routes to the service',
   },
   'shoal.http.port': {
     ...HTTP,
@@ -343,7 +343,7 @@ export const LABELS = {
   'shoal.http.redirect': {
     ...ROUTE,
     syntax: REDIRECTS,
-    help: 'additional names, which redirect to the first host name or to the one after =',
+    help: 'additional names, which redirect to the first hostname or to the one after =',
   },
   'shoal.http.auth': {
     ...ROUTE,
@@ -361,7 +361,7 @@ export const LABELS = {
     ...HTTP,
     syntax: CERTIFICATE_SOURCE,
     default: 'auto',
-    help: "source of the host names' TLS certificate",
+    help: "source of the hostnames' TLS certificate",
   },
   'shoal.http.proxy': {
     ...HTTP,
@@ -402,7 +402,7 @@ export const LABELS = {
   'shoal.acme.resolver': {
     ...ACME,
     syntax: DNS_SERVER,
-    help: 'DNS server with which the leader checks host names before ordering certificates',
+    help: 'DNS server with which the leader checks hostnames before ordering certificates',
   },
 
   'shoal.accept': {

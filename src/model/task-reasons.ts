@@ -331,6 +331,8 @@ const STORE_REFUSALS = {
     text: 'invalid name, only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be [a-zA-Z0-9]',
   },
   blobChanged: { text: 'only updates to Labels are allowed' },
+  lastManager: { text: 'attempting to demote the last manager of the swarm' },
+  poolOverlaps: { text: 'Pool overlaps with other one on this address space' },
   portTaken: { text: "port '{port}' is already in use by service '{name}' ({id}) as {use}" },
 } as const;
 

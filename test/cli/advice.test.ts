@@ -111,8 +111,68 @@ t.test('objects have their names', async (t) => {
   const taken = `port '80' is already in use by service 'web' (${id('s')}) as an ingress port`;
   t.equal(
     await explain({ code: 'SWARM_INVALID' }, {}, taken),
-    "port '80' is already in use by service 'web' as an ingress port",
+    "port '80' is already in use by service 'web' as an ingress port: publish another port",
   );
+});
+
+t.test("Docker's bare errors get a next step", async (t) => {
+  const by = 'the following service: web';
+  const cases: [SwarmErrorDetail, RegExp, string?][] = [
+    [{ code: 'SWARM_NAME_TAKEN', kind: 'service', name: 'a' }, /^service a already exists: choose/],
+    [
+      { code: 'SWARM_NAME_TAKEN', kind: 'network', name: 'a' },
+      /^network with name a already exists: choose/,
+    ],
+    [
+      { code: 'SWARM_NAME_TAKEN', kind: 'secret', name: 'a' },
+      /^secret a already exists: .*--secret-add/,
+    ],
+    [
+      { code: 'SWARM_NAME_TAKEN', kind: 'config', name: 'a' },
+      /^config a already exists: .*--config-add/,
+    ],
+    [{ code: 'SWARM_IN_USE', kind: 'secret', id: 'a', by }, /service: web: .*--secret-rm/],
+    [{ code: 'SWARM_IN_USE', kind: 'config', id: 'a', by }, /service: web: .*--config-rm/],
+    [{ code: 'SWARM_NOT_ATTACHABLE', network: 'a' }, /not manually attachable: .*--attachable/],
+    [
+      { code: 'SWARM_PRECONDITION' },
+      /swarm: promote another node first$/,
+      'attempting to demote the last manager of the swarm',
+    ],
+  ];
+  for (const [detail, expected, text] of cases) t.match(await explain(detail, {}, text), expected);
+  const joining = { '/info': { Swarm: { LocalNodeState: 'pending' } } };
+  t.match(await explain({ code: 'SWARM_ALREADY_ACTIVE' }, joining), /still trying to join/);
+  t.notMatch(await explain({ code: 'SWARM_ALREADY_ACTIVE' }), /still trying to join/);
+});
+
+t.test('an overlapping subnet names the networks that it conflicts with', async (t) => {
+  const message = 'Pool overlaps with other one on this address space';
+  const network = (Name: string, ...subnets: string[]) => ({
+    Name,
+    Scope: 'swarm',
+    IPAM: { Config: subnets.map((Subnet) => ({ Subnet })) },
+  });
+  const networks = [network('a', '10.9.1.0/24', 'fd00:1::/64'), network('b', '10.9.2.0/24')];
+  const lookUp = (async () => networks) as LookUp;
+  const refused = {
+    socket: '/s',
+    path: '/x',
+    status: 400,
+    message,
+    code: undefined,
+    isAgent: true,
+  };
+  for (const [subnet, named] of [
+    ['10.9.0.0/16', ' (a has 10.9.1.0/24, b has 10.9.2.0/24)'],
+    ['10.9.2.128/25', ' (b has 10.9.2.0/24)'],
+    ['fd00:1::/48', ' (a has fd00:1::/64)'],
+    ['10.8.0.0/24', ''],
+  ] as const)
+    t.equal(
+      await explainRefusal({ ...refused, body: network('new', subnet) }, lookUp),
+      `${message}${named}: choose another subnet, or omit it to get a free one`,
+    );
 });
 
 t.test('a refused change names the full disk, or the managers that are lost', async (t) => {
@@ -171,6 +231,10 @@ t.test("the code of a refusal is read back from Docker's words", async (t) => {
     { code: 'SWARM_NAME_TAKEN', kind: 'service', name: 'web' },
     { code: 'SWARM_NODE_NOT_DOWN', nodeId: id('n2') },
     { code: 'SWARM_IN_USE', kind: 'network', id: id('m'), by: `task ${id('t')}` },
+    { code: 'SWARM_IN_USE', kind: 'config', id: 'c', by: 'the following services: a, b' },
+    { code: 'SWARM_NAME_TAKEN', kind: 'network', name: 'mesh' },
+    { code: 'SWARM_NAME_TAKEN', kind: 'secret', name: 'key' },
+    { code: 'SWARM_NOT_ATTACHABLE', network: 'mesh' },
     { code: 'SWARM_NOT_FOUND', kind: 'secret', ref: 'key' },
   ];
   for (const detail of details)

@@ -117,6 +117,16 @@ t.test('lists and updates nodes', async (t) => {
   });
 });
 
+t.test('promoting a node warns only if it is down', async (t) => {
+  const agent = await fakeAgent(t, ({ path }) => ({
+    status: 200,
+    body: node('n', 'a', { Status: { State: path.slice('/nodes/'.length) } }),
+  }));
+  const result = await shoal(['node', 'promote', 'ready', 'down'], { SHOAL_SOCKET: agent.socket });
+  t.has(result, { code: 0, stdout: 'ready\ndown\n' });
+  t.match(result.stderr, /^warning: down is down, and joins the quorum only if it returns.*\n$/);
+});
+
 t.test('creates and lists networks', async (t) => {
   const agent = await manager(t);
   const env = { SHOAL_SOCKET: agent.socket };

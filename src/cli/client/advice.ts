@@ -1,13 +1,16 @@
 // The API answers in Docker's words, which programs match. This file turns them into those of the `shoal` command.
+import { isInSubnet, withoutPrefix } from '../../base/ip-address.js';
 import { isSlipOf, nearestWord } from '../../base/nearest-word.js';
 import { type DockerRefusal, readDockerRefusal } from '../../model/older-texts.js';
 import { readReason } from '../../model/task-reasons.js';
-import type { NodeJson, TaskJson } from './docker-json.js';
+import type { NetworkJson, NodeJson, TaskJson } from './docker-json.js';
 
 /** An error response of the server on the socket. */
 export interface Refused {
   readonly socket: string;
   readonly path: string;
+  /** The body of the request. */
+  readonly body?: unknown;
   readonly status: number;
   readonly message: string;
   /** Shoal's own routes add a code to their errors. */
@@ -23,13 +26,19 @@ export type LookUp = <Answer>(path: string) => Promise<Answer | undefined>;
 const NAMED_IDS_MAX = 8;
 const LISTED_NAMES_MAX = 5;
 const KIND_AND_ID = /\b(node|network|service|task|secret|config) ([0-9a-z]{25})\b/g;
+/** By the kind of a network's user, or by the kind of the object itself. */
+const IN_USE_REMEDIES: Readonly<Record<string, string>> = {
+  service: 'remove the service, or take it off the network with --network-rm',
+  secret: "detach it first with 'shoal service update --secret-rm SECRET SERVICE'",
+  config: "detach it first with 'shoal service update --config-rm CONFIG SERVICE'",
+};
 
 /** One sentence for the user of the `shoal` command: objects have their names, and the remedy fits this node. */
 export async function explainRefusal(refused: Refused, lookUp: LookUp): Promise<string> {
   const refusal = readDockerRefusal(refused.message);
   const missing = explainMissingRoute(refused, refusal);
   if (!refused.isAgent) return missing ?? refusal.text;
-  return nameObjects(missing ?? (await advise(refusal, lookUp)), lookUp);
+  return nameObjects(missing ?? (await advise(refusal, refused.body, lookUp)), lookUp);
 }
 
 /** The remedy for a name that no object has: the nearest name, or the command that lists them. */
@@ -41,18 +50,21 @@ export function suggestName(kind: string, ref: string, known: readonly string[])
   return nearest === undefined ? `see 'shoal ${list}'` : `did you mean ${nearest}?`;
 }
 
-async function advise(refusal: DockerRefusal, lookUp: LookUp): Promise<string> {
+async function advise(refusal: DockerRefusal, body: unknown, lookUp: LookUp): Promise<string> {
   const { code, text, reason = '', kind = '', ref = '' } = refusal;
   switch (code) {
     case 'SWARM_NOT_MANAGER':
       return whyNoManager(lookUp);
     case 'SWARM_INACTIVE':
-    case 'SWARM_NAME_TAKEN':
       return reason;
+    case 'SWARM_NAME_TAKEN':
+      return explainTakenName(kind, ref, text);
     case 'SWARM_NOT_PART':
       return 'this node is not part of a swarm';
     case 'SWARM_ALREADY_ACTIVE':
-      return "this node is already part of a swarm: run 'shoal swarm leave' first";
+      return (await readNodeState(lookUp)) === 'pending'
+        ? "this node is already part of a swarm, or still trying to join one: see 'shoal status', or run 'shoal swarm leave' first"
+        : "this node is already part of a swarm: run 'shoal swarm leave' first";
     case 'SWARM_LOCKED':
       return "this manager is locked: run 'shoal swarm unlock'";
     case 'SWARM_NO_QUORUM':
@@ -69,16 +81,47 @@ async function advise(refusal: DockerRefusal, lookUp: LookUp): Promise<string> {
     case 'SWARM_NODE_NOT_DOWN':
       return `${text}: run 'shoal swarm leave' on it, or pass --force`;
     case 'SWARM_IN_USE':
-      return kind === 'service'
-        ? `${text}: remove the service, or take it off the network with --network-rm`
-        : `${text}: stop or detach what uses the network first`;
+      return `${text}: ${IN_USE_REMEDIES[kind] ?? 'stop or detach what uses the network first'}`;
+    case 'SWARM_NOT_ATTACHABLE':
+      return `${text}: use a network created with --attachable, or with 'attachable: true' in a compose file`;
     case 'SWARM_NOT_FOUND':
       return `${kind} ${ref} not found: ${suggestName(kind, ref, await listNames(kind, lookUp))}`;
   }
   const taken = readReason('portTaken', text);
-  if (taken) return text.replace(` (${taken.id})`, '');
+  if (taken) {
+    const remedy = taken.use.includes(':') ? '' : ': publish another port';
+    return text.replace(` (${taken.id})`, '') + remedy;
+  }
+  if (readReason('lastManager', text)) return `${text}: promote another node first`;
+  if (readReason('poolOverlaps', text))
+    return `${text}${await nameOverlaps(body, lookUp)}: choose another subnet, or omit it to get a free one`;
   const isDiskFull = /^(?:ENOSPC|EDQUOT)\b/.test(text);
   return isDiskFull ? `a disk of the agent's host is full (${text}): free some space` : text;
+}
+
+function explainTakenName(kind: string, name: string, text: string): string {
+  if (kind === 'service')
+    return `service ${name} already exists: choose another name, or use 'shoal service update'`;
+  return kind === 'secret' || kind === 'config'
+    ? `${text}: its content cannot change, so create one with a new name, and swap them with 'shoal service update --${kind}-rm OLD --${kind}-add NEW SERVICE'`
+    : `${text}: choose another name, or remove it first`;
+}
+
+/** Returns the networks whose subnets overlap those of a request to create one, in parentheses. */
+async function nameOverlaps(body: unknown, lookUp: LookUp): Promise<string> {
+  const subnetsOf = (network: Partial<NetworkJson> | undefined) =>
+    (network?.IPAM?.Config ?? []).flatMap(({ Subnet }) => Subnet || []);
+  const wanted = subnetsOf(body as Partial<NetworkJson> | undefined);
+  const overlaps = (a: string) =>
+    wanted.some((b) => isInSubnet(withoutPrefix(a), b) || isInSubnet(withoutPrefix(b), a));
+  const found = ((await lookUp<readonly NetworkJson[]>('/networks')) ?? [])
+    .filter(({ Scope }) => Scope === 'swarm')
+    .flatMap((one) =>
+      subnetsOf(one)
+        .filter(overlaps)
+        .map((subnet) => `${one.Name} has ${subnet}`),
+    );
+  return found.length === 0 ? '' : ` (${formatNames(found)})`;
 }
 
 function explainMissingRoute(refused: Refused, read: DockerRefusal) {
@@ -106,9 +149,12 @@ function formatNames(names: readonly string[]): string {
   return [...shown, ...(names.length > shown.length ? ['…'] : [])].join(', ');
 }
 
+async function readNodeState(lookUp: LookUp): Promise<string | undefined> {
+  return (await lookUp<{ Swarm?: { LocalNodeState?: string } }>('/info'))?.Swarm?.LocalNodeState;
+}
+
 async function whyNoManager(lookUp: LookUp): Promise<string> {
-  const info = await lookUp<{ Swarm?: { LocalNodeState?: string } }>('/info');
-  const state = info?.Swarm?.LocalNodeState;
+  const state = await readNodeState(lookUp);
   if (state === 'inactive')
     return "this node is not part of a swarm: run 'shoal swarm init' or 'shoal swarm join'";
   if (state === 'pending') return "this node is still joining its swarm: see 'shoal status'";

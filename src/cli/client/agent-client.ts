@@ -82,7 +82,7 @@ export class AgentClient {
   ): Promise<RouteAnswer<Method, Path>> {
     const answer = await this.#exchange(method, path, body, headers);
     if (isSuccess(answer.response)) return answer.value as RouteAnswer<Method, Path>;
-    throw await this.#refused(answer, path);
+    throw await this.#refused(answer, path, body);
   }
 
   /** Like `call`, for the objects of Docker's API. */
@@ -117,12 +117,13 @@ export class AgentClient {
       () => undefined,
     );
 
-  async #refused({ response, value }: Answer, path: string): Promise<CliError> {
+  async #refused({ response, value }: Answer, path: string, body?: unknown): Promise<CliError> {
     const { statusCode: status = 500 } = response;
     const { message, code } = (value ?? {}) as Json;
     const refused = {
       socket: this.socketPath,
       path,
+      body,
       status,
       message: typeof message === 'string' && message !== '' ? message : `HTTP status ${status}`,
       code: typeof code === 'string' ? code : undefined,

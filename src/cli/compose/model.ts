@@ -54,6 +54,10 @@ const mapOf = <Value>(schema: z.ZodType<Value>) =>
  * are errors.
  */
 const text = z.string();
+const duration = z.custom<string>(
+  (one) => typeof one === 'string',
+  mustBe('a duration with a unit, such as 10s'),
+);
 /** Text that YAML may parse as a number or boolean. */
 const scalar = z.union([z.string(), z.number(), z.boolean()]).transform(String);
 const list = listOf(scalar);
@@ -98,9 +102,9 @@ function object<Shape extends z.ZodRawShape>(shape: Shape) {
 
 const updateSchema = object({
   parallelism: whole.optional(),
-  delay: text.optional(),
+  delay: duration.optional(),
   failure_action: text.optional(),
-  monitor: text.optional(),
+  monitor: duration.optional(),
   max_failure_ratio: number.optional(),
   order: text.optional(),
 });
@@ -124,9 +128,9 @@ const deploySchema = object({
   rollback_config: updateSchema.optional(),
   restart_policy: object({
     condition: text.optional(),
-    delay: text.optional(),
+    delay: duration.optional(),
     max_attempts: whole.optional(),
-    window: text.optional(),
+    window: duration.optional(),
   }).optional(),
   placement: object({
     constraints: list.optional(),
@@ -201,10 +205,10 @@ const fileReferenceSchema = z.union([
 const healthSchema = object({
   disable: flag.optional(),
   test: z.union([text, list]).optional(),
-  interval: text.optional(),
-  timeout: text.optional(),
-  start_period: text.optional(),
-  start_interval: text.optional(),
+  interval: duration.optional(),
+  timeout: duration.optional(),
+  start_period: duration.optional(),
+  start_interval: duration.optional(),
   retries: whole.optional(),
 });
 
@@ -315,7 +319,7 @@ export const serviceSchema = object({
   stdin_open: flag.optional(),
   read_only: flag.optional(),
   stop_signal: text.optional(),
-  stop_grace_period: text.optional(),
+  stop_grace_period: duration.optional(),
   cap_add: list.optional(),
   cap_drop: list.optional(),
   sysctls: mapping.optional(),
@@ -443,11 +447,16 @@ export const checkBuild = (build: unknown, where: string) => check(buildSchema, 
 export const checkIncludes = (include: unknown) =>
   check(includesSchema, include ?? [], ['include']);
 
+const UNKNOWN_KEY = 'unknown key';
+
 function check<Value>(schema: z.ZodType<Value>, tree: unknown, prefix: readonly string[]): Value {
   const parsed = schema.safeParse(tree);
   if (parsed.success) return parsed.data;
   const { path, message } = deepest(parsed.error.issues, prefix);
-  throw specError(formatPath(path), message);
+  throw specError(
+    formatPath(path),
+    message === UNKNOWN_KEY ? `${message}: ${adviseOnKey(path)}` : message,
+  );
 }
 
 interface SchemaError {
@@ -488,8 +497,15 @@ const TYPE_NAMES: Readonly<Record<string, string>> = {
   object: 'a mapping',
 };
 
+function adviseOnKey(path: readonly PropertyKey[]): string {
+  const [section, , key = ''] = path;
+  return section === 'services' && path.length === 3 && Object.hasOwn(deploySchema.out.shape, key)
+    ? "move it under 'deploy'"
+    : 'check its spelling and indentation';
+}
+
 function messageOf(issue: z.core.$ZodIssue): string {
-  if (issue.code === 'unrecognized_keys') return 'unknown key: check its spelling and indentation';
+  if (issue.code === 'unrecognized_keys') return UNKNOWN_KEY;
   if (issue.code === 'invalid_type') return mustBe(TYPE_NAMES[issue.expected] ?? issue.expected);
   const { message } = issue;
   return message.slice(0, 1).toLowerCase() + message.slice(1);

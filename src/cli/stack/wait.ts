@@ -259,7 +259,7 @@ export function suggestStopFirst(failed: TaskJson | undefined, all: readonly Tas
     (task.Slot ?? task.NodeID) === (failed.Slot ?? failed.NodeID) &&
     Date.parse(task.CreatedAt) < Date.parse(failed.CreatedAt);
   return all.filter(isRunning).some(isPredecessor)
-    ? "; the previous task was still running: if only one can run at a time, as with a lock, set 'order: stop-first' under deploy.update_config, or use '--update-order stop-first'"
+    ? "; check the task's log first, and if it shows a conflict with the previous task, such as a held lock, set 'order: stop-first' under deploy.update_config, or use '--update-order stop-first'"
     : '';
 }
 
@@ -316,7 +316,9 @@ async function readProgress(api: SwarmApi, ref: string, expected: Expected) {
     const failed = newestFirst(all).find(
       (task) => hasFailed(task) && Date.parse(task.UpdatedAt ?? '') >= startedMs,
     );
-    const reason = lastError(all) + suggestStopFirst(failed, all);
+    const remedy =
+      state === 'paused' ? `: correct the service, or run 'shoal service rollback ${name}'` : '';
+    const reason = lastError(all) + remedy + suggestStopFirst(failed, all);
     throw specError(
       '',
       `${name}: ${isRolledBack ? 'update failed and was rolled back' : await api.client.withNames(message)}${reason}`,

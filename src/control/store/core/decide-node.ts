@@ -64,8 +64,7 @@ export function updateNode(state: ReadonlyState, command: CommandOf<'node_update
 function checkRole(state: ReadonlyState, node: NodeObject, spec: NodeSpec): void {
   if (spec.role === node.spec.role) return;
   if (spec.role === 'manager') checkNewManager(state, node.description);
-  else if (managersOf(state) <= 1)
-    throw precondition('attempting to demote the last manager of the swarm');
+  else if (managersOf(state) <= 1) throw precondition(writeReason('lastManager'));
 }
 
 function checkNewManager(state: ReadonlyState, description: NodeDescription): void {

@@ -1,5 +1,6 @@
 import { DEFAULT_ADDRESS_POOL } from '../../../model/surroundings.js';
 import type { Subnet, SubnetSpec } from '../../../model/swarm-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import {
   type Cidr,
   contains,
@@ -84,8 +85,7 @@ export function allocateSubnets(request: SubnetRequest, pools: SubnetPools): rea
   const subnets: Subnet[] = [];
   const families = new Set<IpFamily>();
   const add = (cidr: Cidr, spec: SubnetSpec) => {
-    if (taken.some((block) => overlaps(block, cidr)))
-      throw invalid('Pool overlaps with other one on this address space');
+    if (taken.some((block) => overlaps(block, cidr))) throw invalid(writeReason('poolOverlaps'));
     taken.push(cidr);
     families.add(cidr.family);
     subnets.push(makeSubnet(cidr, spec));

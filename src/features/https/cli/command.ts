@@ -108,12 +108,12 @@ export function describeRotation({ names, pending }: AccountRotation): string {
 }
 
 export function addHttpsCommands(program: ShoalCommand): void {
-  const https = program.command('https').description('Manage host names and their certificates');
+  const https = program.command('https').description('Manage hostnames and their certificates');
   addRoutesCommand(https);
   https
     .command('ls')
     .alias('list')
-    .description('List the certificates of host names')
+    .description('List the certificates of hostnames')
     .option('--json', 'print JSON')
     .examples('shoal https ls')
     .agentAction(async (flags: HttpsFlags) => {
@@ -124,7 +124,7 @@ export function addHttpsCommands(program: ShoalCommand): void {
   https
     .command('renew')
     .argument('<name>')
-    .description('Order a new certificate for a host name now')
+    .description('Order a new certificate for a hostname now')
     .option('-d, --detach', 'do not wait for the certificate')
     .notes(`The leader renews certificates automatically. This command skips the backoff after a failure, and replaces
 a valid certificate and its key. Rate limits still apply.`)

@@ -60,7 +60,7 @@ export function formatRoutes(routes: readonly RouteStatus[]): string {
 export function addRoutesCommand(https: ShoalCommand): void {
   https
     .command('routes')
-    .description('List the host names with their services, and whether they are served')
+    .description('List the hostnames with their services, and whether they are served')
     .option('--json', 'print JSON')
     .notes('The label shoal.http.host routes a name to a service.')
     .examples(

@@ -66,7 +66,7 @@ function addSwarmBenches(parent: ShoalCommand): void {
       .description(description)
       .option(
         '--nodes <a,b,c>',
-        'host names or ids (default: all that are ready and not metered, or a sample)',
+        'hostnames or ids (default: all that are ready and not metered, or a sample)',
       )
       .option('--seconds <duration>', 'duration of each trial', '1')
       .option('--time-limit <duration>', 'time limit for the whole run', '10m');
