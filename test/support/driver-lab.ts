@@ -6,6 +6,7 @@ import koffi from 'koffi';
 import type { ReplayMark } from '../../src/dataplane/core/encryption.js';
 import type { PacketIoStats } from '../../src/dataplane/core/packet-io.js';
 import { inNetns, openUdpInNetns } from '../../src/dataplane/io/netns.js';
+import { setSocketOption } from '../../src/dataplane/io/sockets.js';
 import { signalEventfd } from '../../src/dataplane/io/sys.js';
 import { openTap } from '../../src/dataplane/io/tap.js';
 import type { OverlayStats } from '../../src/dataplane/overlay/core/counters.js';
@@ -133,8 +134,7 @@ export class PacketSocket {
       address.writeUInt16LE(ETH_P_ALL_BIG_ENDIAN, 2);
       address.writeInt32LE(index, 4);
       setsockopt(fd, SOL_PACKET, PACKET_IGNORE_OUTGOING, Int32Array.of(1), 4);
-      const SO_RCVBUFFORCE = 33;
-      setsockopt(fd, 1, SO_RCVBUFFORCE, Int32Array.of(8 * 1024 * 1024), 4);
+      setSocketOption(fd, 'SO_RCVBUFFORCE', 8 * 1024 * 1024);
       if (fd < 0 || bind(fd, address, address.length) !== 0) throw new Error('no packet socket');
       return fd;
     });
@@ -208,7 +208,8 @@ export function namespaceBed(t: Teardown, kind: 'native' | 'portable'): PacketIo
       const fd = openUdpInNetns(netns, isIpv4 ? '10.9.0.2' : 'fd09::2', 0);
       const peer = createSocket(isIpv4 ? 'udp4' : 'udp6');
       peer.bind({ fd });
-      peer.setRecvBufferSize(4 * 1024 * 1024);
+      // SO_RCVBUF is capped by net.core.rmem_max, whose usual 208 KiB cannot hold a test's burst.
+      setSocketOption(fd, 'SO_RCVBUFFORCE', 4 * 1024 * 1024);
       t.teardown(() => peer.close());
       const received: TestDatagram[] = [];
       peer.on('message', (payload, { port }) => received.push({ payload, fromPort: port }));
