@@ -181,12 +181,14 @@ t.test('closes a connection that announces an oversized query', async (t) => {
 t.test('pauses a client that does not read its replies', async (t) => {
   let asked = 0;
   const large = Buffer.alloc(16_000);
-  const { connections, open } = await makeBed(t, (message, send) => {
+  const ask: Ask = (message, send) => {
     asked += 1;
     const reply = Buffer.from(large);
     message.copy(reply, 0, 0, 4);
     send(reply);
-  });
+  };
+  // The second client is idle during the transfer, which can outlast the default idle timeout.
+  const { connections, open } = await makeBed(t, ask, 600_000);
   const socket = await open();
   const COUNT = 20_000;
   socket.write(Buffer.concat(Array.from({ length: COUNT }, (_, at) => query(at))));
