@@ -26,7 +26,7 @@ export type LookUp = <Answer>(path: string) => Promise<Answer | undefined>;
 const NAMED_IDS_MAX = 8;
 const LISTED_NAMES_MAX = 5;
 const KIND_AND_ID = /\b(node|network|service|task|secret|config) ([0-9a-z]{25})\b/g;
-/** By the kind of a network's user, or by the kind of the object itself. */
+/** Remedies for "is in use" errors. `service` applies to a network that a service is attached to. */
 const IN_USE_REMEDIES: Readonly<Record<string, string>> = {
   service: 'remove the service, or take it off the network with --network-rm',
   secret: "detach it first with 'shoal service update --secret-rm SECRET SERVICE'",
@@ -107,7 +107,7 @@ function explainTakenName(kind: string, name: string, text: string): string {
     : `${text}: choose another name, or remove it first`;
 }
 
-/** Returns the networks whose subnets overlap those of a request to create one, in parentheses. */
+/** Lists the existing networks that overlap the requested subnets, as in ` (mesh has 10.9.0.0/24)`. */
 async function nameOverlaps(body: unknown, lookUp: LookUp): Promise<string> {
   const subnetsOf = (network: Partial<NetworkJson> | undefined) =>
     (network?.IPAM?.Config ?? []).flatMap(({ Subnet }) => Subnet || []);
