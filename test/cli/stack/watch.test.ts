@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import t from 'tap';
 import { CliError } from '../../../src/cli/error.js';
-import { waitingFor } from '../../../src/cli/stack/wait.js';
+import { readDependency, waitingFor } from '../../../src/cli/stack/wait.js';
 import { DeployWatch } from '../../../src/cli/stack/watch.js';
 import { writeReason } from '../../../src/model/task-reasons.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
@@ -47,7 +47,7 @@ async function watchStack(
     UpdateStatus: Name === 'app' ? { State, Message } : {},
   });
   const api = {
-    client: { socketPath },
+    client: { socketPath, withNames: async (text: string) => text },
     service: async (name: string) => service(name),
     services: async () => Object.keys(needs).map(service),
     overview: async () => ({ problems: [] as object[] }),
@@ -149,6 +149,17 @@ t.test('only an exit beside the previous task suggests stop-first', async (t) =>
       await t.rejects(watch.check(), { message: /non-zero exit/ });
       t.equal(watch.failure?.error.message.includes("'order: stop-first'"), expected, what);
     }
+});
+
+t.test('only a paused update suggests a rollback', async (t) => {
+  for (const state of ['paused', 'rollback_paused', 'rollback_completed']) {
+    const { api } = await watchStack({ app: [] }, [task('app', 'failed', { Err: EXIT })], 0, state);
+    const error = await readDependency(api, { service: 'app', condition: 'service_started' }).catch(
+      (error) => error,
+    );
+    t.match(error.message, EXIT);
+    t.equal(error.message.includes("'shoal service rollback app'"), state === 'paused', state);
+  }
 });
 
 t.test('an update that waits for a node names it, and suggests no rollback', async (t) => {
