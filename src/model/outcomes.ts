@@ -3,6 +3,10 @@ import { dropOldest, entryOf } from '../base/collections.js';
 
 export const SLICE_MS = 2000;
 export const OUTCOME_WINDOW_MS = 60_000;
+/** Failures must last this long to count as an outage. */
+export const OUTAGE_MS_MIN = 20_000;
+/** Once clients are served again, an outage is still reported for up to this long after its last failure. */
+export const OUTAGE_HOLD_MS = 6000;
 /** The first answer of a slow port comes when many flows wait, so a port is known to answer only a while later. */
 const FIRST_ANSWER_MS = 10_000;
 /** What has worked is expected to work for this long. After that its end counts as intended. */
@@ -74,6 +78,11 @@ export class OutcomeTally {
 
   #firstAnswerMs: number | undefined;
   #connectedMs = Number.NEGATIVE_INFINITY;
+  /** The times of the first and last `silent` outcome since one was last retracted. */
+  #firstSilentMs = Number.POSITIVE_INFINITY;
+  #lastSilentMs = 0;
+  /** The `silent` counts at the end of the last long stall, by the start time of their slice. */
+  #stall: { readonly untilMs: number; readonly silent: Map<number, number> } | undefined;
 
   get lastMs(): number {
     return this.#slices[0]?.lastMs ?? Number.NEGATIVE_INFINITY;
@@ -87,6 +96,10 @@ export class OutcomeTally {
     }
     if (nowMs > slice.lastMs) slice.lastMs = nowMs;
     if (outcome === 'answered') this.#firstAnswerMs ??= nowMs;
+    else if (outcome === 'silent') {
+      this.#firstSilentMs = Math.min(this.#firstSilentMs, nowMs);
+      this.#lastSilentMs = nowMs;
+    }
     slice.counts[outcome] += 1;
     this.totals[outcome] += 1;
   }
@@ -100,6 +113,7 @@ export class OutcomeTally {
 
   /** Takes back the latest such outcome. So a flow can count as failed until its answer comes, and needs no timer. */
   retract(outcome: FlowOutcome): void {
+    if (outcome === 'silent') this.#endStall();
     for (const { counts } of this.#slices) {
       if (counts[outcome] === 0) continue;
       counts[outcome] -= 1;
@@ -123,15 +137,31 @@ export class OutcomeTally {
     const occurred = (counts: Record<FlowOutcome, number>) =>
       Object.entries(counts).filter(([, count]) => count > 0);
     const isNew = nowMs - (this.#firstAnswerMs ?? nowMs) < FIRST_ANSWER_MS;
+    const held = this.#stall && nowMs <= this.#stall.untilMs ? this.#stall.silent : undefined;
     return {
       seen: occurred({ ...this.totals, ...(isNew && { answered: 0 }) }).map(([outcome]) => outcome),
       slices: this.#slices
         .filter(({ lastMs }) => nowMs - lastMs < OUTCOME_WINDOW_MS)
-        .map(({ lastMs, counts }) => ({
+        .map(({ startMs, lastMs, counts }) => ({
           ageMs: Math.max(0, Math.round(nowMs - lastMs)),
-          counts: Object.fromEntries(occurred(counts)),
+          counts: Object.fromEntries(
+            occurred({ ...counts, silent: Math.max(counts.silent, held?.get(startMs) ?? 0) }),
+          ),
         })),
     };
+  }
+
+  /**
+   * A server that resumes after a stall responds to its whole backlog at once, which retracts every failure of the outage.
+   * Keep a copy of those counts for `OUTAGE_HOLD_MS`, so that the outage clears no sooner than any other.
+   */
+  #endStall(): void {
+    if (this.#lastSilentMs - this.#firstSilentMs >= OUTAGE_MS_MIN)
+      this.#stall = {
+        untilMs: this.#lastSilentMs + OUTAGE_HOLD_MS,
+        silent: new Map(this.#slices.map(({ startMs, counts }) => [startMs, counts.silent])),
+      };
+    this.#firstSilentMs = Number.POSITIVE_INFINITY;
   }
 }
 

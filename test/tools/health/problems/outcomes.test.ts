@@ -130,6 +130,31 @@ t.test('an outage is a failure within 30 s, and ends soon after its repair', asy
     }
 });
 
+/** Two requests a second stall between two times, and all of them get their response at the second one. */
+const backlog = (from: number, to: number): Load[] => [
+  [from, to - 1.5, 2, SILENT],
+  [to, to + 0.25, 8 * (to - 1.5 - from), [replace(0, 'silent', 'answered')]],
+];
+
+t.test('an outage that ends with a burst of late responses clears like any other', async (t) => {
+  const outages: Record<string, Load[]> = {
+    'all tasks freeze': backlog(30, 100),
+    'most tasks freeze': [...backlog(30, 100), [30, 100, 0.25, SERVED]],
+    'they freeze a second time': [...backlog(30, 60), [60, 70, 2, SERVED], ...backlog(70, 100)],
+  };
+  for (const [name, loads] of Object.entries(outages))
+    for (const seed of SEEDS) {
+      const all: Load[] = [[0, 30, 2, SERVED], ...loads, [100, 130, 2, SERVED]];
+      const lists = simulate('port', all, 130, seed);
+      // The third served slice ends any streak, and it starts 2 to 4 s after the first response.
+      t.strictSame(
+        [[...new Set(lists.slice(98, 103))], [...new Set(lists.slice(107))]],
+        [['failure port_failing'], ['']],
+        `${name}, seed ${seed}`,
+      );
+    }
+});
+
 t.test('what is normal is no failure at any moment', async (t) => {
   const always = (rate: number, flow: Flow, port?: number): Load =>
     port === undefined ? [0, 120, rate, flow] : [0, 120, rate, flow, port];
@@ -140,6 +165,8 @@ t.test('what is normal is no failure at any moment', async (t) => {
     'idle connections': ['vip', [0, 1, 1, SERVED], always(5, IDLE)],
     'slow answers': ['vip', always(2, slow(8))],
     'long polls': ['port', always(1, slow(40))],
+    'long polls that one event ends': ['port', ...backlog(0, 40), [40, 41, 80, slow(40)]],
+    'repeated short stalls': ['vip', ...[0, 18, 36, 54].flatMap((at) => backlog(at, at + 18))],
     'one of three tasks fails': ['vip', always(3, RESET), always(6, SERVED)],
     'a stray client': ['port', [0, 1, 1, [add(0, 'admitted'), ...SERVED]], [2, 120, 50, DENIED]],
     'a scan beside clients': ['vip', [0, 1, 1, SERVED], always(1, UNREACHABLE, 22)],

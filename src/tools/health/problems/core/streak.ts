@@ -4,6 +4,8 @@ import {
   FAILED_EXCHANGES,
   FAILED_OPENINGS,
   type FailedOutcome,
+  OUTAGE_HOLD_MS,
+  OUTAGE_MS_MIN,
   type OutcomeSlice,
   SLICE_MS,
 } from '../../../../model/outcomes.js';
@@ -11,11 +13,11 @@ import {
 /** Fewer failed flows are not worth a sentence. */
 export const FAILURES_MIN = 3;
 /** A streak is an outage when it has lasted this long, and has this many more failed slices than served ones. */
-const LASTING = { ms: 20_000, lead: 4 };
+const LASTING = { ms: OUTAGE_MS_MIN, lead: 4 };
 /** This many served slices separate two streaks. */
 const SEPARATING_SLICES = 3;
 /** A streak is over this long after its last failure: if a client was served since, and if none has tried. */
-const OVER_MS = { served: 6000, idle: 30_000 };
+const OVER_MS = { served: OUTAGE_HOLD_MS, idle: 30_000 };
 
 /** An unbroken time in which most flows have failed. */
 export interface Streak {
