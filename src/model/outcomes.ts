@@ -41,6 +41,8 @@ export type LookupResult = 'connected' | 'no_task' | 'unknown';
 export interface OutcomeSlice {
   /** The slice's last outcome is this old. */
   readonly ageMs: number;
+  /** The time since the slice began. Nodes before release 0.7 do not report it. */
+  readonly startAgeMs?: number | undefined;
   readonly counts: Readonly<Partial<Record<FlowOutcome, number>>>;
 }
 
@@ -144,6 +146,7 @@ export class OutcomeTally {
         .filter(({ lastMs }) => nowMs - lastMs < OUTCOME_WINDOW_MS)
         .map(({ startMs, lastMs, counts }) => ({
           ageMs: Math.max(0, Math.round(nowMs - lastMs)),
+          startAgeMs: Math.max(0, Math.round(nowMs - startMs)),
           counts: Object.fromEntries(
             occurred({ ...counts, silent: Math.max(counts.silent, held?.get(startMs) ?? 0) }),
           ),

@@ -52,8 +52,14 @@ type Load = readonly [from: number, to: number, rate: number, flow: Flow, port?:
 
 const findCause = () => undefined;
 
-/** Returns the failures of the list at each second up to `seconds`. */
-function simulate(way: FlowKind, loads: readonly Load[], seconds: number, seed: number): string[] {
+/** Returns the failures of the list at each poll up to `seconds`. */
+function simulate(
+  way: FlowKind,
+  loads: readonly Load[],
+  seconds: number,
+  seed: number,
+  pollsPerSecond = 1,
+): string[] {
   const prng = new Prng(seed);
   const table = new OutcomeTable(way);
   const events = loads
@@ -66,7 +72,8 @@ function simulate(way: FlowKind, loads: readonly Load[], seconds: number, seed: 
     .sort((a, b) => b.atMs - a.atMs);
   const offsetMs = prng.nextBelow(2000);
   const services = [makeService([makeTask('running', 900)])];
-  return Array.from({ length: seconds + 1 }, (_, second) => {
+  return Array.from({ length: seconds * pollsPerSecond + 1 }, (_, poll) => {
+    const second = poll / pollsPerSecond;
     for (let next = events.at(-1); next && next.atMs <= 1000 * second; next = events.at(-1)) {
       next.apply(table.tally('web', packPort('tcp', next.port)), next.atMs + offsetMs);
       events.pop();
@@ -128,6 +135,28 @@ t.test('an outage is a failure within 30 s, and ends soon after its repair', asy
         `${name}, seed ${seed}`,
       );
     }
+});
+
+t.test('once reported, an ongoing outage is reported whenever the list is read', async (t) => {
+  for (const [name, flow] of Object.entries({ SILENT, RESET, UNREACHABLE }))
+    for (const rate of [0.4, 1, 3])
+      for (const seed of SEEDS) {
+        const lists = simulate(
+          'port',
+          [
+            [0, 10, 3, SERVED],
+            [10, 45, rate, flow],
+          ],
+          45,
+          seed,
+          8,
+        );
+        t.strictSame(
+          lists.filter((list, poll) => list !== lists[poll - 1]),
+          ['', 'failure port_failing'],
+          `${name}, ${rate} flows a second, seed ${seed}`,
+        );
+      }
 });
 
 /** Two requests a second stall between two times, and all of them get their response at the second one. */

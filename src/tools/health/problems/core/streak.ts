@@ -43,9 +43,10 @@ export function findStreak(
   slices: readonly OutcomeSlice[],
   excused: readonly FailedOutcome[] = [],
 ): Streak | undefined {
-  // Two executors may have counted in the same seconds.
+  // Two executors may have counted in the same seconds. Group by start time: the last outcomes of consecutive slices can be
+  // close together, so grouping by those would merge the slices in some reads and not in others.
   const merged = Array.from(
-    groupBy(slices, ({ ageMs }) => Math.floor(ageMs / SLICE_MS)).values(),
+    groupBy(slices, ({ ageMs, startAgeMs = ageMs }) => Math.floor(startAgeMs / SLICE_MS)).values(),
     (same) => ({
       ageMs: Math.min(...same.map(({ ageMs }) => ageMs)),
       counts: same.map(({ counts }) => counts as Record<string, number>).reduce(addCounts),

@@ -76,7 +76,11 @@ const outcomes = z.object({
   subject: name,
   port: amount,
   seen: z.array(name).max(LISTED_MAX),
-  slices: z.array(z.object({ ageMs: amount, counts: z.record(name, amount) })).max(SLICES_MAX),
+  slices: z
+    .array(
+      z.object({ ageMs: amount, startAgeMs: amount.optional(), counts: z.record(name, amount) }),
+    )
+    .max(SLICES_MAX),
 });
 export type ReportedOutcomes = z.infer<typeof outcomes>;
 
