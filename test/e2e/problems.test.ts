@@ -139,21 +139,25 @@ async function follow(t: Test, { remedy, object }: Problem, at: string): Promise
 }
 
 async function check(t: Test, one: Case): Promise<void> {
-  const { code, severity, effects = [], at = 'node1' } = one;
+  const { code, severity, at = 'node1' } = one;
   const startMs = Date.now();
   const repair = await one.cause(bed);
   const causedMs = Date.now();
-  const isFound = ([first, other]: Problem[]) =>
-    other === undefined &&
-    first?.code === code &&
-    first.severity === severity &&
-    one.summary.test(first.summary) &&
-    effects.every((effect) => first.effects.includes(effect));
-  const [problem] = (await untilList(at, isFound, code).catch((error) => {
+  const matches =
+    ({ severity, effects = [] }: Pick<Case, 'severity' | 'effects'>) =>
+    ([first, other]: Problem[]) =>
+      other === undefined &&
+      first?.code === code &&
+      first.severity === severity &&
+      one.summary.test(first.summary) &&
+      effects.every((effect) => first.effects.includes(effect));
+  const bailOut = (error: Error) => {
     // The next cases would each wait in vain for a healthy swarm.
     t.bailout(error.message);
     throw error;
-  })) as [Problem];
+  };
+  if (one.initially) await untilList(at, matches(one.initially), code).catch(bailOut);
+  const [problem] = (await untilList(at, matches(one), code).catch(bailOut)) as [Problem];
   t.comment(JSON.stringify(problem));
   t.match(problem.object.name, one.object, 'it names the object');
   t.ok(problem.sinceMs >= startMs - 100, 'it has not begun before its cause');

@@ -20,6 +20,8 @@ import { EVENT_TIMEOUT_MS, must, run, start, type Teardown } from './process.js'
 export interface Case {
   readonly code: ProblemCode;
   readonly severity: Severity;
+  /** The problem must first appear in this state, which is too brief to check in every view. */
+  readonly initially?: Pick<Case, 'severity' | 'effects'>;
   readonly object: string | RegExp;
   readonly summary: RegExp;
   /** These must be among its evidence, and no problems of their own. */
@@ -733,11 +735,13 @@ export const CASES: Readonly<Record<string, Case>> = {
   },
   'a slow way to the other managers': {
     code: 'fault_active',
-    severity: 'warning',
+    severity: 'failure',
     object: /^\w{8}$/,
     hasStart: true,
     summary: /^the fault 'delay 800ms node1 \| node2,node3' is active/,
-    effects: ['stale_answer'],
+    // The round trip exceeds Raft's timeouts, so the warning lasts only until node1 loses its session.
+    initially: { severity: 'warning', effects: ['stale_answer'] },
+    effects: ['no_leader'],
     cause: (bed) =>
       pasted(
         bed.sh('node1', 'shoal fault add delay 800ms node1-node2,node3 --plane control --for 5m'),

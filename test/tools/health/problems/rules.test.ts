@@ -75,7 +75,11 @@ t.test('the manual has each code with its severity, in the order of the table', 
 });
 
 t.test('each code has a case in a real lab, or is known to have none', async (t) => {
-  const produced = Object.values(CASES).flatMap(({ code, effects = [] }) => [code, ...effects]);
+  const produced = Object.values(CASES).flatMap(({ code, effects = [], initially }) => [
+    code,
+    ...effects,
+    ...(initially?.effects ?? []),
+  ]);
   t.strictSame(
     PROBLEM_CODES.filter((code) => !produced.includes(code)),
     [
