@@ -154,9 +154,10 @@ t.test('only an exit beside the previous task suggests stop-first', async (t) =>
 t.test('only a paused update suggests a rollback', async (t) => {
   for (const state of ['paused', 'rollback_paused', 'rollback_completed']) {
     const { api } = await watchStack({ app: [] }, [task('app', 'failed', { Err: EXIT })], 0, state);
-    const error = await readDependency(api, { service: 'app', condition: 'service_started' }).catch(
-      (error) => error,
-    );
+    const error = await readDependency(api as never, {
+      service: 'app',
+      condition: 'service_started',
+    }).catch((error) => error);
     t.match(error.message, EXIT);
     t.equal(error.message.includes("'shoal service rollback app'"), state === 'paused', state);
   }
