@@ -1,3 +1,5 @@
+// @covers src/runtime/engine src/agent/readiness src/agent/tasks src/control/orchestrate src/dataplane/names
+// @covers src/dataplane/services src/features/volumes examples
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.js';
 import { selectApps } from './catalog.js';

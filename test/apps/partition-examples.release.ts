@@ -1,3 +1,4 @@
+// @covers src/tools/faults src/tools/lab examples
 /** Runs the partition tests of `examples/` as a user would. SHOAL_EXAMPLE_RUNS sets how often. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,3 +1,4 @@
+// @covers src/cli/compose src/cli/stack src/control/orchestrate src/agent/readiness
 /** Stacks that were written for 0.5 and 0.6, with their outcomes. The lab starts on 0.5 and is upgraded first. */
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

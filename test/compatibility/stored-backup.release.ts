@@ -1,3 +1,4 @@
+// @covers src/features/backup
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,3 +1,4 @@
+// @covers src/api src/cli src/model src/agent/host src/tools/metrics src/commands.ts src/features/cli.ts
 import { readFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { createRequire } from 'node:module';

@@ -1,3 +1,4 @@
+// @covers src/api src/agent/api src/control/identity
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,3 +1,4 @@
+// @covers src/tools/bench
 import { join } from 'node:path';
 import t from 'tap';
 import { readResult } from '../../src/tools/bench/cli/result.js';

@@ -1,3 +1,4 @@
+// @covers src/tools/bench bench
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';

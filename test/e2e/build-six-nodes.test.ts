@@ -1,3 +1,4 @@
+// @covers src/features/images
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import { TestEngine } from '../support/engine.js';

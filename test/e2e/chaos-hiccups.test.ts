@@ -1,3 +1,4 @@
+// @covers src/control/dispatch src/control/orchestrate src/gossip
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import type { CaseResult } from '../chaos/cases.js';

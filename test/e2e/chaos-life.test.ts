@@ -1,3 +1,5 @@
+// @covers src/control/orchestrate src/features/https src/features/volumes src/features/floating src/features/routes
+// @covers src/features/jobs src/features/policy src/tools/setup src/tools/health/problems
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

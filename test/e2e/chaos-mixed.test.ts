@@ -1,3 +1,4 @@
+// @covers src/agent/swarm src/control/store src/data-process src/dataplane/overlay src/dataplane/services
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import { skipUnless } from '../support/prerequisites.js';

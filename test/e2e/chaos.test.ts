@@ -1,3 +1,4 @@
+// @covers src/control/raft src/control/forward src/control/store src/control/transport
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import { skipUnless } from '../support/prerequisites.js';

@@ -1,3 +1,4 @@
+// @covers src/agent/tasks src/agent/readiness src/runtime src/dataplane/services
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';

@@ -1,3 +1,4 @@
+// @covers src/dataplane/native src/dataplane/overlay
 /** A node without AES instructions beside current nodes and one of release 0.6. */
 import { join } from 'node:path';
 import t from 'tap';

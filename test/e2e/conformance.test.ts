@@ -1,3 +1,4 @@
+// @covers src/api src/tools/classic src/control/orchestrate
 import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,3 +1,4 @@
+// @covers src/runtime/core src/runtime/host src/runtime/io src/control/orchestrate
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,3 +1,4 @@
+// @covers src/agent/tasks src/agent/api src/api/core
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,3 +1,4 @@
+// @covers src/tools/health/diagnose src/dataplane/host
 import { createSocket } from 'node:dgram';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,3 +1,4 @@
+// @covers src/tools/health/diagnose
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.js';
 import { Topology } from './support/topology.js';

@@ -1,3 +1,4 @@
+// @covers src/tools/health/diagnose src/agent/host
 import { once } from 'node:events';
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';

@@ -1,3 +1,4 @@
+// @covers src/tools/health/diagnose src/tools/health/report
 import t, { type Test } from 'tap';
 import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
 import { skipUnless } from '../support/prerequisites.js';

@@ -1,3 +1,4 @@
+// @covers src/dataplane src/data-process
 import t from 'tap';
 import { INGRESS_IFNAME } from '../../src/dataplane/host/index.js';
 import { ENCRYPTED_MARKER, LANE_MARKER, LANES_MAX } from '../../src/dataplane/wire/encrypted.js';

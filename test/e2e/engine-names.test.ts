@@ -1,3 +1,4 @@
+// @covers src/dataplane/names src/runtime/engine
 import { createSocket } from 'node:dgram';
 import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';

@@ -1,3 +1,4 @@
+// @covers src/runtime/engine src/agent/tasks src/agent/api
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import t from 'tap';

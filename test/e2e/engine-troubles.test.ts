@@ -1,3 +1,4 @@
+// @covers src/runtime/engine src/agent/host src/tools/health/problems
 import t from 'tap';
 import type { ProblemList } from '../../src/tools/health/problems/index.js';
 import { importTestImage, TEST_IMAGE } from '../support/image.js';

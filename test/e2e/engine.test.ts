@@ -1,3 +1,4 @@
+// @covers src/runtime/engine src/agent/api src/api/io
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

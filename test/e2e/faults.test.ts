@@ -1,3 +1,4 @@
+// @covers src/tools/faults src/tools/node.ts packaging/gameday
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,3 +1,4 @@
+// @covers src/tools/setup src/cli/remote install.sh
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,3 +1,4 @@
+// @covers src/features/floating src/tools/faults/gameday
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,3 +1,4 @@
+// @covers src/features/floating
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';

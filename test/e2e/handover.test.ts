@@ -1,3 +1,4 @@
+// @covers src/data-process src/dataplane/services src/dataplane/native src/agent/network
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import { skipUnless } from '../support/prerequisites.js';

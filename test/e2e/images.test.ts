@@ -1,3 +1,4 @@
+// @covers src/features/images src/runtime/engine
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';

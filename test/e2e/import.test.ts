@@ -1,3 +1,4 @@
+// @covers src/tools/import
 import { mkdirSync, rmdirSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

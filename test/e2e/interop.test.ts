@@ -1,3 +1,4 @@
+// @covers src/dataplane/overlay src/dataplane/wire src/dataplane/kernel
 import { statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

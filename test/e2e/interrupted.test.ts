@@ -1,3 +1,4 @@
+// @covers src/tools/lab
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -1,3 +1,4 @@
+// @covers src/tools/lab src/runtime/host
 import { readdirSync, readFileSync } from 'node:fs';
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.js';

@@ -1,3 +1,4 @@
+// @covers src/tools/lab
 import { existsSync } from 'node:fs';
 import t from 'tap';
 import { netnsNames } from '../../src/tools/lab/tools.js';

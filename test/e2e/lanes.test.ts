@@ -1,3 +1,4 @@
+// @covers src/dataplane/native src/dataplane/io src/data-process
 import t, { type Test } from 'tap';
 import type { EncryptionStatus } from '../../src/model/encryption.js';
 import { skipWithoutBpf } from '../support/bpf.js';

@@ -1,3 +1,4 @@
+// @covers src/dataplane/host src/agent/network
 import { readFileSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import t, { type Test } from 'tap';

@@ -1,3 +1,4 @@
+// @covers src/control/manager src/control/transport src/agent/swarm
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.js';
 import {

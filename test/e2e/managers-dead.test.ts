@@ -1,3 +1,4 @@
+// @covers src/control/dispatch src/agent/tasks src/gossip
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';

@@ -1,3 +1,4 @@
+// @covers src/control
 import t from 'tap';
 import { recordFigure } from '../support/figures.js';
 import { skipUnless } from '../support/prerequisites.js';

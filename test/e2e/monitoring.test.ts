@@ -1,3 +1,4 @@
+// @covers src/tools/metrics src/tools/node.ts packaging/monitoring
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,3 +1,4 @@
+// @covers src/dataplane/names src/agent/network
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';

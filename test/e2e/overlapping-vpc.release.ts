@@ -1,3 +1,4 @@
+// @covers src/dataplane/host
 /** A swarm of 0.6 has taken subnets of its VPC. It is upgraded under load, and then follows the remedies of `status`. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,3 +1,4 @@
+// @covers src/tools/setup scripts/package scripts/package.mjs packaging install.sh
 import { appendFileSync, readdirSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';

@@ -1,3 +1,4 @@
+// @covers src/tools/page
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';

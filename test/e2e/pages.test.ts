@@ -1,3 +1,4 @@
+// @covers src/tools/page
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,3 +1,4 @@
+// @covers src/gossip src/agent/swarm scripts/noise-without-wasm.mjs
 import t, { type Test } from 'tap';
 import { recordFigure } from '../support/figures.js';
 import { skipUnless } from '../support/prerequisites.js';

@@ -1,3 +1,4 @@
+// @covers src/dataplane/paths src/gossip
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.js';
 import { driver } from './support/lab.js';

@@ -1,3 +1,4 @@
+// @covers src/dataplane/paths
 import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.js';

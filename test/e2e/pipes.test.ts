@@ -1,3 +1,4 @@
+// @covers src/cli bin
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';

@@ -1,3 +1,4 @@
+// @covers src/tools/health/problems src/tools/health/status src/features/problems.ts
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';

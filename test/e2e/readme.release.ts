@@ -1,3 +1,4 @@
+// @covers src/tools/lab src/tools/bench src/tools/faults examples
 /**
  * Runs the README's root commands in order, and compares their piped output with the page. The commands for real hosts
  * are covered by first-stack.test.ts and tutorial.test.ts.

@@ -1,3 +1,5 @@
+// @covers src/agent src/base src/cli src/tools/lab src/tools/health/status src/main.ts src/commands.ts
+// @covers src/run-agent.ts src/run-cli.ts src/features/node.ts bin scripts/run.mjs
 import {
   copyFileSync,
   existsSync,

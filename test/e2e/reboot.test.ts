@@ -1,3 +1,4 @@
+// @covers src/agent/host src/agent/swarm
 import t from 'tap';
 import { endTasks } from '../../src/tools/lab/agent.js';
 import { skipUnless } from '../support/prerequisites.js';

@@ -1,3 +1,4 @@
+// @covers src/cli/stack src/control/store
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,3 +1,4 @@
+// @covers src/cli/client src/cli/remote
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

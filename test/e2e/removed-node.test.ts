@@ -1,3 +1,4 @@
+// @covers src/agent/swarm src/control/identity
 import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.js';

@@ -1,3 +1,4 @@
+// @covers src/dataplane/native src/dataplane/overlay src/dataplane/wire src/gossip/wire src/control/transport
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import { isBenchmark, recordFigure } from '../support/figures.js';

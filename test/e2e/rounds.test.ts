@@ -1,3 +1,4 @@
+// @covers src/agent/peers src/gossip
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';

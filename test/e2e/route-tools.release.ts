@@ -1,3 +1,4 @@
+// @covers src/features/routes src/dataplane/inspect
 /** Deploys a stack with routes, and checks what the CLI's tools say about them. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

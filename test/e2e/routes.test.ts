@@ -1,3 +1,4 @@
+// @covers src/features/routes
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.js';
 import { startRouteLab } from './support/route-lab.js';

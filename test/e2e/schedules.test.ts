@@ -1,3 +1,4 @@
+// @covers src/features/jobs
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,3 +1,4 @@
+// @covers src/tools/faults
 import { createSocket } from 'node:dgram';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,3 +1,4 @@
+// @covers src/tools/setup src/control/wire
 /** The hosts begin with the real release 0.5, or with the tarball that `SHOAL_TEST_OLD_PACKAGE` names. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

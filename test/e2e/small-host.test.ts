@@ -1,3 +1,4 @@
+// @covers src/runtime/host src/agent/host
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';

@@ -1,3 +1,4 @@
+// @covers src/dataplane/io src/dataplane/paths
 import t from 'tap';
 import { skipWithoutBpf } from '../support/bpf.js';
 import { skipUnless } from '../support/prerequisites.js';

@@ -1,3 +1,4 @@
+// @covers src/control/store src/dataplane/services
 import { createSocket } from 'node:dgram';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

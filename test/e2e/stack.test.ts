@@ -1,3 +1,4 @@
+// @covers src/cli/compose src/cli/stack src/runtime/engine
 import { mkdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

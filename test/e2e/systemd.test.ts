@@ -1,3 +1,4 @@
+// @covers src/agent/host src/tools/setup scripts/package packaging
 /**
  * The .deb under a real systemd. Variables select other circumstances than CI's:
  *

@@ -1,3 +1,4 @@
+// @covers src/dataplane/inspect src/tools/health
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

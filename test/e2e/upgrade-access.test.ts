@@ -1,3 +1,4 @@
+// @covers src/api/core src/control/identity scripts/releases.mjs
 import { join } from 'node:path';
 import t from 'tap';
 import { buildReleased, hasReleasedSource } from '../chaos/released.js';

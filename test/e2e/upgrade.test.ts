@@ -1,3 +1,4 @@
+// @covers src/control/wire src/control/store src/gossip/wire src/data-process src/agent/swarm scripts/releases.mjs
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import { hasReleasedSource, RELEASES } from '../chaos/released.js';

@@ -1,3 +1,4 @@
+// @covers src/api src/agent/api
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

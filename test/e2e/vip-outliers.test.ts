@@ -1,3 +1,4 @@
+// @covers src/dataplane/services/balance src/dataplane/services/vtep
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,3 +1,4 @@
+// @covers src/runtime/engine
 import { DOCKER_CURRENT } from './engines.js';
 import { testPlatform } from './platform.js';
 

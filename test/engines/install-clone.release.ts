@@ -1,3 +1,4 @@
+// @covers src/tools/setup bin
 import t from 'tap';
 import { createHome, readInstallLine } from '../e2e/support/newcomer.js';
 import { installOptions, reachHttps, runAsUser } from './install.js';

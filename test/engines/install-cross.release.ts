@@ -1,3 +1,4 @@
+// @covers src/tools/setup scripts/package
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,3 +1,4 @@
+// @covers src/tools/setup
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { scratch } from '../e2e/support/lab.js';

@@ -1,3 +1,4 @@
+// @covers src/tools/setup
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { createHome, readInstallLine } from '../e2e/support/newcomer.js';

@@ -1,3 +1,4 @@
+// @covers src/tools/setup scripts/package install.sh
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

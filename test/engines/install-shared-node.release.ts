@@ -1,3 +1,4 @@
+// @covers src/tools/setup
 import t from 'tap';
 import { createHome, readInstallLine } from '../e2e/support/newcomer.js';
 import { toolFolder } from '../support/tools.js';

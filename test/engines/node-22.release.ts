@@ -1,3 +1,4 @@
+// @covers src/runtime/engine src/base/io
 import { DOCKER_20 } from './engines.js';
 import { testPlatform } from './platform.js';
 

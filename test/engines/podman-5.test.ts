@@ -1,3 +1,4 @@
+// @covers src/runtime/engine
 import { PODMAN_5 } from './engines.js';
 import { testPlatform } from './platform.js';
 

@@ -1,3 +1,4 @@
+// @covers src/dataplane/host src/agent/host
 /** Shoal on hosts as people configure them. `npm run test:hosts` names the setups in SHOAL_TEST_HOSTS. */
 
 import { existsSync } from 'node:fs';

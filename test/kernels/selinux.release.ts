@@ -1,4 +1,5 @@
 // Deploys a stack under enforcing SELinux, and uses each kind of mount from inside its confined containers.
+// @covers src/runtime/engine packaging
 import t, { type Test } from 'tap';
 import { must } from '../e2e/support/process.js';
 import { skipUnless } from '../support/prerequisites.js';

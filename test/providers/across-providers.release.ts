@@ -1,4 +1,5 @@
 // Swarms whose hosts are behind the NATs of different providers.
+// @covers src/tools/setup src/dataplane/paths
 import t, { type Test } from 'tap';
 import { PROFILES, type Profile } from './profiles.js';
 import { checkTransfers, deploy, shoal } from './traffic.js';

@@ -1,3 +1,4 @@
+// @covers src/tools/setup src/dataplane/host src/agent/host
 import t from 'tap';
 import { PROFILES } from './profiles.js';
 import { runScenario } from './scenario.js';

@@ -1,3 +1,4 @@
+// @covers src/dataplane/native
 import t from 'tap';
 import { fuzzCampaign } from './fuzz/campaign.js';
 

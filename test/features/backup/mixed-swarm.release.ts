@@ -1,3 +1,4 @@
+// @covers src/features/backup
 /** Backups to S3 over TLS in an autolocked swarm that is being upgraded from 0.6. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

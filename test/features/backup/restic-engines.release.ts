@@ -1,3 +1,4 @@
+// @covers src/features/backup/restic
 import { randomBytes } from 'node:crypto';
 import {
   chmodSync,

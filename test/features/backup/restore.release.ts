@@ -1,3 +1,4 @@
+// @covers src/features/backup
 /** Restores PostgreSQL from a dump, and a service with a volume and a bind mount from files, with failures on the way. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

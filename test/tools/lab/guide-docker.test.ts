@@ -1,3 +1,4 @@
+// @covers src/tools/lab docs/lab.md examples
 import t from 'tap';
 import { followGuide, skipGuide } from './guide.js';
 

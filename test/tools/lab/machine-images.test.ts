@@ -1,3 +1,4 @@
+// @covers src/tools/lab
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
 import { EngineImages } from '../../../src/runtime/index.js';

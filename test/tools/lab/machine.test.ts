@@ -1,3 +1,4 @@
+// @covers src/tools/lab
 /** What a lab does to the machine around it. The machine is a set of namespaces that has never run Shoal. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

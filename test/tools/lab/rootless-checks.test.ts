@@ -1,3 +1,4 @@
+// @covers src/tools/lab/rootless
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { planIdMap } from '../../../src/tools/lab/rootless/core/id-maps.js';

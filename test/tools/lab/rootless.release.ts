@@ -1,3 +1,4 @@
+// @covers src/tools/lab
 /** Rootless labs beyond rootless.test.ts: subordinate ids, refusals, and recovery. */
 import t from 'tap';
 import { skipUnless } from '../../support/prerequisites.js';

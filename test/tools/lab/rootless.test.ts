@@ -1,3 +1,4 @@
+// @covers src/tools/lab
 /** One small lab of a user with a single id. rootless.release.ts has subordinate ids, recovery and more faults. */
 import t from 'tap';
 import { skipUnless } from '../../support/prerequisites.js';

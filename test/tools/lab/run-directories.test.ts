@@ -1,3 +1,4 @@
+// @covers src/tools/lab
 import t from 'tap';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import { LAB_RUN_ROOT } from '../../../src/base/io/run-directory.js';

@@ -1,3 +1,4 @@
+// @covers src/dataplane/names
 /** Resolves names with real resolver libraries and a task's `resolv.conf`. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

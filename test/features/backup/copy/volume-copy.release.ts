@@ -1,3 +1,4 @@
+// @covers src/features/backup/copy
 /** The copy on real filesystems and engines. */
 import { mkdirSync, readdirSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import { createConnection } from 'node:net';

@@ -1,4 +1,5 @@
 // The parts of shoal/lab that need no running lab. lab.release.ts has the rest.
+// @covers src/tools/lab/api
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:http';

@@ -1,3 +1,4 @@
+// @covers src/tools/lab
 import { once } from 'node:events';
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
