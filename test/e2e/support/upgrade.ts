@@ -1,0 +1,20 @@
+import type { Test } from 'tap';
+import { builtProgram } from '../../../src/base/io/package-root.js';
+import { hasReleasedSource, type Release } from '../../chaos/released.js';
+import { skipUnless } from '../../support/prerequisites.js';
+import { run } from './process.js';
+
+/** Adds a test that runs `chaos -- upgrade` from a release, and expects these results of its cases. */
+export function testUpgrade(t: Test, release: Release, results: readonly object[]): void {
+  const skip =
+    skipUnless('lab', 'docker', 'curl', 'c++') ||
+    (!hasReleasedSource(release) && 'needs the git history');
+
+  t.test(`a rolling upgrade from ${release} under load`, { skip }, async (t) => {
+    const flags = ['upgrade', '--only', 'release', '--from', release, '--rate', '50', '--json'];
+    const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), ...flags];
+    const { code, stdout, stderr } = await run(argv, { timeoutMs: 360_000 });
+    t.equal(code, 0, 'all cases pass', { stdout, stderr });
+    t.has(JSON.parse(stdout), results);
+  });
+}
