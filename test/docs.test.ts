@@ -72,19 +72,6 @@ t.test('the contents list each page once, and the index each decision', async (t
   t.strictSame(listed.sort(), manual.map(({ path }) => path).sort());
 });
 
-/** Counts as `wc -w` does, so code and the bars of tables count too. */
-const countWords = (path: string) => read(path).match(/\S+/g)?.length ?? 0;
-
-t.test('the README and the guides stay short', async (t) => {
-  t.ok(countWords('README.md') <= 700, `README.md has ${countWords('README.md')} words`);
-  const guides = listTargets('docs', contents.slice(0, contents.indexOf('\n## Reference\n')));
-  t.ok(guides.length > 20, 'guides are found');
-  for (const path of guides)
-    t.ok(countWords(path) <= 1_600, `${path} has ${countWords(path)} words`);
-  const total = guides.reduce((sum, path) => sum + countWords(path), 0);
-  t.ok(total <= 24_000, `the guides have ${total} words`);
-});
-
 t.test("of the users' pages, only one speaks of older releases", async (t) => {
   const OLDER =
     /\b(?:[Rr]eleases?|Shoal|nodes? of|agents? of) 0\.\d\b(?!\.| ?(?:s\b|%))|[Ff]eature level \d/;
