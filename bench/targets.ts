@@ -24,7 +24,7 @@ const names = allNames.filter((name) => name.includes(only));
 if (names.length === 0) refuse(`no target's name contains '${only}'; --help lists them`);
 
 const files = new Set(
-  names.flatMap((name) => TARGETS[name].tests.map((test) => `test/${test}.test.ts`)),
+  names.flatMap((name) => TARGETS[name].tests.map((test) => `test/${test}.ts`)),
 );
 const directory = mkdtempSync(join(tmpdir(), 'shoal-targets-'));
 try {

@@ -2,13 +2,24 @@
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
-import { listNodes, managersUp, untilDocker } from './support/managers.js';
+import { shared } from './support/lab.js';
+import {
+  ALL_REACHABLE,
+  listNodes,
+  MANAGERS,
+  managersUp,
+  untilDocker,
+  untilLeads,
+  untilManagers,
+} from './support/managers.js';
 import { EVENT_TIMEOUT_MS } from './support/process.js';
 
 const skip = skipUnless('lab', 'docker');
+/** The first test leaves three healthy managers for the second. */
+const theLab = shared(() => managersUp(t));
 
 t.test('force-new-cluster restores the swarm from one manager', { skip }, async (t) => {
-  const lab = await managersUp(t);
+  const lab = await theLab();
   await lab.dockerMust('node2', 'config', 'create', 'kept', '/etc/hostname');
   await untilDocker(lab, 'node1', 'config', 'inspect', 'kept');
   for (const node of ['node2', 'node3']) await lab.lab.signalAgent(node, 'SIGKILL');
@@ -40,4 +51,29 @@ t.test('force-new-cluster restores the swarm from one manager', { skip }, async 
   t.match(await lab.dockerMust('node3', 'config', 'ls'), / kept /);
   await untilDocker(lab, 'node2', 'node', 'ls');
   t.match(await lab.dockerMust('node2', 'network', 'ls'), / after /);
+});
+
+t.test('recover --force continues with the last manager', { skip }, async (t) => {
+  const lab = await theLab();
+  for (const node of MANAGERS) await untilManagers(lab, node, ALL_REACHABLE);
+  await lab.dockerMust('node1', 'config', 'create', 'last', '/etc/hostname');
+  await untilDocker(lab, 'node3', 'config', 'inspect', 'last');
+  const early = await lab.shoal('node3', 'recover', '--force');
+  t.match(early, {
+    code: 1,
+    stderr: /nothing changed: the managers have a leader, so recovery is not needed/,
+  });
+  for (const node of ['node1', 'node2']) await lab.lab.signalAgent(node, 'SIGKILL');
+  const report = await until('recover reports no leader', EVENT_TIMEOUT_MS, async () => {
+    const { stdout } = await lab.shoal('node3', 'recover', '--json');
+    const parsed = JSON.parse(stdout);
+    return parsed.hasLeader === false ? parsed : undefined;
+  });
+  t.match(report, { quorum: { voters: 3, needed: 2, reachable: 1 }, best: report.self.nodeId });
+  const done = await lab.shoal('node3', 'recover', '--force');
+  t.equal(done.code, 0, done.stderr);
+  await untilLeads(lab, 'node3');
+  t.match(await lab.dockerMust('node3', 'config', 'ls'), / last /);
+  const history = await lab.shoal('node3', 'history', '--object', 'last');
+  t.match(history.stdout, /create +config .* last /);
 });

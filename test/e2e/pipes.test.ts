@@ -1,22 +1,18 @@
 // @covers src/cli bin
-import { readFileSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';
-import { setTimeout as delay } from 'node:timers/promises';
-import type { Command } from 'commander';
 import t from 'tap';
-import { mapConcurrently } from '../../src/base/io/map-concurrently.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { makeProgram } from '../../src/commands.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
-import { scratch, shared, shoalArgv, TestLab } from './support/lab.js';
-import { launch, run } from './support/process.js';
+import { scratch, shared, TestLab } from './support/lab.js';
+import { checkSlowReader, listHelpCases, shellOf, throughFullPipe } from './support/pipes.js';
+import { run } from './support/process.js';
 
 /** Commands whose output goes to a pipe: one that is full, one whose reader exits, and a full disk. */
 
 const skip = skipUnless('lab', 'bash');
-const PIPE_BYTES = 65_536;
 const LOG_LINES = 30_000;
 const SERVICES = 30;
 const folder = scratch(t);
@@ -46,39 +42,6 @@ const theLab = shared(async () => {
   );
   return lab;
 });
-
-/** Runs a script in which `shoal` is the built command, connected to the lab. */
-function shellOf(lab: TestLab, script: string) {
-  const shoal = `shoal() { "${shoalArgv.join('" "')}" "$@"; }`;
-  const argv = lab.lab.commandIn('node1', ['bash', '-c', `set -o pipefail; ${shoal}; ${script}`]);
-  return [argv, { env: { ...lab.lab.envOf('node1'), HOME: folder } }] as const;
-}
-
-/** Runs a command whose pipe is already full, and reads only when the command has exited or waits. */
-async function throughFullPipe(lab: TestLab, line: string) {
-  const base = join(scratch(root), 'run');
-  const writer = `head -c ${PIPE_BYTES} /dev/zero; echo $BASHPID >${base}.pid; exec "${shoalArgv.join('" "')}" ${line} 2>&1`;
-  const reader = `read -r <${base}.go; tail -c +${PIPE_BYTES + 1}`;
-  const running = launch(...shellOf(lab, `mkfifo ${base}.go; { ${writer}; } | { ${reader}; }`));
-  const read = (path: string) => {
-    try {
-      return readFileSync(path, 'utf8').trim();
-    } catch {
-      return '';
-    }
-  };
-  const pid = await until('the command starts', 20_000, () => read(`${base}.pid`) || undefined);
-  // State and processor time, see proc_pid_stat(5).
-  const activity = () =>
-    read(`/proc/${pid}/stat`)
-      .split(' ')
-      .filter((_, at) => [2, 13, 14].includes(at))
-      .join();
-  for (let before = 'R'; before.startsWith('R') || before !== activity(); await delay(200))
-    before = activity();
-  writeFileSync(`${base}.go`, '\n');
-  return running.finished;
-}
 
 /** Arguments, and the end of the output. The commands of one group run side by side. */
 const GROUPS: readonly Readonly<Record<string, RegExp>>[] = [
@@ -131,30 +94,11 @@ const GROUPS: readonly Readonly<Record<string, RegExp>>[] = [
   { 'stack rm big': /big_default\n$/ },
 ];
 
-function leavesOf(command: Command, path: readonly string[] = []): string[] {
-  if (command.commands.length === 0) return [path.join(' ')];
-  return command.commands.flatMap((sub) => leavesOf(sub, [...path, sub.name()]));
-}
-
-t.test('every command writes all its output to a slow reader', { skip }, async (t) => {
+t.test('commands write all their output to a slow reader', { skip }, async (t) => {
   const lab = await theLab();
-  const lines = GROUPS.flatMap(Object.keys);
-  // The others would change this host or end the swarm. They print their help.
-  const others = leavesOf(await makeProgram([]))
-    .filter((leaf) => !lines.some((line) => `${line} `.startsWith(`${leaf} `)))
-    .map(
-      (leaf) =>
-        [leaf.replace(/\S+$/, 'help $&'), /^(Usage: shoal|shoal bench) [\s\S]*\n$/] as [
-          string,
-          RegExp,
-        ],
-    );
-  for (const group of [...GROUPS.map(Object.entries), others])
-    await mapConcurrently(group, 3, async ([line, end]) => {
-      const { code, stdout } = await throughFullPipe(lab, line);
-      const isRight = (code === 0 || line.startsWith('doctor')) && end.test(stdout);
-      t.ok(isRight, line, { code, end: stdout.slice(-300) });
-    });
+  // pipes-help.release.ts has the help of every command.
+  const help = listHelpCases(['swarm leave', 'backup restore', 'bench mesh', 'uninstall']);
+  for (const group of [...GROUPS.map(Object.entries), help]) await checkSlowReader(t, lab, group);
   t.match(await throughFullPipe(lab, 'service inspect nothing'), {
     code: 1,
     stdout: /^shoal: .*nothing.*\n$/,

@@ -2,11 +2,11 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { recordFigure } from '../support/figures.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
+import { shared, TestLab } from './support/lab.js';
 import { EVENT_TIMEOUT_MS, start } from './support/process.js';
+import { checkRuleChanges } from './support/rule-changes.js';
 
 const CONVERGED_MS_MAX = 90_000;
 
@@ -57,10 +57,11 @@ services:
 `;
 
 const skip = skipUnless('lab', 'ping', 'docker', 'python3', 'nginx', 'redis-server', 'curl');
+const theLab = shared(() => TestLab.up(t, { nodes: 3 }));
 
 t.test('a stack goes from open to locked without a failed request', { skip }, async (t) => {
   t.setTimeout(240_000);
-  const lab = await TestLab.up(t, { nodes: 3 });
+  const lab = await theLab();
   const file = (name: string) => join(lab.dir, name);
   writeFileSync(file('app.py'), APPLICATION);
   writeFileSync(file('nginx.conf'), NGINX.replace('PID_FILE', file('nginx.pid')));
@@ -125,49 +126,6 @@ t.test('a stack goes from open to locked without a failed request', { skip }, as
   t.equal(await taskIds(), tasks, 'no task was replaced');
 });
 
-t.test('a changed rule holds on ten nodes', { skip }, async (t) => {
-  t.setTimeout(300_000);
-  const nodes = 10;
-  const lab = await TestLab.up(t, { nodes });
-  await lab.createNetwork('mesh');
-  const create = '-d --name db --mode global --network mesh --label shoal.accept=none';
-  await lab.dockerMust('node1', 'service', 'create', ...create.split(' '), 'host', 'sleep', '999');
-  const addresses = await until('all tasks run', CONVERGED_MS_MAX, async () => {
-    const tasks = (await lab.call('node1', 'GET', '/tasks')) as {
-      Status: { State: string };
-      NetworksAttachments: { Addresses: string[] }[];
-    }[];
-    const running = tasks.filter(({ Status }) => Status.State === 'running');
-    const cidrs = running.map((task) => task.NetworksAttachments[0]?.Addresses[0] ?? '');
-    return cidrs.length === nodes && cidrs.map((cidr) => cidr.replace(/\/.*/, ''));
-  });
-  // Each task is addressed directly, so that its own node evaluates the flow.
-  const { netns } = await lab.addEndpoint(t, 'node1', 'mesh', { name: 'probe' });
-  const pings = addresses.map((one) =>
-    start(t, ['ip', 'netns', 'exec', netns.name, 'ping', '-nDO', '-i0.02', '-c10000', one]),
-  );
-  const change = async (rule: string, line: RegExp) => {
-    const { Version, Spec } = (await lab.call('node1', 'GET', '/services/db')) as {
-      Version: { Index: number };
-      Spec: object;
-    };
-    const offsets = pings.map((ping) => ping.output().length);
-    const startMs = Date.now();
-    const spec = { ...Spec, Labels: { 'shoal.accept': rule } };
-    await lab.call('node1', 'POST', `/services/db/update?version=${Version.Index}`, spec);
-    return until(`the rule ${rule} holds`, EVENT_TIMEOUT_MS, () => {
-      const times = pings.map((ping, i) => Number(line.exec(ping.output().slice(offsets[i]))?.[1]));
-      return !times.some(Number.isNaN) && Math.round(Math.max(...times) * 1000 - startMs);
-    });
-  };
-  const timesMs: number[] = [];
-  for (let round = 0; round < 5; round++) {
-    timesMs.push(await change('container:probe:icmp', /^\[([\d.]+)\] \d+ bytes from/m));
-    timesMs.push(await change('none', /^\[([\d.]+)\] From /m));
-  }
-  t.comment(`from the request to the last node, in ms: ${timesMs.join(' ')}`);
-  const median = timesMs.toSorted((a, b) => a - b)[timesMs.length / 2] ?? Number.NaN;
-  recordFigure(t, 'median policy change on ten nodes, ms', median);
-  const replies = await Promise.all(addresses.map((one) => netns.ping(one)));
-  t.strictSame(replies, Array(nodes).fill(0), 'the last rule also denies new flows');
+t.test('a changed rule holds on all nodes', { skip, timeout: 300_000 }, async (t) => {
+  await checkRuleChanges(t, await theLab());
 });

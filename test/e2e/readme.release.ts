@@ -1,7 +1,7 @@
 // @covers src/tools/lab src/tools/bench src/tools/faults examples
 /**
  * Runs the README's root commands in order, and compares their piped output with the page. The commands for real hosts
- * are covered by first-stack.test.ts and tutorial.test.ts.
+ * are covered by first-stack.release.ts and tutorial.test.ts.
  */
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';

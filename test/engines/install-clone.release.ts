@@ -1,4 +1,4 @@
-// @covers src/tools/setup bin
+// @covers src/tools/setup bin docs/install.md README.md
 import t from 'tap';
 import { createHome, readInstallLine } from '../e2e/support/newcomer.js';
 import { installOptions, reachHttps, runAsUser } from './install.js';

@@ -1,4 +1,4 @@
-// @covers src/tools/setup
+// @covers src/tools/setup docs/install.md README.md
 import t from 'tap';
 import { createHome, readInstallLine } from '../e2e/support/newcomer.js';
 import { toolFolder } from '../support/tools.js';

@@ -18,7 +18,7 @@ t.test('a target is met only if it was measured, and always within its limit', a
 
 t.test('the test files of all targets exist', async (t) => {
   const files = Object.values(TARGETS).flatMap(({ tests }) =>
-    tests.map((test) => `test/${test}.test.ts`),
+    tests.map((test) => `test/${test}.ts`),
   );
   t.strictSame(
     files.filter((file) => !existsSync(file)),

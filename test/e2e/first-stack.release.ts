@@ -1,4 +1,4 @@
-// @covers src/tools/setup src/cli/remote install.sh
+// @covers src/tools/setup src/cli/remote install.sh docs/install.md README.md
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,16 +1,12 @@
-// @covers src/features/images
 import { randomBytes } from 'node:crypto';
-import t from 'tap';
-import { TestEngine } from '../support/engine.js';
-import { TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { TestLab } from './support/lab.js';
-import { must } from './support/process.js';
-import { SourceFolder } from './support/source-folder.js';
+import type { Test } from 'tap';
+import { TestEngine } from '../../support/engine.js';
+import { TEST_IMAGE } from '../../support/image.js';
+import { TestLab } from './lab.js';
+import { must } from './process.js';
+import { SourceFolder } from './source-folder.js';
 
-const skip = skipUnless('engine');
 const MB = 1_000_000;
-const NODES = 6;
 
 const COMPOSE = `
 services:
@@ -19,16 +15,17 @@ services:
     stop_signal: KILL
     deploy: {mode: global, update_config: {parallelism: 0, monitor: 1ms}}`;
 
-t.test('six nodes get 200 MB without a registry', { skip, timeout: 900_000 }, async (t) => {
+/** Deploys a built image to all nodes, three of them managers, and then a version with one new layer. */
+export async function checkImageTransfer(t: Test, nodes: number, sizeBytes: number): Promise<void> {
   const engines: TestEngine[] = [];
-  while (engines.length <= NODES) {
+  while (engines.length <= nodes) {
     const engine = await TestEngine.up(t);
     engines.push(engine);
   }
   // Each engine has a network namespace without a route, so none reaches a registry.
   const local = engines.pop() as TestEngine;
   for (const engine of engines) engine.docker('rmi', TEST_IMAGE);
-  const lab = await TestLab.up(t, { nodes: NODES, managers: 3 }, (index) => [
+  const lab = await TestLab.up(t, { nodes, managers: 3 }, (index) => [
     '--engine-socket',
     engines[index]?.socket ?? 'none',
   ]);
@@ -36,7 +33,7 @@ t.test('six nodes get 200 MB without a registry', { skip, timeout: 900_000 }, as
   source.write({
     'compose.yml': COMPOSE,
     Dockerfile: `FROM ${TEST_IMAGE}\nCOPY large /large\nCOPY small /small\n`,
-    large: randomBytes(200 * MB),
+    large: randomBytes(sizeBytes),
   });
 
   const readCounters = () =>
@@ -63,14 +60,15 @@ t.test('six nodes get 200 MB without a registry', { skip, timeout: 900_000 }, as
     for (const engine of engines) {
       const id = engine.docker('ps', '-q', '-f', 'name=^shop_web\\.[a-z0-9]+\\.[a-z0-9]+$');
       const script = 'head -n 1 /small; stat -c %s /large';
-      t.equal(engine.docker('exec', id, 'sh', '-c', script), `${version}\n${200 * MB}`);
+      t.equal(engine.docker('exec', id, 'sh', '-c', script), `${version}\n${sizeBytes}`);
     }
     return { received, stderr };
   }
 
+  const bytesMax = sizeBytes + Math.max(0.15 * sizeBytes, 5 * MB);
   for (const bytes of (await deploy('first')).received.slice(1))
-    t.ok(bytes > 200 * MB && bytes < 230 * MB, `the image crosses a link once: ${bytes} bytes`);
+    t.ok(bytes > sizeBytes && bytes < bytesMax, `the image crosses a link once: ${bytes} bytes`);
   const { received, stderr } = await deploy('second');
   t.match(stderr, /sending 1 of 3 layers, 1\.0MB/);
   for (const bytes of received) t.ok(bytes < 5 * MB, `only the new layer moves: ${bytes} bytes`);
-});
+}

@@ -1,0 +1,10 @@
+// @covers src/features/images
+import t from 'tap';
+import { skipUnless } from '../support/prerequisites.js';
+import { checkImageTransfer } from './support/image-transfer.js';
+
+const options = { skip: skipUnless('engine'), timeout: 900_000 };
+
+t.test('four nodes get 20 MB without a registry', options, (t) =>
+  checkImageTransfer(t, 4, 20_000_000),
+);

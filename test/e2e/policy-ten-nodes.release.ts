@@ -1,0 +1,13 @@
+// @covers src/features/policy
+import t from 'tap';
+import { recordFigure } from '../support/figures.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { TestLab } from './support/lab.js';
+import { checkRuleChanges } from './support/rule-changes.js';
+
+const skip = skipUnless('lab', 'ping', 'docker');
+
+t.test('a changed rule holds on ten nodes', { skip, timeout: 300_000 }, async (t) => {
+  const medianMs = await checkRuleChanges(t, await TestLab.up(t, { nodes: 10 }));
+  recordFigure(t, 'median policy change on ten nodes, ms', medianMs);
+});
