@@ -1,4 +1,5 @@
 // Which files depend on which, by their imports and by the paths that they name in string literals.
+import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
 /** Type-only imports have no effect at run time; `npm run check` covers them. */
@@ -6,7 +7,7 @@ const TYPE_IMPORT = /^(?:import|export) type (?:\{[^}]*\}|\* as \w+|\*|\w+) from
 const PATH_LITERAL = /(?:['"`]|\}\/)([\w.@/-]*[./][\w.@/-]*)(?=['"` ]|\$\{)/g;
 /** These modules list many paths without depending on them. */
 const PATH_TABLES =
-  /^scripts\/(setup|suites|import-graph|release-parts|test-relevance)\.|^test\/scripts\/changed\./;
+  /^scripts\/(setup|suites|import-graph|release-parts|test-(covers|inputs|relevance))\.|^test\/scripts\/(changed|covers|gate|inputs)\./;
 
 /** Gives a source file, its import specifier and its build output the same name. @param {string} path */
 const toKey = (path) =>
@@ -40,14 +41,19 @@ export class ImportGraph {
         this.#dependents.set(key, (this.#dependents.get(key) ?? new Set()).add(file));
   }
 
+  /** Returns the modules that name exactly this file or directory. @param {string} path */
+  namedBy(path) {
+    return [...(this.#dependents.get(toKey(path)) ?? [])];
+  }
+
   /**
    * Returns the modules that name a file or, if it is data, its directory.
    *
    * @param {string} path
    */
   directDependents(path) {
-    const keys = /\.(tsx?|mjs)$/.test(path) ? [toKey(path)] : [toKey(path), dirname(path)];
-    return keys.flatMap((key) => [...(this.#dependents.get(key) ?? [])]);
+    const names = /\.(tsx?|mjs)$/.test(path) ? [path] : [path, dirname(path)];
+    return names.flatMap((name) => this.namedBy(name));
   }
 
   /**
@@ -63,3 +69,9 @@ export class ImportGraph {
     return found;
   }
 }
+
+/** @param {string} checkout @param {readonly string[]} modules */
+export const readGraph = (checkout, modules) =>
+  new ImportGraph(
+    new Map(modules.map((file) => [file, readFileSync(join(checkout, file), 'utf8')])),
+  );

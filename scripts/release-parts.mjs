@@ -1,8 +1,12 @@
-// The parts of `npm run test:release`. Each should take at most 45 minutes on two idle cores.
+// The parts of `npm run test:release`. Each should take at most 45 minutes on two idle cores, or be resumable.
 import { basename } from 'node:path';
 import { findFiles } from './suites.mjs';
 
-/** @typedef {Record<string, string[]>} Parts Node's arguments, by the name of the part. */
+/**
+ * @typedef {import('./test-inputs.mjs').Subject & { isResumable?: boolean }} Part `args` are Node's. A resumable part
+ * keeps its own progress when it is cancelled.
+ * @typedef {Record<string, Part>} Parts
+ */
 
 /** @param {string[]} args */
 const chaos = (...args) => ['scripts/run.mjs', 'test/chaos/chaos.js', ...args];
@@ -19,11 +23,15 @@ const apps = (group) => [
   group,
 ];
 
-/** @type {Parts} */
+/** These run whole suites. @type {Parts} */
+const SUITES = {
+  ci: { args: ['scripts/test.mjs', '--all'], reads: 'everything', isResumable: true },
+  'minimal-root': { args: ['scripts/test-minimal.mjs', '--as', 'root'], reads: 'code' },
+  'minimal-user': { args: ['scripts/test-minimal.mjs', '--as', 'user'], reads: 'code' },
+};
+
+/** @type {Record<string, string[]>} */
 const COMMANDS = {
-  ci: ['scripts/test.mjs', '--all'],
-  'minimal-root': ['scripts/test-minimal.mjs', '--as', 'root'],
-  'minimal-user': ['scripts/test-minimal.mjs', '--as', 'user'],
   hosts: ['scripts/test-hosts.mjs'],
   problems: ['scripts/test-problems.mjs'],
   'apps-clusters': apps('clusters'),
@@ -48,16 +56,17 @@ const COMMANDS = {
 };
 
 /**
- * Returns the commands above, and a part for each `NAME.release.ts` under `test`.
+ * Returns the parts above, and one for each `NAME.release.ts` under `test`.
  *
  * @returns {Parts}
  */
 export function listParts() {
-  const parts = { ...COMMANDS };
+  const parts = { ...SUITES };
+  for (const [name, args] of Object.entries(COMMANDS)) parts[name] = { args };
   for (const file of findFiles('test', '.release.ts')) {
     const name = basename(file, '.release.ts');
     if (name in parts) throw new Error(`two release parts are named ${name}: rename ${file}`);
-    parts[name] = ['scripts/test.mjs', '--timeout=3600', file];
+    parts[name] = { args: ['scripts/test.mjs', '--timeout=3600', file] };
   }
   return parts;
 }

@@ -1,12 +1,17 @@
-// Runs parts of the release tests, and records the commit on which each one passed or failed.
-import { execFileSync, spawn } from 'node:child_process';
-import { appendFileSync, existsSync, mkdirSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { supervise } from './test-processes.mjs';
+// Runs the parts of the release tests that have no valid pass, and reports the state of all.
+import { spawn } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { readTally } from './tally.mjs';
+import { Journal } from './test-journal.mjs';
+import { cancelOnAbort, supervise, TEARDOWN_SECONDS } from './test-processes.mjs';
 
-const JOURNAL = '.shoal/release-tests.tsv';
 const PART_MINUTES_MAX = 45;
-const DIRTY = '-dirty';
+/** A part's own runner needs its full grace period first. */
+export const PART_TEARDOWN_SECONDS = TEARDOWN_SECONDS + 10;
+
+/** @typedef {import('./release-parts.mjs').Parts} Parts */
 
 /**
  * A word selects the part with that name, or the group whose names start with `WORD-`. No words select all parts.
@@ -24,84 +29,85 @@ export function selectParts(names, words) {
   return [...new Set(words.length === 0 ? names : selected)];
 }
 
-/** Returns HEAD, with a suffix if any file is modified or untracked. @param {string} checkout */
-function readRevision(checkout) {
-  const git = (/** @type {string[]} */ ...args) =>
-    execFileSync('git', args, { cwd: checkout, encoding: 'utf8', stdio: 'pipe' }).trim();
-  const isClean = git('status', '--porcelain', '--untracked-files=normal') === '';
-  return git('rev-parse', '--short=12', 'HEAD') + (isClean ? '' : DIRTY);
+/**
+ * @param {string} checkout
+ * @param {readonly string[]} args
+ * @param {AbortSignal | undefined} signal
+ * @returns {Promise<import('./test-journal.mjs').Attempt>}
+ */
+async function runPart(checkout, args, signal) {
+  const directory = mkdtempSync(join(tmpdir(), 'shoal-part-'));
+  const remove = () => rmSync(directory, { recursive: true, force: true });
+  process.once('exit', remove);
+  const tally = join(directory, 'tally');
+  const env = { ...process.env, CI: 'true', SHOAL_TEST_TALLY: tally };
+  const startMs = performance.now();
+  const child = spawn(process.execPath, args, { cwd: checkout, env, stdio: 'inherit' });
+  cancelOnAbort(child, signal, PART_TEARDOWN_SECONDS);
+  const status = await supervise(child);
+  const { failures, retries } = readTally(tally);
+  process.off('exit', remove);
+  remove();
+  const attempt = { seconds: (performance.now() - startMs) / 1000, retries };
+  // A cancelled program may exit with any status, even 0. Only a failure that it had already reported counts.
+  if (child.killed && failures.length === 0) return { ...attempt, outcome: 'cancelled' };
+  if (status === 0 && !child.killed) return { ...attempt, outcome: 'passed' };
+  return { ...attempt, outcome: 'failed', failure: failures[0] ?? `exit ${status}` };
 }
 
 /**
- * Returns a part's last run on the current revision, or else on any. It is done if it passed on this clean commit.
+ * Runs the parts one after another, and continues after a failure. With a deadline, a part starts only if its last
+ * duration fits. A cancelled attempt gives a lower bound for that, so a long part does not use up every short budget.
  *
  * @param {string} checkout
- * @param {string} name
+ * @param {Parts} parts
+ * @param {object} options
+ * @param {boolean} options.isForced Also runs the parts that have a valid pass.
+ * @param {(line: string) => void} options.log
+ * @param {import('./test-deadline.mjs').Deadline | undefined} [options.deadline]
+ * @returns {Promise<Record<'failed' | 'deferred', string[]>>} The names of these parts.
  */
-function readProgress(checkout, name) {
-  const path = join(checkout, JOURNAL);
-  const current = readRevision(checkout);
-  const runs = (existsSync(path) ? readFileSync(path, 'utf8') : '')
-    .split('\n')
-    .map((line) => line.split('\t'))
-    .filter(([part]) => part === name)
-    .map(([, revision, outcome, minutes]) => ({ revision, outcome, minutes: Number(minutes) }));
-  const last = runs.findLast(({ revision }) => revision === current) ?? runs.at(-1);
-  const isDone =
-    last?.outcome === 'passed' && last.revision === current && !current.endsWith(DIRTY);
-  return { last, isDone };
-}
-
-/**
- * Runs the parts one after another, and continues after a failure. An interrupted part is not recorded.
- *
- * @param {string} checkout
- * @param {import('./release-parts.mjs').Parts} parts
- * @param {{ isForced: boolean, log: (line: string) => void }} options `isForced` also runs the parts that are done.
- * @returns {Promise<string[]>} The parts that failed.
- */
-export async function runParts(checkout, parts, { isForced, log }) {
-  const failed = [];
-  for (const [name, args] of Object.entries(parts)) {
-    if (!isForced && readProgress(checkout, name).isDone) continue;
-    const [before, startMs] = [readRevision(checkout), performance.now()];
-    log(`== ${name} on ${before}`);
-    const env = { ...process.env, CI: 'true' };
-    const status = await supervise(
-      spawn(process.execPath, args, { cwd: checkout, env, stdio: 'inherit' }),
-    );
-    if (status !== 0) failed.push(name);
-    // After an edit or a checkout during the run, the result belongs to neither commit.
-    const revision = readRevision(checkout) === before ? before : before.replace(DIRTY, '') + DIRTY;
-    const minutes = Math.ceil((performance.now() - startMs) / 60_000);
-    const path = join(checkout, JOURNAL);
-    mkdirSync(dirname(path), { recursive: true });
-    appendFileSync(
-      path,
-      `${name}\t${revision}\t${status === 0 ? 'passed' : 'failed'}\t${minutes}\n`,
-    );
+export async function runParts(checkout, parts, { isForced, log, deadline }) {
+  const [failed, deferred] = /** @type {[string[], string[]]} */ ([[], []]);
+  for (const [name, part] of Object.entries(parts)) {
+    // Each part builds the checkout as it is then, so it needs fresh fingerprints.
+    const journal = new Journal(checkout);
+    const { pass, last } = journal.readProgress(name, part);
+    if (pass && !isForced) continue;
+    if (deadline?.hasRoomFor(part.isResumable ? 0 : (last?.seconds ?? 0)) === false) {
+      deferred.push(name);
+      continue;
+    }
+    log(`== ${name} on ${journal.revision}`);
+    const args = [...part.args, ...(isForced && part.isResumable ? ['--force'] : [])];
+    const attempt = await runPart(checkout, args, deadline?.signal);
+    journal.record(name, part, attempt);
+    if (attempt.outcome === 'failed') failed.push(name);
+    if (attempt.outcome === 'cancelled') deferred.push(name);
   }
-  return failed;
+  return { failed, deferred };
 }
 
-/** @param {string} checkout @param {readonly string[]} names */
-export function reportProgress(checkout, names) {
-  const rows = names.map((name) => ({ name, ...readProgress(checkout, name) }));
-  const width = Math.max(...names.map((name) => name.length));
-  const lines = rows.map(({ name, last, isDone }) => {
-    const result = last
-      ? `${last.outcome} on ${last.revision} in ${last.minutes} min`
-      : 'never run';
-    const excess =
-      last && last.minutes > PART_MINUTES_MAX ? ` (over ${PART_MINUTES_MAX}: split this part)` : '';
-    return `${isDone ? 'done' : 'todo'} ${name.padEnd(width)}  ${result}${excess}`;
+/** @param {string} checkout @param {Parts} parts */
+export function reportProgress(checkout, parts) {
+  const journal = new Journal(checkout);
+  const rows = Object.entries(parts).map(([name, part]) => ({
+    name,
+    isResumable: part.isResumable,
+    ...journal.readProgress(name, part),
+  }));
+  const width = Math.max(...rows.map(({ name }) => name.length));
+  const lines = rows.map(({ name, isResumable, pass, last, state }) => {
+    const minutes = Math.ceil((last?.seconds ?? 0) / 60);
+    const isTooLong = minutes > PART_MINUTES_MAX && !isResumable;
+    const excess = isTooLong ? `, over ${PART_MINUTES_MAX}: split this part` : '';
+    const duration = last ? ` (${minutes} min${excess})` : '';
+    return `${pass ? 'done' : 'todo'} ${name.padEnd(width)}  ${state}${duration}`;
   });
-  const done = rows.filter(({ isDone }) => isDone).length;
-  const current = readRevision(checkout);
+  const done = rows.filter(({ pass }) => pass).length;
   lines.push(
-    current.endsWith(DIRTY)
-      ? 'the working tree has uncommitted changes, so no result counts: commit or stash them'
-      : `${done} of ${names.length} parts have passed on ${current}`,
+    ...rows.flatMap(({ name, retries }) => retries.map((text) => `repeated: ${name}: ${text}`)),
+    `${done} of ${rows.length} parts have a valid pass`,
   );
-  return { text: lines.join('\n'), isComplete: done === names.length };
+  return { text: lines.join('\n'), done, isComplete: done === rows.length };
 }

@@ -2,20 +2,25 @@ import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { listNeededReleases } from './suites.mjs';
 import { TOOLS_CACHE } from './tool-paths.mjs';
 
 /**
- * Builds the releases from which several labs upgrade. Their builds would use up the time limits of the labs beside them.
+ * Builds the releases that these test files run. A build inside a test would use up the time limits of the labs beside it.
  * A release never changes, so the clones on one machine share its build through the directory of the test tools.
+ *
+ * @param {readonly string[]} files
  */
-export async function buildReleases() {
+export async function buildReleases(files) {
+  const releases = [...new Set(files.flatMap(listNeededReleases))];
+  if (releases.length === 0) return;
   const recipe = new URL('../dist/test/chaos/released.js', import.meta.url);
-  const { buildReleased, findReleasedDir, hasReleasedSource, RELEASES } = await import(recipe.href);
+  const { buildReleased, findReleasedDir, hasReleasedSource } = await import(recipe.href);
   const key = createHash('sha256')
     .update(readFileSync(recipe))
     .update(process.version)
     .digest('hex');
-  for (const release of RELEASES.filter(hasReleasedSource)) {
+  for (const release of releases.filter(hasReleasedSource)) {
     const cached = join(TOOLS_CACHE, `shoal-${release}-${key.slice(0, 12)}`);
     copyOnce(cached, findReleasedDir(release));
     const built = buildReleased(release);

@@ -1,7 +1,7 @@
 // Decides when each test file starts, and estimates how long a set of files takes.
 //
-// All files wait in one queue, longest first. Labs mostly wait on timers but need the CPU in bursts, so a fixed number of
-// them runs at all times. Other files start only when the labs leave CPU time idle.
+// All files wait in one queue, longest first unless the caller has ranked them. Labs mostly wait on timers but need the
+// CPU in bursts, so a fixed number of them runs at all times. Other files start only when the labs leave CPU time idle.
 import { cpus } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 
@@ -15,6 +15,8 @@ const IDLE_CORES_MIN = 0.3;
 const EXTRA_LAB = { idleCores: 1, samples: 25 };
 /** Estimates assume two cores, which the queue keeps 90 % busy. */
 const USABLE_CORES = 1.8;
+/** In a ranked queue, only this many files at its head may start. Otherwise any lab would overtake all other files. */
+const LOOKAHEAD = 8;
 
 /**
  * @typedef {object} Job
@@ -52,11 +54,14 @@ export const orderQueue = (jobs) =>
  */
 export function chooseNext(queue, running, idleCores, fixedJobs) {
   const hasExclusive = running.some(isExclusive);
+  const mustWait = (/** @type {Job | undefined} */ job) =>
+    hasExclusive ||
+    (job !== undefined && isExclusive(job) && running.some(({ load }) => load !== 'compute'));
   if (fixedJobs !== undefined)
-    return running.length < fixedJobs && !hasExclusive ? queue[0] : undefined;
+    return running.length < fixedJobs && !mustWait(queue[0]) ? queue[0] : undefined;
   const hasRoom = running.length < JOBS_MAX && (idleCores.at(-1) ?? 0) >= IDLE_CORES_MIN;
-  if (hasExclusive) return hasRoom ? queue.find(({ load }) => load === 'compute') : undefined;
   const lab = queue.find(isLab);
+  if (mustWait(lab)) return hasRoom ? queue.find(({ load }) => load === 'compute') : undefined;
   const labCount = running.filter(isLab).length;
   if (lab !== undefined && labCount < JOBS) return lab;
   const filler = queue.find((job) => !isLab(job));
@@ -78,16 +83,20 @@ async function sampleIdleCores() {
  * @param {readonly Job[]} jobs
  * @param {number | undefined} fixedJobs
  * @param {(file: string, isLowPriority: boolean) => Promise<void>} run
+ * @param {object} [options]
+ * @param {boolean | undefined} [options.isRanked] Keeps the order of `jobs`.
+ * @param {(job: Job) => boolean} [options.mayStart] A job is dropped once this returns false.
  */
-export async function schedule(jobs, fixedJobs, run) {
-  const queue = orderQueue(jobs);
+export async function schedule(jobs, fixedJobs, run, { isRanked, mayStart = () => true } = {}) {
+  let queue = (isRanked ? jobs : orderQueue(jobs)).filter(mayStart);
   /** @type {Map<Job, Promise<void>>} */
   const running = new Map();
   /** @type {number[]} */
   let idleCores = [];
-  while (queue.length > 0) {
+  for (; queue.length > 0; queue = queue.filter(mayStart)) {
     const others = [...running.keys()];
-    const job = chooseNext(queue, others, idleCores, fixedJobs);
+    const candidates = isRanked ? queue.slice(0, LOOKAHEAD) : queue;
+    const job = chooseNext(candidates, others, idleCores, fixedJobs);
     if (job === undefined) {
       const sample = await Promise.race([sampleIdleCores(), ...running.values()]);
       if (sample !== undefined) idleCores.push(sample);

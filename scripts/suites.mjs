@@ -30,6 +30,31 @@ export const SHORT_LABS = {
   tasks: 'test/e2e/tasks.test.ts',
 };
 
+/** CI runs these after `npm test`, however long that takes. */
+export const CORE_LABS = [
+  ...'backup chaos engine handover http-routes ingress policy stack upgrade volumes'
+    .split(' ')
+    .map((name) => `test/e2e/${name}.test.ts`),
+  'test/compatibility/stored-data.test.ts',
+  'test/compatibility/surface.test.ts',
+];
+
+/** These check the layout of the code, the tests and the documentation. They run first, and a failure stops the run. */
+export const STRUCTURAL_CHECKS = [
+  'test/c-style.test.ts',
+  'test/cli/compose/manual.test.ts',
+  'test/docs.test.ts',
+  'test/examples.test.ts',
+  'test/linear-time.test.ts',
+  'test/patterns.test.ts',
+  'test/plot.test.ts',
+  'test/references/references.test.ts',
+  'test/scripts/covers.test.ts',
+  'test/scripts/suites.test.ts',
+  'test/sentences.test.ts',
+  'test/tidy.test.ts',
+];
+
 /**
  * What a machine may lack although `npm run test:tools` has run, as the reason of a skip in that file.
  *
@@ -41,6 +66,12 @@ export const ALLOWED_SKIPS = {
   'test/e2e/kernel-path.test.ts': 'the kernel has no IPsec',
   'test/e2e/link-repair.test.ts': 'the kernel has no ifb',
 };
+
+/** Returns whether a file passed, and skipped no more than it may in CI. @param {import('./test-summary.mjs').Result} result */
+export function isComplete({ name, failed, skipped }) {
+  const allowed = ALLOWED_SKIPS[name];
+  return failed === 0 && skipped.every((text) => allowed && text.endsWith(allowed));
+}
 
 /**
  * A lab starts whole agents in namespaces. A test of I/O has one part with real sockets, files or processes.
@@ -108,8 +139,13 @@ export function findFiles(path, suffix) {
 export const hasSample = (file) =>
   /^import .*\/support\/seeds\.js';$/m.test(readFileSync(resolve(root, file), 'utf8'));
 
-/** Returns whether a file needs builds of older releases, which take minutes. @param {string} file */
-export const needsReleases = (file) => /^test\/e2e\/.*upgrade/.test(file);
+/** Returns the older releases that a file runs. Each takes about a minute to build. @param {string} file */
+export function listNeededReleases(file) {
+  const calls = readFileSync(resolve(root, file), 'utf8').matchAll(
+    /\b(?:buildReleased\(|hasReleasedSource\(|testUpgrade\(t, )'([\d.]+)'/g,
+  );
+  return [...new Set(Array.from(calls, ([, release = '']) => release))];
+}
 
 /** @param {string} file @returns {import('./schedule.mjs').Job['load']} */
 function classifyLoad(file) {
@@ -133,8 +169,8 @@ export function toJobs(files, { isSample = false, costs = readCosts() } = {}) {
 }
 
 /**
- * `usual` has the short labs, the simulations that can run a sample of their seeds, and as many other files as fit its
- * budget, cheapest first. `long` has everything that `usual` omits or only samples.
+ * `usual` has the structural checks, the short labs, the simulations that can run a sample of their seeds, and as many
+ * other files as fit its budget, cheapest first. `long` has everything that `usual` omits or only samples.
  *
  * @param {'quick' | 'usual' | 'long' | 'all'} suite
  */
@@ -144,13 +180,14 @@ export function listSuite(suite, costs = readCosts()) {
   if (suite === 'quick') return files.filter((file) => kindOf(file) === 'pure');
   const jobs = toJobs(files, { isSample: true, costs });
   const required = jobs.filter(
-    ({ file }) => Object.values(SHORT_LABS).includes(file) || hasSample(file),
+    ({ file }) =>
+      [...STRUCTURAL_CHECKS, ...Object.values(SHORT_LABS)].includes(file) || hasSample(file),
   );
   const cheap = jobs.filter(
     (job) =>
       !required.includes(job) &&
       job.wallSeconds <= CHEAP_WALL_SECONDS_MAX &&
-      !needsReleases(job.file),
+      listNeededReleases(job.file).length === 0,
   );
   const usual = new Set(fillBudget(required, cheap, USUAL_BUDGET_SECONDS).map(({ file }) => file));
   return files.filter((file) =>

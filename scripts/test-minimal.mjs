@@ -6,7 +6,7 @@ import { parseArgs } from 'node:util';
 import { runInMinimalDebian } from './minimal-debian.mjs';
 import { setup } from './setup.mjs';
 import { SHORT_LABS } from './suites.mjs';
-import { readTally } from './tally.mjs';
+import { addToTally, readTally } from './tally.mjs';
 
 const USAGE = 'npm run test:minimal -- [--as root|user] [--jobs N] [FILE or DIRECTORY…]';
 const ACCOUNTS = /** @type {const} */ (['root', 'user']);
@@ -39,8 +39,7 @@ const labs = Object.values(SHORT_LABS).filter((lab) => files.length === 0 || fil
  * @param {string} tallyFile
  */
 function checkLabs(account, tallyFile) {
-  process.env['SHOAL_TEST_TALLY'] = tallyFile;
-  const results = readTally();
+  const { results } = readTally(tallyFile);
   for (const lab of labs) {
     const { passed = 0, skipped = [] } = results.find(({ name }) => name === lab) ?? {};
     if (account === 'root' && passed === 0) throw new Error(`${lab} did not run`);
@@ -62,6 +61,7 @@ for (const account of accounts) {
     process.exitCode = 1;
     break;
   } finally {
+    addToTally(readTally(join(directory, TALLY)).items);
     rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
   }
 }

@@ -1,4 +1,4 @@
-// Controls the runner's child processes: their priority, and their shutdown on a signal.
+// Controls the runner's child processes: their priority, and their shutdown on a signal or at a deadline.
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { getPriority, setPriority } from 'node:os';
@@ -53,6 +53,26 @@ export async function supervise(child) {
   running.delete(child);
   await haltIfStopping();
   return code ?? signal;
+}
+
+/**
+ * Terminates a child when the signal aborts, and kills it if its cleanup takes too long. `child.killed` is then true.
+ *
+ * @param {ChildProcess} child
+ * @param {AbortSignal | undefined} signal
+ */
+export function cancelOnAbort(child, signal, graceSeconds = TEARDOWN_SECONDS) {
+  const cancel = () => {
+    child.kill();
+    const timer = setTimeout(() => {
+      child.kill('SIGKILL');
+      // Its descendants may hold the pipe open.
+      child.stdout?.destroy();
+    }, graceSeconds * 1000);
+    child.once('close', () => clearTimeout(timer));
+  };
+  signal?.addEventListener('abort', cancel);
+  child.once('close', () => signal?.removeEventListener('abort', cancel));
 }
 
 /**

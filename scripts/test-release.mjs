@@ -1,12 +1,18 @@
 // `npm run test:release`: every test, on every engine, Node, kernel and architecture, in resumable parts.
 import { parseArgs } from 'node:util';
 import { listParts } from './release-parts.mjs';
-import { reportProgress, runParts, selectParts } from './release-progress.mjs';
+import {
+  PART_TEARDOWN_SECONDS,
+  reportProgress,
+  runParts,
+  selectParts,
+} from './release-progress.mjs';
 import { root, setup } from './setup.mjs';
-import { stopChildrenOnSignal, TEARDOWN_SECONDS } from './test-processes.mjs';
+import { EXIT_INCOMPLETE, parseDeadline } from './test-deadline.mjs';
+import { stopChildrenOnSignal } from './test-processes.mjs';
 import { installTools } from './tools.mjs';
 
-const USAGE = 'npm run test:release -- [--status] [--force] [PART or GROUP…]';
+const USAGE = 'npm run test:release -- [--status] [--force] [--minutes N] [PART or GROUP…]';
 
 function readRequest() {
   try {
@@ -15,30 +21,33 @@ function readRequest() {
       options: {
         status: { type: 'boolean', default: false },
         force: { type: 'boolean', default: false },
+        minutes: { type: 'string' },
       },
     });
-    const parts = listParts();
-    const names = selectParts(Object.keys(parts), positionals);
-    return { ...values, parts, names, progress: reportProgress(root, names) };
+    const all = listParts();
+    const names = selectParts(Object.keys(all), positionals);
+    const parts = Object.fromEntries(Object.entries(all).filter(([name]) => names.includes(name)));
+    return { ...values, all, parts, deadline: parseDeadline(values.minutes) };
   } catch (error) {
     console.error(`${/** @type {Error} */ (error).message.trimEnd()}\nusage: ${USAGE}`);
     process.exit(2);
   }
 }
 
-const { status, force, parts, names, progress } = readRequest();
-console.log(progress.text);
-if (status) process.exitCode = progress.isComplete ? 0 : 1;
+const { status, force, all, parts, deadline } = readRequest();
+const before = reportProgress(root, parts);
+console.log(before.text);
+if (status) process.exitCode = before.isComplete ? 0 : 1;
 else {
   installTools({ isForRelease: true });
   await setup();
-  // A part's own runner needs its full grace period first.
-  stopChildrenOnSignal(TEARDOWN_SECONDS + 10);
-  const selected = Object.fromEntries(
-    Object.entries(parts).filter(([name]) => names.includes(name)),
-  );
-  const failed = await runParts(root, selected, { isForced: force, log: console.log });
-  console.log(reportProgress(root, Object.keys(parts)).text);
-  console.log(`parts: ${names.length - failed.length} passed, ${failed.length} failed`);
-  process.exitCode = failed.length === 0 ? 0 : 1;
+  stopChildrenOnSignal(PART_TEARDOWN_SECONDS);
+  const options = { isForced: force, log: console.log, deadline };
+  const { failed, deferred } = await runParts(root, parts, options);
+  const { done, isComplete } = reportProgress(root, parts);
+  console.log(reportProgress(root, all).text);
+  if (deferred.length > 0) console.log(`deferred: ${deferred.join(', ')}`);
+  console.log(`parts: ${done} passed, ${failed.length} failed`);
+  if (failed.length > 0) process.exitCode = 1;
+  else if (deferred.length > 0 || !isComplete) process.exitCode = EXIT_INCOMPLETE;
 }

@@ -31,26 +31,36 @@ function describeDurations(results) {
 }
 
 /**
+ * @typedef {object} Outcome The outcome of a run.
+ * @property {Result[]} results Of the files that ran to their end, or failed before they were cancelled.
+ * @property {string[]} deferred The files that the deadline cancelled or kept from starting.
+ * @property {string[]} notes Lines for the summary.
+ * @property {number} [passedEarlier] Tests of earlier runs that belong to this one's total.
+ */
+
+/**
  * Ends with the line `N passed, N failed`.
  *
- * @param {readonly Result[]} results
- * @param {readonly string[]} notes
+ * @param {Outcome} outcome
  * @returns {number} The exit code.
  */
-export function printSummary(results, notes = []) {
-  const passed = results.reduce((sum, result) => sum + result.passed, 0);
+export function printSummary({ results, deferred, notes, passedEarlier = 0 }) {
+  const passed = results.reduce((sum, result) => sum + result.passed, passedEarlier);
   const failed = results.reduce((sum, result) => sum + result.failed, 0);
   const skips = results.flatMap(({ name, skipped }) =>
     skipped.map((test) => `skipped: ${name}: ${test}`),
   );
+  const repeats = results.flatMap(({ name, earlierFailure }) =>
+    earlierFailure ? [`repeated: ${name}: ${earlierFailure}`] : [],
+  );
   const lines = [
     ...describeDurations(results),
+    ...deferred.map((file) => `deferred: ${file}`),
+    ...(deferred.length > 0 ? [`files deferred by the deadline: ${deferred.length}`] : []),
     ...notes,
     ...skips,
     ...results.flatMap(({ name, failure }) => (failure ? `failed: ${name}: ${failure}` : [])),
-    ...results.flatMap(({ name, earlierFailure }) =>
-      earlierFailure ? `repeated: ${name}: ${earlierFailure}` : [],
-    ),
+    ...repeats.filter((line) => !notes.includes(line)),
     `${passed} passed, ${failed} failed${skips.length > 0 ? `, ${skips.length} skipped` : ''}`,
   ];
   process.stdout.write(`${lines.join('\n')}\n`);

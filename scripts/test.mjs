@@ -1,101 +1,109 @@
 // `npm test [-- FILES…]`: builds and runs the tests.
-import { parseArgs } from 'node:util';
 import { buildReleases } from './releases.mjs';
 import { estimateSeconds, orderQueue } from './schedule.mjs';
-import { setup } from './setup.mjs';
-import { listSuite, needsReleases, testFilesOf, toJobs } from './suites.mjs';
-import { runTests } from './tap.mjs';
-import { listChanges, selectChanged } from './test-changed.mjs';
+import { root, setup } from './setup.mjs';
+import { hasSample, toJobs } from './suites.mjs';
+import { addToTally, readTally } from './tally.mjs';
+import { runFiles } from './tap.mjs';
+import { EXIT_INCOMPLETE } from './test-deadline.mjs';
+import { Journal } from './test-journal.mjs';
+import { readFileProgress, recordResult } from './test-progress.mjs';
+import { readRequest, USAGE } from './test-request.mjs';
+import { printSummary } from './test-summary.mjs';
 
-const USAGE =
-  'npm test -- [--quick] [--long] [--all] [--changed [REF]] [--list] [--coverage] [--grep PATTERN] [--jobs N] [--timeout SECONDS] [--verbose] [FILE or FOLDER…]';
+/** @typedef {ReturnType<typeof readRequest>} Request */
 
-/**
- * @param {Record<'all' | 'changed' | 'long' | 'quick', boolean>} flags
- * @param {string[]} words
- * @returns {import('./tap.mjs').Options & { files: string[], omitted?: string[] }}
- */
-function select(flags, words) {
-  if (flags.changed) {
-    if (flags.quick || flags.long || words.length > 1)
-      throw new Error(
-        '--changed takes at most one commit or range, and no files, --quick or --long',
-      );
-    const ref = words[0] ?? 'HEAD';
-    const changes = listChanges(ref);
-    if (changes.length === 0)
-      return {
-        files: [],
-        notes: [`nothing differs from ${ref}; to test the last commit, use --changed HEAD~1`],
-      };
-    return {
-      ...selectChanged(changes, flags.all ? { budgetSeconds: Infinity } : {}),
-      mayRepeatLabs: true,
-    };
+/** @param {Request} request @param {readonly string[]} files */
+function printPlan({ isListing, options, stages = {}, omitted = [] }, files) {
+  const jobs = toJobs(files, options);
+  const isCheck = (/** @type {string} */ file) => options.checks?.includes(file) ?? false;
+  const queue = (options.isRanked ? jobs : orderQueue(jobs)).toSorted(
+    (a, b) => Number(isCheck(b.file)) - Number(isCheck(a.file)),
+  );
+  if (isListing) {
+    for (const { file, load, wallSeconds } of queue) {
+      const [stage] = Object.entries(stages).find(([, names]) => names.includes(file)) ?? [];
+      const kind = stage ?? (isCheck(file) ? 'check' : load);
+      console.log(`${wallSeconds.toFixed(1).padStart(6)} s  ${kind.padEnd(9)}  ${file}`);
+    }
+    for (const file of omitted) console.log(`${'over the budget'.padEnd(19)}  ${file}`);
   }
-  const suites = /** @type {const} */ (['quick', 'long', 'all']).filter((suite) => flags[suite]);
-  if (suites.length === 0 && words.length === 0) {
-    const files = listSuite('usual');
-    const note = `left out: ${listSuite('all').length - files.length} expensive files and most seeds, which --all runs`;
-    return { files, notes: [note], isSample: true, mayRepeatLabs: true };
-  }
-  const files = new Set([
-    ...words.flatMap(testFilesOf),
-    ...suites.flatMap((suite) => listSuite(suite)),
-  ]);
-  if (files.size === 0) throw new Error(`no test files in ${words.join(', ')}`);
-  return { files: [...files], mayRepeatLabs: words.length === 0 };
+  const minutes = (estimateSeconds(queue) / 60).toFixed(1);
+  console.log(`files: ${files.length}, estimated at ${minutes} minutes on two idle cores`);
 }
 
-function readArguments() {
-  try {
-    const { values, positionals } = parseArgs({
-      allowPositionals: true,
-      options: {
-        grep: { type: 'string', short: 'g', multiple: true },
-        jobs: { type: 'string', short: 'j' },
-        timeout: { type: 'string', short: 't' },
-        quick: { type: 'boolean', default: false },
-        long: { type: 'boolean', default: false },
-        all: { type: 'boolean', default: false },
-        changed: { type: 'boolean', default: false },
-        coverage: { type: 'boolean', default: false },
-        list: { type: 'boolean', default: false },
-        verbose: { type: 'boolean', default: false },
-      },
-    });
-    const { coverage, grep, jobs, list, timeout, verbose } = values;
-    if (!/^[1-9]\d*$/.test(jobs ?? '1') || !/^\d+$/.test(timeout ?? '0'))
-      throw new Error('--jobs and --timeout take whole numbers');
-    return {
-      ...select(values, positionals),
-      isListing: list,
-      recordsCosts: !grep && !coverage,
-      measuresCoverage: coverage,
-      isVerbose: verbose,
-      ...(grep && { env: { TAP_GREP: grep.join('\n') } }),
-      ...(jobs && { jobs: Number(jobs) }),
-      ...(timeout && { timeoutSeconds: Number(timeout) }),
-    };
-  } catch (error) {
-    process.stderr.write(`${/** @type {Error} */ (error).message}\nusage: ${USAGE}\n`);
-    process.exit(2);
-  }
-}
-
-const { files, omitted = [], isListing, ...options } = readArguments();
-const queue = orderQueue(toJobs(files, options));
-if (isListing) {
-  for (const { file, load, wallSeconds } of queue)
-    console.log(`${wallSeconds.toFixed(1).padStart(6)} s  ${load.padEnd(9)}  ${file}`);
-  for (const file of omitted) console.log(`${'over the budget'.padEnd(19)}  ${file}`);
-}
-console.log(
-  `files: ${files.length}, estimated at ${(estimateSeconds(queue) / 60).toFixed(1)} minutes on two idle cores`,
-);
-if (isListing || files.length === 0) for (const note of options.notes ?? []) console.log(note);
-else {
+/** @param {Request} request @param {readonly string[]} files @param {Journal} journal */
+async function run({ options }, files, journal) {
+  if (files.length === 0) return { results: [], deferred: [], notes: [] };
+  const { deadline, mandatory = [], isSample, recordsCosts } = options;
   await setup();
-  if (files.some(needsReleases)) await buildReleases();
-  process.exitCode = await runTests(files, options);
+  const startable = toJobs(files).filter(
+    ({ file, wallSeconds }) =>
+      mandatory.includes(file) || (deadline?.hasRoomFor(wallSeconds) ?? true),
+  );
+  await buildReleases(startable.map(({ file }) => file));
+  return runFiles(files, {
+    ...options,
+    onResult: (result) => {
+      // A failure also counts if it took only some of the cases or seeds.
+      const hasAllCases = recordsCosts && !(isSample && hasSample(result.name));
+      if (hasAllCases || result.failed > 0) recordResult(journal, result);
+    },
+  });
 }
+
+/** Runs the files that have no valid pass. @param {Request} request @returns {Promise<number>} The exit code. */
+async function resume(request) {
+  const journal = new Journal(root);
+  const before = readFileProgress(journal, request.files);
+  if (request.isStatus) {
+    console.log(before.lines.join('\n'));
+    return before.todo.length === 0 ? 0 : 1;
+  }
+  const files = request.isForced ? request.files : before.todo;
+  const keptCount = request.files.length - files.length;
+  if (keptCount > 0) console.log(`files with a valid pass: ${keptCount}; --force runs them too`);
+  printPlan(request, files);
+  if (request.isListing) return 0;
+  addToTally(before.retries.map((retry) => ({ retry })));
+  const outcome = await run(request, files, journal);
+  // New fingerprints, so that edits during the run are reported.
+  const after = readFileProgress(new Journal(root), request.files);
+  const status = printSummary({
+    ...outcome,
+    notes: [...outcome.notes, ...after.lines],
+    passedEarlier: request.isForced ? 0 : before.passed,
+  });
+  if (outcome.results.some(({ failed }) => failed > 0)) return 1;
+  return outcome.deferred.length > 0 || after.todo.length > 0 ? EXIT_INCOMPLETE : status;
+}
+
+/** @param {Request} request @returns {Promise<number>} The exit code. */
+async function runSelection(request) {
+  const { files, notes = [], stages } = request;
+  printPlan(request, files);
+  if (request.isListing || files.length === 0) {
+    for (const note of notes) console.log(note);
+    return 0;
+  }
+  // In `.ci/run`, the gate's summary includes the `npm test` before it.
+  const earlier = stages ? readTally() : { results: [], retries: [] };
+  const outcome = await run(request, files, new Journal(root));
+  const status = printSummary({
+    ...outcome,
+    results: [...earlier.results, ...outcome.results],
+    notes: [...notes, ...outcome.notes, ...earlier.retries.map((text) => `repeated: ${text}`)],
+  });
+  // Only the gate is meant to pass without some of its files.
+  return status === 0 && outcome.deferred.length > 0 && !stages ? EXIT_INCOMPLETE : status;
+}
+
+/** @type {Request} */
+let request;
+try {
+  request = readRequest(process.argv.slice(2));
+} catch (error) {
+  process.stderr.write(`${/** @type {Error} */ (error).message}\nusage: ${USAGE}\n`);
+  process.exit(2);
+}
+process.exitCode = await (request.isResumable ? resume(request) : runSelection(request));

@@ -4,14 +4,15 @@ import { join } from 'node:path';
 import t from 'tap';
 import { ImportGraph } from '../../scripts/import-graph.mjs';
 import { estimateSeconds } from '../../scripts/schedule.mjs';
-import { findFiles, testFilesOf, toJobs } from '../../scripts/suites.mjs';
-import { listChanges, readGraph, selectChanged } from '../../scripts/test-changed.mjs';
-import { RELEVANCE } from '../../scripts/test-relevance.mjs';
+import { findFiles, SHORT_LABS, testFilesOf, toJobs } from '../../scripts/suites.mjs';
+import { selectChanged } from '../../scripts/test-changed.mjs';
+import { listChanges } from '../../scripts/test-git.mjs';
+import { Relevance, RULES } from '../../scripts/test-relevance.mjs';
 import { createRepository, lacksGit } from './repository.js';
 
-const graph = readGraph();
+const relevance = new Relevance();
 const tests = testFilesOf('test');
-const select = (...paths: string[]) => selectChanged(paths, { graph });
+const select = (...paths: string[]) => selectChanged(paths, { relevance });
 
 t.test('every kind of change is listed', { skip: lacksGit }, async (t) => {
   const files = { '.gitignore': 'ignored', edited: 'a', deleted: 'b', old: 'c', same: 'd' };
@@ -58,6 +59,8 @@ t.test('each kind of file selects its tests, and no unrelated ones', async (t) =
     'src/dataplane/native/packets/new.cc': 'conformance/native e2e/lanes c-style',
     'src/dataplane/kernel/bpf/policy.h': 'dataplane/kernel/policy e2e/kernel-path',
     'src/runtime/host/native/new.h': 'conformance/host-runtime e2e/tasks',
+    'src/features/backup/core/catalog.ts': 'e2e/backup',
+    'src/features/routes/new.ts': 'e2e/routes',
     'src/features/floating/README.md': 'docs',
     'docs/tutorial.md': 'docs e2e/tutorial',
     'README.md': 'docs e2e/readme',
@@ -68,7 +71,7 @@ t.test('each kind of file selects its tests, and no unrelated ones', async (t) =
     'install.sh': 'scripts/install',
   };
   for (const [path, expected] of Object.entries(cases)) {
-    const { files } = selectChanged([path], { graph, budgetSeconds: Infinity });
+    const { files } = selectChanged([path], { relevance, budgetSeconds: Infinity });
     const candidates = [...expected.split(' '), 'model/cron', 'e2e/floating-routed'];
     t.equal(
       candidates.filter((name) => files.includes(`test/${name}.test.ts`)).join(' '),
@@ -80,41 +83,58 @@ t.test('each kind of file selects its tests, and no unrelated ones', async (t) =
 
 t.test('whatever is left out is reported', async (t) => {
   const slow = 'test/e2e/chaos-life.test.ts';
-  const { files, omitted, notes } = select('package-lock.json');
-  t.strictSame([...files, ...omitted].sort(), tests);
+  const everything = ['src/base/assert.ts', ...findFiles('test/e2e/support', '.ts')];
+  const { files, omitted, notes } = select(...everything);
+  const unlimited = selectChanged(everything, { relevance, budgetSeconds: Infinity });
+  t.strictSame([...files, ...omitted].sort(), unlimited.files.sort());
   t.ok(estimateSeconds(toJobs(files)) < 600);
   t.match(notes[0], new RegExp(`^left out: .*--all.* and ${omitted.length - 10} more$`));
-  t.strictSame(selectChanged([slow], { graph, budgetSeconds: 0 }).files, [slow]);
+  t.strictSame(selectChanged([slow], { relevance, budgetSeconds: 0 }).files, [slow]);
   t.strictSame(select('unknown.xyz'), {
     files: [],
     omitted: [],
     notes: ['no known test for: unknown.xyz'],
   });
   t.strictSame(select('test/deleted.test.ts').files, []);
-  t.match(select('src/gossip/new.ts').notes.at(-1), /^left out: \d+ labs of other areas/);
+  t.match(select('src/gossip/new.ts').notes[0], /^left out: \d+ labs of other areas/);
+  t.match(select('src/features/alerts/new.ts').notes[1], /test:release: .*alerts\.release\.ts$/);
   t.match(select('test/engines/guest.release.ts').notes[0], /^left out: parts of test:release/);
 });
 
-t.test('the table is not stale, and gives every source file a lab', async (t) => {
+t.test('an input of all tests selects the short labs, and says what it leaves out', async (t) => {
+  const { files, omitted, notes } = select('package-lock.json');
   t.strictSame(
-    RELEVANCE.filter(({ test }) => !tests.some((file) => test.test(file))),
+    Object.values(SHORT_LABS).filter((file) => !files.includes(file)),
+    [],
+  );
+  t.ok(files.length + omitted.length < 20);
+  t.equal(notes.at(-1), 'left out: most tests, although all depend on package-lock.json');
+});
+
+t.test('the table is not stale', async (t) => {
+  t.strictSame(
+    RULES.filter(({ test }) => !tests.some((file) => test.test(file))),
     [],
   );
   const sources = findFiles('src', '').filter((file) => /\.(tsx?|cc?|h)$/.test(file));
-  const rules = RELEVANCE.filter(({ changed }) => changed.source.includes('src'));
+  const rules = RULES.filter(({ changed }) => changed.source.includes('src'));
   t.strictSame(
     rules.filter(({ changed }) => !sources.some((file) => changed.test(file))),
-    [],
-  );
-  const labs = rules.filter(({ test }) => test.source.includes('e2e'));
-  t.strictSame(
-    sources.filter((file) => !labs.some(({ changed }) => changed.test(file))),
     [],
   );
 });
 
 t.test('bad arguments are rejected with the usage', async (t) => {
-  for (const line of ['--changed no-such-ref', '--changed a b', '--changed --quick', 'docs']) {
+  for (const line of [
+    '--changed no-such-ref',
+    '--changed a b',
+    '--changed --quick',
+    'docs',
+    '--gate --all',
+    '--force',
+    '--all --status --grep x',
+    '--all --minutes 1h',
+  ]) {
     const args = ['scripts/test.mjs', '--list', ...line.split(' ')];
     const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
     t.equal(status, 2, line);

@@ -51,7 +51,7 @@ t.test('the summary names the ten slowest files, and ends with the counts', asyn
     cpuSeconds: 1,
   }));
   const writes = t.capture(process.stdout, 'write');
-  printSummary(results);
+  printSummary({ results, deferred: [], notes: [] });
   writes.restore();
   const lines = String(writes()[0]?.args[0]).trimEnd().split('\n');
   t.strictSame(

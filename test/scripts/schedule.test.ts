@@ -31,7 +31,9 @@ t.test('admission', async (t) => {
     ['a long pause does', [lab], labs, quiet, lab],
     ['but never a fifth', [lab], times(4, lab), quiet],
     ['an exclusive lab excludes labs and I/O', [exclusive, lab, io], [exclusive], quiet],
-    ['but not computation', [lab, io, compute], [exclusive], [1], compute],
+    ['it waits for labs and I/O, and no lab overtakes it', [exclusive, lab, io], [io], quiet],
+    ['it does not wait for computation', [exclusive], [compute], [0], exclusive],
+    ['it does not exclude computation', [lab, io, compute], [exclusive], [1], compute],
   ];
   for (const [why, queue, running, idle, next] of cases)
     t.equal(chooseNext(queue, running, idle), next, why);
@@ -56,6 +58,29 @@ t.test('files start longest first, and computation yields only to labs', async (
     'io-10',
   ]);
   t.strictSame(await starts([compute, io, lab]), ['lab-10', 'compute-10 low', 'io-10']);
+});
+
+t.test('a ranked queue keeps its order, and labs overtake only a few files', async (t) => {
+  const jobs = [...Array.from({ length: 20 }, (_, i) => job('io', i)), job('lab', 99)];
+  const started: string[] = [];
+  await schedule(jobs, undefined, async (file) => void started.push(file), { isRanked: true });
+  t.equal(started.indexOf('lab-99'), 13);
+  t.strictSame(
+    started.filter((file) => file !== 'lab-99'),
+    jobs.slice(0, -1).map(({ file }) => file),
+  );
+});
+
+t.test('a job that no longer fits is dropped, and shorter ones still start', async (t) => {
+  let remaining = 50;
+  const jobs = [60, 30, 25, 15, 10, 5].map((seconds) => job('io', seconds));
+  const started: string[] = [];
+  const run = async (file: string) => {
+    started.push(file);
+    remaining -= Number(file.slice('io-'.length));
+  };
+  await schedule(jobs, 1, run, { mayStart: ({ wallSeconds }) => wallSeconds <= remaining });
+  t.strictSame(started, ['io-30', 'io-15', 'io-5']);
 });
 
 t.test('the estimate follows the tightest constraint', async (t) => {

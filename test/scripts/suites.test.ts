@@ -1,16 +1,20 @@
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import t from 'tap';
 import { estimateSeconds } from '../../scripts/schedule.mjs';
 import {
   ALLOWED_SKIPS,
+  CORE_LABS,
   hasSample,
   kindOf,
+  listNeededReleases,
   listSuite,
   SHORT_LABS,
+  STRUCTURAL_CHECKS,
   testFilesOf,
   toJobs,
 } from '../../scripts/suites.mjs';
 import { readCosts } from '../../scripts/test-costs.mjs';
+import { RELEASES } from '../chaos/released.js';
 
 const cost = (seconds: number) => ({
   wallSeconds: seconds,
@@ -19,9 +23,8 @@ const cost = (seconds: number) => ({
 });
 const usual = listSuite('usual');
 
-t.test('CI runs every test file', async (t) => {
+t.test('--all has every test file', async (t) => {
   t.strictSame(listSuite('all'), testFilesOf('test'));
-  t.match(readFileSync('.ci/run', 'utf8'), /\nCI=true exec npm test --silent -- --all\n$/);
 });
 
 t.test('--long runs exactly what npm test omits or samples', async (t) => {
@@ -65,7 +68,20 @@ t.test('a sample of seeds has its own cost', async (t) => {
 });
 
 t.test('the lists name only what exists', async (t) => {
-  for (const file of Object.values(SHORT_LABS)) t.ok(usual.includes(file), file);
+  for (const file of [...Object.values(SHORT_LABS), ...STRUCTURAL_CHECKS])
+    t.ok(usual.includes(file), file);
+  for (const file of CORE_LABS) t.ok(existsSync(file), file);
   for (const [file, reason] of Object.entries(ALLOWED_SKIPS))
     t.ok(readFileSync(file, 'utf8').includes(reason), reason);
+});
+
+t.test('the core labs upgrade from the newest release, and build no other', async (t) => {
+  const released = readFileSync('docs/compatibility.md', 'utf8').matchAll(
+    /^\| (\d+\.\d+) \| `\w+` \|/gm,
+  );
+  const newest = [...released].at(-1)?.[1];
+  t.equal(RELEASES.at(-1), newest);
+  t.strictSame(CORE_LABS.flatMap(listNeededReleases), [newest]);
+  t.strictSame(listNeededReleases('test/e2e/docker-socket.test.ts'), ['0.5']);
+  t.strictSame(listNeededReleases('test/e2e/upgrade-older.release.ts'), ['0.1', '0.5', '0.6']);
 });

@@ -1,0 +1,119 @@
+// Turns the command line of `npm test` into the files to run, and the options of the run.
+import { parseArgs } from 'node:util';
+import { listSuite, STRUCTURAL_CHECKS, testFilesOf } from './suites.mjs';
+import { selectChanged } from './test-changed.mjs';
+import { parseDeadline } from './test-deadline.mjs';
+import { planGate } from './test-gate.mjs';
+import { listChanges } from './test-git.mjs';
+
+export const USAGE = `npm test -- [--quick] [--long] [OPTION…] [FILE or DIRECTORY…]
+       npm test -- --changed [REF] [--all] [OPTION…]
+       npm test -- --all [--status] [--force] [OPTION…]
+       npm test -- --gate [OPTION…]
+options: --list, --minutes N, --coverage, --grep PATTERN, --jobs N, --timeout SECONDS, --verbose`;
+
+/**
+ * @typedef {object} Selection
+ * @property {string[]} files
+ * @property {string[]} [omitted] Affected files that exceed the budget of `--changed`.
+ * @property {string[]} [notes] Lines for the summary.
+ * @property {Record<string, string[]>} [stages] The files of the gate, by the reason for their rank.
+ * @property {boolean} [isResumable] Files with a valid pass need not run.
+ * @property {import('./tap.mjs').Options} options
+ */
+
+const SUITE_OPTIONS = { checks: STRUCTURAL_CHECKS, mayRepeatLabs: true };
+
+/** @param {string} ref @param {boolean} isUnlimited @returns {Selection} */
+function selectAffected(ref, isUnlimited) {
+  const changes = listChanges(ref);
+  if (changes.length > 0)
+    return {
+      ...selectChanged(changes, isUnlimited ? { budgetSeconds: Infinity } : {}),
+      options: SUITE_OPTIONS,
+    };
+  const note = `nothing differs from ${ref}; to test the last commit, use --changed HEAD~1`;
+  return { files: [], notes: [note], options: {} };
+}
+
+/**
+ * @param {Record<'all' | 'changed' | 'gate' | 'long' | 'quick', boolean>} flags
+ * @param {string[]} words
+ * @returns {Selection}
+ */
+function select(flags, words) {
+  const suites = /** @type {const} */ (['quick', 'long', 'all']).filter((suite) => flags[suite]);
+  if (flags.gate) {
+    if (flags.changed || suites.length > 0 || words.length > 0)
+      throw new Error('--gate takes no files, and no other selection');
+    const stages = planGate();
+    const options = { mayRepeatLabs: true, isRanked: true, mandatory: stages.core };
+    return { files: Object.values(stages).flat(), stages, options };
+  }
+  if (flags.changed) {
+    if (flags.quick || flags.long || words.length > 1)
+      throw new Error(
+        '--changed takes at most one commit or range, and no files, --quick or --long',
+      );
+    return selectAffected(words[0] ?? 'HEAD', flags.all);
+  }
+  if (suites.length === 0 && words.length === 0) {
+    const files = listSuite('usual');
+    const note = `left out: ${listSuite('all').length - files.length} expensive files and most seeds, which --all runs`;
+    return { files, notes: [note], options: { ...SUITE_OPTIONS, isSample: true } };
+  }
+  const files = new Set([
+    ...words.flatMap(testFilesOf),
+    ...suites.flatMap((suite) => listSuite(suite)),
+  ]);
+  if (files.size === 0) throw new Error(`no test files in ${words.join(', ')}`);
+  if (words.length > 0) return { files: [...files], options: {} };
+  return { files: [...files], isResumable: flags.all, options: SUITE_OPTIONS };
+}
+
+/** Throws if the command line is invalid. @param {string[]} args */
+export function readRequest(args) {
+  const flag = /** @type {const} */ ({ type: 'boolean', default: false });
+  const { values, positionals } = parseArgs({
+    args,
+    allowPositionals: true,
+    options: {
+      grep: { type: 'string', short: 'g', multiple: true },
+      jobs: { type: 'string', short: 'j' },
+      timeout: { type: 'string', short: 't' },
+      minutes: { type: 'string' },
+      ...{ quick: flag, long: flag, all: flag, changed: flag, gate: flag },
+      ...{ status: flag, force: flag, coverage: flag, list: flag, verbose: flag },
+    },
+  });
+  const { coverage, force, grep, jobs, list, minutes, status, timeout, verbose } = values;
+  if (!/^[1-9]\d*$/.test(jobs ?? '1') || !/^\d+$/.test(timeout ?? '0'))
+    throw new Error('--jobs and --timeout take whole numbers');
+  const deadline = parseDeadline(minutes);
+  const selection = select(values, positionals);
+  // A filtered run is no complete pass, and coverage needs every file to run.
+  const isPlain = !grep && !coverage;
+  const isResumable = selection.isResumable === true && isPlain;
+  if ((status || force) && !isResumable)
+    throw new Error(
+      '--status and --force need --all, without files, --changed, --grep or --coverage',
+    );
+  return {
+    ...selection,
+    isResumable,
+    isForced: force,
+    isListing: list,
+    isStatus: status,
+    /** @type {import('./tap.mjs').Options} */
+    options: {
+      ...selection.options,
+      deadline,
+      recordsCosts: isPlain,
+      measuresCoverage: coverage,
+      isVerbose: verbose,
+      ...(grep && { env: { TAP_GREP: grep.join('\n') } }),
+      ...(jobs && { jobs: Number(jobs) }),
+      ...(timeout && { timeoutSeconds: Number(timeout) }),
+    },
+  };
+}
