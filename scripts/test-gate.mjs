@@ -11,7 +11,9 @@ const HISTORY = { commits: 80, halfLife: 20 };
 /** The shares of a change's weight that go to the changed test itself, to its direct tests and to its indirect ones. */
 const SHARES = { changed: 2, direct: 1, indirect: 0.1 };
 /** About half of the optional time on two cores, so that a large change does not displace the rotation. */
-const RELEVANT_CPU_SECONDS = 1000;
+const STAGE_CPU_SECONDS = 1000;
+/** A file that takes longer would rarely fit before the deadline if it waited for its turn. */
+const LONG_WALL_SECONDS = 300;
 /** Added to each file's cost, so that a barely relevant file does not rank first merely because it is cheap. */
 const BASE_CPU_SECONDS = 20;
 
@@ -49,46 +51,56 @@ function scoreFiles(files, history, relevance) {
   return scores;
 }
 
-/** @param {readonly Job[]} jobs @param {ReadonlyMap<string, number>} scores */
-function chooseRelevant(jobs, scores) {
+/** Returns the relevant jobs, most relevant first. @param {readonly Job[]} jobs @param {ReadonlyMap<string, number>} scores */
+function rank(jobs, scores) {
   const value = (/** @type {Job} */ { file, cpuSeconds }) =>
     (scores.get(file) ?? 0) / (cpuSeconds + BASE_CPU_SECONDS);
-  const chosen = [];
-  let cpuSeconds = 0;
-  for (const job of jobs.filter((job) => value(job) > 0).sort((a, b) => value(b) - value(a))) {
-    if (cpuSeconds >= RELEVANT_CPU_SECONDS) break;
-    cpuSeconds += job.cpuSeconds;
-    chosen.push(job.file);
-  }
-  return chosen;
+  return jobs.filter((job) => value(job) > 0).sort((a, b) => value(b) - value(a));
 }
 
-/** @param {readonly string[]} files @param {string} seed */
-function shuffle(files, seed) {
-  const keyed = files.map((file) => ({
-    file,
-    key: createHash('sha256').update(`${seed} ${file}`).digest('hex'),
+/** @param {readonly Job[]} jobs @param {string} seed */
+function shuffle(jobs, seed) {
+  const keyed = jobs.map((job) => ({
+    job,
+    key: createHash('sha256').update(`${seed} ${job.file}`).digest('hex'),
   }));
-  return keyed.sort((a, b) => (a.key < b.key ? -1 : 1)).map(({ file }) => file);
+  return keyed.sort((a, b) => (a.key < b.key ? -1 : 1)).map(({ job }) => job);
+}
+
+/** Returns the jobs that start within one stage's CPU time. @param {readonly Job[]} jobs */
+function takeStage(jobs) {
+  const taken = [];
+  let cpuSeconds = 0;
+  for (const job of jobs) {
+    if (cpuSeconds >= STAGE_CPU_SECONDS) break;
+    cpuSeconds += job.cpuSeconds;
+    taken.push(job);
+  }
+  return taken;
 }
 
 /**
- * Orders every file that `npm test` omits or only samples.
+ * Orders every file that `npm test` omits or only samples. `long` has the longest files of the relevant ones and of the
+ * start of the rotation.
  *
  * @param {readonly Commit[]} history Newest first.
- * @returns {Record<'core' | 'relevant' | 'rotation', string[]>}
+ * @returns {Record<'core' | 'long' | 'relevant' | 'rotation', string[]>}
  */
 export function planGate(history = readHistory(HISTORY.commits), relevance = new Relevance()) {
-  const remaining = listSuite('long');
-  const isCore = (/** @type {string} */ file) => CORE_LABS.includes(file);
-  const optional = remaining.filter((file) => !isCore(file));
-  const relevant = chooseRelevant(toJobs(optional), scoreFiles(optional, history, relevance));
+  const jobs = toJobs(listSuite('long'));
+  const core = jobs.filter(({ file }) => CORE_LABS.includes(file));
+  const optional = jobs.filter((job) => !core.includes(job));
+  const names = (/** @type {readonly Job[]} */ some) => some.map(({ file }) => file);
+  const relevant = takeStage(rank(optional, scoreFiles(names(optional), history, relevance)));
+  const others = optional.filter((job) => !relevant.includes(job));
+  const rotation = shuffle(others, history[0]?.hash ?? '');
+  const long = [...relevant, ...takeStage(rotation)].filter(
+    (job) => job.wallSeconds > LONG_WALL_SECONDS,
+  );
   return {
-    core: orderQueue(toJobs(remaining.filter(isCore))).map(({ file }) => file),
-    relevant,
-    rotation: shuffle(
-      optional.filter((file) => !relevant.includes(file)),
-      history[0]?.hash ?? '',
-    ),
+    core: names(orderQueue(core)),
+    long: names(long),
+    relevant: names(relevant.filter((job) => !long.includes(job))),
+    rotation: names(rotation.filter((job) => !long.includes(job))),
   };
 }

@@ -19,8 +19,11 @@ const lab = (name: string) => `test/e2e/${name}.test.ts`;
 t.test('npm test and the gate have each file once with all seeds', async (t) => {
   const complete = listSuite('usual').filter((file) => !hasSample(file));
   for (const history of [[], [commit('a', { 'src/gossip/new.ts': 9, 'package.json': 1 })]]) {
-    const { core, relevant, rotation } = plan(...history);
-    t.strictSame([...complete, ...core, ...relevant, ...rotation].sort(), testFilesOf('test'));
+    const { core, long, relevant, rotation } = plan(...history);
+    t.strictSame(
+      [...complete, ...core, ...long, ...relevant, ...rotation].sort(),
+      testFilesOf('test'),
+    );
     t.strictSame(
       CORE_LABS.filter((file) => ![...complete, ...core].includes(file)),
       [],
@@ -48,6 +51,13 @@ t.test('relevance follows the area, size and age of a change', async (t) => {
   t.equal(first(commit('a', { [routes]: 9 }), ...later, commit('b', { [jobs]: 9 })), lab('routes'));
   t.equal(first(commit('a', { [lab('paths')]: 9, 'src/gossip/new.ts': 9 })), lab('paths'));
   t.strictSame(plan(commit('a', { 'package-lock.json': 900, 'unknown.xyz': 5 })).relevant, []);
+});
+
+t.test('a long file starts early if it is relevant or its turn is near', async (t) => {
+  const file = 'test/sanitizers/address-sanitizer.test.ts';
+  t.ok(plan(commit('a', { 'src/dataplane/native/proxy/new.cc': 9 })).long.includes(file));
+  const turns = [...'abcdefghijklmnop'].map((hash) => plan(commit(hash)).long.includes(file));
+  t.strictSame([turns.includes(true), turns.includes(false)], [true, true]);
 });
 
 t.test('a change to everything leaves room for the rotation', async (t) => {
