@@ -35,7 +35,8 @@ function describeDurations(results) {
  * @property {Result[]} results Of the files that ran to their end, or failed before they were cancelled.
  * @property {string[]} deferred The files that the deadline cancelled or kept from starting.
  * @property {string[]} notes Lines for the summary.
- * @property {number} [passedEarlier] Tests of earlier runs that belong to this one's total.
+ * @property {Result[]} [earlier] Results of the preceding run, which count here except for their durations.
+ * @property {number} [passedEarlier] The number of tests in files that had a valid pass, and did not run.
  */
 
 /**
@@ -44,7 +45,8 @@ function describeDurations(results) {
  * @param {Outcome} outcome
  * @returns {number} The exit code.
  */
-export function printSummary({ results, deferred, notes, passedEarlier = 0 }) {
+export function printSummary({ results: own, deferred, notes, earlier = [], passedEarlier = 0 }) {
+  const results = [...earlier, ...own];
   const passed = results.reduce((sum, result) => sum + result.passed, passedEarlier);
   const failed = results.reduce((sum, result) => sum + result.failed, 0);
   const skips = results.flatMap(({ name, skipped }) =>
@@ -54,7 +56,7 @@ export function printSummary({ results, deferred, notes, passedEarlier = 0 }) {
     earlierFailure ? [`repeated: ${name}: ${earlierFailure}`] : [],
   );
   const lines = [
-    ...describeDurations(results),
+    ...describeDurations(own),
     ...deferred.map((file) => `deferred: ${file}`),
     ...(deferred.length > 0 ? [`files deferred by the deadline: ${deferred.length}`] : []),
     ...notes,

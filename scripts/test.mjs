@@ -91,7 +91,7 @@ async function runSelection(request) {
   const outcome = await run(request, files, new Journal(root));
   const status = printSummary({
     ...outcome,
-    results: [...earlier.results, ...outcome.results],
+    earlier: earlier.results,
     notes: [...notes, ...outcome.notes, ...earlier.retries.map((text) => `repeated: ${text}`)],
   });
   // Only the gate is meant to pass without some of its files.

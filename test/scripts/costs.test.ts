@@ -51,12 +51,13 @@ t.test('the summary names the ten slowest files, and ends with the counts', asyn
     cpuSeconds: 1,
   }));
   const writes = t.capture(process.stdout, 'write');
-  printSummary({ results, deferred: [], notes: [] });
+  const earlier = [{ ...results[0]!, name: 'earlier', wallSeconds: 99 }];
+  printSummary({ results, earlier, deferred: [], notes: [] });
   writes.restore();
   const lines = String(writes()[0]?.args[0]).trimEnd().split('\n');
   t.strictSame(
     lines.filter((line) => line.startsWith('slowest')),
     [11, 10, 9, 8, 7, 6, 5, 4, 3, 2].map((i) => `slowest: f${i}: ${i} s, CPU 1 s`),
   );
-  t.equal(lines.at(-1), '12 passed, 0 failed');
+  t.equal(lines.at(-1), '13 passed, 0 failed');
 });
