@@ -20,6 +20,7 @@ const TABLE = {
   'packaging/': 'docs examples cli/completion',
   'packaging/gameday/': 'tools/faults/gameday',
   'scripts/test.mjs': 'scripts/changed scripts/gate',
+  'scripts/test-mutants.mjs': 'scripts/mutants-command',
   'scripts/test-release.mjs': 'scripts/release-progress',
   'src/*.ts': 'tidy docs linear-time sentences',
   'src/dataplane/kernel/bpf/': 'dataplane/kernel/* dataplane/services/kernel/*',

@@ -12,7 +12,7 @@ const { crc32 } = process.getBuiltinModule('node:zlib');
 
 /** @typedef {import('node:vm').Module} Module */
 
-const GENERATED = /\/(\.tap\/js|@tapjs\/bundles)\//;
+const GENERATED = /\/(\.tap\/js[\w-]*|@tapjs\/bundles)\//;
 /** A module from the code cache cannot call `import()`. The bundles (`.mjs`) never do. */
 const DYNAMIC_IMPORT = /\bimport\(/;
 const CHECKSUM_BYTES = 4;

@@ -6,51 +6,65 @@ import { bundleOf } from './packages.mjs';
 import { stripTypes, writeAtomically } from './strip.mjs';
 
 const root = new URL('../../', import.meta.url);
-const tree = new URL('.tap/js/', root);
+/** A directory in `.tap`. Mutation testing has further copies, named `js-…`. */
+const DEFAULT_TREE = 'js';
 const SPECIFIER = /(^(?:import |export |\} )(?:.*from )?|\bimport\()'([^'\n]+)'/gm;
 /** Except in the URL of a worker, which must be the copy too. */
 const OWN_URL = /import\.meta\.url(?<!\.js', import\.meta\.url)/g;
 
 const RUN_COPY = fileURLToPath(new URL('./run-copy.mjs', import.meta.url));
 
-/** @param {URL} source */
-const copyOf = (source) =>
-  fileURLToPath(new URL(source.href.slice(root.href.length).replace(/ts$/, 'js'), tree));
+/** @param {URL} source @param {string} tree */
+const copyOf = (source, tree) =>
+  fileURLToPath(
+    new URL(`.tap/${tree}/${source.href.slice(root.href.length).replace(/ts$/, 'js')}`, root),
+  );
 
 /**
  * Returns the arguments with which Node runs the copy of a source.
  *
  * @param {string} path Absolute.
  */
-export const copyArguments = (path, { usesCodeCache = true } = {}) => [
+export const copyArguments = (path, { usesCodeCache = true, tree = DEFAULT_TREE } = {}) => [
   ...(usesCodeCache ? ['--experimental-vm-modules'] : []),
   RUN_COPY,
-  copyOf(pathToFileURL(path)),
+  copyOf(pathToFileURL(path), tree),
   path,
 ];
 
 /** @returns {Promise<Set<string>>} The paths of the copied sources. */
-export async function writeTree() {
+export async function writeTree(tree = DEFAULT_TREE) {
   const copies = new Set();
   for (const folder of ['src/', 'bench/', 'test/'])
     for (const name of readdirSync(new URL(folder, root), { encoding: 'utf8', recursive: true })) {
       if (!/(?<!\.d)\.ts$/.test(name)) continue;
-      const source = new URL(folder + name, root);
-      const copy = copyOf(source);
-      const text = await translate(source);
-      if (!existsSync(copy) || readFileSync(copy, 'utf8') !== text) writeAtomically(copy, text);
-      copies.add(fileURLToPath(source));
+      const path = fileURLToPath(new URL(folder + name, root));
+      writeCopy(path, await stripTypes(readFileSync(path, 'utf8')), tree);
+      copies.add(path);
     }
   return copies;
+}
+
+/**
+ * @param {string} path The absolute path of the source.
+ * @param {string} code Its JavaScript.
+ * @param {string} tree
+ */
+export function writeCopy(path, code, tree) {
+  const source = pathToFileURL(path);
+  const copy = copyOf(source, tree);
+  const text = translate(source, code);
+  if (!existsSync(copy) || readFileSync(copy, 'utf8') !== text) writeAtomically(copy, text);
 }
 
 /**
  * Lines stay the same; stack traces and `import.meta.url` name the source.
  *
  * @param {URL} source
+ * @param {string} code
  */
-async function translate(source) {
-  const text = (await stripTypes(readFileSync(source, 'utf8')))
+function translate(source, code) {
+  const text = code
     .replace(OWN_URL, () => JSON.stringify(source.href))
     .replace(
       SPECIFIER,
