@@ -173,6 +173,7 @@ export class Checker {
       if (leader?.role !== 'leader' || leader.term !== status.term)
         fail(`${nameOf(id)} is the first to commit ${commitIndex}, as ${status.role}`);
       this.#expectQuorum(status, term);
+      this.#expectLeadsUntilRemoved(status, log);
     }
     this.commitIndex = commitIndex;
     this.#commitments.push({ index: commitIndex, term });
@@ -332,6 +333,19 @@ export class Checker {
       fail(
         `${nameOf(id)} commits ${commitIndex}, durable on ${holders.length} of ${voters.length} voters`,
       );
+  }
+
+  /** A commit ends a leadership if, and only if, it includes the leader's removal (thesis, 4.2.2). */
+  #expectLeadsUntilRemoved({ id, role, commitIndex }: RaftStatus, log: LogImage): void {
+    const change = log.entries.findLast(
+      ({ kind, index }) => kind === 'members' && index <= commitIndex,
+    );
+    const committed = change === undefined ? log.base.members : membersOf(change);
+    const isVoter = committed.some((member) => member.id === id && member.voter);
+    if (isVoter && role !== 'leader')
+      fail(`${nameOf(id)} steps down at ${commitIndex}, before its removal is committed`);
+    if (!isVoter && role === 'leader')
+      fail(`${nameOf(id)} still leads at ${commitIndex}, after its removal was committed`);
   }
 
   /** Log matching, by induction: equal index and term imply the same entry and the same preceding term. */

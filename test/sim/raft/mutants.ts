@@ -99,6 +99,16 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: 20,
   },
   {
+    name: 'a leader steps down before its removal is committed',
+    edits: edit('roles.ts', ' || members.index > index', ''),
+    seeds: 25,
+  },
+  {
+    name: 'a leader stays after its removal is committed',
+    edits: edit('roles.ts', 'members.index > index', 'members.index >= index'),
+    seeds: 25,
+  },
+  {
     name: 'a vote is granted to a shorter log',
     edits: edit(
       'inbox.ts',
