@@ -1,0 +1,60 @@
+import t from 'tap';
+import { Handover } from '../../../../src/features/volumes/node/handover.js';
+
+/** This replica has moved with its volume `data` from node `old` to node `new`. */
+const MOVED = {
+  nodeId: 'new',
+  hostname: 'new-host',
+  data: ['data'],
+  claims: [
+    { name: 'data', runtime: 'engine', generation: 2, former: [{ nodeId: 'old', id: 'x' }] },
+  ],
+};
+const MARK = [
+  'old',
+  { name: 'data', runtime: 'engine' },
+  { supersede: { id: 'x', generation: 2, hostname: 'new-host' } },
+];
+
+/** Returns a function that runs one pass with another replica's pin, and resolves to the requests of that pass. */
+function openHandover() {
+  const requests: unknown[] = [];
+  const handover = new Handover(async (...request) => {
+    requests.push(request);
+    return { exists: true };
+  });
+  return async (states: Record<string, string>, otherPin?: { nodeId: string; data: string[] }) => {
+    const store = {
+      pins: () => [{ pins: [MOVED] }, ...(otherPin ? [{ pins: [otherPin] }] : [])],
+      node: (id: string) => (id in states ? { state: states[id] } : undefined),
+    };
+    await handover.supersede(store as unknown as Parameters<Handover['supersede']>[0]);
+    return requests.splice(0);
+  };
+}
+
+const READY = { old: 'ready', new: 'ready' };
+
+t.test('marks the copy that a replica has left, once', async (t) => {
+  const supersede = openHandover();
+  t.strictSame(await supersede(READY), [MARK]);
+  t.strictSame(await supersede(READY), []);
+});
+
+t.test('does not mark a copy while another replica is pinned to it', async (t) => {
+  const supersede = openHandover();
+  t.strictSame(await supersede(READY, { nodeId: 'old', data: ['logs', 'data'] }), []);
+  t.strictSame(await supersede(READY), [MARK], 'after that pin is released');
+});
+
+t.test('a pin of another volume, or on another node, does not protect the copy', async (t) => {
+  t.strictSame(await openHandover()(READY, { nodeId: 'old', data: ['logs'] }), [MARK]);
+  t.strictSame(await openHandover()(READY, { nodeId: 'third', data: ['data'] }), [MARK]);
+});
+
+t.test('marks a copy only when its node is ready', async (t) => {
+  const supersede = openHandover();
+  t.strictSame(await supersede({ ...READY, old: 'down' }), []);
+  t.strictSame(await supersede({ new: 'ready' }), [], 'a removed node');
+  t.strictSame(await supersede({ ...READY, new: 'down' }), [MARK]);
+});
