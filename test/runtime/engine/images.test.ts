@@ -27,6 +27,7 @@ function repeat(response: ServerResponse, line: (count: number) => string): void
 
 /** What an engine answers to a pull, by the state of the registry. */
 const REGISTRIES = {
+  working: (response) => response.end(progress(1)),
   down: (response) => response.writeHead(500).end('{"message":"connection refused"}'),
   hanging: () => {},
   stalling: (response) => response.write(progress(1)),
@@ -39,6 +40,7 @@ async function open(
   registry: keyof typeof REGISTRIES,
   limits = PATIENT,
   imagePeers?: ImagePeers,
+  prefersLocalImages = false,
 ) {
   const pulls: ServerResponse[] = [];
   const server = createServer(({ url = '' }, response) => {
@@ -51,7 +53,7 @@ async function open(
   const socket = join(temporaryFolder(t), 'engine.sock');
   await once(server.listen(socket), 'listening');
   const client = new EngineClient(socket);
-  const images = new Images(client, { imagePeers }, silentLogger, limits);
+  const images = new Images(client, { imagePeers, prefersLocalImages }, silentLogger, limits);
   t.teardown(() => {
     images.close();
     client.close();
@@ -69,6 +71,27 @@ async function open(
 const outcomeAfter = (ms: number, work: Promise<unknown>) =>
   Promise.race([work.then(() => 'done'), delay(ms, 'waiting')]);
 
+t.test('a present image is pulled again only if its tag can move in a registry', async (t) => {
+  const hex = 'a'.repeat(64);
+  const cases = [
+    { image: 'app:1', pullCount: 1 },
+    { image: 'app:1', prefersLocal: true, pullCount: 0 },
+    { image: `app@sha256:${hex}`, pullCount: 0 },
+    { image: `app:1@sha256:${hex}`, pullCount: 0 },
+    { image: `shoal.invalid/app:${hex}`, pullCount: 0 },
+    { image: 'missing:1', prefersLocal: true, pullCount: 1 },
+    { image: `missing@sha256:${hex}`, pullCount: 1 },
+  ];
+  for (const { image, prefersLocal = false, pullCount } of cases) {
+    const { ensure, pulls } = await open(t, 'working', PATIENT, undefined, prefersLocal);
+    t.strictSame(
+      { name: await ensure(image), pullCount: pulls.length },
+      { name: image, pullCount },
+      `${image}${prefersLocal ? ', with local images preferred' : ''}`,
+    );
+  }
+});
+
 t.test('a crashed task uses the local image whatever the registry does', async (t) => {
   const names = Object.keys(REGISTRIES) as (keyof typeof REGISTRIES)[];
   const runs = names.map(async (name) => {
@@ -76,7 +99,8 @@ t.test('a crashed task uses the local image whatever the registry does', async (
     await ensure('app:1', { restart: CRASHED });
     await untilPulls(1);
     if (name !== 'slow') await ensure('app:1', { restart: { ...CRASHED, hasRunHere: false } });
-    return name === 'down' || (pulls.length === 1 && pulls[0]?.closed === false);
+    const endsItself = name === 'down' || name === 'working';
+    return endsItself || (pulls.length === 1 && pulls[0]?.closed === false);
   });
   t.strictSame(
     await Promise.all(runs),
