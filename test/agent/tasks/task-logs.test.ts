@@ -1,3 +1,4 @@
+import { EventEmitter, once } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -193,6 +194,28 @@ t.test(
     t.equal((await next).done, true);
   },
 );
+
+t.test('keeps following a service that had no tasks while a log was being read', async (t) => {
+  const lastLine = new EventEmitter();
+  async function* lingering(): AsyncIterable<LogBlock> {
+    yield [line('a', 1)];
+    await once(lastLine, 'written');
+  }
+  const nodes = new FakeNodes({ n1: [lingering, () => items(line('b', 2))] });
+  const setTasks = async (...tasks: TaskObject[]) => {
+    nodes.all = tasks;
+    nodes.listener();
+    await setImmediate();
+  };
+  nodes.all = [task('a', { node: 'n1' })];
+  const texts = textsOf(nodes, { ...QUERY, follow: true }, 2);
+  await setTasks();
+  await setTasks(task('b', { state: 'pending' }));
+  lastLine.emit('written');
+  await setImmediate();
+  await setTasks(task('b', { node: 'n1' }));
+  t.strictSame(await texts, ['a@1', 'b@2']);
+});
 
 t.test('a follower keeps nothing of removed tasks, and loses none of their lines', async (t) => {
   const ids = Array.from({ length: 50 }, (_, i) => `t${i}`);
