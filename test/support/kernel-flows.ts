@@ -2,7 +2,7 @@ import { closeSync } from 'node:fs';
 import type { Test } from 'tap';
 import { openUdpSocket } from '../../src/dataplane/io/sockets.js';
 import { runProgram } from '../../src/dataplane/kernel/io/bpf.js';
-import { Programs } from '../../src/dataplane/kernel/io/programs.js';
+import { type ProgramName, Programs } from '../../src/dataplane/kernel/io/programs.js';
 import { CONSTANTS, encode, indexKey, MAPS } from '../../src/dataplane/kernel/wire/layout.js';
 import type { AddressWords } from '../../src/dataplane/overlay/core/diff.js';
 import { VIP_MAC_TEXT } from '../../src/dataplane/overlay/index.js';
@@ -39,6 +39,9 @@ export interface Segment {
   /** These are IPv4 options. */
   options?: Buffer;
 }
+
+/** Where a starved data process stops: before it reads an upcall, or between its decision and the order. */
+type StallPoint = 'upcall' | 'order';
 
 const addressOf = (n: number, is6 = false) => (is6 ? `fd00:1::${n}` : `10.0.1.${n}`);
 const wordsOf = (n: number, is6 = false) =>
@@ -94,6 +97,7 @@ export class FlowRig {
   agent!: ReturnType<typeof createAgent>;
   readonly #ring: EventRing;
   readonly #socket = openUdpSocket('127.0.0.1', 0);
+  #stall: { readonly at: StallPoint; readonly waiting: (() => void)[] } | undefined;
 
   constructor(t: Test, flags = 0, programs = new Programs()) {
     this.programs = programs;
@@ -135,7 +139,22 @@ export class FlowRig {
   startAgent(): void {
     this.programs.maps.sockets.set(indexKey(0), indexKey(this.#socket));
     this.loseEvents();
-    this.agent = createAgent(this, (frame) => this.#run('from_balancer', frame));
+    this.agent = createAgent(this, (frame) =>
+      this.#runUnlessStalled('order', () => this.#run('from_balancer', frame)),
+    );
+  }
+
+  /** Queues upcalls or orders until `resume`. The programs continue meanwhile. */
+  stall(at: StallPoint): void {
+    this.#stall = { at, waiting: [] };
+  }
+
+  /** @returns The frames that the queued work has sent. */
+  resume(): Buffer[] {
+    const waiting = this.#stall?.waiting ?? [];
+    this.#stall = undefined;
+    for (const work of waiting) work();
+    return this.out.splice(0);
   }
 
   setBackends(ready: readonly number[], balance = {}, draining: readonly number[] = []): void {
@@ -197,7 +216,12 @@ export class FlowRig {
 
   /** From the attachment or to it. @returns What comes out; empty if nothing. */
   pass(frame: Buffer): Buffer {
-    this.#run(frame[11] === CLIENT ? 'from_endpoint' : 'from_agent', frame);
+    return this.passTo(frame[11] === CLIENT ? 'from_endpoint' : 'from_agent', frame);
+  }
+
+  /** Like `pass`, but begins at any program. @param context The `struct __sk_buff` for that program. */
+  passTo(name: ProgramName, frame: Buffer, context?: Buffer): Buffer {
+    this.#run(name, frame, 0, context);
     return Buffer.concat(this.out.splice(0));
   }
 
@@ -226,20 +250,27 @@ export class FlowRig {
     return this.out.splice(0);
   }
 
-  #run(name: 'from_endpoint' | 'from_agent' | 'from_balancer', sent: Buffer, hops = 0): void {
-    const { verdict, frame } = runProgram(this.programs.loadLate(name), sent);
+  #runUnlessStalled(at: StallPoint, work: () => void): void {
+    if (this.#stall?.at === at) this.#stall.waiting.push(work);
+    else work();
+  }
+
+  #run(name: ProgramName, sent: Buffer, hops = 0, context?: Buffer): void {
+    const { verdict, frame } = runProgram(this.programs.loadLate(name), sent, context);
     if (verdict === TC_ACT_SHOT) return;
     const what = frame.readUInt32LE() === 1 ? frame[4] : undefined;
     // A test run does not show where a frame is redirected to: one that keeps coming back was declined.
-    if (name === 'from_balancer' && frame.subarray(0, 6).equals(mac(VIP_MAC_TEXT)) && hops < 2)
+    const isBalancer = name === 'from_balancer' || name === 'from_firewall';
+    if (isBalancer && frame.subarray(0, 6).equals(mac(VIP_MAC_TEXT)) && hops < 2)
       this.#run('from_endpoint', frame, hops + 1);
     else if (what === undefined) this.out.push(frame);
     else if (what === CONSTANTS.DO_BALANCE || what === CONSTANTS.DO_DIRECT)
       this.#run('from_balancer', frame, hops + 1);
-    else {
-      this.deliverEvents();
-      this.agent.upcalls.answer(frame, this.nowMs);
-    }
+    else
+      this.#runUnlessStalled('upcall', () => {
+        this.deliverEvents();
+        this.agent.upcalls.answer(frame, this.nowMs);
+      });
   }
 }
 

@@ -12,6 +12,7 @@
 // - An external client's flow is opened only after the host's firewall has accepted its first packet (ADR 43).
 // - A source port is chosen only if no open flow has the same post-NAT addresses and ports.
 // - A flow with no usable backend or port falls back to userspace.
+// - A flow is never taken from the proxy, nor a connection from a backend that has accepted it.
 #include "deliver.h"
 
 /** Start of Linux's default ephemeral port range. Translated source ports stay below it to avoid collisions. */
@@ -116,15 +117,21 @@ INLINE void keep_first_frame(Skb skb, __u32 id) {
   if (slot && last < FIRST_FRAME_BYTES && !bpf_skb_load_bytes(skb, 0, slot, last + 1)) *slot = id;
 }
 
-INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backend) {
+INLINE int open_flow(Skb skb, const struct port* port, __u32 action, __u32 backend) {
   struct segment segment;
   struct flow_key* key = &segment.key;
   struct flow_state* state = lookup(&flow_state, 0);
   if (!state) return UNREACHABLE;
   if (!read_segment(skb, port->veth, true, &segment)) return drop(DROP_VIP_MALFORMED);
   struct flow* old = FIND(flows, key);
-  if (old && (action <= DO_OPEN || action == DO_DIRECT) && is_usable(&segment, old))
+  // An order from userspace may be seconds old, because upcalls queue while the data process is starved of CPU or being
+  // replaced. Meanwhile the backend's SYN-ACK may have reached the client, or a retransmitted SYN the proxy. Replacing
+  // the flow would then reset an established connection, so the packet goes where the flow already leads.
+  bool is_retry = action == DO_REOPEN || action == DO_PROXY;
+  if (old && is_usable(&segment, old) &&
+      !(is_retry && (is_udp(&segment) || old->state == FLOW_OPENING)))
     return resend(skb, port, VIP_MAC);
+  if (old && old->state == FLOW_PROXIED) action = DO_PROXY;
   // Packets on the ingress interface come from external clients of published ports. The `from_outside` program creates
   // a placeholder flow entry (`old`) when they reach the host. Without it we do not know where to send replies, so
   // drop.
@@ -141,9 +148,11 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
       flow.attempts = old->attempts + 1;
   }
   bool is_direct = action == DO_DIRECT || (action == DO_REOPEN && old && !old->backend);
-  struct service_id* id = is_direct ? 0 : find_frontend(flow.ingress_ifindex ? 0 : port->vni, key);
+  struct service_id* id = 0;
+  if (!is_direct && action != DO_PROXY)
+    id = find_frontend(flow.ingress_ifindex ? 0 : port->vni, key);
   struct service* service = 0;
-  if (id && action != DO_PROXY) {
+  if (id) {
     flow.vni = id->vni;
     flow.number = id->number;
     service = bpf_map_lookup_elem(&services, id);

@@ -43,7 +43,8 @@ export interface FlowParts {
  *   refused. That node takes it for a collision.
  * - `ASK_EARLY_…`: a fragment has overtaken the first one, and waits in `fragments`.
  *
- * The programs make the entries of flows; this class only reads and deletes them.
+ * The programs make the entries of flows; this class only reads and deletes them. A flow may change at any time before
+ * an order arrives, so `open_flow` ignores an order for one that the proxy or a backend has accepted meanwhile.
  */
 export class Upcalls {
   readonly fragments: FragmentQueue;
