@@ -51,12 +51,12 @@ export class Faults {
   }
 
   /** @throws Error if the managers do not recover. */
-  async run(endMs: number): Promise<void> {
-    while (performance.now() < endMs) {
+  async run(isDone: () => boolean): Promise<void> {
+    while (!isDone()) {
       await this.untilHealthy();
       await delay(500 + this.#prng.nextFloat() * 1_500);
       const leader = await this.untilHealthy();
-      if (performance.now() >= endMs) return;
+      if (isDone()) return;
       const followers = this.#lab.nodes.map(({ name }) => name).filter((name) => name !== leader);
       const follower = followers[this.#prng.nextBelow(followers.length)] ?? leader;
       const kind = this.#choose();

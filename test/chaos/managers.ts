@@ -16,16 +16,17 @@ const TARGET_MEDIAN_MS = 1_000;
 const TARGET_WORST_MS = 3_000;
 const OBJECT_CLIENTS = 6;
 const REGISTER_CLIENTS = 4;
-const COPIES_MIN = 4;
-const OPERATIONS_MIN = 300;
-const SUCCESSES_MIN = 200;
+/** A run continues beyond `--minutes` until it has these counts, so a slow machine checks as much as a fast one. */
+export const COUNTS_MIN = { operations: 301, successes: 201, faults: 3, copies: 4 } as const;
+/** Only ends a run that makes no progress. */
+export const OVERTIME_MS_MAX = 300_000;
 const PROGRESS_MS = 15_000;
 
 const HELP = `npm run chaos: kills, pauses and isolates managers under load and checks the history of all operations
 
 No acknowledged write may be lost or done twice, and all responses must fit one order of operations.
 
-  --minutes N     duration (default 2)
+  --minutes N     duration (default 2); the run continues until it has enough operations, faults and copies to check
   --managers N    3 (default) or 5
   --seed N        seed of the choice of faults and operations; their timing varies
   --power-cut     also copy the managers' data while they write, and check that each copy opens
@@ -122,6 +123,13 @@ function errorsLogged(lab: Lab): string[] {
   );
 }
 
+function listShortfalls(counts: Partial<Record<keyof typeof COUNTS_MIN, number>>): string[] {
+  return Object.entries(counts).flatMap(([name, count]) => {
+    const countMin = COUNTS_MIN[name as keyof typeof COUNTS_MIN];
+    return count < countMin ? `the run reached only ${count} of ${countMin} ${name}` : [];
+  });
+}
+
 async function runLoad(lab: Lab, flags: Flags) {
   const history = new History();
   const managers = lab.nodes.map(({ socket }) => socket);
@@ -153,15 +161,18 @@ async function runLoad(lab: Lab, flags: Flags) {
       ),
     PROGRESS_MS,
   );
+  const endMs = startMs + flags.minutes * 60_000;
+  const shortfalls = () =>
+    listShortfalls({
+      operations: history.size,
+      successes: history.counts['done'] ?? 0,
+      faults: faults.events.length,
+      ...(flags['power-cut'] && { copies: cuts.taken }),
+    });
   try {
-    await faults.run(startMs + flags.minutes * 60_000);
-    // On a busy machine a short run continues until it has enough operations and copies to check.
-    while (
-      history.size <= OPERATIONS_MIN ||
-      (history.counts['done'] ?? 0) <= SUCCESSES_MIN ||
-      (flags['power-cut'] && cuts.taken < COPIES_MIN)
-    )
-      await faults.run(performance.now() + 3_000);
+    await faults.run(
+      () => performance.now() >= endMs + (shortfalls().length > 0 ? OVERTIME_MS_MAX : 0),
+    );
   } finally {
     stop.abort();
     clearInterval(timer);
@@ -185,7 +196,7 @@ async function runLoad(lab: Lab, flags: Flags) {
     },
     copies: { taken: cuts.taken, entries: cuts.entries, slowestMs: Math.round(cuts.slowestMs) },
     events: faults.events,
-    violations: [...history.checkOrder(), ...final.violations, ...cuts.violations],
+    violations: [...history.checkOrder(), ...final.violations, ...cuts.violations, ...shortfalls()],
     errorsLogged: errorsLogged(lab),
   };
 }

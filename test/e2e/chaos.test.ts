@@ -1,6 +1,7 @@
 // @covers src/control/raft src/control/forward src/control/store src/control/transport
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
+import { COUNTS_MIN, OVERTIME_MS_MAX } from '../chaos/managers.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { run } from './support/process.js';
 
@@ -22,14 +23,18 @@ t.test(
     const flags = ['--minutes', String(SECONDS / 60), '--power-cut', '--no-targets', '--json'];
     const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), ...flags];
     // Long enough for the program to remove its lab itself.
-    const { code, stdout, stderr } = await run(argv, { timeoutMs: 110_000 });
+    const { code, stdout, stderr } = await run(argv, { timeoutMs: OVERTIME_MS_MAX + 300_000 });
     t.equal(code, 0, stderr);
     const report = JSON.parse(stdout) as Report;
     t.strictSame(report.violations, []);
-    t.ok(report.operations > 300, `${report.operations} operations`);
-    t.ok((report.outcomes['done'] ?? 0) > 200, 'most operations succeed');
-    t.ok(report.events.length > 0, 'faults were injected');
-    t.ok(report.copies.taken > 3, `${report.copies.taken} data copies were opened`);
+    const successes = report.outcomes['done'] ?? 0;
+    t.ok(report.operations >= COUNTS_MIN.operations, `${report.operations} operations`);
+    t.ok(successes >= COUNTS_MIN.successes, `${successes} operations succeeded`);
+    t.ok(report.events.length >= COUNTS_MIN.faults, `${report.events.length} faults were injected`);
+    t.ok(
+      report.copies.taken >= COUNTS_MIN.copies,
+      `${report.copies.taken} data copies were opened`,
+    );
     t.comment(JSON.stringify({ ...report, events: report.events.length }));
   },
 );
