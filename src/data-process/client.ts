@@ -537,6 +537,7 @@ export class DataClient {
       flowFailed: (taskId) => events.flowFailed?.(taskId),
       floodLimited: (...call) => events.floodLimited?.(...call),
       linkRecreated: (id) => events.linkRecreated?.(id),
+      firewallInstalled: () => events.firewallInstalled?.(),
     } satisfies AgentCalls);
     const connection: Connection = { ...found, channel, version: '' };
     const hello = await channel.call('hello').catch((error) => {

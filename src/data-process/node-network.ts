@@ -2,8 +2,8 @@ import type { Logger } from '../base/logger.js';
 import {
   acceptOnlyReplies,
   acceptReplies,
+  DataPortGuard,
   EgressBridge,
-  guardDataPort,
   HostState,
   INGRESS_IFNAME,
   IngressRouting,
@@ -57,6 +57,7 @@ export class NodeNetwork {
   readonly routes: NetworkRoutes;
   readonly revocations: Revocations;
   readonly #options: NodeNetworkOptions;
+  readonly #guard: DataPortGuard;
   readonly #ingressRouting: IngressRouting;
   readonly #sourcePorts: SourcePortNat;
   readonly #tables = new TableRowReader();
@@ -102,6 +103,7 @@ export class NodeNetwork {
       avoided: () => this.#avoided,
       overlayLinks: [INGRESS_IFNAME],
     });
+    this.#guard = new DataPortGuard(host, log, () => void this.#onFirewallInstalled());
     this.#ingressRouting = new IngressRouting(host, INGRESS_IFNAME, () =>
       findProxies(settings.dataDir).some((one) => one.pid !== process.pid && isRunning(one)),
     );
@@ -188,7 +190,7 @@ export class NodeNetwork {
       else if (table === 'ring')
         this.dataplane.setRing(row.map((key) => ({ secret: Buffer.from(key, 'base64') })));
       else if (table === 'hostLinks')
-        this.#guarded = guardDataPort(this.host, settings.io.udpPort, [INGRESS_IFNAME, ...row]);
+        this.#guarded = this.#guard.set(settings.io.udpPort, [INGRESS_IFNAME, ...row]);
     }
     // Before the start the bridge has no ports. An earlier process's tables stay until the rows are complete.
     if (this.#isStarted && changes.some(({ table }) => table === 'reach' || table === 'isComplete'))
@@ -265,6 +267,7 @@ export class NodeNetwork {
       hasFullMap: kernel?.isFull === true,
       canEncrypt: thread.canEncrypt,
       hostProblems: this.host.problems(),
+      firewallGap: this.#guard.gap,
       egress: { subnet, notes, hiddenRoutes },
       portProblems: listeners.ingress.ports.problems(),
       addresses: this.floating.status(),
@@ -322,6 +325,21 @@ export class NodeNetwork {
     await Promise.all([this.links.deleteAll(), this.stopAcceptingReplies()]);
     await this.close();
     if (this.dataplane.kernel !== undefined) await removeUnusedKernelPath();
+  }
+
+  /** Repeats what failed while the host had no firewall tool. The agent does so for the ingress network. Never rejects. */
+  async #onFirewallInstalled(): Promise<void> {
+    const { rows, listeners, notify, log } = this.#options;
+    notify('firewallInstalled');
+    listeners.offload?.refreshLinks();
+    for (const { netns, netnsId, overlayCount } of await this.egress.takeRefused()) {
+      if (this.#yielded !== undefined) return;
+      // A running task would have egress before its `shoal.reach` is enforced, so it waits for its replacement.
+      if ([...rows.of('reach').values()].some((row) => row.netnsId === netnsId)) continue;
+      await this.joinEgress(netns, overlayCount, this.#avoided).catch(({ message }: Error) =>
+        log.warn({ netns, error: message }, 'no external connectivity for task'),
+      );
+    }
   }
 
   #findObstacle(): KernelObstacle | undefined {

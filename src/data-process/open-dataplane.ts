@@ -1,5 +1,5 @@
 import { errorMessage } from '../base/error.js';
-import { INGRESS_IFNAME } from '../dataplane/host/index.js';
+import { firewallFailureLevel, INGRESS_IFNAME } from '../dataplane/host/index.js';
 import { boundPort, duplicate } from '../dataplane/io/index.js';
 import { KernelPath, removeKernelPath, UPCALL_TAP } from '../dataplane/kernel/index.js';
 import { KernelFlows } from '../dataplane/services/kernel/index.js';
@@ -79,7 +79,9 @@ async function openWithKernel(config: Config): Promise<Dataplane> {
       new KernelFlows(started, kernelHost, {
         ingressLink: INGRESS_IFNAME,
         onNoNftables: () =>
-          log.warn({}, 'published ports use the proxy: the kernel path needs nftables'),
+          void firewallFailureLevel().then((level) =>
+            log[level]({}, 'published ports use the proxy: the kernel path needs nftables'),
+          ),
       }),
   );
   if (kernel.flowsMax !== config.kernelFlows)

@@ -10,6 +10,7 @@ import type { IngressStats } from '../dataplane/services/proxy/index.js';
 import type { AddressStatus } from '../features/floating/index.js';
 import type { RouteFacts } from '../features/routes/core/rows.js';
 import type { PortOutcomes } from '../model/outcomes.js';
+import type { FirewallGap } from '../model/problem-texts.js';
 import type { DataPathConfig } from './config.js';
 import type { PacketState } from './dataplane-worker.js';
 import type { NameTotals } from './name-servers.js';
@@ -62,6 +63,8 @@ export interface NetworkFacts {
   readonly hasFullMap: boolean;
   readonly canEncrypt: boolean;
   readonly hostProblems: ReturnType<HostState['problems']>;
+  /** Set if the host has neither nftables nor iptables. */
+  readonly firewallGap?: FirewallGap | undefined;
   readonly egress: Pick<EgressBridge, 'subnet' | 'notes' | 'hiddenRoutes'>;
   readonly portProblems: readonly PortProblem[];
   readonly addresses: readonly AddressStatus[];
@@ -198,6 +201,8 @@ export interface AgentCalls {
   floodLimited(vni: number, limit: FloodKind): void;
   /** The interface was deleted by another program. The new one has its addresses, but no routes. */
   linkRecreated(id: string): void;
+  /** The host had no firewall tool, and now has one. */
+  firewallInstalled(): void;
 }
 
 /** @returns False if no agent takes the call. */

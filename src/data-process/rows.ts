@@ -85,7 +85,7 @@ interface AgentRowTypes extends TableRowTypes {
   pathPeers: Omit<PeerEntry, 'publicKey'> & { readonly publicKey: string };
   /** The key is the node id. */
   detours: Detour;
-  /** The host's own links to overlays, as for `guardDataPort`. */
+  /** The host's own links to overlays, as for `DataPortGuard`. */
   hostLinks: readonly string[];
   /** Restricts what a task reaches through the egress bridge. The key is the task id. */
   reach: NamespaceReach;

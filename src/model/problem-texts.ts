@@ -45,6 +45,8 @@ type Drop = { place: string; remedy: string };
 type Probed = { key: string; what: string; drop?: Drop | undefined };
 type Unserved = { port: number; service: string };
 type Unencrypted = { network: string; node: string };
+/** Why a host without iptables has no nftables either. */
+export type FirewallGap = 'not_installed' | 'nft_unusable';
 
 export const PODMAN_SOCKET_ON = 'systemctl enable --now podman.socket';
 export const LOSSY_LINKS =
@@ -102,6 +104,10 @@ const switchOf = (networks: readonly string[]) =>
     : 'the last change of encryption';
 const unserved = (ports: readonly Unserved[]) =>
   `the proxy accepts connections to ${ports.map(({ port, service }) => `${port}/tcp (published by ${service})`).join(', ')}, but reaches no task`;
+const withoutFirewall = (gap: FirewallGap) =>
+  `${gap === 'nft_unusable' ? 'nft cannot load rules and iptables is not installed' : 'neither nftables nor iptables is installed'}, so tasks can forge overlay traffic through the data port, unpublished ports are open on the ingress network, and tasks have no egress`;
+const installFirewall = (gap: FirewallGap) =>
+  `install the package ${gap === 'nft_unusable' ? 'iptables' : 'nftables'}`;
 const turnOff = (link: string, features: string) =>
   `run 'ethtool -K ${link} ${features}' on this node, and make that permanent`;
 
@@ -224,9 +230,23 @@ export const createProblem = defineProblems({
     text: `${CERTIFICATES[f.use].name} expires in ${f.span}`,
     remedy: CERTIFICATES[f.use].remedy,
   }),
-  'host_state/missing': (f: { name: string; owner: string; error: string }) => ({
+  'host_state/missing': (f: {
+    name: string;
+    owner: string;
+    error: string;
+    missingTool: string | undefined;
+  }) => ({
     text: `the ${f.name} (${f.owner}) is missing (${f.error})`,
-    remedy: 'fix that cause; the agent retries within a minute',
+    remedy: `${f.missingTool === undefined ? 'fix that cause' : `install ${f.missingTool}`}; the agent retries within a minute`,
+  }),
+  'data_port_open/no_firewall': ({ gap }: { gap: FirewallGap }) => ({
+    text: withoutFirewall(gap),
+    remedy: `${installFirewall(gap)}; the agent applies its rules within a minute`,
+  }),
+  'data_port_open/lab': ({ gap }: { gap: FirewallGap }) => ({
+    severity: 'note',
+    text: withoutFirewall(gap),
+    remedy: `this lab is isolated, so only its own tasks are affected; to get the rules of a real host, ${installFirewall(gap)}`,
   }),
   'host_state/contested': (f: { name: string; owner: string }) => ({
     text: `another program keeps undoing the ${f.name} (${f.owner}), so the agent restores it less often`,

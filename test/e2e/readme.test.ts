@@ -1,5 +1,5 @@
 // @covers src/agent src/base src/cli src/tools/lab src/tools/health/status src/main.ts src/commands.ts
-// @covers src/run-agent.ts src/run-cli.ts src/features/node.ts bin scripts/run.mjs
+// @covers src/run-agent.ts src/run-cli.ts src/features/node.ts src/dataplane/host bin scripts/run.mjs
 import {
   copyFileSync,
   existsSync,
@@ -9,9 +9,11 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname, join } from 'node:path';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import type { TaskJson } from '../../src/cli/client/docker-json.js';
+import type { Overview } from '../../src/tools/health/problems/index.js';
+import { hideFirewallTools } from '../support/hidden-firewall.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { labFolder, scratch, TestLab } from './support/lab.js';
@@ -21,11 +23,14 @@ import { must, run } from './support/process.js';
 
 const skip = skipUnless('lab', 'curl');
 const ANSWER = /^Hello from task (hi\.\d) on (node\d)\. Your address is ([\d.]+)\.\n$/;
+const NATIVE_NOTES = skipUnless('native') ? ['native_missing'] : [];
 const WARNING = /service \w+ publishes a port and runs as root.*--user nobody/;
 
 t.test("the README's first commands", { skip }, async (t) => {
   const readme = readFileSync(join(packageRoot(), 'README.md'), 'utf8');
-  const [up = '', connect = '', create = '', curl = '', shown = ''] = (readme.split('```')[1] ?? '')
+  const [up = '', connect = '', create = '', curl = '', shown = '', status = '', summary = ''] = (
+    readme.split('```')[1] ?? ''
+  )
     .split('\n')
     .slice(1)
     // The script `lab` builds, then runs this command.
@@ -46,9 +51,11 @@ t.test("the README's first commands", { skip }, async (t) => {
   mkdirSync(join(clone, 'node/bin'), { recursive: true });
   copyFileSync(process.execPath, join(clone, 'node/bin/node'));
   symlinkSync(join(process.execPath, '../../lib'), join(clone, 'node/lib'));
+  // The README's prerequisites include no firewall tool.
+  const tools = hideFirewallTools(t);
   const shell = (line: string) =>
     run(['sh', '-c', `cd ${clone}; umask 077; ${line}`], {
-      env: { PATH: `${clone}/node/bin:${process.env['PATH']}` },
+      env: { PATH: `${clone}/node/bin:${tools.path}` },
       timeoutMs: 120_000,
     });
 
@@ -57,6 +64,35 @@ t.test("the README's first commands", { skip }, async (t) => {
   const created = await inLab(create);
   t.match(created, { code: 0 });
   t.notMatch(created.stderr, /warning/i);
+
+  /** Compares the status with the README's, and returns the codes of its notes. */
+  const checkStatus = async (t: Test) => {
+    const { code, stdout } = await inLab(status);
+    t.equal(code, 0);
+    t.equal(
+      stdout.split('\n')[0]?.replace(/(?<=: )(?:no problems|\d notes?)(?=;)/, '…'),
+      summary,
+      stdout,
+    );
+    const { problems } = JSON.parse((await inLab('shoal status --json')).stdout) as Overview;
+    return problems.map((problem) => problem.code);
+  };
+
+  await t.test('without firewall tools the output is that of the README', async (t) => {
+    t.equal(ANSWER.exec((await inLab(curl)).stdout)?.[3], ANSWER.exec(`${shown}\n`)?.[3]);
+    const codes = await checkStatus(t);
+    t.strictSame(codes, ['data_port_open', ...NATIVE_NOTES]);
+  });
+
+  if (!skipUnless('nft'))
+    await t.test('with nftables the status is that of the README too', async (t) => {
+      tools.install('nft');
+      for (const { name } of lab.lab.nodes)
+        await until(`${name} has its rules`, 90_000, async () => {
+          return (await lab.shoal(name, 'host', 'show')).code === 0;
+        });
+      t.strictSame(await checkStatus(t), NATIVE_NOTES);
+    });
 
   await t.test("every node answers with task, node and the client's address", async (t) => {
     t.match(`${shown}\n`, ANSWER);

@@ -12,6 +12,7 @@ import { errorCode, errorMessage } from '../../base/error.js';
 import { withoutPrefix } from '../../base/ip-address.js';
 import type { Assignments, Manager } from '../../control/index.js';
 import { setNamespaceSysctls } from '../../data-process/namespace-sysctls.js';
+import { firewallFailureLevel } from '../../dataplane/host/index.js';
 import { parseUpstreams, usableUpstreams } from '../../dataplane/names/index.js';
 import type { ContainerPort } from '../../model/container-ports.js';
 import { IPV6_SYSCTLS, UNPRIVILEGED_SYSCTLS } from '../../model/network-sysctls.js';
@@ -201,7 +202,10 @@ export class ContainerInterfaces {
       await active.host.joinEgress(netns);
     } catch (error) {
       const detail = { container: id, error: errorMessage(error) };
-      this.#options.log.warn(detail, 'no external connectivity for container');
+      this.#options.log[await firewallFailureLevel()](
+        detail,
+        'no external connectivity for container',
+      );
     }
   }
 

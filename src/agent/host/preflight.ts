@@ -1,5 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
+import { isInstalled } from '../../base/io/is-installed.js';
 import { EGRESS_BRIDGE } from '../../dataplane/host/index.js';
 import { findOverlap } from '../../model/egress-subnet.js';
 import { type PreflightCode, PreflightError } from '../../model/preflight-error.js';
@@ -28,11 +29,6 @@ const COMMANDS = [
   { name: 'nsenter', packageName: 'util-linux' },
 ] as const;
 
-function commandExists(name: string): boolean {
-  const folders = (process.env['PATH'] ?? '/usr/sbin:/usr/bin:/sbin:/bin').split(':');
-  return folders.some((folder) => existsSync(`${folder}/${name}`));
-}
-
 /** Checks the requirements of the agent. @throws PreflightError */
 export function preflight(outsideSubnet?: string): void {
   checkOutsideSubnet(outsideSubnet);
@@ -44,7 +40,7 @@ export function preflight(outsideSubnet?: string): void {
     throw unmet('PREFLIGHT_CAPABILITY', createProblem('requirement/capability', { missing }));
   if (!existsSync(TUN_DEVICE))
     throw unmet('PREFLIGHT_DEVICE', createProblem('requirement/tun', { path: TUN_DEVICE }));
-  const absent = COMMANDS.find(({ name }) => !commandExists(name));
+  const absent = COMMANDS.find(({ name }) => !isInstalled(name));
   if (absent) throw unmet('PREFLIGHT_COMMAND', createProblem('requirement/command', absent));
 }
 

@@ -236,6 +236,12 @@ export class Attachments {
     void this.#queue(() => this.#applyPorts(id), id);
   }
 
+  /** Gives the interfaces on the ingress network the filters that could not be loaded when they were created. */
+  onFirewallInstalled(): void {
+    for (const { saved } of this.list())
+      void this.#queue(() => this.#applyPorts(saved.id), saved.id);
+  }
+
   /** @param forget Deletes the interfaces and the saved attachments. Otherwise the data process goes on with them. */
   async close(forget: boolean): Promise<void> {
     this.#stopSweeps();

@@ -1,4 +1,5 @@
 import { errorMessage } from '../../base/error.js';
+import { firewallFailureLevel } from '../../dataplane/host/index.js';
 import {
   addClientRoutes,
   addDatagramRoutes,
@@ -44,8 +45,8 @@ export async function enableTransparentProxy(
   if (assigned?.ports !== undefined && netns !== undefined) {
     const cidrs = [address4, address6].filter((cidr) => cidr !== undefined);
     await filterIngressLink(netns, saved.ifname, cidrs, assigned.ports).catch(
-      ({ message }: Error) =>
-        log.warn(
+      async ({ message }: Error) =>
+        log[await firewallFailureLevel()](
           { attachment: saved.id, error: message },
           'unpublished ports open on ingress network',
         ),
@@ -84,7 +85,8 @@ async function enableFamily(
   try {
     if (assigned?.purpose === 'ingress') {
       const error = await host.acceptReplies(cidr);
-      if (error !== undefined) log.warn({ error }, 'host ports open on ingress network');
+      if (error !== undefined)
+        log[await firewallFailureLevel()]({ error }, 'host ports open on ingress network');
       return 'datagrams';
     }
     if (assigned?.purpose !== 'task' || netns === undefined) return 'none';
@@ -106,7 +108,11 @@ async function enableFamily(
     const detail = { attachment: saved.id, error: errorMessage(error) };
     // Expected on hosts with IPv6 disabled.
     if (cidr.includes(':')) log.debug(detail, 'IPv6 client addresses not preserved');
-    else log.warn(detail, 'client addresses not preserved');
+    else
+      log[support === 'none' ? 'warn' : await firewallFailureLevel()](
+        detail,
+        'client addresses not preserved',
+      );
   }
   return support;
 }

@@ -6,7 +6,7 @@ import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../c
 import type { DataClient } from '../../data-process/client.js';
 import { addNameTotals, hostUpstreams, type NameTotals } from '../../data-process/name-servers.js';
 import { currentIdentityOf } from '../../data-process/namespaces.js';
-import { HostState } from '../../dataplane/host/index.js';
+import { firewallFailureLevel, HostState } from '../../dataplane/host/index.js';
 import { segmentMtuBytes } from '../../dataplane/overlay/index.js';
 import type { Gossip } from '../../gossip/index.js';
 import { NAME_SERVER_ADDRESS } from '../../model/resolv-conf.js';
@@ -179,6 +179,7 @@ export class ActiveSwarm implements SwarmParts {
       void this.#repeatCalls();
     };
     data.events.linkRecreated = (id) => this.attachments.onRecreated(id);
+    data.events.firewallInstalled = () => this.attachments.onFirewallInstalled();
     data.events.flowFailed = (taskId) => gossip.check(this.#tables.nodeOfBackend(taskId) ?? '');
     data.events.floodLimited = (vni, limit) => {
       const network = this.assignments.networks.find((one) => one.vni === vni);
@@ -624,8 +625,8 @@ export class ActiveSwarm implements SwarmParts {
     if (netns === undefined || !this.hasEgress(networkIds)) return;
     await this.host
       .joinEgress(netns)
-      .catch(({ message }: Error) =>
-        this.#options.log.warn(
+      .catch(async ({ message }: Error) =>
+        this.#options.log[await firewallFailureLevel()](
           { attachment: id, error: message },
           'no external connectivity for process',
         ),

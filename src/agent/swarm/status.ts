@@ -9,6 +9,7 @@ import { levelOf, SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import { egressConflict } from './egress.js';
 import { obstacleWarnings, plainPathWarnings } from './encryption-warnings.js';
+import { describeFirewallGap, readSurroundings } from './firewall-gap.js';
 import type { SwarmParts, SwarmView } from './swarm-view.js';
 
 /** The part of `docker info` about the swarm, on a node that is in none. */
@@ -66,6 +67,7 @@ export function findWarnings(
     facts.hostProblems.map(({ owner, problem }) =>
       owner === GUARD_OWNER ? { ...problem, code: 'data_port_open' } : problem,
     ),
+    facts.firewallGap ? describeFirewallGap(facts.firewallGap, readSurroundings()) : [],
     egressConflict(facts.egress, assignments, routes.routes) ?? [],
     floods.problems(),
     ingress.warnings(),

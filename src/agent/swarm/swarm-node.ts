@@ -419,7 +419,9 @@ export class SwarmNode implements OwnNode {
     const warnings = active ? findWarnings(active, active.manager?.subnetConflicts()) : [];
     // Many healthy hosts have these notes, which may need no action.
     const urgent = warnings.filter(
-      (one) => !['egress_failing', 'subnet_overlap'].includes(one.code) || one.severity !== 'note',
+      (one) =>
+        !['egress_failing', 'subnet_overlap', 'data_port_open'].includes(one.code) ||
+        one.severity !== 'note',
     );
     return [...urgent, ...this.unusedState()].map(formatProblem);
   }

@@ -1,5 +1,6 @@
 import { errorMessage } from '../../base/error.js';
 import { setNamespaceSysctls } from '../../data-process/namespace-sysctls.js';
+import { firewallFailureLevel } from '../../dataplane/host/index.js';
 import {
   isInterfaceSysctl,
   type Sysctls,
@@ -60,7 +61,7 @@ export function withEgress(
         await egress.joinEgress(prepared.netns, overlayCount);
       } catch (error) {
         // The task's overlay networks work without it.
-        log.warn(
+        log[await firewallFailureLevel()](
           { task: task.id, error: errorMessage(error) },
           'no external connectivity for task',
         );

@@ -4,7 +4,7 @@ export { INGRESS_IFNAME } from './core/ingress-items.js';
 export { type HostItem, isPlainName, isShoalLink, itemName } from './core/items.js';
 export { selectOwnedPorts, type UdpServer } from './core/source-ports.js';
 export { EGRESS_OWNER, EgressBridge } from './io/egress-bridge.js';
-export { GUARD_OWNER, guardDataPort } from './io/guard.js';
+export { DataPortGuard, findFirewallGap, firewallFailureLevel, GUARD_OWNER } from './io/guard.js';
 export { HostState } from './io/host-state.js';
 export { IngressRouting } from './io/ingress-routing.js';
 export { hasNftables, hasNftSampling } from './io/nftables.js';

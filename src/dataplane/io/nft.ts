@@ -107,6 +107,7 @@ export async function runNft(commands: string, netns?: string): Promise<void> {
   const [ended] = inNetnsOrHere(netns, () => [runCommand('nft', ['-f', '-'], commands)] as const);
   const { code, stderr: output } = await ended;
   if (code === 0) return;
-  const reason = code === NOT_INSTALLED ? 'not found: install nftables' : output;
-  throw new SysError({ code: 'LINK_CHANGE_FAILED', output }, `nft: ${reason}`);
+  const detail = { code: 'LINK_CHANGE_FAILED', output } as const;
+  if (code !== NOT_INSTALLED) throw new SysError(detail, `nft: ${output}`);
+  throw new SysError({ ...detail, missingTool: 'nftables' }, 'nft: not found: install nftables');
 }

@@ -10,8 +10,11 @@ export type SysErrorDetail =
   | { readonly code: 'NETNS_NOT_FOUND'; readonly path: string }
   /** The path exists but is not a network namespace. */
   | { readonly code: 'NETNS_INVALID'; readonly path: string }
-  /** A change of links, routes or firewall rules failed; `output` is the tool's error output. */
-  | { readonly code: 'LINK_CHANGE_FAILED'; readonly output: string };
+  /**
+   * A change of links, routes or firewall rules failed. `output` is the tool's error output, and `missingTool` names what
+   * to install if the tool was not found.
+   */
+  | { readonly code: 'LINK_CHANGE_FAILED'; readonly output: string; readonly missingTool?: string };
 
 /** A failed system call, network namespace lookup, or change to links, routes or firewall rules. */
 export class SysError extends AgentError<SysErrorDetail> {}

@@ -1,13 +1,13 @@
 import { accessSync, constants } from 'node:fs';
 import { delimiter, join, resolve } from 'node:path';
 import { errorCode } from '../../base/error.js';
+import { isInstalled } from '../../base/io/is-installed.js';
 import { packageRoot } from '../../base/io/package-root.js';
 import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { LAB_DIR_VARIABLE } from '../../cli/client/lab-shell.js';
 import { usage } from '../../cli/error.js';
 import { Lab } from './lab.js';
 import { formatConnect, formatDisconnect, formatExport, type ShellKind } from './shell.js';
-import { isInstalled } from './tools.js';
 
 export interface EnvFlags {
   readonly dir: string;

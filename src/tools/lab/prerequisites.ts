@@ -1,10 +1,11 @@
 /** Checks what `lab up --engine` and `--internet` need from the machine, before anything is created. */
+
+import { isInstalled } from '../../base/io/is-installed.js';
 import { withoutLabShell } from '../../cli/client/lab-shell.js';
 import { CliError, toolFailed, usage } from '../../cli/error.js';
 import { LocalEngine } from '../../cli/local-engine.js';
 import { ENGINE_KINDS, ENGINE_PROGRAMS, type EngineKind } from './engine-command.js';
 import { listInternetPrograms } from './internet.js';
-import { isInstalled } from './tools.js';
 
 /** @param wanted `true` takes whichever engine is installed, and prefers Docker. @throws CliError */
 export function chooseEngine(wanted: string | true): EngineKind {

@@ -1,6 +1,5 @@
 import { execFile } from 'node:child_process';
 import { existsSync, readdirSync } from 'node:fs';
-import { delimiter, join } from 'node:path';
 import { errorCode } from '../../base/error.js';
 import { toolFailed } from '../../cli/error.js';
 
@@ -18,10 +17,6 @@ export function netnsExists(name: string): boolean {
 export function netnsNames(prefix: string): readonly string[] {
   if (!existsSync(NETNS_FOLDER)) return [];
   return readdirSync(NETNS_FOLDER).filter((name) => name.startsWith(prefix));
-}
-
-export function isInstalled(program: string): boolean {
-  return (process.env['PATH'] ?? '').split(delimiter).some((dir) => existsSync(join(dir, program)));
 }
 
 /**

@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import {
   acceptReplies,
+  DataPortGuard,
   EgressBridge,
-  guardDataPort,
   HostState,
   type NamespaceReach,
   ReachFilter,
@@ -22,7 +22,8 @@ const { SUBNET, AVOIDED } = process.env;
 const print = (value: object) => process.stdout.write(`${JSON.stringify(value)}\n`);
 const lines: object[] = [];
 const write = (fields: object, message: string) => lines.push({ message, ...fields });
-const host = new HostState(dataDir, { debug: write, info: write, warn: write, error: write });
+const log = { debug: write, info: write, warn: write, error: write };
+const host = new HostState(dataDir, log);
 if (command === 'leave') await removeHostState(host, 'overlay0');
 else {
   await host.watch();
@@ -32,7 +33,8 @@ else {
     overlayLinks: ['overlay0'],
   });
   bridge.reservePorts({ tcp: [8080], udp: [4789, 7946, 53, 5060] });
-  await guardDataPort(host, 4789, ['overlay0', 'odd"name']);
+  const guard = new DataPortGuard(host, log);
+  await guard.set(4789, ['overlay0', 'odd"name']);
   await bridge.adopt();
   for (const pid of pids) await bridge.join(`/proc/${pid}/ns/net`);
   if (command === 'stay') {
@@ -58,6 +60,7 @@ else {
       print({
         hidden: bridge.hiddenRoutes,
         items,
+        gap: guard.gap,
         problems: host.problems(),
         log: lines.splice(0),
       });

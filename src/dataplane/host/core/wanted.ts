@@ -19,6 +19,8 @@ export interface WantedEntry {
   state: 'pending' | 'present' | 'missing';
   /** Says why the last attempt to apply the item failed. */
   error: string | undefined;
+  /** The tool whose absence has caused `error`. */
+  missingTool?: string | undefined;
   failures: number;
   repairs: number;
   /** Counts the repairs that followed each other within `FIGHT_WINDOW_MS`. */
@@ -94,6 +96,13 @@ export class Wanted {
     for (const entry of this.entries(owner)) this.#dirty.add(entry);
   }
 
+  /** Makes all items of an owner due without their backoff, because the cause of their failures is gone. */
+  forgetFailures(owner: string): void {
+    for (const entry of this.entries(owner))
+      Object.assign(entry, { error: undefined, failures: 0, notBeforeMs: 0 });
+    this.retry(owner);
+  }
+
   topics(): Topic[] {
     return [...this.#topics.keys()];
   }
@@ -144,9 +153,10 @@ export class Wanted {
   }
 
   /** @returns Whether the reason is new. */
-  failed(entry: WantedEntry, error: string, nowMs: number): boolean {
+  failed(entry: WantedEntry, error: string, nowMs: number, missingTool?: string): boolean {
     const isNew = entry.error !== error;
     entry.error = error;
+    entry.missingTool = missingTool;
     entry.notBeforeMs = nowMs + delayMs(entry.failures++);
     if (this.isWanted(entry)) this.#waiting.add(entry);
     return isNew;

@@ -51,8 +51,8 @@ import {
   UPLINKS_MAX,
 } from './egress-facts.js';
 import { needsPolicy } from './firewalld.js';
+import { findFirewallGap } from './guard.js';
 import type { HostState } from './host-state.js';
-import { hasIptables } from './iptables.js';
 import type { HostReader } from './kernel-items.js';
 import { hasNftables, hasNftSampling } from './nftables.js';
 
@@ -92,6 +92,10 @@ interface Namespace {
   readonly netnsId: string;
 }
 
+interface RefusedNamespace extends Namespace {
+  readonly overlayCount: number;
+}
+
 /**
  * Lets tasks reach networks outside the overlays, through a bridge whose traffic is masqueraded with the node's
  * address. Tasks cannot be reached through it, nor reach each other.
@@ -114,6 +118,7 @@ export class EgressBridge {
   readonly #changes = new OperationQueue();
   #reservedPorts: EgressFacts['reservedPorts'] = { tcp: [], udp: [] };
   #freePorts: number[] = [];
+  #refused: RefusedNamespace[] = [];
   /** Once this is true it stays so, because tasks keep their addresses. */
   #hasIpv6 = false;
   #nextRouteCheckMs = 0;
@@ -171,6 +176,14 @@ export class EgressBridge {
       const [, pid] = /^\/proc\/(\d+)\/ns\/net$/.exec(netns) ?? [];
       if (pid === undefined || (await withNetlink(netns, findEgressLink))) return;
       if (await this.#shouldMove()) await this.#close();
+      if (this.subnet === undefined && (await findFirewallGap())) {
+        const refused = { netns, netnsId: netnsIdentity(netns), overlayCount };
+        this.#refused = [
+          ...this.#refused.filter((one) => one.netns !== netns && exists(one)),
+          refused,
+        ];
+        throw noEgress('install nftables or iptables');
+      }
       const subnet = this.subnet ?? (await this.#open());
       if (this.#freePorts.length === 0) this.#freePorts = this.#findFreePorts(subnet);
       const number = this.#freePorts.shift();
@@ -185,6 +198,11 @@ export class EgressBridge {
       const error = await this.#declarePort(number);
       if (error !== undefined) throw noEgress(error);
     });
+  }
+
+  /** Returns the namespaces that could not join because the host had no firewall tool, and forgets them. */
+  takeRefused(): Promise<RefusedNamespace[]> {
+    return this.#changes.run(async () => this.#refused.splice(0).filter(exists));
   }
 
   /** Returns the port of each namespace, or `undefined` for one that has not joined or is gone. */
@@ -206,8 +224,6 @@ export class EgressBridge {
    * the node meanwhile.
    */
   async #open(): Promise<string> {
-    if (!(await hasNftables()) && !(await hasIptables()))
-      throw noEgress('install nftables or iptables');
     const { subnet: chosen, avoided } = this.#options;
     const subnet = chosen ?? chooseSubnet([...avoided(), ...(await reachedByHost())]);
     if (subnet === undefined)
@@ -429,6 +445,8 @@ const gatewayOf = (subnet: string) => withoutPrefix(addressOf(subnet, 0));
 const isIpv6Rule = (item: { kind: string; isV6?: boolean }) => item.kind === 'rule' && item.isV6;
 
 const isAlive = ({ pid, identity }: Member) => hasIdentity(netnsPathOfPid(pid), identity);
+
+const exists = ({ netns, netnsId }: Namespace) => hasIdentity(netns, netnsId);
 
 function hasIdentity(netns: string, identity: string): boolean {
   return attempt(() => netnsIdentity(netns)) === identity;

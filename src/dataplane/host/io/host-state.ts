@@ -3,7 +3,7 @@ import type { Logger } from '../../../base/logger.js';
 import type { ItemStatus } from '../../../model/listings.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { createProblem } from '../../../model/problem-texts.js';
-import { lockNamespace, withNetlink } from '../../io/index.js';
+import { lockNamespace, SysError, withNetlink } from '../../io/index.js';
 import {
   describeItem,
   type HostItem,
@@ -86,6 +86,8 @@ export class HostState {
   #rulesTimer: NodeJS.Timeout | undefined;
   #timerAtMs = Number.POSITIVE_INFINITY;
   #sweptLinks = 0;
+  /** The owner that reports that the host has no firewall tool. */
+  #gapOwner: string | undefined;
   #isWatching = false;
 
   /** Applies what is declared, and repairs nothing before `watch`. */
@@ -168,16 +170,26 @@ export class HostState {
     setOrDelete(this.#limitations, owner, problem);
   }
 
+  /**
+   * Records whether the host lacks all firewall tools, which `owner` reports once. Meanwhile failed tables and chains are
+   * neither logged nor listed as problems, and that owner derives its items again before each retry.
+   */
+  setFirewallGap(owner: string, hasGap: boolean): void {
+    this.#gapOwner = hasGap ? owner : undefined;
+    if (!hasGap) this.#wanted.forgetFailures(owner);
+  }
+
   /** Returns a problem for each item that cannot be kept in place, and the owners' limitations. */
   problems(): { owner: string; problem: DetectedProblem }[] {
     const nowMs = performance.now();
     const problems = this.#wanted.entries().flatMap((entry) => {
-      const { owner, name, error } = entry;
+      const { owner, name, error, missingTool } = entry;
+      if (this.#isCoveredByGap(entry)) return [];
       if (error === undefined && !isContested(entry, nowMs)) return [];
       const problem =
         error === undefined
           ? createProblem('host_state/contested', { name, owner })
-          : createProblem('host_state/missing', { name, owner, error });
+          : createProblem('host_state/missing', { name, owner, error, missingTool });
       return { owner, problem };
     });
     const limitations = Array.from(this.#limitations, ([owner, problem]) => ({ owner, problem }));
@@ -290,6 +302,7 @@ export class HostState {
   }
 
   async #reconcileWith(kernel: KernelItems): Promise<void> {
+    if (this.#gapOwner !== undefined) this.#stale.add(this.#gapOwner);
     for (const owner of [...this.#stale]) {
       this.#stale.delete(owner);
       const items = await this.#followers
@@ -381,8 +394,16 @@ export class HostState {
     this.#reconcileAt(performance.now() + REREAD_DELAY_MS);
   }
 
-  #onFailure(entry: WantedEntry, { message }: Error): void {
-    if (this.#wanted.failed(entry, message, performance.now()))
+  #isCoveredByGap({ item }: WantedEntry): boolean {
+    return this.#gapOwner !== undefined && (item.kind === 'table' || item.kind === 'chain');
+  }
+
+  #onFailure(entry: WantedEntry, error: Error): void {
+    const { message } = error;
+    const detail = error instanceof SysError ? error.detail : undefined;
+    const missingTool = detail?.code === 'LINK_CHANGE_FAILED' ? detail.missingTool : undefined;
+    const isNew = this.#wanted.failed(entry, message, performance.now(), missingTool);
+    if (isNew && !this.#isCoveredByGap(entry))
       this.#log.warn({ item: entry.name, error: message }, 'host state not applied');
   }
 }

@@ -1,6 +1,7 @@
 /** Reads and writes iptables. Listing a table that does not exist would create it, so its existence is asked first. */
 import { closeSync, existsSync, openSync, readSync } from 'node:fs';
 import { entryOf } from '../../../base/collections.js';
+import { isInstalled } from '../../../base/io/is-installed.js';
 import {
   AF,
   calls,
@@ -12,6 +13,7 @@ import {
 import { chainScript } from '../core/chains.js';
 import type { ChainItem } from '../core/items.js';
 import { hasNftChain } from './nftables.js';
+import { createProbe } from './probe.js';
 
 const SOCK_RAW_CLOEXEC = 3 | 0o2000000;
 const IPPROTO_RAW = 255;
@@ -51,7 +53,7 @@ const backends = new Map<string, Backend>();
 
 /** Returns `undefined` if the program is not installed. */
 async function backendOf(program: string): Promise<Backend | undefined> {
-  if (!backends.has(program)) {
+  if (!backends.has(program) && isInstalled(program)) {
     const { code, stdout } = await runCommand(program, ['-V']);
     if (code === 0) backends.set(program, stdout.includes('nf_tables') ? 'nft' : 'legacy');
   }
@@ -62,15 +64,8 @@ export async function hasIptables(): Promise<boolean> {
   return (await backendOf('iptables')) !== undefined;
 }
 
-let isNat6Available: Promise<boolean> | undefined;
-
 /** Returns whether ip6tables is installed and has a NAT table. */
-export function hasIp6tablesNat(): Promise<boolean> {
-  isNat6Available ??= runCommand('ip6tables', ['-w', '-t', 'nat', '-S']).then(
-    ({ code }) => code === 0,
-  );
-  return isNat6Available;
-}
+export const hasIp6tablesNat = createProbe('ip6tables', ['-w', '-t', 'nat', '-S']);
 
 export const forwardingPrograms = (isV6: boolean): Promise<string[]> =>
   programsWithChain(isV6, 'filter', 'FORWARD');
@@ -113,8 +108,9 @@ export async function writeChain(chain: ChainItem, isWanted: boolean): Promise<v
   const script = chainScript(chain, listing, isWanted);
   const { code, stderr: output } = await runCommand(restore, ['-w', '--noflush'], script);
   if (code === 0) return;
-  const reason = code === NOT_INSTALLED ? 'install nftables or iptables' : `${restore}: ${output}`;
-  throw new SysError({ code: 'LINK_CHANGE_FAILED', output }, reason);
+  const detail = { code: 'LINK_CHANGE_FAILED', output } as const;
+  if (code !== NOT_INSTALLED) throw new SysError(detail, `${restore}: ${output}`);
+  throw new SysError({ ...detail, missingTool: chain.program }, 'install nftables or iptables');
 }
 
 /** Returns the sizes and offsets of all legacy tables, which announce no changes. Empty if there are none. */

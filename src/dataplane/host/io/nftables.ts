@@ -9,6 +9,7 @@ import {
   runNft,
 } from '../../io/index.js';
 import type { TableItem } from '../core/items.js';
+import { createProbe } from './probe.js';
 
 const GET = { TABLE: 0x0a01, CHAIN: 0x0a04, RULE: 0x0a07 };
 const NFTA_CHAIN_NAME = 3;
@@ -64,22 +65,15 @@ const SAMPLING_PROBE = `table ip shoal_probe {
   set tried { type ipv4_addr . inet_service; size 1; flags dynamic,timeout; timeout 1s; }
   chain note { limit rate 1/second add @tried { ip daddr . tcp dport }; }
 }`;
+const CHECK = ['--check', '-f', '-'];
 export const isLoadable = (table: string) =>
-  runCommand('nft', ['--check', '-f', '-'], table).then(({ code }) => code === 0);
-let isSamplingAvailable: Promise<boolean> | undefined;
-let isAvailable: Promise<boolean> | undefined;
+  runCommand('nft', CHECK, table).then(({ code }) => code === 0);
 
 /**
  * Returns whether nft is installed, and the kernel can masquerade with it. Some kernels of small boards can only with
  * iptables.
  */
-export function hasNftables(): Promise<boolean> {
-  isAvailable ??= isLoadable(PROBE);
-  return isAvailable;
-}
+export const hasNftables = createProbe('nft', CHECK, PROBE);
 
 /** Returns whether the kernel has `limit` and dynamic sets. A table loads as a whole, so its samples must be optional. */
-export function hasNftSampling(): Promise<boolean> {
-  isSamplingAvailable ??= isLoadable(SAMPLING_PROBE);
-  return isSamplingAvailable;
-}
+export const hasNftSampling = createProbe('nft', CHECK, SAMPLING_PROBE);

@@ -13,10 +13,11 @@ import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { attempt } from '../../../base/attempt.js';
 import { errorMessage } from '../../../base/error.js';
+import { isInstalled } from '../../../base/io/is-installed.js';
 import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import { toolFailed } from '../../../cli/error.js';
 import { endProcess, listPids, parentPid, recordProcess } from '../process.js';
-import { isInstalled, runTool } from '../tools.js';
+import { runTool } from '../tools.js';
 import { planIdMap } from './core/id-maps.js';
 
 const TERM_TIMEOUT_MS = 2_000;

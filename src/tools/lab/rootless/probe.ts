@@ -1,9 +1,9 @@
 /** Tries each kernel feature that a rootless lab needs in a throwaway namespace, and explains the first that fails. */
 import { spawnSync } from 'node:child_process';
+import { isInstalled } from '../../../base/io/is-installed.js';
 import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import { toolFailed } from '../../../cli/error.js';
 import { labStateError } from '../state.js';
-import { isInstalled } from '../tools.js';
 import { checkTunDevice } from '../tun-device.js';
 
 const PROBE_TIMEOUT_MS = 60_000;

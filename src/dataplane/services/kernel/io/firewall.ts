@@ -54,13 +54,13 @@ export class PortsFirewall {
 
   /** Declares the filter and the tables, unless that was done. @returns False without nftables. */
   async open(): Promise<boolean> {
-    if (this.#state !== 'unused') return this.#state !== 'no_nftables';
-    const hasSampling = await hasNftSampling();
+    if (this.#state === 'declared' || this.#state === 'failed') return true;
     if (!(await hasNftables())) {
+      if (this.#state === 'unused') this.#options.onNoNftables();
       this.#state = 'no_nftables';
-      this.#options.onNoNftables();
       return false;
     }
+    const hasSampling = await hasNftSampling();
     const { rank, hook } = FIREWALL_FILTER;
     const filter = { ...this.#programs.filter('from_firewall', 'lo', rank), hook };
     const tables = FAMILIES.filter((one) => one === 'ip' || existsSync('/proc/net/if_inet6')).map(

@@ -1,0 +1,35 @@
+import { findDefaultRoute, Netlink } from '../../dataplane/io/index.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
+import { createProblem, type FirewallGap } from '../../model/problem-texts.js';
+
+export interface Surroundings {
+  /** `shoal lab` has started this agent. */
+  readonly isLab: boolean;
+  readonly hasDefaultRoute: boolean;
+}
+
+/**
+ * Reports a node that has no firewall tool. The missing rules separate tasks from each other and from their node, and give
+ * them egress. An isolated lab needs neither: it is no sandbox, runs only its owner's tasks, and has no uplink. There the
+ * same facts are a note. A real host without a default route may still run untrusted tasks, and a lab with `--internet`
+ * lacks the egress that its owner asked for, so both get the warning.
+ */
+export function describeFirewallGap(
+  gap: FirewallGap,
+  { isLab, hasDefaultRoute }: Surroundings,
+): DetectedProblem {
+  const isIsolatedLab = isLab && !hasDefaultRoute;
+  return createProblem(`data_port_open/${isIsolatedLab ? 'lab' : 'no_firewall'}`, { gap });
+}
+
+export function readSurroundings(): Surroundings {
+  const netlink = new Netlink();
+  try {
+    return {
+      isLab: process.env['SHOAL_LAB_NODE'] !== undefined,
+      hasDefaultRoute: [false, true].some((isV6) => findDefaultRoute(netlink, isV6) !== undefined),
+    };
+  } finally {
+    netlink.close();
+  }
+}

@@ -1,0 +1,73 @@
+// @covers src/dataplane/host src/agent/swarm/firewall-gap.ts src/agent/network src/data-process/node-network.ts
+// @covers src/tools/health/diagnose/node/egress.ts src/dataplane/services/kernel/io/firewall.ts
+import { readFileSync } from 'node:fs';
+import t from 'tap';
+import type { Overview } from '../../src/tools/health/problems/index.js';
+import { hideFirewallTools } from '../support/hidden-firewall.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { shoalArgv, TestLab } from './support/lab.js';
+
+const skip = skipUnless('lab', 'nft', 'curl');
+const TEXT =
+  'neither nftables nor iptables is installed, so tasks can forge overlay traffic through the data port, unpublished ports are open on the ingress network, and tasks have no egress';
+const REMEDY = 'install the package nftables; the agent applies its rules within a minute';
+
+t.test('a host without firewall tools warns once, until one is installed', { skip }, async (t) => {
+  const tools = hideFirewallTools(t);
+  // Without the lab's variable the agent behaves as on a real host.
+  const command = ['env', '-u', 'SHOAL_LAB_NODE', `PATH=${tools.path}`, ...shoalArgv];
+  const lab = await TestLab.up(t, { nodes: 1, command });
+  const shoal = (...args: string[]) => lab.on('node1', ...shoalArgv, ...args);
+  // Each task listens on a port that it does not publish.
+  const both = ['sh', '-c', '"$@" hello 81 & exec "$@" hello 80', 'sh', ...shoalArgv];
+  const ports = ['-p', '8080:80', '-p', '8053:53/udp'];
+  await shoal('service', 'create', '--name', 'open', ...ports, 'host', ...both);
+  await shoal('service', 'create', '--name', 'peer', '-p', '8082:80', 'host', ...both);
+  const reach = ['--label', 'shoal.reach=none'];
+  await shoal('service', 'create', '--name', 'closed', ...reach, 'host', 'sleep', '600');
+
+  const listProblems = async () =>
+    (JSON.parse(await shoal('status', '--json')) as Overview).problems
+      .filter(({ severity }) => severity !== 'note')
+      .map(({ code, severity, summary, remedy }) => ({ code, severity, summary, remedy }));
+  const listFindings = async () =>
+    (await lab.shoal('node1', 'doctor')).stdout.match(/^(?:WARNING|FAILURE).*/gm) ?? [];
+  const listLogged = () =>
+    readFileSync(lab.lab.node('node1').logFile, 'utf8')
+      .trim()
+      .split('\n')
+      .map((line) => JSON.parse(line))
+      .filter(({ level }) => level === 'warn' || level === 'error')
+      .map(({ msg, problem, remedy }) => [msg, problem, remedy]);
+  const hasEgressLink = async (service: string) =>
+    /inet 172\./.test(await shoal('service', 'exec', service, '--', 'ip', '-4', 'address'));
+  const [, address] =
+    /inet (10\.[\d.]+)/.exec(await shoal('service', 'exec', 'open', '--', 'ip', '-4', 'address')) ??
+    [];
+  const reachesUnpublished = async () => {
+    const curl = ['curl', '-sm2', `${address}:81`];
+    return (await lab.shoal('node1', 'service', 'exec', 'peer', '--', ...curl)).code === 0;
+  };
+
+  t.strictSame(await listProblems(), [
+    { code: 'data_port_open', severity: 'warning', summary: `node1: ${TEXT}`, remedy: REMEDY },
+  ]);
+  t.strictSame(await listFindings(), [`WARNING  node1: ${TEXT} [data_port_open]`]);
+  t.strictSame(listLogged(), [['no firewall tool', TEXT, REMEDY]]);
+  t.equal((await lab.shoal('node1', 'host', 'show')).code, 1);
+  await until('the unpublished port is open', 30_000, reachesUnpublished);
+  t.equal(await hasEgressLink('open'), false);
+
+  tools.install('nft');
+  await until('the warning ends', 90_000, async () => (await listProblems()).length === 0);
+  await until('the unpublished port is closed', 30_000, async () => !(await reachesUnpublished()));
+  for (const service of ['open', 'peer'])
+    await until(`${service} has egress`, 30_000, () => hasEgressLink(service));
+  t.match(await lab.on('node1', 'nft', 'list', 'tables'), /shoal_guard[\s\S]*shoal_proxy/);
+  t.match(await lab.on('node1', 'curl', '-sm5', `${lab.address('node1')}:8080`), /^Hello/);
+  t.strictSame(await listFindings(), []);
+  t.equal(await hasEgressLink('closed'), false, 'a restricted task does not get egress');
+  t.equal(listLogged().length, 1);
+  t.equal((await lab.shoal('node1', 'host', 'show')).code, 0);
+});
