@@ -1,0 +1,19 @@
+import type { RuleContext } from '../../../../src/tools/health/problems/core/rule.js';
+import { makeFacts } from './facts.js';
+
+/** Returns the context for testing one rule alone. @param nodes The keys are the numbers of the nodes to change. */
+export function makeContext(
+  more: Partial<RuleContext> = {},
+  nodes: Parameters<typeof makeFacts>[0] = {},
+): RuleContext {
+  const facts = makeFacts(nodes);
+  return {
+    ...facts,
+    nodeById: new Map(facts.nodes.map((node) => [node.id, node])),
+    isPublic: false,
+    quote: (error) => error,
+    dependenciesOf: () => [],
+    findCause: () => undefined,
+    ...more,
+  };
+}
