@@ -27,3 +27,8 @@ t.test('an invalid configuration is an assertion failure', async (t) => {
       JSON.stringify(part),
     );
 });
+
+t.test('the smallest valid values are accepted', async (t) => {
+  const least = { heartbeatMs: 1, electionTimeoutMs: 2, learnerLagMax: 0 };
+  t.has(raftConfig({ id: raftId(1), seed: 1, ...least }), least);
+});

@@ -117,3 +117,10 @@ t.test('finds the first new entry after a common position', async (t) => {
   t.equal(first(entry(3, 2), entry(4, 2)), 4);
   t.equal(first(), undefined);
 });
+
+t.test('thesis 5.1: indexes keep their meaning after a compaction', async (t) => {
+  const log = logAfter(COMPACTED, 3, 3, 4);
+  log.truncateFrom(13);
+  t.strictSame(indexes(log.batch(11, 1_000)), [11, 12]);
+  t.throws(() => log.batch(10, 1_000), { name: 'AssertionFailed' }, 'a compacted entry');
+});

@@ -91,3 +91,21 @@ t.test('reads memberships from entries; one invalid membership invalidates all',
   t.equal(membershipsIn([entry(2, good), entry(3, Buffer.of(1))]), undefined);
   t.equal(membershipsIn([entry(2, encodeMembers([]))]), undefined, 'without voters');
 });
+
+t.test('thesis 5.1: a compacted membership is final, and older ones are forgotten', async (t) => {
+  for (const [compacted, base] of [
+    [5, 3],
+    [6, 6],
+  ] as const) {
+    const history = new MembershipHistory({ index: 0, term: 0, members: membersOf([1]) });
+    for (const index of [3, 6, 9]) history.add({ index, members: membersOf([1, index]) });
+    history.compactTo(compacted);
+    history.truncateFrom(1);
+    t.equal(history.index, base);
+  }
+});
+
+t.test('thesis 4.1: memberships take effect in log order', async (t) => {
+  const history = new MembershipHistory({ index: 5, term: 1, members: membersOf([1]) });
+  t.throws(() => history.add({ index: 5, members: membersOf([2]) }), { name: 'AssertionFailed' });
+});

@@ -161,3 +161,14 @@ t.test('a snapshot resets the log, and writes in flight have no effect', async (
   writes.persisted(after.persistId);
   t.equal(writes.stableIndex, 3);
 });
+
+t.test('thesis 5.1: a reset is written even without entries or a new hard state', async (t) => {
+  const { log, writes, take } = fixture();
+  const meta = { index: 2, term: 1, members: membersOf([1]) };
+  log.reset(meta);
+  writes.reset(meta);
+  const { reset, hardState, persistId } = take();
+  t.strictSame([reset, hardState], [meta, undefined]);
+  writes.persisted(persistId);
+  t.strictSame(writes.durable, START, 'the stored term and vote stay');
+});

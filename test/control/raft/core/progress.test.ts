@@ -1,6 +1,6 @@
 import t from 'tap';
 import { raftConfig } from '../../../../src/control/raft/core/config.js';
-import { Inflights, Progress } from '../../../../src/control/raft/core/progress.js';
+import { Inflights, LOG_LOST_INDEX, Progress } from '../../../../src/control/raft/core/progress.js';
 import { raftId } from '../group.js';
 
 function progressAt(nextIndex: number, matchIndex = 0): Progress {
@@ -169,3 +169,54 @@ t.test(
     t.equal(progress.inflights.count, 8, 'at most the configured window');
   },
 );
+
+t.test('a new follower is probed with a real entry, and with nothing else', async (t) => {
+  t.throws(() => progressAt(0), { name: 'AssertionFailed' });
+  t.equal(progressAt(1).probeDue, false);
+});
+
+t.test('thesis 10.2.2: the window is full at exactly its limit in bytes', async (t) => {
+  const inflights = new Inflights(4, 1_000);
+  inflights.add(1, 999);
+  t.notOk(inflights.full);
+  inflights.add(2, 1);
+  t.ok(inflights.full);
+});
+
+t.test('thesis 10.2.2: a repeated acknowledgement does not grow the window', async (t) => {
+  const progress = progressAt(5, 4);
+  progress.replicate();
+  progress.rejected(5, 4);
+  progress.matched(4);
+  progress.replicate();
+  progress.sent(5, 10);
+  t.ok(progress.paused, 'half of three appends is one');
+});
+
+t.test('thesis 3.8: the match index is reset only for a follower that lost entries', async (t) => {
+  for (const [lastIndex, expected] of [
+    [3, ['probe', 0, 4]],
+    [4, ['replicate', 4, 5]],
+  ] as const) {
+    const progress = progressAt(5, 4);
+    progress.replicate();
+    progress.rejected(LOG_LOST_INDEX, lastIndex);
+    t.strictSame([progress.mode, progress.matchIndex, progress.nextIndex], expected);
+  }
+});
+
+t.test('thesis 5.1: a rejection that arrives during a snapshot is ignored', async (t) => {
+  const progress = progressAt(10);
+  progress.snapshot(20);
+  progress.rejected(9, 2);
+  t.strictSame([progress.mode, progress.nextIndex], ['snapshot', 10]);
+});
+
+t.test('thesis 5.1: only the probe that follows a snapshot starts after it', async (t) => {
+  const progress = progressAt(5, 4);
+  progress.snapshot(20);
+  progress.snapshotSent(true);
+  progress.replicate();
+  progress.probe();
+  t.equal(progress.nextIndex, 5);
+});

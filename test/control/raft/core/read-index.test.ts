@@ -40,6 +40,8 @@ t.test('abandon returns all requests, with and without a round', async (t) => {
   rounds.start(1);
   rounds.add(own(2));
   t.strictSame(rounds.abandon(), [own(1), own(2)]);
+  t.notOk(rounds.hasUnconfirmed);
+  t.notOk(rounds.start(2), 'no request is pending');
   t.strictSame(rounds.confirm(9), []);
 });
 
