@@ -111,7 +111,7 @@ async function run({ tests, mutants, instrumented, sample, jobs, minimum }) {
   await bundlePackages();
   stopChildrenOnSignal();
   const workers = Number(jobs);
-  const onImport = await writeInstrumented(instrumented);
+  const onImport = await writeInstrumented(instrumented, mutants);
   const candidates = listCandidates(tests, sample);
   console.log(`recording which mutants each test reaches; files: ${candidates.length}`);
   const measured = await mapConcurrently(candidates, workers, createReachMeter(mutants));

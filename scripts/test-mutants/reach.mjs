@@ -6,6 +6,7 @@ import { root } from '../setup.mjs';
 import { Inputs, toSubject } from '../test-inputs.mjs';
 import { writeAtomically } from '../test-loader/strip.mjs';
 import { writeCopy, writeTree } from '../test-loader/tree.mjs';
+import { listReached } from './record-reach.mjs';
 import { runTest } from './run.mjs';
 
 const TREE = 'js-reach';
@@ -22,17 +23,36 @@ const LIMITS = { cpuSeconds: 900, wallSeconds: 900 };
  */
 
 /**
+ * Stryker's code calls two helpers at each mutant, which makes tight loops up to 50 times as slow. No mutant is active in
+ * this copy, and counts are not needed, so the calls become a constant and a store into one array.
+ *
+ * @param {string} code
+ * @param {number} size Exceeds the highest ID.
+ */
+export function inlineProbes(code, size) {
+  const inlined = code
+    .replace(/\bstryMutAct_\w+\("\d+"\)/g, 'false')
+    .replace(/\bstryCov_\w+\(("[\d", ]+)\)/g, (_, /** @type {string} */ ids) =>
+      ids.replace(/"(\d+)"(, )?/g, '__reached[$1] = ').concat('1'),
+    );
+  return `const __reached = (globalThis.__reached ??= new Uint8Array(${size})); ${inlined}`;
+}
+
+/**
  * Writes the instrumented copy, and loads it here.
  *
  * @param {readonly { file: string, code: string }[]} instrumented
+ * @param {readonly import('./catalog.mjs').Mutant[]} mutants
  * @returns {Promise<Set<string>>} The mutants that are reached by merely importing their module.
  */
-export async function writeInstrumented(instrumented) {
+export async function writeInstrumented(instrumented, mutants) {
+  const size = mutants.reduce((highest, { id }) => Math.max(highest, Number(id)), 0) + 1;
   await writeTree(TREE);
-  for (const { file, code } of instrumented) writeCopy(join(root, file), code, TREE);
+  for (const { file, code } of instrumented)
+    writeCopy(join(root, file), inlineProbes(code, size), TREE);
   for (const { file } of instrumented)
     await import(pathToFileURL(join(root, '.tap', TREE, file.replace(/ts$/, 'js'))).href);
-  return new Set(Object.keys(Reflect.get(globalThis, '__stryker__').mutantCoverage.static));
+  return new Set(listReached());
 }
 
 /**

@@ -2,11 +2,14 @@
 import { writeFileSync } from 'node:fs';
 import { isMainThread } from 'node:worker_threads';
 
+export function listReached() {
+  /** Set by the code from `inlineProbes`. @type {Uint8Array} */
+  const flags = Reflect.get(globalThis, '__reached') ?? new Uint8Array();
+  return [...flags.keys()].filter((id) => flags[id]).map(String);
+}
+
 const path = process.env['SHOAL_TEST_REACH'];
 // Subprocesses inherit Node's flags, and would overwrite the file.
 delete process.env['SHOAL_TEST_REACH'];
 if (path && isMainThread)
-  process.on('exit', () => {
-    const counts = Reflect.get(globalThis, '__stryker__')?.mutantCoverage?.static ?? {};
-    writeFileSync(path, JSON.stringify(Object.keys(counts)));
-  });
+  process.on('exit', () => writeFileSync(path, JSON.stringify(listReached())));

@@ -6,6 +6,8 @@ import {
   drawSample,
   instrument,
 } from '../../scripts/test-mutants/catalog.mjs';
+import { inlineProbes } from '../../scripts/test-mutants/reach.mjs';
+import { listReached } from '../../scripts/test-mutants/record-reach.mjs';
 import { selectTests, tryMutant } from '../../scripts/test-mutants/trial.mjs';
 
 const FILE = 'src/control/raft/core/quorum.ts';
@@ -46,6 +48,17 @@ t.test(
     );
   },
 );
+
+t.test('instrumented code keeps its result, and records only what it reaches', async (t) => {
+  const code = 'function f(a) {\n  if (a > 0) return a + 1;\n  return a * 2;\n}';
+  const { mutants, instrumented } = await instrument([{ file: FILE, area: 'raft', code }]);
+  t.equal(new Function(`${inlineProbes(instrumented[0]!.code, 20)}; return f(3);`)(), 4);
+  const reached = listReached();
+  t.strictSame(
+    mutants.filter(({ id }) => !reached.includes(id)).map(({ replacement }) => replacement),
+    ['a / 2'],
+  );
+});
 
 t.test('a sample depends only on its seed, and a larger one contains it', async (t) => {
   const mutants = await mutantsOf('use(a < b);\n'.repeat(25));
