@@ -1,7 +1,10 @@
 import t from 'tap';
+import { listNewSharers } from '../../../../src/control/store/core/volume-sharing.js';
+import { SHARERS_PER_SERVICE_MAX } from '../../../../src/model/pins.js';
 import { NAMESPACE_LABEL } from '../../../../src/model/service-model.js';
 import { Bench, node, nodeId } from '../../support.js';
 import { serviceId, serviceSpec, taskId } from './commands.js';
+import { mountingSpec, TestStore } from './test-store.js';
 
 function begin(level = 10) {
   const bench = new Bench();
@@ -86,4 +89,53 @@ t.test('from level 10 a task gets the new volume that its spec names', async (t)
       [['next', replaces]],
     );
   }
+});
+
+/** Returns a store with a service of one stack for each name and its mounts. */
+function createStack(mounts: Record<string, string>) {
+  const store = new TestStore(10);
+  for (const [name, text] of Object.entries(mounts))
+    store.create(mountingSpec(name, text, { [NAMESPACE_LABEL]: 'shop' }));
+  const listNew = (id: string, ...names: string[]) =>
+    listNewSharers(store.state, id, names).map(({ spec }) => spec.name);
+  return { store, listNew };
+}
+
+t.test(
+  'one common volume is enough, but not for a removed service or outside a stack',
+  async (t) => {
+    const { store, listNew } = createStack({ db: 'data:/d', worker: 'own:/o data:/d' });
+    const { id } = store.service('db');
+    t.strictSame(listNew(id, 'worker'), ['worker']);
+    store.remove('db');
+    t.strictSame(listNew(id, 'worker'), [], 'removed');
+    t.strictSame(listNew(serviceId(1), 'worker'), [], 'purged');
+    store.create(mountingSpec('one'));
+    t.strictSame(listNew(store.create(mountingSpec('two')).id, 'one'), [], 'outside a stack');
+  },
+);
+
+t.test('the limit on sharers applies to both services', async (t) => {
+  const { store, listNew } = createStack({ db: 'data:/d', a: 'data:/d', b: 'data:/d' });
+  const db = store.service('db');
+  for (const [room, ofDb, ofOther] of [
+    [2, ['a', 'b'], ['db']],
+    [1, ['a'], ['db']],
+    [0, [], []],
+  ] as const) {
+    const sharedWith = Array.from({ length: SHARERS_PER_SERVICE_MAX - room }, (_, n) => `s${n}`);
+    store.put('service', db.id, { ...db, sharedWith });
+    const found = [listNew(db.id, 'a', 'b'), listNew(store.service('a').id, 'db')];
+    t.strictSame(found, [ofDb, ofOther], `room for ${room}`);
+  }
+});
+
+t.test('a removal leaves the other sharers, and the last one leaves no list', async (t) => {
+  const { store } = createStack({ db: 'data:/d', a: 'data:/d', b: 'data:/d' });
+  const before = store.service('db');
+  store.run({ kind: 'service_share', id: before.id, services: ['a', 'b'] });
+  store.remove('a');
+  t.strictSame(store.service('db'), { ...before, sharedWith: ['b'] });
+  store.remove('b');
+  t.strictSame(store.service('db'), before);
 });

@@ -1,0 +1,206 @@
+/** How assignments, service updates and a rising feature level create and remove pins. */
+import t from 'tap';
+import { findPinOfTask, isServicePinned } from '../../../../src/control/store/core/decide-pin.js';
+import type { TaskState } from '../../../../src/model/service-model.js';
+import { nodeId } from '../../support.js';
+import { serviceId, taskId } from './commands.js';
+import { mountingSpec, pinnedSpec, refusalOf, TestStore, taskStatus } from './test-store.js';
+
+const FREE = { 'shoal.volumes': 'free' };
+
+t.test('an assignment pins a replica with its host name and data, in slot order', async (t) => {
+  const store = new TestStore(8);
+  store.create(pinnedSpec('db', 'data-{{.Task.Slot}}:/d'));
+  const pins = [2, 3, 1].map((slot) => {
+    const id = store.addTask('db', slot, slot);
+    const { version } = store.state;
+    store.report(id, 'running');
+    t.equal(store.task(id).claims, undefined, 'claims need level 9');
+    return { slot, nodeId: nodeId(slot), hostname: `node${slot}`, data: [`data-${slot}`], version };
+  });
+  t.strictSame(store.state.row('pin', 'db'), { service: 'db', pins: [pins[2], pins[0], pins[1]] });
+});
+
+t.test('a preassigned task pins its replica only once it is assigned', async (t) => {
+  const store = new TestStore(7);
+  store.create(pinnedSpec('db'));
+  const id = store.addTask('db', 1, 2, { status: taskStatus('pending') });
+  t.equal(store.pin('db'), undefined);
+  store.run({ kind: 'task_assign', id, nodeId: nodeId(2), status: taskStatus('assigned') });
+  t.equal(store.pin('db')?.nodeId, nodeId(2));
+});
+
+t.test('only a replicated service with the label is pinned, from level 7 on', async (t) => {
+  for (const [label, level, spec, expected] of [
+    ['labelled', 7, pinnedSpec('db'), true],
+    ['below the level', 6, pinnedSpec('db'), false],
+    ['without the label', 7, mountingSpec('db'), false],
+    ['free', 7, mountingSpec('db', 'data:/d', FREE), false],
+    ['global', 7, { ...pinnedSpec('db'), mode: { kind: 'global' } }, false],
+  ] as const) {
+    const store = new TestStore(level);
+    store.create(spec);
+    store.runTask('db', 1, 1, 'running');
+    t.equal(store.pin('db') !== undefined, expected, label);
+    t.equal(isServicePinned(store.state, store.update({ ...spec })), expected, label);
+    t.equal(store.pin('db') !== undefined, expected, `${label}, after an update`);
+  }
+});
+
+t.test('pins hold without the label, and the label "free" releases them all', async (t) => {
+  const store = new TestStore(7);
+  store.create(pinnedSpec('db'));
+  for (const slot of [1, 2]) store.runTask('db', slot, slot, 'running');
+  t.ok(isServicePinned(store.state, store.update(mountingSpec('db'))));
+  t.strictSame(store.changed('pin'), [], 'an unchanged row is not written');
+  store.update(mountingSpec('db', 'data:/d', FREE));
+  t.equal(store.state.size('pin'), 0);
+});
+
+t.test('a pin lists the latest mounts, and keeps them if the spec has none', async (t) => {
+  const store = new TestStore(7);
+  store.create(pinnedSpec('db', ''));
+  store.runTask('db', 1, 1, 'failed');
+  t.strictSame(store.pin('db')?.data, []);
+  store.update(pinnedSpec('db', 'data:/d /srv:/s'));
+  t.strictSame(store.pin('db')?.data, ['/srv', 'data']);
+  store.update(pinnedSpec('db', ''));
+  store.addTask('db', 1, 1);
+  t.strictSame(store.pin('db')?.data, ['/srv', 'data']);
+});
+
+t.test('pins are dormant without mounts, and then stop the tasks that have strayed', async (t) => {
+  const store = new TestStore(7);
+  store.create(pinnedSpec('db'));
+  const atHome = store.runTask('db', 1, 1, 'running');
+  store.runTask('db', 2, 1, 'running', 'shutdown');
+  t.equal(findPinOfTask(store.state, store.task(atHome)), store.pin('db'));
+  const pins = store.state.row('pin', 'db');
+
+  store.update(mountingSpec('db', ''));
+  t.equal(findPinOfTask(store.state, store.task(atHome)), undefined);
+  const strayed = store.runTask('db', 2, 2, 'running');
+  // None of these has to be stopped.
+  store.runTask('db', 2, 2, 'failed');
+  store.desire(store.runTask('db', 2, 2, 'running'), 'shutdown');
+  store.desire(store.runTask('db', 2, 2, 'running'), 'remove');
+  store.addTask('db', 2);
+  store.runTask('db', 3, 2, 'running');
+
+  store.update(mountingSpec('db'));
+  t.strictSame(store.changed('task'), [strayed]);
+  t.equal(store.task(strayed).desiredState, 'shutdown');
+  t.equal(store.state.row('pin', 'db'), pins, 'the stored pins still point to the data');
+});
+
+t.test('a new label pins a replica where it serves, last ran, or is starting', async (t) => {
+  type Task = readonly [reported: readonly TaskState[], desired?: TaskState];
+  const serving: Task = [['running']];
+  const stopping: Task = [['running'], 'shutdown'];
+  const crashed: Task = [['running', 'failed']];
+  const starting: Task = [['preparing']];
+  const rejected: Task = [['rejected']];
+  // The first task is on node 1, and the second on node 2.
+  const cases: readonly (readonly [string, readonly Task[], number | undefined])[] = [
+    ['a serving task before a later one that is stopping', [serving, stopping], 1],
+    ['a serving task before a later one that has crashed', [serving, crashed], 1],
+    ['a serving task before an earlier one that is starting', [starting, serving], 2],
+    ['a serving task before an earlier one that is stopping', [stopping, serving], 2],
+    ['a task that has run before one that is starting', [crashed, starting], 1],
+    ['the last task that has run', [crashed, crashed], 2],
+    ['the last task that is starting', [starting, starting], 2],
+    ['a starting task before one that never ran', [starting, rejected], 1],
+    ['not a task that never ran', [rejected], undefined],
+    ['not a replica that was scaled away', [[['running'], 'remove']], undefined],
+  ];
+  for (const [label, tasks, expected] of cases) {
+    const store = new TestStore(7);
+    store.create(mountingSpec('db'));
+    for (const [at, [reported, desired = 'running']] of tasks.entries())
+      store.desire(store.runTask('db', 1, at + 1, ...reported), desired);
+    store.runTask('db', 2, 3, 'running');
+    store.update(pinnedSpec('db'));
+    t.strictSame(
+      store.state.row('pin', 'db')?.pins.map((pin) => [pin.slot, pin.nodeId]),
+      [...(expected ? [[1, nodeId(expected)]] : []), [2, nodeId(3)]],
+      label,
+    );
+  }
+});
+
+t.test("a replica's last task is the one created last, or with the highest id", async (t) => {
+  // The tasks are stored in this order, on nodes 1 to 3.
+  for (const [label, ids, timesMs, expected] of [
+    ['by time', [3, 1, 2], [10, 30, 20], 2],
+    ['by id at the same time', [2, 3, 1], [10, 10, 10], 2],
+  ] as const) {
+    const store = new TestStore(7);
+    store.create(mountingSpec('db'));
+    for (const [at, n] of ids.entries()) {
+      store.nowMs = timesMs[at]!;
+      store.addTask('db', 1, at + 1, { id: taskId(n) });
+    }
+    store.update(pinnedSpec('db'));
+    t.equal(store.pin('db')?.nodeId, nodeId(expected), label);
+  }
+});
+
+t.test('a released replica is pinned again only by its next assignment', async (t) => {
+  const store = new TestStore(7);
+  store.create(pinnedSpec('db'));
+  const late = store.addTask('db', 1, 1);
+  store.markDown(1);
+  store.setPin('db', 1);
+  store.report(late, 'running');
+  store.update(pinnedSpec('db', 'other:/d'));
+  store.raiseLevel(8);
+  t.equal(store.pin('db'), undefined);
+  store.addTask('db', 1, 2);
+  t.equal(store.pin('db')?.nodeId, nodeId(2));
+});
+
+t.test('level 7 pins the labelled services that still exist, in order of their ids', async (t) => {
+  const store = new TestStore(5);
+  for (const [name, n] of Object.entries({ a: 2, b: 3, c: 1, removed: 4 })) {
+    store.create(pinnedSpec(name), { id: serviceId(n) });
+    store.runTask(name, 1, 1, 'running');
+  }
+  store.remove('removed');
+  store.raiseLevel(6);
+  t.strictSame(store.changed('pin'), []);
+  store.raiseLevel(7);
+  t.strictSame(store.changed('pin'), ['c', 'a', 'b']);
+});
+
+t.test('a move is finished only by a task that runs on the new node', async (t) => {
+  const store = new TestStore(9);
+  store.create(pinnedSpec('db'));
+  const old = store.runTask('db', 1, 1, 'failed');
+  store.setPin('db', 1, 2, { copiedVersion: store.pin('db')!.version });
+  const data = { versions: [{ name: 'data', id: 'x', generation: 0, starts: 1 }] };
+  store.report(old, 'failed', { data });
+  t.strictSame(store.changed('pin'), [], 'a late report from the old node');
+  const id = store.addTask('db', 1, 2);
+  store.report(id, 'starting', { data });
+  t.equal(store.pin('db')?.movedFrom, nodeId(1));
+  store.report(id, 'running', { data });
+  t.equal(store.pin('db')?.movedFrom, undefined);
+});
+
+t.test('at most 8,192 services have pins', async (t) => {
+  const store = new TestStore(7);
+  store.setPin('known', 1, 1);
+  store.state.padTo('pin', 8_191);
+  store.create(pinnedSpec('last'));
+  store.addTask('last', 1, 1);
+  const full = /^8192 services have pins: release those of removed services/;
+  t.throws(() => store.create(pinnedSpec('more')), { code: 'SWARM_EXHAUSTED', message: full });
+  t.throws(() => store.setPin('more', 1, 1), full);
+  for (const [label, work] of [
+    ['a service without the label', () => store.create(mountingSpec('plain'))],
+    ['a name that has pins', () => store.create(pinnedSpec('known'))],
+    ['another replica of it', () => store.setPin('known', 2, 1)],
+    ['a release', () => store.setPin('known', 1)],
+  ] as const)
+    t.equal(refusalOf(work), undefined, label);
+});
