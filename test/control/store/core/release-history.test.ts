@@ -1,0 +1,370 @@
+/** Which writes and failures a stack's releases record, and how releases and deploy locks are bounded. */
+import t from 'tap';
+import { describeStack } from '../../../../src/control/store/core/decide-release.js';
+import {
+  CAUSE_CHARS_MAX,
+  DEPLOY_LOCK_LEASE_MS,
+  type DeployLockRef,
+  describeChange,
+  type ReleaseResult,
+} from '../../../../src/model/releases.js';
+import { NAMESPACE_LABEL, type ServiceSpec } from '../../../../src/model/service-model.js';
+import { ACTOR, serviceSpec, taskId } from './commands.js';
+import { refusalOf, TestStore } from './test-store.js';
+
+const inStack = (stack: string) => ({ labels: { [NAMESPACE_LABEL]: stack } });
+const member = (name: string, image = 'v1', more: Partial<ServiceSpec> = {}) =>
+  serviceSpec(name, { ...inStack('shop'), task: { container: { image } }, ...more });
+const SCALED = { mode: { kind: 'replicated', replicas: 9 } } as const;
+const ROLLS_BACK = { update: { parallelism: 1, failureAction: 'rollback' } } as const;
+
+class StackStore extends TestStore {
+  /** Creates or updates a service, too late to join the release of an earlier write without a lock. */
+  write(spec: ServiceSpec, turn?: DeployLockRef) {
+    this.nowMs += 60_000;
+    const more = turn ? { turn } : {};
+    return this.state.serviceByName(spec.name) ? this.update(spec, more) : this.create(spec, more);
+  }
+
+  take(stack = 'shop', more: { readonly vips?: readonly string[] } = {}): DeployLockRef {
+    const turn = { stack, id: `lock${this.state.version}` };
+    const { version } = this.history(stack);
+    const origin = { kind: 'deploy' } as const;
+    this.run({ kind: 'stack_turn', turn, action: 'take', version, origin, ...more });
+    return turn;
+  }
+
+  end(turn: DeployLockRef, result: ReleaseResult) {
+    this.run({ kind: 'stack_turn', turn, action: 'end', result });
+  }
+
+  history(stack = 'shop') {
+    return describeStack(this.state, stack, this.nowMs);
+  }
+
+  changes(stack = 'shop') {
+    return this.history(stack).releases.map((one) => one.changes.map(describeChange).join('; '));
+  }
+
+  outcomes() {
+    return this.history().releases.map(({ outcome, cause }) =>
+      cause === undefined ? outcome : `${outcome} (${cause})`,
+    );
+  }
+}
+
+t.test(
+  "the first release of an older stack follows a baseline of the stack's services",
+  async (t) => {
+    const store = new StackStore(8);
+    const [db, web] = [member('db'), member('web')];
+    store.write(web);
+    const atMs = store.write(db).updatedAtMs;
+    store.write(member('other', 'v1', inStack('blog')));
+    store.write(member('removed'));
+    store.remove('removed');
+    store.raiseLevel(9);
+    t.ok(store.history().isKept);
+    const next = store.write(member('web', 'v2'));
+    const entries = (...specs: ServiceSpec[]) =>
+      specs.map((spec) => ({ spec, chars: JSON.stringify(spec).length }));
+    const common = { origin: { kind: 'other' }, outcome: 'deployed' };
+    t.strictSame(store.state.row('stack', 'shop')?.releases, [
+      { ...common, number: 1, atMs, changedAtMs: atMs, changes: [], services: entries(db, web) },
+      {
+        ...common,
+        number: 2,
+        atMs: store.nowMs,
+        changedAtMs: store.nowMs,
+        changes: [{ service: 'web', action: 'changed', fields: ['image'] }],
+        services: entries(db, next.spec),
+      },
+    ]);
+    t.equal(store.history().version, store.state.version);
+  },
+);
+
+t.test('a service outside a stack has no releases', async (t) => {
+  const store = new StackStore(9);
+  store.write(serviceSpec('web'));
+  t.strictSame(
+    store.last.changes.map(({ table }) => table),
+    ['service'],
+  );
+});
+
+t.test('a service that changes its stack is removed from one and added to the other', async (t) => {
+  const store = new StackStore(9);
+  for (const name of ['db', 'web']) store.write(member(name));
+  store.write(member('web', 'v1', inStack('blog')));
+  t.strictSame([store.changes().at(-1), store.changes('blog')], ['web: removed', ['web: added']]);
+  t.strictSame(store.setUpdate('web', 'rollback_started').spec, member('web'));
+});
+
+t.test('a removal is a release, and that of the last service deletes the stack', async (t) => {
+  const store = new StackStore(9);
+  for (const name of ['db', 'web']) store.write(member(name));
+  store.remove('web');
+  t.strictSame(store.changes(), ['db: added', 'web: added', 'web: removed']);
+  t.strictSame(store.history().releases.at(-1)?.images, { db: 'v1' });
+  const turn = store.take();
+  store.remove('db');
+  t.equal(store.state.size('stack'), 0, 'also while another client holds its lock');
+  t.throws(() => store.write(member('db'), turn), { code: 'SWARM_PRECONDITION' });
+});
+
+t.test('a deployment keeps the releases while it replaces the last service', async (t) => {
+  const store = new StackStore(9);
+  const { id } = store.write(member('old'));
+  const turn = store.take();
+  store.run({ kind: 'service_remove', id, turn });
+  store.write(member('new'), turn);
+  t.strictSame(store.changes(), ['old: added', 'old: removed; new: added']);
+  t.strictSame(store.outcomes(), ['deployed', 'interrupted']);
+});
+
+t.test('removing the last service of a stack without releases writes no stack', async (t) => {
+  const store = new StackStore(8);
+  store.write(member('web'));
+  store.raiseLevel(9);
+  store.remove('web');
+  t.strictSame(store.changed('stack'), []);
+});
+
+t.test('writes without a lock form one release if one caller makes them within 10 s', async (t) => {
+  for (const [label, gapMs, actor, count] of [
+    ['just in time', 9_999, undefined, 1],
+    ['too late', 10_000, undefined, 2],
+    ['a small step back of the clock', -9_999, undefined, 1],
+    ['a large step back', -10_000, undefined, 2],
+    ['another caller', 0, ACTOR, 2],
+  ] as const) {
+    const store = new StackStore(9);
+    store.create(member('db'));
+    store.nowMs += gapMs;
+    store.actor = actor;
+    store.create(member('web'));
+    t.equal(store.changes().length, count, label);
+  }
+});
+
+t.test("a deployment's release has only the writes under its own lock", async (t) => {
+  const store = new StackStore(9);
+  const [shop, blog] = [store.take(), store.take('blog')];
+  store.create(member('db'), { turn: shop });
+  store.create(member('web'), { turn: blog });
+  t.strictSame(
+    store.history().releases.map(({ origin }) => origin),
+    [{ kind: 'deploy' }, { kind: 'other' }],
+  );
+});
+
+t.test(
+  'scaling or restarting is a release only in a deployment or with another change',
+  async (t) => {
+    const restarted = { task: { container: { image: 'v1' }, forceUpdate: 1 } };
+    for (const [spec, isLocked, expected] of [
+      [member('web', 'v1', SCALED), false, []],
+      [member('web', 'v1', restarted), false, []],
+      [member('web', 'v1', SCALED), true, ['web: replicas']],
+      [member('web', 'v2', SCALED), false, ['web: image, replicas']],
+    ] as const) {
+      const store = new StackStore(9);
+      store.write(member('web'));
+      store.write(spec, isLocked ? store.take() : undefined);
+      t.strictSame(store.changes().slice(1), expected);
+    }
+  },
+);
+
+t.test('an overtaken update makes the releases with its spec unconfirmed', async (t) => {
+  const overtaking = member('web', 'v3', ROLLS_BACK);
+  for (const [label, outcome, next, expected] of [
+    ['by a new image', 'deployed', overtaking, 'unconfirmed'],
+    ['not one that was confirmed', 'succeeded', overtaking, 'succeeded'],
+    ['not by scaling', 'deployed', member('web', 'v2', { ...ROLLS_BACK, ...SCALED }), 'deployed'],
+  ] as const) {
+    const store = new StackStore(9);
+    store.write(member('web', 'v1', ROLLS_BACK));
+    const turn = store.take();
+    store.write(member('web', 'v2', ROLLS_BACK), turn);
+    store.end(turn, { outcome });
+    store.setUpdate('web', 'updating');
+    store.write(next, store.take());
+    t.strictSame(store.outcomes(), ['deployed', expected, 'interrupted'], label);
+  }
+});
+
+t.test('a paused rollback fails its release, and a repeated spec retries it', async (t) => {
+  const store = new StackStore(9);
+  for (const image of ['v1', 'v2']) store.write(member('web', image));
+  store.revert('web');
+  store.setUpdate('web', 'rollback_paused');
+  store.write(member('web'));
+  t.strictSame(store.outcomes(), ['deployed', 'deployed', 'failed (web: why)', 'deployed']);
+  t.equal(store.changes().at(-1), 'web: retried');
+});
+
+t.test('a failure spares an earlier release that had the same spec', async (t) => {
+  const store = new StackStore(9);
+  store.write(member('web'));
+  for (const [image, other] of Object.entries({ v2: 'db', v1: 'cache' })) {
+    store.write(member('web', image));
+    store.create(member(other));
+  }
+  store.update(member('web', 'v1', SCALED));
+  store.setUpdate('web', 'paused');
+  t.strictSame(store.outcomes(), ['deployed', 'deployed', 'failed (web: why)']);
+});
+
+t.test('a failure is recorded once, and only for a spec that a release has', async (t) => {
+  const store = new StackStore(9);
+  for (const image of ['v1', 'v2']) store.write(member('web', image));
+  store.setUpdate('web', 'paused', 'first');
+  store.setUpdate('web', 'paused', 'second');
+  t.strictSame(store.outcomes(), ['deployed', 'failed (web: first)']);
+  store.setUpdate('web', 'rollback_started');
+  store.setUpdate('web', 'rollback_paused');
+  t.strictSame(store.changed('stack'), []);
+});
+
+t.test('a pause fails no release if tasks may finish and none has an error', async (t) => {
+  for (const [condition, update, error, expected] of [
+    ['on-failure', 'paused', undefined, 'deployed'],
+    ['none', 'paused', undefined, 'deployed'],
+    ['any', 'paused', undefined, 'failed (web: why)'],
+    ['none', 'paused', 'exit 1', 'failed (web: exit 1)'],
+    ['none', 'rollback_started', undefined, 'rolled-back (web: why)'],
+  ] as const) {
+    const store = new StackStore(9);
+    store.write(member('web'));
+    store.write(
+      member('web', '', { task: { container: { image: 'v2' }, restart: { condition } } }),
+    );
+    store.report(store.addTask('web', 1, 1), error ? 'failed' : 'complete', error ? { error } : {});
+    store.setUpdate('web', update);
+    t.equal(store.outcomes().at(-1), expected, `${condition}, ${update}, ${error}`);
+  }
+});
+
+t.test("a failure's cause is the latest error of a task with the new spec", async (t) => {
+  const store = new StackStore(9);
+  store.write(member('web'));
+  const outdated = store.addTask('web', 1, 1);
+  store.write(member('web', 'v2'));
+  for (const n of [1, 3, 2, 4]) store.addTask('web', n, 1, { id: taskId(n) });
+  const fail = (...numbers: number[]) => {
+    const reports = numbers.map((n) => ({
+      taskId: taskId(n),
+      status: { state: 'failed', atMs: 1, message: '', error: `${n}`.repeat(1_000) } as const,
+    }));
+    store.run({ kind: 'task_status', reports });
+  };
+  fail(1);
+  // Of the tasks in one command, the lowest id counts.
+  fail(3, 2, 4);
+  store.report(outdated, 'failed', { error: 'outdated' });
+  store.runTask('web', 5, 1, 'running');
+  store.setUpdate('web', 'paused');
+  t.equal(store.history().releases.at(-1)?.cause, 'web: '.padEnd(CAUSE_CHARS_MAX, '2'));
+});
+
+t.test("a client's result replaces a recorded failure only by one with a cause", async (t) => {
+  for (const [result, expected] of [
+    [{ outcome: 'succeeded' }, 'failed (web: why)'],
+    [{ outcome: 'rolled-back' }, 'failed (web: why)'],
+    [{ outcome: 'rolled-back', cause: 'timeout' }, 'rolled-back (timeout)'],
+  ] as const) {
+    const store = new StackStore(9);
+    const turn = store.take();
+    store.write(member('web'), turn);
+    store.setUpdate('web', 'paused');
+    store.end(turn, result);
+    t.strictSame(store.outcomes(), [expected]);
+  }
+});
+
+t.test('an update keeps only the latest, unconfirmed release in progress', async (t) => {
+  for (const [outcome, expected] of [
+    ['deployed', true],
+    ['succeeded', false],
+  ] as const) {
+    const store = new StackStore(9);
+    store.write(member('web'));
+    const turn = store.take();
+    for (const name of ['db', 'web']) store.write(member(name, 'v2'), turn);
+    store.end(turn, { outcome });
+    store.setUpdate('web', 'updating');
+    t.strictSame(
+      store.history().releases.map(({ isInProgress }) => isInProgress),
+      [false, expected],
+    );
+  }
+});
+
+t.test('all stacks share 32 MiB of releases, but each keeps its newest', async (t) => {
+  const size = JSON.stringify(member('web')).length;
+  for (const [room, expected] of [
+    [3 * size, [2, 3, 4]],
+    [3 * size - 1, [3, 4]],
+    [0, [4]],
+  ] as const) {
+    const store = new StackStore(9);
+    store.put('stack', 'big', { name: 'big', version: 1, releases: [], chars: (32 << 20) - room });
+    for (const n of [1, 2, 3, 4]) store.write(member('web', `v${n}`));
+    const { releases, chars } = store.state.row('stack', 'shop')!;
+    t.strictSame([releases.map(({ number }) => number), chars], [expected, expected.length * size]);
+  }
+});
+
+t.test('a stack keeps at most 4 MiB of releases', async (t) => {
+  for (const [excess, count] of [
+    [0, 2],
+    [1, 1],
+  ] as const) {
+    const store = new StackStore(9);
+    const { spec } = store.write(member('web'));
+    const row = store.state.row('stack', 'shop')!;
+    const chars = (4 << 20) - row.chars + excess;
+    const releases = [{ ...row.releases[0]!, services: [{ spec, chars }] }];
+    store.put('stack', 'shop', { ...row, releases, chars });
+    store.write(member('web', 'v2'));
+    t.equal(store.changes().length, count);
+  }
+});
+
+t.test('a renewal extends the lease of a lock, and keeps its reserved addresses', async (t) => {
+  const store = new StackStore(10);
+  store.take('blog');
+  const turn = store.take('shop', { vips: ['10.0.1.9'] });
+  const startedAtMs = store.nowMs;
+  store.nowMs += DEPLOY_LOCK_LEASE_MS - 1;
+  store.run({ kind: 'stack_turn', turn, action: 'renew' });
+  store.nowMs += DEPLOY_LOCK_LEASE_MS - 1;
+  t.strictSame(store.history().turn, { origin: { kind: 'deploy' }, startedAtMs });
+  t.strictSame([...store.state.stacksReserving('10.0.1.9')], ['shop']);
+  store.end(turn, { outcome: 'deployed' });
+  t.equal(store.history().turn, undefined);
+});
+
+t.test('taking a lock deletes the empty stacks whose lock has expired, by name', async (t) => {
+  const store = new StackStore(9);
+  store.write(member('web', 'v1', inStack('deployed')));
+  for (const stack of ['b', 'c', 'a', 'shop']) store.take(stack);
+  store.nowMs += 1;
+  store.take('held');
+  store.nowMs += DEPLOY_LOCK_LEASE_MS - 1;
+  store.take('shop');
+  t.strictSame(store.changed('stack'), ['a', 'b', 'c', 'shop']);
+  t.equal(store.state.size('stack'), 3);
+});
+
+t.test('a swarm has at most 16,384 stacks, not counting abandoned ones', async (t) => {
+  const store = new StackStore(9);
+  store.state.padTo('stack', 16_383);
+  const take = (stack: string) => refusalOf(() => store.take(stack));
+  t.equal(take('last'), undefined);
+  t.equal(take('more'), 'the swarm has 16384 stacks, and no room for more');
+  store.nowMs += DEPLOY_LOCK_LEASE_MS;
+  t.equal(take('more'), undefined);
+});
