@@ -9,6 +9,7 @@ import { levelRefusal } from '../../../../src/control/store/core/level.js';
 import { ONLY_ROW } from '../../../../src/control/store/core/state.js';
 import { Bench } from '../../support.js';
 import { credential, TRUST } from './commands.js';
+import { SeededStore } from './seeded-store.js';
 
 const create = (...row: Parameters<typeof credential>) =>
   ({ kind: 'credential_create', credential: credential(...row) }) as const;
@@ -28,12 +29,12 @@ t.test('credentials need level 9, and are revoked one by one', async (t) => {
 });
 
 t.test('the table is bounded, and expired credentials make room', async (t) => {
-  const bench = new Bench();
-  for (let n = 1; n < CREDENTIALS_MAX; n++) bench.do(create(`c${n}`));
-  bench.do(create('expired', { expiresAtMs: 1 }));
-  bench.do(create('last', { expiresAtMs: 1e15 }));
-  t.equal(bench.state.row('credential', 'expired'), undefined);
-  t.match(bench.refusal(create('more')), { code: 'SWARM_EXHAUSTED', message: /revoke some/ });
+  const store = new SeededStore();
+  store.fill('credential', CREDENTIALS_MAX - 1, (id) => ({ ...credential(id), createdAtMs: 0 }));
+  store.do(create('expired', { expiresAtMs: 1 }));
+  store.do(create('last', { expiresAtMs: 1e15 }));
+  t.equal(store.state.row('credential', 'expired'), undefined);
+  t.match(store.refusal(create('more')), /^SWARM_EXHAUSTED: .*revoke some/);
 });
 
 t.test('certificates end with their root CA, and ssh keys stay', async (t) => {
