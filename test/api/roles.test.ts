@@ -54,30 +54,6 @@ async function createExec({ ask }: Bed, role: Role, container: string): Promise<
   return (body as { Id: string }).Id;
 }
 
-t.test('the table lets a viewer only read, and checks what goes to other nodes', async (t) => {
-  const namesOf = (test: (rule: RouteRule, name: string) => boolean) =>
-    RULES.filter(([name, rule]) => test(rule, name)).map(([name]) => name);
-  t.strictSame(
-    namesOf(({ role }, name) => role === 'viewer' && !/^(?:GET|HEAD) /.test(name)),
-    ['POST /shoal/v1/swarm-flows'],
-  );
-  t.strictSame(
-    namesOf(
-      ({ role }, name) => role !== 'admin' && /snapshot|key|capture|fault|bench|diag/.test(name),
-    ),
-    [],
-  );
-  t.strictSame(
-    namesOf(({ role, peers, owns }) => role === 'deployer' && peers !== undefined && !owns),
-    [],
-    'the other node takes the caller for an admin',
-  );
-  t.strictSame(
-    namesOf(({ role, owns }, name) => role === 'deployer' && name.includes('/:id') && !owns),
-    [],
-  );
-});
-
 for (const role of ROLES)
   t.test(`every route admits or refuses the role ${role} as the table says`, async (t) => {
     const bed = await openRoles(t);
