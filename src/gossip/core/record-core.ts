@@ -155,6 +155,11 @@ export interface RecordReady {
   readonly unsubscribe: readonly string[];
   /** Members to disconnect, which includes canceling a dial. */
   readonly disconnects: readonly string[];
+  /**
+   * Pinned members whose exchanges keep timing out. The I/O layer disconnects those whose connection is broken; the
+   * others are reported again after each further timeout.
+   */
+  readonly stalls: readonly string[];
   readonly dials: readonly DialTarget[];
   /** Broadcast and digest messages. The I/O layer must send them in order per member, and dial if necessary. */
   readonly sends: Readonly<RoundsReady['sends']>;
@@ -230,6 +235,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
    */
   #rumor: { readonly atMs: number; readonly source: string | undefined } | undefined;
   #nextRumorMs = Number.NEGATIVE_INFINITY;
+  readonly #stalls: string[] = [];
   readonly #subscribes: string[] = [];
   readonly #unsubscribes: string[] = [];
   readonly #gossip: Delta[] = [];
@@ -281,6 +287,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
       subscribe: this.#subscribes.splice(0),
       unsubscribe: this.#unsubscribes.splice(0),
       disconnects,
+      stalls: this.#stalls.splice(0),
       dials,
       sends: [...fromRounds.flatMap(({ sends }) => sends), ...this.#notices.splice(0)],
       gossip: this.#gossip.splice(0),
@@ -640,18 +647,22 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
       if (end.partial && end.initiator) this.#scheduleExchange(end.member, nowMs + REPEAT_MS);
       if (end.outcome === 'closed' && end.initiator)
         this.#scheduleExchange(end.member, nowMs + CLOSED_RETRY_MS);
-      if (end.outcome === 'timeout') this.#onExchangeTimeout(end.member);
+      if (end.outcome === 'timeout') this.#onExchangeTimeout(end.member, nowMs);
     }
   }
 
   /**
    * Closes the connection to a member after consecutive sync timeouts, because reconnecting is faster than waiting for
-   * a stalled TCP connection to recover. A single timeout may only mean that the member is busy.
+   * a stalled TCP connection to recover. A single timeout may only mean that the member is busy. Closing a pinned
+   * connection would end its tunnels, so the I/O layer decides that, and the exchanges go on until it does.
    */
-  #onExchangeTimeout(member: string): void {
+  #onExchangeTimeout(member: string, nowMs: number): void {
     if (addCount(this.#timeouts, member) < TIMEOUTS_MAX) return;
     this.#count('connections_stalled');
-    this.#dialer.disconnect(member);
+    if (this.#dialer.isPinned(member)) {
+      this.#stalls.push(member);
+      this.#scheduleExchange(member, nowMs);
+    } else this.#dialer.disconnect(member);
   }
 
   #spreadSoon(source: string, nowMs: number): void {

@@ -76,6 +76,10 @@ export class RecordDialer {
     return this.#links.get(id)?.state === 'connected';
   }
 
+  isPinned(id: string): boolean {
+    return this.#pinned.has(id);
+  }
+
   /**
    * Selects the members to stay connected to.
    *

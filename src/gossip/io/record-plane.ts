@@ -41,6 +41,7 @@ import {
 } from './libp2p-node.js';
 import { Relay } from './relay.js';
 import { ROUND_PROTOCOL, RoundLinks } from './round-links.js';
+import { loadStallCheck, type StallCheck } from './stall-check.js';
 import { PORT_TUNNEL, REQUEST_TUNNEL, Tunnels } from './tunnel.js';
 
 const EXCHANGE_PROTOCOL = '/shoal/ae/1';
@@ -144,6 +145,7 @@ export class RecordPlane {
   readonly #counters = new Map<ShellCounter, number>();
   readonly #closing = new AbortController();
   readonly #connections: Connections;
+  readonly #isBroken: StallCheck;
   readonly #relay: Relay;
   readonly #links: RoundLinks;
   readonly tunnels: Tunnels;
@@ -180,10 +182,11 @@ export class RecordPlane {
     },
   };
 
-  private constructor(config: RecordPlaneConfig, node: Libp2pNode) {
+  private constructor(config: RecordPlaneConfig, node: Libp2pNode, isBroken: StallCheck) {
     this.#self = config.self;
     this.#log = config.log;
     this.#node = node;
+    this.#isBroken = isBroken;
     this.#wakeGossip = paceHeartbeat(node.services.gossip);
     node.addEventListener('connection:close', this.#wakeGossip);
     this.#connections = new Connections(node, {
@@ -226,7 +229,7 @@ export class RecordPlane {
       admits: (peer): boolean => plane.#connections.admits(peer),
       onInbound: (peer): void => plane.#connections.closeStale(peer),
     });
-    const plane = new RecordPlane(config, node);
+    const plane = new RecordPlane(config, node, await loadStallCheck());
     await plane.#start(port);
     return plane;
   }
@@ -353,6 +356,8 @@ export class RecordPlane {
     for (const topic of ready.subscribe) this.#subscribeGossip(topic);
     for (const topic of ready.unsubscribe) this.#unsubscribeGossip(topic);
     for (const member of ready.disconnects) this.#connections.disconnect(member);
+    for (const member of ready.stalls)
+      if (this.#isBroken(this.#connections.to(member)[0])) this.#connections.disconnect(member);
     for (const target of ready.dials) this.#connections.dial(target);
     for (const { member, message } of ready.sends) this.#links.send(member, message);
     for (const delta of ready.gossip) this.#background(this.#gossip(delta));

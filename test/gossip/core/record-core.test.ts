@@ -223,6 +223,21 @@ t.test('closes a connection after two exchange timeouts, or one after a recovery
   t.same(silent(r), ['b']);
 });
 
+t.test('reports a stalled connection instead of closing it, while it is pinned', async (t) => {
+  const a = new Bench('a');
+  a.give({ kind: 'connected', member: 'b', outbound: false });
+  a.give({ kind: 'pinned', member: 'b', isPinned: true });
+  while (!a.core.counters.has('connections_stalled') && a.nowMs < 60_000) a.pass(100);
+  t.equal(a.core.counters.get('exchange_timeout'), 2);
+  a.pass(10_500);
+  const disconnects = a.readies.flatMap((ready) => ready.disconnects);
+  t.strictSame(disconnects, []);
+  t.strictSame(a.take('stalls'), ['b', 'b', 'b'], 'again after each timeout');
+  a.give({ kind: 'pinned', member: 'b', isPinned: false });
+  a.pass(5_000);
+  t.strictSame(a.take('disconnects'), ['b']);
+});
+
 t.test('a node skips the neighbours that further joins replace at once', async (t) => {
   const ids = Array.from({ length: 200 }, (_, i) => `n${i}`);
   const countDialed = (stepMs: number) => {

@@ -41,6 +41,15 @@ t.test('transfers bytes in both directions, with half-close', async (t) => {
   t.equal(planes.get('a').stats().tunnels, 0);
 });
 
+t.test('tunnels survive when two members dial each other at once', async (t) => {
+  const planes = await twoPlanes(t);
+  const [a, b] = [planes.get('a'), planes.get('b')];
+  for (const plane of [a, b]) plane.tunnels.onTunnel((tunnel) => tunnel.pipe(tunnel));
+  const tunnels = await Promise.all([a.tunnels.open('b', never), b.tunnels.open('a', never)]);
+  for (const plane of [a, b]) t.equal(plane.stats().counters['dials'], 1);
+  for (const tunnel of tunnels) t.equal(String(await buffer(tunnel.end('echo'))), 'echo');
+});
+
 t.test('delivers bytes unchanged and in order', async (t) => {
   const planes = await twoPlanes(t);
   planes.get('b').tunnels.onTunnel((tunnel) => void pipeline(tunnel, tunnel).catch(() => {}));
