@@ -1,5 +1,6 @@
 import { EventEmitter, once } from 'node:events';
 import type { Duplex } from 'node:stream';
+import { setTimeout as delay } from 'node:timers/promises';
 import type { Connection, PeerId } from '@libp2p/interface';
 import { addCount } from '../../base/collections.js';
 import { newPrng } from '../../base/io/ids.js';
@@ -17,6 +18,9 @@ const CONNECT_MS_MAX = 4_000;
 const UNREACHABLE_MS = 1_000;
 /** Relays tried per dial. */
 const RELAYS_MAX = 3;
+/** The managers announce a new node as ready before it has started gossip, which can take this long on a slow host. */
+const JOINING_MS_MAX = 60_000;
+const JOINING_RETRY_MS = 500;
 const REVIEW_INTERVAL_MS = 30_000;
 const KEEPALIVE_MS = 30_000;
 /** The dialing side keeps the mapping in a NAT, some of which expire after four minutes. */
@@ -78,6 +82,11 @@ export class Connections {
   /** Peer ids by member, and the reverse. */
   #peers: ReadonlyMap<string, string> = new Map();
   #members: ReadonlyMap<string, string> = new Map();
+  /**
+   * When each member that has not connected yet was admitted. It is `undefined` before the first list, whose members
+   * are not new.
+   */
+  #admittedMs: Map<string, number> | undefined;
   /** Members that are alive or suspect. */
   #targets: ReadonlyMap<string, RecordMember> = new Map();
   /** All members, also those that are dead. */
@@ -110,6 +119,12 @@ export class Connections {
 
   /** @param peers Peer ids by member. Other peers are disconnected. */
   setAdmitted(peers: ReadonlyMap<string, string>): void {
+    const before = this.#admittedMs;
+    this.#admittedMs = new Map();
+    for (const member of peers.keys()) {
+      const atMs = this.#peers.has(member) ? before?.get(member) : before && performance.now();
+      if (atMs !== undefined) this.#admittedMs.set(member, atMs);
+    }
     this.#peers = new Map(peers);
     this.#members = new Map([...peers].map(([member, peer]) => [peer, member]));
     for (const [member, peer] of this.#connected)
@@ -182,16 +197,32 @@ export class Connections {
     return [...usable(this.#hubs.keys()), ...usable(others)].slice(0, RELAYS_MAX);
   }
 
-  /** Returns an open connection, dialing if necessary. @throws SwarmError SWARM_UNREACHABLE */
+  /** Returns whether SWIM lists the member as alive or suspect, or is about to. */
+  isLive(member: string): boolean {
+    return this.#targets.has(member) || this.#isJoining(member);
+  }
+
+  /**
+   * Returns an open connection, dialing if necessary. A failed dial is final, unless the member has just joined.
+   *
+   * @throws SwarmError SWARM_UNREACHABLE
+   */
   async connect(member: string, signal: AbortSignal): Promise<Connection> {
-    const target = this.#targets.get(member);
-    if (target !== undefined && this.to(member).length === 0) {
-      this.dial(target);
-      await once(this.#events, `settled ${member}`, { signal });
+    for (;;) {
+      const target = this.#targets.get(member);
+      let dial: Dial | undefined;
+      if (target !== undefined && this.to(member).length === 0) {
+        this.dial(target);
+        dial = this.#dials.get(member);
+        await once(this.#events, `settled ${member}`, { signal });
+      }
+      const [connection] = this.to(member);
+      if (connection !== undefined) return connection;
+      // The core cancels a dial when the member recovers, so a cancelled dial does not mean that it is unreachable.
+      if (dial?.isCancelled) continue;
+      if (!this.#isJoining(member)) throw unreachableMember(member, this.portOf(member));
+      await delay(JOINING_RETRY_MS, undefined, { signal });
     }
-    const [connection] = this.to(member);
-    if (connection === undefined) throw unreachableMember(member, this.portOf(member));
-    return connection;
   }
 
   /** Keeps the connection open even if no ring needs it. @returns Ends that; call it once. */
@@ -264,6 +295,14 @@ export class Connections {
     clearInterval(this.#reviews);
     this.#targets = new Map();
     this.abortAll();
+  }
+
+  /** Until a new member's gossip has started, SWIM does not list it, or takes its closed port for a restart. */
+  #isJoining(member: string): boolean {
+    const admittedMs = this.#admittedMs?.get(member);
+    if (admittedMs === undefined || performance.now() - admittedMs >= JOINING_MS_MAX) return false;
+    const state = this.#listed.find(({ id }) => id === member)?.state;
+    return state !== 'dead' && state !== 'left';
   }
 
   #onMember(
@@ -402,6 +441,7 @@ export class Connections {
       return;
     }
     this.#connected.set(member, peer);
+    this.#admittedMs?.delete(member);
     this.#skipConnect(member);
     const outbound = connections.some(({ direction }) => direction === 'outbound');
     this.#config.input({ kind: 'connected', member, outbound });

@@ -25,8 +25,10 @@ export const PORT_TUNNEL: TunnelKind = {
   protocol: '/shoal/port/1',
   perMemberMax: 128,
 };
-/** Limit for dialing the member and opening the stream. */
-const TUNNEL_OPEN_MS_MAX = 10_000;
+/** Limit for dialing a live member and opening the stream. It exceeds that of a handshake. */
+const TUNNEL_OPEN_MS_MAX = 30_000;
+/** At this interval, the wait for any other member ends. */
+const LIVENESS_CHECK_MS = 10_000;
 /**
  * By default, yamux grows the window of a fast sender to four times the size of the receiver's
  * buffer, and aborts the stream if its reader pauses.
@@ -43,6 +45,8 @@ export interface TunnelConnections {
   connect(member: string, signal: AbortSignal): Promise<Connection>;
   /** Keeps connections to the member open even if no ring needs them. @returns Ends that. */
   pin?(member: string): () => void;
+  /** Whether a member that does not answer may only be slow. */
+  isLive?(member: string): boolean;
   /** The member's gossip port, if it is known. */
   portOf?(member: string): number | undefined;
 }
@@ -88,21 +92,23 @@ export class Tunnels {
       const what = `tunnels to node ${member}`;
       throw new SwarmError({ code: 'SWARM_EXHAUSTED', what }, `too many ${what}: close some first`);
     }
+    const gone = new AbortController();
+    const checks = setInterval(() => {
+      if (!this.#connections.isLive?.(member)) gone.abort();
+    }, LIVENESS_CHECK_MS).unref();
     try {
-      const signals = [signal, this.#closing.signal];
-      const stream = await withTimeLimit(TUNNEL_OPEN_MS_MAX, signals, async (ending) => {
-        const connection = await this.#connections.connect(member, ending);
-        return connection.newStream(this.kind.protocol, {
-          signal: ending,
-          maxOutboundStreams: this.kind.perMemberMax,
-        });
-      });
+      const signals = [signal, this.#closing.signal, gone.signal];
+      const stream = await withTimeLimit(TUNNEL_OPEN_MS_MAX, signals, (ending) =>
+        this.#openStream(member, ending),
+      );
       return this.#wrap(stream, release);
     } catch (error) {
       release();
       signal.throwIfAborted();
       if (error instanceof SwarmError) throw error;
       throw unreachableMember(member, this.#connections.portOf?.(member), error);
+    } finally {
+      clearInterval(checks);
     }
   }
 
@@ -121,6 +127,21 @@ export class Tunnels {
   close(): void {
     this.#closing.abort();
     this.#handler = undefined;
+  }
+
+  /**
+   * The member keeps a connection for a tunnel only once it has accepted it, and may close it as stalled or unused
+   * before. No data has been sent by then, so one more attempt is safe.
+   */
+  async #openStream(member: string, signal: AbortSignal, mayRetry = true): Promise<Stream> {
+    const { protocol, perMemberMax } = this.kind;
+    const connection = await this.#connections.connect(member, signal);
+    try {
+      return await connection.newStream(protocol, { signal, maxOutboundStreams: perMemberMax });
+    } catch (error) {
+      if (!mayRetry || signal.aborted || connection.status === 'open') throw error;
+      return this.#openStream(member, signal, false);
+    }
   }
 
   #wrap(stream: Stream, release: () => void): Duplex {
