@@ -208,18 +208,14 @@ export class Leadership {
 
   // ---- Leadership transfer: brings a chosen follower up to date, and then tells it to start an election.
 
-  /**
-   * Starts transferring leadership to `to`. @returns False if it is not a voter, or a transfer to it is already
-   * running.
-   */
-  transfer(to: RaftId, out: Outbox, nowMs: number): boolean {
+  /** Starts transferring leadership to `to`, unless it is not a voter, or a transfer to it is already running. */
+  transfer(to: RaftId, out: Outbox, nowMs: number): void {
     const { members, log, config } = this.#state;
     const progress = this.#progress.get(to);
-    if (progress === undefined || !members.isVoter(to) || to === this.#transferee) return false;
+    if (progress === undefined || !members.isVoter(to) || to === this.#transferee) return;
     this.#transferee = to;
     this.#transferDeadlineMs = nowMs + config.electionTimeoutMs;
     if (progress.matchIndex === log.lastIndex) out.send(to, { kind: 'timeout_now' });
-    return true;
   }
 
   endTransfer(): void {
