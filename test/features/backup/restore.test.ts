@@ -194,3 +194,75 @@ t.test('a stored public key is a single line', async (t) => {
   t.equal(readCredential(body, 'ssh-rsa AA+/=').publicKey, 'ssh-rsa AA+/=');
   t.throws(() => readCredential(body, 'ssh-rsa AA\nssh-rsa BB'), /TYPE BASE64/);
 });
+
+t.test('a volume of the same name on another node is not shared', async (t) => {
+  const [db, other] = ['a', 'b'].map((node) => ({
+    service: `on-${node}`,
+    slot: 1,
+    nodeId: node as NodeId,
+    data: ['rows', 'cache'],
+  }));
+  t.strictSame(listSharing([db!, other!], db!), [db]);
+  const replica = {
+    service: 'on-b',
+    slot: 1,
+    runtime: 'host',
+    sources: toSources(['cache']),
+  } as const;
+  t.strictSame(
+    planPinChanges([db!], 'new', ['rows'], [{ item: 'on-b.1', replica }]).map(({ only }) => only),
+    ['rows', 'cache'],
+    'its backup does not hold this replica back',
+  );
+});
+
+const stateBackup = (id: string, more: Partial<Backup> = {}): Backup => ({
+  id,
+  swarm: 'one',
+  era: 1,
+  run: 5,
+  atMs: 0,
+  item: 'swarm',
+  method: 'state',
+  bytes: 1,
+  dataSnapshot: 'd',
+  manifestSnapshot: 'm',
+  ...more,
+});
+
+t.test('an older state gets no data of a later era, whatever the run numbers', async (t) => {
+  const dump = (id: string, era: number, run: number) =>
+    stateBackup(id, { item: 'db.1', method: 'dump', era, run });
+  const all = [
+    stateBackup('latest', { era: 2 }),
+    dump('later', 2, 1),
+    stateBackup('wanted'),
+    dump('earlier', 0, 9),
+  ];
+  t.equal(chooseBackups(all, 'wanted').items.get('db.1')?.id, 'earlier');
+});
+
+t.test("a refusal offers 20 states, starting with each swarm's latest", async (t) => {
+  const many = Array.from({ length: 25 }, (_, i) => stateBackup(`s${i}`));
+  const all = [...many, stateBackup('old', { swarm: 'two' })];
+  const describe = (id: string, swarm = 'one') => `${id} (swarm ${swarm}, 1970-01-01 00:00:00 UTC)`;
+  const choices = [describe('old', 'two'), ...many.slice(0, 19).map(({ id }) => describe(id))];
+  const { message } = t.throws(() => chooseBackups(all, undefined), /several swarms/) as Error;
+  t.equal(message.split('--backup with one of ')[1], choices.join(', '));
+});
+
+t.test('remaining nodes get hosts in the order of their names, and only one each', async (t) => {
+  const nodes = ['n10', 'n2', 'data', 'n1'].map((id) => ({
+    id,
+    hostname: id,
+    address: id,
+    endpoints: [],
+    labels: {},
+    hasData: id === 'data',
+  }));
+  const hosts = ['n1', 'x', 'y', 'z'].map((hostname) => ({ hostname, address: '' }));
+  t.strictSame(
+    [...matchHosts(nodes, hosts)].map(([{ id }, { hostname }]) => `${id}=${hostname}`),
+    ['n1=n1', 'data=x', 'n2=y', 'n10=z'],
+  );
+});

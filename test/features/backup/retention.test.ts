@@ -5,7 +5,11 @@ import {
   parseSnapshots,
   type Snapshot,
 } from '../../../src/features/backup/core/catalog.js';
-import { parseRetention, selectExpired } from '../../../src/features/backup/core/retention.js';
+import {
+  formatRetention,
+  parseRetention,
+  selectExpired,
+} from '../../../src/features/backup/core/retention.js';
 import { fc } from '../../support/properties.js';
 
 const DAY_MS = 86_400_000;
@@ -103,4 +107,57 @@ t.test("only snapshots with all of Shoal's tags are Shoal's", async (t) => {
   t.strictSame(parse(null), []);
   t.equal(parseSnapshots('[{"id":'), undefined, 'truncated output is not an empty repository');
   t.doesNotThrow(() => fc.assert(fc.property(fc.jsonValue(), (value) => !parse(value)?.length)));
+});
+
+t.test('tags and ids are matched as a whole, and other output is ignored', async (t) => {
+  const id = 'a1'.repeat(32);
+  const tags = formatTags({ ...HEADER, id: 'b' }, 'manifest');
+  const parse = (tag: string, snapshot = id) =>
+    parseSnapshots(JSON.stringify([{ id: snapshot, tags: [...tags, tag] }]));
+  for (const tag of ['run=123456789012345', 'item=shop_db-a.12'])
+    t.equal(parse(tag)?.length, 1, tag);
+  for (const tag of ['run=-1', 'run=1x', `run=${'1'.repeat(16)}`, 'item=-db', 'item=db/1'])
+    t.strictSame(parse(tag), [], tag);
+  for (const snapshot of [`-${id}`, `${id}0`, 'g'.repeat(64)])
+    t.equal(parse('mine', snapshot), undefined, snapshot);
+  t.strictSame(parseSnapshots('null'), [], 'an empty repository');
+});
+
+t.test('a backup is good only with both its data and its manifest', async (t) => {
+  const all = [...backup('a', {}), ...backup('b', {}, ['data']), ...backup('c', {}, ['manifest'])];
+  t.strictSame(listGood(all), [
+    { ...HEADER, id: 'a', dataSnapshot: 'a data', manifestSnapshot: 'a manifest' },
+  ]);
+});
+
+t.test('a retention policy is parsed as a whole, and printed in a fixed order', async (t) => {
+  t.equal(formatRetention(parseRetention('monthly=999, last=0')!), 'last=0,monthly=999');
+  for (const text of ['1daily=1', 'daily=1x', 'daily=1000'])
+    t.equal(parseRetention(text), undefined, text);
+});
+
+t.test('the hourly rule keeps one backup of each hour', async (t) => {
+  const all = [59, 60, 119].flatMap((minute) =>
+    backup(`${minute}`, { run: minute, atMs: minute * 60_000 }),
+  );
+  t.strictSame(selectExpired(all, CURRENT, { hourly: 9 }), ['60 data', '60 manifest']);
+});
+
+t.test("only the remains of this swarm's earlier runs in this era are removed", async (t) => {
+  for (const [what, more, expected] of [
+    ['the previous run', { run: CURRENT.run - 1 }, ['a data']],
+    ['the current run', { run: CURRENT.run }, []],
+    ['another swarm', { swarm: 'other' }, []],
+    ['another era', { era: 1 }, []],
+  ] as const)
+    t.strictSame(selectExpired(backup('a', more, ['data']), CURRENT, {}), expected, what);
+});
+
+t.test("a replica's retained backup keeps no images", async (t) => {
+  const all = [
+    ...backup('a', { item: 'db.1', run: 1 }),
+    ...backup('b', { item: 'images', run: 1 }),
+    ...backup('c', { item: 'images', run: 2 }),
+  ];
+  t.strictSame(selectExpired(all, CURRENT, { last: 1 }), ['b data', 'b manifest']);
 });

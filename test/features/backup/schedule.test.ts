@@ -5,12 +5,24 @@ import {
   overdueBackups,
 } from '../../../src/features/backup/core/backup-rules.js';
 import { planReplicas } from '../../../src/features/backup/core/replicas.js';
-import { isPending, planEvent } from '../../../src/features/backup/core/schedule.js';
+import {
+  findNextRunMs,
+  isCheckDue,
+  isOverdue,
+  isPending,
+  planEvent,
+} from '../../../src/features/backup/core/schedule.js';
 import { describeBackups } from '../../../src/features/backup/core/status.js';
 import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.js';
-import { applyEvent, type BackupEvent, configure } from '../../../src/model/backup/state.js';
+import {
+  applyEvent,
+  type BackupEvent,
+  type BackupRow,
+  configure,
+} from '../../../src/model/backup/state.js';
 import type { RuleContext } from '../../../src/tools/health/problems/core/rule.js';
 
+const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
 const settings = { ...DEFAULT_SETTINGS, access: { repository: '/backups', password: 'secret' } };
 const VOLUME = { type: 'volume', source: 'data', target: '/data' };
@@ -199,3 +211,78 @@ t.test(
     t.equal(plan(true, labels, 'shutdown'), undefined);
   },
 );
+
+const rowOf = (more: Partial<BackupRow>): BackupRow => ({ ...new Swarm().row, ...more });
+const successAt = (atMs: number) => ({ id: 'b', atMs, method: 'files', bytes: 1 }) as const;
+const FAILURE = { error: 'x', sinceMs: 0 };
+
+t.test('a failed run is retried after 2, 10 and 45 minutes, also for its check', async (t) => {
+  for (const [retry, minutes] of [2, 10, 45].entries()) {
+    const row = rowOf({ run: 7, retry, endedAtMs: HOUR_MS, maintenanceError: 'x' });
+    const dueMs = HOUR_MS + minutes * MINUTE_MS;
+    t.equal(planEvent(row, 0, dueMs - 1), undefined);
+    t.strictSame(planEvent(row, 0, dueMs), { type: 'start', previousRun: 7, isRetry: true });
+  }
+});
+
+t.test('a retry attempts the failed item, not the one that succeeded', async (t) => {
+  const items = [
+    { item: 'swarm', run: 1, success: successAt(0) },
+    { item: 'db.1', run: 1, failure: FAILURE },
+  ];
+  const row = rowOf({ run: 2, retry: 1, items });
+  t.strictSame([isPending(row, 'swarm'), isPending(row, 'db.1')], [false, true]);
+});
+
+t.test('no run starts while one is in progress', async (t) => {
+  t.equal(planEvent(rowOf({ isRunning: true, isRequested: true }), 0, 4 * HOUR_MS), undefined);
+});
+
+t.test('with the schedule never, nothing is due or overdue', async (t) => {
+  const row = rowOf({ settings: { ...settings, schedule: 'never' } });
+  t.equal(findNextRunMs(row, 999 * HOUR_MS), undefined);
+  t.notOk(isOverdue(row, undefined, 999 * HOUR_MS));
+});
+
+t.test('a last run up to a minute in the future is not blamed on a wrong clock', async (t) => {
+  const nowMs = 4 * HOUR_MS;
+  const after = (aheadMs: number) => findNextRunMs(rowOf({ startedAtMs: nowMs + aheadMs }), nowMs);
+  t.equal(after(MINUTE_MS), 27 * HOUR_MS);
+  t.equal(after(MINUTE_MS + 1), nowMs);
+});
+
+t.test('the repository is checked every 20 hours, and again after a failure', async (t) => {
+  const row = rowOf({ checkedAtMs: 30 * HOUR_MS });
+  t.notOk(isCheckDue(row, 50 * HOUR_MS - 1));
+  t.ok(isCheckDue(row, 50 * HOUR_MS));
+  t.ok(isCheckDue(row, 10 * HOUR_MS), 'a wrong clock does not postpone it');
+  t.ok(isCheckDue({ ...row, maintenanceError: 'x' }, 30 * HOUR_MS));
+});
+
+t.test(
+  'an item is overdue six hours after its due time, whatever a wrong clock says',
+  async (t) => {
+    const stateAt = (atMs: number) => ({ item: 'db.1', run: 1, success: successAt(atMs) });
+    const lateMs = 9 * HOUR_MS + 1;
+    t.notOk(isOverdue(rowOf({}), stateAt(0), lateMs - 1));
+    t.ok(isOverdue(rowOf({}), stateAt(0), lateMs));
+    t.notOk(isOverdue(rowOf({}), stateAt(lateMs), lateMs), 'it has just succeeded');
+    t.ok(isOverdue(rowOf({}), stateAt(lateMs + 1), lateMs), 'a success in the future');
+    const covered = rowOf({ coveredAtMs: 3 * HOUR_MS });
+    t.notOk(isOverdue(covered, undefined, lateMs), 'an item that is newer than the last run');
+    const failing = { item: 'db.1', run: 1, failure: FAILURE };
+    t.ok(isOverdue(covered, failing, lateMs), 'an item that has never succeeded');
+  },
+);
+
+t.test('the status has no credentials, and lists images only if some were built', async (t) => {
+  const built = service('app', {}, []);
+  built.spec.task.container.image = `shoal.invalid/app:${'a'.repeat(64)}`;
+  const describe = (one: typeof built, row?: BackupRow) => describeBackups(stateOf([one]), row, 0);
+  const listItems = ({ items }: ReturnType<typeof describe>) => items.map(({ item }) => item);
+  const status = describe(built, rowOf({}));
+  t.strictSame(status.settings, { ...DEFAULT_SETTINGS, repository: '/backups' });
+  t.strictSame(listItems(status), ['swarm', 'images']);
+  t.strictSame(listItems(describe(service('db'), rowOf({}))), ['swarm', 'db.1']);
+  t.strictSame(listItems(describe(built)), ['swarm'], 'backups are not configured');
+});

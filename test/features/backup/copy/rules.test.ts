@@ -1,6 +1,9 @@
 import t from 'tap';
 import { limitPauseMs } from '../../../../src/features/backup/copy/core/health.js';
-import { findShortage } from '../../../../src/features/backup/copy/core/limits.js';
+import {
+  describeLongPause,
+  findShortage,
+} from '../../../../src/features/backup/copy/core/limits.js';
 import {
   listSubtrees,
   mountsForWriting,
@@ -58,4 +61,28 @@ t.test('a copy leaves a reserve of blocks and inodes', async (t) => {
   t.equal(findShortage('/d', disk, 200_000), undefined);
   t.match(findShortage('/d', disk, 200_001), /less than 97\.66 KiB free/);
   t.match(findShortage('/d', { ...disk, files: 100, ffree: 4 }, 0), /inodes/);
+});
+
+t.test('a copy may leave exactly 5 % of the inodes', async (t) => {
+  const disk = { bsize: 1_000, blocks: 1_000, bavail: 300, files: 100, ffree: 5 };
+  t.equal(findShortage('/d', disk, 0), undefined);
+});
+
+t.test('a pause that is too long names its limit in seconds', async (t) => {
+  t.match(describeLongPause(3_500), /for more than 3\.5 s: declare a dump command/);
+});
+
+t.test('a path consists of its part of one mount, and of the mounts below it', async (t) => {
+  const mounts = table('8:1 / / rw', '8:2 /sub /srv rw', '8:3 /wal /srv/db/wal rw', '8:4 / /x rw');
+  t.strictSame(listSubtrees(mounts, '1', '/srv/db'), [
+    { device: '8:2', root: '/sub/db' },
+    { device: '8:3', root: '/wal' },
+  ]);
+});
+
+t.test('a namespace writes if it has the data at a target that the host lacks', async (t) => {
+  const data = [{ device: '8:2', root: '/db' }];
+  const at = (...targets: string[]) => table(...targets.map((target) => `8:2 /db ${target} rw`));
+  t.ok(mountsForWriting(at('/a', '/c'), data, at('/a', '/b')));
+  t.notOk(mountsForWriting(at('/a'), data, at('/a', '/b')));
 });

@@ -1,0 +1,97 @@
+import t from 'tap';
+import {
+  describeAccess,
+  explainResticError,
+  findRetriedError,
+} from '../../../src/features/backup/core/restic-script.js';
+import type { RepositoryAccess } from '../../../src/model/backup/settings.js';
+
+const S3 = { accessKeyId: 'id', secretAccessKey: "it's secret" };
+const SSH = { privateKey: 'private', hostKeys: ['ssh-ed25519 A', 'ssh-rsa B'] };
+
+function describe(repository: string, more: Partial<RepositoryAccess> = {}) {
+  const access = { repository, password: 'hunter2', ...more };
+  const { files, flags } = describeAccess(access, '/private', '/scratch');
+  const { env, ...others } = files;
+  const exports = env.trimEnd().split('\n');
+  return { files: others, flags, exports, aws: exports.filter((line) => line.includes('AWS_')) };
+}
+
+t.test('restic reads the password from a file, and caches only in scratch space', async (t) => {
+  const { files, flags, exports, aws } = describe('/mnt/my backups');
+  t.strictSame([files, flags, aws], [{ password: 'hunter2' }, [], []]);
+  for (const line of [
+    "export RESTIC_REPOSITORY='/mnt/my backups'",
+    "export RESTIC_PASSWORD_FILE='/private/password'",
+    "export RESTIC_CACHE_DIR='/scratch/cache'",
+  ])
+    t.ok(exports.includes(line), line);
+  for (const line of exports) t.match(line, /^export [A-Z_]+='[^']+'$/);
+  t.notMatch(exports.join(), /hunter2/);
+});
+
+t.test('S3 credentials are quoted variables, and a private CA is a file', async (t) => {
+  const keys = ["export AWS_ACCESS_KEY_ID='id'", "export AWS_SECRET_ACCESS_KEY='it'\\''s secret'"];
+  const plain = describe('s3:s3.test/b', { s3: S3 });
+  t.strictSame([plain.aws, plain.files, plain.flags], [keys, { password: 'hunter2' }, []]);
+  const full = describe('s3:s3.test/b', { s3: { ...S3, region: 'eu', ca: 'PEM' } });
+  t.strictSame(full.aws, [...keys, "export AWS_DEFAULT_REGION='eu'"]);
+  t.strictSame(full.files, { password: 'hunter2', ca: 'PEM' });
+  t.strictSame(full.flags, ['--cacert=/private/ca']);
+});
+
+t.test('ssh uses only the given key, and accepts only the given host keys', async (t) => {
+  const { files, flags } = describe('sftp://me@nas.test:23//srv', { ssh: SSH });
+  const { ssh_config: config = '', ...others }: Record<string, string | undefined> = files;
+  t.strictSame(others, {
+    password: 'hunter2',
+    key: 'private',
+    known_hosts: 'repository ssh-ed25519 A\nrepository ssh-rsa B\n',
+  });
+  for (const line of [
+    ...['HostName nas.test', 'Port 23', 'User me'],
+    ...['IdentityFile /private/key', 'IdentitiesOnly yes'],
+    ...['HostKeyAlias repository', 'StrictHostKeyChecking yes'],
+    ...['UserKnownHostsFile /private/known_hosts', 'GlobalKnownHostsFile /dev/null'],
+  ])
+    t.ok(config.split('\n').includes(line), line);
+  t.strictSame(flags, [
+    '-o',
+    'sftp.command=ssh -F /private/ssh_config -E /private/ssh_log repository -s sftp',
+  ]);
+  t.strictSame(describe('/backups', { ssh: SSH }).files, { password: 'hunter2' }, 'only for SFTP');
+});
+
+t.test('a known failure is explained with its remedy, also while restic retries', async (t) => {
+  for (const [errors, remedy] of [
+    ['Fatal: wrong password or no key found', /check --password-file/],
+    ['Get "https://s3.test": x509: certificate signed by unknown authority', /AWS_CA_BUNDLE/],
+    ['ssh: Host key verification failed.', /check --ssh-host-key$/],
+    ['ssh: me@nas.test: Permission denied (publickey).', /--ssh-key is authorized/],
+    ['unable to create lock in backend: repository is already locked by PID 7', /retry later/],
+    ['Fatal: repository contains errors', /restic check --read-data/],
+  ] as const) {
+    t.match(explainResticError('backup', 1, errors), remedy);
+    t.match(findRetriedError(`retrying after 1s: ${errors}`), remedy);
+  }
+  t.match(explainResticError('backup', 127, 'sh: not found'), /^restic is not installed/);
+  t.match(explainResticError('backup', 137, ''), /^restic was killed/);
+});
+
+t.test('another failure is quoted by its first two causes, without stack traces', async (t) => {
+  for (const [errors, expected] of [
+    ['hint\n  Fatal: a \nerror: b\nFatal: c\n', 'Fatal: a; error: b'],
+    ['hint\nssh: a\nmain.go: error: x\nsubprocess ssh: b', 'ssh: a; subprocess ssh: b'],
+    ['Permission denied\n\n  b\nc', 'Permission denied; b'],
+    ['x'.repeat(301), 'x'.repeat(300)],
+    [' \n', 'exit code 3'],
+  ] as const)
+    t.equal(explainResticError('check', 3, errors), `restic check failed: ${expected}`);
+});
+
+t.test('the cause of a retry is the rest of its line', async (t) => {
+  const errors =
+    'Load(<config/0>) returned error, retrying after 552.3ms: connection refused\nhint';
+  t.equal(findRetriedError(errors), 'connection refused');
+  t.equal(findRetriedError('Fatal: connection refused'), undefined);
+});
