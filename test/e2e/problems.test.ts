@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
+import { ALERTED_NOTES } from '../../src/features/alerts/core/observation.js';
 import type { DoctorReport } from '../../src/tools/health/diagnose/cli/doctor.js';
 import type { Overview, Problem, ProblemList } from '../../src/tools/health/problems/index.js';
 import { makeTempDir } from '../support/cleanup/index.js';
@@ -188,7 +189,7 @@ async function check(t: Test, one: Case): Promise<void> {
     const text = await scrape(at, code);
     return series.test(text) && text;
   });
-  const alert = ALERTS[severity];
+  const alert = ALERTS[severity === 'note' && ALERTED_NOTES.includes(code) ? 'warning' : severity];
   scrapes.push({ text, alert: alert && `{alertname="${alert}",code="${code}"}` });
   const doctor = await askDoctor(at, code);
   const has = doctor.findings.filter((one) => one.cause === code || one.effects?.includes(code));

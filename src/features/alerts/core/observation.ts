@@ -1,9 +1,16 @@
 /** Turns the problem list into what one manager may alert on. */
 import type { AlertSeverity } from '../../../model/alerts/settings.js';
 import type { OpenAlert } from '../../../model/alerts/state.js';
+import type { ProblemCode } from '../../../model/problem-codes.js';
 import { PROBLEMS_MAX } from '../../../tools/health/problems/core/problems.js';
+import { isRolledBack } from '../../../tools/health/problems/core/rollback-rules.js';
 import { isUnreachable } from '../../../tools/health/problems/core/rule.js';
-import type { Facts, NodeFacts, Problem } from '../../../tools/health/problems/index.js';
+import type {
+  Facts,
+  NodeFacts,
+  Problem,
+  ServiceFacts,
+} from '../../../tools/health/problems/index.js';
 import { findPlanned } from './drains.js';
 
 export interface Observation {
@@ -24,6 +31,23 @@ const FAMILIES: Readonly<Record<string, string>> = {
   node_silent: 'reachability',
 };
 
+/**
+ * These are sent as warnings. In the problem list they are notes, because clients are served, and a warning would fail
+ * `shoal status --check`.
+ */
+export const ALERTED_NOTES: readonly ProblemCode[] = ['update_rolled_back'];
+
+/** An event is over when it is listed, so it need not last. Its `sinceMs` tells it from the next one. */
+export const isEvent = ({ code }: Pick<OpenAlert, 'code'>) => code === 'update_rolled_back';
+
+const alertSeverityOf = ({ code, severity }: Problem) =>
+  severity === 'note' && ALERTED_NOTES.includes(code) ? 'warning' : severity;
+
+/** The list drops a rollback after an hour, but its alert stays open until a later change of the service has worked. */
+const awaitsGoodUpdate = (service: ServiceFacts) =>
+  isRolledBack(service) ||
+  ['updating', 'rollback_started'].includes(service.stored?.updateStatus?.state ?? '');
+
 export const keyOf = ({ code, object }: Pick<OpenAlert, 'code' | 'object'>) =>
   `${FAMILIES[code] ?? code}/${object.kind}/${object.name}`;
 
@@ -43,7 +67,11 @@ export function observeAsLeader(
   lowest: AlertSeverity,
   maintained: readonly NodeFacts[],
 ): Observation {
-  const listed = all.filter(({ severity }) => severity === 'failure' || severity === lowest);
+  const listed = all
+    .filter((one) => ['failure', lowest].includes(alertSeverityOf(one)))
+    // A time from a clock that was ahead is listed as the present, and would make a new event at each check.
+    .filter((one) => !isEvent(one) || one.sinceMs < facts.atMs);
+  const unrepaired = new Set(facts.services.filter(awaitsGoodUpdate).map(({ name }) => name));
   const planned = findPlanned(facts, all, maintained);
   const covered = new Set(listed.flatMap(listCoveredKeys));
   const silent = new Set(
@@ -56,8 +84,9 @@ export function observeAsLeader(
     hasQuorum: true,
     // A webhook cannot report its own failure.
     problems: listed.filter((one) => !planned.has(one) && one.code !== 'alert_failed'),
-    isHidden: ({ key, object, nodes, severity }) =>
+    isHidden: ({ key, code, object, nodes, severity }) =>
       covered.has(key) ||
+      (code === 'update_rolled_back' && unrepaired.has(object.name)) ||
       truncatedAt === 'failure' ||
       truncatedAt === severity ||
       (object.kind === 'node' && silent.has(object.name)) ||

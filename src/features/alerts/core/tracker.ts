@@ -4,11 +4,12 @@
  * Each problem has a leaky bucket, which fills while the problem is listed and drains ten times more slowly while it is
  * not. A glitch never fills it, but a crash loop does, although its tasks look healthy between crashes. A timer that
  * restarts at each recovery would miss that. Only observed time counts, so clock steps and elections fire nothing.
+ * An event, such as a rollback, is due when it is first seen.
  */
 import { OPEN_ALERTS_MAX, type OpenAlert } from '../../../model/alerts/state.js';
 import type { Problem } from '../../../tools/health/problems/index.js';
 import { type FiringAlert, truncate } from '../wire/message.js';
-import { keyOf, type Observation } from './observation.js';
+import { isEvent, keyOf, type Observation } from './observation.js';
 import type { Timing } from './timing.js';
 
 const DRAIN_RATE = 0.1;
@@ -75,6 +76,7 @@ export class Tracker {
       track.isDue ||= track.levelMs >= capacityOf(timing);
       if (problem !== undefined) {
         track.problem = problem;
+        track.isDue ||= isEvent(problem);
         track.gapMs = Math.max(track.gapMs, track.absentMs);
         track.absentMs = 0;
         continue;
@@ -94,10 +96,11 @@ export class Tracker {
       const due = track.isDue && track.problem ? describe(track.problem, track, era) : undefined;
       const holdMs = Math.min(Math.max(timing.afterMs, 2 * track.gapMs), timing.holdMsMax);
       const hasWorsened = isWorse(track.problem, sent) && track.worseMs >= capacityOf(timing);
+      const hasRecurred = due !== undefined && isEvent(due) && due.sinceMs !== sent?.sinceMs;
       const known = sent ?? due;
       if (known && track.absentMs >= holdMs) resolved.push(known);
       // After a restore, the record of what was sent is as old as the snapshot.
-      else if (due && (sent?.era !== era || hasWorsened)) {
+      else if (due && (sent?.era !== era || hasWorsened || hasRecurred)) {
         const nodes = [...new Set([...due.nodes, ...(sent?.nodes ?? [])])].slice(0, NODES_MAX);
         firing.push({ ...due, nodes });
       }

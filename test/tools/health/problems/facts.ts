@@ -77,6 +77,16 @@ export function makeTask(
   });
 }
 
+/** Returns the history's record of a failed task in the first slot of `web`. */
+export const makeFailure = (atMs: number, error = 'task: non-zero exit (1)', more = {}) => ({
+  taskId: `recorded${atMs}`,
+  slotName: 'web.1',
+  atMs,
+  state: 'failed',
+  error,
+  ...more,
+});
+
 /** Tasks are current if their `specVersion` is 1. */
 export function makeService(
   tasks: readonly TaskObject[],

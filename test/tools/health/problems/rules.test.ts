@@ -25,6 +25,7 @@ import {
   cut,
   down,
   makeFacts,
+  makeFailure,
   makePath,
   makeService,
   makeTask,
@@ -413,7 +414,9 @@ t.test('a problem has its true start, or says that it was first seen', async (t)
     [13, 7].map((age) => makeTask('failed', age)).concat(makeTask('ready', 6)),
   );
   const series = Array.from({ length: 100 }, (_, i) => ago(600 - 6 * i));
-  const taskFailures = new Map([['web', [ago(90_000), ...series]]]);
+  const taskFailures = new Map([
+    ['web', [ago(90_000), ...series].map((atMs) => makeFailure(atMs))],
+  ]);
   t.strictSame(since({ ...crashing, taskFailures }), [600, false], 'beyond the kept tasks');
   t.strictSame(since({ ...crashing, taskFailures, recordedFromMs: ago(601) }), [600, true]);
 

@@ -30,9 +30,19 @@ export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'stal
   /** A network is encrypted, or is being switched to that. */
   readonly hasEncryption?: boolean;
   /** The managers have recorded these failures of tasks, oldest first, by the name of their service. */
-  readonly taskFailures: ReadonlyMap<string, readonly number[]>;
+  readonly taskFailures: ReadonlyMap<string, readonly RecordedFailure[]>;
   /** The record of failures has nothing before this time. */
   readonly recordedFromMs: number;
+}
+
+/** The history keeps this after the task itself has been removed. */
+export interface RecordedFailure {
+  readonly taskId: string;
+  /** As in `web.3`. */
+  readonly slotName: string;
+  readonly atMs: number;
+  readonly state: string;
+  readonly error: string;
 }
 
 export interface NodeFacts extends Omit<NodeOverview, 'paths' | 'ports' | 'tasks' | 'version'> {
@@ -62,6 +72,8 @@ export interface ServiceFacts
   readonly tasks: readonly TaskObject[];
   /** Says whether the task has the service's present spec, so that its failure says something about the next one. */
   isCurrent(task: TaskObject): boolean;
+  /** Why the service was rolled back in the latest release of its stack. Only managers know it. */
+  readonly rollbackCause?: string | undefined;
   /** Nothing keeps its replicas with these volumes. Only managers know them. */
   readonly volumesAtRisk?: readonly string[];
   /** Returns the constraints that keep its tasks off the available nodes. Only managers know them. */

@@ -26,6 +26,7 @@ import {
   adviseOnRollback,
   joinAdvice,
   type OfService,
+  readLogs,
   symptomOf,
   writesData,
 } from './service-advice.js';
@@ -53,6 +54,12 @@ type Lost = Margin & Pick<Facts, 'scope'> & { node: NodeFacts; agentless: Nodes 
 type Agentless = View & Margin & { node: NodeFacts; guarded: readonly string[] };
 type Undone = OfService & { undone: UndonePolicy };
 type OfTask = OfService & { task: TaskObject };
+/** `error` stands in for a task that is gone. `isOfResponses` means a rollback by 5xx responses. */
+type RollbackCause = {
+  task?: TaskObject | undefined;
+  error?: string | undefined;
+  isOfResponses?: boolean | undefined;
+};
 type Unplaced = OfTask & { obstacles: ObstacleCode[] };
 type Count = { running: number; wanted: number };
 /** `isOfLabel` means the check of the label `shoal.check`. */
@@ -156,6 +163,12 @@ const givenUp = (service: ServiceFacts, end: string, advice: string) => ({
 function adviseOnFailure(f: OfTask): string {
   const advice = joinAdvice(adviseOnTask(f.service.name, f.task), adviseOnLastUpdate(f));
   return f.service.stored === undefined ? `on a manager, ${advice}` : advice;
+}
+
+function describeRollbackCause(f: OfService & RollbackCause): string[] {
+  const error = f.task ? describeEnd(f, f.task) : f.error && quote(f, f.error);
+  if (!f.isOfResponses) return when(error, `a new task failed: ${error}`);
+  return [error || 'no failed task is on record, so the likely cause is a rise of 5xx responses'];
 }
 
 /** A program that takes a lock exits if its predecessor still runs. */
@@ -435,14 +448,15 @@ export const createSwarmProblem = defineProblems({
     text: `the ${f.isRollback ? 'rollback' : 'update'} of ${f.name} waits for the agent on ${listNodes(f.nodes)}`,
     remedy: `start that agent, and it continues automatically; for an urgent fix, run 'shoal service update --label-add shoal.ready-timeout=off ${f.name}', although clients on ${listNodes(f.nodes)} will then fail`,
   }),
-  update_rolled_back(f: Undone & { task: TaskObject | undefined }) {
+  update_rolled_back(f: Undone & RollbackCause) {
     const { evidence, subject, isWeaker } = describeUndonePolicy(f);
     return {
       severity: isWeaker ? 'warning' : undefined,
       text: `the update of ${f.service.name} failed, and was rolled back${evidence.length > 0 ? ` together with ${subject}` : ''}`,
-      evidence: [...(f.task ? [`a new task failed: ${describeEnd(f, f.task)}`] : []), ...evidence],
+      evidence: [...describeRollbackCause(f), ...evidence],
       remedy: joinAdvice(
-        `correct the update and repeat it; ${listTasks(f.service)} shows the failed task`,
+        'correct the update and repeat it',
+        f.task ? `${listTasks(f.service)} shows the failed task` : readLogs(f.service),
         adviseOnOverlap(f.service, f.task),
       ),
     };

@@ -1,9 +1,8 @@
 /** These rules evaluate the tasks of services. A start, a rolling update and a single restart are normal. */
-import { groupBy, sumOf } from '../../../../base/collections.js';
+import { sumOf } from '../../../../base/collections.js';
 import { readDevices } from '../../../../model/devices.js';
 import type { Condition, DetectedProblem } from '../../../../model/problem-codes.js';
 import {
-  firstDelayMs,
   hasExplicitDelay,
   nextAttemptAtMs,
   RESTART_DELAY_MS,
@@ -20,6 +19,7 @@ import type { Age } from '../wire/node-report.js';
 import type { ServiceOverview } from '../wire/overview.js';
 import type { ServiceFacts } from './facts.js';
 import { findUndonePolicy } from './policy-facts.js';
+import { isRolledBack, rolledBackUpdates } from './rollback-rules.js';
 import {
   exactly,
   isUnreachable,
@@ -29,14 +29,23 @@ import {
   serviceRule,
 } from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
+import {
+  endOf,
+  gapOf,
+  hasFailed,
+  isEndedByEngine,
+  isJobTask,
+  isMeantToRun,
+  isWanted,
+  type Slot,
+  slotsOf,
+} from './task-slots.js';
 import { byName } from './words.js';
 
 /** A task may wait this long for a node, for the pull and the first health check, and after one failure. */
 const DURATION_MS_MIN = { placement: 5000, start: 300_000, restart: 30_000 };
 /** A service that has run may be without any ready task for this long, as in a stop-first update. */
 const OUTAGE_MS = 25_000;
-/** Failures that are further apart than this and the restart delay are not one series. */
-const SERIES_GAP_MS = 600_000;
 /** A task ends a series of failures when it has run twice as long as its predecessors, and at least this long. */
 const PROVEN_MS_MIN = 10_000;
 /** A program that exits with 0 sooner than this has probably forked into the background, or has no command to run. */
@@ -44,24 +53,13 @@ const WORK_MS_MIN = 2000;
 /** OOM kills explain errors if they are this frequent, or this recent. */
 const ONGOING_KILLS = { count: 3, withinMs: 120_000 };
 const SKEW_MS_MAX = 60_000;
-const ROLLBACK_SHOWN_MS = 3_600_000;
 /** A network is listed from this share of its addresses on. */
 const FILLING = 0.8;
-
-/** A slot has the tasks of one replica, or those of a global service on one node, newest first. */
-type Slot = readonly [TaskObject, ...TaskObject[]];
 
 /** A time far in the future is from a manager whose clock was ahead, and says nothing about an age. */
 const isWithin = (atMs: number, sinceMs: number, spanMs: number) =>
   Math.abs(atMs - sinceMs) < spanMs;
-const endOf = ({ endedAtMs, status }: TaskObject) => endedAtMs ?? status.atMs;
 const lifeOf = (task: TaskObject) => endOf(task) - (task.runningAtMs ?? endOf(task));
-const isJobTask = ({ jobIteration }: TaskObject) => jobIteration !== undefined;
-
-/** The tasks of a job are meant to become `complete`. */
-const isWanted = ({ desiredState, status }: TaskObject) =>
-  !isTerminal(status.state) && (!isTerminal(desiredState) || desiredState === 'complete');
-
 /** A task that is rejected during its restart delay, as after a failed pull, is replaced only when that delay ends. */
 const awaitsRetry = ([{ desiredState, status }]: Slot) =>
   desiredState === 'ready' && isTerminal(status.state);
@@ -70,18 +68,6 @@ const isOverdue = (task: TaskObject) =>
   isWanted(task) &&
   task.status.state === 'starting' &&
   readReason('overdue', task.status.message) !== undefined;
-
-const ENGINE_CAUSES = ['engineStopped', 'engineRestarted', 'endedUnseen'];
-const isEndedByEngine = ({ status }: TaskObject) =>
-  findCauses(status.error).some((cause) => ENGINE_CAUSES.includes(cause));
-
-/** A task that exits with 0 has failed too if it is meant to run for ever, or may not have ended by itself. */
-function hasFailed(task: TaskObject): boolean {
-  const { state } = task.status;
-  if (state !== 'complete') return state === 'failed' || state === 'rejected';
-  if (isJobTask(task)) return false;
-  return (task.spec.restart?.condition ?? 'any') === 'any' || isEndedByEngine(task);
-}
 
 const isServer = (service: ServiceFacts) => service.ports.length > 0 || hasHostName(service);
 
@@ -98,15 +84,6 @@ function isBetweenRuns({ atMs }: RuleContext, service: ServiceFacts, [next, last
   return isWanted(next) && !next.status.error && atMs - dueMs < DURATION_MS_MIN.restart;
 }
 
-function slotsOf({ tasks, stored }: ServiceFacts): Slot[] {
-  const iteration = stored?.job?.iteration;
-  const current = tasks
-    .filter(({ desiredState }) => desiredState !== 'remove')
-    .filter(({ jobIteration }) => iteration === undefined || jobIteration === iteration)
-    .sort((a, b) => b.createdAtMs - a.createdAtMs);
-  return [...groupBy(current, ({ slot, nodeId }) => slot || nodeId).values()];
-}
-
 function isOnLostNode({ nodeById }: RuleContext, { nodeId }: TaskObject): boolean {
   return nodeById.get(nodeId ?? '')?.state === 'down';
 }
@@ -120,8 +97,6 @@ function failuresOf(service: ServiceFacts, slot: Slot): TaskObject[] {
   const end = ended.findIndex((task) => !hasFailed(task) || !service.isCurrent(task));
   return end < 0 ? ended : ended.slice(0, end);
 }
-
-const gapOf = ({ spec }: TaskObject) => SERIES_GAP_MS + firstDelayMs(spec.restart);
 
 function isCrashing({ atMs }: RuleContext, service: ServiceFacts, slot: Slot): boolean {
   // An engine that restarts stops its containers, and may refuse their first successors. No program has failed then.
@@ -152,7 +127,7 @@ function findSeriesStart(context: RuleContext, name: string, failures: TaskObjec
   // The retained first failure of a loop can be much older than the others, so the longest step is left out.
   if (steps.length > 1) steps.sort((a, b) => a - b).pop();
   const gapMs = steps.reduce((a, b) => Math.max(a, 3 * b), 6 * RESTART_DELAY_MS);
-  const recorded = context.taskFailures.get(name) ?? [];
+  const recorded = context.taskFailures.get(name)?.map(({ atMs }) => atMs) ?? [];
   let sinceMs = ends[0] ?? context.atMs;
   for (const atMs of recorded.toReversed())
     if (atMs < sinceMs && sinceMs - atMs <= gapMs) sinceMs = atMs;
@@ -359,10 +334,6 @@ function findShortage(
   };
 }
 
-/** Earlier failures in a slot do not count: its last task may have been stopped since, with its node or its device. */
-const isMeantToRun = (slot: Slot) =>
-  slot.some(isWanted) || hasFailed(slot[0]) || slot[0].status.state === 'complete';
-
 function noNode(context: RuleContext, service: ServiceFacts): DetectedProblem {
   const isConstrained =
     context.nodes.some(
@@ -438,21 +409,6 @@ function findStuckUpdate(context: RuleContext, service: ServiceFacts): DetectedP
     causes: [`service ${service.id}`, 'placement'],
   };
 }
-
-/** A rollback that a user has asked for keeps the other spec, and an automatic one does not. */
-const isRolledBack = ({ stored }: ServiceFacts) =>
-  stored?.updateStatus?.state === 'rollback_completed' && stored.previousSpec === undefined;
-
-const rolledBackUpdates = serviceRule((service, context) => {
-  const { startedAtMs = 0, completedAtMs = 0 } = service.stored?.updateStatus ?? {};
-  if (!isRolledBack(service) || context.atMs - completedAtMs > ROLLBACK_SHOWN_MS) return undefined;
-  const task = service.tasks.find(
-    (task) => hasFailed(task) && !service.isCurrent(task) && endOf(task) >= startedAtMs,
-  );
-  const since = exactly(context, completedAtMs);
-  const undone = findUndonePolicy(context, service);
-  return { ...createSwarmProblem('update_rolled_back', { context, service, task, undone }), since };
-});
 
 /** Says how far a service has come, where the count of its running tasks does not. */
 export function describeProgress(

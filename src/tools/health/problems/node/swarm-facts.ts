@@ -5,9 +5,11 @@ import { waitAtMost } from '../../../../base/io/wait-at-most.js';
 import type { NodeEntry } from '../../../../control/index.js';
 import type { GossipMember } from '../../../../gossip/index.js';
 import { listVolumesAtRisk } from '../../../../model/pins.js';
-import type { TaskObject } from '../../../../model/service-model.js';
+import type { Release } from '../../../../model/releases.js';
+import { NAMESPACE_LABEL, type TaskObject } from '../../../../model/service-model.js';
 import { NODE_LEFT_MESSAGE, type NodeState } from '../../../../model/swarm-model.js';
 import { readReason } from '../../../../model/task-reasons.js';
+import type { RecordedFailure } from '../core/facts.js';
 import {
   disambiguateNodeNames,
   type Facts,
@@ -177,20 +179,24 @@ function describeNode(
 
 function readHistory({ manager }: SwarmView) {
   const unreachableAtMs = new Map<string, number>();
-  const taskFailures = new Map<string, number[]>();
+  const taskFailures = new Map<string, RecordedFailure[]>();
   const entries = manager?.history() ?? [];
   for (const { objectKind, id, name, note, atMs } of entries) {
     if (objectKind === 'node' && readReason('nodeNote', note)?.before === 'ready')
       unreachableAtMs.set(id, atMs);
+    const end = objectKind === 'task' ? readReason('taskNote', note) : undefined;
+    if (end === undefined) continue;
     // A task's name is that of its service, its slot and its id.
-    if (objectKind === 'task' && note !== undefined)
-      entryOf(taskFailures, name.split('.').slice(0, -2).join('.'), () => []).push(atMs);
+    const slot = name.split('.').slice(0, -1);
+    const failure = { taskId: id, slotName: slot.join('.'), atMs, ...end };
+    entryOf(taskFailures, slot.slice(0, -1).join('.'), () => []).push(failure);
   }
   const recordedFromMs = entries.length < LONG_HISTORY ? 0 : (entries[0]?.atMs ?? 0);
   return { unreachableAtMs, taskFailures, recordedFromMs };
 }
 
 function storedServices(manager: NonNullable<SwarmView['manager']>): ServiceFacts[] {
+  const releases = new Map(manager.stacks().map(({ name, releases }) => [name, releases.at(-1)]));
   return manager.services().map((stored) => {
     const { id, spec, endpoint, job } = stored;
     const tasks = manager.tasksOfService(id);
@@ -205,10 +211,19 @@ function storedServices(manager: NonNullable<SwarmView['manager']>): ServiceFact
       desired,
       ...(job && { completed }),
       isCurrent: (task) => manager.isUpToDate(stored, task),
+      rollbackCause: readRollbackCause(releases.get(spec.labels[NAMESPACE_LABEL] ?? ''), spec.name),
       volumesAtRisk: listVolumesAtRisk(spec, manager.pinsOf(spec.name), () => manager.pins()),
       blockingConstraints: () => manager.blockingConstraints(stored),
     };
   });
+}
+
+function readRollbackCause(release: Release | undefined, service: string): string | undefined {
+  const { outcome, cause = '' } = release ?? {};
+  const prefix = `${service}: `;
+  return outcome === 'rolled-back' && cause.startsWith(prefix)
+    ? cause.slice(prefix.length)
+    : undefined;
 }
 
 function listAddressUse(manager: NonNullable<SwarmView['manager']>): Facts['addressUse'] {

@@ -1,0 +1,46 @@
+/** How the rules about services read the history of their tasks. */
+import { groupBy } from '../../../../base/collections.js';
+import { firstDelayMs } from '../../../../model/restart-delay.js';
+import { isTerminal, type TaskObject } from '../../../../model/service-model.js';
+import { findCauses } from '../../../../model/task-reasons.js';
+import type { ServiceFacts } from './facts.js';
+
+/** Failures that are further apart than this and the restart delay are not one series. */
+const SERIES_GAP_MS = 600_000;
+
+/** A slot has the tasks of one replica, or those of a global service on one node, newest first. */
+export type Slot = readonly [TaskObject, ...TaskObject[]];
+
+export const endOf = ({ endedAtMs, status }: TaskObject) => endedAtMs ?? status.atMs;
+export const isJobTask = ({ jobIteration }: TaskObject) => jobIteration !== undefined;
+
+/** The tasks of a job are meant to become `complete`. */
+export const isWanted = ({ desiredState, status }: TaskObject) =>
+  !isTerminal(status.state) && (!isTerminal(desiredState) || desiredState === 'complete');
+
+const ENGINE_CAUSES = ['engineStopped', 'engineRestarted', 'endedUnseen'];
+export const isEndedByEngine = ({ status }: TaskObject) =>
+  findCauses(status.error).some((cause) => ENGINE_CAUSES.includes(cause));
+
+/** A task that exits with 0 has failed too if it is meant to run for ever, or may not have ended by itself. */
+export function hasFailed(task: TaskObject): boolean {
+  const { state } = task.status;
+  if (state !== 'complete') return state === 'failed' || state === 'rejected';
+  if (isJobTask(task)) return false;
+  return (task.spec.restart?.condition ?? 'any') === 'any' || isEndedByEngine(task);
+}
+
+export function slotsOf({ tasks, stored }: ServiceFacts): Slot[] {
+  const iteration = stored?.job?.iteration;
+  const current = tasks
+    .filter(({ desiredState }) => desiredState !== 'remove')
+    .filter(({ jobIteration }) => iteration === undefined || jobIteration === iteration)
+    .sort((a, b) => b.createdAtMs - a.createdAtMs);
+  return [...groupBy(current, ({ slot, nodeId }) => slot || nodeId).values()];
+}
+
+export const gapOf = ({ spec }: TaskObject) => SERIES_GAP_MS + firstDelayMs(spec.restart);
+
+/** Earlier failures in a slot do not count: its last task may have been stopped since, with its node or its device. */
+export const isMeantToRun = (slot: Slot) =>
+  slot.some(isWanted) || hasFailed(slot[0]) || slot[0].status.state === 'complete';
