@@ -1,57 +1,11 @@
 import { randomBytes } from 'node:crypto';
-import { chmodSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t, { type Test } from 'tap';
-import { labRunDir } from '../../../src/base/io/run-directory.js';
-import { Repository } from '../../../src/features/backup/restic/repository.js';
-import { createRunDir, removeRunDirs } from '../../../src/tools/lab/run-directories.js';
+import t from 'tap';
 import { start } from '../../e2e/support/process.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
-import { findProgram, skipUnless } from '../../support/prerequisites.js';
-import { createCheapRepository } from '../../support/restic.js';
 import { until } from '../../support/until.js';
-
-const options = () => ({ skip: skipUnless('root', 'restic'), timeout: 180_000 });
-const RESTIC = findProgram('restic') ?? '';
-const MANIFEST = { schema: 1, hostname: 'node1', nodeId: 'n1' } as const;
-
-function setUp(t: Test) {
-  const dataDir = makeTempDir('shoal-backup-');
-  // Keeps the in-memory files out of the directory of an installed agent.
-  createRunDir(labRunDir(dataDir));
-  t.teardown(() => removeRunDirs([labRunDir(dataDir)]));
-  const [path, source] = [join(dataDir, "it's $here"), join(dataDir, 'source')];
-  createCheapRepository(path, 'password');
-  mkdirSync(source);
-  writeFileSync(join(source, 'file'), randomBytes(50_000), { mode: 0o640 });
-  const stop = new AbortController();
-  const repository = new Repository(
-    { config: { dataDir }, engine: undefined },
-    { repository: path, password: 'password' },
-    stop.signal,
-  );
-  return {
-    path,
-    source,
-    stop,
-    repository,
-    locks: () => readdirSync(join(path, 'locks')).filter((name) => name.length === 64),
-    save: () =>
-      repository.save(
-        { swarm: 's', era: 0, run: 1, verify: 'full' },
-        { item: 'db.1', method: 'files', atMs: 1, bytes: 1 },
-        source,
-        MANIFEST,
-      ),
-    /** Replaces restic in `PATH` by a script. */
-    wrapRestic(script: string) {
-      const { PATH } = process.env;
-      writeFileSync(join(dataDir, 'restic'), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
-      process.env['PATH'] = `${dataDir}:${PATH}`;
-      t.teardown(() => Object.assign(process.env, { PATH }));
-    },
-  };
-}
+import { MANIFEST, options, RESTIC, setUp } from './support/repository.js';
 
 t.test(
   'a backup restores, and one that reuses a damaged blob is not good',

@@ -1,15 +1,5 @@
 // @covers src/features/backup/restic
-import { randomBytes } from 'node:crypto';
-import {
-  chmodSync,
-  chownSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  rmdirSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { mkdirSync, rmdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { Engine } from '../../../src/agent/host/engine.js';
@@ -22,12 +12,14 @@ import { TestEngine } from '../../support/engine.js';
 import { importImage } from '../../support/image.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { createCheapRepository } from '../../support/restic.js';
+import { run } from '../../support/run.js';
 import { TOOLS_CACHE } from '../../support/tools.js';
 import { until } from '../../support/until.js';
+import { createFileKinds, describeTree, FILE_TOOLS } from './support/file-kinds.js';
 
 const RESTIC = join(TOOLS_CACHE, 'restic/bin/restic');
 const IMAGE = 'localhost/shoal-test/restic:1';
-const options = { skip: skipUnless('engine', 'podman', RESTIC), timeout: 600_000 };
+const options = { skip: skipUnless('engine', 'podman', ...FILE_TOOLS, RESTIC), timeout: 600_000 };
 
 t.setTimeout(1_200_000);
 for (const kind of ['docker', 'podman'] as const)
@@ -61,12 +53,18 @@ for (const kind of ['docker', 'podman'] as const)
       /cannot pull .*refused|cannot pull .*unreachable/,
     );
 
-    const data = randomBytes(100_000);
-    for (const directory of [join(source, 'empty'), target])
-      mkdirSync(directory, { recursive: true });
-    writeFileSync(join(source, 'file'), data);
-    chownSync(join(source, 'file'), 999, 998);
-    chmodSync(join(source, 'file'), 0o2750);
+    for (const directory of [source, target]) mkdirSync(directory);
+    createFileKinds(source);
+    run('setfattr', '-h', '-n', 'trusted.link', '-v', '1', join(source, 'symlink'));
+    const expected = describeTree(source);
+    run(
+      'setfattr',
+      '-n',
+      'security.selinux',
+      '-v',
+      'system_u:object_r:var_lib_t:s0',
+      `${source}/file`,
+    );
     const repository = open(IMAGE);
     await repository.save(
       { swarm: 's', era: 0, run: 1, verify: 'full' },
@@ -74,10 +72,11 @@ for (const kind of ['docker', 'podman'] as const)
       source,
       { schema: 1, hostname: 'node1', nodeId: 'n1' },
     );
-    for (const backup of await repository.list()) await repository.extract(backup, target);
-    t.strictSame(readdirSync(target), ['empty', 'file']);
-    t.ok(readFileSync(join(target, 'file')).equals(data));
-    t.has(statSync(join(target, 'file')), { uid: 999, gid: 998, mode: 0o102750 });
+    const [backup] = await repository.list();
+    if (backup === undefined) throw new Error('the backup is not listed');
+    t.strictSame(await repository.extract(backup, target), []);
+    t.strictSame(describeTree(target), expected, "everything but the other host's SELinux label");
+    t.ok(statSync(join(target, 'sparse')).blocks < 4_096, 'a hole stays one');
     await until('the containers are removed', 60_000, () => daemon.docker('ps', '-aq') === '');
 
     const scratch = join(dataDir, 'scratch');

@@ -1,4 +1,5 @@
 /** The wrapper that runs restic, both on a host and in a container, and the meaning of restic's errors. */
+import { parseJson } from '../../../base/json.js';
 import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.js';
 import { shQuote } from '../../../runtime/host/core/portable-script.js';
 
@@ -9,6 +10,7 @@ import { shQuote } from '../../../runtime/host/core/portable-script.js';
  * The signal is repeated, because a background job ignores it until restic has installed its handler. restic would then go
  * on to take a lock, which SIGKILL would leave behind.
  * Opening the FIFO for writing first keeps the open for reading from blocking if the agent is gone already.
+ * The FIFO `errors` is opened for reading too, so that SIGPIPE cannot kill restic before it has removed its lock.
  * restic would inherit the agent's protection from the OOM killer, so it is made the first victim instead.
  * ssh logs to a file, because restic can exit before it has forwarded ssh's last message.
  */
@@ -17,16 +19,13 @@ dir=$1 out=$2; shift 2
 exec 4<>"$dir/alive" 3<"$dir/alive" 4>&-
 echo 1000 >/proc/self/oom_score_adj
 . "$dir/env"
-{
-  restic "$@" 2>&1 >"$out" </dev/null &
-  pid=$!
-  (read -r _ <&3; n=0; while [ $((n += 1)) -le 20 ]; do kill -INT $pid; sleep 1; done; kill -KILL $pid) >/dev/null 2>&1 &
-  watchdog=$!
-  wait $pid
-  echo $? >"$dir/exit"
-  kill $watchdog
-} | tail -c 8192 >"$dir/errors"
-[ ! -s "$dir/ssh_log" ] || tail -n 1 "$dir/ssh_log" | sed 's/^/ssh: /' >>"$dir/errors"
+restic "$@" 2<>"$dir/errors" >"$out" </dev/null &
+pid=$!
+(read -r _ <&3; n=0; while [ $((n += 1)) -le 20 ]; do kill -INT $pid; sleep 1; done; kill -KILL $pid) >/dev/null 2>&1 &
+watchdog=$!
+wait $pid
+echo $? >"$dir/exit"
+kill $watchdog
 rm -f "$dir/env" "$dir/password" "$dir/new_password" "$dir/key"
 `;
 
@@ -122,6 +121,12 @@ const explain = (errors: string) => EXPLANATIONS.find(([pattern]) => pattern.tes
 export const findRetriedError = (errors: string) =>
   explain(errors) ?? /retrying after \S{1,20} (.{1,200})/.exec(errors)?.[1];
 
+/** With `--json`, restic 0.18 prints its last error as an object. */
+function unwrapJson(line: string): string {
+  const { message } = (parseJson(line) ?? {}) as { message?: unknown };
+  return typeof message === 'string' ? message : line;
+}
+
 export function explainResticError(command: string, exitCode: number, errors: string): string {
   if (exitCode === 127)
     return 'restic is not installed: install restic 0.14 or later, or choose an image with --image';
@@ -130,7 +135,7 @@ export function explainResticError(command: string, exitCode: number, errors: st
   if (known !== undefined) return known;
   const lines = errors
     .split('\n')
-    .map((line) => line.trim())
+    .map((line) => unwrapJson(line).trim())
     .filter(Boolean);
   // Stack traces and hints follow the cause.
   const causes = lines.filter((line) => /^(?:Fatal|error|(?:subprocess )?ssh):/.test(line));

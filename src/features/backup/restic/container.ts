@@ -25,7 +25,19 @@ const ContainerList = z.array(
   }),
 );
 
+/**
+ * The container's capabilities. Linux hides `trusted.*` attributes from a process without SYS_ADMIN, and lets no other set
+ * them or most of `security.*` (xattr(7)), so only the commands that read or write users' files get it.
+ */
+const CAPABILITIES = {
+  /** A repository's directory may belong to another user. */
+  repository: ['DAC_OVERRIDE'],
+  readFiles: ['DAC_OVERRIDE', 'SYS_ADMIN'],
+  writeFiles: ['DAC_OVERRIDE', 'SYS_ADMIN', 'CHOWN', 'FOWNER', 'FSETID', 'MKNOD', 'SETFCAP'],
+};
+
 export interface Launch {
+  readonly privileges: keyof typeof CAPABILITIES;
   readonly argv: readonly string[];
   readonly cwd: string;
   /** Host directories, which the container sees at the same paths. */
@@ -81,7 +93,7 @@ export async function removeAbandonedContainers(engine: Upstream): Promise<void>
 export async function runContainer(
   engine: Upstream,
   image: string,
-  { argv, cwd, mounts }: Launch,
+  { argv, cwd, mounts, privileges }: Launch,
   signal: AbortSignal,
 ): Promise<void> {
   const name = NAME_PREFIX + randomBytes(6).toString('hex');
@@ -97,7 +109,8 @@ export async function runContainer(
       AutoRemove: true,
       NetworkMode: 'host',
       UsernsMode: 'host',
-      CapAdd: ['MKNOD'],
+      CapDrop: ['ALL'],
+      CapAdd: CAPABILITIES[privileges],
       SecurityOpt: ['label=disable', 'no-new-privileges'],
       LogConfig: { Type: 'none' },
       Mounts: mounts.map(({ path, isWritable }) => ({

@@ -1,16 +1,16 @@
 /** Runs one restic command on this node. */
-import { execFile, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createReadStream } from 'node:fs';
 import { open, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import { formatSpan } from '../../../base/duration.js';
 import { onAbort, withTimeLimit } from '../../../base/io/abort-with.js';
 import { readBounded } from '../../../base/io/read-bounded.js';
 import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.js';
 import { isHostImage } from '../../../model/host-image.js';
+import { ErrorLog } from '../core/error-log.js';
 import {
   describeAccess,
   explainResticError,
@@ -21,6 +21,7 @@ import {
 } from '../core/restic-script.js';
 import { withScratch } from '../node/scratch.js';
 import { type Launch, obtainImage, removeAbandonedContainers, runContainer } from './container.js';
+import { makeFifos, readFifo } from './pipe.js';
 
 /** How long to wait for a cancelled restic. Its wrapper kills it sooner, unless the engine or a mount hangs. */
 const EXIT_GRACE_MS = 30_000;
@@ -36,6 +37,9 @@ export interface ResticCommand {
   readonly directory?: Launch['mounts'][number];
   /** Without it, standard output is discarded. */
   readonly outputBytesMax?: number;
+  readonly onErrorLine?: (line: string) => void;
+  /** By default, only those for the repository. */
+  readonly privileges?: Launch['privileges'];
   /** For `key add`. */
   readonly newPassword?: string;
 }
@@ -82,7 +86,6 @@ async function supervise(
   signal: AbortSignal,
   run: (giveUp: AbortSignal) => Promise<unknown>,
 ) {
-  await promisify(execFile)('mkfifo', [fifo]);
   const alive = await open(fifo, 'r+');
   const giveUp = new AbortController();
   onAbort(signal, () => {
@@ -102,11 +105,13 @@ async function supervise(
 export async function runRestic(
   host: ResticHost,
   access: RepositoryAccess,
-  { args, timeoutMs, directory, outputBytesMax, newPassword }: ResticCommand,
+  command: ResticCommand,
   signal: AbortSignal,
 ): Promise<Buffer> {
   signal.throwIfAborted();
   const launch = await chooseLauncher(host, access, signal);
+  const { args, timeoutMs, directory, outputBytesMax, newPassword } = command;
+  const { privileges = 'repository', onErrorLine = () => {} } = command;
   const [name = ''] = args;
   const run = async (memory: string, disk: string, limited: AbortSignal) => {
     const { files, flags } = describeAccess(access, memory, disk);
@@ -131,12 +136,19 @@ export async function runRestic(
       ...args,
       ...(newPassword ? [`--new-password-file=${newPasswordFile}`] : []),
     ];
-    await supervise(join(memory, 'alive'), limited, (giveUp) =>
-      launch({ argv, mounts, cwd: directory?.path ?? '/' }, giveUp),
-    );
+    const [aliveFifo, errorsFifo] = [join(memory, 'alive'), join(memory, 'errors')];
+    await makeFifos(aliveFifo, errorsFifo);
+    const log = new ErrorLog(onErrorLine);
+    const execute = () =>
+      supervise(aliveFifo, limited, (giveUp) =>
+        launch({ argv, mounts, privileges, cwd: directory?.path ?? '/' }, giveUp),
+      );
+    await readFifo(errorsFifo, (chunk) => log.write(chunk), execute);
     signal.throwIfAborted();
     const read = (file: string) => readFile(join(memory, file), 'utf8').catch(() => '');
-    const [exit, errors] = [await read('exit'), await read('errors')];
+    const exit = await read('exit');
+    const sshError = (await read('ssh_log')).trim().split('\n').at(-1);
+    const errors = log.end() + (sshError ? `ssh: ${sshError}\n` : '');
     const kind = isRepositoryMissing(errors)
       ? 'missing'
       : WRONG_PASSWORD.test(errors)

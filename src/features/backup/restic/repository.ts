@@ -17,6 +17,7 @@ import {
 import { withScratch } from '../node/scratch.js';
 import { MANIFEST_FILE, type Manifest, manifestSchema, STATE_FILE } from '../wire/manifest.js';
 import { probeResponse, type RunContext } from '../wire/requests.js';
+import { extractSnapshot, TRANSFER_MS_MAX, unexpectedOutput } from './extract.js';
 import { decryptState, deriveNodeAccess } from './keys.js';
 import { type ResticCommand, ResticError, type ResticHost, runRestic } from './process.js';
 
@@ -25,7 +26,6 @@ const PROBE_MS_MAX = 120_000;
 /** They also retry a missing bucket and rejected credentials, while a user waits for `backup setup`. */
 const FIRST_PROBE_MS_MAX = 15_000;
 const METADATA_MS_MAX = 1_800_000;
-const TRANSFER_MS_MAX = 24 * 3_600_000;
 const JSON_BYTES_MAX = 64 << 20;
 /** Keeps the command line short. */
 const FORGET_BATCH = 1_000;
@@ -49,7 +49,7 @@ export class Repository {
       outputBytesMax: JSON_BYTES_MAX,
     });
     const { data } = probeResponse.safeParse(parseJson(output.toString()));
-    if (data === undefined) throw unexpected('cat');
+    if (data === undefined) throw unexpectedOutput('cat');
     return data.id;
   }
 
@@ -117,7 +117,7 @@ export class Repository {
       outputBytesMax: JSON_BYTES_MAX,
     });
     const snapshots = parseSnapshots(output.toString());
-    if (snapshots === undefined) throw unexpected('snapshots');
+    if (snapshots === undefined) throw unexpectedOutput('snapshots');
     return snapshots;
   }
 
@@ -138,12 +138,9 @@ export class Repository {
     return decryptState(file, this.#access.password);
   }
 
-  /** Restores the data snapshot into an existing directory. */
-  async extract({ dataSnapshot }: Pick<Backup, 'dataSnapshot'>, path: string): Promise<void> {
-    await this.#run(['restore', '--no-lock', '--verify', '--target=.', dataSnapshot], {
-      directory: { path, isWritable: true },
-      timeoutMs: TRANSFER_MS_MAX,
-    });
+  /** Restores the data snapshot into an existing directory. Returns the metadata that could not be restored. */
+  extract({ dataSnapshot }: Pick<Backup, 'dataSnapshot'>, path: string): Promise<string[]> {
+    return extractSnapshot((args, options) => this.#run(args, options), dataSnapshot, path);
   }
 
   /** The locks of live processes stay. */
@@ -167,16 +164,18 @@ export class Repository {
   /** `--force` reads every file, because a memory-mapped one can change without a new timestamp. */
   async #upload(path: string, header: BackupHeader, part: Snapshot['part']): Promise<string> {
     const tags = formatTags(header, part).join(',');
+    const hasUserFiles = part === 'data' && !['state', 'images'].includes(header.method);
     const output = await this.#run(
       ['backup', '--json', '--force', '--host=shoal', `--tag=${tags}`, '.'],
       {
         directory: { path, isWritable: false },
+        privileges: hasUserFiles ? 'readFiles' : 'repository',
         timeoutMs: TRANSFER_MS_MAX,
         outputBytesMax: JSON_BYTES_MAX,
       },
     );
     const snapshot = /"snapshot_id":"([\da-f]{8,64})"/.exec(output.toString())?.[1];
-    if (snapshot === undefined) throw unexpected('backup');
+    if (snapshot === undefined) throw unexpectedOutput('backup');
     return snapshot;
   }
 
@@ -193,6 +192,3 @@ export class Repository {
     );
   }
 }
-
-const unexpected = (command: string) =>
-  new Error(`restic ${command} printed unexpected output: use restic 0.14 or later`);

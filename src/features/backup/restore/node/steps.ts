@@ -42,7 +42,7 @@ export async function runStep(
   switch (job.step) {
     case 'stage':
       await workspace.stage(
-        (path) => new Repository(agent, job.access, signal).extract(job, path),
+        async (path) => void (await new Repository(agent, job.access, signal).extract(job, path)),
         signal,
       );
       return {};
