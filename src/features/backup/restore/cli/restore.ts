@@ -53,12 +53,13 @@ export async function restoreService(
 export async function restoreItem(client: AgentClient, request: RestoreRequest): Promise<void> {
   const { item, isDrill } = request;
   say(`${item}: restoring`);
-  const { backup, atMs, hostname, kept, unfilled } = await operate<RestoreResult>(
+  const { backup, atMs, hostname, kept, unfilled, unrestored } = await operate<RestoreResult>(
     client,
     '/shoal/v1/backup/restore',
     request,
   );
   say(`${item}: restored backup ${backup} of ${new Date(atMs).toISOString()} on ${hostname}`);
+  for (const what of unrestored ?? []) say(`${item}: warning: could not restore ${what}`);
   for (const name of unfilled)
     say(
       `${item}: ${name} was not restored, because the dump has no data for it; its files are unchanged. To back it up, list its target in the label shoal.backup.files`,

@@ -46,9 +46,11 @@ async function restore(
 ): Promise<RestoreResult> {
   const { manager } = agent.node;
   const { backup, job, node, slot, dump } = await planRestore(agent, request, signal);
+  const unrestored: string[] = [];
   const stage = async () => {
     await removeLoader(manager, findService(manager, nameWorkspace(job)));
-    await callStep(agent, node.id, { ...job, step: 'stage' }, signal);
+    const staged = await callStep(agent, node.id, { ...job, step: 'stage' }, signal);
+    unrestored.push(...(staged.unrestored ?? []));
     if (dump === undefined) return [];
     const { service, command } = dump;
     const listenMsMax = chooseListenWait(manager.tasksOfService(service.id));
@@ -82,6 +84,7 @@ async function restore(
       hostname: node.description.hostname,
       kept,
       unfilled,
+      unrestored,
     };
   } finally {
     // The next attempt removes what is left.

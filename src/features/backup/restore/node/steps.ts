@@ -40,12 +40,15 @@ export async function runStep(
         throw new Error('another restore of this data has taken over: wait for it to finish');
   };
   switch (job.step) {
-    case 'stage':
-      await workspace.stage(
-        async (path) => void (await new Repository(agent, job.access, signal).extract(job, path)),
-        signal,
-      );
-      return {};
+    case 'stage': {
+      const unrestored: string[] = [];
+      await workspace.stage(async (path) => {
+        unrestored.push(...(await new Repository(agent, job.access, signal).extract(job, path)));
+      }, signal);
+      // An older manager ignores the field.
+      for (const output of unrestored) agent.log.warn({ output }, 'metadata not restored');
+      return { unrestored };
+    }
     case 'load':
       await loadDump(agent, job, await workspace.locateDump(), signal);
       return { dumpCopies: await workspace.findDumpCopies() };

@@ -25,6 +25,8 @@ export interface RestoreResult {
   readonly kept: readonly string[];
   /** The sources into which the dump loaded no data. They were not restored. */
   readonly unfilled: readonly string[];
+  /** The metadata that could not be restored, with its files and causes. An older manager omits it. */
+  readonly unrestored?: readonly string[];
 }
 
 /** A manager's request to the node that receives the data. */
@@ -51,6 +53,7 @@ export type RestoreJob = Omit<StepRequest, 'step'>;
 export type RestoreSource = RestoreJob['sources'][number];
 
 export const stepResponse = z.object({
+  unrestored: z.array(z.string()).optional(),
   kept: z.array(z.string()).optional(),
   dumpCopies: z.array(z.string()).optional(),
   unfilled: z.array(z.string()).optional(),
