@@ -5,6 +5,7 @@ import {
   overdueBackups,
 } from '../../../src/features/backup/core/backup-rules.js';
 import type { BackupStatus, ItemStatus } from '../../../src/features/backup/core/status.js';
+import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.js';
 import { makeContext } from '../../tools/health/problems/context.js';
 import { ago, makeService, makeTask } from '../../tools/health/problems/facts.js';
 
@@ -88,4 +89,31 @@ t.test('a missing backup names the replicas of each service that has ever starte
     missingBackups(makeContext({ backups, services })).map((one) => one?.text),
     ['no backup is configured for the pinned data of web.1'],
   );
+});
+
+t.test('unsaved data is a note once backups are configured', async (t) => {
+  const mounts = (['saved', 'dump', 'pending', 'excluded', 'unsaved'] as const).flatMap((state) =>
+    [state, `removed-${state}`].map((service) => ({
+      service,
+      target: '/d',
+      state,
+      items: [],
+      remedy: 'pin it',
+    })),
+  );
+  const services = mounts
+    .filter(({ service }) => !service.startsWith('removed'))
+    .map(({ service }) => makeService([], 0, {}, service));
+  const settings = { ...DEFAULT_SETTINGS, repository: '/backups' };
+  const find = (more: Partial<BackupStatus>, isPublic = false) =>
+    missingBackups({
+      ...makeContext({ backups: { ...statusOf([]), ...more }, services }),
+      isPublic,
+    }).map((one) => [one?.code, one?.severity, one?.text, one?.evidence]);
+  const problem = ['backup_missing', undefined, 'backups leave out data of unsaved'];
+  t.strictSame(find({ settings, mounts }), [[...problem, ['/d of unsaved: pin it']]]);
+  t.strictSame(find({ settings, mounts }, true), [[...problem, []]], 'paths are private');
+  t.strictSame(find({ settings, mounts: mounts.slice(0, 8) }), []);
+  t.strictSame(find({ settings }), []);
+  t.strictSame(find({ mounts }), []);
 });

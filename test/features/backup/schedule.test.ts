@@ -84,8 +84,9 @@ class Swarm {
     const context = {
       atMs,
       isPublic,
+      services: [],
       backups: describeBackups(stateOf([service('db')]), this.row, atMs),
-    } as RuleContext;
+    } as unknown as RuleContext;
     return [failedBackups, overdueBackups, missingBackups]
       .flatMap((rule) => rule(context))
       .map((one) => one?.text);

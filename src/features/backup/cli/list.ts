@@ -7,6 +7,7 @@ import type { Backup } from '../core/catalog.js';
 import { formatRetention } from '../core/retention.js';
 import type { BackupStatus, ItemStatus } from '../core/status.js';
 import { operate } from './client.js';
+import { formatInventory } from './inventory.js';
 
 export function formatSettings({
   settings,
@@ -66,5 +67,5 @@ export async function listBackups(
   process.stdout.write(
     formatTable(['ITEM', 'NODE', 'LAST SUCCESS', 'METHOD', 'SIZE', 'STATE'], rows),
   );
-  process.stderr.write(`\n${formatSettings(status)}`);
+  process.stderr.write(`${formatInventory(status)}\n${formatSettings(status)}`);
 }

@@ -4,6 +4,7 @@ import { type AgentClient, isAgentUnreachable } from '../../../cli/client/agent-
 import { unfinished } from '../../../cli/error.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
 import type { ItemStatus } from '../core/status.js';
+import { formatInventory } from './inventory.js';
 
 const POLL_MS = 500;
 const AGENT_UNREACHABLE_MS_MAX = 120_000;
@@ -40,7 +41,8 @@ export async function runBackup(
   const printed = new Set<string>();
   let ownRun: number | undefined;
   for (;;) {
-    const { state, run, items, maintenanceError } = await pollStatus(client);
+    const status = await pollStatus(client);
+    const { state, run, items, maintenanceError } = status;
     if (run > after) ownRun ??= run;
     for (const one of items.filter(({ item, run }) => run > after && !printed.has(item))) {
       printed.add(one.item);
@@ -51,6 +53,7 @@ export async function runBackup(
       throw unfinished(
         'the backup was cancelled by a restore or a new configuration: run it again',
       );
+    process.stderr.write(formatInventory(status));
     const failed = items.filter(({ failure }) => failure).length;
     if (failed > 0)
       throw unfinished(

@@ -6,6 +6,7 @@ import { parseRetention } from '../core/retention.js';
 import type { SetupResult } from '../node/setup.js';
 import { type AccessFlags, checkFlags, readAccess } from './access-flags.js';
 import { operate } from './client.js';
+import { formatInventory } from './inventory.js';
 import { formatSettings } from './list.js';
 
 export interface SetupFlags extends AccessFlags {
@@ -45,7 +46,9 @@ export async function setUpBackups(
   process.stdout.write(
     isCreated ? 'Created the repository.\n' : 'Using the existing repository.\n',
   );
-  process.stdout.write(formatSettings(await client.call('GET', '/shoal/v1/backup')));
+  const status = await client.call('GET', '/shoal/v1/backup');
+  process.stdout.write(formatSettings(status));
+  process.stderr.write(formatInventory(status));
   if (access === undefined) return;
   const needed = [
     "the repository's location",

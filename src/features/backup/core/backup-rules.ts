@@ -8,6 +8,7 @@ import {
   type RuleContext,
   SWARM,
 } from '../../../tools/health/problems/core/rule.js';
+import type { MountStatus } from './inventory.js';
 import type { BackupStatus, ItemStatus } from './status.js';
 
 declare module '../../../tools/health/problems/core/facts.js' {
@@ -35,6 +36,12 @@ const createProblem = defineProblems({
   backup_missing: (f: { names: string }) => ({
     text: `no backup is configured for the pinned data of ${f.names}`,
     remedy: "configure one with 'shoal backup setup REPOSITORY --password-file FILE'",
+  }),
+  'backup_missing/unsaved': (f: { names: string; evidence: readonly string[] }) => ({
+    text: `backups leave out data of ${f.names}`,
+    remedy:
+      "'shoal backup ls' shows how to include each mount; list those that need no backup in the label shoal.backup.exclude",
+    evidence: f.evidence,
   }),
 });
 
@@ -93,14 +100,28 @@ export const overdueBackups: Rule = ({ backups }) => {
 };
 
 /** A service whose first tasks are still waiting has written nothing yet. */
-export const missingBackups: Rule = ({ backups, services }) => {
-  if (backups === undefined || backups.settings !== undefined) return [];
-  const names = new Set(
+export const missingBackups: Rule = ({ backups, services, isPublic }) => {
+  if (backups === undefined) return [];
+  const started = new Set(
     services
       .filter(({ tasks }) => tasks.length === 0 || tasks.some(({ status }) => status.container))
       .map(({ name }) => name),
   );
-  const pinned = backups.items.filter(({ service = '' }) => names.has(service));
+  const hasStarted = ({ service = '' }: { readonly service?: string }) => started.has(service);
+  if (backups.settings !== undefined)
+    return reportUnsaved((backups.mounts ?? []).filter(hasStarted), isPublic);
+  const pinned = backups.items.filter(hasStarted);
   if (pinned.length === 0) return [];
   return [createProblem('backup_missing', { names: listNames(pinned) })];
 };
+
+/** Pending mounts are not reported: the next run saves them, or fails. */
+function reportUnsaved(mounts: readonly MountStatus[], isPublic: boolean) {
+  const unsaved = mounts.filter(({ state }) => state === 'unsaved');
+  if (unsaved.length === 0) return [];
+  const names = listSome([...new Set(unsaved.map(({ service }) => service))], NAMES_MAX);
+  const evidence = unsaved
+    .slice(0, isPublic ? 0 : NAMES_MAX)
+    .map(({ service, target, remedy }) => `${target} of ${service}: ${remedy}`);
+  return [createProblem('backup_missing/unsaved', { names, evidence })];
+}

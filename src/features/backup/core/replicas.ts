@@ -1,11 +1,14 @@
 /** Decides which pinned data is backed up, and how. */
 import { createHash } from 'node:crypto';
+import { cleanPath } from '../../../base/paths.js';
 import type { ItemState } from '../../../model/backup/state.js';
+import type { VolumeRuntime } from '../../../model/data-identity.js';
 import { readLabel } from '../../../model/labels.js';
 import {
   chooseVolumeRuntime,
   isVolumeName,
   listDataMounts,
+  listWrites,
   type Pin,
   type ServicePins,
   selectsTarget,
@@ -82,18 +85,27 @@ function describeReplica({ spec }: ServiceObject, pin: Pin, owned: ReadonlySet<s
     image: spec.task.container.image,
     restoreCommand: readLabel('shoal.backup.restore', spec.labels),
     sources: listSources(spec, pin).filter(({ source }) => {
-      const key = keyOf(spec, pin, source);
+      const key = keyOf(pin.nodeId, chooseVolumeRuntime(spec), source);
       return writes.has(key) || !owned.has(key);
     }),
   };
 }
 
-/** A removed service has no labels that could exclude a mount, so its last backup says what to cover. */
-function describeRemoved({ claims = [], data }: Pin, covered: readonly string[] = []) {
+/**
+ * A removed service has no labels that could exclude a mount, so its last backup says what to cover.
+ *
+ * @param adopted The data that existing services have taken over, as after a rename. Their labels apply to it.
+ */
+function describeRemoved(
+  { claims = [], data, nodeId }: Pin,
+  adopted: ReadonlySet<string>,
+  covered: readonly string[] = [],
+) {
+  const runtime = claims[0]?.runtime ?? 'engine';
   return {
-    runtime: claims[0]?.runtime ?? 'engine',
+    runtime,
     sources: covered
-      .filter((source) => data.includes(source))
+      .filter((source) => data.includes(source) && !adopted.has(keyOf(nodeId, runtime, source)))
       .map((source) => ({
         name: nameSource(source),
         source,
@@ -102,16 +114,18 @@ function describeRemoved({ claims = [], data }: Pin, covered: readonly string[] 
   };
 }
 
-const keyOf = (spec: ServiceSpec, pin: Pin, source: string) =>
-  `${pin.nodeId} ${chooseVolumeRuntime(spec)} ${source}`;
+/** Identifies data in the swarm. Each runtime has its own volumes, but both see the same paths. */
+export const keyOf = (nodeId: string, runtime: VolumeRuntime, source: string) =>
+  source.startsWith('/') ? `${nodeId} ${cleanPath(source)}` : `${nodeId} ${runtime} ${source}`;
+
+function listWritten(spec: ServiceSpec, pin: Pin): string[] {
+  const runtime = chooseVolumeRuntime(spec);
+  return listWrites(spec, pin.slot).map((source) => keyOf(pin.nodeId, runtime, source));
+}
 
 /** Data belongs to the services that write it. Copying it again for a job or a reader would pause them needlessly. */
-function listOwned(spec: ServiceSpec, pin: Pin): string[] {
-  if (spec.mode.kind !== 'replicated') return [];
-  return listDataMounts(spec, pin.slot).flatMap(({ source, readOnly }) =>
-    readOnly ? [] : keyOf(spec, pin, source),
-  );
-}
+const listOwned = (spec: ServiceSpec, pin: Pin) =>
+  spec.mode.kind === 'replicated' ? listWritten(spec, pin) : [];
 
 export function planReplicas(state: PinnedState, items: readonly ItemState[]): ReplicaPlan[] {
   const services = new Map(state.services().map((one) => [one.spec.name, one]));
@@ -124,12 +138,15 @@ export function planReplicas(state: PinnedState, items: readonly ItemState[]): R
   const owned = new Set(
     pinned.flatMap(({ service, pin }) => (service ? listOwned(service.spec, pin) : [])),
   );
+  const adopted = new Set(
+    pinned.flatMap(({ service, pin }) => (service ? listWritten(service.spec, pin) : [])),
+  );
   return pinned.flatMap(({ name, pin, service }) => {
     const { slot, nodeId, hostname, claims = [] } = pin;
     const item = `${name}.${slot}`;
     const data = service
       ? describeReplica(service, pin, owned)
-      : describeRemoved(pin, covered.get(item));
+      : describeRemoved(pin, adopted, covered.get(item));
     const dump = service && planDump(state, service, pin);
     if (data.sources.length === 0 && dump === undefined) return [];
     return {

@@ -1,6 +1,7 @@
 import type { BackupSettings } from '../../../model/backup/settings.js';
 import type { BackupRow, ItemState } from '../../../model/backup/state.js';
 import { listBuiltImages, type SwarmState } from '../../images/core/directory.js';
+import { listMounts, type MountStatus } from './inventory.js';
 import { type PinnedState, planReplicas } from './replicas.js';
 import { findNextRunMs, isOverdue } from './schedule.js';
 
@@ -20,6 +21,8 @@ export interface BackupStatus {
   readonly nextRunMs?: number | undefined;
   readonly maintenanceError?: string | undefined;
   readonly items: readonly ItemStatus[];
+  /** All data of the swarm's services, whether it is saved or not. Release 0.7 omits it. */
+  readonly mounts?: readonly MountStatus[];
 }
 
 export function describeBackups(
@@ -28,10 +31,12 @@ export function describeBackups(
   nowMs: number,
 ): BackupStatus {
   const known = new Map(row?.items.map((one) => [one.item, one]));
+  const plans = planReplicas(state, row?.items ?? []);
+  const mounts = listMounts(state, plans, row?.items ?? []);
   const items = [
     { item: 'swarm' },
     ...(row && listBuiltImages(state).length > 0 ? [{ item: 'images' }] : []),
-    ...planReplicas(state, row?.items ?? []).map(({ item, nodeId, hostname, replica }) => ({
+    ...plans.map(({ item, nodeId, hostname, replica }) => ({
       item,
       nodeId,
       hostname,
@@ -43,7 +48,7 @@ export function describeBackups(
     ...known.get(one.item),
     isOverdue: row !== undefined && isOverdue(row, known.get(one.item), nowMs),
   }));
-  if (row === undefined) return { run: 0, state: 'idle', items };
+  if (row === undefined) return { run: 0, state: 'idle', items, mounts };
   const { access, schedule, timezone, keep, verify } = row.settings;
   return {
     settings: { repository: access.repository, schedule, timezone, keep, verify },
@@ -52,5 +57,6 @@ export function describeBackups(
     nextRunMs: findNextRunMs(row, nowMs),
     maintenanceError: row.maintenanceError,
     items,
+    mounts,
   };
 }

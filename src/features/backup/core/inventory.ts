@@ -1,0 +1,268 @@
+/**
+ * Accounts for all data of the swarm's services. It starts from their mounts, and looks for each in the last good
+ * backups, so a mount that no plan covers is listed too.
+ */
+import { compareText, groupBy } from '../../../base/collections.js';
+import { cleanPath, isBelow, parentOf } from '../../../base/paths.js';
+import type { ItemState } from '../../../model/backup/state.js';
+import { readLabel } from '../../../model/labels.js';
+import {
+  chooseVolumeRuntime,
+  findHolders,
+  isEverywhere,
+  isPinned,
+  listFollowed,
+  listWrites,
+  type Pin,
+  type ServicePins,
+  selectsTarget,
+} from '../../../model/pins.js';
+import {
+  isTerminal,
+  type Mount,
+  type ServiceObject,
+  type ServiceSpec,
+} from '../../../model/service-model.js';
+import { expandForReplica } from '../../../model/templates.js';
+import { keyOf, type PinnedState, type ReplicaPlan } from './replicas.js';
+
+export interface MountStatus {
+  readonly service: string;
+  /** May be unknown for a removed service. */
+  readonly target?: string | undefined;
+  /** A volume's name, or the path of a bind mount. An anonymous volume has none. */
+  readonly source?: string | undefined;
+  /**
+   * `saved` and `dump` describe the last good backups. `pending` is in the plan, but in no good backup yet. If the
+   * replicas differ, this is the state of the worst one.
+   */
+  readonly state: 'saved' | 'dump' | 'pending' | 'excluded' | 'unsaved';
+  /** The items that save it, or will. */
+  readonly items: readonly string[];
+  /** For `excluded`: the label that says so. */
+  readonly label?: string;
+  /** For `unsaved`: the step that includes it. */
+  readonly remedy?: string;
+}
+
+type Verdict = Pick<MountStatus, 'state' | 'items' | 'label' | 'remedy'>;
+type Place = Pick<Pin, 'slot'> & { readonly nodeId: string };
+
+/** What one item does with one volume or bind mount. */
+interface Cover {
+  readonly key: string;
+  readonly item: string;
+  readonly state: (typeof BEST_FIRST)[number];
+}
+
+const BEST_FIRST = ['saved', 'dump', 'pending'] as const;
+/** These hold sockets and other state that a reboot clears. */
+const RUNTIME_DIRECTORIES = ['/run', '/var/run'];
+const PIN = 'add the label shoal.volumes=pinned';
+
+const unsaved = (remedy: string): Verdict => ({ state: 'unsaved', items: [], remedy });
+const excludedBy = (label: string): Verdict => ({ state: 'excluded', items: [], label });
+const rank = ({ state }: Cover) => BEST_FIRST.indexOf(state);
+
+function isData({ type, source = '', readOnly, volume }: Mount): boolean {
+  if (readOnly) return false;
+  if (type === 'volume') return volume?.driver?.options?.['type'] !== 'tmpfs';
+  return (
+    type === 'bind' &&
+    !isEverywhere(source) &&
+    !/\.sock(?:et)?$/.test(source) &&
+    !RUNTIME_DIRECTORIES.some((directory) => isBelow(cleanPath(source), directory))
+  );
+}
+
+function listCovers(plans: readonly ReplicaPlan[], items: readonly ItemState[]): Cover[] {
+  const successes = new Map(items.map(({ item, success }) => [item, success]));
+  return plans.flatMap(({ item, nodeId, replica }) => {
+    const success = successes.get(item);
+    return replica.sources.map(({ source, isCopied }): Cover => {
+      const key = keyOf(nodeId, replica.runtime, source);
+      if (!success?.sources?.includes(source)) return { key, item, state: 'pending' };
+      return { key, item, state: success.method === 'dump' && !isCopied ? 'dump' : 'saved' };
+    });
+  });
+}
+
+/** A bind mount is also saved with any directory that contains it. */
+function listContaining(source: string): string[] {
+  if (!source.startsWith('/')) return [source];
+  const paths = [];
+  for (let path = cleanPath(source); path !== '/'; path = parentOf(path)) paths.push(path);
+  return paths;
+}
+
+/** Returns the remedy for a mount whose files a backup cannot read, even if the service is pinned. */
+function findObstacle(spec: ServiceSpec, { source = '', volume }: Mount): string | undefined {
+  const { name, options = {} } = volume?.driver ?? {};
+  if (source === '')
+    return 'mount a named volume there, because each task gets a new anonymous one';
+  if (isEverywhere(source, name, options['type']))
+    return 'back it up on its storage server, because Shoal saves only local data';
+  if (readLabel('shoal.backup.dump', spec.labels) !== undefined) return undefined;
+  if (expandForReplica(source, spec, 1).includes('{{'))
+    return 'use a source that does not depend on the node or the task';
+  if (Object.keys(options).length > 0)
+    return 'use a bind mount instead of a volume with mount options, or add the label shoal.backup.dump';
+  return undefined;
+}
+
+class Inventory {
+  readonly #state: PinnedState;
+  readonly #pins: ReadonlyMap<string, ServicePins>;
+  readonly #covers: ReadonlyMap<string, readonly Cover[]>;
+  /** The services that have data, and where their replicas are. */
+  readonly #places: ReadonlyMap<ServiceObject, readonly Place[]>;
+  readonly #writers: ReadonlyMap<string, readonly { readonly name: string }[]>;
+
+  constructor(state: PinnedState, covers: readonly Cover[]) {
+    this.#state = state;
+    this.#pins = new Map(state.pins().map((row) => [row.service, row]));
+    this.#covers = groupBy(covers, ({ key }) => key);
+    const services = state
+      .services()
+      .filter(({ spec }) => spec.task.container.mounts?.some(isData) || this.#pins.has(spec.name));
+    this.#places = new Map(services.map((one) => [one, this.#findPlaces(one)]));
+    const writes = [...this.#places].flatMap(([{ spec }, places]) =>
+      places.flatMap(({ slot, nodeId }) =>
+        listWrites(spec, slot).map((source) => ({
+          key: keyOf(nodeId, chooseVolumeRuntime(spec), source),
+          name: spec.name,
+        })),
+      ),
+    );
+    this.#writers = groupBy(writes, ({ key }) => key);
+  }
+
+  list(): MountStatus[] {
+    const existing = new Set(this.#state.services().map(({ spec }) => spec.name));
+    return [
+      ...[...this.#places].flatMap(([service, places]) => this.#listOfService(service, places)),
+      ...[...this.#pins.values()]
+        .filter(({ service }) => !existing.has(service))
+        .flatMap((row) => this.#listOfRemoved(row)),
+    ].sort((a, b) => compareText(a.service, b.service));
+  }
+
+  #findPlaces({ id, spec }: ServiceObject): readonly Place[] {
+    const row = this.#pins.get(spec.name);
+    if (row !== undefined && isPinned(spec, row)) return row.pins;
+    const tasks = this.#state.tasksOfService(id);
+    const wanted = tasks.filter(({ desiredState }) => !isTerminal(desiredState));
+    const places = (wanted.length > 0 ? wanted : tasks).flatMap(({ slot, nodeId }) =>
+      nodeId === undefined ? [] : { slot, nodeId },
+    );
+    if (places.length > 0) return places;
+    // A job that has not run yet will follow the pins of its volumes.
+    return listFollowed(spec, 1).flatMap((volume) =>
+      [...this.#pins.values()].flatMap(({ pins }) => findHolders(pins, volume)),
+    );
+  }
+
+  #listOfService(service: ServiceObject, places: readonly Place[]): MountStatus[] {
+    const { id, spec } = service;
+    const declared = spec.task.container.mounts ?? [];
+    // The nodes report the volumes that an image declares, but only for pinned replicas.
+    const ofImage = this.#state
+      .tasksOfService(id)
+      .flatMap(({ status }) => (status.state === 'running' ? (status.data?.anonymous ?? []) : []))
+      .filter((path) => !declared.some(({ target }) => target === path));
+    const mounts = [
+      ...declared.filter(isData),
+      ...[...new Set(ofImage)].map((target): Mount => ({ type: 'volume', target })),
+    ];
+    return mounts.map((mount) => ({
+      service: spec.name,
+      target: mount.target,
+      source: mount.source || undefined,
+      ...this.#check(service, mount, places),
+    }));
+  }
+
+  #check(service: ServiceObject, mount: Mount, places: readonly Place[]): Verdict {
+    const { spec } = service;
+    const runtime = chooseVolumeRuntime(spec);
+    const keys = places.map(({ slot, nodeId }) =>
+      listContaining(expandForReplica(mount.source ?? '', spec, slot)).map((source) =>
+        keyOf(nodeId, runtime, source),
+      ),
+    );
+    const covered = this.#findCovered(keys);
+    const obstacle = findObstacle(spec, mount);
+    if (covered !== undefined && obstacle === undefined) return covered;
+    if (selectsTarget(readLabel('shoal.backup.exclude', spec.labels) ?? [], mount.target))
+      return excludedBy('shoal.backup.exclude');
+    if (readLabel('shoal.volumes', spec.labels) === 'free') return excludedBy('shoal.volumes=free');
+    if (obstacle !== undefined) return unsaved(obstacle);
+    return unsaved(this.#chooseRemedy(service, keys.flat()));
+  }
+
+  /** @param places For each replica, the keys under which its data may be saved. */
+  #findCovered(places: readonly (readonly string[])[]): Verdict | undefined {
+    const best = [];
+    for (const keys of places) {
+      const covers = keys.flatMap((key) => this.#covers.get(key) ?? []);
+      const [first] = covers.sort((a, b) => rank(a) - rank(b));
+      if (first === undefined) return undefined;
+      best.push(first);
+    }
+    const [worst] = best.toSorted((a, b) => rank(b) - rank(a));
+    const items = best.filter(({ state }) => state === worst?.state).map(({ item }) => item);
+    return worst && { state: worst.state, items: [...new Set(items)] };
+  }
+
+  #chooseRemedy({ spec, sharedWith = [] }: ServiceObject, keys: readonly string[]): string {
+    const { name, mode } = spec;
+    const row = this.#pins.get(name);
+    if (mode.kind.startsWith('global'))
+      return 'use a replicated service, because global ones are not backed up';
+    const others = new Set(
+      keys.flatMap((key) => this.#writers.get(key) ?? []).map((one) => one.name),
+    );
+    others.delete(name);
+    if (!isPinned(spec, row)) {
+      // A pinned replica tolerates only the writers that it knows.
+      const known = [...sharedWith, ...(readLabel('shoal.volumes.shared-with', spec.labels) ?? [])];
+      return [...others].every((other) => known.includes(other))
+        ? PIN
+        : `${PIN} together with shoal.volumes.shared-with=${[...others].sort().join(',')}`;
+    }
+    if (row === undefined)
+      return `start the service, or name the node of its data with 'shoal volume pin ${name}.1 NODE'`;
+    // A job's data is saved with the service that owns it.
+    if (mode.kind !== 'replicated' && others.size > 0)
+      return `remove it from the label shoal.backup.exclude of ${[...others].sort().join(', ')}`;
+    return 'complete the update that mounts it: backups still save the previous volume';
+  }
+
+  #listOfRemoved({ service, pins }: ServicePins): MountStatus[] {
+    const held = pins.flatMap(({ nodeId, data, claims = [] }) =>
+      data.map((source) => ({
+        source,
+        target: claims.find(({ name }) => name === source)?.target,
+        key: keyOf(nodeId, claims[0]?.runtime ?? 'engine', source),
+      })),
+    );
+    // Data with a new owner is listed for that service.
+    const abandoned = held.filter(({ key }) => !this.#writers.has(key));
+    return [...groupBy(abandoned, ({ source }) => source)].map(([source, copies]) => ({
+      service,
+      target: copies[0]?.target,
+      source,
+      ...(this.#findCovered(copies.map(({ key }) => [key])) ??
+        unsaved(
+          `deploy the removed service again, or give up its pin with 'shoal volume release ${service}'`,
+        )),
+    }));
+  }
+}
+
+/** Lists every writable volume and bind mount, sorted by service. Sockets, devices and files of the system are not data. */
+export const listMounts = (
+  state: PinnedState,
+  plans: readonly ReplicaPlan[],
+  items: readonly ItemState[],
+) => new Inventory(state, listCovers(plans, items)).list();

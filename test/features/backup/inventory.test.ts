@@ -1,0 +1,205 @@
+import t from 'tap';
+import { formatInventory } from '../../../src/features/backup/cli/inventory.js';
+import { listMounts } from '../../../src/features/backup/core/inventory.js';
+import { type PinnedState, planReplicas } from '../../../src/features/backup/core/replicas.js';
+import type { ItemState } from '../../../src/model/backup/state.js';
+import { buildSwarm, mount, PINNED, runningTask, type Sketch, savedItem } from './support/swarm.js';
+
+const DUMP = { ...PINNED, 'shoal.backup.dump': 'pg_dump' };
+const PIN = 'unsaved: add the label shoal.volumes=pinned';
+const SAVED = [savedItem('db.1', ['data'])];
+
+const inventoryOf = (state: PinnedState, items: ItemState[] = []) =>
+  listMounts(state, planReplicas(state, items), items);
+const verdictsOf = (state: PinnedState, items?: ItemState[]) =>
+  inventoryOf(state, items).map(
+    ({ state, items, label, remedy }) => `${state}: ${label ?? remedy ?? items.join()}`,
+  );
+const check = (sketches: Sketch[], items?: ItemState[]) =>
+  verdictsOf(buildSwarm(...sketches), items);
+const withDriver = (driver: object) => mount('data', '/d', { volume: { driver } });
+
+t.test('the volumes and bind mounts of an unpinned service are listed as unsaved', async (t) => {
+  const state = buildSwarm({ name: 'web', mounts: [mount('/srv', '/w')] }, {});
+  const remedy = 'add the label shoal.volumes=pinned';
+  t.strictSame(inventoryOf(state), [
+    { service: 'db', target: '/d', source: 'data', state: 'unsaved', items: [], remedy },
+    { service: 'web', target: '/w', source: '/srv', state: 'unsaved', items: [], remedy },
+  ]);
+  t.strictSame(check([{ nodes: [] }]), [PIN], 'also while it is stopped');
+});
+
+t.test('sockets, devices, system files, tmpfs and read-only mounts are not data', async (t) => {
+  const paths = [
+    '/srv/a.sock',
+    '/srv/a.socket',
+    '/run/db',
+    '/var/run',
+    '/dev/sda',
+    '/etc/localtime',
+    '/',
+  ];
+  const mounts = [
+    ...paths.map((path) => mount(path)),
+    mount('data', '/d', { readOnly: true }),
+    mount('/srv', '/d', { readOnly: true }),
+    mount('', '/d', { type: 'tmpfs' }),
+    withDriver({ options: { type: 'tmpfs' } }),
+  ];
+  t.strictSame(check([{ mounts }]), []);
+  const similar = ['/runner', '/srv/run', '/srv/a.sockets', '/devices'].map((path) => mount(path));
+  t.strictSame(check([{ mounts: similar }]), [PIN, PIN, PIN, PIN]);
+});
+
+t.test('a mount counts as saved only once a good backup has it', async (t) => {
+  const db = { labels: PINNED, mounts: [mount('data'), mount('added', '/a')] };
+  t.strictSame(check([db]), ['pending: db.1', 'pending: db.1']);
+  t.strictSame(check([db], SAVED), ['saved: db.1', 'pending: db.1']);
+});
+
+t.test('the worst replica decides the state of a mount', async (t) => {
+  const db = { labels: PINNED, mounts: [mount('d{{.Task.Slot}}')], nodes: ['a', 'b'] };
+  const [first, second] = [savedItem('db.1', ['d1']), savedItem('db.2', ['d2'])];
+  t.strictSame(check([db], [first, second]), ['saved: db.1,db.2']);
+  t.strictSame(check([db], [first]), ['pending: db.2']);
+});
+
+t.test('a dump replaces the mounts that are not copied beside it', async (t) => {
+  const labels = { ...DUMP, 'shoal.backup.files': '/up' };
+  const db = { labels, mounts: [mount('data'), mount('up', '/up')] };
+  const after = (method: 'dump' | 'files') => [savedItem('db.1', ['data', 'up'], { method })];
+  t.strictSame(check([db], after('dump')), ['dump: db.1', 'saved: db.1']);
+  t.strictSame(check([db], after('files')), ['saved: db.1', 'saved: db.1'], 'it was stopped');
+});
+
+t.test('an exclusion names its label', async (t) => {
+  const mounts = [mount('data'), mount('cache', '/cache')];
+  const exclude = { 'shoal.backup.exclude': '/cache' };
+  const excluded = 'excluded: shoal.backup.exclude';
+  t.strictSame(check([{ mounts, labels: exclude }]), [PIN, excluded]);
+  t.strictSame(check([{ mounts, labels: { ...PINNED, ...exclude } }], SAVED), [
+    'saved: db.1',
+    excluded,
+  ]);
+  t.strictSame(check([{ labels: { 'shoal.volumes': 'free' } }]), ['excluded: shoal.volumes=free']);
+});
+
+t.test('a mount that no backup can read is unsaved despite a pin', async (t) => {
+  const bound = withDriver({ options: { type: 'none', o: 'bind', device: '/srv' } });
+  for (const [one, expected] of [
+    [mount(''), /^unsaved: mount a named volume/],
+    [withDriver({ options: { type: 'nfs' } }), /^unsaved: back it up on its storage server/],
+    [withDriver({ name: 'rexray' }), /^unsaved: back it up on its storage server/],
+    [mount('d{{.Node.ID}}'), /^unsaved: use a source that does not depend/],
+    [bound, /^unsaved: use a bind mount/],
+  ] as const) {
+    t.match(check([{ labels: PINNED, mounts: [one] }]), [expected]);
+    const labels = { ...PINNED, 'shoal.backup.exclude': '/' };
+    t.strictSame(check([{ labels, mounts: [one] }]), ['excluded: shoal.backup.exclude']);
+  }
+  t.strictSame(check([{ labels: DUMP, mounts: [bound] }]), ['pending: db.1']);
+});
+
+t.test("an image's own volume is listed once, while a task has it", async (t) => {
+  const data = { anonymous: ['/var/db', '/x'] };
+  const listTargets = (state: 'running' | 'shutdown') => {
+    const tasks = [1, 2].map((slot) => runningTask('a', slot, { state, data }));
+    const swarm = buildSwarm({ labels: PINNED, mounts: [mount('', '/x')], tasks });
+    return inventoryOf(swarm).map(({ target, source, state }) => [target, source, state]);
+  };
+  t.strictSame(listTargets('running'), [
+    ['/x', undefined, 'unsaved'],
+    ['/var/db', undefined, 'unsaved'],
+  ]);
+  t.equal(listTargets('shutdown').length, 1);
+});
+
+t.test("another service's backup counts only for the same data on the same node", async (t) => {
+  const db = { labels: PINNED, mounts: [mount('data'), mount('/srv/db', '/b')] };
+  const items = [savedItem('db.1', ['data', '/srv/db'])];
+  const ofWeb = (web: Sketch) => check([db, { name: 'web', sharedWith: ['db'], ...web }], items)[2];
+  t.equal(ofWeb({}), 'saved: db.1');
+  t.equal(ofWeb({ nodes: ['b'] }), PIN);
+  t.equal(ofWeb({ nodes: ['a', 'b'] }), PIN);
+  t.equal(ofWeb({ image: 'host' }), PIN, 'each runtime has its own volumes');
+  t.equal(ofWeb({ image: 'host', mounts: [mount('/srv/db/logs/')] }), 'saved: db.1');
+  t.equal(ofWeb({ mounts: [mount('/srv')] }), PIN);
+  const former = { ...runningTask('b'), desiredState: 'shutdown' } as const;
+  t.equal(ofWeb({ tasks: [former, runningTask('a')] }), 'saved: db.1');
+  t.equal(ofWeb({ tasks: [{ ...runningTask('a'), desiredState: 'shutdown' }] }), 'saved: db.1');
+  t.equal(ofWeb({ mode: 'replicated-job', nodes: [] }), 'saved: db.1', 'a job follows the pin');
+  t.equal(ofWeb({ nodes: [] }), PIN);
+});
+
+t.test('the remedy names the writers that a pin would lock out', async (t) => {
+  const first = (db: Sketch, nodes = ['a']) => check([db, { name: 'web', nodes }])[0];
+  t.equal(first({}), `${PIN} together with shoal.volumes.shared-with=web`);
+  t.equal(first({}, ['b']), PIN);
+  t.equal(first({ sharedWith: ['web'] }), PIN);
+  t.equal(first({ labels: { 'shoal.volumes.shared-with': 'web' } }), PIN);
+});
+
+t.test('a pinned service that has no backup of a mount is told why', async (t) => {
+  t.match(check([{ labels: PINNED, nodes: [] }]), [/^unsaved: .*'shoal volume pin db\.1 NODE'/]);
+  const owner = { labels: { ...PINNED, 'shoal.backup.exclude': '/' } };
+  t.equal(
+    check([owner, { name: 'job', mode: 'replicated-job', labels: PINNED }])[1],
+    'unsaved: remove it from the label shoal.backup.exclude of db',
+  );
+  const swapped = buildSwarm({ labels: PINNED, mounts: [mount('next')] });
+  const claims = [{ name: 'data', target: '/d', generation: 1 }];
+  const pins = swapped.pins().map((row) => ({ ...row, pins: [{ ...row.pins[0]!, claims }] }));
+  t.match(verdictsOf({ ...swapped, pins: () => pins }, SAVED), [/^unsaved: complete the update/]);
+});
+
+t.test('the data of a removed service is listed until it has a new owner', async (t) => {
+  const removed = { labels: PINNED, isRemoved: true };
+  t.strictSame(check([removed], SAVED), ['saved: db.1']);
+  t.match(check([removed]), [/^unsaved: .*'shoal volume release db'/]);
+  t.strictSame(check([removed, { name: 'pg', labels: PINNED }], SAVED), ['pending: pg.1']);
+});
+
+t.test('a removed service is no item for the data that another has taken over', async (t) => {
+  const mounts = [mount('data'), mount('/srv', '/s')];
+  const plan = (successor: Sketch) =>
+    planReplicas(
+      buildSwarm(
+        { labels: PINNED, mounts, isRemoved: true },
+        { name: 'pg', labels: DUMP, mounts, ...successor },
+      ),
+      [savedItem('db.1', ['data', '/srv'])],
+    ).map(({ item, replica }) => `${item}=${replica.sources.map(({ source }) => source)}`);
+  const [old, renamed] = ['db.1=data,/srv', 'pg.1=data,/srv'];
+  t.strictSame(plan({}), [renamed]);
+  t.strictSame(plan({ mode: 'replicated-job' }), [renamed]);
+  t.strictSame(plan({ mounts: [mount('data')] }), ['db.1=/srv', 'pg.1=data']);
+  t.strictSame(plan({ image: 'host' }), ['db.1=data', renamed]);
+  t.strictSame(plan({ nodes: ['b'] }), [old, renamed]);
+  t.strictSame(plan({ labels: {} }), [old], 'an unpinned successor has no backup of its own');
+  t.strictSame(plan({ labels: { ...PINNED, 'shoal.backup.exclude': '/' } }), []);
+});
+
+t.test('the table has a line for each mount, and warns only of unsaved ones', async (t) => {
+  const sketches: Sketch[] = [
+    {
+      labels: { ...DUMP, 'shoal.backup.files': '/u', 'shoal.backup.exclude': '/c' },
+      mounts: [mount('data'), mount('up', '/u'), mount('cache', '/c'), mount('new', '/n')],
+    },
+    { name: 'web', mounts: [mount('/srv\n', '/w')] },
+  ];
+  const items = [savedItem('db.1', ['data', 'up'], { method: 'dump' })];
+  const mounts = inventoryOf(buildSwarm(...sketches), items);
+  t.strictSame(formatInventory({ mounts }).replace(/ {2,}/g, '|').split('\n'), [
+    '',
+    'SERVICE|MOUNT|SOURCE|BACKUP',
+    'db|/d|data|replaced by the dump of db.1: its files are not saved',
+    'db|/u|up|saved in db.1',
+    'db|/c|cache|excluded by shoal.backup.exclude',
+    'db|/n|new|not saved yet: waits for a backup of db.1',
+    'web|/w|/srv\\x0a|NOT SAVED: add the label shoal.volumes=pinned',
+    'warning: backups leave out 1 of 5 mounts; list those that need no backup in the label shoal.backup.exclude',
+    '',
+  ]);
+  t.notMatch(formatInventory({ mounts: mounts.slice(0, 4) }), /warning/);
+  t.equal(formatInventory({}), '', 'an older agent sends no inventory');
+});
