@@ -73,6 +73,7 @@ export const PROBLEMS = {
     severity: 'warning',
     title: 'running tasks lose processes to the OOM killer',
   },
+  tasks_unstable: { severity: 'note', title: 'the tasks of a service crash from time to time' },
   address_conflict: { severity: 'failure', title: 'another host has a floating address' },
   address_unheld: { severity: 'failure', title: 'no node holds a floating address' },
   address_unserved: {

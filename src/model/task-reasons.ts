@@ -155,6 +155,7 @@ export const CAUSES = {
   engineStopped: { text: 'the container was stopped through its engine' },
   engineRestarted: { text: 'the container ended in a restart of its engine' },
   endedUnseen: { text: 'the container exited with 0 while its agent was away' },
+  hostShutDown: { text: 'the task was stopped: its host was shut down' },
   supervisorKilled: { text: 'the task supervisor was killed' },
   commandNotFound: { foreign: /executable file not found/i, shown: 'the command was not found' },
   noCommand: { foreign: /no command specified/i, shown: 'no command specified' },

@@ -2,6 +2,7 @@ import { waitAtMost } from '../../base/io/wait-at-most.js';
 import type { Logger } from '../../base/logger.js';
 import { isTerminal, type TaskObject, type TaskStatus } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
+import { writeReason } from '../../model/task-reasons.js';
 import { GRACE_MS, STOP_EXTRA_MS_MAX } from '../core/next-step.js';
 import type { Runtime } from '../core/runtime.js';
 import { TaskJournal } from './task-journal.js';
@@ -61,7 +62,7 @@ function finalStatus(saved: TaskStatus | undefined, containerId: string): TaskSt
     state: 'failed',
     atMs: Date.now(),
     message: saved?.message ?? 'started',
-    error: 'the task was stopped: its host was shut down',
+    error: writeReason('hostShutDown'),
     container: { id: containerId, pid: 0 },
   };
 }

@@ -35,7 +35,7 @@ const FAMILIES: Readonly<Record<string, string>> = {
  * These are sent as warnings. In the problem list they are notes, because clients are served, and a warning would fail
  * `shoal status --check`.
  */
-export const ALERTED_NOTES: readonly ProblemCode[] = ['update_rolled_back'];
+export const ALERTED_NOTES: readonly ProblemCode[] = ['update_rolled_back', 'tasks_unstable'];
 
 /** An event is over when it is listed, so it need not last. Its `sinceMs` tells it from the next one. */
 export const isEvent = ({ code }: Pick<OpenAlert, 'code'>) => code === 'update_rolled_back';

@@ -88,6 +88,8 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       'duplicate_address',
       // host-limits.release.ts produces this one, `encryption_slow` and `memory_limit_ignored`.
       'udp_segmentation_off',
+      // This takes more than ten minutes, so test/features/alerts/crashes.test.ts uses virtual time.
+      'tasks_unstable',
       'http_proxy_missing',
       // The labs of host names produce the next two.
       'http_proxy_unconfigured',

@@ -31,6 +31,8 @@ export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'stal
   readonly hasEncryption?: boolean;
   /** The managers have recorded these failures of tasks, oldest first, by the name of their service. */
   readonly taskFailures: ReadonlyMap<string, readonly RecordedFailure[]>;
+  /** When a service was updated, a node was drained, lost or restarted, or an engine stopped a task. */
+  readonly disruptionsMs?: readonly number[];
   /** The record of failures has nothing before this time. */
   readonly recordedFromMs: number;
 }

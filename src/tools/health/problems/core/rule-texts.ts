@@ -2,7 +2,7 @@
 
 import { type DetectedProblem, PROBLEMS } from '../../../../model/problem-codes.js';
 import { defineProblems } from '../../../../model/problem-texts.js';
-import type { TaskObject } from '../../../../model/service-model.js';
+import { slotName, type TaskObject } from '../../../../model/service-model.js';
 import {
   findCauses,
   type ObstacleCode,
@@ -64,6 +64,8 @@ type Unplaced = OfTask & { obstacles: ObstacleCode[] };
 type Count = { running: number; wanted: number };
 /** `isOfLabel` means the check of the label `shoal.check`. */
 type Sick = { sick: number; running: number; isOfLabel: boolean };
+/** `others` counts the further replicas that crash. */
+type Crashes = { count: number; spanMs: number; agoMs: number; others: number };
 type Kills = { count: number; withinMs: number };
 type Mismatch = { name: string; port: ServiceFacts['ports'][number]; task: NonListeningTask };
 type Link = { node: NodeFacts; link: NonNullable<NodeReport['link']>; usualBytes: number };
@@ -480,6 +482,17 @@ export const createSwarmProblem = defineProblems({
       `it has killed ${f.count} in the last ${formatSpan(f.withinMs)}, on ${listNodes(f.nodes)}`,
     ],
     remedy: adviseOnMemory(f.name, f.task),
+  }),
+  tasks_unstable: (f: OfTask & Crashes) => ({
+    text: `${f.service.name} crashes from time to time: ${describeEnd(f, f.task)}`,
+    evidence: [
+      `${slotName(f.task)} has crashed ${f.count} times in ${formatSpan(f.spanMs)}, most recently ${formatSpan(f.agoMs)} ago`,
+      ...when(f.others > 0, `the same goes for ${counted(f.others, 'other replica')}`),
+    ],
+    remedy: joinAdvice(
+      adviseOnTask(f.service.name, f.task),
+      `${listTasks(f.service)} shows its latest tasks`,
+    ),
   }),
 
   // Ports, networks and labels

@@ -40,6 +40,7 @@ import {
   type Slot,
   slotsOf,
 } from './task-slots.js';
+import { unstableTasks } from './unstable-rules.js';
 import { byName } from './words.js';
 
 /** A task may wait this long for a node, for the pull and the first health check, and after one failure. */
@@ -515,4 +516,5 @@ export const SERVICE_RULES: Rules = {
   update_rolled_back: rolledBackUpdates,
   tasks_unhealthy: unhealthyTasks,
   processes_killed: killedProcesses,
+  tasks_unstable: unstableTasks,
 };

@@ -1,6 +1,6 @@
 import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { countTasks } from '../../../../api/index.js';
-import { entryOf, groupBy } from '../../../../base/collections.js';
+import { groupBy } from '../../../../base/collections.js';
 import { waitAtMost } from '../../../../base/io/wait-at-most.js';
 import type { NodeEntry } from '../../../../control/index.js';
 import type { GossipMember } from '../../../../gossip/index.js';
@@ -8,8 +8,7 @@ import { listVolumesAtRisk } from '../../../../model/pins.js';
 import type { Release } from '../../../../model/releases.js';
 import { NAMESPACE_LABEL, type TaskObject } from '../../../../model/service-model.js';
 import { NODE_LEFT_MESSAGE, type NodeState } from '../../../../model/swarm-model.js';
-import { readReason } from '../../../../model/task-reasons.js';
-import type { RecordedFailure } from '../core/facts.js';
+import { readHistory } from '../core/history-facts.js';
 import {
   disambiguateNodeNames,
   type Facts,
@@ -26,8 +25,6 @@ const PINGED_MAX = 32;
 const PING_MS = 400;
 /** Gossip has found all members that are up after this time. */
 const DISCOVERY_MS = 10_000;
-/** A history of this length may have lost older entries. */
-const LONG_HISTORY = 10_000;
 
 const STATES: Readonly<Record<GossipMember['state'], NodeState | undefined>> = {
   alive: 'ready',
@@ -95,7 +92,7 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
   sample.note(answers);
   answers.set(identity.nodeId, { answer: 'full', report: own, ageMs: 0 });
   const atMs = Date.now();
-  const history = readHistory(swarm);
+  const history = readHistory(manager?.history() ?? []);
   const described = swarm.assignments.nodes.map((entry) => ({
     ...describeNode(swarm, entry, members.get(entry.id), answers.get(entry.id), atMs),
     unreachableSinceMs:
@@ -125,6 +122,7 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
     addressUse: manager && listAddressUse(manager),
     hasEncryption: swarm.assignments.networks.some((one) => one.isSealed || one.encryptionPhase),
     taskFailures: history.taskFailures,
+    disruptionsMs: history.disruptionsMs,
     recordedFromMs: history.recordedFromMs,
   };
   const added = await Promise.all(
@@ -175,24 +173,6 @@ function describeNode(
     isUnreachableManager: stored?.manager?.reachability === 'unreachable',
     isPromotionPending: role === 'manager' && stored !== undefined && stored.manager === undefined,
   };
-}
-
-function readHistory({ manager }: SwarmView) {
-  const unreachableAtMs = new Map<string, number>();
-  const taskFailures = new Map<string, RecordedFailure[]>();
-  const entries = manager?.history() ?? [];
-  for (const { objectKind, id, name, note, atMs } of entries) {
-    if (objectKind === 'node' && readReason('nodeNote', note)?.before === 'ready')
-      unreachableAtMs.set(id, atMs);
-    const end = objectKind === 'task' ? readReason('taskNote', note) : undefined;
-    if (end === undefined) continue;
-    // A task's name is that of its service, its slot and its id.
-    const slot = name.split('.').slice(0, -1);
-    const failure = { taskId: id, slotName: slot.join('.'), atMs, ...end };
-    entryOf(taskFailures, slot.slice(0, -1).join('.'), () => []).push(failure);
-  }
-  const recordedFromMs = entries.length < LONG_HISTORY ? 0 : (entries[0]?.atMs ?? 0);
-  return { unreachableAtMs, taskFailures, recordedFromMs };
 }
 
 function storedServices(manager: NonNullable<SwarmView['manager']>): ServiceFacts[] {
