@@ -133,11 +133,10 @@ async function checkRestores(t: Test, engine: 'docker' | 'podman') {
   t.not((await interrupted).code, 0);
   rmSync(join(dir, 'linger'));
   await lab.lab.startAgent('node1');
-  await until('status reports the replica at the fence', WAIT, async () =>
-    JSON.stringify(await lab.call('node1', 'GET', '/shoal/v1/problems').catch(() => '')).includes(
-      "if it was interrupted, repeat 'shoal backup restore",
-    ),
-  );
+  await until('the service runs again on its previous data', WAIT, async () => {
+    const { stdout } = await attempt('service exec s_files cat /data/log /bind/note');
+    return stdout.trim() === 'start\nstart\nlive';
+  });
   const [, kept] =
     /kept as (\/\S+)/.exec(await shoal(`backup restore s_files --backup ${first}`)) ?? [];
   t.equal(read(`${dir}/bind/note`), 'first', 'the repetition restores the chosen backup');

@@ -4,6 +4,7 @@ import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { mkdir, opendir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual, promisify } from 'node:util';
 import * as z from 'zod';
 import { conflict, requestJson, type Upstream } from '../../../api/index.js';
@@ -113,7 +114,10 @@ const inspectedJson = z.object({ State: z.object({ Status: z.string() }) });
 const INSPECTS_MAX = 16;
 /** An inspection waits while its container starts or stops. */
 const INSPECT_MS_MAX = 2_000;
-const STOPPED_STATES = ['created', 'configured', 'exited', 'stopped', 'dead'];
+/** An engine reports `removing` only after the container's processes have ended. */
+const STOPPED_STATES = ['created', 'configured', 'exited', 'stopped', 'dead', 'removing'];
+const REMOVING_POLL_MS = 200;
+const REMOVING_MS_MAX = 300_000;
 const TASK_LABEL = 'com.docker.swarm.task.id';
 
 /**
@@ -200,7 +204,14 @@ export function openEngineStore(engine: Upstream): VolumeStore {
       // The containers of ended tasks remain for their logs, and the engine keeps their volumes.
       for (const { Id, State, Labels } of (await readContainers())(name))
         if (State === 'exited' && Labels?.[OWNER_LABEL] !== undefined)
-          await call({ method: 'DELETE', path: `/containers/${Id}` });
+          // The task worker may be removing it too. If it stays, the removal of the volume fails.
+          await call({ method: 'DELETE', path: `/containers/${Id}` }).catch(() => {});
+      const endMs = performance.now() + REMOVING_MS_MAX;
+      while (
+        performance.now() < endMs &&
+        (await readContainers())(name).some(({ State }) => State === 'removing')
+      )
+        await delay(REMOVING_POLL_MS);
       await call({ method: 'DELETE', path: `/volumes/${name}`, timeoutMs: REMOVE_MS_MAX });
     },
   };

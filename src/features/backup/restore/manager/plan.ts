@@ -110,7 +110,7 @@ function matchSources(
   });
 }
 
-function chooseNode(
+export function chooseNode(
   manager: Manager,
   job: RestoreJob,
   { nodeId: wanted, successorId }: RestoreRequest,
@@ -127,13 +127,19 @@ function chooseNode(
       .tasksOfService(findService(manager, service)?.id ?? '')
       .some((task) => task.slot === slot && task.status.state === 'running'),
   );
+  // The switch replaces the tasks, and only an active node gets new ones.
+  const needsTask = group.some(({ service, slot }) => {
+    const mode = findService(manager, service)?.spec.mode;
+    return !job.isDrill && mode?.kind === 'replicated' && slot <= mode.replicas;
+  });
   const findObstacle = (node: NodeObject) => {
     const isHome = node.id === pin.nodeId;
     if (node.state !== 'ready') return 'is not ready';
     if (levelOf(node.description) < BACKUP_LEVEL) return 'needs an upgrade';
     if (!hasRuntime(node, job.runtime)) return `lacks the ${job.runtime} runtime`;
-    if (node.spec.availability !== 'active' && (job.isDump || !isHome))
-      return 'is drained or paused';
+    const { availability } = node.spec;
+    if (availability !== 'active' && (needsTask || job.isDump || !isHome))
+      return `is ${availability === 'drain' ? 'drained' : 'paused'}, and needs 'shoal node update --availability active ${node.description.hostname}'`;
     if (isHome || job.isDrill) return undefined;
     if (spec && !manager.isAllowed(node.id, spec.task))
       return "does not satisfy the service's constraints";

@@ -16,6 +16,7 @@ import {
   stepResponse,
 } from '../wire/requests.js';
 import { findGroup, planRestore } from './plan.js';
+import { explainUnchanged, switchOver } from './switch-over.js';
 import { findService, removeLoader, stopUsers, withLoader } from './tasks.js';
 
 /** The hold is a lease, so backups resume by themselves if this manager dies. */
@@ -72,12 +73,12 @@ async function restore(
   };
   try {
     const unfilled = await stage().catch((error) => {
-      throw new Error(`${errorMessage(error)}; the data of ${job.item} is unchanged`);
+      throw explainUnchanged(job.item, error);
     });
     signal.throwIfAborted();
-    const { kept = [] } = await (job.isDrill
-      ? callStep(agent, node.id, { ...job, step: 'keep' })
-      : switchOver(agent, node.id, job));
+    const { kept = [] } = job.isDrill
+      ? await callStep(agent, node.id, { ...job, step: 'keep' })
+      : { kept: await replaceData(agent, node.id, job) };
     return {
       backup: backup.id,
       atMs: backup.atMs,
@@ -101,35 +102,24 @@ function chooseListenWait(tasks: readonly TaskObject[]): number {
   return LISTEN_MS_MAX[hasNoPorts ? 'other' : 'unknown'];
 }
 
-async function switchOver(agent: AgentParts, nodeId: string, job: RestoreJob) {
+function replaceData(agent: AgentParts, nodeId: string, job: RestoreJob) {
   const { manager } = agent.node;
-  const step = (name: StepRequest['step']) => callStep(agent, nodeId, { ...job, step: name });
-  const { wasFenced } = await step('fence');
-  try {
-    // This cancels a backup that was requested meanwhile. As a write, it also brings this manager's task list up to date.
-    await extendHold(manager);
-    await stopUsers(manager, nodeId, job);
-  } catch (error) {
-    // An earlier attempt's fence may guard a half-swapped set of volumes.
-    if (!wasFenced) await step('unfence').catch(() => {});
-    throw error;
-  }
-  try {
-    const installed = await step('install');
-    const plans = planReplicas(manager, requireBackups(manager).items);
-    const restored = job.sources.map(({ source }) => source);
-    await post(
-      ownApi(agent),
-      '/shoal/v1/pins',
-      planPinChanges(findGroup(manager, job.item).group, nodeId, restored, plans),
-    );
-    await step('unfence');
-    return installed;
-  } catch (error) {
-    throw new Error(
-      `${errorMessage(error)}; no data was deleted, but ${job.item} may stay stopped until you repeat the command`,
-    );
-  }
+  return switchOver({
+    item: job.item,
+    isMove: findGroup(manager, job.item).pin.nodeId !== nodeId,
+    step: (step) => callStep(agent, nodeId, { ...job, step, isLeased: true }),
+    async stopUsers() {
+      // This cancels a backup that was requested meanwhile. As a write, it also brings this manager's task list up to date.
+      await extendHold(manager);
+      return stopUsers(manager, nodeId, job);
+    },
+    async changePins() {
+      const plans = planReplicas(manager, requireBackups(manager).items);
+      const restored = job.sources.map(({ source }) => source);
+      const changes = planPinChanges(findGroup(manager, job.item).group, nodeId, restored, plans);
+      return post(ownApi(agent), '/shoal/v1/pins', changes);
+    },
+  });
 }
 
 const extendHold = async (manager: Manager) =>

@@ -1,7 +1,6 @@
 /** Starts and stops the tasks that a restore involves. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Manager } from '../../../../control/index.js';
-import { chooseVolumeRuntime, listData, toMounting } from '../../../../model/pins.js';
 import {
   isTerminal,
   type ServiceObject,
@@ -9,14 +8,12 @@ import {
   slotName,
   type TaskObject,
 } from '../../../../model/service-model.js';
-import { isBind } from '../core/staging.js';
+import { STOP_MS_MAX, usesData } from '../core/data-users.js';
 import type { RestoreJob } from '../wire/requests.js';
 
 const POLL_MS = 200;
 /** Includes the pull of an image. */
 const START_MS_MAX = 900_000;
-/** In addition to the task's own grace period. */
-const STOP_MS_MAX = 180_000;
 
 export const findService = (manager: Manager, name: string) =>
   manager.services().find(({ spec }) => spec.name === name);
@@ -33,11 +30,7 @@ async function awaitStopped(manager: Manager, tasks: readonly TaskObject[]): Pro
 }
 
 /** The orchestrator replaces a removed task under any restart policy, and the replacement waits at the fence. */
-export async function stopUsers(
-  manager: Manager,
-  nodeId: string,
-  { sources, runtime }: RestoreJob,
-) {
+export async function stopUsers(manager: Manager, nodeId: string, job: RestoreJob) {
   const { state } = manager.group.replica;
   const hasSuccessor = ({ serviceId, slot, createdAtMs }: TaskObject) =>
     manager
@@ -48,15 +41,10 @@ export async function stopUsers(
     // A replica that has used up its restarts on the bad data gets a new start. A finished job does not run again.
     if (isTerminal(task.status.state) && (task.jobIteration !== undefined || hasSuccessor(task)))
       return false;
-    const mounting = toMounting(task);
-    const data = listData(mounting, task.slot);
-    return sources.some(
-      ({ source }) =>
-        data.includes(source) && (isBind(source) || chooseVolumeRuntime(mounting) === runtime),
-    );
+    return usesData(task, job);
   });
   await removeTasks(manager, users);
-  await awaitStopped(manager, users);
+  return () => awaitStopped(manager, users);
 }
 
 async function removeTasks(manager: Manager, tasks: readonly TaskObject[]) {

@@ -1,7 +1,4 @@
-/**
- * A fence keeps tasks from starting on data that a restore is replacing. It is a file, so that it also holds after a crash
- * between the swaps of two volumes.
- */
+/** A fence keeps tasks from starting on data that a restore is replacing. `switch.ts` raises and lifts it. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { describeWait } from '../../../../model/data-identity.js';
@@ -17,13 +14,18 @@ export const locateFence = (dataDir: string, runtime: string, source: string) =>
     hashName(isBind(source) ? trimSlashes(source) : `${runtime} ${source}`),
   );
 
+/** The fences in memory: the attempt that holds each, by the path that its file would have. */
+export const heldFences = new Map<string, string>();
+
+const isFenced = (path: string) => heldFences.has(path) || existsSync(path);
+
 export function checkFences(
   { dataDir, hostname }: { readonly dataDir: string; readonly hostname: string },
   { use, phase }: DataCheck,
 ) {
   if (phase === 'adopt') return undefined;
   const fenced = [...use.writes, ...use.volumes.map(({ name }) => name)].find((source) =>
-    existsSync(locateFence(dataDir, use.runtime, source)),
+    isFenced(locateFence(dataDir, use.runtime, source)),
   );
   if (fenced === undefined) return undefined;
   const wait = { reason: 'restoring', volume: fenced.slice(0, WAIT_CHARS_MAX) } as const;

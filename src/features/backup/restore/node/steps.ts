@@ -1,23 +1,26 @@
 /** The steps of a restore on the node that receives the data. */
-import { createReadStream, existsSync } from 'node:fs';
-import { mkdir, rm } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { createReadStream } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
 import { errorMessage } from '../../../../base/error.js';
-import { readFileIfAny, syncFolder, writeFileAtomic } from '../../../../base/io/durable-files.js';
 import { listeningPorts } from '../../../../dataplane/io/index.js';
 import type { TaskId } from '../../../../model/swarm-model.js';
 import { openEngineStore, openHostStore } from '../../../volumes/storage/stores.js';
 import { runInTask } from '../../node/task-command.js';
 import { Repository } from '../../restic/repository.js';
 import type { StepRequest } from '../wire/requests.js';
+import { isOwnTask, watchUsers } from './data-users.js';
 import { locateFence } from './fences.js';
+import { Switch } from './switch.js';
 import { Workspace } from './workspace.js';
 
 const POLL_MS = 500;
 /** A database may open its port shortly before it accepts queries. */
 const SETTLE_MS = 2_000;
+
+/** The last switch of each replica, until its attempt is discarded. */
+const switches = new Map<string, Switch>();
 
 export async function runStep(
   agent: AgentParts,
@@ -25,7 +28,7 @@ export async function runStep(
   signal: AbortSignal,
 ): Promise<object> {
   signal.throwIfAborted();
-  const { config, engine } = agent;
+  const { config, engine, node } = agent;
   const store =
     job.runtime === 'host'
       ? openHostStore(join(config.dataDir, 'host'))
@@ -33,11 +36,11 @@ export async function runStep(
   if (store === undefined)
     throw new Error('the node has no container engine: choose another with --node');
   const workspace = new Workspace(store, job);
-  const fences = job.sources.map(({ source }) => locateFence(config.dataDir, job.runtime, source));
-  const requireFences = async () => {
-    for (const path of fences)
-      if ((await readFileIfAny(path))?.toString() !== job.attempt)
-        throw new Error('another restore of this data has taken over: wait for it to finish');
+  const last = switches.get(job.item);
+  const own = last?.attempt === job.attempt ? last : undefined;
+  const requireSwitch = () => {
+    if (own !== undefined) return own;
+    throw new Error('the agent has restarted, or another restore of this data has taken over');
   };
   switch (job.step) {
     case 'stage': {
@@ -55,29 +58,32 @@ export async function runStep(
     case 'settle':
       return { unfilled: await workspace.settle(job.dumpCopies ?? []) };
     case 'fence': {
-      await workspace.checkReplaceable(true);
+      await workspace.checkReplaceable((id) => isOwnTask(node, id));
       await workspace.listStaged();
-      const wasFenced = fences.some((path) => existsSync(path));
-      for (const path of fences) {
-        await mkdir(dirname(path), { recursive: true });
-        await writeFileAtomic(path, job.attempt);
-      }
-      await syncFolder(config.dataDir);
-      return { wasFenced };
+      const options = {
+        attempt: job.attempt,
+        fences: job.sources.map(({ source }) => locateFence(config.dataDir, job.runtime, source)),
+        workspace,
+        isLeased: job.isLeased === true,
+        awaitUnused: watchUsers(node, job, workspace),
+      };
+      last?.lift();
+      switches.set(job.item, new Switch(options));
+      return { canUndo: true };
     }
     case 'install':
-      await requireFences();
-      return { kept: await workspace.install() };
+      return { kept: await requireSwitch().install(signal) };
+    case 'undo':
+      await requireSwitch().undo();
+      return {};
     case 'unfence':
-      await requireFences();
-      for (const path of fences) {
-        await rm(path, { force: true });
-        await syncFolder(dirname(path));
-      }
+      own?.lift();
       return {};
     case 'keep':
       return { kept: await workspace.keep() };
     case 'discard':
+      own?.lift();
+      if (own !== undefined) switches.delete(job.item);
       await workspace.discard();
       return {};
   }

@@ -3,14 +3,13 @@ import { existsSync, lstatSync } from 'node:fs';
 import { chmod, chown, mkdir, readdir, rename, rm, stat, statfs } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { syncFolder } from '../../../../base/io/durable-files.js';
-import { Marks } from '../../../volumes/storage/marks.js';
 import { isEmptyFolder, type VolumeStore } from '../../../volumes/storage/stores.js';
 import { loadSys } from '../../../volumes/storage/sys.js';
 import { DUMP_FILE } from '../../wire/manifest.js';
 import { isBind, nameStaged, nameWorkspace, trimSlashes } from '../core/staging.js';
-import type { RestoreJob, RestoreSource } from '../wire/requests.js';
+import type { RestoreJob } from '../wire/requests.js';
 import { findDumpCopies, hasData, rewriteDumpCopies } from './loaded-files.js';
+import { Swaps } from './swaps.js';
 
 /** Leaves room for a suffix within a file name's 255 bytes. */
 const NAME_CHARS_MAX = 200;
@@ -21,15 +20,17 @@ const inspect = (path: string) => lstatSync(path, { throwIfNoEntry: false });
 
 type Job = Omit<RestoreJob, 'access' | 'dataSnapshot'>;
 
-/** The files of one restore on this node. Only `install` touches live data, and it deletes none. */
+/** The files of one restore on this node. Only `install` and `undo` touch live data, and they delete none. */
 export class Workspace {
   readonly #store: VolumeStore;
   readonly #job: Job;
   readonly #suffix: string;
+  readonly #swaps: Swaps;
 
   constructor(store: VolumeStore, job: Job) {
     this.#store = store;
     this.#job = job;
+    this.#swaps = new Swaps(store);
     this.#suffix = `${new Date().toISOString().replace(/[-:]|\.\d+Z$/g, '')}-${job.attempt.slice(0, 4)}`;
   }
 
@@ -44,7 +45,7 @@ export class Workspace {
 
   async stage(extract: (directory: string) => Promise<void>, signal: AbortSignal): Promise<void> {
     const job = this.#job;
-    if (!job.isDrill) await this.checkReplaceable(true);
+    if (!job.isDrill) await this.checkReplaceable(() => true);
     await this.discard(nameWorkspace(job));
     const download = await this.#openDownload();
     await checkSpace(download, job.bytes);
@@ -69,8 +70,12 @@ export class Workspace {
     }
   }
 
-  /** @param mayHaveTasks The swarm's tasks have not been stopped yet. */
-  async checkReplaceable(mayHaveTasks: boolean): Promise<void> {
+  /**
+   * Returns the containers that still have to stop.
+   *
+   * @param willStop Whether the restore stops that task. Any other container on the data is an obstacle.
+   */
+  async checkReplaceable(willStop: (taskId: string) => boolean): Promise<string[]> {
     const volumes = await this.#store.list();
     const sources = this.#job.sources.map(({ source }) =>
       isBind(source) ? trimSlashes(source) : source,
@@ -79,7 +84,7 @@ export class Workspace {
       const volume = volumes.find(({ name }) => name === source);
       if (volume?.isForeign)
         throw new Error(`volume ${source} has a driver or mount options: ${BY_HAND}`);
-      const user = volume?.containers.find(({ taskId }) => !(mayHaveTasks && taskId));
+      const user = volume?.containers.find(({ taskId }) => !(taskId && willStop(taskId)));
       if (user) throw new Error(`container ${user.name} uses volume ${source}: stop it`);
       if (this.#job.isDump && sources.some((other) => other.startsWith(`${source}/`)))
         throw new Error(`${source} contains another bind mount of the service: ${BY_HAND}`);
@@ -92,6 +97,9 @@ export class Workspace {
           `${path} is a mount point or a symbolic link, so it cannot be swapped: ${BY_HAND}`,
         );
     }
+    return volumes.flatMap(({ name, containers }) =>
+      sources.includes(name) ? containers.map((one) => one.name) : [],
+    );
   }
 
   async findDumpCopies(): Promise<string[]> {
@@ -139,19 +147,32 @@ export class Workspace {
     return staged.sort((a, b) => b.source.length - a.source.length);
   }
 
-  /** Returns where the replaced data is. */
-  async install(): Promise<string[]> {
-    await this.checkReplaceable(false);
-    const kept = [];
-    for (const one of await this.listStaged()) {
-      if (one.isUnfilled && (await this.#hasLiveFiles(one.source))) continue;
-      kept.push(
-        await (isBind(one.source)
-          ? this.#installBind(one, one.path)
-          : this.#installVolume(one, one.path)),
-      );
+  /** Returns where the replaced data is. A failure undoes the changes, if it can. */
+  async install(beforeRenames?: () => Promise<void>): Promise<string[]> {
+    await this.checkReplaceable(() => false);
+    const swaps = this.#swaps;
+    const suffix = `-replaced-${this.#suffix}`;
+    try {
+      for (const { source, labels = {}, path, isUnfilled } of await this.listStaged()) {
+        if (isUnfilled && (await this.#hasLiveFiles(source))) continue;
+        if (isBind(source)) swaps.addBind(path, trimSlashes(source), trimSlashes(source) + suffix);
+        else await swaps.addVolume(path, source, labels, source.slice(0, NAME_CHARS_MAX) + suffix);
+      }
+      await beforeRenames?.();
+      return await swaps.apply();
+    } catch (error) {
+      await swaps.undo().catch(() => {});
+      throw error;
     }
-    return kept.flatMap((name) => name ?? []);
+  }
+
+  /** Whether `install` has changed anything that is not undone. */
+  get hasChanges(): boolean {
+    return this.#swaps.hasChanges;
+  }
+
+  undo(): Promise<void> {
+    return this.#swaps.undo();
   }
 
   async #hasLiveFiles(source: string): Promise<boolean> {
@@ -182,37 +203,6 @@ export class Workspace {
           await rm(path, { recursive: true, force: true });
       }
   }
-
-  async #installBind({ source }: RestoreSource, staged: string) {
-    const target = trimSlashes(source);
-    const kept = existsSync(target) ? `${target}-replaced-${this.#suffix}` : undefined;
-    await swap(staged, target, kept);
-    return kept;
-  }
-
-  async #installVolume({ source, labels = {} }: RestoreSource, staged: string) {
-    const target = await this.#store.create(source, labels);
-    await mkdir(target, { recursive: true });
-    const kept = (await isEmptyFolder(target))
-      ? undefined
-      : `${source.slice(0, NAME_CHARS_MAX)}-replaced-${this.#suffix}`;
-    const keptPath = kept && (await this.#store.create(kept, {}));
-    await syncFolder(dirname(dirname(target)));
-    await new Marks().remove(target);
-    await swap(staged, target, keptPath);
-    await mkdir(staged);
-    return kept;
-  }
-}
-
-/** The old data never has a staged name, under which it would be discarded. The fence covers the gap between the renames. */
-async function swap(staged: string, target: string, kept: string | undefined): Promise<void> {
-  if (kept !== undefined) {
-    await rename(target, kept);
-    await syncFolder(dirname(kept));
-  }
-  await rename(staged, target);
-  await syncFolder(dirname(target));
 }
 
 /** A dump is loaded into an empty directory with the original's owner and mode. A mounted file keeps its contents. */

@@ -31,7 +31,17 @@ export interface RestoreResult {
 
 /** A manager's request to the node that receives the data. */
 export const stepRequest = z.object({
-  step: z.enum(['stage', 'load', 'settle', 'fence', 'install', 'unfence', 'keep', 'discard']),
+  step: z.enum([
+    'stage',
+    'load',
+    'settle',
+    'fence',
+    'install',
+    'undo',
+    'unfence',
+    'keep',
+    'discard',
+  ]),
   item: reference,
   /** Unique to this attempt, which can therefore never install another attempt's partial data. */
   attempt: z.string().regex(/^[\da-f]{8}$/),
@@ -44,6 +54,8 @@ export const stepRequest = z.object({
   sources: replicaSchema.shape.sources.refine((all) =>
     all.every(({ source }) => isVolumeName(source) || /^\/./.test(source)),
   ),
+  /** For `fence`: the next step follows promptly. A manager of release 0.7 first waits for the tasks to stop. */
+  isLeased: z.boolean().optional(),
   /** For `settle`: the files that equaled the dump after `load`. */
   dumpCopies: z.array(z.string()).optional(),
   loader: z.object({ taskId: reference, command: z.string(), listenMsMax: z.number() }).optional(),
@@ -57,8 +69,12 @@ export const stepResponse = z.object({
   kept: z.array(z.string()).optional(),
   dumpCopies: z.array(z.string()).optional(),
   unfilled: z.array(z.string()).optional(),
+  /** Only from a node of release 0.7. */
   wasFenced: z.boolean().optional(),
+  /** From `fence`, since release 0.8: `install` waits for the tasks to stop, and the node knows the step `undo`. */
+  canUndo: z.boolean().optional(),
 });
+export type StepResponse = z.output<typeof stepResponse>;
 
 const repositoryFields = { access: accessSchema, backup: reference.optional() };
 

@@ -1,0 +1,106 @@
+/** The renames that put staged data in the place of live data, and their undo log. */
+import { existsSync } from 'node:fs';
+import { chmod, chown, mkdir, rename, stat } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import { syncFolder } from '../../../../base/io/durable-files.js';
+import type { Labels } from '../../../../model/swarm-model.js';
+import { Marks, readStoredMark } from '../../../volumes/storage/marks.js';
+import { isEmptyFolder, type VolumeStore } from '../../../volumes/storage/stores.js';
+
+type Action = () => Promise<unknown>;
+
+/** The old data never has a staged name, under which it would be discarded. */
+export class Swaps {
+  readonly #store: VolumeStore;
+  readonly #planned: Action[] = [];
+  readonly #kept: string[] = [];
+  readonly #undoLog: Action[] = [];
+
+  constructor(store: VolumeStore) {
+    this.#store = store;
+  }
+
+  get hasChanges(): boolean {
+    return this.#undoLog.length > 0;
+  }
+
+  addBind(staged: string, target: string, kept: string): void {
+    if (existsSync(target)) {
+      this.#kept.push(kept);
+      this.#planned.push(() => this.#move(target, kept));
+    }
+    this.#planned.push(() => this.#move(staged, target));
+  }
+
+  /**
+   * Creates the volumes now, so that `apply` does not depend on the engine. The volume keeps its mark, so a replica that
+   * could start on it still can, whether or not the manager gets to change the pin.
+   */
+  async addVolume(staged: string, name: string, labels: Labels, kept: string): Promise<void> {
+    const existed = (await this.#store.list()).some((volume) => volume.name === name);
+    const target = await this.#store.create(name, labels);
+    // A replica that waits for a missing volume could start on an empty one.
+    if (!existed) this.#undoLog.push(() => this.#removeEmpty(name, target));
+    await mkdir(target, { recursive: true });
+    await this.#rememberMark(target);
+    if (await isEmptyFolder(target)) {
+      const { uid, gid, mode } = await stat(target);
+      this.#undoLog.push(async () => {
+        await mkdir(target, { recursive: true });
+        await chown(target, uid, gid);
+        await chmod(target, mode & 0o7777);
+      });
+    } else {
+      const keptPath = await this.#store.create(kept, {});
+      this.#undoLog.push(() => this.#removeEmpty(kept, keptPath).catch(() => {}));
+      this.#kept.push(kept);
+      this.#planned.push(() => this.#move(target, keptPath));
+    }
+    await syncFolder(dirname(dirname(target)));
+    this.#planned.push(
+      () => this.#move(staged, target),
+      () => mkdir(staged),
+    );
+  }
+
+  /** Returns where the replaced data is. */
+  async apply(): Promise<string[]> {
+    for (const action of this.#planned) await action();
+    return this.#kept;
+  }
+
+  /** After a failure, the next call continues with the action that failed. */
+  async undo(): Promise<void> {
+    for (const action of this.#undoLog.toReversed()) {
+      await action();
+      this.#undoLog.pop();
+    }
+  }
+
+  async #move(from: string, to: string): Promise<void> {
+    await rename(from, to);
+    this.#undoLog.push(
+      () => syncFolder(dirname(from)),
+      () => rename(to, from),
+    );
+    await syncFolder(dirname(to));
+  }
+
+  /** The change of the pin records in the mark whether the restored volume has files. */
+  async #rememberMark(folder: string): Promise<void> {
+    const marks = new Marks();
+    const read = () => marks.read({ folder, isForeign: false });
+    const before = await read();
+    const mark = readStoredMark(before);
+    this.#undoLog.push(async () => {
+      if (before.mark === undefined) await marks.remove(folder);
+      else if (mark && mark.hasFiles !== readStoredMark(await read())?.hasFiles)
+        await marks.write(folder, mark);
+    });
+  }
+
+  async #removeEmpty(name: string, folder: string): Promise<void> {
+    await mkdir(folder, { recursive: true });
+    if (await isEmptyFolder(folder)) await this.#store.remove(name);
+  }
+}
