@@ -2,14 +2,14 @@ import { compareNames } from '../../../../base/compare-names.js';
 import { formatUtc } from '../../../../model/cron.js';
 import type { Backup } from '../../core/catalog.js';
 import type { FormerNode } from '../wire/requests.js';
+import { sortBackups } from './latest-backup.js';
 
 /**
  * Chooses a state, and the backup of each item that goes with it. The latest state gets the latest data, even from a later
  * run in which saving the state failed.
- *
- * @param backups Newest first.
  */
-export function chooseBackups(backups: readonly Backup[], wanted: string | undefined) {
+export function chooseBackups(all: readonly Backup[], wanted: string | undefined) {
+  const backups = sortBackups(all);
   const states = backups.filter(({ method }) => method === 'state');
   const latest = [...new Map(states.toReversed().map((one) => [one.swarm, one])).values()];
   if (latest.length === 0)
@@ -25,7 +25,7 @@ export function chooseBackups(backups: readonly Backup[], wanted: string | undef
   const own = backups.filter(({ swarm }) => swarm === state.swarm);
   const isNoLater = ({ era, run }: Backup) =>
     era === state.era ? run <= state.run : era < state.era;
-  const eligible = latest.includes(state) ? own : own.filter(isNoLater);
+  const eligible = latest.includes(state) ? own : sortBackups(own, state.era).filter(isNoLater);
   const items = new Map(eligible.toReversed().map((one) => [one.item, one]));
   const images = own.find(({ method, atMs }) => method === 'images' && atMs === state.atMs);
   return { state, items, images: images ?? items.get('images') };

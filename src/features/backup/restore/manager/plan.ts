@@ -12,6 +12,7 @@ import type { NodeObject } from '../../../../model/swarm-model.js';
 import { requireBackups } from '../../node/state.js';
 import { deriveNodeAccess } from '../../restic/keys.js';
 import { Repository } from '../../restic/repository.js';
+import { chooseLatest } from '../core/latest-backup.js';
 import { listSharing, nameItem, type ServicePin } from '../core/pin-changes.js';
 import { isBind } from '../core/staging.js';
 import type { RestoreJob, RestoreRequest, RestoreSource } from '../wire/requests.js';
@@ -30,14 +31,18 @@ export function findGroup(manager: Manager, item: string) {
 export async function planRestore(agent: AgentParts, request: RestoreRequest, signal: AbortSignal) {
   const { manager } = agent.node;
   const { item, isDrill = false } = request;
-  const { settings, repositoryId } = requireBackups(manager);
+  const { settings, repositoryId, items } = requireBackups(manager);
   const access = await deriveNodeAccess(settings.access, repositoryId);
   const repository = new Repository(agent, access, signal);
-  const backup = (await repository.list()).find(
-    (one) =>
-      one.item === item &&
-      (request.backup ? one.id === request.backup : one.swarm === manager.cluster().id),
-  );
+  const backups = await repository.list();
+  const backup = request.backup
+    ? backups.find((one) => one.item === item && one.id === request.backup)
+    : chooseLatest(
+        backups.filter(({ swarm }) => swarm === manager.cluster().id),
+        item,
+        manager.group.member.era,
+        items.find((one) => one.item === item),
+      );
   const replica = backup && (await repository.readManifest(backup)).replica;
   if (backup === undefined || replica === undefined)
     throw new Error(

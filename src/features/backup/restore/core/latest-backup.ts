@@ -1,0 +1,58 @@
+/**
+ * Decides which backup is the latest. A replica's backup carries the time of its node's clock, which may be wrong, so
+ * only what the managers assigned is compared: the era, the run, and the time of a state.
+ */
+import type { ItemState } from '../../../../model/backup/state.js';
+import type { Backup } from '../../core/catalog.js';
+
+/**
+ * Returns the backups, latest first. Runs are comparable only within an era. Eras can overlap, as when a second copy of
+ * the swarm was rebuilt as a test, so they are ordered by their last sign of life: their latest state, or else their
+ * start, whose time is the era's number.
+ *
+ * @param ownEra This era comes before all others.
+ */
+export function sortBackups(backups: readonly Backup[], ownEra?: number): Backup[] {
+  const keyOf = ({ swarm, era }: Backup) => `${swarm} ${era}`;
+  const aliveAtMs = new Map<string, number>();
+  for (const one of backups) {
+    const atMs = one.method === 'state' ? one.atMs : 0;
+    aliveAtMs.set(keyOf(one), Math.max(aliveAtMs.get(keyOf(one)) ?? one.era, atMs));
+  }
+  return backups.toSorted(
+    (a, b) =>
+      Number(b.era === ownEra) - Number(a.era === ownEra) ||
+      Number(aliveAtMs.get(keyOf(b))) - Number(aliveAtMs.get(keyOf(a))) ||
+      b.era - a.era ||
+      b.run - a.run,
+  );
+}
+
+/**
+ * Returns the backup that the managers have recorded for the item. A state that was restored has the record of its own
+ * time, so the repository decides until this era has saved the item.
+ *
+ * @param backups Those of this swarm.
+ * @throws If the recorded backup is gone, and no later one is known.
+ */
+export function chooseLatest(
+  backups: readonly Backup[],
+  item: string,
+  era: number,
+  record: ItemState | undefined,
+): Backup | undefined {
+  const latest = sortBackups(backups, era).find((one) => one.item === item);
+  if (record?.success === undefined) return latest;
+  const { id } = record.success;
+  const recorded = backups.find((one) => one.id === id && one.item === item);
+  if (recorded !== undefined) {
+    const isSameRun = recorded.era === latest?.era && recorded.run === latest.run;
+    return recorded.era === era || isSameRun ? recorded : latest;
+  }
+  // Retention may have removed the backup that an old state names.
+  const isRecordOld = !backups.some((one) => one.era === era && one.run === record.run);
+  if (isRecordOld && latest !== undefined && latest.run > record.run) return latest;
+  throw new Error(
+    `the latest backup of ${item}, ${id}, is not in the repository: pass --backup with one from 'shoal backup ls --all'`,
+  );
+}
