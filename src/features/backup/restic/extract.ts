@@ -33,15 +33,18 @@ async function readMinorVersion(run: RunRestic): Promise<number> {
 /**
  * Restores a snapshot into an existing directory. Rejects if any content may be missing.
  *
+ * @param patterns If there are any, only the files that match one are restored.
  * @returns The metadata that could not be restored, such as "the attribute X of FILE (CAUSE)".
  */
 export async function extractSnapshot(
   run: RunRestic,
   snapshot: string,
   path: string,
+  patterns: readonly string[] = [],
 ): Promise<string[]> {
   const version = await readMinorVersion(run);
-  const restore = ['restore', '--no-lock', '--json', '--target=.', snapshot];
+  const includes = patterns.map((pattern) => `--include=${pattern}`);
+  const restore = ['restore', '--no-lock', '--json', '--target=.', ...includes, snapshot];
   const options = { directory: { path, isWritable: true }, timeoutMs: TRANSFER_MS_MAX };
   const flags = [
     '--verify',

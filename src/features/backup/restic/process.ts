@@ -35,8 +35,10 @@ export interface ResticCommand {
   readonly timeoutMs: number;
   /** The working directory. */
   readonly directory?: Launch['mounts'][number];
-  /** Without it, standard output is discarded. */
+  /** Collects standard output. Without it, the result is empty. */
   readonly outputBytesMax?: number;
+  /** Streams standard output instead. */
+  readonly onOutput?: (chunk: Buffer) => void;
   readonly onErrorLine?: (line: string) => void;
   /** By default, only those for the repository. */
   readonly privileges?: Launch['privileges'];
@@ -111,7 +113,7 @@ export async function runRestic(
   signal.throwIfAborted();
   const launch = await chooseLauncher(host, access, signal);
   const { args, timeoutMs, directory, outputBytesMax, newPassword } = command;
-  const { privileges = 'repository', onErrorLine = () => {} } = command;
+  const { privileges = 'repository', onOutput, onErrorLine = () => {} } = command;
   const [name = ''] = args;
   const run = async (memory: string, disk: string, limited: AbortSignal) => {
     const { files, flags } = describeAccess(access, memory, disk);
@@ -119,7 +121,7 @@ export async function runRestic(
       await writeFile(join(memory, file), text, { mode: 0o600 });
     const newPasswordFile = join(memory, 'new_password');
     if (newPassword) await writeFile(newPasswordFile, newPassword, { mode: 0o600 });
-    const output = outputBytesMax === undefined ? '/dev/null' : join(memory, 'output');
+    const output = onOutput || outputBytesMax !== undefined ? join(memory, 'output') : '/dev/null';
     const local = parseLocation(access.repository)?.kind === 'directory' ? [access.repository] : [];
     const mounts = [memory, disk, ...local]
       .map((path) => ({ path, isWritable: true }))
@@ -137,13 +139,17 @@ export async function runRestic(
       ...(newPassword ? [`--new-password-file=${newPasswordFile}`] : []),
     ];
     const [aliveFifo, errorsFifo] = [join(memory, 'alive'), join(memory, 'errors')];
-    await makeFifos(aliveFifo, errorsFifo);
+    await makeFifos(aliveFifo, errorsFifo, ...(onOutput ? [output] : []));
     const log = new ErrorLog(onErrorLine);
     const execute = () =>
       supervise(aliveFifo, limited, (giveUp) =>
         launch({ argv, mounts, privileges, cwd: directory?.path ?? '/' }, giveUp),
       );
-    await readFifo(errorsFifo, (chunk) => log.write(chunk), execute);
+    await readFifo(
+      errorsFifo,
+      (chunk) => log.write(chunk),
+      () => (onOutput ? readFifo(output, onOutput, execute) : execute()),
+    );
     signal.throwIfAborted();
     const read = (file: string) => readFile(join(memory, file), 'utf8').catch(() => '');
     const exit = await read('exit');
@@ -161,8 +167,9 @@ export async function runRestic(
     }
     if (exit === '') throw new Error(`restic ${name} was interrupted`);
     if (exit !== '0\n') throw new ResticError(explainResticError(name, Number(exit), errors), kind);
+    if (outputBytesMax === undefined) return Buffer.alloc(0);
     const tooLarge = () => new Error(`the output of restic ${name} is too large`);
-    return readBounded(createReadStream(output), outputBytesMax ?? 0, tooLarge);
+    return readBounded(createReadStream(output), outputBytesMax, tooLarge);
   };
   const { dataDir } = host.config;
   return withScratch(dataDir, 'memory', (memory) =>

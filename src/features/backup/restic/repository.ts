@@ -17,9 +17,10 @@ import {
 import { withScratch } from '../node/scratch.js';
 import { MANIFEST_FILE, type Manifest, manifestSchema, STATE_FILE } from '../wire/manifest.js';
 import { probeResponse, type RunContext } from '../wire/requests.js';
-import { extractSnapshot, TRANSFER_MS_MAX, unexpectedOutput } from './extract.js';
+import { extractSnapshot, type RunRestic, TRANSFER_MS_MAX, unexpectedOutput } from './extract.js';
 import { decryptState, deriveNodeAccess } from './keys.js';
-import { type ResticCommand, ResticError, type ResticHost, runRestic } from './process.js';
+import { ResticError, type ResticHost, runRestic } from './process.js';
+import { readBack, rehearseRestore, type Upload } from './verify.js';
 
 /** Newer versions of restic retry an unreachable repository for 15 minutes. */
 const PROBE_MS_MAX = 120_000;
@@ -29,6 +30,8 @@ const METADATA_MS_MAX = 1_800_000;
 const JSON_BYTES_MAX = 64 << 20;
 /** Keeps the command line short. */
 const FORGET_BATCH = 1_000;
+
+const hasUserFiles = ({ method }: BackupHeader) => method !== 'state' && method !== 'images';
 
 /** A restic repository, as seen from this node. Reads take no lock, so a stale one never blocks a restore. */
 export class Repository {
@@ -101,14 +104,18 @@ export class Repository {
   ): Promise<Success> {
     const id = randomBytes(6).toString('hex');
     const header = { id, swarm, era, run, item, ...content };
-    const snapshot = await this.#upload(directory, header, 'data');
-    // restic checks the hash of each blob that it reads, including those that it deduplicated against older backups.
-    if (verify === 'full')
-      await this.#run(['dump', '--no-lock', snapshot, '/'], { timeoutMs: TRANSFER_MS_MAX });
-    await withScratch(this.#host.config.dataDir, 'memory', async (scratch) => {
-      await writeFile(join(scratch, MANIFEST_FILE), JSON.stringify(manifest));
-      await this.#upload(scratch, header, 'manifest');
+    const { dataDir } = this.#host.config;
+    const data = await this.#upload(directory, header, 'data');
+    if (verify === 'full') {
+      const samples = await readBack(this.#run, data);
+      if (hasUserFiles(header)) await rehearseRestore(this.#run, dataDir, data.snapshot, samples);
+    }
+    const commit = await withScratch(dataDir, 'memory', async (scratch) => {
+      // The id keeps restic from deduplicating the file against an older one, which may be damaged.
+      await writeFile(join(scratch, MANIFEST_FILE), JSON.stringify({ ...manifest, backup: id }));
+      return this.#upload(scratch, header, 'manifest');
     });
+    if (verify === 'full') await this.readManifest({ id, manifestSnapshot: commit.snapshot });
     return { id, ...content };
   }
 
@@ -126,7 +133,10 @@ export class Repository {
     return listGood(await this.listSnapshots());
   }
 
-  async readManifest({ id, manifestSnapshot }: Backup): Promise<Manifest> {
+  async readManifest({
+    id,
+    manifestSnapshot,
+  }: Pick<Backup, 'id' | 'manifestSnapshot'>): Promise<Manifest> {
     const output = await this.#readFile(manifestSnapshot, MANIFEST_FILE, JSON_BYTES_MAX);
     const { data } = manifestSchema.safeParse(parseJson(output.toString()));
     if (data !== undefined) return data;
@@ -140,7 +150,7 @@ export class Repository {
 
   /** Restores the data snapshot into an existing directory. Returns the metadata that could not be restored. */
   extract({ dataSnapshot }: Pick<Backup, 'dataSnapshot'>, path: string): Promise<string[]> {
-    return extractSnapshot((args, options) => this.#run(args, options), dataSnapshot, path);
+    return extractSnapshot(this.#run, dataSnapshot, path);
   }
 
   /** The locks of live processes stay. */
@@ -162,33 +172,32 @@ export class Repository {
   }
 
   /** `--force` reads every file, because a memory-mapped one can change without a new timestamp. */
-  async #upload(path: string, header: BackupHeader, part: Snapshot['part']): Promise<string> {
+  async #upload(path: string, header: BackupHeader, part: Snapshot['part']): Promise<Upload> {
     const tags = formatTags(header, part).join(',');
-    const hasUserFiles = part === 'data' && !['state', 'images'].includes(header.method);
     const output = await this.#run(
       ['backup', '--json', '--force', '--host=shoal', `--tag=${tags}`, '.'],
       {
         directory: { path, isWritable: false },
-        privileges: hasUserFiles ? 'readFiles' : 'repository',
+        privileges: part === 'data' && hasUserFiles(header) ? 'readFiles' : 'repository',
         timeoutMs: TRANSFER_MS_MAX,
         outputBytesMax: JSON_BYTES_MAX,
       },
     );
     const snapshot = /"snapshot_id":"([\da-f]{8,64})"/.exec(output.toString())?.[1];
-    if (snapshot === undefined) throw unexpectedOutput('backup');
-    return snapshot;
+    const bytes = /"total_bytes_processed":(\d+)/.exec(output.toString())?.[1];
+    if (snapshot === undefined || bytes === undefined) throw unexpectedOutput('backup');
+    return { snapshot, fileBytes: Number(bytes) };
   }
 
   #readFile(snapshot: string, name: string, outputBytesMax: number): Promise<Buffer> {
     return this.#run(['dump', '--no-lock', snapshot, `/${name}`], { outputBytesMax });
   }
 
-  #run(args: readonly string[], options: Partial<ResticCommand> = {}): Promise<Buffer> {
-    return runRestic(
+  readonly #run: RunRestic = (args, options) =>
+    runRestic(
       this.#host,
       this.#access,
       { args, timeoutMs: METADATA_MS_MAX, ...options },
       this.#signal,
     );
-  }
 }

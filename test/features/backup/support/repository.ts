@@ -35,9 +35,9 @@ export function setUp(t: Test) {
     stop,
     repository,
     locks: () => readdirSync(join(path, 'locks')).filter((name) => name.length === 64),
-    save: () =>
+    save: (verify: 'full' | 'sample' = 'full') =>
       repository.save(
-        { swarm: 's', era: 0, run: 1, verify: 'full' },
+        { swarm: 's', era: 0, run: 1, verify },
         { item: 'db.1', method: 'files', atMs: 1, bytes: 1 },
         source,
         MANIFEST,
