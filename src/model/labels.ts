@@ -527,7 +527,7 @@ export const LABELS = {
   'shoal.backup.files': {
     ...BACKUP,
     syntax: MOUNT_TARGETS,
-    help: 'mounts that backups copy as files in addition to the dump',
+    help: 'mounts, or paths within them, that backups copy as files in addition to the dump',
   },
   'shoal.backup.exclude': {
     ...BACKUP,

@@ -1,3 +1,4 @@
+import { findHoldingMount } from '../../model/backup/inner-paths.js';
 import { readLabel } from '../../model/labels.js';
 import { isPinned, listDataMounts, selectsTarget } from '../../model/pins.js';
 import type { ServiceSpec } from '../../model/service-model.js';
@@ -10,13 +11,23 @@ export const backupWarnings = (spec: ServiceSpec) => [
   ...dumpWarnings(spec),
 ];
 
-function unmatchedWarnings({ labels, task }: ServiceSpec): string[] {
-  const { mounts = [] } = task.container;
-  return MOUNT_LABELS.flatMap((name) =>
-    (readLabel(name, labels) ?? [])
-      .filter((path) => path !== '/' && !mounts.some(({ target }) => selectsTarget([path], target)))
-      .map((path) => `${path} in label ${name} matches no mount: name a mount's target`),
-  );
+function unmatchedWarnings(spec: ServiceSpec): string[] {
+  const { mounts = [] } = spec.task.container;
+  const listUnmatched = (name: (typeof MOUNT_LABELS)[number]) =>
+    (readLabel(name, spec.labels) ?? []).filter(
+      (path) => path !== '/' && !mounts.some(({ target }) => selectsTarget([path], target)),
+    );
+  return [
+    ...listUnmatched('shoal.backup.exclude').map(
+      (path) => `${path} in label shoal.backup.exclude matches no mount: name a mount's target`,
+    ),
+    ...listUnmatched('shoal.backup.files')
+      .filter((path) => findHoldingMount(spec, path) === undefined)
+      .map(
+        (path) =>
+          `${path} in label shoal.backup.files matches no mount: name a mount's target, or a path in a writable one that is not excluded`,
+      ),
+  ];
 }
 
 function dumpWarnings(spec: ServiceSpec): string[] {

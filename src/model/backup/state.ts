@@ -6,6 +6,20 @@ export const BACKUP_LEVEL = 10;
 export const METHODS = ['state', 'images', 'files', 'dump'] as const;
 export type BackupMethod = (typeof METHODS)[number];
 
+/** What a node has found out about a dump. Managers store it as it comes, also those that do not know it. */
+export interface DumpReport {
+  /** Without the files that were copied beside it. */
+  readonly bytes: number;
+  /** Those files: the names of whole sources in the data snapshot, and `NAME/PATH` for parts of one. */
+  readonly copied: readonly string[];
+  /** A lower bound for the size of the files that the dump replaces. */
+  readonly replacedBytes: number;
+  /** The part of them that is in a database server's directory. */
+  readonly serverBytes: number;
+  /** The largest top-level entries among them. */
+  readonly largest: readonly string[];
+}
+
 export interface Success {
   readonly id: string;
   /** When the data was read. */
@@ -15,6 +29,8 @@ export interface Success {
   readonly pauseMs?: number | undefined;
   /** The replica's volumes and bind mounts that the backup covers. */
   readonly sources?: readonly string[] | undefined;
+  /** Nodes of release 0.7 send none. */
+  readonly dump?: DumpReport | undefined;
 }
 
 export interface ItemState {

@@ -117,3 +117,17 @@ t.test('unsaved data is a note once backups are configured', async (t) => {
   t.strictSame(find({ settings }), []);
   t.strictSame(find({ mounts }), []);
 });
+
+t.test('a doubtful dump is a note, whose details are private', async (t) => {
+  const items = [good('swarm'), { ...good('db.1'), warnings: ['small'] }];
+  const backups = { ...statusOf(items), settings: { ...DEFAULT_SETTINGS, repository: '/backups' } };
+  const find = (isPublic: boolean) =>
+    missingBackups({ ...makeContext({ backups }), isPublic }).map((one) => [
+      one?.code,
+      one?.text,
+      one?.evidence,
+    ]);
+  const problem = ['backup_missing', 'the backup of db.1 may be incomplete'];
+  t.strictSame(find(false), [[...problem, ['db.1: small']]]);
+  t.strictSame(find(true), [[...problem, []]]);
+});

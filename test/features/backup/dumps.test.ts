@@ -123,5 +123,9 @@ t.test('a deployment warns about backup labels that would lose data', async (t) 
     warn({ exclude: '/data,/dat' }),
     /^service db: \/dat in label shoal.backup.exclude matches no/,
   );
-  t.match(warn({ files: '/data/sub' }), /shoal.backup.files matches no mount/);
+  t.equal(warn({ files: '/data/sub' }), '');
+  for (const files of ['/dat/sub', '/shared/sub'])
+    t.match(warn({ files }), /shoal.backup.files matches no mount/);
+  t.match(warn({ files: '/data/sub', exclude: '/data' }), /shoal.backup.files matches no mount/);
+  t.match(warn({ exclude: '/data/sub' }), /shoal.backup.exclude matches no mount/);
 });

@@ -189,7 +189,7 @@ t.test('the table has a line for each mount, and warns only of unsaved ones', as
   ];
   const items = [savedItem('db.1', ['data', 'up'], { method: 'dump' })];
   const mounts = inventoryOf(buildSwarm(...sketches), items);
-  t.strictSame(formatInventory({ mounts }).replace(/ {2,}/g, '|').split('\n'), [
+  t.strictSame(formatInventory({ mounts, items: [] }).replace(/ {2,}/g, '|').split('\n'), [
     '',
     'SERVICE|MOUNT|SOURCE|BACKUP',
     'db|/d|data|replaced by the dump of db.1: its files are not saved',
@@ -200,6 +200,6 @@ t.test('the table has a line for each mount, and warns only of unsaved ones', as
     'warning: backups leave out 1 of 5 mounts; list those that need no backup in the label shoal.backup.exclude',
     '',
   ]);
-  t.notMatch(formatInventory({ mounts: mounts.slice(0, 4) }), /warning/);
-  t.equal(formatInventory({}), '', 'an older agent sends no inventory');
+  t.notMatch(formatInventory({ mounts: mounts.slice(0, 4), items: [] }), /warning/);
+  t.equal(formatInventory({ items: [] }), '', 'an older agent sends no inventory');
 });

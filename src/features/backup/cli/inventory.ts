@@ -1,17 +1,18 @@
 import { listSome } from '../../../base/list-some.js';
+import { printable } from '../../../base/printable.js';
 import { formatTable } from '../../../cli/output.js';
 import type { MountStatus } from '../core/inventory.js';
 import type { BackupStatus } from '../core/status.js';
 
 const ITEMS_MAX = 3;
 
-function describeCoverage({ state, items, remedy, label }: MountStatus): string {
+function describeCoverage({ state, items, paths, remedy, label }: MountStatus): string {
   const names = listSome(items, ITEMS_MAX);
   switch (state) {
     case 'saved':
       return `saved in ${names}`;
     case 'dump':
-      return `replaced by the dump of ${names}: its files are not saved`;
+      return `replaced by the dump of ${names}: ${paths ? `no files are saved except ${paths.join(', ')}` : 'its files are not saved'}`;
     case 'excluded':
       return `excluded by ${label}`;
     case 'pending':
@@ -21,14 +22,27 @@ function describeCoverage({ state, items, remedy, label }: MountStatus): string 
   }
 }
 
-/** Formats what backups do with each mount, after an empty line. Returns nothing if no service has data. */
-export function formatInventory({ mounts = [] }: Pick<BackupStatus, 'mounts'>): string {
-  if (mounts.length === 0) return '';
+/** Formats what backups do with each mount, after an empty line, and the warnings. Returns nothing if there is no data. */
+export function formatInventory({
+  mounts = [],
+  items,
+}: Pick<BackupStatus, 'mounts' | 'items'>): string {
   const table = formatTable(
     ['SERVICE', 'MOUNT', 'SOURCE', 'BACKUP'],
     mounts.map((one) => [one.service, one.target ?? '-', one.source ?? '-', describeCoverage(one)]),
   );
+  const warnings = items.flatMap(({ item, warnings = [] }) =>
+    warnings.map((text) => `${item}: ${text}`),
+  );
   const unsaved = mounts.filter(({ state }) => state === 'unsaved').length;
-  const warning = `warning: backups leave out ${unsaved} of ${mounts.length} mounts; list those that need no backup in the label shoal.backup.exclude\n`;
-  return `\n${table.trimEnd()}\n${unsaved === 0 ? '' : warning}`;
+  if (unsaved > 0)
+    warnings.push(
+      `backups leave out ${unsaved} of ${mounts.length} mounts; list those that need no backup in the label shoal.backup.exclude`,
+    );
+  return [
+    ...(mounts.length > 0 ? ['', table] : []),
+    ...warnings.map((text) => `warning: ${printable(text)}`),
+  ]
+    .map((line) => `${line}\n`)
+    .join('');
 }

@@ -53,7 +53,7 @@ export const copyVolumes = (request: CopyRequest) => queue.run(() => takeCopy(re
 
 async function takeCopy(request: CopyRequest): Promise<VolumeCopy> {
   const { dataDir, key, pauseMsMax = PAUSE_MS_MAX, signal } = request;
-  const sources = request.sources.map(({ name, path }) => ({ name, path: resolve(path) }));
+  const sources = request.sources.map((source) => ({ ...source, path: resolve(source.path) }));
   const entry = locateEntry(dataDir, key);
   for (const { name } of sources) assert(name === basename(name), 'a name is one path component');
   assert(!entriesInUse.has(entry), 'the previous copy of this key was released');

@@ -43,6 +43,11 @@ const createProblem = defineProblems({
       "'shoal backup ls' shows how to include each mount; list those that need no backup in the label shoal.backup.exclude",
     evidence: f.evidence,
   }),
+  'backup_missing/dump': (f: { names: string; evidence: readonly string[] }) => ({
+    text: `the backup of ${f.names} may be incomplete`,
+    remedy: "see 'shoal backup ls', and test it with 'shoal backup restore --scratch SERVICE'",
+    evidence: f.evidence,
+  }),
 });
 
 const listNames = (items: readonly ItemStatus[]) =>
@@ -109,7 +114,10 @@ export const missingBackups: Rule = ({ backups, services, isPublic }) => {
   );
   const hasStarted = ({ service = '' }: { readonly service?: string }) => started.has(service);
   if (backups.settings !== undefined)
-    return reportUnsaved((backups.mounts ?? []).filter(hasStarted), isPublic);
+    return [
+      ...reportUnsaved((backups.mounts ?? []).filter(hasStarted), isPublic),
+      ...reportDoubtful(backups.items, isPublic),
+    ];
   const pinned = backups.items.filter(hasStarted);
   if (pinned.length === 0) return [];
   return [createProblem('backup_missing', { names: listNames(pinned) })];
@@ -124,4 +132,13 @@ function reportUnsaved(mounts: readonly MountStatus[], isPublic: boolean) {
     .slice(0, isPublic ? 0 : NAMES_MAX)
     .map(({ service, target, remedy }) => `${target} of ${service}: ${remedy}`);
   return [createProblem('backup_missing/unsaved', { names, evidence })];
+}
+
+function reportDoubtful(items: readonly ItemStatus[], isPublic: boolean) {
+  const doubtful = items.filter(({ warnings }) => warnings !== undefined);
+  if (doubtful.length === 0) return [];
+  const evidence = doubtful
+    .flatMap(({ item, warnings = [] }) => warnings.map((text) => `${item}: ${text}`))
+    .slice(0, isPublic ? 0 : NAMES_MAX);
+  return [createProblem('backup_missing/dump', { names: listNames(doubtful), evidence })];
 }

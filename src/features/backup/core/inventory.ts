@@ -39,13 +39,15 @@ export interface MountStatus {
   readonly state: 'saved' | 'dump' | 'pending' | 'excluded' | 'unsaved';
   /** The items that save it, or will. */
   readonly items: readonly string[];
+  /** For `dump`: the files and directories of the source that are saved beside it. */
+  readonly paths?: readonly string[];
   /** For `excluded`: the label that says so. */
   readonly label?: string;
   /** For `unsaved`: the step that includes it. */
   readonly remedy?: string;
 }
 
-type Verdict = Pick<MountStatus, 'state' | 'items' | 'label' | 'remedy'>;
+type Verdict = Pick<MountStatus, 'state' | 'items' | 'paths' | 'label' | 'remedy'>;
 type Place = Pick<Pin, 'slot'> & { readonly nodeId: string };
 
 /** What one item does with one volume or bind mount. */
@@ -53,6 +55,7 @@ interface Cover {
   readonly key: string;
   readonly item: string;
   readonly state: (typeof BEST_FIRST)[number];
+  readonly paths?: readonly string[];
 }
 
 const BEST_FIRST = ['saved', 'dump', 'pending'] as const;
@@ -79,10 +82,16 @@ function listCovers(plans: readonly ReplicaPlan[], items: readonly ItemState[]):
   const successes = new Map(items.map(({ item, success }) => [item, success]));
   return plans.flatMap(({ item, nodeId, replica }) => {
     const success = successes.get(item);
-    return replica.sources.map(({ source, isCopied }): Cover => {
+    return replica.sources.map(({ name, source, isCopied }): Cover => {
       const key = keyOf(nodeId, replica.runtime, source);
       if (!success?.sources?.includes(source)) return { key, item, state: 'pending' };
-      return { key, item, state: success.method === 'dump' && !isCopied ? 'dump' : 'saved' };
+      // The labels may have changed since the backup, so they count only if the node has sent no report.
+      const copied = success.dump?.copied ?? (isCopied ? [name] : []);
+      if (success.method !== 'dump' || copied.includes(name)) return { key, item, state: 'saved' };
+      const paths = copied.flatMap((path) =>
+        path.startsWith(`${name}/`) ? path.slice(name.length + 1) : [],
+      );
+      return { key, item, state: 'dump', paths };
     });
   });
 }
@@ -211,7 +220,10 @@ class Inventory {
     }
     const [worst] = best.toSorted((a, b) => rank(b) - rank(a));
     const items = best.filter(({ state }) => state === worst?.state).map(({ item }) => item);
-    return worst && { state: worst.state, items: [...new Set(items)] };
+    if (worst === undefined) return undefined;
+    const { state, paths = [] } = worst;
+    const common = paths.filter((path) => best.every((one) => one.paths?.includes(path) ?? true));
+    return { state, items: [...new Set(items)], ...(common.length > 0 && { paths: common }) };
   }
 
   #chooseRemedy({ spec, sharedWith = [] }: ServiceObject, keys: readonly string[]): string {

@@ -1,6 +1,7 @@
 /** Decides which pinned data is backed up, and how. */
 import { createHash } from 'node:crypto';
 import { cleanPath } from '../../../base/paths.js';
+import { listInnerPaths } from '../../../model/backup/inner-paths.js';
 import type { ItemState } from '../../../model/backup/state.js';
 import type { VolumeRuntime } from '../../../model/data-identity.js';
 import { readLabel } from '../../../model/labels.js';
@@ -39,7 +40,7 @@ function nameSource(source: string): string {
 
 function listSources(spec: ServiceSpec, pin: Pin) {
   const excluded = readLabel('shoal.backup.exclude', spec.labels) ?? [];
-  const copied = readLabel('shoal.backup.files', spec.labels) ?? [];
+  const copied = (readLabel('shoal.backup.files', spec.labels) ?? []).map(cleanPath);
   const mounts = listDataMounts(spec, pin.slot);
   const claims = pin.claims ?? [];
   // While an update that swaps a volume waits, the data is still in the volume on which the replica last ran.
@@ -49,12 +50,18 @@ function listSources(spec: ServiceSpec, pin: Pin) {
   const current = mounts.filter(({ target }) => !held.some((one) => one.target === target));
   const included = [...held, ...current].filter(({ target }) => !selectsTarget(excluded, target));
   const targets = new Map(included.map(({ source, target }) => [source, target]));
-  return [...targets].map(([source, target]) => ({
-    name: nameSource(source),
-    source,
-    target,
-    isCopied: included.some((one) => one.source === source && selectsTarget(copied, one.target)),
-  }));
+  return [...targets].map(([source, target]) => {
+    const all = included.flatMap((one) => (one.source === source ? one.target : []));
+    const isCopied = all.some((one) => selectsTarget(copied, cleanPath(one)));
+    const paths = isCopied ? [] : listInnerPaths(spec, all);
+    return {
+      name: nameSource(source),
+      source,
+      target,
+      isCopied,
+      ...(paths.length > 0 && { paths }),
+    };
+  });
 }
 
 /**

@@ -1,6 +1,7 @@
 import type { BackupSettings } from '../../../model/backup/settings.js';
 import type { BackupRow, ItemState } from '../../../model/backup/state.js';
 import { listBuiltImages, type SwarmState } from '../../images/core/directory.js';
+import { listDumpWarnings } from './dump-warnings.js';
 import { listMounts, type MountStatus } from './inventory.js';
 import { type PinnedState, planReplicas } from './replicas.js';
 import { findNextRunMs, isOverdue } from './schedule.js';
@@ -10,6 +11,8 @@ export interface ItemStatus extends ItemState {
   readonly nodeId?: string;
   readonly hostname?: string;
   readonly isOverdue: boolean;
+  /** Reasons to doubt that the last good backup is complete. */
+  readonly warnings?: readonly string[];
 }
 
 /** The response of `GET /shoal/v1/backup`. Viewers can read it, so it has no secrets. */
@@ -36,12 +39,16 @@ export function describeBackups(
   const items = [
     { item: 'swarm' },
     ...(row && listBuiltImages(state).length > 0 ? [{ item: 'images' }] : []),
-    ...plans.map(({ item, nodeId, hostname, replica }) => ({
-      item,
-      nodeId,
-      hostname,
-      service: replica.service,
-    })),
+    ...plans.map(({ item, nodeId, hostname, replica }) => {
+      const warnings = listDumpWarnings(replica.sources, known.get(item)?.success);
+      return {
+        item,
+        nodeId,
+        hostname,
+        service: replica.service,
+        ...(warnings.length > 0 && { warnings }),
+      };
+    }),
   ].map((one) => ({
     run: 0,
     ...one,

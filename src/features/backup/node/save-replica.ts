@@ -13,8 +13,9 @@ import { openEngineStore, openHostStore, type StoredVolume } from '../../volumes
 import { copyVolumes, type VolumeCopy } from '../copy/index.js';
 import { findPauseLimit } from '../copy/pause-limit.js';
 import { Repository } from '../restic/repository.js';
-import { DUMP_FILE } from '../wire/manifest.js';
+import { DUMP_FILE, type ReplicaSource } from '../wire/manifest.js';
 import type { ReplicaRequest } from '../wire/requests.js';
+import { keepCopiedPaths, reportDump } from './dump-report.js';
 import { withScratch } from './scratch.js';
 import { runInTask } from './task-command.js';
 
@@ -22,6 +23,8 @@ const DUMP_HOURS_MAX = 4;
 /** Free-space reserve: 10 % of the disk, capped at 2 GiB. */
 const RESERVE_BYTES_MAX = 2 ** 31;
 const SPACE_CHECK_BYTES = 4 << 20;
+
+type Sources = readonly ReplicaSource[];
 
 export async function saveReplica(
   agent: AgentParts,
@@ -36,39 +39,52 @@ export async function saveReplica(
     labels: volumes.get(one.source)?.labels,
   }));
   const { nodeId } = agent.node.requireActive().identity;
-  const manifest = { schema: 1, hostname, nodeId, replica: { ...replica, sources } } as const;
   const save = (
     content: Pick<Success, 'method' | 'atMs' | 'bytes'>,
+    saved: Sources,
     root: string,
     until: AbortSignal,
   ) =>
-    new Repository(agent, request.access, until).save(
-      request,
-      { item, ...content },
-      root,
-      manifest,
-    );
-  if (dump === undefined)
-    return withCopy(agent, request, sources, signal, (copy) =>
+    new Repository(agent, request.access, until).save(request, { item, ...content }, root, {
+      schema: saved.some(({ paths }) => paths) ? 2 : 1,
+      hostname,
+      nodeId,
+      replica: { ...replica, sources: saved },
+    });
+  if (dump === undefined) {
+    const whole = sources.map(({ paths: _, ...source }) => source);
+    return withCopy(agent, request, whole, signal, (copy) =>
       save(
         { method: 'files', atMs: Math.floor(copy.takenAtMs), bytes: copy.bytes },
+        whole,
         copy.root,
         copy.signal,
       ),
     );
+  }
   // The dump is spooled, so a failed one never reaches the repository, and a slow upload holds no database lock.
   return withScratch(dataDir, 'disk', async (directory) => {
     const atMs = Date.now();
     const bytes = await spoolDump(agent, dump, directory, signal);
-    const copied = sources.filter(({ isCopied }) => isCopied);
-    if (copied.length === 0) return save({ method: 'dump', atMs, bytes }, directory, signal);
+    const saveDump = async (root: string, filesBytes: number, until: AbortSignal) => {
+      const saved = await keepCopiedPaths(root, sources);
+      const located = saved.map((one) => ({
+        ...one,
+        path: one.source.startsWith('/') ? one.source : volumes.get(one.source)?.folder,
+      }));
+      const report = await reportDump(bytes, located, until);
+      const content = { method: 'dump', atMs, bytes: bytes + filesBytes } as const;
+      return { ...(await save(content, saved, root, until)), dump: report };
+    };
+    const copied = sources.filter(({ isCopied, paths }) => isCopied || paths);
+    if (copied.length === 0) return saveDump(directory, 0, signal);
     // The files are copied after the dump, so they include the newest uploads to which it refers.
     return withCopy(agent, request, copied, signal, async (copy) => {
       // The copy may be on another filesystem.
       await promisify(execFile)('mv', ['--', join(directory, DUMP_FILE), copy.root], {
         signal: copy.signal,
       });
-      return save({ method: 'dump', atMs, bytes: bytes + copy.bytes }, copy.root, copy.signal);
+      return saveDump(copy.root, copy.bytes, copy.signal);
     });
   });
 }
@@ -76,7 +92,7 @@ export async function saveReplica(
 async function withCopy(
   agent: AgentParts,
   request: ReplicaRequest,
-  sources: ReplicaRequest['replica']['sources'],
+  sources: Sources,
   signal: AbortSignal,
   save: (copy: VolumeCopy) => Promise<Success>,
 ): Promise<Success> {
@@ -85,8 +101,9 @@ async function withCopy(
   const volumes = await listVolumes(agent, replica);
   const locateAll = (known: typeof volumes) =>
     Promise.all(
-      sources.map(async ({ name, source }) => ({
+      sources.map(async ({ name, source, paths }) => ({
         name,
+        only: paths,
         path: await locate(request, source, known.get(source)),
       })),
     );

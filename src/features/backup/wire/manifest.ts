@@ -6,6 +6,10 @@ export const MANIFEST_FILE = 'manifest.json';
 export const STATE_FILE = 'swarm.snapshot';
 export const DUMP_FILE = 'dump';
 
+const innerPath = z
+  .string()
+  .refine((path) => path.split('/').every((name) => !['', '.', '..'].includes(name)));
+
 export const replicaSchema = z.object({
   service: z.string(),
   slot: z.int().min(0),
@@ -21,14 +25,19 @@ export const replicaSchema = z.object({
       target: z.string().optional(),
       /** Its files are saved even if the backup is a dump. */
       isCopied: z.boolean().optional(),
+      /** Otherwise these files and directories are saved beside a dump. They are relative to the source, and disjoint. */
+      paths: z.array(innerPath).optional(),
       labels: z.record(z.string(), z.string()).optional(),
     }),
   ),
 });
 
+export type ReplicaSource = Parsed<typeof replicaSchema>['sources'][number];
+
 /** What a restore needs to know about a data snapshot, beyond its tags. */
 export const manifestSchema = z.object({
-  schema: z.literal(1),
+  /** 2 if a source has `paths`. Release 0.7 refuses such a backup, instead of restoring it without them. */
+  schema: z.literal([1, 2]),
   hostname: z.string(),
   nodeId: z.string(),
   images: z.array(z.string()).optional(),

@@ -23,12 +23,25 @@ export const replicaRequest = runSchema.extend({
 });
 export type ReplicaRequest = Parsed<typeof replicaRequest>;
 
+/** The report is stored for each item, so a node cannot make it large. */
+export const REPORT_LIMITS = { pathChars: 512, copied: 128, largest: 3 } as const;
+const reportedPaths = z.array(z.string().max(REPORT_LIMITS.pathChars));
+
 export const replicaResponse = z.object({
   id: z.string().max(64),
   atMs: z.int().min(0).max(8e15),
   method: z.enum(METHODS),
   bytes: z.number(),
   pauseMs: z.number().optional(),
+  dump: z
+    .object({
+      bytes: z.number(),
+      copied: reportedPaths.max(REPORT_LIMITS.copied),
+      replacedBytes: z.number(),
+      serverBytes: z.number(),
+      largest: reportedPaths.max(REPORT_LIMITS.largest),
+    })
+    .optional(),
 });
 
 export const probeResponse = z.object({ id: z.string().regex(/^[\da-f]{64}$/) });

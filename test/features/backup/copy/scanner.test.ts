@@ -20,7 +20,7 @@ const home = process.cwd();
 t.afterEach(() => process.chdir(home));
 
 /** Each pass calls `interfere` before every entry and chunk. */
-function createScanner(parent = '/var/tmp') {
+function createScanner(parent = '/var/tmp', only?: string[]) {
   const dir = makeTempDir('shoal-scan-', parent);
   const path = join(dir, 'volume');
   fs.mkdirSync(path);
@@ -29,7 +29,7 @@ function createScanner(parent = '/var/tmp') {
   const scan = async (isFinal: boolean, interfere = () => {}) => {
     const sinceNs = BigInt(Date.now() + 1) * 1_000_000n;
     if (isFinal) await until(() => readFileClockNs() >= sinceNs);
-    const entries = scanner.scan([{ name: 'v', path }], {
+    const entries = scanner.scan([{ name: 'v', path, only }], {
       isFinal,
       sinceNs,
       checkDeadline: interfere,
@@ -146,4 +146,28 @@ t.test('a directory that becomes a symlink during the walk is not followed', asy
       .map((name) => fs.readFileSync(join(dir, 'pool', name), 'utf8'));
     t.strictSame(copied, swapAt === 1 ? [] : ['volume/sub']);
   }
+});
+
+t.test('a selection copies only its paths, and follows no link to them', async (t) => {
+  const { dir, path, pool, scan } = createScanner('/var/tmp', [
+    'git',
+    'app/bilder é',
+    'link/secret',
+    'missing',
+  ]);
+  for (const file of ['git/a/b', 'gitea/db', 'app/bilder é/c', 'app/db', '../outside/secret']) {
+    fs.mkdirSync(join(path, file, '..'), { recursive: true });
+    fs.writeFileSync(join(path, file), file);
+  }
+  fs.symlinkSync(join(dir, 'outside'), join(path, 'link'));
+  const totals = buildTree(join(dir, 'copy'), await scan(true), pool);
+  const list = (directory: string) => fs.readdirSync(join(dir, 'copy/v', directory)).sort();
+  t.strictSame(['', 'git/a', 'app', 'app/bilder é'].map(list), [
+    ['app', 'git', 'link'],
+    ['b'],
+    ['bilder é'],
+    ['c'],
+  ]);
+  t.ok(fs.lstatSync(join(dir, 'copy/v/link')).isSymbolicLink());
+  t.equal(totals.files, 3);
 });

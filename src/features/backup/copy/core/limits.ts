@@ -1,7 +1,8 @@
 import { sizeText } from '../../../../base/docker-units.js';
 
 export const PAUSE_MS_MAX = 5_000;
-export const DUMP_REMEDY = 'declare a dump command with the label shoal.backup.dump';
+export const DUMP_REMEDY =
+  'declare a dump command with the label shoal.backup.dump, and list the directories that the dump lacks in shoal.backup.files';
 
 export const describeLongPause = (pauseMsMax: number) =>
   `a consistent copy would pause the writers for more than ${pauseMsMax / 1_000} s: ${DUMP_REMEDY}`;

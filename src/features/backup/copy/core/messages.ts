@@ -5,6 +5,8 @@ export interface CopySource {
   readonly name: string;
   /** A directory or a single file. */
   readonly path: string;
+  /** Limits the copy to these relative paths, and the directories that lead to them. */
+  readonly only?: readonly string[] | undefined;
 }
 
 export interface CopyOrder {

@@ -80,6 +80,16 @@ export interface Pass extends Pace {
   readonly sinceNs: bigint;
 }
 
+/** The paths to copy below a directory, as lists of names. Without a selection, everything is copied. */
+type Selection = readonly (readonly string[])[] | undefined;
+
+const toLatin1 = (text: string) => Buffer.from(text).toString('latin1');
+
+function selectBelow(selection: Selection, name: string): Selection {
+  const below = selection?.filter(([first]) => first === name).map((names) => names.slice(1));
+  return below?.some((names) => names.length === 0) ? undefined : below;
+}
+
 export class ChangedError extends Error {}
 
 const keyOf = ({ dev, ino }: BigIntStats) => `${dev}-${ino}`;
@@ -112,10 +122,10 @@ export class Scanner {
   scan(sources: readonly CopySource[], pass: Pass): Entry[] {
     this.#passCount++;
     this.#manifestBytes = 0;
-    return sources.flatMap(
-      ({ name, path }) =>
-        this.#visit(Buffer.from(name).toString('latin1'), openSync(path, O_PATH), 0, pass) ?? [],
-    );
+    return sources.flatMap(({ name, path, only }) => {
+      const selection = only?.map((inner) => toLatin1(inner).split('/'));
+      return this.#visit(toLatin1(name), openSync(path, O_PATH), 0, pass, selection) ?? [];
+    });
   }
 
   /** Frees what the last pass did not see. */
@@ -128,12 +138,18 @@ export class Scanner {
   }
 
   /** Takes ownership of the descriptor. */
-  #visit(name: string, fd: number, depth: number, pass: Pass): Entry | undefined {
+  #visit(
+    name: string,
+    fd: number,
+    depth: number,
+    pass: Pass,
+    selection: Selection,
+  ): Entry | undefined {
     try {
       const stats = fstatSync(fd, { bigint: true });
       if (stats.isSocket() || keyOf(stats) === this.#stagingKey) return undefined;
       const inode = this.#findUnchanged(stats) ?? this.#read(fd, stats, pass);
-      const children = stats.isDirectory() && this.#visitChildren(fd, depth + 1, pass);
+      const children = stats.isDirectory() && this.#visitChildren(fd, depth + 1, pass, selection);
       // Checked after reading, which proves that contents and children are those of `sinceNs`.
       if (pass.isFinal && hasChangedSince(fstatSync(fd, { bigint: true }), pass.sinceNs))
         throw new ChangedError(toBytes(name).toString());
@@ -143,18 +159,20 @@ export class Scanner {
     }
   }
 
-  #visitChildren(fd: number, depth: number, pass: Pass): Entry[] {
+  #visitChildren(fd: number, depth: number, pass: Pass, selection: Selection): Entry[] {
     if (depth > DEPTH_MAX)
       throw new Error(`directories are nested more than ${DEPTH_MAX} deep: ${DUMP_REMEDY}`);
     changeDirectory(fd);
     return (unlessRemoved(() => readdirSync('.', 'latin1')) ?? []).flatMap((name) => {
       pass.checkDeadline();
+      const below = selectBelow(selection, name);
+      if (below?.length === 0) return [];
       const path = toBytes(name);
       const stats = lstatSync(path, { bigint: true, throwIfNoEntry: false });
       const inode = stats?.isDirectory() === false && this.#findUnchanged(stats);
       if (inode) return this.#keep({ name, inode });
       const child = unlessRemoved(() => openSync(path, O_PATH | constants.O_NOFOLLOW));
-      const entry = child === undefined ? undefined : this.#visit(name, child, depth, pass);
+      const entry = child === undefined ? undefined : this.#visit(name, child, depth, pass, below);
       if (entry?.children) changeDirectory(fd);
       return entry ?? [];
     });
