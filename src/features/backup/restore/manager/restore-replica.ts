@@ -69,6 +69,10 @@ async function restore(
         ),
     );
     const settled = await callStep(agent, node.id, { ...job, step: 'settle', dumpCopies }, signal);
+    if (!settled.knowsPaths && job.sources.some(({ paths }) => paths))
+      throw new Error(
+        `node ${node.description.hostname} cannot restore the files that were saved beside the dump: upgrade it`,
+      );
     return settled.unfilled ?? [];
   };
   try {

@@ -56,7 +56,7 @@ export async function runStep(
       await loadDump(agent, job, await workspace.locateDump(), signal);
       return { dumpCopies: await workspace.findDumpCopies() };
     case 'settle':
-      return { unfilled: await workspace.settle(job.dumpCopies ?? []) };
+      return { unfilled: await workspace.settle(job.dumpCopies ?? []), knowsPaths: true };
     case 'fence': {
       await workspace.checkReplaceable((id) => isOwnTask(node, id));
       await workspace.listStaged();

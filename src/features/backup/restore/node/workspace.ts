@@ -9,6 +9,7 @@ import { DUMP_FILE } from '../../wire/manifest.js';
 import { isBind, nameStaged, nameWorkspace, trimSlashes } from '../core/staging.js';
 import type { RestoreJob } from '../wire/requests.js';
 import { findDumpCopies, hasData, rewriteDumpCopies } from './loaded-files.js';
+import { addSavedPaths } from './saved-paths.js';
 import { Swaps } from './swaps.js';
 
 /** Leaves room for a suffix within a file name's 255 bytes. */
@@ -109,9 +110,10 @@ export class Workspace {
   /** Completes a load after the loader has stopped. Returns the sources that the dump did not fill. */
   async settle(dumpCopies: readonly string[]): Promise<string[]> {
     await rewriteDumpCopies(await this.locateDump(), await this.#locateLoaded(), dumpCopies);
-    return (await this.listStaged()).flatMap(({ source, isUnfilled }) =>
-      isUnfilled ? source : [],
-    );
+    const staged = await this.listStaged();
+    for (const { name, path, paths } of staged)
+      if (paths) await addSavedPaths(join(await this.#openDownload(), name), path, paths);
+    return staged.flatMap(({ source, paths, isUnfilled }) => (isUnfilled && !paths ? source : []));
   }
 
   async #locateLoaded(): Promise<string[]> {

@@ -65,6 +65,8 @@ export type RestoreJob = Omit<StepRequest, 'step'>;
 export type RestoreSource = RestoreJob['sources'][number];
 
 export const stepResponse = z.object({
+  /** From `settle`. A node of release 0.7 ignores the `paths` of a source. */
+  knowsPaths: z.boolean().optional(),
   unrestored: z.array(z.string()).optional(),
   kept: z.array(z.string()).optional(),
   dumpCopies: z.array(z.string()).optional(),

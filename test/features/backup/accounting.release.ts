@@ -1,0 +1,108 @@
+// @covers src/features/backup src/model/backup
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import type { ProblemList } from '../../../src/tools/health/problems/index.js';
+import { scratch, TestLab } from '../../e2e/support/lab.js';
+import { createVolumeUser } from '../../e2e/support/volumes.js';
+import { skipUnless } from '../../support/prerequisites.js';
+import { createCheapRepository } from '../../support/restic.js';
+import { until } from '../../support/until.js';
+
+const skip = skipUnless('lab', 'restic');
+
+t.test('unsaved data is named, and its remedy saves it', { skip, timeout: 900_000 }, async (t) => {
+  const lab = await TestLab.up(t, { nodes: 2 });
+  const { shoal, listTasks } = createVolumeUser(lab);
+  const dir = scratch(t);
+  const [repository, password] = [join(dir, 'repository'), join(dir, 'password')];
+  const locate = (volume: string, path: string, node = 'node2') =>
+    join(lab.lab.node(node).dataDir, 'host/volumes', volume, '_data', path);
+  const read = (...place: Parameters<typeof locate>) => readFileSync(locate(...place), 'utf8');
+  const create = (Name: string, more: object = {}, Constraints = ['node.hostname==node2']) =>
+    lab.call('node1', 'POST', '/services/create', {
+      Name,
+      TaskTemplate: {
+        ContainerSpec: {
+          Image: 'host',
+          Command: ['sleep', '2000'],
+          Mounts: [{ Type: 'volume', Source: Name, Target: '/mnt' }],
+        },
+        Placement: { Constraints },
+      },
+      ...more,
+    });
+  const listRunning = async () =>
+    (await listTasks())
+      .filter(({ Status }) => Status.State === 'running')
+      .map(({ ID }) => ID)
+      .sort();
+  const listProblems = async () => {
+    const { problems } = (await lab.call('node1', 'GET', '/shoal/v1/problems')) as ProblemList;
+    return problems.filter(({ code }) => code.startsWith('backup'));
+  };
+  const untilNotes = (count: number) =>
+    until(`backups have ${count} notes`, 60_000, async () => {
+      const problems = await listProblems();
+      return problems.length === count && problems.every(({ severity }) => severity === 'note');
+    });
+
+  await create('held');
+  await create('app', {
+    Labels: {
+      'shoal.volumes': 'pinned',
+      'shoal.backup.dump': 'cat /mnt/db',
+      'shoal.backup.restore': 'cat >/mnt/db',
+    },
+  });
+  await until('all tasks run', 120_000, async () => (await listRunning()).length === 2);
+  const tasks = await listRunning();
+  const upload = 'x'.repeat(20 << 20);
+  writeFileSync(locate('held', 'rows'), 'precious');
+  writeFileSync(locate('app', 'db'), 'rows');
+  mkdirSync(locate('app', 'uploads'));
+  writeFileSync(locate('app', 'uploads/photo'), upload);
+  writeFileSync(locate('app', 'cache'), 'temporary');
+
+  await createCheapRepository(repository, 'secret').addNodeKey();
+  writeFileSync(password, 'secret\n');
+  const unsaved = /^held +\/mnt +held +NOT SAVED: add the label shoal\.volumes=pinned$/m;
+  t.match(
+    await shoal(
+      `backup setup ${repository} --password-file ${password} --image host --schedule never`,
+    ),
+    unsaved,
+  );
+  const first = await shoal('backup run');
+  t.match(first, unsaved);
+  t.match(
+    first,
+    /^warning: app\.1: the dump has only 4 B, but replaces 20 MiB of files, mostly \/mnt\/uploads,/m,
+  );
+  t.match(await shoal('backup ls'), unsaved);
+  await untilNotes(2);
+
+  await shoal('service update --detach --label-add shoal.volumes=pinned held');
+  await shoal('service update --detach --label-add shoal.backup.files=/mnt/uploads app');
+  const second = await shoal('backup run');
+  t.match(second, /^held +\/mnt +held +saved in held\.1$/m);
+  t.match(
+    second,
+    /^app +\/mnt +app +replaced by the dump of app\.1: no files are saved except uploads$/m,
+  );
+  t.notMatch(second, /warning/);
+  await untilNotes(0);
+  t.strictSame(await listRunning(), tasks, 'the labels have moved and restarted no task');
+  t.equal(read('held', 'rows'), 'precious');
+
+  writeFileSync(locate('held', 'rows'), 'damaged');
+  await shoal('backup restore held');
+  t.equal(read('held', 'rows'), 'precious', 'data from before the label is restored');
+
+  rmSync(locate('app', 'uploads'), { recursive: true });
+  writeFileSync(locate('app', 'db'), 'damaged');
+  await shoal('backup restore app');
+  t.equal(read('app', 'db'), 'rows');
+  t.ok(read('app', 'uploads/photo') === upload, 'the directory beside the dump is restored');
+  t.notOk(existsSync(locate('app', 'cache')), 'other files were not saved');
+});
