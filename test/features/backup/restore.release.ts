@@ -112,7 +112,7 @@ async function checkRestores(t: Test, engine: 'docker' | 'podman') {
   });
   t.match(await attempt(`backup restore s_db --backup ${first}`), {
     code: 1,
-    stderr: /has no backup/,
+    stderr: /s_db\.1 has no mount for its \/bind/,
   });
   write('fail');
   t.match(await attempt('backup restore s_db'), {

@@ -6,16 +6,15 @@ import { BACKUP_LEVEL } from '../../../../model/backup/state.js';
 import { levelOf } from '../../../../model/feature-level.js';
 import { hasRuntime } from '../../../../model/host-image.js';
 import { readLabel } from '../../../../model/labels.js';
-import { chooseVolumeRuntime, isVolumeName, listDataMounts } from '../../../../model/pins.js';
-import type { ServiceSpec } from '../../../../model/service-model.js';
+import { chooseVolumeRuntime } from '../../../../model/pins.js';
 import type { NodeObject } from '../../../../model/swarm-model.js';
 import { requireBackups } from '../../node/state.js';
 import { deriveNodeAccess } from '../../restic/keys.js';
 import { Repository } from '../../restic/repository.js';
 import { chooseLatest } from '../core/latest-backup.js';
+import { matchSources } from '../core/match-sources.js';
 import { listSharing, nameItem, type ServicePin } from '../core/pin-changes.js';
-import { isBind } from '../core/staging.js';
-import type { RestoreJob, RestoreRequest, RestoreSource } from '../wire/requests.js';
+import type { RestoreJob, RestoreRequest } from '../wire/requests.js';
 import { findService } from './tasks.js';
 
 export const listPins = (manager: Manager): ServicePin[] =>
@@ -36,17 +35,23 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
   const repository = new Repository(agent, access, signal);
   const backups = await repository.list();
   const backup = request.backup
-    ? backups.find((one) => one.item === item && one.id === request.backup)
+    ? backups.find((one) => one.id === request.backup)
     : chooseLatest(
         backups.filter(({ swarm }) => swarm === manager.cluster().id),
         item,
         manager.group.member.era,
         items.find((one) => one.item === item),
       );
-  const replica = backup && (await repository.readManifest(backup)).replica;
-  if (backup === undefined || replica === undefined)
+  if (backup === undefined)
     throw new Error(
-      `${item} has no backup${request.backup ? ` ${request.backup}` : ''}: see 'shoal backup ls --all'`,
+      request.backup
+        ? `${item} has no backup ${request.backup}: see 'shoal backup ls --all'`
+        : `${item} has no backup: if it had another name, pass --backup with one from 'shoal backup ls --all'`,
+    );
+  const { replica } = await repository.readManifest(backup);
+  if (replica === undefined)
+    throw new Error(
+      `backup ${backup.id} has the item ${backup.item}, not the data of a service: see 'shoal backup ls --all'`,
     );
   const { pin } = findGroup(manager, item);
   const service = findService(manager, pin.service);
@@ -55,9 +60,10 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
   const command = service && readLabel('shoal.backup.restore', service.spec.labels);
   if (isDump && command === undefined)
     throw new Error(
-      `backup ${backup.id} is a dump: deploy ${pin.service} with the label shoal.backup.restore`,
+      `backup ${backup.id} is a dump: deploy ${pin.service} with the label shoal.backup.restore${service ? '' : `, or restore another service with --backup ${backup.id}`}`,
     );
-  const sources = matchSources(replica.sources, pin, service?.spec, isDump);
+  const saved = { item: backup.item, isDump, sources: replica.sources };
+  const sources = matchSources(saved, pin, service?.spec);
   if (sources.length === 0)
     throw new Error(
       `${item} has none of the mounts in backup ${backup.id}: deploy it with them, or extract the backup with restic`,
@@ -81,38 +87,6 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
     slot: pin.slot,
     dump: isDump && service && command ? { service, command } : undefined,
   };
-}
-
-/** The current spec says where data goes, never the repository. A renamed volume is found by its mount target. */
-function matchSources(
-  saved: readonly RestoreSource[],
-  pin: ServicePin,
-  spec: ServiceSpec | undefined,
-  isDump: boolean,
-): RestoreSource[] {
-  if (spec === undefined) return saved.filter(({ source }) => pin.data.includes(source));
-  const mounts = listDataMounts(spec, pin.slot).filter(
-    ({ readOnly, source }) =>
-      !(isDump && readOnly) || saved.some((one) => one.isCopied && one.source === source),
-  );
-  const renamed = mounts.filter(({ source }) => !saved.some((one) => one.source === source));
-  return saved.flatMap((one) => {
-    const mount =
-      mounts.find(({ source }) => source === one.source) ??
-      renamed.find(({ target }) => target === one.target);
-    if (mount === undefined) return [];
-    const { source, volume } = mount;
-    // With its driver's options, a staged volume would be a second mount of the live data.
-    if (
-      Object.keys(volume?.driver?.options ?? {}).length > 0 ||
-      source.includes('{{') ||
-      !(isBind(source) || isVolumeName(source))
-    )
-      throw new Error(
-        `${source} has mount options, or a name that depends on the node: extract the backup with restic`,
-      );
-    return { ...one, source };
-  });
 }
 
 export function chooseNode(
