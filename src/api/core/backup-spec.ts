@@ -1,6 +1,6 @@
 import { findHoldingMount } from '../../model/backup/inner-paths.js';
 import { readLabel } from '../../model/labels.js';
-import { isPinned, listDataMounts, selectsTarget } from '../../model/pins.js';
+import { listDataMounts, selectsTarget } from '../../model/pins.js';
 import type { ServiceSpec } from '../../model/service-model.js';
 
 const MOUNT_LABELS = ['shoal.backup.exclude', 'shoal.backup.files'] as const;
@@ -38,9 +38,9 @@ function dumpWarnings(spec: ServiceSpec): string[] {
     ({ target, readOnly }) => !readOnly && !selectsTarget(others, target),
   );
   const warnings = [];
-  if (!isPinned(spec, undefined))
+  if (readLabel('shoal.volumes', labels) !== 'pinned')
     warnings.push(
-      'only pinned replicas are backed up, so shoal.backup.dump needs a replicated service with the label shoal.volumes=pinned',
+      'only pinned replicas are backed up, so shoal.backup.dump needs the label shoal.volumes=pinned',
     );
   if (readLabel('shoal.backup.restore', labels) === undefined)
     warnings.push(

@@ -2,6 +2,7 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import type { BackupStatus } from '../../../src/features/backup/core/status.js';
 import type { ProblemList } from '../../../src/tools/health/problems/index.js';
 import { scratch, TestLab } from '../../e2e/support/lab.js';
 import { createVolumeUser } from '../../e2e/support/volumes.js';
@@ -55,7 +56,10 @@ t.test('unsaved data is named, and its remedy saves it', { skip, timeout: 900_00
       'shoal.backup.restore': 'cat >/mnt/db',
     },
   });
-  await until('all tasks run', 120_000, async () => (await listRunning()).length === 2);
+  await create('each', { Mode: { Global: {} } }, []);
+  await until('all tasks run', 120_000, async () => (await listRunning()).length === 4);
+  const nodes = ['node1', 'node2'];
+  for (const node of nodes) writeFileSync(locate('each', 'rows', node), `rows of ${node}`);
   const tasks = await listRunning();
   const upload = 'x'.repeat(20 << 20);
   writeFileSync(locate('held', 'rows'), 'precious');
@@ -82,7 +86,8 @@ t.test('unsaved data is named, and its remedy saves it', { skip, timeout: 900_00
   t.match(await shoal('backup ls'), unsaved);
   await untilNotes(2);
 
-  await shoal('service update --detach --label-add shoal.volumes=pinned held');
+  for (const name of ['held', 'each'])
+    await shoal(`service update --detach --label-add shoal.volumes=pinned ${name}`);
   await shoal('service update --detach --label-add shoal.backup.files=/mnt/uploads app');
   const second = await shoal('backup run');
   t.match(second, /^held +\/mnt +held +saved in held\.1$/m);
@@ -90,14 +95,24 @@ t.test('unsaved data is named, and its remedy saves it', { skip, timeout: 900_00
     second,
     /^app +\/mnt +app +replaced by the dump of app\.1: no files are saved except uploads$/m,
   );
+  t.match(second, /^each +\/mnt +each +saved in each\.\w+, each\.\w+$/m);
   t.notMatch(second, /warning/);
   await untilNotes(0);
   t.strictSame(await listRunning(), tasks, 'the labels have moved and restarted no task');
   t.equal(read('held', 'rows'), 'precious');
 
+  const { items }: BackupStatus = JSON.parse(await shoal('backup ls --json'));
+  const findGlobal = (node: string) =>
+    items.find(({ service, hostname }) => service === 'each' && hostname === node);
+
   writeFileSync(locate('held', 'rows'), 'damaged');
   await shoal('backup restore held');
   t.equal(read('held', 'rows'), 'precious', 'data from before the label is restored');
+
+  for (const node of nodes) {
+    await shoal(`backup restore --backup ${findGlobal(node)?.success?.id} held`);
+    t.equal(read('held', 'rows'), `rows of ${node}`, 'each node of a global service has a backup');
+  }
 
   rmSync(locate('app', 'uploads'), { recursive: true });
   writeFileSync(locate('app', 'db'), 'damaged');

@@ -36,6 +36,8 @@ function plan({ mounts, labels = {}, pin = UNCLAIMED, tasks = [], items = [] }: 
     services: () => (spec ? [{ spec } as ServiceObject] : []),
     tasksOfService: () => tasks,
     isUpToDate: () => true,
+    node: () => undefined,
+    isAllowed: () => true,
   };
   return planReplicas(state, items)[0];
 }

@@ -24,6 +24,7 @@ import {
   type ServiceSpec,
 } from '../../../model/service-model.js';
 import { expandForReplica } from '../../../model/templates.js';
+import { expandForNode, isPinnedGlobal, listGlobalReplicas } from './global-replicas.js';
 import { keyOf, type PinnedState, type ReplicaPlan } from './replicas.js';
 
 export interface MountStatus {
@@ -48,7 +49,9 @@ export interface MountStatus {
 }
 
 type Verdict = Pick<MountStatus, 'state' | 'items' | 'paths' | 'label' | 'remedy'>;
-type Place = Pick<Pin, 'slot'> & { readonly nodeId: string };
+type Replica = Pick<Pin, 'slot' | 'nodeId'>;
+/** `spec` has the service's mounts in their order, with the sources that they have on that node. */
+type Place = Replica & { readonly spec: ServiceSpec };
 
 /** What one item does with one volume or bind mount. */
 interface Cover {
@@ -105,14 +108,18 @@ function listContaining(source: string): string[] {
 }
 
 /** Returns the remedy for a mount whose files a backup cannot read, even if the service is pinned. */
-function findObstacle(spec: ServiceSpec, { source = '', volume }: Mount): string | undefined {
+function findObstacle(
+  spec: ServiceSpec,
+  { source = '', volume }: Mount,
+  expanded: readonly string[],
+): string | undefined {
   const { name, options = {} } = volume?.driver ?? {};
   if (source === '')
     return 'mount a named volume there, because each task gets a new anonymous one';
   if (isEverywhere(source, name, options['type']))
     return 'back it up on its storage server, because Shoal saves only local data';
   if (readLabel('shoal.backup.dump', spec.labels) !== undefined) return undefined;
-  if (expandForReplica(source, spec, 1).includes('{{'))
+  if (expanded.some((one) => one.includes('{{')))
     return 'use a source that does not depend on the node or the task';
   if (Object.keys(options).length > 0)
     return 'use a bind mount instead of a volume with mount options, or add the label shoal.backup.dump';
@@ -127,16 +134,16 @@ class Inventory {
   readonly #places: ReadonlyMap<ServiceObject, readonly Place[]>;
   readonly #writers: ReadonlyMap<string, readonly { readonly name: string }[]>;
 
-  constructor(state: PinnedState, covers: readonly Cover[]) {
+  constructor(state: PinnedState, plans: readonly ReplicaPlan[], items: readonly ItemState[]) {
     this.#state = state;
     this.#pins = new Map(state.pins().map((row) => [row.service, row]));
-    this.#covers = groupBy(covers, ({ key }) => key);
+    this.#covers = groupBy(listCovers(plans, items), ({ key }) => key);
     const services = state
       .services()
       .filter(({ spec }) => spec.task.container.mounts?.some(isData) || this.#pins.has(spec.name));
-    this.#places = new Map(services.map((one) => [one, this.#findPlaces(one)]));
-    const writes = [...this.#places].flatMap(([{ spec }, places]) =>
-      places.flatMap(({ slot, nodeId }) =>
+    this.#places = new Map(services.map((one) => [one, this.#findPlaces(one, items)]));
+    const writes = [...this.#places.values()].flatMap((places) =>
+      places.flatMap(({ slot, nodeId, spec }) =>
         listWrites(spec, slot).map((source) => ({
           key: keyOf(nodeId, chooseVolumeRuntime(spec), source),
           name: spec.name,
@@ -156,7 +163,17 @@ class Inventory {
     ].sort((a, b) => compareText(a.service, b.service));
   }
 
-  #findPlaces({ id, spec }: ServiceObject): readonly Place[] {
+  #findPlaces(service: ServiceObject, items: readonly ItemState[]): Place[] {
+    const state = this.#state;
+    if (isPinnedGlobal(service.spec))
+      return listGlobalReplicas(state, service, items).map(({ pin, spec }) => ({ ...pin, spec }));
+    return this.#findReplicas(service).map(({ slot, nodeId }) => {
+      const node = slot === 0 ? state.node(nodeId) : undefined;
+      return { slot, nodeId, spec: node ? expandForNode(service, node) : service.spec };
+    });
+  }
+
+  #findReplicas({ id, spec }: ServiceObject): readonly Replica[] {
     const row = this.#pins.get(spec.name);
     if (row !== undefined && isPinned(spec, row)) return row.pins;
     const tasks = this.#state.tasksOfService(id);
@@ -194,13 +211,20 @@ class Inventory {
   #check(service: ServiceObject, mount: Mount, places: readonly Place[]): Verdict {
     const { spec } = service;
     const runtime = chooseVolumeRuntime(spec);
-    const keys = places.map(({ slot, nodeId }) =>
-      listContaining(expandForReplica(mount.source ?? '', spec, slot)).map((source) =>
-        keyOf(nodeId, runtime, source),
-      ),
+    const index = spec.task.container.mounts?.indexOf(mount) ?? -1;
+    const sources = places.map(({ slot, nodeId, spec: own }) => ({
+      nodeId,
+      source: expandForReplica(own.task.container.mounts?.[index]?.source ?? '', spec, slot),
+    }));
+    const keys = sources.map(({ nodeId, source }) =>
+      listContaining(source).map((one) => keyOf(nodeId, runtime, one)),
     );
     const covered = this.#findCovered(keys);
-    const obstacle = findObstacle(spec, mount);
+    const obstacle = findObstacle(
+      spec,
+      mount,
+      sources.map(({ source }) => source),
+    );
     if (covered !== undefined && obstacle === undefined) return covered;
     if (selectsTarget(readLabel('shoal.backup.exclude', spec.labels) ?? [], mount.target))
       return excludedBy('shoal.backup.exclude');
@@ -229,23 +253,24 @@ class Inventory {
   #chooseRemedy({ spec, sharedWith = [] }: ServiceObject, keys: readonly string[]): string {
     const { name, mode } = spec;
     const row = this.#pins.get(name);
-    if (mode.kind.startsWith('global'))
-      return 'use a replicated service, because global ones are not backed up';
+    const isGlobal = mode.kind.startsWith('global');
+    if (isGlobal && !isPinnedGlobal(spec)) return PIN;
+    if (isGlobal && keys.length === 0) return 'start the service: it has not run on any node';
     const others = new Set(
       keys.flatMap((key) => this.#writers.get(key) ?? []).map((one) => one.name),
     );
     others.delete(name);
-    if (!isPinned(spec, row)) {
+    if (!isGlobal && !isPinned(spec, row)) {
       // A pinned replica tolerates only the writers that it knows.
       const known = [...sharedWith, ...(readLabel('shoal.volumes.shared-with', spec.labels) ?? [])];
       return [...others].every((other) => known.includes(other))
         ? PIN
         : `${PIN} together with shoal.volumes.shared-with=${[...others].sort().join(',')}`;
     }
-    if (row === undefined)
+    if (!isGlobal && row === undefined)
       return `start the service, or name the node of its data with 'shoal volume pin ${name}.1 NODE'`;
     // A job's data is saved with the service that owns it.
-    if (mode.kind !== 'replicated' && others.size > 0)
+    if (mode.kind.endsWith('job') && others.size > 0)
       return `remove it from the label shoal.backup.exclude of ${[...others].sort().join(', ')}`;
     return 'complete the update that mounts it: backups still save the previous volume';
   }
@@ -277,4 +302,4 @@ export const listMounts = (
   state: PinnedState,
   plans: readonly ReplicaPlan[],
   items: readonly ItemState[],
-) => new Inventory(state, listCovers(plans, items)).list();
+) => new Inventory(state, plans, items).list();

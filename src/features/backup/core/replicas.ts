@@ -17,11 +17,11 @@ import {
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../../model/service-model.js';
 import { DUMP_FILE } from '../wire/manifest.js';
 import type { ReplicaRequest } from '../wire/requests.js';
+import { isPinnedGlobal, listGlobalReplicas, type PlacementState } from './global-replicas.js';
 
-export interface PinnedState {
+export interface PinnedState extends PlacementState {
   pins(): readonly ServicePins[];
   services(): readonly ServiceObject[];
-  tasksOfService(id: string): readonly TaskObject[];
   isUpToDate(service: ServiceObject, task: TaskObject): boolean;
 }
 
@@ -85,7 +85,7 @@ function planDump(state: PinnedState, service: ServiceObject, pin: Pin): Replica
   return containerId ? { containerId, command } : undefined;
 }
 
-function describeReplica({ spec }: ServiceObject, pin: Pin, owned: ReadonlySet<string>) {
+function describeReplica(spec: ServiceSpec, pin: Pin, owned: ReadonlySet<string>) {
   const writes = new Set(listOwned(spec, pin));
   return {
     runtime: chooseVolumeRuntime(spec),
@@ -132,27 +132,53 @@ function listWritten(spec: ServiceSpec, pin: Pin): string[] {
 
 /** Data belongs to the services that write it. Copying it again for a job or a reader would pause them needlessly. */
 const listOwned = (spec: ServiceSpec, pin: Pin) =>
-  spec.mode.kind === 'replicated' ? listWritten(spec, pin) : [];
+  spec.mode.kind.endsWith('job') ? [] : listWritten(spec, pin);
+
+/** A replica whose data is on a known node. Without `service` and `spec`, its service was removed. */
+interface Holder {
+  readonly item: string;
+  readonly name: string;
+  readonly pin: Pin;
+  readonly service?: ServiceObject | undefined;
+  readonly spec?: ServiceSpec | undefined;
+}
+
+function listHolders(state: PinnedState, items: readonly ItemState[]): Holder[] {
+  const all = state.services();
+  // Pins with the name of a global service are left from a removed one.
+  const services = new Map(
+    all.filter(({ spec }) => !isPinnedGlobal(spec)).map((one) => [one.spec.name, one]),
+  );
+  return [
+    ...state.pins().flatMap(({ service: name, pins }) => {
+      const service = services.get(name);
+      return pins.map((pin) => ({
+        item: `${name}.${pin.slot}`,
+        name,
+        pin,
+        service,
+        spec: service?.spec,
+      }));
+    }),
+    ...all.flatMap((service) =>
+      listGlobalReplicas(state, service, items).map((one) => ({
+        ...one,
+        name: service.spec.name,
+        service,
+      })),
+    ),
+  ];
+}
 
 export function planReplicas(state: PinnedState, items: readonly ItemState[]): ReplicaPlan[] {
-  const services = new Map(state.services().map((one) => [one.spec.name, one]));
   const covered = new Map(items.map(({ item, success }) => [item, success?.sources]));
-  const pinned = state
-    .pins()
-    .flatMap(({ service: name, pins }) =>
-      pins.map((pin) => ({ name, pin, service: services.get(name) })),
-    );
-  const owned = new Set(
-    pinned.flatMap(({ service, pin }) => (service ? listOwned(service.spec, pin) : [])),
-  );
-  const adopted = new Set(
-    pinned.flatMap(({ service, pin }) => (service ? listWritten(service.spec, pin) : [])),
-  );
-  return pinned.flatMap(({ name, pin, service }) => {
+  const holders = listHolders(state, items);
+  const owned = new Set(holders.flatMap(({ spec, pin }) => (spec ? listOwned(spec, pin) : [])));
+  const adopted = new Set(holders.flatMap(({ spec, pin }) => (spec ? listWritten(spec, pin) : [])));
+  return holders.flatMap(({ item, name, pin, service, spec }) => {
     const { slot, nodeId, hostname, claims = [] } = pin;
-    const item = `${name}.${slot}`;
-    const data = service
-      ? describeReplica(service, pin, owned)
+    const data = spec
+      ? describeReplica(spec, pin, owned)
       : describeRemoved(pin, adopted, covered.get(item));
     const dump = service && planDump(state, service, pin);
     if (data.sources.length === 0 && dump === undefined) return [];

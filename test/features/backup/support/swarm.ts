@@ -68,6 +68,11 @@ export function buildSwarm(...sketches: Sketch[]): PinnedState {
     pins: () => built.flatMap(({ pins }) => pins),
     tasksOfService: (id) => built.find(({ services }) => services[0]?.id === id)?.tasks ?? [],
     isUpToDate: () => true,
+    node: (id) => ({
+      id: id as NodeId,
+      description: { hostname: `host-${id}`, os: 'linux', architecture: 'x86_64' },
+    }),
+    isAllowed: () => true,
   };
 }
 
