@@ -7,9 +7,11 @@ import {
 import { planReplicas } from '../../../src/features/backup/core/replicas.js';
 import {
   findNextRunMs,
+  hasNewSettings,
   isCheckDue,
   isOverdue,
   isPending,
+  isPruneUrgent,
   planEvent,
 } from '../../../src/features/backup/core/schedule.js';
 import { describeBackups } from '../../../src/features/backup/core/status.js';
@@ -258,6 +260,24 @@ t.test('the repository is checked every 20 hours, and again after a failure', as
   t.ok(isCheckDue(row, 50 * HOUR_MS));
   t.ok(isCheckDue(row, 10 * HOUR_MS), 'a wrong clock does not postpone it');
   t.ok(isCheckDue({ ...row, maintenanceError: 'x' }, 30 * HOUR_MS));
+});
+
+t.test('new settings make a check due, unless a wrong clock has dated them', async (t) => {
+  const row = rowOf({ checkedAtMs: 30 * HOUR_MS, endedAtMs: 30 * HOUR_MS });
+  const configuredAt = (configuredAtMs: number) => ({ ...row, configuredAtMs });
+  t.notOk(isCheckDue(configuredAt(30 * HOUR_MS), 31 * HOUR_MS));
+  t.ok(isCheckDue(configuredAt(30 * HOUR_MS + 1), 31 * HOUR_MS));
+  t.ok(isCheckDue(configuredAt(31 * HOUR_MS + MINUTE_MS), 31 * HOUR_MS));
+  t.notOk(isCheckDue(configuredAt(31 * HOUR_MS + MINUTE_MS + 1), 31 * HOUR_MS));
+  t.notOk(hasNewSettings(configuredAt(30 * HOUR_MS)));
+  t.ok(hasNewSettings(configuredAt(30 * HOUR_MS + 1)));
+});
+
+t.test('a run with a failed item prunes, and its retries do not', async (t) => {
+  const items = [{ item: 'db.1', run: 1, failure: { error: 'x', sinceMs: 0 } }];
+  t.ok(isPruneUrgent(rowOf({ items })));
+  t.notOk(isPruneUrgent(rowOf({ items, retry: 1 })));
+  t.notOk(isPruneUrgent(rowOf({ items: [{ item: 'db.1', run: 1 }] })));
 });
 
 t.test(

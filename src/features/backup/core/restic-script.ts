@@ -4,7 +4,7 @@ import { parseLocation, type RepositoryAccess } from '../../../model/backup/sett
 import { shQuote } from '../../../runtime/host/core/portable-script.js';
 
 /**
- * Arguments: a private in-memory directory, the file for standard output, and restic's arguments.
+ * Arguments: a private in-memory directory, the file for standard output, and the command line.
  *
  * The agent holds the FIFO `alive` open. When it closes it or dies, restic gets SIGINT, on which it removes its lock.
  * The signal is repeated, because a background job ignores it until restic has installed its handler. restic would then go
@@ -19,7 +19,7 @@ dir=$1 out=$2; shift 2
 exec 4<>"$dir/alive" 3<"$dir/alive" 4>&-
 echo 1000 >/proc/self/oom_score_adj
 . "$dir/env"
-restic "$@" 2<>"$dir/errors" >"$out" </dev/null &
+"$@" 2<>"$dir/errors" >"$out" </dev/null &
 pid=$!
 (read -r _ <&3; n=0; while [ $((n += 1)) -le 20 ]; do kill -INT $pid; sleep 1; done; kill -KILL $pid) >/dev/null 2>&1 &
 watchdog=$!
@@ -81,7 +81,27 @@ ServerAliveCountMax 8
 
 const ERROR_CHARS_MAX = 300;
 
-export const WRONG_PASSWORD = /wrong password/;
+const WRONG_PASSWORD = /wrong password/;
+
+/** The messages of Linux, MinIO and Backblaze B2. Ceph sends only the code. */
+const NO_SPACE =
+  /no space left|quota ?exceeded|minimum free (?:disk|drive) threshold|storage cap exceeded/i;
+/** Excludes the node's own disk, which has restic's temporary files and a restore's target. */
+const REPOSITORY_WRITE = /Save\(<|unable to create lock|sftp: |[\da-f]{64}-tmp-/;
+/** OpenSSH has no status for a full disk or an exceeded quota, and sends this one. */
+const SFTP_WRITE_FAILURE = /(?:Save\(<|unable to (?:create lock|save)).{0,500}SSH_FX_FAILURE/;
+
+const isWriteRefused = (line: string) => NO_SPACE.test(line) && REPOSITORY_WRITE.test(line);
+
+const isRepositoryFull = (errors: string) =>
+  errors.split('\n').some((line) => isWriteRefused(line) || SFTP_WRITE_FAILURE.test(line));
+
+/** Returns whether restic is about to retry, for up to 15 minutes, a request that cannot succeed. */
+export const isFutileRetry = (line: string) =>
+  /^(?:Stat|List|Load|Save)\(.{0,200} retrying after /.test(line) && isWriteRefused(line);
+
+const FULL_REMEDY =
+  "the repository is full: add space, or shorten the retention with 'shoal backup setup --keep'";
 
 /** restic 0.14 exits with 1 for all of these. */
 const EXPLANATIONS: readonly (readonly [RegExp, string])[] = [
@@ -116,7 +136,17 @@ export const isRepositoryMissing = (errors: string) =>
   /unable to open config file|Stat\(<config\/>\)/.test(errors) &&
   /(?:bucket|key|file) does not exist|no such file/.test(errors);
 
-const explain = (errors: string) => EXPLANATIONS.find(([pattern]) => pattern.test(errors))?.[1];
+const explain = (errors: string) =>
+  EXPLANATIONS.find(([pattern]) => pattern.test(errors))?.[1] ??
+  (isRepositoryFull(errors) ? FULL_REMEDY : undefined);
+
+export type ResticErrorKind = 'missing' | 'password' | 'full' | 'other';
+
+export function classifyResticError(errors: string): ResticErrorKind {
+  if (isRepositoryMissing(errors)) return 'missing';
+  if (WRONG_PASSWORD.test(errors)) return 'password';
+  return isRepositoryFull(errors) ? 'full' : 'other';
+}
 
 export const findRetriedError = (errors: string) =>
   explain(errors) ?? /retrying after \S{1,20} (.{1,200})/.exec(errors)?.[1];

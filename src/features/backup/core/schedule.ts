@@ -26,9 +26,8 @@ export function planEvent(row: BackupRow, era: number, nowMs: number): BackupEve
   if (row.isRunning) return undefined;
   const start = { type: 'start', previousRun: row.run, isRetry: false } as const;
   if (row.isRequested || (findNextRunMs(row, nowMs) ?? Infinity) <= nowMs) return start;
-  const hasFailed = row.maintenanceError !== undefined || row.items.some(({ failure }) => failure);
   const retryAtMs = row.endedAtMs + (RETRY_DELAYS_MS[row.retry] ?? Infinity);
-  return hasFailed && nowMs >= Math.max(retryAtMs, row.heldUntilMs)
+  return hasFailed(row) && nowMs >= Math.max(retryAtMs, row.heldUntilMs)
     ? { ...start, isRetry: true }
     : undefined;
 }
@@ -39,8 +38,23 @@ export function isPending({ items, run, retry }: BackupRow, item: string): boole
   return state === undefined || (state.run !== run && (retry === 0 || state.failure !== undefined));
 }
 
+/** New settings may have a shorter retention, whose space is wanted now. Those from the future were dated by a wrong clock. */
 export const isCheckDue = (row: BackupRow, nowMs: number) =>
-  row.maintenanceError !== undefined || Math.abs(nowMs - row.checkedAtMs) >= CHECK_INTERVAL_MS;
+  row.maintenanceError !== undefined ||
+  Math.abs(nowMs - row.checkedAtMs) >= CHECK_INTERVAL_MS ||
+  (row.configuredAtMs > row.checkedAtMs && row.configuredAtMs <= nowMs + MINUTE_MS);
+
+/** The first run with new settings may have to free space before it can save anything. */
+export const hasNewSettings = (row: BackupRow) => row.configuredAtMs > row.endedAtMs;
+
+export const hasFailed = ({ maintenanceError, items }: BackupRow) =>
+  maintenanceError !== undefined || items.some(({ failure }) => failure);
+
+/**
+ * Returns whether a run prunes even if no check is due, because its items may have failed for lack of space. Retries do not:
+ * a prune discards the data of an interrupted upload, which the next retry would reuse.
+ */
+export const isPruneUrgent = (row: BackupRow) => row.retry === 0 && hasFailed(row);
 
 /** Evaluates by the last success, because a run may hang or never start. */
 export function isOverdue(row: BackupRow, state: ItemState | undefined, nowMs: number): boolean {

@@ -15,8 +15,13 @@ import {
 import { levelOf } from '../../../model/feature-level.js';
 import { listBuiltImages } from '../../images/core/directory.js';
 import { planReplicas, type ReplicaPlan } from '../core/replicas.js';
-import { selectExpired } from '../core/retention.js';
-import { isCheckDue, isPending } from '../core/schedule.js';
+import {
+  hasFailed,
+  hasNewSettings,
+  isCheckDue,
+  isPending,
+  isPruneUrgent,
+} from '../core/schedule.js';
 import { describeBackups } from '../core/status.js';
 import { callNode } from '../node/call-node.js';
 import { withScratch } from '../node/scratch.js';
@@ -25,6 +30,7 @@ import { deriveNodeAccess, encryptState } from '../restic/keys.js';
 import { Repository } from '../restic/repository.js';
 import { STATE_FILE } from '../wire/manifest.js';
 import { type ReplicaRequest, type RunContext, replicaResponse } from '../wire/requests.js';
+import { Maintenance } from './maintenance.js';
 import { stageImages } from './stage-images.js';
 
 const CONCURRENT_NODES = 4;
@@ -60,9 +66,20 @@ export class BackupRun {
     let error = await this.#repository.removeStaleLocks().then(() => undefined, describeError);
     const needsCheck = isCheckDue(this.#row, Date.now());
     if (error === undefined) {
+      const readRow = () => requireBackups(this.#manager);
+      const readRetention = () => readRow().settings.keep;
+      const maintenance = new Maintenance(
+        this.#repository,
+        this.#context,
+        readRetention,
+        needsCheck,
+      );
+      // A failure here must not prevent backups. If it lasts, the second pass reports it.
+      await this.#freeSpaceFirst(maintenance).catch(() => {});
       if (pending.has('swarm') || pending.has('images')) await this.#saveSwarm();
       await this.#saveReplicas(pending);
-      error = await this.#maintain(needsCheck).then(() => undefined, describeError);
+      const needsPrune = needsCheck || isPruneUrgent(readRow());
+      error = await maintenance.perform(needsPrune).then(() => undefined, describeError);
     } else for (const item of pending) await this.#record(item, { error });
     await this.#propose({
       type: 'end',
@@ -146,14 +163,10 @@ export class BackupRun {
     return { ...saved, sources: plan.replica.sources.map(({ source }) => source) };
   }
 
-  /** The check comes first: nothing is deleted from a repository that is known to be damaged. */
-  async #maintain(needsCheck: boolean): Promise<void> {
-    const repository = this.#repository;
-    if (needsCheck) await repository.check();
-    const snapshots = await repository.listSnapshots();
-    const { keep } = requireBackups(this.#manager).settings;
-    await repository.forget(selectExpired(snapshots, this.#context, keep));
-    if (needsCheck) await repository.prune();
+  async #freeSpaceFirst(maintenance: Maintenance): Promise<void> {
+    if (!hasNewSettings(this.#row)) return;
+    if (hasFailed(this.#row) || (await maintenance.listExpired()).length > 0)
+      await maintenance.perform(true);
   }
 
   async #attempt(item: string, saving: Promise<Success>): Promise<void> {

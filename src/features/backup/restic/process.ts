@@ -12,12 +12,13 @@ import { parseLocation, type RepositoryAccess } from '../../../model/backup/sett
 import { isHostImage } from '../../../model/host-image.js';
 import { ErrorLog } from '../core/error-log.js';
 import {
+  classifyResticError,
   describeAccess,
   explainResticError,
   findRetriedError,
-  isRepositoryMissing,
+  isFutileRetry,
   RESTIC_SCRIPT,
-  WRONG_PASSWORD,
+  type ResticErrorKind,
 } from '../core/restic-script.js';
 import { withScratch } from '../node/scratch.js';
 import { type Launch, obtainImage, removeAbandonedContainers, runContainer } from './container.js';
@@ -31,6 +32,8 @@ export interface ResticHost extends Pick<AgentParts, 'engine' | 'imageSource'> {
 }
 
 export interface ResticCommand {
+  /** `sftp` reaches the repository's server as the host `repository`. */
+  readonly program?: 'sftp';
   readonly args: readonly string[];
   readonly timeoutMs: number;
   /** The working directory. */
@@ -48,13 +51,16 @@ export interface ResticCommand {
 
 export class ResticError extends Error {
   /** `slow`: restic ran out of time without reporting an error. */
-  readonly kind: 'missing' | 'password' | 'slow' | 'other';
+  readonly kind: ResticErrorKind | 'slow';
 
   constructor(message: string, kind: ResticError['kind']) {
     super(message);
     this.kind = kind;
   }
 }
+
+export const isResticError = (error: unknown, kind: ResticError['kind']) =>
+  error instanceof ResticError && error.kind === kind;
 
 type Launcher = (launch: Launch, signal: AbortSignal) => Promise<unknown>;
 
@@ -115,6 +121,8 @@ export async function runRestic(
   const { args, timeoutMs, directory, outputBytesMax, newPassword } = command;
   const { privileges = 'repository', onOutput, onErrorLine = () => {} } = command;
   const [name = ''] = args;
+  /** Its reason is the line with the cause. */
+  const futile = new AbortController();
   const run = async (memory: string, disk: string, limited: AbortSignal) => {
     const { files, flags } = describeAccess(access, memory, disk);
     for (const [file, text] of Object.entries(files))
@@ -133,14 +141,18 @@ export async function runRestic(
       'shoal-restic',
       memory,
       output,
-      '--quiet',
-      ...flags,
+      ...(command.program === 'sftp'
+        ? ['sftp', '-F', join(memory, 'ssh_config')]
+        : ['restic', '--quiet', ...flags]),
       ...args,
       ...(newPassword ? [`--new-password-file=${newPasswordFile}`] : []),
     ];
     const [aliveFifo, errorsFifo] = [join(memory, 'alive'), join(memory, 'errors')];
     await makeFifos(aliveFifo, errorsFifo, ...(onOutput ? [output] : []));
-    const log = new ErrorLog(onErrorLine);
+    const log = new ErrorLog((line) => {
+      onErrorLine(line);
+      if (isFutileRetry(line)) futile.abort(line);
+    });
     const execute = () =>
       supervise(aliveFifo, limited, (giveUp) =>
         launch({ argv, mounts, privileges, cwd: directory?.path ?? '/' }, giveUp),
@@ -155,11 +167,11 @@ export async function runRestic(
     const exit = await read('exit');
     const sshError = (await read('ssh_log')).trim().split('\n').at(-1);
     const errors = log.end() + (sshError ? `ssh: ${sshError}\n` : '');
-    const kind = isRepositoryMissing(errors)
-      ? 'missing'
-      : WRONG_PASSWORD.test(errors)
-        ? 'password'
-        : 'other';
+    if (futile.signal.aborted) {
+      const line = String(futile.signal.reason);
+      throw new ResticError(findRetriedError(line) ?? line, classifyResticError(line));
+    }
+    const kind = classifyResticError(errors);
     if (limited.aborted) {
       const cause = findRetriedError(errors);
       const message = `restic ${name} did not finish within ${formatSpan(timeoutMs)}${cause ? ` (${cause})` : ''}: check the repository's address and credentials`;
@@ -174,7 +186,7 @@ export async function runRestic(
   const { dataDir } = host.config;
   return withScratch(dataDir, 'memory', (memory) =>
     withScratch(dataDir, 'disk', (disk) =>
-      withTimeLimit(timeoutMs, [signal], (limited) => run(memory, disk, limited)),
+      withTimeLimit(timeoutMs, [signal, futile.signal], (limited) => run(memory, disk, limited)),
     ),
   );
 }

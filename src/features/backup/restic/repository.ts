@@ -19,7 +19,8 @@ import { MANIFEST_FILE, type Manifest, manifestSchema, STATE_FILE } from '../wir
 import { probeResponse, type RunContext } from '../wire/requests.js';
 import { extractSnapshot, type RunRestic, TRANSFER_MS_MAX, unexpectedOutput } from './extract.js';
 import { decryptState, deriveNodeAccess } from './keys.js';
-import { ResticError, type ResticHost, runRestic } from './process.js';
+import { isResticError, type ResticHost, runRestic } from './process.js';
+import { Reserve } from './reserve.js';
 import { readBack, rehearseRestore, type Upload } from './verify.js';
 
 /** Newer versions of restic retry an unreachable repository for 15 minutes. */
@@ -35,6 +36,7 @@ const hasUserFiles = ({ method }: BackupHeader) => method !== 'state' && method 
 
 /** A restic repository, as seen from this node. Reads take no lock, so a stale one never blocks a restore. */
 export class Repository {
+  readonly reserve: Reserve;
   readonly #host: ResticHost;
   readonly #access: RepositoryAccess;
   readonly #signal: AbortSignal;
@@ -43,13 +45,16 @@ export class Repository {
     this.#host = host;
     this.#access = access;
     this.#signal = signal;
+    this.reserve = new Reserve(this.#run, host.config.dataDir, access.repository);
   }
 
   /** Returns the repository's id. restic takes a lock for this, which proves write access. */
   async probe(timeoutMs = PROBE_MS_MAX): Promise<string> {
-    const output = await this.#run(['cat', 'config'], {
-      timeoutMs,
-      outputBytesMax: JSON_BYTES_MAX,
+    const options = { timeoutMs, outputBytesMax: JSON_BYTES_MAX };
+    const output = await this.#run(['cat', 'config'], options).catch((error) => {
+      // A full repository must accept a shorter retention.
+      if (!isResticError(error, 'full')) throw error;
+      return this.#run(['cat', '--no-lock', 'config'], options);
     });
     const { data } = probeResponse.safeParse(parseJson(output.toString()));
     if (data === undefined) throw unexpectedOutput('cat');
@@ -63,12 +68,12 @@ export class Repository {
       await mkdir(repository, { mode: 0o700 });
     try {
       const id = await this.probe(FIRST_PROBE_MS_MAX).catch((error) => {
-        if (error instanceof ResticError && error.kind === 'slow') return this.probe();
+        if (isResticError(error, 'slow')) return this.probe();
         throw error;
       });
       return { id, isCreated: false };
     } catch (error) {
-      if (!(error instanceof ResticError && error.kind === 'missing')) throw error;
+      if (!isResticError(error, 'missing')) throw error;
     }
     await this.#run(['init'], { timeoutMs: PROBE_MS_MAX });
     return { id: await this.probe(), isCreated: true };
@@ -86,7 +91,7 @@ export class Repository {
         this.#signal,
       );
     } catch (error) {
-      if (!(error instanceof ResticError && error.kind === 'password')) throw error;
+      if (!isResticError(error, 'password')) throw error;
       await this.#run(['key', 'add', '--user=nodes', '--host=shoal'], {
         timeoutMs,
         newPassword: access.password,
@@ -167,8 +172,10 @@ export class Repository {
       await this.#run(['forget', ...snapshots.slice(at, at + FORGET_BATCH)]);
   }
 
-  async prune(): Promise<void> {
-    await this.#run(['prune'], { timeoutMs: TRANSFER_MS_MAX });
+  /** @param repackLimit A size such as `32M`, which bounds the additional space that the prune needs. */
+  async prune(repackLimit?: string): Promise<void> {
+    const flags = repackLimit === undefined ? [] : [`--max-repack-size=${repackLimit}`];
+    await this.#run(['prune', ...flags], { timeoutMs: TRANSFER_MS_MAX });
   }
 
   /** `--force` reads every file, because a memory-mapped one can change without a new timestamp. */

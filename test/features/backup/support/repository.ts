@@ -5,47 +5,58 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import { labRunDir } from '../../../../src/base/io/run-directory.js';
 import { Repository } from '../../../../src/features/backup/restic/repository.js';
+import type { RepositoryAccess } from '../../../../src/model/backup/settings.js';
 import { createRunDir, removeRunDirs } from '../../../../src/tools/lab/run-directories.js';
 import { makeTempDir } from '../../../support/cleanup/index.js';
 import { findProgram, skipUnless } from '../../../support/prerequisites.js';
 import { createCheapRepository } from '../../../support/restic.js';
+import { run } from '../../../support/run.js';
 
 export const options = () => ({ skip: skipUnless('root', 'restic'), timeout: 180_000 });
 export const RESTIC = findProgram('restic') ?? '';
 export const MANIFEST = { schema: 1, hostname: 'node1', nodeId: 'n1' } as const;
 
-export function setUp(t: Test) {
+/** @param size Puts the repository on a filesystem of this size. */
+export function setUp(t: Test, size?: string) {
   const dataDir = makeTempDir('shoal-backup-');
   // Keeps the in-memory files out of the directory of an installed agent.
   createRunDir(labRunDir(dataDir));
   t.teardown(() => removeRunDirs([labRunDir(dataDir)]));
   const [path, source] = [join(dataDir, "it's $here"), join(dataDir, 'source')];
+  if (size !== undefined) {
+    mkdirSync(path);
+    run('mount', '-t', 'tmpfs', '-o', `size=${size}`, 'tmpfs', path);
+    t.teardown(() => void run('umount', '-l', path));
+  }
   createCheapRepository(path, 'password');
   mkdirSync(source);
   writeFileSync(join(source, 'file'), randomBytes(50_000), { mode: 0o640 });
   const stop = new AbortController();
-  const repository = new Repository(
-    { config: { dataDir }, engine: undefined },
-    { repository: path, password: 'password' },
-    stop.signal,
-  );
+  const open = (access: Partial<RepositoryAccess> = {}) =>
+    new Repository(
+      { config: { dataDir }, engine: undefined },
+      { repository: path, password: 'password', ...access },
+      stop.signal,
+    );
+  const repository = open();
   return {
     path,
     source,
     stop,
     repository,
+    open,
     locks: () => readdirSync(join(path, 'locks')).filter((name) => name.length === 64),
-    save: (verify: 'full' | 'sample' = 'full') =>
+    save: (verify: 'full' | 'sample' = 'full', runNumber = 1) =>
       repository.save(
-        { swarm: 's', era: 0, run: 1, verify },
+        { swarm: 's', era: 0, run: runNumber, verify },
         { item: 'db.1', method: 'files', atMs: 1, bytes: 1 },
         source,
         MANIFEST,
       ),
-    /** Replaces restic in `PATH` by a script. */
-    wrapRestic(script: string) {
+    /** Replaces restic, or another program, in `PATH` by a script. */
+    wrapRestic(script: string, program = 'restic') {
       const { PATH } = process.env;
-      writeFileSync(join(dataDir, 'restic'), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+      writeFileSync(join(dataDir, program), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
       process.env['PATH'] = `${dataDir}:${PATH}`;
       t.teardown(() => Object.assign(process.env, { PATH }));
     },

@@ -1,0 +1,72 @@
+import type { Retention } from '../../../model/backup/settings.js';
+import type { Snapshot } from '../core/catalog.js';
+import { REPACK_STEPS } from '../core/full-repository.js';
+import { selectExpired } from '../core/retention.js';
+import { isResticError } from '../restic/process.js';
+import type { Repository } from '../restic/repository.js';
+
+type Run = Pick<Snapshot, 'swarm' | 'era' | 'run'>;
+
+/** Checks the repository, applies the retention and frees space, during one run. */
+export class Maintenance {
+  readonly #repository: Repository;
+  readonly #run: Run;
+  readonly #readRetention: () => Retention;
+  #needsCheck: boolean;
+
+  constructor(
+    repository: Repository,
+    run: Run,
+    readRetention: () => Retention,
+    needsCheck: boolean,
+  ) {
+    this.#repository = repository;
+    this.#run = run;
+    this.#readRetention = readRetention;
+    this.#needsCheck = needsCheck;
+  }
+
+  async listExpired(): Promise<string[]> {
+    return selectExpired(await this.#repository.listSnapshots(), this.#run, this.#readRetention());
+  }
+
+  /** The check comes first: nothing is deleted from a repository that is known to be damaged. */
+  async perform(needsPrune: boolean): Promise<void> {
+    const repository = this.#repository;
+    try {
+      if (this.#needsCheck) await this.#withRoom(() => repository.check());
+      this.#needsCheck = false;
+      await this.#withRoom(async () => repository.forget(await this.listExpired()));
+      if (needsPrune) await this.#prune();
+    } finally {
+      // Best effort: backups work without a reserve, and an image may lack `sftp`.
+      await repository.reserve.fill().catch(() => {});
+    }
+  }
+
+  async #prune(): Promise<void> {
+    const repository = this.#repository;
+    try {
+      return await repository.prune();
+    } catch (error) {
+      await this.#makeRoom(error);
+    }
+    try {
+      for (const limit of [...REPACK_STEPS, undefined]) await repository.prune(limit);
+    } catch (error) {
+      // An unfinished repack has taken the remaining space.
+      if (isResticError(error, 'full')) await repository.prune(REPACK_STEPS[0]);
+      throw error;
+    }
+  }
+
+  async #withRoom(command: () => Promise<void>): Promise<void> {
+    await command().catch((error) => this.#makeRoom(error).then(command));
+  }
+
+  /** Rethrows the error, unless releasing the reserve may cure it. */
+  async #makeRoom(error: unknown): Promise<void> {
+    if (!isResticError(error, 'full')) throw error;
+    await this.#repository.reserve.release().catch(() => Promise.reject(error));
+  }
+}
