@@ -152,6 +152,8 @@ t.test(`every good backup restores (seed ${SEED})`, { skip, timeout: 3_600_000 }
         await (victim === 'repository' ? server.kill() : lab.lab.stopAgent(node, 'SIGKILL'));
         await sleep(prng.nextBelow(3_000));
         await (victim === 'repository' ? server.start() : lab.lab.startAgent(node));
+        // Stands in for the 30 minutes after which the lock of a broken connection expires.
+        if (victim === 'repository') await server.restic('unlock', '--remove-all');
         const { items, maintenanceError } = await untilStatus(
           'the run ends',
           ({ state, run }) => run > after && state === 'idle',
@@ -165,8 +167,6 @@ t.test(`every good backup restores (seed ${SEED})`, { skip, timeout: 3_600_000 }
           t.comment(`${item}: ${failure?.error ?? 'good'}`);
         }
         t.comment(`maintenance: ${maintenanceError ?? 'good'}`);
-        // Stands in for the 30 minutes after which the lock of a broken connection expires.
-        if (victim === 'repository') await server.restic('unlock', '--remove-all');
       }
 
       await untilAllWrite();

@@ -76,19 +76,21 @@ t.test(
 );
 
 t.test(
-  'the lock of a live process stays, and that of a dead one is removed',
+  'a command waits for the lock of a live process for a bounded time, and removes that of a dead one',
   options(),
   async (t) => {
-    const { repository, path, locks, source } = setUp(t);
+    const { repository, open, path, locks, source, wrapRestic } = setUp(t);
     const script = 'mkfifo "$1/pipe"; exec restic --no-cache -r "$0" backup --stdin <>"$1/pipe"';
     const other = start(t, ['sh', '-c', script, path, source], {
       env: { RESTIC_PASSWORD: 'password' },
     });
     await until('the other process has a lock', 60_000, () => locks().length > 0);
     await repository.removeStaleLocks();
-    await t.rejects(repository.prune(), /another restic process has locked/);
+    await t.rejects(open({}, 1).prune(), /another restic process has locked/);
+    wrapRestic(`${RESTIC} "$@" || { touch ${source}/refused; exit 1; }`);
+    const pruning = t.resolves(repository.prune());
+    await until('the prune is refused', 60_000, () => readdirSync(source).includes('refused'));
     await other.stop('SIGKILL');
-    await repository.removeStaleLocks();
-    await t.resolves(repository.prune());
+    await pruning;
   },
 );

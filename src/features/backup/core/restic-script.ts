@@ -82,6 +82,7 @@ ServerAliveCountMax 8
 const ERROR_CHARS_MAX = 300;
 
 const WRONG_PASSWORD = /wrong password/;
+const LOCKED = /already locked/;
 
 /** The messages of Linux, MinIO and Backblaze B2. Ceph sends only the code. */
 const NO_SPACE =
@@ -122,7 +123,7 @@ const EXPLANATIONS: readonly (readonly [RegExp, string])[] = [
     'the SFTP server rejected the key: check the user, and that --ssh-key is authorized and has no passphrase',
   ],
   [
-    /already locked/,
+    LOCKED,
     'another restic process has locked the repository: retry later; the lock of a dead process expires after 30 minutes',
   ],
   [
@@ -140,11 +141,12 @@ const explain = (errors: string) =>
   EXPLANATIONS.find(([pattern]) => pattern.test(errors))?.[1] ??
   (isRepositoryFull(errors) ? FULL_REMEDY : undefined);
 
-export type ResticErrorKind = 'missing' | 'password' | 'full' | 'other';
+export type ResticErrorKind = 'missing' | 'password' | 'locked' | 'full' | 'other';
 
 export function classifyResticError(errors: string): ResticErrorKind {
   if (isRepositoryMissing(errors)) return 'missing';
   if (WRONG_PASSWORD.test(errors)) return 'password';
+  if (LOCKED.test(errors)) return 'locked';
   return isRepositoryFull(errors) ? 'full' : 'other';
 }
 

@@ -62,8 +62,8 @@ export class BackupRun {
   /** Records failures in the store. Rejects only if the run is cancelled, or the store refuses a write. */
   async complete(): Promise<void> {
     const pending = new Set(this.#listItems().filter((item) => isPending(this.#row, item)));
-    // This also finds an unreachable repository before any service is paused.
-    let error = await this.#repository.removeStaleLocks().then(() => undefined, describeError);
+    // This also finds an unreachable or locked repository before any service is paused.
+    let error = await this.#repository.awaitUnlocked().then(() => undefined, describeError);
     const needsCheck = isCheckDue(this.#row, Date.now());
     if (error === undefined) {
       const readRow = () => requireBackups(this.#manager);

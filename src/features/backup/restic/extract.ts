@@ -6,7 +6,7 @@ import { type ResticCommand, ResticError } from './process.js';
 
 export type RunRestic = (
   args: readonly string[],
-  options?: Partial<ResticCommand>,
+  options?: Partial<ResticCommand> & { readonly lockWaitMsMax?: number },
 ) => Promise<Buffer>;
 
 export const TRANSFER_MS_MAX = 24 * 3_600_000;

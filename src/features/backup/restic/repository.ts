@@ -19,6 +19,7 @@ import { MANIFEST_FILE, type Manifest, manifestSchema, STATE_FILE } from '../wir
 import { probeResponse, type RunContext } from '../wire/requests.js';
 import { extractSnapshot, type RunRestic, TRANSFER_MS_MAX, unexpectedOutput } from './extract.js';
 import { decryptState, deriveNodeAccess } from './keys.js';
+import { LockWait } from './lock-wait.js';
 import { isResticError, type ResticHost, runRestic } from './process.js';
 import { Reserve } from './reserve.js';
 import { readBack, rehearseRestore, type Upload } from './verify.js';
@@ -27,6 +28,10 @@ import { readBack, rehearseRestore, type Upload } from './verify.js';
 const PROBE_MS_MAX = 120_000;
 /** They also retry a missing bucket and rejected credentials, while a user waits for `backup setup`. */
 const FIRST_PROBE_MS_MAX = 15_000;
+/** Another swarm may be checking or pruning the same repository. */
+const LOCK_WAIT_MS = 600_000;
+/** A user waits for `backup setup`. */
+const SETUP_LOCK_WAIT_MS = 60_000;
 const METADATA_MS_MAX = 1_800_000;
 const JSON_BYTES_MAX = 64 << 20;
 /** Keeps the command line short. */
@@ -40,17 +45,24 @@ export class Repository {
   readonly #host: ResticHost;
   readonly #access: RepositoryAccess;
   readonly #signal: AbortSignal;
+  readonly #lockWait: LockWait;
 
-  constructor(host: ResticHost, access: RepositoryAccess, signal: AbortSignal) {
+  constructor(
+    host: ResticHost,
+    access: RepositoryAccess,
+    signal: AbortSignal,
+    lockWaitMs = LOCK_WAIT_MS,
+  ) {
     this.#host = host;
     this.#access = access;
     this.#signal = signal;
+    this.#lockWait = new LockWait(lockWaitMs, () => this.removeStaleLocks(), signal);
     this.reserve = new Reserve(this.#run, host.config.dataDir, access.repository);
   }
 
   /** Returns the repository's id. restic takes a lock for this, which proves write access. */
-  async probe(timeoutMs = PROBE_MS_MAX): Promise<string> {
-    const options = { timeoutMs, outputBytesMax: JSON_BYTES_MAX };
+  async probe(timeoutMs = PROBE_MS_MAX, lockWaitMsMax = SETUP_LOCK_WAIT_MS): Promise<string> {
+    const options = { timeoutMs, lockWaitMsMax, outputBytesMax: JSON_BYTES_MAX };
     const output = await this.#run(['cat', 'config'], options).catch((error) => {
       // A full repository must accept a shorter retention.
       if (!isResticError(error, 'full')) throw error;
@@ -59,6 +71,12 @@ export class Repository {
     const { data } = probeResponse.safeParse(parseJson(output.toString()));
     if (data === undefined) throw unexpectedOutput('cat');
     return data.id;
+  }
+
+  /** Resolves once no other process has the repository to itself. */
+  async awaitUnlocked(): Promise<void> {
+    await this.removeStaleLocks();
+    await this.probe(PROBE_MS_MAX, Infinity);
   }
 
   async openOrCreate(): Promise<{ readonly id: string; readonly isCreated: boolean }> {
@@ -94,6 +112,7 @@ export class Repository {
       if (!isResticError(error, 'password')) throw error;
       await this.#run(['key', 'add', '--user=nodes', '--host=shoal'], {
         timeoutMs,
+        lockWaitMsMax: SETUP_LOCK_WAIT_MS,
         newPassword: access.password,
       });
     }
@@ -200,11 +219,15 @@ export class Repository {
     return this.#run(['dump', '--no-lock', snapshot, `/${name}`], { outputBytesMax });
   }
 
-  readonly #run: RunRestic = (args, options) =>
-    runRestic(
-      this.#host,
-      this.#access,
-      { args, timeoutMs: METADATA_MS_MAX, ...options },
-      this.#signal,
+  readonly #run: RunRestic = (args, { lockWaitMsMax, ...options } = {}) =>
+    this.#lockWait.run(
+      () =>
+        runRestic(
+          this.#host,
+          this.#access,
+          { args, timeoutMs: METADATA_MS_MAX, ...options },
+          this.#signal,
+        ),
+      lockWaitMsMax,
     );
 }

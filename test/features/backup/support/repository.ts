@@ -32,11 +32,12 @@ export function setUp(t: Test, size?: string) {
   mkdirSync(source);
   writeFileSync(join(source, 'file'), randomBytes(50_000), { mode: 0o640 });
   const stop = new AbortController();
-  const open = (access: Partial<RepositoryAccess> = {}) =>
+  const open = (access: Partial<RepositoryAccess> = {}, lockWaitMs?: number) =>
     new Repository(
       { config: { dataDir }, engine: undefined },
       { repository: path, password: 'password', ...access },
       stop.signal,
+      lockWaitMs,
     );
   const repository = open();
   return {
