@@ -14,7 +14,14 @@ const READERS = ['model/task-reasons.ts', 'model/older-texts.ts'];
 const FOREIGN: Readonly<Record<string, readonly string[]>> = {
   'cli/client/ssh-words.ts': ['Permission denied', 'key in'],
   'dataplane/host/io/egress-bridge.ts': ['policy drop'],
-  'features/backup/core/restic-script.ts': ['Permission denied', 'does not exist', 'no such file'],
+  'features/backup/core/restic-script.ts': [
+    'Permission denied',
+    'does not exist',
+    'is not valid',
+    'no space left',
+    'no such file',
+    'unable to',
+  ],
   'runtime/engine/io/engine-client.ts': ['client version', 'is too'],
   'runtime/engine/io/engine-images.ts': ['Not Found'],
   'tools/faults/core/command-outcome.ts': ['not found', 'syntax error'],

@@ -3,6 +3,7 @@ import {
   describeAccess,
   explainResticError,
   findRetriedError,
+  isFutileRetry,
 } from '../../../src/features/backup/core/restic-script.js';
 import type { RepositoryAccess } from '../../../src/model/backup/settings.js';
 
@@ -87,6 +88,33 @@ t.test('another failure is quoted by its first two causes, without stack traces'
     [' \n', 'exit code 3'],
   ] as const)
     t.equal(explainResticError('check', 3, errors), `restic check failed: ${expected}`);
+});
+
+t.test('only a request that cannot succeed is not retried', async (t) => {
+  const retry = (request: string, cause: string) =>
+    `${request} returned error, retrying after 1s: ${cause}`;
+  for (const cause of [
+    'The AWS Access Key Id you provided does not exist in our records.',
+    'The request signature we calculated does not match the signature you provided.',
+    'Access Denied.',
+    'Error response code InvalidAccessKeyId.',
+    'Error response code SignatureDoesNotMatch.',
+    'Malformed Access Key Id',
+    "The key '00a1' is not valid",
+  ]) {
+    t.match(explainResticError('unlock', 1, cause), /^the S3 server rejected the key \(/);
+    t.ok(isFutileRetry(retry('List(lock)', cause)), cause);
+    t.notOk(isFutileRetry(retry('Remove(<lock/1a>)', cause)));
+    t.notOk(isFutileRetry(`Stat(<config/>) failed: ${cause}`), 'restic gives up by itself');
+  }
+  for (const [cause, isFutile] of [
+    ['x509: certificate signed by unknown authority', true],
+    ['The specified bucket does not exist', true],
+    ['connection refused', false],
+    ['Please reduce your request rate.', false],
+  ] as const)
+    t.equal(isFutileRetry(retry('Stat(<config/>)', cause)), isFutile, cause);
+  t.notOk(isFutileRetry(retry('Load(<data/1a>)', 'The specified key does not exist.')));
 });
 
 t.test('the cause of a retry is the rest of its line', async (t) => {

@@ -83,6 +83,7 @@ const ERROR_CHARS_MAX = 300;
 
 const WRONG_PASSWORD = /wrong password/;
 const LOCKED = /already locked/;
+const UNTRUSTED = /certificate signed by unknown authority/;
 
 /** The messages of Linux, MinIO and Backblaze B2. Ceph sends only the code. */
 const NO_SPACE =
@@ -97,9 +98,9 @@ const isWriteRefused = (line: string) => NO_SPACE.test(line) && REPOSITORY_WRITE
 const isRepositoryFull = (errors: string) =>
   errors.split('\n').some((line) => isWriteRefused(line) || SFTP_WRITE_FAILURE.test(line));
 
-/** Returns whether restic is about to retry, for up to 15 minutes, a request that cannot succeed. */
-export const isFutileRetry = (line: string) =>
-  /^(?:Stat|List|Load|Save)\(.{0,200} retrying after /.test(line) && isWriteRefused(line);
+/** The words of AWS, MinIO and Backblaze B2. Ceph sends only the code. */
+const KEY_REJECTED =
+  /Access Key Id you provided does not exist|signature we calculated does not match|Access ?Denied|InvalidAccessKeyId|SignatureDoesNotMatch|Malformed Access Key Id|key '\w{1,64}' is not valid/i;
 
 const FULL_REMEDY =
   "the repository is full: add space, or shorten the retention with 'shoal backup setup --keep'";
@@ -111,7 +112,7 @@ const EXPLANATIONS: readonly (readonly [RegExp, string])[] = [
     "the repository has a different password: check --password-file, and repeat 'shoal backup setup' after changing its keys",
   ],
   [
-    /certificate signed by unknown authority/,
+    UNTRUSTED,
     "the S3 server's CA is not trusted: add AWS_CA_BUNDLE=FILE to the file of --s3-credentials",
   ],
   [
@@ -137,9 +138,26 @@ export const isRepositoryMissing = (errors: string) =>
   /unable to open config file|Stat\(<config\/>\)/.test(errors) &&
   /(?:bucket|key|file) does not exist|no such file/.test(errors);
 
-const explain = (errors: string) =>
-  EXPLANATIONS.find(([pattern]) => pattern.test(errors))?.[1] ??
-  (isRepositoryFull(errors) ? FULL_REMEDY : undefined);
+/**
+ * Returns whether restic is about to retry, for up to 15 minutes, a request that cannot succeed. A refused deletion is
+ * exempt, because restic completes a backup even if it cannot remove its lock.
+ */
+export const isFutileRetry = (line: string) =>
+  /^(?:Stat|List|Load|Save)\(.{0,200} retrying after /.test(line) &&
+  (isWriteRefused(line) ||
+    isRepositoryMissing(line) ||
+    [KEY_REJECTED, UNTRUSTED].some((pattern) => pattern.test(line)));
+
+function explain(errors: string): string | undefined {
+  const known = EXPLANATIONS.find(([pattern]) => pattern.test(errors))?.[1];
+  if (known !== undefined) return known;
+  if (isRepositoryFull(errors)) return FULL_REMEDY;
+  const [rejection] = KEY_REJECTED.exec(errors) ?? [];
+  return (
+    rejection &&
+    `the S3 server rejected the key (${rejection}): check it and its permissions, and repeat 'shoal backup setup' with --s3-credentials`
+  );
+}
 
 export type ResticErrorKind = 'missing' | 'password' | 'locked' | 'full' | 'other';
 

@@ -2,7 +2,7 @@ import { realpath } from 'node:fs/promises';
 import * as z from 'zod';
 import { parseJson } from '../../../base/json.js';
 import { RestoreErrors } from '../core/restore-errors.js';
-import { type ResticCommand, ResticError } from './process.js';
+import { isResticError, type ResticCommand } from './process.js';
 
 export type RunRestic = (
   args: readonly string[],
@@ -61,7 +61,7 @@ export async function extractSnapshot(
     });
     return [];
   } catch (error) {
-    if (!(error instanceof ResticError)) throw error;
+    if (!isResticError(error, 'other')) throw error;
     if (errors.failure !== undefined) throw new Error(`restic cannot restore ${errors.failure}`);
     if (!errors.isOnlyMetadata) throw error;
   }

@@ -169,13 +169,14 @@ export async function runRestic(
     const errors = log.end() + (sshError ? `ssh: ${sshError}\n` : '');
     if (futile.signal.aborted) {
       const line = String(futile.signal.reason);
-      throw new ResticError(findRetriedError(line) ?? line, classifyResticError(line));
+      throw new ResticError(explainResticError(name, 1, line), classifyResticError(line));
     }
     const kind = classifyResticError(errors);
     if (limited.aborted) {
       const cause = findRetriedError(errors);
-      const message = `restic ${name} did not finish within ${formatSpan(timeoutMs)}${cause ? ` (${cause})` : ''}: check the repository's address and credentials`;
-      throw new ResticError(message, cause ? kind : 'slow');
+      const late = `restic ${name} did not finish within ${formatSpan(timeoutMs)}`;
+      if (cause !== undefined) throw new ResticError(`${cause} (${late})`, kind);
+      throw new ResticError(`${late}: check the repository's address`, 'slow');
     }
     if (exit === '') throw new Error(`restic ${name} was interrupted`);
     if (exit !== '0\n') throw new ResticError(explainResticError(name, Number(exit), errors), kind);
