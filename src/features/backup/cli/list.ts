@@ -67,5 +67,6 @@ export async function listBackups(
   process.stdout.write(
     formatTable(['ITEM', 'NODE', 'LAST SUCCESS', 'METHOD', 'SIZE', 'STATE'], rows),
   );
-  process.stderr.write(`${formatInventory(status)}\n${formatSettings(status)}`);
+  const inventory = formatInventory(status);
+  process.stderr.write(`\n${inventory && `${inventory}\n`}${formatSettings(status)}`);
 }
