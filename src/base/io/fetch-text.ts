@@ -23,7 +23,7 @@ export function fetchText(
 ): Promise<FetchedText> {
   return new Promise((resolve, reject) => {
     const send = url.startsWith('http:') ? plainRequest : secureRequest;
-    const request = send(url, { ...options, agent: false }, (response) => {
+    const request = send(url, { agent: false, ...options }, (response) => {
       const { statusCode: status = 0, headers } = response;
       const chunks: Buffer[] = [];
       let bytes = 0;

@@ -2,6 +2,8 @@ import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { errorCode } from '../../../base/error.js';
 import { withTimeLimit } from '../../../base/io/abort-with.js';
+import { describeProxyStatus, findProxy, routeRequest } from '../../../base/io/outbound-proxy.js';
+import { type HttpProxy, ProxyError } from '../../../base/proxy-variables.js';
 import type { Delivery } from '../core/notifier.js';
 import { REQUEST_TIMEOUT_MS } from '../core/timing.js';
 import type { Payload } from '../wire/formats.js';
@@ -15,17 +17,24 @@ const CAUSES: Readonly<Record<string, string>> = {
 
 /** Uses only the code, because Node's messages contain the host. */
 function describeError(error: unknown): string {
+  if (error instanceof ProxyError) return error.message;
   const code = errorCode(error) || 'invalid response';
   if (/CERT|SIGNATURE/.test(code)) return `the TLS certificate was rejected (${code})`;
   return CAUSES[code] ?? `the request failed (${code})`;
 }
 
-function describeResponse({ statusCode: status = 0, headers }: IncomingMessage): Delivery {
+/** @param forwarder The proxy, if it has seen the request and may have responded itself. */
+function describeResponse(
+  { statusCode: status = 0, headers }: IncomingMessage,
+  forwarder: HttpProxy | undefined,
+): Delivery {
   if (status >= 200 && status < 300) return { error: '' };
+  if (forwarder && status === 407) return { error: describeProxyStatus(forwarder, status).message };
+  const who = forwarder ? `the receiver or the proxy in ${forwarder.variable}` : 'the receiver';
   const hint = status >= 300 && status < 400 ? ', and redirects are not followed' : '';
   const retryAfter = headers['retry-after'] ?? '';
   return {
-    error: `the receiver responded with status ${status}${hint}`,
+    error: `${who} responded with status ${status}${hint}`,
     retryAfterMs: 1000 * Number(retryAfter) || Date.parse(retryAfter) - Date.now() || 0,
   };
 }
@@ -39,23 +48,24 @@ export function deliver(
   payload: Payload | undefined,
   stop: AbortSignal,
 ): Promise<Delivery> {
-  const send = (signal: AbortSignal) =>
-    new Promise<Delivery>((resolve, reject) => {
-      const target = new URL(url);
-      const request = (target.protocol === 'https:' ? httpsRequest : httpRequest)(target, {
-        method: payload ? 'POST' : 'GET',
-        headers: { 'user-agent': 'shoal', ...payload?.headers },
-        agent: false,
-        signal,
-      });
+  const send = async (signal: AbortSignal) => {
+    const target = new URL(url);
+    const isSecure = target.protocol === 'https:';
+    const proxy = await findProxy(target);
+    const headers = { 'user-agent': 'shoal', ...payload?.headers };
+    const method = payload ? 'POST' : 'GET';
+    const options = await routeRequest(target, { method, headers, signal }, proxy);
+    return new Promise<Delivery>((resolve, reject) => {
+      const request = (isSecure ? httpsRequest : httpRequest)(target, options);
       request.on('response', (response) => {
-        resolve(describeResponse(response));
+        resolve(describeResponse(response, isSecure ? undefined : proxy));
         response.destroy();
       });
       // An unsolicited protocol upgrade closes the request without an error.
       request.on('error', reject).on('close', () => reject(new Error('closed')));
       request.end(payload?.body);
     });
+  };
   return withTimeLimit(REQUEST_TIMEOUT_MS, [stop], send).catch((error) => ({
     error: describeError(error),
   }));

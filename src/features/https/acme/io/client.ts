@@ -2,6 +2,7 @@
 import type * as z from 'zod';
 import { AgentError } from '../../../../base/error.js';
 import { describeError, type FetchedText, fetchText } from '../../../../base/io/fetch-text.js';
+import { findProxy, routeRequest } from '../../../../base/io/outbound-proxy.js';
 import { parseJson } from '../../../../base/json.js';
 import type { AcmeAccount, HeldAccount } from '../../../../control/wire/certificate-model.js';
 import { writeReason } from '../../../../model/task-reasons.js';
@@ -183,7 +184,12 @@ export class AcmeClient {
       ...(body !== undefined && { 'Content-Type': 'application/jose+json' }),
     };
     const options = { method, headers, ca: this.#settings.rootPem, signal: this.#signal };
-    const reply = await fetchText(url, options, LIMITS, body).catch((error: unknown) => {
+    const send = async () => {
+      const target = new URL(url);
+      const routed = await routeRequest(target, options, await findProxy(target));
+      return fetchText(url, routed, LIMITS, body);
+    };
+    const reply = await send().catch((error: unknown) => {
       this.#signal.throwIfAborted();
       throw acmeError(writeReason('issuerUnreachable', { error: describeError(error) }));
     });
