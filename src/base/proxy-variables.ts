@@ -34,7 +34,7 @@ const LOCAL_RANGES = new Set([
   'linkLocal',
   'carrierGradeNat',
 ]);
-const LOCAL_DOMAINS = ['localhost', 'local', 'lan', 'internal', 'home.arpa'];
+const LOCAL_DOMAIN = /\.(?:localhost|local|lan|internal|home\.arpa)$/;
 
 /** Returns the host without the brackets of an IPv6 address, or the final dot of a name. */
 export const hostOf = ({ hostname }: URL) => hostname.replace(/^\[|[\].]$/g, '');
@@ -54,8 +54,7 @@ export const isLocalAddress = (address: string, subnets: readonly string[]) =>
   LOCAL_RANGES.has(ipaddr.process(address).range()) ||
   subnets.some((subnet) => isInSubnet(address, subnet));
 
-export const isLocalName = (name: string) =>
-  !name.includes('.') || LOCAL_DOMAINS.some((domain) => isInDomain(name, domain));
+export const isLocalName = (name: string) => !name.includes('.') || LOCAL_DOMAIN.test(name);
 
 function readVariable(env: Variables, name: string): ProxySetting | undefined {
   return [name, name.toLowerCase()]
