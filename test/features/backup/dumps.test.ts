@@ -71,7 +71,7 @@ t.test('a file that equals the dump survives the stop of the loader', async (t) 
   const file = `${dir}/dump.rdb`;
   write(file, 'dump');
   write(`${dir}/log`, 'same');
-  const copies = await workspace.findDumpCopies();
+  const copies = await workspace.load(async () => {}, new AbortController().signal);
   write(file, 'an empty database');
   await workspace.settle(copies);
   t.strictSame(

@@ -45,16 +45,17 @@ export async function runStep(
   switch (job.step) {
     case 'stage': {
       const unrestored: string[] = [];
-      await workspace.stage(async (path) => {
-        unrestored.push(...(await new Repository(agent, job.access, signal).extract(job, path)));
+      await workspace.stage(async (path, limited) => {
+        unrestored.push(...(await new Repository(agent, job.access, limited).extract(job, path)));
       }, signal);
       // An older manager ignores the field.
       for (const output of unrestored) agent.log.warn({ output }, 'metadata not restored');
       return { unrestored };
     }
-    case 'load':
-      await loadDump(agent, job, await workspace.locateDump(), signal);
-      return { dumpCopies: await workspace.findDumpCopies() };
+    case 'load': {
+      const load = (file: string, limited: AbortSignal) => loadDump(agent, job, file, limited);
+      return { dumpCopies: await workspace.load(load, signal) };
+    }
     case 'settle':
       return { unfilled: await workspace.settle(job.dumpCopies ?? []), knowsPaths: true };
     case 'fence': {

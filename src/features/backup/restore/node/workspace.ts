@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { existsSync, lstatSync } from 'node:fs';
-import { chmod, chown, mkdir, readdir, rename, rm, stat, statfs } from 'node:fs/promises';
+import { chmod, chown, mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { isEmptyFolder, type VolumeStore } from '../../../volumes/storage/stores.js';
@@ -10,6 +10,7 @@ import { isBind, nameStaged, nameWorkspace, trimSlashes } from '../core/staging.
 import type { RestoreJob } from '../wire/requests.js';
 import { findDumpCopies, hasData, rewriteDumpCopies } from './loaded-files.js';
 import { addSavedPaths } from './saved-paths.js';
+import { checkReserve, keepReserve } from './reserve.js';
 import { Swaps } from './swaps.js';
 
 /** Leaves room for a suffix within a file name's 255 bytes. */
@@ -19,6 +20,7 @@ const BY_HAND = 'restore with --scratch, and copy the files into place';
 const run = promisify(execFile);
 const inspect = (path: string) => lstatSync(path, { throwIfNoEntry: false });
 
+type Writer = (path: string, signal: AbortSignal) => Promise<void>;
 type Job = Omit<RestoreJob, 'access' | 'dataSnapshot'>;
 
 /** The files of one restore on this node. Only `install` and `undo` touch live data, and they delete none. */
@@ -40,17 +42,18 @@ export class Workspace {
     return this.#store.create(nameStaged(this.#job, ''), {});
   }
 
-  async locateDump(): Promise<string> {
+  async #locateDump(): Promise<string> {
     return join(await this.#openDownload(), DUMP_FILE);
   }
 
-  async stage(extract: (directory: string) => Promise<void>, signal: AbortSignal): Promise<void> {
+  /** @param extract Fills the given directory. */
+  async stage(extract: Writer, signal: AbortSignal): Promise<void> {
     const job = this.#job;
     if (!job.isDrill) await this.checkReplaceable(() => true);
     await this.discard(nameWorkspace(job));
     const download = await this.#openDownload();
-    await checkSpace(download, job.bytes);
-    await extract(download);
+    await checkReserve(download, job.bytes);
+    await keepReserve([download], signal, (limited) => extract(download, limited));
     for (const { name, source, isCopied } of job.sources) {
       const staged = nameStaged(job, source);
       if (isBind(staged)) await mkdir(dirname(staged), { recursive: true });
@@ -62,7 +65,11 @@ export class Workspace {
       const kind = inspect(from);
       if (kind === undefined)
         throw new Error(`the backup lacks ${source}: choose another with --backup`);
-      if (isBind(staged)) await run('mv', ['-T', '--', from, staged], { signal });
+      // On another filesystem, this is a copy.
+      if (isBind(staged))
+        await keepReserve([dirname(staged)], signal, async (limited) => {
+          await run('mv', ['-T', '--', from, staged], { signal: limited });
+        });
       else
         await rename(
           from,
@@ -103,13 +110,16 @@ export class Workspace {
     );
   }
 
-  async findDumpCopies(): Promise<string[]> {
-    return findDumpCopies(await this.locateDump(), await this.#locateLoaded());
+  /** Runs `load` with the path of the dump. Returns the files that then equal the dump. */
+  async load(load: Writer, signal: AbortSignal): Promise<string[]> {
+    const [dump, loaded] = [await this.#locateDump(), await this.#locateLoaded()];
+    await keepReserve(loaded, signal, (limited) => load(dump, limited));
+    return findDumpCopies(dump, loaded);
   }
 
   /** Completes a load after the loader has stopped. Returns the sources that the dump did not fill. */
   async settle(dumpCopies: readonly string[]): Promise<string[]> {
-    await rewriteDumpCopies(await this.locateDump(), await this.#locateLoaded(), dumpCopies);
+    await rewriteDumpCopies(await this.#locateDump(), await this.#locateLoaded(), dumpCopies);
     const staged = await this.listStaged();
     for (const { name, path, paths } of staged)
       if (paths) await addSavedPaths(join(await this.#openDownload(), name), path, paths);
@@ -216,13 +226,4 @@ async function prepareBind(source: string, staged: string): Promise<void> {
   if (original === undefined) return;
   await chown(staged, original.uid, original.gid);
   await chmod(staged, original.mode & 0o7777);
-}
-
-async function checkSpace(directory: string, bytes: number): Promise<void> {
-  const { bavail, bsize } = await statfs(directory);
-  const [needed, free] = [bytes, bavail * bsize].map((count) => Math.ceil(count / 1e6));
-  if (bytes > bavail * bsize)
-    throw new Error(
-      `the backup needs ${needed} MB, and the disk has ${free} MB free: free some space`,
-    );
 }

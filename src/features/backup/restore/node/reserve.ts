@@ -1,0 +1,42 @@
+/** A restore writes to the disk of the live data, so it leaves the same reserve free as a backup's temporary copy. */
+import { statfs } from 'node:fs/promises';
+import { sizeText } from '../../../../base/docker-units.js';
+import { abortWith } from '../../../../base/io/abort-with.js';
+import { findShortage, reserveBytesOf } from '../../copy/core/limits.js';
+
+const POLL_MS = 250;
+
+/** Rejects if writing `bytes` would use up the reserve. */
+export async function checkReserve(path: string, bytes: number): Promise<void> {
+  const disk = await statfs(path);
+  if (findShortage(path, disk, bytes) === undefined) return;
+  const needs = bytes > 0 ? `needs ${sizeText(bytes)}, and ` : '';
+  throw new Error(
+    `the restore ${needs}must leave ${sizeText(reserveBytesOf(disk))} and 5 % of the inodes free, but the disk of ${path} has ${sizeText(disk.bavail * disk.bsize)} and ${disk.ffree} inodes free: free some space`,
+  );
+}
+
+/**
+ * Cancels `work` when one of the disks reaches its reserve. A check in advance is not enough: the size of a loaded dump
+ * is unknown, and the running services write too.
+ */
+export async function keepReserve(
+  paths: readonly string[],
+  signal: AbortSignal,
+  work: (signal: AbortSignal) => Promise<void>,
+): Promise<void> {
+  const check = () => Promise.all(paths.map((path) => checkReserve(path, 0)));
+  await check();
+  const own = new AbortController();
+  const timer = setInterval(() => check().catch((error) => own.abort(error)), POLL_MS);
+  try {
+    await work(abortWith(own, signal));
+    await check();
+  } catch (error) {
+    own.signal.throwIfAborted();
+    throw error;
+  } finally {
+    clearInterval(timer);
+    own.abort();
+  }
+}
