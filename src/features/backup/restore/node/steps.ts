@@ -12,12 +12,11 @@ import { Repository } from '../../restic/repository.js';
 import type { StepRequest } from '../wire/requests.js';
 import { isOwnTask, watchUsers } from './data-users.js';
 import { locateFence } from './fences.js';
+import { awaitIdle, isTaskBusy } from './idle.js';
 import { Switch } from './switch.js';
 import { Workspace } from './workspace.js';
 
 const POLL_MS = 500;
-/** A database may open its port shortly before it accepts queries. */
-const SETTLE_MS = 2_000;
 
 /** The last switch of each replica, until its attempt is discarded. */
 const switches = new Map<string, Switch>();
@@ -112,7 +111,7 @@ async function loadDump(
     if (listeningPorts(`/proc/${findContainer().pid}/ns/net`, 'tcp').size > 0) break;
     await delay(POLL_MS, undefined, { signal });
   }
-  await delay(SETTLE_MS, undefined, { signal });
+  await awaitIdle(() => isTaskBusy(findContainer().pid ?? 0), signal);
   async function* read() {
     yield* createReadStream(file);
   }

@@ -1,0 +1,34 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import t from 'tap';
+import { awaitIdle, isTaskBusy } from '../../../../src/features/backup/restore/node/idle.js';
+import { skipUnless } from '../../../support/prerequisites.js';
+import { until } from '../../../support/until.js';
+import { useVirtualClock } from '../../../support/virtual-clock.js';
+
+t.test('a dump waits until its server has settled, but not for ever', async (t) => {
+  useVirtualClock(t);
+  const countPolls = async (isBusy: (poll: number) => boolean) => {
+    let polls = 0;
+    await awaitIdle(() => isBusy(++polls), new AbortController().signal);
+    return polls;
+  };
+  t.equal(await countPolls(() => false), 5);
+  t.equal(await countPolls((poll) => poll === 4 || poll === 8), 13);
+  t.equal(await countPolls(() => true), 120);
+});
+
+t.test('a task is busy while any of its processes is', { skip: skipUnless('lab') }, async (t) => {
+  const script = 'echo; read _; timeout 60 sh -c "while :; do :; done" & read _; kill $!';
+  const task = spawn('unshare', ['--mount', 'sh', '-c', script], { stdio: 'pipe' });
+  t.teardown(() => void task.stdin.end());
+  await once(task.stdout, 'data');
+  const untilBusy = (isBusy: boolean) =>
+    until(`busy is ${isBusy}`, 60_000, () => isTaskBusy(task.pid!) === isBusy);
+  await t.resolves(untilBusy(false), 'other processes, such as this one, do not count');
+  task.stdin.write('\n');
+  await t.resolves(untilBusy(true));
+  task.stdin.end();
+  await once(task, 'exit');
+  t.equal(isTaskBusy(task.pid!), false);
+});
