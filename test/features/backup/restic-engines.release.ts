@@ -3,6 +3,7 @@ import { mkdirSync, rmdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { Engine } from '../../../src/agent/host/engine.js';
+import { attempt } from '../../../src/base/attempt.js';
 import { labRunDir } from '../../../src/base/io/run-directory.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { Repository } from '../../../src/features/backup/restic/repository.js';
@@ -78,6 +79,31 @@ for (const kind of ['docker', 'podman'] as const)
     t.strictSame(describeTree(target), expected, "everything but the other host's SELinux label");
     t.ok(statSync(join(target, 'sparse')).blocks < 4_096, 'a hole stays one');
     await until('the containers are removed', 60_000, () => daemon.docker('ps', '-aq') === '');
+
+    // The engine's network namespace is empty, so restic keeps retrying.
+    const stop = new AbortController();
+    const proxy = 'http://me:hunter2@203.0.113.2:3128';
+    const { env } = process;
+    process.env = { PATH: env['PATH'], https_proxy: proxy };
+    const s3 = { accessKeyId: 'id', secretAccessKey: 'secret' };
+    const access = { repository: 's3:203.0.113.1/b', password: 'password', image: IMAGE, s3 };
+    const probing = t.rejects(
+      new Repository({ config: { dataDir }, engine }, access, stop.signal).probe(),
+    );
+    const id = await until('restic has the proxy', 60_000, () => {
+      const id = daemon.docker('ps', '-q');
+      const read = () => daemon.docker('exec', id, 'sh', '-c', 'cat /proc/[0-9]*/environ || true');
+      return attempt(read)?.includes(`HTTPS_PROXY=${proxy}`) ? id : undefined;
+    }).finally(() => Object.assign(process, { env }));
+    t.notMatch(daemon.docker('inspect', id), /hunter2/);
+    t.match(
+      daemon.docker('exec', id, 'cat', '/proc/1/status'),
+      /^CapEff:\s0+2$/m,
+      'only DAC_OVERRIDE',
+    );
+    stop.abort(new Error('cancelled'));
+    await probing;
+    await until('the container is removed', 60_000, () => daemon.docker('ps', '-aq') === '');
 
     const scratch = join(dataDir, 'scratch');
     mkdirSync(scratch);

@@ -30,7 +30,12 @@ rm -f "$dir/env" "$dir/password" "$dir/new_password" "$dir/key"
 `;
 
 /** Returns the files for the wrapper's directory. No secret appears in a command line or a container's configuration. */
-export function describeAccess(access: RepositoryAccess, directory: string, scratch: string) {
+export function describeAccess(
+  access: RepositoryAccess,
+  directory: string,
+  scratch: string,
+  proxyVariables: Readonly<Record<string, string>> = {},
+) {
   const { repository, password, s3, ssh } = access;
   const { accessKeyId: AWS_ACCESS_KEY_ID = '', secretAccessKey: AWS_SECRET_ACCESS_KEY = '' } =
     s3 ?? {};
@@ -47,6 +52,7 @@ export function describeAccess(access: RepositoryAccess, directory: string, scra
     GOGC: '50',
     ...(s3 && { AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY }),
     ...(s3?.region && { AWS_DEFAULT_REGION: s3.region }),
+    ...proxyVariables,
   };
   const exports = Object.entries(env).map(([name, value]) => `export ${name}=${shQuote(value)}\n`);
   const files = { password, env: exports.join('') };
@@ -82,6 +88,7 @@ ServerAliveCountMax 8
 const ERROR_CHARS_MAX = 300;
 
 const WRONG_PASSWORD = /wrong password/;
+const PROXY_LOGIN = /Proxy Authentication Required/;
 const LOCKED = /already locked/;
 const UNTRUSTED = /certificate signed by unknown authority/;
 
@@ -116,6 +123,10 @@ const EXPLANATIONS: readonly (readonly [RegExp, string])[] = [
     "the S3 server's CA is not trusted: add AWS_CA_BUNDLE=FILE to the file of --s3-credentials",
   ],
   [
+    PROXY_LOGIN,
+    "the HTTP proxy rejected the login: check it in the environment of this node's agent",
+  ],
+  [
     /Host key verification failed/,
     "the SFTP server's host key does not match: check --ssh-host-key",
   ],
@@ -146,7 +157,7 @@ export const isFutileRetry = (line: string) =>
   /^(?:Stat|List|Load|Save)\(.{0,200} retrying after /.test(line) &&
   (isWriteRefused(line) ||
     isRepositoryMissing(line) ||
-    [KEY_REJECTED, UNTRUSTED].some((pattern) => pattern.test(line)));
+    [KEY_REJECTED, UNTRUSTED, PROXY_LOGIN].some((pattern) => pattern.test(line)));
 
 function explain(errors: string): string | undefined {
   const known = EXPLANATIONS.find(([pattern]) => pattern.test(errors))?.[1];

@@ -7,10 +7,12 @@ import { join } from 'node:path';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import { formatSpan } from '../../../base/duration.js';
 import { onAbort, withTimeLimit } from '../../../base/io/abort-with.js';
+import { findProxy } from '../../../base/io/outbound-proxy.js';
 import { readBounded } from '../../../base/io/read-bounded.js';
 import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.js';
 import { isHostImage } from '../../../model/host-image.js';
 import { ErrorLog } from '../core/error-log.js';
+import { describeProxy, findEndpoint, NO_RESTIC_PROXY } from '../core/restic-proxy.js';
 import {
   classifyResticError,
   describeAccess,
@@ -88,6 +90,13 @@ async function chooseLauncher(
   return (launch, limit) => runContainer(engine, local, launch, limit);
 }
 
+/** Decides as for the agent's own requests, so a repository on the LAN stays direct. */
+async function chooseProxy({ repository }: RepositoryAccess) {
+  const endpoint = findEndpoint(repository);
+  const proxy = endpoint && (await findProxy(endpoint));
+  return proxy ? describeProxy(proxy, process.env) : NO_RESTIC_PROXY;
+}
+
 /** Holds the wrapper's FIFO open until `signal` aborts, and then gives restic time to remove its lock. */
 async function supervise(
   fifo: string,
@@ -118,13 +127,14 @@ export async function runRestic(
 ): Promise<Buffer> {
   signal.throwIfAborted();
   const launch = await chooseLauncher(host, access, signal);
+  const proxy = await chooseProxy(access);
   const { args, timeoutMs, directory, outputBytesMax, newPassword } = command;
   const { privileges = 'repository', onOutput, onErrorLine = () => {} } = command;
   const [name = ''] = args;
   /** Its reason is the line with the cause. */
   const futile = new AbortController();
   const run = async (memory: string, disk: string, limited: AbortSignal) => {
-    const { files, flags } = describeAccess(access, memory, disk);
+    const { files, flags } = describeAccess(access, memory, disk, proxy.variables);
     for (const [file, text] of Object.entries(files))
       await writeFile(join(memory, file), text, { mode: 0o600 });
     const newPasswordFile = join(memory, 'new_password');
@@ -152,7 +162,7 @@ export async function runRestic(
     const log = new ErrorLog((line) => {
       onErrorLine(line);
       if (isFutileRetry(line)) futile.abort(line);
-    });
+    }, proxy.secrets);
     const execute = () =>
       supervise(aliveFifo, limited, (giveUp) =>
         launch({ argv, mounts, privileges, cwd: directory?.path ?? '/' }, giveUp),

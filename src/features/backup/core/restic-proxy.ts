@@ -1,0 +1,39 @@
+import type { HttpProxy } from '../../../base/proxy-variables.js';
+import { parseLocation } from '../../../model/backup/settings.js';
+
+export interface ResticProxy {
+  readonly variables: Readonly<Record<string, string>>;
+  /** The forms in which a proxy's error page could quote the login. */
+  readonly secrets: readonly string[];
+}
+
+export const NO_RESTIC_PROXY: ResticProxy = { variables: {}, secrets: [] };
+
+/** Returns the server of a repository that restic reaches over HTTP. */
+export function findEndpoint(repository: string): URL | undefined {
+  if (parseLocation(repository)?.kind !== 's3') return undefined;
+  const text = repository.replace(/^s3:(?!https?:\/\/)/, 's3:https://').slice('s3:'.length);
+  return URL.canParse(text) ? new URL(text) : undefined;
+}
+
+/**
+ * Encodes the URL anew, because Go silently connects directly if its stricter parser rejects one.
+ *
+ * @param env The agent's environment. restic needs `NO_PROXY` too, because it may address a bucket by its own host name.
+ */
+export function describeProxy(
+  { isSecure, host, port, headers }: HttpProxy,
+  env: Readonly<Record<string, string | undefined>>,
+): ResticProxy {
+  const token = headers['proxy-authorization']?.replace('Basic ', '');
+  const login = Buffer.from(token ?? '', 'base64').toString();
+  const encoded = encodeURIComponent(login).replace('%3A', ':');
+  const address = `${host.includes(':') ? `[${host}]` : host}:${port}`;
+  const url = `${isSecure ? 'https' : 'http'}://${token ? `${encoded}@` : ''}${address}`;
+  const direct = env['NO_PROXY'] || env['no_proxy'] || '';
+  return {
+    // Go falls back to lower case only for an empty value, and an image or an engine may have set that.
+    variables: { HTTPS_PROXY: url, HTTP_PROXY: url, NO_PROXY: direct, no_proxy: direct },
+    secrets: token ? [token, login, encoded] : [],
+  };
+}
