@@ -235,7 +235,7 @@ class Inventory {
 
   /** @param places For each replica, the keys under which its data may be saved. */
   #findCovered(places: readonly (readonly string[])[]): Verdict | undefined {
-    const best = [];
+    const best: Cover[] = [];
     for (const keys of places) {
       const covers = keys.flatMap((key) => this.#covers.get(key) ?? []);
       const [first] = covers.sort((a, b) => rank(a) - rank(b));
