@@ -114,6 +114,19 @@ t.test('unsaved data is named, and its remedy saves it', { skip, timeout: 900_00
     t.equal(read('held', 'rows'), `rows of ${node}`, 'each node of a global service has a backup');
   }
 
+  const readEach = () => nodes.map((node) => read('each', 'rows', node));
+  for (const node of nodes) writeFileSync(locate('each', 'rows', node), 'damaged');
+  t.match(await shoal('backup restore --node node2 each'), /^each\.\w+: running$/m);
+  t.strictSame(
+    readEach(),
+    ['damaged', 'rows of node2'],
+    'one replica of a global service is restored',
+  );
+  await shoal(
+    `backup restore --backup ${findGlobal('node2')?.success?.id} ${findGlobal('node1')?.item}`,
+  );
+  t.strictSame(readEach(), ['rows of node2', 'rows of node2'], "also from another node's backup");
+
   rmSync(locate('app', 'uploads'), { recursive: true });
   writeFileSync(locate('app', 'db'), 'damaged');
   await shoal('backup restore app');

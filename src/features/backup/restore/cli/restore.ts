@@ -4,13 +4,9 @@ import type { AgentClient } from '../../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../../cli/client/swarm-api.js';
 import { unfinished, usage } from '../../../../cli/error.js';
 import type { SwarmVolumes } from '../../../../model/volumes.js';
-import {
-  findAnswering,
-  findPins,
-  type ListedPin,
-  nameReplica,
-} from '../../../volumes/cli/inventory.js';
+import { findAnswering, findPins } from '../../../volumes/cli/inventory.js';
 import { operate } from '../../cli/client.js';
+import { nameItem, type Replica } from '../core/pin-changes.js';
 import type { RestoreRequest, RestoreResult } from '../wire/requests.js';
 
 const START_MS_MAX = 300_000;
@@ -30,24 +26,39 @@ export async function restoreService(
   flags: RestoreFlags,
 ): Promise<void> {
   const all = (await client.call('GET', '/shoal/v1/volumes')) as SwarmVolumes;
-  const pins = findPins(all, reference);
+  const nodeId = flags.node === undefined ? undefined : findAnswering(all, flags.node).id;
+  const globals = await findGlobalReplicas(client, reference, nodeId);
+  const pins: readonly Replica[] = globals.length > 0 ? globals : findPins(all, reference);
   if (pins.length === 0)
     throw usage(
       `'${reference}' is not a pinned service or replica: see 'shoal backup ls', or deploy it first`,
     );
   if (pins.length > 1 && flags.backup !== undefined)
     throw usage(
-      `a backup belongs to one replica, so --backup cannot restore several: name one of ${pins.map(nameReplica).join(', ')}`,
+      `a backup belongs to one replica, so --backup cannot restore several: name one of ${pins.map(nameItem).join(', ')}`,
     );
-  const nodeId = flags.node === undefined ? undefined : findAnswering(all, flags.node).id;
   for (const pin of pins)
     await restoreItem(client, {
-      item: nameReplica(pin),
+      item: nameItem(pin),
       backup: flags.backup,
       nodeId,
       isDrill: flags.scratch,
     });
   if (!flags.scratch) for (const pin of pins) await awaitRunning(client, pin);
+}
+
+/** A global service has no pins. Given its name, `--node` selects the replica on that node. */
+async function findGlobalReplicas(
+  client: AgentClient,
+  reference: string,
+  wanted: string | undefined,
+) {
+  const { items } = await client.call('GET', '/shoal/v1/backup');
+  return items.flatMap(({ item, service, nodeId }): Replica | [] => {
+    if (service === undefined || nodeId === undefined || item !== `${service}.${nodeId}`) return [];
+    const isNamed = item === reference || (service === reference && nodeId === (wanted ?? nodeId));
+    return isNamed ? { service, slot: 0, nodeId } : [];
+  });
 }
 
 export async function restoreItem(client: AgentClient, request: RestoreRequest): Promise<void> {
@@ -68,24 +79,22 @@ export async function restoreItem(client: AgentClient, request: RestoreRequest):
     say(`${item}: ${isDrill ? 'the scratch volume is' : 'the replaced data is kept as'} ${name}`);
 }
 
-export async function awaitRunning(
-  client: AgentClient,
-  pin: Pick<ListedPin, 'service' | 'slot'>,
-): Promise<void> {
+export async function awaitRunning(client: AgentClient, pin: Replica): Promise<void> {
   const service = await client.find(`/services/${pin.service}`);
-  if ((service?.Spec.Mode.Replicated?.Replicas ?? 0) < pin.slot) return;
+  const { Replicated, Global } = service?.Spec.Mode ?? {};
+  if (pin.slot === 0 ? !Global : (Replicated?.Replicas ?? 0) < pin.slot) return;
   const endMs = performance.now() + START_MS_MAX;
   for (;;) {
     const tasks = await new SwarmApi(client).tasks({
       service: [pin.service],
       'desired-state': ['running'],
     });
-    const status = tasks.find(({ Slot }) => Slot === pin.slot)?.Status;
-    if (status?.State === 'running') return void say(`${nameReplica(pin)}: running`);
+    const status = tasks.find(({ Slot, NodeID }) =>
+      pin.slot === 0 ? NodeID === pin.nodeId : Slot === pin.slot,
+    )?.Status;
+    if (status?.State === 'running') return void say(`${nameItem(pin)}: running`);
     if (performance.now() > endMs)
-      throw unfinished(
-        `${nameReplica(pin)} was restored, but is not running yet: see 'shoal status'`,
-      );
+      throw unfinished(`${nameItem(pin)} was restored, but is not running yet: see 'shoal status'`);
     await delay(POLL_MS);
   }
 }

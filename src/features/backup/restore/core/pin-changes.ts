@@ -3,8 +3,11 @@ import type { ReplicaPlan } from '../../core/replicas.js';
 
 export type ServicePin = Pick<Pin, 'slot' | 'nodeId' | 'data'> & { readonly service: string };
 
-export const nameItem = ({ service, slot }: Pick<ServicePin, 'service' | 'slot'>) =>
-  `${service}.${slot}`;
+/** A replica of a global service has slot 0. */
+export type Replica = Pick<ServicePin, 'service' | 'slot'> & { readonly nodeId: string };
+
+export const nameItem = ({ service, slot, nodeId }: Replica) =>
+  `${service}.${slot > 0 ? slot : nodeId}`;
 
 /** Returns the pin, and all that share data with it directly or indirectly. They change nodes together. */
 export function listSharing(pins: readonly ServicePin[], pin: ServicePin): ServicePin[] {

@@ -6,8 +6,9 @@ import { BACKUP_LEVEL } from '../../../../model/backup/state.js';
 import { levelOf } from '../../../../model/feature-level.js';
 import { hasRuntime } from '../../../../model/host-image.js';
 import { readLabel } from '../../../../model/labels.js';
-import { chooseVolumeRuntime } from '../../../../model/pins.js';
+import { chooseVolumeRuntime, listData } from '../../../../model/pins.js';
 import type { NodeObject } from '../../../../model/swarm-model.js';
+import { listGlobalReplicas } from '../../core/global-replicas.js';
 import { requireBackups } from '../../node/state.js';
 import { deriveNodeAccess } from '../../restic/keys.js';
 import { Repository } from '../../restic/repository.js';
@@ -20,11 +21,28 @@ import { findService } from './tasks.js';
 export const listPins = (manager: Manager): ServicePin[] =>
   manager.pins().flatMap(({ service, pins }) => pins.map((pin) => ({ ...pin, service })));
 
+function findGlobalReplica(manager: Manager, item: string): ServicePin | undefined {
+  const service = findService(manager, item.slice(0, item.lastIndexOf('.')));
+  if (service === undefined) return undefined;
+  const { spec } = service;
+  const { pin } =
+    listGlobalReplicas(manager, service, requireBackups(manager).items).find(
+      (one) => one.item === item,
+    ) ?? {};
+  // A fence recognizes a task's data only by names that are the same on all nodes.
+  if (pin !== undefined && listData(spec, 0).join() !== pin.data.join())
+    throw new Error(
+      `a mount of ${spec.name} depends on the node: restore its backup into a replicated service with --backup`,
+    );
+  return pin && { ...pin, service: spec.name };
+}
+
+/** The replica of a global service has slot 0. It has no stored pin, so it is not in its own group. */
 export function findGroup(manager: Manager, item: string) {
   const pins = listPins(manager);
-  const pin = pins.find((one) => nameItem(one) === item);
+  const pin = pins.find((one) => nameItem(one) === item) ?? findGlobalReplica(manager, item);
   if (pin === undefined) throw new Error(`${item} is not pinned to a node: see 'shoal volume ls'`);
-  return { pin, group: listSharing(pins, pin) };
+  return { pin, group: listSharing(pins, pin).filter(({ slot }) => slot > 0) };
 }
 
 export async function planRestore(agent: AgentParts, request: RestoreRequest, signal: AbortSignal) {
@@ -107,9 +125,10 @@ export function chooseNode(
       .some((task) => task.slot === slot && task.status.state === 'running'),
   );
   // The switch replaces the tasks, and only an active node gets new ones.
-  const needsTask = group.some(({ service, slot }) => {
+  const needsTask = [pin, ...group].some(({ service, slot }) => {
     const mode = findService(manager, service)?.spec.mode;
-    return !job.isDrill && mode?.kind === 'replicated' && slot <= mode.replicas;
+    const isWanted = mode?.kind === 'replicated' ? slot <= mode.replicas : mode?.kind === 'global';
+    return !job.isDrill && isWanted;
   });
   const findObstacle = (node: NodeObject) => {
     const isHome = node.id === pin.nodeId;
@@ -120,6 +139,7 @@ export function chooseNode(
     if (availability !== 'active' && (needsTask || job.isDump || !isHome))
       return `is ${availability === 'drain' ? 'drained' : 'paused'}, and needs 'shoal node update --availability active ${node.description.hostname}'`;
     if (isHome || job.isDrill) return undefined;
+    if (pin.slot === 0) return 'cannot take over a replica of a global service';
     if (spec && !manager.isAllowed(node.id, spec.task))
       return "does not satisfy the service's constraints";
     if (running && !isHomeLost) return `cannot take over until you stop ${nameItem(running)}`;

@@ -121,7 +121,7 @@ function replaceData(agent: AgentParts, nodeId: string, job: RestoreJob) {
       const plans = planReplicas(manager, requireBackups(manager).items);
       const restored = job.sources.map(({ source }) => source);
       const changes = planPinChanges(findGroup(manager, job.item).group, nodeId, restored, plans);
-      return post(ownApi(agent), '/shoal/v1/pins', changes);
+      if (changes.length > 0) await post(ownApi(agent), '/shoal/v1/pins', changes);
     },
   });
 }

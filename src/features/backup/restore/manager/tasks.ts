@@ -35,7 +35,10 @@ export async function stopUsers(manager: Manager, nodeId: string, job: RestoreJo
   const hasSuccessor = ({ serviceId, slot, createdAtMs }: TaskObject) =>
     manager
       .tasksOfService(serviceId)
-      .some((one) => one.slot === slot && one.createdAtMs > createdAtMs);
+      .some(
+        (one) =>
+          one.slot === slot && (slot > 0 || one.nodeId === nodeId) && one.createdAtMs > createdAtMs,
+      );
   const users = [...state.rows('task')].filter((task) => {
     if (task.nodeId !== nodeId) return false;
     // A replica that has used up its restarts on the bad data gets a new start. A finished job does not run again.
