@@ -10,6 +10,7 @@ import {
 } from 'node:fs';
 import { resolve } from 'node:path';
 import { Readable, Writable } from 'node:stream';
+import { errorCode } from '../base/error.js';
 import type { describeSnapshot } from '../control/index.js';
 import { SNAPSHOT_FILE_BYTES_MAX } from '../model/snapshot-file.js';
 import { isOnThisHost } from './client/address.js';
@@ -150,11 +151,21 @@ export function formatSnapshot(snapshot: SnapshotInfo): string {
   return lines.join('\n');
 }
 
+/** After a disaster there may be no agent yet. */
+async function inspectHere(source: SnapshotSource): Promise<SnapshotInfo> {
+  const { describeSnapshot, parseSnapshotFile } = await import('../control/index.js');
+  const bytes =
+    typeof source === 'string' ? readBytes(source, SNAPSHOT_FILE_BYTES_MAX, false) : source;
+  return describeSnapshot(parseSnapshotFile(bytes));
+}
+
 async function inspect(file: string, flags: SnapshotFlags): Promise<void> {
-  const described = await inspectAt(
-    createAgentClient(flags, TIMEOUT_MS),
-    await openSnapshot(file, flags),
-  );
+  const client = createAgentClient(flags, TIMEOUT_MS);
+  const source = await openSnapshot(file, flags);
+  const described = await inspectAt(client, source).catch((error) => {
+    if (errorCode(error) !== 'CLI_UNREACHABLE') throw error;
+    return inspectHere(source);
+  });
   if (flags.json) printJson(described);
   else console.log(formatSnapshot(described));
 }

@@ -118,8 +118,10 @@ export async function checkPlace(
   const usesAgent = ['any', 'beside-agent'].includes(place) && path !== 'shoal gameday';
   if (usesAgent && command.optsWithGlobals()['socket'] === undefined) {
     guardLabShell(path, setsUpHosts, env);
+    // A snapshot can be read without the remembered swarm, which may be lost.
+    const needsNoSwarm = setsUpHosts || path === 'shoal snapshot inspect';
     const remembered =
-      setsUpHosts && !hasShoalVariable(env) ? undefined : await findDefaultAgent(path);
+      needsNoSwarm && !hasShoalVariable(env) ? undefined : await findDefaultAgent(path);
     if (remembered !== undefined) return checkPlace(command, remembered, words);
   }
   if (place === 'node' && path !== 'shoal agent' && env[LAB_DIR_VARIABLE])
