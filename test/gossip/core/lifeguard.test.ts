@@ -104,3 +104,21 @@ t.test('profiles override single settings of the LAN profile', async (t) => {
   t.equal(PROFILES.local.probeTimeoutMs, 200);
   t.equal(PROFILES.local.probeIntervalMs, lan.probeIntervalMs);
 });
+
+t.test('a single expected confirmation shortens a suspicion from its maximum', async (t) => {
+  t.strictSame(
+    [0, 1].map((count) => suspicionMs(count, 1, 2_000, 30_000)),
+    [30_000, 2_000],
+  );
+});
+
+t.test('a pause of this process also delays the last pings of a suspicion', async (t) => {
+  const [unpinged, pinged, silent] = [0, 1, 2].map(() => new Suspicion(lan, 1, 0));
+  pinged!.lastPingSent(9_000);
+  silent!.markSilent(100, 1_000);
+  const deadlines = [unpinged!, pinged!, silent!].map((suspicion) => {
+    suspicion.postpone(10_000);
+    return suspicion.deadlineMs();
+  });
+  t.strictSame(deadlines, [13_500, 19_500, 11_000]);
+});

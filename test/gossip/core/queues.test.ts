@@ -9,6 +9,7 @@ import type {
   MemberState,
   MemberUpdate,
 } from '../../../src/gossip/wire/update.js';
+import { namesOf, SteadyPrng } from './bench.js';
 
 function update(
   member: string,
@@ -114,3 +115,92 @@ t.test('sources beyond the limit share one counter', async (t) => {
   t.notOk(guard.allows('attacker 100001', 10));
   t.ok(guard.allows('member', 10));
 });
+
+/** Records `count` failures of each source. */
+function fail(guard: FloodGuard, sources: readonly string[], count: number, nowMs = 0): FloodGuard {
+  for (const source of sources) for (let i = 0; i < count; i++) guard.failed(source, nowMs);
+  return guard;
+}
+
+t.test('during a flood, each source and all the rest together get a few failures', async (t) => {
+  const { sourcesMax, failuresPerSourceMax } = FLOOD_LIMITS;
+  const guard = fail(new FloodGuard(), namesOf(sourcesMax), 1);
+  fail(guard, ['m0'], failuresPerSourceMax - 2);
+  fail(guard, ['other'], failuresPerSourceMax - 1);
+  const allowed = () => ['m0', 'm1', 'newcomer'].map((source) => guard.allows(source, 0));
+  t.strictSame(allowed(), [true, true, true]);
+  fail(guard, ['m0', 'other'], 1);
+  t.strictSame(allowed(), [false, true, false]);
+});
+
+t.test('a flood counts in the following second, but not after a longer pause', async (t) => {
+  for (const [laterMs, isAllowed] of [
+    [1_999, false],
+    [2_000, true],
+  ] as const) {
+    const guard = fail(new FloodGuard(), ['attacker'], FLOOD_LIMITS.failuresFree, 5_000);
+    fail(guard, ['attacker'], FLOOD_LIMITS.failuresPerSourceMax, 5_000 + laterMs);
+    t.equal(guard.allows('attacker', 5_000 + laterMs), isAllowed, `${laterMs} ms later`);
+  }
+});
+
+t.test('a limited number of sources is trusted, for up to two minutes', async (t) => {
+  for (const [trustedBefore, seconds, isAllowed] of [
+    [0, 119, true],
+    [0, 120, false],
+    [19_999, 0, true],
+    [20_000, 0, false],
+  ] as const) {
+    const guard = new FloodGuard();
+    for (const source of [...namesOf(trustedBefore), 'member']) guard.succeeded(source);
+    for (let second = 1; second <= seconds; second++) guard.allows('member', 1_000 * second);
+    fail(guard, namesOf(2 * FLOOD_LIMITS.sourcesMax), 1, 1_000 * seconds);
+    t.equal(guard.allows('member', 1_000 * seconds), isAllowed, `${trustedBefore}, ${seconds} s`);
+  }
+});
+
+t.test('a small update fills a packet, unless three larger ones come before it', async (t) => {
+  const bytesOf = ({ member }: MemberUpdate) => (member === 'small' ? 16 : 99);
+  for (const [larger, want] of [
+    [2, ['small1']],
+    [3, []],
+  ] as const) {
+    const queue = new BroadcastQueue();
+    for (const member of ['small', ...namesOf(larger)]) queue.put(update(member, 'alive', 1));
+    t.strictSame(brief(queue.take(16, bytesOf, 3)), want);
+  }
+  const queue = new BroadcastQueue();
+  queue.put(update('small', 'alive', 1));
+  queue.take(16, bytesOf, 3);
+  queue.put(update('large', 'alive', 1));
+  t.strictSame(
+    brief(queue.take(99 + 16, bytesOf, 3)),
+    ['large1', 'small1'],
+    'one that was sent before',
+  );
+});
+
+t.test('an older update does not replace a newer one in another state', async (t) => {
+  const queue = new BroadcastQueue();
+  for (const state of ['dead', 'suspect'] as const) queue.put(update('b', state, 1, 'x'));
+  t.equal(queue.size, 2);
+});
+
+t.test(
+  'the probe order skips removed members, and adds new ones to the current pass',
+  async (t) => {
+    const order = new ProbeOrder(new SteadyPrng());
+    const add = (members: string) => {
+      for (const member of members) order.add(member as MemberId);
+    };
+    const next = (count: number) => Array.from({ length: count }, () => order.next()).join('');
+    add('abca');
+    t.equal(next(1), 'a');
+    order.remove('b' as MemberId);
+    add('d');
+    t.equal(next(5), 'cdacd');
+    t.equal(next(1), 'a');
+    for (const member of 'cd') order.remove(member as MemberId);
+    t.equal(next(2), 'aa');
+  },
+);

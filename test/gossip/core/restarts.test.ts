@@ -2,6 +2,7 @@ import t from 'tap';
 import type { ConnectResult } from '../../../src/gossip/core/probe.js';
 import { Restarts, type RestartsInput } from '../../../src/gossip/core/restarts.js';
 import type { MemberState, MemberUpdate } from '../../../src/gossip/wire/update.js';
+import { namesOf } from './bench.js';
 
 const endpoint = { address: '192.0.2.1', port: 7946 };
 const grace = (graceMs: number, ids = ['a'], isMonitored = false): RestartsInput => ({
@@ -167,4 +168,83 @@ t.test('in a large group a suspect is not probed until it is dead', async (t) =>
     [1001, 61_000],
     'except by a manager',
   );
+});
+
+/** Gives the inputs at one time. @returns The output of the last. */
+function giveAll(core: Restarts, nowMs: number, ...inputs: RestartsInput[]) {
+  return inputs
+    .map((input) => {
+      core.step(input, nowMs);
+      return core.takeReady();
+    })
+    .at(-1)!;
+}
+
+t.test('a member that is expected again starts anew, unless SWIM lists it', async (t) => {
+  const again: [number, RestartsInput][] = [
+    [10_000, grace(60_000, [])],
+    [20_000, grace(60_000)],
+  ];
+  t.strictSame(play(up, ...again), [3001, 10_000, 23_001, 80_000]);
+  t.strictSame(play(up, alive, exit, ...again), [1000, 10_000, 20_000, 61_000]);
+  t.strictSame(
+    play(up, [10_000, grace(60_000)]),
+    [3001, 60_000],
+    'a repeated list changes nothing',
+  );
+  const update = { member: 'a', state: 'dead', incarnation: 1, endpoint } as MemberUpdate;
+  const changes = [{ update, from: 'dead', forgotten: true }] as const;
+  t.strictSame(
+    play(up, alive, exit, [5000, { kind: 'changes', changes }], ...again),
+    [1000, 5000, 23_001, 80_000],
+    'SWIM has forgotten it',
+  );
+});
+
+t.test('the grace period starts when SWIM first lists a member as failed', async (t) => {
+  t.strictSame(play(up, [2000, swim(undefined, 'suspect')]), [2001, 62_000]);
+  t.strictSame(play(up, [2000, swim(undefined, 'dead')]), [2000, 62_000]);
+});
+
+t.test('an accepted connection means nothing for a member that SWIM never listed', async (t) => {
+  t.strictSame(
+    observe(() => 'connected'),
+    { restarts: [], stalls: [], connects: 4 },
+  );
+});
+
+t.test('after the exit of a stalled member, its host is probed again', async (t) => {
+  const host: Host = (atMs, isPing) => (isPing ? 'timeout' : atMs < 2000 ? 'connected' : 'refused');
+  const reported: [number, RestartsInput] = [2000, swim('suspect', 'dead', { exited: true })];
+  t.strictSame(play(host, alive, suspect, reported), [2000, 61_000]);
+  const unexpected = observe(host, alive, suspect, [2900, grace(60_000, [])]);
+  t.strictSame(unexpected.stalls, [1001, 2900], 'but not once it is no longer expected');
+});
+
+t.test('a suspect is probed immediately in a group of up to 24', async (t) => {
+  for (const [others, want] of [
+    [23, 1],
+    [24, 0],
+  ] as const) {
+    const listed = namesOf(others).map((member) => swim(undefined, 'alive', { member }));
+    const { connects } = giveAll(new Restarts(500), 0, grace(60_000), ...listed, suspect[1]);
+    t.equal(connects.length, want, `${others} other members`);
+  }
+});
+
+t.test('a finished probe makes room for exactly one more', async (t) => {
+  const core = new Restarts(500);
+  giveAll(core, 0, grace(60_000, namesOf(200)));
+  giveAll(core, 3000, { kind: 'timeout' });
+  const finish = () =>
+    giveAll(core, 3001, { kind: 'connect', id: 1, result: 'refused' }).connects.length;
+  t.strictSame([finish(), finish()], [1, 0]);
+});
+
+t.test('the set of restarting members is replaced only when it changes', async (t) => {
+  const core = new Restarts(500);
+  const exits = ['a', 'b', 'c'].map((member) => swim('alive', 'dead', { member, exited: true }));
+  const { restarting } = giveAll(core, 0, grace(60_000, ['a', 'b']), ...exits);
+  t.equal(giveAll(core, 1, { kind: 'timeout' }).restarting, restarting);
+  t.strictSame([...giveAll(core, 2, grace(60_000, ['a', 'c'])).restarting], ['a', 'c']);
 });
