@@ -126,7 +126,8 @@ t.test('limits facts per request and concurrent waits', async (t) => {
   const many = Array.from({ length: REQUEST_FACTS_MAX + 1 }, (_, i) => `f${i}`);
   const requests = driven.wait(0, ...many).map((request) => request.split(',').length);
   t.strictSame(requests, [REQUEST_FACTS_MAX, 1]);
-  for (let id = 1; id < ACKNOWLEDGEMENT_WAITS_MAX; id++) driven.wait(id, 'f0');
+  for (let id = 1; id < ACKNOWLEDGEMENT_WAITS_MAX; id++)
+    driven.step({ kind: 'wait', id, facts: ['f0'], forMs: 5000, isDeferred: true });
   t.strictSame(driven.wait(-1, 'f0'), ['-1 done -a lacking a']);
 });
 
@@ -241,4 +242,64 @@ t.test('confirms a stream of changes with few requests', async (t) => {
     { requests: 30 * (6 + 20), acknowledged: 300 },
     'a burst, then one per 150 ms',
   );
+});
+
+t.test('deferred waits share a request', async (t) => {
+  const driven = new Driven('a');
+  t.strictSame(
+    driven.step({ kind: 'wait', id: 1, facts: ['x'], forMs: 5000, isDeferred: true }),
+    [],
+  );
+  t.strictSame(driven.wait(2, 'y'), ['1: a? x,y']);
+});
+
+t.test('canceling a wait leaves the members and the other waits alone', async (t) => {
+  const driven = new Driven('a');
+  driven.wait(1, 'x');
+  driven.wait(2, 'x');
+  for (const id of [1, 99]) t.strictSame(driven.step({ kind: 'cancel', id }), []);
+  t.strictSame(driven.answer(1, 'x'), ['2 done']);
+});
+
+t.test('a confirmation counts only if it was requested, and is still awaited', async (t) => {
+  const driven = new Driven('a');
+  driven.wait(1, 'x');
+  driven.wait(2, 'y');
+  t.strictSame(driven.answer(1, 'x', 'y'), ['1 done']);
+  driven.step({ kind: 'cancel', id: 2 });
+  driven.answer(2, 'y');
+  t.strictSame(driven.wait(3, 'y'), ['3: a? y'], 'the member may have restarted since');
+});
+
+t.test('a member is not asked again for facts that it has confirmed', async (t) => {
+  const driven = new Driven('a', 'b');
+  driven.wait(1, 'x');
+  driven.answer(1, 'x');
+  t.strictSame(driven.wait(2, 'x'), []);
+  t.strictSame(driven.wait(3, 'x', 'y'), ['3: a? y', '4: b? y']);
+  t.strictSame(driven.answer(2, 'x'), ['1 done', '2 done']);
+  t.strictSame([driven.answer(4, 'y'), driven.answer(3, 'y')], [[], ['3 done']]);
+});
+
+t.test('full requests are exempt from the rate limit', async (t) => {
+  const driven = new Driven('a');
+  for (let id = 1; id <= 10; id++) {
+    const facts = Array.from({ length: REQUEST_FACTS_MAX }, (_, i) => `${id}.${i}`);
+    driven.wait(id, ...facts);
+    t.strictSame(driven.answer(id, ...facts), [`${id} done`]);
+  }
+});
+
+t.test('a silent member does not excuse a responsive one', async (t) => {
+  const driven = new Driven('a', 'b');
+  driven.step({ kind: 'silent', ids: ['b'] });
+  const among = new Set(['a']);
+  t.strictSame(driven.step({ kind: 'wait', id: 1, facts: ['x'], forMs: 5000, among }), ['1: a? x']);
+});
+
+t.test('a concerned member that lacks any optional fact is reported', async (t) => {
+  const driven = new Driven('a', 'b');
+  const among = new Set(['a']);
+  driven.step({ kind: 'wait', id: 1, facts: ['x'], optional: ['o', 'p'], forMs: 5000, among });
+  t.strictSame(driven.answer(1, 'x', 'o'), ['1 done lacking a']);
 });

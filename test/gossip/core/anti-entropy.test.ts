@@ -1,8 +1,15 @@
 import t from 'tap';
 import { AntiEntropy } from '../../../src/gossip/core/anti-entropy.js';
 import { RecordTable } from '../../../src/gossip/core/record-table.js';
-import type { ExchangeMessage } from '../../../src/gossip/wire/record-exchange.js';
+import { EVENTS_MAX } from '../../../src/gossip/wire/record-delta.js';
+import {
+  type DeltaPart,
+  type ExchangeMessage,
+  VECTOR_OWNERS_MAX,
+} from '../../../src/gossip/wire/record-exchange.js';
 import { sha256 } from '../../sim/records-world.js';
+import { namesOf } from './bench.js';
+import { deltaOf } from './record-bench.js';
 
 const NET = 'net';
 
@@ -136,4 +143,155 @@ t.test('an exchange with a frozen member ends although this process stays behind
     exchanges.timeout(nowMs, true);
   }
   t.equal(nowMs, 30_000);
+});
+
+const vectorsOf = (...topics: string[]): ExchangeMessage => ({
+  kind: 'vectors',
+  topics: topics.map((topic) => ({ topic, owners: [] })),
+  partial: false,
+});
+
+/** Delivers a message of exchange 1. @returns The replies, and the outcome if it has ended. */
+function deliver({ exchanges }: Side, message: ExchangeMessage) {
+  exchanges.takeReady();
+  exchanges.receive(1, message, 0);
+  const { messages, ends } = exchanges.takeReady();
+  return { replies: messages.map(({ message }) => message), outcome: ends[0]?.outcome };
+}
+
+/** Returns an initiator that has sent its only page, and awaits those of `b`. */
+function awaitingPages(): Side {
+  const side = new Side('a');
+  side.exchanges.open(1, 'b', true, 0);
+  deliver(side, vectorsOf(NET));
+  return side;
+}
+
+/** A part of one large delta of `b`, with the writes after `from` up to `to`. */
+function partOf(from: number, to: number, final: boolean, head = {}): DeltaPart {
+  const { events, ...rest } = deltaOf('b', from, to, { from: 0, to: 5000 });
+  const deletions = events.map((event) => (event.seq > 9 ? { ...event, value: undefined } : event));
+  return { head: { ...rest, ...head }, events: deletions, final };
+}
+
+t.test('the parts of a delta are merged only if they are consistent and complete', async (t) => {
+  const cases: [string, DeltaPart[], number | undefined][] = [
+    ['three parts', [partOf(0, 1, false), partOf(1, 2, false), partOf(2, 3, true)], 3],
+    ['empty parts', [partOf(0, 0, false), partOf(0, 2, false), partOf(2, 2, true)], 2],
+    ['the most events', [partOf(0, 9, false), partOf(9, EVENTS_MAX, true)], 9],
+    ['too many events', [partOf(0, 9, false), partOf(9, EVENTS_MAX + 1, true)], undefined],
+    ['a repeated write', [partOf(0, 3, false), partOf(2, 4, true)], undefined],
+    ['no final part', [partOf(0, 1, false)], undefined],
+    ...[{ topic: '' }, { owner: 'c' }, { epoch: 11 }, { from: 1 }, { to: 6000 }].map(
+      (head): [string, DeltaPart[], undefined] => [
+        `another ${Object.keys(head)}`,
+        [partOf(0, 1, false), partOf(1, 2, true, head)],
+        undefined,
+      ],
+    ),
+  ];
+  for (const [name, parts, records] of cases) {
+    const side = awaitingPages();
+    const { outcome } = deliver(side, { kind: 'page', parts, last: true });
+    t.equal(outcome, records === undefined ? 'unexpected' : 'complete', name);
+    t.equal(side.table.records(NET).length, records ?? 0);
+  }
+});
+
+t.test('a peer cannot prolong an exchange with endless pages', async (t) => {
+  const side = awaitingPages();
+  const page = { kind: 'page', parts: [], last: false } as const;
+  for (let i = 1; i < 16_384; i++) side.exchanges.receive(1, page, 0);
+  t.strictSame(deliver(side, page), { replies: [{ kind: 'more' }], outcome: undefined });
+  t.equal(deliver(side, page).outcome, 'unexpected');
+});
+
+t.test('an exchange covers only the topics that this node still subscribes to', async (t) => {
+  const side = new Side('a');
+  side.fill(70, 4000);
+  side.table.subscribe('other', 0);
+  side.exchanges.open(1, 'b', true, 0);
+  const [vectors] = deliver(side, vectorsOf(NET, 'unknown', 'other')).replies;
+  t.strictSame(vectors?.kind === 'vectors' && vectors.topics.map(({ topic }) => topic), [
+    NET,
+    'other',
+  ]);
+  side.table.unsubscribe('other', 0);
+  const [page] = deliver(side, { kind: 'more' }).replies;
+  t.strictSame(page?.kind === 'page' && [page.parts.map(({ head }) => head.topic), page.last], [
+    [NET],
+    true,
+  ]);
+});
+
+t.test(
+  'a page ends at 256 KiB including its headers, and is last if nothing is missing',
+  async (t) => {
+    // With the header of 160 bytes, 64 writes fill a page exactly.
+    const sizes = [4096 - 160, ...Array.from({ length: 63 }, () => 4096)];
+    for (const [more, isOtherKnown, want] of [
+      [[], true, [[64], true]],
+      [[], false, [[64], false]],
+      [[100], true, [[64], false]],
+    ] as const) {
+      const side = new Side('a');
+      for (const [i, bytes] of [...sizes, ...more].entries())
+        side.table.publish(NET, `${100 + i}`, new Uint8Array(bytes - 12), 0);
+      side.table.merge(deltaOf('b', 0, 1), 0);
+      const owners = side.table.vector(NET).filter(({ owner }) => isOtherKnown && owner === 'b');
+      side.exchanges.open(1, 'b', true, 0);
+      const vectors = {
+        kind: 'vectors',
+        topics: [{ topic: NET, owners }],
+        partial: false,
+      } as const;
+      const [, page] = deliver(side, vectors).replies;
+      t.strictSame(
+        page?.kind === 'page' && [page.parts.map(({ events }) => events.length), page.last],
+        want,
+      );
+    }
+  },
+);
+
+t.test(
+  'topics whose vectors do not fit into one message are left to another exchange',
+  async (t) => {
+    const { table, exchanges } = new Side('a');
+    const owners = namesOf(VECTOR_OWNERS_MAX / 2 - 1);
+    table.setAdmitted(new Set(owners));
+    for (const topic of ['other', 'third']) table.subscribe(topic, 0);
+    for (const topic of [NET, 'other'])
+      for (const owner of owners) table.merge(deltaOf(owner, 0, 0, { topic }), 0);
+    for (const [exchange, topics, partial] of [
+      [1, [NET, 'other'], false],
+      [2, [NET, 'other', 'third'], true],
+    ] as const) {
+      exchanges.open(exchange, 'b', false, 0);
+      const digests = topics.map((topic) => ({ topic, digest: new Uint8Array(32) }));
+      exchanges.receive(exchange, { kind: 'digests', topics: digests }, 0);
+      const reply = exchanges.takeReady().messages[0]?.message;
+      t.strictSame(reply?.kind === 'vectors' && [reply.topics.length, reply.partial], [2, partial]);
+    }
+  },
+);
+
+t.test('exchanges end independently, and outbound ones do not count as inbound', async (t) => {
+  const { exchanges } = new Side('a');
+  t.equal(exchanges.nextDeadlineMs(), undefined);
+  exchanges.open(1, 'b', true, 0);
+  for (let i = 1; i <= 32; i++) exchanges.open(-i, `m${i}`, false, 1000);
+  t.equal(exchanges.nextDeadlineMs(), 5000);
+  exchanges.closed(1);
+  t.strictSame(exchanges.takeReady().ends, [
+    {
+      exchange: 1,
+      member: 'b',
+      initiator: true,
+      outcome: 'closed',
+      learned: false,
+      partial: false,
+    },
+  ]);
+  t.equal(exchanges.nextDeadlineMs(), 6000);
 });

@@ -1,8 +1,14 @@
 import t from 'tap';
+import { UINT48_MAX } from '../../../src/base/bytes.js';
 import { RECORD_LIMITS, RecordTable } from '../../../src/gossip/core/record-table.js';
-import { type Delta, DIRECTORY } from '../../../src/gossip/wire/record-delta.js';
+import {
+  type Delta,
+  DIRECTORY,
+  encodeSubscription,
+} from '../../../src/gossip/wire/record-delta.js';
 import { sha256 } from '../../sim/records-world.js';
 import { fc } from '../../support/properties.js';
+import { deltaOf, directoryOf } from './record-bench.js';
 
 const RUNS = { numRuns: 150 * Number(process.env['FUZZ_FACTOR'] ?? 1) };
 const NET = 'net';
@@ -267,4 +273,203 @@ t.test('deletions are final although tombstones are limited', async (t) => {
   t.equal(delta.from, 0, 'the full state, as the tombstones were removed');
   b.merge(delta, 0);
   t.same(shown(b), []);
+});
+
+function subscribed(limits: Partial<typeof RECORD_LIMITS> = {}): RecordTable {
+  const table = tableOf('b', 1_000, { ...RECORD_LIMITS, ...limits });
+  table.subscribe(NET, 0);
+  return table;
+}
+
+t.test('an epoch that could overflow is rejected, at the start and when raised', async (t) => {
+  const centuryMs = 3.16e12;
+  const bug = { name: 'AssertionFailed' };
+  for (const epoch of [0, UINT48_MAX - 2 * centuryMs]) t.throws(() => tableOf('a', epoch), bug);
+  t.ok(tableOf('a', UINT48_MAX - 2 * centuryMs - 1).has(DIRECTORY));
+  const raises = [0, 1].map((excess) => tableOf('a').raiseEpoch(1_000 + centuryMs + excess, 0));
+  t.strictSame(raises, [true, false]);
+  t.throws(() => tableOf('a').unsubscribe(DIRECTORY, 0), bug);
+  t.throws(() => tableOf('a').publish(NET, 'k', undefined, 0), bug);
+});
+
+t.test('repeating a subscription or a write changes nothing', async (t) => {
+  const table = subscribed();
+  const written = (value: string | undefined) => {
+    t.ok(table.publish(NET, 'k', value === undefined ? value : bytes(value), 0));
+    t.ok(table.subscribe(NET, 0));
+    return table.takeAnnouncement(NET)?.to;
+  };
+  t.strictSame(['v', 'v', 'vv', undefined, undefined].map(written), [
+    1,
+    undefined,
+    2,
+    3,
+    undefined,
+  ]);
+  t.strictSame(table.vector(NET), [{ owner: 'b', epoch: 1_002, seq: 3 }]);
+});
+
+t.test('a topic or owner without a copy reads as empty', async (t) => {
+  const table = subscribed();
+  table.unsubscribe('other', 0);
+  for (const topic of [NET, 'other']) {
+    t.strictSame([table.records(topic), table.recordsOf(topic, 'a')], [[], []]);
+    t.equal(table.deltaFor(topic, 'a', undefined), undefined);
+    t.equal(table.versionOf(topic, 'a'), undefined);
+    t.equal(table.knowsMore(topic, 'a', undefined), false);
+  }
+  t.strictSame([table.vector('other'), table.takeAnnouncement('other')], [[], undefined]);
+  t.strictSame(table.vectorDigest('other'), sha256(new Uint8Array()));
+  t.equal(table.recordsDigest('other'), table.recordsDigest(NET));
+});
+
+t.test('versions are ordered by epoch, and then by sequence number', async (t) => {
+  const table = subscribed();
+  table.publish(NET, 'k', bytes('v'), 0);
+  t.strictSame(table.versionOf(NET, 'b'), { epoch: 1_002, seq: 1 });
+  t.strictSame(table.recordsOf(NET, 'b'), [['k', new Uint8Array(bytes('v'))]]);
+  for (const [epoch, seq, order] of [
+    [1_001, 9, 'older'],
+    [1_002, 0, 'older'],
+    [1_002, 1, 'equal'],
+    [1_002, 2, 'newer'],
+    [1_003, 0, 'newer'],
+  ] as const) {
+    t.equal(table.knowsMore(NET, 'b', { owner: 'b', epoch, seq }), order === 'older');
+    t.equal(table.isAhead(NET, epoch, seq), order === 'newer' ? 'own_ahead' : 'own_echo');
+  }
+  const onOther = [1_002, 1_003].map((epoch) => table.isAhead('other', epoch, 9));
+  t.strictSame(onOther, ['own_echo', 'own_ahead'], 'without a subscription, by the last epoch');
+});
+
+t.test('records and digests are computed once per change, whatever the order', async (t) => {
+  let hashes = 0;
+  const counting = new RecordTable('b', 1_000, (input) => {
+    hashes += 1;
+    return sha256(input);
+  });
+  counting.subscribe(NET, 0);
+  const plain = subscribed();
+  for (const key of 'mkl') counting.publish(NET, key, bytes('v'), 0);
+  for (const key of 'klm') plain.publish(NET, key, bytes('v'), 0);
+  for (let i = 0; i < 2; i++) {
+    t.equal(counting.recordsDigest(NET), plain.recordsDigest(NET));
+    t.strictSame(counting.vectorDigest(NET), plain.vectorDigest(NET));
+  }
+  t.equal(hashes, 2);
+  t.equal(counting.records(NET), counting.records(NET));
+});
+
+t.test('a full directory is rebuilt from the active subscriptions', async (t) => {
+  const a = tableOf('a', 1_000, { ...RECORD_LIMITS, keysPerOwnerMax: 2 });
+  const b = subscribed();
+  for (const topic of ['old', NET]) a.subscribe(topic, 0);
+  a.publish(NET, 'k', bytes('v'), 0);
+  a.unsubscribe('old', 0);
+  a.subscribe('new', 0);
+  announce(a, b, DIRECTORY, NET);
+  t.strictSame(
+    b.recordsOf(DIRECTORY, 'a').map(([topic]) => topic),
+    [NET, 'new'],
+  );
+  t.strictSame([b.subscribersOf('new'), shown(b), b.takesRounds('a')], [['a'], ['a/k=v'], true]);
+});
+
+t.test(
+  'a node may receive a topic unless its directory and its records say otherwise',
+  async (t) => {
+    const table = subscribed();
+    const mayReceive = () => [NET, 'other'].map((topic) => table.mayReceive(topic, 'a'));
+    t.strictSame(mayReceive(), [true, true]);
+    table.merge(directoryOf('a', ['other']), 0);
+    t.strictSame(mayReceive(), [false, true]);
+    table.merge(deltaOf('a', 0, 1), 0);
+    table.merge(directoryOf('a', [], { version: 10 }), 0);
+    t.strictSame(mayReceive(), [true, false]);
+  },
+);
+
+t.test('a change of subscribers is reported once, and only for a shared topic', async (t) => {
+  const table = subscribed();
+  t.notOk(table.takeHasNewSubscribers());
+  const lists = [['other'], [NET, 'other'], [NET], []];
+  const reported = lists.map((topics, i) => {
+    table.merge(directoryOf('a', topics, { version: i + 1 }), 0);
+    return table.takeHasNewSubscribers();
+  });
+  t.strictSame(reported, [false, true, false, true]);
+});
+
+t.test('a node that is no longer admitted loses its subscriptions and records', async (t) => {
+  const table = subscribed();
+  table.publish(NET, 'k', bytes('v'), 0);
+  for (const owner of ['a', 'c'])
+    for (const delta of [directoryOf(owner, [NET]), deltaOf(owner, 0, 1)]) table.merge(delta, 0);
+  table.setAdmitted(new Set(['c']));
+  t.strictSame([table.subscribersOf(NET), table.subscribersOf(DIRECTORY)], [['c'], ['c']]);
+  t.strictSame(
+    table.records(NET).map(({ owner }) => owner),
+    ['b', 'c'],
+  );
+  t.strictSame(
+    ['a', 'b', 'c'].map((owner) => table.takesRounds(owner)),
+    [false, true, true],
+  );
+});
+
+t.test('a malformed subscription is ignored', async (t) => {
+  const table = subscribed();
+  const value = encodeSubscription({ epoch: 10, active: true, takesRounds: true });
+  const events = [
+    { key: 'other', seq: 1, value: bytes('?') },
+    { key: NET, seq: 2, value },
+  ];
+  table.merge(deltaOf('a', 0, 2, { topic: DIRECTORY, events }), 0);
+  t.strictSame([table.subscribersOf('other'), table.subscribersOf(NET)], [[], ['a']]);
+  t.ok(table.takesRounds('a'));
+});
+
+t.test('only owners whose suspension changes are reported as changed', async (t) => {
+  const table = subscribed();
+  for (const owner of ['a', 'c']) table.merge(deltaOf(owner, 0, 1), 0);
+  table.setSuspended(new Set(['a']));
+  table.takeChanged();
+  table.setSuspended(new Set(['a', 'c']));
+  t.strictSame(table.takeChanged(), [{ topic: NET, owners: ['c'] }]);
+});
+
+t.test('pending deltas are limited per owner, and dropped once they are useless', async (t) => {
+  const pending = () => {
+    const table = subscribed({ pendingPerOwnerMax: 2 });
+    const merged = [1, 2, 3].map((from) => table.merge(deltaOf('a', from, from + 1), 1_000));
+    t.strictSame(merged, ['gap', 'gap', 'waiting_over_limit']);
+    return table;
+  };
+  const cases: [string, number, (table: RecordTable) => unknown][] = [
+    ['recent', 2, (table) => table.sweep(1_000 + RECORD_LIMITS.pendingMsMax - 1)],
+    ['unsubscribed here', 0, (table) => table.unsubscribe(NET, 0)],
+    ['a directory without the topic', 2, (table) => table.merge(directoryOf('a', []), 0)],
+    ['a later restart', 0, (table) => table.merge(directoryOf('a', [], { version: 11 }), 0)],
+  ];
+  for (const [name, want, event] of cases) {
+    const table = pending();
+    event(table);
+    t.equal(table.pendingCount, want, name);
+  }
+});
+
+t.test('an owner at the limits can still change its records', async (t) => {
+  const table = subscribed({ ownersMax: 2, keysPerOwnerMax: 2 });
+  const merged = [0, 1, 2].map((from) => table.merge(deltaOf('a', from, from + 1), 0));
+  t.strictSame(merged, ['merged', 'merged', 'keys_over_limit']);
+});
+
+t.test('counts exclude the directory, and tombstones expire', async (t) => {
+  const table = subscribed();
+  table.merge(deltaOf('a', 0, 2), 0);
+  for (const value of [bytes('v'), undefined]) table.publish(NET, 'k', value, 1_000);
+  table.sweep(1_000 + RECORD_LIMITS.tombstoneMsMax - 1);
+  t.strictSame(table.counts(), { topics: 1, records: 2, tombstones: 1 });
+  table.sweep(1_000 + RECORD_LIMITS.tombstoneMsMax);
+  t.equal(table.counts().tombstones, 0);
 });
