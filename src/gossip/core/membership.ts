@@ -656,8 +656,12 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     else this.#prober.remove(update.member);
     const config = this.#config;
     this.#out.retransmitLimit = retransmitLimit(config.retransmitMult, this.#table.activeCount + 1);
-    if (update.state === 'dead' || update.state === 'suspect') {
-      const atMs = nowMs + config.reconnectFastIntervalMs * this.#prng.nextFloat();
+    if (update.state !== 'alive') {
+      // A member that has left gets no pings, so `#reconnect` only has to run in time to forget it.
+      const atMs =
+        update.state === 'left'
+          ? (inactiveSinceMs as number) + config.forgetAfterMs
+          : nowMs + config.reconnectFastIntervalMs * this.#prng.nextFloat();
       this.#nextReconnectMs = Math.min(this.#nextReconnectMs ?? atMs, atMs);
     }
 
