@@ -16,6 +16,11 @@ const DEFAULT_COSTS = {
   simulation: { wallSeconds: 2, cpuSeconds: 2 },
   lab: { wallSeconds: 60, cpuSeconds: 25 },
 };
+/** The unit tests of the pure cores detect the most mutants per second, so `npm test` lets them cost more than others. */
+const CORE_TESTS = {
+  pattern: /^test\/(control\/(raft\/core|store|orchestrate)|gossip\/core|api\/core)\//,
+  value: 4,
+};
 /** These limit the time of each request, which other labs would break. */
 const EXCLUSIVE_LABS = ['test/e2e/chaos-life.test.ts'];
 
@@ -189,7 +194,10 @@ export function listSuite(suite, costs = readCosts()) {
       job.wallSeconds <= CHEAP_WALL_SECONDS_MAX &&
       listNeededReleases(job.file).length === 0,
   );
-  const usual = new Set(fillBudget(required, cheap, USUAL_BUDGET_SECONDS).map(({ file }) => file));
+  const chosen = fillBudget(required, cheap, USUAL_BUDGET_SECONDS, ({ file }) =>
+    CORE_TESTS.pattern.test(file) ? CORE_TESTS.value : 1,
+  );
+  const usual = new Set(chosen.map(({ file }) => file));
   return files.filter((file) =>
     suite === 'usual' ? usual.has(file) : !usual.has(file) || hasSample(file),
   );

@@ -17,6 +17,7 @@ import {
   readSources,
 } from './test-mutants/catalog.mjs';
 import { createReachMeter, writeInstrumented } from './test-mutants/reach.mjs';
+import { TEARDOWN_SECONDS } from './test-mutants/run.mjs';
 import { selectTests, tryMutant } from './test-mutants/trial.mjs';
 import { stopChildrenOnSignal } from './test-processes.mjs';
 
@@ -109,7 +110,7 @@ async function mapConcurrently(items, workers, work) {
 async function run({ tests, mutants, instrumented, sample, jobs, minimum }) {
   await setup();
   await bundlePackages();
-  stopChildrenOnSignal();
+  stopChildrenOnSignal(TEARDOWN_SECONDS);
   const workers = Number(jobs);
   const onImport = await writeInstrumented(instrumented, mutants);
   const candidates = listCandidates(tests, sample);

@@ -10,7 +10,7 @@ import { cancelOnAbort, haltIfStopping, supervise } from '../test-processes.mjs'
 import { buildTestPath } from '../tool-paths.mjs';
 
 /** A test in an endless loop cannot handle SIGTERM, so it gets less time to clean up than a lab. */
-const TEARDOWN_SECONDS = 5;
+export const TEARDOWN_SECONDS = 5;
 
 /** The latest run of each file. @type {Map<string, Promise<unknown>>} */
 const latestRuns = new Map();

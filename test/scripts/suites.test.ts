@@ -45,6 +45,13 @@ t.test('cost decides the tier of every kind of file', async (t) => {
     'test/e2e/names.test.ts',
   ])
     t.strictSame([isUsualAt(file, 0.1), isUsualAt(file, 100)], [true, false], file);
+  t.strictSame(
+    ['test/control/store/core/machine.test.ts', 'test/model/cron.test.ts'].map((file) =>
+      isUsualAt(file, 5),
+    ),
+    [true, false],
+    'a test of a pure core may cost more',
+  );
   t.equal(isUsualAt(SHORT_LABS.readme, 100), true, 'a short lab always runs');
   t.equal(isUsualAt('test/e2e/upgrade.test.ts', 0.1), false, 'no older release is built');
 });
