@@ -130,6 +130,7 @@ t.test('a started job on a lost node is retried, but not stopped', async (t) => 
 t.test("a job's unstarted retry is cancelled if the original has survived", async (t) => {
   const check = checker(t, settleCutOff, JOB);
   check('running', 'new>remove', { tasks: [OLD, 'new@b ready'] });
+  check('after a failure', 'new>remove', { tasks: ['past@b failed>shutdown', OLD, 'new pending'] });
   check('complete', 'new>remove', { tasks: ['old@a complete', 'new pending'] });
   check('failed', '', { tasks: ['old@a failed', 'new pending'] });
   check('not started', '', { tasks: ['old@a preparing', 'new pending'] });

@@ -105,6 +105,7 @@ t.test('a drain is postponed while a stale node could not learn of a replacement
   check('down', '', drainedFor(0, STALE, DOWN));
   check('on another node', '', { tasks: ['old@b running'] });
   check('not running', '', { tasks: ['old@a starting'] });
+  check('with a history', 'keep old, wake +500', { tasks: ['past@b failed>shutdown', OLD] });
   check('a replacement exists', '', { tasks: [OLD, 'new pending'] });
 });
 

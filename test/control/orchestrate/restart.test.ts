@@ -35,7 +35,7 @@ const delayed = (delayMs: number, sinceMs: number) => ({
   createdAtMs: ago(sinceMs),
   startsAtMs: ago(sinceMs) + delayMs,
 });
-const policy = (restart: RestartPolicy) => ({ taskSpec: { restart } });
+const policy = (fields: RestartPolicy) => ({ taskSpec: { restart: fields } });
 
 t.test('the restart delay applies to a failed task, and not to a displaced one', async (t) => {
   const check = checker(t, restartT, { tasks: ['t@a running'] });

@@ -44,6 +44,9 @@ t.test('a replicated service fills its lowest vacant slots', async (t) => {
   check('a high slot counts', 'create 2 running', { tasks: ['t.1@a running', 't.7@a running'] });
   check('the budget ends', 'create 1 running, wake +0', { scope: { budget: { left: 1 } } });
   const one = checker(t, scaleTo(1));
+  one('not the last one used', 'create 1 running, t.5>remove', {
+    tasks: ['t.5@a failed>shutdown'],
+  });
   one('after a stopping task', 'create 1 ready', { tasks: ['t@a running>remove'] });
   one('after a task on a down node', 'create 1 running', { tasks: ['t@gone running>remove'] });
   one('the history of a used slot stays', 'create 1 running, t.2>remove', {
@@ -70,6 +73,13 @@ t.test('a replica that may not restart occupies its slot until an update', async
   check('an update', 'updating, create 1 ready', { tasks: ['t@a failed>shutdown outdated'] });
   check('a rollback', 'create 1 running, rollback_completed', {
     service: { updateStatus: { state: 'rollback_started', message: '' } },
+  });
+});
+
+t.test('replicas are updated in the order of their slots', async (t) => {
+  checker(t, scaleTo(2))('wherever they run', 't.1>shutdown & create 1 ready', {
+    ...UPDATING,
+    tasks: ['t.2@a starting outdated', 't.1 pending outdated'],
   });
 });
 

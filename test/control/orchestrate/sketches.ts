@@ -109,6 +109,12 @@ export const UNPLUGGED: NodeSketch = {
   devices: { present: [], missing: ['/dev/ttyUSB0'], units: [] },
 };
 
+export const RESOURCES = ['nanoCpus', 'memoryBytes'] as const;
+export type Resource = (typeof RESOURCES)[number];
+
+export const amountOf = (resource: Resource, amount: number) =>
+  resource === 'nanoCpus' ? { nanoCpus: amount } : { memoryBytes: amount };
+
 export const avoiding = (node: string) => ({
   taskSpec: { placement: { constraints: [`node.hostname!=${node}`] } },
 });
@@ -130,7 +136,7 @@ export function buildNode(id: string, sketch: NodeSketch = {}): NodeObject {
 
 export function buildService(sketch: ServiceSketch = {}): ServiceObject {
   const { name = 'web', labels = {}, replicas = 1, ports = [], update, rollback } = sketch;
-  const mode = sketch.mode ?? { kind: 'replicated', replicas };
+  const mode: ServiceSpec['mode'] = sketch.mode ?? { kind: 'replicated', replicas };
   const schedule = sketch.schedule && {
     handledMs: NOW_MS,
     isRunning: true,

@@ -74,6 +74,16 @@ t.test('parallelism limits the slots that are being replaced', async (t) => {
   check('one is starting', '', { tasks: [...starting(1), old(2)] });
   check('more are starting', '', { tasks: [...starting(1), ...starting(2), old(3), old(4)] });
   check('an added replica does not count', replace(2), { tasks: ['new.1@a starting', old(2)] });
+  check('nor a restart after scaling', replace(2), {
+    tasks: [task('x.1@a failed>shutdown', { specVersion: 0 }), 'new.1@a starting', old(2)],
+  });
+  check('a slot serves if one of its tasks does', replace(1), {
+    tasks: [old(1), old(2), 'x.2@a starting outdated'],
+  });
+  check('a batch of both kinds', replace(1, 2), {
+    ...config({ parallelism: 2 }),
+    tasks: ['old.1@a starting outdated', old(2)],
+  });
   check('a replica that is not running goes first', replace(2), {
     tasks: [old(1), 'old.2@a starting outdated'],
   });
@@ -149,6 +159,7 @@ t.test('an older task stays in reserve during a hold, or for a stale node', asyn
 
 t.test('an update waits for a stale node, and a rollback only before it completes', async (t) => {
   const check = checker(t, advance, { ...UPDATING, ...STALE, tasks: [old(1)] });
+  check('a completed update keeps its status', 'wake +500', inState('completed'));
   check('a running task', 'updating, wake +500');
   check('one that is not running', `updating, ${replace(1)}, wake +500`, {
     tasks: ['old.1@a starting outdated'],

@@ -1,0 +1,149 @@
+import t from 'tap';
+import { awaitNodes, StaleNodes } from '../../../src/control/orchestrate/core/stale-nodes.js';
+import { reportWait, withoutWait } from '../../../src/control/orchestrate/core/update-waits.js';
+import type { UpdateStatus } from '../../../src/model/service-model.js';
+import {
+  AGENT_RESTARTING_MESSAGE,
+  AGENT_STALLED_MESSAGE,
+  type NetworkId,
+  type NodeId,
+} from '../../../src/model/swarm-model.js';
+import { HOLD_LEVEL } from '../../../src/model/update-config.js';
+import {
+  ago,
+  buildDraft,
+  buildNode,
+  checker,
+  DOWN,
+  DRAINED,
+  type NodeSketch,
+  NOW_MS,
+  PUBLISHED,
+  task,
+  type TaskSketch,
+} from './sketches.js';
+
+const RESTARTING = { state: 'disconnected', stateMessage: AGENT_RESTARTING_MESSAGE } as const;
+const STALLED = { state: 'disconnected', stateMessage: AGENT_STALLED_MESSAGE } as const;
+
+/** Returns since when the node is stale at `nowMs`, after it had these states at these times. */
+function findSinceMs(nowMs: number, states: Record<number, NodeSketch | undefined>) {
+  const stale = new StaleNodes();
+  for (const [atMs, sketch] of Object.entries(states))
+    stale.observe('a' as NodeId, sketch && buildNode('a', sketch), Number(atMs));
+  return stale.list(nowMs)[0]?.sinceMs;
+}
+
+t.test('a node is stale while its host is up without an agent', async (t) => {
+  t.equal(findSinceMs(60_000, { 5: RESTARTING }), 5);
+  t.equal(findSinceMs(60_000, { 5: STALLED, 9: RESTARTING }), 5);
+  t.equal(findSinceMs(9, { 5: { state: 'disconnected' } }), undefined, 'only cut off');
+  t.equal(findSinceMs(9, { 5: { ...STALLED, state: 'ready' } }), undefined, 'ready');
+  t.equal(findSinceMs(9, { 5: STALLED, 9: DOWN }), undefined, 'down');
+  t.equal(findSinceMs(9, { 5: STALLED, 9: undefined }), undefined, 'removed');
+});
+
+t.test('a node stays stale for 2 s after its agent has returned', async (t) => {
+  const returned = { 5: RESTARTING, 1000: {} };
+  t.equal(findSinceMs(2_999, returned), 5);
+  t.equal(findSinceMs(3_000, returned), undefined);
+  t.equal(findSinceMs(3_000, { ...returned, 2000: {} }), undefined, 'a change does not extend it');
+  t.equal(findSinceMs(9_000, { ...returned, 2999: RESTARTING }), 5, 'a relapse continues it');
+  t.equal(findSinceMs(9_000, { ...returned, 3000: RESTARTING }), 3_000, 'a later one starts anew');
+});
+
+const STALE_B = { nodes: { a: {}, b: { staleSinceMs: NOW_MS } } };
+const AWAITED = 'true, wake +500';
+
+t.test('a service waits for a stale node that exchanges traffic with it', async (t) => {
+  const on = (text: string, ...ids: string[]) =>
+    task(text, {
+      networks: ids.map((id) => ({
+        networkId: id as NetworkId,
+        attachmentId: '',
+        addresses: [],
+        mac: '',
+        aliases: [],
+      })),
+    });
+  const check = checker(t, (draft) => awaitNodes(draft).length > 0, {
+    ...STALE_B,
+    tasks: [on('t@a running', 'front'), on('past@a failed', 'back')],
+  });
+  const peer = (sketch: TaskSketch) => ({ others: [{ name: 'peer', tasks: [sketch] }] });
+  const hostPort = { ...PUBLISHED.ports[0], publishMode: 'host' } as const;
+  check('nothing in common', 'false', peer(on('p@b running', 'back')));
+  check('a task on its network', AWAITED, peer(on('p@b running', 'back', 'front')));
+  check('an ended one', 'false', peer(on('p@b failed', 'front')));
+  check('an attachment', AWAITED, {
+    view: { attachmentsOnNode: () => [{ networkId: 'front' as NetworkId }] },
+  });
+  check('a port in host mode', 'false', { ports: [hostPort] });
+  check('a port in ingress mode', AWAITED, { ports: [hostPort, ...PUBLISHED.ports] });
+});
+
+t.test('drained nodes, older swarms and shoal.ready-timeout=off cause no wait', async (t) => {
+  const check = checker(t, (draft) => awaitNodes(draft).length > 0, { ...STALE_B, ...PUBLISHED });
+  check('at the feature level', AWAITED, { view: { featureLevel: HOLD_LEVEL } });
+  check('below it', 'false', { view: { featureLevel: HOLD_LEVEL - 1 } });
+  check('off', 'false', { labels: { 'shoal.ready-timeout': 'off' } });
+  check('drained', 'false', { nodes: { b: { ...DRAINED, staleSinceMs: NOW_MS } } });
+});
+
+t.test('a stale node knows the tasks that ran 10 s before it was noticed', async (t) => {
+  const count = (ms: number) =>
+    awaitNodes(buildDraft({ ...STALE_B, ...PUBLISHED }), ago(ms)).length;
+  t.equal(count(9_999), 1);
+  t.equal(count(10_000), 0);
+});
+
+const UPDATING: UpdateStatus = { state: 'updating', startedAtMs: 7, message: 'update in progress' };
+const ROLLING_BACK: UpdateStatus = { state: 'rollback_started', message: 'the cause' };
+const waitingFor = (...awaitedNodes: string[]): UpdateStatus => ({
+  ...UPDATING,
+  awaitedNodes,
+  message: `update waiting for the agent on ${awaitedNodes.join(', ')}, which is not responding`,
+});
+
+/** Returns the statuses that are stored if these nodes have been stale for these times. */
+function report(staleMs: Record<string, number>, stored = UPDATING, status = UPDATING) {
+  const draft = buildDraft({ service: { updateStatus: stored } });
+  const nodes = Object.entries(staleMs).map(([id, ms]) => ({
+    node: buildNode(id),
+    sinceMs: ago(ms),
+    untilMs: Infinity,
+  }));
+  reportWait(draft, status, nodes);
+  return draft.groups.flat().map((one) => ('updateStatus' in one ? one.updateStatus : undefined));
+}
+
+t.test('a waiting update names the first five nodes, and is paused after 30 s', async (t) => {
+  t.strictSame(report({ f: 0, b: 0, a: 0, e: 0, d: 0, c: 0 }), [waitingFor(...'abcde')]);
+  t.strictSame(report({ a: 29_999 }), [waitingFor('a')]);
+  t.match(report({ a: 0, b: 30_000 })[0], {
+    state: /^paused$/,
+    message: /^update paused: the agent on a, b is not responding/,
+  });
+});
+
+t.test('a waiting rollback keeps its state and its message', async (t) => {
+  t.strictSame(report({ a: 30_000 }, ROLLING_BACK, ROLLING_BACK), [
+    { ...ROLLING_BACK, awaitedNodes: ['a'] },
+  ]);
+  t.strictSame(withoutWait({ ...ROLLING_BACK, awaitedNodes: ['a'] }), ROLLING_BACK);
+});
+
+t.test('the status is stored only when it changes', async (t) => {
+  t.strictSame(report({}), []);
+  t.strictSame(report({ a: 0 }, waitingFor('a')), []);
+  t.strictSame(report({}, waitingFor('a')), [UPDATING]);
+  t.strictSame(report({}, { ...UPDATING, state: 'paused' }), [UPDATING]);
+  t.strictSame(report({}, { ...UPDATING, message: 'held' }), [UPDATING]);
+  t.strictSame(report({}, { ...ROLLING_BACK, awaitedNodes: ['a'] }, ROLLING_BACK), [ROLLING_BACK]);
+});
+
+t.test('a pause for nodes is undone, and one after failures is not', async (t) => {
+  t.strictSame(withoutWait({ ...waitingFor('a'), state: 'paused' }), UPDATING);
+  const failed = { state: 'paused', message: 'a task has failed' } as const;
+  t.strictSame(withoutWait(failed), failed);
+});
