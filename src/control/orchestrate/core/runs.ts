@@ -66,9 +66,7 @@ function abandonLateRun(draft: Draft, { dueMs }: JobSchedule): boolean {
   const { id, job, spec } = draft.service;
   const deadlineMs = readLabel('shoal.schedule.deadline', spec.labels);
   if (dueMs === undefined || !Number.isFinite(deadlineMs)) return false;
-  const tasks = [...draft.tasks.values()].filter(
-    (task) => isOfIteration(draft, task) && task.desiredState !== 'remove',
-  );
+  const tasks = [...draft.tasks.values()].filter((task) => isOfIteration(draft, task));
   if (tasks.some(({ status: { state } }) => state !== 'new' && state !== 'pending')) return false;
   const leftMs = dueMs + deadlineMs - draft.scope.wallMs;
   if (leftMs > 0) {

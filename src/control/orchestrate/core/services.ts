@@ -103,7 +103,6 @@ export function reconcileReplicatedJob(
 ): void {
   stopPreviousIterations(draft);
   let running = 0;
-  let done = 0;
   const free: number[] = [];
   for (const rows of slotRows(draft).values())
     for (const task of rows)
@@ -113,15 +112,13 @@ export function reconcileReplicatedJob(
   const after = slotRows(draft);
   for (let slot = 1; slot <= totalCompletions; slot++) {
     const rows = (after.get(slot) ?? []).filter((task) => isOfIteration(draft, task));
-    if (rows.some(({ status }) => status.state === 'complete')) done++;
-    else if (rows.some(isWanted)) running++;
-    // A slot that failed and may not restart counts as done: the job ends without it.
-    else if (rows.length > 0) done++;
-    else free.push(slot);
+    if (rows.some(({ status }) => status.state === 'complete')) continue;
+    if (rows.some(isWanted)) running++;
+    // A slot that failed and may not restart is not filled again: the job ends without it.
+    else if (rows.length === 0) free.push(slot);
   }
   const limit = maxConcurrent > 0 ? maxConcurrent : totalCompletions;
-  const wanted = Math.min(limit - running, totalCompletions - done - running);
-  for (const slot of free.slice(0, Math.max(0, wanted)))
+  for (const slot of free.slice(0, Math.max(0, limit - running)))
     fillSlot(draft, { slot }, after.get(slot) ?? []);
 }
 
