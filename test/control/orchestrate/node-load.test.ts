@@ -21,8 +21,8 @@ import {
   PUBLISHED,
   RESOURCES,
   type Sketch,
-  task,
   type TaskSketch,
+  task,
   UNPLUGGED,
 } from './sketches.js';
 

@@ -24,8 +24,8 @@ import {
   buildTask,
   DOWN,
   NEEDS_DEVICE,
-  type NodeSketch,
   NOW_MS,
+  type NodeSketch,
   type ServiceSketch,
   type Sketch,
 } from './sketches.js';

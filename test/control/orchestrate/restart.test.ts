@@ -21,9 +21,9 @@ import {
   NO_RESTART,
   NOW_MS,
   PLUGGED,
+  type TaskSketch,
   task,
   taskIn,
-  type TaskSketch,
   UNPLUGGED,
 } from './sketches.js';
 

@@ -15,8 +15,8 @@ import {
   NOW_MS,
   PAUSED,
   type Sketch,
-  task,
   type TaskSketch,
+  task,
 } from './sketches.js';
 
 const HOUR_MS = 3_600_000;

@@ -23,12 +23,12 @@ import {
   NO_RESTART,
   type NodeSketch,
   PAUSED,
-  pin,
   PINNED,
   PLUGGED,
+  pin,
   START_FIRST,
-  task,
   type TaskSketch,
+  task,
 } from './sketches.js';
 
 const scaleTo = (replicas: number) => (draft: Draft) => reconcileReplicated(draft, replicas);

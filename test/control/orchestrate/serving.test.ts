@@ -1,7 +1,7 @@
 import t from 'tap';
 import { findPredecessor, followHttpPorts } from '../../../src/control/orchestrate/core/serving.js';
 import type { TaskServing } from '../../../src/model/readiness.js';
-import { ago, buildDraft, checker, type Sketch, task, type TaskSketch } from './sketches.js';
+import { ago, buildDraft, checker, type Sketch, type TaskSketch, task } from './sketches.js';
 
 const OLD = 'old@a running outdated';
 const SITE = { labels: { 'shoal.http.host': 'a.example' } };

@@ -16,11 +16,11 @@ import {
   checker,
   DOWN,
   DRAINED,
-  type NodeSketch,
   NOW_MS,
+  type NodeSketch,
   PUBLISHED,
-  task,
   type TaskSketch,
+  task,
 } from './sketches.js';
 
 const RESTARTING = { state: 'disconnected', stateMessage: AGENT_RESTARTING_MESSAGE } as const;

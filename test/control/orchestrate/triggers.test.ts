@@ -18,12 +18,12 @@ import {
   DOWN,
   GLOBAL,
   JOB,
-  type NodeSketch,
   NOW_MS,
+  type NodeSketch,
   type ServiceSketch,
   type Sketch,
-  task,
   type TaskSketch,
+  task,
 } from './sketches.js';
 
 const STEADY = { tasks: ['t@a running'] };

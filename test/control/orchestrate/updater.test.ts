@@ -13,8 +13,8 @@ import {
   PUBLISHED,
   type Sketch,
   START_FIRST,
-  task,
   type TaskSketch,
+  task,
 } from './sketches.js';
 
 const advance = (draft: Draft) => update(draft, slotsOf(draft).occupied);

@@ -1,7 +1,7 @@
 /** Changes of a network's routes, and the attachments of their gateways. */
 import t from 'tap';
 import { listMembers } from '../../../../src/control/store/core/gateways.js';
-import { NODE_LEFT_MESSAGE, type NetworkId } from '../../../../src/model/swarm-model.js';
+import { type NetworkId, NODE_LEFT_MESSAGE } from '../../../../src/model/swarm-model.js';
 import { clusterCreate } from '../../support.js';
 import { createNetwork, INGRESS, onNetworks, SeededStore, summarize } from './seeded-store.js';
 
