@@ -16,7 +16,7 @@ import {
   instrument,
   readSources,
 } from './test-mutants/catalog.mjs';
-import { createReachMeter, writeInstrumented } from './test-mutants/reach.mjs';
+import { ReachMeter, writeInstrumented } from './test-mutants/reach.mjs';
 import { TEARDOWN_SECONDS } from './test-mutants/run.mjs';
 import { selectTests, tryMutant } from './test-mutants/trial.mjs';
 import { stopChildrenOnSignal } from './test-processes.mjs';
@@ -110,16 +110,16 @@ async function mapConcurrently(items, workers, work) {
 async function run({ tests, mutants, instrumented, sample, jobs, minimum }) {
   await setup();
   await bundlePackages();
+  // Some tests start subprocesses from the ordinary copy.
+  await writeTree();
   stopChildrenOnSignal(TEARDOWN_SECONDS);
   const workers = Number(jobs);
   const onImport = await writeInstrumented(instrumented, mutants);
   const candidates = listCandidates(tests, sample);
   console.log(`recording which mutants each test reaches; files: ${candidates.length}`);
-  const measured = await mapConcurrently(candidates, workers, createReachMeter(mutants));
-  const reaches = measured.filter((result) => 'ids' in result);
-  const broken = measured.filter((result) => 'failure' in result);
-  for (const { file, failure } of broken)
-    console.log(`left out, because it fails without a mutant: ${file}: ${failure}`);
+  const meter = new ReachMeter(mutants.length);
+  const measured = await mapConcurrently(candidates, workers, (file) => meter.measure(file));
+  const reaches = measured.filter((reach) => reach !== undefined);
 
   const treeOf = (/** @type {number} */ worker) => `js-${process.pid}-${worker}`;
   for (let worker = 0; worker < workers; worker++) {
@@ -129,12 +129,14 @@ async function run({ tests, mutants, instrumented, sample, jobs, minimum }) {
   }
   const results = await mapConcurrently(sample, workers, async (mutant, worker) => {
     const selected = selectTests(mutant, { mutants, reaches, onImport });
-    const verdict = await tryMutant(mutant, selected, treeOf(worker));
+    const verdict = await tryMutant(mutant, selected, treeOf(worker), meter);
     const detail = 'by' in verdict ? `  # ${verdict.by}` : '';
     console.log(`${verdict.outcome.padEnd(9)}  ${describeMutant(mutant)}${detail}`);
     return { mutant, isDetected: 'by' in verdict };
   });
 
+  for (const [file, failure] of meter.failures)
+    console.log(`left out, because it fails without a mutant: ${file}: ${failure}`);
   const missed = results.filter(({ isDetected }) => !isDetected);
   for (const line of missed.map(({ mutant }) => describeMutant(mutant)).sort())
     console.log(`missed: ${line}`);
@@ -145,9 +147,13 @@ async function run({ tests, mutants, instrumented, sample, jobs, minimum }) {
   }
   const detectedCount = results.length - missed.length;
   console.log(`${detectedCount} of ${results.length} mutants detected`);
-  return broken.length > 0 || 100 * detectedCount < Number(minimum) * results.length ? 1 : 0;
+  return meter.failures.size > 0 || 100 * detectedCount < Number(minimum) * results.length ? 1 : 0;
 }
 
+if (process.argv.includes('--help')) {
+  console.log(`usage: ${USAGE}`);
+  process.exit(0);
+}
 const request = await readRequest(process.argv.slice(2)).catch((error) => {
   process.stderr.write(`${error.message}\nusage: ${USAGE}\n`);
   process.exit(2);

@@ -2,7 +2,7 @@
 import { buildReleases } from './releases.mjs';
 import { estimateSeconds, orderQueue } from './schedule.mjs';
 import { root, setup } from './setup.mjs';
-import { hasSample, toJobs } from './suites.mjs';
+import { hasSample, listNeededReleases, toJobs } from './suites.mjs';
 import { addToTally, readTally } from './tally.mjs';
 import { runFiles } from './tap.mjs';
 import { EXIT_INCOMPLETE } from './test-deadline.mjs';
@@ -37,12 +37,16 @@ async function run({ options }, files, journal) {
   if (files.length === 0) return { results: [], deferred: [], notes: [] };
   const { deadline, mandatory = [], isSample, recordsCosts } = options;
   await setup();
-  const startable = toJobs(files).filter(
-    ({ file, wallSeconds }) =>
-      mandatory.includes(file) || (deadline?.hasRoomFor(wallSeconds) ?? true),
+  const jobs = toJobs(files);
+  const unbuilt = await buildReleases(files, (release, buildSeconds) =>
+    jobs.some(
+      ({ file, wallSeconds }) =>
+        listNeededReleases(file).includes(release) &&
+        (mandatory.includes(file) || (deadline?.hasRoomFor(buildSeconds + wallSeconds) ?? true)),
+    ),
   );
-  await buildReleases(startable.map(({ file }) => file));
-  return runFiles(files, {
+  const startable = files.filter((file) => !unbuilt.includes(file));
+  const outcome = await runFiles(startable, {
     ...options,
     onResult: (result) => {
       // A failure also counts if it took only some of the cases or seeds.
@@ -50,6 +54,7 @@ async function run({ options }, files, journal) {
       if (hasAllCases || result.failed > 0) recordResult(journal, result);
     },
   });
+  return { ...outcome, deferred: [...outcome.deferred, ...unbuilt] };
 }
 
 /** Runs the files that have no valid pass. @param {Request} request @returns {Promise<number>} The exit code. */
@@ -69,9 +74,12 @@ async function resume(request) {
   const outcome = await run(request, files, journal);
   // New fingerprints, so that edits during the run are reported.
   const after = readFileProgress(new Journal(root), request.files);
+  const isDeferred = (/** @type {string} */ line) =>
+    outcome.deferred.some((file) => line.startsWith(`no valid pass: ${file}:`));
   const status = printSummary({
     ...outcome,
-    notes: [...outcome.notes, ...after.lines],
+    // A deferred file has its own line.
+    notes: [...outcome.notes, ...after.lines.filter((line) => !isDeferred(line))],
     passedEarlier: request.isForced ? 0 : before.passed,
   });
   if (outcome.results.some(({ failed }) => failed > 0)) return 1;

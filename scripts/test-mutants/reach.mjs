@@ -55,32 +55,73 @@ export async function writeInstrumented(instrumented, mutants) {
   return new Set(listReached());
 }
 
-/**
- * Returns a function that measures one file. Its result is cached until the file or the product changes.
- *
- * @param {readonly import('./catalog.mjs').Mutant[]} mutants
- * @returns {(file: string) => Promise<Reach | { file: string, failure: string }>}
- */
-export function createReachMeter(mutants) {
-  const inputs = new Inputs(root);
-  mkdirSync(CACHE, { recursive: true });
-  return async (file) => {
-    // The count changes with the areas and the operators, which renumber the mutants.
-    const fingerprint = `${inputs.fingerprint(toSubject(file))} ${mutants.length}`;
-    const path = join(CACHE, `${file.replaceAll('/', '_')}.json`);
+/** Runs test files without a mutant. */
+export class ReachMeter {
+  /** The first failure of each file that does not pass. @type {Map<string, string>} */
+  failures = new Map();
+  #inputs = new Inputs(root);
+  /** @type {Map<string, Promise<Reach | undefined>>} */
+  #runs = new Map();
+  #mutantCount;
+
+  /** @param {number} mutantCount Changes with the areas and the operators, which renumber the mutants. */
+  constructor(mutantCount) {
+    this.#mutantCount = mutantCount;
+    mkdirSync(CACHE, { recursive: true });
+  }
+
+  /**
+   * The result is cached until the file or the product changes.
+   *
+   * @param {string} file
+   * @returns {Promise<Reach | undefined>} Undefined if the file fails.
+   */
+  async measure(file) {
+    const path = cachePathOf(file);
     const cached = existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')) : undefined;
-    if (cached?.fingerprint === fingerprint) return { ...cached, ids: new Set(cached.ids) };
-    const output = `${path}.ids`;
+    return cached?.fingerprint === this.#fingerprint(file)
+      ? { ...cached, ids: new Set(cached.ids) }
+      : this.#runOnce(file);
+  }
+
+  /** A cached pass is not enough: the file may fail now for an outside reason, such as a full disk. @param {string} file */
+  async passesNow(file) {
+    return (await this.#runOnce(file)) !== undefined;
+  }
+
+  /** @param {string} file */
+  #fingerprint(file) {
+    return `${this.#inputs.fingerprint(toSubject(file))} ${this.#mutantCount}`;
+  }
+
+  /** @param {string} file */
+  #runOnce(file) {
+    const run = this.#runs.get(file) ?? this.#run(file);
+    this.#runs.set(file, run);
+    return run;
+  }
+
+  /** @param {string} file */
+  async #run(file) {
+    const path = cachePathOf(file);
+    const output = `${path}.${process.pid}`;
     const { outcome, failure, cpuSeconds, wallSeconds } = await runTest(file, {
       tree: TREE,
       limits: LIMITS,
       nodeFlags: [HOOK],
       env: { SHOAL_TEST_REACH: output },
     });
-    if (outcome !== 'passed') return { file, failure };
-    const ids = JSON.parse(readFileSync(output, 'utf8'));
-    rmSync(output);
+    const ids = outcome === 'passed' ? JSON.parse(readFileSync(output, 'utf8')) : undefined;
+    rmSync(output, { force: true });
+    if (ids === undefined) {
+      this.failures.set(file, failure);
+      return undefined;
+    }
+    const fingerprint = this.#fingerprint(file);
     writeAtomically(path, JSON.stringify({ fingerprint, file, ids, cpuSeconds, wallSeconds }));
     return { file, ids: new Set(ids), cpuSeconds, wallSeconds };
-  };
+  }
 }
+
+/** @param {string} file */
+const cachePathOf = (file) => join(CACHE, `${file.replaceAll('/', '_')}.json`);

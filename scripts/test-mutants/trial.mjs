@@ -38,9 +38,10 @@ export function selectTests(mutant, { mutants, reaches, onImport }) {
  * @param {Mutant} mutant
  * @param {readonly Reach[]} tests
  * @param {string} tree A copy of the sources that nothing else uses meanwhile.
+ * @param {{ passesNow(file: string): Promise<boolean> }} control Runs a file without a mutant.
  * @returns {Promise<Verdict>}
  */
-export async function tryMutant(mutant, tests, tree, run = runTest) {
+export async function tryMutant(mutant, tests, tree, control, run = runTest) {
   const path = join(root, mutant.source.file);
   writeCopy(path, applyMutant(mutant), tree);
   try {
@@ -50,7 +51,7 @@ export async function tryMutant(mutant, tests, tree, run = runTest) {
       // A test with real I/O can fail because the machine is busy, so it must fail twice.
       if (outcome !== 'passed' && kindOf(file) === 'io')
         ({ outcome } = await run(file, { tree, limits }));
-      if (outcome !== 'passed')
+      if (outcome !== 'passed' && (await control.passesNow(file)))
         return { outcome: outcome === 'failed' ? 'killed' : 'timeout', by: file };
     }
     return { outcome: tests.length > 0 ? 'survived' : 'unreached' };

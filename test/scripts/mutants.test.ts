@@ -90,6 +90,8 @@ t.test('only tests that reach a mutant are tried, cheap and nearby ones first', 
 
 t.test('verdicts', async (t) => {
   const [pure, io] = ['test/control/raft/core/quorum.test.ts', 'test/scripts/linker.test.ts'];
+  const broken = 'test/control/raft/core/log.test.ts';
+  const control = { passesNow: async (file: string) => file !== broken };
   const tree = `js-verdicts-${process.pid}`;
   t.teardown(() => rmSync(`.tap/${tree}`, { recursive: true }));
   const [mutant] = await mutantsOf('use(a + b);');
@@ -99,6 +101,7 @@ t.test('verdicts', async (t) => {
     [[pure, io], ['passed', 'passed'], { outcome: 'survived' }],
     [[pure, io], ['failed'], { outcome: 'killed', by: pure }],
     [[pure], ['timeout'], { outcome: 'timeout', by: pure }],
+    [[broken, pure], ['failed', 'passed'], { outcome: 'survived' }],
     [[io], ['failed', 'failed'], { outcome: 'killed', by: io }],
     [[io], ['failed', 'passed'], { outcome: 'survived' }],
     [[io, pure], ['timeout', 'passed', 'failed'], { outcome: 'killed', by: pure }],
@@ -109,7 +112,7 @@ t.test('verdicts', async (t) => {
       return { outcome: remaining.shift()!, failure: '', cpuSeconds: 1, wallSeconds: 1 };
     };
     const tests = files.map((file) => reach(file, []));
-    t.strictSame(await tryMutant(mutant!, tests, tree, run), verdict, outcomes.join());
+    t.strictSame(await tryMutant(mutant!, tests, tree, control, run), verdict, outcomes.join());
     t.strictSame(remaining, []);
     t.match(readCopy(), /^use\(a \+ b\);/, 'the next mutant starts from the original');
   }

@@ -93,6 +93,12 @@ t.test('a late ack still measures the round trip, unless it indicates a stall', 
   }
 });
 
+t.test('a late ack from a member that has been forgotten since is harmless', async (t) => {
+  const bench = unanswered(1600);
+  bench.parts.table.forget(bench.parts.get('ann'));
+  t.strictSame(bench.ack('ann', 'ann: ping ann'), { member: 'ann', rttMs: 1100 });
+});
+
 t.test('each relay that sends no nack counts against local health', async (t) => {
   for (const [members, nacks, offset, want] of [
     [TRIO, 0, 0, 2],
