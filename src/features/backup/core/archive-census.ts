@@ -29,7 +29,7 @@ export class ArchiveCensus {
   #pax = new Map<string, string>();
   #expecting: 'header' | 'pax' | 'file' | 'other' = 'header';
   #remainingBytes = TAR_BLOCK_BYTES;
-  #parts: Buffer[] = [];
+  readonly #parts: Buffer[] = [];
 
   get fileBytes(): number {
     return this.#fileBytes;
