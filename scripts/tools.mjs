@@ -21,7 +21,7 @@ const PACKAGES = `aardvark-dns acl attr bird2 busybox-static caddy catatonit chr
   restic slirp4netns zsh zstd`;
 const RELEASE_PACKAGES = `celery dbus default-jre-headless firewalld g++-aarch64-linux-gnu galera-4 gunicorn
   libpostgresql-jdbc-java libzookeeper-java mariadb-server mmdebstrap mosquitto mosquitto-clients php8.2-fpm
-  python3-django python3-kazoo python3-psycopg2 python3-redis qemu-system-arm rabbitmq-server uidmap
+  python3-django python3-kazoo python3-psycopg2 python3-pymongo python3-redis qemu-system-arm rabbitmq-server uidmap
   golang-go lego musl-tools sqlite3 tomcat10-user btrfs-progs xfsprogs`;
 
 /**
@@ -50,6 +50,7 @@ export const TOOLS = {
   restic: { conda: ['restic==0.18.1'], isForRelease: true },
   ntfy: { conda: [], unstable: ['ntfy'], isForRelease: true },
   minio: { conda: ['minio-server==2025.01.20.14.49.07'], isForRelease: true },
+  mongodb: { conda: ['mongodb==8.3.7'], isForRelease: true },
   'node-22': { conda: ['nodejs==22.22.3'], isForRelease: true },
   'node-24': { conda: ['nodejs==24.16.0'], isForRelease: true },
   'node-26': { conda: ['nodejs==26.10.0'] },
