@@ -407,3 +407,16 @@ export function findCauses(text = ''): CauseCode[] {
     return foreign?.test(text) || (template !== undefined && containsSentence(template, text));
   });
 }
+
+const INTERRUPTIONS = [
+  CAUSES.hostShutDown,
+  CAUSES.supervisorKilled,
+  CAUSES.engineStopped,
+  CAUSES.engineRestarted,
+  CAUSES.endedUnseen,
+  CAUSES.unplugged,
+];
+
+/** Returns whether a task's error blames its host, its engine or an operator, instead of its program. */
+export const isInterruption = (error: string) =>
+  INTERRUPTIONS.some(({ text }) => containsSentence(text, error));

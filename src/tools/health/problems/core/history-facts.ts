@@ -1,25 +1,11 @@
 /** Extracts the facts that the rules need from the managers' history. */
 import { entryOf } from '../../../../base/collections.js';
-import { containsSentence } from '../../../../base/sentence.js';
 import type { HistoryItem } from '../../../../model/history.js';
-import { CAUSES, readReason } from '../../../../model/task-reasons.js';
+import { isInterruption, readReason } from '../../../../model/task-reasons.js';
 import type { RecordedFailure } from './facts.js';
 
 /** A history of this length may have lost older entries. */
 const LONG_HISTORY = 10_000;
-
-const INTERRUPTIONS = [
-  CAUSES.hostShutDown,
-  CAUSES.supervisorKilled,
-  CAUSES.engineStopped,
-  CAUSES.engineRestarted,
-  CAUSES.endedUnseen,
-  CAUSES.unplugged,
-];
-
-/** Returns whether a task's error blames its host, its engine or an operator, instead of its program. */
-export const isInterruption = (error: string) =>
-  INTERRUPTIONS.some(({ text }) => containsSentence(text, error));
 
 export function readHistory(entries: readonly HistoryItem[]) {
   const unreachableAtMs = new Map<string, number>();

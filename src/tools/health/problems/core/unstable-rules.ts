@@ -7,9 +7,8 @@
  */
 import { groupBy } from '../../../../base/collections.js';
 import { slotName } from '../../../../model/service-model.js';
-import { CAUSES } from '../../../../model/task-reasons.js';
+import { CAUSES, isInterruption } from '../../../../model/task-reasons.js';
 import type { RecordedFailure, ServiceFacts } from './facts.js';
-import { isInterruption } from './history-facts.js';
 import { exactly, type Rule, serviceRule } from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
 import { endOf, gapOf, isJobTask, isMeantToRun, type Slot, slotsOf } from './task-slots.js';
