@@ -9,8 +9,8 @@ import { DUMP_FILE } from '../../wire/manifest.js';
 import { isBind, nameStaged, nameWorkspace, trimSlashes } from '../core/staging.js';
 import type { RestoreJob } from '../wire/requests.js';
 import { findDumpCopies, hasData, rewriteDumpCopies } from './loaded-files.js';
-import { addSavedPaths } from './saved-paths.js';
 import { checkReserve, keepReserve } from './reserve.js';
+import { addSavedPaths } from './saved-paths.js';
 import { Swaps } from './swaps.js';
 
 /** Leaves room for a suffix within a file name's 255 bytes. */
