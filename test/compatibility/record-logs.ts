@@ -315,6 +315,19 @@ function* backupRuns(state: ReadonlyState): Generator<CommandBody> {
   yield { kind, event: { type: 'hold', era: 1, ms: 5 } };
 }
 
+/** From level 11 on each log has a backup with a dump report. */
+function* reportedRuns(state: ReadonlyState): Generator<CommandBody> {
+  const kind = 'backup_event';
+  const settings = { ...DEFAULT_SETTINGS, access: { repository: '/backups', password: 'p' } };
+  yield { kind: 'backup_configure', configuration: { settings, repositoryId: 'next', era: 0 } };
+  yield { kind, event: { type: 'start', previousRun: 0, isRetry: false } };
+  const { run = 0 } = state.row('backup', ONLY_ROW) ?? {};
+  const dump = { bytes: 1, copied: ['db/a'], replacedBytes: 9, serverBytes: 5, largest: ['db/b'] };
+  const success = { id: 'b', atMs: 1, method: 'dump', bytes: 2, dump } as const;
+  yield { kind, event: { type: 'item', run, item: 'db.1', success } };
+  yield { kind, event: { type: 'end', run, items: ['db.1'], isChecked: true } };
+}
+
 /** From level 10 on each log has routes whose gateways change, and a service that they would conflict in. */
 function* routedNetworks(state: ReadonlyState): Generator<CommandBody> {
   for (const { id, description } of [...state.rows('node')]) {
@@ -361,6 +374,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   if (level > 9) for (const body of guestMacs()) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of sentAlerts(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of backupRuns(state)) yield { ...body, atMs: COMMANDS };
+  if (level > 10) for (const body of reportedRuns(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of routedNetworks(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of publicKeys()) yield { ...body, atMs: COMMANDS };
   if (level > 8) for (const body of credentials(state)) yield { ...body, atMs: COMMANDS };

@@ -2,11 +2,12 @@
 import type { BackupSettings } from './settings.js';
 
 export const BACKUP_LEVEL = 10;
+export const DUMP_REPORT_LEVEL = 11;
 
 export const METHODS = ['state', 'images', 'files', 'dump'] as const;
 export type BackupMethod = (typeof METHODS)[number];
 
-/** What a node has found out about a dump. Managers store it as it comes, also those that do not know it. */
+/** What a node has found out about a dump. */
 export interface DumpReport {
   /** Without the files that were copied beside it. */
   readonly bytes: number;
@@ -29,7 +30,7 @@ export interface Success {
   readonly pauseMs?: number | undefined;
   /** The replica's volumes and bind mounts that the backup covers. */
   readonly sources?: readonly string[] | undefined;
-  /** Nodes of release 0.7 send none. */
+  /** Stored from `DUMP_REPORT_LEVEL` on. Nodes of release 0.7 send none. */
   readonly dump?: DumpReport | undefined;
 }
 
@@ -82,6 +83,16 @@ export type BackupEvent =
       readonly isChecked: boolean;
       readonly error?: string;
     };
+
+export function levelOfEvent(event: BackupEvent | undefined): number {
+  return event && 'success' in event && event.success.dump ? DUMP_REPORT_LEVEL : BACKUP_LEVEL;
+}
+
+/** Omits what a swarm of this level cannot store. */
+export function fitToLevel(success: Success, level: number): Success {
+  const { dump: _, ...rest } = success;
+  return level < DUMP_REPORT_LEVEL ? rest : success;
+}
 
 /** Results belong to a repository, so a different one starts with none, and cancels the current run. */
 export function configure(

@@ -9,6 +9,7 @@ import {
   BACKUP_LEVEL,
   type BackupEvent,
   type BackupRow,
+  fitToLevel,
   type ItemOutcome,
   type Success,
 } from '../../../model/backup/state.js';
@@ -171,7 +172,7 @@ export class BackupRun {
 
   async #attempt(item: string, saving: Promise<Success>): Promise<void> {
     const outcome = await saving.then(
-      (success) => ({ success }),
+      (success) => ({ success: fitToLevel(success, levelOf(this.#manager.cluster())) }),
       (error) => ({ error: describeError(error) }),
     );
     await this.#record(item, outcome);

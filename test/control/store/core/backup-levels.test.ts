@@ -1,0 +1,22 @@
+import t from 'tap';
+import { levelRefusal } from '../../../../src/control/store/core/level.js';
+import { type BackupEvent, fitToLevel } from '../../../../src/model/backup/state.js';
+import { SeededStore } from './seeded-store.js';
+
+const PLAIN = { id: 'b', atMs: 1, method: 'dump', bytes: 2 } as const;
+const dump = { bytes: 1, copied: [], replacedBytes: 9, serverBytes: 5, largest: [] };
+const REPORTED = { ...PLAIN, dump };
+const NEEDS_11 = { code: 'SWARM_UNSUPPORTED', message: /needs feature level 11/ };
+
+const refuse = (level: number, event: BackupEvent) =>
+  levelRefusal(new SeededStore(level).state, { kind: 'backup_event', event });
+
+t.test('the report on a dump is stored only from level 11', async (t) => {
+  const item = { type: 'item', run: 1, item: 'db.1' } as const;
+  t.match(refuse(10, { ...item, success: REPORTED }), NEEDS_11);
+  t.equal(refuse(11, { ...item, success: REPORTED }), undefined);
+  t.equal(refuse(10, { ...item, success: PLAIN }), undefined);
+  t.equal(refuse(10, { ...item, error: 'failed' }), undefined);
+  t.strictSame(fitToLevel(REPORTED, 10), PLAIN);
+  t.strictSame(fitToLevel(REPORTED, 11), REPORTED);
+});
