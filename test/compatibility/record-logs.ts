@@ -315,10 +315,11 @@ function* backupRuns(state: ReadonlyState): Generator<CommandBody> {
   yield { kind, event: { type: 'hold', era: 1, ms: 5 } };
 }
 
-/** From level 11 on each log has a backup with a dump report. */
+/** From level 11 on each log has a backup with a dump report, and a rotation that finds damage. */
 function* reportedRuns(state: ReadonlyState): Generator<CommandBody> {
   const kind = 'backup_event';
-  const settings = { ...DEFAULT_SETTINGS, access: { repository: '/backups', password: 'p' } };
+  const access = { repository: '/backups', password: 'p' };
+  const settings = { ...DEFAULT_SETTINGS, access, verify: 'rotate' } as const;
   yield { kind: 'backup_configure', configuration: { settings, repositoryId: 'next', era: 0 } };
   yield { kind, event: { type: 'start', previousRun: 0, isRetry: false } };
   const { run = 0 } = state.row('backup', ONLY_ROW) ?? {};
@@ -326,6 +327,15 @@ function* reportedRuns(state: ReadonlyState): Generator<CommandBody> {
   const success = { id: 'b', atMs: 1, method: 'dump', bytes: 2, dump } as const;
   yield { kind, event: { type: 'item', run, item: 'db.1', success } };
   yield { kind, event: { type: 'end', run, items: ['db.1'], isChecked: true } };
+  const readRun = () => state.row('backup', ONLY_ROW)?.run ?? 0;
+  for (let n = 0; n < 24; n++) {
+    yield { kind, event: { type: 'start', previousRun: readRun(), isRetry: false } };
+    const check = { part: (n % 20) + 1, isDamaged: n === 22 };
+    yield {
+      kind,
+      event: { type: 'end', run: readRun(), items: ['db.1'], isChecked: false, check },
+    };
+  }
 }
 
 /** From level 10 on each log has routes whose gateways change, and a service that they would conflict in. */

@@ -85,6 +85,7 @@ t.test(
     t.match(await shoal('backup run'), /^db\.1: saved as \w+ \(dump, /m);
     await untilProblems('');
     const first = await readStatus();
+    t.match(first, { settings: { verify: 'rotate' }, rotation: { partsRead: 1 } });
     t.notMatch(JSON.stringify(first), /\$ecret/);
 
     for (const name of ['files', 'db']) rmSync(rowsOf(name));
@@ -129,6 +130,9 @@ t.test(
     t.match(restored, /^db\.1: running$/m);
     t.equal(readVolume('db', 'loaded'), 'ROWS\n', 'the dump is loaded');
     t.equal(readVolume(/kept as (\S+)/.exec(restored)?.[1]), 'newer', 'the replaced data is kept');
+
+    await shoal('backup setup --verify full');
+    t.match(await shoal(setup), /^Verify: +full/m, 'a repeated setup keeps the mode');
 
     await shoal('backup disable');
     await untilProblems('note backup_missing');

@@ -76,7 +76,7 @@ export const nodeAccessSchema = accessSchema.refine(
 );
 
 export const KEEP_RULES = ['last', 'hourly', 'daily', 'weekly', 'monthly'] as const;
-export const VERIFY_MODES = ['full', 'sample'] as const;
+export const VERIFY_MODES = ['full', 'sample', 'rotate'] as const;
 
 const matching = (flag: string, { parse, wanted }: Syntax<string>) =>
   z
@@ -94,6 +94,7 @@ export const settingsSchema = z.object({
 export type BackupSettings = Parsed<typeof settingsSchema>;
 export type Retention = BackupSettings['keep'];
 
+/** The API's defaults. For a new setup, the CLI asks for `rotate` if the swarm supports it. */
 export const DEFAULT_SETTINGS: Omit<BackupSettings, 'access'> = {
   schedule: '0 3 * * *',
   timezone: 'UTC',

@@ -1,4 +1,11 @@
 /** The store's backup row and its transitions. Managers replay them, so their results must not change. */
+import {
+  advanceRotation,
+  NEW_ROTATION,
+  type PartCheck,
+  ROTATION_LEVEL,
+  type Rotation,
+} from './rotation.js';
 import type { BackupSettings } from './settings.js';
 
 export const BACKUP_LEVEL = 10;
@@ -64,6 +71,7 @@ export interface BackupRow {
   readonly checkedAtMs: number;
   /** Why the last run's check or retention failed. */
   readonly maintenanceError?: string;
+  readonly rotation?: Rotation;
   readonly items: readonly ItemState[];
 }
 
@@ -81,10 +89,15 @@ export type BackupEvent =
       /** The items that still exist. */
       readonly items: readonly string[];
       readonly isChecked: boolean;
+      readonly check?: PartCheck;
       readonly error?: string;
     };
 
+export const levelOfSettings = (settings: BackupSettings | undefined) =>
+  settings?.verify === 'rotate' ? ROTATION_LEVEL : BACKUP_LEVEL;
+
 export function levelOfEvent(event: BackupEvent | undefined): number {
+  if (event?.type === 'end' && event.check) return ROTATION_LEVEL;
   return event && 'success' in event && event.success.dump ? DUMP_REPORT_LEVEL : BACKUP_LEVEL;
 }
 
@@ -171,6 +184,9 @@ export function applyEvent(
         checkedAtMs: event.isChecked ? atMs : row.checkedAtMs,
         items: row.items.filter(({ item }) => existing.has(item)),
         ...(event.error !== undefined && { maintenanceError: event.error }),
+        ...(event.check && {
+          rotation: advanceRotation(row.rotation ?? NEW_ROTATION, event.check, row.startedAtMs),
+        }),
       };
     }
   }

@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { createAgentClient } from '../../../cli/flags.js';
+import { ROTATION_PARTS } from '../../../model/backup/rotation.js';
 import { DEFAULT_SETTINGS, VERIFY_MODES } from '../../../model/backup/settings.js';
 import { formatRetention } from '../core/retention.js';
 import { addAccessOptions } from './access-options.js';
@@ -12,7 +13,7 @@ export function addBackupCommands(program: ShoalCommand): void {
   const backup = program
     .command('backup')
     .description("Back up the swarm's state, images and volumes with restic");
-  const { schedule, timezone, keep, verify } = DEFAULT_SETTINGS;
+  const { schedule, timezone, keep } = DEFAULT_SETTINGS;
   addAccessOptions(backup.command('setup'))
     .description('Configure the repository, schedule and retention')
     .argument(
@@ -25,7 +26,7 @@ export function addBackupCommands(program: ShoalCommand): void {
     .addOption(
       new Option(
         '--verify <mode>',
-        `read back every backup, or only a daily sample (initially ${verify})`,
+        `read back every backup, a random daily sample, or the whole repository over ${ROTATION_PARTS} runs (initially rotate)`,
       ).choices(VERIFY_MODES),
     )
     .notes('A missing repository is created. Omitted settings keep their values.')

@@ -6,6 +6,7 @@ import { formatUtc } from '../../../model/cron.js';
 import type { Backup } from '../core/catalog.js';
 import { formatRetention } from '../core/retention.js';
 import type { BackupStatus, ItemStatus } from '../core/status.js';
+import { formatVerification } from '../core/verification.js';
 import { operate } from './client.js';
 import { formatInventory } from './inventory.js';
 
@@ -14,6 +15,7 @@ export function formatSettings({
   state,
   nextRunMs,
   maintenanceError,
+  rotation,
 }: BackupStatus): string {
   if (settings === undefined)
     return "Backups are not configured: see 'shoal backup setup --help'.\n";
@@ -23,6 +25,7 @@ export function formatSettings({
     `Schedule:   ${settings.schedule} (${settings.timezone})`,
     `Next run:   ${state === 'idle' ? next : 'in progress'}`,
     `Retention:  ${formatRetention(settings.keep)}`,
+    `Verify:     ${formatVerification(settings.verify, rotation)}`,
     ...(maintenanceError === undefined ? [] : [`Error:      ${maintenanceError}`]),
   ];
   return lines.map((line) => `${printable(line)}\n`).join('');

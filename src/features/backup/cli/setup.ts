@@ -1,8 +1,10 @@
 import { printable } from '../../../base/printable.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { usage } from '../../../cli/error.js';
+import { refusedWith, usage } from '../../../cli/error.js';
+import { ROTATION_LEVEL } from '../../../model/backup/rotation.js';
 import { KEEP_RULES, settingsSchema } from '../../../model/backup/settings.js';
 import { parseRetention } from '../core/retention.js';
+import { chooseVerifyMode } from '../core/verification.js';
 import type { SetupResult } from '../node/setup.js';
 import { type AccessFlags, checkFlags, readAccess } from './access-flags.js';
 import { operate } from './client.js';
@@ -38,7 +40,18 @@ export async function setUpBackups(
     keep,
     verify,
   });
-  const { isCreated, unchecked } = await operate<SetupResult>(client, '/shoal/v1/backup', settings);
+  const before = await client.call('GET', '/shoal/v1/backup');
+  const level = (await client.call('GET', '/shoal/v1/status')).featureLevel?.current ?? 1;
+  const mode = chooseVerifyMode(settings.verify, before.settings !== undefined, level);
+  if (mode === 'rotate' && level < ROTATION_LEVEL)
+    throw refusedWith(
+      409,
+      `--verify rotate needs feature level ${ROTATION_LEVEL}: upgrade all managers`,
+    );
+  const { isCreated, unchecked } = await operate<SetupResult>(client, '/shoal/v1/backup', {
+    ...settings,
+    verify: mode,
+  });
   for (const name of unchecked)
     process.stderr.write(
       `warning: node ${printable(name)} was not checked, because it is down or needs an upgrade\n`,

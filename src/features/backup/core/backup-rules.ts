@@ -29,6 +29,11 @@ const createProblem = defineProblems({
     text: `checking or pruning the backup repository failed${f.cause}`,
     remedy: "check the repository with restic, and retry with 'shoal backup run'",
   }),
+  'backup_failed/damage': (_: object) => ({
+    text: 'the backup repository is damaged, so backups may not restore',
+    remedy:
+      "find the damage with 'restic check --read-data', repair or replace the repository, and run 'shoal backup run'",
+  }),
   backup_overdue: (f: { names: string }) => ({
     text: `the backup of ${f.names} is overdue`,
     remedy: "see 'shoal backup ls', and start one with 'shoal backup run'",
@@ -70,7 +75,7 @@ const listLastSuccesses = (items: readonly ItemStatus[]) =>
 
 /** Reports one problem per service. A cause that also failed the swarm's own backup, such as an outage, is reported once. */
 export const failedBackups: Rule = (context) => {
-  const { items = [], maintenanceError } = context.backups ?? {};
+  const { items = [], maintenanceError, rotation } = context.backups ?? {};
   const common = items.find(({ item }) => item === 'swarm')?.failure?.error;
   const groups = new Map<string | undefined, ItemStatus[]>();
   for (const one of items)
@@ -88,6 +93,9 @@ export const failedBackups: Rule = (context) => {
       evidence: listLastSuccesses(failed),
     };
   });
+  // As a failure, it is sent even while an alert about the swarm's own backup is open.
+  if (rotation?.isDamaged)
+    return [{ ...createProblem('backup_failed/damage', {}), severity: 'failure' }, ...problems];
   if (maintenanceError === undefined || groups.has(undefined)) return problems;
   const cause = describeCause(context, maintenanceError);
   return [...problems, createProblem('backup_failed/maintenance', { cause })];

@@ -5,6 +5,7 @@ import { listDumpWarnings } from './dump-warnings.js';
 import { listMounts, type MountStatus } from './inventory.js';
 import { type PinnedState, planReplicas } from './replicas.js';
 import { findNextRunMs, isOverdue } from './schedule.js';
+import { describeRotation, type RotationStatus } from './verification.js';
 
 export interface ItemStatus extends ItemState {
   readonly service?: string;
@@ -23,6 +24,7 @@ export interface BackupStatus {
   readonly state: 'idle' | 'requested' | 'running';
   readonly nextRunMs?: number | undefined;
   readonly maintenanceError?: string | undefined;
+  readonly rotation?: RotationStatus;
   readonly items: readonly ItemStatus[];
   /** All data of the swarm's services, whether it is saved or not. Release 0.7 omits it. */
   readonly mounts?: readonly MountStatus[];
@@ -57,12 +59,14 @@ export function describeBackups(
   }));
   if (row === undefined) return { run: 0, state: 'idle', items, mounts };
   const { access, schedule, timezone, keep, verify } = row.settings;
+  const rotation = describeRotation(row);
   return {
     settings: { repository: access.repository, schedule, timezone, keep, verify },
     run: row.run,
     state: row.isRunning ? 'running' : row.isRequested ? 'requested' : 'idle',
     nextRunMs: findNextRunMs(row, nowMs),
     maintenanceError: row.maintenanceError,
+    ...(rotation && { rotation }),
     items,
     mounts,
   };

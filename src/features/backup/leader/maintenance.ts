@@ -1,7 +1,9 @@
+import { type PartCheck, ROTATION_PARTS } from '../../../model/backup/rotation.js';
 import type { Retention } from '../../../model/backup/settings.js';
 import type { Snapshot } from '../core/catalog.js';
 import { REPACK_STEPS } from '../core/full-repository.js';
 import { selectExpired } from '../core/retention.js';
+import { DamageError } from '../restic/check.js';
 import { isResticError } from '../restic/process.js';
 import type { Repository } from '../restic/repository.js';
 
@@ -12,18 +14,28 @@ export class Maintenance {
   readonly #repository: Repository;
   readonly #run: Run;
   readonly #readRetention: () => Retention;
+  readonly #part: number | undefined;
   #needsCheck: boolean;
+  #partCheck: PartCheck | undefined;
 
+  /** @param part The part of the rotation that the check reads, instead of a random sample. */
   constructor(
     repository: Repository,
     run: Run,
     readRetention: () => Retention,
     needsCheck: boolean,
+    part?: number,
   ) {
     this.#repository = repository;
     this.#run = run;
     this.#readRetention = readRetention;
     this.#needsCheck = needsCheck;
+    this.#part = part;
+  }
+
+  /** The verdict on the part. It stands even if a later step fails. */
+  get partCheck(): PartCheck | undefined {
+    return this.#partCheck;
   }
 
   async listExpired(): Promise<string[]> {
@@ -34,13 +46,25 @@ export class Maintenance {
   async perform(needsPrune: boolean): Promise<void> {
     const repository = this.#repository;
     try {
-      if (this.#needsCheck) await this.#withRoom(() => repository.check());
+      if (this.#needsCheck) await this.#withRoom(() => this.#check());
       this.#needsCheck = false;
       await this.#withRoom(async () => repository.forget(await this.listExpired()));
       if (needsPrune) await this.#prune();
     } finally {
       // Best effort: backups work without a reserve, and an image may lack `sftp`.
       await repository.reserve.fill().catch(() => {});
+    }
+  }
+
+  async #check(): Promise<void> {
+    const part = this.#part;
+    if (part === undefined) return this.#repository.check();
+    try {
+      await this.#repository.check(`${part}/${ROTATION_PARTS}`);
+      this.#partCheck = { part, isDamaged: false };
+    } catch (error) {
+      if (error instanceof DamageError) this.#partCheck = { part, isDamaged: true };
+      throw error;
     }
   }
 

@@ -5,6 +5,7 @@ import { errorMessage } from '../../../base/error.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { printable } from '../../../base/printable.js';
 import { type Manager, saveSnapshotFile } from '../../../control/index.js';
+import type { PartCheck } from '../../../model/backup/rotation.js';
 import {
   BACKUP_LEVEL,
   type BackupEvent,
@@ -24,6 +25,7 @@ import {
   isPruneUrgent,
 } from '../core/schedule.js';
 import { describeBackups } from '../core/status.js';
+import { findNextPart, isPartDue } from '../core/verification.js';
 import { callNode } from '../node/call-node.js';
 import { withScratch } from '../node/scratch.js';
 import { requireBackups } from '../node/state.js';
@@ -55,7 +57,9 @@ export class BackupRun {
     this.#manager = manager;
     this.#row = row;
     this.#signal = signal;
-    const { access, verify } = row.settings;
+    const { access } = row.settings;
+    // The rotation is the leader's job, and nodes of release 0.7 do not know that mode.
+    const verify = row.settings.verify === 'full' ? 'full' : 'sample';
     this.#context = { verify, swarm: manager.cluster().id, era: row.era, run: row.run };
     this.#repository = new Repository(agent, access, signal);
   }
@@ -66,6 +70,7 @@ export class BackupRun {
     // This also finds an unreachable or locked repository before any service is paused.
     let error = await this.#repository.awaitUnlocked().then(() => undefined, describeError);
     const needsCheck = isCheckDue(this.#row, Date.now());
+    let check: PartCheck | undefined;
     if (error === undefined) {
       const readRow = () => requireBackups(this.#manager);
       const readRetention = () => readRow().settings.keep;
@@ -73,7 +78,8 @@ export class BackupRun {
         this.#repository,
         this.#context,
         readRetention,
-        needsCheck,
+        needsCheck || isPartDue(this.#row),
+        findNextPart(this.#row),
       );
       // A failure here must not prevent backups. If it lasts, the second pass reports it.
       await this.#freeSpaceFirst(maintenance).catch(() => {});
@@ -81,12 +87,14 @@ export class BackupRun {
       await this.#saveReplicas(pending);
       const needsPrune = needsCheck || isPruneUrgent(readRow());
       error = await maintenance.perform(needsPrune).then(() => undefined, describeError);
+      check = maintenance.partCheck;
     } else for (const item of pending) await this.#record(item, { error });
     await this.#propose({
       type: 'end',
       run: this.#row.run,
       items: this.#listItems(),
       isChecked: needsCheck && error === undefined,
+      ...(check && { check }),
       ...(error !== undefined && { error }),
     });
   }

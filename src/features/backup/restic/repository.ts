@@ -17,6 +17,7 @@ import {
 import { withScratch } from '../node/scratch.js';
 import { MANIFEST_FILE, type Manifest, manifestSchema, STATE_FILE } from '../wire/manifest.js';
 import { probeResponse, type RunContext } from '../wire/requests.js';
+import { checkRepository } from './check.js';
 import { extractSnapshot, type RunRestic, TRANSFER_MS_MAX, unexpectedOutput } from './extract.js';
 import { decryptState, deriveNodeAccess } from './keys.js';
 import { LockWait } from './lock-wait.js';
@@ -182,8 +183,9 @@ export class Repository {
     await this.#run(['unlock'], { timeoutMs: PROBE_MS_MAX });
   }
 
-  async check(): Promise<void> {
-    await this.#run(['check', '--read-data-subset=5%'], { timeoutMs: TRANSFER_MS_MAX });
+  /** Checks the structure, and reads a subset of the data: a random share, or a fixed part such as `3/20`. */
+  async check(subset = '5%'): Promise<void> {
+    await checkRepository(this.#run, subset);
   }
 
   async forget(snapshots: readonly string[]): Promise<void> {

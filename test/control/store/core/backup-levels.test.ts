@@ -1,5 +1,6 @@
 import t from 'tap';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
+import { DEFAULT_SETTINGS, VERIFY_MODES } from '../../../../src/model/backup/settings.js';
 import { type BackupEvent, fitToLevel } from '../../../../src/model/backup/state.js';
 import { SeededStore } from './seeded-store.js';
 
@@ -19,4 +20,26 @@ t.test('the report on a dump is stored only from level 11', async (t) => {
   t.equal(refuse(10, { ...item, error: 'failed' }), undefined);
   t.strictSame(fitToLevel(REPORTED, 10), PLAIN);
   t.strictSame(fitToLevel(REPORTED, 11), REPORTED);
+});
+
+t.test('the rotation and its progress need level 11', async (t) => {
+  const access = { repository: '/backups', password: 'p' };
+  for (const level of [10, 11])
+    for (const verify of VERIFY_MODES) {
+      const configuration = {
+        settings: { ...DEFAULT_SETTINGS, access, verify },
+        repositoryId: 'r',
+        era: 0,
+      };
+      const refusal = levelRefusal(new SeededStore(level).state, {
+        kind: 'backup_configure',
+        configuration,
+      });
+      t.equal(refusal !== undefined, level === 10 && verify === 'rotate', `${verify} at ${level}`);
+    }
+  const end = { type: 'end', run: 1, items: [], isChecked: true } as const;
+  const check = { part: 1, isDamaged: false };
+  t.equal(refuse(10, end), undefined);
+  t.match(refuse(10, { ...end, check }), NEEDS_11);
+  t.equal(refuse(11, { ...end, check }), undefined);
 });
