@@ -529,6 +529,12 @@ export const LABELS = {
     syntax: MOUNT_TARGETS,
     help: 'mounts, or paths within them, that backups copy as files in addition to the dump',
   },
+  'shoal.backup.in-place': {
+    ...BACKUP,
+    level: 11,
+    syntax: MOUNT_TARGETS,
+    help: 'mounts that backups read while they change, without a temporary copy; not for databases',
+  },
   'shoal.backup.exclude': {
     ...BACKUP,
     syntax: MOUNT_TARGETS,

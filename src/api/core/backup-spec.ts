@@ -9,17 +9,20 @@ const MOUNT_LABELS = ['shoal.backup.exclude', 'shoal.backup.files'] as const;
 export const backupWarnings = (spec: ServiceSpec) => [
   ...unmatchedWarnings(spec),
   ...dumpWarnings(spec),
+  ...inPlaceWarnings(spec),
 ];
 
 function unmatchedWarnings(spec: ServiceSpec): string[] {
   const { mounts = [] } = spec.task.container;
-  const listUnmatched = (name: (typeof MOUNT_LABELS)[number]) =>
+  const listUnmatched = (name: (typeof MOUNT_LABELS)[number] | 'shoal.backup.in-place') =>
     (readLabel(name, spec.labels) ?? []).filter(
       (path) => path !== '/' && !mounts.some(({ target }) => selectsTarget([path], target)),
     );
   return [
-    ...listUnmatched('shoal.backup.exclude').map(
-      (path) => `${path} in label shoal.backup.exclude matches no mount: name a mount's target`,
+    ...(['shoal.backup.exclude', 'shoal.backup.in-place'] as const).flatMap((name) =>
+      listUnmatched(name).map(
+        (path) => `${path} in label ${name} matches no mount: name a mount's target`,
+      ),
     ),
     ...listUnmatched('shoal.backup.files')
       .filter((path) => findHoldingMount(spec, path) === undefined)
@@ -27,6 +30,17 @@ function unmatchedWarnings(spec: ServiceSpec): string[] {
         (path) =>
           `${path} in label shoal.backup.files matches no mount: name a mount's target, or a path in a writable one that is not excluded`,
       ),
+  ];
+}
+
+function inPlaceWarnings(spec: ServiceSpec): string[] {
+  const selected = readLabel('shoal.backup.in-place', spec.labels) ?? [];
+  const targets = listDataMounts(spec, 1)
+    .map(({ target }) => target)
+    .filter((target) => selectsTarget(selected, target));
+  if (targets.length === 0) return [];
+  return [
+    `backups read ${targets.join(', ')} in place, so a file that changes meanwhile may be saved incomplete: keep databases out of the label shoal.backup.in-place`,
   ];
 }
 

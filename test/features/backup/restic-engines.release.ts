@@ -6,6 +6,7 @@ import { Engine } from '../../../src/agent/host/engine.js';
 import { attempt } from '../../../src/base/attempt.js';
 import { labRunDir } from '../../../src/base/io/run-directory.js';
 import { silentLogger } from '../../../src/base/logger.js';
+import { InPlaceRead } from '../../../src/features/backup/node/in-place.js';
 import { Repository } from '../../../src/features/backup/restic/repository.js';
 import { createRunDir, removeRunDirs } from '../../../src/tools/lab/run-directories.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
@@ -17,6 +18,7 @@ import { run } from '../../support/run.js';
 import { TOOLS_CACHE } from '../../support/tools.js';
 import { until } from '../../support/until.js';
 import { createFileKinds, describeTree, FILE_TOOLS } from './support/file-kinds.js';
+import { MANIFEST } from './support/repository.js';
 
 const RESTIC = join(TOOLS_CACHE, 'restic/bin/restic');
 const IMAGE = 'localhost/shoal-test/restic:1';
@@ -71,13 +73,25 @@ for (const kind of ['docker', 'podman'] as const)
       { swarm: 's', era: 0, run: 1, verify: 'full' },
       { item: 'db.1', method: 'files', atMs: 1, bytes: 1 },
       source,
-      { schema: 1, hostname: 'node1', nodeId: 'n1' },
+      MANIFEST,
     );
     const [backup] = await repository.list();
     if (backup === undefined) throw new Error('the backup is not listed');
     t.strictSame(await repository.extract(backup, target), []);
     t.strictSame(describeTree(target), expected, "everything but the other host's SELinux label");
     t.ok(statSync(join(target, 'sparse')).blocks < 4_096, 'a hole stays one');
+
+    const [root, live] = [join(dataDir, 'root'), join(dataDir, 'live')];
+    for (const directory of [root, live]) mkdirSync(directory);
+    const read = new InPlaceRead([{ name: 'v', source, path: source }]);
+    await repository.saveLive(
+      { swarm: 's', era: 0, run: 2, verify: 'sample' },
+      { item: 'db.1', method: 'files', atMs: 2, bytes: 0 },
+      await read.attach(root),
+      async () => ({ bytes: 1, manifest: MANIFEST }),
+    );
+    await repository.extract((await repository.list())[0] ?? backup, live);
+    t.strictSame(describeTree(join(live, 'v')), expected, 'the same files are read in place');
     await until('the containers are removed', 60_000, () => daemon.docker('ps', '-aq') === '');
 
     // The engine's network namespace is empty, so restic keeps retrying.

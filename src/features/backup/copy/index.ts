@@ -4,7 +4,7 @@ import { basename, join, resolve } from 'node:path';
 import { assert } from '../../../base/assert.js';
 import { OperationQueue } from '../../../base/io/operation-queue.js';
 import { untilAborted } from '../../../base/io/until-aborted.js';
-import { DUMP_REMEDY, PAUSE_MS_MAX, reserveBytesOf } from './core/limits.js';
+import { IN_PLACE_REMEDY, PAUSE_MS_MAX, reserveBytesOf } from './core/limits.js';
 import { type CopyOrder, type CopySource, type CopySummary, TREE_NAME } from './core/messages.js';
 import {
   createStaging,
@@ -96,7 +96,7 @@ function watchSpace(staging: string) {
   const timer = setInterval(async () => {
     const disk = await statfs(staging).catch(() => undefined);
     if (disk === undefined || disk.bavail * disk.bsize >= reserveBytesOf(disk) / 2) return;
-    const message = `the disk of the temporary copy ${staging} is almost full: free some space, or ${DUMP_REMEDY}`;
+    const message = `the disk of the temporary copy ${staging} is almost full: ${IN_PLACE_REMEDY}`;
     full.abort(new Error(message));
   }, SPACE_POLL_MS).unref();
   return { signal: full.signal, stop: () => clearInterval(timer) };

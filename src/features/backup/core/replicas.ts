@@ -41,6 +41,7 @@ function nameSource(source: string): string {
 function listSources(spec: ServiceSpec, pin: Pin) {
   const excluded = readLabel('shoal.backup.exclude', spec.labels) ?? [];
   const copied = (readLabel('shoal.backup.files', spec.labels) ?? []).map(cleanPath);
+  const inPlace = readLabel('shoal.backup.in-place', spec.labels) ?? [];
   const mounts = listDataMounts(spec, pin.slot);
   const claims = pin.claims ?? [];
   // While an update that swaps a volume waits, the data is still in the volume on which the replica last ran.
@@ -60,6 +61,7 @@ function listSources(spec: ServiceSpec, pin: Pin) {
       target,
       isCopied,
       ...(paths.length > 0 && { paths }),
+      ...(all.some((one) => selectsTarget(inPlace, one)) && { isInPlace: true }),
     };
   });
 }

@@ -29,6 +29,16 @@ kill $watchdog
 rm -f "$dir/env" "$dir/password" "$dir/new_password" "$dir/key"
 `;
 
+/**
+ * Runs in a new mount namespace. Arguments: pairs of a source and a target, `--`, and the command line.
+ * A task can swap a directory for a symlink while restic reads it, which `nosymfollow` (Linux 5.10) keeps from leading to
+ * the host's files.
+ */
+export const VIEWS_SCRIPT = `
+while [ "$1" != -- ]; do mount -n -o rbind,ro,nosymfollow -- "$1" "$2" || exit; shift 2; done
+shift; exec "$@"
+`;
+
 /** Returns the files for the wrapper's directory. No secret appears in a command line or a container's configuration. */
 export function describeAccess(
   access: RepositoryAccess,

@@ -18,7 +18,7 @@ type Located = ReplicaSource & { readonly path: string | undefined };
 const inspect = (path: string) => lstat(path).catch(() => undefined);
 
 /** A symbolic link is copied without the data to which it leads. */
-async function isInCopy(root: string, path: string): Promise<boolean> {
+async function isPresent(root: string, path: string): Promise<boolean> {
   let current = root;
   for (const name of path.split('/')) {
     current = join(current, name);
@@ -27,15 +27,21 @@ async function isInCopy(root: string, path: string): Promise<boolean> {
   return true;
 }
 
-/** Returns the sources with only those of their `paths` that the copy below `root` has. */
+/**
+ * Returns the sources with only those of their `paths` that the copy below `root` has.
+ *
+ * @param live The directories of the sources that are read in place, by name.
+ */
 export async function keepCopiedPaths(
   root: string,
   sources: readonly ReplicaSource[],
+  live: ReadonlyMap<string, string> = new Map(),
 ): Promise<ReplicaSource[]> {
   const kept = [];
   for (const { paths: wanted = [], ...source } of sources) {
     const paths = [];
-    for (const path of wanted) if (await isInCopy(root, `${source.name}/${path}`)) paths.push(path);
+    const directory = live.get(source.name) ?? join(root, source.name);
+    for (const path of wanted) if (await isPresent(directory, path)) paths.push(path);
     kept.push({ ...source, ...(paths.length > 0 && { paths }) });
   }
   return kept;

@@ -13,9 +13,10 @@ import { openEngineStore, openHostStore, type StoredVolume } from '../../volumes
 import { copyVolumes, type VolumeCopy } from '../copy/index.js';
 import { findPauseLimit } from '../copy/pause-limit.js';
 import { Repository } from '../restic/repository.js';
-import { DUMP_FILE, type ReplicaSource } from '../wire/manifest.js';
+import { DUMP_FILE, type Manifest, type ReplicaSource } from '../wire/manifest.js';
 import type { ReplicaRequest } from '../wire/requests.js';
 import { keepCopiedPaths, reportDump } from './dump-report.js';
+import { InPlaceRead, type LiveSource } from './in-place.js';
 import { withScratch } from './scratch.js';
 import { runInTask } from './task-command.js';
 
@@ -26,98 +27,152 @@ const SPACE_CHECK_BYTES = 4 << 20;
 
 type Sources = readonly ReplicaSource[];
 
+/** A dump that waits in a file. */
+interface Spooled {
+  readonly path: string;
+  readonly atMs: number;
+  readonly bytes: number;
+}
+
 export async function saveReplica(
   agent: AgentParts,
   request: ReplicaRequest,
   signal: AbortSignal,
 ): Promise<Success> {
-  const { dataDir, hostname } = agent.config;
-  const { item, replica, dump } = request;
+  const { replica, dump } = request;
   const volumes = await listVolumes(agent, replica);
   const sources = replica.sources.map((one) => ({
     ...one,
     labels: volumes.get(one.source)?.labels,
   }));
-  const { nodeId } = agent.node.requireActive().identity;
-  const save = (
-    content: Pick<Success, 'method' | 'atMs' | 'bytes'>,
-    saved: Sources,
-    root: string,
-    until: AbortSignal,
-  ) =>
-    new Repository(agent, request.access, until).save(request, { item, ...content }, root, {
-      schema: saved.some(({ paths }) => paths) ? 2 : 1,
-      hostname,
-      nodeId,
-      replica: { ...replica, sources: saved },
-    });
   if (dump === undefined) {
     const whole = sources.map(({ paths: _, ...source }) => source);
-    return withCopy(agent, request, whole, signal, (copy) =>
-      save(
-        { method: 'files', atMs: Math.floor(copy.takenAtMs), bytes: copy.bytes },
-        whole,
-        copy.root,
-        copy.signal,
-      ),
-    );
+    return saveFiles(agent, request, whole, undefined, signal);
   }
   // The dump is spooled, so a failed one never reaches the repository, and a slow upload holds no database lock.
-  return withScratch(dataDir, 'disk', async (directory) => {
+  return withScratch(agent.config.dataDir, 'disk', async (directory) => {
     const atMs = Date.now();
     const bytes = await spoolDump(agent, dump, directory, signal);
-    const saveDump = async (root: string, filesBytes: number, until: AbortSignal) => {
-      const saved = await keepCopiedPaths(root, sources);
-      const located = saved.map((one) => ({
-        ...one,
-        path: one.source.startsWith('/') ? one.source : volumes.get(one.source)?.folder,
-      }));
-      const report = await reportDump(bytes, located, until);
-      const content = { method: 'dump', atMs, bytes: bytes + filesBytes } as const;
-      return { ...(await save(content, saved, root, until)), dump: report };
-    };
-    const copied = sources.filter(({ isCopied, paths }) => isCopied || paths);
-    if (copied.length === 0) return saveDump(directory, 0, signal);
-    // The files are copied after the dump, so they include the newest uploads to which it refers.
-    return withCopy(agent, request, copied, signal, async (copy) => {
-      // The copy may be on another filesystem.
-      await promisify(execFile)('mv', ['--', join(directory, DUMP_FILE), copy.root], {
-        signal: copy.signal,
-      });
-      return saveDump(copy.root, copy.bytes, copy.signal);
-    });
+    // The files are read after the dump, so they include the newest uploads to which it refers.
+    const spooled = { path: join(directory, DUMP_FILE), atMs, bytes };
+    return saveFiles(agent, request, sources, spooled, signal);
   });
 }
 
-async function withCopy(
+/** Saves all sources, or a dump and the files that belong beside it. */
+async function saveFiles(
   agent: AgentParts,
   request: ReplicaRequest,
   sources: Sources,
+  dump: Spooled | undefined,
   signal: AbortSignal,
-  save: (copy: VolumeCopy) => Promise<Success>,
+): Promise<Success> {
+  const { item } = request;
+  const hasFiles = ({ isCopied, paths }: ReplicaSource) => !dump || isCopied || paths;
+  const located = await locateAll(agent, request, sources.filter(hasFiles));
+  const copied = located.filter(({ isInPlace }) => !isInPlace);
+  const live = new Map(located.flatMap((one) => (one.isInPlace ? [[one.name, one.path]] : [])));
+  return withCopy(agent, item, copied, signal, async (copy) => {
+    const { root } = copy;
+    // The volume of a stopped service may have been pruned or replaced during the copy.
+    await locateAll(agent, request, copied);
+    // The copy may be on another filesystem.
+    if (dump) await promisify(execFile)('mv', ['--', dump.path, root], { signal: copy.signal });
+    const saved = await keepCopiedPaths(root, sources, live);
+    const report = dump && (await describeDump(agent, request, dump.bytes, saved, copy.signal));
+    const inPlace = await locateAll(
+      agent,
+      request,
+      saved.filter((one) => one.isInPlace && hasFiles(one)),
+    );
+    const read = inPlace.length > 0 ? new InPlaceRead(inPlace) : undefined;
+    const content = {
+      item,
+      method: dump ? 'dump' : 'files',
+      atMs: dump?.atMs ?? Math.floor(copy.takenAtMs),
+      bytes: copy.bytes + (dump?.bytes ?? 0),
+    } as const;
+    const conclude = async () => {
+      const manifest = describeManifest(agent, request, saved);
+      if (read === undefined) return { bytes: content.bytes, manifest };
+      const { bytes, changes } = await read.survey(copy.signal);
+      await locateAll(agent, request, inPlace);
+      const output = changes.examples.join(', ');
+      if (changes.count > 0)
+        agent.log.warn({ item, count: changes.count, output }, 'files changed during a backup');
+      return { bytes: content.bytes + bytes, manifest: { ...manifest, changes } };
+    };
+    const repository = new Repository(agent, request.access, copy.signal);
+    const tree = (await read?.attach(root)) ?? { root };
+    return {
+      ...(await repository.saveLive(request, content, tree, conclude)),
+      ...(located.length > 0 && { pauseMs: copy.pauseMs }),
+      ...(report && { dump: report }),
+    };
+  });
+}
+
+const describeManifest = (
+  { config, node }: AgentParts,
+  { replica }: ReplicaRequest,
+  sources: Sources,
+): Manifest => ({
+  schema: sources.some(({ paths }) => paths) ? 2 : 1,
+  hostname: config.hostname,
+  nodeId: node.requireActive().identity.nodeId,
+  replica: { ...replica, sources },
+});
+
+async function describeDump(
+  agent: AgentParts,
+  { replica }: ReplicaRequest,
+  bytes: number,
+  sources: Sources,
+  signal: AbortSignal,
+) {
+  const volumes = await listVolumes(agent, replica);
+  const located = sources.map((one) => ({
+    ...one,
+    path: one.source.startsWith('/') ? one.source : volumes.get(one.source)?.folder,
+  }));
+  return reportDump(bytes, located, signal);
+}
+
+/** Without sources, the copy is an empty directory, and nothing is paused. */
+async function withCopy(
+  agent: AgentParts,
+  key: string,
+  located: readonly LiveSource[],
+  signal: AbortSignal,
+  save: (copy: Omit<VolumeCopy, 'release' | 'files'>) => Promise<Success>,
 ): Promise<Success> {
   const { dataDir } = agent.config;
-  const { item, replica } = request;
-  const volumes = await listVolumes(agent, replica);
-  const locateAll = (known: typeof volumes) =>
-    Promise.all(
-      sources.map(async ({ name, source, paths }) => ({
-        name,
-        only: paths,
-        path: await locate(request, source, known.get(source)),
-      })),
+  if (located.length === 0)
+    return withScratch(dataDir, 'disk', (root) =>
+      save({ root, signal, takenAtMs: Date.now(), pauseMs: 0, bytes: 0 }),
     );
-  const located = await locateAll(volumes);
-  const pauseMsMax = await findPauseLimit(agent, located);
-  const copy = await copyVolumes({ dataDir, key: item, sources: located, pauseMsMax, signal });
+  const sources = located.map(({ name, path, paths }) => ({ name, path, only: paths }));
+  const pauseMsMax = await findPauseLimit(agent, sources);
+  const copy = await copyVolumes({ dataDir, key, sources, pauseMsMax, signal });
   try {
-    // The volume of a stopped service may have been pruned or replaced during the copy.
-    await locateAll(await listVolumes(agent, replica));
-    const saved = await save({ ...copy, signal: AbortSignal.any([signal, copy.signal]) });
-    return { ...saved, pauseMs: copy.pauseMs };
+    return await save({ ...copy, signal: AbortSignal.any([signal, copy.signal]) });
   } finally {
     await copy.release();
   }
+}
+
+async function locateAll(
+  agent: AgentParts,
+  request: ReplicaRequest,
+  sources: Sources,
+): Promise<LiveSource[]> {
+  const volumes = await listVolumes(agent, { ...request.replica, sources });
+  return Promise.all(
+    sources.map(async (one) => ({
+      ...one,
+      path: await locate(request, one.source, volumes.get(one.source)),
+    })),
+  );
 }
 
 async function listVolumes(

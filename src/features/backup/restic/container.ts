@@ -36,12 +36,19 @@ const CAPABILITIES = {
   writeFiles: ['DAC_OVERRIDE', 'SYS_ADMIN', 'CHOWN', 'FOWNER', 'FSETID', 'MKNOD', 'SETFCAP'],
 };
 
+/** Shows a host's file or directory read-only at another path, which must exist. */
+export interface View {
+  readonly source: string;
+  readonly target: string;
+}
+
 export interface Launch {
   readonly privileges: keyof typeof CAPABILITIES;
   readonly argv: readonly string[];
   readonly cwd: string;
   /** Host directories, which the container sees at the same paths. */
   readonly mounts: readonly { readonly path: string; readonly isWritable: boolean }[];
+  readonly views: readonly View[];
 }
 
 /** Pulls the image only if the engine lacks it, so backups do not depend on a registry. Returns its local name. */
@@ -89,11 +96,18 @@ export async function removeAbandonedContainers(engine: Upstream): Promise<void>
       await requestJson(engine, { method: 'DELETE', path: `/containers/${Id}` });
 }
 
+const bind = ({ source, target }: View, isWritable: boolean) => ({
+  Type: 'bind',
+  Source: source,
+  Target: target,
+  ReadOnly: !isWritable,
+});
+
 /** Resolves when the container has exited. Once started, the engine removes it, even if the agent has died. */
 export async function runContainer(
   engine: Upstream,
   image: string,
-  { argv, cwd, mounts, privileges }: Launch,
+  { argv, cwd, mounts, views, privileges }: Launch,
   signal: AbortSignal,
 ): Promise<void> {
   const name = NAME_PREFIX + randomBytes(6).toString('hex');
@@ -113,12 +127,10 @@ export async function runContainer(
       CapAdd: CAPABILITIES[privileges],
       SecurityOpt: ['label=disable', 'no-new-privileges'],
       LogConfig: { Type: 'none' },
-      Mounts: mounts.map(({ path, isWritable }) => ({
-        Type: 'bind',
-        Source: path,
-        Target: path,
-        ReadOnly: !isWritable,
-      })),
+      Mounts: [
+        ...mounts.map(({ path, isWritable }) => bind({ source: path, target: path }, isWritable)),
+        ...views.map((view) => bind(view, false)),
+      ],
     },
   });
   try {

@@ -21,6 +21,7 @@ import {
   isFutileRetry,
   RESTIC_SCRIPT,
   type ResticErrorKind,
+  VIEWS_SCRIPT,
 } from '../core/restic-script.js';
 import { withScratch } from '../node/scratch.js';
 import { type Launch, obtainImage, removeAbandonedContainers, runContainer } from './container.js';
@@ -28,6 +29,8 @@ import { makeFifos, readFifo } from './pipe.js';
 
 /** How long to wait for a cancelled restic. Its wrapper kills it sooner, unless the engine or a mount hangs. */
 const EXIT_GRACE_MS = 30_000;
+/** The exit code of mount(8). */
+const MOUNT_FAILURE = 32;
 
 export interface ResticHost extends Pick<AgentParts, 'engine' | 'imageSource'> {
   readonly config: { readonly dataDir: string };
@@ -40,6 +43,10 @@ export interface ResticCommand {
   readonly timeoutMs: number;
   /** The working directory. */
   readonly directory?: Launch['mounts'][number];
+  /** Only restic sees these mounts, so deleting the working directory cannot reach their files. */
+  readonly views?: Launch['views'];
+  /** Exit code 3 means that a snapshot was saved without some files. It succeeds if this resolves. */
+  readonly checkSkipped?: () => Promise<void>;
   /** Collects standard output. Without it, the result is empty. */
   readonly outputBytesMax?: number;
   /** Streams standard output instead. */
@@ -66,7 +73,10 @@ export const isResticError = (error: unknown, kind: ResticError['kind']) =>
 
 type Launcher = (launch: Launch, signal: AbortSignal) => Promise<unknown>;
 
-const runOnHost: Launcher = ({ argv: [program = '', ...args], cwd }, signal) => {
+const runOnHost: Launcher = async ({ argv, cwd, views }, signal) => {
+  const pairs = views.flatMap(({ source, target }) => [source, target]);
+  const prefix = ['unshare', '--mount', 'sh', '-c', VIEWS_SCRIPT, 'shoal-views', ...pairs, '--'];
+  const [program = '', ...args] = views.length > 0 ? [...prefix, ...argv] : argv;
   // The agent's environment could redirect restic. A separate session lets the wrapper outlive a killed process group.
   const child = spawn(program, args, {
     cwd,
@@ -74,7 +84,9 @@ const runOnHost: Launcher = ({ argv: [program = '', ...args], cwd }, signal) => 
     stdio: 'ignore',
     detached: true,
   });
-  return once(child, 'exit', { signal });
+  const [code] = await once(child, 'exit', { signal });
+  if (code === MOUNT_FAILURE)
+    throw new Error(`cannot mount ${views.map(({ source }) => source).join(', ')} for restic`);
 };
 
 async function chooseLauncher(
@@ -128,7 +140,7 @@ export async function runRestic(
   signal.throwIfAborted();
   const launch = await chooseLauncher(host, access, signal);
   const proxy = await chooseProxy(access);
-  const { args, timeoutMs, directory, outputBytesMax, newPassword } = command;
+  const { args, timeoutMs, directory, outputBytesMax, newPassword, views = [] } = command;
   const { privileges = 'repository', onOutput, onErrorLine = () => {} } = command;
   const [name = ''] = args;
   /** Its reason is the line with the cause. */
@@ -165,7 +177,7 @@ export async function runRestic(
     }, proxy.secrets);
     const execute = () =>
       supervise(aliveFifo, limited, (giveUp) =>
-        launch({ argv, mounts, privileges, cwd: directory?.path ?? '/' }, giveUp),
+        launch({ argv, mounts, views, privileges, cwd: directory?.path ?? '/' }, giveUp),
       );
     await readFifo(
       errorsFifo,
@@ -189,7 +201,9 @@ export async function runRestic(
       throw new ResticError(`${late}: check the repository's address`, 'slow');
     }
     if (exit === '') throw new Error(`restic ${name} was interrupted`);
-    if (exit !== '0\n') throw new ResticError(explainResticError(name, Number(exit), errors), kind);
+    if (exit === '3\n' && command.checkSkipped) await command.checkSkipped();
+    else if (exit !== '0\n')
+      throw new ResticError(explainResticError(name, Number(exit), errors), kind);
     if (outputBytesMax === undefined) return Buffer.alloc(0);
     const tooLarge = () => new Error(`the output of restic ${name} is too large`);
     return readBounded(createReadStream(output), outputBytesMax, tooLarge);

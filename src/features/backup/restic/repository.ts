@@ -21,7 +21,7 @@ import { checkRepository } from './check.js';
 import { extractSnapshot, type RunRestic, TRANSFER_MS_MAX, unexpectedOutput } from './extract.js';
 import { decryptState, deriveNodeAccess } from './keys.js';
 import { LockWait } from './lock-wait.js';
-import { isResticError, type ResticHost, runRestic } from './process.js';
+import { isResticError, type ResticCommand, type ResticHost, runRestic } from './process.js';
 import { Reserve } from './reserve.js';
 import { readBack, rehearseRestore, type Upload } from './verify.js';
 
@@ -37,6 +37,15 @@ const METADATA_MS_MAX = 1_800_000;
 const JSON_BYTES_MAX = 64 << 20;
 /** Keeps the command line short. */
 const FORGET_BATCH = 1_000;
+
+type Content = Pick<BackupHeader, 'item' | 'method' | 'atMs' | 'bytes'>;
+
+/** A directory to save. */
+export interface Tree extends Pick<ResticCommand, 'views' | 'onErrorLine' | 'checkSkipped'> {
+  readonly root: string;
+  /** Limits the snapshot to these relative paths. None starts with a hyphen. */
+  readonly targets?: readonly string[];
+}
 
 const hasUserFiles = ({ method }: BackupHeader) => method !== 'state' && method !== 'images';
 
@@ -120,17 +129,27 @@ export class Repository {
     return access;
   }
 
-  /** Uploads a directory that no longer changes, verifies it, and commits the backup by saving its manifest. */
-  async save(
+  /** Saves a directory that no longer changes. */
+  save(context: RunContext, content: Content, root: string, manifest: Manifest): Promise<Success> {
+    return this.saveLive(context, content, { root }, async () => ({ ...content, manifest }));
+  }
+
+  /**
+   * Uploads the data, verifies it, and commits the backup by saving its manifest.
+   *
+   * @param conclude Runs after the upload, and can still reject the backup. Only the manifest's tags get its size.
+   */
+  async saveLive(
     { swarm, era, run, verify }: RunContext,
-    { item, ...content }: Pick<BackupHeader, 'item' | 'method' | 'atMs' | 'bytes'>,
-    directory: string,
-    manifest: Manifest,
+    { item, ...content }: Content,
+    input: Tree,
+    conclude: () => Promise<{ readonly bytes: number; readonly manifest: Manifest }>,
   ): Promise<Success> {
     const id = randomBytes(6).toString('hex');
     const header = { id, swarm, era, run, item, ...content };
     const { dataDir } = this.#host.config;
-    const data = await this.#upload(directory, header, 'data');
+    const data = await this.#upload(input, header, 'data');
+    const { bytes, manifest } = await conclude();
     if (verify === 'full') {
       const samples = await readBack(this.#run, data);
       if (hasUserFiles(header)) await rehearseRestore(this.#run, dataDir, data.snapshot, samples);
@@ -138,10 +157,10 @@ export class Repository {
     const commit = await withScratch(dataDir, 'memory', async (scratch) => {
       // The id keeps restic from deduplicating the file against an older one, which may be damaged.
       await writeFile(join(scratch, MANIFEST_FILE), JSON.stringify({ ...manifest, backup: id }));
-      return this.#upload(scratch, header, 'manifest');
+      return this.#upload({ root: scratch }, { ...header, bytes }, 'manifest');
     });
     if (verify === 'full') await this.readManifest({ id, manifestSnapshot: commit.snapshot });
-    return { id, ...content };
+    return { id, ...content, bytes };
   }
 
   async listSnapshots(): Promise<Snapshot[]> {
@@ -200,11 +219,13 @@ export class Repository {
   }
 
   /** `--force` reads every file, because a memory-mapped one can change without a new timestamp. */
-  async #upload(path: string, header: BackupHeader, part: Snapshot['part']): Promise<Upload> {
+  async #upload(input: Tree, header: BackupHeader, part: Snapshot['part']): Promise<Upload> {
+    const { root: path, targets = ['.'], ...options } = input;
     const tags = formatTags(header, part).join(',');
     const output = await this.#run(
-      ['backup', '--json', '--force', '--host=shoal', `--tag=${tags}`, '.'],
+      ['backup', '--json', '--force', '--host=shoal', `--tag=${tags}`, ...targets],
       {
+        ...options,
         directory: { path, isWritable: false },
         privileges: part === 'data' && hasUserFiles(header) ? 'readFiles' : 'repository',
         timeoutMs: TRANSFER_MS_MAX,

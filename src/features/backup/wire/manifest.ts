@@ -6,6 +6,8 @@ export const MANIFEST_FILE = 'manifest.json';
 export const STATE_FILE = 'swarm.snapshot';
 export const DUMP_FILE = 'dump';
 
+export const CHANGE_LIMITS = { pathChars: 256, examples: 3 } as const;
+
 const innerPath = z
   .string()
   .refine((path) => path.split('/').every((name) => !['', '.', '..'].includes(name)));
@@ -27,12 +29,23 @@ export const replicaSchema = z.object({
       isCopied: z.boolean().optional(),
       /** Otherwise these files and directories are saved beside a dump. They are relative to the source, and disjoint. */
       paths: z.array(innerPath).optional(),
+      /** Its files are read while they change. A node of release 0.7 ignores this, and takes a consistent copy. */
+      isInPlace: z.boolean().optional(),
       labels: z.record(z.string(), z.string()).optional(),
     }),
   ),
 });
 
 export type ReplicaSource = Parsed<typeof replicaSchema>['sources'][number];
+
+/** What happened to the sources that were read in place. Any of these files may be incomplete or missing. */
+export const changesSchema = z.object({
+  /** The files and directories that changed during the read. A deletion changes its directory. */
+  count: z.int().min(0),
+  /** A few of them, as the task sees them. */
+  examples: z.array(z.string().max(CHANGE_LIMITS.pathChars)).max(CHANGE_LIMITS.examples),
+});
+export type Changes = Parsed<typeof changesSchema>;
 
 /** What a restore needs to know about a data snapshot, beyond its tags. */
 export const manifestSchema = z.object({
@@ -42,5 +55,6 @@ export const manifestSchema = z.object({
   nodeId: z.string(),
   images: z.array(z.string()).optional(),
   replica: replicaSchema.optional(),
+  changes: changesSchema.optional(),
 });
 export type Manifest = Parsed<typeof manifestSchema>;

@@ -68,7 +68,7 @@ t.test('a copy never fills the disk', needs('mkfs.ext4'), async (t) => {
   await until(() => copy.signal.aborted);
   t.match(copy.signal.reason.message, /almost full/);
   await copy.release();
-  await t.rejects(bed.copy(), /would leave less than .* free: free some space, or declare a dump/);
+  await t.rejects(bed.copy(), /would leave less than .* free: .* shoal.backup.in-place=/);
   t.strictSame(readdirSync(join(bed.dir, 'backup-copy')), []);
 });
 

@@ -3,9 +3,11 @@ import { sizeText } from '../../../../base/docker-units.js';
 export const PAUSE_MS_MAX = 5_000;
 export const DUMP_REMEDY =
   'declare a dump command with the label shoal.backup.dump, and list the directories that the dump lacks in shoal.backup.files';
+export const IN_PLACE_REMEDY =
+  'read the files without a copy, with the label shoal.backup.in-place=/ (a database needs shoal.backup.dump instead)';
 
 export const describeLongPause = (pauseMsMax: number) =>
-  `a consistent copy would pause the writers for more than ${pauseMsMax / 1_000} s: ${DUMP_REMEDY}`;
+  `a consistent copy would pause the writers for more than ${pauseMsMax / 1_000} s: ${DUMP_REMEDY}; if it has no database, set shoal.backup.in-place=/ instead`;
 
 /** The fields of statfs(2). */
 export interface DiskSpace {
@@ -24,7 +26,7 @@ export const reserveBytesOf = ({ blocks, bsize }: DiskSpace) =>
 export function findShortage(path: string, disk: DiskSpace, bytes: number): string | undefined {
   const reserveBytes = reserveBytesOf(disk);
   const describe = (reserve: string) =>
-    `the temporary copy in ${path} would leave less than ${reserve} free: free some space, or ${DUMP_REMEDY}`;
+    `the temporary copy in ${path} would leave less than ${reserve} free: ${IN_PLACE_REMEDY}`;
   if (disk.bavail * disk.bsize - bytes < reserveBytes) return describe(sizeText(reserveBytes));
   return disk.ffree < disk.files / 20 ? describe('5 % of the inodes') : undefined;
 }

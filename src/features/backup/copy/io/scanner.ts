@@ -27,7 +27,7 @@ import {
 import { attempt } from '../../../../base/attempt.js';
 import { entryOf, sumOf } from '../../../../base/collections.js';
 import { errorCode } from '../../../../base/error.js';
-import { DUMP_REMEDY } from '../core/limits.js';
+import { DUMP_REMEDY, IN_PLACE_REMEDY } from '../core/limits.js';
 import type { CopySource } from '../core/messages.js';
 import type { ContentPool, Pace } from './content-pool.js';
 import {
@@ -184,7 +184,7 @@ export class Scanner {
     this.#manifestBytes += ENTRY_BYTES + name.length + (inode.linkTarget?.length ?? 0);
     this.#manifestBytes += sumOf(inode.xattrs, ([key, value]) => key.length + value.length);
     if (this.#manifestBytes > MANIFEST_BYTES_MAX)
-      throw new Error(`the volumes have too many files for a consistent copy: ${DUMP_REMEDY}`);
+      throw new Error(`the volumes have too many files for a consistent copy: ${IN_PLACE_REMEDY}`);
     return entry;
   }
 

@@ -6,6 +6,7 @@ import { unfinished, usage } from '../../../../cli/error.js';
 import type { SwarmVolumes } from '../../../../model/volumes.js';
 import { findAnswering, findPins } from '../../../volumes/cli/inventory.js';
 import { operate } from '../../cli/client.js';
+import { describeChanges } from '../../core/changes.js';
 import { nameItem, type Replica } from '../core/pin-changes.js';
 import type { RestoreRequest, RestoreResult } from '../wire/requests.js';
 
@@ -64,13 +65,11 @@ async function findGlobalReplicas(
 export async function restoreItem(client: AgentClient, request: RestoreRequest): Promise<void> {
   const { item, isDrill } = request;
   say(`${item}: restoring`);
-  const { backup, atMs, hostname, kept, unfilled, unrestored } = await operate<RestoreResult>(
-    client,
-    '/shoal/v1/backup/restore',
-    request,
-  );
+  const { backup, atMs, hostname, kept, unfilled, unrestored, changes } =
+    await operate<RestoreResult>(client, '/shoal/v1/backup/restore', request);
   say(`${item}: restored backup ${backup} of ${new Date(atMs).toISOString()} on ${hostname}`);
   for (const what of unrestored ?? []) say(`${item}: warning: could not restore ${what}`);
+  if (changes?.count) say(`${item}: warning: ${printable(describeChanges(changes))}`);
   for (const name of unfilled)
     say(
       `${item}: ${name} was not restored, because the dump has no data for it; its files are unchanged. To back it up, list its target in the label shoal.backup.files`,

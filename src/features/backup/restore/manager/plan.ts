@@ -66,7 +66,7 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
         ? `${item} has no backup ${request.backup}: see 'shoal backup ls --all'`
         : `${item} has no backup: if it had another name, pass --backup with one from 'shoal backup ls --all'`,
     );
-  const { replica } = await repository.readManifest(backup);
+  const { replica, changes } = await repository.readManifest(backup);
   if (replica === undefined)
     throw new Error(
       `backup ${backup.id} has the item ${backup.item}, not the data of a service: see 'shoal backup ls --all'`,
@@ -100,6 +100,7 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
   const node = chooseNode(manager, job, request);
   return {
     backup,
+    changes,
     job,
     node,
     slot: pin.slot,

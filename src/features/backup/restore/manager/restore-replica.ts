@@ -46,7 +46,7 @@ async function restore(
   signal: AbortSignal,
 ): Promise<RestoreResult> {
   const { manager } = agent.node;
-  const { backup, job, node, slot, dump } = await planRestore(agent, request, signal);
+  const { backup, changes, job, node, slot, dump } = await planRestore(agent, request, signal);
   const unrestored: string[] = [];
   const stage = async () => {
     await removeLoader(manager, findService(manager, nameWorkspace(job)));
@@ -90,6 +90,7 @@ async function restore(
       kept,
       unfilled,
       unrestored,
+      changes,
     };
   } finally {
     // The next attempt removes what is left.

@@ -3,7 +3,7 @@ import type { Parsed } from '../../../../base/parsed.js';
 import { accessSchema, nodeAccessSchema } from '../../../../model/backup/settings.js';
 import { VOLUME_RUNTIMES } from '../../../../model/data-values.js';
 import { isVolumeName } from '../../../../model/pins.js';
-import { replicaSchema } from '../../wire/manifest.js';
+import { type Changes, replicaSchema } from '../../wire/manifest.js';
 
 const reference = z.string().min(1).max(128);
 
@@ -27,6 +27,8 @@ export interface RestoreResult {
   readonly unfilled: readonly string[];
   /** The metadata that could not be restored, with its files and causes. An older manager omits it. */
   readonly unrestored?: readonly string[];
+  /** Present if the backup was read in place. */
+  readonly changes?: Changes | undefined;
 }
 
 /** A manager's request to the node that receives the data. */

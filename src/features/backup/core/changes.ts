@@ -1,0 +1,4 @@
+import type { Changes } from '../wire/manifest.js';
+
+export const describeChanges = ({ count, examples }: Changes) =>
+  `${count === 1 ? '1 path' : `${count} paths`} changed while the backup was read in place, and may be incomplete in it: ${[...examples, ...(count > examples.length ? ['...'] : [])].join(', ')}`;
