@@ -1,12 +1,20 @@
 /** The store's backup row and its transitions. Managers replay them, so their results must not change. */
+import {
+  advanceRotation,
+  NEW_ROTATION,
+  type PartCheck,
+  ROTATION_LEVEL,
+  type Rotation,
+} from './rotation.js';
 import type { BackupSettings } from './settings.js';
 
 export const BACKUP_LEVEL = 10;
+export const DUMP_REPORT_LEVEL = 11;
 
 export const METHODS = ['state', 'images', 'files', 'dump'] as const;
 export type BackupMethod = (typeof METHODS)[number];
 
-/** What a node has found out about a dump. Managers store it as it comes, also those that do not know it. */
+/** What a node has found out about a dump. */
 export interface DumpReport {
   /** Without the files that were copied beside it. */
   readonly bytes: number;
@@ -29,7 +37,7 @@ export interface Success {
   readonly pauseMs?: number | undefined;
   /** The replica's volumes and bind mounts that the backup covers. */
   readonly sources?: readonly string[] | undefined;
-  /** Nodes of release 0.7 send none. */
+  /** Stored from `DUMP_REPORT_LEVEL` on. Nodes of release 0.7 send none. */
   readonly dump?: DumpReport | undefined;
 }
 
@@ -63,6 +71,7 @@ export interface BackupRow {
   readonly checkedAtMs: number;
   /** Why the last run's check or retention failed. */
   readonly maintenanceError?: string;
+  readonly rotation?: Rotation;
   readonly items: readonly ItemState[];
 }
 
@@ -80,8 +89,23 @@ export type BackupEvent =
       /** The items that still exist. */
       readonly items: readonly string[];
       readonly isChecked: boolean;
+      readonly check?: PartCheck;
       readonly error?: string;
     };
+
+export const levelOfSettings = (settings: BackupSettings | undefined) =>
+  settings?.verify === 'rotate' ? ROTATION_LEVEL : BACKUP_LEVEL;
+
+export function levelOfEvent(event: BackupEvent | undefined): number {
+  if (event?.type === 'end' && event.check) return ROTATION_LEVEL;
+  return event && 'success' in event && event.success.dump ? DUMP_REPORT_LEVEL : BACKUP_LEVEL;
+}
+
+/** Omits what a swarm of this level cannot store. */
+export function fitToLevel(success: Success, level: number): Success {
+  const { dump: _, ...rest } = success;
+  return level < DUMP_REPORT_LEVEL ? rest : success;
+}
 
 /** Results belong to a repository, so a different one starts with none, and cancels the current run. */
 export function configure(
@@ -160,6 +184,9 @@ export function applyEvent(
         checkedAtMs: event.isChecked ? atMs : row.checkedAtMs,
         items: row.items.filter(({ item }) => existing.has(item)),
         ...(event.error !== undefined && { maintenanceError: event.error }),
+        ...(event.check && {
+          rotation: advanceRotation(row.rotation ?? NEW_ROTATION, event.check, row.startedAtMs),
+        }),
       };
     }
   }
