@@ -5,6 +5,7 @@ import { shQuote } from '../../../runtime/host/core/portable-script.js';
 
 /**
  * Arguments: a private in-memory directory, the file for standard output, and the command line.
+ * Standard input is the FIFO `input` in that directory, if there is one.
  *
  * The agent holds the FIFO `alive` open. When it closes it or dies, restic gets SIGINT, on which it removes its lock.
  * The signal is repeated, because a background job ignores it until restic has installed its handler. restic would then go
@@ -19,7 +20,8 @@ dir=$1 out=$2; shift 2
 exec 4<>"$dir/alive" 3<"$dir/alive" 4>&-
 echo 1000 >/proc/self/oom_score_adj
 . "$dir/env"
-"$@" 2<>"$dir/errors" >"$out" </dev/null &
+in=/dev/null; [ -p "$dir/input" ] && in=$dir/input
+"$@" 2<>"$dir/errors" >"$out" <"$in" &
 pid=$!
 (read -r _ <&3; n=0; while [ $((n += 1)) -le 20 ]; do kill -INT $pid; sleep 1; done; kill -KILL $pid) >/dev/null 2>&1 &
 watchdog=$!

@@ -1,29 +1,22 @@
 /** Backs up a replica on the node that has its data. */
 import { execFile } from 'node:child_process';
-import { open, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { errorMessage } from '../../../base/error.js';
-import { withTimeLimit } from '../../../base/io/abort-with.js';
 import type { Success } from '../../../model/backup/state.js';
 import { checkDataCopy, describeWait } from '../../../model/data-identity.js';
 import { Marks } from '../../volumes/storage/marks.js';
 import { openEngineStore, openHostStore, type StoredVolume } from '../../volumes/storage/stores.js';
 import { copyVolumes, type VolumeCopy } from '../copy/index.js';
 import { findPauseLimit } from '../copy/pause-limit.js';
+import type { Producer } from '../restic/pipe.js';
 import { Repository } from '../restic/repository.js';
 import { DUMP_FILE, type Manifest, type ReplicaSource } from '../wire/manifest.js';
 import type { ReplicaRequest } from '../wire/requests.js';
+import { runDump, spoolDump } from './dump.js';
 import { keepCopiedPaths, reportDump } from './dump-report.js';
 import { InPlaceRead, type LiveSource } from './in-place.js';
 import { withScratch } from './scratch.js';
-import { runInTask } from './task-command.js';
-
-const DUMP_HOURS_MAX = 4;
-/** Free-space reserve: 10 % of the disk, capped at 2 GiB. */
-const RESERVE_BYTES_MAX = 2 ** 31;
-const SPACE_CHECK_BYTES = 4 << 20;
 
 type Sources = readonly ReplicaSource[];
 
@@ -49,7 +42,9 @@ export async function saveReplica(
     const whole = sources.map(({ paths: _, ...source }) => source);
     return saveFiles(agent, request, whole, undefined, signal);
   }
-  // The dump is spooled, so a failed one never reaches the repository, and a slow upload holds no database lock.
+  if (!sources.some(({ isCopied, paths }) => isCopied || paths))
+    return streamDump(agent, request, dump, sources, signal);
+  // restic cannot put a stream and files into one snapshot.
   return withScratch(agent.config.dataDir, 'disk', async (directory) => {
     const atMs = Date.now();
     const bytes = await spoolDump(agent, dump, directory, signal);
@@ -57,6 +52,33 @@ export async function saveReplica(
     const spooled = { path: join(directory, DUMP_FILE), atMs, bytes };
     return saveFiles(agent, request, sources, spooled, signal);
   });
+}
+
+/** A dump that fails may leave a data snapshot, but never gets the manifest that makes it a backup. */
+async function streamDump(
+  agent: AgentParts,
+  request: ReplicaRequest,
+  dump: NonNullable<ReplicaRequest['dump']>,
+  sources: Sources,
+  signal: AbortSignal,
+): Promise<Success> {
+  let bytes = 0;
+  const produce: Producer = async (write, limited) => {
+    bytes = await runDump(agent, dump, write, limited);
+  };
+  const saved = await new Repository(agent, request.access, signal).saveLive(
+    request,
+    { item: request.item, method: 'dump', atMs: Date.now(), bytes: 0 },
+    { name: DUMP_FILE, produce },
+    async ({ fileBytes }) => {
+      if (fileBytes !== bytes)
+        throw new Error(
+          `restic saved ${fileBytes} of the dump's ${bytes} bytes: repeat the backup`,
+        );
+      return { bytes, manifest: describeManifest(agent, request, sources) };
+    },
+  );
+  return { ...saved, dump: await describeDump(agent, request, bytes, sources, signal) };
 }
 
 /** Saves all sources, or a dump and the files that belong beside it. */
@@ -204,39 +226,4 @@ async function locate(
   const wait = claim && checkDataCopy(claim, await new Marks().read(volume));
   if (wait !== undefined) throw new Error(`${describeWait(wait)}: ${remedy}`);
   return volume.folder;
-}
-
-async function spoolDump(
-  agent: AgentParts,
-  dump: NonNullable<ReplicaRequest['dump']>,
-  directory: string,
-  signal: AbortSignal,
-): Promise<number> {
-  const file = await open(join(directory, DUMP_FILE), 'wx', 0o600);
-  let bytes = 0;
-  let nextCheckBytes = SPACE_CHECK_BYTES;
-  const output = async (chunk: Buffer) => {
-    await file.appendFile(chunk);
-    bytes += chunk.length;
-    if (bytes < nextCheckBytes) return;
-    nextCheckBytes = bytes + SPACE_CHECK_BYTES;
-    const { bavail, blocks, bsize } = await statfs(directory);
-    if (bavail * bsize < Math.min(RESERVE_BYTES_MAX, (blocks * bsize) / 10))
-      throw new Error(`it does not fit on the disk of ${agent.config.dataDir}: free some space`);
-  };
-  try {
-    await withTimeLimit(DUMP_HOURS_MAX * 3_600_000, [signal], (limited) =>
-      runInTask(agent, { ...dump, output }, limited),
-    );
-    if (bytes === 0)
-      throw new Error('it is empty: shoal.backup.dump must write to standard output');
-    return bytes;
-  } catch (error) {
-    const isLate = (error as Error).name === 'TimeoutError';
-    throw new Error(
-      `the dump failed: ${isLate ? `it took more than ${DUMP_HOURS_MAX} hours` : errorMessage(error)}`,
-    );
-  } finally {
-    await file.close();
-  }
 }

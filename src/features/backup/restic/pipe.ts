@@ -2,11 +2,22 @@ import { execFile } from 'node:child_process';
 import { closeSync, constants, openSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
+import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { withTimeLimit } from '../../../base/io/abort-with.js';
+import { errorCode } from '../../../base/error.js';
+import { onAbort, withTimeLimit } from '../../../base/io/abort-with.js';
 
 /** Exceeded only if the writer has outlived its wrapper. */
 const DRAIN_MS_MAX = 60_000;
+const OPEN_POLL_MS = 20;
+/** The wrapper repeats its signal every second. */
+const CANCEL_MS = 3_000;
+
+/** Resolves once it has written everything. Each write resolves when the reader has room for more. */
+export type Producer = (
+  write: (chunk: Buffer) => Promise<void>,
+  signal: AbortSignal,
+) => Promise<void>;
 
 export const makeFifos = (...paths: string[]) => promisify(execFile)('mkfifo', paths);
 
@@ -28,4 +39,57 @@ export async function readFifo(
   } finally {
     reader.destroy();
   }
+}
+
+/** A FIFO drops its contents if the writer closes it before a reader has opened it. */
+async function awaitReader(path: string, ended: AbortSignal): Promise<Socket> {
+  for (; ; await delay(OPEN_POLL_MS, undefined, { signal: ended }))
+    try {
+      const fd = openSync(path, constants.O_WRONLY | constants.O_NONBLOCK);
+      return new Socket({ fd, readable: false, writable: true }).on('error', () => {});
+    } catch (error) {
+      if (errorCode(error) !== 'ENXIO') throw error;
+    }
+}
+
+/**
+ * Feeds a FIFO that `work` reads.
+ *
+ * @param onFailure Called if the producer fails by itself. It should cancel `work`, which gets a moment to end before it
+ * sees the end of the input.
+ * @returns Whether all of the input was written.
+ */
+export async function writeFifo(
+  path: string,
+  produce: Producer,
+  onFailure: (error: unknown) => void,
+  work: () => Promise<void>,
+): Promise<boolean> {
+  const ended = new AbortController();
+  const { signal } = ended;
+  const feed = async () => {
+    const writer = await awaitReader(path, signal);
+    onAbort(signal, () => writer.destroy());
+    const write = async (chunk: Buffer) => {
+      // A write fails only if the reader has gone, and its own error then gives the cause.
+      if (await new Promise((resolve) => writer.write(chunk, resolve))) ended.abort();
+      signal.throwIfAborted();
+    };
+    await produce(write, signal);
+    writer.destroy();
+    return true;
+  };
+  const feeding = feed().catch((error) => {
+    if (signal.aborted) return false;
+    onFailure(error);
+    setTimeout(() => ended.abort(), CANCEL_MS).unref();
+    return false;
+  });
+  try {
+    await work();
+  } finally {
+    ended.abort();
+    await feeding;
+  }
+  return feeding;
 }

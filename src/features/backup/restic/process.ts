@@ -25,7 +25,7 @@ import {
 } from '../core/restic-script.js';
 import { withScratch } from '../node/scratch.js';
 import { type Launch, obtainImage, removeAbandonedContainers, runContainer } from './container.js';
-import { makeFifos, readFifo } from './pipe.js';
+import { makeFifos, type Producer, readFifo, writeFifo } from './pipe.js';
 
 /** How long to wait for a cancelled restic. Its wrapper kills it sooner, unless the engine or a mount hangs. */
 const EXIT_GRACE_MS = 30_000;
@@ -47,6 +47,8 @@ export interface ResticCommand {
   readonly views?: Launch['views'];
   /** Exit code 3 means that a snapshot was saved without some files. It succeeds if this resolves. */
   readonly checkSkipped?: () => Promise<void>;
+  /** Writes standard input. If it rejects, so does the command. */
+  readonly input?: Producer;
   /** Collects standard output. Without it, the result is empty. */
   readonly outputBytesMax?: number;
   /** Streams standard output instead. */
@@ -141,10 +143,12 @@ export async function runRestic(
   const launch = await chooseLauncher(host, access, signal);
   const proxy = await chooseProxy(access);
   const { args, timeoutMs, directory, outputBytesMax, newPassword, views = [] } = command;
-  const { privileges = 'repository', onOutput, onErrorLine = () => {} } = command;
+  const { privileges = 'repository', input, onOutput, onErrorLine = () => {} } = command;
   const [name = ''] = args;
   /** Its reason is the line with the cause. */
   const futile = new AbortController();
+  /** Its reason is the producer's error. */
+  const failedInput = new AbortController();
   const run = async (memory: string, disk: string, limited: AbortSignal) => {
     const { files, flags } = describeAccess(access, memory, disk, proxy.variables);
     for (const [file, text] of Object.entries(files))
@@ -170,21 +174,37 @@ export async function runRestic(
       ...(newPassword ? [`--new-password-file=${newPasswordFile}`] : []),
     ];
     const [aliveFifo, errorsFifo] = [join(memory, 'alive'), join(memory, 'errors')];
-    await makeFifos(aliveFifo, errorsFifo, ...(onOutput ? [output] : []));
+    const inputFifo = join(memory, 'input');
+    await makeFifos(
+      aliveFifo,
+      errorsFifo,
+      ...(onOutput ? [output] : []),
+      ...(input ? [inputFifo] : []),
+    );
     const log = new ErrorLog((line) => {
       onErrorLine(line);
       if (isFutileRetry(line)) futile.abort(line);
     }, proxy.secrets);
-    const execute = () =>
+    const start = () =>
       supervise(aliveFifo, limited, (giveUp) =>
         launch({ argv, mounts, views, privileges, cwd: directory?.path ?? '/' }, giveUp),
       );
+    let isInputComplete = true;
+    const execute = async () => {
+      if (input === undefined) return start();
+      const produce: Producer = (write, ended) => input(write, AbortSignal.any([ended, limited]));
+      const cancel = (error: unknown) => {
+        if (!limited.aborted) failedInput.abort(error);
+      };
+      isInputComplete = await writeFifo(inputFifo, produce, cancel, start);
+    };
     await readFifo(
       errorsFifo,
       (chunk) => log.write(chunk),
       () => (onOutput ? readFifo(output, onOutput, execute) : execute()),
     );
     signal.throwIfAborted();
+    failedInput.signal.throwIfAborted();
     const read = (file: string) => readFile(join(memory, file), 'utf8').catch(() => '');
     const exit = await read('exit');
     const sshError = (await read('ssh_log')).trim().split('\n').at(-1);
@@ -204,6 +224,7 @@ export async function runRestic(
     if (exit === '3\n' && command.checkSkipped) await command.checkSkipped();
     else if (exit !== '0\n')
       throw new ResticError(explainResticError(name, Number(exit), errors), kind);
+    if (!isInputComplete) throw new Error(`restic ${name} did not read all of its input`);
     if (outputBytesMax === undefined) return Buffer.alloc(0);
     const tooLarge = () => new Error(`the output of restic ${name} is too large`);
     return readBounded(createReadStream(output), outputBytesMax, tooLarge);
@@ -211,7 +232,9 @@ export async function runRestic(
   const { dataDir } = host.config;
   return withScratch(dataDir, 'memory', (memory) =>
     withScratch(dataDir, 'disk', (disk) =>
-      withTimeLimit(timeoutMs, [signal, futile.signal], (limited) => run(memory, disk, limited)),
+      withTimeLimit(timeoutMs, [signal, futile.signal, failedInput.signal], (limited) =>
+        run(memory, disk, limited),
+      ),
     ),
   );
 }

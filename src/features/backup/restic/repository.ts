@@ -21,6 +21,7 @@ import { checkRepository } from './check.js';
 import { extractSnapshot, type RunRestic, TRANSFER_MS_MAX, unexpectedOutput } from './extract.js';
 import { decryptState, deriveNodeAccess } from './keys.js';
 import { LockWait } from './lock-wait.js';
+import type { Producer } from './pipe.js';
 import { isResticError, type ResticCommand, type ResticHost, runRestic } from './process.js';
 import { Reserve } from './reserve.js';
 import { readBack, rehearseRestore, type Upload } from './verify.js';
@@ -45,6 +46,12 @@ export interface Tree extends Pick<ResticCommand, 'views' | 'onErrorLine' | 'che
   readonly root: string;
   /** Limits the snapshot to these relative paths. None starts with a hyphen. */
   readonly targets?: readonly string[];
+}
+
+/** A single file to save. It is produced again if another process's lock turns restic away. */
+export interface Stream {
+  readonly name: string;
+  readonly produce: Producer;
 }
 
 const hasUserFiles = ({ method }: BackupHeader) => method !== 'state' && method !== 'images';
@@ -142,14 +149,14 @@ export class Repository {
   async saveLive(
     { swarm, era, run, verify }: RunContext,
     { item, ...content }: Content,
-    input: Tree,
-    conclude: () => Promise<{ readonly bytes: number; readonly manifest: Manifest }>,
+    input: Tree | Stream,
+    conclude: (upload: Upload) => Promise<{ readonly bytes: number; readonly manifest: Manifest }>,
   ): Promise<Success> {
     const id = randomBytes(6).toString('hex');
     const header = { id, swarm, era, run, item, ...content };
     const { dataDir } = this.#host.config;
     const data = await this.#upload(input, header, 'data');
-    const { bytes, manifest } = await conclude();
+    const { bytes, manifest } = await conclude(data);
     if (verify === 'full') {
       const samples = await readBack(this.#run, data);
       if (hasUserFiles(header)) await rehearseRestore(this.#run, dataDir, data.snapshot, samples);
@@ -219,19 +226,27 @@ export class Repository {
   }
 
   /** `--force` reads every file, because a memory-mapped one can change without a new timestamp. */
-  async #upload(input: Tree, header: BackupHeader, part: Snapshot['part']): Promise<Upload> {
-    const { root: path, targets = ['.'], ...options } = input;
+  async #upload(
+    input: Tree | Stream,
+    header: BackupHeader,
+    part: Snapshot['part'],
+  ): Promise<Upload> {
     const tags = formatTags(header, part).join(',');
-    const output = await this.#run(
-      ['backup', '--json', '--force', '--host=shoal', `--tag=${tags}`, ...targets],
-      {
+    const run = (args: readonly string[], options: Partial<ResticCommand>) =>
+      this.#run(['backup', '--json', '--force', '--host=shoal', `--tag=${tags}`, ...args], {
+        ...options,
+        timeoutMs: TRANSFER_MS_MAX,
+        outputBytesMax: JSON_BYTES_MAX,
+      });
+    const runTree = ({ root: path, targets = ['.'], ...options }: Tree) =>
+      run(targets, {
         ...options,
         directory: { path, isWritable: false },
         privileges: part === 'data' && hasUserFiles(header) ? 'readFiles' : 'repository',
-        timeoutMs: TRANSFER_MS_MAX,
-        outputBytesMax: JSON_BYTES_MAX,
-      },
-    );
+      });
+    const output = await ('root' in input
+      ? runTree(input)
+      : run(['--stdin', `--stdin-filename=${input.name}`], { input: input.produce }));
     const snapshot = /"snapshot_id":"([\da-f]{8,64})"/.exec(output.toString())?.[1];
     const bytes = /"total_bytes_processed":(\d+)/.exec(output.toString())?.[1];
     if (snapshot === undefined || bytes === undefined) throw unexpectedOutput('backup');

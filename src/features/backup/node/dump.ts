@@ -1,0 +1,80 @@
+/** Runs a service's dump command. */
+import { open, statfs } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { AgentParts } from '../../../agent/swarm/node-feature.js';
+import { errorMessage } from '../../../base/error.js';
+import { abortWith } from '../../../base/io/abort-with.js';
+import { DUMP_FILE } from '../wire/manifest.js';
+import type { ReplicaRequest } from '../wire/requests.js';
+import { runInTask } from './task-command.js';
+
+const DUMP_HOURS_MAX = 4;
+const TIME_CHECK_MS = 60_000;
+/** Free-space reserve: 10 % of the disk, capped at 2 GiB. */
+const RESERVE_BYTES_MAX = 2 ** 31;
+const SPACE_CHECK_BYTES = 4 << 20;
+
+type Dump = NonNullable<ReplicaRequest['dump']>;
+
+/** Resolves to the dump's size only if it is complete. Waiting for `write` does not count towards its time limit. */
+export async function runDump(
+  agent: AgentParts,
+  dump: Dump,
+  write: (chunk: Buffer) => Promise<void>,
+  signal: AbortSignal,
+): Promise<number> {
+  let bytes = 0;
+  let isWriting = false;
+  let runningMs = 0;
+  const output = async (chunk: Buffer) => {
+    isWriting = true;
+    await write(chunk);
+    isWriting = false;
+    bytes += chunk.length;
+  };
+  const own = new AbortController();
+  const timer = setInterval(() => {
+    if (!isWriting) runningMs += TIME_CHECK_MS;
+    if (runningMs >= DUMP_HOURS_MAX * 3_600_000)
+      own.abort(new Error(`it took more than ${DUMP_HOURS_MAX} hours`));
+  }, TIME_CHECK_MS).unref();
+  try {
+    signal.throwIfAborted();
+    await runInTask(agent, { ...dump, output }, abortWith(own, signal));
+    if (bytes === 0)
+      throw new Error('it is empty: shoal.backup.dump must write to standard output');
+    return bytes;
+  } catch (error) {
+    throw new Error(`the dump failed: ${errorMessage(error)}`);
+  } finally {
+    clearInterval(timer);
+    own.abort();
+  }
+}
+
+/** Writes the dump into a directory, and returns its size. */
+export async function spoolDump(
+  agent: AgentParts,
+  dump: Dump,
+  directory: string,
+  signal: AbortSignal,
+): Promise<number> {
+  const file = await open(join(directory, DUMP_FILE), 'wx', 0o600);
+  let uncheckedBytes = 0;
+  const write = async (chunk: Buffer) => {
+    await file.appendFile(chunk);
+    uncheckedBytes += chunk.length;
+    if (uncheckedBytes < SPACE_CHECK_BYTES) return;
+    uncheckedBytes = 0;
+    const { bavail, blocks, bsize } = await statfs(directory);
+    if (bavail * bsize < Math.min(RESERVE_BYTES_MAX, (blocks * bsize) / 10))
+      throw new Error(
+        `it does not fit on the disk of ${agent.config.dataDir}, where it waits for the files of shoal.backup.files: free some space`,
+      );
+  };
+  try {
+    return await runDump(agent, dump, write, signal);
+  } finally {
+    await file.close();
+  }
+}

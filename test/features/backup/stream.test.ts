@@ -1,0 +1,76 @@
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import type { Producer } from '../../../src/features/backup/restic/pipe.js';
+import { MANIFEST, options, RESTIC, setUp } from './support/repository.js';
+
+/** Exceeds a pipe's buffer, so the write ends only after restic has started to read. */
+const ROWS = randomBytes(1 << 20);
+
+function createBed(t: Test) {
+  const bed = setUp(t);
+  const stream = (produce: Producer) =>
+    bed.repository.saveLive(
+      { swarm: 's', era: 0, run: 1, verify: 'full' },
+      { item: 'db.1', method: 'dump', atMs: 1, bytes: 0 },
+      { name: 'dump', produce },
+      async ({ fileBytes }) => ({ bytes: fileBytes, manifest: MANIFEST }),
+    );
+  return { ...bed, stream };
+}
+
+t.test('a stream restores as a file, and the backup has its size', options(), async (t) => {
+  const { stream, repository, source } = createBed(t);
+  await stream(async (write) => {
+    await write(ROWS);
+    await write(Buffer.from('end'));
+  });
+  const [backup] = await repository.list();
+  if (backup === undefined) throw new Error('the backup is not listed');
+  t.equal(backup.bytes, ROWS.length + 3);
+  await repository.extract(backup, source);
+  t.strictSame(readdirSync(source), ['dump', 'file']);
+  t.ok(readFileSync(join(source, 'dump')).equals(Buffer.concat([ROWS, Buffer.from('end')])));
+});
+
+t.test(
+  'a stream that fails or is cancelled is no backup, and leaves no lock',
+  options(),
+  async (t) => {
+    const { stream, repository, stop, locks } = createBed(t);
+    const failing: Producer = async (write) => {
+      await write(ROWS);
+      throw new Error('connection lost');
+    };
+    await t.rejects(stream(failing), { message: 'connection lost' });
+    const cancelled: Producer = async (write, signal) => {
+      await write(ROWS);
+      stop.abort(new Error('cancelled'));
+      signal.throwIfAborted();
+    };
+    const before = await repository.list();
+    await t.rejects(stream(cancelled), { message: 'cancelled' });
+    t.strictSame([before, locks()], [[], []]);
+  },
+);
+
+t.test('restic ends the producer when it exits, and gives the cause', options(), async (t) => {
+  const { stream, repository, wrapRestic } = createBed(t);
+  const wrap = (script: string) =>
+    wrapRestic(`case "$*" in *--stdin*) ${script};; esac; exec ${RESTIC} "$@"`);
+  const endless: Producer = async (write) => {
+    for (;;) await write(ROWS);
+  };
+  const silent: Producer = async (_, signal) => {
+    if (!signal.aborted) await once(signal, 'abort');
+    signal.throwIfAborted();
+  };
+  wrap(`echo 'Fatal: broken' >&2; exit 1`);
+  for (const produce of [endless, silent])
+    await t.rejects(stream(produce), /restic backup failed: Fatal: broken/);
+  wrap(`head -c 10 | ${RESTIC} "$@"; exit`);
+  await t.rejects(stream(endless), /did not read all of its input/);
+  t.strictSame(await repository.list(), []);
+});
