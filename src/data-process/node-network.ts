@@ -304,6 +304,7 @@ export class NodeNetwork {
       this.paths.close();
       this.faults.close();
       this.#ingressRouting.stop();
+      this.#guard.stop();
       this.host.stop();
       await Promise.all([this.reach.idle(), this.egress.idle(), this.links.idle()]);
       await this.#sourcePorts.idle();
@@ -327,11 +328,12 @@ export class NodeNetwork {
     if (this.dataplane.kernel !== undefined) await removeUnusedKernelPath();
   }
 
-  /** Repeats what failed while the host had no firewall tool. The agent does so for the ingress network. Never rejects. */
+  /** Repeats what failed while the host lacked a firewall tool. The agent does so for the ingress network. Never rejects. */
   async #onFirewallInstalled(): Promise<void> {
     const { rows, listeners, notify, log } = this.#options;
     notify('firewallInstalled');
     listeners.offload?.refreshLinks();
+    void this.mapSourcePorts();
     for (const { netns, netnsId, overlayCount } of await this.egress.takeRefused()) {
       if (this.#yielded !== undefined) return;
       // A running task would have egress before its `shoal.reach` is enforced, so it waits for its replacement.

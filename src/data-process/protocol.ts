@@ -63,7 +63,7 @@ export interface NetworkFacts {
   readonly hasFullMap: boolean;
   readonly canEncrypt: boolean;
   readonly hostProblems: ReturnType<HostState['problems']>;
-  /** Set if the host has neither nftables nor iptables. */
+  /** Set if the host has no working nft. */
   readonly firewallGap?: FirewallGap | undefined;
   readonly egress: Pick<EgressBridge, 'subnet' | 'notes' | 'hiddenRoutes'>;
   readonly portProblems: readonly PortProblem[];
@@ -201,7 +201,7 @@ export interface AgentCalls {
   floodLimited(vni: number, limit: FloodKind): void;
   /** The interface was deleted by another program. The new one has its addresses, but no routes. */
   linkRecreated(id: string): void;
-  /** The host had no firewall tool, and now has one. */
+  /** The host has got its first firewall tool, or nftables in addition to iptables. */
   firewallInstalled(): void;
 }
 

@@ -45,8 +45,13 @@ type Drop = { place: string; remedy: string };
 type Probed = { key: string; what: string; drop?: Drop | undefined };
 type Unserved = { port: number; service: string };
 type Unencrypted = { network: string; node: string };
-/** Why a host without iptables has no nftables either. */
-export type FirewallGap = 'not_installed' | 'nft_unusable';
+/** Describes a host without a working nft. */
+export interface FirewallGap {
+  /** `old_rules`: the host has no tool, but the kernel still has the tables that nft loaded. */
+  readonly fallback: 'iptables' | 'old_rules' | 'none';
+  /** Set if nft is installed. */
+  readonly nftError?: string;
+}
 
 export const PODMAN_SOCKET_ON = 'systemctl enable --now podman.socket';
 export const LOSSY_LINKS =
@@ -104,10 +109,17 @@ const switchOf = (networks: readonly string[]) =>
     : 'the last change of encryption';
 const unserved = (ports: readonly Unserved[]) =>
   `the proxy accepts connections to ${ports.map(({ port, service }) => `${port}/tcp (published by ${service})`).join(', ')}, but reaches no task`;
-const withoutFirewall = (gap: FirewallGap) =>
-  `${gap === 'nft_unusable' ? 'nft cannot load rules and iptables is not installed' : 'neither nftables nor iptables is installed'}, so tasks can forge overlay traffic through the data port, unpublished ports are open on the ingress network, and tasks have no egress`;
-const installFirewall = (gap: FirewallGap) =>
-  `install the package ${gap === 'nft_unusable' ? 'iptables' : 'nftables'}`;
+const brokenNft = (error: string) => `nft cannot load rules (${error})`;
+const withoutFirewall = ({ fallback, nftError }: FirewallGap) =>
+  `${nftError === undefined ? 'neither nftables nor iptables is installed' : `${brokenNft(nftError)} and iptables is not installed`}, so ${
+    fallback === 'old_rules'
+      ? 'the remaining firewall rules cannot be updated or restored, and new tasks may lack egress and have their unpublished ports open on the ingress network'
+      : 'tasks can forge overlay traffic through the data port, unpublished ports are open on the ingress network, and tasks have no egress'
+  }`;
+const installFirewall = ({ nftError }: FirewallGap) =>
+  nftError === undefined
+    ? 'install the package nftables'
+    : 'reinstall the package nftables, or install the package iptables if the kernel lacks nftables';
 const turnOff = (link: string, features: string) =>
   `run 'ethtool -K ${link} ${features}' on this node, and make that permanent`;
 
@@ -235,9 +247,15 @@ export const createProblem = defineProblems({
     owner: string;
     error: string;
     missingTool: string | undefined;
+    isOutdated: boolean;
   }) => ({
-    text: `the ${f.name} (${f.owner}) is missing (${f.error})`,
+    text: `the ${f.name} (${f.owner}) ${f.isOutdated ? 'cannot be updated' : 'is missing'} (${f.error})`,
     remedy: `${f.missingTool === undefined ? 'fix that cause' : `install ${f.missingTool}`}; the agent retries within a minute`,
+  }),
+  'host_state/no_nftables': ({ gap: { nftError } }: { gap: FirewallGap }) => ({
+    severity: 'note',
+    text: `${nftError === undefined ? 'nftables is not installed' : brokenNft(nftError)}, so unpublished ports are open on the ingress network, to its tasks and to this host's users`,
+    remedy: `${nftError === undefined ? 'install the package nftables' : 'reinstall the package nftables, or boot a kernel that has nftables'}; the agent applies its rules within a minute`,
   }),
   'data_port_open/no_firewall': ({ gap }: { gap: FirewallGap }) => ({
     text: withoutFirewall(gap),

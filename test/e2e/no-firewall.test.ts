@@ -1,20 +1,22 @@
 // @covers src/dataplane/host src/agent/swarm/firewall-gap.ts src/agent/network src/data-process/node-network.ts
 // @covers src/tools/health/diagnose/node/egress.ts src/dataplane/services/kernel/io/firewall.ts
 import { readFileSync } from 'node:fs';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import type { Overview } from '../../src/tools/health/problems/index.js';
-import { hideFirewallTools } from '../support/hidden-firewall.js';
+import { hideFirewallTools, IPTABLES } from '../support/hidden-firewall.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { shoalArgv, TestLab } from './support/lab.js';
 
-const skip = skipUnless('lab', 'nft', 'curl');
+const skip = skipUnless('lab', 'nft', 'iptables', 'curl');
 const TEXT =
   'neither nftables nor iptables is installed, so tasks can forge overlay traffic through the data port, unpublished ports are open on the ingress network, and tasks have no egress';
 const REMEDY = 'install the package nftables; the agent applies its rules within a minute';
 
-t.test('a host without firewall tools warns once, until one is installed', { skip }, async (t) => {
+/** Starts a node with only these firewall programs, and two services with published ports. */
+async function startHost(t: Test, programs: readonly string[]) {
   const tools = hideFirewallTools(t);
+  tools.install(...programs);
   // Without the lab's variable the agent behaves as on a real host.
   const command = ['env', '-u', 'SHOAL_LAB_NODE', `PATH=${tools.path}`, ...shoalArgv];
   const lab = await TestLab.up(t, { nodes: 1, command });
@@ -24,8 +26,6 @@ t.test('a host without firewall tools warns once, until one is installed', { ski
   const ports = ['-p', '8080:80', '-p', '8053:53/udp'];
   await shoal('service', 'create', '--name', 'open', ...ports, 'host', ...both);
   await shoal('service', 'create', '--name', 'peer', '-p', '8082:80', 'host', ...both);
-  const reach = ['--label', 'shoal.reach=none'];
-  await shoal('service', 'create', '--name', 'closed', ...reach, 'host', 'sleep', '600');
 
   const listProblems = async () =>
     (JSON.parse(await shoal('status', '--json')) as Overview).problems
@@ -50,6 +50,32 @@ t.test('a host without firewall tools warns once, until one is installed', { ski
     return (await lab.shoal('node1', 'service', 'exec', 'peer', '--', ...curl)).code === 0;
   };
 
+  return {
+    tools,
+    lab,
+    shoal,
+    listProblems,
+    listFindings,
+    listLogged,
+    hasEgressLink,
+    reachesUnpublished,
+  };
+}
+
+t.test('a host without firewall tools warns once, until one is installed', { skip }, async (t) => {
+  const {
+    tools,
+    lab,
+    shoal,
+    listProblems,
+    listFindings,
+    listLogged,
+    hasEgressLink,
+    reachesUnpublished,
+  } = await startHost(t, []);
+  const reach = ['--label', 'shoal.reach=none'];
+  await shoal('service', 'create', '--name', 'closed', ...reach, 'host', 'sleep', '600');
+
   t.strictSame(await listProblems(), [
     { code: 'data_port_open', severity: 'warning', summary: `node1: ${TEXT}`, remedy: REMEDY },
   ]);
@@ -69,5 +95,30 @@ t.test('a host without firewall tools warns once, until one is installed', { ski
   t.strictSame(await listFindings(), []);
   t.equal(await hasEgressLink('closed'), false, 'a restricted task does not get egress');
   t.equal(listLogged().length, 1);
+  t.equal((await lab.shoal('node1', 'host', 'show')).code, 0);
+});
+
+t.test('a host with only iptables has a note, until nft is installed', { skip }, async (t) => {
+  const { tools, lab, shoal, listProblems, reachesUnpublished } = await startHost(t, IPTABLES);
+  const listNotes = async () =>
+    (JSON.parse(await shoal('status', '--json')) as Overview).problems
+      .filter(({ code }) => code === 'host_state')
+      .map(({ severity, summary }) => `${severity} ${summary}`);
+  t.strictSame(await listNotes(), [
+    "note node1: nftables is not installed, so unpublished ports are open on the ingress network, to its tasks and to this host's users",
+  ]);
+  t.strictSame(await listProblems(), []);
+  t.equal((await lab.shoal('node1', 'status', '--check')).code, 0);
+  t.equal((await lab.shoal('node1', 'doctor', '--strict')).code, 0);
+  await until('the unpublished port is open', 30_000, reachesUnpublished);
+
+  tools.install('nft');
+  await until('the note ends', 90_000, async () => (await listNotes()).length === 0);
+  await until('the unpublished port is closed', 30_000, async () => !(await reachesUnpublished()));
+  for (const table of ['shoal_guard', 'shoal_out', 'shoal_proxy'])
+    await until(`${table} is loaded`, 30_000, async () =>
+      (await lab.on('node1', 'nft', 'list', 'tables')).includes(table),
+    );
+  t.match(await lab.on('node1', 'curl', '-sm5', `${lab.address('node1')}:8080`), /^Hello/);
   t.equal((await lab.shoal('node1', 'host', 'show')).code, 0);
 });

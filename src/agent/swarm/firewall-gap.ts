@@ -9,8 +9,10 @@ export interface Surroundings {
 }
 
 /**
- * Reports a node that has no firewall tool. The missing rules separate tasks from each other and from their node, and give
- * them egress. An isolated lab needs neither: it is no sandbox, runs only its owner's tasks, and has no uplink. There the
+ * Reports a node without nftables. With iptables only the ingress network is unfiltered, which is a note.
+ *
+ * Without any tool, the missing rules separate tasks from each other and from their node, and give them egress.
+ * An isolated lab needs neither: it is no sandbox, runs only its owner's tasks, and has no uplink. There the
  * same facts are a note. A real host without a default route may still run untrusted tasks, and a lab with `--internet`
  * lacks the egress that its owner asked for, so both get the warning.
  */
@@ -18,6 +20,7 @@ export function describeFirewallGap(
   gap: FirewallGap,
   { isLab, hasDefaultRoute }: Surroundings,
 ): DetectedProblem {
+  if (gap.fallback === 'iptables') return createProblem('host_state/no_nftables', { gap });
   const isIsolatedLab = isLab && !hasDefaultRoute;
   return createProblem(`data_port_open/${isIsolatedLab ? 'lab' : 'no_firewall'}`, { gap });
 }

@@ -420,7 +420,7 @@ export class SwarmNode implements OwnNode {
     // Many healthy hosts have these notes, which may need no action.
     const urgent = warnings.filter(
       (one) =>
-        !['egress_failing', 'subnet_overlap', 'data_port_open'].includes(one.code) ||
+        !['egress_failing', 'subnet_overlap', 'data_port_open', 'host_state'].includes(one.code) ||
         one.severity !== 'note',
     );
     return [...urgent, ...this.unusedState()].map(formatProblem);

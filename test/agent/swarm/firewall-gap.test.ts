@@ -12,7 +12,7 @@ t.test('only an isolated lab gets a note, and every node is told what is exposed
     ['a lab with an uplink', true, true, 'warning'],
     ['an isolated lab', true, false, 'note'],
   ] as const) {
-    const problem = describeFirewallGap('not_installed', { isLab, hasDefaultRoute });
+    const problem = describeFirewallGap({ fallback: 'none' }, { isLab, hasDefaultRoute });
     t.equal(severityOf(problem), severity, name);
     t.equal(problem.code, 'data_port_open');
     t.equal(problem.text, `neither nftables nor iptables is installed, ${EXPOSED}`);
@@ -20,10 +20,34 @@ t.test('only an isolated lab gets a note, and every node is told what is exposed
   }
 });
 
-t.test('a host whose nft does not work is told to install iptables', async (t) => {
-  t.strictSame(describeFirewallGap('nft_unusable', { isLab: false, hasDefaultRoute: true }), {
+const HOST = { isLab: false, hasDefaultRoute: true };
+
+t.test('a host whose nft does not work is told its error', async (t) => {
+  t.strictSame(describeFirewallGap({ fallback: 'none', nftError: 'Error: no support' }, HOST), {
     code: 'data_port_open',
-    text: `nft cannot load rules and iptables is not installed, ${EXPOSED}`,
-    remedy: 'install the package iptables; the agent applies its rules within a minute',
+    text: `nft cannot load rules (Error: no support) and iptables is not installed, ${EXPOSED}`,
+    remedy:
+      'reinstall the package nftables, or install the package iptables if the kernel lacks nftables; the agent applies its rules within a minute',
   });
+});
+
+t.test('a host with only iptables gets a note', async (t) => {
+  for (const [gap, cause] of [
+    [{ fallback: 'iptables' }, 'nftables is not installed'],
+    [{ fallback: 'iptables', nftError: 'Error' }, 'nft cannot load rules (Error)'],
+  ] as const) {
+    const problem = describeFirewallGap(gap, HOST);
+    t.equal(severityOf(problem), 'note');
+    t.equal(
+      problem.text,
+      `${cause}, so unpublished ports are open on the ingress network, to its tasks and to this host's users`,
+    );
+    t.match(problem.remedy, /install the package nftables/);
+  }
+});
+
+t.test('a host whose rules have outlasted its tools is warned about changes', async (t) => {
+  const problem = describeFirewallGap({ fallback: 'old_rules' }, HOST);
+  t.equal(severityOf(problem), 'warning');
+  t.match(problem.text, /is installed, so the remaining firewall rules cannot be updated/);
 });

@@ -15,7 +15,7 @@ import { REACH_RULES } from '../../../src/model/policy-rules.js';
 /**
  * What an agent does to its host, run inside the host's namespace: `DATA-DIR start|stay [PID…]` or `DATA-DIR leave`.
  * `stay` goes on repairing, and answers each line of input with the items, the problems and the log as JSON.
- * The line `reach MODE RULES` restricts the tasks first, and `join PID` adds one.
+ * The line `reach MODE RULES` restricts the tasks first, `join PID` adds one, and `reserve PORT` changes the egress rules.
  */
 const [dataDir = '', command, ...pids] = process.argv.slice(2);
 const { SUBNET, AVOIDED } = process.env;
@@ -45,6 +45,7 @@ else {
     const input = createInterface({ input: process.stdin }).on('line', async (line) => {
       const [word, mode, text = ''] = line.split(' ');
       if (word === 'join') await bridge.join(`/proc/${mode}/ns/net`);
+      if (word === 'reserve') bridge.reservePorts({ tcp: [Number(mode)], udp: [] });
       if (word === 'reach') {
         restricted = pids.map((pid) => ({
           netns: `/proc/${pid}/ns/net`,

@@ -9,6 +9,7 @@
 import { SUBNET6 } from '../../../model/egress-subnet.js';
 import { type HostItem, isPlainName } from './items.js';
 
+export const GUARD_TABLE = 'shoal_guard';
 /** Matches the egress bridge and its ports. The host receives frames to link-local MACs (01:80:c2:…) on the port itself. */
 export const EGRESS_LINKS_PREFIX = 'shoal-o';
 /** Network policy does not see the host's own packets to tasks, so only root may send them. The kernel's have no owner. */
@@ -54,5 +55,5 @@ export function guardItems(
       type filter hook output priority ${PRIORITY}
       oifname "${EGRESS_LINKS_PREFIX}*" ip6 daddr != ${SUBNET6} ${DROP_USERS}
     }`;
-  return [{ kind: 'table', family: 'inet', name: 'shoal_guard', body }];
+  return [{ kind: 'table', family: 'inet', name: GUARD_TABLE, body }];
 }

@@ -21,6 +21,8 @@ export interface WantedEntry {
   error: string | undefined;
   /** The tool whose absence has caused `error`. */
   missingTool?: string | undefined;
+  /** The item is not present, but an earlier version of it is. */
+  isOutdated?: boolean;
   failures: number;
   repairs: number;
   /** Counts the repairs that followed each other within `FIGHT_WINDOW_MS`. */
@@ -96,11 +98,12 @@ export class Wanted {
     for (const entry of this.entries(owner)) this.#dirty.add(entry);
   }
 
-  /** Makes all items of an owner due without their backoff, because the cause of their failures is gone. */
-  forgetFailures(owner: string): void {
-    for (const entry of this.entries(owner))
-      Object.assign(entry, { error: undefined, failures: 0, notBeforeMs: 0 });
-    this.retry(owner);
+  /** Makes the items of a topic due without their backoff, because the cause of their failures may be gone. */
+  forgetFailures(topic: Topic): void {
+    for (const entry of this.#topics.get(topic))
+      if (entry.error !== undefined)
+        Object.assign(entry, { error: undefined, failures: 0, notBeforeMs: 0 });
+    this.touch(topic);
   }
 
   topics(): Topic[] {
@@ -120,10 +123,18 @@ export class Wanted {
     return [...due.values()];
   }
 
-  /** Records what was found. After `apply` the caller reports the outcome with `applied` or `failed`. */
-  compare(entry: WantedEntry, isPresent: boolean, nowMs: number): ItemStep {
+  /**
+   * Records what was found. After `apply` the caller reports the outcome with `applied` or `failed`.
+   *
+   * An outdated item still guards what was applied under it, so that stays. Nothing new is applied under it.
+   */
+  compare(entry: WantedEntry, isPresent: boolean, nowMs: number, isOutdated = false): ItemStep {
     const siblings = this.#owners.get(entry.owner);
-    const lacking = entry.item.requires?.find((name) => siblings?.get(name)?.state !== 'present');
+    const lacking = entry.item.requires?.find((name) => {
+      const required = siblings?.get(name);
+      return required?.state !== 'present' && !(isPresent && required?.isOutdated);
+    });
+    entry.isOutdated = isOutdated;
     this.#waiting.delete(entry);
     if (lacking !== undefined) {
       // The entry needs no timer: it is due again whenever the required item is.

@@ -34,6 +34,7 @@ import {
 } from '../../io/index.js';
 import {
   EGRESS_BRIDGE,
+  EGRESS_TABLE,
   type EgressFacts,
   egressItems,
   formerEgressItems,
@@ -50,8 +51,8 @@ import {
   readOverlaps,
   UPLINKS_MAX,
 } from './egress-facts.js';
+import { hasFirewallTool, usesTable } from './firewall-tools.js';
 import { needsPolicy } from './firewalld.js';
-import { findFirewallGap } from './guard.js';
 import type { HostState } from './host-state.js';
 import type { HostReader } from './kernel-items.js';
 import { hasNftables, hasNftSampling } from './nftables.js';
@@ -121,6 +122,8 @@ export class EgressBridge {
   #refused: RefusedNamespace[] = [];
   /** Once this is true it stays so, because tasks keep their addresses. */
   #hasIpv6 = false;
+  /** Keeps its value while nft is absent, so that the table in the kernel stays up to date. */
+  #hasSampling = false;
   #nextRouteCheckMs = 0;
   #coveredGateways: NonNullable<EgressFacts['coveredGateways']> = [];
   /** The MTUs of the tasks' default routes, by gateway. `undefined` stands for the MTU of the link. */
@@ -176,7 +179,7 @@ export class EgressBridge {
       const [, pid] = /^\/proc\/(\d+)\/ns\/net$/.exec(netns) ?? [];
       if (pid === undefined || (await withNetlink(netns, findEgressLink))) return;
       if (await this.#shouldMove()) await this.#close();
-      if (this.subnet === undefined && (await findFirewallGap())) {
+      if (this.subnet === undefined && !(await hasFirewallTool())) {
         const refused = { netns, netnsId: netnsIdentity(netns), overlayCount };
         this.#refused = [
           ...this.#refused.filter((one) => one.netns !== netns && exists(one)),
@@ -262,13 +265,15 @@ export class EgressBridge {
     const subnet = this.subnet;
     if (subnet === undefined) return [];
     await this.#checkRoutes(kernel, subnet);
-    const usesNftables = await hasNftables();
+    const usesNftables = await usesTable('ip', EGRESS_TABLE);
+    if (await hasNftables()) this.#hasSampling = await hasNftSampling();
     const recorded = this.#host.recorded(OWNER);
     const hadIpv6 = this.#hasIpv6;
     const wantsIpv6 = hadIpv6 || recorded.some(isIpv6Rule) || hasIpv6Address();
     const ipv6 = wantsIpv6 ? await readIpv6(kernel, usesNftables, recorded) : undefined;
     const { obstacle, isHostWide = false } = ipv6 ? planIpv6(ipv6) : {};
-    const problem = ipv6 && obstacle && createIpv6Problem(`egress_failing/${obstacle}`, ipv6);
+    const isReported = ipv6 && obstacle && (await hasFirewallTool());
+    const problem = isReported ? createIpv6Problem(`egress_failing/${obstacle}`, ipv6) : undefined;
     this.#host.setLimitation(OWNER, problem && kernel.defaultRoute(true) ? problem : undefined);
     this.#hasIpv6 = wantsIpv6 && obstacle === undefined;
     if (this.#hasIpv6 && !hadIpv6)
@@ -294,7 +299,7 @@ export class EgressBridge {
       subnet,
       bridgeMac: egressMacOf(addressOf(subnet, 0)),
       hasNftables: usesNftables,
-      hasSampling: usesNftables && (await hasNftSampling()),
+      hasSampling: usesNftables && this.#hasSampling,
       hasFirewalld:
         usesNftables &&
         needsPolicy(

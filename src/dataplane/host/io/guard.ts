@@ -1,36 +1,27 @@
 import { existsSync } from 'node:fs';
-import { isInstalled } from '../../../base/io/is-installed.js';
+import { addHousekeeping } from '../../../base/io/housekeeping.js';
 import type { Logger } from '../../../base/logger.js';
 import { createProblem, type FirewallGap } from '../../../model/problem-texts.js';
-import { guardItems } from '../core/guard-items.js';
+import { GUARD_TABLE, guardItems } from '../core/guard-items.js';
+import { canLoadRules, findFirewallGap, usesTable } from './firewall-tools.js';
 import type { HostState } from './host-state.js';
-import { hasIptables } from './iptables.js';
-import { hasNftables } from './nftables.js';
 
 export const GUARD_OWNER = 'data port guard';
-
-/** Returns why this host cannot load any firewall rule, or `undefined` if it has nftables or iptables. */
-export async function findFirewallGap(): Promise<FirewallGap | undefined> {
-  if ((await hasNftables()) || (await hasIptables())) return undefined;
-  return isInstalled('nft') ? 'nft_unusable' : 'not_installed';
-}
-
-/** Returns the log level for a firewall rule that failed. On a host without any firewall tool, one warning covers them all. */
-export async function firewallFailureLevel(): Promise<'debug' | 'warn'> {
-  return (await findFirewallGap()) ? 'debug' : 'warn';
-}
+/** A check starts no process unless a program has changed. */
+const CHECK_INTERVAL_MS = 4000;
 
 /**
  * Declares `guardItems`, with nftables or else with iptables. Every node in a swarm has the guard, so this is also where a
- * host without either tool is noticed. Its chains then stay declared and missing, and each retry looks for the tools again.
+ * change of the host's firewall tools is noticed. Without any tool the chains stay declared and missing.
  */
 export class DataPortGuard {
   #gap: FirewallGap | undefined;
+  #stopChecks: (() => void) | undefined;
   readonly #host: HostState;
   readonly #log: Logger;
   readonly #onInstalled: () => void;
 
-  /** @param onInstalled Called when a host that had no firewall tool has got one. */
+  /** @param onInstalled Called when the host has got its first firewall tool, or nftables in addition to iptables. */
   constructor(host: HostState, log: Logger, onInstalled: () => void = () => {}) {
     this.#host = host;
     this.#log = log;
@@ -43,23 +34,35 @@ export class DataPortGuard {
 
   /** @returns The result of `HostState.want`. */
   set(port: number, overlayLinks: readonly string[]): Promise<string | undefined> {
-    return this.#host.follow(GUARD_OWNER, [], async () => {
-      this.#setGap(await findFirewallGap());
+    this.#stopChecks ??= addHousekeeping(
+      () => void this.#checkTools().catch(() => {}),
+      CHECK_INTERVAL_MS,
+    );
+    return this.#host.follow(GUARD_OWNER, ['tables'], async () => {
+      await this.#checkTools();
+      if (await usesTable('inet', GUARD_TABLE)) return guardItems(port, overlayLinks);
       const programs = existsSync('/proc/sys/net/ipv6') ? ['iptables', 'ip6tables'] : ['iptables'];
-      return guardItems(port, overlayLinks, (await hasNftables()) ? undefined : programs);
+      return guardItems(port, overlayLinks, programs);
     });
   }
 
-  #setGap(gap: FirewallGap | undefined): void {
-    if (gap === this.#gap) return;
+  /** Stops looking for tools, and leaves the rules in place. */
+  stop(): void {
+    this.#stopChecks?.();
+  }
+
+  async #checkTools(): Promise<void> {
+    const gap = await findFirewallGap();
+    const before = this.#gap;
+    if (JSON.stringify(gap) === JSON.stringify(before)) return;
     this.#gap = gap;
-    this.#host.setFirewallGap(GUARD_OWNER, gap !== undefined);
-    if (gap === undefined) {
-      this.#log.info({}, 'firewall tool found');
-      this.#onInstalled();
-    } else {
+    this.#host.onToolsChanged(canLoadRules(gap));
+    if (gap !== undefined && !canLoadRules(gap)) {
       const { text, remedy } = createProblem('data_port_open/no_firewall', { gap });
       this.#log.warn({ problem: text, remedy }, 'no firewall tool');
+    } else if (gap === undefined || !canLoadRules(before)) {
+      this.#log.info({ tool: gap?.fallback ?? 'nftables' }, 'firewall tool found');
+      this.#onInstalled();
     }
   }
 }

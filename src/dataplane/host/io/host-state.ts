@@ -33,6 +33,7 @@ const SWEEP_INTERVAL_MS = 300_000;
 /** A node with many tasks looks at their links in turn. */
 const SWEEP_LINKS_MAX = 64;
 const GENERAL_TOPICS: readonly Topic[] = ['links', 'rules', 'tables', 'chains', 'sysctls'];
+const FIREWALL_TOPICS: readonly Topic[] = ['tables', 'chains'];
 /** One log line names at most this many items, and so does the list of problems. */
 const NAMED_MAX = 8;
 
@@ -86,8 +87,7 @@ export class HostState {
   #rulesTimer: NodeJS.Timeout | undefined;
   #timerAtMs = Number.POSITIVE_INFINITY;
   #sweptLinks = 0;
-  /** The owner that reports that the host has no firewall tool. */
-  #gapOwner: string | undefined;
+  #hasFirewallTool = true;
   #isWatching = false;
 
   /** Applies what is declared, and repairs nothing before `watch`. */
@@ -171,25 +171,27 @@ export class HostState {
   }
 
   /**
-   * Records whether the host lacks all firewall tools, which `owner` reports once. Meanwhile failed tables and chains are
-   * neither logged nor listed as problems, and that owner derives its items again before each retry.
+   * Derives and applies the firewall's items again, because a tool was installed or removed.
+   *
+   * @param hasTool If false, failed tables and chains are neither logged nor listed as problems: the caller reports that once.
    */
-  setFirewallGap(owner: string, hasGap: boolean): void {
-    this.#gapOwner = hasGap ? owner : undefined;
-    if (!hasGap) this.#wanted.forgetFailures(owner);
+  onToolsChanged(hasTool: boolean): void {
+    this.#hasFirewallTool = hasTool;
+    if (hasTool) for (const topic of FIREWALL_TOPICS) this.#wanted.forgetFailures(topic);
+    this.#onEvent({ kind: 'firewall' });
   }
 
   /** Returns a problem for each item that cannot be kept in place, and the owners' limitations. */
   problems(): { owner: string; problem: DetectedProblem }[] {
     const nowMs = performance.now();
     const problems = this.#wanted.entries().flatMap((entry) => {
-      const { owner, name, error, missingTool } = entry;
+      const { owner, name, error, missingTool, isOutdated = false } = entry;
       if (this.#isCoveredByGap(entry)) return [];
       if (error === undefined && !isContested(entry, nowMs)) return [];
       const problem =
         error === undefined
           ? createProblem('host_state/contested', { name, owner })
-          : createProblem('host_state/missing', { name, owner, error, missingTool });
+          : createProblem('host_state/missing', { name, owner, error, missingTool, isOutdated });
       return { owner, problem };
     });
     const limitations = Array.from(this.#limitations, ([owner, problem]) => ({ owner, problem }));
@@ -235,7 +237,7 @@ export class HostState {
     if (event.kind === 'lost') this.#touchAll();
     else if (event.kind === 'firewall') {
       this.#memory.listings.clear();
-      this.#touch(['tables', 'chains']);
+      this.#touch(FIREWALL_TOPICS);
     } else if (event.kind === 'qdisc') {
       const name = this.#memory.linkNames.get(event.index);
       if (name === undefined) return;
@@ -302,7 +304,6 @@ export class HostState {
   }
 
   async #reconcileWith(kernel: KernelItems): Promise<void> {
-    if (this.#gapOwner !== undefined) this.#stale.add(this.#gapOwner);
     for (const owner of [...this.#stale]) {
       this.#stale.delete(owner);
       const items = await this.#followers
@@ -348,7 +349,8 @@ export class HostState {
     // A declaration during the wait has queued another reconciliation.
     if (!this.#wanted.isWanted(entry) || JSON.stringify(entry.item) !== JSON.stringify(item))
       return;
-    const step = this.#wanted.compare(entry, isPresent, performance.now());
+    const isOutdated = !isPresent && kernel.isOutdated(item);
+    const step = this.#wanted.compare(entry, isPresent, performance.now(), isOutdated);
     if (step === 'withdraw') await kernel.remove(item);
     if (step !== 'apply') return;
     // The link's own item, or its owner, follows a link that is gone. Its return is an event.
@@ -395,7 +397,7 @@ export class HostState {
   }
 
   #isCoveredByGap({ item }: WantedEntry): boolean {
-    return this.#gapOwner !== undefined && (item.kind === 'table' || item.kind === 'chain');
+    return !this.#hasFirewallTool && (item.kind === 'table' || item.kind === 'chain');
   }
 
   #onFailure(entry: WantedEntry, error: Error): void {

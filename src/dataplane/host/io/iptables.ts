@@ -53,7 +53,8 @@ const backends = new Map<string, Backend>();
 
 /** Returns `undefined` if the program is not installed. */
 async function backendOf(program: string): Promise<Backend | undefined> {
-  if (!backends.has(program) && isInstalled(program)) {
+  if (!isInstalled(program)) backends.delete(program);
+  else if (!backends.has(program)) {
     const { code, stdout } = await runCommand(program, ['-V']);
     if (code === 0) backends.set(program, stdout.includes('nf_tables') ? 'nft' : 'legacy');
   }
@@ -64,8 +65,10 @@ export async function hasIptables(): Promise<boolean> {
   return (await backendOf('iptables')) !== undefined;
 }
 
+const probeIp6tablesNat = createProbe('ip6tables', ['-w', '-t', 'nat', '-S']);
+
 /** Returns whether ip6tables is installed and has a NAT table. */
-export const hasIp6tablesNat = createProbe('ip6tables', ['-w', '-t', 'nat', '-S']);
+export const hasIp6tablesNat = async () => (await probeIp6tablesNat()).isUsable;
 
 export const forwardingPrograms = (isV6: boolean): Promise<string[]> =>
   programsWithChain(isV6, 'filter', 'FORWARD');
@@ -110,7 +113,7 @@ export async function writeChain(chain: ChainItem, isWanted: boolean): Promise<v
   if (code === 0) return;
   const detail = { code: 'LINK_CHANGE_FAILED', output } as const;
   if (code !== NOT_INSTALLED) throw new SysError(detail, `${restore}: ${output}`);
-  throw new SysError({ ...detail, missingTool: chain.program }, 'install nftables or iptables');
+  throw new SysError({ ...detail, missingTool: 'iptables' }, 'install nftables or iptables');
 }
 
 /** Returns the sizes and offsets of all legacy tables, which announce no changes. Empty if there are none. */

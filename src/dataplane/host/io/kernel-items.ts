@@ -193,6 +193,14 @@ export class KernelItems {
     }
   }
 
+  /** Returns whether a table that is not present has an earlier version in place. That of another process is trusted. */
+  isOutdated(item: HostItem): boolean {
+    if (item.kind !== 'table') return false;
+    const fingerprint = fingerprintTable(item);
+    if (fingerprint === undefined) return false;
+    return this.#memory.tables.get(describeItem(item))?.endsWith(fingerprint) ?? true;
+  }
+
   /** @throws SysError */
   async apply(item: HostItem): Promise<void> {
     const netlink = this.#netlink;

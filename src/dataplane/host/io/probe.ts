@@ -1,19 +1,36 @@
-import { isInstalled } from '../../../base/io/is-installed.js';
+import { statSync } from 'node:fs';
+import { attempt } from '../../../base/attempt.js';
+import { findInstalled } from '../../../base/io/is-installed.js';
 import { NOT_INSTALLED, runCommand } from '../../io/index.js';
 
+const ERROR_LENGTH_MAX = 200;
+
+interface ProbeResult {
+  readonly isUsable: boolean;
+  /** The first line of the program's own error. It is absent if the program is not installed. */
+  readonly error?: string;
+}
+
 /**
- * Returns a function that tells whether a command succeeds. The command runs once, because its result depends on the
- * kernel. A missing program is not remembered: the operator may install it while the agent runs.
+ * Returns a function that tells whether a command succeeds. The result depends on the kernel and on the program, so the
+ * command runs again only after the operator has installed or replaced the program.
  */
 export function createProbe(program: string, args: readonly string[], input?: string) {
-  let result: Promise<boolean> | undefined;
-  return async (): Promise<boolean> => {
-    if (result === undefined && !isInstalled(program)) return false;
-    result ??= runCommand(program, args, input).then(({ code }) => {
-      // The dynamic loader exits with this code too, while a package's libraries are not unpacked yet.
-      if (code === NOT_INSTALLED) result = undefined;
-      return code === 0;
-    });
-    return result;
+  let last: { version: string; result: Promise<ProbeResult> } | undefined;
+  const run = async (): Promise<ProbeResult> => {
+    const { code, stderr } = await runCommand(program, args, input);
+    if (code === 0) return { isUsable: true };
+    // The dynamic loader exits with this code too, while a package's libraries are not unpacked yet.
+    if (code === NOT_INSTALLED) last = undefined;
+    const line = stderr.split('\n', 1)[0]?.slice(0, ERROR_LENGTH_MAX);
+    return { isUsable: false, error: line || `exit code ${code}` };
+  };
+  return async (): Promise<ProbeResult> => {
+    const file = findInstalled(program);
+    const stats = file === undefined ? undefined : attempt(() => statSync(file));
+    if (stats === undefined) return { isUsable: false };
+    const version = `${stats.ino} ${stats.size} ${stats.mtimeMs}`;
+    if (last?.version !== version) last = { version, result: run() };
+    return last.result;
   };
 }

@@ -5,7 +5,7 @@ import { sourcePortTable } from '../core/source-port-items.js';
 import type { UdpServer } from '../core/source-ports.js';
 import type { EgressBridge } from './egress-bridge.js';
 import type { HostState } from './host-state.js';
-import { isLoadable } from './nftables.js';
+import { hasNftables, isLoadable } from './nftables.js';
 
 const OWNER = 'UDP source ports';
 /** Every packet of the host passes each table. */
@@ -60,7 +60,7 @@ export class SourcePortNat {
       return link === undefined ? [] : sourcePortTable(taskId, link, ports);
     });
     const [first] = tables;
-    if (first !== undefined)
+    if (first !== undefined && (await hasNftables()))
       this.#isSupported ??= await isLoadable(`table inet shoal_probe {${first.body}\n}`);
     await this.#host.want(OWNER, this.#isSupported ? tables : []);
   }

@@ -11,7 +11,7 @@ import type { AgentConfig } from '../../../../agent/host/config.js';
 import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { withoutPrefix } from '../../../../base/ip-address.js';
 import { currentIdentityOf } from '../../../../data-process/namespaces.js';
-import { EGRESS_OWNER, findFirewallGap } from '../../../../dataplane/host/index.js';
+import { EGRESS_OWNER, hasFirewallTool } from '../../../../dataplane/host/index.js';
 import { decodeIp, decodeSegment, flowFilter } from '../../../../dataplane/inspect/index.js';
 import {
   decodeAddress,
@@ -63,7 +63,7 @@ export async function examineEgress(
   { outside }: Pick<AgentConfig, 'outside'>,
 ): Promise<DetectedProblem[]> {
   // The problem `data_port_open` already says that a host without a firewall tool has no egress.
-  if (outside === 'none' || (await findFirewallGap())) return [];
+  if (outside === 'none' || !(await hasFirewallTool())) return [];
   const families = await findTargets(swarm);
   const probed = (await examineTasks(swarm, families)) ?? (await examineScratch(swarm, families));
   // The scratch namespace may have created the bridge after the caller read the list of problems.
