@@ -7,10 +7,12 @@ import {
   HostState,
   INGRESS_IFNAME,
   IngressRouting,
+  LateEgress,
   ReachFilter,
   SourcePortNat,
   stopAcceptingReplies,
 } from '../dataplane/host/index.js';
+import { SysError } from '../dataplane/io/index.js';
 import { removeUnusedKernelPath } from '../dataplane/kernel/index.js';
 import type { KernelObstacle } from '../dataplane/services/index.js';
 import { FloatingRows } from '../features/floating/io/floating-rows.js';
@@ -59,6 +61,7 @@ export class NodeNetwork {
   readonly #options: NodeNetworkOptions;
   readonly #guard: DataPortGuard;
   readonly #ingressRouting: IngressRouting;
+  readonly #lateEgress: LateEgress;
   readonly #sourcePorts: SourcePortNat;
   readonly #tables = new TableRowReader();
   #avoided: readonly string[] = [];
@@ -103,7 +106,7 @@ export class NodeNetwork {
       avoided: () => this.#avoided,
       overlayLinks: [INGRESS_IFNAME],
     });
-    this.#guard = new DataPortGuard(host, log, () => void this.#onFirewallInstalled());
+    this.#guard = new DataPortGuard(host, log, () => this.#onFirewallInstalled());
     this.#ingressRouting = new IngressRouting(host, INGRESS_IFNAME, () =>
       findProxies(settings.dataDir).some((one) => one.pid !== process.pid && isRunning(one)),
     );
@@ -122,6 +125,7 @@ export class NodeNetwork {
       listPortOwners(rows, () => options.listeners.ingress.ports.problems()),
     );
     this.reach = new ReachFilter(host, this.egress, () => [...rows.of('reach').values()]);
+    this.#lateEgress = new LateEgress(this.egress, this.reach, log);
   }
 
   /**
@@ -195,6 +199,8 @@ export class NodeNetwork {
     // Before the start the bridge has no ports. An earlier process's tables stay until the rows are complete.
     if (this.#isStarted && changes.some(({ table }) => table === 'reach' || table === 'isComplete'))
       void this.reach.update();
+    if (!this.#lateEgress.isEmpty && changes.some(({ table }) => table === 'reach'))
+      void this.#retryEgress();
     if (this.#isStarted && affectsPortOwners(rows, changes)) void this.mapSourcePorts();
     this.paths.apply(changes);
     const update = this.#tables.read(changes, rows);
@@ -229,10 +235,25 @@ export class NodeNetwork {
 
   async joinEgress(netns: string, overlayCount: number, avoided: readonly string[]): Promise<void> {
     this.#avoided = avoided;
-    await this.egress.join(netns, overlayCount);
+    try {
+      await this.egress.join(netns, overlayCount);
+    } catch (error) {
+      const detail = error instanceof SysError ? error.detail : undefined;
+      if (detail?.code === 'LINK_CHANGE_FAILED' && detail.missingTool !== undefined) {
+        this.#lateEgress.add(netns, overlayCount);
+        void this.#retryEgress();
+      }
+      throw error;
+    }
     // The port may have been that of a UDP server, or of a restricted task.
     await this.mapSourcePorts();
     if (this.#options.rows.of('reach').size > 0) await this.reach.update();
+  }
+
+  restoreEgress(namespaces: readonly string[], avoided: readonly string[]): Promise<void> {
+    this.#avoided = avoided;
+    for (const netns of namespaces) this.#lateEgress.add(netns);
+    return this.#retryEgress();
   }
 
   async acceptReplies(cidr: string): Promise<string | undefined> {
@@ -267,6 +288,7 @@ export class NodeNetwork {
       hasFullMap: kernel?.isFull === true,
       canEncrypt: thread.canEncrypt,
       hostProblems: this.host.problems(),
+      reachProblems: [...this.reach.problems(), ...this.#lateEgress.problems()],
       firewallGap: this.#guard.gap,
       egress: { subnet, notes, hiddenRoutes },
       portProblems: listeners.ingress.ports.problems(),
@@ -306,6 +328,7 @@ export class NodeNetwork {
       this.#ingressRouting.stop();
       this.#guard.stop();
       this.host.stop();
+      await this.#lateEgress.close();
       await Promise.all([this.reach.idle(), this.egress.idle(), this.links.idle()]);
       await this.#sourcePorts.idle();
       await this.host.close(false);
@@ -328,20 +351,18 @@ export class NodeNetwork {
     if (this.dataplane.kernel !== undefined) await removeUnusedKernelPath();
   }
 
-  /** Repeats what failed while the host lacked a firewall tool. The agent does so for the ingress network. Never rejects. */
-  async #onFirewallInstalled(): Promise<void> {
-    const { rows, listeners, notify, log } = this.#options;
-    notify('firewallInstalled');
-    listeners.offload?.refreshLinks();
-    void this.mapSourcePorts();
-    for (const { netns, netnsId, overlayCount } of await this.egress.takeRefused()) {
-      if (this.#yielded !== undefined) return;
-      // A running task would have egress before its `shoal.reach` is enforced, so it waits for its replacement.
-      if ([...rows.of('reach').values()].some((row) => row.netnsId === netnsId)) continue;
-      await this.joinEgress(netns, overlayCount, this.#avoided).catch(({ message }: Error) =>
-        log.warn({ netns, error: message }, 'no external connectivity for task'),
-      );
-    }
+  /** Repeats what failed while the host lacked a firewall tool. The agent does so for the ingress network. */
+  #onFirewallInstalled(): void {
+    this.#options.notify('firewallInstalled');
+    this.#options.listeners.offload?.refreshLinks();
+    void this.#retryEgress();
+  }
+
+  /** Never rejects. */
+  async #retryEgress(): Promise<void> {
+    if (this.#yielded !== undefined) return;
+    await this.#lateEgress.retry();
+    await this.mapSourcePorts();
   }
 
   #findObstacle(): KernelObstacle | undefined {

@@ -10,6 +10,7 @@ import type { IngressStats } from '../dataplane/services/proxy/index.js';
 import type { AddressStatus } from '../features/floating/index.js';
 import type { RouteFacts } from '../features/routes/core/rows.js';
 import type { PortOutcomes } from '../model/outcomes.js';
+import type { DetectedProblem } from '../model/problem-codes.js';
 import type { FirewallGap } from '../model/problem-texts.js';
 import type { DataPathConfig } from './config.js';
 import type { PacketState } from './dataplane-worker.js';
@@ -63,6 +64,8 @@ export interface NetworkFacts {
   readonly hasFullMap: boolean;
   readonly canEncrypt: boolean;
   readonly hostProblems: ReturnType<HostState['problems']>;
+  /** The services whose `shoal.reach` cannot be enforced. */
+  readonly reachProblems?: readonly DetectedProblem[];
   /** Set if the host has no working nft. */
   readonly firewallGap?: FirewallGap | undefined;
   readonly egress: Pick<EgressBridge, 'subnet' | 'notes' | 'hiddenRoutes'>;
@@ -146,6 +149,8 @@ export interface ProcessCalls extends LastingCalls {
   hostItems(): Promise<ItemStatus[]>;
   /** Calls `EgressBridge.join`. @param avoided The subnets and addresses that the swarm uses or reserves. */
   joinEgress(netns: string, overlayCount: number, avoided: readonly string[]): Promise<void>;
+  /** Gives egress to those of these running tasks that lack it, as `LateEgress` does. Their rows `reach` must be applied. */
+  restoreEgress(namespaces: readonly string[], avoided: readonly string[]): Promise<void>;
   /** Resolves when the rows `reach` are in force. @returns Why they are not, if they are not. */
   restrictEgress(): Promise<string | undefined>;
   /** Resolves when the rows `udpServers` are in force. */
@@ -182,6 +187,7 @@ export const OVERLAPPING_CALLS: readonly (keyof ProcessCalls)[] = [
   'checkGso',
   'syncFaults',
   'joinEgress',
+  'restoreEgress',
   'restrictEgress',
   'mapSourcePorts',
   'acceptReplies',

@@ -110,6 +110,7 @@ const calls = {
   guarded: () => data.network.guarded(),
   hostItems: () => data.network.host.list(),
   joinEgress: (...namespace) => data.network.joinEgress(...namespace),
+  restoreEgress: (...call) => data.network.restoreEgress(...call),
   mapSourcePorts: () => data.network.mapSourcePorts(),
   restrictEgress: () => data.network.reach.update(),
   acceptReplies: (cidr) => data.network.acceptReplies(cidr),

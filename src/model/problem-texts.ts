@@ -120,6 +120,8 @@ const installFirewall = ({ nftError }: FirewallGap) =>
   nftError === undefined
     ? 'install the package nftables'
     : 'reinstall the package nftables, or install the package iptables if the kernel lacks nftables';
+const retriedAfter = (missingTool: string | undefined) =>
+  `${missingTool === undefined ? 'fix that cause' : `install ${missingTool}`}; the agent retries within a minute`;
 const turnOff = (link: string, features: string) =>
   `run 'ethtool -K ${link} ${features}' on this node, and make that permanent`;
 
@@ -250,7 +252,21 @@ export const createProblem = defineProblems({
     isOutdated: boolean;
   }) => ({
     text: `the ${f.name} (${f.owner}) ${f.isOutdated ? 'cannot be updated' : 'is missing'} (${f.error})`,
-    remedy: `${f.missingTool === undefined ? 'fix that cause' : `install ${f.missingTool}`}; the agent retries within a minute`,
+    remedy: retriedAfter(f.missingTool),
+  }),
+  'policy_unenforced/reach': (f: {
+    service: string;
+    error: string;
+    missingTool: string | undefined;
+  }) => ({
+    severity: 'warning',
+    text: `the current shoal.reach of service ${f.service} is not enforced, so its tasks may reach more than it allows (${f.error})`,
+    remedy: retriedAfter(f.missingTool),
+  }),
+  'egress_failing/unrestrictable': (f: { service: string }) => ({
+    severity: 'warning',
+    text: `tasks of service ${f.service} have no egress, because its shoal.reach cannot be enforced`,
+    remedy: `install the package nftables; if this stays for a minute, run 'shoal service update --force ${f.service}', which reports the cause`,
   }),
   'host_state/no_nftables': ({ gap: { nftError } }: { gap: FirewallGap }) => ({
     severity: 'note',

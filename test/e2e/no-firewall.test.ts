@@ -1,7 +1,9 @@
 // @covers src/dataplane/host src/agent/swarm/firewall-gap.ts src/agent/network src/data-process/node-network.ts
+// @covers src/agent/tasks/egress-tasks.ts src/agent/tasks/egress-runtime.ts
 // @covers src/tools/health/diagnose/node/egress.ts src/dataplane/services/kernel/io/firewall.ts
 import { readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
+import { findProxies, isRunning } from '../../src/data-process/processes.js';
 import type { Overview } from '../../src/tools/health/problems/index.js';
 import { hideFirewallTools, IPTABLES } from '../support/hidden-firewall.js';
 import { skipUnless } from '../support/prerequisites.js';
@@ -51,6 +53,7 @@ async function startHost(t: Test, programs: readonly string[]) {
   };
 
   return {
+    command,
     tools,
     lab,
     shoal,
@@ -73,7 +76,7 @@ t.test('a host without firewall tools warns once, until one is installed', { ski
     hasEgressLink,
     reachesUnpublished,
   } = await startHost(t, []);
-  const reach = ['--label', 'shoal.reach=none'];
+  const reach = ['--label', 'shoal.reach=host:8080'];
   await shoal('service', 'create', '--name', 'closed', ...reach, 'host', 'sleep', '600');
 
   t.strictSame(await listProblems(), [
@@ -93,9 +96,23 @@ t.test('a host without firewall tools warns once, until one is installed', { ski
   t.match(await lab.on('node1', 'nft', 'list', 'tables'), /shoal_guard[\s\S]*shoal_proxy/);
   t.match(await lab.on('node1', 'curl', '-sm5', `${lab.address('node1')}:8080`), /^Hello/);
   t.strictSame(await listFindings(), []);
-  t.equal(await hasEgressLink('closed'), false, 'a restricted task does not get egress');
+  await until('the restricted task has its link', 30_000, () => hasEgressLink('closed'));
+  const reachesPort = async (port: number) => {
+    const curl = ['curl', '-sm5', `${lab.address('node1')}:${port}`];
+    return (await lab.shoal('node1', 'service', 'exec', 'closed', '--', ...curl)).code === 0;
+  };
+  await until('it reaches what its label allows', 30_000, () => reachesPort(8080));
+  t.equal(await reachesPort(8082), false);
   t.equal(listLogged().length, 1);
   t.equal((await lab.shoal('node1', 'host', 'show')).code, 0);
+
+  tools.remove('nft');
+  await shoal('service', 'update', '--label-add', 'shoal.reach=none', 'closed');
+  await until('the unrestricted service is named', 30_000, async () =>
+    (await listProblems()).some(
+      ({ code, summary }) => code === 'policy_unenforced' && summary.includes('service closed'),
+    ),
+  );
 });
 
 t.test('a host with only iptables has a note, until nft is installed', { skip }, async (t) => {
@@ -122,3 +139,22 @@ t.test('a host with only iptables has a note, until nft is installed', { skip },
   t.match(await lab.on('node1', 'curl', '-sm5', `${lab.address('node1')}:8080`), /^Hello/);
   t.equal((await lab.shoal('node1', 'host', 'show')).code, 0);
 });
+
+for (const restartsAgent of [false, true]) {
+  const lost = restartsAgent ? 'both processes' : 'the data process';
+  t.test(`tasks still get their egress after a crash of ${lost}`, { skip }, async (t) => {
+    const { command, tools, lab, hasEgressLink } = await startHost(t, []);
+    const { dataDir } = lab.lab.node('node1');
+    if (restartsAgent) await lab.lab.stopAgent('node1', 'SIGKILL');
+    const { pid } = findProxies(dataDir).find(isRunning)!;
+    process.kill(pid, 'SIGKILL');
+    await until('another data process runs', 60_000, () =>
+      findProxies(dataDir).some((one) => one.pid !== pid && isRunning(one)),
+    );
+    if (restartsAgent) await lab.lab.startAgent('node1', { command });
+    tools.install('nft');
+    await t.resolves(
+      until('the task has egress', 90_000, () => hasEgressLink('open').catch(() => false)),
+    );
+  });
+}

@@ -51,6 +51,11 @@ export class HostClient {
     return this.#data.call('joinEgress', netns, overlayCount, this.#avoided());
   }
 
+  /** `ProcessCalls.restoreEgress` describes this call. */
+  restoreEgress(namespaces: readonly string[]): Promise<void> {
+    return this.#data.call('restoreEgress', namespaces, this.#avoided());
+  }
+
   /** `ProcessCalls.acceptReplies` describes this call. */
   async acceptReplies(cidr: string): Promise<string | undefined> {
     const error = await this.#data.call('acceptReplies', cidr);

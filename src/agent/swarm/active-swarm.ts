@@ -297,6 +297,7 @@ export class ActiveSwarm implements SwarmParts {
       data,
       hostUpstreams,
       apply: () => this.applyRows(),
+      restoreEgress: (namespaces) => this.host.restoreEgress(namespaces),
     });
     this.egressTasks.addHooks(udpServers);
     this.#tables = new TablePublisher({
@@ -566,6 +567,7 @@ export class ActiveSwarm implements SwarmParts {
     for (const attachment of await this.#links.repeat())
       this.#options.log.warn({ attachment }, 'interface not adopted');
     await this.host.repeat();
+    await this.egressTasks.restoreEgress();
   }
 
   async applyRows(): Promise<void> {

@@ -68,6 +68,7 @@ export function findWarnings(
       owner === GUARD_OWNER ? { ...problem, code: 'data_port_open' } : problem,
     ),
     facts.firewallGap ? describeFirewallGap(facts.firewallGap, readSurroundings()) : [],
+    facts.reachProblems ?? [],
     egressConflict(facts.egress, assignments, routes.routes) ?? [],
     floods.problems(),
     ingress.warnings(),

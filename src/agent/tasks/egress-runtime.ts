@@ -93,14 +93,17 @@ export function withEgress(
     /** Lists the tasks, and adopts those of the previous agent. */
     async list() {
       const known = await inner.list();
+      let hasAdopted = false;
       for (const { id, netns, state, isReleased } of known) {
         if (netns === undefined || isReleased || tasks.has(id)) continue;
         if (countOverlays(id) === undefined) continue;
         tasks.add(id, { netns, needsResolver: lacksUpstream(id) });
         if (state === 'running') void tasks.started(id);
+        hasAdopted = true;
       }
       const own = new Set(known.map(({ id }) => id));
       tasks.adopt((id) => !own.has(id as TaskId) && countOverlays(id as TaskId) === 0);
+      if (hasAdopted) void tasks.restoreEgress();
       return known;
     },
 

@@ -16,6 +16,7 @@ export interface EgressTasksDependencies {
   readonly data: Pick<DataClient, 'set' | 'inherited'>;
   /** Resolves when the proxy process has applied the rows. */
   apply(): Promise<void>;
+  restoreEgress(namespaces: readonly string[]): Promise<void>;
   /** The name servers in the host's resolv.conf. */
   hostUpstreams(): readonly string[];
 }
@@ -86,6 +87,19 @@ export class EgressTasks {
   adopt(isAwaited: (id: string) => boolean = () => false): void {
     for (const id of this.#resolvers.keys())
       if (!this.#running.has(id) && !isAwaited(id)) this.stopped(id);
+  }
+
+  /** Tells the data process of the running tasks, which may have started without egress under another one. Never rejects. */
+  async restoreEgress(): Promise<void> {
+    const ids = [...this.#running];
+    if (ids.length === 0) return;
+    try {
+      // The rows that restrict these tasks must arrive first.
+      await this.#deps.apply();
+      await this.#deps.restoreEgress(ids.flatMap((id) => this.#tasks.get(id)?.netns ?? []));
+    } catch {
+      // The data process is lost, and this is repeated for the next one.
+    }
   }
 
   /** Readies a task that is about to start. @throws Error if its rules cannot be enforced. */

@@ -8,6 +8,7 @@ export { firewallFailureLevel, hasFirewallTool } from './io/firewall-tools.js';
 export { DataPortGuard, GUARD_OWNER } from './io/guard.js';
 export { HostState } from './io/host-state.js';
 export { IngressRouting } from './io/ingress-routing.js';
+export { LateEgress } from './io/late-egress.js';
 export { hasNftables, hasNftSampling } from './io/nftables.js';
 export { listOutsideAttempts } from './io/outside-attempts.js';
 export { acceptOnlyReplies, acceptReplies, stopAcceptingReplies } from './io/proxy-replies.js';

@@ -5,6 +5,7 @@ import {
   DataPortGuard,
   EgressBridge,
   HostState,
+  LateEgress,
   type NamespaceReach,
   ReachFilter,
   removeHostState,
@@ -16,9 +17,10 @@ import { REACH_RULES } from '../../../src/model/policy-rules.js';
  * What an agent does to its host, run inside the host's namespace: `DATA-DIR start|stay [PID…]` or `DATA-DIR leave`.
  * `stay` goes on repairing, and answers each line of input with the items, the problems and the log as JSON.
  * The line `reach MODE RULES` restricts the tasks first, `join PID` adds one, and `reserve PORT` changes the egress rules.
+ * With `IS_LATE` the tasks wait for a firewall tool, or for the line `retry`.
  */
 const [dataDir = '', command, ...pids] = process.argv.slice(2);
-const { SUBNET, AVOIDED } = process.env;
+const { SUBNET, AVOIDED, IS_LATE } = process.env;
 const print = (value: object) => process.stdout.write(`${JSON.stringify(value)}\n`);
 const lines: object[] = [];
 const write = (fields: object, message: string) => lines.push({ message, ...fields });
@@ -33,18 +35,22 @@ else {
     overlayLinks: ['overlay0'],
   });
   bridge.reservePorts({ tcp: [8080], udp: [4789, 7946, 53, 5060] });
-  const guard = new DataPortGuard(host, log);
+  let restricted: NamespaceReach[] = [];
+  const filter = new ReachFilter(host, bridge, () => restricted);
+  const late = new LateEgress(bridge, filter, log);
+  const guard = new DataPortGuard(host, log, () => void late.retry());
   await guard.set(4789, ['overlay0', 'odd"name']);
   await bridge.adopt();
-  for (const pid of pids) await bridge.join(`/proc/${pid}/ns/net`);
+  for (const pid of pids)
+    if (IS_LATE) late.add(`/proc/${pid}/ns/net`);
+    else await bridge.join(`/proc/${pid}/ns/net`);
   if (command === 'stay') {
     await acceptReplies(host, 'overlay0', '10.9.0.1/24');
     print({});
-    let restricted: NamespaceReach[] = [];
-    const filter = new ReachFilter(host, bridge, () => restricted);
     const input = createInterface({ input: process.stdin }).on('line', async (line) => {
       const [word, mode, text = ''] = line.split(' ');
       if (word === 'join') await bridge.join(`/proc/${mode}/ns/net`);
+      if (line === 'retry') await late.retry();
       if (word === 'reserve') bridge.reservePorts({ tcp: [Number(mode)], udp: [] });
       if (word === 'reach') {
         restricted = pids.map((pid) => ({
@@ -63,6 +69,7 @@ else {
         items,
         gap: guard.gap,
         problems: host.problems(),
+        reachProblems: [...filter.problems(), ...late.problems()],
         log: lines.splice(0),
       });
     });

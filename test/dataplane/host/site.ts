@@ -83,7 +83,7 @@ export async function makeSite(t: Teardown, { hasNft = true, hasForceForwarding 
     const answer = async () => JSON.parse((await lines.next()).value);
     await answer();
     return {
-      ask: (line: 'list' | 'log' | `${'reach' | 'join' | 'reserve'} ${string}`) =>
+      ask: (line: 'list' | 'log' | 'retry' | `${'reach' | 'join' | 'reserve'} ${string}`) =>
         child.stdin.write(`${line}\n`) && answer(),
       kill: () => child.kill('SIGKILL') && once(child, 'exit'),
     };

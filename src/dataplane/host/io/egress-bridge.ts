@@ -88,13 +88,15 @@ interface Member {
   readonly name: string;
 }
 
+interface Reservation {
+  readonly number: number;
+  readonly member: Member;
+  readonly subnet: string;
+}
+
 interface Namespace {
   readonly netns: string;
   readonly netnsId: string;
-}
-
-interface RefusedNamespace extends Namespace {
-  readonly overlayCount: number;
 }
 
 /**
@@ -115,11 +117,12 @@ export class EgressBridge {
   readonly #options: EgressOptions;
   /** The key is the number of the port. */
   readonly #members = new Map<number, Member>();
+  /** These members wait to be admitted, so the repair of an earlier task's port must not connect them. */
+  readonly #held = new Set<number>();
   /** Serializes all changes. */
   readonly #changes = new OperationQueue();
   #reservedPorts: EgressFacts['reservedPorts'] = { tcp: [], udp: [] };
   #freePorts: number[] = [];
-  #refused: RefusedNamespace[] = [];
   /** Once this is true it stays so, because tasks keep their addresses. */
   #hasIpv6 = false;
   /** Keeps its value while nft is absent, so that the table in the kernel stays up to date. */
@@ -176,36 +179,39 @@ export class EgressBridge {
    */
   join(netns: string, overlayCount = 0): Promise<void> {
     return this.#changes.run(async () => {
-      const [, pid] = /^\/proc\/(\d+)\/ns\/net$/.exec(netns) ?? [];
-      if (pid === undefined || (await withNetlink(netns, findEgressLink))) return;
-      if (await this.#shouldMove()) await this.#close();
-      if (this.subnet === undefined && !(await hasFirewallTool())) {
-        const refused = { netns, netnsId: netnsIdentity(netns), overlayCount };
-        this.#refused = [
-          ...this.#refused.filter((one) => one.netns !== netns && exists(one)),
-          refused,
-        ];
-        throw noEgress('install nftables or iptables');
-      }
-      const subnet = this.subnet ?? (await this.#open());
-      if (this.#freePorts.length === 0) this.#freePorts = this.#findFreePorts(subnet);
-      const number = this.#freePorts.shift();
-      if (number === undefined)
-        throw noEgress(`${subnet} has room for ${portCountOf(subnet)} namespaces, and is full`);
-      const name = freeLinkName(netns, 'eth', overlayCount);
-      const member = { pid: Number(pid), identity: netnsIdentity(netns), name };
-      // The port of an earlier task may still be declared, and the new one would count as its repair.
-      this.#host.release(portOwner(number));
-      await this.#connect(number, member, subnet);
-      this.#members.set(number, member);
-      const error = await this.#declarePort(number);
-      if (error !== undefined) throw noEgress(error);
+      const reserved = await this.#reserve(netns, overlayCount);
+      if (reserved !== undefined) await this.#plugIn(reserved);
     });
   }
 
-  /** Returns the namespaces that could not join because the host had no firewall tool, and forgets them. */
-  takeRefused(): Promise<RefusedNamespace[]> {
-    return this.#changes.run(async () => this.#refused.splice(0).filter(exists));
+  /**
+   * Connects a namespace whose programs are already running. `findPorts` knows its port before the link exists, so that
+   * `admit` can restrict it first. If that returns false, the namespace does not join.
+   *
+   * @throws The errors of `join`.
+   */
+  async joinRunning(
+    netns: string,
+    overlayCount: number,
+    admit: () => Promise<boolean>,
+  ): Promise<void> {
+    const reserved = await this.#changes.run(async () => {
+      const one = (await hasPort(netns)) ? undefined : await this.#reserve(netns, overlayCount);
+      if (one === undefined) return undefined;
+      this.#held.add(one.number);
+      this.#members.set(one.number, one.member);
+      return one;
+    });
+    if (reserved === undefined) return;
+    const isAdmitted = await admit();
+    await this.#changes.run(async () => {
+      this.#held.delete(reserved.number);
+      this.#members.delete(reserved.number);
+      if (!isAdmitted) return;
+      // `adopt` removes a bridge without ports.
+      if (this.subnet !== reserved.subnet) throw noEgress('the bridge was removed');
+      await this.#plugIn(reserved);
+    });
   }
 
   /** Returns the port of each namespace, or `undefined` for one that has not joined or is gone. */
@@ -220,6 +226,31 @@ export class EgressBridge {
   /** Resolves when no change is under way. */
   idle(): Promise<void> {
     return this.#changes.idle();
+  }
+
+  /** Chooses a port for a namespace, unless it has joined. */
+  async #reserve(netns: string, overlayCount: number): Promise<Reservation | undefined> {
+    const pid = pidOf(netns);
+    if (pid === undefined || (await withNetlink(netns, findEgressLink))) return undefined;
+    if (await this.#shouldMove()) await this.#close();
+    if (this.subnet === undefined && !(await hasFirewallTool()))
+      throw noEgress('install nftables or iptables', { missingTool: 'nftables' });
+    const subnet = this.subnet ?? (await this.#open());
+    if (this.#freePorts.length === 0) this.#freePorts = this.#findFreePorts(subnet);
+    const number = this.#freePorts.shift();
+    if (number === undefined)
+      throw noEgress(`${subnet} has room for ${portCountOf(subnet)} namespaces, and is full`);
+    const name = freeLinkName(netns, 'eth', overlayCount);
+    return { number, subnet, member: { pid: Number(pid), identity: netnsIdentity(netns), name } };
+  }
+
+  async #plugIn({ number, member, subnet }: Reservation): Promise<void> {
+    // The port of an earlier task may still be declared, and the new one would count as its repair.
+    this.#host.release(portOwner(number));
+    await this.#connect(number, member, subnet);
+    this.#members.set(number, member);
+    const error = await this.#declarePort(number);
+    if (error !== undefined) throw noEgress(error);
   }
 
   /**
@@ -386,6 +417,7 @@ export class EgressBridge {
 
   /** Creates a deleted port again. @returns False if the port has disappeared together with its namespace. */
   async #reconnect(number: number): Promise<boolean> {
+    if (this.#held.has(number)) return false;
     const member = this.#members.get(number);
     if (member === undefined || this.subnet === undefined || !isAlive(member)) {
       this.#members.delete(number);
@@ -451,7 +483,14 @@ const isIpv6Rule = (item: { kind: string; isV6?: boolean }) => item.kind === 'ru
 
 const isAlive = ({ pid, identity }: Member) => hasIdentity(netnsPathOfPid(pid), identity);
 
-const exists = ({ netns, netnsId }: Namespace) => hasIdentity(netns, netnsId);
+const pidOf = (netns: string) => /^\/proc\/(\d+)\/ns\/net$/.exec(netns)?.[1];
+
+/** A task may have changed its link beyond recognition, but not the alias of its port. */
+async function hasPort(netns: string): Promise<boolean> {
+  if (await withNetlink(netns, findEgressLink)) return true;
+  const links = await withNetlink(undefined, listLinks);
+  return links.some(({ name, alias }) => isPort(name) && alias === pidOf(netns));
+}
 
 function hasIdentity(netns: string, identity: string): boolean {
   return attempt(() => netnsIdentity(netns)) === identity;
@@ -489,5 +528,8 @@ export async function removeFormerEgress(host: HostState): Promise<void> {
   await host.discard(formerEgressItems(subnet));
 }
 
-const noEgress = (reason: string) =>
-  new SysError({ code: 'LINK_CHANGE_FAILED', output: '' }, `tasks have no egress: ${reason}`);
+const noEgress = (reason: string, cause: { missingTool?: string } = {}) =>
+  new SysError(
+    { code: 'LINK_CHANGE_FAILED', output: '', ...cause },
+    `tasks have no egress: ${reason}`,
+  );

@@ -143,6 +143,11 @@ export class HostState {
     return this.#record.items.get(owner) ?? [];
   }
 
+  /** Returns what the last reconciliation found out about an owner's items. */
+  entries(owner: string): readonly Readonly<WantedEntry>[] {
+    return this.#wanted.entries(owner);
+  }
+
   /** Removes items that no owner wants, such as those of an earlier release. */
   discard(items: readonly HostItem[]): Promise<void> {
     this.#unwanted.push(['', [...items]]);

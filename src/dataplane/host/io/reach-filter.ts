@@ -1,5 +1,7 @@
 import { OperationQueue } from '../../../base/io/operation-queue.js';
-import { type ReachPolicy, reachItems } from '../core/reach-items.js';
+import type { DetectedProblem } from '../../../model/problem-codes.js';
+import { createProblem } from '../../../model/problem-texts.js';
+import { type BridgePort, type ReachPolicy, reachItems } from '../core/reach-items.js';
 import type { EgressBridge } from './egress-bridge.js';
 import type { HostState } from './host-state.js';
 
@@ -19,6 +21,9 @@ export class ReachFilter {
   readonly #updates = new OperationQueue();
   /** Callers share this update until it begins. */
   #queued: Promise<string | undefined> | undefined;
+  #declared: readonly (BridgePort & ReachPolicy)[] = [];
+  /** The declared ports, as JSON, from when the tables were last in place. */
+  #loaded = new Set<string>();
 
   constructor(
     host: HostState,
@@ -39,6 +44,29 @@ export class ReachFilter {
     return this.#queued;
   }
 
+  /** Updates the tables, and returns whether they are in the kernel. */
+  async enforce(): Promise<boolean> {
+    return (await this.update()) === undefined && this.#isInPlace();
+  }
+
+  policyOf(netnsId: string): ReachPolicy | undefined {
+    return this.#namespaces().find((one) => one.netnsId === netnsId);
+  }
+
+  /** Names the services with a task that has egress, and whose current rules could not be loaded. */
+  problems(): DetectedProblem[] {
+    const failed = this.#host.entries(OWNER).filter(({ error }) => error !== undefined);
+    const { error, missingTool } = failed[0] ?? {};
+    if (error === undefined) return [];
+    const hasOldRules = failed.every(({ isOutdated }) => isOutdated);
+    const services = this.#declared
+      .filter((port) => !(hasOldRules && this.#loaded.has(JSON.stringify(port))))
+      .flatMap(({ service, mode }) => (mode === 'enforce' ? service : []));
+    return [...new Set(services)].map((service) =>
+      createProblem('policy_unenforced/reach', { service, error, missingTool }),
+    );
+  }
+
   /** Resolves when no update is under way. */
   idle(): Promise<void> {
     return this.#updates.idle();
@@ -52,6 +80,12 @@ export class ReachFilter {
       const port = ports[index];
       return port === undefined ? [] : { ...port, service, mode, rules };
     });
+    if (this.#isInPlace()) this.#loaded = new Set(this.#declared.map((one) => JSON.stringify(one)));
+    this.#declared = restricted;
     return this.#host.want(OWNER, reachItems(restricted));
+  }
+
+  #isInPlace(): boolean {
+    return this.#host.entries(OWNER).every(({ state }) => state === 'present');
   }
 }
