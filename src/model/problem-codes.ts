@@ -124,7 +124,7 @@ export const PROBLEMS = {
   volume_unpinned: { severity: 'note', title: 'a replica could start without its data' },
   backup_failed: { severity: 'warning', title: 'the last backup failed' },
   backup_overdue: { severity: 'failure', title: 'a backup is overdue' },
-  backup_missing: { severity: 'note', title: 'pinned data has no backup' },
+  backup_missing: { severity: 'note', title: 'data has no backup' },
   alert_failed: { severity: 'warning', title: 'alerts cannot be delivered' },
   heartbeat_failed: { severity: 'warning', title: 'the heartbeat cannot be delivered' },
   label_ignored: { severity: 'warning', title: 'a label has no effect' },

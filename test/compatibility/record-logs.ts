@@ -315,7 +315,7 @@ function* backupRuns(state: ReadonlyState): Generator<CommandBody> {
   yield { kind, event: { type: 'hold', era: 1, ms: 5 } };
 }
 
-/** From level 11 on each log has a backup with a dump report, and a rotation that finds damage. */
+/** From level 11 on each log has a backup with a dump report, a rotation that finds damage, and adopted results. */
 function* reportedRuns(state: ReadonlyState): Generator<CommandBody> {
   const kind = 'backup_event';
   const access = { repository: '/backups', password: 'p' };
@@ -336,6 +336,8 @@ function* reportedRuns(state: ReadonlyState): Generator<CommandBody> {
       event: { type: 'end', run: readRun(), items: ['db.1'], isChecked: false, check },
     };
   }
+  for (const lastRun of [run, readRun()])
+    yield { kind, event: { type: 'adopt', lastRun, results: [{ item: 'db.2', success }] } };
 }
 
 /** From level 10 on each log has routes whose gateways change, and a service that they would conflict in. */

@@ -10,6 +10,7 @@ import type { BackupSettings } from './settings.js';
 
 export const BACKUP_LEVEL = 10;
 export const DUMP_REPORT_LEVEL = 11;
+export const ADOPTION_LEVEL = 11;
 
 export const METHODS = ['state', 'images', 'files', 'dump'] as const;
 export type BackupMethod = (typeof METHODS)[number];
@@ -84,6 +85,12 @@ export type BackupEvent =
   | { readonly type: 'start'; readonly previousRun: number; readonly isRetry: boolean }
   | ({ readonly type: 'item'; readonly run: number; readonly item: string } & ItemOutcome)
   | {
+      /** Adds results that an earlier era achieved after its state was saved, during the run `lastRun`. */
+      readonly type: 'adopt';
+      readonly lastRun: number;
+      readonly results: readonly { readonly item: string; readonly success: Success }[];
+    }
+  | {
       readonly type: 'end';
       readonly run: number;
       /** The items that still exist. */
@@ -97,6 +104,7 @@ export const levelOfSettings = (settings: BackupSettings | undefined) =>
   settings?.verify === 'rotate' ? ROTATION_LEVEL : BACKUP_LEVEL;
 
 export function levelOfEvent(event: BackupEvent | undefined): number {
+  if (event?.type === 'adopt') return ADOPTION_LEVEL;
   if (event?.type === 'end' && event.check) return ROTATION_LEVEL;
   return event && 'success' in event && event.success.dump ? DUMP_REPORT_LEVEL : BACKUP_LEVEL;
 }
@@ -172,6 +180,12 @@ export function applyEvent(
           ? { item, run, success: event.success }
           : { ...old, item, run, failure: { error: event.error, sinceMs } };
       return { ...row, items: [...row.items.filter((one) => one !== old), state] };
+    }
+    case 'adopt': {
+      if (row.isRunning || row.run !== event.lastRun) return row;
+      const adopted = event.results.map(({ item, success }) => ({ item, run: row.run, success }));
+      const names = new Set(adopted.map(({ item }) => item));
+      return { ...row, items: [...row.items.filter(({ item }) => !names.has(item)), ...adopted] };
     }
     case 'end': {
       const { maintenanceError: _, ...rest } = row;

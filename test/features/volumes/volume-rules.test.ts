@@ -4,6 +4,7 @@ import {
   unpinnedVolumes,
   waitingReplicas,
 } from '../../../src/features/volumes/core/volume-rules.js';
+import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.js';
 import type { DataWait } from '../../../src/model/data-identity.js';
 import type { TaskObject } from '../../../src/model/service-model.js';
 import { writeObstacle, writeReason } from '../../../src/model/task-reasons.js';
@@ -145,21 +146,40 @@ t.test('a command names a drained node only by a word that is safe in a shell', 
   t.match(drained('unknown'), /active NODE';/);
 });
 
-t.test("a restore is advised only if this replica's backup has succeeded", async (t) => {
-  const backups = backupsOf(neverSaved('web.2'), saved('web.1'));
-  const restore = "'shoal backup restore web.1'";
-  t.equal(
-    find([pending(NODE_DOWN)], backups)?.remedy,
-    `start or reconnect that node; if it is permanently lost, ${restore} restores the latest backup on another node`,
-  );
-  t.equal(
-    find([pending(NODE_REMOVED)], backups)?.remedy,
-    `run 'shoal volume pin web.1 NODE' if a node has the data, or ${restore} for its latest backup`,
-  );
-  t.match(find([refused(MISSING)], backups)?.remedy, /or 'shoal backup restore web\.1' for a/);
-  const others = backupsOf(neverSaved('web.1'), saved('web.2'));
-  t.notMatch(find([pending(NODE_DOWN)], others)?.remedy, /backup restore/);
-});
+t.test(
+  "a restore is advised without a condition only if this replica's backup has succeeded",
+  async (t) => {
+    const backups = backupsOf(neverSaved('web.2'), saved('web.1'));
+    const restore = "'shoal backup restore web.1'";
+    t.equal(
+      find([pending(NODE_DOWN)], backups)?.remedy,
+      `start or reconnect that node; if it is permanently lost, ${restore} restores the latest backup on another node`,
+    );
+    t.equal(
+      find([pending(NODE_REMOVED)], backups)?.remedy,
+      `run 'shoal volume pin web.1 NODE' if a node has the data, or ${restore} for its latest backup`,
+    );
+    t.match(find([refused(MISSING)], backups)?.remedy, /or 'shoal backup restore web\.1' for a/);
+    const others = backupsOf(neverSaved('web.1'), saved('web.2'));
+    t.notMatch(find([pending(NODE_DOWN)], others)?.remedy, /backup restore/);
+  },
+);
+
+t.test(
+  'a restore is offered conditionally if backups are configured, but none is recorded',
+  async (t) => {
+    const settings = { ...DEFAULT_SETTINGS, repository: '/backups' };
+    const advise = (task: TaskObject, item: ItemStatus) =>
+      find([task], { backups: { run: 0, state: 'idle', settings, items: [item] } })?.remedy;
+    const hint =
+      /; if 'shoal backup ls --all' lists web\.1, 'shoal backup restore web\.1' restores it$/;
+    for (const task of [pending(NODE_DOWN), pending(NODE_REMOVED), refused(MISSING)]) {
+      t.match(advise(task, neverSaved('web.1')), hint);
+      t.notMatch(advise(task, saved('web.1')), hint);
+    }
+    t.notMatch(advise(pending(unfit('constraints')), neverSaved('web.1')), hint);
+  },
+);
 
 t.test('a job is advised to change its own pin only if it has one', async (t) => {
   const pinned = { serviceLabels: { 'shoal.volumes': 'pinned' } };

@@ -38,6 +38,10 @@ export function isPending({ items, run, retry }: BackupRow, item: string): boole
   return state === undefined || (state.run !== run && (retry === 0 || state.failure !== undefined));
 }
 
+/** The last run ended without a result for the swarm's state. That is so in every state that a run has saved. */
+export const mayBeInherited = (row: BackupRow) =>
+  row.run !== 0 && !row.isRunning && isPending(row, 'swarm');
+
 /** New settings may have a shorter retention, whose space is wanted now. Those from the future were dated by a wrong clock. */
 export const isCheckDue = (row: BackupRow, nowMs: number) =>
   row.maintenanceError !== undefined ||

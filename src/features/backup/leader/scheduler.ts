@@ -2,8 +2,44 @@ import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import { errorMessage } from '../../../base/error.js';
 import { addHousekeeping } from '../../../base/io/housekeeping.js';
 import type { Manager } from '../../../control/index.js';
-import { planEvent } from '../core/schedule.js';
+import { ADOPTION_LEVEL, type BackupRow } from '../../../model/backup/state.js';
+import { levelOf } from '../../../model/feature-level.js';
+import { mayBeInherited, planEvent } from '../core/schedule.js';
 import { findBackups } from '../node/state.js';
+
+/**
+ * Looks for inherited results once for each configuration, because a rebuild may correct the repository's location. It
+ * runs beside the scheduler, so that an unreachable repository delays no run.
+ */
+class Adoption {
+  readonly #agent: AgentParts;
+  #key: string | undefined;
+  #stop = new AbortController();
+
+  constructor(agent: AgentParts) {
+    this.#agent = agent;
+  }
+
+  update(manager: Manager, row: BackupRow): void {
+    if (!mayBeInherited(row) || levelOf(manager.cluster()) < ADOPTION_LEVEL) return this.cancel();
+    const key = `${row.era} ${row.run} ${row.configuredAtMs}`;
+    if (key === this.#key) return;
+    this.cancel();
+    this.#key = key;
+    this.#stop = new AbortController();
+    const { signal } = this.#stop;
+    import('./inherited.js')
+      .then(({ adoptResults }) => adoptResults(this.#agent, manager, row, signal))
+      .catch((error) =>
+        this.#agent.log.info({ output: errorMessage(error) }, 'earlier backups not looked up'),
+      );
+  }
+
+  cancel(): void {
+    this.#key = undefined;
+    this.#stop.abort();
+  }
+}
 
 /**
  * Starts and drives runs while this node is the leader. All progress is in the store, so a new leader resumes a run
@@ -13,6 +49,7 @@ import { findBackups } from '../node/state.js';
  */
 export function startScheduler(agent: AgentParts): () => void {
   let current: { readonly stop: AbortController; run?: number } | undefined;
+  const adoption = new Adoption(agent);
   const plan = (manager: Manager) => {
     const row = findBackups(manager);
     return row && planEvent(row, manager.group.member.era, manager.group.nowMs());
@@ -32,8 +69,11 @@ export function startScheduler(agent: AgentParts): () => void {
   const stopTicks = addHousekeeping(() => {
     const manager = agent.node.active?.manager;
     const row = manager && findBackups(manager);
-    if (row === undefined || manager?.group.replica.status.role !== 'leader')
+    if (row === undefined || manager?.group.replica.status.role !== 'leader') {
+      adoption.cancel();
       return current?.stop.abort();
+    }
+    adoption.update(manager, row);
     if (current?.run !== undefined && !(row.isRunning && row.run === current.run))
       current.stop.abort();
     if (current !== undefined || !(row.isRunning || plan(manager))) return;
@@ -48,6 +88,7 @@ export function startScheduler(agent: AgentParts): () => void {
   });
   return () => {
     stopTicks();
+    adoption.cancel();
     current?.stop.abort();
   };
 }

@@ -44,17 +44,23 @@ const createProblem = defineProblems({
       `${slotName(task)} ${context.quote(task.status.error ?? '')}`;
     const shown = wait && context.isPublic ? { reason: wait.reason, volume: 'VOLUME' } : wait;
     const restore = hasBackup ? `'shoal backup restore ${slotName(first)}'` : undefined;
+    // The repository can have backups that the managers do not know, as after a switch back to it.
+    const hint =
+      !hasBackup && context.backups?.settings
+        ? `; if 'shoal backup ls --all' lists ${slotName(first)}, 'shoal backup restore ${slotName(first)}' restores it`
+        : '';
     return {
       text: describe(first),
       evidence: [...describeCopies(context, first, wait), ...others.map(describe)],
       remedy: shown
-        ? adviseOnData(first, shown, node, restore)
+        ? adviseOnData(first, shown, node, restore, hint)
         : (adviseOnResources(context, first) ??
           advise(
             nameOwner(first),
             readDataWait(first.status.error),
             nameInactiveNode(context, first),
             restore,
+            hint,
           )),
     };
   },
@@ -138,12 +144,16 @@ function describeCopies(
   return [...losses, ...lines].slice(0, COPIES_SHOWN_MAX);
 }
 
-/** @param restore The command that restores the replica, if it has a backup. */
+/**
+ * @param restore The command that restores the replica, if it has a backup.
+ * @param hint Ends the advice on lost data, if it may have one.
+ */
 function adviseOnData(
   task: TaskObject,
   { reason, volume, other, sharer }: DataWait,
   node: string,
   restore: string | undefined,
+  hint: string,
 ) {
   const pin = (to: string) => `'shoal volume pin ${slotName(task)} ${to}'`;
   const accept = `${pin(node)} starts the replica with the data on ${node}`;
@@ -159,7 +169,7 @@ function adviseOnData(
     case 'superseded':
       return `run ${pin(other ?? 'NODE')} to continue with the newer copy; ${accept}`;
     default:
-      return `run ${pin('NODE')} if another node has the data, or ${restore ?? `'shoal volume import --replace ${volume} FILE'`} for a backup; ${accept}`;
+      return `run ${pin('NODE')} if another node has the data, or ${restore ?? `'shoal volume import --replace ${volume} FILE'`} for a backup; ${accept}${hint}`;
   }
 }
 
@@ -198,6 +208,7 @@ function advise(
   wait: DataWaitCode | undefined,
   node: string,
   restore: string | undefined,
+  hint: string,
 ): string {
   const move = `'shoal volume move ${replica} NODE' takes the data to another node`;
   const release = `'shoal volume release ${replica}' starts the replica elsewhere without its data`;
@@ -215,8 +226,8 @@ function advise(
       ? `run ${pin} if a node has the data, or ${restore} for its latest backup`
       : `start or reconnect that node; if it is permanently lost, ${restore} restores the latest backup on another node`;
   if (isGone)
-    return `if a node has the data, or gets it from 'shoal volume import --node NODE VOLUME FILE', run ${pin}; ${release}`;
-  return `start or reconnect that node; if it is permanently lost, 'shoal volume import --node NODE VOLUME FILE' of a backup and ${pin} bring the data back, and ${release}`;
+    return `if a node has the data, or gets it from 'shoal volume import --node NODE VOLUME FILE', run ${pin}; ${release}${hint}`;
+  return `start or reconnect that node; if it is permanently lost, 'shoal volume import --node NODE VOLUME FILE' of a backup and ${pin} bring the data back, and ${release}${hint}`;
 }
 
 export const unpinnedVolumes = serviceRule(({ name, tasks, volumesAtRisk }, { isPublic }) => {

@@ -43,3 +43,9 @@ t.test('the rotation and its progress need level 11', async (t) => {
   t.match(refuse(10, { ...end, check }), NEEDS_11);
   t.equal(refuse(11, { ...end, check }), undefined);
 });
+
+t.test('results are adopted only from level 11', async (t) => {
+  const event = { type: 'adopt', lastRun: 1, results: [] } as const;
+  t.match(refuse(10, event), NEEDS_11);
+  t.equal(refuse(11, event), undefined);
+});

@@ -1,0 +1,37 @@
+// @covers src/features/backup/leader
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import type { BackupStatus } from '../../../src/features/backup/core/status.js';
+import { scratch, TestLab } from '../../e2e/support/lab.js';
+import { createVolumeUser } from '../../e2e/support/volumes.js';
+import { skipUnless } from '../../support/prerequisites.js';
+import { createCheapRepository } from '../../support/restic.js';
+import { until } from '../../support/until.js';
+
+t.test(
+  'a rebuilt swarm lists the backup from which it was restored',
+  { skip: skipUnless('lab', 'restic'), timeout: 480_000 },
+  async (t) => {
+    const lab = await TestLab.up(t, { nodes: 1 });
+    const { shoal } = createVolumeUser(lab);
+    const dir = scratch(t);
+    const [repository, file] = [join(dir, 'repository'), join(dir, 'password')];
+    const readSuccess = async () =>
+      ((await lab.call('node1', 'GET', '/shoal/v1/backup')) as BackupStatus).items[0]?.success;
+    await createCheapRepository(repository, 'password').addNodeKey();
+    writeFileSync(file, 'password');
+    await shoal(`backup setup ${repository} --password-file ${file} --image host --schedule never`);
+    await shoal('backup run');
+    const saved = await readSuccess();
+
+    await shoal('swarm leave --force');
+    const outcome = await lab.call('node1', 'POST', '/shoal/v1/backup/rebuild', {
+      step: 'state',
+      access: { repository, password: 'password', image: 'host' },
+      advertiseAddress: lab.address('node1'),
+    });
+    t.strictSame(outcome, { result: {} });
+    t.strictSame(await until('the state has a backup', 120_000, readSuccess), saved);
+  },
+);
