@@ -37,6 +37,7 @@ import {
   type TaskObject,
 } from '../../../model/service-model.js';
 import type { NodeId } from '../../../model/swarm-model.js';
+import type { SingleCommand } from './command.js';
 import { type CommandOf, change, type Decision, existing, touched } from './decision.js';
 import { clusterLevel } from './level.js';
 import {
@@ -58,6 +59,8 @@ import type { ReadonlyState, StoreChange } from './state.js';
  * on services, because pins are kept after their service is removed.
  */
 const PINNED_SERVICES_MAX = 8_192;
+/** From this level on, the limit also applies to an update that pins an existing service. */
+const UPDATE_LIMIT_LEVEL = 11;
 
 const wasAssigned = ({ nodeId, status }: TaskObject) =>
   nodeId !== undefined && compareTaskStates(status.state, 'assigned') >= 0;
@@ -241,7 +244,11 @@ function listTasks(state: ReadonlyState, { id }: ServiceObject): TaskObject[] {
 }
 
 /** Extends a command's changes with the updates to replica-to-node pins that they imply, so both commit atomically. */
-export function withPins(state: ReadonlyState, decision: Decision, atMs: number): Decision {
+export function withPins(
+  state: ReadonlyState,
+  decision: Decision,
+  { kind, atMs }: SingleCommand,
+): Decision {
   const more: StoreChange[] = [];
   const edits = new Map<string, PinEdit>();
   const edit = (name: string) => entryOf(edits, name, () => new PinEdit(state, name));
@@ -273,8 +280,13 @@ export function withPins(state: ReadonlyState, decision: Decision, atMs: number)
       for (const service of services.sort((a, b) => compareText(a.id, b.id)))
         settle(undefined, service);
     } else if (table === 'service' && isActive && before?.spec !== after.spec) {
-      if (before === undefined && isPinned(after.spec, undefined))
-        checkRoom(state, after.spec.name);
+      // An automatic rollback is exempt: if it were refused, the failed version would stay.
+      const isLimited =
+        before === undefined ||
+        (kind === 'service_update' &&
+          clusterLevel(state) >= UPDATE_LIMIT_LEVEL &&
+          !isPinned(before.spec, undefined));
+      if (isLimited && isPinned(after.spec, undefined)) checkRoom(state, after.spec.name);
       settle(before, after);
     } else if (table === 'service' && before?.sharedWith !== after.sharedWith) {
       edit(after.spec.name);

@@ -156,7 +156,7 @@ export function decide(state: ReadonlyState, command: SingleCommand): Decision {
   const decideKind = DECIDE_BY_KIND[command.kind] as Decide<CommandBody['kind']>;
   if (command.kind !== 'stack_turn' && 'turn' in command) checkDeployLock(state, command.turn);
   const decision = decideKind(state, command as Parameters<typeof decideKind>[1]);
-  return withReleases(state, withPins(state, decision, command.atMs), command);
+  return withReleases(state, withPins(state, decision, command), command);
 }
 
 /** An applied command, alone or part of a transaction. */

@@ -204,3 +204,26 @@ t.test('at most 8,192 services have pins', async (t) => {
   ] as const)
     t.equal(refusalOf(work), undefined, label);
 });
+
+t.test('from level 11 the limit also applies to an update that adds the label', async (t) => {
+  for (const level of [10, 11]) {
+    const store = new TestStore(level);
+    store.setPin('known', 1, 1);
+    for (const name of ['plain', 'known', 'early']) store.create(mountingSpec(name));
+    for (const name of ['waiting', 'manual', 'automatic']) store.create(pinnedSpec(name));
+    for (const name of ['manual', 'automatic']) store.update(mountingSpec(name));
+    store.state.padTo('pin', 8_191);
+    store.update(pinnedSpec('early'));
+    store.addTask('early', 1, 1);
+    for (const [label, isLimited, work] of [
+      ['an update without the label', false, () => store.update(mountingSpec('plain', 'a:/d'))],
+      ['an update with it', true, () => store.update(pinnedSpec('plain'))],
+      ["a user's rollback to it", true, () => store.revert('manual')],
+      ['an automatic rollback', false, () => store.setUpdate('automatic', 'rollback_started')],
+      ['a name that has pins', false, () => store.update(pinnedSpec('known'))],
+      ['a service that had the label', false, () => store.update(pinnedSpec('waiting', 'a:/d'))],
+    ] as const)
+      if (isLimited && level === 11) t.throws(work, { code: 'SWARM_EXHAUSTED' }, label);
+      else t.equal(refusalOf(work), undefined, `${label} at level ${level}`);
+  }
+});
