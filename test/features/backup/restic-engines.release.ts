@@ -92,6 +92,13 @@ for (const kind of ['docker', 'podman'] as const)
     );
     await repository.extract((await repository.list())[0] ?? backup, live);
     t.strictSame(describeTree(join(live, 'v')), expected, 'the same files are read in place');
+    const streamed = await repository.saveLive(
+      { swarm: 's', era: 0, run: 3, verify: 'sample' },
+      { item: 'db.1', method: 'dump', atMs: 3, bytes: 0 },
+      { name: 'dump', produce: (write) => write(Buffer.alloc(1 << 20)) },
+      async ({ fileBytes }) => ({ bytes: fileBytes, manifest: MANIFEST }),
+    );
+    t.equal(streamed.bytes, 1 << 20, 'a dump reaches the container as a stream');
     await until('the containers are removed', 60_000, () => daemon.docker('ps', '-aq') === '');
 
     // The engine's network namespace is empty, so restic keeps retrying.
