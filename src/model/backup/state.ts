@@ -40,6 +40,8 @@ export interface Success {
   readonly sources?: readonly string[] | undefined;
   /** Stored from `DUMP_REPORT_LEVEL` on. Nodes of release 0.7 send none. */
   readonly dump?: DumpReport | undefined;
+  /** If files were read in place: how many paths changed meanwhile, and a few of them. Stored from the same level. */
+  readonly changes?: { readonly count: number; readonly examples: readonly string[] } | undefined;
 }
 
 export interface ItemState {
@@ -106,12 +108,14 @@ export const levelOfSettings = (settings: BackupSettings | undefined) =>
 export function levelOfEvent(event: BackupEvent | undefined): number {
   if (event?.type === 'adopt') return ADOPTION_LEVEL;
   if (event?.type === 'end' && event.check) return ROTATION_LEVEL;
-  return event && 'success' in event && event.success.dump ? DUMP_REPORT_LEVEL : BACKUP_LEVEL;
+  return event && 'success' in event && (event.success.dump || event.success.changes)
+    ? DUMP_REPORT_LEVEL
+    : BACKUP_LEVEL;
 }
 
 /** Omits what a swarm of this level cannot store. */
 export function fitToLevel(success: Success, level: number): Success {
-  const { dump: _, ...rest } = success;
+  const { dump: _, changes: __, ...rest } = success;
   return level < DUMP_REPORT_LEVEL ? rest : success;
 }
 

@@ -114,9 +114,10 @@ t.test('a backup records the files that changed during the read', options(), asy
   await delay(SETTLE_MS);
   wrapRestic(`case "$*" in *part=data*) echo more >>${source}/log; rm ${source}/old/deleted
   touch v/written 2>/dev/null; esac; exec ${RESTIC} "$@"`);
-  await saveSources(path, [live]);
+  const success = await saveSources(path, [live]);
   const { manifest } = await restoreLatest();
   t.strictSame(manifest.changes, { count: 2, examples: ['/photos/log', '/photos/old'] });
+  t.strictSame(success.changes, manifest.changes);
   t.notOk(existsSync(join(source, 'written')), 'restic cannot write to the source');
 });
 

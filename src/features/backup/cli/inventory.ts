@@ -1,6 +1,7 @@
 import { listSome } from '../../../base/list-some.js';
 import { printable } from '../../../base/printable.js';
 import { formatTable } from '../../../cli/output.js';
+import { describeChanges } from '../core/changes.js';
 import type { MountStatus } from '../core/inventory.js';
 import type { BackupStatus } from '../core/status.js';
 
@@ -31,8 +32,10 @@ export function formatInventory({
     ['SERVICE', 'MOUNT', 'SOURCE', 'BACKUP'],
     mounts.map((one) => [one.service, one.target ?? '-', one.source ?? '-', describeCoverage(one)]),
   );
-  const warnings = items.flatMap(({ item, warnings = [] }) =>
-    warnings.map((text) => `${item}: ${text}`),
+  const warnings = items.flatMap(({ item, warnings = [], success }) =>
+    [...warnings, ...(success?.changes?.count ? [describeChanges(success.changes)] : [])].map(
+      (text) => `${item}: ${text}`,
+    ),
   );
   const unsaved = mounts.filter(({ state }) => state === 'unsaved').length;
   if (unsaved > 0)

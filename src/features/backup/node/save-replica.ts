@@ -11,7 +11,7 @@ import { copyVolumes, type VolumeCopy } from '../copy/index.js';
 import { findPauseLimit } from '../copy/pause-limit.js';
 import type { Producer } from '../restic/pipe.js';
 import { Repository } from '../restic/repository.js';
-import { DUMP_FILE, type Manifest, type ReplicaSource } from '../wire/manifest.js';
+import { type Changes, DUMP_FILE, type Manifest, type ReplicaSource } from '../wire/manifest.js';
 import type { ReplicaRequest } from '../wire/requests.js';
 import { runDump, spoolDump } from './dump.js';
 import { keepCopiedPaths, reportDump } from './dump-report.js';
@@ -114,10 +114,12 @@ async function saveFiles(
       atMs: dump?.atMs ?? Math.floor(copy.takenAtMs),
       bytes: copy.bytes + (dump?.bytes ?? 0),
     } as const;
+    let observed: Changes | undefined;
     const conclude = async () => {
       const manifest = describeManifest(agent, request, saved);
       if (read === undefined) return { bytes: content.bytes, manifest };
       const { bytes, changes } = await read.survey(copy.signal);
+      observed = changes;
       await locateAll(agent, request, inPlace);
       const output = changes.examples.join(', ');
       if (changes.count > 0)
@@ -130,6 +132,7 @@ async function saveFiles(
       ...(await repository.saveLive(request, content, tree, conclude)),
       ...(located.length > 0 && { pauseMs: copy.pauseMs }),
       ...(report && { dump: report }),
+      ...(observed && { changes: observed }),
     };
   });
 }

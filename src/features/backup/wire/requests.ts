@@ -4,7 +4,7 @@ import type { Parsed } from '../../../base/parsed.js';
 import { nodeAccessSchema, VERIFY_MODES } from '../../../model/backup/settings.js';
 import { METHODS } from '../../../model/backup/state.js';
 import { taskClaimsSchema } from '../../../model/data-schemas.js';
-import { replicaSchema } from './manifest.js';
+import { changesSchema, replicaSchema } from './manifest.js';
 
 const runSchema = z.object({
   access: nodeAccessSchema,
@@ -33,6 +33,7 @@ export const replicaResponse = z.object({
   method: z.enum(METHODS),
   bytes: z.number(),
   pauseMs: z.number().optional(),
+  changes: changesSchema.optional(),
   dump: z
     .object({
       bytes: z.number(),

@@ -22,6 +22,14 @@ t.test('the report on a dump is stored only from level 11', async (t) => {
   t.strictSame(fitToLevel(REPORTED, 11), REPORTED);
 });
 
+t.test('the changes during an in-place read are stored only from level 11', async (t) => {
+  const success = { ...PLAIN, changes: { count: 1, examples: ['/photos/a'] } };
+  const event = { type: 'item', run: 1, item: 'db.1', success } as const;
+  t.match(refuse(10, event), NEEDS_11);
+  t.equal(refuse(11, event), undefined);
+  t.strictSame([fitToLevel(success, 10), fitToLevel(success, 11)], [PLAIN, success]);
+});
+
 t.test('the rotation and its progress need level 11', async (t) => {
   const access = { repository: '/backups', password: 'p' };
   for (const level of [10, 11])
