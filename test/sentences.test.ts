@@ -14,6 +14,7 @@ const READERS = ['model/task-reasons.ts', 'model/older-texts.ts'];
 const FOREIGN: Readonly<Record<string, readonly string[]>> = {
   'cli/client/ssh-words.ts': ['Permission denied', 'key in'],
   'dataplane/host/io/egress-bridge.ts': ['policy drop'],
+  'features/backup/core/read-errors.ts': ['no such file or directory'],
   'features/backup/core/restic-script.ts': [
     'Permission denied',
     'does not exist',
