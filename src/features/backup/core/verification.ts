@@ -1,6 +1,7 @@
 /** Decides which part of the repository a run reads, and says what has been verified. */
-import type { BackupSettings } from '../../../model/backup/settings.js';
+
 import { NEW_ROTATION, ROTATION_LEVEL, ROTATION_PARTS } from '../../../model/backup/rotation.js';
+import type { BackupSettings } from '../../../model/backup/settings.js';
 import type { BackupRow } from '../../../model/backup/state.js';
 import { formatUtc } from '../../../model/cron.js';
 

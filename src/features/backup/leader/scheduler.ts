@@ -21,7 +21,10 @@ class Adoption {
   }
 
   update(manager: Manager, row: BackupRow): void {
-    if (!mayBeInherited(row) || levelOf(manager.cluster()) < ADOPTION_LEVEL) return this.cancel();
+    if (!mayBeInherited(row) || levelOf(manager.cluster()) < ADOPTION_LEVEL) {
+      this.cancel();
+      return;
+    }
     const key = `${row.era} ${row.run} ${row.configuredAtMs}`;
     if (key === this.#key) return;
     this.cancel();
