@@ -244,11 +244,14 @@ t.test('renames that cannot be undone leave the fence until a restore succeeds',
   await node.step('discard');
   t.equal(node.observe().isFenced, true);
 
-  await node.stage('00000001');
-  await t.rejects(switchOver({ ...node.parts, changePins: fail }), UNCHANGED);
+  // As in the product, each attempt has its own ID, which also names the replaced data.
+  const repeat = async (attempt: string, parts: Partial<SwitchParts> = {}) => {
+    await node.stage(attempt);
+    return switchOver({ ...node.parts, step: (name) => node.step(name, { attempt }), ...parts });
+  };
+  await t.rejects(repeat('aaaaaaaa', { changePins: fail }), UNCHANGED);
   t.equal(node.observe().isFenced, true, 'a failed repetition keeps the fence');
-  await node.stage('00000001');
-  await switchOver(node.parts);
+  await repeat('bbbbbbbb');
   t.strictSame(node.observe(), RESTORED);
 });
 
