@@ -104,7 +104,7 @@ const PROXY_LOGIN = /Proxy Authentication Required/;
 const LOCKED = /already locked/;
 const UNTRUSTED = /certificate signed by unknown authority/;
 
-/** The messages of Linux, MinIO and Backblaze B2. Ceph sends only the code. */
+/** Matches the out-of-space errors of Linux, MinIO and Backblaze B2, and Ceph's S3 error code. */
 const NO_SPACE =
   /no space left|quota ?exceeded|minimum free (?:disk|drive) threshold|storage cap exceeded/i;
 /** Excludes the node's own disk, which has restic's temporary files and a restore's target. */
@@ -117,7 +117,7 @@ const isWriteRefused = (line: string) => NO_SPACE.test(line) && REPOSITORY_WRITE
 const isRepositoryFull = (errors: string) =>
   errors.split('\n').some((line) => isWriteRefused(line) || SFTP_WRITE_FAILURE.test(line));
 
-/** The words of AWS, MinIO and Backblaze B2. Ceph sends only the code. */
+/** Matches the errors for a rejected S3 key from AWS, MinIO and Backblaze B2, and Ceph's S3 error codes. */
 const KEY_REJECTED =
   /Access Key Id you provided does not exist|signature we calculated does not match|Access ?Denied|InvalidAccessKeyId|SignatureDoesNotMatch|Malformed Access Key Id|key '\w{1,64}' is not valid/i;
 

@@ -28,7 +28,7 @@ export function chooseVerifyMode(
 const isRotating = ({ settings, rotation }: BackupRow) =>
   settings.verify === 'rotate' || rotation?.isDamaged === true;
 
-/** Returns the part that the next check reads, or `undefined` for a random sample. */
+/** Returns the subset of the repository that the next `restic check` reads, or `undefined` for a random sample. */
 export const findNextPart = (row: BackupRow) =>
   isRotating(row) ? (row.rotation ?? NEW_ROTATION).nextPart : undefined;
 

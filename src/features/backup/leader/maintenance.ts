@@ -42,7 +42,7 @@ export class Maintenance {
     return selectExpired(await this.#repository.listSnapshots(), this.#run, this.#readRetention());
   }
 
-  /** The check comes first: nothing is deleted from a repository that is known to be damaged. */
+  /** Runs `restic check` before deleting any backup, so that a repository known to be damaged loses nothing more. */
   async perform(needsPrune: boolean): Promise<void> {
     const repository = this.#repository;
     try {

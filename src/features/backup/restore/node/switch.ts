@@ -16,7 +16,7 @@ import type { Workspace } from './workspace.js';
 /** How long the fence outlasts a step, unless the next one begins. */
 export const LEASE_MS = 60_000;
 
-/** Restores of different replicas can share a volume. */
+/** Serializes the renames of concurrent restores, because different replicas can share a volume. */
 const renames = new OperationQueue();
 
 export interface SwitchOptions {

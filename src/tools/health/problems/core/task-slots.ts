@@ -5,7 +5,7 @@ import { isTerminal, type TaskObject } from '../../../../model/service-model.js'
 import { findCauses } from '../../../../model/task-reasons.js';
 import type { ServiceFacts } from './facts.js';
 
-/** Failures that are further apart than this and the restart delay are not one series. */
+/** The longest gap between two failures of one crash loop, not counting the restart delay. */
 const SERIES_GAP_MS = 600_000;
 
 /** A slot has the tasks of one replica, or those of a global service on one node, newest first. */
