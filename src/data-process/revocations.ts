@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { attempt } from '../base/attempt.js';
+import { coalesce } from '../base/io/coalesce.js';
 import { listClients } from '../dataplane/io/index.js';
 import type { AcceptedConnection, IdentityPolicy } from '../dataplane/overlay/index.js';
 import type { AppliedChange, Rows } from './rows.js';
@@ -16,7 +17,7 @@ export class Revocations {
   readonly #rows: Rows;
   readonly #probe: (id: string, connections: readonly AcceptedConnection[]) => void;
   readonly #pending = new Set<string>();
-  #isRunning = false;
+  readonly #requestRun = coalesce(() => this.#run());
 
   constructor(rows: Rows, probe: (id: string, connections: readonly AcceptedConnection[]) => void) {
     this.#rows = rows;
@@ -34,11 +35,10 @@ export class Revocations {
       if (narrowed.has(`${vni} ${identity}`) && this.#rows.of('links').has(id))
         this.#pending.add(id);
     }
-    if (!this.#isRunning) void this.#run();
+    void this.#requestRun();
   }
 
   async #run(): Promise<void> {
-    this.#isRunning = true;
     for (const id of this.#pending) {
       // Reading a table of sockets takes milliseconds, so other work gets a turn before each.
       await delay(1);
@@ -49,7 +49,6 @@ export class Revocations {
         if (connections.length > 0) await delay(PAUSE_MS);
       }
     }
-    this.#isRunning = false;
   }
 
   #list(id: string): AcceptedConnection[] {

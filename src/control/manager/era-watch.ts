@@ -50,6 +50,15 @@ export class EraWatch {
   async check(reachable: ReadonlySet<NodeId>, onSuccessor: () => void): Promise<void> {
     if (this.#isAsking) return;
     this.#isAsking = true;
+    try {
+      await this.#askAbsent(reachable);
+    } finally {
+      this.#isAsking = false;
+    }
+    if (this.successor !== undefined) onSuccessor();
+  }
+
+  async #askAbsent(reachable: ReadonlySet<NodeId>): Promise<void> {
     const missed = [...this.#manager.group.replica.state.rows('node')].filter(
       ({ id, manager, state, description }) =>
         !reachable.has(id) &&
@@ -66,8 +75,6 @@ export class EraWatch {
       ((await this.#manager.fresh()) === undefined || this.#manager.isCutOff)
     )
       this.successor = this.#findSuccessor();
-    this.#isAsking = false;
-    if (this.successor !== undefined) onSuccessor();
   }
 
   /** Every former manager and every snapshot has the CA's key, so the proof is the own key of a present manager. */

@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { coalesce } from '../../base/io/coalesce.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
@@ -43,8 +44,7 @@ export class LeaderTasks {
   readonly #stopChecks: () => void;
   readonly #unwatch: () => void;
   #soon: NodeJS.Timeout | undefined;
-  #running = false;
-  #again = false;
+  readonly #check = coalesce(() => this.#run());
   #closed = false;
   /** Next check of the ingress network. */
   #ingressAtMs = 0;
@@ -56,7 +56,7 @@ export class LeaderTasks {
   constructor(group: ManagerGroup, features: readonly ManagerHooks[] = []) {
     this.#group = group;
     this.#features = features;
-    this.#stopChecks = addHousekeeping(() => this.#check());
+    this.#stopChecks = addHousekeeping(() => void this.#check());
     this.#unwatch = group.replica.store.watch((changes) => {
       if (changes.some(({ table }) => WAKING_TABLES.has(table))) this.wake();
     });
@@ -66,7 +66,7 @@ export class LeaderTasks {
     const delayMs = SETTLE_MS + SETTLE_MS_PER_NODE * this.#group.replica.state.size('node');
     this.#soon ??= setTimeout(() => {
       this.#soon = undefined;
-      this.#check();
+      void this.#check();
     }, delayMs);
   }
 
@@ -77,23 +77,9 @@ export class LeaderTasks {
     this.#unwatch();
   }
 
-  #check(): void {
+  async #run(): Promise<void> {
     const { role, leaderReady } = this.#group.replica.current;
     if (this.#closed || role !== 'leader' || !leaderReady) return;
-    if (this.#running) {
-      this.#again = true;
-      return;
-    }
-    this.#running = true;
-    void this.#run().finally(() => {
-      this.#running = false;
-      if (!this.#again) return;
-      this.#again = false;
-      this.wake();
-    });
-  }
-
-  async #run(): Promise<void> {
     for (const task of [
       () => this.#settleMembers(),
       () => this.#settleRoles(),

@@ -74,9 +74,12 @@ export class ManagerSearch {
     this.#pausedAtMs = nowMs;
     this.#searches += 1;
     this.#isSearching = true;
-    const tried = new Set(session.managers().map(formatHostPort));
-    await Promise.all(this.#nextMembers().map((member) => this.#searchAt(member, tried)));
-    this.#isSearching = false;
+    try {
+      const tried = new Set(session.managers().map(formatHostPort));
+      await Promise.all(this.#nextMembers().map((member) => this.#searchAt(member, tried)));
+    } finally {
+      this.#isSearching = false;
+    }
   }
 
   #nextMembers(): readonly SearchedMember[] {

@@ -2,6 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { attempt } from '../../../base/attempt.js';
 import { groupBy } from '../../../base/collections.js';
 import { errorMessage } from '../../../base/error.js';
+import { coalesce } from '../../../base/io/coalesce.js';
 import { CoreDriver, nowMs } from '../../../base/io/driver.js';
 import { addHousekeeping } from '../../../base/io/housekeeping.js';
 import type { Logger } from '../../../base/logger.js';
@@ -112,8 +113,11 @@ export class FloatingAddresses {
   /** With two links on one segment, the host hears its own answers. */
   #ownMacs: ReadonlySet<number | undefined> | undefined;
   #decisions = '';
-  #running: Promise<void> | undefined;
-  #isStale = false;
+  readonly #requestRun = coalesce(
+    () => this.#run(),
+    (error) =>
+      this.#options.log.warn({ error: errorMessage(error) }, 'floating addresses not updated'),
+  );
   #linksTimer: NodeJS.Timeout | undefined;
   #isLeaving = false;
   #isStopped = false;
@@ -136,8 +140,7 @@ export class FloatingAddresses {
 
   /** Reads `wanted` and the host again. */
   refresh(): void {
-    this.#isStale = true;
-    this.#running ??= this.#run();
+    void this.#requestRun();
   }
 
   listNeeds(): ReadonlyMap<string, Candidate['need']> {
@@ -189,7 +192,8 @@ export class FloatingAddresses {
     this.#driver.stop();
     clearTimeout(this.#linksTimer);
     for (const stop of this.#stops) stop();
-    await this.#running;
+    // Wait for the current run; the requested one does nothing.
+    await this.#requestRun();
     for (const port of this.#ports.values()) port.close();
     if (!keepsAddresses) {
       this.#election.candidates.clear();
@@ -216,18 +220,8 @@ export class FloatingAddresses {
   }
 
   async #run(): Promise<void> {
-    // The caller may be in the middle of an update.
-    await Promise.resolve();
-    while (this.#isStale && !this.#isStopped) {
-      this.#isStale = false;
-      try {
-        await this.#observe();
-        if (!this.#isStopped) await this.#apply();
-      } catch (error) {
-        this.#options.log.warn({ error: errorMessage(error) }, 'floating addresses not updated');
-      }
-    }
-    this.#running = undefined;
+    if (!this.#isStopped) await this.#observe();
+    if (!this.#isStopped) await this.#apply();
   }
 
   /** Tells the election what the host and the node are like. */
@@ -364,7 +358,7 @@ export class FloatingAddresses {
     if (addressState === 'held') log.info({ address, link: link?.name }, 'floating address taken');
     if (addressState === 'parked') log.info({ address }, 'floating address handed over');
     if (addressState === 'none') log.info({ address }, 'floating address removed');
-    this.#isStale = true;
+    this.refresh();
     onChange();
   }
 
@@ -372,6 +366,6 @@ export class FloatingAddresses {
     if (this.#errors.has(address)) return;
     this.#errors.set(address, { message, atMs: nowMs() });
     this.#options.log.warn({ address, error: message }, 'floating address not usable');
-    this.#isStale = true;
+    this.refresh();
   }
 }

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { errorMessage } from '../../../base/error.js';
+import { coalesce } from '../../../base/io/coalesce.js';
 import { CoreDriver, nowMs } from '../../../base/io/driver.js';
 import { addHousekeeping } from '../../../base/io/housekeeping.js';
 import type { Logger } from '../../../base/logger.js';
@@ -24,21 +25,6 @@ export interface RoutesOptions extends GatewaysOptions {
   readonly log: Logger;
   readonly save: SetRow;
   send(node: string, bytes: Uint8Array): void;
-}
-
-/** Returns a function that runs `pass` after the current run has ended. Calls that wait together share one run. */
-function coalesce(pass: () => Promise<void>): () => Promise<void> {
-  let last = Promise.resolve();
-  let isWaiting = false;
-  return () => {
-    if (isWaiting) return last;
-    isWaiting = true;
-    last = last.then(() => {
-      isWaiting = false;
-      return pass();
-    });
-    return last;
-  };
 }
 
 /** Connects the two roles of a node, client and gateway, to the health checks. */

@@ -5,6 +5,7 @@ import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
 import { setOrDelete } from '../../../base/collections.js';
 import { errorMessage } from '../../../base/error.js';
+import { coalesce } from '../../../base/io/coalesce.js';
 import { addHousekeeping } from '../../../base/io/housekeeping.js';
 import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.js';
@@ -54,7 +55,11 @@ export class RouterNamespaces {
   /** The key is the attachment ID. */
   readonly #holders = new Map<string, ProxyProcess>();
   #stopChecks: (() => void) | undefined;
-  #state: 'idle' | 'running' | 'stale' | 'closed' = 'idle';
+  #isClosed = false;
+  readonly #requestReconcile = coalesce(
+    () => this.#reconcile(),
+    (error) => this.#agent.log.warn({ error: errorMessage(error) }, 'route gateways not updated'),
+  );
 
   constructor(agent: Pick<AgentParts, 'config' | 'log'>, swarm: Swarm) {
     this.#agent = agent;
@@ -64,26 +69,20 @@ export class RouterNamespaces {
   }
 
   update(): void {
-    if (this.#state === 'running') this.#state = 'stale';
-    if (this.#state !== 'idle') return;
-    const wanted = this.#swarm.assignments.attachments.filter(isGatewayAttachment);
-    if (wanted.length + this.#holders.size + this.errors.size === 0) return;
-    this.#stopChecks ??= addHousekeeping(() => this.update());
-    this.#state = 'running';
-    void this.#reconcile(wanted).then(() => {
-      const before = this.#state;
-      if (before !== 'closed') this.#state = 'idle';
-      if (before === 'stale') this.update();
-    });
+    void this.#requestReconcile();
   }
 
   /** The holders keep running. They end with the node's data processes. */
   close(): void {
-    this.#state = 'closed';
+    this.#isClosed = true;
     this.#stopChecks?.();
   }
 
-  async #reconcile(wanted: readonly AttachmentObject[]): Promise<void> {
+  async #reconcile(): Promise<void> {
+    if (this.#isClosed) return;
+    const wanted = this.#swarm.assignments.attachments.filter(isGatewayAttachment);
+    if (wanted.length + this.#holders.size + this.errors.size === 0) return;
+    this.#stopChecks ??= addHousekeeping(() => this.update());
     for (const [id, holder] of this.#holders) {
       if (isRunning(holder) && wanted.some((one) => one.id === id)) continue;
       await this.#swarm.attachments.removeAssigned(id);
@@ -94,7 +93,7 @@ export class RouterNamespaces {
       if (!wanted.some(({ networkId }) => networkId === id)) this.errors.delete(id);
     for (const object of wanted) {
       const error = await this.#attach(object).then(() => undefined, errorMessage);
-      if (this.#state === 'closed') return;
+      if (this.#isClosed) return;
       if (error !== undefined && error !== this.errors.get(object.networkId))
         this.#agent.log.warn({ network: object.networkId, error }, 'route gateway not created');
       setOrDelete(this.errors, object.networkId, error);
@@ -103,8 +102,7 @@ export class RouterNamespaces {
 
   async #attach(object: AttachmentObject): Promise<void> {
     const { attachments, host } = this.#swarm;
-    if (this.#state === 'closed' || attachments.list().some(({ saved }) => saved.id === object.id))
-      return;
+    if (this.#isClosed || attachments.list().some(({ saved }) => saved.id === object.id)) return;
     if (this.#agent.config.outside === 'none')
       throw new Error('the agent runs with --outside none');
     const { pid } = this.#holders.get(object.id) ?? (await this.#startHolder(object.id));

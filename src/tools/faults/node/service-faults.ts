@@ -1,6 +1,6 @@
 import type { Log } from '../../../agent/host/log.js';
 import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
-import { OperationQueue } from '../../../base/io/operation-queue.js';
+import { coalesce } from '../../../base/io/coalesce.js';
 import type { Fault, ServiceTargets } from '../wire/messages.js';
 import { findTargets, followsProcesses } from './local-targets.js';
 
@@ -9,15 +9,15 @@ const POLL_MS = 1_000;
 
 /** Keeps the injector's targets up to date while tasks start and stop during a fault between services. */
 export class ServiceFaults {
+  /** Resolves when the injector has the current targets. */
+  readonly update = coalesce(() => this.#sendTargets());
   readonly #node: OwnNode;
   readonly #log: Log;
   readonly #send: (targets: ServiceTargets) => Promise<unknown>;
   #faults: readonly Fault[] = [];
   /** The injector has these targets, as JSON. */
   #sent = JSON.stringify(NOTHING);
-  readonly #updates = new OperationQueue();
   #poll: NodeJS.Timeout | undefined;
-  #next: Promise<void> | undefined;
 
   constructor(node: OwnNode, log: Log, send: (targets: ServiceTargets) => Promise<unknown>) {
     this.#node = node;
@@ -34,21 +34,16 @@ export class ServiceFaults {
     this.#follow();
   }
 
-  /** Resolves when the injector has the current targets. Calls that wait for a running update share the next one. */
-  update(): Promise<void> {
-    this.#next ??= this.#updates.run(async () => {
-      this.#next = undefined;
-      const swarm = this.#node.active;
-      if (swarm === undefined) return;
-      // A restarting agent does not know its tasks yet, and leaves the injector's targets as they are.
-      if (swarm.tasks === undefined && this.#faults.some(followsProcesses)) return;
-      const targets = this.#faults.length > 0 ? await findTargets(swarm, this.#faults) : NOTHING;
-      const json = JSON.stringify(targets);
-      if (json === this.#sent) return;
-      this.#sent = json;
-      await this.#send(targets);
-    });
-    return this.#next;
+  async #sendTargets(): Promise<void> {
+    const swarm = this.#node.active;
+    if (swarm === undefined) return;
+    // A restarting agent does not know its tasks yet, and leaves the injector's targets as they are.
+    if (swarm.tasks === undefined && this.#faults.some(followsProcesses)) return;
+    const targets = this.#faults.length > 0 ? await findTargets(swarm, this.#faults) : NOTHING;
+    const json = JSON.stringify(targets);
+    if (json === this.#sent) return;
+    this.#sent = json;
+    await this.#send(targets);
   }
 
   #follow(): void {
