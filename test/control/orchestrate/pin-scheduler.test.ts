@@ -238,15 +238,14 @@ function buildHolds(
     ...sketch,
     others: [pinned, ...(sketch.others ?? []).map((other) => ({ ...pinned, ...other }))],
   });
-  const scheduler = new GroupScheduler(taskIn(scope.draft, 't'), scope);
-  return { scheduler, holds: scope.holds };
+  return new GroupScheduler(taskIn(scope.draft, 't'), scope);
 }
 
 t.test('a pinned replica without a task holds its reservation', async (t) => {
   for (const resource of RESOURCES) {
     const room = (db: ServiceSketch = {}, sketch: Sketch = {}) =>
       [10, 9, 8, 7, 6, 5, 4, 3, 2, 1, 0].find((wanted) =>
-        buildHolds(resource, wanted, db, sketch).scheduler.next(),
+        buildHolds(resource, wanted, db, sketch).next(),
       );
     const two = { pins: [pin(1, 'a'), pin(2, 'a')] };
     const using = (amount: number) => {
@@ -257,7 +256,7 @@ t.test('a pinned replica without a task holds its reservation', async (t) => {
     t.equal(room({ tasks: ['db@a running'] }), 6, 'a running replica counts once');
     t.equal(room({ ...two, replicas: 2 }), 2, 'two replicas');
     t.equal(room(two), 6, 'scaled down');
-    t.equal(room({ ...two, replicas: 0, service: { updatedAtMs: NOW_MS } }), 2, 'stopped');
+    t.equal(room({ ...two, replicas: 0, service: { updatedAtMs: NOW_MS } }), 10, 'stopped');
     t.equal(room({}, using(6)), 0, 'the replica just fits');
     t.equal(room({}, using(7)), 3, 'the replica does not fit anyway');
     t.equal(room(JOB), 10, 'a job');
@@ -267,21 +266,18 @@ t.test('a pinned replica without a task holds its reservation', async (t) => {
   }
 });
 
-t.test('the hold of a stopped service ends after a day', async (t) => {
+t.test('a stopped replica diverts a task for a day, and blocks none', async (t) => {
   const stoppedFor = (ms: number) => ({ replicas: 0, service: { updatedAtMs: ago(ms) } });
-  const attempt = (db: ServiceSketch, sketch: Sketch = {}) => {
-    const { scheduler, holds } = buildHolds('nanoCpus', 7, db, sketch);
-    return [scheduler.next()?.nodeId, holds.takeExpiryMs(), holds.takeExpiryMs()];
-  };
-  t.strictSame(attempt(stoppedFor(DAY_MS - 1)), [undefined, NOW_MS + 1, undefined]);
-  t.strictSame(attempt(stoppedFor(DAY_MS)), ['a', undefined, undefined]);
-  t.strictSame(attempt({}), [undefined, undefined, undefined], 'a service with replicas');
-  const elsewhere = {
-    nodes: { a: { nanoCpus: 10 }, b: { nanoCpus: 10 }, c: { nanoCpus: 10 } },
-    others: [
-      { ...holder('later', 'b'), ...stoppedFor(0) },
-      { ...holder('always', 'c'), replicas: 1 },
-    ],
-  };
-  t.equal(attempt(stoppedFor(DAY_MS - 1), elsewhere)[1], NOW_MS + 1, 'the first of several');
+  const nodes = { a: { nanoCpus: 10 }, b: { nanoCpus: 10 } };
+  const choose = (db: ServiceSketch) => buildHolds('nanoCpus', 7, db, { nodes }).next()?.nodeId;
+  t.equal(choose(stoppedFor(DAY_MS - 1)), 'b');
+  t.equal(choose(stoppedFor(DAY_MS)), 'a');
+  const bind = (db: ServiceSketch) =>
+    buildHolds('nanoCpus', 7, db, { nodes }).onNode(pin(1, 'a').nodeId);
+  t.ok(bind(stoppedFor(0)), 'a task that is bound to the node');
+  t.notOk(bind({}), 'a service with replicas');
+  t.match(
+    buildHolds('nanoCpus', 7, {}).explain(),
+    /resources are held for the pinned service db on 1 node/,
+  );
 });

@@ -15,6 +15,7 @@ interface Options {
   readonly on?: string;
   readonly gigabytes?: number;
   readonly image?: string;
+  readonly restart?: 'none';
 }
 
 const DATA = { volumes: ['data'] };
@@ -45,6 +46,7 @@ class Swarm extends VirtualSwarm {
         : { kind: 'replicated', replicas },
       task: {
         container: { image, mounts },
+        ...(options.restart && { restart: { condition: options.restart } }),
         placement: { constraints: on ? [`node.hostname==${on}`] : [] },
         resources: { reservations: { memoryBytes: gigabytes * 1e9 } },
       },
@@ -56,6 +58,13 @@ class Swarm extends VirtualSwarm {
         ? this.apply({ kind: 'service_create', id, spec })
         : this.apply({ kind: 'service_update', id, spec, version, authFrom: 'spec' });
     assert.equal(refusal, undefined);
+    return this.settle();
+  }
+
+  crash(name: string): this {
+    const status = { state: 'failed', atMs: this.nowMs, message: '' } as const;
+    for (const { id } of [...this.store.tasksOfService(idOf(name))].filter(isWanted))
+      this.apply(commandOf({ kind: 'task_status', id, status }));
     return this.settle();
   }
 
@@ -110,39 +119,51 @@ t.test('a new pinned service joins a job that was created first', async (t) => {
 });
 
 const LARGE = { on: 'a', gigabytes: 5 };
+const crowdDb = () => new Swarm().deploy('db', { ...DB, ...LARGE }).deploy('other', LARGE);
 const stopDb = () =>
-  new Swarm()
-    .deploy('db', { ...DB, ...LARGE })
-    .deploy('other', LARGE)
-    .deploy('db', { ...DB, ...LARGE, replicas: 0 });
+  new Swarm().deploy('db', { ...DB, ...LARGE }).deploy('db', { ...DB, ...LARGE, replicas: 0 });
 
-t.test('a pinned replica keeps its reservation while it is stopped or updated', async (t) => {
-  const swarm = stopDb();
-  t.match(swarm.locate('other'), /resources are held for the pinned service db on 1 node/);
+t.test('a pinned replica keeps its reservation while it is restarted or updated', async (t) => {
+  const swarm = crowdDb();
+  t.equal(swarm.crash('db').locate('db'), 'a');
   swarm.elect();
   t.equal(
     swarm.deploy('small', { on: 'a', gigabytes: 3 }).locate('small'),
     'a',
     'the rest is free',
   );
-  t.equal(swarm.deploy('db', { ...DB, ...LARGE }).locate('db'), 'a');
   t.equal(swarm.deploy('db', { ...DB, ...LARGE, gigabytes: 4 }).locate('db'), 'a');
   t.match(swarm.locate('other'), /insufficient resources/);
 });
 
+t.test('a stopped replica keeps its reservation if other tasks fit elsewhere', async (t) => {
+  const swarm = stopDb().deploy('small', { on: 'b' }).deploy('other', { gigabytes: 5 });
+  t.equal(swarm.locate('other'), 'b');
+  t.equal(swarm.deploy('db', { ...DB, ...LARGE }).locate('db'), 'a');
+});
+
 t.test('a hold blocks nothing needlessly', async (t) => {
   const ends: Record<string, (swarm: Swarm) => unknown> = {
-    'after a day': (swarm) => swarm.run(24 * 3_600_000),
+    'it is scaled to zero': (swarm) => swarm.deploy('db', { ...DB, ...LARGE, replicas: 0 }),
+    'it is not restarted': (swarm) =>
+      swarm.deploy('db', { ...DB, ...LARGE, restart: 'none' }).crash('db'),
     'the service is removed': (swarm) => swarm.apply({ kind: 'service_remove', id: idOf('db') }),
-    'it reserves nothing': (swarm) => swarm.deploy('db', { ...DB, replicas: 0 }),
+    'it reserves nothing': (swarm) => swarm.deploy('db', DB),
     'it could never fit': (swarm) => swarm.deploy('db', { ...DB, gigabytes: 9 }),
     'it may not run there': (swarm) => swarm.deploy('db', { ...DB, ...LARGE, on: 'b' }),
   };
   for (const [what, end] of Object.entries(ends)) {
-    const swarm = stopDb();
+    const swarm = crowdDb();
     end(swarm);
     t.equal(swarm.settle().locate('other'), 'a', what);
   }
+  t.equal(
+    stopDb()
+      .deploy('db16', { ...DB, ...LARGE, volumes: ['new'] })
+      .locate('db16'),
+    'a',
+    'a pinned successor',
+  );
   t.equal(
     stopDb()
       .deploy('job', { ...DATA, ...LARGE })

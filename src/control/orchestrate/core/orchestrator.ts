@@ -274,6 +274,11 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     const hadResources = before !== undefined && !isFinished(before);
     if (hadResources && (after === undefined || isTerminal(after.status.state)))
       this.#shouldSchedule = true;
+    // A pinned replica that is not restarted no longer holds its reservations.
+    if (before && isWanted(before) && !isWanted(task) && this.#view.pinsOf(task.serviceName)) {
+      this.#shouldSchedule = true;
+      this.#schedulePass(nowMs);
+    }
     if (this.#affectsService(before, after)) {
       (this.#isLeftOver(before, nowMs) ? this.#affected : this.#dirty).add(task.serviceId);
       this.#schedulePass(nowMs);
@@ -466,8 +471,6 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       const pins =
         draft.isPinned || draft.isJob ? new PinScheduler(draft, scope, newPins) : undefined;
       scheduleTasks(draft, scope, pins, refusal?.reason);
-      const expiryMs = holds.takeExpiryMs();
-      if (expiryMs !== undefined) draft.wakeAt(expiryMs);
     }
     pass.loads.undo();
     return drafts;

@@ -1,4 +1,8 @@
-/** A pinned replica can run on no other node, so its CPU and memory reservations stay held while it has no task. */
+/**
+ * A pinned replica can run on no other node, so its CPU and memory reservations stay held while it has no task. The hold
+ * is strict between two tasks, as in a restart or an update. That of a stopped replica only makes tasks prefer other nodes.
+ */
+
 import { entryOf, groupBy } from '../../../base/collections.js';
 import { isPinned, listData, toMounting } from '../../../model/pins.js';
 import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
@@ -6,9 +10,10 @@ import type { NodeId } from '../../../model/swarm-model.js';
 import { writeObstacle } from '../../../model/task-reasons.js';
 import type { Filter, KnownNodeLoad } from './filters.js';
 import { isAllowed } from './outdated.js';
+import { isWanted } from './task-state.js';
 import type { View } from './view.js';
 
-/** Long enough for maintenance. A service that stays at zero replicas must not block its node forever. */
+/** Long enough for maintenance. A service that stays at zero replicas must not distort placement forever. */
 const STOPPED_HOLD_MS = 24 * 3_600_000;
 
 /** The replicas of one service on one node. */
@@ -16,7 +21,8 @@ interface Hold {
   readonly service: ServiceObject;
   readonly replicas: number;
   readonly data: readonly string[];
-  readonly untilMs: number | undefined;
+  /** How many of the replicas are not stopped. */
+  readonly wantedReplicas: number;
 }
 
 /** The holds during one scheduling pass. */
@@ -24,29 +30,20 @@ export class PinHolds {
   readonly #view: View;
   readonly #nowMs: number;
   #byNode: Map<NodeId, Hold[]> | undefined;
-  #expiryMs: number | undefined;
 
   constructor(view: View, nowMs: number) {
     this.#view = view;
     this.#nowMs = nowMs;
   }
 
-  /** Returns when the first of the holds ends that have rejected a node since the last call. */
-  takeExpiryMs(): number | undefined {
-    const expiryMs = this.#expiryMs;
-    this.#expiryMs = undefined;
-    return expiryMs;
-  }
-
-  filterFor(task: TaskObject): Filter {
+  /** @param sparesStopped Whether the holds of stopped replicas count too. */
+  filterFor(task: TaskObject, sparesStopped: boolean): Filter {
     let name = '';
     return {
       fits: (load) => {
-        const hold = this.#findDisplaced(task, load);
+        const hold = this.#findDisplaced(task, load, sparesStopped);
         if (hold === undefined) return true;
         name = hold.service.spec.name;
-        const { untilMs } = hold;
-        if (untilMs !== undefined) this.#expiryMs = Math.min(untilMs, this.#expiryMs ?? untilMs);
         return false;
       },
       explain: (nodes) => writeObstacle('held', { name })(nodes),
@@ -54,7 +51,7 @@ export class PinHolds {
   }
 
   /** Returns a hold that fits on the node now, but not beside the task. */
-  #findDisplaced(task: TaskObject, load: KnownNodeLoad): Hold | undefined {
+  #findDisplaced(task: TaskObject, load: KnownNodeLoad, sparesStopped: boolean): Hold | undefined {
     const { node } = load;
     this.#byNode ??= this.#listHolds();
     const holds = this.#byNode.get(node.id);
@@ -70,7 +67,8 @@ export class PinHolds {
       if (hold.data.some((one) => mounted.includes(one)) || !isAllowed(hold, node)) continue;
       const { id, spec } = hold.service;
       const { nanoCpus = 0, memoryBytes = 0 } = spec.task.resources?.reservations ?? {};
-      for (let count = load.activeOf(id); count < hold.replicas; count++) {
+      const replicas = sparesStopped ? hold.replicas : hold.wantedReplicas;
+      for (let count = load.activeOf(id); count < replicas; count++) {
         if (nanoCpus > freeCpus || memoryBytes > freeBytes) break;
         freeCpus -= nanoCpus;
         freeBytes -= memoryBytes;
@@ -86,13 +84,22 @@ export class PinHolds {
       const { name, mode, task } = service.spec;
       const row = task.resources?.reservations && this.#view.pinsOf(name);
       if (!row || mode.kind !== 'replicated' || service.pendingDelete) continue;
-      const untilMs = mode.replicas === 0 ? service.updatedAtMs + STOPPED_HOLD_MS : undefined;
-      if (!isPinned(service.spec, row) || (untilMs !== undefined && untilMs <= this.#nowMs))
-        continue;
+      const isExpired = mode.replicas === 0 && service.updatedAtMs + STOPPED_HOLD_MS <= this.#nowMs;
+      if (!isPinned(service.spec, row) || isExpired) continue;
+      // A replica is also stopped if its restart policy has given up.
+      const slots = groupBy([...this.#view.tasksOfService(service.id)], ({ slot }) => slot);
+      const isSlotWanted = (slot: number) =>
+        mode.replicas > 0 && (slots.get(slot)?.some(isWanted) ?? true);
       const wanted = mode.replicas === 0 ? row.pins : row.pins.slice(0, mode.replicas);
       for (const [nodeId, pins] of groupBy(wanted, (pin) => pin.nodeId)) {
         const data = pins.flatMap((pin) => pin.data);
-        entryOf(byNode, nodeId, () => []).push({ service, replicas: pins.length, data, untilMs });
+        const wantedReplicas = pins.filter(({ slot }) => isSlotWanted(slot)).length;
+        entryOf(byNode, nodeId, () => []).push({
+          service,
+          replicas: pins.length,
+          wantedReplicas,
+          data,
+        });
       }
     }
     return byNode;

@@ -4,6 +4,7 @@
  * Tasks of one service and spec version have the same requirements, so they are placed as a group that shares the
  * filtering and sorting of nodes:
  * 1. Filters remove unsuitable nodes. Soft constraints apply at first, and are dropped when no node satisfies them.
+ *    After them, the holds of stopped pinned replicas are dropped too.
  * 2. Placement preferences arrange the nodes in a tree by label, such as zone and then rack. At each level, the branch
  *    with the fewest tasks of the service wins.
  * 3. The strategy picks a node in that leaf. `spread` and `binpack` rank nodes on which the service keeps failing last;
@@ -41,7 +42,7 @@ export interface SchedulerScope {
    * Supplies a node filter that keeps capacity free for replicas that are pinned to a node by their volumes, but
    * currently have no task there. Otherwise other tasks could fill the only node on which they can restart.
    */
-  readonly holds?: { filterFor(task: TaskObject): Filter };
+  readonly holds?: { filterFor(task: TaskObject, sparesStopped: boolean): Filter };
   /** An extra node filter, applied in addition to the task's own requirements. */
   readonly filter?: Filter;
   /** During a rebalance, identifies the nodes that the tasks came from. They win ties, which avoids needless moves. */
@@ -61,7 +62,7 @@ export class GroupScheduler {
   readonly #scope: SchedulerScope;
   readonly #task: TaskObject;
   readonly #filters: readonly Filter[];
-  /** Candidate sets to try in order: nodes that also satisfy the soft constraints, then all suitable nodes. */
+  /** Candidate sets to try in order: nodes that also satisfy the soft constraints and holds, and last all suitable nodes. */
   readonly #stages: (() => DecisionTree)[];
   #stage: DecisionTree | undefined;
   #explanation: string | undefined;
@@ -81,18 +82,20 @@ export class GroupScheduler {
         .filter(({ publishMode }) => publishMode === 'ingress').length;
     const shared = {
       filter: scope.filter,
-      sparesHolds: scope.holds?.filterFor(task),
+      sparesHolds: scope.holds?.filterFor(task, false),
       networkDriver: (id: NetworkId) => scope.view.networkDriver(id),
       ingressPorts,
       needsFullTemplates: needsFullTemplates(task, scope.view),
       levelNeeds: levelNeedsOf(task, scope.view),
     };
     this.#filters = filtersOf(task, { ...shared, constraints: hard });
-    this.#stages = [() => this.#branch(this.#filters)];
-    if (hard.length < constraints.length) {
-      const all = filtersOf(task, { ...shared, constraints });
-      this.#stages.unshift(() => this.#branch(all));
-    }
+    const stages = [this.#filters];
+    if (hard.length < constraints.length)
+      stages.unshift(filtersOf(task, { ...shared, constraints }));
+    const { nanoCpus = 0, memoryBytes = 0 } = task.spec.resources?.reservations ?? {};
+    const sparesStopped = nanoCpus + memoryBytes > 0 && scope.holds?.filterFor(task, true);
+    if (sparesStopped) stages.unshift(...stages.map((filters) => [...filters, sparesStopped]));
+    this.#stages = stages.map((filters) => () => this.#branch(filters));
   }
 
   /** Next assignment; `undefined` if no node is suitable. */
