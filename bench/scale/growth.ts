@@ -78,6 +78,14 @@ export async function measureGrowth(
     const { tookMs, failed } = await updateUnderRequests(swarm);
     note('update, one agent frozen [s]', tookMs / 1000);
     note('failed requests, one agent frozen', failed);
+    // In a small swarm, that update ends before the managers notice the frozen agent.
+    await until('the frozen agent is noticed', SWARM_WAIT, async () =>
+      (await swarm.client.get('/nodes')).some(({ Status }) => Status.State !== 'ready'),
+    );
+    note(
+      'update, one agent known to be frozen [s]',
+      (await updateUnderRequests(swarm)).tookMs / 1000,
+    );
   } finally {
     process.kill(swarm.bystander.pid, 'SIGCONT');
   }

@@ -24,6 +24,7 @@ import type { Listeners } from './listeners.js';
 import type { NonceCounter } from './nonce-counter.js';
 import { openDataplane, packetFdsOf } from './open-dataplane.js';
 import { PathLink } from './path-link.js';
+import { PortUsage } from './port-usage.js';
 import { findProxies, isRunning, type PacketFds } from './processes.js';
 import type { NetworkFacts, NetworkStats, NotifyAgent, ProcessSettings } from './protocol.js';
 import { Revocations } from './revocations.js';
@@ -58,6 +59,7 @@ export class NodeNetwork {
   readonly floating: FloatingRows;
   readonly routes: NetworkRoutes;
   readonly revocations: Revocations;
+  readonly portUsage: PortUsage;
   readonly #options: NodeNetworkOptions;
   readonly #guard: DataPortGuard;
   readonly #ingressRouting: IngressRouting;
@@ -110,6 +112,17 @@ export class NodeNetwork {
     this.#ingressRouting = new IngressRouting(host, INGRESS_IFNAME, () =>
       findProxies(settings.dataDir).some((one) => one.pid !== process.pid && isRunning(one)),
     );
+    const send = (peer: string, bytes: Uint8Array) =>
+      dataplane.commandPaths({ kind: 'control', peer, bytes: new Uint8Array(bytes) });
+    this.portUsage = new PortUsage({
+      send,
+      // Flows of the kernel path, of the proxy, and of earlier data processes.
+      readCounters: () => [
+        ...options.listeners.ingress.ports.stats().ports,
+        ...options.listeners.ingress.stats().ports,
+        ...(rows.of('counters').get('ended') ?? []),
+      ],
+    });
     this.routes = new NetworkRoutes({
       rows,
       host,
@@ -117,8 +130,7 @@ export class NodeNetwork {
       save,
       self: settings.nodeId,
       egress: this.egress,
-      send: (peer, bytes) =>
-        dataplane.commandPaths({ kind: 'control', peer, bytes: new Uint8Array(bytes) }),
+      send,
     });
     options.listeners.guests.followRoutes(this.routes);
     this.#sourcePorts = new SourcePortNat(host, this.egress, () =>
@@ -154,10 +166,11 @@ export class NodeNetwork {
       staticVteps: settings.staticVteps,
       paths: { seed, dataPort: io.udpPort, relayBytesPerSecond },
       events: {
-        onPath: (event) =>
-          event.kind === 'control'
-            ? network?.routes.receive(event.peer, event.bytes)
-            : network?.paths.onEvent(event),
+        onPath: (event) => {
+          if (event.kind !== 'control') return network?.paths.onEvent(event);
+          network?.routes.receive(event.peer, event.bytes);
+          network?.portUsage.receive(event.peer, event.bytes);
+        },
         onFloodLimited: (...event) => notify('floodLimited', ...event),
         onDriver: () => network && notify('factsChanged', network.facts()),
       },

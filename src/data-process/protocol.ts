@@ -163,6 +163,8 @@ export interface ProcessCalls extends LastingCalls {
 
   /** @returns Whether the peer's data process has answered in time. */
   ping(peer: string, timeoutMs: number): Promise<boolean>;
+  /** See `PortUsage.ask`. */
+  askPortUsage(peer: string): Promise<readonly string[] | undefined>;
   /** Probes these paths with GSO batches, for a few seconds at most. @returns All peers for which GSO is off. */
   checkGso(peers: readonly string[]): Promise<string[]>;
   /** The peer's agent has no probes. */
@@ -184,6 +186,7 @@ export const OVERLAPPING_CALLS: readonly (keyof ProcessCalls)[] = [
   'leaveAddresses',
   'outcomes',
   'ping',
+  'askPortUsage',
   'checkGso',
   'syncFaults',
   'joinEgress',

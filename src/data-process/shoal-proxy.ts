@@ -115,6 +115,7 @@ const calls = {
   restrictEgress: () => data.network.reach.update(),
   acceptReplies: (cidr) => data.network.acceptReplies(cidr),
   stopAcceptingReplies: () => data.network.stopAcceptingReplies(),
+  askPortUsage: (peer) => data.network.portUsage.ask(peer),
   ping: (peer, timeoutMs) => data.network.paths.ping(peer, timeoutMs),
   markOlder: (peer) => data.network.dataplane.commandPaths({ kind: 'older', peer }),
   checkGso: (peers) => data.network.paths.checkGso(peers),

@@ -30,6 +30,9 @@ export type NodeState = 'unknown' | 'down' | 'ready' | 'disconnected';
 export const NODE_LEFT_MESSAGE = 'the node left the swarm';
 /** `stateMessage` of a node that is down and has stopped its tasks. */
 export const NODE_SHUT_DOWN_MESSAGE = 'the host was shut down';
+/** Allocation key of a host's own attachment to the ingress network. */
+export const INGRESS_KEY = 'ingress';
+
 /** `stateMessage` of a disconnected node whose host is up, and whose agent has exited or is frozen. */
 export const AGENT_RESTARTING_MESSAGE = 'the agent is restarting';
 export const AGENT_STALLED_MESSAGE = 'the agent does not respond, but its host is up';

@@ -19,14 +19,13 @@ import {
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import { createProblem } from '../../model/problem-texts.js';
 import type { ServiceEntry } from '../../model/service-model.js';
+import { INGRESS_KEY } from '../../model/swarm-model.js';
 import type { PublishedTask } from '../../runtime/index.js';
 import type { AgentConfig } from '../host/config.js';
 import type { Log } from '../host/log.js';
 import type { Attachment } from './attachment.js';
 import type { Attachments } from './attachments.js';
 
-/** Allocation key of the host's own attachment to the ingress network. */
-const INGRESS_KEY = 'ingress';
 const ATTACH_RETRY_MS = 2000;
 const LISTED_PORTS_MAX = 8;
 

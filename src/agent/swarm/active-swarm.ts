@@ -531,6 +531,7 @@ export class ActiveSwarm implements SwarmParts {
     this.manager?.reportMembership(
       new Map(members.map(({ id, state, isStalled }) => [id, isStalled ? 'stalled' : state])),
       (id) => this.gossip.check(id),
+      (id) => this.data.call('askPortUsage', id),
     );
     this.#tables.schedule();
   }

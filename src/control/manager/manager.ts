@@ -691,9 +691,11 @@ export class Manager {
   reportMembership(
     states: ReadonlyMap<string, MembershipState>,
     check?: (node: string) => void,
+    askPortUsage?: LeaderOrchestrator['askPortUsage'],
   ): void {
     if (this.#closed) return;
     this.#checkMember = check;
+    this.#orchestrator.askPortUsage = askPortUsage;
     this.#dispatcher.reportMembership(states);
     this.group.replica.raft.updateDials();
   }

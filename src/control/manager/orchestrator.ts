@@ -25,6 +25,8 @@ type Driver = CoreDriver<Parameters<Orchestrator['step']>[0], { groups: readonly
 interface Leadership {
   readonly term: number;
   readonly driver: Driver;
+  /** Asks the stale nodes that are due which services have clients there. */
+  askStaleNodes(): void;
 }
 
 /**
@@ -32,6 +34,8 @@ interface Leadership {
  * next leader finds it.
  */
 export class LeaderOrchestrator {
+  /** Asks a node's data process for `StaleNode.usedServices`. */
+  askPortUsage: ((node: string) => Promise<readonly string[] | undefined>) | undefined;
   readonly #group: ManagerGroup;
   readonly #view: View;
   readonly #unsubscribe: readonly (() => void)[];
@@ -70,6 +74,7 @@ export class LeaderOrchestrator {
     const isLeader = role === 'leader' && leaderReady;
     if (!isLeader || this.#leadership?.term !== term) this.#stop();
     if (isLeader && this.#leadership === undefined && !this.#isStarting) void this.#start(term);
+    this.#leadership?.askStaleNodes();
   }
 
   /** Waits until the local state includes everything that earlier leaders have committed. */
@@ -103,8 +108,16 @@ export class LeaderOrchestrator {
       },
       clock,
     );
-    this.#leadership = { term, driver };
+    const askStaleNodes = () => {
+      for (const id of core.staleNodes.takeQueries(clock()))
+        this.askPortUsage?.(id).then(
+          (used) => used && core.staleNodes.setUsedServices(id, used),
+          (err) => this.#group.log.debug({ err, node: id }, 'port usage not queried'),
+        );
+    };
+    this.#leadership = { term, driver, askStaleNodes };
     this.#group.ownClock = { nowMs: clock, times: core.times };
+    askStaleNodes();
     driver.start();
   }
 

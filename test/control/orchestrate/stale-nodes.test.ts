@@ -19,6 +19,7 @@ import {
   NOW_MS,
   type NodeSketch,
   PUBLISHED,
+  type Sketch,
   type TaskSketch,
   task,
 } from './sketches.js';
@@ -80,6 +81,41 @@ t.test('a service waits for a stale node that exchanges traffic with it', async 
   });
   check('a port in host mode', 'false', { ports: [hostPort] });
   check('a port in ingress mode', AWAITED, { ports: [hostPort, ...PUBLISHED.ports] });
+
+  const waits = (usedServices: string[], sketch: Sketch = {}) => {
+    const draft = buildDraft({
+      ...STALE_B,
+      ...PUBLISHED,
+      tasks: [on('t@a running', 'front', 'mesh')],
+      view: { attachmentsOnNode: () => [{ networkId: 'mesh' as NetworkId, key: 'ingress' }] },
+      ...sketch,
+    });
+    for (const stale of draft.scope.staleNodes) Object.assign(stale, { usedServices });
+    return awaitNodes(draft).length > 0;
+  };
+  t.notOk(waits([]), 'a port without clients');
+  t.notOk(waits(['peer'], peer(on('p@b running', 'mesh'))), 'clients and tasks of another service');
+  t.ok(waits(['peer', buildDraft({}).service.id.slice(0, 2)]), 'a port with clients');
+  t.ok(waits([], peer(on('p@b running', 'front'))), 'no clients, but a task on its network');
+  t.ok(waits([], { tasks: [on('t@b running', 'mesh')] }), 'no clients, but its own task');
+});
+
+t.test('a stale node is asked for its clients, and its reply counts for one outage', async (t) => {
+  const [stale, id] = [new StaleNodes(), 'a' as NodeId];
+  stale.observe(id, buildNode('a', STALLED), 0);
+  t.strictSame(
+    [0, 999, 1000].map((ms) => stale.takeQueries(ms)),
+    [[id], [], [id]],
+  );
+  stale.setUsedServices(id, []);
+  stale.observe(id, buildNode('a', {}), 2000);
+  t.strictSame(stale.list(3000)[0]?.usedServices, []);
+  t.strictSame(stale.takeQueries(4000), []);
+  stale.observe(id, buildNode('a', STALLED), 5000);
+  t.strictSame(
+    stale.list(5000).map(({ usedServices }) => usedServices),
+    [undefined],
+  );
 });
 
 t.test('drained nodes, older swarms and shoal.ready-timeout=off cause no wait', async (t) => {

@@ -22,6 +22,8 @@ export interface StaleNode {
   readonly node: NodeObject;
   readonly sinceMs: number;
   readonly untilMs: number;
+  /** ID prefixes of the services that have had clients on its published ports. Absent until its data process replies. */
+  readonly usedServices?: readonly string[];
 }
 
 export interface DraftScope {

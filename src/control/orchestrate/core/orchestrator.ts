@@ -118,7 +118,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   readonly #unreachableAtMs = new Map<NodeId, number>();
   readonly #returnedAtMs = new Map<NodeId, number>();
   readonly #drainedAtMs = new Map<NodeId, number>();
-  readonly #staleNodes = new StaleNodes();
+  readonly staleNodes = new StaleNodes();
   /** Services with a standby task: an old task that keeps running until its replacement takes over. */
   readonly #withStandby = new Set<ServiceId>();
   /**
@@ -145,7 +145,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       // changed.
       if (isUnreachable(node))
         this.#unreachableAtMs.set(node.id, Math.min(node.updatedAtMs, nowMs));
-      this.#staleNodes.observe(node.id, node, Math.min(node.updatedAtMs, nowMs));
+      this.staleNodes.observe(node.id, node, Math.min(node.updatedAtMs, nowMs));
       if (isDrained(node)) this.#drainedAtMs.set(node.id, nowMs);
     }
     for (const task of view.tasks()) {
@@ -253,7 +253,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     after: NodeObject | undefined,
     nowMs: number,
   ): void {
-    this.#staleNodes.observe(id, after, nowMs);
+    this.staleNodes.observe(id, after, nowMs);
     if (isUnreachable(after)) this.#unreachableAtMs.set(id, this.#unreachableAtMs.get(id) ?? nowMs);
     else this.#unreachableAtMs.delete(id);
     if (!isDrained(after)) this.#drainedAtMs.delete(id);
@@ -376,7 +376,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         unreachableAtMs: this.#unreachableAtMs,
         returnedAtMs: this.#returnedAtMs,
         drainedAtMs: this.#drainedAtMs,
-        staleNodes: this.#staleNodes.list(nowMs),
+        staleNodes: this.staleNodes.list(nowMs),
         noncompliant: this.#findNoncompliant(),
         budget: { left: TASKS_PER_PASS_MAX },
       },

@@ -1,12 +1,14 @@
 /**
  * A node is *stale* while its agent is down or frozen and its host is up: the data process keeps serving, but learns of
  * no new task. Planned replacements wait for such a node (ADR 75), at most until its restart grace ends and it is down.
+ * Every node opens every ingress port, so that alone is no reason to wait if the node reports that nobody uses the port.
  */
 import { usesHeuristics } from '../../../model/readiness.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import {
   AGENT_RESTARTING_MESSAGE,
   AGENT_STALLED_MESSAGE,
+  INGRESS_KEY,
   type NodeId,
   type NodeObject,
 } from '../../../model/swarm-model.js';
@@ -19,6 +21,7 @@ const CATCH_UP_MS = 2_000;
 /** An agent may have stopped this long before the managers noticed. */
 const DETECTION_MS = 10_000;
 const CHECK_MS = 500;
+const QUERY_INTERVAL_MS = 1_000;
 
 /** A node that has only lost its managers is disconnected too, but still gets endpoint records by gossip. */
 export const lacksAgent = (node: NodeObject | undefined): boolean =>
@@ -26,15 +29,31 @@ export const lacksAgent = (node: NodeObject | undefined): boolean =>
   [AGENT_RESTARTING_MESSAGE, AGENT_STALLED_MESSAGE].includes(node.stateMessage);
 
 export class StaleNodes {
-  readonly #nodes = new Map<NodeId, StaleNode>();
+  readonly #nodes = new Map<NodeId, StaleNode & { queriedAtMs?: number }>();
 
   observe(id: NodeId, node: NodeObject | undefined, atMs: number): void {
-    const known = this.#nodes.get(id);
-    const sinceMs = known !== undefined && known.untilMs > atMs ? known.sinceMs : atMs;
+    const last = this.#nodes.get(id);
+    const known = last !== undefined && last.untilMs > atMs ? last : undefined;
     if (node === undefined || isDown(node)) this.#nodes.delete(id);
-    else if (lacksAgent(node)) this.#nodes.set(id, { node, sinceMs, untilMs: Infinity });
+    else if (lacksAgent(node))
+      this.#nodes.set(id, { sinceMs: atMs, ...known, node, untilMs: Infinity });
     else if (known !== undefined)
-      this.#nodes.set(id, { node, sinceMs, untilMs: Math.min(known.untilMs, atMs + CATCH_UP_MS) });
+      this.#nodes.set(id, { ...known, node, untilMs: Math.min(known.untilMs, atMs + CATCH_UP_MS) });
+  }
+
+  /** Returns the nodes to ask for their used services now. They are asked repeatedly, since a first client may arrive. */
+  takeQueries(nowMs: number): NodeId[] {
+    const due = [...this.#nodes.values()].filter(
+      ({ untilMs, queriedAtMs = -Infinity }) =>
+        untilMs > nowMs && nowMs >= queriedAtMs + QUERY_INTERVAL_MS,
+    );
+    for (const stale of due) stale.queriedAtMs = nowMs;
+    return due.map(({ node }) => node.id);
+  }
+
+  setUsedServices(id: NodeId, usedServices: readonly string[]): void {
+    const known = this.#nodes.get(id);
+    if (known !== undefined) this.#nodes.set(id, { ...known, usedServices });
   }
 
   list(nowMs: number): StaleNode[] {
@@ -51,12 +70,21 @@ function findStaleNodes({ scope, service, tasks }: Draft): readonly StaleNode[] 
   const listEndpoints = (all: Iterable<TaskObject>) =>
     [...all].flatMap((task) => (isFinished(task) ? [] : task.networks));
   const networkIds = new Set(listEndpoints(tasks.values()).map(({ networkId }) => networkId));
-  const sharesNetwork = ({ id }: NodeObject) =>
-    [...view.attachmentsOnNode(id), ...listEndpoints(view.tasksOnNode(id))].some(({ networkId }) =>
+  const isPublished = service.endpoint.ports.some(({ publishMode }) => publishMode === 'ingress');
+  return staleNodes.filter(({ node, usedServices }) => {
+    if (isDrained(node)) return false;
+    const attachments = [...view.attachmentsOnNode(node.id)];
+    const local = [...view.tasksOnNode(node.id)];
+    const shared = [...attachments, ...listEndpoints(local)].filter(({ networkId }) =>
       networkIds.has(networkId),
     );
-  const isPublished = service.endpoint.ports.some(({ publishMode }) => publishMode === 'ingress');
-  return staleNodes.filter(({ node }) => !isDrained(node) && (isPublished || sharesNetwork(node)));
+    const mayHaveClients = usedServices?.some((prefix) => service.id.startsWith(prefix)) ?? true;
+    if (mayHaveClients || local.some((task) => task.serviceId === service.id && !isFinished(task)))
+      return isPublished || shared.length > 0;
+    // The ingress network carries only the traffic of published ports.
+    const ingress = attachments.find(({ key }) => key === INGRESS_KEY);
+    return shared.some(({ networkId }) => networkId !== ingress?.networkId);
+  });
 }
 
 /**

@@ -28,7 +28,7 @@ export interface View {
   tasks(): Iterable<TaskObject>;
   tasksOfService(id: ServiceId): Iterable<TaskObject>;
   tasksOnNode(id: NodeId): Iterable<TaskObject>;
-  attachmentsOnNode(id: NodeId): Iterable<{ readonly networkId: NetworkId }>;
+  attachmentsOnNode(id: NodeId): Iterable<{ readonly networkId: NetworkId; readonly key?: string }>;
   pinsOf(serviceName: string): ServicePins | undefined;
   allPins(): Iterable<ServicePins>;
   /** Driver of a network; `undefined` if the network does not exist. */

@@ -1,9 +1,9 @@
-import type { NetworkSpec, NodeObject } from '../../../model/swarm-model.js';
+import { INGRESS_KEY, type NetworkSpec, type NodeObject } from '../../../model/swarm-model.js';
 import { AddressPlan } from './address-plan.js';
 import { createNetwork } from './decide-network.js';
 import { type CommandOf, change, type Decision, secretsOf } from './decision.js';
 import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
-import { INGRESS_KEY, ingressOf, newAttachment } from './task-attachments.js';
+import { ingressOf, newAttachment } from './task-attachments.js';
 
 /** Bounds the time of one command: each node needs a search for a free address. */
 const NODES_PER_COMMAND_MAX = 256;

@@ -1,5 +1,5 @@
 import { isTerminal, type ServiceObject } from '../../../model/service-model.js';
-import type { NetworkObject } from '../../../model/swarm-model.js';
+import { INGRESS_KEY, type NetworkObject } from '../../../model/swarm-model.js';
 import { AddressPlan } from './address-plan.js';
 import { cidrOf } from './addresses.js';
 import { deleteNetwork, poolsOf } from './decide-network.js';
@@ -10,7 +10,7 @@ import { exhausted, notFound, precondition } from './refuse.js';
 import { nearbyBlocks, subnetConflict, underlayBlocks } from './routes.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 import { allocateSubnets, distantBlock, freeBlock } from './subnets.js';
-import { INGRESS_KEY, ingressOf } from './task-attachments.js';
+import { ingressOf } from './task-attachments.js';
 
 /** Returns whether the ingress network overlaps the underlay, and can move without affecting a service or a user's choice. */
 export function shouldMoveIngress(state: ReadonlyState): boolean {

@@ -4,7 +4,12 @@ import {
   type TaskObject,
   taskName,
 } from '../../../model/service-model.js';
-import type { AttachmentId, NetworkObject, NodeId } from '../../../model/swarm-model.js';
+import {
+  type AttachmentId,
+  INGRESS_KEY,
+  type NetworkObject,
+  type NodeId,
+} from '../../../model/swarm-model.js';
 import type { KeyedAttachment } from '../../wire/model.js';
 import { AddressPlan } from './address-plan.js';
 import { change, existing, newMeta } from './decision.js';
@@ -15,7 +20,6 @@ import { networksOf } from './service-spec.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 
 const TASK_KEY = 'task:';
-export const INGRESS_KEY = 'ingress';
 
 /** Keys of attachments that the managers create and remove; users cannot remove these. */
 export function isReservedKey(key: string): boolean {

@@ -1,0 +1,55 @@
+// @covers src/data-process/port-usage.ts src/control/orchestrate/core/stale-nodes.ts src/control/manager/orchestrator.ts
+import { join } from 'node:path';
+import t from 'tap';
+import { builtProgram } from '../../src/base/io/package-root.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { TestLab } from './support/lab.js';
+import { run } from './support/process.js';
+
+const skip = skipUnless('lab', 'docker', 'node', 'curl');
+const server = join(builtProgram('test/chaos/programs'), 'http-server.js');
+/** The service `remote` has a client on the kernel path, and `local` one that uses the proxy. */
+const PORTS = { unused: 8080, remote: 8081, local: 8082 };
+
+t.test('an update waits for a frozen agent only if its node has clients', { skip }, async (t) => {
+  const lab = await TestLab.up(t, { nodes: 2 });
+  const edge = lab.lab.node('node2');
+  const docker = (...args: readonly string[]) => lab.dockerMust('node1', ...args);
+  const format = '{{with .UpdateStatus}}{{.State}} {{.Message}}{{end}}';
+  const statusOf = (name: string) => docker('service', 'inspect', '--format', format, name);
+  const untilUpdated = (name: string) =>
+    until(`${name} is updated`, 90_000, async () => /^completed/.test(await statusOf(name)));
+  const isServed = async (from: string, port: number) =>
+    (await run(lab.lab.commandIn(from, ['curl', '-sfm', '5', `${edge.address}:${port}`]))).code ===
+    0;
+  const areClientsServed = async () =>
+    (await isServed('node1', PORTS.remote)) && isServed('node2', PORTS.local);
+
+  // The node must not be declared down, which would end every wait.
+  await docker('node', 'update', '--label-add', 'shoal.restart-grace=10m', 'node2');
+  for (const [name, port] of Object.entries(PORTS))
+    await docker(
+      ...['service', 'create', '--quiet', '--name', name, '--publish', `${port}:80`],
+      ...['--constraint', 'node.hostname==node1', '--update-monitor', '200ms'],
+      ...['host', process.execPath, server],
+    );
+  await until('the clients are served', 30_000, areClientsServed);
+
+  const pid = edge.agent?.pid ?? Number.NaN;
+  process.kill(pid, 'SIGSTOP');
+  try {
+    await until('the managers notice the frozen agent', 60_000, async () =>
+      /its host is up/.test(await docker('node', 'inspect', '-f', '{{.Status.Message}}', 'node2')),
+    );
+    for (const name of Object.keys(PORTS)) await docker('service', 'update', '-d', '--force', name);
+    await untilUpdated('unused');
+    for (const name of ['remote', 'local']) t.match(await statusOf(name), /node2/, `${name} waits`);
+    t.ok(await areClientsServed());
+  } finally {
+    process.kill(pid, 'SIGCONT');
+  }
+  for (const name of ['remote', 'local']) await untilUpdated(name);
+  t.ok(await areClientsServed());
+  t.ok(await isServed('node1', PORTS.unused), 'the node has caught up');
+});
