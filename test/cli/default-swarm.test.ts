@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
+import { createServer, type RequestListener } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
 import { enterSwarm, type KnownSwarm } from '../../src/cli/client/known-swarms.js';
-import { identifySocket } from '../../src/cli/remote/docker-setting.js';
+import { identifyServer, isEngineAddress } from '../../src/cli/remote/docker-setting.js';
 import { SSH_LOGIN_PATH } from '../../src/model/access.js';
 import { scratch, startShoal } from './shoal.js';
 import { cannotRunSshd, setUpSshd } from './sshd.js';
@@ -27,11 +27,20 @@ t.test('a second swarm comes last, unless it has taken over all managers of one'
 
 t.test('a socket that resets the connection may be an agent that restarts', async (t) => {
   const path = join(scratch(t), 'socket');
-  t.equal(await identifySocket(path), 'absent');
+  t.equal(await identifyServer(path), 'absent');
   const server = createServer(({ socket }) => socket.destroy());
   await once(server.listen(path), 'listening');
   t.teardown(() => server.close());
-  t.equal(await identifySocket(path), 'unknown');
+  t.equal(await identifyServer(path), 'unknown');
+});
+
+t.test("only the engines' own paths count as engines while nothing listens", async (t) => {
+  const inHome = ['.docker/run', '.docker/desktop', '.colima/default', '.orbstack/run', '.rd'];
+  for (const dir of ['/var/run', '/run/user/1000', ...inHome.map((one) => `/Users/ann/${one}`)])
+    t.ok(isEngineAddress(`${dir}/docker.sock`), dir);
+  t.ok(isEngineAddress('/run/user/1000/podman/podman.sock'));
+  for (const dir of ['/tmp', '/run/shoal', '/tmp/lab/run', '/home/ann/.docker', 'ssh://a/var/run'])
+    t.notOk(isEngineAddress(`${dir}/docker.sock`), dir);
 });
 
 /** The machine that runs the test may have the folders of a node. */
@@ -64,6 +73,8 @@ t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, 
       if (method !== 'GET' && !url.startsWith(SSH_LOGIN_PATH)) writes.push(name);
       if (url.includes('/cut') && method !== 'GET') socket.destroy();
       else if (name === 'd') t.teardown(() => socket.destroy());
+      else if (url === '/shoal/v1/status')
+        send({ node: name, members: [{ id: name === 'x' ? 'x' : 'a' }] });
       else if (url === '/swarm') send({ ID: name === 'x' ? 'other' : 'ours' });
       else if (url.startsWith('/nodes?')) send([...managers].map(nodeOf));
       else if (url.startsWith('/nodes/n/update')) send(managers.add('n') && {});
@@ -74,7 +85,7 @@ t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, 
   }
   const url = (name: string) => `ssh://root@node${sshd.folder}/${name}`;
   const ours = (names: string) => swarmOf('ours', ...Array.from(names, url));
-  const run = async (line: string, env = {}) => {
+  const run = async (line: string, env = {}, machine = AS_LAPTOP) => {
     const settings = {
       PATH: sshd.PATH,
       XDG_CONFIG_HOME,
@@ -83,11 +94,24 @@ t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, 
       ...env,
     };
     return {
-      ...(await startShoal(line.split(' '), settings, AS_LAPTOP).finished),
+      ...(await startShoal(line.split(' '), settings, machine).finished),
       written: writes.splice(0).join(''),
     };
   };
   const write = (env = {}) => run('node rm q', env);
+  const useContext = (Name: string, Host = `unix://${sshd.folder}/${Name}`) => {
+    const meta = join(
+      DOCKER_CONFIG,
+      'contexts/meta',
+      createHash('sha256').update(Name).digest('hex'),
+    );
+    mkdirSync(meta, { recursive: true });
+    writeFileSync(
+      join(meta, 'meta.json'),
+      JSON.stringify({ Name, Endpoints: { docker: { Host } } }),
+    );
+    writeFileSync(join(DOCKER_CONFIG, 'config.json'), JSON.stringify({ currentContext: Name }));
+  };
 
   await t.test('go to one manager, and the list follows a promotion', async (t) => {
     remember(ours('az'));
@@ -135,30 +159,22 @@ t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, 
   });
 
   await t.test(
-    "yield to variables and to docker's context, unless that has no agent",
+    "yield to variables and to docker's context, unless that is an engine",
     async (t) => {
-      const useContext = (Name: string) => {
-        const meta = join(
-          DOCKER_CONFIG,
-          'contexts/meta',
-          createHash('sha256').update(Name).digest('hex'),
-        );
-        const Endpoints = { docker: { Host: `unix://${sshd.folder}/${Name}` } };
-        mkdirSync(meta, { recursive: true });
-        writeFileSync(join(meta, 'meta.json'), JSON.stringify({ Name, Endpoints }));
-        writeFileSync(join(DOCKER_CONFIG, 'config.json'), JSON.stringify({ currentContext: Name }));
-      };
       remember(ours('a'));
       t.match(await write({ DOCKER_HOST: `unix://${sshd.folder}/x` }), { code: 0, written: /^x$/ });
       useContext('x');
       t.match(await write(), { code: 0, written: /^x$/ });
-      useContext('absent');
+      useContext('desktop-linux');
       const noted = { code: 0, written: /^a$/, stderr: /^note: using the remembered swarm, / };
       t.match(await write(), noted);
       t.match(await write({ SHOAL_HOST: `unix://${sshd.folder}/absent` }), {
         code: 1,
         written: /^$/,
       });
+      t.match(await write({ DOCKER_HOST: 'unix:///run/docker.sock' }), noted);
+      useContext('remote', url('e'));
+      t.match(await write(), { code: 0, written: /^a$/ });
       useContext('e');
       t.match(await write({ DOCKER_CONTEXT: 'e' }), noted);
       t.match(await write({ DOCKER_CONTEXT: 'mistyped' }), { code: 2, written: /^$/ });
@@ -166,6 +182,55 @@ t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, 
       t.match(await write(), { code: 0, written: /^a$/, stderr: /^$/ });
     },
   );
+
+  await t.test('never replace an address that may be meant for another swarm', async (t) => {
+    remember(ours('a'));
+    const failed = { code: /^[12]$/, written: /^$/ };
+    const tunnels: Record<string, RequestListener> = {
+      closes: ({ socket }) => socket.end(),
+      hangs: ({ socket, url }) => url === '/_ping' || socket.destroy(),
+      proxy: (_, response) => response.writeHead(502).end(),
+      'docker-swarm': ({ url }, response) =>
+        response
+          .writeHead(url === '/_ping' ? 200 : 404, { server: 'Docker/28', swarm: 'active/manager' })
+          .end(),
+    };
+    for (const [name, listener] of Object.entries(tunnels)) {
+      const server = createServer(listener).listen(join(sshd.folder, name));
+      t.teardown(() => server.close().closeAllConnections());
+      t.match(await write({ DOCKER_HOST: `unix://${sshd.folder}/${name}` }), failed, name);
+    }
+    const dead = `unix://${sshd.folder}/dead`;
+    for (const name of ['DOCKER_HOST', 'SHOAL_HOST', 'SHOAL_SOCKET'])
+      t.match(await write({ [name]: dead }), failed, name);
+    for (const name of ['dead', 'proxy']) {
+      useContext(name);
+      t.match(await write(), failed, `context ${name}`);
+      t.match(await run('node upgrade --dry-run'), { code: 1, stderr: /set SHOAL_HOST to/ });
+    }
+    writeFileSync(join(DOCKER_CONFIG, 'config.json'), '{"currentContext": "deleted"}');
+    t.match(await write(), failed, 'a deleted context');
+    useContext('e');
+    t.match(await write({ DOCKER_CONTEXT: 'dead' }), failed);
+    for (const line of [`-H ${dead} node rm q`, '-c dead node rm q', `node rm --socket ${dead} q`])
+      t.match(await run(line), failed, line);
+    t.match(await run('node rm --socket= q', { SHOAL_SOCKET: `${sshd.folder}/x` }), {
+      written: /^x$/,
+    });
+  });
+
+  await t.test('on a node, fail if DOCKER_CONTEXT may name another swarm', async (t) => {
+    const link = `mkdir /run/shoal && ln -s ${sshd.folder}/a /run/shoal/docker.sock && exec "$@"`;
+    const asNode = [...AS_LAPTOP, 'sh', '-c', link, 'sh'];
+    const [refused, own] = [
+      { code: 2, written: /^$/, stderr: /--context/ },
+      { code: 0, written: /^a$/ },
+    ];
+    for (const [name, expected] of Object.entries({ x: refused, dead: refused, b: own, e: own })) {
+      useContext(name);
+      t.match(await run('node rm q', { DOCKER_CONTEXT: name }, asNode), expected, name);
+    }
+  });
 
   await t.test('an explicit host is not replaced, but the others are named', async (t) => {
     remember(swarmOf('ours', url('z'), 'ssh://root@b', 'ssh://root@c'));

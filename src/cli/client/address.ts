@@ -37,7 +37,7 @@ export function chooseAddress(
   env: NodeJS.ProcessEnv,
   isNode = isNodeMachine,
 ): string {
-  const socket = flag ?? env['SHOAL_SOCKET'];
+  const socket = flag || env['SHOAL_SOCKET'];
   if (socket) return socket.replace(/^unix:\/\//, '');
   for (const name of ['SHOAL_HOST', 'DOCKER_HOST']) {
     const host = env[name]?.trim();

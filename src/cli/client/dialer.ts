@@ -52,7 +52,8 @@ export function renewDialer(address: string, ssh: SshSettings): void {
   dialerOf(address, ssh);
 }
 
-function createDialer(endpoint: AgentEndpoint, ssh: SshSettings): AgentDialer {
+/** Unlike `dialerOf`, this shares no login, and also connects to a plain engine. */
+export function createDialer(endpoint: AgentEndpoint, ssh: SshSettings): AgentDialer {
   if (endpoint.kind === 'ssh') return sshDialer(endpoint, ssh);
   if (endpoint.kind === 'tcp') return tcpDialer(endpoint);
   const { path } = endpoint;

@@ -19,7 +19,7 @@ import {
 import { parseDestination, type SshDestination } from '../client/ssh-words.js';
 import { query } from '../client/swarm-api.js';
 import { CliError, refusedWith } from '../error.js';
-import { leadsToNoAgent } from './docker-setting.js';
+import { namesNoSwarm } from './docker-setting.js';
 
 /** The next manager is tried too when one has been silent for this long, as in RFC 8305 §5. */
 const NEXT_MS = 2000;
@@ -35,7 +35,7 @@ export async function findDefaultSwarm(isQuiet = true): Promise<KnownSwarm | und
   const [swarm] = hasShoalVariable(process.env) || isNodeMachine() ? [] : readKnownSwarms();
   const note = (reason: string) =>
     isQuiet || console.error(printable(`note: using the remembered swarm, because ${reason}`));
-  return swarm && (await leadsToNoAgent(note)) ? swarm : undefined;
+  return swarm && (await namesNoSwarm(note)) ? swarm : undefined;
 }
 
 /** Returns where ssh should find a node that the user has not named. @param like This leads to another node. */

@@ -1,56 +1,111 @@
-// On a laptop, DOCKER_HOST and docker's contexts usually name the local container engine, which is often stopped.
-// This file tells such a setting from one that leads to an agent.
+// On a laptop, DOCKER_HOST and docker's contexts usually name the local container engine, which is often stopped. Only
+// such a setting may be passed over. Any other may be meant for a swarm, such as a forwarded socket whose tunnel is down.
 import { request } from 'node:http';
 import { attempt } from '../../base/attempt.js';
-import { chooseAddress, parseAgentAddress, SOCKET_DEFAULT } from '../client/address.js';
+import {
+  addressOfContext,
+  CONTEXT_SCHEME,
+  chooseAddress,
+  parseAgentAddress,
+  SOCKET_DEFAULT,
+} from '../client/address.js';
 import { AgentClient } from '../client/agent-client.js';
-import { isAgent } from '../client/dialer.js';
-import type { CliError } from '../error.js';
+import { createDialer, isAgent } from '../client/dialer.js';
+import { usage } from '../error.js';
 
 const PING_MS_MAX = 10_000;
 
-/** `unknown` is a socket that hangs, resets the connection or denies access, all of which an agent's can do too. */
-export function identifySocket(socketPath: string) {
-  return new Promise<'agent' | 'engine' | 'absent' | 'unknown'>((resolve) => {
-    const ping = request({ socketPath, path: '/_ping', agent: false, timeout: PING_MS_MAX });
-    ping.on('timeout', () => ping.destroy());
+/** The sockets of Docker and podman, rootless too, and of Docker Desktop, OrbStack, Rancher Desktop, Colima and Lima. */
+const ENGINE_PATHS = [
+  /^(?:\/var)?\/run\/(?:user\/\d+\/)?(?:docker|podman\/podman)\.sock$/,
+  /\/\.(?:docker\/(?:run|desktop)|orbstack\/run|rd)\/docker(?:-cli)?\.sock$/,
+  /\/com\.docker\.docker\/Data\/docker(?:\.raw|-cli)?\.sock$/,
+  /\/\.?(?:colima(?:\/[^/]{1,64})?|lima\/[^/]{1,64}\/sock)\/docker\.sock$/,
+  /\/podman\/(?:machine\/(?:[^/]{1,64}\/)?podman|podman-machine-[^/]{1,64})\.sock$/,
+];
+/** The contexts that these products create. */
+const ENGINE_CONTEXTS = ['desktop-linux', 'rootless', 'orbstack', 'rancher-desktop', 'colima'];
+
+/** Returns whether a local engine usually listens at this address. */
+export function isEngineAddress(address: string): boolean {
+  const endpoint = attempt(() => parseAgentAddress(address, process.env));
+  if (endpoint !== undefined && endpoint.kind !== 'unix') return false;
+  return (
+    ENGINE_CONTEXTS.some((name) => address === CONTEXT_SCHEME + name) ||
+    ENGINE_PATHS.some((pattern) => pattern.test(endpoint?.path ?? ''))
+  );
+}
+
+type Server = 'agent' | 'engine' | 'docker-swarm' | 'absent' | 'unknown';
+
+/** `unknown` hangs, resets the connection, denies access or is a proxy that reports an error: an agent may be behind it. */
+export async function identifyServer(address: string): Promise<Server> {
+  const endpoint = attempt(() => parseAgentAddress(address, process.env));
+  if (endpoint === undefined) return 'absent';
+  // Without a path, SSH leads to the agent's socket, so no login is needed to tell.
+  if (endpoint.kind === 'ssh' && endpoint.path === SOCKET_DEFAULT) return 'unknown';
+  return new Promise((resolve) => {
+    const ping = request({
+      path: '/_ping',
+      createConnection: () => createDialer(endpoint, {}).connect(),
+    });
+    ping.setTimeout(PING_MS_MAX, () => ping.destroy());
     ping.on('error', ({ code = '' }: NodeJS.ErrnoException) =>
       resolve(['ENOENT', 'ECONNREFUSED', 'ENOTSOCK'].includes(code) ? 'absent' : 'unknown'),
     );
     ping.end().on('response', (response) => {
-      resolve(isAgent(response) ? 'agent' : 'engine');
+      const { server, swarm } = response.headers;
+      if (isAgent(response)) resolve('agent');
+      else if (!/^(?:Docker|Libpod)\//.test(String(server))) resolve('unknown');
+      else resolve(String(swarm).startsWith('active') ? 'docker-swarm' : 'engine');
       response.destroy();
     });
   });
 }
 
+/** Returns `undefined` unless the address is recognizably a plain engine's. */
+async function findEngine(address: string): Promise<'running' | 'stopped' | undefined> {
+  const server = await identifyServer(address);
+  if (server === 'engine') return 'running';
+  if (!isEngineAddress(address)) return undefined;
+  if (server === 'docker-swarm') return 'running';
+  return server === 'absent' ? 'stopped' : undefined;
+}
+
 /**
- * Says whether docker's settings are known to lead to no agent. Call it only on a machine that is not a node and has no
- * setting of Shoal's own.
+ * Returns whether docker's settings are absent, or name a plain engine. Call it only without a setting of Shoal's own.
  *
- * @param onDoubt Gets the reason if the user may have meant another swarm, as with a forwarded socket whose tunnel is down.
+ * @param note Gets the reason, unless the current context merely names a running engine.
  */
-export async function leadsToNoAgent(onDoubt: (reason: string) => void): Promise<boolean> {
+export async function namesNoSwarm(note: (reason: string) => void = () => {}): Promise<boolean> {
   const { env } = process;
   const variable = ['DOCKER_HOST', 'DOCKER_CONTEXT'].find((name) => env[name]?.trim());
   const address = chooseAddress(undefined, env);
   if (address === SOCKET_DEFAULT && variable !== 'DOCKER_HOST') return true;
-  const endpoint = attempt(() => parseAgentAddress(address, env));
-  if (endpoint?.kind === 'unix') {
-    const server = await identifySocket(endpoint.path);
-    if (server === 'agent' || server === 'unknown') return false;
-    const setting = variable ?? `docker's context ${endpoint.context}`;
-    if (variable || server === 'absent') onDoubt(`${setting} has no agent at ${endpoint.path}`);
-    return true;
-  }
-  if (variable) return false;
-  if (endpoint === undefined) {
-    onDoubt("docker's current context is missing or invalid");
-    return true;
-  }
-  // The dialer rejects a plain engine with CLI_USAGE. A remote host that is silent may be another swarm.
-  return new AgentClient(address, 2 * PING_MS_MAX).call('GET', '/_ping').then(
-    () => false,
-    (error: CliError) => error.code === 'CLI_USAGE',
+  if (variable && attempt(() => parseAgentAddress(address, env))?.kind !== 'unix') return false;
+  const engine = await findEngine(address);
+  if (engine === 'stopped' || (engine && variable))
+    note(`${variable ?? "docker's context"} names a ${engine} container engine`);
+  return engine !== undefined;
+}
+
+/**
+ * A node uses its own agent despite DOCKER_CONTEXT, which is safe only if that names an engine or the node's swarm.
+ *
+ * @throws CliError CLI_USAGE otherwise.
+ */
+export async function checkIgnoredContext(name: string): Promise<void> {
+  const address = addressOfContext(name);
+  const endpoint = parseAgentAddress(address, process.env);
+  if (endpoint.kind === 'unix' && endpoint.path === SOCKET_DEFAULT) return;
+  if (await findEngine(address)) return;
+  const [own, named] = await Promise.all(
+    [SOCKET_DEFAULT, address].map((one) =>
+      new AgentClient(one, 2 * PING_MS_MAX).call('GET', '/shoal/v1/status').catch(() => undefined),
+    ),
+  );
+  if (named?.members?.some(({ id }) => id === own?.node)) return;
+  throw usage(
+    `DOCKER_CONTEXT=${name} does not lead to this node's swarm: pass '--context ${name}' before the command to use that context, or set SHOAL_SOCKET=${SOCKET_DEFAULT} for this node`,
   );
 }

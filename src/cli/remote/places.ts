@@ -6,6 +6,7 @@ import {
   type AgentEndpoint,
   chooseAddress,
   hasShoalVariable,
+  isNodeMachine,
   parseAgentAddress,
   splitManagerList,
 } from '../client/address.js';
@@ -60,11 +61,19 @@ async function chooseListed(address: string, path: string, isQuiet = false) {
   return (await import('./default-swarm.js')).chooseManager({ managers }, isQuiet);
 }
 
+/** @throws CliError CLI_USAGE if this node would ignore a DOCKER_CONTEXT that may name another swarm. */
+async function guardNodeContext(env: NodeJS.ProcessEnv): Promise<void> {
+  const name = env['DOCKER_CONTEXT']?.trim();
+  if (name && !hasShoalVariable(env) && !env['DOCKER_HOST']?.trim() && isNodeMachine())
+    await (await import('./docker-setting.js')).checkIgnoredContext(name);
+}
+
 /** Returns a manager from the environment's list or of the remembered swarm, if that is the one to use. @param path The command's words. */
 export async function findDefaultAgent(path: string, isQuiet = false): Promise<string | undefined> {
   const { SHOAL_SOCKET, SHOAL_HOST = '' } = process.env;
   const listed = await chooseListed(SHOAL_SOCKET || SHOAL_HOST, path, isQuiet);
   if (listed !== undefined) return listed;
+  if (!isQuiet) await guardNodeContext(process.env);
   const loaded = await loadDefaultSwarm();
   const swarm = await loaded?.findDefaultSwarm(isQuiet);
   if (swarm === undefined) return undefined;
@@ -118,6 +127,7 @@ export async function checkPlace(
   const usesAgent = ['any', 'beside-agent'].includes(place) && path !== 'shoal gameday';
   if (usesAgent && command.optsWithGlobals()['socket'] === undefined) {
     guardLabShell(path, setsUpHosts, env);
+    if (setsUpHosts) await guardNodeContext(env);
     // A snapshot can be read without the remembered swarm, which may be lost.
     const needsNoSwarm = setsUpHosts || path === 'shoal snapshot inspect';
     const remembered =

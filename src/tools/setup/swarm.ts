@@ -28,7 +28,7 @@ import {
   guessDestination,
   listManagers,
 } from '../../cli/remote/default-swarm.js';
-import { identifySocket } from '../../cli/remote/docker-setting.js';
+import { isEngineAddress, namesNoSwarm } from '../../cli/remote/docker-setting.js';
 import { doctor } from '../health/diagnose/cli/doctor.js';
 import { compareReleases } from './core/checks.js';
 import { isManagerNode, versionOf } from './core/plan.js';
@@ -170,7 +170,7 @@ const hasOwnSetting = ({ socket }: RolloutFlags) =>
   Boolean(socket) || hasShoalVariable(process.env);
 
 /**
- * Only a setting of Shoal's own asks for a second swarm: whatever docker's settings lead to, the remembered swarm comes before
+ * Only a setting of Shoal's own asks for a second swarm: if docker's settings name an engine, the remembered swarm comes before
  * a new one. A swarm whose managers are all named, and are no members, is being set up anew.
  */
 async function findRemembered(
@@ -196,7 +196,7 @@ async function findRemembered(
   return rollout.connect(parseManagerUrl({ url }) as SshDestination);
 }
 
-/** Docker's settings and the default socket may well lead to no swarm. Shoal's own must lead to one, or to a named host. */
+/** Docker's settings and the default socket may well lead to a plain engine or to a fresh host. Shoal's own must lead to one, or to a named host. */
 async function findSelected(
   rollout: Rollout,
   flags: RolloutFlags,
@@ -229,15 +229,15 @@ async function findSelected(
     if (role === 'manager') return client;
   } catch (error) {
     const isUnreachable = error instanceof CliError && error.code === 'CLI_UNREACHABLE';
-    const mayBeSwarm =
-      endpoint.kind === 'tcp' || (address === SOCKET_DEFAULT && existsSync(address));
+    const mayBeSwarm = address === SOCKET_DEFAULT ? existsSync(address) : !isEngineAddress(address);
     if (isOwn || !(error instanceof CliError) || (isUnreachable && mayBeSwarm))
       return explain(error);
-    // A socket that cannot be identified may lead to another swarm than the remembered one.
-    const isAmbiguous = isUnreachable && endpoint.kind === 'unix' && readKnownSwarms().length > 0;
-    if (isAmbiguous && (await identifySocket(endpoint.path)) === 'unknown') return explain(error);
   }
   if (isOwn) throw suggestNewSwarm(`the agent at ${address} is not a swarm manager`);
+  if (readKnownSwarms().length > 0 && !(await namesNoSwarm()))
+    throw unfinished(
+      `docker's settings name ${address}, where no Shoal manager responds: set SHOAL_HOST to a manager, or to the first host of a new swarm`,
+    );
   return undefined;
 }
 
