@@ -40,7 +40,7 @@ export function nameOfFile(path: string): string {
 /** Reads the first document of a compose file or scenario, without interpolation. @throws CliError CLI_SPEC */
 export function readYamlFile(
   path: string,
-  { budget, warn }: EnvFileReading,
+  { budget, warn, verbatimKeys }: EnvFileReading & { readonly verbatimKeys?: readonly string[] },
   mainKey = 'services',
   mayBeEmpty = false,
 ): Layer {
@@ -87,7 +87,7 @@ export function readYamlFile(
     return { tree: {}, replaced: NONE_REPLACED, locations: [] };
   }
   if (document === undefined) throw specError(name, `the file is empty: it must define ${mainKey}`);
-  const { value, replaced, locate } = new YamlTree(document, lineAt, budget);
+  const { value, replaced, locate } = new YamlTree(document, lineAt, budget, verbatimKeys);
   if (!isTree(value)) throw specError(name, `the file must be a mapping with ${mainKey}`);
   return { tree: value, replaced, locations: [locate] };
 }

@@ -1,4 +1,14 @@
-import { type Document, isAlias, isMap, isNode, isScalar, isSeq, type Pair, visit } from 'yaml';
+import {
+  type Document,
+  isAlias,
+  isMap,
+  isNode,
+  isScalar,
+  isSeq,
+  type Pair,
+  type Scalar,
+  visit,
+} from 'yaml';
 import { specError } from '../error.js';
 import type { Budget } from './budget.js';
 import type { Location, Locator } from './locations.js';
@@ -33,9 +43,19 @@ export class YamlTree implements Converted {
   readonly #targets = new Map<unknown, unknown>();
   readonly #lineAt: (offset: number) => string;
   readonly #budget: Budget;
+  readonly #verbatimKeys: readonly string[];
 
-  /** @throws CliError CLI_SPEC with the line. */
-  constructor(document: Document, lineAt: (offset: number) => string, budget: Budget) {
+  /**
+   * @param verbatimKeys Below these keys, a number such as `007` or `1.10` becomes a string to keep its spelling.
+   * @throws CliError CLI_SPEC with the line.
+   */
+  constructor(
+    document: Document,
+    lineAt: (offset: number) => string,
+    budget: Budget,
+    verbatimKeys: readonly string[] = [],
+  ) {
+    this.#verbatimKeys = verbatimKeys;
     this.#lineAt = lineAt;
     this.#budget = budget;
     const anchors = new Map<string, unknown>();
@@ -87,7 +107,7 @@ export class YamlTree implements Converted {
     return isNode(node) ? node.tag : undefined;
   }
 
-  #convert(source: unknown, position: Position, depth: number): Converted {
+  #convert(source: unknown, position: Position, depth: number, isVerbatim = false): Converted {
     const node = this.#resolve(source, depth);
     if (!KNOWN_TAG.test(this.#tagOf(node) ?? '!'))
       throw specError(this.#lineOf(node), "unknown tag: quote a value that starts with '!'");
@@ -95,7 +115,12 @@ export class YamlTree implements Converted {
       const entry = { offset: offsetOf(key) };
       position.entries ??= new Map();
       position.entries.set(part, entry);
-      return this.#convert(value, entry, depth + 1);
+      return this.#convert(
+        value,
+        entry,
+        depth + 1,
+        isVerbatim || this.#verbatimKeys.includes(part.slice(1)),
+      );
     };
     if (isSeq(node)) {
       this.#budget.spend(this.#lineOf(source), node.items.length, 0);
@@ -104,7 +129,7 @@ export class YamlTree implements Converted {
       return { value, replaced: NONE_REPLACED };
     }
     if (!isMap(node)) {
-      const value = isScalar(node) ? node.value : null;
+      const value = isScalar(node) ? readScalar(node, isVerbatim) : null;
       if (typeof value === 'string') this.#budget.spend(this.#lineOf(source), 0, value.length);
       return { value, replaced: NONE_REPLACED };
     }
@@ -169,3 +194,7 @@ export class YamlTree implements Converted {
 }
 
 const offsetOf = (node: unknown) => (isNode(node) && node.range?.[0]) || 0;
+
+function readScalar({ value, source }: Scalar, isVerbatim: boolean): unknown {
+  return isVerbatim && typeof value === 'number' && String(value) !== source ? source : value;
+}

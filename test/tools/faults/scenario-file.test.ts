@@ -7,13 +7,16 @@ import { text as readAll } from 'node:stream/consumers';
 import t from 'tap';
 import { CliError } from '../../../src/cli/error.js';
 import { planCompose } from '../../../src/tools/faults/gameday/compose-plan.js';
+import { summarizeRun } from '../../../src/tools/faults/gameday/findings.js';
 import { runGameday } from '../../../src/tools/faults/gameday/gameday.js';
 import { chooseLoadTarget } from '../../../src/tools/faults/gameday/load-target.js';
+import { confirmTarget } from '../../../src/tools/faults/gameday/port-probe.js';
 import { sendRequest } from '../../../src/tools/faults/gameday/requests.js';
 import { parseScenario, readScenario } from '../../../src/tools/faults/gameday/scenario.js';
 import { scratch } from '../../e2e/support/lab.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import { fc } from '../../support/properties.js';
+import { outcomeOf } from './recordings.js';
 
 const dir = scratch(t);
 const path = join(dir, 'mine.yaml');
@@ -101,7 +104,7 @@ t.test('a compose scenario is not combined with a swarm', async (t) => {
   await t.rejects(runGameday([path, 'leader-lost'], { check: true }), /run it separately/);
 });
 
-t.test('load that names a service never goes to the built-in one', async (t) => {
+t.test('load that names a service goes there, unless it may only watch it', async (t) => {
   const target = (text: string, ...ports: number[]) => chooseLoadTarget(read(text), ports);
   const named = 'load: { service: web }';
   const asserted = `${named}\nexpect: [requests.success > 9%]`;
@@ -112,12 +115,67 @@ t.test('load that names a service never goes to the built-in one', async (t) => 
     requestsTo: 'url',
     url: 'http://{node}:81/',
     isOptional: false,
+    mayFallBack: true,
   });
-  t.throws(() => target(asserted), /no TCP port: add a 'url'/);
-  t.throws(() => target(asserted, 80, 81), /several TCP ports/);
+  t.match(target(asserted), { requestsTo: 'built-in', warning: /no TCP port: add a 'url'/ });
+  t.match(target(asserted, 80, 81), { requestsTo: 'built-in', warning: /several TCP ports/ });
+  for (const newer of [`${asserted}\ncompose: c`, asserted.replace('web', 'web, body: a')]) {
+    t.throws(() => target(newer), /no TCP port: add a 'url'/);
+    t.throws(() => target(newer, 80, 81), /several TCP ports/);
+    t.notOk(target(newer, 80).mayFallBack);
+  }
   t.match(target(named), { requestsTo: /^none$/, warning: /no requests are sent/ });
   t.equal(target(withUrl, 80, 443).warning, undefined);
   t.match(target(withUrl, 80).warning, /port 443/);
+});
+
+t.test('only a running service without a web page is replaced by the built-in one', async (t) => {
+  const confirm = async (respond: (ms: number) => (string | undefined)[], runningAtMs = 0) => {
+    let nowMs = 0;
+    const target = await confirmTarget(
+      { requestsTo: 'url', url: 'u', mayFallBack: true },
+      {
+        areTasksRunning: async () => nowMs >= runningAtMs,
+        request: async () => respond(nowMs),
+        now: () => nowMs,
+        sleep: async (ms) => {
+          nowMs += ms;
+        },
+        signal: new AbortController().signal,
+      },
+    );
+    return target.requestsTo;
+  };
+  for (const error of ['ECONNRESET', 'HPE_INVALID_CONSTANT', 'timeout', 'HTTP 404'])
+    t.equal(await confirm(() => [error]), 'built-in', error);
+  t.equal(await confirm(() => ['HTTP 503']), 'url', 'a broken site');
+  t.equal(await confirm(() => ['timeout', undefined]), 'url', 'one broken node');
+  t.equal(
+    await confirm((ms) => [ms < 65_000 ? 'ECONNRESET' : undefined], 60_000),
+    'url',
+    'a slow start',
+  );
+  t.equal(await confirm(() => ['ECONNRESET'], Infinity), 'url', 'tasks that never run');
+});
+
+t.test('the verdict says that no request went to the named service', async (t) => {
+  const scenario = read('load: { service: web }');
+  const summarize = (requestsTo: 'url' | 'built-in' | 'none') =>
+    summarizeRun([outcomeOf({ scenario, requestsTo })], {}).text;
+  for (const to of ['built-in', 'none'] as const)
+    t.match(summarize(to), /^PASSED.*, but NO REQUEST WENT TO service web/);
+  t.notMatch(summarize('url'), /NO REQUEST/);
+});
+
+t.test('values keep their spelling, and the shell keeps its variables', async (t) => {
+  for (const text of ['0644', '1.10', '007', '089', '1e3', '0x1F', '+1', '-0', '.inf', '80']) {
+    const { load, steps } = read(`variables: { rate: &n ${text} }
+load: { rate: 1e1, headers: { a: ${text}, b: *n }, body: "\${rate}" }
+steps: [{ run: "a \${rate} {rate}", checks: [{ run: [a, ${text}, "\${rate}", "{rate}"] }] }]`);
+    t.strictSame([load.rate, load.headers, load.body], [10, { a: text, b: text }, `$${text}`]);
+    t.equal(steps[0]?.run, `a \${rate} ${text}`);
+    t.strictSame(steps[0]?.checks[0]?.command.run, ['a', text, `\${rate}`, text]);
+  }
 });
 
 t.test('HTTP load has a method, headers and a body', async (t) => {

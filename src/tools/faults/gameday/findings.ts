@@ -78,7 +78,14 @@ export function summarizeRun(outcomes: readonly ScenarioOutcome[], end: RunEnd) 
   const faults = outcomes.flatMap(({ recording }) => recording.faults);
   const missed = faults.filter(({ fault }) => affectedNothing(fault)).length;
   const held = assertions > 0 ? `${countOf(assertions, 'assertion')} held` : 'nothing was asserted';
-  const caveat = missed > 0 ? `, but ${countOf(missed, 'fault')} affected nothing` : '';
+  const unreached = outcomes.flatMap(({ scenario, requestsTo }) =>
+    requestsTo === 'built-in' || requestsTo === 'none' ? (scenario.load.service ?? []) : [],
+  );
+  const caveats = [
+    ...Array.from(new Set(unreached), (name) => `NO REQUEST WENT TO service ${name}`),
+    ...(missed > 0 ? [`${countOf(missed, 'fault')} affected nothing`] : []),
+  ];
+  const caveat = caveats.length > 0 ? `, but ${caveats.join(', and ')}` : '';
   return {
     passed: true,
     text: `PASSED: ${held} under ${countOf(faults.length, 'fault')}${caveat}`,

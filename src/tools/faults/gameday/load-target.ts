@@ -5,12 +5,14 @@ import type { ServiceJson } from '../../../cli/client/docker-json.js';
 import { specError } from '../../../cli/error.js';
 import { NODE_VARIABLE } from './load-spec.js';
 import type { ScenarioOutcome } from './outcome.js';
-import { assertionsOf, type Scenario } from './scenario.js';
+import { assertionsOf, commandsOf, type Scenario } from './scenario.js';
 
 export interface LoadTarget extends Pick<ScenarioOutcome, 'url' | 'requestsTo'> {
   readonly warning?: string;
   /** Nothing depends on the requests, so they are dropped if the service does not answer HTTP. */
   readonly isOptional?: boolean;
+  /** The requests go to Shoal's test service if the port turns out to serve no web page. */
+  readonly mayFallBack?: boolean;
 }
 
 type Ports = NonNullable<ServiceJson['Endpoint']>['Ports'];
@@ -22,9 +24,22 @@ export const tcpPortsOf = (ports: Ports = []): number[] =>
 
 export const urlOfPort = (port: number | undefined) => `http://${NODE_VARIABLE}:${port}/`;
 
-/** Only a scenario that names no application of its own is run against Shoal's test service. */
+/** A scenario that names no application of its own is run against Shoal's test service. */
 export const usesBuiltInService = ({ load, compose, writes }: Scenario) =>
   [load.url, load.service, load.command, compose, writes].every((one) => one === undefined);
+
+/** In release 0.6, `service` only named the tasks to watch. A scenario without later keys may still mean that. */
+const mayOnlyWatch = (scenario: Scenario) => {
+  const { method, headers, body } = scenario.load;
+  const isPlainGet = method === 'GET' && body === undefined && Object.keys(headers).length === 0;
+  return isPlainGet && !scenario.compose && commandsOf(scenario).length === 0;
+};
+
+export const fallBackToBuiltIn = (cause: string): LoadTarget => ({
+  requestsTo: 'built-in',
+  url: '',
+  warning: `the requests go to Shoal's test service, because ${cause}: add a 'url' to measure your application`,
+});
 
 /**
  * @param ports The published TCP ports of `load.service`.
@@ -49,10 +64,13 @@ export function chooseLoadTarget(scenario: Scenario, ports: readonly number[]): 
   const isOptional =
     !scenario.compose &&
     !assertionsOf(scenario).some(({ metric }) => metric.startsWith('requests.'));
-  if (ports.length === 1) return { requestsTo: 'url', url: urlOfPort(ports[0]), isOptional };
+  const mayFallBack = !isOptional && mayOnlyWatch(scenario);
+  if (ports.length === 1)
+    return { requestsTo: 'url', url: urlOfPort(ports[0]), isOptional, mayFallBack };
   const cause = `service ${service} publishes ${ports.length === 0 ? 'no TCP port' : 'several TCP ports'}`;
   if (isOptional)
     return { requestsTo: 'none', url: '', warning: `no requests are sent, because ${cause}` };
+  if (mayFallBack) return fallBackToBuiltIn(cause);
   throw reject(
     `${cause}: add a 'url' such as ${urlOfPort(ports[0] ?? 8080)}, or use a command as load`,
   );

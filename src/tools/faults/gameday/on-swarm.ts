@@ -1,17 +1,22 @@
 /** Runs scenarios on an existing swarm. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { isOnThisHost } from '../../../cli/client/address.js';
 import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { GAMEDAY_SERVICE } from '../../../model/fault-names.js';
 import { removeFaults } from '../cli.js';
+import { selectFaultNodes } from '../core/selectors.js';
 import { chooseLoadTarget, tcpPortsOf } from './load-target.js';
 import type { ScenarioOutcome } from './outcome.js';
+import { confirmTarget } from './port-probe.js';
+import { requestTargets, sendRequest } from './requests.js';
+import { messageOf } from './run-state.js';
 import type { Scenario } from './scenario.js';
 import { ScenarioRun } from './scenario-run.js';
 import { GamedayService } from './service.js';
 import { expandSteps, faultsLengthMs } from './step-spec.js';
-import { faultNodes } from './watch.js';
+import { faultNodes, SwarmWatch } from './watch.js';
 
 /** The lease lasts this much longer than the longest fault, during which writes may fail. */
 const LEASE_MARGIN_MS = 60_000;
@@ -31,11 +36,27 @@ export async function planOnSwarm(client: AgentClient, scenarios: readonly Scena
   return { client, nodes, runs };
 }
 
+type Plan = Awaited<ReturnType<typeof planOnSwarm>>;
+
+function confirmTargets({ client, nodes, runs }: Plan, signal: AbortSignal) {
+  const confirm = ({ scenario: { load }, target, serviceIds }: Plan['runs'][number]) => {
+    const watch = new SwarmWatch(client.socketPath, nodes, serviceIds, () => {});
+    const listTargets = () => requestTargets(target.url, selectFaultNodes(load.via, nodes));
+    return confirmTarget(target, {
+      areTasksRunning: async () => (await watch.observe().catch(messageOf)) === undefined,
+      request: () => Promise.all(listTargets().map(({ url }) => sendRequest(url, load))),
+      now: () => performance.now(),
+      sleep: delay,
+      signal,
+    });
+  };
+  return Promise.all(runs.map(async (run) => ({ ...run, target: await confirm(run) })));
+}
+
 /** Skips the remaining scenarios after one that stopped early, because the swarm may not be healthy. */
-export async function runOnSwarm(
-  { client, nodes, runs }: Awaited<ReturnType<typeof planOnSwarm>>,
-  signal: AbortSignal,
-) {
+export async function runOnSwarm(plan: Plan, signal: AbortSignal) {
+  const { client, nodes } = plan;
+  const runs = await confirmTargets(plan, signal);
   const longestMs = Math.max(
     ...runs.flatMap(({ scenario }) => scenario.steps.map(({ faults }) => faultsLengthMs(faults))),
   );
@@ -50,7 +71,8 @@ export async function runOnSwarm(
   const outcomes: ScenarioOutcome[] = [];
   try {
     for (const { scenario, target, serviceIds: named } of runs) {
-      const serviceIds = target.requestsTo === 'built-in' ? [service.id] : named;
+      const serviceIds =
+        target.requestsTo === 'built-in' && named.length === 0 ? [service.id] : named;
       const context = {
         client,
         service,

@@ -9,6 +9,7 @@ import { nameOfFile, readYamlFile } from '../../../cli/compose/yaml-file.js';
 import { specError, usage } from '../../../cli/error.js';
 import { type Assertion, parseAssertion } from '../core/assertions.js';
 import {
+  PLACEHOLDER,
   parseVariable,
   placeholdersOf,
   type UserCommand,
@@ -49,7 +50,8 @@ export function scenarioPath(reference: string): string {
 /** @throws CliError CLI_SPEC with file and line. */
 export function readScenario(path: string, overrides: Overrides = {}): Scenario {
   const warn = (message: string) => console.error(`warning: ${message}`);
-  const { tree, locations } = readYamlFile(path, { budget: new Budget(), warn }, 'steps');
+  const reading = { budget: new Budget(), warn, verbatimKeys: ['variables', 'headers', 'run'] };
+  const { tree, locations } = readYamlFile(path, reading, 'steps');
   return located(locations, () => {
     const scenario = parseScenario(tree, nameOfFile(path), overrides);
     checkSpelling(scenario);
@@ -83,13 +85,16 @@ export function parseScenario(tree: unknown, fileName: string, overrides: Overri
     ]),
   );
   const budget = new Budget();
-  const substitute = (_key: string, text: unknown) =>
-    typeof text === 'string'
-      ? text.replace(/\{(\w+)\}/g, (all, name) => {
-          const value = values.get(name);
-          return budget.spendOn(fileName, typeof value === 'string' ? value : all);
-        })
-      : text;
+  const argumentLists = new Set<unknown>();
+  function substitute(this: unknown, key: string, text: unknown) {
+    if (key === 'run' && Array.isArray(text)) argumentLists.add(text);
+    if (typeof text !== 'string') return text;
+    const isCommand = key === 'run' || argumentLists.has(this);
+    return text.replace(isCommand ? PLACEHOLDER : /\{(\w+)\}/g, (all, name) => {
+      const value = values.get(name);
+      return budget.spendOn(fileName, typeof value === 'string' ? value : all);
+    });
+  }
   const file = validateKeys(JSON.parse(JSON.stringify(declared, substitute)), fileName);
   const supplied = parseSupplied(file.variables, overrides);
   const steps = file.steps.map((step, i) =>

@@ -20,7 +20,7 @@ export type CheckSpec = ReturnType<typeof parseCheck>;
 export type VariableSpec = ReturnType<typeof parseVariable>;
 
 /** After a dollar sign the braces belong to the shell. */
-const PLACEHOLDER = /(?<!\$)\{(\w+)\}/g;
+export const PLACEHOLDER = /(?<!\$)\{(\w+)\}/g;
 
 export const placeholdersIn = (...texts: readonly string[]): string[] =>
   texts.flatMap((text) => Array.from(text.matchAll(PLACEHOLDER), ([, name = '']) => name));
