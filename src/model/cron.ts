@@ -87,6 +87,16 @@ export const TIME_ZONE: Syntax<string> = {
   wanted: 'the name of a time zone, such as Europe/Berlin or UTC',
   parse: (text) =>
     /^[a-z][\w+/-]{1,63}$/i.test(text) && findCalendar('@daily', text) ? text : undefined,
+  findCaveat(text) {
+    const remedy = 'name the zone by its city, such as Europe/London';
+    const [, sign, hours] = /^etc\/gmt([+-])([1-9]\d?)$/i.exec(text) ?? [];
+    if (sign) return `${text} means UTC${sign === '+' ? '-' : '+'}${hours}: ${remedy}`;
+    if (/^[em]st$/i.test(text)) return `${text} has no daylight saving time: ${remedy}`;
+    // Regions share abbreviations, and Node.js picks one: BST is Bangladesh, and AST Alaska.
+    if (!/^(?!gmt|uct|[cemw]et)[a-z]{2}t$/i.test(text)) return undefined;
+    const { timeZone } = new Intl.DateTimeFormat('en', { timeZone: text }).resolvedOptions();
+    return `${text} means ${timeZone}: ${remedy}`;
+  },
 };
 
 export interface Calendar {

@@ -56,6 +56,15 @@ export function invalidLabelWarnings(scope: LabelScope, labels: Labels): string[
     .map((name) => describeInvalid(name, labels[name] ?? '', quote));
 }
 
+/** Returns a sentence for each valid value that is easily misunderstood. It takes effect, so it is no lasting problem. */
+export function labelCaveats(labels: Labels): string[] {
+  return LABEL_NAMES.flatMap((name) => {
+    const [{ syntax }, text] = [find(name), labels[name]?.trim()];
+    const caveat = text && syntax.findCaveat && syntax.parse(text) && syntax.findCaveat(text);
+    return caveat ? `label ${name}: ${caveat}` : [];
+  });
+}
+
 /** Returns a sentence for each `shoal.*` label that is unknown, misplaced or invalid, up to a limit. */
 export function labelWarnings(scope: LabelScope, labels: Labels): string[] {
   const ineffective = Object.keys(labels).filter(

@@ -14,6 +14,8 @@ export interface Syntax<Value> {
   explain?(text: string): string | undefined;
   /** Says why a value may not mean what its author thinks. A new one is refused, and a stored one keeps its effect. */
   findAmbiguity?(text: string): string | undefined;
+  /** Like `findAmbiguity`, but the valid value may well be intended, so its author only gets a warning. */
+  findCaveat?(text: string): string | undefined;
 }
 
 export function oneOfSyntax<Word extends string>(...words: readonly Word[]): Syntax<Word> {

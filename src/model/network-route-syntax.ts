@@ -132,4 +132,13 @@ export const NETWORK_ROUTES: Syntax<readonly NetworkRoute[]> = {
     const parsed = parseRoutes(text);
     return 'error' in parsed ? parsed.error : undefined;
   },
+  findCaveat(text) {
+    const address = text
+      .split(/[,\r\n]/)
+      .map((route) => route.trim().split(/\s/)[0] ?? '')
+      .find((prefix) => /(?:[.:]0|::)$/.test(prefix));
+    if (address === undefined) return undefined;
+    const [subnet, host] = address.includes(':') ? [64, 128] : [24, 32];
+    return `the route to ${address} covers only that address: add a prefix length, such as /${subnet} for a subnet or /${host} for one host`;
+  },
 };

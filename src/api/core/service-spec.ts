@@ -3,7 +3,12 @@ import { errorMessage } from '../../base/error.js';
 import { readCheck } from '../../model/check-labels.js';
 import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../model/constraint.js';
 import { isHostImage, runsAsRoot } from '../../model/host-image.js';
-import { bindWarnings, labelRefusal, labelWarnings } from '../../model/label-problems.js';
+import {
+  bindWarnings,
+  labelCaveats,
+  labelRefusal,
+  labelWarnings,
+} from '../../model/label-problems.js';
 import { readLabel } from '../../model/labels.js';
 import { isPolicyLabel } from '../../model/policy-rules.js';
 import { firstDelayMs } from '../../model/restart-delay.js';
@@ -105,6 +110,7 @@ export function serviceWarnings(spec: ServiceSpec, interfaces: readonly string[]
   );
   const ofLabels = [
     ...labelWarnings('service', spec.labels),
+    ...labelCaveats(spec.labels),
     ...bindWarnings(spec.labels, interfaces),
     ...hostNetworkWarnings(spec),
     ...labelWarnings('container', Object.fromEntries(ofContainer)),

@@ -1,4 +1,5 @@
 /** Plans the changes to routes, which are the only setting of an existing network that a deployment can change. */
+import { labelCaveats } from '../../model/label-problems.js';
 import { readLabel } from '../../model/labels.js';
 import { describeServiceConflict, findRouteConflict } from '../../model/network-route-conflicts.js';
 import { formatRoute } from '../../model/network-route-syntax.js';
@@ -43,6 +44,9 @@ export function planRoutes(stack: Stack, present: readonly NetworkJson[]) {
         );
       continue;
     }
+    // The managers get these routes in canonical form, so they cannot warn.
+    for (const caveat of labelCaveats(network.body['Labels'] as Labels))
+      warnings.push(`${where}: ${caveat}`);
     const added = routes.filter((route) => !current.includes(route));
     const removed = current.filter((route) => !routes.includes(route));
     if (added.length + removed.length > 0)

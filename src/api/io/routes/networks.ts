@@ -1,7 +1,12 @@
 import { errorCode } from '../../../base/error.js';
 import { listSome } from '../../../base/list-some.js';
-import { labelWarnings } from '../../../model/label-problems.js';
-import { isGatewayAttachment, readRoutes, selectNodes } from '../../../model/network-routes.js';
+import { labelCaveats, labelWarnings } from '../../../model/label-problems.js';
+import {
+  isGatewayAttachment,
+  ROUTES_LABEL,
+  readRoutes,
+  selectNodes,
+} from '../../../model/network-routes.js';
 import { formatProblem } from '../../../model/problem-texts.js';
 import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
@@ -108,7 +113,9 @@ export function networkRoutes(backend: ApiBackend): Route[] {
         const warnings = [
           ...manager.subnetConflicts([network]).map(formatProblem),
           ...gatewayWarnings(network, manager),
-          ...labelWarnings('network', spec.labels).map((text) => `network ${spec.name}: ${text}`),
+          ...[...labelWarnings('network', spec.labels), ...labelCaveats(spec.labels)].map(
+            (text) => `network ${spec.name}: ${text}`,
+          ),
         ];
         return json({ Id: network.id, Warning: warnings.join('; ') }, 201);
       },
@@ -118,7 +125,8 @@ export function networkRoutes(backend: ApiBackend): Route[] {
       const changes = read(routeChangesBody, await call.body());
       const manager = requireManager(backend);
       const network = await manager.updateRoutes(find(call.param('id')).id, changes);
-      return json({ warnings: gatewayWarnings(network, manager) });
+      const caveats = labelCaveats({ [ROUTES_LABEL]: changes.add.join() });
+      return json({ warnings: [...caveats, ...gatewayWarnings(network, manager)] });
     }),
     plainRoute('POST', '/shoal/v1/ingress/move', async () => {
       const { id, subnets } = await requireManager(backend).moveIngress();

@@ -1,8 +1,10 @@
 import { dirname, resolve } from 'node:path';
 import type * as z from 'zod';
+import { printable } from '../../../base/printable.js';
 import { readText } from '../../../cli/compose/read-text.js';
 import { usage } from '../../../cli/error.js';
 import { accessSchema, type RepositoryAccess } from '../../../model/backup/settings.js';
+import { listCaveats } from '../core/caveats.js';
 import {
   parseCertificates,
   parseHostKeys,
@@ -56,12 +58,17 @@ function readSsh({ sshKey, sshHostKey }: AccessFlags) {
   return { privateKey, hostKeys: parseFile('--ssh-host-key', sshHostKey, parseHostKeys) };
 }
 
+export function warnOfCaveats(typed: Parameters<typeof listCaveats>[0]): void {
+  for (const caveat of listCaveats(typed)) console.error(`warning: ${printable(caveat)}`);
+}
+
 export function readAccess(repository: string, flags: AccessFlags): RepositoryAccess {
   const { passwordFile, s3Credentials, sshKey, sshHostKey, image } = flags;
   if (passwordFile === undefined)
     throw usage("specify the repository's password with --password-file");
   if ([passwordFile, s3Credentials, sshKey, sshHostKey].filter((path) => path === '-').length > 1)
     throw usage('only one file can be read from standard input: pass a path for the others');
+  warnOfCaveats({ repository });
   return checkFlags(accessSchema, {
     repository,
     image,

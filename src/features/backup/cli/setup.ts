@@ -6,7 +6,7 @@ import { KEEP_RULES, settingsSchema } from '../../../model/backup/settings.js';
 import { parseRetention } from '../core/retention.js';
 import { chooseVerifyMode } from '../core/verification.js';
 import type { SetupResult } from '../node/setup.js';
-import { type AccessFlags, checkFlags, readAccess } from './access-flags.js';
+import { type AccessFlags, checkFlags, readAccess, warnOfCaveats } from './access-flags.js';
 import { operate } from './client.js';
 import { formatInventory } from './inventory.js';
 import { formatSettings } from './list.js';
@@ -40,6 +40,7 @@ export async function setUpBackups(
     keep,
     verify,
   });
+  warnOfCaveats(settings);
   const before = await client.call('GET', '/shoal/v1/backup');
   const level = (await client.call('GET', '/shoal/v1/status')).featureLevel?.current ?? 1;
   const mode = chooseVerifyMode(settings.verify, before.settings !== undefined, level);
