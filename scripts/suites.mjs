@@ -37,7 +37,7 @@ export const SHORT_LABS = {
 
 /** CI runs these after `npm test`, however long that takes. */
 export const CORE_LABS = [
-  ...'backup chaos engine handover http-routes ingress policy stack upgrade volumes'
+  ...'backup chaos differential engine handover http-routes ingress policy stack upgrade volumes'
     .split(' ')
     .map((name) => `test/e2e/${name}.test.ts`),
   'test/compatibility/stored-data.test.ts',

@@ -1,0 +1,13 @@
+// @covers src/cli/stack src/cli/remote src/control/orchestrate src/agent/readiness
+import t from 'tap';
+import { CASES, SAMPLE } from '../compatibility/differential/cases.js';
+import { compareWithRelease } from '../compatibility/differential/compare.js';
+import { missingTools } from '../compatibility/differential/run-cases.js';
+
+const cases = CASES.filter(({ name }) => SAMPLE.includes(name));
+
+t.test(
+  'a sample of stacks and scripts does what it did on the newest release',
+  { skip: missingTools, timeout: 840_000 },
+  (t) => compareWithRelease(t, cases),
+);
