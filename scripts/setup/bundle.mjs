@@ -34,6 +34,7 @@ const PLAIN_PROGRAMS = [
   'agent/tasks/remount.js',
   'features/backup/copy/volume-copier.js',
   'features/backup/copy/writer-pauser.js',
+  'features/backup/restic/mount-restrictor.js',
   'runtime/host/io/portable-shim.js',
   'tools/faults/io/fault-injector.js',
   'tools/faults/scenario-runner.js',

@@ -12,6 +12,7 @@ import { createFileKinds, describeTree, FILE_TOOLS } from './support/file-kinds.
 import { saveSources } from './support/replica.js';
 import { MANIFEST, options, RESTIC, setUp } from './support/repository.js';
 import { buildSwarm, mount, PINNED } from './support/swarm.js';
+import { checkSymlinkSwap } from './support/symlink-swap.js';
 
 /** Longer than the lag of file timestamps, so that earlier writes do not count as changes. */
 const SETTLE_MS = 50;
@@ -165,4 +166,9 @@ t.test('only the selected paths of a source are read, and must remain', options(
   t.strictSame(files, ['dump', 'v', 'v/a', 'v/a/uploads', 'v/a/uploads/photo']);
   rmSync(join(source, 'a'), { recursive: true });
   await t.rejects(survey(), /\/photos\/a\/uploads was removed during the backup/);
+});
+
+t.test('a symlink leads to no file outside the source', options(), async (t) => {
+  const { repository, path } = setUp(t);
+  await checkSymlinkSwap(t, repository, path);
 });

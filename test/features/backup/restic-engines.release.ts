@@ -19,6 +19,7 @@ import { TOOLS_CACHE } from '../../support/tools.js';
 import { until } from '../../support/until.js';
 import { createFileKinds, describeTree, FILE_TOOLS } from './support/file-kinds.js';
 import { MANIFEST } from './support/repository.js';
+import { checkSymlinkSwap, createSwapSource } from './support/symlink-swap.js';
 
 const RESTIC = join(TOOLS_CACHE, 'restic/bin/restic');
 const IMAGE = 'localhost/shoal-test/restic:1';
@@ -30,6 +31,7 @@ for (const kind of ['docker', 'podman'] as const)
     const dataDir = makeTempDir('shoal-backup-');
     createRunDir(labRunDir(dataDir));
     t.teardown(() => removeRunDirs([labRunDir(dataDir)]));
+    const swapSource = createSwapSource(t);
     const daemon = new TestEngine({ kind });
     t.teardown(() => daemon.remove());
     await daemon.start();
@@ -92,6 +94,7 @@ for (const kind of ['docker', 'podman'] as const)
     );
     await repository.extract((await repository.list())[0] ?? backup, live);
     t.strictSame(describeTree(join(live, 'v')), expected, 'the same files are read in place');
+    await checkSymlinkSwap(t, repository, path, swapSource);
     const streamed = await repository.saveLive(
       { swarm: 's', era: 0, run: 3, verify: 'sample' },
       { item: 'db.1', method: 'dump', atMs: 3, bytes: 0 },

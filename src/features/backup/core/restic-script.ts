@@ -13,6 +13,7 @@ import { shQuote } from '../../../runtime/host/core/portable-script.js';
  * Opening the FIFO for writing first keeps the open for reading from blocking if the agent is gone already.
  * The FIFO `errors` is opened for reading too, so that SIGPIPE cannot kill restic before it has removed its lock.
  * restic would inherit the agent's protection from the OOM killer, so it is made the first victim instead.
+ * If the file `held` exists, the command starts only after the agent has written a line to `alive`.
  * ssh logs to a file, because restic can exit before it has forwarded ssh's last message.
  */
 export const RESTIC_SCRIPT = `
@@ -20,6 +21,7 @@ dir=$1 out=$2; shift 2
 exec 4<>"$dir/alive" 3<"$dir/alive" 4>&-
 echo 1000 >/proc/self/oom_score_adj
 . "$dir/env"
+if [ -e "$dir/held" ]; then read -r _ <&3 || set -- false; fi
 in=/dev/null; [ -p "$dir/input" ] && in=$dir/input
 "$@" 2<>"$dir/errors" >"$out" <"$in" &
 pid=$!
@@ -33,12 +35,11 @@ rm -f "$dir/env" "$dir/password" "$dir/new_password" "$dir/key"
 
 /**
  * Runs in a new mount namespace. Arguments: pairs of a source and a target, `--`, and the command line.
- * A task can swap a directory for a symlink while restic reads it, which `nosymfollow` (Linux 5.10) keeps from leading to
- * the host's files.
+ * It prints a line once all are mounted.
  */
 export const VIEWS_SCRIPT = `
-while [ "$1" != -- ]; do mount -n -o rbind,ro,nosymfollow -- "$1" "$2" || exit; shift 2; done
-shift; exec "$@"
+while [ "$1" != -- ]; do mount -n --rbind -- "$1" "$2" || exit; shift 2; done
+shift; echo; exec "$@" >/dev/null
 `;
 
 /** Returns the files for the wrapper's directory. No secret appears in a command line or a container's configuration. */

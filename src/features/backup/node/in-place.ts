@@ -2,8 +2,8 @@
  * Lets restic read sources while their writers run. Each one is mounted into the directory that restic saves, so the
  * snapshot has the same layout as that of a copy. It is not crash-consistent, so the changes during the read are counted.
  */
-import type { Stats } from 'node:fs';
-import { lstat, mkdir, readdir, realpath, stat, writeFile } from 'node:fs/promises';
+import { constants, type Stats } from 'node:fs';
+import { lstat, mkdir, open, readdir, realpath, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errorCode } from '../../../base/error.js';
 import { printable } from '../../../base/printable.js';
@@ -13,6 +13,7 @@ import { CHANGE_LIMITS, type Changes, type ReplicaSource } from '../wire/manifes
 
 /** A file's timestamp can lag behind the clock by a scheduler tick. */
 const CLOCK_LAG_MS = 20;
+const PATH_CHARS_MAX = 4_096;
 const UNEXPLAINED_MAX = 10_000;
 
 export type LiveSource = ReplicaSource & { readonly path: string };
@@ -21,9 +22,19 @@ async function unlessGone<Result>(reading: Promise<Result>): Promise<Result | un
   try {
     return await reading;
   } catch (error) {
-    if (['ENOENT', 'ENOTDIR'].includes(errorCode(error) ?? '')) return undefined;
+    if (['ENOENT', 'ENOTDIR', 'ELOOP'].includes(errorCode(error) ?? '')) return undefined;
     throw error;
   }
+}
+
+/**
+ * Gives `work` a path that keeps leading to the directory, even if a task replaces that with a symlink. Returns
+ * `undefined` if it is no directory anymore.
+ */
+async function enter<Result>(path: Buffer, work: (stable: string) => Promise<Result>) {
+  const { O_RDONLY, O_DIRECTORY, O_NOFOLLOW } = constants;
+  const handle = await unlessGone(open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
+  return handle && work(`/proc/self/fd/${handle.fd}/`).finally(() => handle.close());
 }
 
 export class InPlaceRead {
@@ -101,20 +112,30 @@ export class InPlaceRead {
         bytes += stats.size;
         if (stats.nlink > 1) linked.add(key);
       }
-      if (!stats.isDirectory()) return;
-      for (const name of (await unlessGone(readdir(path, 'buffer'))) ?? []) {
-        const child = Buffer.concat([path, Buffer.from('/'), name]);
-        await visit(child, `${shown}/${name}`, await unlessGone(lstat(child)));
-      }
+      // restic cannot open a longer path either. This bounds the open directories.
+      if (!stats.isDirectory() || shown.length > PATH_CHARS_MAX) return;
+      await enter(path, async (stable) => {
+        for (const name of (await unlessGone(readdir(stable, 'buffer'))) ?? []) {
+          const child = Buffer.concat([Buffer.from(stable), name]);
+          await visit(child, `${shown}/${name}`, await unlessGone(lstat(child)));
+        }
+      });
+    };
+    /** Resolves to whether the names lead to a file. */
+    const visitBelow = async (
+      path: string,
+      [name, ...rest]: string[],
+      shown: string,
+    ): Promise<boolean | undefined> => {
+      if (name) return enter(Buffer.from(path), (stable) => visitBelow(stable + name, rest, shown));
+      const stats = await unlessGone(lstat(path));
+      await visit(Buffer.from(path), shown, stats);
+      return stats !== undefined;
     };
     for (const { path, source, target = source, paths = [''] } of this.#sources)
-      for (const inner of paths) {
-        const start = join(await realpath(path), inner);
-        const stats = await unlessGone(lstat(start));
-        if (stats === undefined)
+      for (const inner of paths)
+        if (!(await visitBelow(await realpath(path), inner.split('/'), join(target, inner))))
           throw new Error(`${join(target, inner)} was removed during the backup: repeat it`);
-        await visit(Buffer.from(start), join(target, inner), stats);
-      }
     const shown = [...examples.files, ...examples.directories].slice(0, CHANGE_LIMITS.examples);
     return { bytes, changes: { count, examples: shown } };
   }

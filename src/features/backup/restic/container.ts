@@ -25,6 +25,8 @@ const ContainerList = z.array(
   }),
 );
 
+const RunningContainer = z.object({ State: z.object({ Pid: z.int().positive() }) });
+
 /**
  * The container's capabilities. Linux hides `trusted.*` attributes from a process without SYS_ADMIN, and lets no other set
  * them or most of `security.*` (xattr(7)), so only the commands that read or write users' files get it.
@@ -49,6 +51,8 @@ export interface Launch {
   /** Host directories, which the container sees at the same paths. */
   readonly mounts: readonly { readonly path: string; readonly isWritable: boolean }[];
   readonly views: readonly View[];
+  /** If there are views, this is called with a process that has them mounted. */
+  onMounted(pid: number): Promise<void>;
 }
 
 /** Pulls the image only if the engine lacks it, so backups do not depend on a registry. Returns its local name. */
@@ -107,7 +111,7 @@ const bind = ({ source, target }: View, isWritable: boolean) => ({
 export async function runContainer(
   engine: Upstream,
   image: string,
-  { argv, cwd, mounts, views, privileges }: Launch,
+  { argv, cwd, mounts, views, privileges, onMounted }: Launch,
   signal: AbortSignal,
 ): Promise<void> {
   const name = NAME_PREFIX + randomBytes(6).toString('hex');
@@ -135,6 +139,12 @@ export async function runContainer(
   });
   try {
     await post(engine, `/containers/${id}/start`);
+    if (views.length > 0) {
+      const { json } = await requestJson(engine, { path: `/containers/${id}/json` });
+      const pid = RunningContainer.safeParse(json).data?.State.Pid;
+      if (pid === undefined) throw new Error("restic's container exited early: check --image");
+      await onMounted(pid);
+    }
     const response = await requestStream(
       engine,
       { method: 'POST', path: `/containers/${id}/wait` },

@@ -4,13 +4,16 @@ import { once } from 'node:events';
 import { createReadStream } from 'node:fs';
 import { open, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { text as readText } from 'node:stream/consumers';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import { formatSpan } from '../../../base/duration.js';
 import { onAbort, withTimeLimit } from '../../../base/io/abort-with.js';
 import { findProxy } from '../../../base/io/outbound-proxy.js';
 import { readBounded } from '../../../base/io/read-bounded.js';
+import { untilAborted } from '../../../base/io/until-aborted.js';
 import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.js';
 import { isHostImage } from '../../../model/host-image.js';
+import { Subprocess } from '../copy/io/subprocess.js';
 import { ErrorLog } from '../core/error-log.js';
 import { describeProxy, findEndpoint, NO_RESTIC_PROXY } from '../core/restic-proxy.js';
 import {
@@ -25,6 +28,7 @@ import {
 } from '../core/restic-script.js';
 import { withScratch } from '../node/scratch.js';
 import { type Launch, obtainImage, removeAbandonedContainers, runContainer } from './container.js';
+import type { RestrictOrder } from './mount-restrictor.js';
 import { makeFifos, type Producer, readFifo, writeFifo } from './pipe.js';
 
 /** How long to wait for a cancelled restic. Its wrapper kills it sooner, unless the engine or a mount hangs. */
@@ -75,7 +79,7 @@ export const isResticError = (error: unknown, kind: ResticError['kind']) =>
 
 type Launcher = (launch: Launch, signal: AbortSignal) => Promise<unknown>;
 
-const runOnHost: Launcher = async ({ argv, cwd, views }, signal) => {
+const runOnHost: Launcher = async ({ argv, cwd, views, onMounted }, signal) => {
   const pairs = views.flatMap(({ source, target }) => [source, target]);
   const prefix = ['unshare', '--mount', 'sh', '-c', VIEWS_SCRIPT, 'shoal-views', ...pairs, '--'];
   const [program = '', ...args] = views.length > 0 ? [...prefix, ...argv] : argv;
@@ -83,13 +87,24 @@ const runOnHost: Launcher = async ({ argv, cwd, views }, signal) => {
   const child = spawn(program, args, {
     cwd,
     env: { PATH: process.env['PATH'] },
-    stdio: 'ignore',
+    stdio: ['ignore', views.length > 0 ? 'pipe' : 'ignore', 'ignore'],
     detached: true,
   });
-  const [code] = await once(child, 'exit', { signal });
+  const awaitMounts = async () => {
+    if (child.pid && child.stdout && (await readText(child.stdout))) await onMounted(child.pid);
+  };
+  const [[code]] = await Promise.all([once(child, 'exit', { signal }), awaitMounts()]);
   if (code === MOUNT_FAILURE)
     throw new Error(`cannot mount ${views.map(({ source }) => source).join(', ')} for restic`);
 };
+
+async function restrictMounts(order: RestrictOrder, signal: AbortSignal): Promise<void> {
+  const restrictor = new Subprocess<RestrictOrder, object>(
+    'mount-restrictor.js',
+    (status) => `preparing restic's mounts ended with ${status}: check the host's free memory`,
+  );
+  await untilAborted(restrictor.ask(order), signal).finally(() => restrictor.kill());
+}
 
 async function chooseLauncher(
   { engine, imageSource }: ResticHost,
@@ -115,7 +130,7 @@ async function chooseProxy({ repository }: RepositoryAccess) {
 async function supervise(
   fifo: string,
   signal: AbortSignal,
-  run: (giveUp: AbortSignal) => Promise<unknown>,
+  run: (giveUp: AbortSignal, release: () => Promise<unknown>) => Promise<unknown>,
 ) {
   const alive = await open(fifo, 'r+');
   const giveUp = new AbortController();
@@ -124,7 +139,7 @@ async function supervise(
     setTimeout(() => giveUp.abort(), EXIT_GRACE_MS).unref();
   });
   try {
-    await run(giveUp.signal);
+    await run(giveUp.signal, () => alive.write('\n'));
   } catch (error) {
     if (!signal.aborted) throw error;
   } finally {
@@ -153,6 +168,7 @@ export async function runRestic(
     const { files, flags } = describeAccess(access, memory, disk, proxy.variables);
     for (const [file, text] of Object.entries(files))
       await writeFile(join(memory, file), text, { mode: 0o600 });
+    if (views.length > 0) await writeFile(join(memory, 'held'), '');
     const newPasswordFile = join(memory, 'new_password');
     if (newPassword) await writeFile(newPasswordFile, newPassword, { mode: 0o600 });
     const output = onOutput || outputBytesMax !== undefined ? join(memory, 'output') : '/dev/null';
@@ -186,9 +202,14 @@ export async function runRestic(
       if (isFutileRetry(line)) futile.abort(line);
     }, proxy.secrets);
     const start = () =>
-      supervise(aliveFifo, limited, (giveUp) =>
-        launch({ argv, mounts, views, privileges, cwd: directory?.path ?? '/' }, giveUp),
-      );
+      supervise(aliveFifo, limited, (giveUp, release) => {
+        const onMounted = async (pid: number) => {
+          await restrictMounts({ pid, targets: views.map(({ target }) => target) }, limited);
+          await release();
+        };
+        const cwd = directory?.path ?? '/';
+        return launch({ argv, mounts, views, privileges, cwd, onMounted }, giveUp);
+      });
     let isInputComplete = true;
     const execute = async () => {
       if (input === undefined) return start();
