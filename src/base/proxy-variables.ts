@@ -62,6 +62,9 @@ function readVariable(env: Variables, name: string): ProxySetting | undefined {
     .find(({ value }) => value !== '');
 }
 
+export const isProxyForced = (env: Variables) =>
+  !/^(?:0|false|no|off|)$/i.test(env['SHOAL_FORCE_PROXY'] ?? '');
+
 function matchesEntry(url: URL, entry: string): boolean {
   const host = hostOf(url);
   if (entry === '*') return true;

@@ -15,6 +15,7 @@ import {
   hostOf,
   isLocalAddress,
   isLocalName,
+  isProxyForced,
   ProxyError,
   parseProxy,
   portOf,
@@ -24,6 +25,10 @@ import { withTimeLimit } from './abort-with.js';
 /** Behind a proxy, DNS queries for public names may be dropped. This leaves the resolver time to try its second server. */
 const LOOKUP_MS_MAX = 6000;
 const CONNECT_MS_MAX = 20_000;
+/** Allows for two lost SYNs. */
+const PROBE_MS_MAX = 5000;
+const PROBES_PER_FAMILY = 4;
+const UNREACHABLE_MS = 30_000;
 
 const FAILURES: Readonly<Record<string, string>> = {
   ABORT_ERR: `did not respond within ${CONNECT_MS_MAX / 1000} s`,
@@ -50,23 +55,60 @@ function resolveBriefly(name: string): Promise<string[]> {
   return pending;
 }
 
-async function isLocal(host: string): Promise<boolean> {
-  if (!isIP(host) && isLocalName(host)) return true;
-  const addresses = isIP(host) ? [host] : await resolveBriefly(host);
+function isLocal(addresses: readonly string[]): boolean {
   const interfaces = Object.values(attempt(networkInterfaces) ?? {}).flat();
   const subnets = interfaces.flatMap((one) => one?.cidr ?? []);
   return addresses.some((address) => isLocalAddress(address, subnets));
 }
 
+/** Returns whether any of the addresses accepts a TCP connection. */
+export async function isReachable(addresses: readonly string[], port: number): Promise<boolean> {
+  const sockets = [4, 6]
+    .flatMap((family) =>
+      addresses.filter((one) => isIP(one) === family).slice(0, PROBES_PER_FAMILY),
+    )
+    .map((host) => connect({ host, port }).on('error', () => {}));
+  try {
+    await withTimeLimit(PROBE_MS_MAX, [], (signal) =>
+      Promise.any(sockets.map((socket) => once(socket, 'connect', { signal }))),
+    );
+    return true;
+  } catch {
+    return false;
+  } finally {
+    for (const socket of sockets) socket.destroy();
+  }
+}
+
+/** The servers that a recent probe did not reach. Behind a firewall that drops packets, each probe takes its full time. */
+const unreachable = new Set<string>();
+
 /**
  * Returns `undefined` for a direct connection. Loopback and the LAN need no entry in `NO_PROXY`: a proxy can seldom reach
  * them, and the variables are often set for a whole host.
  *
+ * Release 0.7 ignored the variables, and a proxy may refuse or intercept what worked without it. A server that accepts a
+ * direct connection therefore gets one, unless `SHOAL_FORCE_PROXY` is set.
+ *
  * @throws {ProxyError}
  */
-export async function findProxy(url: URL, env = process.env): Promise<HttpProxy | undefined> {
+export async function findProxy(
+  url: URL,
+  env = process.env,
+  probe = isReachable,
+): Promise<HttpProxy | undefined> {
   const setting = findProxySetting(url, env);
-  return setting === undefined || (await isLocal(hostOf(url))) ? undefined : parseProxy(setting);
+  const host = hostOf(url);
+  if (setting === undefined || (!isIP(host) && isLocalName(host))) return undefined;
+  const addresses = isIP(host) ? [host] : await resolveBriefly(host);
+  if (isLocal(addresses)) return undefined;
+  const { origin } = url;
+  if (!isProxyForced(env) && addresses.length > 0 && !unreachable.has(origin)) {
+    if (await probe(addresses, portOf(url))) return undefined;
+    unreachable.add(origin);
+    setTimeout(() => unreachable.delete(origin), UNREACHABLE_MS).unref();
+  }
+  return parseProxy(setting);
 }
 
 /** Describes an error status of the proxy itself. Its reason phrase and body could quote the request, and are not used. */

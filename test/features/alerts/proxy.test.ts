@@ -2,7 +2,7 @@ import dns from 'node:dns';
 import { createServer } from 'node:http';
 import { text } from 'node:stream/consumers';
 import t, { type Test } from 'tap';
-import { findProxy } from '../../../src/base/io/outbound-proxy.js';
+import { findProxy, isReachable } from '../../../src/base/io/outbound-proxy.js';
 import { deliver } from '../../../src/features/alerts/node/deliver.js';
 import {
   listenOnLoopback,
@@ -56,10 +56,38 @@ t.test('a local receiver, or one in NO_PROXY, is reached directly', async (t) =>
 t.test('the addresses of a name decide whether it is local', async (t) => {
   stubLookups(t, { 'lan.test': '192.168.1.9', 'public.test': '203.0.113.9' });
   const isProxied = async (host: string) =>
-    (await findProxy(new URL(`https://${host}`), { HTTPS_PROXY: 'proxy.test' })) !== undefined;
+    (await findProxy(new URL(`https://${host}`), {
+      HTTPS_PROXY: 'proxy.test',
+      SHOAL_FORCE_PROXY: '1',
+    })) !== undefined;
   for (const host of ['lan.test', 'nas', '10.0.0.1', '[::1]']) t.notOk(await isProxied(host), host);
   for (const host of ['public.test', 'unknown.test', '203.0.113.9', '[2001:db8::1]'])
     t.ok(await isProxied(host), host);
+});
+
+t.test('a server that is reachable stays direct, unless the proxy is forced', async (t) => {
+  stubLookups(t, { 'open.test': '203.0.113.1', 'blocked.test': '203.0.113.2' });
+  const probes: string[] = [];
+  const find = (host: string, env = {}) =>
+    findProxy(
+      new URL(`https://${host}`),
+      { HTTPS_PROXY: 'proxy.test', ...env },
+      async (addresses, port) => {
+        probes.push(`${addresses}:${port}`);
+        return host === 'open.test';
+      },
+    );
+  t.has(await find('open.test', { SHOAL_FORCE_PROXY: '1' }), { host: 'proxy.test' });
+  for (const _ of [1, 2]) t.has(await find('blocked.test:8443'), { host: 'proxy.test' });
+  t.strictSame(probes, ['203.0.113.2:8443'], 'a failed probe is not repeated');
+  for (const env of [{}, { SHOAL_FORCE_PROXY: '0' }, { HTTPS_PROXY: 'ftp://invalid' }])
+    t.equal(await find('open.test', env), undefined);
+});
+
+t.test('one address that accepts a connection makes a server reachable', async (t) => {
+  const port = await listenOnLoopback(t, createServer());
+  t.ok(await isReachable(['127.0.0.2', '127.0.0.1'], port));
+  t.notOk(await isReachable(['127.0.0.2'], port));
 });
 
 t.test('a lookup that hangs is not repeated, and leaves the name to the proxy', async (t) => {

@@ -41,7 +41,7 @@ function setProxyVariables(t: Test, variables: Record<string, string>): void {
   const others = Object.entries(original).filter(
     ([name]) => !PROXY_VARIABLES.includes(name.toUpperCase()),
   );
-  process.env = { ...Object.fromEntries(others), ...variables };
+  process.env = { ...Object.fromEntries(others), SHOAL_FORCE_PROXY: '1', ...variables };
   t.teardown(() => void Object.assign(process, { env: original }));
 }
 
