@@ -535,6 +535,13 @@ export const LABELS = {
     syntax: MOUNT_TARGETS,
     help: 'mounts that backups read while they change, without a temporary copy; not for databases',
   },
+  'shoal.backup.per-node': {
+    ...BACKUP,
+    level: 11,
+    syntax: BOOLEAN,
+    default: 'false',
+    help: 'backs up a global service on each of its nodes',
+  },
   'shoal.backup.exclude': {
     ...BACKUP,
     syntax: MOUNT_TARGETS,

@@ -10,7 +10,15 @@ export const backupWarnings = (spec: ServiceSpec) => [
   ...unmatchedWarnings(spec),
   ...dumpWarnings(spec),
   ...inPlaceWarnings(spec),
+  ...perNodeWarnings(spec),
 ];
+
+const isGlobal = ({ mode }: ServiceSpec) => mode.kind.startsWith('global');
+
+function perNodeWarnings(spec: ServiceSpec): string[] {
+  if (isGlobal(spec) || !readLabel('shoal.backup.per-node', spec.labels)) return [];
+  return ['label shoal.backup.per-node applies only to a global service: use shoal.volumes=pinned'];
+}
 
 function unmatchedWarnings(spec: ServiceSpec): string[] {
   const { mounts = [] } = spec.task.container;
@@ -52,7 +60,11 @@ function dumpWarnings(spec: ServiceSpec): string[] {
     ({ target, readOnly }) => !readOnly && !selectsTarget(others, target),
   );
   const warnings = [];
-  if (readLabel('shoal.volumes', labels) !== 'pinned')
+  if (isGlobal(spec) && !readLabel('shoal.backup.per-node', labels))
+    warnings.push(
+      'on a global service, shoal.backup.dump needs the label shoal.backup.per-node=true',
+    );
+  if (!isGlobal(spec) && readLabel('shoal.volumes', labels) !== 'pinned')
     warnings.push(
       'only pinned replicas are backed up, so shoal.backup.dump needs the label shoal.volumes=pinned',
     );

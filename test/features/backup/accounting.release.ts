@@ -86,8 +86,8 @@ t.test('unsaved data is named, and its remedy saves it', { skip, timeout: 900_00
   t.match(await shoal('backup ls'), unsaved);
   await untilNotes(2);
 
-  for (const name of ['held', 'each'])
-    await shoal(`service update --detach --label-add shoal.volumes=pinned ${name}`);
+  await shoal('service update --detach --label-add shoal.volumes=pinned held');
+  await shoal('service update --detach --label-add shoal.backup.per-node=true each');
   await shoal('service update --detach --label-add shoal.backup.files=/mnt/uploads app');
   const second = await shoal('backup run');
   t.match(second, /^held +\/mnt +held +saved in held\.1$/m);

@@ -5,7 +5,8 @@ import { type PinnedState, planReplicas } from '../../../src/features/backup/cor
 import type { ItemState } from '../../../src/model/backup/state.js';
 import { buildSwarm, mount, PINNED, runningTask, type Sketch, savedItem } from './support/swarm.js';
 
-const GLOBAL: Sketch = { mode: 'global', labels: PINNED, nodes: ['b', 'a'] };
+const PER_NODE = { 'shoal.backup.per-node': 'true' };
+const GLOBAL: Sketch = { mode: 'global', labels: PER_NODE, nodes: ['b', 'a'] };
 const BOTH = ['db.a=data', 'db.b=data'];
 
 const plan = (state: PinnedState, items: ItemState[] = []) =>
@@ -20,7 +21,7 @@ const check = (state: PinnedState, items: ItemState[] = []) =>
 t.test('the label makes an item of each node of a global service', async (t) => {
   const unlabelled = buildSwarm({ ...GLOBAL, labels: {} });
   t.strictSame(plan(unlabelled), []);
-  t.strictSame(check(unlabelled), ['unsaved: add the label shoal.volumes=pinned']);
+  t.strictSame(check(unlabelled), ['unsaved: add the label shoal.backup.per-node=true']);
   const swarm = buildSwarm(GLOBAL);
   t.strictSame(plan(swarm), BOTH);
   t.match(planReplicas(swarm, [])[0], {
@@ -65,17 +66,19 @@ t.test('the item ends when its node is removed, or excluded by a constraint', as
 });
 
 t.test('a source may depend on the node, but not on the task', async (t) => {
-  const withSource = (source: string, labels: Sketch['labels'] = PINNED) =>
+  const withSource = (source: string, labels: Sketch['labels'] = PER_NODE) =>
     buildSwarm({ ...GLOBAL, labels, mounts: [mount('', '/t', { type: 'tmpfs' }), mount(source)] });
   const byNode = '{{.Node.Hostname}}-{{.Task.Slot}}';
   t.strictSame(plan(withSource(byNode)), ['db.a=host-a-a', 'db.b=host-b-b']);
   t.strictSame(check(withSource(byNode)), ['pending: db.a,db.b']);
-  t.strictSame(check(withSource(byNode, {})), ['unsaved: add the label shoal.volumes=pinned']);
+  t.strictSame(check(withSource(byNode, {})), [
+    'unsaved: add the label shoal.backup.per-node=true',
+  ]);
   t.match(check(withSource('{{.Task.ID}}')), [/^unsaved: use a source that does not depend/]);
 });
 
 t.test("each node's dump runs in the task on that node", async (t) => {
-  const labels = { ...PINNED, 'shoal.backup.dump': 'dump', 'shoal.backup.restore': 'load' };
+  const labels = { ...PER_NODE, 'shoal.backup.dump': 'dump', 'shoal.backup.restore': 'load' };
   const swarm = buildSwarm({ ...GLOBAL, labels });
   t.strictSame(
     planReplicas(swarm, []).map(({ dump }) => dump?.containerId),
@@ -91,4 +94,14 @@ t.test('a global service owns its data, also that of a removed namesake', async 
   const items = ['db.1', 'db.2'].map((item) => savedItem(item, ['data']));
   const node = (id: string) => (/\d/.test(id) ? undefined : swarm.node(id));
   t.strictSame(plan({ ...swarm, node }, items), ['db.2=data', ...BOTH]);
+});
+
+t.test('each mode has its own label, and the other one saves nothing', async (t) => {
+  const warn = (sketch: Sketch) => backupWarnings(buildSwarm(sketch).services()[0]!.spec).join();
+  const pinned = { ...GLOBAL, labels: { ...PINNED, 'shoal.backup.dump': 'dump' } };
+  t.strictSame(plan(buildSwarm(pinned)), [], 'as in release 0.7');
+  t.strictSame(check(buildSwarm(pinned)), ['unsaved: add the label shoal.backup.per-node=true']);
+  t.match(warn(pinned), /needs the label shoal.backup.per-node=true/);
+  t.strictSame(plan(buildSwarm({ labels: PER_NODE })), []);
+  t.match(warn({ labels: PER_NODE }), /applies only to a global service/);
 });

@@ -1,5 +1,5 @@
 /**
- * A global service has no pins, because each task stays on its node. With the label `shoal.volumes=pinned`, backups
+ * A global service has no pins, because each task stays on its node. With the label `shoal.backup.per-node`, backups
  * treat each node on which it has run as a replica, named `SERVICE.NODE_ID` like the task. A hostname would be easier
  * to read, but a replacement host would inherit it, and its empty backups would expire those of the lost node.
  */
@@ -35,8 +35,9 @@ export interface GlobalReplica {
   readonly spec: ServiceSpec;
 }
 
-export const isPinnedGlobal = ({ mode, labels }: ServiceSpec) =>
-  mode.kind.startsWith('global') && readLabel('shoal.volumes', labels) === 'pinned';
+/** `shoal.volumes=pinned` does not count: on a global service it sets the update order, and has never caused a pause. */
+export const isSavedPerNode = ({ mode, labels }: ServiceSpec) =>
+  mode.kind.startsWith('global') && readLabel('shoal.backup.per-node', labels);
 
 /** Expands the templates that have the same result for all tasks on the node. */
 export function expandForNode({ id, spec }: ServiceObject, node: Node): ServiceSpec {
@@ -68,7 +69,7 @@ export function listGlobalReplicas(
   service: ServiceObject,
   items: readonly ItemState[],
 ): GlobalReplica[] {
-  if (!isPinnedGlobal(service.spec)) return [];
+  if (!isSavedPerNode(service.spec)) return [];
   const prefix = `${service.spec.name}.`;
   const started = state
     .tasksOfService(service.id)

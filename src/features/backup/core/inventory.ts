@@ -24,7 +24,7 @@ import {
   type ServiceSpec,
 } from '../../../model/service-model.js';
 import { expandForReplica } from '../../../model/templates.js';
-import { expandForNode, isPinnedGlobal, listGlobalReplicas } from './global-replicas.js';
+import { expandForNode, isSavedPerNode, listGlobalReplicas } from './global-replicas.js';
 import { keyOf, type PinnedState, type ReplicaPlan } from './replicas.js';
 
 export interface MountStatus {
@@ -165,7 +165,7 @@ class Inventory {
 
   #findPlaces(service: ServiceObject, items: readonly ItemState[]): Place[] {
     const state = this.#state;
-    if (isPinnedGlobal(service.spec))
+    if (isSavedPerNode(service.spec))
       return listGlobalReplicas(state, service, items).map(({ pin, spec }) => ({ ...pin, spec }));
     return this.#findReplicas(service).map(({ slot, nodeId }) => {
       const node = slot === 0 ? state.node(nodeId) : undefined;
@@ -254,7 +254,7 @@ class Inventory {
     const { name, mode } = spec;
     const row = this.#pins.get(name);
     const isGlobal = mode.kind.startsWith('global');
-    if (isGlobal && !isPinnedGlobal(spec)) return PIN;
+    if (isGlobal && !isSavedPerNode(spec)) return 'add the label shoal.backup.per-node=true';
     if (isGlobal && keys.length === 0) return 'start the service: it has not run on any node';
     const others = new Set(
       keys.flatMap((key) => this.#writers.get(key) ?? []).map((one) => one.name),

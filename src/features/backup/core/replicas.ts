@@ -17,7 +17,7 @@ import {
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../../model/service-model.js';
 import { DUMP_FILE } from '../wire/manifest.js';
 import type { ReplicaRequest } from '../wire/requests.js';
-import { isPinnedGlobal, listGlobalReplicas, type PlacementState } from './global-replicas.js';
+import { isSavedPerNode, listGlobalReplicas, type PlacementState } from './global-replicas.js';
 
 export interface PinnedState extends PlacementState {
   pins(): readonly ServicePins[];
@@ -149,7 +149,7 @@ function listHolders(state: PinnedState, items: readonly ItemState[]): Holder[] 
   const all = state.services();
   // Pins with the name of a global service are left from a removed one.
   const services = new Map(
-    all.filter(({ spec }) => !isPinnedGlobal(spec)).map((one) => [one.spec.name, one]),
+    all.filter(({ spec }) => !isSavedPerNode(spec)).map((one) => [one.spec.name, one]),
   );
   return [
     ...state.pins().flatMap(({ service: name, pins }) => {
