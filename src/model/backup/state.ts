@@ -11,6 +11,7 @@ import type { BackupSettings } from './settings.js';
 export const BACKUP_LEVEL = 10;
 export const DUMP_REPORT_LEVEL = 11;
 export const ADOPTION_LEVEL = 11;
+export const SPLIT_DUMP_LEVEL = 11;
 
 export const METHODS = ['state', 'images', 'files', 'dump'] as const;
 export type BackupMethod = (typeof METHODS)[number];
@@ -29,6 +30,12 @@ export interface DumpReport {
   readonly largest: readonly string[];
 }
 
+/** How much of a new backup a node has read back. It has read every directory, whatever these numbers are. */
+export interface ReadBack {
+  readonly bytes: number;
+  readonly skippedBytes: number;
+}
+
 export interface Success {
   readonly id: string;
   /** When the data was read. */
@@ -42,6 +49,8 @@ export interface Success {
   readonly dump?: DumpReport | undefined;
   /** If files were read in place: how many paths changed meanwhile, and a few of them. Stored from the same level. */
   readonly changes?: { readonly count: number; readonly examples: readonly string[] } | undefined;
+  /** Stored from the same level. Absent if nothing was read back, or the node runs release 0.7. */
+  readonly readBack?: ReadBack | undefined;
 }
 
 export interface ItemState {
@@ -56,6 +65,11 @@ export interface ItemState {
 export interface BackupRow {
   readonly settings: BackupSettings;
   readonly repositoryId: string;
+  /**
+   * A dump and the files beside it may be separate snapshots. A setup from before `SPLIT_DUMP_LEVEL` lacks this, because
+   * its user's scripts may expect both in one.
+   */
+  readonly splitsDumps?: true;
   readonly configuredAtMs: number;
   /** Differs from the managers' era after the state was restored or recovered. */
   readonly era: number;
@@ -78,7 +92,10 @@ export interface BackupRow {
   readonly items: readonly ItemState[];
 }
 
-export type BackupConfiguration = Pick<BackupRow, 'settings' | 'repositoryId' | 'era'>;
+export type BackupConfiguration = Pick<
+  BackupRow,
+  'settings' | 'repositoryId' | 'era' | 'splitsDumps'
+>;
 export type ItemOutcome = { readonly success: Success } | { readonly error: string };
 
 export type BackupEvent =
@@ -102,20 +119,24 @@ export type BackupEvent =
       readonly error?: string;
     };
 
-export const levelOfSettings = (settings: BackupSettings | undefined) =>
-  settings?.verify === 'rotate' ? ROTATION_LEVEL : BACKUP_LEVEL;
+export function levelOfConfiguration(given: BackupConfiguration | undefined): number {
+  if (given?.splitsDumps) return SPLIT_DUMP_LEVEL;
+  return given?.settings?.verify === 'rotate' ? ROTATION_LEVEL : BACKUP_LEVEL;
+}
 
 export function levelOfEvent(event: BackupEvent | undefined): number {
   if (event?.type === 'adopt') return ADOPTION_LEVEL;
   if (event?.type === 'end' && event.check) return ROTATION_LEVEL;
-  return event && 'success' in event && (event.success.dump || event.success.changes)
+  return event &&
+    'success' in event &&
+    (event.success.dump || event.success.changes || event.success.readBack)
     ? DUMP_REPORT_LEVEL
     : BACKUP_LEVEL;
 }
 
 /** Omits what a swarm of this level cannot store. */
 export function fitToLevel(success: Success, level: number): Success {
-  const { dump: _, changes: __, ...rest } = success;
+  const { dump: _, changes: __, readBack: ___, ...rest } = success;
   return level < DUMP_REPORT_LEVEL ? rest : success;
 }
 
@@ -125,12 +146,13 @@ export function configure(
   given: BackupConfiguration,
   atMs: number,
 ): BackupRow {
-  const { settings, repositoryId, era } = given;
+  const { settings, repositoryId, era, splitsDumps } = given;
   if (old?.repositoryId === repositoryId) return { ...old, settings, configuredAtMs: atMs };
   return {
     settings,
     repositoryId,
     era,
+    ...(splitsDumps && { splitsDumps }),
     configuredAtMs: atMs,
     run: 0,
     isRunning: false,

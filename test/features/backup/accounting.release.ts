@@ -96,6 +96,7 @@ t.test('unsaved data is named, and its remedy saves it', { skip, timeout: 900_00
     /^app +\/mnt +app +replaced by the dump of app\.1: no files are saved except uploads$/m,
   );
   t.match(second, /^each +\/mnt +each +saved in each\.\w+, each\.\w+$/m);
+  t.match(second, / app\.1 +restore rehearsed: .* 2[01][.\d]*Mi?B not read back; dump not loaded/);
   t.notMatch(second, /warning/);
   await untilNotes(0);
   t.strictSame(await listRunning(), tasks, 'the labels have moved and restarted no task');

@@ -15,7 +15,8 @@ t.test(
     const { id } = await save();
     const [backup] = await repository.list();
     if (backup?.id !== id) throw new Error('the backup is not listed');
-    t.strictSame(await repository.readManifest(backup), MANIFEST);
+    const readBack = { bytes: 50_000, skippedBytes: 0 };
+    t.strictSame(await repository.readManifest(backup), { ...MANIFEST, readBack });
     const target = makeTempDir('shoal-backup-');
     await repository.extract(backup, target);
     t.ok(readFileSync(join(target, 'file')).equals(readFileSync(join(source, 'file'))));

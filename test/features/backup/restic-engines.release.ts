@@ -87,7 +87,7 @@ for (const kind of ['docker', 'podman'] as const)
     for (const directory of [root, live]) mkdirSync(directory);
     const read = new InPlaceRead([{ name: 'v', source, path: source }]);
     await repository.saveLive(
-      { swarm: 's', era: 0, run: 2, verify: 'sample' },
+      { swarm: 's', era: 0, run: 2, verify: 'sample', rehearses: true },
       { item: 'db.1', method: 'files', atMs: 2, bytes: 0 },
       await read.attach(root),
       async () => ({ bytes: 1, manifest: MANIFEST }),
@@ -96,7 +96,7 @@ for (const kind of ['docker', 'podman'] as const)
     t.strictSame(describeTree(join(live, 'v')), expected, 'the same files are read in place');
     await checkSymlinkSwap(t, repository, path, swapSource);
     const streamed = await repository.saveLive(
-      { swarm: 's', era: 0, run: 3, verify: 'sample' },
+      { swarm: 's', era: 0, run: 3, verify: 'sample', rehearses: true },
       { item: 'db.1', method: 'dump', atMs: 3, bytes: 0 },
       { name: 'dump', produce: (write) => write(Buffer.alloc(1 << 20)) },
       async ({ fileBytes }) => ({ bytes: fileBytes, manifest: MANIFEST }),

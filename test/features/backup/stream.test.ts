@@ -1,8 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { readdirSync, readFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { listGood } from '../../../src/features/backup/core/catalog.js';
+import { selectExpired } from '../../../src/features/backup/core/retention.js';
 import type { Producer } from '../../../src/features/backup/restic/pipe.js';
 import { MANIFEST, options, RESTIC, setUp } from './support/repository.js';
 
@@ -74,3 +76,33 @@ t.test('restic ends the producer when it exits, and gives the cause', options(),
   await t.rejects(stream(endless), /did not read all of its input/);
   t.strictSame(await repository.list(), []);
 });
+
+t.test(
+  'the files beside a stream are verified, restored and kept with it',
+  options(),
+  async (t) => {
+    const { repository, source, stop } = setUp(t);
+    const context = { swarm: 's', era: 0, run: 1, verify: 'sample', rehearses: true } as const;
+    const { readBack } = await repository.saveLive(
+      context,
+      { item: 'db.1', method: 'dump', atMs: 1, bytes: 0 },
+      { name: 'dump', produce: (write) => write(ROWS) },
+      async (_, addFiles) => {
+        await addFiles({ root: source }, stop.signal);
+        return { bytes: 1, manifest: MANIFEST };
+      },
+    );
+    t.strictSame(readBack, { bytes: ROWS.length + 50_000, skippedBytes: 0 });
+    const snapshots = await repository.listSnapshots();
+    const restored = join(source, '../restored');
+    mkdirSync(restored);
+    for (const backup of listGood(snapshots)) await repository.extract(backup, restored);
+    t.strictSame(readdirSync(restored), ['dump', 'file']);
+    const later = { ...context, run: 2 };
+    t.strictSame(selectExpired(snapshots, later, {}), []);
+    for (const lost of ['data', 'files', 'manifest']) {
+      const rest = snapshots.filter(({ part }) => part !== lost);
+      t.strictSame([listGood(rest), selectExpired(rest, later, {}).length], [[], 2], lost);
+    }
+  },
+);

@@ -2,7 +2,9 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { join } from 'node:path';
 import t from 'tap';
 import { encodeTar, encodeTarHeader, tarPaddingBytes } from '../../../src/base/tar.js';
+import { formatEvidence } from '../../../src/features/backup/cli/evidence.js';
 import { ArchiveCensus } from '../../../src/features/backup/core/archive-census.js';
+import { ListingCensus } from '../../../src/features/backup/core/listing-census.js';
 import { options, RESTIC, setUp } from './support/repository.js';
 
 function entry(name: string, content: string, patches: Record<number, string> = {}): Buffer {
@@ -81,6 +83,7 @@ for (const [name, error] of [
     }
     writeFileSync(join(source, 'file'), content);
     await t.rejects(save(), error);
+    await t.rejects(save('rotate'), /restic ls failed/);
     t.strictSame(await repository.list(), before);
   });
 
@@ -91,4 +94,62 @@ t.test('verification restores a sample, and reads the manifest', options(), asyn
 exec ${RESTIC} "$@"`);
   await t.rejects(save(), /restic dump failed: Fatal: unreadable/);
   t.equal(readFileSync(join(path, 'restored'), 'utf8'), 'file\n');
+});
+
+t.test('a listing gives its newest small files, or else its smallest large one', async (t) => {
+  const pick = (...files: (readonly [path: string, size: number])[]) => {
+    const census = new ListingCensus();
+    for (const line of ['', 'null', '{"type":"dir","path":"/d","size":9,"mtime":""}'])
+      census.addLine(line);
+    for (const [at, [path, size]] of files.entries())
+      census.addLine(JSON.stringify({ type: 'file', path, size, mtime: new Date(at) }));
+    return [census.fileBytes, census.listSamples().join('')];
+  };
+  const MIB = 2 ** 20;
+  t.strictSame(pick(...[...'abcdefghi'].map((name) => [name, 1] as const), ['z', MIB]), [
+    MIB + 9,
+    'ihgfedcb',
+  ]);
+  t.strictSame(pick(['a', 3 * MIB], ['b', MIB], ['c', 2 * MIB], ['empty', 0]), [6 * MIB, 'b']);
+  t.strictSame(pick(['a', 17 * MIB]), [17 * MIB, '']);
+  for (const name of ['*', 'a?', '[', '\\', '\n', '\ufffd', 'x'.repeat(513)])
+    t.strictSame(pick([name, 1]), [1, '']);
+});
+
+t.test('each mode reports what it has read back', options(), async (t) => {
+  const { save, source } = setUp(t);
+  writeFileSync(join(source, 'large'), Buffer.alloc(1_000_000));
+  for (const name of [' ü, "$HOME" ', '!a]']) writeFileSync(join(source, name), 'x');
+  t.strictSame((await save('rotate')).readBack, { bytes: 50_002, skippedBytes: 1_000_000 });
+  t.strictSame((await save('full')).readBack, { bytes: 1_050_002, skippedBytes: 0 });
+  t.equal((await save('sample')).readBack, undefined);
+});
+
+t.test('a backup whose rehearsal fails is not good', options(), async (t) => {
+  const { save, repository, wrapRestic } = setUp(t);
+  for (const [command, script, error] of [
+    ['restore', "echo 'Fatal: broken' >&2; exit 1", /restic restore failed: Fatal: broken/],
+    ['restore', 'exit 0', /did not restore \/file/],
+    ['ls', 'exit 0', /lists 0 of the 50000 saved bytes/],
+  ] as const) {
+    wrapRestic(`case "$*" in *' ${command} '*) ${script}; esac; exec ${RESTIC} "$@"`);
+    await t.rejects(save('rotate'), error);
+  }
+  t.strictSame(await repository.list(), []);
+});
+
+t.test('the evidence names what was verified, and what was skipped', async (t) => {
+  const format = (more: object, state = {}) => {
+    const success = { id: 'b', atMs: 0, method: 'files', bytes: 9, ...more } as const;
+    return formatEvidence([{ item: 'db.1', run: 1, isOverdue: false, success, ...state }]);
+  };
+  const readBack = { bytes: 9, skippedBytes: 0 };
+  t.match(format({}), /^b +db\.1 +the upload +no record that it was read back$/m);
+  t.match(format({ readBack }), /all data read back +-$/m);
+  t.match(format({ readBack, method: 'dump' }), /all data read back +dump not loaded/);
+  t.match(
+    format({ readBack: { bytes: 2, skippedBytes: 7 } }),
+    /restore rehearsed: all directories, 2B of data +7B not read back$/m,
+  );
+  t.equal(format({ readBack }, { failure: { error: 'failed', sinceMs: 0 } }), '');
 });

@@ -1,7 +1,7 @@
 import { compareText } from '../../../base/collections.js';
 import { ACCESS_LEVEL, PUBLIC_KEY_LEVEL } from '../../../model/access.js';
 import { ALERT_LEVEL } from '../../../model/alerts/state.js';
-import { levelOfEvent, levelOfSettings } from '../../../model/backup/state.js';
+import { levelOfConfiguration, levelOfEvent } from '../../../model/backup/state.js';
 import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { STABLE_VIP_LEVEL } from '../../../model/fixed-vips.js';
@@ -109,7 +109,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   certificate_request: 8,
   alert_configure: ALERT_LEVEL,
   alert_record: ALERT_LEVEL,
-  backup_configure: ({ configuration }) => levelOfSettings(configuration?.settings),
+  backup_configure: ({ configuration }) => levelOfConfiguration(configuration),
   backup_event: ({ event }) => levelOfEvent(event),
   credential_create: ({ credential }) =>
     credential?.publicKey || credential?.hasShell ? PUBLIC_KEY_LEVEL : ACCESS_LEVEL,

@@ -8,6 +8,7 @@ import { formatRetention } from '../core/retention.js';
 import type { BackupStatus, ItemStatus } from '../core/status.js';
 import { formatVerification } from '../core/verification.js';
 import { operate } from './client.js';
+import { formatEvidence } from './evidence.js';
 import { formatInventory } from './inventory.js';
 
 export function formatSettings({
@@ -70,6 +71,6 @@ export async function listBackups(
   process.stdout.write(
     formatTable(['ITEM', 'NODE', 'LAST SUCCESS', 'METHOD', 'SIZE', 'STATE'], rows),
   );
-  const inventory = formatInventory(status);
+  const inventory = formatEvidence(status.items) + formatInventory(status);
   process.stderr.write(`\n${inventory && `${inventory}\n`}${formatSettings(status)}`);
 }

@@ -4,6 +4,7 @@ import { type AgentClient, isAgentUnreachable } from '../../../cli/client/agent-
 import { unfinished } from '../../../cli/error.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
 import type { ItemStatus } from '../core/status.js';
+import { formatEvidence } from './evidence.js';
 import { formatInventory } from './inventory.js';
 
 const POLL_MS = 500;
@@ -53,7 +54,7 @@ export async function runBackup(
       throw unfinished(
         'the backup was cancelled by a restore or a new configuration: run it again',
       );
-    process.stderr.write(formatInventory(status));
+    process.stderr.write(formatEvidence(items) + formatInventory(status));
     const failed = items.filter(({ failure }) => failure).length;
     if (failed > 0)
       throw unfinished(

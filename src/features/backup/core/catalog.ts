@@ -2,6 +2,7 @@
  * Maps restic snapshots to backups. restic also saves a snapshot when it could not read some files, so a data snapshot
  * proves nothing by itself. A second snapshot with the manifest is the commit record: a backup is good if both exist.
  * They are linked by a tag, because snapshot ids change with `restic copy` and `restic tag`.
+ * restic cannot put a stream and files into one snapshot, so the files beside a streamed dump are a third.
  */
 import * as z from 'zod';
 import { parseJson } from '../../../base/json.js';
@@ -21,7 +22,9 @@ const tagsSchema = z.object({
   at: count,
   method: z.enum(METHODS),
   bytes: count,
-  part: z.enum(['data', 'manifest']),
+  part: z.enum(['data', 'files', 'manifest']),
+  /** On the manifest of a backup that has the part `files`. */
+  needs: z.literal('files').optional(),
 });
 const snapshotsSchema = z
   .array(z.object({ id: z.string().regex(/^[\da-f]{64}$/), tags: z.array(z.string()).nullish() }))
@@ -40,12 +43,24 @@ export interface Snapshot extends BackupHeader, Pick<Tags, 'part'> {
 
 export interface Backup extends BackupHeader {
   readonly dataSnapshot: string;
+  readonly filesSnapshot?: string | undefined;
   readonly manifestSnapshot: string;
 }
 
 export function formatTags(header: BackupHeader, part: Tags['part']): string[] {
-  const { id, swarm, era, item, run, atMs, method, bytes } = header;
-  const tags: Tags = { backup: id, swarm, era, item, run, at: atMs, method, bytes, part };
+  const { id, swarm, era, item, run, atMs, method, bytes, needs } = header;
+  const tags: Tags = {
+    backup: id,
+    swarm,
+    era,
+    item,
+    run,
+    at: atMs,
+    method,
+    bytes,
+    part,
+    ...(needs && { needs }),
+  };
   return ['shoal', ...Object.entries(tags).map(([key, value]) => `${key}=${value}`)];
 }
 
@@ -66,11 +81,18 @@ export function parseSnapshots(text: string): Snapshot[] | undefined {
 export function listGood(snapshots: readonly Snapshot[]): Backup[] {
   const index = (part: Tags['part']) =>
     new Map(snapshots.filter((one) => one.part === part).map((one) => [one.id, one]));
-  const data = index('data');
+  const [data, files] = [index('data'), index('files')];
   return [...index('manifest').values()]
-    .flatMap(({ part: _, snapshot, ...header }) => {
+    .flatMap(({ part: _, needs, snapshot, ...header }) => {
       const dataSnapshot = data.get(header.id)?.snapshot;
-      return dataSnapshot ? { ...header, dataSnapshot, manifestSnapshot: snapshot } : [];
+      const filesSnapshot = needs && files.get(header.id)?.snapshot;
+      if (!dataSnapshot || (needs && !filesSnapshot)) return [];
+      return {
+        ...header,
+        dataSnapshot,
+        ...(needs && { filesSnapshot }),
+        manifestSnapshot: snapshot,
+      };
     })
     .sort((a, b) => b.atMs - a.atMs);
 }

@@ -32,7 +32,9 @@ export async function findInheritedResults(
     if (manifest === undefined) continue;
     const { id, atMs, method, bytes } = backup;
     const sources = manifest.replica?.sources.map(({ source }) => source);
-    results.push({ item, success: { id, atMs, method, bytes, ...(sources && { sources }) } });
+    const { readBack } = manifest;
+    const details = { ...(sources && { sources }), ...(readBack && { readBack }) };
+    results.push({ item, success: { id, atMs, method, bytes, ...details } });
   }
   return results;
 }

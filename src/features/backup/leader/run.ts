@@ -58,9 +58,9 @@ export class BackupRun {
     this.#row = row;
     this.#signal = signal;
     const { access } = row.settings;
-    // The rotation is the leader's job, and nodes of release 0.7 do not know that mode.
     const verify = row.settings.verify === 'full' ? 'full' : 'sample';
-    this.#context = { verify, swarm: manager.cluster().id, era: row.era, run: row.run };
+    const rehearses = row.settings.verify === 'rotate';
+    this.#context = { verify, rehearses, swarm: manager.cluster().id, era: row.era, run: row.run };
     this.#repository = new Repository(agent, access, signal);
   }
 
@@ -160,7 +160,8 @@ export class BackupRun {
     if (levelOf(node.description) < BACKUP_LEVEL)
       throw new Error(`node ${hostname} runs a release without backups: upgrade it`);
     const access = await deriveNodeAccess(this.#row.settings.access, this.#row.repositoryId);
-    const request: ReplicaRequest = { ...this.#context, ...plan, access };
+    const { splitsDumps } = this.#row;
+    const request: ReplicaRequest = { ...this.#context, ...plan, access, splitsDumps };
     const saved = await callNode(
       this.#agent,
       nodeId,

@@ -69,7 +69,7 @@ export async function spoolDump(
     const { bavail, blocks, bsize } = await statfs(directory);
     if (bavail * bsize < Math.min(RESERVE_BYTES_MAX, (blocks * bsize) / 10))
       throw new Error(
-        `it does not fit on the disk of ${agent.config.dataDir}, where it waits for the files of shoal.backup.files: free some space`,
+        `it does not fit on the disk of ${agent.config.dataDir}, where it waits for the files of shoal.backup.files: free some space, or stream it by running 'shoal backup disable' and the setup again`,
       );
   };
   try {

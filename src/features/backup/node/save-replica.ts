@@ -10,8 +10,8 @@ import { openEngineStore, openHostStore, type StoredVolume } from '../../volumes
 import { copyVolumes, type VolumeCopy } from '../copy/index.js';
 import { findPauseLimit } from '../copy/pause-limit.js';
 import type { Producer } from '../restic/pipe.js';
-import { Repository } from '../restic/repository.js';
-import { type Changes, DUMP_FILE, type Manifest, type ReplicaSource } from '../wire/manifest.js';
+import { Repository, type Tree } from '../restic/repository.js';
+import { DUMP_FILE, type Manifest, type ReplicaSource } from '../wire/manifest.js';
 import type { ReplicaRequest } from '../wire/requests.js';
 import { runDump, spoolDump } from './dump.js';
 import { keepCopiedPaths, reportDump } from './dump-report.js';
@@ -26,6 +26,18 @@ interface Spooled {
   readonly atMs: number;
   readonly bytes: number;
 }
+
+/** A replica's files, ready for restic. */
+interface Files {
+  readonly copy: Omit<VolumeCopy, 'release' | 'files'>;
+  /** All sources, with only the paths that exist. */
+  readonly saved: Sources;
+  readonly tree: Tree;
+  /** Call it after the upload. */
+  conclude(): Promise<Pick<Success, 'bytes' | 'pauseMs'> & Pick<Manifest, 'changes'>>;
+}
+
+const isBesideDump = ({ isCopied, paths }: ReplicaSource) => Boolean(isCopied || paths);
 
 export async function saveReplica(
   agent: AgentParts,
@@ -42,13 +54,17 @@ export async function saveReplica(
     const whole = sources.map(({ paths: _, ...source }) => source);
     return saveFiles(agent, request, whole, undefined, signal);
   }
-  if (!sources.some(({ isCopied, paths }) => isCopied || paths))
+  const beside = sources.filter(isBesideDump);
+  // Only a backup that release 0.7 could have written keeps its layout: one snapshot, which cannot include a stream.
+  if (
+    request.splitsDumps ||
+    beside.length === 0 ||
+    beside.some((one) => one.paths || one.isInPlace)
+  )
     return streamDump(agent, request, dump, sources, signal);
-  // restic cannot put a stream and files into one snapshot.
   return withScratch(agent.config.dataDir, 'disk', async (directory) => {
     const atMs = Date.now();
     const bytes = await spoolDump(agent, dump, directory, signal);
-    // The files are read after the dump, so they include the newest uploads to which it refers.
     const spooled = { path: join(directory, DUMP_FILE), atMs, bytes };
     return saveFiles(agent, request, sources, spooled, signal);
   });
@@ -66,31 +82,75 @@ async function streamDump(
   const produce: Producer = async (write, limited) => {
     bytes = await runDump(agent, dump, write, limited);
   };
-  const saved = await new Repository(agent, request.access, signal).saveLive(
+  let details: Partial<Success> = {};
+  const success = await new Repository(agent, request.access, signal).saveLive(
     request,
     { item: request.item, method: 'dump', atMs: Date.now(), bytes: 0 },
     { name: DUMP_FILE, produce },
-    async ({ fileBytes }) => {
+    async ({ fileBytes }, addFiles) => {
       if (fileBytes !== bytes)
         throw new Error(
           `restic saved ${fileBytes} of the dump's ${bytes} bytes: repeat the backup`,
         );
-      return { bytes, manifest: describeManifest(agent, request, sources) };
+      // The files are read after the dump, so they include the newest uploads to which it refers.
+      return withFiles(agent, request, sources, signal, async ({ copy, saved, tree, conclude }) => {
+        const isSplit = saved.some(isBesideDump);
+        if (isSplit) await addFiles(tree, copy.signal);
+        const files = await conclude();
+        details = { ...files, dump: await describeDump(agent, request, bytes, saved, signal) };
+        const manifest = { ...describeManifest(agent, request, saved), changes: files.changes };
+        return {
+          bytes: bytes + files.bytes,
+          manifest: { schema: isSplit ? 2 : 1, ...manifest } as const,
+        };
+      });
     },
   );
-  return { ...saved, dump: await describeDump(agent, request, bytes, sources, signal) };
+  return { ...details, ...success };
 }
 
-/** Saves all sources, or a dump and the files that belong beside it. */
-async function saveFiles(
+/** Saves one snapshot: of all sources, or of a spooled dump and the mounts that are copied beside it. */
+function saveFiles(
   agent: AgentParts,
   request: ReplicaRequest,
   sources: Sources,
   dump: Spooled | undefined,
   signal: AbortSignal,
 ): Promise<Success> {
+  return withFiles(agent, request, sources, signal, async ({ copy, saved, tree, conclude }) => {
+    // The copy may be on another filesystem.
+    if (dump)
+      await promisify(execFile)('mv', ['--', dump.path, tree.root], { signal: copy.signal });
+    const report = dump && (await describeDump(agent, request, dump.bytes, saved, copy.signal));
+    const dumpBytes = dump?.bytes ?? 0;
+    const content = {
+      item: request.item,
+      method: dump ? 'dump' : 'files',
+      atMs: dump?.atMs ?? Math.floor(copy.takenAtMs),
+      bytes: copy.bytes + dumpBytes,
+    } as const;
+    let details: Partial<Success> = {};
+    const repository = new Repository(agent, request.access, copy.signal);
+    const success = await repository.saveLive(request, content, tree, async () => {
+      const files = await conclude();
+      details = { ...files, ...(report && { dump: report }) };
+      const manifest = { ...describeManifest(agent, request, saved), changes: files.changes };
+      return { bytes: dumpBytes + files.bytes, manifest: { schema: 1, ...manifest } };
+    });
+    return { ...details, ...success };
+  });
+}
+
+/** Copies the files that no dump replaces, and adds those that are read in place. */
+async function withFiles<Result>(
+  agent: AgentParts,
+  request: ReplicaRequest,
+  sources: Sources,
+  signal: AbortSignal,
+  save: (files: Files) => Promise<Result>,
+): Promise<Result> {
   const { item } = request;
-  const hasFiles = ({ isCopied, paths }: ReplicaSource) => !dump || isCopied || paths;
+  const hasFiles = (source: ReplicaSource) => !request.dump || isBesideDump(source);
   const located = await locateAll(agent, request, sources.filter(hasFiles));
   const copied = located.filter(({ isInPlace }) => !isInPlace);
   const live = new Map(located.flatMap((one) => (one.isInPlace ? [[one.name, one.path]] : [])));
@@ -98,42 +158,24 @@ async function saveFiles(
     const { root } = copy;
     // The volume of a stopped service may have been pruned or replaced during the copy.
     await locateAll(agent, request, copied);
-    // The copy may be on another filesystem.
-    if (dump) await promisify(execFile)('mv', ['--', dump.path, root], { signal: copy.signal });
     const saved = await keepCopiedPaths(root, sources, live);
-    const report = dump && (await describeDump(agent, request, dump.bytes, saved, copy.signal));
     const inPlace = await locateAll(
       agent,
       request,
       saved.filter((one) => one.isInPlace && hasFiles(one)),
     );
     const read = inPlace.length > 0 ? new InPlaceRead(inPlace) : undefined;
-    const content = {
-      item,
-      method: dump ? 'dump' : 'files',
-      atMs: dump?.atMs ?? Math.floor(copy.takenAtMs),
-      bytes: copy.bytes + (dump?.bytes ?? 0),
-    } as const;
-    let observed: Changes | undefined;
     const conclude = async () => {
-      const manifest = describeManifest(agent, request, saved);
-      if (read === undefined) return { bytes: content.bytes, manifest };
+      const pause = located.length > 0 && { pauseMs: copy.pauseMs };
+      if (read === undefined) return { bytes: copy.bytes, ...pause };
       const { bytes, changes } = await read.survey(copy.signal);
-      observed = changes;
       await locateAll(agent, request, inPlace);
       const output = changes.examples.join(', ');
       if (changes.count > 0)
         agent.log.warn({ item, count: changes.count, output }, 'files changed during a backup');
-      return { bytes: content.bytes + bytes, manifest: { ...manifest, changes } };
+      return { bytes: copy.bytes + bytes, changes, ...pause };
     };
-    const repository = new Repository(agent, request.access, copy.signal);
-    const tree = (await read?.attach(root)) ?? { root };
-    return {
-      ...(await repository.saveLive(request, content, tree, conclude)),
-      ...(located.length > 0 && { pauseMs: copy.pauseMs }),
-      ...(report && { dump: report }),
-      ...(observed && { changes: observed }),
-    };
+    return save({ copy, saved, conclude, tree: (await read?.attach(root)) ?? { root } });
   });
 }
 
@@ -141,8 +183,7 @@ const describeManifest = (
   { config, node }: AgentParts,
   { replica }: ReplicaRequest,
   sources: Sources,
-): Manifest => ({
-  schema: sources.some(({ paths }) => paths) ? 2 : 1,
+) => ({
   hostname: config.hostname,
   nodeId: node.requireActive().identity.nodeId,
   replica: { ...replica, sources },
@@ -164,13 +205,13 @@ async function describeDump(
 }
 
 /** Without sources, the copy is an empty directory, and nothing is paused. */
-async function withCopy(
+async function withCopy<Result>(
   agent: AgentParts,
   key: string,
   located: readonly LiveSource[],
   signal: AbortSignal,
-  save: (copy: Omit<VolumeCopy, 'release' | 'files'>) => Promise<Success>,
-): Promise<Success> {
+  save: (copy: Files['copy']) => Promise<Result>,
+): Promise<Result> {
   const { dataDir } = agent.config;
   if (located.length === 0)
     return withScratch(dataDir, 'disk', (root) =>

@@ -2,7 +2,7 @@ import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import { errorMessage } from '../../../base/error.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { type BackupSettings, parseLocation } from '../../../model/backup/settings.js';
-import { BACKUP_LEVEL } from '../../../model/backup/state.js';
+import { BACKUP_LEVEL, SPLIT_DUMP_LEVEL } from '../../../model/backup/state.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { planReplicas } from '../core/replicas.js';
 import { Repository } from '../restic/repository.js';
@@ -59,7 +59,12 @@ export async function setUp(
       `node ${description.hostname} finds a different repository at this location${hint}`,
     );
   });
-  const configuration = { settings, repositoryId, era: manager.group.member.era };
+  const configuration = {
+    settings,
+    repositoryId,
+    era: manager.group.member.era,
+    ...(levelOf(manager.cluster()) >= SPLIT_DUMP_LEVEL && { splitsDumps: true as const }),
+  };
   await manager.group.proposeForCaller({ kind: 'backup_configure', configuration });
   return { isCreated, unchecked: unchecked.flat() };
 }

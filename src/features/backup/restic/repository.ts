@@ -24,7 +24,7 @@ import { LockWait } from './lock-wait.js';
 import type { Producer } from './pipe.js';
 import { isResticError, type ResticCommand, type ResticHost, runRestic } from './process.js';
 import { Reserve } from './reserve.js';
-import { readBack, rehearseRestore, type Upload } from './verify.js';
+import { type Upload, verifyUploads } from './verify.js';
 
 /** Newer versions of restic retry an unreachable repository for 15 minutes. */
 const PROBE_MS_MAX = 120_000;
@@ -53,6 +53,9 @@ export interface Stream {
   readonly name: string;
   readonly produce: Producer;
 }
+
+/** Uploads the files beside a stream, at most once. The signal must include the repository's own. */
+type AddFiles = (tree: Tree, signal: AbortSignal) => Promise<void>;
 
 const hasUserFiles = ({ method }: BackupHeader) => method !== 'state' && method !== 'images';
 
@@ -147,27 +150,36 @@ export class Repository {
    * @param conclude Runs after the upload, and can still reject the backup. Only the manifest's tags get its size.
    */
   async saveLive(
-    { swarm, era, run, verify }: RunContext,
+    context: RunContext,
     { item, ...content }: Content,
     input: Tree | Stream,
-    conclude: (upload: Upload) => Promise<{ readonly bytes: number; readonly manifest: Manifest }>,
+    conclude: (
+      upload: Upload,
+      addFiles: AddFiles,
+    ) => Promise<{ readonly bytes: number; readonly manifest: Manifest }>,
   ): Promise<Success> {
     const id = randomBytes(6).toString('hex');
+    const { swarm, era, run } = context;
     const header = { id, swarm, era, run, item, ...content };
     const { dataDir } = this.#host.config;
     const data = await this.#upload(input, header, 'data');
-    const { bytes, manifest } = await conclude(data);
-    if (verify === 'full') {
-      const samples = await readBack(this.#run, data);
-      if (hasUserFiles(header)) await rehearseRestore(this.#run, dataDir, data.snapshot, samples);
-    }
+    const uploads = [data];
+    const { bytes, manifest } = await conclude(data, async (tree, signal) => {
+      const limited = new Repository(this.#host, this.#access, signal);
+      uploads.push(await limited.#upload(tree, header, 'files'));
+    });
+    const needs = uploads.length > 1 ? 'files' : undefined;
+    const readBack = await verifyUploads(this.#run, dataDir, { ...context, ...content }, uploads);
     const commit = await withScratch(dataDir, 'memory', async (scratch) => {
       // The id keeps restic from deduplicating the file against an older one, which may be damaged.
-      await writeFile(join(scratch, MANIFEST_FILE), JSON.stringify({ ...manifest, backup: id }));
-      return this.#upload({ root: scratch }, { ...header, bytes }, 'manifest');
+      await writeFile(
+        join(scratch, MANIFEST_FILE),
+        JSON.stringify({ ...manifest, readBack, backup: id }),
+      );
+      return this.#upload({ root: scratch }, { ...header, bytes, needs }, 'manifest');
     });
-    if (verify === 'full') await this.readManifest({ id, manifestSnapshot: commit.snapshot });
-    return { id, ...content, bytes };
+    if (readBack) await this.readManifest({ id, manifestSnapshot: commit.snapshot });
+    return { id, ...content, bytes, ...(readBack && { readBack }) };
   }
 
   async listSnapshots(): Promise<Snapshot[]> {
@@ -199,9 +211,14 @@ export class Repository {
     return decryptState(file, this.#access.password);
   }
 
-  /** Restores the data snapshot into an existing directory. Returns the metadata that could not be restored. */
-  extract({ dataSnapshot }: Pick<Backup, 'dataSnapshot'>, path: string): Promise<string[]> {
-    return extractSnapshot(this.#run, dataSnapshot, path);
+  /** Restores a backup's data into an existing directory. Returns the metadata that could not be restored. */
+  async extract(
+    { dataSnapshot, filesSnapshot }: Pick<Backup, 'dataSnapshot' | 'filesSnapshot'>,
+    path: string,
+  ): Promise<string[]> {
+    const unrestored = await extractSnapshot(this.#run, dataSnapshot, path);
+    if (filesSnapshot) unrestored.push(...(await extractSnapshot(this.#run, filesSnapshot, path)));
+    return unrestored;
   }
 
   /** The locks of live processes stay. */
@@ -242,7 +259,7 @@ export class Repository {
       run(targets, {
         ...options,
         directory: { path, isWritable: false },
-        privileges: part === 'data' && hasUserFiles(header) ? 'readFiles' : 'repository',
+        privileges: part !== 'manifest' && hasUserFiles(header) ? 'readFiles' : 'repository',
       });
     const output = await ('root' in input
       ? runTree(input)

@@ -1,6 +1,13 @@
 /** Proves that a new snapshot restores, without the disk space for a second copy. */
+import { lstat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { sumOf } from '../../../base/collections.js';
+import type { BackupMethod, ReadBack } from '../../../model/backup/state.js';
+import { LineReader } from '../../../runtime/engine/wire/raw-stream.js';
 import { ArchiveCensus } from '../core/archive-census.js';
+import { ListingCensus } from '../core/listing-census.js';
 import { withScratch } from '../node/scratch.js';
+import type { RunContext } from '../wire/requests.js';
 import { extractSnapshot, type RunRestic, TRANSFER_MS_MAX } from './extract.js';
 
 export interface Upload {
@@ -15,7 +22,7 @@ export interface Upload {
  *
  * @returns The paths of a few small files.
  */
-export async function readBack(run: RunRestic, { snapshot, fileBytes }: Upload): Promise<string[]> {
+async function readAll(run: RunRestic, { snapshot, fileBytes }: Upload): Promise<string[]> {
   const census = new ArchiveCensus();
   await run(['dump', '--no-lock', snapshot, '/'], {
     timeoutMs: TRANSFER_MS_MAX,
@@ -28,17 +35,62 @@ export async function readBack(run: RunRestic, { snapshot, fileBytes }: Upload):
   return census.listSamples();
 }
 
+/** Downloads only the directories, and returns the paths of a few files. */
+async function readListing(run: RunRestic, { snapshot, fileBytes }: Upload): Promise<string[]> {
+  const census = new ListingCensus();
+  const lines = new LineReader();
+  await run(['ls', '--no-lock', '--json', snapshot], {
+    timeoutMs: TRANSFER_MS_MAX,
+    onOutput(chunk) {
+      for (const line of lines.push(chunk)) census.addLine(line.toString());
+    },
+  });
+  if (census.fileBytes !== fileBytes)
+    throw new Error(
+      `the backup lists ${census.fileBytes} of the ${fileBytes} saved bytes: if this persists, run 'restic check --read-data'`,
+    );
+  return census.listSamples();
+}
+
 /**
  * Runs a real restore that reads every directory, but writes only the samples. Metadata that cannot be set here does not
  * fail the backup, because it would not fail a restore either.
+ *
+ * @returns The size of the restored files.
  */
-export async function rehearseRestore(
+async function rehearseRestore(
   run: RunRestic,
   dataDir: string,
   snapshot: string,
   samples: readonly string[],
-): Promise<void> {
+): Promise<number> {
   // A relative pattern could match at any depth, so restic skips no directory. No file has this name.
   const patterns = [...samples, `shoal-${snapshot}`];
-  await withScratch(dataDir, 'disk', (path) => extractSnapshot(run, snapshot, path, patterns));
+  return withScratch(dataDir, 'disk', async (path) => {
+    await extractSnapshot(run, snapshot, path, patterns);
+    const inspect = (sample: string) =>
+      lstat(join(path, sample)).catch(() => {
+        throw new Error(`restic did not restore ${sample}: if this persists, run 'restic check'`);
+      });
+    return sumOf(await Promise.all(samples.map(inspect)), ({ size }) => size);
+  });
+}
+
+/** Returns `undefined` if the run's mode reads nothing back. The state is small, and a restore reads it in one piece. */
+export async function verifyUploads(
+  run: RunRestic,
+  dataDir: string,
+  { verify, rehearses, method }: RunContext & { readonly method: BackupMethod },
+  uploads: readonly Upload[],
+): Promise<ReadBack | undefined> {
+  if (verify !== 'full' && !rehearses) return undefined;
+  const isFull = verify === 'full' || method === 'state';
+  let bytes = 0;
+  for (const upload of uploads) {
+    const samples = await (isFull ? readAll : readListing)(run, upload);
+    const restoredBytes =
+      method === 'state' ? 0 : await rehearseRestore(run, dataDir, upload.snapshot, samples);
+    bytes += isFull ? upload.fileBytes : restoredBytes;
+  }
+  return { bytes, skippedBytes: sumOf(uploads, ({ fileBytes }) => fileBytes) - bytes };
 }

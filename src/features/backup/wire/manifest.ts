@@ -47,14 +47,17 @@ export const changesSchema = z.object({
 });
 export type Changes = Parsed<typeof changesSchema>;
 
+export const readBackSchema = z.object({ bytes: z.int().min(0), skippedBytes: z.int().min(0) });
+
 /** What a restore needs to know about a data snapshot, beyond its tags. */
 export const manifestSchema = z.object({
-  /** 2 if a source has `paths`. Release 0.7 refuses such a backup, instead of restoring it without them. */
+  /** 2 if a source has `paths`, or its files are a separate snapshot. Release 0.7 refuses that, instead of omitting them. */
   schema: z.literal([1, 2]),
   hostname: z.string(),
   nodeId: z.string(),
   images: z.array(z.string()).optional(),
   replica: replicaSchema.optional(),
   changes: changesSchema.optional(),
+  readBack: readBackSchema.optional(),
 });
 export type Manifest = Parsed<typeof manifestSchema>;

@@ -4,11 +4,13 @@ import type { Parsed } from '../../../base/parsed.js';
 import { nodeAccessSchema, VERIFY_MODES } from '../../../model/backup/settings.js';
 import { METHODS } from '../../../model/backup/state.js';
 import { taskClaimsSchema } from '../../../model/data-schemas.js';
-import { changesSchema, replicaSchema } from './manifest.js';
+import { changesSchema, readBackSchema, replicaSchema } from './manifest.js';
 
 const runSchema = z.object({
   access: nodeAccessSchema,
   verify: z.enum(VERIFY_MODES),
+  /** The mode is `rotate`. Nodes of release 0.7 would reject that value, so `verify` is `sample`. */
+  rehearses: z.boolean().optional(),
   swarm: z.string(),
   era: z.int(),
   run: z.int(),
@@ -17,6 +19,7 @@ export type RunContext = Omit<Parsed<typeof runSchema>, 'access'>;
 
 export const replicaRequest = runSchema.extend({
   item: z.string(),
+  splitsDumps: z.boolean().optional(),
   replica: replicaSchema,
   claims: taskClaimsSchema.shape.volumes,
   dump: z.object({ containerId: z.string(), command: z.string() }).optional(),
@@ -34,6 +37,7 @@ export const replicaResponse = z.object({
   bytes: z.number(),
   pauseMs: z.number().optional(),
   changes: changesSchema.optional(),
+  readBack: readBackSchema.optional(),
   dump: z
     .object({
       bytes: z.number(),

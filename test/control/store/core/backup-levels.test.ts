@@ -1,7 +1,7 @@
 import t from 'tap';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
 import { DEFAULT_SETTINGS, VERIFY_MODES } from '../../../../src/model/backup/settings.js';
-import { type BackupEvent, fitToLevel } from '../../../../src/model/backup/state.js';
+import { type BackupEvent, configure, fitToLevel } from '../../../../src/model/backup/state.js';
 import { SeededStore } from './seeded-store.js';
 
 const PLAIN = { id: 'b', atMs: 1, method: 'dump', bytes: 2 } as const;
@@ -56,4 +56,23 @@ t.test('results are adopted only from level 11', async (t) => {
   const event = { type: 'adopt', lastRun: 1, results: [] } as const;
   t.match(refuse(10, event), NEEDS_11);
   t.equal(refuse(11, event), undefined);
+});
+
+t.test('the evidence of a backup is stored only from level 11', async (t) => {
+  const success = { ...PLAIN, readBack: { bytes: 1, skippedBytes: 1 } };
+  const event = { type: 'item', run: 1, item: 'db.1', success } as const;
+  t.match(refuse(10, event), NEEDS_11);
+  t.equal(refuse(11, event), undefined);
+  t.strictSame([fitToLevel(success, 10), fitToLevel(success, 11)], [PLAIN, success]);
+});
+
+t.test('only a new setup at level 11 splits dumps from their files', async (t) => {
+  const settings = { ...DEFAULT_SETTINGS, access: { repository: '/backups', password: 'p' } };
+  const older = { settings, repositoryId: 'r', era: 0 };
+  const configuration = { ...older, splitsDumps: true } as const;
+  const command = { kind: 'backup_configure', configuration } as const;
+  t.match(levelRefusal(new SeededStore(10).state, command), NEEDS_11);
+  t.equal(levelRefusal(new SeededStore(11).state, command), undefined);
+  t.equal(configure(configure(undefined, older, 0), configuration, 1).splitsDumps, undefined);
+  t.equal(configure(configure(undefined, configuration, 0), older, 1).splitsDumps, true);
 });

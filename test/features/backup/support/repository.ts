@@ -47,9 +47,9 @@ export function setUp(t: Test, size?: string) {
     repository,
     open,
     locks: () => readdirSync(join(path, 'locks')).filter((name) => name.length === 64),
-    save: (verify: 'full' | 'sample' = 'full', runNumber = 1) =>
+    save: (verify: 'full' | 'sample' | 'rotate' = 'full', runNumber = 1) =>
       repository.save(
-        { swarm: 's', era: 0, run: runNumber, verify },
+        { swarm: 's', era: 0, run: runNumber, verify, rehearses: verify === 'rotate' },
         { item: 'db.1', method: 'files', atMs: 1, bytes: 1 },
         source,
         MANIFEST,

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
 import type { Manager } from '../../../../control/index.js';
-import { BACKUP_LEVEL } from '../../../../model/backup/state.js';
+import { BACKUP_LEVEL, SPLIT_DUMP_LEVEL } from '../../../../model/backup/state.js';
 import { levelOf } from '../../../../model/feature-level.js';
 import { hasRuntime } from '../../../../model/host-image.js';
 import { readLabel } from '../../../../model/labels.js';
@@ -94,6 +94,7 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
     sources,
     attempt: randomBytes(4).toString('hex'),
     dataSnapshot: backup.dataSnapshot,
+    filesSnapshot: backup.filesSnapshot,
     bytes: backup.bytes,
     runtime: service ? chooseVolumeRuntime(service.spec) : replica.runtime,
   };
@@ -134,7 +135,8 @@ export function chooseNode(
   const findObstacle = (node: NodeObject) => {
     const isHome = node.id === pin.nodeId;
     if (node.state !== 'ready') return 'is not ready';
-    if (levelOf(node.description) < BACKUP_LEVEL) return 'needs an upgrade';
+    if (levelOf(node.description) < (job.filesSnapshot ? SPLIT_DUMP_LEVEL : BACKUP_LEVEL))
+      return 'needs an upgrade';
     if (!hasRuntime(node, job.runtime)) return `lacks the ${job.runtime} runtime`;
     const { availability } = node.spec;
     if (availability !== 'active' && (needsTask || job.isDump || !isHome))

@@ -51,6 +51,10 @@ export const stepRequest = z.object({
   isDump: z.boolean(),
   access: nodeAccessSchema,
   dataSnapshot: z.string().regex(/^[\da-f]{64}$/),
+  filesSnapshot: z
+    .string()
+    .regex(/^[\da-f]{64}$/)
+    .optional(),
   bytes: z.number(),
   runtime: z.enum(VOLUME_RUNTIMES),
   sources: replicaSchema.shape.sources.refine((all) =>
