@@ -4,10 +4,11 @@ import { CliError, ignoreCliError, unfinished, usage } from '../../cli/error.js'
 import { type AccessFlags, readAccess } from '../../features/backup/cli/access-flags.js';
 import { operate } from '../../features/backup/cli/client.js';
 import { awaitRunning, restoreItem } from '../../features/backup/restore/cli/restore.js';
-import { nameItem } from '../../features/backup/restore/core/pin-changes.js';
-import { matchHosts } from '../../features/backup/restore/core/rebuild-plan.js';
+import { nameItem, type Replica } from '../../features/backup/restore/core/pin-changes.js';
+import { listFormerGlobals, matchHosts } from '../../features/backup/restore/core/rebuild-plan.js';
 import type {
   FormerSwarm,
+  GlobalOutcome,
   LostReplica,
   RebuildRequest,
 } from '../../features/backup/restore/wire/requests.js';
@@ -101,19 +102,41 @@ export class Rebuild {
     const successors = this.#chooseSuccessors();
     const labels = Object.fromEntries(hosts.map(({ nodeId }) => [nodeId, {}]));
     for (const [node, { id }] of successors) labels[id] = node.labels;
-    const activate = () => callStep<{ lost: LostReplica[] }>(first, { step: 'activate', labels });
+    const request = {
+      step: 'activate',
+      labels,
+      globals: listFormerGlobals(this.#former, successors),
+    } as const;
+    const activate = () =>
+      callStep<{ lost: LostReplica[]; globals?: GlobalOutcome[] }>(first, request);
     // A node that has just joined changes its own record, which can outdate the transaction.
-    const { lost } = await activate().catch(activate).catch(activate);
-    const restored: LostReplica[] = [];
-    for (const replica of lost) {
-      const nodeId = [...successors].find(([{ id }]) => id === replica.nodeId)?.[1].id;
+    const { lost, globals = [] } = await activate().catch(activate).catch(activate);
+    const restored: Replica[] = [];
+    const attempt = async (replica: Replica, restoring: Promise<void>) => {
       try {
-        await this.#restore(replica, nodeId);
+        await restoring;
         restored.push(replica);
       } catch (error) {
         if (!(error instanceof CliError)) throw error;
         rollout.object(nameItem(replica), [`was not restored: ${error.message}`]);
       }
+    };
+    for (const replica of lost) {
+      const nodeId = [...successors].find(([{ id }]) => id === replica.nodeId)?.[1].id;
+      await attempt(replica, this.#restore(replica, nodeId));
+    }
+    for (const one of globals) {
+      const { service, backup } = one;
+      const command = `'shoal backup restore --backup ${backup} --node NODE ${service}'`;
+      if (one.state === 'waiting') {
+        const replica = { service, slot: 0, nodeId: one.successorId };
+        await attempt(replica, restoreItem(first.client, { item: nameItem(replica), backup }));
+      } else if (one.state === 'failed')
+        rollout.object(service, [`was not restored, and needs ${command}: ${one.error}`]);
+      else
+        rollout.progress.event(
+          `warning: a replica of ${service} was not restored, because no host that can run it replaces its node: add one, and run ${command}`,
+        );
     }
     await rollout.each(restored, (replica) => awaitRunning(first.client, replica));
     rollout.stopAtObstacles(

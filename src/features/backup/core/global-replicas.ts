@@ -81,12 +81,21 @@ export function listGlobalReplicas(
   const saved = items.flatMap(({ item, success }) =>
     success && item.startsWith(prefix) ? item.slice(prefix.length) : [],
   );
-  return [...new Set([...started, ...saved])].sort(compareText).flatMap((id) => {
-    const node = state.node(id);
-    if (node === undefined || !state.isAllowed(id, service.spec.task)) return [];
-    const spec = expandForNode(service, node);
-    const { hostname } = node.description;
-    const pin = { slot: 0, nodeId: node.id, hostname, data: listData(spec, 0), version: 0 };
-    return { item: prefix + id, pin, spec };
-  });
+  return [...new Set([...started, ...saved])]
+    .sort(compareText)
+    .flatMap((id) => describeGlobalReplica(state, service, id) ?? []);
+}
+
+/** Returns `undefined` if the service cannot run on that node. */
+export function describeGlobalReplica(
+  state: PlacementState,
+  service: ServiceObject,
+  nodeId: string,
+): GlobalReplica | undefined {
+  const node = state.node(nodeId);
+  if (node === undefined || !state.isAllowed(nodeId, service.spec.task)) return undefined;
+  const spec = expandForNode(service, node);
+  const { hostname } = node.description;
+  const pin = { slot: 0, nodeId: node.id, hostname, data: listData(spec, 0), version: 0 };
+  return { item: `${spec.name}.${nodeId}`, pin, spec };
 }

@@ -3,6 +3,7 @@ import { printable } from '../../../../base/printable.js';
 import type { AgentClient } from '../../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../../cli/client/swarm-api.js';
 import { unfinished, usage } from '../../../../cli/error.js';
+import { readLabel } from '../../../../model/labels.js';
 import type { SwarmVolumes } from '../../../../model/volumes.js';
 import { findAnswering, findPins } from '../../../volumes/cli/inventory.js';
 import { operate } from '../../cli/client.js';
@@ -55,11 +56,17 @@ async function findGlobalReplicas(
   wanted: string | undefined,
 ) {
   const { items } = await client.call('GET', '/shoal/v1/backup');
-  return items.flatMap(({ item, service, nodeId }): Replica | [] => {
+  const listed = items.flatMap(({ item, service, nodeId }): Replica | [] => {
     if (service === undefined || nodeId === undefined || item !== `${service}.${nodeId}`) return [];
     const isNamed = item === reference || (service === reference && nodeId === (wanted ?? nodeId));
     return isNamed ? { service, slot: 0, nodeId } : [];
   });
+  if (listed.length > 0 || wanted === undefined) return listed;
+  // A replica becomes an item only when it has run, which it may be unable to do without its data.
+  const spec = (await client.find(`/services/${encodeURIComponent(reference)}`))?.Spec;
+  const isGlobal = spec?.Mode?.Global ?? spec?.Mode?.GlobalJob;
+  const isSaved = isGlobal && readLabel('shoal.backup.per-node', spec?.Labels ?? {});
+  return isSaved ? [{ service: reference, slot: 0, nodeId: wanted }] : [];
 }
 
 export async function restoreItem(client: AgentClient, request: RestoreRequest): Promise<void> {

@@ -9,6 +9,12 @@ export type Replica = Pick<ServicePin, 'service' | 'slot'> & { readonly nodeId: 
 export const nameItem = ({ service, slot, nodeId }: Replica) =>
   `${service}.${slot > 0 ? slot : nodeId}`;
 
+/** `suffix` is a slot or a node's id. */
+export function splitItem(item: string) {
+  const at = item.lastIndexOf('.');
+  return { name: item.slice(0, Math.max(at, 0)), suffix: item.slice(at + 1) };
+}
+
 /** Returns the pin, and all that share data with it directly or indirectly. They change nodes together. */
 export function listSharing(pins: readonly ServicePin[], pin: ServicePin): ServicePin[] {
   const local = pins.filter(({ nodeId }) => nodeId === pin.nodeId);

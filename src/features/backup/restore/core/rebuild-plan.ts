@@ -1,8 +1,9 @@
 import { compareNames } from '../../../../base/compare-names.js';
 import { formatUtc } from '../../../../model/cron.js';
 import type { Backup } from '../../core/catalog.js';
-import type { FormerNode } from '../wire/requests.js';
+import type { FormerNode, FormerReplica, FormerSwarm } from '../wire/requests.js';
 import { sortBackups } from './latest-backup.js';
+import { splitItem } from './pin-changes.js';
 
 /**
  * Chooses a state, and the backup of each item that goes with it. The latest state gets the latest data, even from a later
@@ -29,6 +30,18 @@ export function chooseBackups(all: readonly Backup[], wanted: string | undefined
   const items = new Map(eligible.toReversed().map((one) => [one.item, one]));
   const images = own.find(({ method, atMs }) => method === 'images' && atMs === state.atMs);
   return { state, items, images: images ?? items.get('images') };
+}
+
+/** Lists the backups of global services on the former nodes. */
+export function listFormerGlobals(
+  { nodes, items }: Pick<FormerSwarm, 'nodes' | 'items'>,
+  successors: ReadonlyMap<FormerNode, { readonly id: string }>,
+): FormerReplica[] {
+  return Object.entries(items).flatMap(([item, backup]) => {
+    const { name, suffix } = splitItem(item);
+    const node = nodes.find(({ id }) => id === suffix);
+    return node ? { service: name, backup, successorId: successors.get(node)?.id } : [];
+  });
 }
 
 type Named = Pick<FormerNode, 'hostname' | 'address'>;

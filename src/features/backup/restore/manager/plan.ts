@@ -8,39 +8,38 @@ import { hasRuntime } from '../../../../model/host-image.js';
 import { readLabel } from '../../../../model/labels.js';
 import { chooseVolumeRuntime, listData } from '../../../../model/pins.js';
 import type { NodeObject } from '../../../../model/swarm-model.js';
-import { listGlobalReplicas } from '../../core/global-replicas.js';
+import { describeGlobalReplica, isSavedPerNode } from '../../core/global-replicas.js';
 import { requireBackups } from '../../node/state.js';
 import { deriveNodeAccess } from '../../restic/keys.js';
 import { Repository } from '../../restic/repository.js';
 import { chooseLatest } from '../core/latest-backup.js';
 import { matchSources } from '../core/match-sources.js';
-import { listSharing, nameItem, type ServicePin } from '../core/pin-changes.js';
+import { listSharing, nameItem, type ServicePin, splitItem } from '../core/pin-changes.js';
 import type { RestoreJob, RestoreRequest } from '../wire/requests.js';
 import { findService } from './tasks.js';
 
 export const listPins = (manager: Manager): ServicePin[] =>
   manager.pins().flatMap(({ service, pins }) => pins.map((pin) => ({ ...pin, service })));
 
-function findGlobalReplica(manager: Manager, item: string): ServicePin | undefined {
-  const service = findService(manager, item.slice(0, item.lastIndexOf('.')));
-  if (service === undefined) return undefined;
-  const { spec } = service;
-  const { pin } =
-    listGlobalReplicas(manager, service, requireBackups(manager).items).find(
-      (one) => one.item === item,
-    ) ?? {};
-  // A fence recognizes a task's data only by names that are the same on all nodes.
-  if (pin !== undefined && listData(spec, 0).join() !== pin.data.join())
-    throw new Error(
-      `a mount of ${spec.name} depends on the node: restore its backup into a replicated service with --backup`,
-    );
-  return pin && { ...pin, service: spec.name };
+/** It need not have run yet. `templates` are the unexpanded names of its data that depend on the node. */
+function findGlobalReplica(manager: Manager, item: string) {
+  const { name, suffix } = splitItem(item);
+  const service = findService(manager, name);
+  if (service === undefined || !isSavedPerNode(service.spec)) return undefined;
+  const replica = describeGlobalReplica(manager, service, suffix);
+  return (
+    replica && {
+      pin: { ...replica.pin, service: name },
+      service: { ...service, spec: replica.spec },
+      templates: listData(service.spec, 0).filter((one) => !replica.pin.data.includes(one)),
+    }
+  );
 }
 
 /** The replica of a global service has slot 0. It has no stored pin, so it is not in its own group. */
 export function findGroup(manager: Manager, item: string) {
   const pins = listPins(manager);
-  const pin = pins.find((one) => nameItem(one) === item) ?? findGlobalReplica(manager, item);
+  const pin = pins.find((one) => nameItem(one) === item) ?? findGlobalReplica(manager, item)?.pin;
   if (pin === undefined) throw new Error(`${item} is not pinned to a node: see 'shoal volume ls'`);
   return { pin, group: listSharing(pins, pin).filter(({ slot }) => slot > 0) };
 }
@@ -72,7 +71,8 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
       `backup ${backup.id} has the item ${backup.item}, not the data of a service: see 'shoal backup ls --all'`,
     );
   const { pin } = findGroup(manager, item);
-  const service = findService(manager, pin.service);
+  const global = findGlobalReplica(manager, item);
+  const service = global?.service ?? findService(manager, pin.service);
   // If every mount was copied too, the files are complete, and loading the dump would duplicate their data.
   const isDump = backup.method === 'dump' && replica.sources.some(({ isCopied }) => !isCopied);
   const command = service && readLabel('shoal.backup.restore', service.spec.labels);
@@ -92,18 +92,17 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
     isDump,
     access,
     sources,
+    templates: global?.templates,
     attempt: randomBytes(4).toString('hex'),
     dataSnapshot: backup.dataSnapshot,
     filesSnapshot: backup.filesSnapshot,
     bytes: backup.bytes,
     runtime: service ? chooseVolumeRuntime(service.spec) : replica.runtime,
   };
-  const node = chooseNode(manager, job, request);
   return {
     backup,
     changes,
     job,
-    node,
     slot: pin.slot,
     dump: isDump && service && command ? { service, command } : undefined,
   };
@@ -132,11 +131,12 @@ export function chooseNode(
     const isWanted = mode?.kind === 'replicated' ? slot <= mode.replicas : mode?.kind === 'global';
     return !job.isDrill && isWanted;
   });
+  // An older node would ignore these fields.
+  const level = job.filesSnapshot || job.templates?.length ? SPLIT_DUMP_LEVEL : BACKUP_LEVEL;
   const findObstacle = (node: NodeObject) => {
     const isHome = node.id === pin.nodeId;
     if (node.state !== 'ready') return 'is not ready';
-    if (levelOf(node.description) < (job.filesSnapshot ? SPLIT_DUMP_LEVEL : BACKUP_LEVEL))
-      return 'needs an upgrade';
+    if (levelOf(node.description) < level) return 'needs an upgrade';
     if (!hasRuntime(node, job.runtime)) return `lacks the ${job.runtime} runtime`;
     const { availability } = node.spec;
     if (availability !== 'active' && (needsTask || job.isDump || !isHome))

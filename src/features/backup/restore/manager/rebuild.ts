@@ -17,6 +17,7 @@ import { listSharing, nameItem } from '../core/pin-changes.js';
 import { chooseBackups } from '../core/rebuild-plan.js';
 import type { FormerSwarm, LostReplica, RebuildRequest } from '../wire/requests.js';
 import { listPins } from './plan.js';
+import { expectGlobalReplica } from './rebuild-globals.js';
 import { findService } from './tasks.js';
 
 const HOLD_MS = 3_600_000;
@@ -27,8 +28,14 @@ export async function runRebuildStep(
   signal: AbortSignal,
 ): Promise<object> {
   if (request.step === 'activate') {
-    await activate(agent.node.manager, request.labels);
-    return { lost: listLost(agent.node.manager) };
+    const { manager } = agent.node;
+    const { labels, globals: former = [] } = request;
+    // The labels decide where a global service may run.
+    if (former.length > 0) await updatePaused(manager, labels, 'pause');
+    const globals = [];
+    for (const one of former) globals.push((await expectGlobalReplica(agent, one, signal)) ?? []);
+    await updatePaused(manager, labels, 'active');
+    return { lost: listLost(manager), globals: globals.flat() };
   }
   const repository = new Repository(agent, request.access, signal);
   const backups = await repository.list();
@@ -123,7 +130,11 @@ async function restoreImages(
 }
 
 /** The new nodes were paused until now. One transaction opens them all, so that tasks spread and obey the labels. */
-async function activate(manager: Manager, labels: Readonly<Record<string, Labels>>): Promise<void> {
+async function updatePaused(
+  manager: Manager,
+  labels: Readonly<Record<string, Labels>>,
+  availability: 'pause' | 'active',
+): Promise<void> {
   const commands = manager
     .nodes()
     .filter(({ id, spec }) => id in labels && spec.availability === 'pause')
@@ -131,7 +142,7 @@ async function activate(manager: Manager, labels: Readonly<Record<string, Labels
       kind: 'node_update' as const,
       nodeId: id,
       version,
-      spec: { ...spec, availability: 'active' as const, labels: { ...labels[id], ...spec.labels } },
+      spec: { ...spec, availability, labels: { ...labels[id], ...spec.labels } },
     }));
   if (commands.length > 0) await manager.group.proposeForCaller({ kind: 'transaction', commands });
 }

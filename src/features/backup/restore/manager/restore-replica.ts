@@ -15,7 +15,7 @@ import {
   type StepRequest,
   stepResponse,
 } from '../wire/requests.js';
-import { findGroup, planRestore } from './plan.js';
+import { chooseNode, findGroup, planRestore } from './plan.js';
 import { explainUnchanged, switchOver } from './switch-over.js';
 import { findService, removeLoader, stopUsers, withLoader } from './tasks.js';
 
@@ -24,7 +24,7 @@ const HOLD_MS = 600_000;
 const LISTEN_MS_MAX = { server: 600_000, unknown: 120_000, other: 3_000 };
 
 /** Without a signal, the step outlives a client that disconnects. */
-const callStep = (
+export const callStep = (
   agent: AgentParts,
   nodeId: string,
   request: StepRequest,
@@ -46,7 +46,8 @@ async function restore(
   signal: AbortSignal,
 ): Promise<RestoreResult> {
   const { manager } = agent.node;
-  const { backup, changes, job, node, slot, dump } = await planRestore(agent, request, signal);
+  const { backup, changes, job, slot, dump } = await planRestore(agent, request, signal);
+  const node = chooseNode(manager, job, request);
   const unrestored: string[] = [];
   const stage = async () => {
     await removeLoader(manager, findService(manager, nameWorkspace(job)));

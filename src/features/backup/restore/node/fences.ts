@@ -1,6 +1,8 @@
 /** A fence keeps tasks from starting on data that a restore is replacing. `switch.ts` raises and lifts it. */
 import { existsSync } from 'node:fs';
-import { join } from 'node:path';
+import { mkdir } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { syncFolder, writeFileAtomic } from '../../../../base/io/durable-files.js';
 import { describeWait } from '../../../../model/data-identity.js';
 import { WAIT_CHARS_MAX } from '../../../../model/data-schemas.js';
 import { writeReason } from '../../../../model/task-reasons.js';
@@ -16,6 +18,14 @@ export const locateFence = (dataDir: string, runtime: string, source: string) =>
 
 /** The fences in memory: the attempt that holds each, by the path that its file would have. */
 export const heldFences = new Map<string, string>();
+
+/** These fences outlast the agent. A successful switch removes them. */
+export async function writeFences(paths: readonly string[], attempt: string): Promise<void> {
+  for (const path of paths) {
+    if (await mkdir(dirname(path), { recursive: true })) await syncFolder(dirname(dirname(path)));
+    await writeFileAtomic(path, attempt);
+  }
+}
 
 const isFenced = (path: string) => heldFences.has(path) || existsSync(path);
 

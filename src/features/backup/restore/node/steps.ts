@@ -1,5 +1,5 @@
 /** The steps of a restore on the node that receives the data. */
-import { createReadStream } from 'node:fs';
+import { createReadStream, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
@@ -9,9 +9,10 @@ import type { TaskId } from '../../../../model/swarm-model.js';
 import { openEngineStore, openHostStore } from '../../../volumes/storage/stores.js';
 import { runInTask } from '../../node/task-command.js';
 import { Repository } from '../../restic/repository.js';
+import { listDataNames } from '../core/data-users.js';
 import type { StepRequest } from '../wire/requests.js';
 import { isOwnTask, watchUsers } from './data-users.js';
-import { locateFence } from './fences.js';
+import { locateFence, writeFences } from './fences.js';
 import { awaitIdle, isTaskBusy } from './idle.js';
 import { Switch } from './switch.js';
 import { Workspace } from './workspace.js';
@@ -28,6 +29,11 @@ export async function runStep(
 ): Promise<object> {
   signal.throwIfAborted();
   const { config, engine, node } = agent;
+  const fences = listDataNames(job).map((name) => locateFence(config.dataDir, job.runtime, name));
+  // A rebuild keeps a new node's tasks off the data until it is restored.
+  if (job.step === 'expect') await writeFences(fences, job.attempt);
+  if (job.step === 'expect' || job.step === 'query')
+    return { wasFenced: fences.some((path) => existsSync(path)) };
   const store =
     job.runtime === 'host'
       ? openHostStore(join(config.dataDir, 'host'))
@@ -62,7 +68,7 @@ export async function runStep(
       await workspace.listStaged();
       const options = {
         attempt: job.attempt,
-        fences: job.sources.map(({ source }) => locateFence(config.dataDir, job.runtime, source)),
+        fences,
         workspace,
         isLeased: job.isLeased === true,
         awaitUnused: watchUsers(node, job, workspace),

@@ -6,11 +6,11 @@
  * without anybody's help: on their previous data, or on the complete restored data if all renames were done.
  */
 import { existsSync } from 'node:fs';
-import { mkdir, rm } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { syncFolder, writeFileAtomic } from '../../../../base/io/durable-files.js';
+import { syncFolder } from '../../../../base/io/durable-files.js';
 import { OperationQueue } from '../../../../base/io/operation-queue.js';
-import { heldFences } from './fences.js';
+import { heldFences, writeFences } from './fences.js';
 import type { Workspace } from './workspace.js';
 
 /** How long the fence outlasts a step, unless the next one begins. */
@@ -106,10 +106,7 @@ export class Switch {
   async #writeFiles(): Promise<void> {
     const { fences } = this.#options;
     this.#inherited ??= fences.filter((path) => existsSync(path));
-    for (const path of fences) {
-      if (await mkdir(dirname(path), { recursive: true })) await syncFolder(dirname(dirname(path)));
-      await writeFileAtomic(path, this.attempt);
-    }
+    await writeFences(fences, this.attempt);
   }
 }
 

@@ -34,6 +34,8 @@ export interface RestoreResult {
 /** A manager's request to the node that receives the data. */
 export const stepRequest = z.object({
   step: z.enum([
+    'expect',
+    'query',
     'stage',
     'load',
     'settle',
@@ -60,6 +62,8 @@ export const stepRequest = z.object({
   sources: replicaSchema.shape.sources.refine((all) =>
     all.every(({ source }) => isVolumeName(source) || /^\/./.test(source)),
   ),
+  /** The mounts of a global service that depend on the node. Its tasks' specs have these instead of the sources. */
+  templates: z.array(z.string()).optional(),
   /** For `fence`: the next step follows promptly. A manager of release 0.7 first waits for the tasks to stop. */
   isLeased: z.boolean().optional(),
   /** For `settle`: the files that equaled the dump after `load`. */
@@ -77,12 +81,28 @@ export const stepResponse = z.object({
   kept: z.array(z.string()).optional(),
   dumpCopies: z.array(z.string()).optional(),
   unfilled: z.array(z.string()).optional(),
-  /** Only from a node of release 0.7. */
+  /** From `query`, and from `fence` on a node of release 0.7. */
   wasFenced: z.boolean().optional(),
   /** From `fence`, since release 0.8: `install` waits for the tasks to stop, and the node knows the step `undo`. */
   canUndo: z.boolean().optional(),
 });
 export type StepResponse = z.output<typeof stepResponse>;
+
+/** The backup of a global service on a former node, and the node that replaces that. */
+const formerReplica = z.object({
+  service: reference,
+  backup: reference,
+  successorId: reference.optional(),
+});
+export type FormerReplica = Parsed<typeof formerReplica>;
+
+/** `waiting`: its tasks wait for the restore. `unplaced`: it has no successor that satisfies the constraints. */
+export type GlobalOutcome = FormerReplica &
+  (
+    | { readonly state: 'waiting'; readonly successorId: string }
+    | { readonly state: 'unplaced' }
+    | { readonly state: 'failed'; readonly error: string }
+  );
 
 const repositoryFields = { access: accessSchema, backup: reference.optional() };
 
@@ -93,6 +113,7 @@ export const rebuildRequest = z.discriminatedUnion('step', [
     step: z.literal('activate'),
     /** The labels of each new node, by its id. */
     labels: z.record(reference, z.record(z.string(), z.string())),
+    globals: z.array(formerReplica).optional(),
   }),
 ]);
 export type RebuildRequest = Parsed<typeof rebuildRequest>;
