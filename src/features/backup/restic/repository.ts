@@ -211,13 +211,16 @@ export class Repository {
     return decryptState(file, this.#access.password);
   }
 
-  /** Restores a backup's data into an existing directory. Returns the metadata that could not be restored. */
+  /** Restores a backup, or its entries in `names`, into an existing directory. Returns the metadata that was not restored. */
   async extract(
     { dataSnapshot, filesSnapshot }: Pick<Backup, 'dataSnapshot' | 'filesSnapshot'>,
     path: string,
+    names: readonly string[] = [],
   ): Promise<string[]> {
-    const unrestored = await extractSnapshot(this.#run, dataSnapshot, path);
-    if (filesSnapshot) unrestored.push(...(await extractSnapshot(this.#run, filesSnapshot, path)));
+    const patterns = names.map((name) => `/${name}`);
+    const unrestored = await extractSnapshot(this.#run, dataSnapshot, path, patterns);
+    if (filesSnapshot)
+      unrestored.push(...(await extractSnapshot(this.#run, filesSnapshot, path, patterns)));
     return unrestored;
   }
 

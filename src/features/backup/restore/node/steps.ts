@@ -50,8 +50,9 @@ export async function runStep(
   switch (job.step) {
     case 'stage': {
       const unrestored: string[] = [];
-      await workspace.stage(async (path, limited) => {
-        unrestored.push(...(await new Repository(agent, job.access, limited).extract(job, path)));
+      await workspace.stage(async (path, limited, names) => {
+        const repository = new Repository(agent, job.access, limited);
+        unrestored.push(...(await repository.extract(job, path, names)));
       }, signal);
       // An older manager ignores the field.
       for (const output of unrestored) agent.log.warn({ output }, 'metadata not restored');

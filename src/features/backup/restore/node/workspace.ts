@@ -21,6 +21,8 @@ const run = promisify(execFile);
 const inspect = (path: string) => lstatSync(path, { throwIfNoEntry: false });
 
 type Writer = (path: string, signal: AbortSignal) => Promise<void>;
+/** With `names`, it writes only those top-level entries of the backup. */
+type Extractor = (path: string, signal: AbortSignal, names?: readonly string[]) => Promise<void>;
 type Job = Omit<RestoreJob, 'access' | 'dataSnapshot'>;
 
 /** The files of one restore on this node. Only `install` and `undo` touch live data, and they delete none. */
@@ -46,26 +48,52 @@ export class Workspace {
     return join(await this.#openDownload(), DUMP_FILE);
   }
 
+  /**
+   * A bind mount on another disk may be larger than the volumes' disk, so it is downloaded beside its source.
+   *
+   * @returns Those directories, by the source's name.
+   */
+  async #openOtherDisks(download: string): Promise<Map<string, string>> {
+    const job = this.#job;
+    const directories = new Map<string, string>();
+    for (const { name, source, isCopied } of job.sources) {
+      const staged = nameStaged(job, source);
+      if (!isBind(staged)) continue;
+      await mkdir(dirname(staged), { recursive: true });
+      const isSameDisk = (await stat(dirname(staged))).dev === (await stat(download)).dev;
+      if (isSameDisk || (job.isDump && !isCopied)) continue;
+      await mkdir(`${staged}.part`, 0o700);
+      directories.set(name, `${staged}.part`);
+    }
+    return directories;
+  }
+
   /** @param extract Fills the given directory. */
-  async stage(extract: Writer, signal: AbortSignal): Promise<void> {
+  async stage(extract: Extractor, signal: AbortSignal): Promise<void> {
     const job = this.#job;
     if (!job.isDrill) await this.checkReplaceable(() => true);
     await this.discard(nameWorkspace(job));
     const download = await this.#openDownload();
-    await checkReserve(download, job.bytes);
-    await keepReserve([download], signal, (limited) => extract(download, limited));
+    const elsewhere = await this.#openOtherDisks(download);
+    const fill = async (path: string, names?: readonly string[]) => {
+      // Only the size of the whole backup is known.
+      await checkReserve(path, names === undefined ? job.bytes : 0);
+      await keepReserve([path], signal, (limited) => extract(path, limited, names));
+    };
+    const rest = job.sources.flatMap(({ name }) => (elsewhere.has(name) ? [] : name));
+    await fill(download, elsewhere.size > 0 ? [DUMP_FILE, ...rest] : undefined);
+    for (const [name, path] of elsewhere) await fill(path, [name]);
     for (const { name, source, isCopied } of job.sources) {
       const staged = nameStaged(job, source);
-      if (isBind(staged)) await mkdir(dirname(staged), { recursive: true });
       if (job.isDump && !isCopied) {
         if (isBind(staged)) await prepareBind(source, staged);
         continue;
       }
-      const from = join(download, name);
+      const from = join(elsewhere.get(name) ?? download, name);
       const kind = inspect(from);
       if (kind === undefined)
         throw new Error(`the backup lacks ${source}: choose another with --backup`);
-      // On another filesystem, this is a copy.
+      // Across two mounts of one filesystem, this is a copy.
       if (isBind(staged))
         await keepReserve([dirname(staged)], signal, async (limited) => {
           await run('mv', ['-T', '--', from, staged], { signal: limited });
@@ -76,6 +104,7 @@ export class Workspace {
           join(await this.#store.create(staged, {}), kind.isDirectory() ? '' : name),
         );
     }
+    for (const path of elsewhere.values()) await rm(path, { recursive: true });
   }
 
   /**
