@@ -47,7 +47,8 @@ export async function runCases(
 ): Promise<void> {
   const runInLab = async (group: readonly Case[], nodes: number, concurrency: number) => {
     if (group.length === 0) return;
-    await withLab({ nodes, command: [process.execPath, main], keep: false }, async (lab, owner) => {
+    const agents = { command: [process.execPath, main], extraFlags: ['--allow-faults'] };
+    await withLab({ nodes, ...agents, keep: false }, async (lab, owner) => {
       const visitor = await lab.addHost(owner, '10.213.0.200/24');
       await mapConcurrently([...group.entries()], concurrency, async ([index, one]) => {
         if (index < concurrency) await delay(index * STAGGER_MS);
