@@ -43,6 +43,7 @@ const CHANGES: ReadonlyMap<string, string> = new Map([
   ['gateway_attach', 'gateways changed'],
   ['job_run', 'run started'],
   ['task_move', 'started by a move'],
+  ['service_continue', 'update continued anyway'],
   ['service_remove', 'removed'],
   ['service_ports', ''],
   ['service_purge', ''],

@@ -4,6 +4,7 @@ import type { RunSpan } from './run-spans.js';
 import type * as schemas from './service-schemas.js';
 import type { Labels, ObjectMeta, ServiceId, TaskId } from './swarm-model.js';
 import type { taskSchema, taskStatusSchema } from './task-schemas.js';
+import type { Standings, UpdateVerdict } from './updates/verdict.js';
 
 /**
  * Services and tasks, as in Docker. Durations are in milliseconds, with fractions because Docker uses nanoseconds. Absent
@@ -114,6 +115,12 @@ export interface UpdateStatus {
    * and makes no progress. During a `trial`, only the outdated tasks get requests.
    */
   readonly hold?: 'wait' | 'trial';
+  /** Feature level 11. Absent until the leader has evaluated the update. */
+  readonly verdict?: UpdateVerdict;
+  /** The user has chosen to continue anyway. The store removes this when the update ends (feature level 11). */
+  readonly isUnchecked?: true;
+  /** The status only carries that choice for tasks outside an update, so no failure action applies. */
+  readonly replacesNothing?: true;
 }
 
 export interface JobStatus {
@@ -150,6 +157,8 @@ export interface ServiceObject extends ObjectMeta {
   readonly specVersion: number;
   readonly previousSpec?: ServiceSpec;
   readonly previousSpecVersion?: number;
+  /** Whether the two specs have served (feature level 11). */
+  readonly standings?: Standings;
   /** The rollback of its stack has written the spec (feature level 9). */
   readonly isReturning?: true;
   /**

@@ -38,6 +38,8 @@ export interface ServiceUpdate {
   readonly auth: RegistryAuth;
   /** Credentials to keep if `auth.encoded` is absent. */
   readonly authFrom: 'spec' | 'previous-spec';
+  /** The caller may not run the previous spec, so it must not remain the rollback target. */
+  readonly dropsPrevious?: true;
 }
 
 export interface ServiceAnswer {

@@ -264,6 +264,10 @@ export const CAUSES = {
     text: '{what} held: requests fail with 5xx, and {finding}; {remedy}',
     shown: 'held because requests fail with 5xx',
   },
+  stillDown: {
+    text: 'rollback held: the restored version is not serving ({evidence}); {remedy}',
+    shown: 'rollback held because the restored version is not serving',
+  },
   rollbackPaused: afterFailure('rollback paused'),
   rollbackRefused: {
     text: 'the spec before cannot be used any more: {why}',

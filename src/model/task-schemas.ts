@@ -1,9 +1,11 @@
 /** The fields of a task, from which `service-model.ts` derives their types. The schemas check types only. */
+
 import * as z from 'zod';
 import { taskClaimsSchema, taskDataSchema } from './data-schemas.js';
 import { TASK_STATES } from './object-values.js';
 import { predecessorSchema, servingSchema } from './readiness.js';
 import * as schemas from './service-schemas.js';
+import { overdueReportSchema, rulingSchema } from './updates/overdue.js';
 import {
   genericResourceSchema,
   metaFields,
@@ -27,6 +29,10 @@ export const taskStatusSchema = z.object({
   data: taskDataSchema.exactOptional(),
   /** Feature level 9. It stays after the task has ended. */
   serving: servingSchema.exactOptional(),
+  /** What the node observes of a task that stays unready (feature level 11). */
+  overdue: overdueReportSchema.exactOptional(),
+  /** The task counts as ready, although its ports are closed or it fails all probes (feature level 11). */
+  outage: z.enum(['closed', 'errors']).exactOptional(),
   /** Progress, such as `started`, or the reason why the task is pending. */
   message: z.string(),
   /** Why the task failed or cannot be scheduled. */
@@ -67,4 +73,6 @@ export const taskSchema = z.object({
   claims: taskClaimsSchema.exactOptional(),
   /** The task is not ready until it serves this too (feature level 9). */
   predecessor: predecessorSchema.exactOptional(),
+  /** The leader's response to the latest `status.overdue` (feature level 11). */
+  ruling: rulingSchema.exactOptional(),
 });

@@ -1,6 +1,8 @@
 /** Decides how a service is updated and rolled back, from what its spec says and from the defaults (ADR 62). */
+
 import { readDevices } from './devices.js';
 import { readLabel } from './labels.js';
+import { usesHeuristics } from './readiness.js';
 import {
   listNetworks,
   type Mount,
@@ -31,6 +33,13 @@ export const OVERLAP_MS_MAX = 30_000;
 /** Returns whether the current spec comes from a rollback of the service or of its stack. */
 export const isRollingBack = ({ isReturning, updateStatus }: ServiceObject): boolean =>
   isReturning === true || updateStatus?.state.startsWith('rollback') === true;
+
+export const hasRollbackTarget = ({ previousSpec, standings }: ServiceObject): boolean =>
+  previousSpec !== undefined && standings?.previous !== 'failed';
+
+/** Returns whether anything but a crash or a health check can stop the service's current update. */
+export const isUpdateChecked = ({ spec, updateStatus }: ServiceObject): boolean =>
+  usesHeuristics(spec.labels) && updateStatus?.isUnchecked !== true;
 
 export const hasHostName = ({ labels }: Pick<ServiceSpec, 'labels'>) =>
   labels['shoal.http.host'] !== undefined;

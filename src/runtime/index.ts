@@ -1,9 +1,9 @@
 /** Runs the tasks that managers assign to this node, through the runtimes in `host` and `engine`. */
 export { chooseRuntime } from './core/choose-runtime.js';
+export * from './core/overdue-tracker.js';
 export * from './core/probes.js';
 export * from './core/readiness.js';
 export * from './core/readiness-texts.js';
-export * from './core/readiness-timeout.js';
 export type {
   KnownTask,
   LogRange,

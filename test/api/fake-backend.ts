@@ -335,6 +335,14 @@ export class FakeBackend implements ApiBackend, SwarmManager {
     return { id, warnings: this.serviceWarnings };
   }
 
+  async continueUpdate(id: string): Promise<void> {
+    this.#ask('continueUpdate', id);
+  }
+
+  pinsOf(): undefined {
+    return undefined;
+  }
+
   async removeService(id: string): Promise<void> {
     this.#ask('removeService', id);
     this.serviceObjects = this.serviceObjects.filter((service) => service.id !== id);

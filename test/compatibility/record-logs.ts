@@ -366,6 +366,59 @@ function* routedNetworks(state: ReadonlyState): Generator<CommandBody> {
   yield { kind: 'gateway_attach' };
 }
 
+/** From level 11 on each log has an overdue version that is continued anyway, relabelled and rolled back. */
+function* continuedUpdate(state: ReadonlyState): Generator<CommandBody> {
+  const id = serviceId(50);
+  const row = () => state.row('service', id) ?? { version: 0, specVersion: 0 };
+  const specOf = (image: string, labels = {}) =>
+    serviceSpec('continued', { labels, task: { container: { image } } });
+  const write = (spec?: ReturnType<typeof specOf>): CommandBody => ({
+    kind: 'service_update',
+    id,
+    version: row().version,
+    authFrom: 'spec',
+    ...(spec && { spec }),
+  });
+  const overdue = {
+    symptom: 'starting',
+    previous: 'none',
+    ageMs: 1,
+    erringMs: 0,
+    lack: '',
+    ports: '',
+    fix: '',
+  } as const;
+  yield { kind: 'node_create', node: node(nodeId(50)) };
+  yield { kind: 'service_create', id, spec: specOf('first') };
+  yield write(specOf('second'));
+  const task = {
+    id: taskId(50),
+    serviceId: id,
+    slot: 1,
+    nodeId: nodeId(50),
+    specVersion: row().specVersion,
+  };
+  yield {
+    kind: 'task_create',
+    task: { ...task, desiredState: 'running', status: { ...PENDING, state: 'assigned' } },
+  };
+  yield {
+    kind: 'task_status',
+    reports: [{ taskId: task.id, status: { ...PENDING, state: 'starting', overdue } }],
+  };
+  yield { kind: 'task_ruling', id: task.id, ruling: { decision: 'alone' } };
+  yield { kind: 'service_continue', id };
+  yield write(specOf('second', { a: 'b' }));
+  const updateStatus = {
+    state: 'completed',
+    message: '',
+    verdict: { state: 'completed' },
+  } as const;
+  yield { kind: 'service_status', id, specVersion: row().specVersion, updateStatus };
+  yield write();
+  yield write();
+}
+
 function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   yield { ...clusterCreate(), atMs: 0 };
   if (level === 10 && seed % 2 === 0) for (const body of olderSite()) yield { ...body, atMs: 0 };
@@ -386,6 +439,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   if (level > 9) for (const body of guestMacs()) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of sentAlerts(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of backupRuns(state)) yield { ...body, atMs: COMMANDS };
+  if (level > 10) for (const body of continuedUpdate(state)) yield { ...body, atMs: COMMANDS };
   if (level > 10) for (const body of reportedRuns(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of routedNetworks(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of publicKeys()) yield { ...body, atMs: COMMANDS };

@@ -63,7 +63,7 @@ t.test(
     t.has(await deploy('third', [4000], 'shoal.ready-timeout: 16s', true), { code: 1 });
     t.match(
       (await shoal('service ps --no-trunc shop_web')).stdout,
-      /port 4000 answers 404 for shop.test, but the previous task answers 200; .*ready-timeout=off/,
+      /port 4000 answers 404 for shop.test, but the previous task answers 200; .*--continue-anyway/,
     );
     t.equal(await served(), 'second');
 

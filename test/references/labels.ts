@@ -20,7 +20,7 @@ const SUBJECTS: readonly (readonly [title: string, names: RegExp, page: string])
   [
     'Health of tasks',
     /^(ready-timeout|check|outlier)\b/,
-    '[When a task is ready](tasks.md#when-a-task-is-ready) and [Unhealthy tasks](balancing.md#unhealthy-tasks)',
+    '[When a task is ready](updates.md#when-a-task-is-ready) and [Unhealthy tasks](balancing.md#unhealthy-tasks)',
   ],
   [
     'Network policy',

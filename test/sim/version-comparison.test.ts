@@ -24,6 +24,9 @@ interface Scenario {
   readonly prefersRollback?: boolean;
   readonly isRollback?: boolean;
   readonly newLeaderAtMs?: number;
+  /** From 10 s on, requests are this far apart. */
+  readonly laterGapMs?: number;
+  readonly endMs?: number;
 }
 
 function simulate(seed: number, scenario: Scenario) {
@@ -34,16 +37,17 @@ function simulate(seed: number, scenario: Scenario) {
   let [updated, nextStepMs, trialMs, replays] = [1, STEP_MS, 0, 0];
   let cause: string | undefined;
   const end = (outcome: string, atMs: number) => ({ outcome, atMs, trialMs, replays, updated });
-  for (let atMs = -10_000; atMs < END_MS; atMs += GAP_MS) {
+  for (let atMs = -10_000; atMs < (scenario.endMs ?? END_MS); atMs += GAP_MS) {
     const fails = (version: Version, path: string) => prng.chance(version(atMs, path));
     const isNew = atMs >= 0 && cause !== 'trial' && prng.chance(updated / replicas);
     const path = `/${prng.nextBelow(2)}`;
     const status = fails(isNew ? scenario.new : scenario.old, path) ? 500 : 200;
     const client = `c${prng.nextBelow(5_000)}`;
-    counter.add(
-      { atMs, durationMs: 3, status, client, method, host: 'a', path, isTls: true },
-      atMs,
-    );
+    if (atMs < 10_000 || atMs % (scenario.laterGapMs ?? GAP_MS) === 0)
+      counter.add(
+        { atMs, durationMs: 3, status, client, method, host: 'a', path, isTls: true },
+        atMs,
+      );
     if (atMs < 0 || atMs % INTERVAL_MS !== 0) continue;
 
     if (atMs === scenario.newLeaderAtMs)
@@ -157,4 +161,17 @@ t.test('replays decide without moving any traffic, and their rate is bounded', a
 
 t.test('an outage causes at most one trial', async (t) => {
   t.equal(simulate(1, { ...OUTAGE, method: 'POST' }).trialMs, 3_500);
+});
+
+t.test('on a quiet site, a hold ends soon after the errors, and not before', async (t) => {
+  for (const stopsFirst of [false, true])
+    for (const laterGapMs of [500, Infinity]) {
+      const quiet = { stopsFirst, laterGapMs, endMs: 120_000 };
+      for (const untilMs of [20_000, 90_000]) {
+        const { outcome, atMs } = simulate(1, { ...both(outage(untilMs)), ...quiet });
+        t.equal(outcome, 'completed');
+        t.ok(atMs >= untilMs && atMs <= untilMs + 5_500, `resumed at ${atMs}`);
+      }
+      t.match(simulate(1, { ...OUTAGE, ...quiet }).outcome, /^held/);
+    }
 });

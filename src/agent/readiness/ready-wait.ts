@@ -1,35 +1,25 @@
 /**
- * Waits until a newly started task is ready to serve, or decides that it has failed.
+ * Waits until a newly started task is ready to serve, or has failed.
  *
  * A rolling update stops old tasks as new ones become ready, so accepting a broken task causes an outage. But killing a
  * slow one can interrupt a migration. This loop polls the task's listening ports and probe responses, and passes them
  * to `assess`. If the task falls short, the loop asks a manager for "evidence": how the previous version and the other
  * replicas respond to the same probes right now.
  *
- * Invariants:
- * - A timeout that the user has set is never extended.
- * - The default timeout fails a task only if the previous version can take over, and the task has no writable volume.
- *   Otherwise the task keeps waiting, and reports why (a "reprieve").
- * - A task that becomes ready promptly causes no request to a manager.
+ * A task that becomes ready promptly causes no request to a manager. `ReadyTimeout` handles one that does not.
  *
  * See ADR 62.
  */
-import { hasWritableVolume } from '../../model/update-config.js';
+
 import {
   assess,
-  BUSY_FACTOR,
-  describeFailure,
-  describeOverdue,
-  describeWait,
-  findErrorShare,
-  findReprieve,
   type Lack,
   LISTEN_GRACE_MS,
   type ReadinessWatch,
-  type Reprieve,
   type UnreadyTask,
 } from '../../runtime/index.js';
 import { EvidencePoller } from './evidence-poller.js';
+import { ReadyTimeout } from './ready-timeout.js';
 import type { ReadinessDependencies, WatchedTask } from './watched-task.js';
 
 /**
@@ -42,13 +32,6 @@ const POLL_MS = { min: 20, max: 500, overdue: 2000 };
  * current probe results before deciding without them. `replacing` applies if the task replaces an earlier one.
  */
 const EVIDENCE_WAIT_MS = { replacing: 30_000, otherwise: LISTEN_GRACE_MS };
-/**
- * The readiness timeout is extended in steps of this length while the task is still working on its startup, as shown by
- * CPU use or by a log line written within this period.
- */
-const BUSY_MS = 30_000;
-/** Delay before measuring a task's activity, so that it can finish handling and logging our last probe. */
-const AFTER_PROBE_MS = 500;
 
 /** Polls a new task until it is ready or has failed. */
 export class ReadyWait {
@@ -56,14 +39,14 @@ export class ReadyWait {
   readonly #watch: ReadinessWatch;
   readonly #deps: ReadinessDependencies;
   readonly #evidence: EvidencePoller;
-  #erringSinceMs: number | undefined;
-  #extension: { readonly untilMs: number; readonly reprieve: Reprieve } | undefined;
+  readonly #timeout: ReadyTimeout;
   #isAnnounced = false;
 
   constructor(task: WatchedTask, watch: ReadinessWatch, dependencies: ReadinessDependencies) {
     this.#task = task;
     this.#watch = watch;
     this.#deps = dependencies;
+    this.#timeout = new ReadyTimeout(task, watch, dependencies);
     this.#evidence = new EvidencePoller((withVipUsage) =>
       dependencies.requestEvidence(watch.task.id, withVipUsage),
     );
@@ -93,12 +76,21 @@ export class ReadyWait {
         ageMs < LISTEN_GRACE_MS ? !lack && this.#hasPublishedPorts() : !lack || limitMs === 0;
       if (isReady) {
         if (limitMs > 0) task.excused = excused;
+        this.#timeout.withdrawReport();
         return void task.report();
       }
       if (lack && limitMs > 0) {
         this.#refreshEvidence(blocking, ageMs);
-        const error = await this.#checkTimeout(lack, ageMs);
+        const error = this.#timeout.check(
+          lack,
+          () => this.#describe(lack),
+          this.#evidence.current,
+          ageMs,
+        );
         if (error !== undefined) return error;
+        // A measurement takes seconds, so the task is probed again before the result is used.
+        if (await this.#timeout.measureIfAsked(this.#isAnnounced && lack.kind === 'response'))
+          continue;
         await this.#announceIfAlone(blocking, ageMs);
       }
       const pauseMsMax = limitMs > 0 && ageMs > limitMs ? POLL_MS.overdue : POLL_MS.max;
@@ -115,50 +107,6 @@ export class ReadyWait {
     const has = (kind: Lack['kind']) => blocking.some((lack) => lack.kind === kind);
     if (has('response') || ageMs >= Math.min(LISTEN_GRACE_MS, this.#task.limitMs / 4))
       this.#evidence.refreshIfDue(ageMs, has('inherited'));
-  }
-
-  /**
-   * Applies the readiness timeout. Returns an error if the task has failed, and otherwise reports what it is waiting
-   * for.
-   */
-  async #checkTimeout(lack: Lack, ageMs: number): Promise<string | undefined> {
-    const { limitMs, hasExplicitLimit } = this.#task;
-    const share = findErrorShare(lack, hasExplicitLimit);
-    this.#erringSinceMs = share === undefined ? undefined : (this.#erringSinceMs ?? ageMs);
-    const erringMs = ageMs - (this.#erringSinceMs ?? ageMs);
-    const isOverdue = ageMs >= limitMs || erringMs >= limitMs * (share ?? 1);
-    const hasVolume = hasWritableVolume(this.#watch.task.spec.container);
-    let reprieve = hasExplicitLimit
-      ? undefined
-      : findReprieve(lack, this.#evidence.current, hasVolume);
-    // `bothFail`: the service's previous version fails the readiness probe too, perhaps because a shared dependency is
-    // down. Keep pushing the deadline back, so that the new task has time to recover once the old one does.
-    if (reprieve === 'bothFail') this.#extension = { untilMs: ageMs + BUSY_MS, reprieve };
-    if (isOverdue && !hasExplicitLimit) reprieve ??= await this.#extend(ageMs);
-    if (isOverdue && reprieve === undefined) return describeFailure(this.#describe(lack), ageMs);
-    if (ageMs < LISTEN_GRACE_MS) return undefined;
-    // `reprieve` is the reason why this unready task is allowed to outlast its timeout. The task's status normally
-    // shows it only after the timeout. Show it immediately if both the new task and the service's previous version
-    // respond to the probe with errors (`bothFail`).
-    const message =
-      reprieve && (isOverdue || (reprieve === 'bothFail' && lack.kind === 'response'))
-        ? describeOverdue(this.#describe(lack), reprieve)
-        : describeWait(this.#describe(lack), reprieve ? undefined : limitMs);
-    this.#watch.report({ message });
-    return undefined;
-  }
-
-  /** Extends the timeout of a task that still shows activity, up to `BUSY_FACTOR` times the original. */
-  async #extend(ageMs: number): Promise<Reprieve | undefined> {
-    if (this.#extension && ageMs < this.#extension.untilMs) return this.#extension.reprieve;
-    if (ageMs >= BUSY_FACTOR * this.#task.limitMs) return undefined;
-    // Our own probes cause CPU use and log lines. Let those settle and ignore earlier logs, so they do not count as
-    // activity.
-    const wasProbed = this.#task.results.some(({ answer }) => answer !== undefined);
-    if (wasProbed) await this.#deps.pause(AFTER_PROBE_MS, this.#watch.signal);
-    if (!(await this.#deps.isWorking(this.#watch.task, wasProbed ? 0 : BUSY_MS))) return undefined;
-    this.#extension = { untilMs: ageMs + BUSY_MS, reprieve: 'busy' };
-    return 'busy';
   }
 
   /**
@@ -199,8 +147,7 @@ export class ReadyWait {
       open,
       onLoopback: [...all].filter((port) => !reachable.has(port)),
       service: task.serviceName,
-      canRollBack:
-        task.predecessor !== undefined && !this.#evidence.current?.previous?.isSameVersion,
+      isUpdate: task.predecessor !== undefined && !this.#evidence.current?.previous?.isSameVersion,
     };
   }
 }

@@ -1,5 +1,5 @@
 import { withoutPrefix } from '../../base/ip-address.js';
-import { invalidLabels, readLabel } from '../../model/labels.js';
+import { readLabel } from '../../model/labels.js';
 import {
   SERVED_PORTS_MAX,
   type TaskServing,
@@ -7,8 +7,9 @@ import {
   withoutDetectedPort,
 } from '../../model/readiness.js';
 import type { ProbeAnswer } from '../../model/readiness-evidence.js';
-import type { TaskObject } from '../../model/service-model.js';
+import type { TaskObject, TaskStatus } from '../../model/service-model.js';
 import type { Labels } from '../../model/swarm-model.js';
+import type { Ruling } from '../../model/updates/overdue.js';
 import {
   type Assessment,
   chooseHttpPort,
@@ -43,6 +44,11 @@ export interface ReadinessDependencies {
   requestEvidence(taskId: string, withVipUsage: boolean): ReturnType<RequestEvidence>;
   /** See `isTaskWorking`. */
   isWorking(task: TaskObject, logAgeMs: number): Promise<boolean>;
+  /** Runs `measure` while the load balancers send the task nothing. */
+  withoutClients(task: TaskObject, measure: () => Promise<boolean>): Promise<boolean>;
+  /** Whether the swarm's feature level lets the leader rule on overdue tasks. */
+  hasVerdicts(): boolean;
+  rulingOf(taskId: string): Ruling | undefined;
   nowMs(): number;
   /** Rejects when the signal aborts. */
   pause(ms: number, signal: AbortSignal): Promise<void>;
@@ -56,6 +62,8 @@ export class WatchedTask {
   results: Situation['results'] = [];
   /** What the task lacked when it became ready. `report` drops the entries that no longer apply. */
   excused: Omit<Assessment, 'blocking'>;
+  /** The latest reported outage. An adopted task may have one from the previous agent. */
+  outage: TaskStatus['outage'] | 'unknown';
   readonly #watch: ReadinessWatch;
   readonly #deps: ReadinessDependencies;
   readonly #startedMs: number;
@@ -74,6 +82,7 @@ export class WatchedTask {
     this.#startedMs = dependencies.nowMs();
     this.excused = { warnings: [], standbyPorts: watch.standbyPorts ?? [] };
     this.service = { labels: watch.task.serviceLabels, ports: [] };
+    this.outage = watch.isAdopted ? 'unknown' : undefined;
     this.#plan();
   }
 
@@ -83,13 +92,6 @@ export class WatchedTask {
 
   get limitMs(): number {
     return readLabel('shoal.ready-timeout', this.service.labels);
-  }
-
-  get hasExplicitLimit(): boolean {
-    const { labels } = this.service;
-    return (
-      'shoal.ready-timeout' in labels && !invalidLabels(labels).includes('shoal.ready-timeout')
-    );
   }
 
   get passesProbes(): boolean {
@@ -136,6 +138,9 @@ export class WatchedTask {
       !this.#serves(lack.port, lack.kind === 'inherited' ? lack.protocol : 'tcp');
     this.excused = { standbyPorts, warnings: this.excused.warnings.filter(stillLacks) };
     const warning = describeWarnings(this.excused).slice(0, WARNING_CHARS_MAX);
+    const outage = standbyPorts.length > 0 ? undefined : this.#findOutage();
+    if (outage !== this.outage) this.#watch.report({ outage });
+    this.outage = outage;
     if (this.#startupMs === undefined && warning === '') return;
     const ofRoutes = this.results.filter(
       ({ probe }) => probe.kind === 'http' && routeOfProbe(probe),
@@ -151,6 +156,16 @@ export class WatchedTask {
       ...(warning !== '' && { warning }),
     };
     this.#watch.report({ serving });
+  }
+
+  #findOutage(): TaskStatus['outage'] {
+    if (this.results.some(hasPassed)) return undefined;
+    if (this.results.some(({ answer }) => answer !== undefined)) return 'errors';
+    const published = this.#watch.task.ports.filter(({ publishMode }) => publishMode === 'ingress');
+    const isOpen = published.some(
+      ({ protocol, targetPort }) => protocol === 'sctp' || this.open[protocol].has(targetPort),
+    );
+    return isOpen || published.length + this.results.length === 0 ? undefined : 'closed';
   }
 
   #serves(port: number, protocol: keyof TaskListeners): boolean {

@@ -10,9 +10,11 @@ import {
   listeningPorts,
   openTcpClientInNetns,
 } from '../../dataplane/io/index.js';
+import { levelOf } from '../../model/feature-level.js';
 import { readLabel } from '../../model/labels.js';
 import type { Labels, TaskId } from '../../model/swarm-model.js';
 import { hasHostName } from '../../model/update-config.js';
+import { VERDICT_LEVEL } from '../../model/updates/verdict.js';
 import {
   findCheckProbe,
   listProbes,
@@ -161,6 +163,23 @@ export function openTasks(
   const hooks = listTaskHooks(swarm);
   const labelsOf = (serviceId: string) => findService(swarm, serviceId)?.labels ?? {};
   const countOverlays = (id: string) => countOverlaysIfEgress(swarm, id);
+  const networks = new TaskInterfaces({
+    attachments: swarm.attachments,
+    checks: swarm.checks,
+    hostnameOn: (task, networkId) =>
+      findHostname(task, networkId, node, {
+        containerId: swarm.tasks?.worker.containerId(task.id) ?? '',
+        isPodman: runtimes.descriptions.some(({ name }) => name === 'podman'),
+      }),
+    hasOthers: () => swarm.gossip.members().length > 1,
+    acknowledgements: swarm.acknowledgements,
+    portsOf: (serviceId) => findService(swarm, serviceId)?.ports ?? [],
+    countClients,
+    onUnwire,
+    drainMs: (serviceId) => readLabel('shoal.drain', labelsOf(serviceId)),
+    isRouted: (serviceId) => hasHostName({ labels: labelsOf(serviceId) }),
+    usable: (networkIds) => swarm.usable(networkIds),
+  });
   const readiness = new NodeReadiness({
     serviceOf: (serviceId) => findService(swarm, serviceId),
     routedPortsOf: (labels, httpPort) => listRouted(swarm, labels, httpPort),
@@ -170,6 +189,9 @@ export function openTasks(
     ask,
     requestEvidence: (taskId, withVipUsage) => swarm.evidence.request(taskId, withVipUsage),
     isWorking: async (task, logAgeMs) => swarm.tasks?.isWorking(task, logAgeMs) ?? false,
+    withoutClients: ({ id }, measure) => networks.withoutClients(id, measure),
+    hasVerdicts: () => levelOf(swarm.assignments.cluster) >= VERDICT_LEVEL,
+    rulingOf: (taskId) => swarm.assignments.tasks.find(({ id }) => id === taskId)?.ruling,
   });
   const handover: HandoverDependencies = {
     acknowledgements: swarm.acknowledgements,
@@ -192,23 +214,7 @@ export function openTasks(
       engine: () => runtimes.descriptions.find((one) => one.engineSocket)?.engineSocket,
       accept: docker.accept,
     },
-    networks: new TaskInterfaces({
-      attachments: swarm.attachments,
-      checks: swarm.checks,
-      hostnameOn: (task, networkId) =>
-        findHostname(task, networkId, node, {
-          containerId: swarm.tasks?.worker.containerId(task.id) ?? '',
-          isPodman: runtimes.descriptions.some(({ name }) => name === 'podman'),
-        }),
-      hasOthers: () => swarm.gossip.members().length > 1,
-      acknowledgements: swarm.acknowledgements,
-      portsOf: (serviceId) => findService(swarm, serviceId)?.ports ?? [],
-      countClients,
-      onUnwire,
-      drainMs: (serviceId) => readLabel('shoal.drain', labelsOf(serviceId)),
-      isRouted: (serviceId) => hasHostName({ labels: labelsOf(serviceId) }),
-      usable: (networkIds) => swarm.usable(networkIds),
-    }),
+    networks,
     watch: async (watch) => {
       const error = await discoverWhile(readiness.watch(watch), watch.task, swarm.attachments);
       if (error === undefined && !watch.isAdopted)

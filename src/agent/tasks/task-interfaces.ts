@@ -146,6 +146,21 @@ export class TaskInterfaces implements TaskNetworks {
     await this.#deps.acknowledgements.published(wired.networks, ACKNOWLEDGED_MS_MAX);
   }
 
+  /** Takes an announced task out of load balancing while `work` runs. Its open connections stay. */
+  async withoutClients<Result>(id: string, work: () => Promise<Result>): Promise<Result> {
+    const wired = this.#wired.get(id);
+    if (wired === undefined || wired.isDraining) return work();
+    this.#deps.checks.remove(id);
+    this.#setEndpoint(id, 'starting');
+    try {
+      await afterOtherTasks();
+      await this.#deps.acknowledgements.published(wired.networks, ACKNOWLEDGED_MS_MAX);
+      return await work();
+    } finally {
+      if (this.#wired.get(id) === wired) await this.announce(id);
+    }
+  }
+
   /**
    * Stops new work for the task, then waits for its connections to end, up to the service's drain timeout.
    *

@@ -121,6 +121,7 @@ export const AGENT_RULES = {
   'GET /shoal/v1/stacks/:stack/releases/:number': viewer,
   'POST /shoal/v1/stacks/:stack/check': owner('stack'),
   'POST /shoal/v1/stacks/:stack/turns/:id': owner('stack'),
+  'POST /shoal/v1/services/:id/continue': owner('plain service'),
   'POST /shoal/v1/services/:id/run': owner('plain service'),
   'POST /shoal/v1/rebalance/plan': admin,
   'POST /shoal/v1/tasks/:id/move': admin,

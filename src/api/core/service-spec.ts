@@ -22,7 +22,8 @@ import {
   usesHostNetwork,
 } from '../../model/service-model.js';
 import { checkTemplates } from '../../model/templates.js';
-import { resolveUpdate, type UpdateKind } from '../../model/update-config.js';
+import { hasHostName, resolveUpdate, type UpdateKind } from '../../model/update-config.js';
+import { forecastUnready } from '../../model/updates/forecast.js';
 import { badRequest, controlRefusal } from '../wire/errors.js';
 import { backupWarnings } from './backup-spec.js';
 import { protectionRefusal, protectionWarnings } from './name-protection.js';
@@ -33,7 +34,7 @@ import { compareApiVersions } from './version.js';
 const STOP_GRACE_MS = 10_000;
 
 /** Fills in the defaults (`insertDefaults=true`). The previous spec is not changed. */
-export function withDefaults(service: ServiceObject): ServiceObject {
+export function withDefaults(service: ServiceObject, isPinned = false): ServiceObject {
   const { spec } = service;
   const { container, resources = {}, restart = { condition: 'any' }, placement = {} } = spec.task;
   const task = {
@@ -43,17 +44,38 @@ export function withDefaults(service: ServiceObject): ServiceObject {
     restart: { ...restart, delayMs: firstDelayMs(restart) },
     placement,
   };
-  const update = updateDefaults(service, 'update');
+  const update = updateDefaults(service, 'update', isPinned);
   return {
     ...service,
-    spec: { ...spec, task, update, rollback: updateDefaults(service, 'rollback') },
+    spec: { ...spec, task, update, rollback: updateDefaults(service, 'rollback', isPinned) },
   };
 }
 
-function updateDefaults(service: ServiceObject, kind: UpdateKind): UpdateConfig {
+function updateDefaults(service: ServiceObject, kind: UpdateKind, isPinned: boolean): UpdateConfig {
   const { spec } = service;
-  const { parallelism, failureAction, monitorMs, order } = resolveUpdate(spec, kind, service);
-  return { parallelism, failureAction, monitorMs, order, ...spec[kind] };
+  const { parallelism, failureAction, monitorMs, order } = resolveUpdate(spec, kind, {
+    ...service,
+    isPinned,
+  });
+  return { ...spec[kind], parallelism, failureAction, monitorMs, order };
+}
+
+/**
+ * Returns what an update does with a task that stays unready, unless the failure action says that already. A hold needs
+ * no mention beside `pause`, because both leave the update to the user.
+ */
+export function describeUnreadyActions(service: ServiceObject, isPinned: boolean) {
+  const { spec } = service;
+  const config = resolveUpdate(spec, 'update', { ...service, isPinned });
+  if (service.job || config.failureAction === 'pause') return undefined;
+  const actions = {
+    NotStarted: forecastUnready(spec, config, 'starting'),
+    ...(hasHostName(spec) && {
+      Status500: forecastUnready(spec, config, 'internalError'),
+      OtherError: forecastUnready(spec, config, 'otherError'),
+    }),
+  };
+  return Object.values(actions).some((one) => one !== config.failureAction) ? actions : undefined;
 }
 
 /**

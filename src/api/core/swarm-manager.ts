@@ -2,6 +2,7 @@ import type { Credential, CredentialRequest, IssuedCredential } from '../../mode
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
 import type { HistoryItem, RequestItem } from '../../model/history.js';
 import type { RouteChanges } from '../../model/network-routes.js';
+import type { ServicePins } from '../../model/pins.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import type {
   DeployLockRef,
@@ -96,6 +97,8 @@ export interface SwarmManager {
     update: ServiceUpdate,
     turn?: DeployLockRef,
   ): Promise<ServiceAnswer>;
+  continueUpdate(id: string, turn?: DeployLockRef): Promise<void>;
+  pinsOf(serviceName: string): ServicePins | undefined;
   removeService(id: string, turn?: DeployLockRef): Promise<void>;
 
   stacks(): readonly StackRow[];

@@ -111,7 +111,14 @@ export async function admitUpdate(
   const isKept = isSameRepository(source.task.container.image, spec.task.container.image);
   const encoded = update.auth.encoded ?? (isKept || login === undefined ? undefined : NO_LOGIN);
   await admitService(backend, caller, spec, encoded ?? login, stored);
-  return encoded === undefined ? update : { ...update, auth: { encoded } };
+  // The store keeps an older rollback target while the current version has not served, which a deployer can arrange.
+  const scope = openScope(backend, caller);
+  const dropsPrevious = scope.listUngranted(taskViolations(scope, previous)).length > 0;
+  return {
+    ...update,
+    ...(encoded !== undefined && { auth: { encoded } }),
+    ...(dropsPrevious && { dropsPrevious }),
+  };
 }
 
 /** The node that has the volume takes the request for an admin's, so the client's own agent calls this. */

@@ -6,7 +6,7 @@ import type { ApiBackend } from '../core/backend.js';
 const STATUS_COMMANDS = new Set([
   ...['ca_rotation_start', 'ca_rotation_finish', 'gossip_keys_rotate', 'job_run', 'service_ports'],
   ...['node_leave', 'node_observe', 'node_role', 'nodes_forget_state', 'service_status'],
-  'service_share',
+  ...['service_continue', 'service_share'],
 ]);
 
 /** Status changes that may come between reading the version and writing the spec. */

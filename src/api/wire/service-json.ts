@@ -10,6 +10,7 @@ import type {
   VirtualIp,
 } from '../../model/service-model.js';
 import { withDockerOrder } from '../../model/update-config.js';
+import type { UpdateFinding, UpdateVerdict } from '../../model/updates/verdict.js';
 import { containerCodec } from './container-spec.js';
 import { goText, list, metaJson, number, sorted } from './go-json.js';
 import { byFamily } from './network-json.js';
@@ -85,11 +86,36 @@ function endpointJson({ spec, ports, virtualIps }: ServiceEndpoint) {
   };
 }
 
-const updateStatusJson = ({ state, startedAtMs, completedAtMs, message }: UpdateStatus) => ({
+const findingJson = ({ cause, evidence, task }: UpdateFinding) => ({
+  Cause: cause,
+  Evidence: evidence,
+  Task: task,
+});
+
+const verdictJson = (verdict: UpdateVerdict) => ({
+  State: verdict.state,
+  Rollback: verdict.isRollback,
+  Down: verdict.isDown,
+  Finding: verdict.finding && findingJson(verdict.finding),
+  RolledBackFor: verdict.rolledBackFor && findingJson(verdict.rolledBackFor),
+  NextSteps: verdict.steps,
+  Remedy: verdict.remedy,
+});
+
+const updateStatusJson = ({
+  state,
+  startedAtMs,
+  completedAtMs,
+  message,
+  verdict,
+  isUnchecked,
+}: UpdateStatus) => ({
   State: state,
   StartedAt: startedAtMs === undefined ? undefined : formatTimeMs(startedAtMs),
   CompletedAt: completedAtMs === undefined ? undefined : formatTimeMs(completedAtMs),
   Message: goText(message),
+  Verdict: verdict && verdictJson(verdict),
+  ContinueAnyway: isUnchecked,
 });
 
 const scheduleJson = ({ isRunning, failedRuns }: JobSchedule, nextMs: number | undefined) => ({

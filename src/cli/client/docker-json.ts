@@ -94,6 +94,7 @@ export interface ServiceJson
     Received<Pick<WrittenService, 'JobStatus' | 'UpdateStatus'>, 'Running' | 'FailedRuns'> {
   readonly Spec: ServiceSpecJson;
   readonly PreviousSpec?: ServiceSpecJson;
+  readonly OnUnready?: Readonly<Partial<Record<'NotStarted' | 'Status500' | 'OtherError', string>>>;
   readonly Endpoint?: {
     readonly Ports?: PortsJson;
     readonly VirtualIPs?: readonly { readonly Addr?: string; readonly IPv6Addr?: string }[];

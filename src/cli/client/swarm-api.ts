@@ -2,8 +2,9 @@ import { printable } from '../../base/printable.js';
 import type { RouteChanges } from '../../model/network-routes.js';
 import { DEPLOY_LOCK_HEADER, SHARERS_HEADER, type StackHistory } from '../../model/releases.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
+import { VERDICT_LEVEL } from '../../model/updates/verdict.js';
 import type { Overview } from '../../tools/health/problems/index.js';
-import { ignoreCliError } from '../error.js';
+import { ignoreCliError, refusedWith } from '../error.js';
 import { AgentClient, ignoreNotFound } from './agent-client.js';
 import type {
   BlobCollection,
@@ -173,6 +174,20 @@ export class SwarmApi {
   async rollbackService({ ID, Version, Spec }: ServiceJson): Promise<void> {
     const path = `/services/${ID}/update?version=${Version.Index}&rollback=previous`;
     await this.#postService(path, Spec);
+  }
+
+  /** Lets a command with --continue-anyway fail before it changes anything. */
+  async requireContinue(): Promise<void> {
+    const status = await this.client.call('GET', '/shoal/v1/status').catch(ignoreNotFound);
+    if (status?.role !== 'worker' && (status?.featureLevel?.current ?? 0) < VERDICT_LEVEL)
+      throw refusedWith(
+        501,
+        `--continue-anyway needs feature level ${VERDICT_LEVEL}: upgrade all managers, or set the service label shoal.ready-timeout=off`,
+      );
+  }
+
+  async continueUpdate(ref: string): Promise<void> {
+    await this.#write(`/shoal/v1/services/${encodeURIComponent(ref)}/continue`, {});
   }
 
   #write<Answer>(path: string, body: unknown, more = {}): Promise<Answer> {

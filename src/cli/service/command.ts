@@ -84,7 +84,9 @@ async function create(
 async function update(name: string, flags: UpdateFlags & CommonFlags): Promise<void> {
   const api = new SwarmApi(createAgentClient(flags));
   const service = await api.service(name);
-  if (flags.rollback) {
+  if (flags.continueAnyway) await api.requireContinue();
+  let { rollback = false } = flags;
+  if (rollback) {
     await api.rollbackService(service);
   } else {
     const args = flags.args === undefined ? undefined : splitWords(flags.args, '--args');
@@ -93,12 +95,18 @@ async function update(name: string, flags: UpdateFlags & CommonFlags): Promise<v
     const after = updatedSpec(before, { ...flags, networkRm }, args);
     for (const warning of removalWarnings(before, { ...flags, networkRm }))
       console.error(`warning: ${warning}`);
-    if (isSame(before, after) && !flags.withRegistryAuth)
+    if (!isSame(before, after) || flags.withRegistryAuth)
+      await api.updateService(service, await withIds(api, after), await authOf(after, flags));
+    else if (!flags.continueAnyway)
       throw usage("nothing to update: see 'shoal service update --help'");
-    await api.updateService(service, await withIds(api, after), await authOf(after, flags));
+    else
+      rollback = ['rollback_started', 'rollback_paused'].includes(
+        service.UpdateStatus?.State ?? '',
+      );
   }
+  if (flags.continueAnyway) await api.continueUpdate(service.ID);
   console.log(name);
-  await converge(api, service.ID, flags);
+  await converge(api, service.ID, { ...flags, rollback });
 }
 
 async function scale(pairs: readonly string[], flags: CommonFlags): Promise<void> {

@@ -89,11 +89,17 @@ export const CREATE_FLAGS = [
   ...SHARED_LISTS,
 ] as const;
 
+export const CONTINUE_FLAG = [
+  '--continue-anyway',
+  'for this update only, accept tasks that are not ready or respond with errors',
+] as const;
+
 export const UPDATE_FLAGS = [
   ['--image <image>', 'new image'],
   ['--args <text>', 'new arguments of the command'],
   ['--force', 'replace all tasks even if nothing changes'],
   ['--rollback', 'roll back to the previous specification'],
+  CONTINUE_FLAG,
   ...SHARED,
   ...SHARED_LISTS,
 ] as const;

@@ -34,6 +34,7 @@ import { addTaskListFlags, printServices, printTasks, taskFilters } from '../for
 import { STACK_VIEW } from '../format/views.js';
 import { printJson } from '../output.js';
 import { registryAuthOf } from '../registry-auth.js';
+import { CONTINUE_FLAG } from '../service/flags.js';
 import { planBlobs } from './blobs.js';
 import { planStack } from './check.js';
 import { type DeployOptions, deployStack } from './deploy.js';
@@ -63,7 +64,7 @@ type FileFlags = FlagValues<typeof FILE_FLAGS> & { readonly skipInterpolation?: 
 
 interface StackFlags
   extends FileFlags,
-    SocketFlags<'detach' | 'prune' | 'pushImages' | 'wait' | 'quiet'> {
+    SocketFlags<'continueAnyway' | 'detach' | 'prune' | 'pushImages' | 'wait' | 'quiet'> {
   readonly 'detach=false'?: boolean;
   readonly withRegistryAuth?: boolean;
   readonly resolveImage: ImageOptions['resolveImage'];
@@ -147,6 +148,7 @@ async function runInterruptibly(
       steps: await loadSteps(),
       variablesOf: () => () => undefined,
       prune: flags.prune === true,
+      continueAnyway: flags.continueAnyway === true,
       wait: flags.wait === true || flags['detach=false'] === true || flags.detach === false,
       resolveImage: flags.resolveImage,
       authOf: credentialsOf(flags),
@@ -293,6 +295,7 @@ export function addStackCommands(program: ShoalCommand, loadSteps: LoadSteps): v
     .argument('<stack>', 'name of the stack')
     .description('Deploy a new stack or update an existing stack')
     .option('--prune', 'remove services that are no longer in the compose file')
+    .option(...CONTINUE_FLAG)
     .option('--push-images', 'send the images that the engine on this machine has to the swarm')
     .option('--wait', 'wait until this deployment is running and serving requests, or has failed')
     // Three options: one with an optional value would take the stack's name for it.

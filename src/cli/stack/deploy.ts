@@ -35,6 +35,8 @@ export interface DeployOptions extends ImageOptions {
   readonly variablesOf: (where: string) => Variables;
   /** Remove services that are no longer in the compose file. */
   readonly prune: boolean;
+  /** Accept this deployment's tasks even if they are not ready or respond with errors. */
+  readonly continueAnyway?: boolean;
   /** Wait until this deployment runs and is served, or has failed. */
   readonly wait: boolean;
   readonly waiting: WaitOptions;
@@ -50,6 +52,7 @@ type Deployment = Awaited<ReturnType<typeof planDeployment>>;
 type BlobIds = Readonly<Record<BlobCollection, Map<string, BlobId>>>;
 
 export async function deployStack(api: SwarmApi, stack: Stack, options: DeployOptions) {
+  if (options.continueAnyway) await api.requireContinue();
   const origin = { kind: 'deploy' } as const;
   await changeStack(api, stack.name, async () => ({ stack, origin }), options);
 }
@@ -206,7 +209,7 @@ async function writeStack(
   { stack, newNetworks, routeUpdates, blobs, ids, pruned, services }: Deployment,
   watch: DeployWatch | undefined,
   createdBlobs: Set<string>,
-  { print, waiting, steps }: DeployOptions,
+  { print, waiting, steps, continueAnyway }: DeployOptions,
 ): Promise<void> {
   const createdNetworks: string[] = [];
   try {
@@ -236,6 +239,7 @@ async function writeStack(
     for await (const service of whenReady(api, services, waiting)) {
       const spec = await withVersions(service.spec, ids, steps);
       await about(service.where, deployService(api, { ...service, spec }, print));
+      if (continueAnyway) await about(service.where, api.continueUpdate(service.name));
       await watch?.add(service, service.isKept ? service.present : undefined);
     }
   } catch (error) {

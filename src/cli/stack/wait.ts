@@ -15,6 +15,7 @@ import type { SwarmApi } from '../client/swarm-api.js';
 import type { Dependency } from '../compose/convert.js';
 import { specError } from '../error.js';
 import { describeNextRun } from '../format/runs.js';
+import { describeFailedRollback, quoteHold, readShownVerdict } from './verdict.js';
 
 const POLL_MS = 200;
 /** This leaves an agent time to restart, and the managers to elect a leader. */
@@ -111,6 +112,8 @@ export async function waitConverged(
     waiting = progress.waiting;
     const { service, name, state, text, isShort, isConstrained } = progress;
     if (state === 'rollback_started') return { text: `${name}: rolling back${quoteHold(service)}` };
+    const stillDown = !isShort && describeFailedRollback(service);
+    if (stillDown) throw specError('', `${name} ${stillDown}`);
     if (isConstrained) {
       constraints ??= nameConstraints(api, name);
       return { text: `${text}${await constraints}` };
@@ -178,11 +181,7 @@ export function measureProgress(
   expected: Expected,
   old: ReadonlySet<string> = new Set(),
 ) {
-  const {
-    Spec,
-    JobStatus: job,
-    UpdateStatus: { State: state = '', Message: message } = {},
-  } = service;
+  const { Spec, JobStatus: job, UpdateStatus: { State: state = '' } = {} } = service;
   const tasks = current.filter(
     ({ JobIteration }) => JobIteration?.Index === job?.JobIteration?.Index,
   );
@@ -203,13 +202,16 @@ export function measureProgress(
   const warning = converged.flatMap(
     ({ Status }) => readReason('startedWithWarning', Status.Message) ?? [],
   )[0]?.warning;
-  const note = unready ? `: ${unready.Status.Message}` : warning ? `, but ${warning}` : '';
+  const verdict = readShownVerdict(service);
+  const caveat =
+    warning ?? (verdict?.state === 'completed' && !isShort && verdict.finding?.evidence);
+  const note = unready ? `: ${unready.Status.Message}` : caveat ? `, but ${caveat}` : '';
   const reason = quoteHold(service) || lastError(recent) || note;
   const states = new Set(converged.map(({ Status }) => Status.State));
   const word = job ? 'complete' : [...states].sort().join(' or ') || 'running';
   const text = job?.Schedule
     ? `next run: ${describeNextRun(service, Date.now())}`
-    : `${count}/${desired} ${word}${readReason('awaitsNodes', message) ? `: ${message}` : reason}`;
+    : `${count}/${desired} ${word}${reason}`;
   return {
     name: Spec.Name,
     state,
@@ -228,12 +230,6 @@ export function measureProgress(
       ? []
       : tasks.filter((task) => hasFailed(task) || (!mayEnd && isComplete(task))),
   };
-}
-
-/** Returns why errors hold the service's update or rollback, as the end of a message. */
-export function quoteHold(service: ServiceJson | undefined): string {
-  const message = service?.UpdateStatus?.Message;
-  return readReason('held', message) ? `: ${message}` : '';
 }
 
 function describeWaiting(service: string, { Slot, NodeID, Status, NextAttemptAt }: TaskJson) {
@@ -309,16 +305,17 @@ async function readProgress(api: SwarmApi, ref: string, expected: Expected) {
       '',
       `${name} did not complete${lastError([failure])}: see 'shoal service logs ${name}'; the next deployment runs it again`,
     );
-  if (readReason('pausedForNodes', message)) throw specError('', `${name}: ${message}`);
+  const verdict = readShownVerdict(service);
+  if (verdict?.isPausedForAgent) throw specError('', `${name}${quoteHold(service)}`);
   if (isRolledBack || isPaused) {
     const all = await api.tasks({ service: [service.ID] });
-    const startedMs = Date.parse(service.UpdateStatus?.StartedAt ?? '');
-    const failed = newestFirst(all).find(
-      (task) => hasFailed(task) && Date.parse(task.UpdatedAt ?? '') >= startedMs,
-    );
+    const { cause, task } = readFailure(service, all);
     const remedy =
-      state === 'paused' ? `: correct the service, or run 'shoal service rollback ${name}'` : '';
-    const reason = lastError(all) + remedy + suggestStopFirst(failed, all);
+      verdict?.remedy ?? `correct the service, or run 'shoal service rollback ${name}'`;
+    const reason =
+      [cause !== message && cause, state === 'paused' && remedy]
+        .map((part) => (part ? `: ${part}` : ''))
+        .join('') + suggestStopFirst(task, all);
     throw specError(
       '',
       `${name}: ${isRolledBack ? 'update failed and was rolled back' : await api.client.withNames(message)}${reason}`,
@@ -326,6 +323,28 @@ async function readProgress(api: SwarmApi, ref: string, expected: Expected) {
   }
   return { service, ...progress };
 }
+
+/**
+ * Returns why an update was paused or rolled back, and the task that failed. Managers without verdicts forget the
+ * cause when the rollback completes, so the task history stands in.
+ */
+export function readFailure(
+  service: ServiceJson,
+  all: readonly TaskJson[],
+): { readonly cause: string | undefined; readonly task: TaskJson | undefined } {
+  const { state, finding, rolledBackFor } = readShownVerdict(service) ?? {};
+  const failure = state === 'paused' ? finding : rolledBackFor;
+  const named = all.find(({ ID }) => ID === failure?.task);
+  if (service.UpdateStatus?.Verdict) return { cause: failure?.evidence, task: named };
+  const startedMs = Date.parse(service.UpdateStatus?.StartedAt ?? '');
+  const isOfUpdate = ({ Status, UpdatedAt = '' }: TaskJson) =>
+    ['failed', 'rejected'].includes(Status.State) && !(Date.parse(UpdatedAt) < startedMs);
+  const task = named ?? newestFirst(all).findLast(isOfUpdate);
+  return { cause: task ? describeEnd(task) : failure?.evidence, task };
+}
+
+export const describeEnd = ({ Status }: TaskJson): string =>
+  Status.Err || 'the task has exited with 0';
 
 /** A task that has ended without completing and has no successor, since the restart policy allows none. */
 export async function findFinalFailure(

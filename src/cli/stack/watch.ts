@@ -5,7 +5,7 @@ import { listSome } from '../../base/list-some.js';
 import { printable } from '../../base/printable.js';
 import type { ReleaseResult } from '../../model/releases.js';
 import { isTerminal, type TaskState } from '../../model/service-model.js';
-import { findCauses, readReason } from '../../model/task-reasons.js';
+import { findCauses } from '../../model/task-reasons.js';
 import { DOCKER_UPDATE } from '../../model/update-config.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
@@ -14,16 +14,18 @@ import { about, type CliError, specError } from '../error.js';
 import { readLastLines } from '../service/logs.js';
 import { describeClosedPorts } from './closed-ports.js';
 import { findAwaited, type StartingService, type Startup } from './crash-loops.js';
+import { describeFailedRollback, quoteHold, readShownVerdict } from './verdict.js';
 import {
   awaitReplaced,
   CONTINUES,
   couldNotStart,
+  describeEnd,
   findFinalFailure,
   measureProgress,
   nameConstraints,
   newestFirst,
   poll,
-  quoteHold,
+  readFailure,
   suggestStopFirst,
   type WaitOptions,
   waitingFor,
@@ -37,7 +39,7 @@ const NAMES_SHOWN_MAX = 3;
 interface Watched extends Pick<StackService, 'name' | 'where' | 'runsOnce'>, StartingService {
   startup: Startup;
   /** The result of the last look. */
-  verdict?: Verdict;
+  latest?: ServiceProgress;
   /** The user has been told why its crash loop does not end the wait. */
   isExcused?: true;
   /** What `identify` returned when the service was deployed. */
@@ -50,7 +52,7 @@ interface Watched extends Pick<StackService, 'name' | 'where' | 'runsOnce'>, Sta
   peak: number;
 }
 
-interface Verdict {
+interface ServiceProgress {
   readonly of: Watched;
   readonly text: string;
   /** The rest of the monitor period; `undefined` until all tasks run. */
@@ -64,7 +66,6 @@ interface Verdict {
 
 /** Scaling does not make a service that of another deployment. */
 const identify = ({ ID, Spec }: ServiceJson) => JSON.stringify({ ID, ...Spec, Mode: undefined });
-const describeEnd = ({ Status }: TaskJson) => Status.Err || 'the task has exited with 0';
 
 const wasNotReady = ({ Status }: TaskJson) => findCauses(Status.Err).includes('notReady');
 const describeLoop = (last: TaskJson) =>
@@ -77,21 +78,19 @@ function hasCheck({ Spec }: ServiceJson): boolean {
 }
 
 /** Likely causes come first: dependencies before their dependants, and waiting services before crashing ones. */
-function sortByBlame(verdicts: readonly Verdict[]): Verdict[] {
-  const rank = ({ of, restMs }: Verdict) =>
+function sortByBlame(looks: readonly ServiceProgress[]): ServiceProgress[] {
+  const rank = ({ of, restMs }: ServiceProgress) =>
     restMs === undefined ? Math.min(of.failed.size, 1) : 2;
-  const short = new Set(
-    verdicts.flatMap(({ of, restMs }) => (restMs === undefined ? of.name : [])),
-  );
-  const depth = ({ of, restMs }: Verdict) =>
+  const short = new Set(looks.flatMap(({ of, restMs }) => (restMs === undefined ? of.name : [])));
+  const depth = ({ of, restMs }: ServiceProgress) =>
     restMs === undefined ? [...of.needs].filter((name) => short.has(name)).length : short.size;
-  return verdicts.toSorted((a, b) => depth(a) - depth(b) || rank(a) - rank(b));
+  return looks.toSorted((a, b) => depth(a) - depth(b) || rank(a) - rank(b));
 }
 
 /** Returns the start of an error, so that a dependency that is not running comes before its effect. */
 const describeUnready = (needed: readonly Watched[]) =>
   needed
-    .flatMap(({ verdict }) => (verdict?.isShort ? `${verdict.text}; ` : []))
+    .flatMap(({ latest }) => (latest?.isShort ? `${latest.text}; ` : []))
     .slice(0, NAMES_SHOWN_MAX)
     .join('');
 
@@ -156,7 +155,7 @@ export class DeployWatch {
   }
 
   /** @throws CliError once a service is known to have failed. */
-  async check(): Promise<readonly Verdict[]> {
+  async check(): Promise<readonly ServiceProgress[]> {
     if (this.failure) throw this.failure.error;
     if (this.#watched.length === 0) return [];
     // Read the tasks first: the status of an update is written before its first task runs.
@@ -164,22 +163,22 @@ export class DeployWatch {
     const tasks = groupBy(current, (one) => one.ServiceID);
     const services = await this.#readServices();
     this.#services = this.#watched.flatMap(({ name }) => services.get(name) ?? []);
-    const verdicts: Verdict[] = [];
+    const looks: ServiceProgress[] = [];
     for (const one of this.#watched) {
       const service = services.get(one.name);
       if (service === undefined) throw this.#fail(one, 'was removed during the deployment');
-      one.verdict = await this.#evaluate(one, service, tasks.get(service.ID) ?? []);
-      verdicts.push(one.verdict);
+      one.latest = await this.#evaluate(one, service, tasks.get(service.ID) ?? []);
+      looks.push(one.latest);
     }
-    for (const { of, crashed } of verdicts) if (crashed) await this.#checkLoop(of, crashed);
-    return verdicts;
+    for (const { of, crashed } of looks) if (crashed) await this.#checkLoop(of, crashed);
+    return looks;
   }
 
   /** Prints why each task is waiting. @throws CliError if a crash loop has lasted until now. */
   explainTimeout(): void {
-    const verdicts = sortByBlame(this.#watched.flatMap(({ verdict }) => verdict ?? []));
-    for (const line of verdicts.flatMap(({ waiting }) => waiting)) this.#notify(line);
-    for (const { of, crashed } of verdicts)
+    const looks = sortByBlame(this.#watched.flatMap(({ latest }) => latest ?? []));
+    for (const line of looks.flatMap(({ waiting }) => waiting)) this.#notify(line);
+    for (const { of, crashed } of looks)
       if (crashed)
         throw this.#fail(
           of,
@@ -216,16 +215,20 @@ export class DeployWatch {
   }
 
   /** Prints the progress of each service, and returns those that are not done. */
-  async #listOpen(): Promise<readonly Verdict[]> {
-    const verdicts = await this.check();
-    for (const { of, text } of verdicts) {
+  async #listOpen(): Promise<readonly ServiceProgress[]> {
+    const looks = await this.check();
+    for (const { of, text } of looks) {
       if (text !== of.shown) this.#options.print(printable(text));
       of.shown = text;
     }
-    return sortByBlame(verdicts.filter(({ restMs }) => restMs !== 0));
+    return sortByBlame(looks.filter(({ restMs }) => restMs !== 0));
   }
 
-  async #evaluate(of: Watched, service: ServiceJson, all: readonly TaskJson[]): Promise<Verdict> {
+  async #evaluate(
+    of: Watched,
+    service: ServiceJson,
+    all: readonly TaskJson[],
+  ): Promise<ServiceProgress> {
     const { State: state = '' } = service.UpdateStatus ?? {};
     const expected = of.runsOnce ? 'completion' : 'update';
     const progress = measureProgress(service, all, expected, this.#old);
@@ -240,6 +243,8 @@ export class DeployWatch {
         of,
         `was changed by another command, which superseded this deployment: see 'shoal stack history ${this.#stack}'`,
       );
+    const stillDown = !isShort && describeFailedRollback(service);
+    if (stillDown) throw this.#fail(of, stillDown);
     for (const task of progress.failed) {
       if (!of.failed.has(task.ID) && !this.#old.has(task.ID))
         this.#options.notify?.(printable(`${of.name}: a task has failed: ${describeEnd(task)}`));
@@ -333,9 +338,9 @@ export class DeployWatch {
   /** Tells the cause at once, and then waits for the end of a rollback, so that the error says what runs. */
   async #failUpdate(of: Watched, service: ServiceJson): Promise<CliError> {
     const { State: state = '', Message: message = '' } = service.UpdateStatus ?? {};
-    if (readReason('pausedForNodes', message)) {
+    if (readShownVerdict(service)?.isPausedForAgent) {
       // The release is not at fault, and its update resumes by itself.
-      const cause = `${of.name}: ${message}`;
+      const cause = `${of.name}${quoteHold(service)}`;
       this.failure = {
         error: specError(of.where, cause),
         result: { outcome: 'unconfirmed', cause },
@@ -344,10 +349,10 @@ export class DeployWatch {
     }
     const all = newestFirst(await this.#api.tasks({ service: [service.ID] })).reverse();
     const tasks = all.filter(({ ID }) => !this.#earlier.has(ID));
-    const failed =
-      all.find(({ ID }) => message.includes(ID)) ??
-      tasks.find(({ Status }) => ['failed', 'rejected'].includes(Status.State));
-    const cause = failed ? describeEnd(failed) : await this.#readCause(of, state, message);
+    const { task: failed, cause = await this.#readCause(of, state, message) } = readFailure(
+      service,
+      all,
+    );
     const isUndone = state.startsWith('rollback');
     if (isUndone) this.#notify(`${of.name}: rolling back: ${cause}`);
     const needed = this.#listNeeded(of);
@@ -396,7 +401,7 @@ export class DeployWatch {
     return error;
   }
 
-  /** The status of a completed rollback no longer has its cause, but the release does. */
+  /** Without a verdict, the status of a completed rollback no longer has its cause, but the release does. */
   async #readCause({ name }: Watched, state: string, message: string): Promise<string> {
     const isOver = state === 'rollback_completed';
     const history = isOver ? await this.#api.stackHistory(this.#stack) : undefined;

@@ -4,6 +4,7 @@ import { IDENTITY_LEVEL } from '../../model/data-identity.js';
 import { STANDBY_LEVEL, withoutStandbyFields } from '../../model/readiness.js';
 import type { TaskStatus } from '../../model/service-model.js';
 import type { AttachmentId, NodeId } from '../../model/swarm-model.js';
+import { VERDICT_LEVEL } from '../../model/updates/verdict.js';
 import type { DispatchBackend } from '../dispatch/index.js';
 import { trustBundle } from '../identity/index.js';
 import { clusterLevel, isNewStatus, ONLY_ROW } from '../store/index.js';
@@ -117,7 +118,9 @@ export function dispatchBackend(
 }
 
 /** A node reports its ports at any level, and has claims from a higher one after the restore of an old snapshot. */
-function limitToLevel(status: TaskStatus, level: number): TaskStatus {
+function limitToLevel(reported: TaskStatus, level: number): TaskStatus {
+  if (level >= VERDICT_LEVEL) return reported;
+  const { overdue: _overdue, outage: _outage, ...status } = reported;
   const { data: _, serving, ...common } = status;
   if (level < IDENTITY_LEVEL) return common;
   if (serving === undefined || level >= STANDBY_LEVEL) return status;

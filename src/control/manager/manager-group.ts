@@ -27,7 +27,7 @@ import {
   parseCaState,
   trustBundle,
 } from '../identity/index.js';
-import type { Orchestrator } from '../orchestrate/index.js';
+import type { Orchestrator, TrafficReport } from '../orchestrate/index.js';
 import type { DiskStorage, KeyStore, Member, RaftPurpose } from '../raft/index.js';
 import {
   type ClusterSecrets,
@@ -80,10 +80,11 @@ export type ManagerParts = Pick<
   'replica' | 'cluster' | 'options' | 'log' | 'nowMs' | 'ownClock' | 'propose' | 'proposeForCaller'
 >;
 
-/** The orchestrator's clock, and the stored times translated into it. */
+/** The running orchestrator: its clock, the stored times translated into it, and its input for findings. */
 export interface OwnClock {
   readonly nowMs: () => number;
   readonly times: Orchestrator['times'];
+  reportTraffic(report: TrafficReport): void;
 }
 
 /** Called once for each manager that has the complete state. @param wake Asks for a call of `settle` soon. */

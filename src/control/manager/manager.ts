@@ -65,6 +65,7 @@ import type {
   ServiceUpdate,
 } from '../../model/swarm-requests.js';
 import { writeReason } from '../../model/task-reasons.js';
+import { VERDICT_LEVEL } from '../../model/updates/verdict.js';
 import { Dispatcher, type MembershipState, refuseExpired } from '../dispatch/index.js';
 import { NotLeader } from '../forward/index.js';
 import {
@@ -556,7 +557,7 @@ export class Manager {
   async updateService(
     id: string,
     version: number,
-    { spec, rollback, auth: { encoded }, authFrom }: ServiceUpdate,
+    { spec, rollback, auth: { encoded }, authFrom, dropsPrevious }: ServiceUpdate,
     turn?: DeployLockRef,
   ): Promise<ServiceAnswer> {
     const isUnchanged = (row: ServiceObject | undefined) =>
@@ -577,10 +578,16 @@ export class Manager {
       version,
       authFrom,
       ...(!rollback && { spec }),
+      ...(dropsPrevious && levelOf(this.cluster()) >= VERDICT_LEVEL && { dropsPrevious }),
       ...(encoded !== undefined && { registryAuth: encoded }),
       ...(turn && { turn }),
     });
     return this.#answerFor(id, warnings);
+  }
+
+  /** @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_UNSUPPORTED` below feature level 11. */
+  async continueUpdate(id: string, turn?: DeployLockRef): Promise<void> {
+    await this.#propose({ kind: 'service_continue', id: id as ServiceId, ...(turn && { turn }) });
   }
 
   /** Lets the named services of the same file write to a service's volumes. Proposes nothing if they already may. */

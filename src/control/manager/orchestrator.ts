@@ -116,7 +116,11 @@ export class LeaderOrchestrator {
         );
     };
     this.#leadership = { term, driver, askStaleNodes };
-    this.#group.ownClock = { nowMs: clock, times: core.times };
+    this.#group.ownClock = {
+      nowMs: clock,
+      times: core.times,
+      reportTraffic: (report) => driver.input({ kind: 'traffic', ...report }),
+    };
     askStaleNodes();
     driver.start();
   }

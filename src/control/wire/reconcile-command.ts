@@ -1,5 +1,6 @@
 import type { NewTask, TaskState, TaskStatus, UpdateStatus } from '../../model/service-model.js';
 import type { GenericResource, NodeId, ServiceId, TaskId } from '../../model/swarm-model.js';
+import type { Ruling } from '../../model/updates/overdue.js';
 
 /** The orchestrator's commands to the store. They are idempotent, and have no effect on removed objects. */
 export type ReconcileCommand =
@@ -67,4 +68,6 @@ export type ReconcileCommand =
       readonly assignedResources?: readonly GenericResource[];
     }
   | { readonly kind: 'task_desired'; readonly id: TaskId; readonly desiredState: TaskState }
+  /** No effect unless the task is still reported as overdue. */
+  | { readonly kind: 'task_ruling'; readonly id: TaskId; readonly ruling: Ruling }
   | { readonly kind: 'task_remove'; readonly id: TaskId };

@@ -132,7 +132,7 @@ function stepToReady(
     assigned?.isWatched &&
     netns !== undefined &&
     readiness.kind === 'unverified' &&
-    !(isAdopted && serving && !standby)
+    !(isAdopted && serving && !standby && !entry.outage)
   )
     return isWaiting
       ? undefined

@@ -1,20 +1,12 @@
 /** Writes the messages of a task that is not ready, or is ready with a warning. */
 import type { ProbeAnswer } from '../../model/readiness-evidence.js';
 import { writeReason } from '../../model/task-reasons.js';
+import { type OverdueReport, REPORT_CHARS_MAX } from '../../model/updates/overdue.js';
 import type { TaskListeners } from './probes.js';
 import { type Assessment, isWorse, type Lack } from './readiness.js';
-import type { Reprieve } from './readiness-timeout.js';
 
 const NAMED_PORTS_MAX = 8;
 const WARNINGS_MAX = 3;
-
-const REPRIEVES: Record<Reprieve, string> = {
-  alone: 'no previous task could take over',
-  volume: 'it may be migrating its data',
-  unverified: 'no other task is known to do better',
-  bothFail: 'the previous task does no better',
-  busy: 'it is still working',
-};
 
 export interface UnreadyTask {
   readonly lack: Lack;
@@ -23,7 +15,7 @@ export interface UnreadyTask {
   readonly onLoopback: readonly number[];
   readonly service: string;
   /** The task replaces one of another version. */
-  readonly canRollBack: boolean;
+  readonly isUpdate: boolean;
 }
 
 function describeAnswer(answer: ProbeAnswer): string {
@@ -81,23 +73,19 @@ export function describeWait(task: UnreadyTask, limitMs: number | undefined): st
   return writeReason('withDeadline', { message, seconds: Math.round(limitMs / 1000) });
 }
 
-export function describeOverdue(task: UnreadyTask, reprieve: Reprieve): string {
-  const { service, canRollBack, lack } = task;
-  const condition = reprieve === 'volume' ? ' once no migration is running' : '';
-  const helpsToGoBack = canRollBack && !failsLikeOthers(lack);
+/** Returns the texts of the report on an overdue task. */
+export function describeOverdue(task: UnreadyTask): Pick<OverdueReport, 'lack' | 'ports' | 'fix'> {
+  const { lack, ports } = listFields(task);
   // A port that the previous version served is not misconfigured.
-  const isSlow = canRollBack && lack.kind === 'closed';
-  const steps = [
-    isSlow ? `see 'shoal service logs ${service}'` : suggestFix(task),
-    `to continue anyway, run 'shoal service update --label-add shoal.ready-timeout=off ${service}'`,
-    ...(helpsToGoBack ? [`to go back${condition}, run 'shoal service rollback ${service}'`] : []),
-  ];
-  const fields = { ...listFields(task), why: REPRIEVES[reprieve], remedy: steps.join('; ') };
-  return writeReason('overdue', fields);
+  const isSlow = task.isUpdate && task.lack.kind === 'closed';
+  const fix = isSlow ? `see 'shoal service logs ${task.service}'` : suggestFix(task);
+  return { lack: lack.slice(0, REPORT_CHARS_MAX), ports, fix };
 }
 
-export function describeFailure(task: UnreadyTask, waitedMs: number): string {
-  const remedy = `${suggestFix(task)}; raise the label shoal.ready-timeout for a slow start, or set shoal.ready-timeout=off if this is intended`;
+/** @param hasVerdicts The swarm's feature level has "continue anyway". */
+export function describeFailure(task: UnreadyTask, waitedMs: number, hasVerdicts: boolean): string {
+  const override = hasVerdicts ? 'deploy with --continue-anyway' : 'set shoal.ready-timeout=off';
+  const remedy = `${suggestFix(task)}; raise the label shoal.ready-timeout for a slow start, or ${override} if this is intended`;
   const seconds = Math.round(waitedMs / 1000);
   return writeReason('notReady', { ...listFields(task), remedy, seconds });
 }

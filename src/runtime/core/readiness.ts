@@ -55,6 +55,8 @@ export interface Assessment {
   readonly standbyPorts: readonly number[];
 }
 
+/** Only a working application asks for a login. A 403 is no such proof: an empty document root gives one too. */
+const ASKS_FOR_LOGIN = 401;
 const RANK = { success: 0, clientError: 1, failure: 2 };
 
 function rank(answer: ProbeAnswer): number {
@@ -98,7 +100,7 @@ function* listLacks(situation: Situation): Iterable<Lack> {
     if (answer === undefined) yield { kind: 'closed', port };
     else if (route === undefined) {
       if (!passesProbe(probe, answer)) yield { kind: 'check', port, answer };
-    } else if (rank(answer) > RANK.success)
+    } else if (rank(answer) > RANK.success && answer !== ASKS_FOR_LOGIN)
       yield { kind: 'response', port, route, answer, reference: findReference(route, situation) };
   }
   for (const protocol of ['tcp', 'udp'] as const)

@@ -441,7 +441,11 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     const entry = this.#entries.get(id);
     if (entry?.presence !== 'running' || mustStop(entry)) return;
     if ('serving' in report) entry.serving = report.serving;
-    else if (isBefore(entry, 'running')) entry.message = report.message;
+    else if ('outage' in report) entry.outage = report.outage;
+    else if (isBefore(entry, 'running')) {
+      entry.message = report.message;
+      entry.overdue = report.overdue;
+    }
     this.#out.report(entry);
   }
 
@@ -671,6 +675,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     entry.error = undefined;
     entry.readiness = { kind: 'unverified' };
     entry.serving = undefined;
+    entry.overdue = undefined;
+    entry.outage = undefined;
     if (entry.network !== 'detached') entry.network = 'attached';
     entry.hasStopTimedOut = false;
     entry.dataCheck = 'none';

@@ -118,6 +118,8 @@ export class TaskEntry {
   readiness: Readiness = { kind: 'unverified' };
   retention: Retention = 'all';
   serving: TaskServing | undefined;
+  overdue: TaskStatusDraft['overdue'];
+  outage: TaskStatusDraft['outage'];
   /**
    * True until an attempt to start the task finds the runtime unreachable or the container deleted. While it is true,
    * the task cannot have run yet, so a deleted container can safely be recreated.
@@ -245,6 +247,8 @@ export function statusOf(entry: TaskEntry): TaskStatusDraft {
     ...(health !== 'none' && { health }),
     ...(entry.data && { data: entry.data }),
     ...(entry.serving && { serving: entry.serving }),
+    ...(state === 'starting' && entry.overdue && { overdue: entry.overdue }),
+    ...(entry.outage && { outage: entry.outage }),
   };
 }
 

@@ -26,11 +26,14 @@ export type TaskStatusDraft = Omit<TaskStatus, 'atMs'>;
 /** Last status of a task that a previous agent saved. */
 export type RememberedTask = Pick<
   TaskStatusDraft,
-  'state' | 'message' | 'error' | 'container' | 'ports' | 'serving'
+  'state' | 'message' | 'error' | 'container' | 'ports' | 'serving' | 'outage'
 >;
 
 /** What a `watch` has found out: what the task serves, or why it is not ready yet. */
-export type WatchReport = { readonly serving: TaskServing } | { readonly message: string };
+export type WatchReport =
+  | { readonly serving: TaskServing }
+  | { readonly outage: TaskStatus['outage'] }
+  | Pick<TaskStatus, 'message' | 'overdue'>;
 
 export type TaskInput =
   | {

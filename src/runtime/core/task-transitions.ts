@@ -375,12 +375,13 @@ export function planRestart(entry: TaskEntry, nowMs: number, ranMs = Infinity): 
 
 export function restoreStatus(
   entry: TaskEntry,
-  { state, message, error, container, ports = [], serving }: RememberedTask,
+  { state, message, error, container, ports = [], serving, outage }: RememberedTask,
 ): void {
   entry.state = state;
   entry.message = message;
   entry.error = error;
   entry.serving = serving;
+  entry.outage = outage;
   entry.knownPorts = isTerminal(state) ? [] : ports;
   if (container === undefined) return;
   entry.containerId = container.id;

@@ -74,8 +74,9 @@ export class TaskJournal {
     if (this.#timer === undefined && this.#attempts.size === 0) return;
     this.#stopTimers();
     const tasks: Record<string, object> = {};
-    for (const [id, { state, atMs, message, error, container, ports, serving }] of this.#statuses)
-      tasks[id] = { state, atMs, message, error, container, ports, serving };
+    for (const [id, { state, atMs, message, error, container, ports, serving, outage }] of this
+      .#statuses)
+      tasks[id] = { state, atMs, message, error, container, ports, serving, outage };
     const text = `${JSON.stringify({ schema: 1, tasks })}\n`;
     const hasOnlyCopy = [...this.#statuses.values()].some(
       (one) => isTerminal(one.state) && !this.#acknowledged.has(one),

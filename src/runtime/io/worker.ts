@@ -358,7 +358,10 @@ export class TaskWorker {
       if (isSame && !isUnreported) continue;
       if (isTerminal(status.state)) this.#endWatch(id);
       // A listener that opens late does not change since when the task runs.
-      const keepsTime = isDeepStrictEqual({ ...previous, serving: 0 }, { ...status, serving: 0 });
+      const keepsTime = isDeepStrictEqual(
+        { ...previous, serving: 0, outage: 0 },
+        { ...status, serving: 0, outage: 0 },
+      );
       const stamped = { ...status, atMs: keepsTime ? atMs : Date.now() };
       this.#statuses.set(id, stamped);
       changed.set(id, stamped);

@@ -7,6 +7,7 @@ import type { Evidence, ProbeAnswer, Witness } from '../../../src/model/readines
 import type { PortConfig } from '../../../src/model/service-model.js';
 import type { Labels } from '../../../src/model/swarm-model.js';
 import { findCauses } from '../../../src/model/task-reasons.js';
+import { type OverduePolicy, type Ruling, ruleOn } from '../../../src/model/updates/overdue.js';
 import { MESH, taskObject } from '../../support/tasks.js';
 
 interface Case {
@@ -23,6 +24,10 @@ interface Case {
   readonly hasVolume?: boolean;
   /** The task is visibly working until this second. */
   readonly worksUntil?: number;
+  /** The task logs each request of its clients. */
+  readonly hasVisitors?: boolean;
+  /** The leader rules with this rollback policy, is `absent`, or has left a `stale` ruling. By default the swarm is older. */
+  readonly leader?: OverduePolicy['rollback'] | 'absent' | 'stale';
   readonly evidence?: (seconds: number) => Partial<Evidence> | 'older' | 'silent';
 }
 
@@ -33,6 +38,11 @@ const END_MS = 900_000;
 async function watch({ labels = {}, opens = {}, answer = () => 200, ...one }: Case) {
   let nowMs = 0;
   const seen = { asked: new Set<string>(), message: '', announcedAt: -1, requests: 0 };
+  const reports = new Set<object>();
+  const outages: (string | undefined)[] = [];
+  let ruling: Ruling | undefined =
+    one.leader === 'stale' ? { decision: 'fail', ageMs: 1 } : undefined;
+  let isWithdrawn = false;
   let serving: TaskServing | undefined;
   const ports: PortConfig[] = one.published
     ? [{ protocol: 'tcp', targetPort: one.published, publishMode: 'ingress' }]
@@ -40,7 +50,16 @@ async function watch({ labels = {}, opens = {}, answer = () => 200, ...one }: Ca
   const readiness = new NodeReadiness({
     serviceOf: () => ({ labels, ports }),
     routedPortsOf: (all, port) => listProbedRoutes({ ...all, 'shoal.http.task-ports': `${port}` }),
-    isWorking: async () => nowMs < (one.worksUntil ?? 0) * 1000,
+    isWorking: async () =>
+      nowMs < (one.worksUntil ?? 0) * 1000 || (one.hasVisitors === true && !isWithdrawn),
+    withoutClients(_task, measure) {
+      isWithdrawn = true;
+      return measure().finally(() => {
+        isWithdrawn = false;
+      });
+    },
+    hasVerdicts: () => one.leader !== undefined,
+    rulingOf: () => ruling,
     async requestEvidence(_id, withVipUsage) {
       seen.requests++;
       const answer = one.evidence?.(nowMs / 1000) ?? {};
@@ -87,7 +106,14 @@ async function watch({ labels = {}, opens = {}, answer = () => 200, ...one }: Ca
     exposedPorts: async () => one.exposed ?? [],
     report(report) {
       if ('serving' in report) serving = report.serving;
-      else seen.message = report.message;
+      else if ('outage' in report) outages.push(report.outage);
+      else {
+        seen.message = report.message;
+        const { leader: rollback = 'absent', hasVolume = false } = one;
+        if (report.overdue) reports.add(report.overdue);
+        if (report.overdue && rollback !== 'absent' && rollback !== 'stale')
+          ruling = ruleOn(report.overdue, { hasVolume, rollback }, true);
+      }
     },
     async announce() {
       seen.announcedAt = Math.floor(nowMs / 1000);
@@ -104,6 +130,8 @@ async function watch({ labels = {}, opens = {}, answer = () => 200, ...one }: Ca
     outcome,
     seconds,
     serving,
+    outages,
+    reports: reports.size,
     quietAt: nowMs / 1000,
   };
 }
@@ -297,6 +325,9 @@ testOutcomes('a response is compared with the current one of the previous task',
   ['200 to a loop', update(200, 'loop'), 'fails at 60'],
   ['200 to 503', update(200, 503), 'fails at 120'],
   ['404 to 500', update(404, 500), 'fails at 20'],
+  ['200 to a login prompt', update(200, 401), 'ready at 0'],
+  ['401 to 403', update(401, 403), 'ready at 0'],
+  ['401 to 500', update(401, 500), 'fails at 20'],
   ['200 to a login page', update(200, 302), 'ready at 0'],
   ['an API without a home page', update(404, 404), 'ready at 0'],
   ['an API whose home page has always failed', update(500, 500), 'ready at 0'],
@@ -364,7 +395,16 @@ testOutcomes('the default timeout fails a task only if the previous one can take
     update(200, 500, { evidence: rollsBack }),
     'fails at 20',
   ],
-  ['which does not interrupt a slow start', deaf({ evidence: rollsBack }), 'waits'],
+  [
+    'which also applies to an idle task that does not listen',
+    deaf({ evidence: rollsBack }),
+    'fails at 120',
+  ],
+  [
+    'but does not interrupt a slow start',
+    deaf({ evidence: rollsBack, worksUntil: Infinity }),
+    'waits',
+  ],
   ['there is none', { labels: SITE }, 'waits'],
   ['it fails too', deaf({ evidence: () => ({ previous: witness(undefined, []) }) }), 'waits'],
   [
@@ -398,6 +438,58 @@ testOutcomes('the default timeout fails a task only if the previous one can take
     'waits',
   ],
 ]);
+
+const blog = (status: ProbeAnswer, more: Case = {}) =>
+  update(200, status, { evidence: afterStop, hasVolume: true, leader: 'default', ...more });
+const unsampled = () => ({ previous: witness(200, [], { ...STOPPED, sample: undefined }) });
+
+testOutcomes('the node carries out the ruling of the leader', [
+  ['idle', blog(500), 'fails at 21'],
+  ['with visitors', blog(500, { hasVisitors: true }), 'fails at 21'],
+  [
+    'the old task was too slow for its last probe',
+    blog(500, { evidence: unsampled, predecessor: WELL }),
+    'fails at 21',
+  ],
+  ['working', blog(500, { worksUntil: Infinity }), 'waits'],
+  ['working for a while', blog(500, { worksUntil: 40 }), 'fails at 52'],
+  ['recovers during the measurement', blog(500, { answer: untilSecond(21, 500) }), 'ready at 21'],
+  ['warming up', blog(503), 'waits'],
+  [
+    'with an explicit rollback',
+    blog(503, { leader: 'explicit', hasVisitors: true }),
+    'fails at 124',
+  ],
+  ['no leader', deaf({ leader: 'absent' }), 'waits'],
+  ['a ruling on an earlier report', deaf({ leader: 'stale' }), 'waits'],
+  [
+    'an explicit timeout needs no leader',
+    deaf({ leader: 'absent', labels: { ...SITE, ...EXPLICIT } }),
+    'fails at 120',
+  ],
+]);
+
+t.test('a held task is reported once', async (t) => {
+  t.match(await watch(blog(503)), {
+    reports: 1,
+    message: /'shoal service update --continue-anyway web'/,
+  });
+  t.equal((await watch(blog(200, { opens: { 80: 100 } }))).reports, 0);
+});
+
+t.test('a ready task that does not serve says so until it does', async (t) => {
+  const rows: [Case, (string | undefined)[]][] = [
+    [FIRST, []],
+    [{}, []],
+    [{ ...FIRST, answer: () => 404 }, []],
+    [{ published: 80 }, ['closed']],
+    [{ published: 80, opens: { 80: 400 } }, ['closed', undefined]],
+    [{ ...FIRST, answer: untilSecond(400, 500) }, ['errors', undefined]],
+    [{ labels: { ...SITE, 'shoal.ready-timeout': 'off' } }, ['closed']],
+    [{ ...FIRST, isAdopted: true }, [undefined]],
+  ];
+  for (const [one, outages] of rows) t.strictSame((await watch(one)).outages, outages);
+});
 
 t.test('an overdue task names the commands that can help', async (t) => {
   const proceed =

@@ -35,7 +35,13 @@ const scaleTo = (replicas: number) => (draft: Draft) => reconcileReplicated(draf
 const onlyA = (a: NodeSketch) => ({ nodes: { a } });
 const NO_ENGINE = { plugins: pluginsWith('host') };
 const UPDATING = {
-  service: { updateStatus: { state: 'updating', message: 'update in progress' } },
+  service: {
+    updateStatus: {
+      state: 'updating',
+      message: 'update in progress',
+      verdict: { state: 'progressing' },
+    },
+  },
 } as const;
 
 t.test('a replicated service fills its lowest vacant slots', async (t) => {
@@ -71,9 +77,21 @@ t.test('a replica that may not restart occupies its slot until an update', async
   check('failed', '');
   check('scaled down meanwhile', 'create 1 running', { tasks: ['t@a failed>remove'] });
   check('an update', 'updating, create 1 ready', { tasks: ['t@a failed>shutdown outdated'] });
-  check('a rollback', 'create 1 running, rollback_completed', {
+  check('a rollback', 'create 1 running, rollback_started', {
     service: { updateStatus: { state: 'rollback_started', message: '' } },
   });
+  const rollback = { state: 'rollback_started', message: '', startedAtMs: 0 } as const;
+  for (const [end, outcome] of [
+    ['failed', 'rollback_paused'],
+    ['complete', 'rollback_completed'],
+  ] as const)
+    check(`the task of that rollback is ${end}`, outcome, {
+      service: { updateStatus: rollback },
+      tasks: [
+        'old@a failed>shutdown outdated',
+        task(`t@a ${end}>shutdown`, { runningAtMs: 1, endedAtMs: 2 }),
+      ],
+    });
 });
 
 t.test('replicas are updated in the order of their slots', async (t) => {

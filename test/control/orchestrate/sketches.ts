@@ -283,6 +283,7 @@ export function buildDraft(sketch: Sketch): Draft {
       untilMs: Infinity,
     })),
     noncompliant: new Set(flagged('noncompliant')),
+    traffic: new Map(),
     budget: { left: 100 },
     ...sketch.scope,
   };
@@ -310,6 +311,8 @@ function describeCommand(command: OrchestrateCommand, nowMs: number): string {
     }
     case 'task_desired':
       return `${command.id}>${command.desiredState}`;
+    case 'task_ruling':
+      return `${command.id} ${command.ruling.decision}`;
     case 'task_assign':
       return `assign ${command.id}@${command.nodeId}`;
     case 'task_status':

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { awaitNodes, StaleNodes } from '../../../src/control/orchestrate/core/stale-nodes.js';
-import { reportWait, withoutWait } from '../../../src/control/orchestrate/core/update-waits.js';
+import { storeDecision } from '../../../src/control/orchestrate/core/update-status.js';
+import { withoutWait } from '../../../src/control/orchestrate/core/update-waits.js';
 import type { UpdateStatus } from '../../../src/model/service-model.js';
 import {
   AGENT_RESTARTING_MESSAGE,
@@ -143,13 +144,17 @@ const waitingFor = (...awaitedNodes: string[]): UpdateStatus => ({
 
 /** Returns the statuses that are stored if these nodes have been stale for these times. */
 function report(staleMs: Record<string, number>, stored = UPDATING, status = UPDATING) {
-  const draft = buildDraft({ service: { updateStatus: stored } });
+  const draft = buildDraft({ service: { updateStatus: stored }, view: { featureLevel: 10 } });
   const nodes = Object.entries(staleMs).map(([id, ms]) => ({
     node: buildNode(id),
     sinceMs: ago(ms),
     untilMs: Infinity,
   }));
-  reportWait(draft, status, nodes);
+  storeDecision(
+    draft,
+    { status, progress: [] },
+    nodes.length > 0 ? { kind: 'agent-down', nodes } : { kind: 'progressing' },
+  );
   return draft.groups.flat().map((one) => ('updateStatus' in one ? one.updateStatus : undefined));
 }
 

@@ -3,6 +3,7 @@ import type { Draft } from '../../../src/control/orchestrate/core/draft.js';
 import { slotsOf } from '../../../src/control/orchestrate/core/slots.js';
 import { update } from '../../../src/control/orchestrate/core/updater.js';
 import type { UpdateConfig, UpdateState, UpdateStatus } from '../../../src/model/service-model.js';
+import { deriveVerdict } from '../../../src/model/updates/older-verdict.js';
 import {
   ago,
   buildDraft,
@@ -22,7 +23,13 @@ const advance = (draft: Draft) => update(draft, slotsOf(draft).occupied);
 const inState = (state: UpdateState, more: Partial<UpdateStatus> = {}) => ({
   service: {
     previousSpec: buildService().spec,
-    updateStatus: { state, startedAtMs: 0, message: 'update in progress', ...more },
+    updateStatus: {
+      state,
+      startedAtMs: 0,
+      message: 'update in progress',
+      verdict: deriveVerdict(state, ''),
+      ...more,
+    },
   },
 });
 const UPDATING = inState('updating');
@@ -45,8 +52,9 @@ const crashed = (slot: number, ms: number, endedAtMs = ago(600_000)) => [
 const replace = (...slots: number[]) =>
   slots.map((slot) => `old.${slot}>shutdown & create ${slot} ready`).join(', ');
 
+/** Returns Docker's part of the stored statuses. */
 function listStatuses(sketch: Sketch) {
-  const draft = buildDraft(sketch);
+  const draft = buildDraft({ ...sketch, view: { featureLevel: 10 } });
   advance(draft);
   return draft.groups.flat().flatMap((one) => ('updateStatus' in one ? [one.updateStatus] : []));
 }
@@ -214,7 +222,16 @@ t.test('a new task that ends within the monitor period fails the update', async 
   check('before the replaced task', replace(2), {
     tasks: ['bad.1@a failed>shutdown', ...updated(1), old(2)],
   });
+  check('before a write that changed no task', 'paused', {
+    tasks: [
+      stopped(1),
+      task('bad.1@a failed>shutdown', { specVersion: 0 }),
+      'x.1@a running',
+      old(2),
+    ],
+  });
   check('of an equal, earlier version', replace(2), {
+    ...inState('updating', { startedAtMs: NOW_MS }),
     tasks: [
       stopped(1),
       task('bad.1@a failed>shutdown', { specVersion: 0 }),

@@ -153,7 +153,7 @@ t.test(
         state: 'updating',
         hold: 'wait',
         message:
-          "update held: requests fail with 5xx, and the previous version fails too, so check the services that it depends on; it resumes when the errors end; to continue anyway, run 'shoal service update --label-add shoal.ready-timeout=off web'; to go back, run 'shoal service rollback web'",
+          "update held: requests fail with 5xx, and the previous version fails too, so check the services that it depends on; it resumes when the errors end; to continue anyway, run 'shoal service update --continue-anyway web'; to go back, run 'shoal service rollback web'",
       });
       const addresses = tasks
         .toSorted((a, b) => a.specVersion - b.specVersion)

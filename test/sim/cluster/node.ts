@@ -8,7 +8,10 @@ import {
   type TaskStatus,
 } from '../../../src/model/service-model.js';
 import type { NodeId, TaskId } from '../../../src/model/swarm-model.js';
+import { isOverdue } from '../../../src/model/updates/overdue.js';
+import { OverdueTracker } from '../../../src/runtime/core/overdue-tracker.js';
 import type { Scheduler } from '../raft/scheduler.js';
+import { Violation } from '../raft/violation.js';
 
 /** Durations on a node. */
 export interface NodeTiming {
@@ -27,6 +30,8 @@ interface Container {
   isStopping: boolean;
   isStarting?: boolean;
   serving?: TaskServing;
+  overdue?: TaskStatus['overdue'];
+  outage?: TaskStatus['outage'];
   /** Incremented to cancel a scheduled step. */
   plan: number;
 }
@@ -38,6 +43,14 @@ export interface SimProgram {
   /** Without this the task then fails, because it has crashed or is not ready. */
   readonly serving?: TaskServing;
   readonly crashAfterMs?: number;
+  /** Until `readyMs`, the task responds with this status or does not listen. It is visibly working for `worksMs`. */
+  readonly unready?: {
+    readonly answer: number | undefined;
+    readonly worksMs: number;
+    readonly readyMs: number;
+  };
+  /** The task counts as ready, but serves only after this time. */
+  readonly outage?: { readonly kind: TaskStatus['outage']; readonly forMs: number };
 }
 
 export interface NodeEvents {
@@ -57,6 +70,7 @@ export class SimNode {
   /** Statuses not acknowledged by the managers yet. */
   readonly unreported = new Map<TaskId, TaskStatus>();
   programs: Readonly<Record<string, SimProgram>> = {};
+  isUnchecked = () => false;
   isUp = true;
   isPartitioned = false;
   /** When the node was last unreachable. */
@@ -167,19 +181,66 @@ export class SimNode {
     this.#advance(container);
   }
 
-  #start(container: Container, { startMs = 100, serving, crashAfterMs }: SimProgram): void {
+  #start(
+    container: Container,
+    { startMs = 100, serving, crashAfterMs, unready, outage }: SimProgram,
+  ): void {
     container.isStarting = true;
     const plan = ++container.plan;
     const after = (ms: number, step: () => void) =>
       this.#time.after(ms, () => container.plan === plan && this.isUp && step());
     const isMet = container.task.predecessor?.tcp.every((port) => serving?.tcp.includes(port));
-    after(startMs, () => {
+    const finish = () => {
       if (serving === undefined || isMet === false) return this.#end(container, 'failed');
       container.serving = serving;
+      if (outage) {
+        container.outage = outage.kind;
+        after(outage.forMs, () => {
+          container.outage = undefined;
+          this.#become(container, 'running');
+        });
+      }
       this.#become(container, 'running');
       this.#events.onRunning(this, container.task, true);
       if (crashAfterMs !== undefined) after(crashAfterMs, () => this.#end(container, 'failed'));
-    });
+    };
+    const tracker = new OverdueTracker({ tcp: [], udp: [], answersWell: true });
+    const poll = (ageMs: number) => {
+      if (unready === undefined || ageMs >= unready.readyMs) return finish();
+      if (this.isUnchecked()) {
+        container.outage = unready.answer ? 'errors' : 'closed';
+        return finish();
+      }
+      this.#reportUnready(container, tracker, unready, ageMs);
+      after(1000, () => poll(ageMs + 1000));
+    };
+    after(startMs, () => poll(0));
+  }
+
+  /** Models a task whose predecessor served until it was stopped. */
+  #reportUnready(
+    container: Container,
+    tracker: OverdueTracker,
+    { answer, worksMs }: NonNullable<SimProgram['unready']>,
+    ageMs: number,
+  ): void {
+    const { ruling, id } = container.task;
+    if (ruling?.decision === 'fail' && ruling.ageMs === container.overdue?.ageMs) {
+      if (ageMs < worksMs) throw new Violation(`${id} was failed during its migration`);
+      this.#end(container, 'failed');
+      return;
+    }
+    const measures =
+      ['measure', 'busy'].includes(ruling?.decision ?? '') && tracker.needsMeasurement(ageMs);
+    if (measures) tracker.onMeasured(ageMs < worksMs, ageMs);
+    const facts = tracker.observe(
+      answer ? { kind: 'response', port: 80, route: '', answer } : { kind: 'closed', port: 80 },
+      { peers: [], previous: { isRunning: false, isSameVersion: false } },
+      ageMs,
+    );
+    if (!isOverdue(facts) || (container.overdue && !measures)) return;
+    container.overdue = { ...facts, lack: 'it does not serve', ports: '80', fix: 'see its logs' };
+    this.#become(container, 'starting');
   }
 
   #run(container: Container, image: string): void {
@@ -223,6 +284,8 @@ export class SimNode {
       atMs: this.#time.nowMs + this.#timing.clockSkewMs,
       message: state === 'running' ? 'started' : state,
       ...(container.serving && { serving: container.serving }),
+      ...(state === 'starting' && container.overdue && { overdue: container.overdue }),
+      ...(container.outage && { outage: container.outage }),
       ...(state === 'failed' && { error: 'task: non-zero exit (1)' }),
     });
     this.#events.onReport(this);

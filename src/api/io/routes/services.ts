@@ -8,7 +8,7 @@ import {
   lostImportConstraint,
   NO_NODE,
 } from '../../../model/import-pin.js';
-import type { FileServices } from '../../../model/pins.js';
+import { type FileServices, isPinned } from '../../../model/pins.js';
 import { SHARERS_HEADER } from '../../../model/releases.js';
 import {
   listNetworks,
@@ -29,6 +29,7 @@ import { countTasks, SERVICE_FILTERS, selectServices } from '../../core/selectio
 import {
   adjustForVersion,
   checkServiceSpec,
+  describeUnreadyActions,
   randomName,
   serviceWarnings,
   withDefaults,
@@ -114,7 +115,14 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
       throw badRequest(`invalid value for insertDefaults: ${inserted}`);
     const service = find(call.param('id'));
     const hasDefaults = ['1', 't', 'true'].includes(inserted.toLowerCase());
-    return { kind: 'json-text', text: textOf(call, hasDefaults ? withDefaults(service) : service) };
+    if (!hasDefaults) return { kind: 'json-text', text: textOf(call, service) };
+    const hasPins = isPinned(service.spec, requireManager(backend).pinsOf(service.spec.name));
+    const text = textOf(call, withDefaults(service, hasPins));
+    const actions = describeUnreadyActions(service, hasPins);
+    return {
+      kind: 'json-text',
+      text: actions ? `${text.slice(0, -1)},"OnUnready":${JSON.stringify(actions)}}` : text,
+    };
   }
 
   /** Reads the spec of a request and replaces network names by ids. */
@@ -195,6 +203,10 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     readingRoute('GET', '/services', list),
     readingRoute('GET', '/services/:id', inspect),
     specRoute('POST', '/services/:id/update', update),
+    readingRoute('POST', '/shoal/v1/services/:id/continue', async (call) => {
+      await requireManager(backend).continueUpdate(find(call.param('id')).id, call.turn);
+      return json({});
+    }),
     specRoute('DELETE', '/services/:id', async (call) => {
       await requireManager(backend).removeService(find(call.param('id')).id, call.turn);
       return empty();

@@ -114,11 +114,15 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
   const known = serviceEntries.get(service);
   if (known !== undefined) return known;
   const { id, version, spec, endpoint } = service;
+  const labels = withBindOfFloating(withTaskPorts(service));
   const entry: ServiceEntry = {
     id,
     version,
     name: spec.name,
-    labels: withBindOfFloating(withTaskPorts(service)),
+    // Nodes get "continue anyway" as the label with that effect, which older releases know too.
+    labels: service.updateStatus?.isUnchecked
+      ? { ...labels, 'shoal.ready-timeout': 'off' }
+      : labels,
     ...(service.updateStatus?.awaitedNodes && !isRollingBack(service) && { awaitsNodes: true }),
     ...(service.updateStatus?.hold === 'trial' && { reserveVersion: service.specVersion }),
     endpointMode: endpoint.spec.mode,

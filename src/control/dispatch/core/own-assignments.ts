@@ -103,6 +103,7 @@ export function differsForNode(before: TaskObject, after: TaskObject): boolean {
     before.ports !== after.ports ||
     before.assignedResources !== after.assignedResources ||
     before.claims !== after.claims ||
+    before.ruling !== after.ruling ||
     isAssigned(before) !== isAssigned(after)
   );
 }

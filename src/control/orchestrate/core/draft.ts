@@ -9,9 +9,11 @@ import {
   type TaskStatus,
   type UpdateStatus,
 } from '../../../model/service-model.js';
-import type { NodeId, NodeObject, TaskId } from '../../../model/swarm-model.js';
+import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { START_FIRST_LEVEL } from '../../../model/update-config.js';
+import type { Ruling } from '../../../model/updates/overdue.js';
+import type { TrafficFinding } from '../../../model/updates/verdict.js';
 import { isActive, type NodeLoads } from './node-load.js';
 import type { OwnTimes } from './own-times.js';
 import type { TaskAssignment } from './scheduler.js';
@@ -44,6 +46,8 @@ export interface DraftScope {
   /** Since when this leader has known that nodes are drained. */
   readonly drainedAtMs: ReadonlyMap<NodeId, number>;
   readonly staleNodes: readonly StaleNode[];
+  /** The latest finding on the clients' requests during each running update. */
+  readonly traffic: ReadonlyMap<ServiceId, TrafficFinding>;
   /** Tasks rejected by the constraint enforcer. */
   readonly noncompliant: ReadonlySet<TaskId>;
   /**
@@ -134,6 +138,10 @@ export class Draft {
     return this.service.defaultsToStopFirst ?? this.scope.view.featureLevel < START_FIRST_LEVEL;
   }
 
+  get hasCreatedTasks(): boolean {
+    return this.#creations.size > 0;
+  }
+
   get isJob(): boolean {
     return this.service.job !== undefined;
   }
@@ -178,6 +186,12 @@ export class Draft {
     if (compareTaskStates(task.desiredState, desiredState) >= 0) return;
     this.push({ kind: 'task_desired', id: task.id, desiredState });
     this.#set(task, { ...task, desiredState });
+  }
+
+  setRuling(task: TaskObject, ruling: Ruling): void {
+    if (JSON.stringify(task.ruling) === JSON.stringify(ruling)) return;
+    this.push({ kind: 'task_ruling', id: task.id, ruling });
+    this.#set(task, { ...task, ruling });
   }
 
   /** The task continues until its replacement takes over, but counts as stopped for the rest of this pass. */

@@ -15,6 +15,7 @@
  * The behaviour follows SwarmKit's, and ADR 15 lists the differences:
  * https://github.com/moby/swarmkit/blob/master/design/orchestrators.md
  */
+
 import { unreachable } from '../../../base/assert.js';
 import { entryOf } from '../../../base/collections.js';
 import type { Core } from '../../../base/core.js';
@@ -29,12 +30,14 @@ import {
 import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../model/swarm-model.js';
 import { writeNoNode, writeReason } from '../../../model/task-reasons.js';
 import { hasHostName } from '../../../model/update-config.js';
+import type { TrafficFinding } from '../../../model/updates/verdict.js';
 import { awaitsSite, settleCutOff } from './cut-off.js';
 import { AssumedLoads, Draft, type DraftScope } from './draft.js';
 import { settleDrains } from './drains.js';
 import { noncompliantTasks } from './enforcer.js';
 import { settleMoves } from './moves.js';
 import { isActive, NodeLoads } from './node-load.js';
+import { isSame } from './outdated.js';
 import { OwnTimes } from './own-times.js';
 import { PinHolds } from './pin-holds.js';
 import type { ReplicaPin } from './pin-places.js';
@@ -87,7 +90,13 @@ export interface CommandRefusal {
   readonly reason: string;
 }
 
+/** A finding on the clients' requests during the update to `specVersion`. */
+export interface TrafficReport extends Pick<ServiceObject, 'id' | 'specVersion'> {
+  readonly finding: TrafficFinding;
+}
+
 export type OrchestratorInput =
+  | ({ readonly kind: 'traffic' } & TrafficReport)
   /** Rows of the committed cluster state have changed. */
   | { readonly kind: 'changes'; readonly changes: readonly ViewChange[] }
   /** Every command of the previous batch has been either committed and applied, or rejected. */
@@ -119,6 +128,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   readonly #returnedAtMs = new Map<NodeId, number>();
   readonly #drainedAtMs = new Map<NodeId, number>();
   readonly staleNodes = new StaleNodes();
+  readonly #traffic = new Map<ServiceId, TrafficFinding>();
   /** Services with a standby task: an old task that keeps running until its replacement takes over. */
   readonly #withStandby = new Set<ServiceId>();
   /**
@@ -169,6 +179,9 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         this.#isBusy = false;
         for (const refusal of input.refused) this.#onRefusal(refusal, nowMs);
         return;
+      case 'traffic':
+        this.#onTraffic(input, nowMs);
+        return;
       case 'timeout':
         this.#runPass(nowMs);
         return;
@@ -188,6 +201,13 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     return next;
   }
 
+  #onTraffic({ id, specVersion, finding }: TrafficReport, nowMs: number): void {
+    const service = this.#view.service(id);
+    if (service?.specVersion !== specVersion || !isUpdating(service.updateStatus)) return;
+    if (!isSame(this.#traffic.get(id), finding)) this.#markDirty(id, nowMs);
+    this.#traffic.set(id, finding);
+  }
+
   #onChange(change: ViewChange, nowMs: number): void {
     this.times.observe(change, nowMs);
     switch (change.table) {
@@ -201,6 +221,11 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         const id = (change.after ?? change.before)?.id;
         if (id === undefined) return;
         this.#trackService(id, change.after);
+        if (
+          change.before?.specVersion !== change.after?.specVersion ||
+          !isUpdating(change.after?.updateStatus)
+        )
+          this.#traffic.delete(id);
         this.#markDirty(id, nowMs);
         if (change.before?.spec !== change.after?.spec) this.#shouldSchedule = true;
         return;
@@ -313,6 +338,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       const service = this.#view.service(after.serviceId);
       if (service !== undefined && hasHostName(service.spec)) return true;
     }
+    if (this.#affectsVerdict(before, after)) return true;
     if (before.status.state === after.status.state) return false;
     if (isTerminal(after.status.state)) return true;
     // This service keeps old tasks running until their replacements take over. Reconcile it whenever a task reaches
@@ -327,6 +353,20 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     // the next replica, and even a paused one must stop the old task that this one replaces.
     const state = this.#view.service(after.serviceId)?.updateStatus?.state ?? 'completed';
     return state !== 'completed' && state !== 'rollback_completed';
+  }
+
+  #affectsVerdict(
+    { status: before }: TaskObject,
+    { status: after, serviceId }: TaskObject,
+  ): boolean {
+    if (!isSame(before.overdue, after.overdue)) return true;
+    const verdict = this.#view.service(serviceId)?.updateStatus?.verdict;
+    if (verdict?.state !== 'progressing') return verdict?.finding !== undefined && before !== after;
+    // A task has found no node, or a node of an older release has reported it as overdue in its message.
+    return (
+      before.error !== after.error ||
+      (before.state === 'starting' && before.message !== after.message)
+    );
   }
 
   #markDirty(id: ServiceId, nowMs: number): void {
@@ -377,6 +417,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         returnedAtMs: this.#returnedAtMs,
         drainedAtMs: this.#drainedAtMs,
         staleNodes: this.staleNodes.list(nowMs),
+        traffic: this.#traffic,
         noncompliant: this.#findNoncompliant(),
         budget: { left: TASKS_PER_PASS_MAX },
       },

@@ -32,9 +32,12 @@ export function slotsOf(draft: Draft): {
 function liveOf(draft: Draft, rows: readonly TaskObject[]): readonly TaskObject[] {
   const active = rows.filter(isWanted);
   if (active.length > 0) return active;
-  // A rollback also restarts replicas whose restart attempts are used up.
-  if (draft.service.updateStatus?.state === 'rollback_started') return [];
   const newest = rows.at(-1);
   if (newest === undefined || newest.desiredState === 'remove') return [];
+  // A rollback also restarts replicas whose restart attempts are used up, but only once.
+  const { state, startedAtMs = Infinity } = draft.service.updateStatus ?? {};
+  const isOwn =
+    newest.specVersion === draft.service.specVersion && newest.createdAtMs >= startedAtMs;
+  if (state === 'rollback_started' && !isOwn) return [];
   return shouldRestart(draft, newest, rows) ? [] : [newest];
 }

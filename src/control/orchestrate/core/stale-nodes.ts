@@ -3,7 +3,7 @@
  * no new task. Planned replacements wait for such a node (ADR 75), at most until its restart grace ends and it is down.
  * Every node opens every ingress port, so that alone is no reason to wait if the node reports that nobody uses the port.
  */
-import { usesHeuristics } from '../../../model/readiness.js';
+
 import type { TaskObject } from '../../../model/service-model.js';
 import {
   AGENT_RESTARTING_MESSAGE,
@@ -12,7 +12,7 @@ import {
   type NodeId,
   type NodeObject,
 } from '../../../model/swarm-model.js';
-import { HOLD_LEVEL } from '../../../model/update-config.js';
+import { HOLD_LEVEL, isUpdateChecked } from '../../../model/update-config.js';
 import type { Draft, StaleNode } from './draft.js';
 import { isDown, isDrained, isFinished } from './task-state.js';
 
@@ -66,7 +66,7 @@ export class StaleNodes {
 function findStaleNodes({ scope, service, tasks }: Draft): readonly StaleNode[] {
   const { view, staleNodes } = scope;
   if (staleNodes.length === 0 || view.featureLevel < HOLD_LEVEL) return [];
-  if (!usesHeuristics(service.spec.labels)) return [];
+  if (!isUpdateChecked(service)) return [];
   const listEndpoints = (all: Iterable<TaskObject>) =>
     [...all].flatMap((task) => (isFinished(task) ? [] : task.networks));
   const networkIds = new Set(listEndpoints(tasks.values()).map(({ networkId }) => networkId));

@@ -61,11 +61,6 @@ export function isUpdating(status: UpdateStatus | undefined): status is UpdateSt
   return status?.state === 'updating' || status?.state === 'rollback_started';
 }
 
-/** A held update keeps its reserve tasks, replaces no further slot, and does not complete. */
-export function isHeld(status: UpdateStatus | undefined): boolean {
-  return isUpdating(status) && status.hold !== undefined;
-}
-
 /** Returns whether a task of the slot may still be stopping. */
 export function isStopping(draft: Draft, rows: readonly TaskObject[]): boolean {
   return rows.some((row) => !isWanted(row) && !isFinished(row) && !isDown(draft.nodeOf(row)));

@@ -197,8 +197,12 @@ export type CommandBody =
       readonly registryAuth?: string;
       /** Spec whose registry credentials are kept if `registryAuth` is absent. */
       readonly authFrom: 'spec' | 'previous-spec';
+      /** The replaced spec becomes the rollback target even if it has not served. */
+      readonly dropsPrevious?: true;
       readonly turn?: DeployLockRef;
     }
+  /** Lets the current update continue without readiness checks. No effect if nothing is being rolled out. */
+  | { readonly kind: 'service_continue'; readonly id: ServiceId; readonly turn?: DeployLockRef }
   /** Marks the service for removal; it is purged when its tasks have ended. */
   | { readonly kind: 'service_remove'; readonly id: ServiceId; readonly turn?: DeployLockRef }
   /** The named services are in the same file as this one, so they may write to its volumes. */

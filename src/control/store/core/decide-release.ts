@@ -15,6 +15,7 @@
  *
  * See ADR 64.
  */
+
 import { compareText } from '../../../base/collections.js';
 import {
   CAUSE_CHARS_MAX,
@@ -37,6 +38,7 @@ import {
   type ServiceSpec,
 } from '../../../model/service-model.js';
 import { isSameSpec, listChangedSettings } from '../../../model/spec-changes.js';
+import { VERDICT_LEVEL } from '../../../model/updates/verdict.js';
 import type { SingleCommand } from './command.js';
 import { type CommandOf, change, checkVersion, type Decision } from './decision.js';
 import { clusterLevel } from './level.js';
@@ -162,6 +164,7 @@ export function withReleases(
   // Look only at the first changed service. The only command that changes several services moves the ingress network,
   // and that is not recorded in any stack's release history.
   const changed = decision.changes.find((one) => one.table === 'service');
+  if (command.kind === 'service_continue') return decision;
   if (changed === undefined || clusterLevel(state) < RELEASES_LEVEL) return decision;
   const { before, after } = changed;
   const isWrite = ['service_create', 'service_update', 'service_remove'].includes(command.kind);
@@ -171,7 +174,9 @@ export function withReleases(
     const [old, now] = [before, after].map((one) => (stackOf(one) === stack ? one : undefined));
     const row = rowOf(state, stack);
     if (isWrite) return recordChange(state, row, old, now, command) ?? [];
-    return (old && now && recordFailure(state, row, old, now)) ?? [];
+    // A rollback can move the service back to another stack. The failure belongs to the stack that it leaves.
+    const result = clusterLevel(state) >= VERDICT_LEVEL ? after : now;
+    return (old && result && recordFailure(state, row, old, result)) ?? [];
   });
   return { ...decision, changes: [...decision.changes, ...rows] };
 }
@@ -204,8 +209,10 @@ const hasSpec = ({ services }: Release, wanted: ServiceSpec) =>
  */
 function markOvertaken(row: StackRow, before?: ServiceObject, after?: ServiceObject): StackRow {
   if (!before || !after?.previousSpec || isSameSpec(after.previousSpec, before.spec)) return row;
+  // With its checks disabled, a release can succeed without serving.
+  const isDegraded = after.standings?.degradedSinceMs !== undefined;
   const releases = row.releases.map((one) =>
-    one.outcome === 'deployed' && hasSpec(one, before.spec)
+    (isDegraded ? isGoodRelease(one) : one.outcome === 'deployed') && hasSpec(one, before.spec)
       ? { ...one, outcome: 'unconfirmed' as const }
       : one,
   );

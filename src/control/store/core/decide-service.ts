@@ -13,7 +13,8 @@ import { canonicalJson } from '../../../model/spec-changes.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
-import { hasHostName, resolveUpdate } from '../../../model/update-config.js';
+import { hasHostName, hasRollbackTarget } from '../../../model/update-config.js';
+import { NO_ROLLBACK_TARGET } from '../../../model/updates/texts.js';
 import { checkCapacity, checkRoomForService } from './capacity.js';
 import { checkHttp, withProtections } from './decide-http.js';
 import { respecifyJob } from './decide-job.js';
@@ -30,10 +31,12 @@ import {
 import { clusterLevel } from './level.js';
 import { allocatePorts } from './ports.js';
 import { invalid, notFound, precondition, refuse, unsupported } from './refuse.js';
+import { chooseTarget } from './rollback-target.js';
 import { checkServiceRoutes } from './route-checks.js';
 import { checkStoredSpec, isJob, networksOf } from './service-spec.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 import { ingressOf } from './task-attachments.js';
+import { acceptStatus, continueStatus, keepRunningUpdate } from './update-status.js';
 import { allocateVips, releaseVips } from './virtual-ips.js';
 import { endSharing } from './volume-sharing.js';
 
@@ -138,13 +141,14 @@ export function updateService(
     updateStatus: _,
     registryAuth: __,
     previousRegistryAuth: ___,
+    standings: ____,
     isReturning,
     ...rest
   } = touched(state, row, atMs);
   const { endpoint, changes } = endpointOf(state, spec, ports, row, atMs);
   // A repeated spec runs a job or resumes a paused update, and a rollback still leads to the spec before it.
   const isRepeated = command.spec !== undefined && isRepeatedSpec(state, row, spec);
-  const keepsPrevious = isRepeated || (command.spec !== undefined && overtakes(state, row, spec));
+  const { keepsPrevious, standings } = chooseTarget(state, row, command, isRepeated);
   const withSpec = keepsPrevious
     ? { ...rest, spec: isRepeated ? row.spec : spec, specVersion: rest.version }
     : withNewSpec(rest, spec);
@@ -152,6 +156,8 @@ export function updateService(
   const respecified = command.spec === undefined ? withSpecsSwapped(rest) : withSpec;
   const after: ServiceObject = {
     ...respecified,
+    ...(standings && { standings }),
+    ...keepRunningUpdate(state, row, spec),
     ...authAfter(row, command, keepsPrevious),
     ...((goesOnReturning || isStackRollback(state, command)) && { isReturning: true }),
     ...keepHttpPort(state, row, spec),
@@ -168,24 +174,13 @@ export function updateService(
   return serviceDecision(state, after, changes);
 }
 
-/** Returns whether `spec` replaces one whose update is unfinished, which an automatic rollback must not restore. */
-function overtakes(state: ReadonlyState, row: ServiceObject, spec: ServiceSpec): boolean {
-  if (clusterLevel(state) < READINESS_LEVEL || row.isReturning || !row.previousSpec) return false;
-  if (resolveUpdate(spec).failureAction !== 'rollback') return false;
-  const update = row.updateStatus?.state;
-  if (update !== undefined && update !== 'paused') return update === 'updating';
-  // Each write clears the status, and the tasks of a paused update may have recovered.
-  const running = state
-    .pick('task', state.tasksOfService(row.id))
-    .filter(({ status, desiredState }) => status.state === 'running' && desiredState === 'running');
-  const container = canonicalJson(row.spec.task.container);
-  if (running.length === 0) return update === 'paused';
-  return running.some((task) => canonicalJson(task.spec.container) !== container);
-}
-
 function previousOf(row: ServiceObject): ServiceSpec {
   if (row.previousSpec === undefined)
     throw precondition(`service ${row.id} does not have a previous spec`);
+  if (!hasRollbackTarget(row))
+    throw precondition(
+      `service ${row.spec.name}: ${NO_ROLLBACK_TARGET}: deploy the version that you want`,
+    );
   return row.previousSpec;
 }
 
@@ -289,11 +284,23 @@ export function setUpdateStatus(
   state: ReadonlyState,
   command: CommandOf<'service_status'>,
 ): Decision {
-  const { id, specVersion, updateStatus, atMs } = command;
+  const { id, specVersion, atMs } = command;
   const row = state.row('service', id);
-  const isStale = row === undefined || row.specVersion !== specVersion;
+  const updateStatus = acceptStatus(row, command.updateStatus);
+  const isStale = row?.specVersion !== specVersion || updateStatus === undefined;
   if (isStale || JSON.stringify(row.updateStatus) === JSON.stringify(updateStatus))
     return { id, changes: [] };
+  return serviceDecision(state, { ...touched(state, row, atMs), updateStatus });
+}
+
+/** Changes neither spec, so the rollback target stays. */
+export function continueUpdate(
+  state: ReadonlyState,
+  { id, atMs }: CommandOf<'service_continue'>,
+): Decision {
+  const row = serviceOf(state, id);
+  const updateStatus = continueStatus(state, row, atMs);
+  if (updateStatus === undefined) return { id, changes: [] };
   return serviceDecision(state, { ...touched(state, row, atMs), updateStatus });
 }
 
@@ -326,23 +333,25 @@ export function rollBackService(
   state: ReadonlyState,
   command: CommandOf<'service_rollback'>,
 ): Decision {
-  const { id, specVersion, updateStatus, atMs } = command;
+  const { id, specVersion, atMs } = command;
   const row = state.row('service', id);
-  if (row?.previousSpec === undefined || row.specVersion !== specVersion)
+  const updateStatus = acceptStatus(row, command.updateStatus);
+  if (row?.previousSpec === undefined || row.specVersion !== specVersion || !updateStatus)
     return { id, changes: [] };
   try {
-    return restorePreviousSpec(
-      state,
-      row,
-      withProtections(state, row.previousSpec, row.spec),
-      command,
-    );
+    return restorePreviousSpec(state, row, withProtections(state, row.previousSpec, row.spec), {
+      ...command,
+      updateStatus,
+    });
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error;
+    const message = writeReason('rollbackRefused', { why: error.message });
+    const finding = { cause: 'rollback-refused', evidence: message } as const;
     const paused: UpdateStatus = {
       ...updateStatus,
       state: 'paused',
-      message: writeReason('rollbackRefused', { why: error.message }),
+      message,
+      ...(updateStatus.verdict && { verdict: { state: 'paused', finding, steps: ['redeploy'] } }),
     };
     return serviceDecision(state, { ...touched(state, row, atMs), updateStatus: paused });
   }
@@ -366,12 +375,14 @@ function restorePreviousSpec(
     previousSpecVersion,
     registryAuth: __,
     previousRegistryAuth,
+    standings,
     ...rest
   } = touched(state, row, atMs);
   const after: ServiceObject = {
     ...rest,
     spec,
     specVersion: previousSpecVersion ?? row.version,
+    ...(standings?.previous && { standings: { current: standings.previous } }),
     ...keepHttpPort(state, row, spec),
     endpoint,
     updateStatus,

@@ -177,6 +177,15 @@ export function setDesiredState(
   };
 }
 
+export function setRuling(
+  state: ReadonlyState,
+  { id, ruling, atMs }: CommandOf<'task_ruling'>,
+): Decision {
+  const row = state.row('task', id);
+  if (row?.status.overdue === undefined) return { id, changes: [] };
+  return { id, changes: [change(state, 'task', id, { ...touched(state, row, atMs), ruling })] };
+}
+
 export function removeTask(state: ReadonlyState, { id }: CommandOf<'task_remove'>): Decision {
   const row = state.row('task', id);
   if (row === undefined) return { id, changes: [] };

@@ -30,6 +30,7 @@ import { changePin, withPins } from './decide-pin.js';
 import { changeDeployLock, checkDeployLock, withReleases } from './decide-release.js';
 import { updateRoutes } from './decide-routes.js';
 import {
+  continueUpdate,
   createService,
   purgeService,
   removeService,
@@ -45,6 +46,7 @@ import {
   removeTask,
   reportStatus,
   setDesiredState,
+  setRuling,
 } from './decide-task.js';
 import type { CommandOf, Decision } from './decision.js';
 import { attachGateways } from './gateways.js';
@@ -101,6 +103,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   service_remove: removeService,
   stack_turn: changeDeployLock,
   service_purge: purgeService,
+  service_continue: continueUpdate,
   service_status: setUpdateStatus,
   service_share: shareVolumes,
   service_ports: setHttpPorts,
@@ -111,6 +114,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   job_end: endRun,
   task_create: createTask,
   task_assign: assignTask,
+  task_ruling: setRuling,
   task_desired: setDesiredState,
   task_status: reportStatus,
   task_remove: removeTask,

@@ -12,7 +12,7 @@ import { levelOfServing, READINESS_LEVEL } from '../../../model/readiness.js';
 import { DEPENDS_ON_LEVEL, RELEASES_LEVEL } from '../../../model/releases.js';
 import { REQUESTED_MAC_LEVEL } from '../../../model/requested-mac.js';
 import { SPANS_LEVEL } from '../../../model/run-spans.js';
-import type { ServiceSpec } from '../../../model/service-model.js';
+import type { ServiceSpec, UpdateStatus } from '../../../model/service-model.js';
 import type { SwarmError } from '../../../model/swarm-error.js';
 import type { NodeDescription, NodeObject } from '../../../model/swarm-model.js';
 import { containerUsesFullSyntax, TEMPLATES_LEVEL } from '../../../model/template-level.js';
@@ -22,6 +22,7 @@ import {
   KEPT_ORDER_LEVEL,
   START_FIRST_LEVEL,
 } from '../../../model/update-config.js';
+import { VERDICT_LEVEL } from '../../../model/updates/verdict.js';
 import type { CommandBody, Transaction } from './command.js';
 import { type CommandOf, change, clusterOf, type Decision } from './decision.js';
 import { precondition, unsupported } from './refuse.js';
@@ -75,7 +76,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   config_update: 1,
   config_remove: 1,
   service_create: serviceLevel,
-  service_update: serviceLevel,
+  service_update: (command) => (command.dropsPrevious ? VERDICT_LEVEL : serviceLevel(command)),
   service_remove: 1,
   stack_turn: (command) =>
     Math.max(
@@ -84,8 +85,12 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
     ),
   service_purge: 1,
   service_status: ({ updateStatus }) =>
-    updateStatus?.hold || updateStatus?.awaitedNodes ? HOLD_LEVEL : 1,
-  service_rollback: 1,
+    Math.max(
+      updateStatus?.hold || updateStatus?.awaitedNodes ? HOLD_LEVEL : 1,
+      verdictLevel(updateStatus),
+    ),
+  service_rollback: ({ updateStatus }) => verdictLevel(updateStatus),
+  service_continue: VERDICT_LEVEL,
   service_share: INTENT_LEVEL,
   service_ports: READINESS_LEVEL,
   job_due: ({ isNext }) => (isNext ? SPANS_LEVEL : 7),
@@ -95,10 +100,16 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   task_create: ({ task }) => levelOfServing(task?.predecessor),
   task_assign: 1,
   task_desired: 1,
+  task_ruling: VERDICT_LEVEL,
   task_status: ({ reports = [] }) =>
     reports.reduce(
       (level, { status }) =>
-        Math.max(level, status.data ? IDENTITY_LEVEL : 1, levelOfServing(status.serving)),
+        Math.max(
+          level,
+          status.data ? IDENTITY_LEVEL : 1,
+          levelOfServing(status.serving),
+          status.overdue || status.outage ? VERDICT_LEVEL : 1,
+        ),
       1,
     ),
   task_remove: 1,
@@ -121,6 +132,10 @@ function requiredLevel(command: CommandBody): number {
   if ('turn' in command && command.kind !== 'stack_turn') return RELEASES_LEVEL;
   const rule = LEVELS[command.kind] as LevelRule<CommandBody>;
   return typeof rule === 'number' ? rule : rule(command);
+}
+
+function verdictLevel(status: UpdateStatus | undefined): number {
+  return status?.verdict || status?.isUnchecked ? VERDICT_LEVEL : 1;
 }
 
 function serviceLevel({ spec }: { readonly spec?: ServiceSpec | undefined }): number {

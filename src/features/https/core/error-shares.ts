@@ -1,5 +1,5 @@
 /** Detects when a service's share of 5xx responses rises during an update, and when it recovers (ADR 65). */
-import type { ErrorCounts, ErrorInterval } from '../wire/error-counts.js';
+import { type ErrorCounts, type ErrorInterval, INTERVALS_MAX } from '../wire/error-counts.js';
 
 /** Errors come in bursts, as when an old task ends. A burst of one second lies in this many intervals of all nodes. */
 const BURST_INTERVALS = 4;
@@ -53,6 +53,16 @@ export function hasRecovered(nodes: readonly ErrorCounts[], isRollback: boolean)
     latest.requests > 0 &&
     shareOf(latest) <= readBaseline(nodes, isRollback).recovered
   );
+}
+
+/** Returns whether there has been no error for 5 s, and for so long that `ERRORS_MIN` were due at their earlier rate. */
+export function haveErrorsStopped(nodes: readonly ErrorCounts[]): boolean {
+  const after = addNodes(nodes.map((node) => node.after));
+  const quiet = after.findIndex(({ errors }) => errors > 0);
+  // The rate is unknown, as after an election, so the whole record must be clean.
+  if (quiet < 0) return after.length >= INTERVALS_MAX;
+  const span = after.findLastIndex(({ errors }) => errors > 0) - quiet + 1;
+  return quiet >= RECOVERY.intervals && (sumAfter(nodes).errors / span) * quiet >= ERRORS_MIN;
 }
 
 export const isStillFailing = (nodes: readonly ErrorCounts[]): boolean =>

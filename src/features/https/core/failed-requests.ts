@@ -7,17 +7,23 @@ const REPLAYABLE = { path: /^\/[!-~]{0,258}$/, host: /^[\w.-]{1,253}$/ };
 
 /** Remembers a service's latest failed requests that are safe to repeat (RFC 9110 §9.2.1). */
 export class FailedRequests {
-  #latest: { readonly request: LoggedRequest; readonly endMs: number }[] = [];
+  #latest: { readonly request: LoggedRequest; readonly usedMs: number }[] = [];
 
   add(request: LoggedRequest, endMs: number): void {
     const { method, host, path } = request;
     if (method !== 'GET' && method !== 'HEAD') return;
     if (!REPLAYABLE.path.test(path) || !REPLAYABLE.host.test(host)) return;
-    this.#latest = [...this.#latest, { request, endMs }].slice(-REPLAYED_REQUESTS);
+    this.#latest = [...this.#latest, { request, usedMs: endMs }].slice(-REPLAYED_REQUESTS);
   }
 
-  /** Duplicates are kept, so that each path is weighted by its share of the errors. */
+  /**
+   * Duplicates are kept, so that each path is weighted by its share of the errors. Requests do not expire while they are
+   * being replayed, because a held update without traffic has nothing else to test a recovery with.
+   */
   list(nowMs: number): LoggedRequest[] {
-    return this.#latest.flatMap(({ request, endMs }) => (nowMs - endMs < KEPT_MS ? request : []));
+    this.#latest = this.#latest.flatMap(({ request, usedMs }) =>
+      nowMs - usedMs < KEPT_MS ? { request, usedMs: nowMs } : [],
+    );
+    return this.#latest.map(({ request }) => request);
   }
 }

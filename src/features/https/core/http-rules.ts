@@ -276,7 +276,8 @@ export function listHttpRoutes(facts: Facts): RouteStatus[] {
     const common = { ...fields, scheme } as const;
     if (reason !== undefined) return { ...common, state: 'unserved', reason };
     const update = services.get(service)?.stored?.updateStatus;
-    if (update?.hold) return { ...common, state: 'unserved', reason: update.message };
+    if (update?.hold || (update?.verdict?.state === 'held' && update.verdict.isDown))
+      return { ...common, state: 'unserved', reason: update.message };
     const behind = behindByPart[digestPart] ?? [];
     if (behind.length > 0)
       return {

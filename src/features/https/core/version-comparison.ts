@@ -1,5 +1,5 @@
 /**
- * Decides what to do about 5xx responses during one update or rollback (ADR 65).
+ * Attributes the 5xx responses during one update or rollback to a version (ADR 65).
  *
  * The proxy's counts cover the whole service, so a rise only shows that something fails: the new version, the old one
  * after a migration, or a dependency of both. The update is held until the errors are attributed to a version, first
@@ -7,7 +7,7 @@
  *
  * "Old" always means the version that is being replaced, also in a rollback.
  */
-import type { HoldCause } from '../../../model/update-holds.js';
+import type { HoldCause, TrafficFinding } from '../../../model/updates/verdict.js';
 import { type ErrorCounts, type ErrorInterval, INTERVAL_MS } from '../wire/error-counts.js';
 import type { ReplayFailures } from '../wire/replay.js';
 import {
@@ -15,6 +15,7 @@ import {
   failsClearlyMore,
   findErrorRise,
   hasRecovered,
+  haveErrorsStopped,
   isStillFailing,
   measureShares,
   shareOf,
@@ -38,11 +39,6 @@ export interface Observation {
   readonly prefersRollback: boolean;
 }
 
-export type Decision =
-  | { readonly action: 'proceed' }
-  | { readonly action: 'hold'; readonly cause: HoldCause }
-  | { readonly action: 'rollback'; readonly shares: ErrorShares };
-
 type Version = keyof ReplayFailures;
 type Trial =
   | { readonly phase: 'old'; readonly fromMs: number }
@@ -57,15 +53,22 @@ interface Incident {
   nextReplayMs: number;
   readonly hasFailed: Record<Version, boolean>;
   trial?: Trial;
+  /** The most nodes that have sent counts in one round. */
+  nodeCount: number;
+  /** Since when no client has got an error. */
+  quietSinceMs?: number | undefined;
+  /** When the latest finished replay began, and whether the new version failed it or the last one with requests. */
+  lastReplay?: { readonly atMs: number; readonly hasFailed: boolean };
 }
 
 const PROCEED = { action: 'proceed' } as const;
-const hold = (cause: HoldCause): Decision => ({ action: 'hold', cause });
+const hold = (cause: HoldCause): TrafficFinding => ({ action: 'hold', cause });
 
 const openIncident = (shares?: ErrorShares): Incident => ({
   shares,
   replays: [],
   replayCount: 0,
+  nodeCount: 0,
   nextReplayMs: 0,
   hasFailed: { old: false, new: false },
 });
@@ -93,20 +96,25 @@ export class VersionComparison {
   /** If a replay is due, returns the callback for its result, which is `undefined` if nothing was replayed. */
   takeReplay(nowMs: number): ((failures: ReplayFailures | undefined) => void) | undefined {
     const incident = this.#incident;
-    if (!incident || !this.#hadOldTasks || nowMs < incident.nextReplayMs) return undefined;
+    if (!incident || nowMs < incident.nextReplayMs) return undefined;
+    // Without an old task there is nothing to compare, and a replay only confirms a recovery.
+    const isComparison = this.#hadOldTasks;
+    if (!isComparison && incident.quietSinceMs === undefined) return undefined;
     incident.nextReplayMs = Infinity;
     return (failures) => {
       const count = ++incident.replayCount;
       const pauseMs = REPLAY_PAUSE_MS[count < REPLAYS.frequent ? 'frequent' : 'later'];
       incident.nextReplayMs = nowMs + (count < REPLAYS.initial ? 0 : pauseMs);
-      if (failures === undefined) return;
+      const hasFailed = failures ? failures.new > 0 : incident.lastReplay?.hasFailed === true;
+      incident.lastReplay = { atMs: nowMs, hasFailed };
+      if (failures === undefined || !isComparison) return;
       incident.replays = [...incident.replays, failures].slice(-REPLAYS.kept);
       incident.hasFailed.old ||= failures.old > 0;
       incident.hasFailed.new ||= failures.new > 0;
     };
   }
 
-  step(seen: Observation, nowMs: number): Decision {
+  step(seen: Observation, nowMs: number): TrafficFinding {
     // The result of a rollback is evaluated without the errors of the version that it has removed.
     if (this.#isRollback && this.#hadOldTasks && !seen.hasOldTasks) this.#reset(nowMs);
     this.#hadOldTasks = seen.hasOldTasks;
@@ -120,7 +128,7 @@ export class VersionComparison {
     this.#advanceTrial(incident, seen, nowMs);
     if (incident.trial?.phase === 'old') return hold('trial');
     if (incident.trial?.phase === 'new') return hold('comparing');
-    if (hasRecovered(counts, this.#isRollback)) {
+    if (hasRecovered(counts, this.#isRollback) || hasEnded(incident, counts, nowMs)) {
       this.#reset(nowMs);
       return PROCEED;
     }
@@ -155,7 +163,26 @@ export class VersionComparison {
   }
 }
 
-function evaluateUpdate(incident: Incident, seen: Observation, nowMs: number): Decision {
+/**
+ * On a quiet site, the error rate takes long to show a recovery, and without traffic it never does. So an incident also
+ * ends when the errors have stopped, unless a replay after that still fails on the new version.
+ */
+function hasEnded(incident: Incident, counts: readonly ErrorCounts[], nowMs: number): boolean {
+  incident.nodeCount = Math.max(incident.nodeCount, counts.length);
+  // A node that has not responded may be the one whose clients get the errors.
+  if (counts.length < incident.nodeCount) return false;
+  if (!haveErrorsStopped(counts)) {
+    incident.quietSinceMs = undefined;
+    return false;
+  }
+  incident.quietSinceMs ??= nowMs;
+  const { lastReplay, nextReplayMs } = incident;
+  if (lastReplay && lastReplay.atMs >= incident.quietSinceMs) return !lastReplay.hasFailed;
+  if (nextReplayMs !== Infinity) incident.nextReplayMs = nowMs;
+  return false;
+}
+
+function evaluateUpdate(incident: Incident, seen: Observation, nowMs: number): TrafficFinding {
   const worse = findWorse(incident);
   if (worse === 'old') return PROCEED;
   const isFailing = isStillFailing(seen.counts);

@@ -57,5 +57,6 @@ export function planReplay(
     const cidr = task?.networks.find((one) => one.networkId === networkId)?.addresses[0];
     return cidr && { address: withoutPrefix(cidr), httpPort: task?.status.serving?.httpPort };
   });
-  return old && next ? { service: spec.name, old, new: next } : undefined;
+  // Without an old task, only the result of the new one is used.
+  return next ? { service: spec.name, old: old || next, new: next } : undefined;
 }

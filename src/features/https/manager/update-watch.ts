@@ -1,21 +1,22 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { entryOf } from '../../../base/collections.js';
+import { coalesce } from '../../../base/io/coalesce.js';
 import { Prng } from '../../../base/prng.js';
 import type { ManagerParts, OwnClock } from '../../../control/index.js';
 import { clusterLevel } from '../../../control/store/index.js';
 import { isProxy } from '../../../model/https/http-routes.js';
-import { usesHeuristics } from '../../../model/readiness.js';
 import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
 import {
   HOLD_LEVEL,
   hasHostName,
+  hasRollbackTarget,
   isRollingBack,
+  isUpdateChecked,
   resolveUpdate,
 } from '../../../model/update-config.js';
-import { describeHold, type HoldCause } from '../../../model/update-holds.js';
-import { type ErrorShares, sumAfter } from '../core/error-shares.js';
+import type { TrafficFinding } from '../../../model/updates/verdict.js';
+import { sumAfter } from '../core/error-shares.js';
 import { listServiceTasks } from '../core/managed-proxy.js';
 import { VersionComparison } from '../core/version-comparison.js';
 import {
@@ -46,19 +47,20 @@ type NodeCounts = ErrorCounts & { readonly nodeId: string };
 function isWatched(service: ServiceObject | undefined): boolean {
   const state = service?.updateStatus?.state;
   if (service === undefined || (state !== 'updating' && state !== 'rollback_started')) return false;
-  const { spec, previousSpec } = service;
-  if (!hasHostName(spec) || !usesHeuristics(spec.labels)) return false;
+  const { spec } = service;
+  if (!hasHostName(spec) || !isUpdateChecked(service)) return false;
   const { failureAction } = resolveUpdate(spec, state === 'updating' ? 'update' : 'rollback');
   if (isRollingBack(service)) return failureAction !== 'continue';
-  return failureAction === 'rollback' && previousSpec !== undefined;
+  return failureAction === 'rollback' && hasRollbackTarget(service);
 }
 
 const nameUpdate = ({ id, specVersion, updateStatus }: ServiceObject) =>
   `${id} ${specVersion} ${updateStatus?.startedAtMs}`;
 
-const formatShare = (share: number) => `${Math.round(share * 100)}%`;
-
-/** In the leader, runs a `VersionComparison` for each update of a service with a host name (ADR 65). */
+/**
+ * In the leader, runs a `VersionComparison` for each update of a service with a host name, and gives its findings to
+ * the orchestrator (ADR 65).
+ */
 export class UpdateWatch {
   readonly #group: ManagerParts;
   readonly #proxies: ProxyNodes;
@@ -71,7 +73,10 @@ export class UpdateWatch {
   readonly #comparisons = new Map<string, VersionComparison>();
   readonly #prng = new Prng(randomInt(2 ** 32));
   #checkedTerm: number | undefined;
-  #isRunning = false;
+  readonly #run = coalesce(
+    () => this.#watch(),
+    (err) => this.#group.log.error({ err }, 'update watch failed'),
+  );
   #isClosed = false;
 
   constructor(group: ManagerParts, proxies: ProxyNodes) {
@@ -111,9 +116,7 @@ export class UpdateWatch {
       .slice(0, WATCHED_UPDATES_MAX);
   }
 
-  async #run(): Promise<void> {
-    if (this.#isRunning) return;
-    this.#isRunning = true;
+  async #watch(): Promise<void> {
     for (let all = this.#listWatched(); all.length > 0; all = this.#listWatched()) {
       // A new leader has its clock a moment after its election.
       const clock = this.#group.ownClock;
@@ -127,18 +130,21 @@ export class UpdateWatch {
       const watched = new Map(this.#listWatched().map((one) => [nameUpdate(one), one]));
       for (const name of this.#comparisons.keys())
         if (!watched.has(name)) this.#comparisons.delete(name);
-      await Promise.all(
-        Array.from(watched, ([name, service]) =>
+      for (const [name, service] of watched)
+        try {
           this.#evaluate(
             service,
             answers.filter(({ update }) => update === name),
-          ),
-        ),
-      );
+          );
+        } catch (error) {
+          this.#group.log.error(
+            { service: service.spec.name, err: error },
+            'update not evaluated: retrying',
+          );
+        }
       await roundEnd;
     }
     this.#comparisons.clear();
-    this.#isRunning = false;
   }
 
   async #collect(nodeId: string, updates: readonly WatchedUpdate[]): Promise<void> {
@@ -149,7 +155,7 @@ export class UpdateWatch {
     this.#asked.delete(nodeId);
   }
 
-  async #evaluate(service: ServiceObject, counts: readonly NodeCounts[]): Promise<void> {
+  #evaluate(service: ServiceObject, counts: readonly NodeCounts[]): void {
     const { state } = this.#group.replica;
     const nowMs = performance.now();
     const start = {
@@ -178,12 +184,22 @@ export class UpdateWatch {
       prefersRollback: !isSupported || service.spec.update?.failureAction === 'rollback',
     };
     const decision = comparison.step(seen, nowMs);
-    if (decision.action === 'rollback') return this.#rollBack(service, decision.shares);
+    if (canHold || decision.action !== 'hold') this.#report(service, decision);
     const onReplayed = comparison.takeReplay(nowMs);
     if (onReplayed)
       void this.#replay(planReplay(service, tasks, this.#prng), counts).then(onReplayed);
-    if (canHold)
-      await this.#setHold(service, decision.action === 'hold' ? decision.cause : undefined);
+  }
+
+  #report({ id, spec, specVersion, updateStatus }: ServiceObject, finding: TrafficFinding): void {
+    const { log, ownClock } = this.#group;
+    ownClock?.reportTraffic({ id, specVersion, finding });
+    const service = spec.name;
+    const isHeld = updateStatus?.hold !== undefined;
+    if (finding.action === 'rollback')
+      log.warn({ service, ...finding.shares }, 'update rolled back: more server errors');
+    else if (finding.action === 'hold' && !isHeld)
+      log.warn({ service, cause: finding.cause }, 'update held: more server errors');
+    else if (finding.action === 'proceed' && isHeld) log.info({ service }, 'held update resumed');
   }
 
   /** Asks the node that has seen the most errors. */
@@ -192,25 +208,6 @@ export class UpdateWatch {
       .map((one) => ({ nodeId: one.nodeId, ...sumAfter([one]) }))
       .sort((a, b) => b.errors - a.errors);
     return request && worst && this.#proxies.replay(worst.nodeId, request);
-  }
-
-  async #setHold(service: ServiceObject, cause: HoldCause | undefined): Promise<void> {
-    const { id, spec, specVersion } = service;
-    if (service.updateStatus === undefined) return;
-    const { hold, awaitedNodes: _, ...status } = service.updateStatus;
-    const resumed = status.state === 'updating' ? 'updating' : 'rollingBack';
-    const message = cause ? describeHold(service, cause) : writeReason(resumed);
-    if (cause ? message === status.message : hold === undefined) return;
-    const held = cause && ({ hold: cause === 'trial' ? 'trial' : 'wait' } as const);
-    const updateStatus = { ...status, ...held, message };
-    const { log } = this.#group;
-    try {
-      await this.#group.propose({ kind: 'service_status', id, specVersion, updateStatus });
-      if (cause) log.warn({ service: spec.name, cause }, 'update held: more server errors');
-      else log.info({ service: spec.name }, 'held update resumed');
-    } catch (error) {
-      log.warn({ service: spec.name, err: error }, 'update status not saved: retrying');
-    }
   }
 
   #listTasks(service: ServiceObject) {
@@ -257,27 +254,5 @@ export class UpdateWatch {
       ageMs: Math.max(0, nowMs - startedAtMs),
       runningMs: nowMs - Math.max(runningAtMs, this.#findStackUpMs(service, startedAtMs, nowMs)),
     };
-  }
-
-  async #rollBack({ id, spec, specVersion, updateStatus }: ServiceObject, rise: ErrorShares) {
-    const { log } = this.#group;
-    const shares = { before: formatShare(rise.before), after: formatShare(rise.after) };
-    const message = writeReason('serverErrors', shares);
-    const { startedAtMs } = updateStatus ?? {};
-    try {
-      await this.#group.propose({
-        kind: 'service_rollback',
-        id,
-        specVersion,
-        updateStatus: {
-          state: 'rollback_started',
-          ...(startedAtMs !== undefined && { startedAtMs }),
-          message,
-        },
-      });
-      log.warn({ service: spec.name, ...shares }, 'update rolled back: more server errors');
-    } catch (error) {
-      log.warn({ service: spec.name, err: error }, 'rollback not saved: retrying');
-    }
   }
 }

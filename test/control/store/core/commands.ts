@@ -306,6 +306,7 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
     kind: 'request_record',
     items: [{ atMs: 1, kind: 'exec', action, objectKind: 'request', id: '', name: '', ...ACTOR }],
   })),
+  service_continue: few.map((n) => ({ kind: 'service_continue', id: serviceId(n) })),
   service_purge: few.map((n) => ({ kind: 'service_purge', id: serviceId(n) })),
   service_status: fc.tuple(few, specVersion, anyStatus).map(([n, at, status]) => ({
     kind: 'service_status',
@@ -378,6 +379,9 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
     nodeId: nodeId(on),
     status: { state: 'assigned', atMs: 1, message: 'assigned' },
   })),
+  task_ruling: fc
+    .nat(9)
+    .map((n) => ({ kind: 'task_ruling', id: taskId(n), ruling: { decision: 'alone' } })),
   task_desired: fc.tuple(fc.nat(9), fc.constantFrom(...TASK_STATES)).map(([n, desiredState]) => ({
     kind: 'task_desired',
     id: taskId(n),

@@ -13,11 +13,20 @@ const ROLLBACK_SHOWN_MS = 3_600_000;
 export const isRolledBack = ({ stored }: ServiceFacts) =>
   stored?.updateStatus?.state === 'rollback_completed' && stored.previousSpec === undefined;
 
+function findRollbackCause(context: RuleContext, service: ServiceFacts) {
+  const finding = service.stored?.updateStatus?.verdict?.rolledBackFor;
+  if (finding === undefined) return inferRollbackCause(context, service);
+  const task = service.tasks.find(({ id }) => id === finding.task);
+  return task
+    ? { task }
+    : { error: finding.evidence, isOfResponses: finding.cause === 'server-errors' };
+}
+
 /**
- * The status of a completed rollback no longer has its cause. The failed task has it, unless the task history limit has
- * removed that task or the cause was a rise of 5xx responses. The stack's release and the history are the fallbacks.
+ * Without a verdict, a completed rollback no longer has its cause. The failed task has it, unless the task history limit
+ * has removed that task or the cause was a rise of 5xx responses. The stack's release and the history are the fallbacks.
  */
-function findRollbackCause({ taskFailures }: RuleContext, service: ServiceFacts) {
+function inferRollbackCause({ taskFailures }: RuleContext, service: ServiceFacts) {
   const { startedAtMs = 0, completedAtMs = 0 } = service.stored?.updateStatus ?? {};
   const released = service.rollbackCause;
   const undone = service.tasks.filter(

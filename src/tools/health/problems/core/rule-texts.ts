@@ -3,14 +3,10 @@
 import { type DetectedProblem, PROBLEMS } from '../../../../model/problem-codes.js';
 import { defineProblems } from '../../../../model/problem-texts.js';
 import { slotName, type TaskObject } from '../../../../model/service-model.js';
-import {
-  findCauses,
-  type ObstacleCode,
-  readReason,
-  readUnready,
-} from '../../../../model/task-reasons.js';
+import { findCauses, type ObstacleCode, readUnready } from '../../../../model/task-reasons.js';
 import { isRollingBack, resolveUpdate } from '../../../../model/update-config.js';
-import { adviseOnHold } from '../../../../model/update-holds.js';
+import { continueCommand, explainOverdue } from '../../../../model/updates/texts.js';
+import type { UpdateVerdict } from '../../../../model/updates/verdict.js';
 import type {
   NodeReport,
   NonListeningTask,
@@ -187,9 +183,9 @@ function adviseOnOverlap({ stored }: ServiceFacts, task: TaskObject | undefined)
 const symptomOfFailure = ({ service, task }: OfTask, nextStep?: string) =>
   isProgramFailure(task) ? symptomOf(service, nextStep) : undefined;
 
-/** The task's node has compared it with its predecessor, and so knows which commands can help. */
+/** The ruling on the task says which commands can help. */
 function describeOverdue({ context, service, task }: OfTask, subject: string) {
-  const reason = context.isPublic ? undefined : readReason('overdue', task.status.message);
+  const reason = context.isPublic ? undefined : explainOverdue(task);
   const remedy = reason?.remedy ?? `run ${listTasks(service)}`;
   const detail = reason ? ` (${reason.lack}), and keeps running because ${reason.why}` : '';
   return {
@@ -436,19 +432,30 @@ export const createSwarmProblem = defineProblems({
     ),
     symptom: symptomOf(f.service, 'then repeat the update'),
   }),
-  'update_paused/held': ({ stored }: { stored: NonNullable<ServiceFacts['stored']> }) => ({
-    text: `the ${isRollingBack(stored) ? 'rollback' : 'update'} of ${stored.spec.name} is held, because requests fail with 5xx`,
-    evidence: [readReason('held', stored.updateStatus?.message)?.finding ?? []].flat(),
-    remedy: adviseOnHold(stored),
+  'update_paused/held': ({
+    stored,
+    verdict,
+  }: {
+    stored: NonNullable<ServiceFacts['stored']>;
+    verdict: UpdateVerdict;
+  }) => ({
+    text: `the ${isRollingBack(stored) ? 'rollback' : 'update'} of ${stored.spec.name} is held, because ${verdict.finding?.cause === 'not-serving' ? 'the restored version is not serving' : 'requests fail with 5xx'}`,
+    evidence: [verdict.finding?.evidence ?? []].flat(),
+    remedy: verdict.remedy ?? `run 'shoal service inspect --pretty ${stored.spec.name}'`,
   }),
   'update_paused/unplaced': (f: Unplaced) => ({
     text: `the update of ${f.service.name} waits: ${quote(f, f.task.status.error)}`,
     remedy: joinAdvice(adviseOnPlacement(f, f.obstacles), adviseOnRollback(f)),
   }),
   'update_paused/overdue': (f: OfTask) => describeOverdue(f, `a new task of ${f.service.name}`),
-  'update_paused/nodes': (f: { name: string; isRollback: boolean; nodes: Nodes }) => ({
+  'update_paused/nodes': (f: {
+    name: string;
+    isRollback: boolean;
+    hasVerdict: boolean;
+    nodes: Nodes;
+  }) => ({
     text: `the ${f.isRollback ? 'rollback' : 'update'} of ${f.name} waits for the agent on ${listNodes(f.nodes)}`,
-    remedy: `start that agent, and it continues automatically; for an urgent fix, run 'shoal service update --label-add shoal.ready-timeout=off ${f.name}', although clients on ${listNodes(f.nodes)} will then fail`,
+    remedy: `start that agent, and it continues automatically; for an urgent fix, run ${continueCommand(f.name, f.hasVerdict)}, although clients on ${listNodes(f.nodes)} will then fail`,
   }),
   update_rolled_back(f: Undone & RollbackCause) {
     const { evidence, subject, isWeaker } = describeUndonePolicy(f);

@@ -51,6 +51,7 @@ export function adviseOnRollback({ context, service }: OfService): string | unde
   const { name, id, stored, tasks } = service;
   const { state, hold } = stored?.updateStatus ?? {};
   if (stored?.isReturning || hold !== undefined || state?.startsWith('rollback')) return undefined;
+  if (stored?.standings?.previous === 'failed') return undefined;
   const undo = `'shoal service rollback ${name}' undoes the update`;
   const hasStarted = tasks.some(
     (task) =>

@@ -1,4 +1,5 @@
 /** These rules evaluate the tasks of services. A start, a rolling update and a single restart are normal. */
+
 import { sumOf } from '../../../../base/collections.js';
 import { readDevices } from '../../../../model/devices.js';
 import type { Condition, DetectedProblem } from '../../../../model/problem-codes.js';
@@ -8,13 +9,10 @@ import {
   RESTART_DELAY_MS,
 } from '../../../../model/restart-delay.js';
 import { isTerminal, type TaskObject } from '../../../../model/service-model.js';
-import {
-  findCauses,
-  type ObstacleCode,
-  readReason,
-  readUnplaced,
-} from '../../../../model/task-reasons.js';
+import { findCauses, type ObstacleCode, readUnplaced } from '../../../../model/task-reasons.js';
 import { DOCKER_UPDATE, hasHostName, resolveUpdate } from '../../../../model/update-config.js';
+import { readVerdict } from '../../../../model/updates/older-verdict.js';
+import { explainOverdue } from '../../../../model/updates/texts.js';
 import type { Age } from '../wire/node-report.js';
 import type { ServiceOverview } from '../wire/overview.js';
 import type { ServiceFacts } from './facts.js';
@@ -65,10 +63,7 @@ const lifeOf = (task: TaskObject) => endOf(task) - (task.runningAtMs ?? endOf(ta
 const awaitsRetry = ([{ desiredState, status }]: Slot) =>
   desiredState === 'ready' && isTerminal(status.state);
 
-const isOverdue = (task: TaskObject) =>
-  isWanted(task) &&
-  task.status.state === 'starting' &&
-  readReason('overdue', task.status.message) !== undefined;
+const isOverdue = (task: TaskObject) => isWanted(task) && explainOverdue(task) !== undefined;
 
 const isServer = (service: ServiceFacts) => service.ports.length > 0 || hasHostName(service);
 
@@ -365,6 +360,7 @@ function findWaitingUpdate(
         name,
         nodes,
         isRollback: state.startsWith('rollback'),
+        hasVerdict: stored?.updateStatus?.verdict !== undefined,
       }),
       nodes,
       causes: nodes.map((node): Condition => `node ${node.id}`),
@@ -377,15 +373,29 @@ function findWaitingUpdate(
   };
 }
 
+/** A hold that leaves the service down lasts until a person acts, so it is a failure. */
 const pausedUpdates = serviceRule((service, context) => {
+  const problem = findStoppedUpdate(context, service);
+  const { isDown, finding } = service.stored?.updateStatus?.verdict ?? {};
+  const isCause = finding?.cause === 'task-overdue' || finding?.cause === 'not-serving';
+  return problem && isDown && isCause ? { ...problem, severity: 'failure' } : problem;
+});
+
+function findStoppedUpdate(
+  context: RuleContext,
+  service: ServiceFacts,
+): DetectedProblem | undefined {
   const waiting = findWaitingUpdate(context, service);
   if (waiting !== undefined) return waiting;
   const { id, stored } = service;
   const { state, message = '' } = stored?.updateStatus ?? {};
-  if (stored?.updateStatus?.hold)
+  const verdict = stored?.updateStatus && readVerdict(stored.updateStatus);
+  const isStillDown = verdict?.state === 'held' && verdict.finding?.cause === 'not-serving';
+  if (verdict && (stored.updateStatus?.hold || isStillDown))
     return {
-      ...createSwarmProblem('update_paused/held', { stored }),
+      ...createSwarmProblem('update_paused/held', { stored, verdict }),
       since: exactly(context, stored.updatedAtMs),
+      ...(isStillDown && { durationMsMin: OUTAGE_MS }),
     };
   if (state === 'updating') return findStuckUpdate(context, service);
   if (stored === undefined || (state !== 'paused' && state !== 'rollback_paused')) return undefined;
@@ -396,7 +406,7 @@ const pausedUpdates = serviceRule((service, context) => {
     since: exactly(context, stored.updatedAtMs),
     causes: [`service ${id}`],
   };
-});
+}
 
 /** A start-first update whose new task finds no node waits for ever, while the old tasks serve. */
 function findStuckUpdate(context: RuleContext, service: ServiceFacts): DetectedProblem | undefined {

@@ -1,0 +1,54 @@
+/** Displays the managers' verdict on an update. No command decides an update's outcome itself (ADR 97). */
+import { deriveVerdict } from '../../model/updates/older-verdict.js';
+import type { UpdateFinding, UpdateVerdict } from '../../model/updates/verdict.js';
+import type { ServiceJson } from '../client/docker-json.js';
+
+type VerdictJson = NonNullable<NonNullable<ServiceJson['UpdateStatus']>['Verdict']>;
+
+export interface ShownVerdict extends UpdateVerdict {
+  /** Why the update is held, with the next steps. */
+  readonly holdText?: string;
+  /** The managers have paused the update for a node's agent, so that clients stop waiting. */
+  readonly isPausedForAgent?: boolean;
+}
+
+const readFinding = ({ Cause, Evidence = '', Task }: NonNullable<VerdictJson['Finding']>) =>
+  ({ cause: Cause, evidence: Evidence, task: Task }) as UpdateFinding;
+
+const fromJson = (json: VerdictJson) =>
+  ({
+    state: json.State,
+    isRollback: json.Rollback,
+    isDown: json.Down,
+    finding: json.Finding && readFinding(json.Finding),
+    rolledBackFor: json.RolledBackFor && readFinding(json.RolledBackFor),
+    remedy: json.Remedy,
+  }) as UpdateVerdict;
+
+export function readShownVerdict(service: ServiceJson | undefined): ShownVerdict | undefined {
+  const { State: state, Message: message = '', Verdict: json } = service?.UpdateStatus ?? {};
+  if (state === undefined) return undefined;
+  const verdict = json ? fromJson(json) : deriveVerdict(state, message);
+  const { finding, remedy, isRollback } = verdict;
+  if (verdict.state !== 'held' || finding?.cause === 'task-unplaced') return verdict;
+  const isPausedForAgent = state === 'paused';
+  // Docker's message is for the docker CLI, whose users have no --continue-anyway.
+  const holdText =
+    finding?.cause === 'agent-down' && remedy && (isPausedForAgent || isRollback)
+      ? `${isRollback ? 'rollback held' : 'update paused'}: ${finding.evidence}; ${remedy}`
+      : message;
+  return { ...verdict, holdText, isPausedForAgent };
+}
+
+/** Returns why the service's update or rollback is held, as the end of a message. */
+export function quoteHold(service: ServiceJson | undefined): string {
+  const text = readShownVerdict(service)?.holdText;
+  return text ? `: ${text}` : '';
+}
+
+/** Returns the error of a rollback that has completed without bringing the service back. */
+export function describeFailedRollback(service: ServiceJson): string | undefined {
+  const { state, isRollback, isDown, finding } = readShownVerdict(service) ?? {};
+  if (state !== 'completed' || !isRollback || !isDown) return undefined;
+  return `is still down after its rollback (${finding?.evidence}), and no earlier version is known to have served: deploy one that works`;
+}

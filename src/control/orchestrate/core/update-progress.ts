@@ -1,0 +1,66 @@
+/** Derives each replica's progress in a rolling update from its stored tasks. */
+import { isTerminal, type TaskObject } from '../../../model/service-model.js';
+import type { TaskId } from '../../../model/swarm-model.js';
+import type { EffectiveUpdate } from '../../../model/update-config.js';
+import type { Draft } from './draft.js';
+import type { Outdated } from './outdated.js';
+import type { Slot } from './slots.js';
+import { hasEndedByItself, isWanted } from './task-state.js';
+
+export type RolloutConfig = EffectiveUpdate & { readonly overlapMs: number };
+
+/** Progress of a rolling update for one replica. */
+export interface Progress {
+  readonly slot: Slot;
+  readonly isOutdated: boolean;
+  /** The first task of the new spec version, and the outdated task it replaced. */
+  readonly update?: TaskObject;
+  readonly replaced?: TaskObject;
+  /** When the new task first ran or failed; absent while it starts. */
+  readonly doneAtMs?: number;
+}
+
+export function isRunning(task: TaskObject): boolean {
+  return task.status.state === 'running';
+}
+
+export function progressOf(draft: Draft, slot: Slot, outdated: Outdated): Progress {
+  const { service, nowMs } = draft;
+  const { rows, live } = slot;
+  const isOutdated = live.every((task) => outdated.has(task));
+  const lastOutdated = rows.findLastIndex(
+    (row) => row.specVersion !== service.specVersion && outdated.has(row),
+  );
+  const replaced = rows[lastOutdated];
+  if (replaced === undefined) return { slot, isOutdated };
+  // Track the first task of the new version even if it has crashed, so that a restart cannot hide the failure. Skip
+  // tasks that were stopped or lost with their node.
+  const { startedAtMs = 0 } = service.updateStatus ?? {};
+  // An update outlasts a write that changes no task, although that raises the spec version.
+  const isOfUpdate = ({ specVersion, createdAtMs }: TaskObject) =>
+    specVersion === service.specVersion ||
+    (service.updateStatus?.state === 'updating' && createdAtMs >= startedAtMs);
+  const update = rows
+    .slice(lastOutdated + 1)
+    .find(
+      (task) =>
+        isOfUpdate(task) &&
+        (isWanted(task) || (hasEndedByItself(task) && task.createdAtMs >= startedAtMs)),
+    );
+  if (update === undefined) return { slot, isOutdated };
+  if (!isDone(update)) return { slot, isOutdated, update, replaced };
+  const doneAtMs = update.runningAtMs ?? update.endedAtMs ?? update.createdAtMs;
+  return { slot, isOutdated, update, replaced, doneAtMs: Math.min(nowMs, doneAtMs) };
+}
+
+export function isDone(task: TaskObject): boolean {
+  return task.runningAtMs !== undefined || isRunning(task) || isTerminal(task.status.state);
+}
+
+export function progressTasks(progress: readonly Progress[]): ReadonlySet<TaskId> {
+  return new Set(
+    progress.flatMap(({ update, replaced }) =>
+      update && replaced ? [update.id, replaced.id] : [],
+    ),
+  );
+}

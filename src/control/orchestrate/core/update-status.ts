@@ -1,0 +1,236 @@
+/** Stores the decision on an update: as Docker's state and message, and from `VERDICT_LEVEL` on as a typed verdict. */
+import { unreachable } from '../../../base/assert.js';
+import { CAUSE_CHARS_MAX } from '../../../model/releases.js';
+import type { UpdateStatus } from '../../../model/service-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
+import { hasRollbackTarget, isRollingBack, isUpdateChecked } from '../../../model/update-config.js';
+import { readVerdict } from '../../../model/updates/older-verdict.js';
+import {
+  continueCommand,
+  HOLD_FINDINGS,
+  NO_ROLLBACK_TARGET,
+} from '../../../model/updates/texts.js';
+import type { NextStep, UpdateFinding, UpdateVerdict } from '../../../model/updates/verdict.js';
+import type { Draft } from './draft.js';
+import { isSame } from './outdated.js';
+import {
+  findOutage,
+  hasVerdicts,
+  type Outage,
+  type Rollout,
+  type UpdateDecision,
+} from './update-verdict.js';
+import { describeWait } from './update-waits.js';
+
+const OUTAGES: Record<Outage, string> = {
+  stopped: 'no task is running',
+  closed: 'no task listens on its ports',
+  errors: 'all tasks fail their probes',
+};
+
+type Described = UpdateStatus & { readonly verdict: UpdateVerdict };
+type DecisionOf<Kind> = Extract<UpdateDecision, { kind: Kind }>;
+
+const formatShare = (share: number) => `${Math.round(share * 100)}%`;
+
+export function storeDecision(
+  draft: Draft,
+  { status, progress }: Pick<Rollout, 'status' | 'progress'>,
+  decision: UpdateDecision,
+): void {
+  const { verdict: own, isUnchecked, ...described } = describe(draft, status, decision);
+  const startsRollback = described.state === 'rollback_started' && status.state === 'updating';
+  const { rolledBackFor } = readVerdict(status);
+  const verdict: UpdateVerdict = {
+    ...((startsRollback || isRollingBack(draft.service)) && { isRollback: true }),
+    ...(rolledBackFor && { rolledBackFor }),
+    ...(own.state === 'held' && findOutage(progress) && { isDown: true }),
+    ...own,
+  };
+  // The store drops `isUnchecked` when the update ends. Here it shows that the leader knew of the override.
+  const wanted = hasVerdicts(draft)
+    ? { ...described, verdict, ...(isUnchecked && { isUnchecked }) }
+    : described;
+  if (!isSame(draft.service.updateStatus, wanted))
+    draft.setUpdateStatus(wanted, startsRollback ? 'service_rollback' : 'service_status');
+}
+
+function describe(draft: Draft, stored: UpdateStatus, decision: UpdateDecision): Described {
+  const status = withoutHold(stored);
+  switch (decision.kind) {
+    case 'task-failed':
+      return describeFailure(draft, status, decision);
+    case 'errors-rose': {
+      const { before, after } = decision.shares;
+      const message = writeReason('serverErrors', {
+        before: formatShare(before),
+        after: formatShare(after),
+      });
+      return startRollback(status, message, { cause: 'server-errors', evidence: message });
+    }
+    case 'server-errors':
+      if (decision.cause === undefined) return { ...stored, verdict: readVerdict(stored) };
+      return describeErrors(draft, status, decision.cause);
+    case 'agent-down':
+      return describeWait(draft, status, decision.nodes);
+    case 'task-overdue':
+      return describeOverdue(status, decision);
+    case 'task-unplaced': {
+      const { id, status: own } = decision.task;
+      const finding = { cause: decision.kind, evidence: own.error ?? '', task: id };
+      return {
+        ...status,
+        verdict: { state: 'held', finding, steps: ['wait', findWayBack(draft).step] },
+      };
+    }
+    case 'not-serving': {
+      const evidence = OUTAGES[decision.outage];
+      const advice = adviseOnHold(
+        draft,
+        `it completes when the service works: see 'shoal service logs ${draft.service.spec.name}'`,
+      );
+      const message = writeReason('stillDown', { evidence, remedy: advice.remedy });
+      return {
+        ...status,
+        message,
+        verdict: { state: 'held', finding: { cause: decision.kind, evidence }, ...advice },
+      };
+    }
+    case 'progressing':
+      return { ...status, verdict: { state: 'progressing' } };
+    case 'completed':
+      return describeCompletion(draft, status, decision.outage);
+    default:
+      return unreachable(decision);
+  }
+}
+
+function withoutHold({ hold, ...status }: UpdateStatus): UpdateStatus {
+  const cause = status.verdict?.finding?.cause;
+  if (hold === undefined && cause !== 'task-overdue' && cause !== 'not-serving') return status;
+  return {
+    ...status,
+    message: writeReason(status.state === 'updating' ? 'updating' : 'rollingBack'),
+  };
+}
+
+function findWayBack({ service }: Draft): { readonly step: NextStep; readonly text: string } {
+  if (!hasRollbackTarget(service))
+    return { step: 'redeploy', text: 'otherwise deploy a version that works' };
+  const purpose = isRollingBack(service) ? 'undo the rollback' : 'go back';
+  return {
+    step: 'rollback',
+    text: `to ${purpose}, run 'shoal service rollback ${service.spec.name}'`,
+  };
+}
+
+function adviseOnHold(
+  draft: Draft,
+  end: string,
+): Required<Pick<UpdateVerdict, 'steps' | 'remedy'>> {
+  const back = findWayBack(draft);
+  const command = continueCommand(draft.service.spec.name, hasVerdicts(draft));
+  return {
+    steps: ['wait', 'continue', back.step],
+    remedy: `${end}; to continue anyway, run ${command}; ${back.text}`,
+  };
+}
+
+function startRollback(
+  status: UpdateStatus,
+  message: string,
+  rolledBackFor: UpdateFinding,
+): Described {
+  return {
+    ...status,
+    state: 'rollback_started',
+    message,
+    verdict: { state: 'progressing', rolledBackFor },
+  };
+}
+
+function describeFailure(
+  draft: Draft,
+  status: UpdateStatus,
+  { task: failed, action }: DecisionOf<'task-failed'>,
+): Described {
+  const { service } = draft;
+  const task = failed.id;
+  const evidence = (failed.status.error ?? 'the task has exited with 0').slice(0, CAUSE_CHARS_MAX);
+  const finding = { cause: 'task-failed', evidence, task } as const;
+  if (action === 'rollback')
+    return startRollback(status, writeReason('updateRolledBack', { task }), finding);
+  const isRollback = status.state === 'rollback_started';
+  const canGoBack = hasRollbackTarget(service) && !isRollingBack(service);
+  const alternative = canGoBack
+    ? `, or run 'shoal service rollback ${service.spec.name}'`
+    : action === 'no-target'
+      ? `; ${NO_ROLLBACK_TARGET}`
+      : '';
+  return {
+    ...status,
+    state: isRollback ? 'rollback_paused' : 'paused',
+    message: writeReason(isRollback ? 'rollbackPaused' : 'updatePaused', { task }),
+    verdict: {
+      state: 'paused',
+      finding,
+      steps: canGoBack ? ['redeploy', 'rollback'] : ['redeploy'],
+      remedy: `correct the service${alternative}`,
+    },
+  };
+}
+
+function describeErrors(
+  draft: Draft,
+  status: UpdateStatus,
+  cause: keyof typeof HOLD_FINDINGS,
+): Described {
+  const advice = adviseOnHold(draft, 'it resumes when the errors end');
+  const what = isRollingBack(draft.service) ? 'rollback' : 'update';
+  const evidence = HOLD_FINDINGS[cause];
+  return {
+    ...status,
+    hold: cause === 'trial' ? 'trial' : 'wait',
+    message: writeReason('held', { what, finding: evidence, remedy: advice.remedy }),
+    verdict: { state: 'held', finding: { cause: 'server-errors', evidence }, ...advice },
+  };
+}
+
+function describeOverdue(
+  status: UpdateStatus,
+  { task, text }: DecisionOf<'task-overdue'>,
+): Described {
+  const evidence = `${text.lack}; the task keeps running because ${text.why}`;
+  return {
+    ...status,
+    message: writeReason('overdue', text),
+    verdict: {
+      state: 'held',
+      finding: { cause: 'task-overdue', evidence, task: task.id },
+      steps: ['wait', 'continue', task.ruling?.canRollBack ? 'rollback' : 'redeploy'],
+      remedy: text.remedy,
+    },
+  };
+}
+
+function describeCompletion(
+  draft: Draft,
+  status: UpdateStatus,
+  outage: Outage | undefined,
+): Described {
+  const isRollback = status.state.startsWith('rollback');
+  // Failing probes are normal for some APIs, and without checks a slow task has not been given time to listen.
+  const isDown = outage !== 'errors' && isUpdateChecked(draft.service);
+  const problem = outage && {
+    finding: { cause: 'not-serving', evidence: OUTAGES[outage] } as const,
+    ...(isDown && { isDown }),
+    steps: [findWayBack(draft).step],
+  };
+  return {
+    ...status,
+    state: isRollback ? 'rollback_completed' : 'completed',
+    completedAtMs: status.completedAtMs ?? draft.nowMs,
+    message: writeReason(isRollback ? 'rolledBack' : 'updated'),
+    verdict: { state: 'completed', ...problem },
+  };
+}

@@ -1,0 +1,218 @@
+/**
+ * Decides the outcome of an update (ADR 97). Nothing else pauses, holds, completes or rolls back one.
+ *
+ * The inputs are observations: the tasks' statuses, the nodes' states and the finding on the clients' requests. The
+ * first rule that applies wins, in the order of the table in docs/reference/updates.md.
+ */
+import type { TaskObject, UpdateStatus } from '../../../model/service-model.js';
+import {
+  hasRollbackTarget,
+  hasWritableVolume,
+  isRollingBack,
+  isUpdateChecked,
+} from '../../../model/update-config.js';
+import { readRollbackPolicy } from '../../../model/updates/forecast.js';
+import { ruleOn } from '../../../model/updates/overdue.js';
+import { explainOverdue, type OverdueText } from '../../../model/updates/texts.js';
+import {
+  type HoldCause,
+  type TrafficFinding,
+  VERDICT_LEVEL,
+} from '../../../model/updates/verdict.js';
+import type { Draft, StaleNode } from './draft.js';
+import { hasEndedByItself, isUpdating, isWanted } from './task-state.js';
+import { isDone, isRunning, type Progress, type RolloutConfig } from './update-progress.js';
+
+/**
+ * After the last batch, an update watches the new tasks for failures during its monitor period. If the delay between
+ * batches is at least that long, it watches for that delay plus this margin instead.
+ */
+const AFTER_DELAY_MS = 1_000;
+
+/** Why no task serves: none is running, or all have their ports closed or fail their probes. */
+export type Outage = 'stopped' | 'closed' | 'errors';
+
+export type UpdateDecision =
+  | {
+      readonly kind: 'task-failed';
+      readonly task: TaskObject;
+      readonly action: 'pause' | 'rollback' | 'no-target';
+    }
+  | {
+      readonly kind: 'errors-rose';
+      readonly shares: Extract<TrafficFinding, { action: 'rollback' }>['shares'];
+    }
+  /** `cause` is absent while a new leader keeps the hold of its predecessor. */
+  | { readonly kind: 'server-errors'; readonly cause?: HoldCause }
+  | { readonly kind: 'agent-down'; readonly nodes: readonly StaleNode[] }
+  | { readonly kind: 'task-overdue'; readonly task: TaskObject; readonly text: OverdueText }
+  | { readonly kind: 'task-unplaced'; readonly task: TaskObject }
+  | { readonly kind: 'not-serving'; readonly outage: Outage }
+  | { readonly kind: 'progressing' }
+  | { readonly kind: 'completed'; readonly outage: Outage | undefined };
+
+export interface Rollout {
+  readonly status: UpdateStatus;
+  readonly progress: readonly Progress[];
+  readonly config: RolloutConfig;
+  /** The nodes whose agents must return before running tasks are replaced. */
+  readonly awaited: readonly StaleNode[];
+}
+
+export const hasVerdicts = ({ scope }: Draft): boolean => scope.view.featureLevel >= VERDICT_LEVEL;
+
+export function decideUpdate(draft: Draft, rollout: Rollout): UpdateDecision {
+  const { awaited: nodes, progress } = rollout;
+  const isStarted = draft.service.updateStatus !== undefined;
+  return (
+    (isStarted ? findFailure(draft, rollout) : undefined) ??
+    evaluateTraffic(draft) ??
+    (nodes.length > 0 ? { kind: 'agent-down', nodes } : undefined) ??
+    findStuckTask(draft, progress) ??
+    (isFinished(draft, rollout) ? verifyService(draft, progress) : { kind: 'progressing' })
+  );
+}
+
+/** Rules on the service's overdue tasks, including those outside an update, as in a drain. */
+export function ruleOnOverdueTasks(
+  draft: Draft,
+  progress: readonly Progress[],
+  config: RolloutConfig,
+): void {
+  const { service } = draft;
+  const overdue = [...draft.tasks.values()].filter((task) => task.status.overdue && isWanted(task));
+  if (overdue.length === 0) return;
+  const updated = new Set(progress.map(({ update }) => update?.id));
+  const state = service.updateStatus?.state;
+  const isReversible = hasRollbackTarget(service) && !isRollingBack(service);
+  const hasTarget = isReversible && (state === 'updating' || state === 'paused');
+  for (const task of overdue) {
+    const rollsBack = hasTarget && updated.has(task.id);
+    const policy = {
+      hasVolume: hasWritableVolume(task.spec.container),
+      rollback: rollsBack ? readRollbackPolicy(service.spec, config) : 'none',
+    } as const;
+    if (task.status.overdue) draft.setRuling(task, ruleOn(task.status.overdue, policy, hasTarget));
+  }
+}
+
+/** Returns a decision if 5xx responses stop the update. It then keeps its reserve tasks, and replaces no replica. */
+export function evaluateTraffic({ service, scope }: Draft): UpdateDecision | undefined {
+  const status = service.updateStatus;
+  if (!isUpdating(status) || !isUpdateChecked(service)) return undefined;
+  const finding = scope.traffic.get(service.id);
+  if (finding === undefined) return status.hold && { kind: 'server-errors' };
+  if (finding.action === 'rollback') return { kind: 'errors-rose', shares: finding.shares };
+  return finding.action === 'hold' ? { kind: 'server-errors', cause: finding.cause } : undefined;
+}
+
+const finalMonitorMs = ({ delayMs, monitorMs }: RolloutConfig) =>
+  delayMs >= monitorMs ? delayMs + AFTER_DELAY_MS : monitorMs;
+
+function findFailure(
+  draft: Draft,
+  { status, progress, config }: Rollout,
+): UpdateDecision | undefined {
+  const { failureAction, maxFailureRatio, monitorMs } = config;
+  if (failureAction === 'continue' || status.replacesNothing) return undefined;
+  // A new task fails the update if it exits within the monitor period. As in Docker, once all replicas are updated,
+  // that period is extended to cover the delay between batches. Do not extend it for a replica whose previous task did
+  // not outlive the extended period either: it may be a worker that exits regularly by design.
+  const finalMs = progress.some(({ isOutdated }) => isOutdated)
+    ? monitorMs
+    : finalMonitorMs(config);
+  // Unlike in an update, where Docker pauses, a task that is meant to end may do so in a rollback.
+  const { condition = 'any' } = draft.service.spec.task.restart ?? {};
+  const mayComplete = status.state === 'rollback_started' && condition !== 'any';
+  const failed = progress.flatMap(({ update, replaced }) => {
+    if (mayComplete && update?.status.state === 'complete') return [];
+    const { endedAtMs = draft.nowMs, runningAtMs = endedAtMs } = replaced ?? {};
+    const periodMs = endedAtMs - runningAtMs > finalMs ? finalMs : monitorMs;
+    return update !== undefined && hasFailed(update, periodMs) ? [update] : [];
+  });
+  const total = progress.filter(
+    ({ update, isOutdated }) => update !== undefined || isOutdated,
+  ).length;
+  if (failed.length === 0 || failed.length / total <= maxFailureRatio) return undefined;
+  const task = failed.reduce((a, b) => ((b.endedAtMs ?? 0) > (a.endedAtMs ?? 0) ? b : a));
+  // Pause a failing rollback instead of reverting it, so that two bad versions cannot alternate forever.
+  if (status.state === 'rollback_started' || failureAction === 'pause')
+    return { kind: 'task-failed', task, action: 'pause' };
+  return {
+    kind: 'task-failed',
+    task,
+    action: hasRollbackTarget(draft.service) ? 'rollback' : 'no-target',
+  };
+}
+
+/** Whether the task exited by itself during startup or within `monitorMs`, as opposed to being stopped or lost. */
+function hasFailed(task: TaskObject, monitorMs: number): boolean {
+  const { runningAtMs, endedAtMs = 0 } = task;
+  if (!hasEndedByItself(task)) return false;
+  return runningAtMs === undefined || endedAtMs - runningAtMs <= monitorMs;
+}
+
+const isUnplaced = ({ status }: TaskObject) =>
+  status.state === 'pending' && status.error !== undefined;
+
+function findStuckTask(draft: Draft, progress: readonly Progress[]): UpdateDecision | undefined {
+  if (!hasVerdicts(draft)) return undefined;
+  const isChecked = isUpdateChecked(draft.service);
+  for (const { update } of progress) {
+    // The draft has the rulings of this pass.
+    const task = update && draft.tasks.get(update.id);
+    if (task === undefined) continue;
+    const text = isChecked && explainOverdue(task);
+    if (text) return { kind: 'task-overdue', task, text };
+    if (isUnplaced(task)) return { kind: 'task-unplaced', task };
+  }
+  return undefined;
+}
+
+/** Returns whether all replicas are replaced and their monitor period has passed. */
+function isFinished(draft: Draft, { status, progress, config }: Rollout): boolean {
+  // "Continue anyway" also covers tasks that replace none, as in a first deployment, and a rollback is verified on them.
+  const awaitsAll =
+    status.isUnchecked ||
+    (hasVerdicts(draft) && isRollingBack(draft.service) && findOutage(progress) === 'stopped');
+  const isStarting = (task: TaskObject) =>
+    !isDone(task) && !isUnplaced(task) && task.startsAtMs === undefined;
+  // A vacant slot that this pass has filled has no progress yet.
+  if (draft.hasCreatedTasks && (status.isUnchecked || isRollingBack(draft.service))) return false;
+  let endMs = -Infinity;
+  for (const { isOutdated, update, doneAtMs, slot } of progress) {
+    if (isOutdated) return false;
+    if (awaitsAll && slot.live.some((task) => isStarting(task) || task.status.overdue))
+      return false;
+    if (update === undefined) continue;
+    // The new task is still starting, or the old one has not been told to stop.
+    if (doneAtMs === undefined || slot.live.length > 1) return false;
+    endMs = Math.max(endMs, doneAtMs + config.delayMs + finalMonitorMs(config));
+  }
+  if (endMs > draft.nowMs) draft.wakeAt(endMs);
+  return endMs <= draft.nowMs;
+}
+
+/** A rollback waits until the restored version serves, unless that version is not known to have done so. */
+function verifyService(draft: Draft, progress: readonly Progress[]): UpdateDecision {
+  const { service } = draft;
+  const outage = hasVerdicts(draft) ? findOutage(progress) : undefined;
+  const standing = service.standings?.current;
+  // Some APIs respond to the probe with 500 in every version, but nothing serves on a closed port.
+  const isUnexpected = standing === 'served' || (standing === undefined && outage === 'closed');
+  const waits = isRollingBack(service) && isUpdateChecked(service) && isUnexpected;
+  return outage && waits ? { kind: 'not-serving', outage } : { kind: 'completed', outage };
+}
+
+export function findOutage(progress: readonly Progress[]): Outage | undefined {
+  const running = progress.flatMap(({ slot }) => slot.live.filter(isRunning));
+  if (running.some(({ status }) => status.outage === undefined)) return undefined;
+  if (running.length > 0)
+    return running.some(({ status }) => status.outage === 'errors') ? 'errors' : 'closed';
+  // A one-off task that has completed, or a worker between two runs, is no outage.
+  const isResting = progress.every(({ slot, update, replaced }) => {
+    const last = slot.rows.findLast(isDone);
+    return last?.status.state === 'complete' && (update === undefined || last !== replaced);
+  });
+  return isResting ? undefined : 'stopped';
+}

@@ -1,0 +1,80 @@
+/** Store rules that tie an update's status, and with it "continue anyway", to exactly one update (ADR 97). */
+import type { ServiceObject, ServiceSpec, UpdateStatus } from '../../../model/service-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
+import { VERDICT_LEVEL } from '../../../model/updates/verdict.js';
+import { clusterLevel } from './level.js';
+import { isSameVersion, listOwnTasks } from './rollback-target.js';
+import type { ReadonlyState } from './state.js';
+
+/** A pause for a node's agent ends by itself. */
+const isRunning = ({ state, awaitedNodes }: UpdateStatus) =>
+  state === 'updating' || state === 'rollback_started' || awaitedNodes !== undefined;
+
+const isScaledToZero = ({ mode }: ServiceSpec) => mode.kind === 'replicated' && mode.replicas === 0;
+
+/** Returns the leader's status as it is stored, or `undefined` if the leader decided before the user's override. */
+export function acceptStatus(
+  row: ServiceObject | undefined,
+  status: UpdateStatus,
+): UpdateStatus | undefined {
+  const stored = row?.updateStatus;
+  if (stored?.isUnchecked !== status.isUnchecked) return undefined;
+  if (!status.isUnchecked || status.state === stored?.state) return status;
+  const { isUnchecked: _, ...ended } = status;
+  return ended;
+}
+
+/**
+ * In Docker each write ends the running update. If the write changes no task, that would leave the new tasks
+ * unmonitored, and scaling a service would cancel its failure action.
+ */
+export function keepRunningUpdate(
+  state: ReadonlyState,
+  row: ServiceObject,
+  spec: ServiceSpec,
+): Pick<ServiceObject, 'updateStatus'> {
+  const status = row.updateStatus;
+  if (clusterLevel(state) < VERDICT_LEVEL || status === undefined || !isRunning(status)) return {};
+  // The docker CLI would take the end of a rollback for the failure of its own update.
+  if (status.state === 'rollback_started' || isScaledToZero(spec) || !isSameVersion(spec, row.spec))
+    return {};
+  const { hold: _, awaitedNodes: __, verdict: ___, ...kept } = status;
+  return { updateStatus: { ...kept, state: 'updating', message: writeReason('updating') } };
+}
+
+/** Returns the status after "continue anyway", or `undefined` if there is nothing to continue. */
+export function continueStatus(
+  state: ReadonlyState,
+  row: ServiceObject,
+  atMs: number,
+): UpdateStatus | undefined {
+  const status = row.updateStatus;
+  const open = status?.state.endsWith('completed') ? undefined : status;
+  const work = open ? 'update' : findWork(state, row);
+  if (row.job || status?.isUnchecked || work === undefined) return undefined;
+  const isRollback = open?.state.startsWith('rollback') === true;
+  const rolledBackFor = open?.verdict?.rolledBackFor;
+  return {
+    state: isRollback ? 'rollback_started' : 'updating',
+    // A paused update starts again, so that its earlier failures no longer count.
+    startedAtMs: open && isRunning(open) ? (open.startedAtMs ?? atMs) : atMs,
+    message: writeReason(isRollback ? 'rollingBack' : 'updating'),
+    ...(rolledBackFor && { verdict: { state: 'progressing', isRollback: true, rolledBackFor } }),
+    isUnchecked: true,
+    ...(work === 'start' && { replacesNothing: true }),
+  };
+}
+
+/** Returns whether tasks are about to be replaced, or only have yet to start. */
+function findWork(state: ReadonlyState, row: ServiceObject): 'update' | 'start' | undefined {
+  const { mode } = row.spec;
+  const own = new Set(listOwnTasks(state, row));
+  const wanted = state
+    .pick('task', state.tasksOfService(row.id))
+    .filter(({ desiredState }) => desiredState === 'ready' || desiredState === 'running');
+  const completed = [...own].filter(({ status }) => status.state === 'complete');
+  if (wanted.some((task) => !own.has(task))) return 'update';
+  const isShort =
+    wanted.length + completed.length < (mode.kind === 'replicated' ? mode.replicas : 1);
+  return isShort || wanted.some(({ status }) => status.state !== 'running') ? 'start' : undefined;
+}

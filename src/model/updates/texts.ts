@@ -1,0 +1,60 @@
+/** Explains held updates and overdue tasks. */
+import type { TaskObject } from '../service-model.js';
+import { readReason } from '../task-reasons.js';
+import type { OverdueReport, Reprieve, Ruling } from './overdue.js';
+import type { HoldCause } from './verdict.js';
+
+export const HOLD_FINDINGS: Record<HoldCause, string> = {
+  comparing: 'the versions are being compared',
+  trial: 'the previous version gets all requests for a few seconds, for comparison',
+  bothFail: 'the previous version fails too, so check the services that it depends on',
+  inconclusive: 'neither version is known to do better',
+  noOldTask: 'no task of the previous version is left for comparison',
+  restoredFails: 'only the restored version is running',
+  restoredIsWorse: 'the restored version does worse than the one that it replaces',
+};
+
+const REPRIEVES: Record<Reprieve, string> = {
+  alone: 'no previous task could take over',
+  volume: 'it may be migrating its data',
+  unverified: 'no other task is known to do better',
+  bothFail: 'the previous task does no better',
+  busy: 'it is still working',
+};
+
+export const NO_ROLLBACK_TARGET =
+  'the previous version has never served, so there is none to roll back to';
+
+export type OverdueText = Readonly<Record<'lack' | 'ports' | 'why' | 'remedy', string>>;
+
+/** @param hasVerdicts The swarm is at `VERDICT_LEVEL`. Below it, only the permanent label exists. */
+export const continueCommand = (service: string, hasVerdicts: boolean): string =>
+  `'shoal service update ${hasVerdicts ? '--continue-anyway' : '--label-add shoal.ready-timeout=off'} ${service}'`;
+
+/** Returns `undefined` unless the ruling leaves the task running. */
+export function explainRuling(
+  service: string,
+  { lack, ports, fix }: OverdueReport,
+  { decision, canRollBack }: Ruling,
+  hasVerdicts: boolean,
+): OverdueText | undefined {
+  if (decision === 'fail' || decision === 'measure') return undefined;
+  const condition =
+    decision === 'volume' || decision === 'busy' ? ' once no migration is running' : '';
+  const back = canRollBack
+    ? `; to go back${condition}, run 'shoal service rollback ${service}'`
+    : '';
+  const remedy = `${fix}; to continue anyway, run ${continueCommand(service, hasVerdicts)}${back}`;
+  return { lack, ports, why: REPRIEVES[decision], remedy };
+}
+
+/** Returns why an overdue task keeps running. A node that has made the ruling itself sends it only as a message. */
+export function explainOverdue({
+  serviceName,
+  status,
+  ruling,
+}: TaskObject): OverdueText | undefined {
+  if (status.state !== 'starting') return undefined;
+  if (status.overdue === undefined) return readReason('overdue', status.message);
+  return ruling && explainRuling(serviceName, status.overdue, ruling, true);
+}

@@ -1,0 +1,70 @@
+/** The leader's verdict on an update, which commands, problems and alerts only display (ADR 97). */
+
+/** The feature level of verdicts, rulings, standings and "continue anyway". */
+export const VERDICT_LEVEL = 11;
+
+export type UpdateCause =
+  | 'task-failed'
+  | 'task-overdue'
+  | 'task-unplaced'
+  | 'server-errors'
+  | 'agent-down'
+  | 'not-serving'
+  | 'rollback-refused';
+
+export type NextStep = 'wait' | 'start-agent' | 'continue' | 'rollback' | 'redeploy';
+
+export interface UpdateFinding {
+  readonly cause: UpdateCause;
+  /** What was observed, for people. */
+  readonly evidence: string;
+  readonly task?: string;
+}
+
+export interface UpdateVerdict {
+  /** A `held` update resumes by itself when its cause ends. A `paused` one has failed. */
+  readonly state: 'progressing' | 'held' | 'paused' | 'completed';
+  readonly isRollback?: true;
+  /** Why it is held or paused, or what is wrong although it has completed. */
+  readonly finding?: UpdateFinding;
+  /** The failure that started an automatic rollback. */
+  readonly rolledBackFor?: UpdateFinding;
+  /** No task of the service is serving. Not set while the update is progressing or paused. */
+  readonly isDown?: true;
+  readonly steps?: readonly NextStep[];
+  /** The steps as text, with their commands. */
+  readonly remedy?: string;
+}
+
+/** Why the 5xx responses during an update are not yet attributed to the new version (ADR 65). */
+export type HoldCause =
+  | 'comparing'
+  | 'trial'
+  | 'bothFail'
+  | 'inconclusive'
+  | 'noOldTask'
+  | 'restoredFails'
+  | 'restoredIsWorse';
+
+/** What the comparison of the two versions' responses recommends. The shares are those of 5xx responses. */
+export type TrafficFinding =
+  | { readonly action: 'proceed' }
+  | { readonly action: 'hold'; readonly cause: HoldCause }
+  | {
+      readonly action: 'rollback';
+      readonly shares: { readonly before: number; readonly after: number };
+    };
+
+/**
+ * The best that the tasks of a version have done. A `degraded` version ran, but with its ports closed or its probes
+ * failing. An `unready` one was replaced while it started, and an `untried` one has no tasks to tell.
+ */
+export type Standing = 'failed' | 'unready' | 'degraded' | 'untried' | 'served';
+
+export interface Standings {
+  /** What was known about the current version at the last write of the spec. */
+  readonly current?: Standing;
+  readonly previous?: Standing;
+  /** Since when degraded versions have run without becoming the rollback target. */
+  readonly degradedSinceMs?: number;
+}

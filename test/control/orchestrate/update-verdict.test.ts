@@ -1,0 +1,145 @@
+import t from 'tap';
+import { serviceJson } from '../../../src/api/wire/service-json.js';
+import { describeFailedRollback, quoteHold } from '../../../src/cli/stack/verdict.js';
+import { slotsOf } from '../../../src/control/orchestrate/core/slots.js';
+import { update } from '../../../src/control/orchestrate/core/updater.js';
+import type { ServiceObject, TaskStatus, UpdateStatus } from '../../../src/model/service-model.js';
+import { writeReason } from '../../../src/model/task-reasons.js';
+import type { Standing, TrafficFinding } from '../../../src/model/updates/verdict.js';
+import { ago, buildDraft, buildService, PUBLISHED, type Sketch, task } from './sketches.js';
+
+const TEXTS = { lack: 'port 80 is closed', ports: 'no port', fix: 'see its logs' };
+const overdue = {
+  symptom: 'starting',
+  previous: 'stopped',
+  ageMs: 120_000,
+  erringMs: 0,
+  ...TEXTS,
+} as const;
+const ROLLBACK = { update: { parallelism: 1, failureAction: 'rollback' } } as const;
+const STALE = { ...PUBLISHED, nodes: { a: {}, b: { staleSinceMs: ago(700_000) } } };
+
+/** One replica, whose old task has stopped. */
+const replica = (state: TaskStatus['state'], more: Partial<TaskStatus> = {}): Sketch => ({
+  tasks: [
+    'old.1@a shutdown>shutdown outdated',
+    task(`new.1@a ${state}`, {
+      status: { state, atMs: 0, message: '', ...more },
+      ...(state === 'running' && { runningAtMs: ago(600_000) }),
+      ...(state === 'failed' && { runningAtMs: 1, endedAtMs: 2 }),
+    }),
+  ],
+});
+const service = (status: Partial<UpdateStatus>, more: Partial<ServiceObject> = {}): Sketch => ({
+  service: {
+    previousSpec: buildService().spec,
+    updateStatus: { state: 'updating', startedAtMs: 0, message: '', ...status },
+    ...more,
+  },
+});
+const returning = (current?: Standing) =>
+  service({ state: 'rollback_started' }, current && { standings: { current } });
+const traffic = (finding: TrafficFinding): Sketch => ({
+  scope: { traffic: new Map([[buildService().id, finding]]) },
+});
+
+function decide(...parts: Sketch[]): ServiceObject {
+  const draft = buildDraft(Object.assign(service({}), ...parts));
+  update(draft, slotsOf(draft).occupied);
+  const [updateStatus] = draft.groups
+    .flat()
+    .flatMap((one) => ('updateStatus' in one ? one.updateStatus : []));
+  return { ...draft.service, ...(updateStatus && { updateStatus }) };
+}
+
+const RUNS = replica('running');
+const FAILS = replica('failed', { error: 'exit 1' });
+const CLOSED = replica('running', { outage: 'closed' });
+const ERRORS = replica('running', { outage: 'errors' });
+const WORSE = traffic({ action: 'rollback', shares: { before: 0, after: 1 } });
+const UNCHECKED = service({ isUnchecked: true });
+const OLDER_NODE = replica('starting', {
+  message: writeReason('overdue', { ...TEXTS, why: 'x', remedy: 'y' }),
+});
+
+t.test('each situation has one verdict', async (t) => {
+  const rows: [string, ...Sketch[]][] = [
+    ['updating progressing', replica('starting')],
+    ['completed completed', RUNS],
+    ['paused paused task-failed redeploy,rollback', FAILS],
+    ['rollback_started progressing task-failed', FAILS, ROLLBACK],
+    [
+      'paused paused task-failed redeploy',
+      FAILS,
+      ROLLBACK,
+      service({}, { standings: { previous: 'failed' } }),
+    ],
+    ['rollback_paused paused task-failed redeploy', FAILS, returning()],
+    ['rollback_started progressing server-errors', RUNS, WORSE],
+    [
+      'updating held server-errors wait,continue,rollback',
+      RUNS,
+      traffic({ action: 'hold', cause: 'bothFail' }),
+    ],
+    ['completed completed', RUNS, traffic({ action: 'proceed' }), service({ hold: 'wait' })],
+    ['paused held agent-down start-agent,continue', RUNS, STALE],
+    ['updating held task-overdue down wait,continue,rollback', replica('starting', { overdue })],
+    ['updating held task-overdue down wait,continue,redeploy', OLDER_NODE],
+    ['updating progressing', replica('starting', { overdue }), ROLLBACK],
+    [
+      'updating held task-unplaced down wait,rollback',
+      replica('pending', { error: 'no suitable node' }),
+    ],
+    ['completed completed', RUNS, WORSE, STALE, UNCHECKED],
+    ['rollback_started progressing task-failed', FAILS, ROLLBACK, UNCHECKED],
+    [
+      'completed completed not-serving rollback',
+      FAILS,
+      ROLLBACK,
+      service({ isUnchecked: true, replacesNothing: true }),
+    ],
+    ['rollback_completed completed', RUNS, returning('served')],
+    ['rollback_started held not-serving down wait,continue,rollback', ERRORS, returning('served')],
+    ['rollback_started held not-serving down wait,continue,rollback', CLOSED, returning()],
+    [
+      'updating held not-serving down wait,continue,rollback',
+      CLOSED,
+      service({}, { isReturning: true }),
+    ],
+    ['rollback_completed completed not-serving rollback', ERRORS, returning('degraded')],
+    ['rollback_completed completed not-serving down rollback', CLOSED, returning('degraded')],
+    ['completed completed', RUNS, service(decide(CLOSED).updateStatus ?? {})],
+  ];
+  for (const [expected, ...parts] of rows) {
+    const { state, verdict } = decide(...parts).updateStatus ?? {};
+    const cause = (verdict?.finding ?? verdict?.rolledBackFor)?.cause;
+    t.equal(
+      [state, verdict?.state, cause, verdict?.isDown && 'down', verdict?.steps?.join()]
+        .filter(Boolean)
+        .join(' '),
+      expected,
+    );
+  }
+});
+
+t.test('commands display the verdict', async (t) => {
+  const shown = (...parts: Sketch[]) => JSON.parse(JSON.stringify(serviceJson(decide(...parts))));
+  t.match(
+    quoteHold(shown(RUNS, STALE)),
+    /^: update paused: the agent on b .*--continue-anyway web/,
+  );
+  t.match(
+    quoteHold(shown(RUNS, STALE, { view: { featureLevel: 10 } })),
+    /^: update paused: the agent on b .*ready-timeout=off/,
+  );
+  t.match(
+    quoteHold(shown(ERRORS, returning('served'))),
+    /^: rollback held: the restored version is not serving/,
+  );
+  t.match(
+    describeFailedRollback(shown(CLOSED, returning('degraded'))),
+    /^is still down after its rollback/,
+  );
+  t.equal(describeFailedRollback(shown(RUNS, returning('served'))), undefined);
+  t.equal(describeFailedRollback(shown(CLOSED)), undefined);
+});
