@@ -1,8 +1,10 @@
 /** What nodes and managers tell each other about the ports that tasks serve (ADR 62). */
+
 import * as z from 'zod';
 import type { Parsed } from '../base/parsed.js';
 import { readLabel } from './labels.js';
 import type { Labels } from './swarm-model.js';
+import { VERDICT_LEVEL } from './updates/verdict.js';
 
 export const READINESS_LEVEL = 9;
 /** From this level on, the store keeps `startupMs`, `standbyPorts` and `warning`. */
@@ -19,6 +21,8 @@ const common = {
   udp: ports,
   /** The probes of the host names got a status below 500. */
   answersWell: z.literal(true).exactOptional(),
+  /** With `answersWell`: the highest of those statuses (feature level 11). */
+  httpStatus: z.int().min(0).max(999).exactOptional(),
   /** How long the task took to open its ports and pass its probes. */
   startupMs: z.int().min(0).exactOptional(),
   /** Ports that only one replica serves at a time. In a task's status, that replica is another one. */
@@ -45,13 +49,18 @@ export type Predecessor = Parsed<typeof predecessorSchema>;
 /** Returns the feature level that the store needs for these fields. */
 export function levelOfServing(serving: TaskServing | undefined): number {
   if (serving === undefined) return 1;
+  if (serving.httpStatus !== undefined) return VERDICT_LEVEL;
   const { startupMs, standbyPorts, warning } = serving;
   return (startupMs ?? standbyPorts ?? warning) === undefined ? READINESS_LEVEL : STANDBY_LEVEL;
 }
 
-export function withoutStandbyFields(serving: TaskServing): TaskServing {
+/** Returns the fields that a store below `VERDICT_LEVEL` keeps. */
+export function limitServing(
+  { httpStatus: _status, ...serving }: TaskServing,
+  level: number,
+): TaskServing {
   const { startupMs: _, standbyPorts: __, warning: ___, ...older } = serving;
-  return older;
+  return level < STANDBY_LEVEL ? older : serving;
 }
 
 /** `shoal.ready-timeout=off` disables every rule that stops or reverts a deployment because of how its tasks respond. */

@@ -265,8 +265,8 @@ export const CAUSES = {
     shown: 'held because requests fail with 5xx',
   },
   stillDown: {
-    text: 'rollback held: the restored version is not serving ({evidence}); {remedy}',
-    shown: 'rollback held because the restored version is not serving',
+    text: '{what} held: the {version} version is not serving ({evidence}); {remedy}',
+    shown: 'held because no task is serving',
   },
   rollbackPaused: afterFailure('rollback paused'),
   rollbackRefused: {

@@ -88,7 +88,12 @@ t.test(
     t.has(await shoal('service update --continue-anyway blog_web'), { code: 0 });
     const after = await inspect();
     t.strictSame([after.Spec, after.PreviousSpec], [Spec, PreviousSpec]);
-    t.has(await shoal('service update --label-add note=1 blog_web'), { code: 0 });
+    t.has(
+      await deploy({ STATUS: 500 }, '--wait --wait-timeout 12'),
+      { code: 1 },
+      'nor is the next broken version accepted',
+    );
+    t.has(await shoal('service update --detach --label-add note=1 blog_web'), { code: 0 });
     t.has(await shoal('service rollback blog_web'), { code: 0 });
     t.equal(await served(), 200);
   },

@@ -32,7 +32,9 @@ export async function gatherEvidence(
     .sort((a, b) => a.createdAtMs - b.createdAtMs);
   const earlier = others.filter(isSameReplica);
   // A task that has crashed is no reference, but one that was stopped for an update or a rollback is.
-  const last = earlier.at(-1);
+  // After a broken version, the new task is compared with the last one that served.
+  const served = task.predecessor && earlier.findLast(({ status }) => !status.outage);
+  const last = served ?? earlier.at(-1);
   const wasReplaced = task.predecessor !== undefined || last?.specVersion !== task.specVersion;
   const replaced = earlier.find(isRunning) ?? (wasReplaced ? last : undefined);
   // The active one among many standbys must be in the selection.

@@ -147,7 +147,11 @@ export class WatchedTask {
     );
     const serving: TaskServing = {
       ...listLastingPorts(task, this.open, this.#before, this.probes),
-      ...(ofRoutes.length > 0 && ofRoutes.every(hasPassed) && { answersWell: true }),
+      ...(ofRoutes.length > 0 &&
+        ofRoutes.every(hasPassed) && {
+          answersWell: true,
+          httpStatus: Math.max(...ofRoutes.map(({ answer }) => Number(answer) || 0)),
+        }),
       ...(this.open.tcp.has(this.#httpPort) && { httpPort: this.#httpPort }),
       ...((!isAdopted || this.#watch.standbyPorts) && {
         startupMs: Math.round(this.#startupMs ?? 0),

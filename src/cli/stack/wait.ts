@@ -326,11 +326,12 @@ async function readProgress(api: SwarmApi, ref: string, expected: Expected) {
 
 /**
  * Returns why an update was paused or rolled back, and the task that failed. Managers without verdicts forget the
- * cause when the rollback completes, so the task history stands in.
+ * cause when the rollback completes, so the `recent` tasks stand in.
  */
 export function readFailure(
   service: ServiceJson,
   all: readonly TaskJson[],
+  recent = all,
 ): { readonly cause: string | undefined; readonly task: TaskJson | undefined } {
   const { state, finding, rolledBackFor } = readShownVerdict(service) ?? {};
   const failure = state === 'paused' ? finding : rolledBackFor;
@@ -339,7 +340,7 @@ export function readFailure(
   const startedMs = Date.parse(service.UpdateStatus?.StartedAt ?? '');
   const isOfUpdate = ({ Status, UpdatedAt = '' }: TaskJson) =>
     ['failed', 'rejected'].includes(Status.State) && !(Date.parse(UpdatedAt) < startedMs);
-  const task = named ?? newestFirst(all).findLast(isOfUpdate);
+  const task = named ?? newestFirst(recent).findLast(isOfUpdate);
   return { cause: task ? describeEnd(task) : failure?.evidence, task };
 }
 

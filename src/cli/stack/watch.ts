@@ -352,6 +352,7 @@ export class DeployWatch {
     const { task: failed, cause = await this.#readCause(of, state, message) } = readFailure(
       service,
       all,
+      tasks,
     );
     const isUndone = state.startsWith('rollback');
     if (isUndone) this.#notify(`${of.name}: rolling back: ${cause}`);

@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.js';
 import { newId } from '../../base/io/ids.js';
 import { IDENTITY_LEVEL } from '../../model/data-identity.js';
-import { STANDBY_LEVEL, withoutStandbyFields } from '../../model/readiness.js';
+import { limitServing } from '../../model/readiness.js';
 import type { TaskStatus } from '../../model/service-model.js';
 import type { AttachmentId, NodeId } from '../../model/swarm-model.js';
 import { VERDICT_LEVEL } from '../../model/updates/verdict.js';
@@ -123,6 +123,6 @@ function limitToLevel(reported: TaskStatus, level: number): TaskStatus {
   const { overdue: _overdue, outage: _outage, ...status } = reported;
   const { data: _, serving, ...common } = status;
   if (level < IDENTITY_LEVEL) return common;
-  if (serving === undefined || level >= STANDBY_LEVEL) return status;
-  return { ...status, serving: withoutStandbyFields(serving) };
+  if (serving === undefined) return status;
+  return { ...status, serving: limitServing(serving, level) };
 }

@@ -67,4 +67,6 @@ export interface Standings {
   readonly previous?: Standing;
   /** Since when degraded versions have run without becoming the rollback target. */
   readonly degradedSinceMs?: number;
+  /** The current version replaces a broken one, and is expected to serve as an earlier one did. */
+  readonly isRepair?: true;
 }

@@ -111,7 +111,12 @@ function* listLacks(situation: Situation): Iterable<Lack> {
 function findReference(route: string, situation: Situation): ProbeAnswer | undefined {
   const { previous, peers = [] } = knownEvidence(situation) ?? {};
   const ofPeers = peers.flatMap((peer) => findResponse(peer, route)?.answer ?? []);
-  return findResponse(previous, route)?.answer ?? ofPeers.sort((a, b) => rank(a) - rank(b))[0];
+  // The last sample of a stopped task is lost when its agent restarts. The status that it once reported stands in.
+  const stored =
+    previous?.sample || previous?.isRunning ? undefined : situation.predecessor?.httpStatus;
+  return (
+    findResponse(previous, route)?.answer ?? ofPeers.sort((a, b) => rank(a) - rank(b))[0] ?? stored
+  );
 }
 
 function blocks(lack: Lack, situation: Situation): boolean {

@@ -286,6 +286,7 @@ t.test('only ports that a successor can open in time are passed on', async (t) =
     tcp: [9090, 50_051, 61_616],
     udp: [53],
     ...WELL,
+    httpStatus: 200,
     httpPort: 80,
     startupMs: 64_000,
   });
@@ -454,6 +455,16 @@ testOutcomes('the node carries out the ruling of the leader', [
   ['working', blog(500, { worksUntil: Infinity }), 'waits'],
   ['working for a while', blog(500, { worksUntil: 40 }), 'fails at 52'],
   ['recovers during the measurement', blog(500, { answer: untilSecond(21, 500) }), 'ready at 21'],
+  [
+    'an agent restart has lost the reference',
+    blog(404, { evidence: unsampled, predecessor: { httpStatus: 200 } }),
+    'waits',
+  ],
+  [
+    'which was no better',
+    blog(404, { evidence: unsampled, predecessor: { httpStatus: 404 } }),
+    'ready at 0',
+  ],
   ['warming up', blog(503), 'waits'],
   [
     'with an explicit rollback',
@@ -588,6 +599,7 @@ t.test('a standby says so until it takes over', async (t) => {
     tcp: [],
     udp: [],
     ...WELL,
+    httpStatus: 200,
     httpPort: 80,
     startupMs: 0,
   });

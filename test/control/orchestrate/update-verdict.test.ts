@@ -6,7 +6,15 @@ import { update } from '../../../src/control/orchestrate/core/updater.js';
 import type { ServiceObject, TaskStatus, UpdateStatus } from '../../../src/model/service-model.js';
 import { writeReason } from '../../../src/model/task-reasons.js';
 import type { Standing, TrafficFinding } from '../../../src/model/updates/verdict.js';
-import { ago, buildDraft, buildService, PUBLISHED, type Sketch, task } from './sketches.js';
+import {
+  ago,
+  buildDraft,
+  buildService,
+  listCreated,
+  PUBLISHED,
+  type Sketch,
+  task,
+} from './sketches.js';
 
 const TEXTS = { lack: 'port 80 is closed', ports: 'no port', fix: 'see its logs' };
 const overdue = {
@@ -57,6 +65,7 @@ const FAILS = replica('failed', { error: 'exit 1' });
 const CLOSED = replica('running', { outage: 'closed' });
 const ERRORS = replica('running', { outage: 'errors' });
 const WORSE = traffic({ action: 'rollback', shares: { before: 0, after: 1 } });
+const REPAIR = service({}, { standings: { isRepair: true } });
 const UNCHECKED = service({ isUnchecked: true });
 const OLDER_NODE = replica('starting', {
   message: writeReason('overdue', { ...TEXTS, why: 'x', remedy: 'y' }),
@@ -93,11 +102,13 @@ t.test('each situation has one verdict', async (t) => {
     ['completed completed', RUNS, WORSE, STALE, UNCHECKED],
     ['rollback_started progressing task-failed', FAILS, ROLLBACK, UNCHECKED],
     [
-      'completed completed not-serving rollback',
+      'completed completed not-serving down rollback',
       FAILS,
       ROLLBACK,
       service({ isUnchecked: true, replacesNothing: true }),
     ],
+    ['updating held not-serving down wait,continue,rollback', ERRORS, REPAIR],
+    ['completed completed', RUNS, REPAIR],
     ['rollback_completed completed', RUNS, returning('served')],
     ['rollback_started held not-serving down wait,continue,rollback', ERRORS, returning('served')],
     ['rollback_started held not-serving down wait,continue,rollback', CLOSED, returning()],
@@ -143,3 +154,19 @@ t.test('commands display the verdict', async (t) => {
   t.equal(describeFailedRollback(shown(RUNS, returning('served'))), undefined);
   t.equal(describeFailedRollback(shown(CLOSED)), undefined);
 });
+
+t.test(
+  'the only task of a repair gets the conditions that its broken predecessor cannot set',
+  async (t) => {
+    const conditions = (...parts: Sketch[]) => {
+      const draft = buildDraft(Object.assign({ tasks: ['old.1@a starting outdated'] }, ...parts));
+      update(draft, slotsOf(draft).occupied);
+      return listCreated(draft)[0]?.predecessor;
+    };
+    const site = { labels: { 'shoal.http.host': 'a.test' } };
+    t.strictSame(conditions(REPAIR, site), { tcp: [], udp: [], answersWell: true, isLast: true });
+    t.strictSame(conditions(REPAIR, PUBLISHED), { tcp: [80], udp: [], isLast: true });
+    t.equal(conditions(REPAIR, site, { replicas: 3 }), undefined);
+    t.equal(conditions(site), undefined);
+  },
+);

@@ -2,7 +2,7 @@
 import { readLabel } from '../../../model/labels.js';
 import { type Predecessor, SERVED_PORTS_MAX, type TaskServing } from '../../../model/readiness.js';
 import { isTerminal, type TaskObject } from '../../../model/service-model.js';
-import { hasHostName } from '../../../model/update-config.js';
+import { hasHostName, isRollingBack } from '../../../model/update-config.js';
 import type { Draft } from './draft.js';
 import { isSame, Outdated } from './outdated.js';
 import { isDrained, isWanted } from './task-state.js';
@@ -52,13 +52,39 @@ export function findPredecessor(
     );
   };
   const [tcp, udp] = [select('tcp'), select('udp')];
-  const { answersWell, startupMs } = serving;
+  const { answersWell, httpStatus, startupMs } = serving;
   return {
     tcp,
     udp,
     ...(answersWell && { answersWell }),
+    ...(httpStatus !== undefined && { httpStatus }),
     ...(startupMs !== undefined && { startupMs }),
     ...standby,
+  };
+}
+
+/**
+ * Adds what the service's last working version served, if the replaced task is broken and so sets no conditions. This
+ * applies only to a single replica, because the members of a cluster that is down may need each other to start.
+ */
+export function expectRepair(
+  { service }: Draft,
+  predecessor: Predecessor | undefined,
+): Predecessor | undefined {
+  const { spec, endpoint, standings } = service;
+  const isSingle = spec.mode.kind === 'replicated' && spec.mode.replicas === 1;
+  if (!standings?.isRepair || !isSingle || isRollingBack(service)) return predecessor;
+  const known = { tcp: [], udp: [], ...predecessor };
+  if (hasHostName(spec)) return { ...known, answersWell: true };
+  // Of several published ports, any may be unused.
+  const [port, ...others] = endpoint.ports;
+  if (port === undefined || port.protocol === 'sctp' || others.length > 0) return predecessor;
+  return {
+    ...known,
+    [port.protocol]: [...new Set([port.targetPort, ...known[port.protocol]])].slice(
+      0,
+      SERVED_PORTS_MAX,
+    ),
   };
 }
 

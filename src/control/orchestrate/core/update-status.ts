@@ -33,6 +33,11 @@ type DecisionOf<Kind> = Extract<UpdateDecision, { kind: Kind }>;
 
 const formatShare = (share: number) => `${Math.round(share * 100)}%`;
 
+const nameUpdate = ({ service }: Draft) =>
+  isRollingBack(service)
+    ? { what: 'rollback', version: 'restored' }
+    : { what: 'update', version: 'new' };
+
 export function storeDecision(
   draft: Draft,
   { status, progress }: Pick<Rollout, 'status' | 'progress'>,
@@ -76,11 +81,17 @@ function describe(draft: Draft, stored: UpdateStatus, decision: UpdateDecision):
     case 'task-overdue':
       return describeOverdue(status, decision);
     case 'task-unplaced': {
+      const { step, text } = findWayBack(draft);
       const { id, status: own } = decision.task;
       const finding = { cause: decision.kind, evidence: own.error ?? '', task: id };
       return {
         ...status,
-        verdict: { state: 'held', finding, steps: ['wait', findWayBack(draft).step] },
+        verdict: {
+          state: 'held',
+          finding,
+          steps: ['wait', step],
+          remedy: `it resumes when a node fits; ${text}`,
+        },
       };
     }
     case 'not-serving': {
@@ -89,7 +100,11 @@ function describe(draft: Draft, stored: UpdateStatus, decision: UpdateDecision):
         draft,
         `it completes when the service works: see 'shoal service logs ${draft.service.spec.name}'`,
       );
-      const message = writeReason('stillDown', { evidence, remedy: advice.remedy });
+      const message = writeReason('stillDown', {
+        ...nameUpdate(draft),
+        evidence,
+        remedy: advice.remedy,
+      });
       return {
         ...status,
         message,
@@ -186,7 +201,7 @@ function describeErrors(
   cause: keyof typeof HOLD_FINDINGS,
 ): Described {
   const advice = adviseOnHold(draft, 'it resumes when the errors end');
-  const what = isRollingBack(draft.service) ? 'rollback' : 'update';
+  const { what } = nameUpdate(draft);
   const evidence = HOLD_FINDINGS[cause];
   return {
     ...status,
@@ -220,7 +235,7 @@ function describeCompletion(
 ): Described {
   const isRollback = status.state.startsWith('rollback');
   // Failing probes are normal for some APIs, and without checks a slow task has not been given time to listen.
-  const isDown = outage !== 'errors' && isUpdateChecked(draft.service);
+  const isDown = outage === 'stopped' || (outage === 'closed' && isUpdateChecked(draft.service));
   const problem = outage && {
     finding: { cause: 'not-serving', evidence: OUTAGES[outage] } as const,
     ...(isDown && { isDown }),

@@ -193,14 +193,18 @@ function isFinished(draft: Draft, { status, progress, config }: Rollout): boolea
   return endMs <= draft.nowMs;
 }
 
-/** A rollback waits until the restored version serves, unless that version is not known to have done so. */
+/**
+ * A rollback waits until the restored version serves, unless that version is not known to have done so. So does an
+ * update that replaces a broken version, because its tasks had no working predecessor to be compared with.
+ */
 function verifyService(draft: Draft, progress: readonly Progress[]): UpdateDecision {
   const { service } = draft;
   const outage = hasVerdicts(draft) ? findOutage(progress) : undefined;
   const standing = service.standings?.current;
   // Some APIs respond to the probe with 500 in every version, but nothing serves on a closed port.
   const isUnexpected = standing === 'served' || (standing === undefined && outage === 'closed');
-  const waits = isRollingBack(service) && isUpdateChecked(service) && isUnexpected;
+  const isRepair = service.standings?.isRepair && outage !== 'stopped';
+  const waits = isUpdateChecked(service) && (isRepair || (isRollingBack(service) && isUnexpected));
   return outage && waits ? { kind: 'not-serving', outage } : { kind: 'completed', outage };
 }
 

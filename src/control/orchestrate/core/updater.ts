@@ -22,7 +22,7 @@ import { writeReason } from '../../../model/task-reasons.js';
 import { chooseOverlapMs, isRollingBack, resolveUpdate } from '../../../model/update-config.js';
 import type { Draft } from './draft.js';
 import { Outdated } from './outdated.js';
-import { findPredecessor } from './serving.js';
+import { expectRepair, findPredecessor } from './serving.js';
 import type { Slot } from './slots.js';
 import { awaitNodes } from './stale-nodes.js';
 import { isUpdating } from './task-state.js';
@@ -174,7 +174,7 @@ function replaceSlot(
   const [first] = slot.live;
   if (first === undefined) return;
   const keeps = order === 'start-first' ? slot.live.find(isRunning) : undefined;
-  const predecessor = findPredecessor(draft, slot.rows);
+  const predecessor = expectRepair(draft, findPredecessor(draft, slot.rows));
   draft.atomically(() => {
     for (const task of slot.live)
       if (task !== keeps && outdated.has(task)) draft.desire(task, 'shutdown');

@@ -7,7 +7,7 @@
  */
 import { entryOf } from '../../../base/collections.js';
 import { IMPORT_PENDING_LABEL } from '../../../model/import-pin.js';
-import { READINESS_LEVEL } from '../../../model/readiness.js';
+import { READINESS_LEVEL, usesHeuristics } from '../../../model/readiness.js';
 import type {
   ServiceObject,
   ServiceSpec,
@@ -61,29 +61,78 @@ export function chooseTarget(
 
   const replaced = findStanding(state, row, atMs);
   const { previous, degradedSinceMs = row.updatedAtMs } = row.standings ?? {};
-  const isWorse =
-    row.previousSpec !== undefined &&
-    !isSameVersion(row.spec, row.previousSpec) &&
-    RANK[replaced] < RANK[previous ?? 'untried'] &&
-    (replaced !== 'degraded' || atMs - degradedSinceMs < DEGRADED_MS_MAX);
+  const isWorse = isWorseThanTarget(row, replaced, atMs - degradedSinceMs);
   const isSkipped = isWorse || (isOvertaking && hasRollbackTarget(row));
   const keepsPrevious = spec !== undefined && (isRepeated || isSkipped) && !dropsPrevious;
-
   const next = spec ?? row.previousSpec ?? row.spec;
-  const isKept = isSameVersion(next, row.spec);
-  // The tasks of a running update can still fail their monitor period.
-  const settled =
-    row.updateStatus?.state === 'updating' && replaced === 'served' ? undefined : replaced;
-  const current = isKept ? settled : isSameVersion(next, row.previousSpec) ? previous : undefined;
-  // A change of labels or replicas can always be undone, because that starts no other version.
-  const target = keepsPrevious ? previous : isKept && replaced === 'failed' ? 'unready' : replaced;
+  const target = keepsPrevious ? previous : rateAsTarget(row, next, replaced, isWorse);
   return {
     keepsPrevious,
     standings: {
-      ...(current && { current }),
+      ...describeNext(row, next, replaced, isWorse),
       ...(target && { previous: target }),
       ...(keepsPrevious && replaced === 'degraded' && { degradedSinceMs }),
     },
+  };
+}
+
+const hasIngressPort = ({ endpoint }: ServiceSpec) =>
+  endpoint?.ports?.some(({ publishMode }) => publishMode === 'ingress') === true;
+
+/** A version without a hostname or port "serves" by running, which says nothing about one that adds them. */
+const isComparable = (spec: ServiceSpec, reference: ServiceSpec) =>
+  hasHostName(spec) ? hasHostName(reference) : hasIngressPort(spec) && hasIngressPort(reference);
+
+function isWorseThanTarget(
+  { spec, previousSpec, standings }: ServiceObject,
+  standing: Standing,
+  degradedMs: number,
+): boolean {
+  if (previousSpec === undefined || isSameVersion(spec, previousSpec)) return false;
+  if (RANK[standing] >= RANK[standings?.previous ?? 'untried']) return false;
+  return (
+    standing !== 'degraded' || (isComparable(spec, previousSpec) && degradedMs < DEGRADED_MS_MAX)
+  );
+}
+
+/** Returns the standing with which the replaced version becomes the target. No rollback returns to a `failed` one. */
+function rateAsTarget(
+  row: ServiceObject,
+  next: ServiceSpec,
+  replaced: Standing,
+  isWorse: boolean,
+): Standing {
+  // A change of labels or replicas can always be undone, because that starts no other version.
+  if (isSameVersion(next, row.spec)) return replaced === 'failed' ? 'unready' : replaced;
+  // A version that was deployed with `shoal.ready-timeout=off`, such as a maintenance page, is meant to be degraded.
+  const isIntended = !usesHeuristics(row.spec.labels) && row.standings?.current !== 'failed';
+  return replaced === 'degraded' && isWorse && !isIntended ? 'failed' : replaced;
+}
+
+/** Returns what is already known about the version that a write makes current. */
+function describeNext(
+  row: ServiceObject,
+  next: ServiceSpec,
+  replaced: Standing,
+  isWorse: boolean,
+): Standings {
+  const {
+    spec,
+    previousSpec = spec,
+    updateStatus: status,
+    standings: { previous, isRepair } = {},
+  } = row;
+  if (isSameVersion(next, spec)) {
+    // The tasks of a running update can still fail their monitor period.
+    const isSettled = status?.state !== 'updating' || replaced !== 'served';
+    return { ...(isSettled && { current: replaced }), ...(isRepair && { isRepair }) };
+  }
+  const isStillDown =
+    replaced === 'served' && status?.state !== 'completed' && status?.verdict?.isDown;
+  const reference = isWorse && previous === 'served' ? previousSpec : isStillDown && spec;
+  return {
+    ...(previous && isSameVersion(next, previousSpec) && { current: previous }),
+    ...(reference && isComparable(next, reference) && { isRepair: true }),
   };
 }
 
@@ -119,7 +168,14 @@ function findStanding(state: ReadonlyState, row: ServiceObject, atMs: number): S
       ? true
       : runningAtMs !== undefined && endedAtMs - runningAtMs > provenMs,
   );
-  if (ran.length > 0) return ran.every((task) => task.status.outage) ? 'degraded' : 'served';
+  // A task that was started by release 0.7 reports failing probes only as a warning.
+  const isDegraded = ({ status: { outage, serving } }: TaskObject) =>
+    outage !== undefined ||
+    (hasHostName(row.spec) &&
+      serving?.warning !== undefined &&
+      !serving.answersWell &&
+      row.spec.labels['shoal.check'] === undefined);
+  if (ran.length > 0) return ran.every(isDegraded) ? 'degraded' : 'served';
   if (status?.state === 'completed' && status.verdict?.finding === undefined) return 'served';
   if (known === 'degraded') return known;
   const isOnRecord =

@@ -1,6 +1,6 @@
 /** Store rules that tie an update's status, and with it "continue anyway", to exactly one update (ADR 97). */
 import type { ServiceObject, ServiceSpec, UpdateStatus } from '../../../model/service-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
+import { readReason, writeReason } from '../../../model/task-reasons.js';
 import { VERDICT_LEVEL } from '../../../model/updates/verdict.js';
 import { clusterLevel } from './level.js';
 import { isSameVersion, listOwnTasks } from './rollback-target.js';
@@ -52,6 +52,9 @@ export function continueStatus(
   const open = status?.state.endsWith('completed') ? undefined : status;
   const work = open ? 'update' : findWork(state, row);
   if (row.job || status?.isUnchecked || work === undefined) return undefined;
+  // Crashes still count, so only a pause after a readiness timeout is lifted.
+  if (open && !isRunning(open) && !readReason('notReady', open.verdict?.finding?.evidence))
+    return undefined;
   const isRollback = open?.state.startsWith('rollback') === true;
   const rolledBackFor = open?.verdict?.rolledBackFor;
   return {

@@ -6,6 +6,7 @@ import {
   type UpdateStatus,
 } from '../../../../src/model/service-model.js';
 import type { TaskId } from '../../../../src/model/swarm-model.js';
+import { networkId, networkSpec } from '../../support.js';
 import { serviceSpec } from './commands.js';
 import { refusalOf, TestStore } from './test-store.js';
 
@@ -19,12 +20,30 @@ const OVERDUE = {
   ports: '',
   fix: '',
 } as const;
+const ENDPOINT = {
+  mode: 'vip',
+  ports: [{ protocol: 'tcp', targetPort: 80, publishedPort: 8080, publishMode: 'ingress' }],
+} as const;
+/** A version that ends in 0 publishes no port. */
 const specOf = (image: string, more: Partial<ServiceSpec> = {}) =>
-  serviceSpec('web', { task: { container: { image } }, ...more });
+  serviceSpec('web', {
+    task: { container: { image } },
+    ...(!image.endsWith('0') && { endpoint: ENDPOINT }),
+    ...more,
+  });
 
 /** One replica. The name of a version says what its task does. */
 class History extends TestStore {
   tasks: TaskId[] = [];
+
+  constructor(level: number) {
+    super(level);
+    this.run({
+      kind: 'network_create',
+      id: networkId(1),
+      spec: networkSpec('ingress', { ingress: true, attachable: false }),
+    });
+  }
 
   get web() {
     return this.service('web');
@@ -81,7 +100,9 @@ t.test('the rollback target is the last version that served', async (t) => {
     ['good1 good2 good3', 'good2'],
     ['good1 good2 label', 'good2'],
     ['good1 good2 back', 'good2'],
-    ['good1 once good3', 'once'],
+    ['good1 once0 good3', 'once0'],
+    ['good1 once good3', 'good1'],
+    ['good0 closed1 closed2', 'closed1'],
     ['good1 unused good3', 'unused'],
     ['good1 crash good3', 'good1'],
     ['good1 slow good3', 'good1'],
@@ -108,7 +129,13 @@ t.test('the rollback target is the last version that served', async (t) => {
 
 t.test('a rollback is refused only if its target has failed and never served', async (t) => {
   const refusal = (script: string) => refusalOf(() => play(script).revert('web'));
-  for (const script of ['crash1 crash2', 'deaf good', 'good crash back', 'crash label good'])
+  for (const script of [
+    'crash1 crash2',
+    'deaf good',
+    'good crash back',
+    'good closed back',
+    'crash label good',
+  ])
     t.match(refusal(script), /^service web: the previous version has never served/, script);
   for (const script of [
     'slow good',
@@ -118,6 +145,36 @@ t.test('a rollback is refused only if its target has failed and never served', a
     'good1 wait forget then-crash good2',
   ])
     t.equal(refusal(script), undefined, script);
+});
+
+t.test('a version that replaces a broken one must serve, if an earlier one did', async (t) => {
+  for (const script of ['good crash slow', 'good closed slow', 'good deaf crash slow label'])
+    t.equal(play(script).web.standings?.isRepair, true, script);
+  for (const script of [
+    'good slow',
+    'good0 crash slow',
+    'closed crash slow',
+    'good1 crash good2 slow',
+  ])
+    t.equal(play(script).web.standings?.isRepair, undefined, script);
+});
+
+t.test('"continue anyway" lifts a pause after a timeout, but not after a crash', async (t) => {
+  for (const [evidence, state] of [
+    ['task: non-zero exit (1)', 'paused'],
+    ['not ready after 120 s: port 80 is closed; it listens on no port: see its logs', 'updating'],
+  ] as const) {
+    const store = play('good crash');
+    const { id, specVersion } = store.web;
+    const verdict = { state: 'paused', finding: { cause: 'task-failed', evidence } } as const;
+    store.run({
+      kind: 'service_status',
+      id,
+      specVersion,
+      updateStatus: { state: 'paused', message: '', verdict },
+    });
+    t.equal(store.play('continue').web.updateStatus?.state, state);
+  }
 });
 
 t.test('a caller who may not run the target does not keep it', async (t) => {
@@ -166,7 +223,7 @@ t.test('"continue anyway" lasts for one update', async (t) => {
 t.test(
   'a rollback that returns a service to another stack is recorded in the one that it leaves',
   async (t) => {
-    const store = new TestStore(11);
+    const store = new History(11);
     store.create(specOf('a', { labels: { [NAMESPACE_LABEL]: 'one' } }));
     store.update(specOf('b', { labels: { [NAMESPACE_LABEL]: 'two' } }));
     store.setUpdate('web', 'rollback_started');

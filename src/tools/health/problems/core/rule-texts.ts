@@ -439,7 +439,7 @@ export const createSwarmProblem = defineProblems({
     stored: NonNullable<ServiceFacts['stored']>;
     verdict: UpdateVerdict;
   }) => ({
-    text: `the ${isRollingBack(stored) ? 'rollback' : 'update'} of ${stored.spec.name} is held, because ${verdict.finding?.cause === 'not-serving' ? 'the restored version is not serving' : 'requests fail with 5xx'}`,
+    text: `the ${isRollingBack(stored) ? 'rollback' : 'update'} of ${stored.spec.name} is held, because ${verdict.finding?.cause === 'not-serving' ? 'no task is serving' : 'requests fail with 5xx'}`,
     evidence: [verdict.finding?.evidence ?? []].flat(),
     remedy: verdict.remedy ?? `run 'shoal service inspect --pretty ${stored.spec.name}'`,
   }),
