@@ -1,12 +1,14 @@
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createServer, type RequestListener } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
 import { enterSwarm, type KnownSwarm } from '../../src/cli/client/known-swarms.js';
 import { identifyServer, isEngineAddress } from '../../src/cli/remote/docker-setting.js';
 import { SSH_LOGIN_PATH } from '../../src/model/access.js';
+import { skipUnless } from '../support/prerequisites.js';
 import { scratch, startShoal } from './shoal.js';
 import { cannotRunSshd, setUpSshd } from './sshd.js';
 
@@ -48,7 +50,8 @@ const HIDE = 'mount -t tmpfs none /run && mount -t tmpfs none /var/lib && exec "
 const AS_LAPTOP = ['unshare', '--mount', 'sh', '-c', HIDE, 'sh'];
 
 t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, async (t) => {
-  const sshd = setUpSshd(t);
+  const engineSocket = join(scratch(t), 'engine');
+  const sshd = setUpSshd(t, [`DOCKER_HOST=unix://${engineSocket}`]);
   const [XDG_CONFIG_HOME, DOCKER_CONFIG] = [scratch(t), scratch(t)];
   const file = join(XDG_CONFIG_HOME, 'shoal/swarms.json');
   mkdirSync(join(XDG_CONFIG_HOME, 'shoal'));
@@ -70,7 +73,8 @@ t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, 
       const send = (body: unknown) => response.end(JSON.stringify(body));
       response.setHeader('server', name === 'e' ? 'Docker/28' : 'Shoal/0');
       if (name === 's') response.setHeader('shoal-stale', 9000);
-      if (method !== 'GET' && !url.startsWith(SSH_LOGIN_PATH)) writes.push(name);
+      const isRead = method === 'GET' || method === 'HEAD';
+      if (!isRead && !url.startsWith(SSH_LOGIN_PATH)) writes.push(name);
       if (url.includes('/cut') && method !== 'GET') socket.destroy();
       else if (name === 'd') t.teardown(() => socket.destroy());
       else if (url === '/shoal/v1/status')
@@ -219,13 +223,38 @@ t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, 
     });
   });
 
+  const link = `mkdir /run/shoal && ln -s ${sshd.folder}/a /run/shoal/docker.sock && exec "$@"`;
+  const asNode = [...AS_LAPTOP, 'sh', '-c', link, 'sh'];
+  const refused = { code: 2, written: /^$/, stderr: /--context/ };
+  const own = { code: 0, written: /^a$/ };
+
+  await t.test('pass over a build host', { skip: skipUnless('docker') }, async (t) => {
+    const shoal = join(sshd.folder, 'remote/shoal');
+    renameSync(shoal, `${shoal}.absent`);
+    t.teardown(() => renameSync(`${shoal}.absent`, shoal));
+    const engine = createServer((_, response) => response.setHeader('server', 'Docker/28').end());
+    await once(engine.listen(0, '127.0.0.1'), 'listening');
+    t.teardown(() => engine.close());
+    const tcp = `tcp://127.0.0.1:${(engine.address() as AddressInfo).port}`;
+    const writeOnNode = (host: string) => {
+      useContext('build', host);
+      return run('node rm q', { DOCKER_CONTEXT: 'build' }, asNode);
+    };
+    for (const host of [tcp, url('e')]) t.match(await writeOnNode(host), own, host);
+    for (const host of [url('x'), url('dead'), 'ssh://root@closed'])
+      t.match(await writeOnNode(host), refused, host);
+    // The ssh host shares /var/lib with its client, so the client's command decides whether it is a node.
+    symlinkSync(join(sshd.folder, 'e'), engineSocket);
+    t.match(await writeOnNode('ssh://root@node'), own, 'without a path');
+    const bothNodes = [...asNode, 'sh', '-c', 'mkdir /var/lib/shoal && exec "$@"', 'sh'];
+    t.match(await run('node rm q', { DOCKER_CONTEXT: 'build' }, bothNodes), refused, 'a node');
+
+    remember(ours('z'));
+    const { stderr } = await run('node upgrade --dry-run', { DOCKER_HOST: tcp });
+    t.match(stderr, /no manager of the swarm in/, 'host setup tries the remembered swarm');
+  });
+
   await t.test('on a node, fail if DOCKER_CONTEXT may name another swarm', async (t) => {
-    const link = `mkdir /run/shoal && ln -s ${sshd.folder}/a /run/shoal/docker.sock && exec "$@"`;
-    const asNode = [...AS_LAPTOP, 'sh', '-c', link, 'sh'];
-    const [refused, own] = [
-      { code: 2, written: /^$/, stderr: /--context/ },
-      { code: 0, written: /^a$/ },
-    ];
     for (const [name, expected] of Object.entries({ x: refused, dead: refused, b: own, e: own })) {
       useContext(name);
       t.match(await run('node rm q', { DOCKER_CONTEXT: name }, asNode), expected, name);

@@ -13,7 +13,7 @@ import { formatDestination, parseDestination, type SshDestination } from './ssh-
 export const SOCKET_DEFAULT = '/run/shoal/docker.sock';
 export const CONTEXT_SCHEME = 'context://';
 /** One of these exists on a node, also while its agent is down. */
-const NODE_FOLDERS = ['/run/shoal', '/var/lib/shoal'];
+export const NODE_FOLDERS = ['/run/shoal', '/var/lib/shoal'];
 const VARIABLES = ['SHOAL_SOCKET', 'SHOAL_HOST', 'DOCKER_HOST', 'DOCKER_CONTEXT'];
 
 export type AgentEndpoint = { readonly context?: string } & (

@@ -1,16 +1,22 @@
 // On a laptop, DOCKER_HOST and docker's contexts usually name the local container engine, which is often stopped. Only
 // such a setting may be passed over. Any other may be meant for a swarm, such as a forwarded socket whose tunnel is down.
 import { request } from 'node:http';
+import type { Duplex } from 'node:stream';
 import { attempt } from '../../base/attempt.js';
+import { quoteWords } from '../../base/shell-words.js';
 import {
   addressOfContext,
   CONTEXT_SCHEME,
   chooseAddress,
+  NODE_FOLDERS,
   parseAgentAddress,
   SOCKET_DEFAULT,
 } from '../client/address.js';
 import { AgentClient } from '../client/agent-client.js';
 import { createDialer, isAgent } from '../client/dialer.js';
+import { PendingSocket } from '../client/pending-socket.js';
+import { joinSession, SshConnection } from '../client/ssh.js';
+import type { SshDestination } from '../client/ssh-words.js';
 import { usage } from '../error.js';
 
 const PING_MS_MAX = 10_000;
@@ -44,11 +50,24 @@ export async function identifyServer(address: string): Promise<Server> {
   if (endpoint === undefined) return 'absent';
   // Without a path, SSH leads to the agent's socket, so no login is needed to tell.
   if (endpoint.kind === 'ssh' && endpoint.path === SOCKET_DEFAULT) return 'unknown';
+  return pingServer(() => createDialer(endpoint, {}).connect());
+}
+
+/** Connects as docker does, which needs no Shoal on the host. Without a path, a node's address stands for its agent. */
+async function isSshEngine(destination: SshDestination, path: string): Promise<boolean> {
+  const script =
+    path === SOCKET_DEFAULT
+      ? [...NODE_FOLDERS.map((dir) => `[ ! -e ${dir} ]`), 'docker system dial-stdio'].join(' && ')
+      : quoteWords(['docker', '--host', `unix://${path}`, 'system', 'dial-stdio']);
+  const ssh = new SshConnection(destination, { mayReuse: true });
+  const server = await pingServer(() => new PendingSocket(ssh.start(script).then(joinSession)));
+  ssh.close();
+  return server === 'engine';
+}
+
+function pingServer(createConnection: () => Duplex): Promise<Server> {
   return new Promise((resolve) => {
-    const ping = request({
-      path: '/_ping',
-      createConnection: () => createDialer(endpoint, {}).connect(),
-    });
+    const ping = request({ path: '/_ping', createConnection });
     ping.setTimeout(PING_MS_MAX, () => ping.destroy());
     ping.on('error', ({ code = '' }: NodeJS.ErrnoException) =>
       resolve(['ENOENT', 'ECONNREFUSED', 'ENOTSOCK'].includes(code) ? 'absent' : 'unknown'),
@@ -98,6 +117,7 @@ export async function checkIgnoredContext(name: string): Promise<void> {
   const address = addressOfContext(name);
   const endpoint = parseAgentAddress(address, process.env);
   if (endpoint.kind === 'unix' && endpoint.path === SOCKET_DEFAULT) return;
+  if (endpoint.kind === 'ssh' && (await isSshEngine(endpoint.destination, endpoint.path))) return;
   if (await findEngine(address)) return;
   const [own, named] = await Promise.all(
     [SOCKET_DEFAULT, address].map((one) =>
@@ -106,6 +126,6 @@ export async function checkIgnoredContext(name: string): Promise<void> {
   );
   if (named?.members?.some(({ id }) => id === own?.node)) return;
   throw usage(
-    `DOCKER_CONTEXT=${name} does not lead to this node's swarm: pass '--context ${name}' before the command to use that context, or set SHOAL_SOCKET=${SOCKET_DEFAULT} for this node`,
+    `DOCKER_CONTEXT=${name} leads neither to a plain container engine nor to this node's swarm: pass '--context ${name}' before the command to use that context, or set SHOAL_SOCKET=${SOCKET_DEFAULT} for this node`,
   );
 }

@@ -28,7 +28,7 @@ import {
   guessDestination,
   listManagers,
 } from '../../cli/remote/default-swarm.js';
-import { isEngineAddress, namesNoSwarm } from '../../cli/remote/docker-setting.js';
+import { identifyServer, isEngineAddress, namesNoSwarm } from '../../cli/remote/docker-setting.js';
 import { doctor } from '../health/diagnose/cli/doctor.js';
 import { compareReleases } from './core/checks.js';
 import { isManagerNode, versionOf } from './core/plan.js';
@@ -234,6 +234,7 @@ async function findSelected(
       return explain(error);
   }
   if (isOwn) throw suggestNewSwarm(`the agent at ${address} is not a swarm manager`);
+  if (endpoint.kind === 'tcp' && (await identifyServer(address)) === 'engine') return undefined;
   if (readKnownSwarms().length > 0 && !(await namesNoSwarm()))
     throw unfinished(
       `docker's settings name ${address}, where no Shoal manager responds: set SHOAL_HOST to a manager, or to the first host of a new swarm`,
