@@ -116,6 +116,8 @@ export class NodeNetwork {
       dataplane.commandPaths({ kind: 'control', peer, bytes: new Uint8Array(bytes) });
     this.portUsage = new PortUsage({
       send,
+      tookOverAtMs: rows.of('links').size > 0 ? performance.now() : undefined,
+      listDialed: async () => (await dataplane.outcomes()).map(({ subject }) => subject),
       // Flows of the kernel path, of the proxy, and of earlier data processes.
       readCounters: () => [
         ...options.listeners.ingress.ports.stats().ports,

@@ -1,19 +1,27 @@
 import t from 'tap';
-import { PortUsage } from '../../src/data-process/port-usage.js';
+import { PortUsage, type PortUsageOptions } from '../../src/data-process/port-usage.js';
 import { decodeGatewayMessage } from '../../src/features/routes/wire/messages.js';
+import { EXPECTED_MS } from '../../src/model/outcomes.js';
 import { fc } from '../support/properties.js';
 
 const port = (serviceId: string, accepted: number, active = 0) => ({ serviceId, accepted, active });
 
 /** The first `lost` messages do not arrive, and replies appear to come from `replier`. */
-function connect(counters: ReturnType<typeof port>[], { lost = 0, replier = 'edge' } = {}) {
+function connect(
+  counters: ReturnType<typeof port>[],
+  { lost = 0, replier = 'edge' } = {},
+  more: Partial<PortUsageOptions> = {},
+) {
   const sent: Uint8Array[] = [];
   const leader: PortUsage = new PortUsage({
     readCounters: () => [],
+    listDialed: async () => [],
     send: (_, bytes) => sent.push(bytes) > lost && edge.receive('leader', bytes),
   });
   const edge = new PortUsage({
     readCounters: () => counters,
+    listDialed: async () => [],
+    ...more,
     send: (_, bytes) => sent.push(bytes) > lost && leader.receive(replier, bytes),
   });
   return { ask: () => leader.ask('edge'), edge, sent };
@@ -30,6 +38,21 @@ t.test('a node names the services with past or open flows, despite packet loss',
   t.strictSame(await ask(), ['closed', 'opened']);
   t.strictSame(sent.filter(decodeGatewayMessage), [], 'route gateways ignore the messages');
   t.strictSame(await connect([]).ask(), []);
+});
+
+t.test('clients of VIPs count, and so does every service while they are unknown', async (t) => {
+  const ask = (more: Partial<PortUsageOptions>) => connect([], {}, more).ask();
+  t.strictSame(await ask({ listDialed: async () => ['dialed-1'] }), ['dialed']);
+  t.strictSame(await ask({ listDialed: () => Promise.reject(new Error('closed')) }), ['']);
+  t.strictSame(await ask({ tookOverAtMs: performance.now() }), ['']);
+  t.strictSame(await ask({ tookOverAtMs: performance.now() - EXPECTED_MS }), []);
+});
+
+t.test('queries do not queue up behind a packet thread that hangs', async (t) => {
+  let reads = 0;
+  const { ask } = connect([], {}, { listDialed: () => new Promise(() => reads++) });
+  t.equal(await ask(), undefined);
+  t.equal(reads, 1);
 });
 
 t.test('too many services count as all', async (t) => {

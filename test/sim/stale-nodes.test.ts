@@ -10,6 +10,7 @@ import {
   type NodeState,
 } from '../../src/model/swarm-model.js';
 import { nodeOf } from '../control/orchestrate/objects.js';
+import { PUBLISHED } from '../control/orchestrate/sketches.js';
 import { serviceId, serviceSpec } from '../control/store/core/commands.js';
 import { networkId, networkSpec } from '../control/support.js';
 import { ClusterWorld, type Conditions } from './cluster/world.js';
@@ -36,6 +37,8 @@ interface Options {
   readonly level?: number;
   /** The network of the task on `edge`. The service is on network 1. */
   readonly clientNetwork?: number;
+  /** What `edge` replies about its clients. With this, the service publishes a port. */
+  readonly usedServices?: readonly string[];
 }
 
 class Swarm {
@@ -47,8 +50,15 @@ class Swarm {
     replicas = 1,
     level = 10,
     clientNetwork = 1,
+    usedServices,
   }: Options = {}) {
-    const world = new ClusterWorld(seed, { orchestrator: Orchestrator, conditions: CONDITIONS });
+    class Informed extends Orchestrator {
+      override step(...input: Parameters<Orchestrator['step']>) {
+        this.staleNodes.setUsedServices(EDGE, usedServices);
+        super.step(...input);
+      }
+    }
+    const world = new ClusterWorld(seed, { orchestrator: Informed, conditions: CONDITIONS });
     this.world = world;
     world.changeLeader(1);
     world.store.apply([{ kind: 'cluster_level', level }], 0);
@@ -57,6 +67,8 @@ class Swarm {
         [{ kind: 'network_create', id: networkId(n), spec: networkSpec(`net${n}`) }],
         0,
       );
+    const ingress = networkSpec('ingress', { ingress: true, attachable: false });
+    world.store.apply([{ kind: 'network_create', id: networkId(3), spec: ingress }], 0);
     for (const node of ['a', 'b', 'edge'].map((name) => nodeOf(name)))
       world.addNode({ ...node, description: { ...node.description, featureLevel: level } });
     const task = (network: number, constraint: string) => ({
@@ -66,6 +78,7 @@ class Swarm {
     });
     const web = serviceSpec('web', {
       labels: SITE,
+      ...(usedServices && { endpoint: { mode: 'vip', ...PUBLISHED } }),
       mode: { kind: 'replicated', replicas },
       update: { parallelism: 1, order },
       task: task(1, `node.id!=${EDGE}`),
@@ -195,6 +208,48 @@ t.test('these do not delay an update', async (t) => {
     swarm.deploy();
     t.equal(swarm.run(12_000), 'completed v2', name);
   }
+});
+
+/** Returns a swarm that has begun an update while `edge` is stale and has no clients. */
+function deployPastIdleNode(options: Options = {}): Swarm {
+  const swarm = new Swarm({ level: 11, clientNetwork: 2, usedServices: [], ...options });
+  swarm.stopAgent();
+  swarm.deploy();
+  return swarm;
+}
+
+t.test('an update completes without an idle node, and keeps one batch for it', async (t) => {
+  for (let seed = 1; seed <= 8; seed++) {
+    const swarm = deployPastIdleNode({ seed, replicas: 3 });
+    t.equal(swarm.run(35_000), 'completed v1,v2,v2,v2', `seed ${seed}`);
+    swarm.setEdge(seed % 2 ? 'ready' : 'down');
+    t.equal(swarm.run(5000), 'completed v2,v2,v2');
+  }
+  t.equal(deployPastIdleNode({ order: 'stop-first' }).run(15_000), 'completed v2');
+});
+
+t.test('the reserve serves a late client, and never displaces the newer version', async (t) => {
+  const usedServices: string[] = [];
+  const swarm = deployPastIdleNode({ usedServices });
+  swarm.run(15_000);
+  usedServices.push(ID);
+  t.equal(swarm.run(10_000), 'completed v1,v2');
+  swarm.deploy({ task: { ...swarm.service.spec.task, container: { image: 'v3' } } });
+  t.equal(swarm.run(2000), `updating v1,v2 ${EDGE}`);
+  swarm.setEdge('ready');
+  t.equal(swarm.run(5000), 'updating v2,v3');
+  t.equal(swarm.run(15_000), 'completed v3');
+});
+
+t.test('a rollback reuses the reserve, and a drain waits even for an idle node', async (t) => {
+  const swarm = deployPastIdleNode();
+  swarm.run(15_000);
+  swarm.rollBack();
+  t.equal(swarm.run(15_000), 'rollback_completed v1');
+  const [home = EDGE] = swarm.nodeIds;
+  swarm.drain(home);
+  swarm.run(20_000);
+  t.strictSame(swarm.nodeIds, [home]);
 });
 
 t.test('an agent that stops long after the last task has started delays nothing', async (t) => {

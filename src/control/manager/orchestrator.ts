@@ -111,7 +111,7 @@ export class LeaderOrchestrator {
     const askStaleNodes = () => {
       for (const id of core.staleNodes.takeQueries(clock()))
         this.askPortUsage?.(id).then(
-          (used) => used && core.staleNodes.setUsedServices(id, used),
+          (used) => core.staleNodes.setUsedServices(id, used),
           (err) => this.#group.log.debug({ err, node: id }, 'port usage not queried'),
         );
     };

@@ -1,5 +1,9 @@
 import t from 'tap';
-import { awaitNodes, StaleNodes } from '../../../src/control/orchestrate/core/stale-nodes.js';
+import {
+  awaitBusyNodes,
+  awaitNodes,
+  StaleNodes,
+} from '../../../src/control/orchestrate/core/stale-nodes.js';
 import { storeDecision } from '../../../src/control/orchestrate/core/update-status.js';
 import { withoutWait } from '../../../src/control/orchestrate/core/update-waits.js';
 import type { UpdateStatus } from '../../../src/model/service-model.js';
@@ -92,13 +96,22 @@ t.test('a service waits for a stale node that exchanges traffic with it', async 
       ...sketch,
     });
     for (const stale of draft.scope.staleNodes) Object.assign(stale, { usedServices });
-    return awaitNodes(draft).length > 0;
+    return awaitBusyNodes(draft).length > 0;
   };
   t.notOk(waits([]), 'a port without clients');
   t.notOk(waits(['peer'], peer(on('p@b running', 'mesh'))), 'clients and tasks of another service');
   t.ok(waits(['peer', buildDraft({}).service.id.slice(0, 2)]), 'a port with clients');
   t.ok(waits([], peer(on('p@b running', 'front'))), 'no clients, but a task on its network');
   t.ok(waits([], { tasks: [on('t@b running', 'mesh')] }), 'no clients, but its own task');
+  const site = (...keys: string[]) => ({
+    ports: [],
+    view: {
+      attachmentsOnNode: () => keys.map((key) => ({ networkId: 'front' as NetworkId, key })),
+    },
+  });
+  t.notOk(waits(['peer'], site('task:p:front:route')), 'a proxy with visitors of another site');
+  t.ok(waits([buildDraft({}).service.id], site('task:p:front:route')), 'a proxy with visitors');
+  t.ok(waits([], site('task:p:front:route', 'guest')), 'a proxy and another attachment');
 });
 
 t.test('a stale node is asked for its clients, and its reply counts for one outage', async (t) => {

@@ -6,7 +6,7 @@ import {
   type NodeObject,
 } from '../../../model/swarm-model.js';
 import type { Draft } from './draft.js';
-import { isAllowed, Outdated } from './outdated.js';
+import { hasTakenOver, isAllowed, Outdated } from './outdated.js';
 import { shouldRestart } from './restart.js';
 import {
   isDown,
@@ -81,6 +81,7 @@ function settleSlot(
   // Two outdated tasks with different spec versions mean that a rolling update was interrupted by a newer one. The
   // interrupted version may never have worked, so do not stop the original task in favour of it.
   const isOvertaken = outdated.has(original) && original.specVersion !== replacement.specVersion;
+  if (isOvertaken && !isUnreachable && hasTakenOver(draft, replacement)) return;
   const isTakenOver = hasStarted(replacement) && !keepsOriginal && !isOvertaken;
   if (isTakenOver || (isUnreachable && outdated.has(original))) draft.desire(original, 'shutdown');
   else if (isUnreachable || (!outdated.has(original) && awaitsReport(draft, node, replacement)))

@@ -24,9 +24,12 @@ export interface StaleNode {
   readonly node: NodeObject;
   readonly sinceMs: number;
   readonly untilMs: number;
-  /** ID prefixes of the services that have had clients on its published ports. Absent until its data process replies. */
-  readonly usedServices?: readonly string[];
+  /** ID prefixes of the services that have had clients on its published ports or VIPs. Absent unless its data process replies. */
+  readonly usedServices?: readonly string[] | undefined;
 }
+
+/** A stale node that can exchange traffic with a service. It is idle if it is known not to have done so. */
+export type LinkedNode = StaleNode & { readonly isIdle: boolean };
 
 export interface DraftScope {
   readonly view: View;
@@ -112,7 +115,9 @@ export class Draft {
   /** When to reconcile the service again without a change, if ever. */
   wakeAtMs: number | undefined;
   /** Cache of `awaitNodes`: the stale nodes that matter for this service. */
-  staleNodes: readonly StaleNode[] | undefined;
+  staleNodes: readonly LinkedNode[] | undefined;
+  /** Replaced tasks that run only in case an idle stale node gets a client. An update completes despite them. */
+  readonly idleReserves = new Set<TaskId>();
   readonly #creations = new Map<TaskId, Creation>();
   #openGroup: OrchestrateCommand[] | undefined;
 

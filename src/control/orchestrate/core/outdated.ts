@@ -4,6 +4,7 @@ import { isUnplugged } from '../../../model/devices.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import type { NodeObject } from '../../../model/swarm-model.js';
 import { readSocketRights } from '../../../model/task-socket.js';
+import { chooseOverlapMs, resolveUpdate } from '../../../model/update-config.js';
 import type { Draft } from './draft.js';
 
 type Difference = 'none' | 'placement' | 'task';
@@ -38,6 +39,17 @@ export class Outdated {
       return 'task';
     return isSame(before, after) ? 'none' : 'placement';
   }
+}
+
+/**
+ * Returns whether a task of the previous version has served beyond its update's overlap. An older task of its replica
+ * is then only a reserve for a stale node, and must not get the traffic back in the next update.
+ */
+export function hasTakenOver({ service, nowMs }: Draft, task: TaskObject): boolean {
+  const { previousSpec: spec, standings } = service;
+  if (spec === undefined || standings?.previous !== 'served') return false;
+  const takeoverMs = (task.runningAtMs ?? 0) + chooseOverlapMs(spec, 'update', resolveUpdate(spec));
+  return task.status.state === 'running' && takeoverMs <= nowMs && isSame(task.spec, spec.task);
 }
 
 /** Returns whether the node satisfies the service's present constraints, and has not lost one of its devices. */

@@ -1,9 +1,11 @@
 /**
  * A node is *stale* while its agent is down or frozen and its host is up: the data process keeps serving, but learns of
  * no new task. Planned replacements wait for such a node (ADR 75), at most until its restart grace ends and it is down.
- * Every node opens every ingress port, so that alone is no reason to wait if the node reports that nobody uses the port.
+ * Every node opens every ingress port and runs the HTTP proxy. If that is its only link to a service, and it reports that
+ * the service has had no client there, it is *idle*, and an update proceeds without it.
  */
 
+import { taskIdOfRouteKey } from '../../../model/https/http-routes.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import {
   AGENT_RESTARTING_MESSAGE,
@@ -13,7 +15,7 @@ import {
   type NodeObject,
 } from '../../../model/swarm-model.js';
 import { HOLD_LEVEL, isUpdateChecked } from '../../../model/update-config.js';
-import type { Draft, StaleNode } from './draft.js';
+import type { Draft, LinkedNode, StaleNode } from './draft.js';
 import { isDown, isDrained, isFinished } from './task-state.js';
 
 /** A returning agent opens its session before it has the other nodes' endpoint records. */
@@ -51,7 +53,8 @@ export class StaleNodes {
     return due.map(({ node }) => node.id);
   }
 
-  setUsedServices(id: NodeId, usedServices: readonly string[]): void {
+  /** `undefined` means no reply. That voids the previous one, because clients may have arrived since. */
+  setUsedServices(id: NodeId, usedServices: readonly string[] | undefined): void {
     const known = this.#nodes.get(id);
     if (known !== undefined) this.#nodes.set(id, { ...known, usedServices });
   }
@@ -62,8 +65,8 @@ export class StaleNodes {
   }
 }
 
-/** Returns the stale nodes that exchange traffic with a service. A drained node is under maintenance, and does not count. */
-function findStaleNodes({ scope, service, tasks }: Draft): readonly StaleNode[] {
+/** Returns the stale nodes that can exchange traffic with a service. A drained node is under maintenance, and does not count. */
+function findStaleNodes({ scope, service, tasks }: Draft): readonly LinkedNode[] {
   const { view, staleNodes } = scope;
   if (staleNodes.length === 0 || view.featureLevel < HOLD_LEVEL) return [];
   if (!isUpdateChecked(service)) return [];
@@ -71,19 +74,22 @@ function findStaleNodes({ scope, service, tasks }: Draft): readonly StaleNode[] 
     [...all].flatMap((task) => (isFinished(task) ? [] : task.networks));
   const networkIds = new Set(listEndpoints(tasks.values()).map(({ networkId }) => networkId));
   const isPublished = service.endpoint.ports.some(({ publishMode }) => publishMode === 'ingress');
-  return staleNodes.filter(({ node, usedServices }) => {
-    if (isDrained(node)) return false;
+  return staleNodes.flatMap((stale) => {
+    const { node, usedServices } = stale;
     const attachments = [...view.attachmentsOnNode(node.id)];
     const local = [...view.tasksOnNode(node.id)];
-    const shared = [...attachments, ...listEndpoints(local)].filter(({ networkId }) =>
-      networkIds.has(networkId),
+    const endpoints: typeof attachments = [...attachments, ...listEndpoints(local)];
+    const shared = endpoints.filter(({ networkId }) => networkIds.has(networkId));
+    if (isDrained(node) || (!isPublished && shared.length === 0)) return [];
+    // The reply covers the ingress network, which carries only published ports, and the proxy, which dials only VIPs.
+    const ingress = attachments.find(({ key }) => key === INGRESS_KEY);
+    const isCovered = shared.every(
+      ({ networkId, key = '' }) =>
+        networkId === ingress?.networkId || taskIdOfRouteKey(key) !== undefined,
     );
     const mayHaveClients = usedServices?.some((prefix) => service.id.startsWith(prefix)) ?? true;
-    if (mayHaveClients || local.some((task) => task.serviceId === service.id && !isFinished(task)))
-      return isPublished || shared.length > 0;
-    // The ingress network carries only the traffic of published ports.
-    const ingress = attachments.find(({ key }) => key === INGRESS_KEY);
-    return shared.some(({ networkId }) => networkId !== ingress?.networkId);
+    const hasTask = local.some((task) => task.serviceId === service.id && !isFinished(task));
+    return { ...stale, isIdle: isCovered && !mayHaveClients && !hasTask };
   });
 }
 
@@ -92,9 +98,13 @@ function findStaleNodes({ scope, service, tasks }: Draft): readonly StaleNode[] 
  *
  * @param runningAtMs When the task became running; omitted for one that has yet to.
  */
-export function awaitNodes(draft: Draft, runningAtMs = Infinity): readonly StaleNode[] {
+export function awaitNodes(draft: Draft, runningAtMs = Infinity): readonly LinkedNode[] {
   draft.staleNodes ??= findStaleNodes(draft);
   const nodes = draft.staleNodes.filter(({ sinceMs }) => runningAtMs > sinceMs - DETECTION_MS);
   if (nodes.length > 0) draft.wakeAt(draft.nowMs + CHECK_MS);
   return nodes;
 }
+
+/** Like `awaitNodes`, without the idle nodes. Not for drains, which send clients to nodes that had none. */
+export const awaitBusyNodes = (draft: Draft, runningAtMs?: number): readonly StaleNode[] =>
+  awaitNodes(draft, runningAtMs).filter(({ isIdle }) => !isIdle);

@@ -186,7 +186,8 @@ function isFinished(draft: Draft, { status, progress, config }: Rollout): boolea
       return false;
     if (update === undefined) continue;
     // The new task is still starting, or the old one has not been told to stop.
-    if (doneAtMs === undefined || slot.live.length > 1) return false;
+    const live = slot.live.filter(({ id }) => !draft.idleReserves.has(id));
+    if (doneAtMs === undefined || live.length > 1) return false;
     endMs = Math.max(endMs, doneAtMs + config.delayMs + finalMonitorMs(config));
   }
   if (endMs > draft.nowMs) draft.wakeAt(endMs);

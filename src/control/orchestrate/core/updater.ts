@@ -16,15 +16,15 @@
  * Compare SwarmKit's update supervisor: https://github.com/moby/swarmkit/blob/master/design/orchestrators.md
  */
 
-import type { UpdateStatus } from '../../../model/service-model.js';
+import type { TaskObject, UpdateStatus } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { chooseOverlapMs, isRollingBack, resolveUpdate } from '../../../model/update-config.js';
 import type { Draft } from './draft.js';
-import { Outdated } from './outdated.js';
+import { hasTakenOver, Outdated } from './outdated.js';
 import { expectRepair, findPredecessor } from './serving.js';
 import type { Slot } from './slots.js';
-import { awaitNodes } from './stale-nodes.js';
+import { awaitBusyNodes, awaitNodes } from './stale-nodes.js';
 import { isUpdating } from './task-state.js';
 import {
   isRunning,
@@ -34,7 +34,13 @@ import {
   type RolloutConfig,
 } from './update-progress.js';
 import { storeDecision } from './update-status.js';
-import { decideUpdate, evaluateTraffic, findOutage, ruleOnOverdueTasks } from './update-verdict.js';
+import {
+  decideUpdate,
+  evaluateTraffic,
+  findOutage,
+  hasVerdicts,
+  ruleOnOverdueTasks,
+} from './update-verdict.js';
 import { withoutWait } from './update-waits.js';
 
 /**
@@ -51,6 +57,7 @@ export function update(
   const status = withoutWait(draft.service.updateStatus);
   const config = configOf(draft);
   const outdated = new Outdated(draft);
+  if (config.order === 'start-first') markIdleReserves(draft, slots, outdated);
   for (const slot of slots) stopSuperseded(draft, slot, outdated, config);
   if (status?.state === 'paused' || status?.state === 'rollback_paused') {
     ruleOnOverdueTasks(draft, [], config);
@@ -82,7 +89,7 @@ function advance(
     (lastMs, { update, doneAtMs = Infinity }) => (update ? Math.max(lastMs, doneAtMs) : lastMs),
     -Infinity,
   );
-  const awaited = awaitNodes(draft, hasOutdated ? undefined : lastDoneMs);
+  const awaited = awaitBusyNodes(draft, hasOutdated ? undefined : lastDoneMs);
   // A completed update keeps its status while it replaces a replica that was unreachable or frozen.
   if (isUpdating(status)) {
     const rollout = { status, progress, config, awaited };
@@ -104,6 +111,23 @@ function configOf(draft: Draft): RolloutConfig {
   return { ...config, overlapMs: chooseOverlapMs(spec, kind, config) };
 }
 
+/**
+ * Keeps the old tasks of the last batch for the first clients of an idle stale node, which knows no newer ones. Keeping
+ * those of every batch would exceed the update's parallelism, and could leave no room for the next.
+ */
+function markIdleReserves(draft: Draft, slots: readonly Slot[], outdated: Outdated): void {
+  if (draft.scope.staleNodes.length === 0 || !hasVerdicts(draft)) return;
+  const isCurrent = (task: TaskObject) => !outdated.has(task);
+  if (!slots.every(({ live }) => live.some(isCurrent))) return;
+  for (const { live } of slots) {
+    const [old] = live;
+    if (old === undefined || isCurrent(old) || !isRunning(old)) continue;
+    const nodes = awaitNodes(draft, live.find(isCurrent)?.runningAtMs);
+    if (nodes.some(({ isIdle, sinceMs }) => isIdle && (old.runningAtMs ?? 0) <= sinceMs))
+      draft.idleReserves.add(old.id);
+  }
+}
+
 /** Stops a replica's other tasks once an up-to-date one has taken over. */
 function stopSuperseded(draft: Draft, slot: Slot, outdated: Outdated, config: RolloutConfig): void {
   if (slot.live.length < 2) return;
@@ -117,13 +141,14 @@ function stopSuperseded(draft: Draft, slot: Slot, outdated: Outdated, config: Ro
   const isTakenOver = (isRunning(keep) && !overlaps) || config.order === 'stop-first';
   const isNeeded =
     evaluateTraffic(draft) !== undefined ||
-    (config.order === 'start-first' && awaitNodes(draft, keep.runningAtMs).length > 0);
+    (config.order === 'start-first' && awaitBusyNodes(draft, keep.runningAtMs).length > 0);
   // `keep` is the replica's up-to-date task. Only tasks created before it may keep running as fallbacks. A task created
   // after it belongs to a version that is being rolled back, and load balancers would prefer it as the newest.
   const reserves = isNeeded ? slot.live.slice(0, slot.live.indexOf(keep)) : [];
   for (const task of slot.live)
     if (
       task !== keep &&
+      !draft.idleReserves.has(task.id) &&
       ((isTakenOver && !reserves.includes(task)) || current.includes(task) || !isRunning(task))
     )
       draft.desire(task, 'shutdown');
@@ -173,7 +198,8 @@ function replaceSlot(
 ): void {
   const [first] = slot.live;
   if (first === undefined) return;
-  const keeps = order === 'start-first' ? slot.live.find(isRunning) : undefined;
+  const serving = slot.live.find((task) => hasTakenOver(draft, task)) ?? slot.live.find(isRunning);
+  const keeps = order === 'start-first' ? serving : undefined;
   const predecessor = expectRepair(draft, findPredecessor(draft, slot.rows));
   draft.atomically(() => {
     for (const task of slot.live)
