@@ -1,6 +1,7 @@
 import t from 'tap';
 import { serviceJson } from '../../../src/api/wire/service-json.js';
 import { describeFailedRollback, quoteHold } from '../../../src/cli/stack/verdict.js';
+import { reconcileReplicated } from '../../../src/control/orchestrate/core/services.js';
 import { slotsOf } from '../../../src/control/orchestrate/core/slots.js';
 import { update } from '../../../src/control/orchestrate/core/updater.js';
 import type { ServiceObject, TaskStatus, UpdateStatus } from '../../../src/model/service-model.js';
@@ -170,3 +171,17 @@ t.test(
     t.equal(conditions(site), undefined);
   },
 );
+
+t.test('a replica that a site gains during an update is compared with the others', async (t) => {
+  const conditions = (flag: string) => {
+    const serving = { tcp: [9090], udp: [], answersWell: true } as const;
+    const tasks = [
+      task(`t.1@a running${flag}`, { status: { state: 'running', atMs: 0, message: '', serving } }),
+    ];
+    const draft = buildDraft({ labels: { 'shoal.http.host': 'a.test' }, tasks });
+    reconcileReplicated(draft, 2);
+    return listCreated(draft).find(({ slot }) => slot === 2)?.predecessor;
+  };
+  t.strictSame(conditions(' outdated'), { tcp: [], udp: [] });
+  t.equal(conditions(''), undefined);
+});

@@ -2,10 +2,11 @@ import { isTerminal, type TaskObject } from '../../../model/service-model.js';
 import type { NodeId, TaskId } from '../../../model/swarm-model.js';
 import { mayOutliveRun } from './cut-off.js';
 import { offersDevices } from './devices.js';
-import type { Draft } from './draft.js';
+import type { Draft, TaskOptions } from './draft.js';
 import { isAllowed } from './outdated.js';
 import { restart } from './restart.js';
 import { awaitsRuntime, findUnfitNodes } from './runtimes.js';
+import { expectOfAddedReplica } from './serving.js';
 import { type Slot, slotsOf } from './slots.js';
 import {
   hasEndedByItself,
@@ -36,11 +37,12 @@ export function reconcileReplicated(draft: Draft, replicas: number): ReadonlySet
   const order =
     occupied.length > replicas && !draft.isPinned ? inScaleDownOrder(occupied) : occupied;
   const used = new Set<SlotKey>(occupied.map(({ key }) => key));
+  const predecessor = used.size < replicas ? expectOfAddedReplica(draft) : undefined;
   for (const slot of inFillOrder(draft, vacant)) {
     if (used.size >= replicas) break;
     if (used.has(slot)) continue;
     used.add(slot);
-    fillSlot(draft, { slot }, vacant.get(slot) ?? []);
+    fillSlot(draft, { slot, predecessor }, vacant.get(slot) ?? []);
   }
   for (const rows of vacant.values())
     if (!used.has(rows[0]?.slot ?? 0)) for (const task of rows) draft.desire(task, 'remove');
@@ -172,7 +174,7 @@ function needsRestart(draft: Draft, task: TaskObject): boolean {
 /** @param rows Previous tasks of the slot, which may still be stopping. */
 function fillSlot(
   draft: Draft,
-  target: { readonly slot: number; readonly nodeId?: NodeId },
+  target: Pick<TaskOptions, 'slot' | 'nodeId' | 'predecessor'>,
   rows: readonly TaskObject[],
 ): void {
   const isBlocked = target.nodeId === undefined && draft.unplacedCount >= UNPLACED_MAX;

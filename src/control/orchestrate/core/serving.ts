@@ -88,6 +88,20 @@ export function expectRepair(
   };
 }
 
+/**
+ * Returns the conditions for a replica that a site gains during an update. It need not open any port, but with a
+ * predecessor its node compares even a 4xx with the other replicas, so that a broken version gets no visitors.
+ */
+export function expectOfAddedReplica(draft: Draft): Predecessor | undefined {
+  if (!hasHostName(draft.service.spec)) return undefined;
+  const outdated = new Outdated(draft);
+  const other = findPredecessor(
+    draft,
+    [...draft.tasks.values()].filter((task) => outdated.has(task)),
+  );
+  return other?.answersWell && !other.standbyPorts ? { tcp: [], udp: [] } : undefined;
+}
+
 /** Returns the ports that not all replicas serve, such as those of a leader or the active one of a pair. */
 function listStandbyPorts(draft: Draft, old: TaskObject, serving: TaskServing): number[] {
   // The store has no startup times below the feature level of `standbyPorts`.
