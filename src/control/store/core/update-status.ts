@@ -1,4 +1,5 @@
 /** Store rules that tie an update's status, and with it "continue anyway", to exactly one update (ADR 97). */
+import { usesHeuristics } from '../../../model/readiness.js';
 import type { ServiceObject, ServiceSpec, UpdateStatus } from '../../../model/service-model.js';
 import { readReason, writeReason } from '../../../model/task-reasons.js';
 import { VERDICT_LEVEL } from '../../../model/updates/verdict.js';
@@ -38,6 +39,8 @@ export function keepRunningUpdate(
   // The docker CLI would take the end of a rollback for the failure of its own update.
   if (status.state === 'rollback_started' || isScaledToZero(spec) || !isSameVersion(spec, row.spec))
     return {};
+  // Adding `shoal.ready-timeout=off` has always abandoned a held update, instead of completing it.
+  if (usesHeuristics(row.spec.labels) && !usesHeuristics(spec.labels)) return {};
   const { hold: _, awaitedNodes: __, verdict: ___, ...kept } = status;
   return { updateStatus: { ...kept, state: 'updating', message: writeReason('updating') } };
 }

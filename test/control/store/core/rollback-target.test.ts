@@ -214,6 +214,8 @@ t.test('"continue anyway" lasts for one update', async (t) => {
     t.equal(decide(continued(), { state }), 'updating true', 'an earlier decision is ignored');
   }
   t.equal(continued().play('label').web.updateStatus?.isUnchecked, true);
+  const off = specOf('deaf', { labels: { 'shoal.ready-timeout': 'off' } });
+  t.equal(continued().update(off).updateStatus, undefined);
   t.equal(continued().play('good3').web.updateStatus, undefined);
   t.equal(continued().play('back').web.updateStatus?.isUnchecked, undefined);
   t.equal(play('good1 continue').web.updateStatus, undefined, 'nothing waits for a later update');
