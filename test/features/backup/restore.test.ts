@@ -91,7 +91,7 @@ t.test('incomplete data is never installed', async (t) => {
   await t.rejects(new Workspace(store, { ...JOB, isDump: true }).install(), /wrote nothing/);
   t.strictSame(readdirSync(live), []);
 
-  symlinkSync(live, join(dir, 'link'));
+  symlinkSync(join(dir, 'missing'), join(dir, 'link'));
   const linked = { ...JOB, sources: [{ name: 'a', source: join(dir, 'link/') }] };
   await t.rejects(new Workspace(store, linked).stage(extract, signal), /symbolic link/);
   await t.resolves(new Workspace(store, { ...linked, isDrill: true }).stage(extract, signal));

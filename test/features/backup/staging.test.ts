@@ -71,3 +71,13 @@ t.test('a staged mount keeps its options, unless a drill turns a bind into a vol
     tmpfs,
   ]);
 });
+
+t.test('the loader does not bind a staged volume to the live directory', async (t) => {
+  const volume = {
+    noCopy: true,
+    driver: { name: 'local', options: { o: 'bind', device: '/srv' } },
+  };
+  const mounts: Mount[] = [{ type: 'volume', source: 'data', target: '/d', volume }];
+  const { container } = loaderOf({ container: { image: 'pg', mounts } }).task;
+  t.strictSame(container.mounts?.[0]?.volume, { noCopy: true });
+});

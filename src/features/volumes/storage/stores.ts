@@ -10,6 +10,7 @@ import * as z from 'zod';
 import { conflict, requestJson, type Upstream } from '../../../api/index.js';
 import { errorCode } from '../../../base/error.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
+import { findBoundDirectory } from '../../../model/bound-volumes.js';
 import type { VolumeRuntime } from '../../../model/data-identity.js';
 import { isVolumeName } from '../../../model/pins.js';
 import type { Labels } from '../../../model/swarm-model.js';
@@ -21,6 +22,8 @@ export interface StoredVolume {
   readonly folder: string;
   readonly labels: Labels;
   readonly isForeign: boolean;
+  /** The host's directory that the engine mounts at `folder` while the volume is in use. */
+  readonly boundTo?: string | undefined;
   /** The task for whose container the engine has made this volume without a name. */
   readonly anonymousIn?: { readonly taskId: string; readonly target: string } | undefined;
   /** These running containers have it mounted. */
@@ -184,6 +187,7 @@ export function openEngineStore(engine: Upstream): VolumeStore {
         folder: Mountpoint,
         labels: Labels ?? {},
         isForeign: isForeign({ Driver, Options }),
+        boundTo: findBoundDirectory({ name: Driver, options: Options ?? {} }),
         anonymousIn: isAnonymous(Name) ? findMount(usersOf(Name), Name) : undefined,
         containers: usersOf(Name)
           .filter(({ State }) => !STOPPED_STATES.includes(State))

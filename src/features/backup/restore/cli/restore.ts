@@ -72,7 +72,7 @@ async function findGlobalReplicas(
 export async function restoreItem(client: AgentClient, request: RestoreRequest): Promise<void> {
   const { item, isDrill } = request;
   say(`${item}: restoring`);
-  const { backup, atMs, hostname, kept, unfilled, unrestored, changes } =
+  const { backup, atMs, hostname, kept, unfilled, unrestored, changes, restarted } =
     await operate<RestoreResult>(client, '/shoal/v1/backup/restore', request);
   say(`${item}: restored backup ${backup} of ${new Date(atMs).toISOString()} on ${hostname}`);
   for (const what of unrestored ?? []) say(`${item}: warning: could not restore ${what}`);
@@ -81,6 +81,8 @@ export async function restoreItem(client: AgentClient, request: RestoreRequest):
     say(
       `${item}: ${name} was not restored, because the dump has no data for it; its files are unchanged. To back it up, list its target in the label shoal.backup.files`,
     );
+  for (const name of restarted ?? [])
+    say(`${item}: ${name} mounts some of this data too, and restarts on the restored files`);
   for (const name of kept)
     say(`${item}: ${isDrill ? 'the scratch volume is' : 'the replaced data is kept as'} ${name}`);
 }

@@ -1,4 +1,5 @@
 /** Matches the mounts in a backup with those of a replica. The current spec says where data goes, never the repository. */
+import { findBoundDirectory } from '../../../../model/bound-volumes.js';
 import { isVolumeName, listDataMounts } from '../../../../model/pins.js';
 import type { ServiceSpec } from '../../../../model/service-model.js';
 import type { RestoreSource } from '../wire/requests.js';
@@ -35,9 +36,9 @@ export function matchSources(
   return pairs.flatMap(([one, mount]) => {
     if (mount === undefined) return [];
     const { source, volume } = mount;
-    // With its driver's options, a staged volume would be a second mount of the live data.
     if (
-      Object.keys(volume?.driver?.options ?? {}).length > 0 ||
+      (Object.keys(volume?.driver?.options ?? {}).length > 0 &&
+        !findBoundDirectory(volume?.driver)) ||
       source.includes('{{') ||
       !(isBind(source) || isVolumeName(source))
     )
@@ -49,6 +50,13 @@ export function matchSources(
     return { ...one, source, ...(isOther && { labels: volume?.labels ?? {} }) };
   });
 }
+
+/** Returns the directories to which the spec binds any of these volumes. */
+export const listBindings = (spec: ServiceSpec, slot: number, sources: readonly RestoreSource[]) =>
+  listDataMounts(spec, slot).flatMap(({ source, volume }) => {
+    const path = findBoundDirectory(volume?.driver);
+    return path && sources.some((one) => one.source === source) ? { volume: source, path } : [];
+  });
 
 /** A dump cannot be loaded into a read-only mount. */
 const canReceive = (mount: DataMount, one: RestoreSource, isDump: boolean) =>

@@ -42,6 +42,9 @@ export function describeLoader(
     if (!job.sources.some((one) => one.source === source))
       return { ...mount, source, readOnly: true };
     const staged = nameStaged(job, source);
+    // With its driver's options, a staged volume would be a second mount of the live data.
+    const { driver, ...volume } = mount.volume ?? {};
+    if (driver) return { ...mount, source: staged, volume };
     if (isBind(staged) === isBind(source)) return { ...mount, source: staged };
     return { type: 'volume', source: staged, target: mount.target };
   };

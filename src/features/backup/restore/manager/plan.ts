@@ -13,7 +13,7 @@ import { requireBackups } from '../../node/state.js';
 import { deriveNodeAccess } from '../../restic/keys.js';
 import { Repository } from '../../restic/repository.js';
 import { chooseLatest } from '../core/latest-backup.js';
-import { matchSources } from '../core/match-sources.js';
+import { listBindings, matchSources } from '../core/match-sources.js';
 import { listSharing, nameItem, type ServicePin, splitItem } from '../core/pin-changes.js';
 import type { RestoreJob, RestoreRequest } from '../wire/requests.js';
 import { findService } from './tasks.js';
@@ -92,6 +92,7 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
     isDump,
     access,
     sources,
+    bindings: service && listBindings(service.spec, pin.slot, sources),
     templates: global?.templates,
     attempt: randomBytes(4).toString('hex'),
     dataSnapshot: backup.dataSnapshot,
@@ -132,7 +133,10 @@ export function chooseNode(
     return !job.isDrill && isWanted;
   });
   // An older node would ignore these fields.
-  const level = job.filesSnapshot || job.templates?.length ? SPLIT_DUMP_LEVEL : BACKUP_LEVEL;
+  const level =
+    job.filesSnapshot || job.templates?.length || job.bindings?.length
+      ? SPLIT_DUMP_LEVEL
+      : BACKUP_LEVEL;
   const findObstacle = (node: NodeObject) => {
     const isHome = node.id === pin.nodeId;
     if (node.state !== 'ready') return 'is not ready';

@@ -6,7 +6,7 @@ import type { TaskObject } from '../../../../model/service-model.js';
 import { planReplicas } from '../../core/replicas.js';
 import { callNode, ownApi, post } from '../../node/call-node.js';
 import { holdBackups, requireBackups } from '../../node/state.js';
-import { planPinChanges } from '../core/pin-changes.js';
+import { planPinChanges, splitItem } from '../core/pin-changes.js';
 import { describeLoader, nameWorkspace } from '../core/staging.js';
 import {
   type RestoreJob,
@@ -17,7 +17,7 @@ import {
 } from '../wire/requests.js';
 import { chooseNode, findGroup, planRestore } from './plan.js';
 import { explainUnchanged, switchOver } from './switch-over.js';
-import { findService, removeLoader, stopUsers, withLoader } from './tasks.js';
+import { findService, removeLoader, replaceReaders, stopUsers, withLoader } from './tasks.js';
 
 /** The hold is a lease, so backups resume by themselves if this manager dies. */
 const HOLD_MS = 600_000;
@@ -81,14 +81,17 @@ async function restore(
       throw explainUnchanged(job.item, error);
     });
     signal.throwIfAborted();
-    const { kept = [] } = job.isDrill
-      ? await callStep(agent, node.id, { ...job, step: 'keep' })
-      : { kept: await replaceData(agent, node.id, job) };
+    const outcome = job.isDrill
+      ? { ...(await callStep(agent, node.id, { ...job, step: 'keep' })), restarted: [] }
+      : await replaceData(agent, node.id, job);
+    const { kept = [], restarted } = outcome;
+    unrestored.push(...(outcome.unrestored ?? []));
     return {
       backup: backup.id,
       atMs: backup.atMs,
       hostname: node.description.hostname,
       kept,
+      restarted,
       unfilled,
       unrestored,
       changes,
@@ -108,16 +111,26 @@ function chooseListenWait(tasks: readonly TaskObject[]): number {
   return LISTEN_MS_MAX[hasNoPorts ? 'other' : 'unknown'];
 }
 
-function replaceData(agent: AgentParts, nodeId: string, job: RestoreJob) {
+async function replaceData(agent: AgentParts, nodeId: string, job: RestoreJob) {
   const { manager } = agent.node;
-  return switchOver({
+  const replaced: TaskObject[] = [];
+  const unrestored: string[] = [];
+  let aliases: readonly string[] | undefined;
+  const kept = await switchOver({
     item: job.item,
     isMove: findGroup(manager, job.item).pin.nodeId !== nodeId,
-    step: (step) => callStep(agent, nodeId, { ...job, step, isLeased: true }),
+    async step(step) {
+      const response = await callStep(agent, nodeId, { ...job, step, isLeased: true });
+      aliases ??= response.aliases;
+      unrestored.push(...(response.unrestored ?? []));
+      return response;
+    },
     async stopUsers() {
       // This cancels a backup that was requested meanwhile. As a write, it also brings this manager's task list up to date.
       await extendHold(manager);
-      return stopUsers(manager, nodeId, job);
+      const { users, awaitStopped } = await stopUsers(manager, nodeId, { ...job, aliases });
+      replaced.push(...users);
+      return awaitStopped;
     },
     async changePins() {
       const plans = planReplicas(manager, requireBackups(manager).items);
@@ -126,6 +139,14 @@ function replaceData(agent: AgentParts, nodeId: string, job: RestoreJob) {
       if (changes.length > 0) await post(ownApi(agent), '/shoal/v1/pins', changes);
     },
   });
+  const readers = await replaceReaders(manager, nodeId, { ...job, aliases }).catch((error) => {
+    throw new Error(
+      `${errorMessage(error)}; the data is restored, but services that mount it read-only may see the old files: restart them with 'shoal service update --force SERVICE'`,
+    );
+  });
+  const restarted = new Set([...replaced, ...readers].map(({ serviceName }) => serviceName));
+  restarted.delete(splitItem(job.item).name);
+  return { kept, unrestored, restarted: [...restarted] };
 }
 
 const extendHold = async (manager: Manager) =>

@@ -8,8 +8,7 @@ import {
   slotName,
   type TaskObject,
 } from '../../../../model/service-model.js';
-import { STOP_MS_MAX, usesData } from '../core/data-users.js';
-import type { RestoreJob } from '../wire/requests.js';
+import { listMounted, type ReplacedData, STOP_MS_MAX, usesData } from '../core/data-users.js';
 
 const POLL_MS = 200;
 /** Includes the pull of an image. */
@@ -30,7 +29,7 @@ async function awaitStopped(manager: Manager, tasks: readonly TaskObject[]): Pro
 }
 
 /** The orchestrator replaces a removed task under any restart policy, and the replacement waits at the fence. */
-export async function stopUsers(manager: Manager, nodeId: string, job: RestoreJob) {
+export async function stopUsers(manager: Manager, nodeId: string, job: ReplacedData) {
   const { state } = manager.group.replica;
   const hasSuccessor = ({ serviceId, slot, createdAtMs }: TaskObject) =>
     manager
@@ -47,7 +46,20 @@ export async function stopUsers(manager: Manager, nodeId: string, job: RestoreJo
     return usesData(task, job);
   });
   await removeTasks(manager, users);
-  return () => awaitStopped(manager, users);
+  return { users, awaitStopped: () => awaitStopped(manager, users) };
+}
+
+/** No fence stops a task with a read-only bind mount. It is replaced after the swap, or it would keep the old files. */
+export async function replaceReaders(manager: Manager, nodeId: string, job: ReplacedData) {
+  const readers = [...manager.group.replica.state.rows('task')].filter(
+    (task) =>
+      task.nodeId === nodeId &&
+      !isTerminal(task.status.state) &&
+      !usesData(task, job) &&
+      listMounted(task).some((name) => job.aliases?.includes(name)),
+  );
+  await removeTasks(manager, readers);
+  return readers;
 }
 
 async function removeTasks(manager: Manager, tasks: readonly TaskObject[]) {

@@ -3,8 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
 import { isTerminal, slotName } from '../../../../model/service-model.js';
 import type { TaskId } from '../../../../model/swarm-model.js';
-import { STOP_MS_MAX, usesData } from '../core/data-users.js';
-import type { RestoreJob } from '../wire/requests.js';
+import { listMounted, type ReplacedData, STOP_MS_MAX, usesData } from '../core/data-users.js';
 import type { Workspace } from './workspace.js';
 
 const POLL_MS = 200;
@@ -17,8 +16,12 @@ const findStatus = (node: Node, taskId: string) =>
 /** The tasks of Docker's own swarm, or of an earlier installation, have the same label, but no manager stops them. */
 export const isOwnTask = (node: Node, taskId: string) => findStatus(node, taskId) !== undefined;
 
+/** Returns the sources of this node's tasks that lead into the data. */
+export const findAliases = (node: Node, workspace: Workspace) =>
+  workspace.selectAffected(new Set(node.requireActive().assignments.tasks.flatMap(listMounted)));
+
 /** Call it when the fence is raised: a task that is assigned later cannot start. Returns the function that waits. */
-export function watchUsers(node: Node, job: RestoreJob, workspace: Workspace) {
+export function watchUsers(node: Node, job: ReplacedData, workspace: Workspace) {
   const tasks = node.requireActive().assignments.tasks.filter((task) => usesData(task, job));
   const graceMs = Math.max(0, ...tasks.map(({ spec }) => spec.container.stopGracePeriodMs ?? 0));
   const findUser = async () => {

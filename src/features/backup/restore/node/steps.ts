@@ -11,11 +11,11 @@ import { runInTask } from '../../node/task-command.js';
 import { Repository } from '../../restic/repository.js';
 import { listDataNames } from '../core/data-users.js';
 import type { StepRequest } from '../wire/requests.js';
-import { isOwnTask, watchUsers } from './data-users.js';
+import { findAliases, isOwnTask, watchUsers } from './data-users.js';
 import { locateFence, writeFences } from './fences.js';
 import { awaitIdle, isTaskBusy } from './idle.js';
 import { Switch } from './switch.js';
-import { Workspace } from './workspace.js';
+import { type Extractor, Workspace } from './workspace.js';
 
 const POLL_MS = 500;
 
@@ -29,7 +29,8 @@ export async function runStep(
 ): Promise<object> {
   signal.throwIfAborted();
   const { config, engine, node } = agent;
-  const fences = listDataNames(job).map((name) => locateFence(config.dataDir, job.runtime, name));
+  const locate = (name: string) => locateFence(config.dataDir, job.runtime, name);
+  const fences = listDataNames(job).map(locate);
   // A rebuild keeps a new node's tasks off the data until it is restored.
   if (job.step === 'expect') await writeFences(fences, job.attempt);
   if (job.step === 'expect' || job.step === 'query')
@@ -47,17 +48,17 @@ export async function runStep(
     if (own !== undefined) return own;
     throw new Error('the agent has restarted, or another restore of this data has taken over');
   };
+  const unrestored: string[] = [];
+  const extract: Extractor = async (path, limited, names) => {
+    const warnings = await new Repository(agent, job.access, limited).extract(job, path, names);
+    // An older manager ignores the field.
+    for (const output of warnings) agent.log.warn({ output }, 'metadata not restored');
+    unrestored.push(...warnings);
+  };
   switch (job.step) {
-    case 'stage': {
-      const unrestored: string[] = [];
-      await workspace.stage(async (path, limited, names) => {
-        const repository = new Repository(agent, job.access, limited);
-        unrestored.push(...(await repository.extract(job, path, names)));
-      }, signal);
-      // An older manager ignores the field.
-      for (const output of unrestored) agent.log.warn({ output }, 'metadata not restored');
+    case 'stage':
+      await workspace.stage(extract, signal);
       return { unrestored };
-    }
     case 'load': {
       const load = (file: string, limited: AbortSignal) => loadDump(agent, job, file, limited);
       return { dumpCopies: await workspace.load(load, signal) };
@@ -67,19 +68,24 @@ export async function runStep(
     case 'fence': {
       await workspace.checkReplaceable((id) => isOwnTask(node, id));
       await workspace.listStaged();
+      // A manager of release 0.7 would not stop the tasks that use an alias.
+      const aliases = job.isLeased ? await findAliases(node, workspace) : [];
       const options = {
         attempt: job.attempt,
         fences,
+        held: [...fences, ...aliases.map(locate)],
         workspace,
         isLeased: job.isLeased === true,
-        awaitUnused: watchUsers(node, job, workspace),
+        awaitUnused: watchUsers(node, { ...job, aliases }, workspace),
       };
       last?.lift();
       switches.set(job.item, new Switch(options));
-      return { canUndo: true };
+      return { canUndo: true, aliases };
     }
-    case 'install':
-      return { kept: await requireSwitch().install(signal) };
+    case 'install': {
+      const installed = await requireSwitch().install(extract, signal);
+      return { kept: installed.kept, unrestored: [...unrestored, ...installed.unrestored] };
+    }
     case 'undo':
       await requireSwitch().undo();
       return {};

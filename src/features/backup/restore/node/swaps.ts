@@ -1,13 +1,23 @@
 /** The renames that put staged data in the place of live data, and their undo log. */
+
 import { existsSync } from 'node:fs';
-import { chmod, chown, mkdir, rename, stat } from 'node:fs/promises';
+import { chmod, chown, mkdir, readdir, rename, rmdir, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { syncFolder } from '../../../../base/io/durable-files.js';
 import type { Labels } from '../../../../model/swarm-model.js';
 import { Marks, readStoredMark } from '../../../volumes/storage/marks.js';
 import { isEmptyFolder, type VolumeStore } from '../../../volumes/storage/stores.js';
+import { captureAttributes } from './attributes.js';
 
 type Action = () => Promise<unknown>;
+
+/** Exchanges the entries of a directory that must stay where it is. All three paths are on one mount. */
+export interface EntrySwap {
+  readonly staged: string;
+  readonly target: string;
+  readonly kept: string;
+  stays(name: string): boolean;
+}
 
 /** The old data never has a staged name, under which it would be discarded. */
 export class Swaps {
@@ -30,6 +40,43 @@ export class Swaps {
       this.#planned.push(() => this.#move(target, kept));
     }
     this.#planned.push(() => this.#move(staged, target));
+  }
+
+  addEntries({ staged, target, kept, stays }: EntrySwap): void {
+    this.#planned.push(async () => {
+      const [previous, restored] = [
+        await captureAttributes(target),
+        await captureAttributes(staged),
+      ];
+      const list = async (path: string) =>
+        (await readdir(path, 'buffer')).filter((name) => !stays(name.toString()));
+      const old = await list(target);
+      this.#undoLog.push(() => previous(target));
+      if (old.length > 0) {
+        await this.#createKept(kept);
+        await this.#moveEntries(old, target, kept);
+      }
+      await this.#moveEntries(await list(staged), staged, target);
+      await restored(target);
+    });
+  }
+
+  async #createKept(path: string): Promise<void> {
+    if (!existsSync(dirname(path))) await this.#createKept(dirname(path));
+    await mkdir(path, 0o700);
+    this.#undoLog.push(() => rmdir(path));
+    if (!this.#kept.some((one) => path.startsWith(`${one}/`))) this.#kept.push(path);
+  }
+
+  /** The names are bytes, because they need not be UTF-8. */
+  async #moveEntries(names: readonly Buffer[], from: string, to: string): Promise<void> {
+    this.#undoLog.push(() => syncFolder(from));
+    for (const name of names) {
+      const within = (directory: string) => Buffer.concat([Buffer.from(`${directory}/`), name]);
+      await rename(within(from), within(to));
+      this.#undoLog.push(() => rename(within(to), within(from)));
+    }
+    await syncFolder(to);
   }
 
   /**

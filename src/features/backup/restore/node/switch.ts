@@ -11,7 +11,7 @@ import { dirname } from 'node:path';
 import { syncFolder } from '../../../../base/io/durable-files.js';
 import { OperationQueue } from '../../../../base/io/operation-queue.js';
 import { heldFences, writeFences } from './fences.js';
-import type { Workspace } from './workspace.js';
+import type { Extractor, Workspace } from './workspace.js';
 
 /** How long the fence outlasts a step, unless the next one begins. */
 export const LEASE_MS = 60_000;
@@ -23,6 +23,8 @@ export interface SwitchOptions {
   readonly attempt: string;
   /** The paths of the fence files. */
   readonly fences: readonly string[];
+  /** Those, and the fences of the data's aliases. These get no file, because a later attempt might not know them. */
+  readonly held: readonly string[];
   readonly workspace: Workspace;
   readonly isLeased: boolean;
   /** Resolves when nothing on this node uses the live data. */
@@ -40,17 +42,18 @@ export class Switch {
   constructor(options: SwitchOptions) {
     this.attempt = options.attempt;
     this.#options = options;
-    for (const path of options.fences) heldFences.set(path, this.attempt);
+    for (const path of options.held) heldFences.set(path, this.attempt);
     this.#renewLease();
   }
 
   /** Returns where the replaced data is. A failure undoes the switch. */
-  async install(signal: AbortSignal): Promise<string[]> {
+  async install(extract: Extractor, signal: AbortSignal) {
     const { workspace, fences, awaitUnused } = this.#options;
     clearTimeout(this.#lease);
     try {
       this.#requireFence();
       await awaitUnused(signal);
+      const { unrestored } = await workspace.assemble(extract, signal);
       const kept = await renames.run(async () => {
         this.#requireFence();
         const names = await workspace.install(() => this.#writeFiles());
@@ -58,7 +61,7 @@ export class Switch {
         return names;
       });
       this.#renewLease();
-      return kept;
+      return { kept, unrestored };
     } catch (error) {
       await this.undo().catch(() => {});
       throw error;
@@ -90,7 +93,7 @@ export class Switch {
   /** Lets the tasks start on the present data. */
   lift(): void {
     clearTimeout(this.#lease);
-    for (const path of this.#options.fences)
+    for (const path of this.#options.held)
       if (heldFences.get(path) === this.attempt) heldFences.delete(path);
   }
 
@@ -99,7 +102,7 @@ export class Switch {
   }
 
   #requireFence(): void {
-    if (this.#options.fences.some((path) => heldFences.get(path) !== this.attempt))
+    if (this.#options.held.some((path) => heldFences.get(path) !== this.attempt))
       throw new Error('the switch has timed out, or another restore of this data has taken over');
   }
 

@@ -1,16 +1,26 @@
+import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { existsSync, lstatSync } from 'node:fs';
-import { chmod, chown, mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { existsSync } from 'node:fs';
+import { chmod, chown, mkdir, readdir, realpath, rename, rm, stat } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
+import { isBelow } from '../../../../base/paths.js';
 import { isEmptyFolder, type VolumeStore } from '../../../volumes/storage/stores.js';
 import { loadSys } from '../../../volumes/storage/sys.js';
 import { DUMP_FILE } from '../../wire/manifest.js';
 import { isBind, nameStaged, nameWorkspace, trimSlashes } from '../core/staging.js';
 import type { RestoreJob } from '../wire/requests.js';
+import {
+  type Assembly,
+  assembleSites,
+  type Destination,
+  locateDestinations,
+  nameScratch,
+} from './destinations.js';
 import { findDumpCopies, hasData, rewriteDumpCopies } from './loaded-files.js';
 import { checkReserve, keepReserve } from './reserve.js';
 import { addSavedPaths } from './saved-paths.js';
+import { inspect, moveTree } from './sites.js';
 import { Swaps } from './swaps.js';
 
 /** Leaves room for a suffix within a file name's 255 bytes. */
@@ -18,11 +28,16 @@ const NAME_CHARS_MAX = 200;
 const BY_HAND = 'restore with --scratch, and copy the files into place';
 
 const run = promisify(execFile);
-const inspect = (path: string) => lstatSync(path, { throwIfNoEntry: false });
+const explainMissing = (source: string) =>
+  new Error(`the backup lacks ${source}: choose another with --backup`);
 
 type Writer = (path: string, signal: AbortSignal) => Promise<void>;
 /** With `names`, it writes only those top-level entries of the backup. */
-type Extractor = (path: string, signal: AbortSignal, names?: readonly string[]) => Promise<void>;
+export type Extractor = (
+  path: string,
+  signal: AbortSignal,
+  names?: readonly string[],
+) => Promise<void>;
 type Job = Omit<RestoreJob, 'access' | 'dataSnapshot'>;
 
 /** The files of one restore on this node. Only `install` and `undo` touch live data, and they delete none. */
@@ -31,6 +46,7 @@ export class Workspace {
   readonly #job: Job;
   readonly #suffix: string;
   readonly #swaps: Swaps;
+  #assembly: Assembly | undefined;
 
   constructor(store: VolumeStore, job: Job) {
     this.#store = store;
@@ -44,6 +60,10 @@ export class Workspace {
     return this.#store.create(nameStaged(this.#job, ''), {});
   }
 
+  async #locateDestinations(): Promise<Destination[]> {
+    return locateDestinations(this.#job, await this.#store.list());
+  }
+
   async #locateDump(): Promise<string> {
     return join(await this.#openDownload(), DUMP_FILE);
   }
@@ -53,11 +73,13 @@ export class Workspace {
    *
    * @returns Those directories, by the source's name.
    */
-  async #openOtherDisks(download: string): Promise<Map<string, string>> {
+  async #openOtherDisks(
+    download: string,
+    sources: readonly Destination[],
+  ): Promise<Map<string, string>> {
     const job = this.#job;
     const directories = new Map<string, string>();
-    for (const { name, source, isCopied } of job.sources) {
-      const staged = nameStaged(job, source);
+    for (const { name, staged, isCopied } of sources) {
       if (!isBind(staged)) continue;
       await mkdir(dirname(staged), { recursive: true });
       const isSameDisk = (await stat(dirname(staged))).dev === (await stat(download)).dev;
@@ -74,30 +96,29 @@ export class Workspace {
     if (!job.isDrill) await this.checkReplaceable(() => true);
     await this.discard(nameWorkspace(job));
     const download = await this.#openDownload();
-    const elsewhere = await this.#openOtherDisks(download);
+    const all = await this.#locateDestinations();
+    const sources = all.filter(({ isDeferred }) => !isDeferred);
+    for (const { site, isDeferred } of all)
+      if (site && isDeferred)
+        await checkReserve(site.path, job.sources.length === 1 ? job.bytes : 0);
+    const elsewhere = await this.#openOtherDisks(download, sources);
     const fill = async (path: string, names?: readonly string[]) => {
       // Only the size of the whole backup is known.
       await checkReserve(path, names === undefined ? job.bytes : 0);
       await keepReserve([path], signal, (limited) => extract(path, limited, names));
     };
-    const rest = job.sources.flatMap(({ name }) => (elsewhere.has(name) ? [] : name));
-    await fill(download, elsewhere.size > 0 ? [DUMP_FILE, ...rest] : undefined);
+    const rest = sources.flatMap(({ name }) => (elsewhere.has(name) ? [] : name));
+    await fill(download, rest.length < job.sources.length ? [DUMP_FILE, ...rest] : undefined);
     for (const [name, path] of elsewhere) await fill(path, [name]);
-    for (const { name, source, isCopied } of job.sources) {
-      const staged = nameStaged(job, source);
+    for (const { name, source, staged, site, isCopied } of sources) {
       if (job.isDump && !isCopied) {
-        if (isBind(staged)) await prepareBind(source, staged);
+        if (isBind(staged)) await prepareBind(site?.path ?? source, staged);
         continue;
       }
       const from = join(elsewhere.get(name) ?? download, name);
       const kind = inspect(from);
-      if (kind === undefined)
-        throw new Error(`the backup lacks ${source}: choose another with --backup`);
-      // Across two mounts of one filesystem, this is a copy.
-      if (isBind(staged))
-        await keepReserve([dirname(staged)], signal, async (limited) => {
-          await run('mv', ['-T', '--', from, staged], { signal: limited });
-        });
+      if (kind === undefined) throw explainMissing(source);
+      if (isBind(staged)) await moveTree(from, staged, signal);
       else
         await rename(
           from,
@@ -114,29 +135,49 @@ export class Workspace {
    */
   async checkReplaceable(willStop: (taskId: string) => boolean): Promise<string[]> {
     const volumes = await this.#store.list();
-    const sources = this.#job.sources.map(({ source }) =>
-      isBind(source) ? trimSlashes(source) : source,
-    );
-    for (const source of sources) {
+    const all = await locateDestinations(this.#job, volumes);
+    for (const { source, site, outer } of all) {
+      if (this.#job.isDump && outer)
+        throw new Error(`${outer} contains another bind mount of the service: ${BY_HAND}`);
+      if (site?.mounts.get(site.path) === false)
+        throw new Error(`${site.path} is mounted read-only: remount it`);
       const volume = volumes.find(({ name }) => name === source);
-      if (volume?.isForeign)
+      if (site || !volume) continue;
+      if (volume.isForeign)
         throw new Error(`volume ${source} has a driver or mount options: ${BY_HAND}`);
-      const user = volume?.containers.find(({ taskId }) => !(taskId && willStop(taskId)));
-      if (user) throw new Error(`container ${user.name} uses volume ${source}: stop it`);
-      if (this.#job.isDump && sources.some((other) => other.startsWith(`${source}/`)))
-        throw new Error(`${source} contains another bind mount of the service: ${BY_HAND}`);
-      const path = isBind(source) ? source : volume?.folder;
-      const found = path && inspect(path);
-      if (!path || !found) continue;
-      const parent = await stat(volume ? dirname(dirname(path)) : dirname(path));
-      if (found.isSymbolicLink() || (found.isDirectory() && found.dev !== parent.dev))
+      const found = inspect(volume.folder);
+      if (!found) continue;
+      const parent = await stat(dirname(dirname(volume.folder)));
+      if (found.isSymbolicLink() || found.dev !== parent.dev)
         throw new Error(
-          `${path} is a mount point or a symbolic link, so it cannot be swapped: ${BY_HAND}`,
+          `${volume.folder} is a mount point or a symbolic link, so it cannot be swapped: ${BY_HAND}`,
         );
     }
-    return volumes.flatMap(({ name, containers }) =>
-      sources.includes(name) ? containers.map((one) => one.name) : [],
+    const replaced = volumes.filter(({ name }) =>
+      this.#job.sources.some(({ source }) => source === name),
     );
+    return replaced.flatMap(({ name, containers }) => {
+      const user = containers.find(({ taskId }) => !(taskId && willStop(taskId)));
+      if (user) throw new Error(`container ${user.name} uses volume ${name}: stop it`);
+      return containers.map((one) => one.name);
+    });
+  }
+
+  /** Returns those bind mounts and bound volumes whose files the restore replaces. */
+  async selectAffected(sources: Iterable<string>): Promise<string[]> {
+    const volumes = await this.#store.list();
+    const find = (source: string) => volumes.find(({ name }) => name === source);
+    const resolve = async (path?: string) => path && realpath(path).catch(() => trimSlashes(path));
+    const all = await locateDestinations(this.#job, volumes);
+    const roots = await Promise.all(
+      all.map(({ source, site }) => site?.path ?? resolve(find(source)?.folder)),
+    );
+    const affected = [];
+    for (const source of sources) {
+      const path = await resolve(isBind(source) ? source : find(source)?.boundTo);
+      if (path && roots.some((root) => root && isBelow(path, root))) affected.push(source);
+    }
+    return affected;
   }
 
   /** Runs `load` with the path of the dump. Returns the files that then equal the dump. */
@@ -161,17 +202,20 @@ export class Workspace {
 
   async #locateStaged() {
     const volumes = await this.#store.list();
-    return this.#job.sources.map((one) => {
-      const name = nameStaged(this.#job, one.source);
-      const path = isBind(name) ? name : volumes.find((volume) => volume.name === name)?.folder;
-      if (path !== undefined && existsSync(path)) return { ...one, path };
-      throw new Error(
-        `the restored copy of ${one.source} was removed by a prune or another restore: repeat the restore`,
-      );
-    });
+    const all = await locateDestinations(this.#job, volumes);
+    return all
+      .filter(({ isDeferred }) => !isDeferred)
+      .map((one) => {
+        const name = one.staged;
+        const path = isBind(name) ? name : volumes.find((volume) => volume.name === name)?.folder;
+        if (path !== undefined && existsSync(path)) return { ...one, path };
+        throw new Error(
+          `the restored copy of ${one.source} was removed by a prune or another restore: repeat the restore`,
+        );
+      });
   }
 
-  /** Checks that all sources are staged, and flushes them. An inner bind mount comes before the one that contains it. */
+  /** Checks that all sources are staged, and flushes them. */
   async listStaged() {
     const { isDump } = this.#job;
     const staged = [];
@@ -185,7 +229,27 @@ export class Workspace {
         "the command in shoal.backup.restore wrote nothing to the service's mounts: check that it loads the dump from standard input",
       );
     for (const { path } of staged) await (await loadSys()).syncFileSystem(dirname(path));
-    return staged.sort((a, b) => b.source.length - a.source.length);
+    return staged;
+  }
+
+  /** Does the slow work that has to wait until the tasks have stopped. It leaves only renames for `install`. */
+  async assemble(extract?: Extractor, signal = new AbortController().signal): Promise<Assembly> {
+    const ready = [];
+    for (const one of await this.listStaged())
+      if (!(one.isUnfilled && (await this.#hasLiveFiles(one)))) ready.push(one);
+    for (const one of await this.#locateDestinations()) {
+      if (!one.site || !one.isDeferred) continue;
+      assert(extract, 'a mount point needs a download');
+      const scratch = join(one.site.path, nameScratch(this.#job));
+      await mkdir(scratch, 0o700);
+      await keepReserve([scratch], signal, (limited) => extract(scratch, limited, [one.name]));
+      await (await loadSys()).syncFileSystem(scratch);
+      const path = join(scratch, one.name);
+      if (!inspect(path)) throw explainMissing(one.source);
+      ready.push({ ...one, path });
+    }
+    this.#assembly = await assembleSites(this.#job, ready, `-replaced-${this.#suffix}`, signal);
+    return this.#assembly;
   }
 
   /** Returns where the replaced data is. A failure undoes the changes, if it can. */
@@ -194,11 +258,11 @@ export class Workspace {
     const swaps = this.#swaps;
     const suffix = `-replaced-${this.#suffix}`;
     try {
-      for (const { source, labels = {}, path, isUnfilled } of await this.listStaged()) {
-        if (isUnfilled && (await this.#hasLiveFiles(source))) continue;
-        if (isBind(source)) swaps.addBind(path, trimSlashes(source), trimSlashes(source) + suffix);
-        else await swaps.addVolume(path, source, labels, source.slice(0, NAME_CHARS_MAX) + suffix);
-      }
+      const { renames, entrySwaps, volumes } = this.#assembly ?? (await this.assemble());
+      for (const { staged, target } of renames) swaps.addBind(staged, target, target + suffix);
+      for (const swap of entrySwaps) swaps.addEntries(swap);
+      for (const { source, labels = {}, path } of volumes)
+        await swaps.addVolume(path, source, labels, source.slice(0, NAME_CHARS_MAX) + suffix);
       await beforeRenames?.();
       return await swaps.apply();
     } catch (error) {
@@ -216,8 +280,8 @@ export class Workspace {
     return this.#swaps.undo();
   }
 
-  async #hasLiveFiles(source: string): Promise<boolean> {
-    if (isBind(source)) return existsSync(source);
+  async #hasLiveFiles({ source, site }: Destination): Promise<boolean> {
+    if (site) return existsSync(site.path);
     const folder = (await this.#store.list()).find(({ name }) => name === source)?.folder;
     return folder !== undefined && existsSync(folder) && !(await isEmptyFolder(folder));
   }
@@ -237,13 +301,19 @@ export class Workspace {
   async discard(prefix = `${nameWorkspace(this.#job)}-${this.#job.attempt}`): Promise<void> {
     for (const { name } of await this.#store.list())
       if (name.startsWith(prefix)) await this.#store.remove(name);
-    for (const { source } of this.#job.sources.filter((one) => isBind(one.source)))
-      for (const name of await readdir(dirname(source)).catch(() => [])) {
-        const path = join(dirname(source), name);
-        if (path.startsWith(`${trimSlashes(source)}.${prefix}`))
-          await rm(path, { recursive: true, force: true });
-      }
+    for (const { source, site } of await this.#locateDestinations()) {
+      if (site === undefined) continue;
+      for (const path of new Set([site.path, ...(isBind(source) ? [trimSlashes(source)] : [])]))
+        await removeEntries(dirname(path), `${basename(path)}.${prefix}`);
+      for (const path of site.mounts.keys()) await removeEntries(path, `.${prefix}`);
+    }
   }
+}
+
+async function removeEntries(directory: string, prefix: string): Promise<void> {
+  // A running task may see the directory. Unlike Node, rm(1) follows no link that replaces a subdirectory meanwhile.
+  for (const name of await readdir(directory).catch(() => []))
+    if (name.startsWith(prefix)) await run('rm', ['-rf', '--', join(directory, name)]);
 }
 
 /** A dump is loaded into an empty directory with the original's owner and mode. A mounted file keeps its contents. */

@@ -27,6 +27,8 @@ export interface RestoreResult {
   readonly unfilled: readonly string[];
   /** The metadata that could not be restored, with its files and causes. An older manager omits it. */
   readonly unrestored?: readonly string[];
+  /** The other services whose tasks were replaced, because they mount some of the data. */
+  readonly restarted?: readonly string[];
   /** Present if the backup was read in place. */
   readonly changes?: Changes | undefined;
 }
@@ -64,6 +66,8 @@ export const stepRequest = z.object({
   ),
   /** The mounts of a global service that depend on the node. Its tasks' specs have these instead of the sources. */
   templates: z.array(z.string()).optional(),
+  /** The directories to which the spec binds volumes. The engine ignores that for a volume that exists. */
+  bindings: z.array(z.object({ volume: z.string(), path: z.string().regex(/^\/./) })).optional(),
   /** For `fence`: the next step follows promptly. A manager of release 0.7 first waits for the tasks to stop. */
   isLeased: z.boolean().optional(),
   /** For `settle`: the files that equaled the dump after `load`. */
@@ -79,6 +83,8 @@ export const stepResponse = z.object({
   knowsPaths: z.boolean().optional(),
   unrestored: z.array(z.string()).optional(),
   kept: z.array(z.string()).optional(),
+  /** From `fence`: see `ReplacedData`. */
+  aliases: z.array(z.string()).optional(),
   dumpCopies: z.array(z.string()).optional(),
   unfilled: z.array(z.string()).optional(),
   /** From `query`, and from `fence` on a node of release 0.7. */
