@@ -1,3 +1,5 @@
+import { compareText } from '../../base/collections.js';
+import { cleanPath, isBelow } from '../../base/paths.js';
 import { findHoldingMount } from '../../model/backup/inner-paths.js';
 import { readLabel } from '../../model/labels.js';
 import { listDataMounts, selectsTarget } from '../../model/pins.js';
@@ -8,6 +10,7 @@ const MOUNT_LABELS = ['shoal.backup.exclude', 'shoal.backup.files'] as const;
 /** Warns about labels that would not save or restore what they seem to. */
 export const backupWarnings = (spec: ServiceSpec) => [
   ...unmatchedWarnings(spec),
+  ...containedWarnings(spec),
   ...dumpWarnings(spec),
   ...inPlaceWarnings(spec),
   ...perNodeWarnings(spec),
@@ -39,6 +42,29 @@ function unmatchedWarnings(spec: ServiceSpec): string[] {
           `${path} in label shoal.backup.files matches no mount: name a mount's target, or a path in a writable one that is not excluded`,
       ),
   ];
+}
+
+function containedWarnings(spec: ServiceSpec): string[] {
+  const excluded = readLabel('shoal.backup.exclude', spec.labels);
+  if (excluded === undefined || readLabel('shoal.backup.dump', spec.labels)) return [];
+  const binds = listDataMounts(spec, 1)
+    .filter(({ type }) => type === 'bind')
+    .map(({ source, target }) => ({
+      target,
+      path: cleanPath(source),
+      isExcluded: selectsTarget(excluded, target),
+    }))
+    // In this order, each directory is followed by everything below it.
+    .sort((a, b) => compareText(`${a.path}/`, `${b.path}/`));
+  const warnings = [];
+  let saved: string | undefined;
+  for (const { target, path, isExcluded } of binds)
+    if (saved === undefined || !isBelow(path, saved)) saved = isExcluded ? undefined : path;
+    else if (isExcluded)
+      warnings.push(
+        `${target} in label shoal.backup.exclude is still saved and restored as a part of ${saved}: move its source out of that directory`,
+      );
+  return warnings;
 }
 
 function inPlaceWarnings(spec: ServiceSpec): string[] {

@@ -36,6 +36,16 @@ export interface ReadBack {
   readonly skippedBytes: number;
 }
 
+/** A volume or bind mount that has files, or had them in an earlier backup. */
+export interface Filled {
+  /** The source's name in the data snapshot. */
+  readonly name: string;
+  /** The mount point of the filesystem with these files, unless that is `/`. */
+  readonly disk?: string | undefined;
+  /** If it has become empty: the last backup with its files. */
+  readonly backup?: string | undefined;
+}
+
 export interface Success {
   readonly id: string;
   /** When the data was read. */
@@ -51,6 +61,8 @@ export interface Success {
   readonly changes?: { readonly count: number; readonly examples: readonly string[] } | undefined;
   /** Stored from the same level. Absent if nothing was read back, or the node runs release 0.7. */
   readonly readBack?: ReadBack | undefined;
+  /** Stored from the same level. */
+  readonly filled?: readonly Filled[] | undefined;
 }
 
 export interface ItemState {
@@ -129,14 +141,14 @@ export function levelOfEvent(event: BackupEvent | undefined): number {
   if (event?.type === 'end' && event.check) return ROTATION_LEVEL;
   return event &&
     'success' in event &&
-    (event.success.dump || event.success.changes || event.success.readBack)
+    (event.success.dump || event.success.changes || event.success.readBack || event.success.filled)
     ? DUMP_REPORT_LEVEL
     : BACKUP_LEVEL;
 }
 
 /** Omits what a swarm of this level cannot store. */
 export function fitToLevel(success: Success, level: number): Success {
-  const { dump: _, changes: __, readBack: ___, ...rest } = success;
+  const { dump: _, changes: __, readBack: ___, filled: ____, ...rest } = success;
   return level < DUMP_REPORT_LEVEL ? rest : success;
 }
 

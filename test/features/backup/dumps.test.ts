@@ -129,3 +129,19 @@ t.test('a deployment warns about backup labels that would lose data', async (t) 
   t.match(warn({ files: '/data/sub', exclude: '/data' }), /shoal.backup.files matches no mount/);
   t.match(warn({ exclude: '/data/sub' }), /shoal.backup.exclude matches no mount/);
 });
+
+t.test('a deployment warns if an excluded mount is inside a saved one', async (t) => {
+  const warn = (excluded: string) => {
+    const mounts = ['/a/cache', '/a-b', '/a'].map(
+      (source, at) => ({ type: 'bind', source, target: `/${at}` }) as const,
+    );
+    const labels = { 'shoal.volumes': 'pinned', 'shoal.backup.exclude': excluded };
+    const task = { container: { image: 'db', mounts } };
+    return serviceWarnings(
+      { name: 'db', labels, mode: { kind: 'replicated', replicas: 1 }, task },
+      [],
+    ).join();
+  };
+  t.match(warn('/0'), /\/0 in label .* as a part of \/a:/);
+  for (const excluded of ['/1', '/2', '/0,/2']) t.equal(warn(excluded), '');
+});

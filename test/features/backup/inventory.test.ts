@@ -85,19 +85,19 @@ t.test('an exclusion names its label', async (t) => {
 });
 
 t.test('a mount that no backup can read is unsaved despite a pin', async (t) => {
-  const bound = withDriver({ options: { type: 'none', o: 'bind', device: '/srv' } });
+  const disk = withDriver({ options: { type: 'ext4', device: '/dev/sdb' } });
   for (const [one, expected] of [
     [mount(''), /^unsaved: mount a named volume/],
     [withDriver({ options: { type: 'nfs' } }), /^unsaved: back it up on its storage server/],
     [withDriver({ name: 'rexray' }), /^unsaved: back it up on its storage server/],
     [mount('d{{.Node.ID}}'), /^unsaved: use a source that does not depend/],
-    [bound, /^unsaved: use a bind mount/],
+    [disk, /^unsaved: use a bind mount/],
   ] as const) {
     t.match(check([{ labels: PINNED, mounts: [one] }]), [expected]);
     const labels = { ...PINNED, 'shoal.backup.exclude': '/' };
     t.strictSame(check([{ labels, mounts: [one] }]), ['excluded: shoal.backup.exclude']);
   }
-  t.strictSame(check([{ labels: DUMP, mounts: [bound] }]), ['pending: db.1']);
+  t.strictSame(check([{ labels: DUMP, mounts: [disk] }]), ['pending: db.1']);
 });
 
 t.test("an image's own volume is listed once, while a task has it", async (t) => {
@@ -212,4 +212,10 @@ t.test('the list warns about paths that changed during an in-place read', async 
   };
   t.match(format(1, ['/photos/a']), /^warning: photos\.1: 1 path changed .*: \/photos\/a\n$/);
   t.equal(format(0, []), '');
+});
+
+t.test('a bound volume and a removable disk are data like any other', async (t) => {
+  const bound = withDriver({ options: { type: 'none', o: 'bind', device: '/srv' } });
+  t.strictSame(check([{ labels: PINNED, mounts: [bound] }]), ['pending: db.1']);
+  t.strictSame(check([{ mounts: [mount('/run/media/me/usb')] }]), [PIN]);
 });

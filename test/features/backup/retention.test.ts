@@ -161,3 +161,8 @@ t.test("a replica's retained backup keeps no images", async (t) => {
   ];
   t.strictSame(selectExpired(all, CURRENT, { last: 1 }), ['b data', 'b manifest']);
 });
+
+t.test('a held backup does not expire', async (t) => {
+  const all = ['a', 'b', 'c'].flatMap((id, run) => backup(id, { run }));
+  t.strictSame(selectExpired(all, CURRENT, { last: 1 }, ['a']), ['b data', 'b manifest']);
+});

@@ -54,7 +54,7 @@ export async function listBackups(
       one.dataSnapshot.slice(0, 8),
     ]);
     process.stdout.write(
-      formatTable(['ID', 'ITEM', 'TIME', 'METHOD', 'SIZE', 'RESTIC SNAPSHOT'], rows),
+      `${formatTable(['ID', 'ITEM', 'TIME', 'METHOD', 'SIZE', 'RESTIC SNAPSHOT'], rows)}\n`,
     );
     return;
   }
@@ -69,8 +69,8 @@ export async function listBackups(
     describeState(one),
   ]);
   process.stdout.write(
-    formatTable(['ITEM', 'NODE', 'LAST SUCCESS', 'METHOD', 'SIZE', 'STATE'], rows),
+    `${formatTable(['ITEM', 'NODE', 'LAST SUCCESS', 'METHOD', 'SIZE', 'STATE'], rows)}\n`,
   );
   const inventory = formatEvidence(status.items) + formatInventory(status);
-  process.stderr.write(`\n${inventory && `${inventory}\n`}${formatSettings(status)}`);
+  process.stderr.write(`${inventory && `${inventory}\n`}${formatSettings(status)}`);
 }

@@ -54,14 +54,14 @@ async function listEngineChecks(engine: Upstream, isData: (source: string) => bo
 
 export async function findPauseLimit(
   { node, engine }: Pick<AgentParts, 'node' | 'engine'>,
-  sources: readonly Pick<CopySource, 'path'>[],
+  sources: readonly (Pick<CopySource, 'path'> & { readonly source?: string })[],
 ): Promise<number> {
   /** @param source A path, or the name of a volume. */
   const isData = (source: string) =>
-    sources.some(({ path }) =>
+    sources.some(({ path, source: own }) =>
       source.startsWith('/')
         ? isBelow(cleanPath(source), cleanPath(path))
-        : path.endsWith(`/${source}/_data`),
+        : own === source || path.endsWith(`/${source}/_data`),
     );
   const ofTasks = (node.active?.assignments.tasks ?? [])
     .filter((task) => !isTerminal(task.status.state))

@@ -2,9 +2,11 @@
  * Accounts for all data of the swarm's services. It starts from their mounts, and looks for each in the last good
  * backups, so a mount that no plan covers is listed too.
  */
+
 import { compareText, groupBy } from '../../../base/collections.js';
 import { cleanPath, isBelow, parentOf } from '../../../base/paths.js';
 import type { ItemState } from '../../../model/backup/state.js';
+import { findBoundDirectory } from '../../../model/bound-volumes.js';
 import { readLabel } from '../../../model/labels.js';
 import {
   chooseVolumeRuntime,
@@ -64,6 +66,8 @@ interface Cover {
 const BEST_FIRST = ['saved', 'dump', 'pending'] as const;
 /** These hold sockets and other state that a reboot clears. */
 const RUNTIME_DIRECTORIES = ['/run', '/var/run'];
+/** udisks mounts removable disks here. */
+const MEDIA_DIRECTORY = '/run/media';
 const PIN = 'add the label shoal.volumes=pinned';
 
 const unsaved = (remedy: string): Verdict => ({ state: 'unsaved', items: [], remedy });
@@ -77,7 +81,8 @@ function isData({ type, source = '', readOnly, volume }: Mount): boolean {
     type === 'bind' &&
     !isEverywhere(source) &&
     !/\.sock(?:et)?$/.test(source) &&
-    !RUNTIME_DIRECTORIES.some((directory) => isBelow(cleanPath(source), directory))
+    (isBelow(cleanPath(source), MEDIA_DIRECTORY) ||
+      !RUNTIME_DIRECTORIES.some((directory) => isBelow(cleanPath(source), directory)))
   );
 }
 
@@ -121,7 +126,7 @@ function findObstacle(
   if (readLabel('shoal.backup.dump', spec.labels) !== undefined) return undefined;
   if (expanded.some((one) => one.includes('{{')))
     return 'use a source that does not depend on the node or the task';
-  if (Object.keys(options).length > 0)
+  if (Object.keys(options).length > 0 && !findBoundDirectory(volume?.driver))
     return 'use a bind mount instead of a volume with mount options, or add the label shoal.backup.dump';
   return undefined;
 }

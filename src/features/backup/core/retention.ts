@@ -45,11 +45,14 @@ function selectKept(backups: readonly Backup[], keep: Retention): Backup[] {
  * Returns the snapshots to forget: expired backups, and the remains of failed ones. restic's own policies would count
  * failed backups too. A restored swarm has the id of its original, which may still be alive, so the era must match.
  * The current run is exempt, because a new leader may be resuming it.
+ *
+ * @param held The ids of backups to keep regardless of the rules.
  */
 export function selectExpired(
   snapshots: readonly Snapshot[],
   current: Pick<Snapshot, 'swarm' | 'era' | 'run'>,
   keep: Retention,
+  held: readonly string[] = [],
 ): string[] {
   const own = snapshots.filter(({ swarm, era }) => swarm === current.swarm && era === current.era);
   const byItem = new Map<string, Backup[]>();
@@ -64,6 +67,6 @@ export function selectExpired(
       .flatMap(({ id, item, run }) => (runs.has(`${item} ${run}`) ? id : [])),
   );
   return own
-    .filter(({ id, run }) => run < current.run && !ids.has(id))
+    .filter(({ id, run }) => run < current.run && !ids.has(id) && !held.includes(id))
     .map(({ snapshot }) => snapshot);
 }

@@ -5,6 +5,7 @@ import { listDumpWarnings } from './dump-warnings.js';
 import { listMounts, type MountStatus } from './inventory.js';
 import { type PinnedState, planReplicas } from './replicas.js';
 import { findNextRunMs, isOverdue } from './schedule.js';
+import { listEmptyWarnings } from './vanished-data.js';
 import { describeRotation, type RotationStatus } from './verification.js';
 
 export interface ItemStatus extends ItemState {
@@ -42,7 +43,11 @@ export function describeBackups(
     { item: 'swarm' },
     ...(row && listBuiltImages(state).length > 0 ? [{ item: 'images' }] : []),
     ...plans.map(({ item, nodeId, hostname, replica }) => {
-      const warnings = listDumpWarnings(replica.sources, known.get(item)?.success);
+      const success = known.get(item)?.success;
+      const warnings = [
+        ...listEmptyWarnings(replica.sources, success),
+        ...listDumpWarnings(replica.sources, success),
+      ];
       return {
         item,
         nodeId,

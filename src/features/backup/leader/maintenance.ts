@@ -15,22 +15,28 @@ export class Maintenance {
   readonly #run: Run;
   readonly #readRetention: () => Retention;
   readonly #part: number | undefined;
+  readonly #readHeld: () => readonly string[];
   #needsCheck: boolean;
   #partCheck: PartCheck | undefined;
 
-  /** @param part The part of the rotation that the check reads, instead of a random sample. */
+  /**
+   * @param part The part of the rotation that the check reads, instead of a random sample.
+   * @param readHeld Returns the ids of the backups that must not expire.
+   */
   constructor(
     repository: Repository,
     run: Run,
     readRetention: () => Retention,
     needsCheck: boolean,
     part?: number,
+    readHeld: () => readonly string[] = () => [],
   ) {
     this.#repository = repository;
     this.#run = run;
     this.#readRetention = readRetention;
     this.#needsCheck = needsCheck;
     this.#part = part;
+    this.#readHeld = readHeld;
   }
 
   /** The verdict on the part. It stands even if a later step fails. */
@@ -39,7 +45,12 @@ export class Maintenance {
   }
 
   async listExpired(): Promise<string[]> {
-    return selectExpired(await this.#repository.listSnapshots(), this.#run, this.#readRetention());
+    return selectExpired(
+      await this.#repository.listSnapshots(),
+      this.#run,
+      this.#readRetention(),
+      this.#readHeld(),
+    );
   }
 
   /** Runs `restic check` before deleting any backup, so that a repository known to be damaged loses nothing more. */

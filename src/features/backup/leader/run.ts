@@ -25,6 +25,7 @@ import {
   isPruneUrgent,
 } from '../core/schedule.js';
 import { describeBackups } from '../core/status.js';
+import { listHeldBackups, listLastFilled } from '../core/vanished-data.js';
 import { findNextPart, isPartDue } from '../core/verification.js';
 import { callNode } from '../node/call-node.js';
 import { withScratch } from '../node/scratch.js';
@@ -80,6 +81,7 @@ export class BackupRun {
         readRetention,
         needsCheck || isPartDue(this.#row),
         findNextPart(this.#row),
+        () => listHeldBackups(readRow().items),
       );
       // A failure here must not prevent backups. If it lasts, the second pass reports it.
       await this.#freeSpaceFirst(maintenance).catch(() => {});
@@ -160,8 +162,9 @@ export class BackupRun {
     if (levelOf(node.description) < BACKUP_LEVEL)
       throw new Error(`node ${hostname} runs a release without backups: upgrade it`);
     const access = await deriveNodeAccess(this.#row.settings.access, this.#row.repositoryId);
-    const { splitsDumps } = this.#row;
-    const request: ReplicaRequest = { ...this.#context, ...plan, access, splitsDumps };
+    const { splitsDumps, items } = this.#row;
+    const filled = listLastFilled(items.find(({ item }) => item === plan.item)?.success);
+    const request: ReplicaRequest = { ...this.#context, ...plan, access, splitsDumps, filled };
     const saved = await callNode(
       this.#agent,
       nodeId,

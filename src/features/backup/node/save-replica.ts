@@ -1,4 +1,5 @@
 /** Backs up a replica on the node that has its data. */
+
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -17,6 +18,7 @@ import { runDump, spoolDump } from './dump.js';
 import { keepCopiedPaths, reportDump } from './dump-report.js';
 import { InPlaceRead, type LiveSource } from './in-place.js';
 import { withScratch } from './scratch.js';
+import { surveySources } from './survey-sources.js';
 
 type Sources = readonly ReplicaSource[];
 
@@ -44,12 +46,29 @@ export async function saveReplica(
   request: ReplicaRequest,
   signal: AbortSignal,
 ): Promise<Success> {
-  const { replica, dump } = request;
+  const { replica } = request;
   const volumes = await listVolumes(agent, replica);
   const sources = replica.sources.map((one) => ({
     ...one,
     labels: volumes.get(one.source)?.labels,
   }));
+  const located = sources.map((one) => ({ ...one, path: findPath(one.source, volumes) }));
+  const filled = await surveySources(located, request.filled ?? []);
+  return { ...(await saveSources(agent, request, sources, signal)), filled };
+}
+
+function findPath(source: string, volumes: ReadonlyMap<string, StoredVolume>) {
+  const volume = volumes.get(source);
+  return source.startsWith('/') ? source : (volume?.boundTo ?? volume?.folder);
+}
+
+function saveSources(
+  agent: AgentParts,
+  request: ReplicaRequest,
+  sources: Sources,
+  signal: AbortSignal,
+): Promise<Success> {
+  const { dump } = request;
   if (dump === undefined) {
     const whole = sources.map(({ paths: _, ...source }) => source);
     return saveFiles(agent, request, whole, undefined, signal);
@@ -197,10 +216,7 @@ async function describeDump(
   signal: AbortSignal,
 ) {
   const volumes = await listVolumes(agent, replica);
-  const located = sources.map((one) => ({
-    ...one,
-    path: one.source.startsWith('/') ? one.source : volumes.get(one.source)?.folder,
-  }));
+  const located = sources.map((one) => ({ ...one, path: findPath(one.source, volumes) }));
   return reportDump(bytes, located, signal);
 }
 
@@ -218,7 +234,7 @@ async function withCopy<Result>(
       save({ root, signal, takenAtMs: Date.now(), pauseMs: 0, bytes: 0 }),
     );
   const sources = located.map(({ name, path, paths }) => ({ name, path, only: paths }));
-  const pauseMsMax = await findPauseLimit(agent, sources);
+  const pauseMsMax = await findPauseLimit(agent, located);
   const copy = await copyVolumes({ dataDir, key, sources, pauseMsMax, signal });
   try {
     return await save({ ...copy, signal: AbortSignal.any([signal, copy.signal]) });
@@ -262,6 +278,7 @@ async function locate(
   if (source.startsWith('/')) return source;
   const remedy = "restore the data, or give up its pin with 'shoal volume release'";
   if (volume === undefined) throw new Error(`volume ${source} does not exist: ${remedy}`);
+  if (volume.boundTo !== undefined) return volume.boundTo;
   if (volume.isForeign)
     throw new Error(
       `volume ${source} has a driver or mount options, so its files cannot be copied: set the label shoal.backup.dump or shoal.backup.exclude`,

@@ -6,6 +6,19 @@ import { METHODS } from '../../../model/backup/state.js';
 import { taskClaimsSchema } from '../../../model/data-schemas.js';
 import { changesSchema, readBackSchema, replicaSchema } from './manifest.js';
 
+/** The report is stored for each item, so a node cannot make it large. */
+export const REPORT_LIMITS = { pathChars: 512, copied: 128, largest: 3, filled: 32 } as const;
+const reportedPaths = z.array(z.string().max(REPORT_LIMITS.pathChars));
+const filledSchema = z
+  .array(
+    z.object({
+      name: z.string().max(255),
+      disk: z.string().max(REPORT_LIMITS.pathChars).optional(),
+      backup: z.string().max(64).optional(),
+    }),
+  )
+  .max(REPORT_LIMITS.filled);
+
 const runSchema = z.object({
   access: nodeAccessSchema,
   verify: z.enum(VERIFY_MODES),
@@ -21,14 +34,12 @@ export const replicaRequest = runSchema.extend({
   item: z.string(),
   splitsDumps: z.boolean().optional(),
   replica: replicaSchema,
+  /** What earlier backups of the item have found. */
+  filled: filledSchema.optional(),
   claims: taskClaimsSchema.shape.volumes,
   dump: z.object({ containerId: z.string(), command: z.string() }).optional(),
 });
 export type ReplicaRequest = Parsed<typeof replicaRequest>;
-
-/** The report is stored for each item, so a node cannot make it large. */
-export const REPORT_LIMITS = { pathChars: 512, copied: 128, largest: 3 } as const;
-const reportedPaths = z.array(z.string().max(REPORT_LIMITS.pathChars));
 
 export const replicaResponse = z.object({
   id: z.string().max(64),
@@ -37,6 +48,7 @@ export const replicaResponse = z.object({
   bytes: z.number(),
   pauseMs: z.number().optional(),
   changes: changesSchema.optional(),
+  filled: filledSchema.optional(),
   readBack: readBackSchema.optional(),
   dump: z
     .object({

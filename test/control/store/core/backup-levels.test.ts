@@ -76,3 +76,11 @@ t.test('only a new setup at level 11 splits dumps from their files', async (t) =
   t.equal(configure(configure(undefined, older, 0), configuration, 1).splitsDumps, undefined);
   t.equal(configure(configure(undefined, configuration, 0), older, 1).splitsDumps, true);
 });
+
+t.test('the mounts that have files are stored only from level 11', async (t) => {
+  const success = { ...PLAIN, filled: [{ name: 'data' }] };
+  const event = { type: 'item', run: 1, item: 'db.1', success } as const;
+  t.match(refuse(10, event), NEEDS_11);
+  t.equal(refuse(11, event), undefined);
+  t.strictSame([fitToLevel(success, 10), fitToLevel(success, 11)], [PLAIN, success]);
+});

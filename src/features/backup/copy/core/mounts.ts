@@ -13,7 +13,7 @@ export interface MountEntry extends Subtree {
   readonly isWritable: boolean;
 }
 
-const decodePath = (text: string) =>
+export const decodePath = (text: string) =>
   text.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)));
 
 export function parseMounts(text: string): MountEntry[] {

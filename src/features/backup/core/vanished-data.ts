@@ -1,0 +1,54 @@
+/**
+ * Notices data that has vanished since an earlier backup. A bind mount has no identity marker, so without its disk it
+ * looks like any other directory. An empty mount may be intended, so that alone only causes a warning.
+ */
+import type { Filled, ItemState, Success } from '../../../model/backup/state.js';
+import type { ReplicaSource } from '../wire/manifest.js';
+
+export interface SourceFacts extends Pick<ReplicaSource, 'name' | 'source'> {
+  readonly isEmpty: boolean;
+  /** The mount point of its filesystem. */
+  readonly disk?: string | undefined;
+}
+
+export interface DiskFacts {
+  readonly mounted: ReadonlySet<string>;
+  /** The mount points in /etc/fstab. */
+  readonly configured: ReadonlySet<string>;
+}
+
+/** Returns, for each source that has had files, the last backup with them. */
+export const listLastFilled = (success: Success | undefined): Filled[] =>
+  success?.filled?.map((one) => ({ ...one, backup: one.backup ?? success.id })) ?? [];
+
+/** Returns the record for the new backup. Throws if a source has lost its disk. */
+export function compareSources(
+  sources: readonly SourceFacts[],
+  earlier: readonly Filled[],
+  { mounted, configured }: DiskFacts,
+): Filled[] {
+  return sources.flatMap(({ name, source, isEmpty, disk }): Filled | [] => {
+    const before = earlier.find((one) => one.name === name);
+    const lost = before?.disk;
+    // A database fills an empty directory when it starts, so files do not prove that the data was moved.
+    if (lost !== undefined && !mounted.has(lost) && (isEmpty || configured.has(lost)))
+      throw new Error(
+        `${source} was on the disk at ${lost}, which is not mounted: mount it; if it is gone for good, ${isEmpty ? 'restore the data or create a file there' : 'remove it from /etc/fstab'}`,
+      );
+    return isEmpty ? (before ?? []) : { name, ...(disk && { disk }) };
+  });
+}
+
+/** Retention must keep these backups, because the newer ones lack their files. */
+export const listHeldBackups = (items: readonly ItemState[]) =>
+  items.flatMap(({ success }) => success?.filled?.flatMap(({ backup }) => backup ?? []) ?? []);
+
+export const listEmptyWarnings = (
+  sources: readonly ReplicaSource[],
+  success: Success | undefined,
+) =>
+  sources.flatMap(({ name, source }) => {
+    const backup = success?.filled?.find((one) => one.name === name)?.backup;
+    if (backup === undefined) return [];
+    return `${source} has become empty: if that is not intended, restore it with --backup ${backup}`;
+  });
