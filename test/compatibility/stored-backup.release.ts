@@ -46,4 +46,15 @@ t.test('a backup of 0.7 rebuilds its swarm', { skip, timeout: 300_000 }, async (
   t.equal(read('shop_rows', 'loaded'), 'rows\n', 'the dump is loaded');
   t.equal(read('shop_uploads', 'photo'), 'photo\n', 'the files beside the dump are restored');
   t.equal(read('wiki_pages', 'page'), 'home\n', 'the copied volume is restored');
+
+  // The service dumps this file, but loads a dump into another.
+  await lab.on('node1', ...shoalArgv, 'service', 'exec', 'shop_db', 'sh', '-c', 'date >/data/rows');
+  const output = await lab.on('node1', ...shoalArgv, 'backup', 'run');
+  const [, id] = /^shop_db\.1: saved as (\w+)/m.exec(output) ?? [];
+  const listing = execFileSync(
+    'restic',
+    ['--repo', repository, '--no-cache', 'ls', `--tag=backup=${id},part=data`, 'latest'],
+    { env: { ...process.env, RESTIC_PASSWORD: access.password }, encoding: 'utf8' },
+  );
+  t.match(listing, /^\/dump$.*^\/shop_uploads\/photo$/ms, 'new backups keep the layout of 0.7');
 });
