@@ -109,7 +109,7 @@ export class Rebuild {
     } as const;
     const activate = () =>
       callStep<{ lost: LostReplica[]; globals?: GlobalOutcome[] }>(first, request);
-    // A node that has just joined changes its own record, which can outdate the transaction.
+    // A node that has just joined may not respond yet.
     const { lost, globals = [] } = await activate().catch(activate).catch(activate);
     const restored: Replica[] = [];
     const attempt = async (replica: Replica, restoring: Promise<void>) => {

@@ -2,6 +2,7 @@
 import { mkdir, readdir, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
+import { errorCode } from '../../../../base/error.js';
 import { formatHostPort } from '../../../../base/host-port.js';
 import { type Manager, parseSnapshotFile } from '../../../../control/index.js';
 import { inspectSnapshot } from '../../../../control/store/index.js';
@@ -21,6 +22,7 @@ import { expectGlobalReplica } from './rebuild-globals.js';
 import { findService } from './tasks.js';
 
 const HOLD_MS = 3_600_000;
+const UPDATE_ATTEMPTS_MAX = 10;
 
 export async function runRebuildStep(
   agent: AgentParts,
@@ -134,6 +136,7 @@ async function updatePaused(
   manager: Manager,
   labels: Readonly<Record<string, Labels>>,
   availability: 'pause' | 'active',
+  attempt = 1,
 ): Promise<void> {
   const commands = manager
     .nodes()
@@ -144,7 +147,12 @@ async function updatePaused(
       version,
       spec: { ...spec, availability, labels: { ...labels[id], ...spec.labels } },
     }));
-  if (commands.length > 0) await manager.group.proposeForCaller({ kind: 'transaction', commands });
+  if (commands.length === 0) return;
+  await manager.group.proposeForCaller({ kind: 'transaction', commands }).catch((error) => {
+    // A node that has just joined changes its own record, which can outdate the transaction.
+    if (errorCode(error) !== 'SWARM_OUT_OF_SEQUENCE' || attempt >= UPDATE_ATTEMPTS_MAX) throw error;
+    return updatePaused(manager, labels, availability, attempt + 1);
+  });
 }
 
 /** Lists the replicas that still lack their data. One that has it is never restored again, because it may have new writes. */
