@@ -190,10 +190,12 @@ export const CASES: readonly Case[] = [
 export const SAMPLE: readonly string[] = [
   'site-500',
   'site-crash',
+  'site-401',
   'volume-good',
   'site-timeout-10s-silent',
   'site-timeout-off-503',
   'scale-up-and-down',
+  'connect-dead-tunnel',
   'connect-precedence',
   'connect-running-engine',
 ];

@@ -78,6 +78,13 @@ export const UPDATE_CASES: readonly Case[] = [
       ...TURN_TIMEOUT_OFF,
       ...ROLL_BACK,
     ],
+    'paused-then-silent': [...update(PORT, 'crash'), deploy(PORT, 3, 'silent'), observe()],
+    'paused-then-fixed': [...update(PORT, 'crash'), deploy(PORT, 3), observe()],
+    'paused-then-404': [
+      ...update(onFailure(PINNED_SITE, 'pause'), 'crash'),
+      deploy(PINNED_SITE, 3, 404),
+      observe(),
+    ],
     'held-rollback': [...updateDetached(PINNED_SITE, 'silent'), ...ROLL_BACK],
     'held-then-fixed': [
       ...updateDetached(PINNED_SITE, 503),
