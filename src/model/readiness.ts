@@ -40,6 +40,8 @@ export const predecessorSchema = z.object({
   ...common,
   /** No task of the service goes on serving, so holding flows back from the successor would help no client. */
   isLast: z.literal(true).exactOptional(),
+  /** The replaced task is broken, and `answersWell` describes an earlier version (feature level 11). */
+  isBroken: z.literal(true).exactOptional(),
 });
 
 export type TaskServing = Parsed<typeof servingSchema>;
@@ -49,7 +51,7 @@ export type Predecessor = Parsed<typeof predecessorSchema>;
 /** Returns the feature level that the store needs for these fields. */
 export function levelOfServing(serving: TaskServing | undefined): number {
   if (serving === undefined) return 1;
-  if (serving.httpStatus !== undefined) return VERDICT_LEVEL;
+  if (serving.httpStatus !== undefined || 'isBroken' in serving) return VERDICT_LEVEL;
   const { startupMs, standbyPorts, warning } = serving;
   return (startupMs ?? standbyPorts ?? warning) === undefined ? READINESS_LEVEL : STANDBY_LEVEL;
 }

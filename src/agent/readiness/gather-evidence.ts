@@ -33,7 +33,7 @@ export async function gatherEvidence(
   const earlier = others.filter(isSameReplica);
   // A task that has crashed is no reference, but one that was stopped for an update or a rollback is.
   // After a broken version, the new task is compared with the last one that served.
-  const served = task.predecessor && earlier.findLast(({ status }) => !status.outage);
+  const served = task.predecessor?.isBroken && earlier.findLast(({ status }) => !status.outage);
   const last = served ?? earlier.at(-1);
   const wasReplaced = task.predecessor !== undefined || last?.specVersion !== task.specVersion;
   const replaced = earlier.find(isRunning) ?? (wasReplaced ? last : undefined);

@@ -124,8 +124,8 @@ function blocks(lack: Lack, situation: Situation): boolean {
   if (lack.kind === 'inherited') return isPortRequired(lack.protocol, lack.port, situation);
   if (lack.kind !== 'response' || lack.answer === 'silent') return true;
   const isClientError = rank(lack.answer) === RANK.clientError;
-  // A 4xx is suspicious only as a change in an update. A rollback returns to a version that was accepted with it.
-  if (isClientError && predecessor === undefined) return false;
+  // A 4xx is suspicious only as a change from a working task. A rollback returns to a version that was accepted with it.
+  if (isClientError && (predecessor === undefined || predecessor.isBroken)) return false;
   if (evidence === 'pending' || isWorse(lack.answer, lack.reference)) return true;
   if (isClientError || lack.answer === 'loop') return false;
   // The previous task used to work, so something that both need is down, and the new version cannot be evaluated.

@@ -465,6 +465,12 @@ testOutcomes('the node carries out the ruling of the leader', [
     blog(404, { evidence: unsampled, predecessor: { httpStatus: 404 } }),
     'ready at 0',
   ],
+  [
+    'a repair without a home page',
+    blog(404, { predecessor: { ...WELL, isBroken: true } }),
+    'ready at 0',
+  ],
+  ['a repair that fails', blog(500, { predecessor: { ...WELL, isBroken: true } }), 'fails at 21'],
   ['warming up', blog(503), 'waits'],
   [
     'with an explicit rollback',

@@ -69,6 +69,15 @@ export const CORRECTIONS: readonly Correction[] = [
     },
   },
   {
+    reason: 'After a broken version, the next broken one was reported as deployed.',
+    cases: {
+      'paused-then-silent': {
+        '5. deploy v3 silent (wait)': 'exit 1',
+        '6. observe web': 'down; spec v3; updating; running none',
+      },
+    },
+  },
+  {
     reason: 'A rollback went to a version that had never served, and left the service down.',
     cases: {
       'held-timeout-off-rollback': { '8. observe web': rolledBack() },

@@ -165,7 +165,13 @@ t.test(
       return listCreated(draft)[0]?.predecessor;
     };
     const site = { labels: { 'shoal.http.host': 'a.test' } };
-    t.strictSame(conditions(REPAIR, site), { tcp: [], udp: [], answersWell: true, isLast: true });
+    t.strictSame(conditions(REPAIR, site), {
+      tcp: [],
+      udp: [],
+      answersWell: true,
+      isBroken: true,
+      isLast: true,
+    });
     t.strictSame(conditions(REPAIR, PUBLISHED), { tcp: [80], udp: [], isLast: true });
     t.equal(conditions(REPAIR, site, { replicas: 3 }), undefined);
     t.equal(conditions(site), undefined);

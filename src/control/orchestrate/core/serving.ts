@@ -75,7 +75,8 @@ export function expectRepair(
   const isSingle = spec.mode.kind === 'replicated' && spec.mode.replicas === 1;
   if (!standings?.isRepair || !isSingle || isRollingBack(service)) return predecessor;
   const known = { tcp: [], udp: [], ...predecessor };
-  if (hasHostName(spec)) return { ...known, answersWell: true };
+  if (hasHostName(spec))
+    return known.answersWell ? known : { ...known, answersWell: true, isBroken: true };
   // Of several published ports, any may be unused.
   const [port, ...others] = endpoint.ports;
   if (port === undefined || port.protocol === 'sctp' || others.length > 0) return predecessor;
