@@ -303,6 +303,15 @@ await expectNeeds(
 );
 await expectNeeds(update({}, { ...plain, labels: { [STACK]: 'blog' } }), '', 'a move');
 t.equal(await refusalOf(update({ previousSpec: bound }, plain)), '', 'an old spec does not count');
+for (const [previousSpec, drops] of [
+  [bound, true],
+  [plain, undefined],
+] as const)
+  t.equal(
+    (await update({ previousSpec }, plain)(deployer())).dropsPrevious,
+    drops,
+    'and stays the rollback target only if the caller may run it',
+  );
 
 for (const [image, auth] of [
   ['nginx:2', {}],

@@ -237,6 +237,18 @@ t.test('services that are short of tasks or crash', async (t) => {
       ...([1, 'warning update_paused web', /^the rollback of web is held/] as const),
       { updateStatus: { state: 'rollback_started', message: '', hold: 'wait' } },
     ],
+    [
+      [makeTask('running', 900)],
+      ...([1, 'failure update_paused web', /is held, because no task is serving/] as const),
+      {
+        updatedAtMs: ago(30),
+        updateStatus: {
+          state: 'rollback_started',
+          message: '',
+          verdict: { state: 'held', isDown: true, finding: { cause: 'not-serving', evidence: '' } },
+        },
+      },
+    ],
   ];
   for (const [tasks, replicas, expected, summary, stored] of cases) {
     const facts = withTasks(tasks, replicas, stored);
