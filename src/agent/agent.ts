@@ -29,6 +29,7 @@ import { type Log, LogOutput, openLog } from './host/log.js';
 import { preflight } from './host/preflight.js';
 import { openPullProxy } from './host/pull-proxy.js';
 import { logConfigWarnings, Reloader } from './host/reloader.js';
+import { followHostRoutes } from './host/route-watch.js';
 import { detachFromService } from './host/service-cgroup.js';
 import { ServiceManager } from './host/service-manager.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
@@ -231,6 +232,7 @@ async function runLocked(
       ],
     },
   );
+  const stopFollowingRoutes = followHostRoutes(log);
   let closePullProxy = () => {};
   let stopRenewal = () => {};
   let classicEndpoint: ToolListener | undefined;
@@ -243,6 +245,7 @@ async function runLocked(
     await metricsServer?.close();
     networks?.close();
     await node.close();
+    stopFollowingRoutes();
     for (const feature of features) await feature.close?.();
     await runtimes.close();
     lab?.close();

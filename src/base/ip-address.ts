@@ -62,3 +62,8 @@ export function isInSubnet(address: string, cidr: string): boolean {
   const [parsed, subnet] = [ipaddr.parse(address), ipaddr.parseCIDR(cidr)];
   return parsed.kind() === subnet[0].kind() && parsed.match(subnet);
 }
+
+/** Converts IPv4-mapped IPv6 addresses to IPv4. */
+export function plainAddress(address: string | undefined): string {
+  return (address ?? '').replace(/^::ffff:(?=\d+\.)/, '');
+}

@@ -1,9 +1,11 @@
 import type { Duplex } from 'node:stream';
 import { assert } from '../base/assert.js';
 import { oncePerTick } from '../base/io/once-per-tick.js';
+import { chosenSource, onPathChange } from '../base/io/peer-sockets.js';
 import { waitAtMost } from '../base/io/wait-at-most.js';
 import { canonicalAddress } from '../base/ip-address.js';
 import type { Logger } from '../base/logger.js';
+import type { PeerSource } from '../base/peer-path.js';
 import { SwarmError } from '../model/swarm-error.js';
 import { PROFILES, type SwimProfile } from './core/config.js';
 import { type MeteredLinks, meteredMembers } from './core/metered.js';
@@ -50,9 +52,11 @@ export class Gossip {
   #hubs: ReadonlySet<string> = new Set();
   #links: MeteredLinks = { metered: new Set(), nearby: new Set() };
   #metered: ReadonlySet<string> = new Set();
+  #hasSources = false;
   #isClosed = false;
   /** Passes the members to the record plane, once per event loop iteration. */
   readonly #scheduleUpdate = oncePerTick(() => this.#update(), setImmediate);
+  readonly #stopFollowingPaths = onPathChange(this.#scheduleUpdate);
 
   /** @throws SwarmError SWARM_PORT_TAKEN, SWARM_BAD_ADDRESS */
   static async open(config: GossipConfig): Promise<Gossip> {
@@ -231,6 +235,7 @@ export class Gossip {
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#stopFollowingPaths();
     this.#members.close();
     await this.#swim.close();
     await this.#plane.close();
@@ -246,6 +251,17 @@ export class Gossip {
     for (const id of isHub ? this.#metered : [member]) this.verify(id);
   }
 
+  /** SWIM's thread dials its TCP probes itself, and cannot call this thread's source chooser. */
+  #shareSources(members: readonly GossipMember[]): void {
+    const sources = new Map<string, PeerSource>();
+    for (const { address } of members) {
+      const source = chosenSource(address);
+      if (source !== undefined) sources.set(address, source);
+    }
+    if (this.#hasSources || sources.size > 0) this.#swim.input({ kind: 'sources', sources });
+    this.#hasSources = sources.size > 0;
+  }
+
   #update(): void {
     if (this.#isClosed) return;
     const members = this.#members.all();
@@ -253,6 +269,7 @@ export class Gossip {
     if (metered.size + this.#metered.size > 0)
       this.#swim.input({ kind: 'metered', members: metered });
     this.#metered = metered;
+    this.#shareSources(members);
     this.#plane.setMembers(
       members.map((member) => ({ ...member, isMetered: metered.has(member.id) })),
     );

@@ -1,6 +1,6 @@
-import { once } from 'node:events';
-import { connect, isIP } from 'node:net';
+import { isIP } from 'node:net';
 import type { HostPort } from '../../base/host-port.js';
+import { dialPeer } from '../../base/io/dial-peer.js';
 import { type AddressOptions, type NodeAddresses, resolveAddresses } from './addresses.js';
 import { hostAddresses } from './interfaces.js';
 
@@ -30,12 +30,10 @@ export async function inWorkingFamily(
 }
 
 /** `undefined` if no connection opens. */
-async function sourceAddressTo({ address: host, port }: HostPort): Promise<string | undefined> {
-  const socket = connect({ host, port, signal: AbortSignal.timeout(CONNECT_MS_MAX) });
-  const source = await once(socket, 'connect').then(
-    () => socket.localAddress,
-    () => undefined,
-  );
-  socket.destroy();
+async function sourceAddressTo(manager: HostPort): Promise<string | undefined> {
+  const signal = AbortSignal.timeout(CONNECT_MS_MAX);
+  const socket = await dialPeer(manager, { signal }).catch(() => undefined);
+  const source = socket?.localAddress;
+  socket?.destroy();
   return source;
 }

@@ -1,17 +1,19 @@
+import type { Socket } from 'node:net';
 import { connect, type TLSSocket } from 'node:tls';
 import { errorCode, errorMessage } from '../../base/error.js';
 import { formatHostPort } from '../../base/host-port.js';
+import { dialPeer } from '../../base/io/dial-peer.js';
+import {
+  QUIET_PEER_DEAD_MS,
+  setPeerTimeouts,
+  watchPeerSocket,
+} from '../../base/io/peer-sockets.js';
 import type { ControlAddress } from '../wire/model.js';
 import { ALPN_DISPATCH, MANAGER_NAME } from '../wire/protocol.js';
 import { Channel, discardStream } from './channel.js';
 import { verifyManager } from './verify-manager.js';
 
 const KEEPALIVE_MS = 10_000;
-/**
- * These apply to names with several addresses. Node gives up an address after this time; its default is less than a
- * slow round trip.
- */
-const NAME_ATTEMPTS = { autoSelectFamily: true, autoSelectFamilyAttemptTimeout: 1_200 };
 
 export const NO_ANSWER =
   'no answer: check that the host is up and that no firewall drops this TCP port';
@@ -32,9 +34,15 @@ export function describeFailure(remote: ControlAddress, error: unknown): string 
   return `manager ${formatHostPort(remote)}: ${cause}`;
 }
 
-/** Sessions have heartbeats instead, whose interval suits the link. */
-export function keepAlive(socket: TLSSocket): void {
-  if (socket.alpnProtocol !== ALPN_DISPATCH) socket.setKeepAlive(true, KEEPALIVE_MS);
+/** Sessions need no TCP keepalive: they have heartbeats, whose interval suits the link. */
+export function watchControlSocket(
+  socket: TLSSocket,
+  alpn: string,
+  direction: 'inbound' | 'outbound',
+): void {
+  watchPeerSocket(socket, direction);
+  if (alpn !== ALPN_DISPATCH) setPeerTimeouts(socket, { keepAliveMs: KEEPALIVE_MS });
+  else if (direction === 'inbound') setPeerTimeouts(socket, { deadMs: QUIET_PEER_DEAD_MS });
 }
 
 export interface TlsCredentials {
@@ -56,13 +64,32 @@ export interface ConnectOptions {
 }
 
 /** Opens a TLS 1.3 connection to a manager. Rejects with the cause. */
-export function connectTls(options: ConnectOptions): Promise<TLSSocket> {
-  const { remote, caPem, keyPem, certPem, signal } = options;
+export async function connectTls(options: ConnectOptions): Promise<TLSSocket> {
+  const ending = new AbortController();
+  let tcp: Socket | undefined;
+  const onAbort = () => ending.abort(new Error('cancelled'));
+  const onTimeout = () => ending.abort(new Error(tcp === undefined ? NO_ANSWER : NO_HANDSHAKE));
+  const timer = setTimeout(onTimeout, options.timeoutMs);
+  if (options.signal?.aborted === true) onAbort();
+  options.signal?.addEventListener('abort', onAbort);
+  try {
+    tcp = await dialPeer(options.remote, { signal: ending.signal });
+    return await handshake(tcp, options, ending.signal);
+  } catch (error) {
+    tcp?.destroy();
+    throw error;
+  } finally {
+    clearTimeout(timer);
+    options.signal?.removeEventListener('abort', onAbort);
+  }
+}
+
+function handshake(tcp: Socket, options: ConnectOptions, signal: AbortSignal): Promise<TLSSocket> {
+  const { caPem, keyPem, certPem } = options;
   return new Promise((resolve, reject) => {
+    signal.throwIfAborted();
     const socket = connect({
-      host: remote.address,
-      port: remote.port,
-      ...NAME_ATTEMPTS,
+      socket: tcp,
       servername: MANAGER_NAME,
       ALPNProtocols: [options.alpn],
       minVersion: 'TLSv1.3',
@@ -72,20 +99,17 @@ export function connectTls(options: ConnectOptions): Promise<TLSSocket> {
       ca: caPem ?? [],
       ...(keyPem === undefined || certPem === undefined ? {} : { key: keyPem, cert: certPem }),
     });
+    watchControlSocket(socket, options.alpn, 'outbound');
     const settle = (error?: Error) => {
-      clearTimeout(timer);
-      signal?.removeEventListener('abort', onAbort);
+      signal.removeEventListener('abort', onAbort);
       if (error === undefined) resolve(socket);
       else {
         discardStream(socket);
         reject(error);
       }
     };
-    const onAbort = () => settle(new Error('cancelled'));
-    const onTimeout = () => settle(new Error(socket.connecting ? NO_ANSWER : NO_HANDSHAKE));
-    const timer = setTimeout(onTimeout, options.timeoutMs);
-    if (signal?.aborted === true) return onAbort();
-    signal?.addEventListener('abort', onAbort, { once: true });
+    const onAbort = () => settle(signal.reason);
+    signal.addEventListener('abort', onAbort);
     socket.once('error', settle);
     socket.once('close', () => settle(new Error('connection closed')));
     socket.once('secureConnect', () => {
@@ -93,8 +117,6 @@ export function connectTls(options: ConnectOptions): Promise<TLSSocket> {
       const refusal = caPem === undefined ? undefined : verifyManager(socket, caPem);
       if (refusal !== undefined) return settle(refusal);
       if (socket.alpnProtocol !== options.alpn) return settle(new Error('not a control port'));
-      socket.setNoDelay(true);
-      keepAlive(socket);
       settle();
     });
   });

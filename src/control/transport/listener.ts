@@ -4,12 +4,13 @@ import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { addCount } from '../../base/collections.js';
 import { errorCode } from '../../base/error.js';
 import { portHolder } from '../../base/io/port-holder.js';
-import { loadSegmentLimiter } from '../../base/io/tcp-segments.js';
+import { loadTcpCalls } from '../../base/io/tcp-calls.js';
+import { plainAddress } from '../../base/ip-address.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { ControlAddress } from '../wire/model.js';
 import { discardStream } from './channel.js';
-import { keepAlive, type TlsCredentials } from './connect.js';
+import { type TlsCredentials, watchControlSocket } from './connect.js';
 
 /** Open connections; further ones are closed. */
 const CONNECTIONS_MAX = 16_384;
@@ -67,7 +68,7 @@ export class Listener {
   static async open(config: ListenerConfig): Promise<Listener> {
     const listener = new Listener(config);
     const { address, port } = config.listen;
-    const limitSegments = await loadSegmentLimiter();
+    const { limitSegments } = await loadTcpCalls();
     // 0.0.0.0 includes IPv6, as in Docker. Without a host, Node binds `::` where IPv6 exists.
     const host = address === '0.0.0.0' ? undefined : address;
     try {
@@ -135,7 +136,7 @@ export class Listener {
   #onSecure(socket: TLSSocket): void {
     this.#settlers.get(remoteOf(socket))?.();
     socket.setNoDelay(true);
-    keepAlive(socket);
+    watchControlSocket(socket, socket.alpnProtocol || '', 'inbound');
     const remoteAddress = plainAddress(socket.remoteAddress);
     if (this.#config.protocols.includes(socket.alpnProtocol || ''))
       this.#config.onSocket(socket, remoteAddress);
@@ -148,11 +149,6 @@ export class Listener {
 
 function remoteOf(socket: Socket): string {
   return `${socket.remoteAddress} ${socket.remotePort}`;
-}
-
-/** Converts IPv4-mapped IPv6 addresses to IPv4. */
-export function plainAddress(address: string | undefined): string {
-  return (address ?? '').replace(/^::ffff:(?=\d+\.)/, '');
 }
 
 function listenError(error: unknown, port: number): unknown {

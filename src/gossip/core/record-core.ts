@@ -127,6 +127,8 @@ export type RecordInput =
    * it.
    */
   | { readonly kind: 'connected'; readonly member: string; readonly outbound: boolean }
+  /** This host has a new route or uplink, so dials that have failed may now succeed. */
+  | { readonly kind: 'path_changed' }
   /** The last connection to a member closed, or a dial failed. */
   | { readonly kind: 'disconnected'; readonly member: string }
   /**
@@ -370,6 +372,9 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
         this.#dialer.onDisconnected(input.member, nowMs);
         this.#due.delete(input.member);
         this.#timeouts.delete(input.member);
+        break;
+      case 'path_changed':
+        this.#dialer.dialAllNow(nowMs);
         break;
       case 'pinned':
         this.#dialer.pin(input.member, input.isPinned, nowMs);

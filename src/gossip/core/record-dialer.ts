@@ -154,6 +154,14 @@ export class RecordDialer {
     if (link.state === 'dialing') this.#disconnects.push(id);
   }
 
+  dialAllNow(nowMs: number): void {
+    for (const [id, link] of this.#links) {
+      // The time that a cancelled dial has spent on the old path must not make it count as slow.
+      link.dialedMs = nowMs;
+      this.dialNow(id, nowMs);
+    }
+  }
+
   /** Closes the connection to `id`, or cancels its dial. */
   disconnect(id: string): void {
     const state = this.#links.get(id)?.state;

@@ -1,9 +1,14 @@
 import { EventEmitter, once } from 'node:events';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Connection, PeerId } from '@libp2p/interface';
+import type { Connection, MultiaddrConnection, PeerId } from '@libp2p/interface';
 import { addCount } from '../../base/collections.js';
 import { newPrng } from '../../base/io/ids.js';
+import {
+  QUIET_PEER_DEAD_MS,
+  setPeerTimeouts,
+  watchPeerSocket,
+} from '../../base/io/peer-sockets.js';
 import type { Logger } from '../../base/logger.js';
 import type { RecordInput, RecordMember } from '../core/record-core.js';
 import type { DialTarget } from '../core/record-dialer.js';
@@ -22,9 +27,12 @@ const RELAYS_MAX = 3;
 const JOINING_MS_MAX = 60_000;
 const JOINING_RETRY_MS = 500;
 const REVIEW_INTERVAL_MS = 30_000;
-const KEEPALIVE_MS = 30_000;
+const TIMEOUTS = { keepAliveMs: 30_000 };
 /** The dialing side keeps the mapping in a NAT, some of which expire after four minutes. */
-const METERED_KEEPALIVE_MS = { outbound: 220_000, inbound: 1_800_000 };
+const METERED_TIMEOUTS = {
+  outbound: { keepAliveMs: 220_000 },
+  inbound: { keepAliveMs: 1_800_000, deadMs: QUIET_PEER_DEAD_MS },
+};
 
 export interface Hub extends DialTarget {
   /** This address is tried before the advertised one, which this member may be unable to reach. */
@@ -97,6 +105,8 @@ export class Connections {
    */
   readonly #connected = new Map<string, PeerId>();
   readonly #dials = new Map<string, Dial>();
+  /** When each handshake ended, on the clock of libp2p's timelines. */
+  readonly #readyMs = new WeakMap<Connection, number>();
   readonly #pins = new Map<string, number>();
   /** Emits `settled MEMBER` when the member connects or its dial ends. */
   readonly #events = new EventEmitter().setMaxListeners(0);
@@ -264,12 +274,15 @@ export class Connections {
 
   /**
    * A peer dials only if it has no connection. Those that exist here are dead, for instance because a NAT lost its
-   * mappings, unless both sides are dialing at the same time.
+   * mappings, unless both sides are dialing at the same time. A dial that arrives from another address after ours has
+   * completed is not such a race: the peer has changed its uplink.
    */
-  closeStale(peer: PeerId): void {
+  closeStale(peer: PeerId, incoming: MultiaddrConnection): void {
     for (const connection of this.#node.getConnections(peer)) {
       const ageMs = Date.now() - connection.timeline.open;
-      if (connection.direction === 'inbound' || ageMs > 2 * HANDSHAKE_MS_MAX)
+      const readyMs = this.#readyMs.get(connection) ?? Number.POSITIVE_INFINITY;
+      const hasMoved = incoming.timeline.open > readyMs && hostOf(incoming) !== hostOf(connection);
+      if (connection.direction === 'inbound' || hasMoved || ageMs > 2 * HANDSHAKE_MS_MAX)
         connection.abort(new Error('connection replaced'));
     }
   }
@@ -421,12 +434,16 @@ export class Connections {
 
   #keepAlive(member: string, connection: Connection): void {
     const isMetered = this.#targets.get(member)?.isMetered === true;
-    const idleMs = isMetered ? METERED_KEEPALIVE_MS[connection.direction] : KEEPALIVE_MS;
-    socketOf(connection)?.setKeepAlive(true, idleMs);
+    const socket = socketOf(connection);
+    if (socket)
+      setPeerTimeouts(socket, isMetered ? METERED_TIMEOUTS[connection.direction] : TIMEOUTS);
   }
 
   #onOpen(connection: Connection): void {
     const member = this.memberOf(connection.remotePeer) ?? '';
+    this.#readyMs.set(connection, Date.now());
+    const socket = socketOf(connection);
+    if (socket && connection.direction === 'inbound') watchPeerSocket(socket, 'inbound');
     this.#keepAlive(member, connection);
     // If two members dial at once, each may see the other's connection first. Then neither would ever close them.
     if (connection.direction === 'outbound' && this.to(member).length > 1)
@@ -457,4 +474,9 @@ export class Connections {
       this.#config.onConnection?.(member, false);
     }
   }
+}
+
+/** Returns the peer's IP address, or `undefined` for a relayed connection. */
+function hostOf({ remoteAddr }: Connection | MultiaddrConnection): string | undefined {
+  return remoteAddr.getComponents()[0]?.value;
 }

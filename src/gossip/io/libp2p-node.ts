@@ -1,12 +1,14 @@
 import { createHash } from 'node:crypto';
-import { isIP } from 'node:net';
+import { isIP, type Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Message } from '@libp2p/gossipsub';
-import type { PeerId, PrivateKey, Upgrader } from '@libp2p/interface';
+import type { MultiaddrConnection, PeerId, PrivateKey, Upgrader } from '@libp2p/interface';
 import type { Multiaddr } from '@multiformats/multiaddr';
+import { dialPeer } from '../../base/io/dial-peer.js';
 import { rawPublicKeyOf } from '../../base/io/ed25519.js';
+import { watchPeerSocket } from '../../base/io/peer-sockets.js';
 import { portHolder } from '../../base/io/port-holder.js';
-import { loadSegmentLimiter } from '../../base/io/tcp-segments.js';
+import { loadTcpCalls } from '../../base/io/tcp-calls.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import { connectGossipsub, IN_PLACE_OF_IDENTIFY } from './gossipsub-peers.js';
 import {
@@ -14,7 +16,7 @@ import {
   gatherWrites,
   guardedYamux,
   NO_LOGS,
-  withServers,
+  withSocketHooks,
 } from './libp2p-workarounds.js';
 
 /** Loads libp2p after the polyfill in `libp2p-workarounds.ts`. */
@@ -41,7 +43,7 @@ export interface Libp2pConfig {
   /** Whether an authenticated peer may connect. */
   readonly admits: (peer: PeerId) => boolean;
   /** Called with an authenticated peer before its incoming connection is listed. */
-  readonly onInbound?: (peer: PeerId) => void;
+  readonly onInbound?: (peer: PeerId, incoming: MultiaddrConnection) => void;
 }
 
 /** @param seed 32-byte Ed25519 seed. */
@@ -76,14 +78,14 @@ export async function createLibp2pNode({
     privateKey: await keyOf(seed),
     addresses: { listen },
     transports: [
-      withServers(
+      withSocketHooks(
         m.tcp({
           // With a full queue the kernel ignores SWIM's TCP probes, as a lost host would.
           backlog: CONNECTIONS_MAX,
           inboundSocketInactivityTimeout: 0,
           outboundSocketInactivityTimeout: 0,
         }),
-        await loadSegmentLimiter(),
+        { connect, onListening: (await loadTcpCalls()).limitSegments },
       ),
     ],
     connectionEncrypters: [m.noise()],
@@ -104,8 +106,8 @@ export async function createLibp2pNode({
     connectionMonitor: { enabled: false },
     connectionGater: {
       denyDialPeer: (peer) => !admits(peer),
-      denyInboundEncryptedConnection: (peer) => {
-        onInbound?.(peer);
+      denyInboundEncryptedConnection: (peer, incoming) => {
+        onInbound?.(peer, incoming);
         return !admits(peer);
       },
       denyOutboundEncryptedConnection: (peer) => !admits(peer),
@@ -119,6 +121,16 @@ export async function createLibp2pNode({
   disablePeerStore(node);
   connectGossipsub(node, node.services.gossip);
   return node;
+}
+
+async function connect(
+  target: Multiaddr,
+  { signal }: { readonly signal: AbortSignal },
+): Promise<Socket> {
+  const [address = '', port] = target.getComponents().map(({ value }) => value);
+  const socket = await dialPeer({ address, port: Number(port) }, { signal });
+  watchPeerSocket(socket, 'outbound');
+  return socket;
 }
 
 /**

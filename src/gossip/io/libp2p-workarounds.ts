@@ -10,6 +10,7 @@ import type {
   StreamMuxerFactory,
   Transport,
 } from '@libp2p/interface';
+import type { Multiaddr } from '@multiformats/multiaddr';
 import { attempt } from '../../base/attempt.js';
 import { toError } from '../../base/error.js';
 
@@ -122,13 +123,18 @@ function guardMuxer(muxer: GuardedMuxer): void {
   };
 }
 
-/** Passes each listening server of the TCP transport, a private field (@libp2p/tcp 11.0.28), to `onListening`. */
-export function withServers<Components>(
+export interface SocketHooks {
+  connect(address: Multiaddr, options: { readonly signal: AbortSignal }): Promise<Socket>;
+  onListening(server: Server): void;
+}
+
+/** The TCP transport has no options for its sockets, so this uses its internal members `_connect` and `server`. */
+export function withSocketHooks<Components>(
   tcp: (components: Components) => Transport,
-  onListening: (server: Server) => void,
+  { connect, onListening }: SocketHooks,
 ): (components: Components) => Transport {
   return (components) => {
-    const transport = tcp(components);
+    const transport = Object.assign(tcp(components), { _connect: connect });
     const createListener = transport.createListener.bind(transport);
     transport.createListener = (options) => {
       const listener = createListener(options);

@@ -5,6 +5,7 @@ import { utf8Bytes } from '../../base/bytes.js';
 import { addCount } from '../../base/collections.js';
 import { withTimeLimit } from '../../base/io/abort-with.js';
 import { CoreDriver } from '../../base/io/driver.js';
+import { onPathChange } from '../../base/io/peer-sockets.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { AcknowledgementRequest } from '../core/acknowledgements.js';
@@ -227,7 +228,7 @@ export class RecordPlane {
       bindAddress,
       port,
       admits: (peer): boolean => plane.#connections.admits(peer),
-      onInbound: (peer): void => plane.#connections.closeStale(peer),
+      onInbound: (peer, incoming): void => plane.#connections.closeStale(peer, incoming),
     });
     const plane = new RecordPlane(config, node, await loadStallCheck());
     await plane.#start(port);
@@ -320,6 +321,8 @@ export class RecordPlane {
     await startNode(node, port);
     this.#port = listenPort(node);
     this.#driver.start();
+    const stop = onPathChange(() => this.#driver.input({ kind: 'path_changed' }));
+    this.#closing.signal.addEventListener('abort', stop);
   }
 
   #subscribe(topic: string): void {

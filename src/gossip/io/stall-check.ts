@@ -1,5 +1,6 @@
 import type { Connection } from '@libp2p/interface';
-import { loadBackoffCheck } from '../../base/io/tcp-backoff.js';
+import { loadTcpCalls } from '../../base/io/tcp-calls.js';
+import { isInBackoff } from '../../base/peer-path.js';
 import { socketOf } from './libp2p-workarounds.js';
 
 /** A proxy on the path may acknowledge data that it never delivers, so even a working socket gets only this long. */
@@ -14,11 +15,11 @@ export type StallCheck = (connection: Connection | undefined) => boolean;
  * backoff, or if nothing has arrived for a minute. A relayed one always does, because the state of its hops is unknown.
  */
 export async function loadStallCheck(): Promise<StallCheck> {
-  const isInBackoff = await loadBackoffCheck();
+  const { readProgress } = await loadTcpCalls();
   const progress = new WeakMap<object, { readonly bytesRead: number; readonly atMs: number }>();
   return (connection) => {
     const socket = connection && socketOf(connection);
-    if (socket === undefined || isInBackoff(socket)) return true;
+    if (socket === undefined || isInBackoff(readProgress(socket))) return true;
     const { bytesRead } = socket;
     const last = progress.get(socket);
     if (last?.bytesRead === bytesRead) return performance.now() - last.atMs >= SILENCE_MS_MAX;

@@ -2,7 +2,9 @@ import { parentPort, workerData } from 'node:worker_threads';
 import { assert } from '../../base/assert.js';
 import { errorMessage } from '../../base/error.js';
 import { nowMs } from '../../base/io/driver.js';
+import { recheck, setSourceChooser } from '../../base/io/peer-sockets.js';
 import { SharedJson } from '../../base/io/shared-json.js';
+import type { PeerSource } from '../../base/peer-path.js';
 import type { RoundTrip } from '../core/probe.js';
 import type { MemberId } from '../wire/update.js';
 import type { GossipKey } from './packet-cipher.js';
@@ -19,6 +21,8 @@ export type ToSwimWorker =
   | SwimCommand
   | { readonly kind: 'datagram'; readonly datagram: Uint8Array }
   | { readonly kind: 'keys'; readonly keys: readonly GossipKey[] }
+  /** The results of the main thread's source chooser, by member address. */
+  | { readonly kind: 'sources'; readonly sources: ReadonlyMap<string, PeerSource> }
   | { readonly kind: 'leave'; readonly isRestart: boolean };
 
 /** Messages from the worker. The first one is `opened` or `failed`. */
@@ -83,6 +87,9 @@ async function run(): Promise<void> {
         return shell.receive(Buffer.from(message.datagram));
       case 'keys':
         return shell.setKeys(message.keys);
+      case 'sources':
+        setSourceChooser((address) => message.sources.get(address));
+        return recheck();
       case 'leave':
         return void shell.leave(message.isRestart).then(() => post({ kind: 'left' }));
       default:

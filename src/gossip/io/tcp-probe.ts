@@ -1,4 +1,5 @@
-import { connect, isIP } from 'node:net';
+import { isIP, type Socket } from 'node:net';
+import { dialPeer } from '../../base/io/dial-peer.js';
 import type { ConnectResult } from '../core/probe.js';
 import type { MemberEndpoint } from '../wire/endpoint.js';
 
@@ -21,33 +22,29 @@ export function probeTcp(
 ): void {
   const family = isIP(endpoint.address);
   const isWildcard = localAddress === '0.0.0.0' || localAddress === '::';
-  const socket = connect({
-    host: endpoint.address,
-    port: endpoint.port,
-    ...(!isWildcard && isIP(localAddress) === family ? { localAddress } : {}),
-  });
-  let isConnected = false;
+  const source = !isWildcard && isIP(localAddress) === family ? localAddress : undefined;
+  const dial = new AbortController();
+  let socket: Socket | undefined;
   let isDone = false;
   const finish = (result: ConnectResult): void => {
     if (isDone) return;
     isDone = true;
     clearTimeout(timer);
-    socket.destroy();
+    dial.abort();
+    socket?.destroy();
     done(result);
   };
   // After a pause of this process the timer runs first, while the kernel may have connected long ago.
-  const expire = () => finish(isConnected ? 'connected' : 'timeout');
+  const expire = () => finish(socket ? 'connected' : 'timeout');
   const timer = setTimeout(() => setImmediate(expire), timeoutMs);
-  socket.on('connect', () => {
-    isConnected = true;
-    if (subject === 'host') finish('connected');
-    else socket.write(GREETING);
-  });
-  socket.on('data', () => finish('answered'));
-  socket.on('close', expire);
-  socket.on('error', (error: NodeJS.ErrnoException) => {
-    if (isConnected) return finish('connected');
+  dialPeer(endpoint, { signal: dial.signal, localAddress: source }).then(
+    (connected) => {
+      socket = connected.on('data', () => finish('answered')).on('close', expire);
+      if (subject === 'host') finish('connected');
+      else socket.write(GREETING);
+    },
     // A reset comes from a host without a listener on the port. Other errors prove nothing about the process.
-    finish(error.code === 'ECONNREFUSED' || error.code === 'ECONNRESET' ? 'refused' : 'timeout');
-  });
+    ({ code }: NodeJS.ErrnoException) =>
+      finish(code === 'ECONNREFUSED' || code === 'ECONNRESET' ? 'refused' : 'timeout'),
+  );
 }

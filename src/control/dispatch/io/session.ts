@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import { Emitter } from '../../../base/emitter.js';
 import { errorMessage } from '../../../base/error.js';
+import { onPathChange } from '../../../base/io/peer-sockets.js';
 import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
 import { SwarmError } from '../../../model/swarm-error.js';
@@ -150,6 +151,8 @@ export class Session {
   #end: SessionEnd | undefined;
   /** Overrides the next wait before a connection. */
   #retryMs: number | undefined;
+  /** `#timer` is a pause between attempts that a new route may cut short. */
+  #isBackingOff = false;
   #isReopening = false;
   /** The registration may have changed between hello and welcome. */
   #isRegistrationDue = false;
@@ -172,6 +175,7 @@ export class Session {
     this.#tables = saved?.tables;
     this.#lacksSecrets = saved !== undefined;
     this.#lastRemote = saved?.manager;
+    this.onEnd(onPathChange(() => this.#skipBackoff()));
     void this.#connect();
   }
 
@@ -345,7 +349,19 @@ export class Session {
     };
   }
 
+  /** Earlier failures say nothing about a new route. */
+  #skipBackoff(): void {
+    this.#backoff.reset();
+    this.#failedRounds = 0;
+    if (this.#isOpen) return;
+    this.#choice.startRound();
+    if (!this.#isBackingOff) return;
+    clearTimeout(this.#timer);
+    this.#retry(0);
+  }
+
   async #connect(): Promise<void> {
+    this.#isBackingOff = false;
     const known = this.#known();
     const remote = this.#choice.next(known);
     if (remote === undefined) {
@@ -405,6 +421,7 @@ export class Session {
   #retry(waitMs: number): void {
     if (this.#end !== undefined) return;
     this.#timer = setTimeout(() => void this.#connect(), this.#retryMs ?? waitMs);
+    this.#isBackingOff = this.#retryMs === undefined;
     this.#retryMs = undefined;
   }
 

@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { newPrng } from '../../../base/io/ids.js';
+import { onPathChange } from '../../../base/io/peer-sockets.js';
 import type { Logger } from '../../../base/logger.js';
 import { Backoff } from '../../core/backoff.js';
 import { Channel, discardStream } from '../../transport/channel.js';
@@ -69,6 +70,7 @@ export class ForwardClient {
   readonly #waiting = new Map<number, Pending>();
   /** Requests sent and not yet answered. */
   readonly #outstanding = new Map<number, Pending>();
+  readonly #stopFollowingPaths = onPathChange(() => this.redial());
   #outstandingBytes = 0;
   #waitingBytes = 0;
   #lastRequest = 0;
@@ -124,6 +126,7 @@ export class ForwardClient {
   close(): void {
     if (this.#closed) return;
     this.#closed = true;
+    this.#stopFollowingPaths();
     clearTimeout(this.#retry);
     this.#cancel.abort();
     this.#channel?.destroy();

@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { addCount } from '../../../../base/collections.js';
+import { onPathChange } from '../../../../base/io/peer-sockets.js';
 import type { Prng } from '../../../../base/prng.js';
 import { discardStream } from '../../../transport/channel.js';
 import type { Member, Membership, RaftId, RaftMessage } from '../../core/types.js';
@@ -58,6 +59,7 @@ export class RaftTransport {
   readonly #unidentified = new Map<RaftConnection, number>();
   readonly #dirty = new Set<RaftPeer>();
   readonly #dropped = new Map<TransportDrop, number>();
+  readonly #stopFollowingPaths = onPathChange(() => this.updateDials());
   #stopped = false;
 
   constructor(config: TransportConfig) {
@@ -162,6 +164,7 @@ export class RaftTransport {
   /** @param graceful Whether to send what is already written. */
   stop(graceful: boolean): void {
     this.#stopped = true;
+    this.#stopFollowingPaths();
     for (const connection of this.#unidentified.keys()) connection.end('unwanted');
     for (const peer of this.#peers.values()) peer.stop(graceful);
     this.#peers.clear();
