@@ -30,6 +30,7 @@ const ACTIONS = { create: 'created', update: 'updated', remove: 'removed', refus
 /** These commands of the store say more than their action. An empty text hides a step that no user has asked for. */
 const CHANGES: ReadonlyMap<string, string> = new Map([
   ['cluster_level', 'feature level raised'],
+  ['trust_enforce', 'verification of claims started'],
   ['ca_rotation_start', 'CA rotation started'],
   ['ca_rotation_finish', 'CA rotation finished'],
   ['gossip_keys_rotate', 'keys rotated'],

@@ -536,6 +536,7 @@ export class DataClient {
       sendEnvelopes: (...call) => events.sendEnvelopes?.(...call),
       flowFailed: (taskId) => events.flowFailed?.(taskId),
       floodLimited: (...call) => events.floodLimited?.(...call),
+      claimRejected: (...call) => events.claimRejected?.(...call),
       linkRecreated: (id) => events.linkRecreated?.(id),
       firewallInstalled: () => events.firewallInstalled?.(),
     } satisfies AgentCalls);

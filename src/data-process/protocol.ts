@@ -12,6 +12,7 @@ import type { RouteFacts } from '../features/routes/core/rows.js';
 import type { PortOutcomes } from '../model/outcomes.js';
 import type { DetectedProblem } from '../model/problem-codes.js';
 import type { FirewallGap } from '../model/problem-texts.js';
+import type { ClaimKind } from '../model/trust.js';
 import type { DataPathConfig } from './config.js';
 import type { PacketState } from './dataplane-worker.js';
 import type { NameTotals } from './name-servers.js';
@@ -208,6 +209,8 @@ export interface AgentCalls {
   /** A flow to a published port has failed at this task, whose host may be lost. */
   flowFailed(taskId: string): void;
   floodLimited(vni: number, limit: FloodKind): void;
+  /** The caller limits the rate of this event. */
+  claimRejected(kind: ClaimKind, nodeId: string): void;
   /** The interface was deleted by another program. The new one has its addresses, but no routes. */
   linkRecreated(id: string): void;
   /** The host has got its first firewall tool, or nftables in addition to iptables. */

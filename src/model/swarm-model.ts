@@ -181,6 +181,8 @@ export interface ClusterObject extends ObjectMeta {
   readonly featureLevel?: number;
   /** All networks are encrypted or being switched, and new ones are encrypted. */
   readonly requiresEncryption?: true;
+  /** Nodes verify each other's claims (ADR 98). Once set, it stays. */
+  readonly enforcesTrust?: true;
 }
 
 /** Template driver that expands the content on the node, such as `golang`. */

@@ -419,6 +419,18 @@ function* continuedUpdate(state: ReadonlyState): Generator<CommandBody> {
   yield write();
 }
 
+/** Enforcement starts only with the last node's upgrade. */
+function* upgradedNodes(state: ReadonlyState): Generator<CommandBody> {
+  for (const { id, description } of [...state.rows('node')]) {
+    const observation = {
+      state: 'ready',
+      description: { ...description, featureLevel: level },
+    } as const;
+    yield { kind: 'node_observe', nodeId: id, observation };
+    yield { kind: 'trust_enforce' };
+  }
+}
+
 function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   yield { ...clusterCreate(), atMs: 0 };
   if (level === 10 && seed % 2 === 0) for (const body of olderSite()) yield { ...body, atMs: 0 };
@@ -444,6 +456,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   if (level > 9) for (const body of routedNetworks(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of publicKeys()) yield { ...body, atMs: COMMANDS };
   if (level > 8) for (const body of credentials(state)) yield { ...body, atMs: COMMANDS };
+  if (level > 10) for (const body of upgradedNodes(state)) yield { ...body, atMs: COMMANDS };
 }
 
 const Machine: typeof StoreMachine =

@@ -38,6 +38,8 @@ import type { Runtimes } from '../tasks/runtimes.js';
 import type { NodeChecks } from '../tasks/task-checks.js';
 import { RECORD_HEAD_START_MS } from '../tasks/task-interfaces.js';
 import { UdpServers } from '../tasks/udp-servers.js';
+import { PeerTrust } from '../trust/peer-trust.js';
+import { RejectedClaims } from '../trust/rejected-claims.js';
 import { avoidedByEgress, reservedPorts } from './egress.js';
 import { EncryptionReport } from './encryption-report.js';
 import { Endpoints } from './endpoints.js';
@@ -119,6 +121,8 @@ export class ActiveSwarm implements SwarmParts {
   readonly host: HostClient;
   readonly egressTasks: EgressTasks;
   readonly floods: FloodWarnings;
+  readonly trust: PeerTrust;
+  readonly claims: RejectedClaims;
   readonly encryption: EncryptionReport;
   readonly acknowledgements: NodeAcknowledgements;
   readonly routes: LocalRoutes;
@@ -157,6 +161,13 @@ export class ActiveSwarm implements SwarmParts {
     this.#links = new PortLinks(data);
     this.assignments = options.assignments;
     this.dataplane.move(address);
+    this.trust = new PeerTrust(options.assignments);
+    this.claims = new RejectedClaims({
+      log,
+      hostnameOf: (id) => this.assignments.nodes.find((node) => node.id === id)?.hostname,
+      nowMs: () => performance.now(),
+    });
+    data.events.claimRejected = (...claim) => this.claims.reject(...claim);
     this.encryption = new EncryptionReport({
       session,
       log,
@@ -433,6 +444,7 @@ export class ActiveSwarm implements SwarmParts {
   async #stop(forget: boolean): Promise<void> {
     if (this.#isClosed) return;
     this.encryption.close();
+    this.trust.close();
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     if (!forget) this.data.freeze();
     // Stop the tasks before the attachments go, because tasks may use the network while they stop.
@@ -494,6 +506,7 @@ export class ActiveSwarm implements SwarmParts {
     const { networks, nodes } = this.assignments;
     this.timeline.onServices(this.assignments.services, assignments.services);
     this.assignments = assignments;
+    this.trust.update(assignments);
     this.#gossipSync.update(assignments);
     if (nodes !== assignments.nodes) this.paths.schedule();
     this.#subscriptions.update();

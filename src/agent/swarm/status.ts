@@ -11,6 +11,7 @@ import { egressConflict } from './egress.js';
 import { obstacleWarnings, plainPathWarnings } from './encryption-warnings.js';
 import { describeFirewallGap, readSurroundings } from './firewall-gap.js';
 import type { SwarmParts, SwarmView } from './swarm-view.js';
+import { describeTrust } from './trust-status.js';
 
 /** The part of `docker info` about the swarm, on a node that is in none. */
 export const NO_SWARM = {
@@ -71,6 +72,7 @@ export function findWarnings(
     facts.reachProblems ?? [],
     egressConflict(facts.egress, assignments, routes.routes) ?? [],
     floods.problems(),
+    swarm.claims.problems(),
     ingress.warnings(),
     obstacleWarnings(swarm),
     plainPathWarnings(swarm),
@@ -121,6 +123,7 @@ export function describeDataPath(
     encryption: manager?.encryption() ?? {
       required: assignments.cluster.requiresEncryption === true,
     },
+    trust: { ...describeTrust(swarm), rejected: swarm.claims.counts },
     members: gossip.members(),
     paths: swarm.paths.list(),
     ...(manager && { raft: describeRaft(manager) }),

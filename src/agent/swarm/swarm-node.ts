@@ -129,6 +129,9 @@ export class SwarmNode implements OwnNode {
     // Set the phase before `restore` runs, because an `init` or `join` request may arrive first and must be refused.
     this.#phase =
       saved === undefined ? { kind: 'inactive' } : { kind: 'returning', remotes: saved.managers };
+    this.onManager(({ group }) =>
+      group.rejectedClaims.on((...claim) => this.active?.claims.reject(...claim)),
+    );
   }
 
   onManager(listener: (manager: Manager) => void): void {

@@ -19,6 +19,8 @@ import type { EvidenceExchange } from '../readiness/evidence-exchange.js';
 import type { EgressTasks } from '../tasks/egress-tasks.js';
 import type { NodeTasks } from '../tasks/node-tasks.js';
 import type { NodeChecks } from '../tasks/task-checks.js';
+import type { PeerTrust } from '../trust/peer-trust.js';
+import type { RejectedClaims } from '../trust/rejected-claims.js';
 import type { EncryptionReport } from './encryption-report.js';
 import type { Endpoints } from './endpoints.js';
 import type { FloodWarnings } from './flood-warnings.js';
@@ -52,6 +54,8 @@ export interface SwarmParts {
   readonly egressTasks: Pick<EgressTasks, 'namespaces'>;
   readonly floods: Pick<FloodWarnings, 'problems'>;
   readonly encryption: Pick<EncryptionReport, 'obstacles'>;
+  readonly trust: Pick<PeerTrust, 'isEnforced' | 'isStrict' | 'onChange'>;
+  readonly claims: RejectedClaims;
   readonly routes: LocalRoutes;
   readonly ownLinks: Pick<OwnLinks, 'list'>;
   readonly acknowledgements: Pick<NodeAcknowledgements, 'stats'>;

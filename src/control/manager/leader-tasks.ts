@@ -10,6 +10,7 @@ import { type Member, RaftError } from '../raft/index.js';
 import {
   type CommandBody,
   isKeyStepDue,
+  isTrustDue,
   levelRefusal,
   networksToAdvance,
   nextLevel,
@@ -91,6 +92,7 @@ export class LeaderTasks {
       ...this.#features.map((feature) => () => feature.settle?.()),
       () => this.#orphanTasks(),
       () => this.#raiseLevel(),
+      () => this.#enforceTrust(),
       () => this.#checkState(),
     ]) {
       try {
@@ -213,6 +215,13 @@ export class LeaderTasks {
       (await this.#proposeIfAllowed({ kind: 'cluster_level', level }))
     )
       this.#group.log.info({ featureLevel: level }, 'feature level raised');
+  }
+
+  async #enforceTrust(): Promise<void> {
+    const { replica, log } = this.#group;
+    if (!isTrustDue(replica.state)) return;
+    await this.#proposeIfAllowed({ kind: 'trust_enforce' });
+    if (this.#group.cluster.enforcesTrust) log.info({}, 'verification of claims started');
   }
 
   /** Lets the managers compare their states after each snapshot, election and return of a manager. */

@@ -2,6 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
 import { assert } from '../../base/assert.js';
+import { Emitter } from '../../base/emitter.js';
 import { formatHostPort, parseHostPort } from '../../base/host-port.js';
 import type { Logger } from '../../base/logger.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
@@ -9,6 +10,7 @@ import type { Actor } from '../../model/history.js';
 import { currentRequest } from '../../model/io/writing-request.js';
 import { invalidRequest, SwarmError } from '../../model/swarm-error.js';
 import type { ClusterId, ClusterObject, NodeId, NodeObject } from '../../model/swarm-model.js';
+import type { ClaimKind } from '../../model/trust.js';
 import {
   ALPN_FORWARD,
   ForwardClients,
@@ -137,6 +139,8 @@ export class ManagerGroup {
   readonly replica: Replica;
   readonly stateChecks: StateChecks;
   readonly listener: Listener;
+  /** This manager has rejected a node's false claim. The agent counts and reports it. */
+  readonly rejectedClaims = new Emitter<[kind: ClaimKind, nodeId: string]>();
   readonly #clients: ForwardClients;
   readonly #server: ForwardServer;
   readonly #methods: Record<string, ForwardMethod>;

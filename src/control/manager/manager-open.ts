@@ -7,6 +7,7 @@ import { DEFAULT_ADDRESS_POOL } from '../../model/surroundings.js';
 import { invalidRequest } from '../../model/swarm-error.js';
 import type { ClusterId, ClusterSpec, NetworkId, NodeId } from '../../model/swarm-model.js';
 import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../model/swarm-model.js';
+import { TRUST_LEVEL } from '../../model/trust.js';
 import {
   type CaState,
   createAuthority,
@@ -197,6 +198,7 @@ async function firstCommands(
         dataPathPort: o.dataPathPort ?? DEFAULT_DATA_PATH_PORT,
         joinTokens: { worker: newJoinToken(caPem), manager: newJoinToken(caPem) },
         ...trust,
+        ...(levelOf(o.node.description) >= TRUST_LEVEL && { enforcesTrust: true }),
       },
       secrets: {
         ca,

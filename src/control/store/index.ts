@@ -11,6 +11,7 @@ export { isKeyStepDue } from './core/decide-keys.js';
 export { findStoredNetwork } from './core/decide-network.js';
 export { checkDeployLock, describeStack } from './core/decide-release.js';
 export { isNewStatus } from './core/decide-task.js';
+export { isTrustDue } from './core/decide-trust.js';
 export { clusterOf, secretsOf } from './core/decision.js';
 export { attachGateways } from './core/gateways.js';
 export {

@@ -35,6 +35,7 @@ import type {
   ServiceId,
   TaskId,
 } from '../../../model/swarm-model.js';
+import { isLegacy } from '../../../model/trust.js';
 import { isRollingBack } from '../../../model/update-config.js';
 import type { GossipKeyText } from '../../wire/model.js';
 import type { AssignmentsChange, ClusterFacts, NodeEntry, TableChange } from '../wire/messages.js';
@@ -98,6 +99,7 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
     restartGraceMs: restartGraceMsOf(node),
     ...(isMetered(node.description.engineLabels) && { isMetered: true }),
     ...(levelOf(node.description) >= DATA_PROCESS_LEVEL && { hasDataProcess: true }),
+    ...(isLegacy(node) && { isLegacy: true }),
   };
   const kept = before !== undefined && same(before, entry) ? before : entry;
   entries.set(node, kept);
@@ -222,6 +224,7 @@ export function projectShared(
       ...(devices.length > 0 && { devices }),
       ...(acmeThumbprint !== undefined && { acmeThumbprint }),
       ...(requiresEncryption && { requiresEncryption }),
+      ...(source.cluster.enforcesTrust && { enforcesTrust: true }),
       ...(encryptionStep !== undefined && { encryptionStep }),
       rootCaPem,
       heartbeatMs: spec.dispatcherHeartbeatMs,

@@ -118,6 +118,8 @@ const nodeEntrySchema = z.object({
   isMetered: z.boolean().exactOptional(),
   /** The node answers probes and carries envelopes while its agent is unreachable. */
   hasDataProcess: z.boolean().exactOptional(),
+  /** The node says that its release cannot sign its claims. This must relax only what protects that node itself. */
+  isLegacy: z.literal(true).exactOptional(),
 });
 
 export type NodeEntry = Parsed<typeof nodeEntrySchema>;
@@ -137,6 +139,8 @@ const clusterFactsSchema = z.object({
   /** The proxy answers ACME challenges with this thumbprint. It is absent until a host name needs a certificate. */
   acmeThumbprint: z.string().exactOptional(),
   requiresEncryption: z.boolean().exactOptional(),
+  /** Nodes sign their claims, and verify those of others. */
+  enforcesTrust: z.literal(true).exactOptional(),
   /** The node reports this number when it has applied and saved the keys and networks that came with it. */
   encryptionStep: versionSchema.exactOptional(),
   /** Nodes save secrets that have no label of their own for it. */

@@ -90,6 +90,8 @@ export type CommandBody =
     }
   /** Raises the feature level; no effect if it is that high already. */
   | { readonly kind: 'cluster_level'; readonly level: number }
+  /** Sets `enforcesTrust`; no effect while a node holds that back. */
+  | { readonly kind: 'trust_enforce' }
   /** Changes nothing: marks a position in the log at which the managers compare their states. */
   | { readonly kind: 'state_check' }
   /** Changes no row, and adds requests to the history. */

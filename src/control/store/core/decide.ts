@@ -48,6 +48,7 @@ import {
   setDesiredState,
   setRuling,
 } from './decide-task.js';
+import { enforceTrust } from './decide-trust.js';
 import type { CommandOf, Decision } from './decision.js';
 import { attachGateways } from './gateways.js';
 import { raiseLevel } from './level.js';
@@ -67,6 +68,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   cluster_create: createCluster,
   cluster_update: updateCluster,
   cluster_level: raiseLevel,
+  trust_enforce: enforceTrust,
   state_check: () => ({ id: '', changes: [] }),
   request_record: () => ({ id: '', changes: [] }),
   ca_rotation_start: changeCa,

@@ -16,6 +16,7 @@ import type { ServiceSpec, UpdateStatus } from '../../../model/service-model.js'
 import type { SwarmError } from '../../../model/swarm-error.js';
 import type { NodeDescription, NodeObject } from '../../../model/swarm-model.js';
 import { containerUsesFullSyntax, TEMPLATES_LEVEL } from '../../../model/template-level.js';
+import { TRUST_LEVEL } from '../../../model/trust.js';
 import {
   HOLD_LEVEL,
   hasHostName,
@@ -45,6 +46,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   // `levelRefusal` asks the managers' levels instead.
   cluster_level: 1,
   state_check: 2,
+  trust_enforce: TRUST_LEVEL,
   request_record: RECORD_LEVEL,
   ca_rotation_start: 1,
   ca_rotation_finish: 1,

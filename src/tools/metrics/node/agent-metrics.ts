@@ -84,6 +84,11 @@ export function createMetrics(
     "Items of the host's state that another program undid and the agent restored, by kind.",
     (swarm) => byField(swarm.data.counters.repairs),
   );
+  counter(
+    'shoal_claims_rejected_total{kind}',
+    'False claims of other nodes that this node has rejected, by kind.',
+    (swarm) => byField(swarm.claims.counts),
+  );
   gauge(
     'shoal_overlay_records{reason}',
     'Endpoint records currently excluded from the tables, by reason.',

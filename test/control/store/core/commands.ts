@@ -257,6 +257,7 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
       ...(required !== undefined && { required }),
       networks: named.map((n) => `net${n}`),
     })),
+  trust_enforce: fc.constant({ kind: 'trust_enforce' }),
   encryption_advance: fc.constant({ kind: 'encryption_advance' }),
   ingress_attach: fc.constant({ kind: 'ingress_attach' }),
   proxy_attach: fc.constant({ kind: 'proxy_attach' }),

@@ -99,6 +99,9 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       'policy_unenforced',
       'flows_uncounted',
       'unencrypted_path',
+      // The lab with a stolen worker produces the next two.
+      'claim_rejected',
+      'trust_incomplete',
       // The lab of `node add` produces the next two.
       'host_runtime_failed',
       'native_missing',

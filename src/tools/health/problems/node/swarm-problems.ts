@@ -1,5 +1,6 @@
 import { findWarnings } from '../../../../agent/swarm/status.js';
 import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
+import { findTrustGaps } from '../../../../agent/swarm/trust-status.js';
 import { statOf } from '../../../../base/io/process-stat.js';
 import { waitAtMost } from '../../../../base/io/wait-at-most.js';
 import type { PortStats } from '../../../../dataplane/services/index.js';
@@ -84,6 +85,7 @@ export class SwarmProblems {
       this.#checkTables(ports),
       addressConflicts + macConflicts === 0 ? [] : createProblem('duplicate_address/endpoints'),
       findWarnings(swarm),
+      findTrustGaps(swarm),
       ingress.problems().map((port) => createProblem('port_taken/published', port)),
     ].flat();
   }

@@ -1,0 +1,63 @@
+import { entryOf } from '../../base/collections.js';
+import type { Logger } from '../../base/logger.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
+import { createProblem } from '../../model/problem-texts.js';
+import { CLAIMS, type ClaimKind } from '../../model/trust.js';
+
+/** A problem stays this long after the last rejection. */
+const SHOWN_MS = 10 * 60_000;
+const NODES_PER_KIND_MAX = 64;
+
+export interface RejectedClaimsOptions {
+  readonly log: Pick<Logger, 'warn'>;
+  /** Returns `undefined` for an id that is not of this swarm. */
+  hostnameOf(nodeId: string): string | undefined;
+  nowMs(): number;
+}
+
+/** Counts and reports the false claims that any part of this node has rejected. */
+export class RejectedClaims {
+  /** Rejections since the agent started, by kind. */
+  readonly counts = Object.fromEntries(Object.keys(CLAIMS).map((kind) => [kind, 0])) as Record<
+    ClaimKind,
+    number
+  >;
+  readonly #options: RejectedClaimsOptions;
+  /** The time of the last rejection, by kind and node id. */
+  readonly #recent = new Map<ClaimKind, Map<string, number>>();
+
+  constructor(options: RejectedClaimsOptions) {
+    this.#options = options;
+  }
+
+  /** Do not call this for a race between honest nodes: it tells the operator that a node may be compromised. */
+  reject(kind: ClaimKind, nodeId: string): void {
+    const { log, hostnameOf, nowMs } = this.#options;
+    this.counts[kind] += 1;
+    const nodes = this.#recentOf(kind);
+    if (!nodes.has(nodeId)) {
+      const hostname = hostnameOf(nodeId);
+      if (hostname === undefined || nodes.size >= NODES_PER_KIND_MAX) return;
+      log.warn({ kind, node: nodeId, hostname }, 'claim rejected');
+    }
+    nodes.set(nodeId, nowMs());
+  }
+
+  /** Removing a node from the swarm ends the problems about it. */
+  problems(): DetectedProblem[] {
+    return [...this.#recent.keys()].flatMap((kind) => {
+      const nodes = [...this.#recentOf(kind).keys()].flatMap(
+        (id) => this.#options.hostnameOf(id) ?? [],
+      );
+      if (nodes.length === 0) return [];
+      return createProblem('claim_rejected', { what: CLAIMS[kind], nodes });
+    });
+  }
+
+  #recentOf(kind: ClaimKind): Map<string, number> {
+    const nodes = entryOf(this.#recent, kind, () => new Map<string, number>());
+    const oldestMs = this.#options.nowMs() - SHOWN_MS;
+    for (const [id, atMs] of nodes) if (atMs < oldestMs) nodes.delete(id);
+    return nodes;
+  }
+}

@@ -1,0 +1,32 @@
+/** A node is trusted only with its own work (ADR 98). This file has what all checks of a node's claims share. */
+import { levelOf } from './feature-level.js';
+import { NODE_LEFT_MESSAGE, type NodeObject } from './swarm-model.js';
+
+export const TRUST_LEVEL = 11;
+
+/** Nodes learn of a stricter rule at different moments, so each accepts the previous form for this long. */
+export const TRUST_GRACE_MS = 30_000;
+
+/** The kinds of rejected claims. A key is a metric's label value, and its text is followed by the names of nodes. */
+export const CLAIMS = {
+  record_signature: 'gossip records that were forged in the name of',
+  endpoint_grant: 'endpoints that the managers did not grant to',
+  endpoint_withdrawn: 'endpoints that the managers have withdrawn from',
+} as const;
+
+export type ClaimKind = keyof typeof CLAIMS;
+
+type Node = Pick<NodeObject, 'description' | 'state' | 'stateMessage'>;
+
+/** A legacy node runs a release that neither signs its own claims nor verifies those of others. */
+export const isLegacy = ({ description }: Node): boolean => levelOf(description) < TRUST_LEVEL;
+
+/**
+ * Returns the nodes that keep enforcement from starting or, once it has started, that take no part in it. A node that is
+ * not ready delays the start, because it would not receive its grants, and its neighbours would then reject it.
+ */
+export function listTrustObstacles(nodes: Iterable<Node>, isEnforced: boolean): Node[] {
+  return [...nodes]
+    .filter(({ state, stateMessage }) => state !== 'down' || stateMessage !== NODE_LEFT_MESSAGE)
+    .filter((node) => isLegacy(node) || (!isEnforced && node.state !== 'ready'));
+}
