@@ -42,11 +42,20 @@ export const violation = (what: string, ...grants: Grant[]): ScopeViolation[] =>
 
 export const stackOf = (labels: Labels = {}) => labels[NAMESPACE_LABEL];
 
+type StackNames = ReadonlySet<string | undefined>;
+
+function findPrefix(name: string, stacks: StackNames): string | undefined {
+  for (let end = Math.min(name.length, NAME_CHARS_MAX); end > 0; end--)
+    if (name[end] === '_' && stacks.has(name.slice(0, end))) return name.slice(0, end);
+  return undefined;
+}
+
 /** Decides which stacks and names a deployer owns, and which scope violations its grants do not cover. */
 export class DeployerScope {
   readonly rights: Rights;
   readonly swarm: SwarmObjects;
-  #knownStacks: ReadonlySet<string | undefined> | undefined;
+  #knownStacks: StackNames | undefined;
+  #lowerStacks: StackNames | undefined;
 
   constructor(rights: Rights, swarm: SwarmObjects) {
     this.rights = rights;
@@ -59,6 +68,17 @@ export class DeployerScope {
 
   /** A name belongs to the longest known stack with which it begins: `shop_x_db` to `shop_x` rather than to `shop`. */
   ownerOf(name: string): string | undefined {
+    return findPrefix(name, this.#listStacks());
+  }
+
+  /** DNS ignores case, so `shop_db` also belongs to the stack `Shop`. @param name In lower case. */
+  isForeignDnsName(name: string): boolean {
+    this.#lowerStacks ??= new Set([...this.#listStacks()].map((one) => one?.toLowerCase()));
+    const owner = findPrefix(name, this.#lowerStacks);
+    return owner !== undefined && !this.rights.stacks.some((one) => one.toLowerCase() === owner);
+  }
+
+  #listStacks(): StackNames {
     const { swarm } = this;
     this.#knownStacks ??= new Set([
       ...[this.rights, ...swarm.credentials].flatMap(({ stacks }) => stacks),
@@ -67,9 +87,7 @@ export class DeployerScope {
         .flat()
         .map(({ spec }) => stackOf(spec.labels)),
     ]);
-    for (let end = Math.min(name.length, NAME_CHARS_MAX); end > 0; end--)
-      if (name[end] === '_' && this.#knownStacks.has(name.slice(0, end))) return name.slice(0, end);
-    return undefined;
+    return this.#knownStacks;
   }
 
   listUngranted(violations: readonly ScopeViolation[]): ScopeViolation[] {

@@ -1,17 +1,16 @@
 /** What a deployer's services may have and claim. */
-import { groupBy } from '../../../base/collections.js';
 import { isHostImage } from '../../../model/host-image.js';
 import { familiarImageName } from '../../../model/image-name.js';
 import { isBuiltImage } from '../../../model/images.js';
 import { readLabel } from '../../../model/labels.js';
-import {
-  listNetworks,
-  type PortConfig,
-  type ServiceObject,
-  type ServiceSpec,
-  type UpdateConfig,
+import type {
+  PortConfig,
+  ServiceObject,
+  ServiceSpec,
+  UpdateConfig,
 } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
+import { dnsNameViolations } from './dns-names.js';
 import { labelViolations } from './labels.js';
 import { identityViolations } from './objects.js';
 import {
@@ -54,7 +53,7 @@ export function serviceViolations(scope: DeployerScope, spec: ServiceSpec, store
     ...fields(spec, ''),
     ...hostNameViolations(spec, stored, others),
     ...labelSecretViolations(scope, spec),
-    ...aliasViolations(scope, spec, stored, others),
+    ...dnsNameViolations(scope, spec, stored, others),
   ];
 }
 
@@ -119,51 +118,6 @@ function labelSecretViolations(scope: DeployerScope, { labels }: ServiceSpec): S
     return scope.swarm.secrets
       .filter(({ spec }) => meant.includes(spec.name))
       .flatMap(({ spec }) => objectViolations(scope, 'secret', spec, label));
-  });
-}
-
-/** Returns each name of a service on each of its networks. Both CLIs add the short name, which lacks `STACK_`. */
-function listDnsNames(spec: ServiceSpec) {
-  const stack = stackOf(spec.labels);
-  return listNetworks(spec).flatMap(({ target, aliases = [] }) =>
-    [spec.name, ...aliases].map((written) => {
-      const isShort = stack !== undefined && spec.name === `${stack}_${written}`;
-      return { name: written.toLowerCase(), target, stack, isShort };
-    }),
-  );
-}
-
-const isOnNetwork = (spec: ServiceSpec, id: string) =>
-  listNetworks(spec).some(({ target }) => target === id);
-
-/** On a network that others use, an alias would also answer for their services, or for a name on the internet. */
-function aliasViolations(
-  scope: DeployerScope,
-  spec: ServiceSpec,
-  stored: ServiceSpec | undefined,
-  others: readonly ServiceSpec[],
-): ScopeViolation[] {
-  const foreign = groupBy(others.flatMap(listDnsNames), ({ name }) => name);
-  const kept = new Set(stored && listDnsNames(stored).map((one) => `${one.target} ${one.name}`));
-  const own = groupBy(listDnsNames(spec), ({ target }): string => target);
-  return scope.swarm.networks.flatMap(({ id, spec: network }) => {
-    const clients = own.has(id) ? others.filter((one) => isOnNetwork(one, id)) : [];
-    if (clients.length === 0 && scope.isOwn(stackOf(network.labels))) return [];
-    return (own.get(id) ?? []).flatMap(({ name, isShort }) => {
-      const holders = foreign.get(name) ?? [];
-      // A resolver merges all networks of its task, but a name of the task's own stack hides all others.
-      const isCaptured = (client: ServiceSpec) => {
-        const seen = holders.filter(({ target }) => isOnNetwork(client, target));
-        const isHidden = seen.some(({ stack }) => stack && stack === stackOf(client.labels));
-        return !isHidden && seen.some((one) => !(isShort && one.isShort && own.has(one.target)));
-      };
-      const isTaken = holders.some((one) => one.target === id && !(isShort && one.isShort));
-      const owner = scope.ownerOf(name);
-      const isForeign = !/^[\w-]+$/.test(name) || (owner && !scope.isOwn(owner));
-      if (kept.has(`${id} ${name}`) || !(isForeign || isTaken || clients.some(isCaptured)))
-        return [];
-      return violation(`the alias ${name} on the shared network ${network.name}`, `name=${name}`);
-    });
   });
 }
 

@@ -41,7 +41,8 @@ const TIME_ZONE_FILES = ['/etc/localtime', '/etc/timezone'];
 /** The API stores these values for the security options that are not set. */
 const PLAIN_PRIVILEGES = ['null', 'true', 'false', '{"Mode":"default"}'];
 /** The deployer cannot choose these values. Any other template could stand for any text. */
-const FIXED_FIELDS = /\{\{ ?\.(?:Task\.(?:Slot|ID)|Node\.(?:ID|Hostname)|Service\.ID) ?\}\}/g;
+export const FIXED_FIELDS =
+  /\{\{ ?\.(?:Task\.(?:Slot|ID)|Node\.(?:ID|Hostname)|Service\.ID) ?\}\}/g;
 
 /** Returns the rule of a network, secret or config that a task refers to. */
 export function objectViolations(
@@ -64,7 +65,7 @@ export function networkRule(scope: DeployerScope) {
       const network = scope.swarm.networks.find((one) => one.id === id)?.spec ?? local;
       return id === 'none' ? [] : objectViolations(scope, 'network', network, field);
     },
-    // `service.ts` compares them with the names of other services.
+    // `dns-names.ts` compares them with the names of other services.
     aliases: 'free',
     driverOptions: (options, field) => (Object.keys(options).length ? refuseField(0, field) : []),
   });
@@ -145,7 +146,9 @@ function containerRule(scope: DeployerScope, service: Pick<ServiceSpec, 'name' |
     // `service.ts` checks where any other image comes from.
     image: (image, field) => (isHostImage(image) ? violation(`${image} as ${field}`, 'host') : []),
     labels: labelViolations(scope, stackOf(service.labels)),
-    ...freeFields('command', 'args', 'hostname', 'dir', 'user', 'groups'),
+    // `dns-names.ts` checks it like an alias.
+    hostname: 'free',
+    ...freeFields('command', 'args', 'dir', 'user', 'groups'),
     ...freeFields('init', 'stopSignal', 'tty', 'openStdin', 'readOnly', 'stopGracePeriodMs'),
     ...freeFields('hosts', 'capabilityDrop'),
     // Podman copies its own variables that match such a pattern.

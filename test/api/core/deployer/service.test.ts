@@ -207,3 +207,52 @@ t.test("no registry can prove access to another stack's digest under a new name"
     t.equal(imageViolations(scope, image).isProvable, isProvable, `${image} beside ${holder}`);
   }
 });
+
+t.test('a hostname passes the check of aliases, and is protected by it', async (t) => {
+  const withHostname = (spec: ServiceSpec, hostname: string): ServiceSpec => ({
+    ...spec,
+    task: { ...spec.task, container: { image: 'nginx', hostname } },
+  });
+  const others = [
+    attached('blog_db', 'proxy:db2'),
+    attached('proxy', 'proxy:cache.proxy'),
+    withHostname(attached('blog_queue', 'proxy'), 'rabbit'),
+    withHostname(attached('blog_web', 'proxy:web'), '{{.Node.Hostname}}'),
+    withHostname(attached('Wiki_zk', 'proxy'), 'zk-{{.Task.Slot}}'),
+  ];
+  const scope = scopeOf(
+    { networks: networksOf('proxy', 'shop_net'), services: others.map((one) => serviceOf(one)) },
+    { grants: ['network=proxy'] },
+  );
+  const needs = (spec: ServiceSpec, stored?: ServiceSpec) =>
+    needsOf(scope.listUngranted(serviceViolations(scope, spec, stored)));
+  const host = (name: string, network = 'proxy') =>
+    withHostname(attached('shop_web', network), name);
+  const alias = (name: string) => attached('shop_web', `proxy:${name}`);
+  const taken = ['blog_db', 'blog_absent', 'wiki_absent', 'pay.example.test', 'db2', 'rabbit'];
+  for (const name of [...taken, 'zk-3', 'tasks', '1', 'cache']) {
+    for (const spec of [alias(name), host(name), host(`${name.toUpperCase()}.`)]) {
+      t.strictSame(needs(spec), [`name=${name}`], name);
+      t.strictSame(needs(spec, spec), [], 'a stored claim stays');
+    }
+    t.strictSame(needs(host(name, 'shop_net')), [], 'free on its own network');
+    t.strictSame(needs(host(name), host(name, 'shop_net')), [`name=${name}`], 'a new network');
+    t.strictSame(needs(alias(name), host(name)), [`name=${name}`], 'an alias claims more');
+  }
+  for (const template of [
+    '{{"blog_db"}}',
+    '{{.Service.Labels.x}}',
+    'db{{.Task.Slot}}',
+    'db2.{{.Task.Slot}}',
+    'blog_{{.Task.Slot}}',
+    '{{.Node.Hostname}}.example.test',
+  ]) {
+    t.strictSame(needs(host(template)), ['name=shop_web.hostname'], template);
+    t.strictSame(needs(host(template), host(template)), []);
+  }
+  for (const name of [
+    ...['web', 'db3', 'shop_x', '{{.Node.Hostname}}', 'zk-{{.Task.Slot}}', '{{.Task.Name}}'],
+    ...['{{.Service.Name}}.{{.Task.Slot}}', '{{ .Service.Name }}-{{ .Node.ID }}'],
+  ])
+    t.strictSame(needs(host(name)), [], name);
+});
