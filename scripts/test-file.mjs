@@ -39,7 +39,14 @@ export async function runFile(
   } = process.env;
   const child = spawn(program, args, {
     cwd: root,
-    env: { ...inherited, SHOAL_TEST_NPM_CA: certificates, SHOAL_ACME_DIRECTORY: 'none', ...env },
+    env: {
+      ...inherited,
+      SHOAL_TEST_NPM_CA: certificates,
+      SHOAL_ACME_DIRECTORY: 'none',
+      // A lab's list of problems must not depend on today's date.
+      SHOAL_SUPPORTED_NODE: process.versions.node.split('.')[0],
+      ...env,
+    },
     stdio: ['ignore', 'pipe', 'inherit'],
     timeout: timeoutSeconds && (timeoutSeconds + TEARDOWN_SECONDS) * 1000,
     detached: isLowPriority,

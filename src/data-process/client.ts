@@ -462,10 +462,11 @@ export class DataClient {
     return serving;
   }
 
-  #isCurrent({ settings, version, format, hasFailed }: Hello): boolean {
+  #isCurrent({ settings, version, nodeVersion, format, hasFailed }: Hello): boolean {
     const isSame = JSON.stringify(settings) === JSON.stringify(this.#settings(settings.socketStem));
     const shouldRetry = hasFailed === true && !this.#hasFlushed;
-    return isSame && version === FULL_VERSION && format === ROWS_FORMAT && !shouldRetry;
+    const isSameBuild = version === FULL_VERSION && nodeVersion === process.version;
+    return isSame && isSameBuild && format === ROWS_FORMAT && !shouldRetry;
   }
 
   async #spawn(predecessor: Connection | undefined): Promise<Connection> {

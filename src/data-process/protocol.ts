@@ -39,6 +39,8 @@ export interface ProcessSettings extends DataSettings {
 export interface Hello {
   readonly settings: ProcessSettings;
   readonly version: string;
+  /** Absent before 0.8. An upgrade of only Node must replace this process too. */
+  readonly nodeVersion?: string;
   readonly format: number;
   /** The rows that agents have written, without the process's own. */
   readonly rows: readonly DataRowChange[];

@@ -167,7 +167,8 @@ export const createProblem = defineProblems({
   }),
   'unused_state/set_aside': (f: { folder: string }) => ({
     text: `the state of a former swarm was moved to ${f.folder}`,
-    remedy: 'it contains keys and secrets, so delete it when it is no longer needed',
+    remedy:
+      'it contains keys and secrets that the current unlock key may not protect, so delete it when it is no longer needed',
   }),
   damaged_file: (f: { error: string }) => ({
     text: f.error,
@@ -200,6 +201,10 @@ export const createProblem = defineProblems({
   native_missing: (f: { missing: readonly string[] }) => ({
     text: `the agent was built without ${f.missing.join(', ')}, and its portable fallbacks are slower and need more memory`,
     remedy: "install g++ where Shoal was built, run 'npm run build' there, and install the result",
+  }),
+  runtime_unsupported: (f: { major: number; end: string }) => ({
+    text: `the agent runs on Node ${f.major}, which reached its end of life on ${f.end}`,
+    remedy: "run 'shoal node upgrade' from a current release, or with a current Node first in PATH",
   }),
   descriptor_limit: (f: { limit: number; wanted: number }) => ({
     text: `the agent may open only ${f.limit} files, which limits the flows of published ports`,

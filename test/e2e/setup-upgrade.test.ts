@@ -164,6 +164,26 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 880_000 }, async (t) =>
     t.equal(stderr.match(/ to 99\.0\.0\+0000000$/gm)?.length, 4);
   });
 
+  await t.test('a package that differs only in its Node replaces both processes', async (t) => {
+    // The copy of Node claims a later minor version, of the same length.
+    const old = process.versions.node;
+    const later = old.replace(/(?<=\.)\d+/, (minor) => '9'.repeat(minor.length));
+    await site.laptop.sh(
+      `LC_ALL=C sed -i 's/${old.replaceAll('.', '[.]')}/${later}/g' ${newer}/shoal/bin/node`,
+    );
+    const { code, stdout, stderr } = await upgrade('admin@d');
+    t.equal(code, 0, stderr);
+    t.match(stderr, `Node ${old} to ${later}`);
+    t.match(stdout, /^Upgraded 1 node\./);
+    await until('the data process has the new Node', 60_000, async () =>
+      (
+        await d.sh('for pid in $(pgrep -x shoal-proxy); do /proc/$pid/exe -v || true; done')
+      ).includes(later),
+    );
+    t.equal(await listTasks(), tasks);
+    t.match((await upgrade('admin@d')).stdout, /^Upgraded 0 nodes/);
+  });
+
   await t.test('a downgrade is refused', async (t) => {
     const { code, stderr } = await site.run(
       `${SELECT}; shoal node upgrade --package ${newer}/own.tar.gz`,

@@ -17,7 +17,7 @@ import {
 } from '../../base/tar.js';
 import { usage } from '../../cli/error.js';
 import { ARCHITECTURES, compareReleases, LIBRARIES, type PackageFacts } from './core/checks.js';
-import { readNodeMajor } from './core/node-support.js';
+import { readNodeMajor, readNodeVersion } from './core/node-support.js';
 
 export interface Package extends PackageFacts {
   /** The first call compresses the running program, which takes seconds. */
@@ -111,8 +111,8 @@ function describeTree(files: readonly TarFile[]): PackageFacts | undefined {
   const missingParts = NATIVE_PARTS.filter(
     (name) => read(`build/${architecture}/${name}`).length === 0,
   );
-  const nodeMajor = readNodeMajor(node);
-  return { format: 'tar', version, architecture, glibc, libraries, missingParts, nodeMajor };
+  const runtime = { nodeMajor: readNodeMajor(node), nodeVersion: readNodeVersion(node) };
+  return { format: 'tar', version, architecture, glibc, libraries, missingParts, ...runtime };
 }
 
 const asBuffer = (file: TarFile | undefined) =>

@@ -39,6 +39,8 @@ export class Rollout {
   readonly versions: Set<string>;
   /** The version of the packages, without a commit. */
   readonly release: string;
+  /** The packages' Node versions. Without `--package` it is this client's, until a package is supplied. */
+  readonly nodeVersions: readonly (string | undefined)[];
   readonly #named: readonly Package[];
   readonly #flags: RolloutFlags;
   readonly #timeoutMs: number;
@@ -50,6 +52,8 @@ export class Rollout {
     this.#named = (flags.package ?? []).map(readPackage);
     const named = this.#named.map(({ version }) => version);
     this.versions = new Set(named.length > 0 ? named : [FULL_VERSION]);
+    this.nodeVersions =
+      named.length > 0 ? this.#named.map((one) => one.nodeVersion) : [process.versions.node];
     const [release = '', other] = new Set([...this.versions].map(releaseOf));
     if (other !== undefined)
       throw usage(

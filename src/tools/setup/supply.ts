@@ -95,7 +95,9 @@ async function readReleaseFile(address: string, name: string): Promise<Buffer> {
 async function findBuild(architecture: string, own: Package | undefined, say: Say) {
   const script = readFileSync(builtProgram(BUILDER), 'utf8');
   const cache = process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache');
-  const path = join(cache, 'shoal', architecture, `${hashOf(FULL_VERSION + script)}.tar`);
+  // A client with a new Node builds again, so that the hosts get Node's fixes too.
+  const key = hashOf(FULL_VERSION + process.version + script);
+  const path = join(cache, 'shoal', architecture, `${key}.tar`);
   const kept = existsSync(path) && packProgram(unpackTar(readFileSync(path)));
   if (kept) return [kept];
 

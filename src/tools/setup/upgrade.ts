@@ -10,12 +10,14 @@ import { checkDuplicates, checkMembership, isSetUp } from './core/checks.js';
 import {
   checkUpgrade,
   findUnready,
+  needsRuntime,
   nodeName,
   runsVersion,
   sortForUpgrade,
   versionOf,
 } from './core/plan.js';
 import type { Host } from './host.js';
+import { checkProxyImage, readRuntime } from './outdated.js';
 import type { Package } from './package.js';
 import { DRY_RUN_END, Rollout, type RolloutFlags } from './rollout.js';
 import { findSwarm, type Swarm } from './swarm.js';
@@ -36,15 +38,29 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
       "no manager was found: name the swarm's hosts, or run 'export SHOAL_HOST=ssh://USER@MANAGER'",
     );
   const nodes = await swarm.nodes();
-  const packages = await prepare(rollout, swarm, nodes, named);
+  const runtimes = new Map(
+    await rollout.each(
+      nodes,
+      async (node) => [node.ID, await readRuntime(swarm.client, node)] as const,
+    ),
+  );
+  const lacksRuntime = ({ ID }: NodeJson, offered: string | undefined) =>
+    needsRuntime(runtimes.get(ID), offered, Boolean(flags.package?.length));
+  const packages = await prepare(rollout, swarm, nodes, named, lacksRuntime);
   const listLeft = (all: readonly NodeJson[], done: readonly Host[] = []) =>
     sortForUpgrade(all).flatMap((node) =>
       [...packages].flatMap(([host, one]) =>
         host.nodeId === node.ID && !done.includes(host) ? [{ node, host, one }] : [],
       ),
     );
-  for (const { node, host, one } of listLeft(nodes))
-    progress.event(`  ${nodeName(node)} (${host.name}): ${versionOf(node)} to ${one.version}`);
+  for (const { node, host, one } of listLeft(nodes)) {
+    const change = runsVersion(node, one.version)
+      ? `Node ${runtimes.get(node.ID)} to ${one.nodeVersion}`
+      : `${versionOf(node)} to ${one.version}`;
+    progress.event(`  ${nodeName(node)} (${host.name}): ${change}`);
+  }
+  const proxyNote = await checkProxyImage(swarm.client);
+  if (proxyNote !== undefined) progress.event(proxyNote);
   rollout.warnOfPackages(packages);
   if (packages.size > 0) for (const line of await readChangedDefaults(swarm)) progress.event(line);
 
@@ -94,6 +110,7 @@ async function prepare(
   swarm: Swarm,
   nodes: readonly NodeJson[],
   named: readonly Host[],
+  lacksRuntime: (node: NodeJson, offered: string | undefined) => boolean,
 ): Promise<Map<Host, Package>> {
   const members = nodes.map((node) => ({ id: node.ID, hostname: nodeName(node) }));
   for (const host of named)
@@ -107,7 +124,11 @@ async function prepare(
   const skipped = nodes.filter((node) => named.length > 0 && hostOf(node) === undefined);
   const isCurrent = (node: NodeJson) =>
     [...rollout.versions].every((one) => runsVersion(node, one));
-  const wanted = nodes.filter((node) => !skipped.includes(node) && !isCurrent(node));
+  const wanted = nodes.filter(
+    (node) =>
+      !skipped.includes(node) &&
+      (!isCurrent(node) || rollout.nodeVersions.some((one) => lacksRuntime(node, one))),
+  );
   for (const node of wanted)
     rollout.object(nodeName(node), checkUpgrade(node, rollout.release, skipped));
   rollout.stopAtObstacles();
@@ -116,11 +137,21 @@ async function prepare(
     wanted,
     async (node) => hostOf(node) ?? find(rollout, swarm, node),
   );
-  const packages = await rollout.assignPackages(rollout.findNeeds(hosts));
-  // A release's tarball may be of another commit than this client, and a .deb names none.
-  const lacks = ([host, one]: [Host, Package]) =>
-    wanted.some((node) => node.ID === host.nodeId && !runsVersion(node, one.version));
-  return new Map([...packages].filter(lacks));
+  // apt does not install the same version of a .deb again.
+  const installable = hosts.filter(
+    ({ nodeId, facts }) =>
+      facts.installation !== 'deb' || wanted.some((node) => node.ID === nodeId && !isCurrent(node)),
+  );
+  const packages = await rollout.assignPackages(rollout.findNeeds(installable));
+  for (const [host, one] of packages) {
+    const node = wanted.find(({ ID }) => ID === host.nodeId);
+    // A release's tarball may have another commit and Node than this client, and a .deb names neither.
+    if (node && (!runsVersion(node, one.version) || lacksRuntime(node, one.nodeVersion))) continue;
+    packages.delete(host);
+    if (one.format === 'tar' && one.nodeVersion === undefined)
+      rollout.progress.event(`  ${host.name}: is upgraded only if that package has a newer Node`);
+  }
+  return packages;
 }
 
 /** Logs in where the node should be, and makes sure by its id that it is there. */
@@ -170,6 +201,10 @@ async function upgradeNode(
     if (UnlockKey !== '' && (await host.client.get('/info')).Swarm.LocalNodeState === 'locked')
       await host.client.call('POST', '/swarm/unlock', { UnlockKey });
     const now = await swarm.client.get(`/nodes/${node.ID}`);
-    return runsVersion(now, one.version) ? look([host]) : `${nodeName(node)} is not back yet`;
+    // If only Node changes, Shoal's version does not show that the agent has restarted.
+    const isBack = runsVersion(node, one.version)
+      ? (await readRuntime(swarm.client, now)) === one.nodeVersion
+      : runsVersion(now, one.version);
+    return isBack ? look([host]) : `${nodeName(node)} is not back yet`;
   });
 }

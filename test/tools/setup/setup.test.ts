@@ -584,6 +584,7 @@ t.test('a package says what it is, or is refused', async (t) => {
     libraries: ['libatomic.so.1'],
     missingParts: ['shoal-shim', 'shoal-load'],
     nodeMajor: 26,
+    nodeVersion: '26.1.0',
   });
   t.has(read('shoal_0.6.0_amd64.deb', '!<arch>\n'), { format: 'deb', architecture: 'x64' });
   const wrong = [tarball.subarray(0, -9), gzipSync(encodeTar(files.slice(1))), '', '!<arch>\n'];

@@ -25,6 +25,7 @@ export interface PackageFacts {
   /** The native parts that were not compiled. */
   readonly missingParts?: readonly string[];
   readonly nodeMajor?: number | undefined;
+  readonly nodeVersion?: string | undefined;
 }
 
 /** The libraries beyond glibc that a package may need, each with the package of Debian and of Fedora that has it. */

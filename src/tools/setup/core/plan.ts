@@ -66,6 +66,20 @@ export function planEncryption(
 export const runsVersion = (node: NodeJson, version: string) =>
   version === versionOf(node) || version === releaseOf(versionOf(node));
 
+/**
+ * Returns whether a package's Node is by itself a reason to install it.
+ *
+ * @param isNamed The user has chosen the package. Otherwise a client with an older Node must not undo a security fix.
+ */
+export function needsRuntime(
+  running: string | undefined,
+  offered: string | undefined,
+  isNamed: boolean,
+): boolean {
+  if (running === undefined || offered === undefined) return false;
+  return isNamed ? offered !== running : compareReleases(offered, running) > 0;
+}
+
 const rankOf = (node: NodeJson) => (node.ManagerStatus?.Leader ? 1 : isManagerNode(node) ? 0 : 2);
 
 /** The managers come first, with the leader last among them. */

@@ -105,6 +105,8 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       // The lab of `node add` produces the next two.
       'host_runtime_failed',
       'native_missing',
+      // It depends on the date, and is tested with `node upgrade`.
+      'runtime_unsupported',
       'encryption_slow',
       'memory_limit_ignored',
       // A replica holder looks only once a minute, so the tests of the exchange of images produce this one.

@@ -4,6 +4,7 @@ import { NATIVE_PARTS, nativePart } from '../../../../base/io/package-root.js';
 import { labelWarnings } from '../../../../model/label-problems.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
+import { findPastEndOfLife } from '../../../setup/core/node-support.js';
 import { engineProblems, nativeProblems, SLOW_FLUSH_MS } from '../../diagnose/index.js';
 import { isPlainWord } from '../index.js';
 import { checkApiCertificate } from './certificates.js';
@@ -34,6 +35,7 @@ export async function findHostProblems(
     engine ? engineProblems(engine) : [],
     error === undefined ? [] : createProblem('host_runtime_failed', { error }),
     nativeProblems(MISSING_PARTS),
+    checkRuntime(process.versions.node, Date.now(), process.env),
     sources.limitProblems,
     ...ofFeatures,
     labelWarnings('agent', sources.labels()).map((warning) =>
@@ -41,6 +43,18 @@ export async function findHostProblems(
     ),
     node.unusedState(),
   ].flat();
+}
+
+/** A distribution may maintain a Node for longer than its makers do. `SHOAL_SUPPORTED_NODE` names that major version. */
+export function checkRuntime(
+  version: string,
+  nowMs: number,
+  env: NodeJS.ProcessEnv,
+): DetectedProblem[] {
+  const major = Number.parseInt(version, 10);
+  const end = findPastEndOfLife(major, nowMs);
+  if (end === undefined || Number(env['SHOAL_SUPPORTED_NODE']) === major) return [];
+  return [createProblem('runtime_unsupported', { major, end })];
 }
 
 function checkState({ node }: ReportSources): DetectedProblem | undefined {
