@@ -11,8 +11,9 @@ import {
 import { resolve } from 'node:path';
 import { Readable, Writable } from 'node:stream';
 import { errorCode } from '../base/error.js';
+import { printableLines } from '../base/printable.js';
 import type { describeSnapshot } from '../control/index.js';
-import { SNAPSHOT_FILE_BYTES_MAX } from '../model/snapshot-file.js';
+import { ROTATION_ADVICE, SNAPSHOT_FILE_BYTES_MAX } from '../model/snapshot-file.js';
 import { isOnThisHost } from './client/address.js';
 import type { AgentClient } from './client/agent-client.js';
 import type { ShoalCommand } from './command-tree.js';
@@ -179,11 +180,7 @@ export function explainRestore(snapshot: SnapshotInfo): string {
     '  - changes made after the snapshot are lost, and the swarm state of this node is replaced;',
     '  - the other managers in the snapshot become workers; promote them again afterwards;',
     '  - nodes reconnect if this node has the address of a manager they know; others must join again;',
-    ...(snapshot.objects['credential']
-      ? [
-          "  - revoked credentials return, unless this node is a running manager of that swarm: check 'shoal access ls';",
-        ]
-      : []),
+    '  - removed nodes, revoked credentials, and old tokens and keys return, unless this node is a running manager of that swarm;',
     '  - unless this node is one of its managers, stop all of them permanently: otherwise two swarms with the same id run.',
   ].join('\n');
 }
@@ -194,7 +191,13 @@ async function restore(file: string, flags: SnapshotFlags): Promise<void> {
   const described = await inspectAt(client, source);
   console.error(explainRestore(described));
   if (flags.force !== true) throw usage('nothing changed: use --force to restore the snapshot');
-  const done = (await send(client, 'restore', source)) as { readonly nodeId?: string };
+  const done = (await send(client, 'restore', source)) as {
+    readonly nodeId?: string;
+    readonly notes?: readonly string[];
+  };
+  // An agent before 0.8 sends no notes, and keeps only its credentials revoked.
+  for (const note of done.notes ?? [ROTATION_ADVICE])
+    console.error(`note: ${printableLines(note)}`);
   if (flags.json) printJson(done);
   else
     console.log(

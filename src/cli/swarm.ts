@@ -84,6 +84,9 @@ async function init(flags: FlagValues<typeof INIT_FLAGS>): Promise<void> {
     AutoLockManagers: flags.autolock === true,
     Spec: withSettings({}, { ...flags, autolock: flags.autolock === true }),
   });
+  // The request cannot distinguish --autolock=false from an absent flag.
+  if (flags.forceNewCluster && flags.autolock === false)
+    await changeSwarm(client, (spec) => withSettings(spec, flags));
   console.log(`Swarm initialized: current node (${id}) is now a manager.\n`);
   await printJoin(client, 'worker');
   console.log(

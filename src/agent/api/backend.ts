@@ -129,9 +129,7 @@ export function createBackend(
       return [saveSnapshotFile(node.manager)];
     },
     inspectSnapshot: async (file) => describeSnapshot(parseSnapshotFile(await readSnapshot(file))),
-    restoreSnapshot: async (file) => ({
-      nodeId: await node.restoreSnapshot(await readSnapshot(file)),
-    }),
+    restoreSnapshot: async (file) => node.restoreSnapshot(await readSnapshot(file)),
     explainRecovery: () => explainRecovery(node.manager),
     recover: async () => ({ nodeId: await node.forceNewCluster() }),
 

@@ -1,5 +1,6 @@
 import { DamagedFileError } from '../../base/damaged-file.js';
 import { formatHostPort, type HostPort } from '../../base/host-port.js';
+import { removeTemporaries } from '../../base/io/durable-files.js';
 import {
   type ControlAddress,
   createManager,
@@ -20,6 +21,7 @@ import {
   openVault,
   parseSnapshotFile,
   RaftStorageError,
+  readSnapshotSettings,
   recoverIdentity,
   removeState,
   removeVault,
@@ -69,6 +71,9 @@ export class LocalManager {
 
   #setManager(manager: Manager): void {
     this.#manager = manager;
+    // A recovery reopens the store, and could not unlock the keys again. The unlock key may change until then.
+    this.#vault = manager.group.vault;
+    this.#unlockKey = undefined;
     this.#hasOpenedStore = true;
     for (const listener of this.#listeners) listener(manager);
   }
@@ -109,6 +114,8 @@ export class LocalManager {
   /** Loads the identity of a member of a swarm; that of a manager after `isLocked`. @throws DamagedFileError */
   async loadIdentity(): Promise<NodeIdentity> {
     const { dataDir } = this.#options;
+    // A copy that a crash has left may have the key from before autolock, in plain text.
+    await removeTemporaries(identityPath(dataDir));
     const loaded = await loadIdentity(dataDir, loadedBy(this.#vault));
     if (loaded === undefined || 'locked' in loaded)
       throw new DamagedFileError(identityPath(dataDir), loaded ? 'damaged' : 'missing');
@@ -232,7 +239,8 @@ export class LocalManager {
     const used = own ?? (await recoverIdentity(file, Date.now()));
     if (own === undefined) await this.forget();
     else await removeState(dataDir);
-    this.#vault ??= await openVault(dataDir);
+    // With autolock, the new keys are encrypted before they first reach the disk.
+    this.#vault ??= await openVault(dataDir, readSnapshotSettings(file).unlockKey);
     await saveIdentity(dataDir, used, savedBy(this.#vault));
     const { advertise } = addresses;
     const group = { dataDir, log, vault: this.#vault, nodeId: used.nodeId, advertise };

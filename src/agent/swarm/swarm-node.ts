@@ -13,7 +13,8 @@ import {
   type NodeIdentity,
   type NodeRegistration,
   parseSnapshotFile,
-  recallRevocations,
+  prepareRestore,
+  readSnapshotSettings,
 } from '../../control/index.js';
 import { endProxies } from '../../data-process/processes.js';
 import { HostState } from '../../dataplane/host/index.js';
@@ -49,6 +50,7 @@ import { ingressHint } from './local-routes.js';
 import { gossipAddress, watchManagers } from './manager-hints.js';
 import { isObsolete, ManagerRole } from './manager-role.js';
 import { type AgentHooks, type NodeFeature, removeFeatureFiles } from './node-feature.js';
+import { applyRecovery, checkRecovery, chooseAddresses } from './recovery-options.js';
 import { registrationOf } from './registration.js';
 import { describeDataPath, describeSwarm, findWarnings, NO_SWARM } from './status.js';
 import type { OwnNode, SwarmParts } from './swarm-view.js';
@@ -283,12 +285,12 @@ export class SwarmNode implements OwnNode {
   init(request: InitRequest): Promise<string> {
     return this.#operations.run(async () => {
       if (request.forceNewCluster && this.#options.state.swarm !== undefined)
-        return this.#forceNew();
+        return this.#forceNew(request);
       if (request.forceNewCluster && this.#phase.kind === 'locked') throw lockedError();
       this.#refuseIfMember();
       const addresses = resolveAddresses(request, hostAddresses());
       if (request.forceNewCluster && hasStore(this.#options.config.dataDir))
-        return this.#restore(await this.#local.salvage(), addresses);
+        return this.#salvage(addresses, request);
       await this.#local.forget();
       this.#clones.trust();
       const identity = await this.#local.create(addresses, {
@@ -603,15 +605,16 @@ export class SwarmNode implements OwnNode {
   }
 
   /** Recovers from the loss of a quorum: this node becomes the only manager. @returns This node's id. */
-  async #forceNew(): Promise<string> {
+  async #forceNew(request?: InitRequest): Promise<string> {
     const { state } = this.#options;
-    const saved = state.swarm;
-    if (saved === undefined || !saved.manager)
+    if (state.swarm?.manager !== true)
       throw invalidRequest(
         'this node is not a manager: --force-new-cluster needs the state of a manager',
       );
     if (this.#phase.kind === 'locked') throw lockedError();
-    if (this.#phase.kind === 'error') return this.#restore(await this.#local.salvage(), saved);
+    const saved = request ? chooseAddresses(state.swarm, request, hostAddresses()) : state.swarm;
+    if (this.#phase.kind === 'error') return this.#salvage(saved, request);
+    if (request && this.#local.manager) checkRecovery(request, this.#local.manager.cluster());
     const identity = this.active?.identity ?? (await this.#local.loadIdentity());
     await this.#suspend();
     const registration = this.#registration(saved, 'active');
@@ -619,7 +622,17 @@ export class SwarmNode implements OwnNode {
     const alone: SavedSwarm = { ...saved, managers: [saved.advertise], manager: true };
     state.setSwarm(alone);
     await this.#activate(alone, renewed);
+    if (request) await applyRecovery(request, this.manager);
     return renewed.nodeId;
+  }
+
+  /** Recovers from the store of a manager that cannot start. */
+  async #salvage(addresses: NodeAddresses, request: InitRequest | undefined): Promise<string> {
+    const bytes = await this.#local.salvage();
+    if (request) checkRecovery(request, readSnapshotSettings(parseSnapshotFile(bytes)).cluster);
+    const nodeId = await this.#restore(bytes, addresses, request?.availability);
+    if (request) await applyRecovery(request, this.manager);
+    return nodeId;
   }
 
   /** @returns This node's id. @throws SwarmError SWARM_INVALID, SWARM_LOCKED */
@@ -627,13 +640,15 @@ export class SwarmNode implements OwnNode {
     return this.#operations.run(() => this.#forceNew());
   }
 
-  /** Restores the cluster state from a snapshot, with this node as the only manager. @returns This node's id. */
-  restoreSnapshot(bytes: Uint8Array): Promise<string> {
+  /** Restores the cluster state from a snapshot, with this node as the only manager. */
+  restoreSnapshot(file: Uint8Array): Promise<{ nodeId: string; notes: readonly string[] }> {
     return this.#operations.run(async () => {
       const { state } = this.#options;
-      parseSnapshotFile(bytes);
+      await this.#local.manager?.fresh();
+      const { bytes, notes } = prepareRestore(file, this.#local.manager);
       const automatic = { listenAddress: '', advertiseAddress: '', dataPathAddress: '' };
-      return this.#restore(bytes, state.swarm ?? resolveAddresses(automatic, hostAddresses()));
+      const addresses = state.swarm ?? resolveAddresses(automatic, hostAddresses());
+      return { nodeId: await this.#restore(bytes, addresses), notes };
     });
   }
 
@@ -650,15 +665,10 @@ export class SwarmNode implements OwnNode {
     addresses: NodeAddresses,
     availability: InitRequest['availability'] = 'active',
   ): Promise<string> {
-    const { identity, manager } = this.active ?? {};
-    const isRevoked = manager && recallRevocations(manager, parseSnapshotFile(bytes).head);
+    const identity = this.active?.identity;
     await this.#suspend();
     const registration = this.#registration(addresses, availability);
     const used = await this.#local.restore(bytes, addresses, identity, registration);
-    // The snapshot must not bring back a credential that this manager knew to be revoked.
-    if (isRevoked !== undefined && used.clusterId === identity?.clusterId)
-      for (const { id } of this.#local.manager?.credentials() ?? [])
-        if (isRevoked(id)) await this.#local.manager?.revokeCredential(id);
     const saved = { ...addresses, managers: [addresses.advertise], manager: true };
     this.#options.state.setSwarm(saved);
     await this.#activate(saved, used);

@@ -80,6 +80,13 @@ export interface InitRequest extends EntryRequest {
   readonly forceNewCluster: boolean;
   readonly autolock: boolean;
   readonly spec: ClusterSpec;
+  /** With `forceNewCluster`: what the client has set explicitly, since defaults must not replace an existing swarm's values. */
+  readonly given?: {
+    readonly listenAddress: string | undefined;
+    readonly dataPathPort: number | undefined;
+    readonly subnetSize: number | undefined;
+    mergeSpec(stored: ClusterSpec): ClusterSpec;
+  };
 }
 
 export interface JoinRequest extends EntryRequest {

@@ -130,6 +130,21 @@ export function readInit(body: unknown): InitRequest {
     forceNewCluster: init.ForceNewCluster,
     autolock: init.AutoLockManagers || spec.autolock,
     spec: { ...spec, autolock: init.AutoLockManagers || spec.autolock },
+    ...(init.ForceNewCluster && { given: readGiven(init) }),
+  };
+}
+
+/** Both CLIs always send the default listen address and subnet size, and `false` for an absent `--autolock`. */
+function readGiven(init: z.output<typeof initBody>): NonNullable<InitRequest['given']> {
+  return {
+    listenAddress: (init.ListenAddr !== DEFAULT_LISTEN_ADDRESS && init.ListenAddr) || undefined,
+    dataPathPort: init.DataPathPort || undefined,
+    subnetSize: (init.SubnetSize !== DEFAULT_SUBNET_SIZE && init.SubnetSize) || undefined,
+    mergeSpec(stored) {
+      const spec = init.Spec == null ? stored : clusterSpecOf(init.Spec, stored);
+      const autolock = init.AutoLockManagers || spec.autolock || stored.autolock;
+      return { ...spec, labels: { ...stored.labels, ...spec.labels }, autolock };
+    },
   };
 }
 

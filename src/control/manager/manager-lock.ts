@@ -45,7 +45,7 @@ export class ManagerLock {
   async #apply(): Promise<void> {
     const { vault, storage, replica, log } = this.#group;
     const wanted = this.#group.secrets.unlockKey;
-    if (wanted !== this.#key) {
+    if (wanted !== this.#key || vault.autolock !== (wanted !== undefined)) {
       this.#isSettled = false;
       await vault.lock(wanted);
       this.#key = wanted;

@@ -66,6 +66,10 @@ export class ManagerSession extends Session {
     super({
       ...config,
       seed: config.identity.seed,
+      // The assignments announce autolock or a promotion before the key is locked, and may not change again for hours.
+      isLocked: ({ cluster, nodes }) =>
+        config.saveOptions?.().wrap !== undefined ||
+        (cluster.autolock === true && nodes.get(config.identity.nodeId)?.role === 'manager'),
       credentials: (remote) => renewal.credentials(remote),
       renewedFor: async (socket, remote) =>
         (await renewal.renewedFor(socket, remote)) || (await config.beforeHello?.()) === true,

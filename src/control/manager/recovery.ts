@@ -4,15 +4,23 @@ import { formatHostPort } from '../../base/host-port.js';
 import { newId } from '../../base/io/ids.js';
 import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
-import { ENCRYPTED_SNAPSHOT } from '../../model/snapshot-file.js';
+import { ENCRYPTED_SNAPSHOT, ROTATION_ADVICE } from '../../model/snapshot-file.js';
 import { invalidRequest } from '../../model/swarm-error.js';
 import type { NodeId } from '../../model/swarm-model.js';
 import { savedEra } from '../dispatch/index.js';
 import { type NodeIdentity, parseCaState, publicTrust } from '../identity/index.js';
 import { forceMembership, type KeyStore, type Membership, readSnapshot } from '../raft/index.js';
-import { inspectSnapshot, ONLY_ROW, StoreMachine } from '../store/index.js';
+import {
+  clusterOf,
+  editSnapshot,
+  inspectSnapshot,
+  ONLY_ROW,
+  StoreMachine,
+  secretsOf,
+} from '../store/index.js';
 import { formatMemberContext } from '../wire/member-context.js';
 import type { NodeRegistration } from '../wire/model.js';
+import { keepRevocations } from './keep-revocations.js';
 import type { Manager } from './manager.js';
 import { issueOwnIdentity, nodeCreation } from './manager-ca.js';
 import {
@@ -138,15 +146,34 @@ export function parseSnapshotFile(bytes: Uint8Array): SnapshotFile {
 }
 
 /**
- * Returns a test of whether the manager knows that a credential of the snapshot has ended. A credential that it lacks
- * may also be newer than its state, unless that state follows from the snapshot's.
+ * Returns the snapshot file to restore, without the access that `manager` knows to have ended, and notes for the operator.
+ *
+ * @param manager The manager that runs on this node, if any.
  */
-export function recallRevocations(manager: Manager, head: SnapshotHead): (id: string) => boolean {
-  const { member, replica } = manager.group;
-  const isAhead = member.era === head.era && replica.state.version >= head.version;
-  const valid = new Set(manager.credentials().map(({ id }) => id));
-  const seen = manager.wholeHistory().filter(({ objectKind }) => objectKind === 'credential');
-  return (id) => !valid.has(id) && (isAhead || seen.some((one) => one.id === id));
+export function prepareRestore(
+  bytes: Uint8Array,
+  manager: Manager | undefined,
+): { readonly bytes: Uint8Array; readonly notes: readonly string[] } {
+  const { head, data } = parseSnapshotFile(bytes);
+  const unchanged = { bytes, notes: [ROTATION_ADVICE] };
+  if (manager?.cluster().id !== head.clusterId) return unchanged;
+  const { group } = manager;
+  const { state } = group.replica;
+  const { era, index, term } = head;
+  const isAhead = group.member.era === era && state.version >= head.version;
+  if (group.member.era === era && !isAhead) return unchanged;
+  const current = { state, history: manager.wholeHistory(), isAhead, atMs: group.nowMs() };
+  const edited = editSnapshot(data, (draft) => keepRevocations(draft, current));
+  return {
+    bytes: encodeSnapshotFile(edited, { era, index, term }),
+    notes: [...edited.result, ...(isAhead && !manager.isCutOff ? [] : [ROTATION_ADVICE])],
+  };
+}
+
+/** Returns the swarm's settings in a snapshot, and its unlock key. */
+export function readSnapshotSettings({ data }: SnapshotFile) {
+  const { state } = inspectSnapshot(data);
+  return { cluster: clusterOf(state), unlockKey: secretsOf(state).unlockKey };
 }
 
 /** Summary of a snapshot file without secrets, for display. */

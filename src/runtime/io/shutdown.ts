@@ -1,6 +1,6 @@
 import { waitAtMost } from '../../base/io/wait-at-most.js';
 import type { Logger } from '../../base/logger.js';
-import { isTerminal, type TaskObject, type TaskStatus } from '../../model/service-model.js';
+import { type ContainerSpec, isTerminal, type TaskStatus } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import { writeReason } from '../../model/task-reasons.js';
 import { GRACE_MS, STOP_EXTRA_MS_MAX } from '../core/next-step.js';
@@ -14,7 +14,10 @@ const DRAIN_MS_MAX = 2000;
 export interface Shutdown {
   readonly runtimes: readonly Pick<Runtime, 'kind' | 'list' | 'stop'>[];
   /** The assignments, which have the grace periods. Other tasks get the default. */
-  readonly tasks: readonly Pick<TaskObject, 'id' | 'spec'>[];
+  readonly tasks: readonly {
+    readonly id: string;
+    readonly spec: { readonly container: Pick<ContainerSpec, 'stopGracePeriodMs'> };
+  }[];
   readonly journalPath: string;
   readonly log: Logger;
   /** `networks` is absent if no agent runs. */

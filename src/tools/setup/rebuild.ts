@@ -13,6 +13,7 @@ import type {
   RebuildRequest,
 } from '../../features/backup/restore/wire/requests.js';
 import type { RepositoryAccess } from '../../model/backup/settings.js';
+import { ROTATION_ADVICE } from '../../model/snapshot-file.js';
 import type { AddressPlan } from './address-plan.js';
 import { hostnameOf } from './core/checks.js';
 import type { Host } from './host.js';
@@ -145,9 +146,8 @@ export class Rebuild {
     await first.client.call('POST', '/shoal/v1/backup/hold', { ms: 0 });
     const waiting = await rollout.waitFor(() => this.#findStarting());
     if (waiting !== undefined) rollout.progress.event(`warning: ${waiting}: see 'shoal status'`);
-    rollout.progress.event(
-      "note: point your DNS records at the new hosts, and check 'shoal access ls' for credentials that you revoked after the backup",
-    );
+    rollout.progress.event('note: point your DNS records at the new hosts');
+    for (const line of `note: ${ROTATION_ADVICE}`.split('\n')) rollout.progress.event(line);
   }
 
   async #restore(replica: LostReplica, successorId: string | undefined): Promise<void> {

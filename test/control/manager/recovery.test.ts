@@ -6,7 +6,7 @@ import {
   openManager,
   openVault,
   parseSnapshotFile,
-  recallRevocations,
+  prepareRestore,
   recoverIdentity,
   removeState,
   restoreGroup,
@@ -15,7 +15,12 @@ import {
   settleRecovered,
   storedEra,
 } from '../../../src/control/index.js';
+import { clusterOf, inspectSnapshot, secretsOf } from '../../../src/control/store/index.js';
 import { ACCESS_LEVEL, ADMIN_RIGHTS } from '../../../src/model/access.js';
+import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.js';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
+import { ROTATION_ADVICE } from '../../../src/model/snapshot-file.js';
+import type { Rotation } from '../../../src/model/swarm-requests.js';
 import { until } from '../../support/until.js';
 import { networkSpec, REGISTRATION } from '../support.js';
 import { HOST, MANAGER_WAIT, type ManagerHost, overlaysOf, refusalOf, World } from './managers.js';
@@ -31,6 +36,27 @@ async function settle(host: ManagerHost): Promise<void> {
   const { group } = host.manager;
   const address = `${HOST}:${host.manager.group.listener.port}`;
   await settleRecovered(group, { raftId: group.member.raftId, address }, REGISTRATION);
+}
+
+/** Returns the state that a restore on this host would install. */
+function restoredBy(host: ManagerHost, snapshot: Uint8Array) {
+  const { bytes, notes } = prepareRestore(snapshot, host.manager);
+  const file = parseSnapshotFile(bytes);
+  return { file, notes, state: inspectSnapshot(file.data).state };
+}
+
+async function install(host: ManagerHost, file: ReturnType<typeof parseSnapshotFile>) {
+  await host.close();
+  await removeState(host.dataDir);
+  await restoreGroup(await optionsOf(host.world, host), file, 0);
+  await host.reopen();
+  await until('leader', MANAGER_WAIT, () => host.isLeader);
+  await settle(host);
+}
+
+function rotate({ manager }: ManagerHost, rotation: Rotation): Promise<void> {
+  const { version, spec } = manager.cluster();
+  return manager.updateCluster(version, spec, rotation);
 }
 
 t.test('one of three managers continues alone with its state', async (t) => {
@@ -238,18 +264,121 @@ t.test('a credential that is newer than a restored state does not count as revok
     const [kept, revoked] = [await issue('kept'), await issue('revoked')];
     const monday = save();
     const between = await issue('between');
-    const friday = save();
-    const listRevoked = (ids: string[]) => ids.filter(recallRevocations(host.manager, friday.head));
-    t.strictSame(listRevoked([kept, between, 'forgotten']), ['forgotten'], 'needs no history');
+    const forgotten = await issue('forgotten');
+    const [friday, bytes] = [save(), saveSnapshotFile(host.manager)];
+    const listRevoked = (ids: string[]) =>
+      ids.filter((id) => !restoredBy(host, bytes).state.row('credential', id));
+    await host.manager.revokeCredential(forgotten);
+    t.capture(host.manager, 'wholeHistory', () => []);
+    t.strictSame(listRevoked([kept, between, forgotten]), [forgotten], 'needs no history');
 
-    await host.close();
-    await removeState(host.dataDir);
-    await restoreGroup(await optionsOf(world, host), monday, 0);
-    await host.reopen();
-    await until('leader', MANAGER_WAIT, () => host.isLeader);
-    await settle(host);
+    await install(host, monday);
     await host.manager.revokeCredential(revoked);
     while (save().head.version <= friday.head.version) await issue('later');
     t.strictSame(listRevoked([kept, revoked, between]), [revoked]);
   });
 });
+
+t.test('a restore revives no node, token or key, also when it is repeated', async (t) => {
+  await World.run({ featureLevel: SUPPORTED_LEVEL }, async (world) => {
+    const host = world.first;
+    await host.openSession();
+    const [lost, kept] = [await world.worker(), await world.worker()];
+    const { manager } = host;
+    const setKeys = async (key: string, revision: number) => {
+      const issued = {
+        directory: '',
+        chainPem: '',
+        keyPem: key,
+        notBeforeMs: 0,
+        notAfterMs: 1,
+        obtainedAtMs: revision,
+        requests: 0,
+      };
+      const settings = { ...DEFAULT_SETTINGS, access: { repository: '/backups', password: key } };
+      await manager.group.propose({
+        kind: 'transaction',
+        commands: [
+          { kind: 'acme_account', revision, account: { keyPem: key, thumbprint: '' } },
+          { kind: 'certificate_put', name: 'shop.test', revision, state: { issued, orders: [] } },
+          { kind: 'backup_configure', configuration: { settings, repositoryId: key, era: 0 } },
+        ],
+      });
+    };
+    await setKeys('stolen-key', 0);
+    const secret = await manager.createSecret({ name: 'leaked', labels: {} }, 'eA==');
+    const night = saveSnapshotFile(manager);
+    t.strictSame(restoredBy(host, night).notes, [], 'nothing has changed');
+    t.strictSame(prepareRestore(night, undefined), { bytes: night, notes: [ROTATION_ADVICE] });
+    const { joinTokens, rootCaPem } = manager.cluster();
+    const stolen = [
+      'stolen-key',
+      ...Object.values(joinTokens),
+      ...manager.group.secrets.gossipKeys.map((key) => key.secret),
+      JSON.stringify(manager.group.ca.rootKeyPem),
+    ];
+    const findStolen = (bytes: Uint8Array) =>
+      stolen.filter((one) => Buffer.from(bytes).includes(one));
+    t.strictSame(findStolen(night), stolen);
+
+    await manager.removeNode(lost.identity.nodeId, true);
+    await manager.removeSecret(secret);
+    await setKeys('new-key', 1);
+    await rotate(host, { rootCa: true });
+    await until('the CA is new', MANAGER_WAIT, () => manager.cluster().rootCaPem !== rootCaPem);
+    // These sessions confirm no keys, so each step waits for its time limit.
+    while (manager.group.secrets.keyReplacement !== undefined) {
+      world.aheadMs += 15_000;
+      await manager.group.propose({
+        kind: 'gossip_keys_replace',
+        secret: randomBytes(32).toString('base64'),
+      });
+    }
+    const first = restoredBy(host, night);
+    t.strictSame(clusterOf(first.state).joinTokens, manager.cluster().joinTokens);
+    t.match(first.notes.join(), /nodes stay removed.*secrets are back.*: leaked$/);
+    for (const round of ['in the same era', 'in a later era']) {
+      const { file } = restoredBy(host, night);
+      t.strictSame(findStolen(file.data), [], round);
+      await install(host, file);
+      t.equal(host.manager.node(lost.identity.nodeId), undefined);
+      await until(
+        'the other worker follows',
+        { ...MANAGER_WAIT, timeoutMs: 30_000 },
+        () => kept.session.tables?.era === host.manager.group.member.era,
+      );
+      await t.rejects(world.join(joinTokens.worker).within(5_000), { code: /CA_MISMATCH|REFUSED/ });
+      await t.resolves(world.join(host.manager.cluster().joinTokens.worker).within(5_000));
+    }
+  });
+});
+
+t.test('an older state does not put its token into a newer snapshot', async (t) => {
+  await World.run({}, async ({ first: host }) => {
+    const monday = parseSnapshotFile(saveSnapshotFile(host.manager));
+    const stolen = host.manager.cluster().joinTokens.worker;
+    const { identity } = await host.world.worker();
+    await rotate(host, { workerToken: true });
+    const friday = saveSnapshotFile(host.manager);
+    await install(host, monday);
+    const { state, notes } = restoredBy(host, friday);
+    t.not(clusterOf(state).joinTokens.worker, stolen);
+    t.ok(state.row('node', identity.nodeId), 'a node that joined later is not a removed one');
+    t.equal(notes.at(-1), ROTATION_ADVICE);
+  });
+});
+
+t.test(
+  'a restore keeps the unlock key, and replaces the keys of nodes that it drops',
+  async (t) => {
+    await World.run({ featureLevel: SUPPORTED_LEVEL, spec: { autolock: true } }, async (world) => {
+      const night = saveSnapshotFile(world.manager);
+      await rotate(world.first, { managerUnlockKey: true });
+      const read = () => secretsOf(restoredBy(world.first, night).state);
+      t.equal(read().unlockKey, world.manager.unlockKey());
+      t.equal(read().keyReplacement, undefined);
+      await world.worker();
+      t.equal(read().keyReplacement?.phase, 'due');
+    });
+  },
+);

@@ -72,6 +72,12 @@ export function swarmRoutes(backend: ApiBackend): Route[] {
       const request = readInit(await call.body());
       const nodeId = await backend.init(request);
       call.warn(labelWarnings('swarm', request.spec.labels));
+      const { availability = 'active' } =
+        backend.manager?.nodes().find(({ id }) => id === nodeId)?.spec ?? {};
+      if (request.forceNewCluster && availability !== request.availability)
+        call.warn([
+          `this node keeps the availability ${availability}: change it with 'shoal node update --availability active self'`,
+        ]);
       return json(nodeId);
     }),
     replacingRoute('POST', '/swarm/join', async (call) => {

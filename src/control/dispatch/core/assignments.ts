@@ -216,6 +216,7 @@ export function projectShared(
       dataPathPort,
       featureLevel: levelOf(source.cluster),
       savesSecrets: secretStorage === 'disk',
+      ...(spec.autolock && { autolock: true }),
       ...(reservedSubnets && { reservedSubnets }),
       ...(source.cluster.defaultAddressPool.join() !== DEFAULT_ADDRESS_POOL && {
         hasCustomPool: true,

@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import type * as z from 'zod';
+import * as z from 'zod';
 import {
   makePrivateFolder,
   readFileIfAny,
@@ -10,7 +10,7 @@ import { parseJson } from '../../../base/json.js';
 import type { Logger } from '../../../base/logger.js';
 import { assignedCertificateSchema } from '../../wire/certificate-model.js';
 import { type ControlAddress, controlAddressSchema } from '../../wire/model.js';
-import { type AssignedTask, assignedSecretSchema } from '../../wire/task-model.js';
+import { assignedSecretSchema } from '../../wire/task-model.js';
 import { type AssignmentTables, applyAssignmentChange, fullChange } from '../core/assignments.js';
 import { chooseSaveTime } from '../core/restart-changes.js';
 import { parseAssignmentsChange, type TableChange } from '../wire/messages.js';
@@ -27,22 +27,44 @@ export interface SavedAssignments {
   readonly manager: ControlAddress | undefined;
 }
 
+/** What recovery, `doctor` and `shutdown` read without the node's key. A locked manager encrypts everything else. */
+const publicSchema = z.object({
+  era: z.number().default(0),
+  cluster: z.object({ dataPathPort: z.number() }).optional(),
+  tasks: z
+    .object({
+      put: z.array(
+        z.object({
+          id: z.string(),
+          spec: z.object({
+            container: z.object({
+              image: z.string(),
+              stopGracePeriodMs: z.number().exactOptional(),
+            }),
+          }),
+        }),
+      ),
+    })
+    .optional(),
+});
+
 /** Changes nothing, so it may run beside an agent. */
-async function readSaved(dataDir: string) {
+async function readPublic(dataDir: string) {
   const bytes = await readFileIfAny(join(dataDir, ASSIGNMENTS_NAME));
-  return bytes && parseAssignmentsChange(parseJson(bytes.toString()));
+  return bytes && publicSchema.safeParse(parseJson(bytes.toString())).data;
 }
 
 export async function savedDataPathPort(dataDir: string): Promise<number | undefined> {
-  return (await readSaved(dataDir))?.cluster?.dataPathPort;
+  return (await readPublic(dataDir))?.cluster?.dataPathPort;
 }
 
 export async function savedEra(dataDir: string): Promise<number> {
-  return (await readSaved(dataDir))?.era ?? 0;
+  return (await readPublic(dataDir))?.era ?? 0;
 }
 
-export async function savedTasks(dataDir: string): Promise<readonly AssignedTask[]> {
-  return (await readSaved(dataDir))?.tasks?.put ?? [];
+/** Returns the tasks' ids, images and grace periods. */
+export async function savedTasks(dataDir: string) {
+  return (await readPublic(dataDir))?.tasks?.put ?? [];
 }
 
 /** Secrets and registry credentials are never written in plain text. */
@@ -57,6 +79,7 @@ export class AssignmentsFile {
   readonly #dataDir: string;
   readonly #log: Logger;
   readonly #cipher: SecretCipher;
+  readonly #isLocked: (tables: AssignmentTables) => boolean;
   #next: SavedAssignments | undefined;
   #writing: Promise<void> | undefined;
   #failed: SavedAssignments | undefined;
@@ -64,8 +87,18 @@ export class AssignmentsFile {
   #saved: SavedAssignments | undefined;
   #timer: NodeJS.Timeout | undefined;
 
-  /** @param seed The node's private key. */
-  constructor(dataDir: string, seed: Uint8Array, log: Logger) {
+  /**
+   * @param seed The node's private key.
+   * @param isLocked Returns whether autolock protects that key. The file is then encrypted with it, because it has the
+   * network keys, configs and environments.
+   */
+  constructor(
+    dataDir: string,
+    seed: Uint8Array,
+    log: Logger,
+    isLocked: (tables: AssignmentTables) => boolean = () => false,
+  ) {
+    this.#isLocked = isLocked;
     this.#cipher = new SecretCipher(seed);
     this.#path = join(dataDir, ASSIGNMENTS_NAME);
     this.#dataDir = dataDir;
@@ -79,7 +112,8 @@ export class AssignmentsFile {
     const bytes = await readFileIfAny(this.#path);
     if (bytes === undefined) return undefined;
     try {
-      const value = JSON.parse(bytes.toString()) as {
+      const file = JSON.parse(bytes.toString());
+      const value = (file.encrypted ? this.#cipher.decrypt(file.encrypted, z.unknown()) : file) as {
         readonly manager?: unknown;
         readonly encryptedSecrets?: unknown;
         readonly encryptedCertificates?: unknown;
@@ -156,12 +190,17 @@ export class AssignmentsFile {
   async #run(): Promise<void> {
     while (this.#next !== undefined) {
       const { tables, manager } = this.#next;
-      const text = JSON.stringify({
+      const content = {
         ...fullChange(withoutSecrets(tables)),
         manager,
         encryptedSecrets: this.#encrypt(tables),
         encryptedCertificates: this.#encryptCertificates(tables),
-      });
+      };
+      const text = JSON.stringify(
+        this.#isLocked(tables)
+          ? { ...publicSchema.safeParse(content).data, encrypted: this.#cipher.encrypt(content) }
+          : content,
+      );
       this.#saved = this.#next;
       this.#next = undefined;
       try {

@@ -64,6 +64,8 @@ export interface SessionConfig {
   readonly dataDir: string;
   /** The node's private key; encrypts the saved secrets. */
   readonly seed: Uint8Array;
+  /** Returns whether autolock protects `seed` on this node's disk. */
+  readonly isLocked?: (tables: AssignmentTables) => boolean;
   /** Initial addresses; more are learned from the assignments. */
   readonly managers: readonly ControlAddress[];
   localManager?(): ControlAddress | undefined;
@@ -165,7 +167,7 @@ export class Session {
 
   constructor(config: SessionConfig) {
     this.#config = config;
-    this.#file = new AssignmentsFile(config.dataDir, config.seed, config.log);
+    this.#file = new AssignmentsFile(config.dataDir, config.seed, config.log, config.isLocked);
     this.clock = new ManagerClock(config.log);
   }
 

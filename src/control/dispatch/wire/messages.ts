@@ -145,6 +145,7 @@ const clusterFactsSchema = z.object({
   encryptionStep: versionSchema.exactOptional(),
   /** Nodes save secrets that have no label of their own for it. */
   savesSecrets: z.boolean().exactOptional(),
+  autolock: z.literal(true).exactOptional(),
   heartbeatMs: z.number().positive(),
   rootCaPem: z.string(),
   managers: z.array(controlAddressSchema),

@@ -20,9 +20,10 @@ import { type BatchItem, decodeItems, encodeItems } from '../wire/batch.js';
 import { decodeSnapshot, encodeSnapshot, type SnapshotLine } from '../wire/snapshot.js';
 import type { Command } from './command.js';
 import { apply, isCommand } from './decide.js';
+import { change } from './decision.js';
 import { History } from './history.js';
 import { clusterLevel } from './level.js';
-import { TABLE_NAMES, type TableName } from './rows.js';
+import { type StoreRows, TABLE_NAMES, type TableName } from './rows.js';
 import { type ReadonlyState, State, type StateSnapshot, type StoreChange } from './state.js';
 
 /**
@@ -293,4 +294,32 @@ export function inspectSnapshot(data: Uint8Array) {
     history: history.length,
     state: State.restore(state),
   };
+}
+
+/** A snapshot that is being edited. No manager replays these edits, so they are not bound by feature levels. */
+export interface SnapshotDraft {
+  readonly state: ReadonlyState;
+  put<Name extends TableName>(table: Name, key: string, row: StoreRows[Name]): void;
+  /** Also adds the command to the history. */
+  run(command: Command): void;
+}
+
+/** Returns an edited copy of a snapshot, and the result of `edit`. @throws As `inspectSnapshot`. */
+export function editSnapshot<Result>(data: Uint8Array, edit: (draft: SnapshotDraft) => Result) {
+  const parts = partsOf(data);
+  const state = State.restore(parts.state);
+  const level = clusterLevel(state);
+  const history = new History();
+  history.replace(parts.history);
+  const result = edit({
+    state,
+    put: (table, key, row) => state.commit([change(state, table, key, row)]),
+    run(command) {
+      for (const part of apply(state, command)) history.add(part, level);
+    },
+  });
+  const { version, rows } = state.snapshot();
+  const capture = () =>
+    encodeSnapshot(version, linesOf(rows, parts.outcomes, history.all()), level);
+  return { state, capture, result };
 }

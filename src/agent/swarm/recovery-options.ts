@@ -1,0 +1,76 @@
+/** The options of `swarm init --force-new-cluster`. Those that are absent keep the swarm's values. */
+import { isDeepStrictEqual } from 'node:util';
+import type { InitRequest } from '../../api/index.js';
+import { errorCode } from '../../base/error.js';
+import { formatHostPort } from '../../base/host-port.js';
+import type { Manager } from '../../control/index.js';
+import { checkClusterSpec } from '../../control/store/index.js';
+import { labelRefusal } from '../../model/label-problems.js';
+import { invalidRequest } from '../../model/swarm-error.js';
+import type { ClusterObject } from '../../model/swarm-model.js';
+import { type HostAddress, type NodeAddresses, resolveAddresses } from '../host/addresses.js';
+
+const UPDATE_ATTEMPTS_MAX = 10;
+
+/** Listen and data path addresses that were the advertised one follow it. @throws SwarmError as `resolveAddresses`. */
+export function chooseAddresses(
+  saved: NodeAddresses,
+  { given, advertiseAddress, dataPathAddress }: InitRequest,
+  host: readonly HostAddress[],
+): NodeAddresses {
+  if (!given?.listenAddress && !advertiseAddress && !dataPathAddress) return saved;
+  const { listen, advertise } = saved;
+  const kept = advertise.port === listen.port ? advertise.address : formatHostPort(advertise);
+  const options = {
+    listenAddress: given?.listenAddress ?? formatHostPort(listen),
+    advertiseAddress: advertiseAddress || kept,
+    dataPathAddress:
+      dataPathAddress || (saved.dataPathAddress === advertise.address ? '' : saved.dataPathAddress),
+  };
+  const chosen = resolveAddresses(options, host);
+  if (given?.listenAddress || listen.address !== advertise.address || chosen.advertiseGiven)
+    return chosen;
+  return { ...chosen, listen: { ...listen, address: chosen.advertise.address } };
+}
+
+/** Runs before the recovery, so that a refusal changes nothing. @throws SwarmError `SWARM_INVALID`, `SWARM_UNSUPPORTED`. */
+export function checkRecovery(
+  { given, defaultAddressPool }: InitRequest,
+  cluster: ClusterObject,
+): void {
+  for (const [flag, wanted, stored] of [
+    ['--data-path-port', given?.dataPathPort, cluster.dataPathPort],
+    ['--default-addr-pool', defaultAddressPool.join(), cluster.defaultAddressPool.join()],
+    ['--default-addr-pool-mask-length', given?.subnetSize, cluster.subnetSize],
+  ])
+    if (wanted && wanted !== stored)
+      throw invalidRequest(
+        `${flag} is ${stored} in this swarm, and --force-new-cluster cannot change it: leave it out`,
+      );
+  const spec = given?.mergeSpec(cluster.spec) ?? cluster.spec;
+  checkClusterSpec(spec);
+  const refusal = labelRefusal('swarm', spec.labels, cluster.spec.labels);
+  if (refusal !== undefined) throw invalidRequest(refusal);
+}
+
+/** Applies the settings to the recovered swarm. `active` is what clients send by default, so it does not end a drain. */
+export async function applyRecovery(
+  request: InitRequest,
+  manager: Manager,
+  attempt = 1,
+): Promise<void> {
+  const { given, availability } = request;
+  const cluster = manager.cluster();
+  checkRecovery(request, cluster);
+  try {
+    const spec = given?.mergeSpec(cluster.spec) ?? cluster.spec;
+    if (!isDeepStrictEqual(spec, cluster.spec)) await manager.updateCluster(cluster.version, spec);
+    const node = manager.node(manager.group.nodeId);
+    if (node && availability !== 'active')
+      await manager.updateNode(node.id, node.version, { ...node.spec, availability });
+  } catch (error) {
+    // The node's new session changes its row concurrently.
+    if (errorCode(error) !== 'SWARM_OUT_OF_SEQUENCE' || attempt >= UPDATE_ATTEMPTS_MAX) throw error;
+    await applyRecovery(request, manager, attempt + 1);
+  }
+}
