@@ -311,7 +311,7 @@ t.test('a module of a feature or tool that only computes is in core or wire', as
 /** Folders of `src/agent`, lowest first. A module imports its own folder and lower levels. */
 const AGENT_LEVELS = [
   ['host'],
-  ['network', 'peers', 'readiness', 'trust'],
+  ['network', 'peers', 'readiness', 'trust', 'uplinks'],
   ['tasks'],
   ['swarm'],
   ['api'],

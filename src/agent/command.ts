@@ -56,6 +56,8 @@ const FLAGS = {
   '--gossip-profile <profile>': 'failure detection timing: lan, wan or local (default: lan)',
   '--link-profile <profile>':
     'lan, or wan for a worker on a metered link: little idle traffic, slow failure detection (default: lan)',
+  '--uplinks <list>':
+    "interfaces through which to reach other sites, in order of preference, such as eth0,wwan0; traffic between nodes fails over between them (default: follow the host's routing)",
   '--transfer-bytes-per-second <n>':
     'bandwidth limit for logs, exec, copies and images between nodes, shared with pulls through --pull-proxy-port (default: none)',
   '--pull-proxy-port <port>':

@@ -534,6 +534,10 @@ export class DataClient {
         this.facts = facts;
       },
       path: (report) => this.#onPath(report),
+      uplinks: (report) => {
+        if (this.facts !== undefined) this.facts = { ...this.facts, uplinks: report ?? undefined };
+        events.uplinks?.(report);
+      },
       sendEnvelopes: (...call) => events.sendEnvelopes?.(...call),
       flowFailed: (taskId) => events.flowFailed?.(taskId),
       floodLimited: (...call) => events.floodLimited?.(...call),

@@ -31,6 +31,7 @@ import { Revocations } from './revocations.js';
 import type { AppliedChange, Rows, SetRow } from './rows.js';
 import { readPolicyUpdate, TableRowReader } from './table-rows.js';
 import { affectsPortOwners, listPortOwners } from './udp-server-rows.js';
+import { UplinkWatch } from './uplink-watch.js';
 
 export interface ProcessContext {
   readonly settings: ProcessSettings;
@@ -53,6 +54,7 @@ export class NodeNetwork {
   readonly dataplane: Dataplane;
   readonly links: Links;
   readonly paths: PathLink;
+  readonly uplinks: UplinkWatch;
   readonly faults: FaultLink;
   readonly egress: EgressBridge;
   readonly reach: ReachFilter;
@@ -77,6 +79,7 @@ export class NodeNetwork {
     this.host = host;
     this.dataplane = dataplane;
     this.paths = new PathLink({ dataplane, rows, save, notify });
+    this.uplinks = new UplinkWatch(dataplane, host, log);
     this.faults = new FaultLink(settings.dataDir, dataplane, options.listeners.ingress);
     this.links = new Links({
       dataplane,
@@ -169,6 +172,10 @@ export class NodeNetwork {
       paths: { seed, dataPort: io.udpPort, relayBytesPerSecond },
       events: {
         onPath: (event) => {
+          if (event.kind === 'uplinks' && network !== undefined) {
+            network.uplinks.onReport(event.report);
+            notify('uplinks', event.report ?? null);
+          }
           if (event.kind !== 'control') return network?.paths.onEvent(event);
           network?.routes.receive(event.peer, event.bytes);
           network?.portUsage.receive(event.peer, event.bytes);
@@ -205,6 +212,7 @@ export class NodeNetwork {
     for (const { table, row } of changes) {
       if (row === undefined) continue;
       if (table === 'address') this.dataplane.move(row);
+      else if (table === 'pathLocal') this.uplinks.set(row.uplinks);
       else if (table === 'reservedPorts') this.egress.reservePorts(row);
       else if (table === 'ring')
         this.dataplane.setRing(row.map((key) => ({ secret: Buffer.from(key, 'base64') })));
@@ -309,6 +317,7 @@ export class NodeNetwork {
       portProblems: listeners.ingress.ports.problems(),
       addresses: this.floating.status(),
       routes: this.routes.facts(),
+      uplinks: this.uplinks.report,
       blockedTargets: listeners.offload?.blockedTargets() ?? [],
     };
   }
@@ -339,6 +348,7 @@ export class NodeNetwork {
       await Promise.all([this.floating.close(true), this.routes.close()]);
       this.#options.listeners.setOffload(undefined);
       this.paths.close();
+      this.uplinks.close();
       this.faults.close();
       this.#ingressRouting.stop();
       this.#guard.stop();

@@ -64,7 +64,7 @@ export class PathLink {
     if (event.kind === 'tcp-send') this.#envelopes.add(event.peer, event.bytes);
     else if (this.#isClosed) return;
     else if (event.kind === 'raise-counters') dataplane.raiseCounters();
-    else if (event.kind === 'session') this.#saveSoon();
+    else if (event.kind === 'session' || event.kind === 'uplinks') this.#saveSoon();
     else {
       if (!notify('path', withoutKey(event.path))) this.#followAlone(event.path);
       this.#saveIfChanged(event.path);

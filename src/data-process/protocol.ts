@@ -13,6 +13,7 @@ import type { PortOutcomes } from '../model/outcomes.js';
 import type { DetectedProblem } from '../model/problem-codes.js';
 import type { FirewallGap } from '../model/problem-texts.js';
 import type { ClaimKind } from '../model/trust.js';
+import type { UplinkReport } from '../model/uplinks.js';
 import type { DataPathConfig } from './config.js';
 import type { PacketState } from './dataplane-worker.js';
 import type { NameTotals } from './name-servers.js';
@@ -76,6 +77,8 @@ export interface NetworkFacts {
   readonly addresses: readonly AddressStatus[];
   /** Absent if no endpoint of this node is on a network with routes. */
   readonly routes?: RouteFacts | undefined;
+  /** Absent unless the node lists uplinks. */
+  readonly uplinks?: UplinkReport | undefined;
   /** The host's firewall has lately dropped the proxy's connections to these TCP ports of tasks. */
   readonly blockedTargets: readonly number[];
 }
@@ -174,6 +177,8 @@ export interface ProcessCalls extends LastingCalls {
   markOlder(peer: string): void;
   /** Makes the path search for a larger MTU at once. */
   raiseMtu(peer: string): void;
+  /** Sends a check through each uplink now. */
+  checkUplinks(): void;
   /** See `FaultLink.sync`. */
   syncFaults(): Promise<boolean>;
   /** Envelopes that came over TCP, in base64. */
@@ -206,6 +211,7 @@ export interface AgentCalls {
   finished(stats: ProcessStats): void;
   factsChanged(facts: NetworkFacts): void;
   path(report: PathReport): void;
+  uplinks(report: UplinkReport | null): void;
   /** Envelopes as frames of a stream, in base64. */
   sendEnvelopes(peer: string, bytes: string): void;
   /** A flow to a published port has failed at this task, whose host may be lost. */

@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { assert } from '../base/assert.js';
+import type { HostPort } from '../base/host-port.js';
 import { oncePerTick } from '../base/io/once-per-tick.js';
 import { chosenSource, onPathChange } from '../base/io/peer-sockets.js';
 import { waitAtMost } from '../base/io/wait-at-most.js';
@@ -41,6 +42,12 @@ export interface GossipConfig extends Pick<RecordPlaneConfig, 'self' | 'seed' | 
   readonly keys: readonly GossipKey[];
 }
 
+/** Sends SWIM's datagrams from the gossip port, where the host's routing would choose the wrong uplink. */
+export interface DatagramSender {
+  handles(address: string): boolean;
+  send(datagram: Uint8Array, to: HostPort): void;
+}
+
 /** Cluster membership and failure detection (SWIM), and replicated records (libp2p gossipsub). */
 export class Gossip {
   readonly records: Records;
@@ -53,10 +60,17 @@ export class Gossip {
   #links: MeteredLinks = { metered: new Set(), nearby: new Set() };
   #metered: ReadonlySet<string> = new Set();
   #hasSources = false;
+  #sender: DatagramSender | undefined;
+  readonly #multihomed = new Set<string>();
   #isClosed = false;
   /** Passes the members to the record plane, once per event loop iteration. */
   readonly #scheduleUpdate = oncePerTick(() => this.#update(), setImmediate);
   readonly #stopFollowingPaths = onPathChange(this.#scheduleUpdate);
+  readonly #shareMultihomed = oncePerTick(() => {
+    const members = new Set(this.#multihomed);
+    this.#swim.input({ kind: 'multihomed', members });
+    if (!this.#isClosed) this.#members.setMultihomed(members);
+  }, setImmediate);
 
   /** @throws SwarmError SWARM_PORT_TAKEN, SWARM_BAD_ADDRESS */
   static async open(config: GossipConfig): Promise<Gossip> {
@@ -76,7 +90,9 @@ export class Gossip {
       if (event.kind === 'changes') members.onChanges(event.changes);
       else if (event.kind === 'roundTrips') members.onRoundTrips(event.roundTrips);
       else if (event.kind === 'datagram') plane?.datagrams.send(event.member, event.datagram);
-      else {
+      else if (event.kind === 'steered') {
+        if (gossip !== undefined) gossip.#sender?.send(event.datagram, event.to);
+      } else {
         members.onIndirect(event.members);
         if (gossip !== undefined) gossip.#scheduleUpdate();
       }
@@ -118,6 +134,25 @@ export class Gossip {
   /** Takes over what the data path knows: TCP cannot show whether the host of such a member is up. */
   setBehindNat(member: string, isBehindNat: boolean): void {
     this.#members.setBehindNat(member, isBehindNat);
+  }
+
+  /** Marks a member whose path can move to another uplink. A few seconds of silence then do not prove its loss. */
+  setMultihomed(member: string, isMultihomed: boolean): void {
+    this.#multihomed[isMultihomed ? 'add' : 'delete'](member);
+    this.#shareMultihomed();
+  }
+
+  /** Call it again whenever the results of `handles` may have changed. */
+  setDatagramSender(sender: DatagramSender): void {
+    this.#sender = sender;
+    this.#scheduleUpdate();
+  }
+
+  /** After a change of the uplink, refutes suspicions and shows the members this node's new NAT mapping. */
+  announcePath(): void {
+    this.#update();
+    const own = this.#members.all().find(({ id }) => id === this.#config.self);
+    if (own) this.#swim.input({ kind: 'move', endpoint: { address: own.address, port: own.port } });
   }
 
   /** Sets the members that may connect over libp2p: peer ids by member id. */
@@ -262,6 +297,13 @@ export class Gossip {
     this.#hasSources = sources.size > 0;
   }
 
+  /** While any member needs the sender, so may the NAT mappings, which only SWIM's thread knows. */
+  #shareSteering(sender: DatagramSender, members: readonly GossipMember[]): void {
+    const direct = members.flatMap(({ address }) => (sender.handles(address) ? [] : address));
+    const except = direct.length < members.length ? new Set(direct) : undefined;
+    this.#swim.input({ kind: 'steer', except });
+  }
+
   #update(): void {
     if (this.#isClosed) return;
     const members = this.#members.all();
@@ -269,6 +311,7 @@ export class Gossip {
     if (metered.size + this.#metered.size > 0)
       this.#swim.input({ kind: 'metered', members: metered });
     this.#metered = metered;
+    if (this.#sender !== undefined) this.#shareSteering(this.#sender, members);
     this.#shareSources(members);
     this.#plane.setMembers(
       members.map((member) => ({ ...member, isMetered: metered.has(member.id) })),

@@ -611,6 +611,11 @@ export const LABELS = {
     default: 'lan',
     help: "the agent's --link-profile",
   },
+  'shoal.uplinks': {
+    ...INTERNAL,
+    scopes: ['agent'],
+    help: "the state of each of the agent's --uplinks",
+  },
   'shoal.paths.unreachable': {
     ...INTERNAL,
     scopes: ['agent'],

@@ -19,6 +19,9 @@ export interface PathStatus {
   readonly endpoint?: string;
   /** Id of the relay. */
   readonly via?: string;
+  /** The uplinks of this node and of the other that the path uses, if they have the agent option `uplinks`. */
+  readonly uplink?: string;
+  readonly peerUplink?: string;
   /** Smoothed round-trip time. */
   readonly rttMs?: number;
   /** Share of recent probes without an answer, 0 to 1. */

@@ -637,6 +637,10 @@ export const createProblem = defineProblems({
     text: 'half or more of its overlay packets are damaged or lost',
     remedy: LOSSY_LINKS,
   }),
+  uplink_unused: (f: { names: string }) => ({
+    text: 'has several default routes, but would stay offline if the preferred one dropped packets silently',
+    remedy: `to fail over between them, add "uplinks": "${f.names}" to /etc/shoal/agent.json, and restart the agent`,
+  }),
 
   // What `shoal doctor` could not examine
   node_unreachable: (f: { error: string }) => ({

@@ -37,7 +37,8 @@ by the commands of a laptop, and the faults that meet it. Five checkers read wha
   --verbose         print each command
   --json            print the results as JSON
 
-The hosts a, b and c are managers, d and e workers; e is behind NAT. The shop calls a partner through a route via e, or else d.
+The hosts a, b and c are managers, d and e workers; e is behind NAT, with two uplinks.
+The shop calls a partner through a route via e, or else d.
 A step is OPERATION[+FAULT...][,SETTING=VALUE...]:
 
   via=a             the manager that gets the commands
@@ -51,7 +52,8 @@ Operations: ${OPERATION_NAMES.join(', ')}
 Faults: ${FAULT_NAMES.join(', ')}
 
 Seeds do not choose back-up, restore-data and lose-host: name them in --steps.
-The faults lose-... have no host, and clock-... step it by an hour. The set-up takes about a minute, and so does a step.
+The faults lose-... have no host, drop-uplink is always on e, and clock-... step the time by an hour.
+The set-up takes about a minute, and so does a step.
 
 Exit code 1: a checker has found something; 2: wrong arguments or a missing tool; 130: a signal.
 `;

@@ -2,8 +2,8 @@
 // @covers src/tools/setup src/dataplane/paths
 import t, { type Test } from 'tap';
 import { PROFILES, type Profile } from './profiles.js';
-import { checkTransfers, deploy, shoal } from './traffic.js';
-import { cannotBuildWorld, World } from './world.js';
+import { checkTransfers, deploy, shoal, TASK_PORT, taskOn } from './traffic.js';
+import { cannotBuildWorld, type ProviderHost, World } from './world.js';
 
 /** tap modifies the options of a test, so each needs its own. */
 const options = () => ({ skip: cannotBuildWorld, timeout: 1_200_000 });
@@ -14,7 +14,7 @@ async function build(t: Test, sites: readonly [Profile, ...string[]][]) {
     sites.map(([profile, ...names]) => world.addProvider(profile, names)),
   );
   await world.site.laptop.sh("echo 'StrictHostKeyChecking accept-new' >/run/.ssh/config");
-  return { world, hosts: providers.flatMap(({ hosts }) => hosts) };
+  return { world, providers, hosts: providers.flatMap(({ hosts }) => hosts) };
 }
 
 t.test('three managers join through the addresses that ssh dialled', options(), async (t) => {
@@ -58,6 +58,30 @@ t.test('a worker at home joins a manager that advertises its NAT', options(), as
   await deploy(world, hosts);
   await checkTransfers(t, world, hosts);
 });
+
+t.test(
+  'a shop with fibre and LTE takes a deployment while its fibre is dead',
+  options(),
+  async (t) => {
+    const { world, providers, hosts } = await build(t, [
+      [PROFILES.aws, 'a'],
+      [PROFILES['fibre-lte'], 'b'],
+    ]);
+    const [cloud, shop] = hosts as [ProviderHost, ProviderHost];
+    await shoal(world, `node add --advertise-addr 11.0.1.1 ${cloud.destination}`);
+    await shoal(world, `node add ${shop.destination}`);
+    await providers[1]?.router.sh('nft insert rule inet provider on_forward drop');
+    await deploy(world, hosts);
+    for (const [from, to] of [
+      [cloud, shop],
+      [shop, cloud],
+    ] as const) {
+      const download = `curl -sS --max-time 40 http://on-${to.name}:${TASK_PORT}/large | sha256sum`;
+      t.match(await taskOn(from, cloud).sh(download), world.payloadSha256, `from ${to.name}`);
+    }
+    t.match((await world.site.run('shoal status')).stdout, 'b runs on its backup uplink wwan0');
+  },
+);
 
 t.test('node add warns of missing egress before any task exists', options(), async (t) => {
   const boot = "nft 'table inet own { chain out { type filter hook forward priority 0; drop; }; }'";

@@ -28,6 +28,8 @@ export interface Profile {
   readonly firewall?: { readonly image: string; readonly opening: string };
   /** A script that ends each host's boot. */
   readonly boot?: string;
+  /** Each host also has `wwan0`, behind a carrier-grade NAT with this address, and lists both uplinks. */
+  readonly lteAddress?: string;
   readonly isEncrypted?: boolean;
 }
 
@@ -137,6 +139,15 @@ export const PROFILES = {
     internetMtuBytes: 1492,
     isMtuBlackHole: true,
     rules: { forward: 'tcp flags syn tcp option maxseg size set rt mtu' },
+  },
+  'fibre-lte': {
+    links: [
+      { addresses: ['192.168.1.10/24', '192.168.1.11/24'], gateway: '192.168.1.1', mtuBytes: 1500 },
+    ],
+    publicAddresses: ['11.0.9.1', '11.0.9.1'],
+    resolver: '192.168.1.1',
+    neighbours: ['192.168.1.50'],
+    lteAddress: '11.0.10.1',
   },
   'ipv6-only': {
     links: [

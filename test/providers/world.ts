@@ -197,6 +197,7 @@ export class World {
         this.#plug(await this.site.add(name, { nameServer: resolver }), profile, at, router),
       ),
     );
+    if (profile.lteAddress !== undefined) await this.#addLte(profile.lteAddress, hosts);
     await until('the resolver listens', EVENT_TIMEOUT_MS, () => dns.output().includes('ready'));
     return { router, neighbours, hosts };
   }
@@ -214,6 +215,25 @@ export class World {
     await host.sh(`ip link set back up; ip address add ${near}/${bits} dev back`);
     await this.#serve(path);
     return far;
+  }
+
+  async #addLte(address: string, hosts: readonly ProviderHost[]): Promise<void> {
+    const carrier = shellIn((await Netns.make(this.#t)).path);
+    await carrier.sh(`${FORWARD}
+      ip link add wan up type veth peer name lte netns ${this.site.laptop.pid}
+      ip address add ${address} dev wan; ip route add default via ${LAPTOP_ADDRESS} dev wan onlink
+      nft 'table ip carrier {
+        chain out { type nat hook postrouting priority 100; oifname "wan" masquerade fully-random; }
+        chain through { type filter hook forward priority 0; oifname != "wan" ct state new drop; }
+      }'`);
+    await this.internet.sh(`ip link set lte up; ip route add ${address} dev lte`);
+    for (const [at, { name, pid, sh }] of hosts.entries()) {
+      await carrier.sh(`ip link add ${name}-wwan0 mtu 1428 up type veth peer name wwan0 mtu 1428 netns ${pid}
+        ip address add 100.96.${at}.1/30 dev ${name}-wwan0`);
+      await sh(`ip link set wwan0 up; ip address add 100.96.${at}.2/30 dev wwan0
+        ip route add default via 100.96.${at}.1 metric 700
+        mkdir -p /etc/shoal; echo '{"uplinks": "eth0,wwan0"}' >/etc/shoal/agent.json`);
+    }
   }
 
   /** Replaces the host's link to the laptop with the profile's links. As in a cloud, the router answers all ARP requests. */

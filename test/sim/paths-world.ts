@@ -15,6 +15,7 @@ import { PathCounters } from '../../src/dataplane/paths/core/counters.js';
 import { RingCipher } from '../../src/dataplane/paths/io/cipher.js';
 import { COUNTER_OFFSET } from '../../src/dataplane/paths/wire/envelope.js';
 import type { UdpEndpoint } from '../../src/dataplane/paths/wire/messages.js';
+import type { UplinkObstacle, UplinkReport } from '../../src/model/uplinks.js';
 
 export const PORT = 4789;
 /** RFC 3489 §5. */
@@ -75,7 +76,21 @@ class Nat {
   }
 }
 
+export interface SimUplink {
+  readonly outside: string;
+  readonly nat: Nat | undefined;
+  /** Added in each direction. */
+  readonly delayMs: number;
+  obstacle?: UplinkObstacle | undefined;
+  dropsIn?: boolean;
+  dropsOut?: boolean;
+  loses?: (peer: string) => boolean;
+  bytes: number;
+}
+
 export interface NodePlan {
+  /** Gives the node the uplinks `eth0` and `wwan0`, the latter behind this NAT. */
+  readonly backup?: NatKind;
   readonly nat?: NatKind | undefined;
   readonly isMetered?: boolean;
   readonly relayBytesPerSecond?: number;
@@ -93,6 +108,8 @@ export interface SimNode {
   readonly counters: PathCounters;
   readonly reports: Map<string, PathReport>;
   readonly frames: ReceivedFrame[];
+  readonly uplinks: Record<'eth0' | 'wwan0', SimUplink> | undefined;
+  uplinkReport?: UplinkReport | undefined;
   address: string;
   outside: string;
   nat: Nat | undefined;
@@ -231,6 +248,12 @@ export class PathsWorld {
       this.onNonce(`${key}, ${envelope.readBigUInt64BE(COUNTER_OFFSET)}`);
       return true;
     };
+    const uplinks =
+      this.#nodes.get(id)?.uplinks ??
+      (plan.backup && {
+        eth0: { ...location, delayMs: 0, bytes: 0 },
+        wwan0: { ...this.#location(plan.backup), delayMs: 30, bytes: 0 },
+      });
     const carrier = new Carrier({
       self: id,
       local: localOf(location.address, plan),
@@ -238,8 +261,18 @@ export class PathsWorld {
       prng: this.prng,
       cipher,
       counters,
-      sendUdp: (envelope, to, isFromDataPort) =>
-        this.#sendUdp(node, envelope, to, isFromDataPort ? PORT : 40_000),
+      uplinkHost: {
+        isRemote: (address) => !address.startsWith('192.168.'),
+        obstacleOf: (name) => linkOf(node, name)?.obstacle,
+        carriesVxlan: (name) => name === 'eth0',
+      },
+      reportUplinks: (report) => {
+        node.uplinkReport = report;
+      },
+      sendUdp: (envelope, to, isFromDataPort, uplink) =>
+        isFromDataPort
+          ? this.#sendUdp(node, envelope, to, PORT, false, uplink)
+          : this.#sendUdp(node, envelope, to, 40_000),
       sendTcp: (envelope, peer) => this.#sendTcp(node, envelope, this.node(peer)),
       gso: {
         setOff: (endpoints) => {
@@ -264,7 +297,7 @@ export class PathsWorld {
           );
       },
     });
-    const parts = { id, plan, carrier, cipher, counters, ...location };
+    const parts = { id, plan, carrier, cipher, counters, uplinks, ...location };
     const node: SimNode = {
       ...parts,
       reports: new Map(),
@@ -277,6 +310,7 @@ export class PathsWorld {
       timerMs: undefined,
     };
     this.#nodes.set(id, node);
+    if (uplinks) this.#byOutside.set(uplinks.wwan0.outside, node);
     this.#byOutside.set(node.outside, node);
   }
 
@@ -295,22 +329,31 @@ export class PathsWorld {
     to: UdpEndpoint,
     port: number,
     isBatch = false,
+    uplink = 'eth0',
   ): boolean {
     const bytes = IP_UDP_BYTES + envelope.length;
     const target = this.#byOutside.get(to.address);
+    const exit = to.address.startsWith('192.168.') ? undefined : linkOf(from, uplink);
+    const entry = target && linkOf(target, to.address === target.outside ? 'eth0' : 'wwan0');
     const source = {
-      address: from.outside,
-      port: from.nat?.outbound(port, to, this.nowMs) ?? port,
+      address: (exit ?? from).outside,
+      port: (exit ?? from).nat?.outbound(port, to, this.nowMs) ?? port,
     };
     // The kernel path does not preserve the top bit of a batch's source port.
     const seen = isBatch ? { ...source, port: source.port ^ 0x8000 } : source;
     from.bytes += ETHERNET_BYTES + bytes;
+    if (exit) exit.bytes += ETHERNET_BYTES + bytes;
+    if (exit?.dropsOut || entry?.dropsIn) return true;
     if (target === undefined || bytes > Math.min(from.mtuBytes, target.mtuBytes)) return true;
     if (this.blocks(from.id, target.id) || this.prng.chance(this.loss)) return true;
+    if (exit?.loses?.(target.id) || entry?.loses?.(from.id)) return true;
     this.onDatagram(envelope, target.id);
-    this.#at(this.nowMs + this.delayMs * (1 + this.prng.nextFloat() / 10), () => {
+    const delayMs = this.delayMs + (exit?.delayMs ?? 0) + (entry?.delayMs ?? 0);
+    this.#at(this.nowMs + delayMs * (1 + this.prng.nextFloat() / 10), () => {
       target.bytes += ETHERNET_BYTES + bytes;
-      if ((target.nat ? target.nat.inbound(to.port, source, this.nowMs) : to.port) === PORT)
+      if (entry) entry.bytes += ETHERNET_BYTES + bytes;
+      const { nat } = entry ?? target;
+      if ((nat ? nat.inbound(to.port, source, this.nowMs) : to.port) === PORT)
         this.#receive(this.node(target.id), envelope, () => seen);
     });
     return true;
@@ -347,8 +390,16 @@ export class PathsWorld {
   }
 }
 
-function localOf(address: string, { isMetered = false }: NodePlan) {
-  return { address, port: PORT, mtuBytes: 1500, isMetered };
+const linkOf = ({ uplinks }: SimNode, name: string) => uplinks?.[name as 'eth0' | 'wwan0'];
+
+function localOf(address: string, { isMetered = false, backup }: NodePlan) {
+  return {
+    address,
+    port: PORT,
+    mtuBytes: 1500,
+    isMetered,
+    ...(backup && { uplinks: ['eth0', 'wwan0'] }),
+  };
 }
 
 function summary({ state, route, mtuBytes, isGsoOff }: PathReport): string {

@@ -106,3 +106,22 @@ t.test('a suspect gets about as many packets from 120 members as from 30', async
   });
   t.ok(few > 0 && many < 2 * few, `${many} against ${few}`);
 });
+
+t.test('a multihomed member outlasts a failover, and is still found if it is lost', async (t) => {
+  for (const seed of seeds) {
+    const world = idleWorld(3, seed);
+    for (const [id, peers] of Object.entries({ n1: ['n2'], n2: ['n1', 'n3'], n3: ['n2'] }))
+      world.input(id, { kind: 'multihomed', members: new Set(peers) });
+    world.partition([['n2'], ['n1', 'n3']]);
+    world.run(world.nowMs + 3_000);
+    world.partition([names(3)]);
+    world.run(world.nowMs + 30_000);
+    t.strictSame(
+      world.seen.filter(({ to }) => to === 'dead'),
+      [],
+      `seed ${seed}`,
+    );
+    world.powerOff('n2');
+    t.ok(detectionMs(world, ['n2']) <= 10_000);
+  }
+});

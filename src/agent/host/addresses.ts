@@ -107,16 +107,24 @@ export type NodeAddresses = Readonly<Omit<SavedSwarm, 'managers' | 'manager'>>;
 /** The address options of `swarm init` and `swarm join`; empty: choose automatically. */
 export type AddressOptions = Pick<InitRequest, `${Kind}Address`>;
 
-/** @throws SwarmError SWARM_BAD_ADDRESS, SWARM_AMBIGUOUS_ADDRESS */
+/**
+ * @param uplinks The first of these interfaces that has an address is advertised by default.
+ * @throws SwarmError SWARM_BAD_ADDRESS, SWARM_AMBIGUOUS_ADDRESS
+ */
 export function resolveAddresses(
   options: AddressOptions,
   host: readonly HostAddress[],
+  uplinks: readonly string[] = [],
 ): NodeAddresses {
+  const ofUplinks = uplinks.map((name) =>
+    preferred(host.filter((one) => one.interfaceName === name)),
+  );
+  const candidates = ofUplinks.find(({ length }) => length > 0) ?? host;
   const listenText = options.listenAddress === '' ? '0.0.0.0' : options.listenAddress;
   const listen = resolveAddress(listenText, 'listen', CONTROL_PORT, host);
   const advertise =
     options.advertiseAddress === ''
-      ? { address: defaultAdvertiseAddress(listen, host), port: listen.port }
+      ? { address: defaultAdvertiseAddress(listen, candidates), port: listen.port }
       : resolveAddress(options.advertiseAddress, 'advertise', listen.port, host);
   const dataPathAddress =
     options.dataPathAddress === ''

@@ -1,4 +1,5 @@
 import { existsSync, readFileSync } from 'node:fs';
+import { isIP } from 'node:net';
 import { availableParallelism, hostname, totalmem } from 'node:os';
 import * as z from 'zod';
 import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/address-ranges.js';
@@ -18,6 +19,7 @@ import { labelRefusal } from '../../model/label-problems.js';
 import { LINK_PROFILES } from '../../model/labels.js';
 import { countLanes, LANES_MAX } from '../../model/lanes.js';
 import type { GenericResource } from '../../model/swarm-model.js';
+import { isUplinkName, UPLINKS_MAX } from '../../model/uplinks.js';
 import {
   CLASSIC_STRATEGIES,
   type ClassicStrategy,
@@ -56,6 +58,23 @@ const socketPath = z
   .pipe(z.string().min(1).max(100));
 const SOCKET_WANTED = 'must be a path or a unix:// URL';
 const isPath = (text: string) => !/^[a-z]+:\/\//.test(text);
+
+const UPLINKS_WANTED = `must list up to ${UPLINKS_MAX} different interfaces in order of preference, such as eth0,wwan0`;
+/** An array, or a string with commas or spaces between the names. */
+const uplinkNames = z
+  .union([z.string(), z.array(z.string())], UPLINKS_WANTED)
+  .transform((list) =>
+    String(list)
+      .split(/[\s,]+/)
+      .filter(Boolean),
+  )
+  .refine(
+    (names) =>
+      names.length <= UPLINKS_MAX &&
+      new Set(names).size === names.length &&
+      names.every((name) => isUplinkName(name) && name !== 'lo' && isIP(name) === 0),
+    UPLINKS_WANTED,
+  );
 
 /** Flags and the config file use the same keys: `--data-dir D` equals `"data-dir": "D"`. */
 const schema = z.strictObject({
@@ -105,6 +124,8 @@ const schema = z.strictObject({
   'gossip-port': whole(1, 65_535).default(7946),
   'gossip-profile': z.enum(['lan', 'wan', 'local']).default('lan'),
   'link-profile': z.enum(LINK_PROFILES).default('lan'),
+  /** Absent or empty: the host's routing applies. */
+  uplinks: uplinkNames.optional(),
   'transfer-bytes-per-second': numeric(z.number().int().min(4096)).optional(),
   'pull-proxy-port': whole(1, 65_535).optional(),
   /** Traffic relayed between other nodes; absent: 100, or 0 with the link profile `wan`. */
@@ -342,6 +363,7 @@ function fromKeys(keys: Parsed, configFile: string) {
     gossipPort: keys['gossip-port'],
     gossipProfile: keys['gossip-profile'],
     linkProfile: keys['link-profile'],
+    uplinks: keys.uplinks ?? [],
     /** Limit of logs, exec, copies and image pulls together. */
     transfers: transfersOf(keys),
     relayBytesPerSecond:

@@ -40,6 +40,8 @@ import { RECORD_HEAD_START_MS } from '../tasks/task-interfaces.js';
 import { UdpServers } from '../tasks/udp-servers.js';
 import { PeerTrust } from '../trust/peer-trust.js';
 import { RejectedClaims } from '../trust/rejected-claims.js';
+import { connectUplinks } from '../uplinks/connect-uplinks.js';
+import type { NodeUplinks } from '../uplinks/node-uplinks.js';
 import { avoidedByEgress, reservedPorts } from './egress.js';
 import { EncryptionReport } from './encryption-report.js';
 import { Endpoints } from './endpoints.js';
@@ -68,6 +70,7 @@ export interface ActiveSwarmOptions extends PlaneOptions {
   /** This node's Docker API handler, to which managers forward requests for the containers that run here. */
   readonly docker: NodeDocker & { readonly accept: AcceptCaller };
   readonly throttle?: Throttle | undefined;
+  readonly uplinks: NodeUplinks | undefined;
   readonly runtimes: Runtimes;
   readonly features: readonly AgentHooks[];
 }
@@ -284,6 +287,7 @@ export class ActiveSwarm implements SwarmParts {
     this.paths = new NodePaths({
       self,
       isMetered: config.linkProfile === 'wan',
+      uplinks: config.uplinks,
       log,
       gossip,
       peers: this.peers,
@@ -354,6 +358,10 @@ export class ActiveSwarm implements SwarmParts {
 
   get features(): readonly SwarmHooks[] {
     return this.#features;
+  }
+
+  get uplinks(): NodeUplinks | undefined {
+    return this.#options.uplinks;
   }
 
   get identity(): NodeIdentity {
@@ -491,6 +499,7 @@ export class ActiveSwarm implements SwarmParts {
       this.gossip.onMembers((change) => this.#gossipSync.onMember(change)),
       this.gossip.records.onChange((...change) => this.#tables.recordsChanged(...change)),
     );
+    if (this.uplinks !== undefined) this.#unsubscribe.push(connectUplinks(this.uplinks, this));
     // Catch up on changes missed during startup, which takes seconds on a busy host. Apply the managers' cluster state
     // (assignments) before the gossip members, because it says how long a restarting member may stay silent.
     this.#onAssignments(this.session.assignments() ?? this.assignments);

@@ -31,8 +31,9 @@ const RAISE_MS = 1000;
 export interface NodePathsOptions {
   readonly self: string;
   readonly isMetered: boolean;
+  readonly uplinks?: readonly string[];
   readonly log: Log;
-  readonly gossip: Pick<Gossip, 'check' | 'verify' | 'setBehindNat'>;
+  readonly gossip: Pick<Gossip, 'check' | 'verify' | 'setBehindNat' | 'setMultihomed'>;
   readonly peers: Pick<PeerClient, 'open'>;
   readonly data: Pick<DataClient, 'set' | 'flushChanges' | 'notify' | 'events' | 'firstPaths'>;
   /** Gossip's, completed by those of the previous agent. */
@@ -196,7 +197,7 @@ export class NodePaths {
   }
 
   #currentLocal(): LocalNode {
-    const { underlay, assignments, isMetered } = this.#options;
+    const { underlay, assignments, isMetered, uplinks = [] } = this.#options;
     const { address, mtuBytes } = underlay();
     return {
       address,
@@ -206,13 +207,14 @@ export class NodePaths {
         linkMtuBytes: this.#linkMtuBytes,
       }),
       isMetered,
+      ...(uplinks.length > 0 && { uplinks }),
     };
   }
 
   #onReport(path: PathReport): void {
     const peer = this.#peers.get(path.peer.id);
     if (peer === undefined || this.#isClosed) return;
-    const isSameRoute = path.route.kind === peer.report?.route.kind;
+    const isSameRoute = describeRoute(path) === describeRoute(peer.report);
     peer.trend =
       path.state === 'working' ? (isSameRoute && peer.trend) || new PathTrend() : undefined;
     peer.trend?.add(path.loss, path.rttMs, performance.now());
@@ -223,6 +225,8 @@ export class NodePaths {
       if (path.isGsoOff) this.#options.log.warn(fields, 'UDP segmentation turned off');
       else this.#options.log.info(fields, 'UDP segmentation turned on');
     }
+    if (isMultihomed(path) !== isMultihomed(peer.report))
+      this.#options.gossip.setMultihomed(path.peer.id, isMultihomed(path));
     peer.report = path;
     if (path.state === 'working') this.#options.gossip.setBehindNat(path.peer.id, path.isBehindNat);
     // The next search opens a new stream instead of waiting for a broken one.
@@ -289,7 +293,10 @@ export class NodePaths {
         read,
       );
     }
-    for (const id of removed) this.#peers.delete(id);
+    for (const id of removed) {
+      if (isMultihomed(this.#peers.get(id)?.report)) this.#options.gossip.setMultihomed(id, false);
+      this.#peers.delete(id);
+    }
     return [...removed];
   }
 
@@ -363,6 +370,13 @@ export class NodePaths {
     ).unref();
   }
 }
+
+/** Round trips and loss are comparable only while this stays the same. */
+const describeRoute = (report: PathReport | undefined) =>
+  [report?.route.kind, report?.uplink, report?.peerUplink].join();
+
+const isMultihomed = (report: PathReport | undefined) =>
+  (report?.uplink ?? report?.peerUplink) !== undefined;
 
 function isDown({ memberState }: Peer): boolean {
   return memberState === 'dead' || memberState === 'left';

@@ -43,10 +43,12 @@ function describeWorking(
   local: LocalNode,
   nameOf: (node: string) => string,
 ): PathFacts {
-  const { peer, route, rttMs, loss, mtuBytes, innerMtuBytes, hasNat } = report;
+  const { peer, route, rttMs, loss, mtuBytes, innerMtuBytes, hasNat, uplink, peerUplink } = report;
   const { port } = local;
   const measured = {
     transport: route.kind,
+    ...(uplink !== undefined && { uplink }),
+    ...(peerUplink !== undefined && { peerUplink }),
     ...(rttMs !== undefined && { rttMs: Number(rttMs.toFixed(2)) }),
     loss: Number(loss.toFixed(3)),
     ...(mtuBytes && innerMtuBytes && { mtuBytes, innerMtuBytes }),

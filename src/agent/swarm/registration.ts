@@ -4,6 +4,7 @@ import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import { RUNTIME_PLUGIN } from '../../model/host-image.js';
 import { LINK_PROFILE_LABEL } from '../../model/link-profile.js';
 import type { NodeAvailability } from '../../model/swarm-model.js';
+import { encodeUplinks, UPLINKS_LABEL } from '../../model/uplinks.js';
 import { discoveryLabel } from '../../tools/classic/index.js';
 import type { NodeAddresses } from '../host/addresses.js';
 import type { AgentConfig } from '../host/config.js';
@@ -21,11 +22,12 @@ interface RegisteredNode {
   readonly state: StateFile;
   readonly runtimes: Runtimes;
   readonly active: ActiveSwarm | undefined;
+  readonly uplinks?: ActiveSwarm['uplinks'];
 }
 
 /** The description that this node sends to the managers. */
 export function registrationOf(
-  { config, facts, state, runtimes, active }: RegisteredNode,
+  { config, facts, state, runtimes, active, uplinks }: RegisteredNode,
   addresses: NodeAddresses,
   availability: NodeAvailability,
 ): NodeRegistration {
@@ -50,6 +52,7 @@ export function registrationOf(
         facts.labels,
         ...Object.entries(state.discovery).map(([token, at]) => ({ [discoveryLabel(token)]: at })),
         active?.paths.labels,
+        uplinks && { [UPLINKS_LABEL]: encodeUplinks(uplinks.report.uplinks) },
         config.linkProfile === 'wan' && { [LINK_PROFILE_LABEL]: config.linkProfile },
       ),
       plugins: pluginsOf(runtimes),

@@ -126,6 +126,7 @@ export function describeDataPath(
     trust: { ...describeTrust(swarm), rejected: swarm.claims.counts },
     members: gossip.members(),
     paths: swarm.paths.list(),
+    ...(swarm.uplinks && { uplinks: swarm.uplinks.report.uplinks }),
     ...(manager && { raft: describeRaft(manager) }),
     networks: assignments.networks.map((network) => ({
       id: network.id,

@@ -41,6 +41,7 @@ import { hostAddresses } from '../host/interfaces.js';
 import type { SavedSwarm } from '../host/state-file.js';
 import { inWorkingFamily } from '../host/working-family.js';
 import type { Runtimes } from '../tasks/runtimes.js';
+import { NodeUplinks } from '../uplinks/node-uplinks.js';
 import { ActiveSwarm, type ActiveSwarmOptions } from './active-swarm.js';
 import { CloneGuard } from './clone-guard.js';
 import { describeDamage } from './damage.js';
@@ -99,6 +100,7 @@ export class SwarmNode implements OwnNode {
   readonly #options: SwarmNodeOptions;
   readonly #local: LocalManager;
   readonly #clones: CloneGuard;
+  readonly #uplinks: NodeUplinks | undefined;
   #phase: Phase;
   readonly #operations = new OperationQueue();
   readonly #role: ManagerRole;
@@ -112,6 +114,15 @@ export class SwarmNode implements OwnNode {
     this.#options = options;
     const { config, log, onFatal } = options;
     this.#clones = new CloneGuard(config.dataDir);
+    if (config.uplinks.length > 0)
+      this.#uplinks = new NodeUplinks({
+        names: config.uplinks,
+        isMetered: config.linkProfile === 'wan',
+        gossipPort: config.gossipPort,
+        log,
+        managers: () =>
+          'remotes' in this.#phase ? this.#phase.remotes : (this.active?.session.managers() ?? []),
+      });
     this.#local = new LocalManager({
       dataDir: config.dataDir,
       log,
@@ -237,6 +248,7 @@ export class SwarmNode implements OwnNode {
   async #reconnect(saved: SavedSwarm): Promise<void> {
     const { log } = this.#options;
     const identity = await this.#local.loadIdentity();
+    this.#uplinks?.search();
     // A manager's agent has its session with its own manager, at the address that a copy has saved as its own.
     await this.#clones.check(
       [...saved.managers, ...(saved.manager ? [saved.advertise] : [])],
@@ -328,9 +340,10 @@ export class SwarmNode implements OwnNode {
       );
     }
     const remotes = request.remoteAddresses.map(parseRemote);
-    const addresses = resolveAddresses(request, hostAddresses());
+    const addresses = resolveAddresses(request, hostAddresses(), this.#options.config.uplinks);
     const cancel = new AbortController();
     this.#phase = { kind: 'pending', cancel, remotes };
+    this.#uplinks?.search();
     this.#joinReason = `connecting to ${remotes.map(formatHostPort).join(', ')}`;
     const attempt = this.#operations.run(() => this.#join(request, remotes, addresses, cancel));
     // After the timeout the caller no longer sees the result.
@@ -387,6 +400,7 @@ export class SwarmNode implements OwnNode {
       await swarm.session.close();
       await this.#local.close();
     });
+    this.#uplinks?.close();
   }
 
   describe(): LocalSwarm {
@@ -459,7 +473,14 @@ export class SwarmNode implements OwnNode {
 
   #registration(addresses: NodeAddresses, availability: NodeAvailability): NodeRegistration {
     const { config, facts, state, runtimes } = this.#options;
-    const node = { config, facts, state, runtimes: runtimes(), active: this.active };
+    const node = {
+      config,
+      facts,
+      state,
+      runtimes: runtimes(),
+      active: this.active,
+      uplinks: this.#uplinks,
+    };
     return registrationOf(node, addresses, availability);
   }
 
@@ -533,6 +554,7 @@ export class SwarmNode implements OwnNode {
         manager: () => this.#local.manager,
         session,
         assignments,
+        uplinks: this.#uplinks,
         runtimes: runtimes(),
         features: this.#options.features(),
       });

@@ -21,6 +21,7 @@ import type { NodeTasks } from '../tasks/node-tasks.js';
 import type { NodeChecks } from '../tasks/task-checks.js';
 import type { PeerTrust } from '../trust/peer-trust.js';
 import type { RejectedClaims } from '../trust/rejected-claims.js';
+import type { NodeUplinks } from '../uplinks/node-uplinks.js';
 import type { EncryptionReport } from './encryption-report.js';
 import type { Endpoints } from './endpoints.js';
 import type { FloodWarnings } from './flood-warnings.js';
@@ -57,6 +58,8 @@ export interface SwarmParts {
   readonly trust: Pick<PeerTrust, 'isEnforced' | 'isStrict' | 'onChange'>;
   readonly claims: RejectedClaims;
   readonly routes: LocalRoutes;
+  /** Absent unless the agent option `uplinks` is set. */
+  readonly uplinks?: Pick<NodeUplinks, 'report' | 'isRemote'> | undefined;
   readonly ownLinks: Pick<OwnLinks, 'list'>;
   readonly acknowledgements: Pick<NodeAcknowledgements, 'stats'>;
   readonly checks: Pick<NodeChecks, 'stats'>;

@@ -16,3 +16,4 @@ export { type NamespaceReach, ReachFilter } from './io/reach-filter.js';
 export { removeHostState } from './io/removal.js';
 export { SourcePortNat } from './io/source-port-nat.js';
 export { listUnlistedFlows } from './io/unlisted-flows.js';
+export { acceptUplinkReplies } from './io/uplink-replies.js';

@@ -71,6 +71,8 @@ export type SwimInput =
    * uplink is metered.
    */
   | { readonly kind: 'metered'; readonly members: ReadonlySet<string> }
+  /** Sets the members whose path can move to another uplink, which takes up to 3 s. */
+  | { readonly kind: 'multihomed'; readonly members: ReadonlySet<string> }
   | { readonly kind: 'move'; readonly endpoint: MemberEndpoint }
   /** Announces that this member is leaving: temporarily if `isRestart` is set, otherwise permanently. */
   | { readonly kind: 'leave'; readonly isRestart?: boolean };
@@ -136,6 +138,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
   readonly #changes: MembershipChange[] = [];
   readonly #roundTrips: RoundTrip[] = [];
   #indirect: ReadonlySet<string> = new Set();
+  #multihomed: ReadonlySet<string> = new Set();
   #nextMeteredSyncMs = 0;
   #deadlineMs: number | undefined;
   #lastGossipMs = Number.NEGATIVE_INFINITY;
@@ -258,6 +261,9 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
       case 'metered':
         this.#table.metered = input.members;
         this.#prober.wake(nowMs);
+        break;
+      case 'multihomed':
+        this.#multihomed = input.members;
         break;
       case 'move':
         this.#move(input.endpoint);
@@ -579,14 +585,15 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
   /**
    * Handles a report that a host responds to neither UDP nor TCP. Gossips it immediately, but pings the host a few
    * times before declaring it dead, because the report may stem from a partition that has just healed. Members behind a
-   * relay, NAT or metered link respond too slowly for this shortcut, and keep the full suspicion timeout.
+   * relay, NAT or metered link respond too slowly for this shortcut, and keep the full suspicion timeout. So do
+   * multihomed ones.
    */
   #onSilent(update: MemberUpdate, nowMs: number): void {
     const member = this.#table.get(update.member);
     const suspicion = member?.suspicion;
     if (member === undefined || suspicion === undefined || suspicion.isSilent) return;
     const { isIndirect, roundTripMs } = member.reachability;
-    if (isIndirect || this.#table.isMetered(member)) return;
+    if (isIndirect || this.#table.isMetered(member) || this.#multihomed.has(update.member)) return;
     suspicion.markSilent(Math.max(this.#config.silenceIntervalMs, roundTripMs), nowMs);
     const { ageSeconds: _, ...report } = update;
     this.#queue.put({ ...report, state: 'suspect', silent: true });

@@ -13,6 +13,8 @@ export type MemberStatus = MemberState | 'restarting';
 
 /** A host is gone after this many unanswered probes in a row. */
 const FAILURES_MAX = 4;
+/** The limit for a multihomed member outlasts a change of its uplink. */
+const MULTIHOMED_FAILURES_MAX = 10;
 /** This many probes run at once; with more hosts, each is probed less often. */
 const PROBES_MAX = 128;
 /** SWIM gets this long to find an expected member before its host is probed. */
@@ -46,6 +48,8 @@ export type RestartsInput =
    * TCP does not reach the hosts of these members. An exit that one of them announces is trusted for the grace period.
    */
   | { readonly kind: 'indirect'; readonly members: ReadonlySet<string> }
+  /** The paths to these members can move to another uplink, so only the data path reaches them reliably. */
+  | { readonly kind: 'multihomed'; readonly members: ReadonlySet<string> }
   /** Result of the `Connect` with this id. */
   | { readonly kind: 'connect'; readonly id: number; readonly result: ConnectResult };
 
@@ -110,6 +114,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
   #restarting: ReadonlySet<string> = new Set();
   #stalled: ReadonlySet<string> = new Set();
   #indirect: ReadonlySet<string> = new Set();
+  #multihomed: ReadonlySet<string> = new Set();
   readonly #connects: Connect[] = [];
   readonly #pings: Ping[] = [];
   #probeCount = 0;
@@ -123,6 +128,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
   step(input: RestartsInput, nowMs: number): void {
     if (input.kind === 'expected') this.#onExpected(input.members, nowMs);
     else if (input.kind === 'indirect') this.#indirect = input.members;
+    else if (input.kind === 'multihomed') this.#multihomed = input.members;
     else if (input.kind === 'connect') this.#onConnect(input.id, input.result);
     else if (input.kind === 'changes')
       for (const change of input.changes) this.#onChange(change, nowMs);
@@ -199,8 +205,12 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
     else absent.failures++;
     // An exit may have been reported meanwhile.
     if (absent.hasExited) Object.assign(absent, { isPingNext: false, failures: 0 });
-    else if (absent.failures >= FAILURES_MAX && this.#expected.get(member)?.isMonitored)
+    else if (this.#isGone(member, absent) && this.#expected.get(member)?.isMonitored)
       Object.assign(absent, { stall: 'host', isPingNext: false, failures: 0, probeAtMs: sentMs });
+  }
+
+  #isGone(member: string, { failures }: Absent): boolean {
+    return failures >= (this.#multihomed.has(member) ? MULTIHOMED_FAILURES_MAX : FAILURES_MAX);
   }
 
   #evaluate(nowMs: number): void {
@@ -211,7 +221,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
     for (const [id, absent] of this.#absent) {
       const { graceMs = 0, isMonitored = false } = this.#expected.get(id) ?? {};
       const endMs = absent.sinceMs + graceMs;
-      if (nowMs >= endMs || absent.failures >= FAILURES_MAX) continue;
+      if (nowMs >= endMs || this.#isGone(id, absent)) continue;
       if (absent.hasExited) restarting.add(id);
       else if (absent.stall !== undefined) {
         stalled.add(id);
@@ -232,7 +242,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
     absent.probeAtMs = Number.POSITIVE_INFINITY;
     this.#probes.set(id, { member, absent, sentMs: nowMs });
     const timeoutMs = this.#probeMs;
-    if (absent.isPingNext || this.#indirect.has(member))
+    if (absent.isPingNext || this.#indirect.has(member) || this.#multihomed.has(member))
       this.#pings.push({ id, member, timeoutMs });
     else this.#connects.push({ id, endpoint: absent.endpoint, timeoutMs });
   }

@@ -102,6 +102,10 @@ export class MemberList {
     this.#reportIndirect();
   }
 
+  setMultihomed(members: ReadonlySet<string>): void {
+    this.#restarts.input({ kind: 'multihomed', members });
+  }
+
   onRoundTrips(roundTrips: readonly RoundTrip[]): void {
     for (const { member: id, rttMs } of roundTrips) {
       const member = this.#members.get(id);

@@ -42,6 +42,8 @@ export type SwimEvent =
   | { readonly kind: 'changes'; readonly changes: readonly MembershipChange[] }
   | { readonly kind: 'roundTrips'; readonly roundTrips: readonly RoundTrip[] }
   | { readonly kind: 'indirect'; readonly members: ReadonlySet<string> }
+  /** A datagram that the main thread sends through the active uplink. */
+  | { readonly kind: 'steered'; readonly to: MemberEndpoint; readonly datagram: Uint8Array }
   /** A datagram that must travel by a stream instead of UDP. */
   | { readonly kind: 'datagram'; readonly member: MemberId; readonly datagram: Uint8Array };
 
@@ -73,6 +75,8 @@ const TCP_PROBES_MAX = 128;
  * than the read.
  */
 export class SwimNode {
+  /** If set, datagrams to all other addresses are emitted as `steered`. */
+  steersExcept: ReadonlySet<string> | undefined;
   readonly #config: SwimNodeConfig;
   readonly #emit: Emit;
   readonly #socket: Socket;
@@ -220,6 +224,10 @@ export class SwimNode {
     if (to.stream !== undefined) {
       // A copy, or the whole buffer pool would be cloned for the other thread.
       this.#emit({ kind: 'datagram', member: to.stream, datagram: new Uint8Array(datagram) });
+      return;
+    }
+    if (this.steersExcept?.has(to.address) === false && isIP(to.address) !== 0) {
+      this.#emit({ kind: 'steered', to, datagram: new Uint8Array(datagram) });
       return;
     }
     const isMapped = this.#config.bindAddress.includes(':') && isIP(to.address) === 4;

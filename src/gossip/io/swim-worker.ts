@@ -23,6 +23,8 @@ export type ToSwimWorker =
   | { readonly kind: 'keys'; readonly keys: readonly GossipKey[] }
   /** The results of the main thread's source chooser, by member address. */
   | { readonly kind: 'sources'; readonly sources: ReadonlyMap<string, PeerSource> }
+  /** See `SwimNode.steersExcept`. */
+  | { readonly kind: 'steer'; readonly except: ReadonlySet<string> | undefined }
   | { readonly kind: 'leave'; readonly isRestart: boolean };
 
 /** Messages from the worker. The first one is `opened` or `failed`. */
@@ -90,6 +92,9 @@ async function run(): Promise<void> {
       case 'sources':
         setSourceChooser((address) => message.sources.get(address));
         return recheck();
+      case 'steer':
+        shell.steersExcept = message.except;
+        return;
       case 'leave':
         return void shell.leave(message.isRestart).then(() => post({ kind: 'left' }));
       default:

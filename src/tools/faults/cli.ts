@@ -136,6 +136,7 @@ Faults of nodes:
   pause NODES                freeze the agent
   stop NODES, kill NODES     stop or crash the agent, and start it at the end
   reboot NODES               also kill the tasks and remove their networks; the host keeps running
+  uplink-down eth0 NODES     silently drop what Shoal sends through one of the agent's uplinks
   disk-slow 200ms NODES      delay each flush of the agent
   clock -1h NODES            step the agent's clock; the host's clock is unchanged
 

@@ -64,6 +64,7 @@ async function open(t: Test, isMetered = false, hasDataProcess = false, first: P
     gossip: {
       check: (id) => seen.checked.push(id),
       verify: (id) => seen.verified.push(id),
+      setMultihomed: () => {},
       setBehindNat: (id, isBehindNat) => seen.behindNat.set(id, isBehindNat),
     },
     members: () => nodes as never,

@@ -248,7 +248,9 @@ export class Driver {
     this.#staleUntilMs = untilMs;
   }
 
-  async #findVictim({ victim }: Step, { home, via }: Context): Promise<Host> {
+  async #findVictim({ victim, faults }: Step, { home, via }: Context): Promise<Host> {
+    const [only] = faults.flatMap((name) => findFault(name).onlyOn ?? []);
+    if (only !== undefined) return only;
     if (victim === 'home') return home;
     if (victim === 'leader') return (await this.#observers.findLeader()) ?? via;
     if (victim === 'holder') return (await this.#observers.findHolder()) ?? via;

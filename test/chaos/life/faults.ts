@@ -1,5 +1,5 @@
 /** What the injector does, as commands on the laptop, and which failed requests each fault can explain. */
-import { type Duty, type Host, LIST_PROCESSES } from './names.js';
+import { type Duty, HIDDEN, type Host, LIST_PROCESSES } from './names.js';
 import { wireOf } from './site.js';
 
 export interface Fault {
@@ -20,6 +20,8 @@ export interface Fault {
   readonly isStale?: true;
   /** The fault touches only this part of its host, and may fail no request. */
   readonly onlyTouches?: 'agent' | 'engine' | 'firewall' | 'clock';
+  /** Only this host can have the fault, and only with this version of Shoal. */
+  readonly onlyOn?: Host;
   /** The fault has no host, and so can be added to one that has. */
   readonly isOutside?: true;
 }
@@ -52,6 +54,14 @@ export const FAULTS = {
     end: (host) => `ip link set ${wireOf(host)} up`,
     failsMs: LOST_HOST_MS,
     stopsTasks: true,
+  },
+  // Unlike `cut-link`, it excuses no stopped task: the host must carry on over its second uplink.
+  'drop-uplink': {
+    begin: () =>
+      `nft 'table ip fibre { chain forward { type filter hook forward priority 0; ip saddr ${HIDDEN.address} drop; ip daddr ${HIDDEN.address} drop; }; }'`,
+    end: () => 'nft delete table ip fibre',
+    failsMs: LOST_HOST_MS,
+    onlyOn: HIDDEN.host,
   },
   'cut-power': {
     begin: (host) => `machine ${host} power-off`,

@@ -13,6 +13,8 @@ export const LAPTOP = '192.0.2.100';
 export const FLOATING = '192.0.2.50';
 /** The host behind NAT. */
 export const HIDDEN = { host: 'e', address: '192.168.5.2', router: '192.168.5.1' } as const;
+/** Its second uplink. That is a tunnel on the same cable, so `cut-link` cuts both. */
+export const LTE = { address: '100.64.0.2', router: '100.64.0.1' } as const;
 export const numberOf = (host: Host) => HOSTS.indexOf(host) + 1;
 export const addressOf = (host: Host) =>
   host === HIDDEN.host ? HIDDEN.address : `192.0.2.${numberOf(host)}`;

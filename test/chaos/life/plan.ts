@@ -28,8 +28,10 @@ const SEEDED_NAMES = OPERATION_NAMES.filter((name) => !findOperation(name).isExp
 const formatPair = (operation: string, fault: string) => `${operation}+${fault}`;
 export const listPairs = ({ operation, faults }: Step) =>
   faults.map((fault) => formatPair(operation, fault));
+const faultsOf = (operation: OperationName) =>
+  FAULT_NAMES.filter((name) => operation !== 'upgrade' || !findFault(name).onlyOn);
 export const ALL_PAIRS = SEEDED_NAMES.flatMap((operation) =>
-  FAULT_NAMES.map((fault) => formatPair(operation, fault)),
+  faultsOf(operation).map((fault) => formatPair(operation, fault)),
 );
 
 /** The first steps with a fault aim it, and let it outlast those timers, so that a short run has its worst case too. */
@@ -41,7 +43,7 @@ const HOST_FAULTS_MAX = 3;
 export function chooseStep(prng: Prng, covered: ReadonlySet<string>, isFirst: boolean): Step {
   const pick = <Item>(items: readonly Item[]) => items[prng.nextBelow(items.length)] as Item;
   const listMissing = (operation: OperationName) =>
-    FAULT_NAMES.filter((fault) => !covered.has(formatPair(operation, fault)));
+    faultsOf(operation).filter((fault) => !covered.has(formatPair(operation, fault)));
   const [other = 'deploy'] = prng
     .shuffle(SEEDED_NAMES.filter((name) => name !== 'upgrade'))
     .sort((a, b) => listMissing(b).length - listMissing(a).length);

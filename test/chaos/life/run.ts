@@ -1,9 +1,8 @@
 /** One run: boots a site, sets up the swarm, performs steps until a checker objects, and removes everything. */
-import type { EventEmitter } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { quoteWords } from '../../../src/base/shell-words.js';
-import type { Teardown } from '../../e2e/support/process.js';
 import { progress } from '../../support/command-line.js';
+import { withTeardown } from '../../support/teardown.js';
 import { packReleased } from '../released.js';
 import { checkInvariants, type Finding, formatTime, hasFailed, Observations } from './checkers.js';
 import { awaitAll, Driver, Stuck } from './driver.js';
@@ -36,38 +35,6 @@ export interface RunResult {
 
 /** Returns the step with that number, or nothing at the end. The time counts from the first step. */
 type NextStep = (index: number, elapsedMs: number) => Step | undefined;
-
-/** Runs `work`, and then what it has registered in reverse order, also after a signal. */
-async function withTeardown<Result>(work: (t: Teardown) => Promise<Result>): Promise<Result> {
-  const registered: (() => unknown)[] = [];
-  let ending: Promise<void> | undefined;
-  const undoAll = async () => {
-    for (let undo = registered.pop(); undo !== undefined; undo = registered.pop())
-      await Promise.resolve()
-        .then(undo)
-        .catch((error) => progress(`clean-up: ${error}`));
-  };
-  const end = () => {
-    ending ??= undoAll();
-    return ending;
-  };
-  let isInterrupted = false;
-  const interrupt = (cause: unknown) => {
-    if (isInterrupted) return;
-    isInterrupted = true;
-    progress(`ending the run: ${cause instanceof Error ? cause.stack : cause}`);
-    void end().finally(() => process.exit(cause instanceof Error ? 1 : 130));
-  };
-  const emitter: EventEmitter = process;
-  const events = ['SIGINT', 'SIGTERM', 'SIGHUP', 'uncaughtException'];
-  for (const event of events) emitter.on(event, interrupt);
-  try {
-    return await work({ teardown: (undo) => registered.push(undo) });
-  } finally {
-    await end();
-    for (const event of events) emitter.off(event, interrupt);
-  }
-}
 
 async function setUp(site: Site, driver: Driver, isOld: boolean): Promise<Inventory> {
   const packageFlag = isOld ? `--package ${await packReleased(site.folder)}` : '';

@@ -20,6 +20,7 @@ import {
   HOSTS,
   type Host,
   LAPTOP,
+  LTE,
   numberOf,
   PARTNER,
   REGISTRY,
@@ -36,11 +37,23 @@ export const wireOf = (host: Host) => `wire${numberOf(host)}`;
 /** A bridge otherwise has the MAC of one of its ports, which a cut of the power removes. */
 const FIX_MAC = 'ip link set lan address 02:00:00:00:01:00';
 
+const addLte = (link: string, remote: string, address: string) =>
+  `ip link add ${link} up address 02:00:00:00:02:0${address.at(-1)} mtu 1428 type vxlan id 1 dstport 4700 remote ${remote}; ip address add ${address}/24 dev ${link}`;
+
+/** A run can begin with a release that would reject the option. */
+const LIST_UPLINKS = `
+  cat >/etc/uplinks.sh <<'END'
+shoal agent --help | grep -q -e --uplinks || exit 0
+mkdir -p /etc/shoal; echo '{"uplinks": "eth0,wwan0"}' >/etc/shoal/agent.json
+END
+  printf '%s\\n' [Service] 'ExecStartPre=/bin/sh /etc/uplinks.sh' >shoal.service.d/uplinks.conf`;
+
 /** Without the rule of `input`, an unsolicited packet would occupy the port in conntrack. */
 const ROUTER = `
   sysctl -qw net.ipv4.ip_forward=1
+  ${addLte('lte', HIDDEN.address, LTE.router)}
   nft 'table ip router {
-    chain postrouting { type nat hook postrouting priority 100; ip saddr ${HIDDEN.address} oifname lan masquerade; }
+    chain postrouting { type nat hook postrouting priority 100; ip saddr { ${HIDDEN.address}, ${LTE.address} } oifname lan masquerade; }
     chain forward { type filter hook forward priority 0; ip daddr ${HIDDEN.address} ct state new drop; }
     chain input { type filter hook input priority 0; iifname lan udp dport { 4789, 7946 } drop; }
   }'`;
@@ -62,12 +75,13 @@ ip link set eth0 address 02:00:00:00:00:0${numberOf(host)}
 ip address flush dev eth0 scope global
 ip address add ${addressOf(host)}/24 dev eth0
 ip route add default via ${host === HIDDEN.host ? HIDDEN.router : LAPTOP}
+${host === HIDDEN.host ? `${addLte('wwan0', HIDDEN.router, LTE.address)}; ip route add default via ${LTE.router} metric 700` : ''}
 END
   sh -e /etc/network.sh
   cd /etc/systemd/system
   printf '%s\\n' [Unit] 'Before=docker.service shoal.service' [Service] Type=oneshot RemainAfterExit=yes \\
     'ExecStart=/bin/sh /etc/network.sh' [Install] WantedBy=multi-user.target >cable.service
-  mkdir shoal.service.d
+  mkdir shoal.service.d${host === HIDDEN.host ? LIST_UPLINKS : ''}
   printf '%s\\n' [Service] Environment=LD_PRELOAD=/opt/clock-offset.so >shoal.service.d/clock.conf
   printf '%15s' 0 >/etc/clock-offset
   systemctl -q enable cable ssh

@@ -154,6 +154,20 @@ t.test(
   },
 );
 
+t.test('a restarting member keeps its endpoints while it changes its uplink', async (t) => {
+  const listed: [number, RestartsInput] = [0, { kind: 'multihomed', members: new Set(['a']) }];
+  const silentUntil =
+    (endMs: number): Host =>
+    (atMs, isPing) =>
+      atMs < 9000 || (isPing && atMs > endMs) ? 'refused' : 'timeout';
+  t.strictSame(play(silentUntil(12_000), alive, listed, exit), [1000, 61_000]);
+  t.strictSame(
+    play(silentUntil(Infinity), alive, listed, exit),
+    [1000, 14_000],
+    'unless it is lost',
+  );
+});
+
 t.test('in a large group a suspect is not probed until it is dead', async (t) => {
   const others = Array.from({ length: 30 }, (_, i): [number, RestartsInput] => [
     0,

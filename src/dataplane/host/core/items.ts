@@ -101,13 +101,14 @@ export interface ChainItem {
   readonly replaces?: readonly string[];
 }
 
-/** A setting of a link. When it is no longer wanted, it takes the value of `all`. */
+/** A setting of a link. When it is no longer wanted, it takes the value `original`, or else that of `all`. */
 export interface SysctlItem {
   readonly kind: 'sysctl';
   readonly link: string;
   readonly isV6: boolean;
   readonly name: string;
   readonly value: string;
+  readonly original?: string;
   /** The index of a link that is not Shoal's, by which it is found after it was renamed. */
   readonly hostLink?: number;
 }

@@ -283,7 +283,7 @@ export class KernelItems {
         return removePolicy(item);
       case 'sysctl': {
         const link = (await findLink(netlink, index))?.name;
-        const value = readSysctl({ ...item, link: 'all' });
+        const value = item.original ?? readSysctl({ ...item, link: 'all' });
         if (link === undefined || value === undefined) return;
         await writeFile(sysctlPath({ ...item, link }), value);
       }

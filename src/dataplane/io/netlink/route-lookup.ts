@@ -1,5 +1,6 @@
+import { isErrno } from '../sys.js';
 import { decodeAddress, encodeAddress } from './addresses.js';
-import { attribute, decodeAttributes, RTM, u8, u32 } from './message.js';
+import { attribute, decodeAttributes, optional, RTM, u8, u32 } from './message.js';
 import { ignoring, type Netlink } from './socket.js';
 
 // linux/rtnetlink.h
@@ -34,6 +35,17 @@ export interface FoundRoute {
   readonly mtuBytes: number | undefined;
 }
 
+/** Addresses that stand for the internet in lookups, because no network uses them (RFC 7526, RFC 9637). */
+export const INTERNET = { ipv4: '192.88.99.200', ipv6: '3fff::1' };
+
+function routeRequest(address: string, flags: number, source: string | undefined) {
+  const { family, bytes } = encodeAddress(address);
+  const bits = bytes.length * 8;
+  const parts = [u8(family, bits, source ? bits : 0, 0), u32(0, flags), attribute(RTA.DST, bytes)];
+  if (source) parts.push(attribute(RTA.SRC, encodeAddress(source).bytes));
+  return { what: `find a route to ${address}`, type: RTM.GETROUTE, parts };
+}
+
 /** Looks up a route as `ip route get` does. Returns `undefined` if the address is unreachable. */
 function queryRoute(
   netlink: Netlink,
@@ -41,12 +53,8 @@ function queryRoute(
   flags = 0,
   source?: string,
 ): Buffer | undefined {
-  const { family, bytes } = encodeAddress(address);
-  const bits = bytes.length * 8;
-  const parts = [u8(family, bits, source ? bits : 0, 0), u32(0, flags), attribute(RTA.DST, bytes)];
-  if (source) parts.push(attribute(RTA.SRC, encodeAddress(source).bytes));
   try {
-    return netlink.query({ what: `find a route to ${address}`, type: RTM.GETROUTE, parts })[0];
+    return netlink.query(routeRequest(address, flags, source))[0];
   } catch (error) {
     return ignoring(...NO_ROUTE)(error)[0];
   }
@@ -82,12 +90,49 @@ export function findRoute(
   };
 }
 
+export interface MatchedRoute {
+  readonly link: number | undefined;
+  readonly source: Buffer | undefined;
+  readonly prefixLength: number;
+}
+
 /**
- * Finds the route to the internet, through any policy routing. It looks up an address that no network uses (RFC 9637,
- * RFC 7526), and sends no packet.
+ * Returns the routing table's entry for an address, or `forbidden` if that is a blackhole or prohibit route.
+ *
+ * @param link Looks up the route of a socket that is bound to this link.
  */
+export function matchRoute(
+  netlink: Netlink,
+  address: string,
+  link?: number,
+  source?: string,
+): MatchedRoute | 'forbidden' | undefined {
+  const query = (flags: number) => {
+    const request = routeRequest(address, flags, source);
+    return netlink.query({
+      ...request,
+      parts: [...request.parts, ...optional(RTA.OIF, link, u32)],
+    });
+  };
+  try {
+    // Only the first query fails for a bound socket without a route: IPv4 otherwise assumes a neighbour.
+    const prefixLength = query(RTM_F_FIB_MATCH)[0]?.[1] ?? 0;
+    const chosen = decodeAttributes(query(0)[0], RTMSG_BYTES);
+    return {
+      link: chosen.get(RTA.OIF)?.readUInt32LE(),
+      source: chosen.get(RTA.PREFSRC),
+      prefixLength,
+    };
+  } catch (error) {
+    if (isErrno(error, 'EINVAL', 'EACCES')) return 'forbidden';
+    if (isErrno(error, ...NO_ROUTE)) return undefined;
+    throw error;
+  }
+}
+
+/** Finds the route to the internet, through any policy routing. */
 export const findDefaultRoute = (netlink: Netlink, isV6: boolean) =>
-  findRoute(netlink, isV6 ? '3fff::1' : '192.88.99.200');
+  findRoute(netlink, isV6 ? INTERNET.ipv6 : INTERNET.ipv4);
 
 export interface NextHop {
   readonly link: number;

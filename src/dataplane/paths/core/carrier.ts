@@ -1,5 +1,6 @@
 import { entryOf } from '../../../base/collections.js';
 import type { Prng } from '../../../base/prng.js';
+import type { UplinkReport } from '../../../model/uplinks.js';
 import { endpointKey } from '../../core/gso-control.js';
 import { TokenBucket } from '../../core/token-bucket.js';
 import { ETHERNET_HEADER_BYTES } from '../../wire/ethernet.js';
@@ -23,11 +24,13 @@ import { fragmentsOf, PATH_MESSAGE_BYTES_MAX, Reassembly } from './fragments.js'
 import type { GsoTrial } from './gso-check.js';
 import { type GsoRequest, GsoWatch } from './gso-watch.js';
 import type { Path } from './path.js';
-import { type LocalNode, PathFinder, type PathInput, type SavedRoutes } from './path-finder.js';
+import { PathFinder } from './path-finder.js';
+import type { LocalNode, PathInput, SavedRoutes } from './path-inputs.js';
 import { isDirect, type PathRoute, TCP, VXLAN } from './route.js';
 import { roundMs } from './schedule.js';
 import type { PathSessions } from './sessions.js';
 import { SilenceWatch } from './silence-watch.js';
+import type { UplinkHost } from './uplink-paths.js';
 
 /** Probes have their own limit, so that a saturated relay is not taken for a broken one. */
 const RELAYED_PROBE_BYTES_PER_SECOND = 2_000_000;
@@ -68,6 +71,9 @@ export interface PathReport
   readonly isGsoOff?: true;
   /** Frames to the peer are encrypted with ChaCha20-Poly1305 instead of AES-256-GCM. */
   readonly usesChaCha?: true;
+  /** The listed uplinks of this node and of the peer that the path uses. */
+  readonly uplink?: string;
+  readonly peerUplink?: string;
 }
 
 export interface CarrierOptions {
@@ -78,8 +84,9 @@ export interface CarrierOptions {
   readonly prng: Prng;
   readonly cipher: EnvelopeCipher;
   readonly counters: PathCounters;
-  /** @returns Whether it was sent. */
-  sendUdp(envelope: Buffer, to: UdpEndpoint, isFromDataPort: boolean): boolean;
+  readonly uplinkHost?: UplinkHost;
+  /** @param uplink Applies if the destination is remote. @returns Whether it was sent. */
+  sendUdp(envelope: Buffer, to: UdpEndpoint, isFromDataPort: boolean, uplink?: string): boolean;
   sendTcp(envelope: Buffer, peer: string): void;
   /** Absent if the driver sends no GSO batches. */
   readonly gso?:
@@ -90,6 +97,8 @@ export interface CarrierOptions {
       }
     | undefined;
   report(path: PathReport): void;
+  /** Called when the report changes. */
+  reportUplinks?(report: UplinkReport | undefined): void;
   /** Delivers a message of `sendControl`. The body is only valid during the call. */
   onControl?(peer: string, body: Buffer): void;
   /** Asks for higher nonce counters: see `SilenceWatch`. */
@@ -103,6 +112,8 @@ export interface Hop {
   readonly relay: string | undefined;
   readonly to: UdpEndpoint;
   readonly isFromDataPort: boolean;
+  /** The active uplink, which applies if `to` is remote. */
+  readonly uplink?: string | undefined;
   /** Larger frames need fragments. */
   readonly frameBytesMax: number;
 }
@@ -139,12 +150,14 @@ export class Carrier {
   readonly #held = new Map<string, Buffer[]>();
   /** Caches the hop of each path until the next step. */
   readonly #hops = new Map<Path, Hop>();
+  /** The last report, as JSON. */
+  #reportedUplinks: string | undefined;
   #faultDrops = new Map<string, number>();
 
   constructor(options: CarrierOptions) {
     this.#options = options;
     this.#counters = options.counters;
-    this.#finder = new PathFinder(options.local, options.prng);
+    this.#finder = new PathFinder(options.local, options.prng, options.uplinkHost);
     this.#gso = new GsoWatch(options.prng);
     this.ownTag = options.cipher.tagOf(options.self);
     this.#relayedFrames = bucketOf(options.relayBytesPerSecond);
@@ -205,15 +218,16 @@ export class Carrier {
     this.#hops.clear();
     this.#finder.step(input, nowMs);
     const { probes, updated } = this.#finder.takeReady();
-    for (const { path, route, probe, packetBytes } of probes) {
+    for (const { path, route, probe, packetBytes, uplink } of probes) {
       const paddedBytes = packetBytes && this.#messageBytesMax(path, route, packetBytes);
       this.#counters.add('probesSent');
       const peer = path.peer.id;
       const session = cipher.sessions.offerTo(peer);
-      this.#send(path, route, encodePathMessage({ ...probe, session }, paddedBytes), true);
+      this.#send(path, route, encodePathMessage({ ...probe, session }, paddedBytes), true, uplink);
       const wantsAnswer = probe.kind === 'probe' && probe.id !== 0 && path.peer.isLive;
       if (wantsAnswer && this.#silence.onProbeSent(peer, nowMs)) raiseCounters();
     }
+    this.#reportUplinks();
     if (input.kind === 'peers') for (const id of input.removed) this.#watchGso(id, nowMs);
     for (const path of updated) {
       this.#watchGso(path.peer.id, nowMs);
@@ -222,6 +236,13 @@ export class Carrier {
         if (!this.#dropsForFault(path)) this.#sendData(path, message, nowMs);
       this.#held.delete(path.peer.id);
     }
+  }
+
+  #reportUplinks(): void {
+    const report = this.#finder.uplinks?.report();
+    const text = report && JSON.stringify(report);
+    if (text !== this.#reportedUplinks) this.#options.reportUplinks?.(report);
+    this.#reportedUplinks = text;
   }
 
   /** Sends a small message on the route that frames take, so that it is lost whenever they are. */
@@ -377,6 +398,7 @@ export class Carrier {
       relay: next === path ? undefined : next.peer.id,
       to,
       isFromDataPort: next.route.kind === 'udp',
+      uplink: this.#finder.uplinks?.active.name,
       frameBytesMax: this.#messageBytesMax(path, route, mtuBytes) - FRAME_MESSAGE_HEADER_BYTES,
     };
     this.#hops.set(path, hop);
@@ -415,7 +437,7 @@ export class Carrier {
     };
     const build = (id: number, position: number) => {
       const session = cipher.sessions.offerTo(peer);
-      const probe = this.#finder.createProbe({ route }, { id, session });
+      const probe = this.#finder.createProbe(path, { route }, { id, session });
       const body = encrypt(probe, Math.floor(fullBytes * (shape[position] ?? 1)));
       if (body === undefined || route === VXLAN) return body ?? [];
       return encrypt({ kind: 'forward', isProbe: true, target: cipher.tagOf(peer), body }) ?? [];
@@ -452,7 +474,13 @@ export class Carrier {
       this.#send(path, route, encodePathMessage(fragment), false);
   }
 
-  #send({ peer }: Path, route: PathRoute, message: Buffer, isProbe: boolean): undefined {
+  #send(
+    { peer }: Path,
+    route: PathRoute,
+    message: Buffer,
+    isProbe: boolean,
+    uplink = this.#finder.uplinks?.active.name,
+  ): undefined {
     const { cipher, sendTcp } = this.#options;
     const body = cipher.encrypt(peer.id, message, isProbe);
     if (body === undefined) return this.#noRoute(isProbe);
@@ -468,13 +496,13 @@ export class Carrier {
         encodePathMessage({ kind: 'forward', isProbe, target, body }),
         isProbe,
       );
-    } else if (!this.#sendUdp(body, route, peer.address) && !isProbe)
+    } else if (!this.#sendUdp(body, route, peer.address, uplink) && !isProbe)
       this.#counters.add('sendDrops');
   }
 
-  #sendUdp(envelope: Buffer, route: PathRoute, advertised: string): boolean {
+  #sendUdp(envelope: Buffer, route: PathRoute, advertised: string, uplink?: string): boolean {
     const to = this.#endpointOf(route, advertised);
-    return to !== undefined && this.#options.sendUdp(envelope, to, route.kind === 'udp');
+    return to !== undefined && this.#options.sendUdp(envelope, to, route.kind === 'udp', uplink);
   }
 
   /** Returns `undefined` for this node's own endpoint: nodes behind different NATs may have the same address. */
@@ -518,9 +546,12 @@ export class Carrier {
     const hasNat = isBehindNat || this.#finder.isBehindNat;
     const report = { peer, state, route, rttMs, loss, mtuBytes, innerMtuBytes, hasNat };
     const usesChaCha = this.#options.cipher.sessions.sendCipher(peer.id) === 'chacha20-poly1305';
+    const uplink = this.#finder.uplinkOf(path);
     return {
       ...report,
       isBehindNat,
+      ...(uplink !== undefined && { uplink }),
+      ...(path.peerUplink && { peerUplink: path.peerUplink.name }),
       ...(usesChaCha && { usesChaCha }),
       ...(this.#gso.isOff(peer.id) && { isGsoOff: true }),
     };

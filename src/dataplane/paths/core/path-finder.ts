@@ -2,8 +2,10 @@ import { compareText } from '../../../base/collections.js';
 import type { Core } from '../../../base/core.js';
 import type { Prng } from '../../../base/prng.js';
 import type { PathProbe, UdpEndpoint } from '../wire/messages.js';
+import { FAST_ROUNDS, MoveSearch } from './move-search.js';
 import { MTU_MIN_BYTES, MtuSearch } from './mtu-search.js';
-import { Path, type PeerEntry, type SavedPath } from './path.js';
+import { Path, type PeerEntry } from './path.js';
+import type { LocalNode, PathInput, PathReady, SavedRoutes } from './path-inputs.js';
 import {
   type AllowedRoutes,
   compareRoutes,
@@ -13,7 +15,7 @@ import {
   type RouteAttempt,
   VXLAN,
 } from './route.js';
-import { RouteSearch } from './route-search.js';
+import { type Candidates, RouteSearch } from './route-search.js';
 import {
   countFollowUps,
   delayMs,
@@ -26,6 +28,8 @@ import {
   searchMode,
   UNMETERED,
 } from './schedule.js';
+import type { UplinkChoice } from './uplink-choice.js';
+import { type UplinkHost, UplinkPaths } from './uplink-paths.js';
 
 const SEARCHES_MAX = 64;
 /** Routine searches start in groups of this size, this far apart. */
@@ -37,63 +41,8 @@ const RANDOM_RELAYS = 2;
 /** When a path fails or is direct again, this many others are checked. If this node is the cause, that spreads to all. */
 const SAMPLED_PATHS = 3;
 
-export interface LocalNode {
-  /** The advertised data path address, in canonical form. */
-  readonly address: string;
-  /** All nodes have the same data port. */
-  readonly port: number;
-  /** The overlays were sized for this MTU. */
-  readonly mtuBytes: number;
-  /** The link's MTU has since fallen to this. */
-  readonly linkMtuBytes?: number | undefined;
-  readonly isMetered: boolean;
-}
-
-export interface SavedRoutes {
-  readonly local: LocalNode;
-  readonly publicEndpoint: UdpEndpoint | undefined;
-  readonly paths: readonly SavedPath[];
-}
-
-export type PathInput =
-  /** This must follow `local` and `peers`. What was saved for other addresses is ignored. */
-  | { readonly kind: 'restore'; readonly saved: SavedRoutes }
-  | { readonly kind: 'timeout' }
-  | { readonly kind: 'local'; readonly local: LocalNode }
-  | {
-      readonly kind: 'peers';
-      readonly set: readonly PeerEntry[];
-      readonly removed: readonly string[];
-    }
-  /** An authenticated probe or answer has arrived. `route` leads back to the sender. */
-  | {
-      readonly kind: 'probe';
-      readonly peer: string;
-      readonly route: PathRoute;
-      readonly probe: PathProbe;
-    }
-  /** Frames are being sent to this peer. `undefined` means that the caller does not know to which. */
-  | { readonly kind: 'traffic'; readonly peer: string | undefined }
-  /** Asks for one answer on the present route, which sets `Path.heardMs`. */
-  | { readonly kind: 'ping'; readonly peer: string }
-  | { readonly kind: 'raise-mtu'; readonly peer: string }
-  /** Replaces all restrictions of injected faults. The key is the peer. */
-  | { readonly kind: 'restrict'; readonly allowed: ReadonlyMap<string, AllowedRoutes> }
-  /** An injected fault begins. */
-  | { readonly kind: 'checkpoint' }
-  /** An injected fault has ended: see `Path.rollBack`. A repeat lets running searches finish. */
-  | { readonly kind: 'roll-back'; readonly isRepeat: boolean }
-  /** The peer's agent has no probes. */
-  | { readonly kind: 'older'; readonly peer: string };
-
-export interface PathReady {
-  readonly probes: (RouteAttempt & { readonly path: Path; readonly probe: PathProbe })[];
-  /** These paths have a new state or measurement. */
-  readonly updated: Set<Path>;
-}
-
 interface Job {
-  readonly search: RouteSearch | MtuSearch;
+  readonly search: RouteSearch | MoveSearch | MtuSearch;
   /** The key is the id of the probe. */
   readonly unanswered: Map<
     number,
@@ -114,12 +63,19 @@ interface Job {
  *
  * A search starts early if frames are sent on a path that was not checked lately, if the peer announces a new route, or
  * if another path has just failed or recovered. The MTU is measured again when that of a link at either end has changed.
+ *
+ * On a node with several uplinks, `UplinkChoice` selects one for all remote paths. When it changes, both ends of each
+ * such path run a `MoveSearch`.
  */
 export class PathFinder implements Core<PathInput, PathReady> {
   readonly #prng: Prng;
   readonly #paths = new Map<string, Path>();
   readonly #jobs = new Map<Path, Job>();
+  readonly #host: UplinkHost | undefined;
   local: LocalNode;
+  #uplinks: UplinkPaths | undefined;
+  /** The paths have been moved to the uplink with this epoch. */
+  #epoch: number | undefined;
   #publicEndpoint: UdpEndpoint | undefined;
   #allowed: ReadonlyMap<string, AllowedRoutes> = new Map();
   #rankedRelays: readonly Path[] | undefined;
@@ -127,9 +83,21 @@ export class PathFinder implements Core<PathInput, PathReady> {
   #nowMs = 0;
   #ready: PathReady = { probes: [], updated: new Set() };
 
-  constructor(local: LocalNode, prng: Prng) {
+  constructor(local: LocalNode, prng: Prng, host?: UplinkHost) {
     this.local = local;
     this.#prng = prng;
+    this.#host = host;
+    this.#openUplinks();
+    this.#epoch = this.uplinks?.epoch;
+  }
+
+  get uplinks(): UplinkChoice | undefined {
+    return this.#uplinks?.choice;
+  }
+
+  /** Returns the listed uplink that a path uses, if it leaves the site. */
+  uplinkOf(path: Path): string | undefined {
+    return this.#uplinks?.isRemote(path, path.route) ? this.uplinks?.active.name : undefined;
   }
 
   get isBehindNat(): boolean {
@@ -153,11 +121,23 @@ export class PathFinder implements Core<PathInput, PathReady> {
 
   save(nowMs: number): SavedRoutes {
     const paths = Array.from(this.paths, (path) => path.save(nowMs));
-    return { local: this.local, publicEndpoint: this.#publicEndpoint, paths };
+    const uplink = this.uplinks?.save();
+    return {
+      local: this.local,
+      publicEndpoint: this.#publicEndpoint,
+      paths,
+      ...(uplink && { uplink }),
+    };
   }
 
   step(input: PathInput, nowMs: number): void {
     this.#nowMs = nowMs;
+    this.#stepPaths(input);
+    if (this.#uplinks !== undefined) this.#stepUplinks(this.#uplinks, input);
+  }
+
+  #stepPaths(input: PathInput): void {
+    if (input.kind === 'host-changed' || input.kind === 'check-uplinks') return;
     if (input.kind === 'timeout') this.#onTimeout();
     else if (input.kind === 'local') this.#setLocal(input.local);
     else if (input.kind === 'restore') this.#restore(input.saved);
@@ -170,7 +150,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
     } else {
       const path = input.peer === undefined ? this.#leastRecent(1)[0] : this.#paths.get(input.peer);
       if (path === undefined) return;
-      if (input.kind === 'traffic') this.#onTraffic(path);
+      if (input.kind === 'traffic') this.#onTraffic(path, input.peer === undefined);
       else if (input.kind === 'ping')
         this.#send(path, { route: path.route }, { id: this.#prng.nextUint32() || 1 });
       else if (input.kind === 'raise-mtu') this.#measureMtu(path);
@@ -186,12 +166,48 @@ export class PathFinder implements Core<PathInput, PathReady> {
   }
 
   nextDeadlineMs(): number | undefined {
-    let deadlineMs = this.#startAtMs;
+    let deadlineMs = Math.min(this.#startAtMs, this.uplinks?.nextDeadlineMs() ?? Infinity);
     for (const job of this.#jobs.values()) deadlineMs = Math.min(deadlineMs, job.deadlineMs);
     return Number.isFinite(deadlineMs) ? deadlineMs : undefined;
   }
 
-  #restore({ local, publicEndpoint, paths }: SavedRoutes): void {
+  #openUplinks(): void {
+    const { uplinks: names = [] } = this.local;
+    this.#uplinks =
+      this.#host === undefined || names.length === 0
+        ? undefined
+        : new UplinkPaths(names, this, this.#host, this.#prng, (path, route, uplink, id) =>
+            this.#send(path, { route, uplink }, { id, isUplinkCheck: true }),
+          );
+  }
+
+  #stepUplinks(uplinks: UplinkPaths, input: PathInput): void {
+    const { choice } = uplinks;
+    const nowMs = this.#nowMs;
+    if (input.kind === 'peers') choice.onPeers(input.removed);
+    else if (input.kind === 'checkpoint') choice.onFaultStarted(nowMs);
+    else if (input.kind === 'roll-back') choice.onFaultEnded();
+    else if (input.kind === 'check-uplinks') choice.checkNow();
+    else if (input.kind === 'timeout' || input.kind === 'host-changed') choice.tick(nowMs);
+    if (choice.epoch !== this.#epoch) {
+      const { observed } = choice.active;
+      this.#epoch = choice.epoch;
+      this.#publicEndpoint = observed?.address === this.local.address ? undefined : observed;
+      this.#move(uplinks.movePaths(nowMs));
+    } else if (input.kind === 'host-changed') this.#move(uplinks.moveStrayPaths());
+  }
+
+  /** Replaces the jobs of moved paths. Gossip's opinion is ignored, because it has just lost the same link. */
+  #move(paths: readonly Path[]): void {
+    for (const path of paths) this.#jobs.delete(path);
+    for (const path of paths)
+      if (this.#jobs.size < SEARCHES_MAX) this.#searchRoute(path, true);
+      else this.#setDue(path, 0);
+  }
+
+  #restore({ local, publicEndpoint, paths, uplink }: SavedRoutes): void {
+    if (uplink !== undefined) this.uplinks?.restore(uplink, this.#nowMs);
+    this.#epoch = this.uplinks?.epoch;
     if (!isSameLocal(local, this.local)) return;
     this.#publicEndpoint = publicEndpoint;
     for (const saved of paths) {
@@ -215,6 +231,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
   #setLocal(local: LocalNode): void {
     const before = this.local;
     this.local = local;
+    if (local.uplinks?.join() !== before.uplinks?.join()) this.#openUplinks();
     // Each new agent sends the same description again, which must not reset the paths.
     if (isSameLocal(local, before)) {
       if (local.linkMtuBytes !== before.linkMtuBytes)
@@ -271,11 +288,29 @@ export class PathFinder implements Core<PathInput, PathReady> {
     this.#startAtMs = Math.max(nextMs, nowMs + START_INTERVAL_MS);
   }
 
-  #onTraffic(path: Path): void {
-    if (this.#nowMs - path.searchedMs >= this.#pace(path).busyMs) this.#searchNow(path, true);
+  #onTraffic(path: Path, isSample: boolean): void {
+    this.#uplinks?.onTraffic(path, isSample, this.#nowMs);
+    if (path.isMoved || this.#nowMs - path.searchedMs >= this.#pace(path).busyMs)
+      this.#searchNow(path, true);
   }
 
   #onMessage(path: Path, route: PathRoute, probe: PathProbe): void {
+    if (probe.isUplinkCheck) this.#answer(path, route, probe);
+    else if (probe.kind === 'answer' && this.uplinks?.onReply(path.peer.id, probe, this.#nowMs))
+      path.remote ??= probe;
+    else {
+      const epoch = path.notePeerUplink(probe.uplink);
+      if (epoch !== 'stale') this.#onPathMessage(path, route, probe);
+      if (epoch === 'new' && path.isMoved) this.#move([path]);
+    }
+  }
+
+  #answer(path: Path, route: PathRoute, { id }: PathProbe): void {
+    const observed = route.kind === 'udp' ? route.endpoint : undefined;
+    if (id !== 0) this.#send(path, { route }, { kind: 'answer', id, observed });
+  }
+
+  #onPathMessage(path: Path, route: PathRoute, probe: PathProbe): void {
     const { isBehindNat, source } = path;
     const hasNewMtu = path.remote !== undefined && probe.mtuBytes !== path.remote.mtuBytes;
     path.remote = probe;
@@ -287,8 +322,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
       this.#onAnswer(path, probe);
       return;
     }
-    const observed = route.kind === 'udp' ? route.endpoint : undefined;
-    if (probe.id !== 0) this.#send(path, { route }, { kind: 'answer', id: probe.id, observed });
+    this.#answer(path, route, probe);
     // Hole punching: these probes open this node's NAT for those of the peer.
     if (probe.isSearching && !isDirect(route))
       for (const direct of this.#udpRoutes(path))
@@ -351,10 +385,13 @@ export class PathFinder implements Core<PathInput, PathReady> {
 
   #searchRoute(path: Path, hasTraffic: boolean): void {
     const mode = searchMode(path, this.#pace(path), this.#nowMs);
-    const search = new RouteSearch(mode, path.route, path.state === 'working' ? path.loss : 0, {
+    const candidates: Candidates = {
       direct: () => [VXLAN, ...this.#udpRoutes(path)],
       relays: (includesRandom) => this.#relayRoutes(path, includesRandom),
-    });
+    };
+    const search = path.isMoved
+      ? new MoveSearch(candidates)
+      : new RouteSearch(mode, path.route, path.state === 'working' ? path.loss : 0, candidates);
     this.#start(path, search, hasTraffic);
   }
 
@@ -373,12 +410,26 @@ export class PathFinder implements Core<PathInput, PathReady> {
       this.#send(path, attempt, { id });
     }
     job.round += 1;
-    job.deadlineMs = this.#nowMs + roundMs(path, round);
+    const isFast = search instanceof MoveSearch && round < FAST_ROUNDS.count;
+    job.deadlineMs = this.#nowMs + (isFast ? FAST_ROUNDS.ms : roundMs(path, round));
     if (attempts.length > 0) return;
     this.#jobs.delete(path);
     this.#ready.updated.add(path);
     if (search instanceof RouteSearch) this.#endRouteSearch(path, search, job.hasTraffic);
+    else if (search instanceof MoveSearch) this.#endMoveSearch(path, search);
     else this.#endMtuSearch(path, search);
+  }
+
+  #endMoveSearch(path: Path, { result }: MoveSearch): void {
+    path.searchedMs = this.#nowMs;
+    path.isMoved = false;
+    this.#rankedRelays = undefined;
+    if (result === undefined) path.fail();
+    else path.move(result, this.#nowMs);
+    this.#schedule(path, false);
+    if (result === undefined) return;
+    this.#send(path, { route: result }, { isNewRoute: true });
+    if (result.kind !== 'tcp') this.#searchMtu(path, true);
   }
 
   #endRouteSearch(
@@ -551,11 +602,12 @@ export class PathFinder implements Core<PathInput, PathReady> {
   }
 
   #send(path: Path, attempt: RouteAttempt, fields: Partial<PathProbe>): void {
-    this.#ready.probes.push({ ...attempt, path, probe: this.createProbe(attempt, fields) });
+    if (this.#uplinks?.allows(path, attempt.route) === false) return;
+    this.#ready.probes.push({ ...attempt, path, probe: this.createProbe(path, attempt, fields) });
   }
 
   /** Returns a probe that describes this node. */
-  createProbe(attempt: RouteAttempt, fields: Partial<PathProbe>): PathProbe {
+  createProbe(path: Path, attempt: RouteAttempt, fields: Partial<PathProbe>): PathProbe {
     return {
       kind: 'probe',
       id: 0,
@@ -567,6 +619,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
       mtuBytes: this.#linkMtuBytes,
       publicEndpoint: this.#publicEndpoint,
       observed: undefined,
+      ...(!fields.isUplinkCheck && this.#uplinks?.announce(path, attempt.route)),
       ...fields,
     };
   }

@@ -1,4 +1,4 @@
-import type { PathProbe, UdpEndpoint } from '../wire/messages.js';
+import type { AnnouncedUplink, PathProbe, UdpEndpoint } from '../wire/messages.js';
 import { compareRoutes, isSameRoute, type PathRoute, VXLAN } from './route.js';
 import type { SearchMode } from './route-search.js';
 
@@ -60,6 +60,10 @@ export class Path {
   remote: PathProbe | undefined;
   /** The last probe from the peer's data port came from here. */
   source: UdpEndpoint | undefined;
+  /** Set if the peer lists uplinks, and this path uses one. */
+  peerUplink: AnnouncedUplink | undefined;
+  /** Either node has changed its uplink since the route was chosen. */
+  isMoved = false;
 
   /** The peer's last probe or answer arrived then. */
   heardMs = NEVER;
@@ -90,6 +94,7 @@ export class Path {
   /** This many further searches come sooner than routine ones, while the path is doubtful. */
   followUps = 0;
 
+  #formerPeerEpoch: number | undefined;
   #holdMs = 0;
   #rtts: readonly number[] = [];
   #shortestRttMs = Number.POSITIVE_INFINITY;
@@ -145,6 +150,7 @@ export class Path {
   restore(saved: SavedPath, nowMs: number): void {
     const { state, route, mtuBytes, remote, source, fruitless, rttMs } = saved;
     Object.assign(this, { state, route, mtuBytes, remote, source, fruitless });
+    this.peerUplink = remote?.uplink;
     if (rttMs !== undefined) this.addRtt(rttMs);
     this.confirmedMs = saved.isAsleep ? NEVER : nowMs;
     this.improvedMs = nowMs;
@@ -205,6 +211,30 @@ export class Path {
     return isNew;
   }
 
+  /** Notes the uplink that a message names. A stalled uplink can deliver `stale` ones long after the peer has left it. */
+  notePeerUplink(uplink: AnnouncedUplink | undefined): 'same' | 'new' | 'stale' {
+    const epoch = this.peerUplink?.epoch;
+    if (uplink?.epoch === epoch) return 'same';
+    if (uplink !== undefined && uplink.epoch === this.#formerPeerEpoch) return 'stale';
+    this.#formerPeerEpoch = uplink && epoch;
+    this.peerUplink = uplink;
+    if (uplink === undefined || this.state === 'new') return 'same';
+    this.isMoved = true;
+    this.source = undefined;
+    return 'new';
+  }
+
+  /** Records the first route through a new uplink. The old one's measurements and hold-down do not apply to it. */
+  move(route: PathRoute, nowMs: number): void {
+    this.route = route;
+    this.#forgetMeasurements();
+    this.state = 'working';
+    this.confirmedMs = nowMs;
+    this.improvedMs = nowMs;
+    this.heldUntilMs = NEVER;
+    this.fruitless = 0;
+  }
+
   fail(): void {
     this.fruitless = this.state === 'working' ? 0 : this.fruitless + 1;
     this.state = this.remote === undefined ? 'silent' : 'unreachable';
@@ -223,7 +253,10 @@ export class Path {
       this.route.kind === 'udp' &&
       route.endpoint.address === this.route.endpoint.address;
     this.route = route;
-    if (isRebound) return;
+    if (!isRebound) this.#forgetMeasurements();
+  }
+
+  #forgetMeasurements(): void {
     this.mtuBytes = undefined;
     this.#rtts = [];
     this.#shortestRttMs = Number.POSITIVE_INFINITY;

@@ -39,4 +39,6 @@ export interface RouteAttempt {
   /** The probe is padded to an IP packet of this size. Without it, the probe has no padding. */
   readonly packetBytes?: number;
   readonly isSearching?: boolean;
+  /** Default: the active uplink. */
+  readonly uplink?: string;
 }

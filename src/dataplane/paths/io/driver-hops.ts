@@ -6,6 +6,7 @@ import {
   type NativePacketIo,
   NO_SOURCE,
   SOCK,
+  trySocketOption,
   type VtepSource,
 } from '../../io/index.js';
 import type { Hop } from '../core/carrier.js';
@@ -14,6 +15,7 @@ import type { UdpEndpoint } from '../wire/messages.js';
 import type { RingCipher } from './cipher.js';
 import { PortRewriter } from './port-rewriter.js';
 import { familyOf, openEnvelopeSocket, type SocketFamily, setSendOptions } from './sockets.js';
+import type { UplinkSteering } from './uplink-steering.js';
 
 /** A choice of the socket holds for this long. The carrier makes new hops at least every second while frames flow. */
 const CHOICE_MS = 1000;
@@ -35,9 +37,16 @@ export class DriverHops implements EnvelopeOffload {
   /** The driver's numbers of the UDP sockets, by descriptor, and of the raw sockets. */
   readonly #senders = new Map<number, number>();
   readonly #rawSenders = new Map<SocketFamily, number>();
+  /** Raw sockets for an uplink that the host's routing would not choose. The driver has a copy of each descriptor. */
+  readonly #boundSenders = new Map<
+    SocketFamily,
+    { readonly fd: number; readonly sender: number }
+  >();
+  readonly #steering: UplinkSteering | undefined;
   #source = NO_SOURCE;
 
-  constructor(io: NativePacketIo, cipher: RingCipher, dataPort: number) {
+  constructor(io: NativePacketIo, cipher: RingCipher, dataPort: number, steering?: UplinkSteering) {
+    this.#steering = steering;
     this.#io = io;
     this.#cipher = cipher;
     this.#dataPort = dataPort;
@@ -46,6 +55,11 @@ export class DriverHops implements EnvelopeOffload {
 
   setSource(source: VtepSource): void {
     this.#source = source;
+    this.refresh();
+  }
+
+  /** Chooses the sockets again. */
+  refresh(): void {
     this.#passed.clear();
   }
 
@@ -74,16 +88,20 @@ export class DriverHops implements EnvelopeOffload {
 
   close(): void {
     this.#rewriter.close();
+    for (const { fd } of this.#boundSenders.values()) closeSync(fd);
+    this.#boundSenders.clear();
   }
 
   #pass(index: number, relay: number, hop: Hop, nowMs: number): Passed {
     const { to, isFromDataPort } = hop;
     const known = this.#passed.get(index);
+    const via = isFromDataPort ? this.#steering?.overrideTo(hop.uplink, to.address) : undefined;
+    const choose = () => (via ? this.#senderThrough(via.device, to) : this.#senderTo(to, nowMs));
     const passed =
       known !== undefined && isSameWay(known.hop, hop) && nowMs - known.chosenMs < CHOICE_MS
         ? { ...known, hop }
-        : { hop, sender: isFromDataPort ? this.#senderTo(to, nowMs) : undefined, chosenMs: nowMs };
-    const source = isFromDataPort ? undefined : chooseSource(this.#source, to.address);
+        : { hop, sender: isFromDataPort ? choose() : undefined, chosenMs: nowMs };
+    const source = isFromDataPort ? via?.localAddress : chooseSource(this.#source, to.address);
     const { sender } = passed;
     this.#io.setHop(index, { address: to.address, udpPort: to.port, source, sender, relay });
     this.#passed.set(index, passed);
@@ -105,6 +123,18 @@ export class DriverHops implements EnvelopeOffload {
     });
   }
 
+  /** Only one uplink is active at a time, so one socket for each family is bound to them in turn. */
+  #senderThrough(device: string, to: UdpEndpoint): number {
+    const family = familyOf(to.address);
+    const fd = this.#boundSenders.get(family)?.fd ?? openEnvelopeSocket(family, SOCK.RAW);
+    if (fd === -1) return -1;
+    const { sender } = entryOf(this.#boundSenders, family, () => ({
+      fd,
+      sender: this.#io.addSender(fd, this.#dataPort),
+    }));
+    return trySocketOption(fd, 'SO_BINDTODEVICE', Buffer.from(device)) === 0 ? sender : -1;
+  }
+
   #addRaw(family: SocketFamily): number {
     const fd = openEnvelopeSocket(family, SOCK.RAW);
     if (fd === -1) return -1;
@@ -117,6 +147,7 @@ export class DriverHops implements EnvelopeOffload {
 function isSameWay(a: Hop, b: Hop): boolean {
   return (
     a.isFromDataPort === b.isFromDataPort &&
+    a.uplink === b.uplink &&
     a.to.address === b.to.address &&
     a.to.port === b.to.port
   );

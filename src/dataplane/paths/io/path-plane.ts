@@ -3,6 +3,7 @@ import { entryOf } from '../../../base/collections.js';
 import { encodeFrame } from '../../../base/frames.js';
 import { nowMs } from '../../../base/io/driver.js';
 import { Prng } from '../../../base/prng.js';
+import type { UplinkReport } from '../../../model/uplinks.js';
 import type { PacketHandler, PacketIo } from '../../core/packet-io.js';
 import {
   detectCipherSupport,
@@ -14,12 +15,13 @@ import {
 } from '../../io/index.js';
 import { Carrier, type CarrierInput, type PathReport } from '../core/carrier.js';
 import { PathCounters } from '../core/counters.js';
-import type { SavedRoutes } from '../core/path-finder.js';
 import { type Detour, PathHandler } from '../core/path-handler.js';
+import type { SavedRoutes } from '../core/path-inputs.js';
 import { ReportFilter } from '../core/report-filter.js';
 import { type PeerMarks, RingCipher } from './cipher.js';
 import { DriverHops } from './driver-hops.js';
 import { EnvelopeSockets } from './sockets.js';
+import { UplinkSteering } from './uplink-steering.js';
 import { VtepKeys } from './vtep-keys.js';
 
 /** Envelopes for TCP that the main thread has not taken yet. */
@@ -54,6 +56,7 @@ export type PathCommand =
 export type PathEvent =
   | ControlMessage
   | { readonly kind: 'path'; readonly path: PathReport }
+  | { readonly kind: 'uplinks'; readonly report: UplinkReport | undefined }
   /** A peer has a new session, which `saved` includes. */
   | { readonly kind: 'session'; readonly peer: string; readonly lanes: number }
   /** A peer may take this process's nonce counters for replays. The main thread answers with a higher range. */
@@ -86,6 +89,7 @@ export class PathPlane {
   readonly vtepKeys: VtepKeys;
   readonly #carrier: Carrier;
   readonly #sockets: EnvelopeSockets;
+  readonly #steering = new UplinkSteering();
   readonly #hops: DriverHops | undefined;
   readonly #gso: PacketIo['gso'];
   readonly #counters: PathCounters;
@@ -121,7 +125,7 @@ export class PathPlane {
     );
     if (io instanceof NativePacketIo && this.cipher.keys instanceof NativeKeys) {
       io.carryEnvelopes(this.cipher.keys);
-      this.#hops = new DriverHops(io, this.cipher, dataPort);
+      this.#hops = new DriverHops(io, this.cipher, dataPort, this.#steering);
       this.#gso = lanes.gso;
     }
     this.#sockets = new EnvelopeSockets(dataPort);
@@ -132,8 +136,15 @@ export class PathPlane {
       prng: new Prng(randomInt(2 ** 47)),
       cipher: this.cipher,
       counters,
-      sendUdp: (envelope, to, isFromDataPort) =>
-        this.#isStarted && this.#sockets.send(envelope, to, isFromDataPort),
+      uplinkHost: this.#steering,
+      sendUdp: (envelope, to, isFromDataPort, uplink) =>
+        this.#isStarted &&
+        this.#sockets.send(
+          envelope,
+          to,
+          isFromDataPort,
+          this.#steering.bindingTo(uplink, to.address),
+        ),
       sendTcp: (envelope, peer) => (this.#isStarted ? this.#queueTcp(envelope, peer) : undefined),
       gso: this.#gso && {
         setOff: (endpoints) => this.#gso?.setGsoOff(endpoints),
@@ -142,6 +153,7 @@ export class PathPlane {
         },
       },
       report: (path) => this.#report(path),
+      reportUplinks: (report) => emit({ kind: 'uplinks', report }),
       onControl: (peer, body) => emit({ kind: 'control', peer, bytes: new Uint8Array(body) }),
       raiseCounters: () => emit({ kind: 'raise-counters' }),
     });
@@ -173,6 +185,11 @@ export class PathPlane {
         this.#reportedPeers.delete(id);
       }
       for (const { id, publicKey } of command.set) this.cipher.addPeer(id, publicKey);
+    } else if (command.kind === 'local') this.#steering.setUplinks(command.local.uplinks);
+    else if (command.kind === 'host-changed') {
+      this.#steering.refresh();
+      this.#sockets.close();
+      this.#hops?.refresh();
     }
     if (command.kind === 'ring') this.cipher.setRing(command.ring);
     else if (command.kind === 'detours') this.handler.setDetours(command.detours);
@@ -230,6 +247,7 @@ export class PathPlane {
   }
 
   setSource(source: VtepSource): void {
+    this.#steering.source = source;
     this.#sockets.setSource(source);
     this.#hops?.setSource(source);
   }
@@ -250,6 +268,7 @@ export class PathPlane {
   close(): void {
     this.#sockets.close();
     this.#hops?.close();
+    this.#steering.setUplinks([]);
     this.cipher.setRing([]);
   }
 

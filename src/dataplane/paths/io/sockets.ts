@@ -11,7 +11,9 @@ import {
   NO_SOURCE,
   openSocket,
   SOCK,
+  setSocketOption,
   trySocketOption,
+  type UplinkBinding,
   type VtepSource,
 } from '../../io/index.js';
 import { PROTOCOL_UDP } from '../../wire/ipv4.js';
@@ -40,7 +42,7 @@ export const familyOf = (address: string): SocketFamily => (address.includes(':'
  */
 export class EnvelopeSockets {
   readonly #dataPort: number;
-  readonly #fds = new Map<number, number>();
+  readonly #fds = new Map<number | string, number>();
   readonly #addresses = new Map<string, Buffer>();
   readonly #datagram = Buffer.alloc(UDP_BYTES_MAX);
 
@@ -55,12 +57,21 @@ export class EnvelopeSockets {
     this.close();
   }
 
-  /** @returns Whether the kernel took the datagram. */
-  send(envelope: Buffer, { address, port }: UdpEndpoint, isFromDataPort: boolean): boolean {
+  /**
+   * @param via Applies to datagrams from the data port. Call `close` when the host's links have changed.
+   * @returns Whether the kernel took the datagram.
+   */
+  send(
+    envelope: Buffer,
+    { address, port }: UdpEndpoint,
+    isFromDataPort: boolean,
+    via?: UplinkBinding,
+  ): boolean {
     const fd = this.#socket(
       familyOf(address),
       isFromDataPort ? SOCK.RAW : SOCK.DGRAM,
-      isFromDataPort ? undefined : chooseSource(this.#source, address),
+      isFromDataPort ? via?.localAddress : chooseSource(this.#source, address),
+      isFromDataPort ? via?.device : undefined,
     );
     const udpBytes = UDP_HEADER_BYTES + envelope.length;
     if (fd === -1 || udpBytes > UDP_BYTES_MAX) return false;
@@ -84,20 +95,34 @@ export class EnvelopeSockets {
   }
 
   /** Returns -1 if the host lacks the address, its family or CAP_NET_RAW. Routes that need none of them still work. */
-  #socket(family: SocketFamily, type: number, source: string | undefined): number {
-    const key = family.domain * 8 + type * 2 + Number(source !== undefined);
+  #socket(
+    family: SocketFamily,
+    type: number,
+    source: string | undefined,
+    device: string | undefined,
+  ): number {
+    const key =
+      device !== undefined
+        ? `${device} ${source}`
+        : family.domain * 8 + type * 2 + Number(source !== undefined);
     const known = this.#fds.get(key);
     if (known !== undefined) return known;
-    const fd = openEnvelopeSocket(family, type, source);
+    const fd = openEnvelopeSocket(family, type, source, device);
     if (fd !== -1) this.#fds.set(key, fd);
     return fd;
   }
 }
 
-/** Opens a socket that only sends. @param source It is bound to this address. @returns -1 on failure. */
-export function openEnvelopeSocket(family: SocketFamily, type: number, source?: string): number {
+/** Opens a socket that only sends, bound to the given address and interface. @returns -1 on failure. */
+export function openEnvelopeSocket(
+  family: SocketFamily,
+  type: number,
+  source?: string,
+  device?: string,
+): number {
   try {
     return configured(openSocket(family.domain, type, PROTOCOL_UDP), (fd) => {
+      if (device !== undefined) setSocketOption(fd, 'SO_BINDTODEVICE', Buffer.from(device));
       if (source !== undefined) bindSocket(fd, source, 0);
       setSendOptions(fd, family);
       if (family === IPV6 && type === SOCK.RAW)

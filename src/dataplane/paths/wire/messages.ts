@@ -1,5 +1,7 @@
 /** The plaintext of an envelope: a type byte, then the fields in the order of `encodePathMessage`. */
+
 import { ByteReader, ByteWriter } from '../../../base/bytes.js';
+import { isUplinkName } from '../../../model/uplinks.js';
 import { ADDRESS_BYTES, formatAddress, parseAddress } from '../../wire/address.js';
 import { NODE_TAG_BYTES } from './envelope.js';
 
@@ -25,6 +27,13 @@ export interface SessionOffer {
 export const SESSION_BYTES = 16;
 export const SESSION_ECHO_BYTES = 4;
 
+/** The uplink that the sender uses. */
+export interface AnnouncedUplink {
+  readonly name: string;
+  /** Changes each time that the sender moves to another uplink. */
+  readonly epoch: number;
+}
+
 /** Bytes after the fields are padding. */
 export interface PathProbe {
   readonly kind: 'probe' | 'answer';
@@ -47,6 +56,10 @@ export interface PathProbe {
   readonly observed: UdpEndpoint | undefined;
   /** Releases up to 0.5 send none, and take it for padding. */
   readonly session?: SessionOffer;
+  /** The probe only tests one of the sender's uplinks, so its source is no route to the sender. */
+  readonly isUplinkCheck?: true;
+  /** Releases up to 0.7 take this and the previous field for padding. */
+  readonly uplink?: AnnouncedUplink;
 }
 
 export interface Fragment {
@@ -90,6 +103,8 @@ const FLAG = {
   wantsChaCha: 64,
   acceptsChaCha: 128,
 };
+/** A second byte of flags may follow the fields of the first. Padding is zero, and so reads as no flags. */
+const MORE_FLAGS = { uplinkCheck: 1, uplink: 2 };
 
 /** @param paddedBytes Smallest size of a probe. */
 export function encodePathMessage(message: PathMessage, paddedBytes = 0): Buffer {
@@ -192,6 +207,10 @@ function writeProbe(writer: ByteWriter, probe: PathProbe): void {
   writeEndpoint(writer, probe.observed);
   if (probe.session) writer.bytes(Buffer.from(probe.session.own + probe.session.echo, 'hex'));
   if (probe.session?.lanes) writer.u8(probe.session.lanes);
+  const more =
+    (probe.isUplinkCheck ? MORE_FLAGS.uplinkCheck : 0) | (probe.uplink ? MORE_FLAGS.uplink : 0);
+  if (more !== 0) writer.u8(more);
+  if (probe.uplink) writeUplink(writer, probe.uplink);
 }
 
 function readProbe(reader: ByteReader, kind: PathProbe['kind']): PathProbe {
@@ -216,7 +235,28 @@ function readProbe(reader: ByteReader, kind: PathProbe['kind']): PathProbe {
         ...((flags & FLAG.acceptsChaCha) !== 0 && { acceptsChaCha: true }),
       },
     }),
+    ...readMoreFields(reader),
   };
+}
+
+function readMoreFields(reader: ByteReader): Partial<PathProbe> {
+  const flags = reader.remaining > 0 ? reader.u8() : 0;
+  return {
+    ...((flags & MORE_FLAGS.uplinkCheck) !== 0 && { isUplinkCheck: true }),
+    ...((flags & MORE_FLAGS.uplink) !== 0 && { uplink: readUplink(reader) }),
+  };
+}
+
+function writeUplink(writer: ByteWriter, { name, epoch }: AnnouncedUplink): void {
+  writer.u32(epoch);
+  writer.u8(name.length);
+  writer.bytes(Buffer.from(name, 'latin1'));
+}
+
+function readUplink(reader: ByteReader): AnnouncedUplink {
+  const epoch = reader.u32();
+  const name = reader.bytes(reader.u8()).toString('latin1');
+  return { name: isUplinkName(name) ? name : 'unknown', epoch };
 }
 
 function writeEndpoint(writer: ByteWriter, endpoint: UdpEndpoint | undefined): void {

@@ -16,6 +16,7 @@ const PROGRAMS: Readonly<Record<string, string>> = {
   scale: 'Measure the cost of changes in large swarms, and of an idle agent',
   gossip: 'Compare failure detection and propagation with serf and memberlist',
   raft: 'Compare writes, failover and snapshot installation of the raft log with etcd',
+  uplinks: 'Measure the failover between two uplinks, and their idle traffic',
   sites: 'Measure address changes, relays and the traffic of idle workers',
   floating: 'Compare the outage of a floating address with keepalived',
   start: 'Measure the CPU time that commands and nodes need to start, and the memory of a worker',

@@ -11,6 +11,7 @@ const pathsResponse = z.object({
       state: z.string(),
       transport: z.string(),
       via: z.string().optional(),
+      uplink: z.string().optional(),
       mtuBytes: z.number().optional(),
     }),
   ),
@@ -31,6 +32,7 @@ async function readPath(session: BenchSession, { node }: BenchEndpoint, peer: Be
     transport: found.state === 'unreachable' ? found.state : found.transport,
     via: pathTo(found.via)?.hostname ?? found.via,
     mtuBytes: found.mtuBytes,
+    ...(found.uplink !== undefined && { uplink: found.uplink }),
   };
   return { path, relayId: found?.via };
 }
@@ -76,7 +78,11 @@ export class ConditionReader {
       isNetworkEncrypted: this.#isNetworkEncrypted,
       hasPathChanged: before.some(({ path }, i) => {
         const later = after[i]!.path;
-        return path && later && (path.transport !== later.transport || path.via !== later.via);
+        return (
+          path &&
+          later &&
+          (['transport', 'via', 'uplink'] as const).some((key) => path[key] !== later[key])
+        );
       }),
       relayBitsPerSecond: relayHost?.relayBitsPerSecond,
       faults: [...faults.values()],

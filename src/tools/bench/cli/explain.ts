@@ -35,10 +35,11 @@ export const describeLimit = (row: ResultRow): string | undefined =>
 
 function describeTransport({ path, host }: PairEnd): string | undefined {
   if (path === undefined) return undefined;
-  const { transport, via, mtuBytes = Infinity } = path;
+  const { transport, via, uplink, mtuBytes = Infinity } = path;
   return [
     via === undefined ? transport : `${transport} via ${via}`,
     mtuBytes < (host?.link?.mtuBytes ?? 0) && transport === 'vxlan' && `MTU ${mtuBytes}`,
+    uplink && `uplink ${uplink}`,
     host?.isGsoOff && 'GSO off',
   ]
     .filter(Boolean)

@@ -7,7 +7,12 @@ const pairEnd = z.object({
   driver: z.string(),
   /** The path from this node to the other. `via` names the relay. */
   path: z
-    .object({ transport: z.string(), via: z.string().optional(), mtuBytes: z.number().optional() })
+    .object({
+      transport: z.string(),
+      via: z.string().optional(),
+      mtuBytes: z.number().optional(),
+      uplink: z.string().optional(),
+    })
     .optional(),
   host: benchHost.optional(),
 });
@@ -16,7 +21,7 @@ export const pairConditions = z.object({
   sender: pairEnd,
   receiver: pairEnd,
   isNetworkEncrypted: z.boolean(),
-  /** A path had another transport or relay after the trials than before them. */
+  /** A path had another transport, relay or uplink after the trials than before them. */
   hasPathChanged: z.boolean(),
   relayBitsPerSecond: z.number().optional(),
   /** Injected faults. Only a rate limit has `bitsPerSecond`. */

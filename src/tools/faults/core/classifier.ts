@@ -42,6 +42,7 @@ export class Classifier<Value extends { readonly faultId: string }> {
     if (subnets !== undefined) rules = [...rules, ...subnets].sort((a, b) => a.rank - b.rank);
     const found: Value[] = [];
     for (const { target, except, value } of rules) {
+      if (target.onlyLink !== undefined && target.onlyLink !== to.link) continue;
       if (except.some((subnet) => contains(subnet, host))) continue;
       if (found.at(-1)?.faultId !== value.faultId && hasPorts(target, to)) found.push(value);
     }

@@ -1,5 +1,5 @@
 import { FAULT_TEXT_CHARS_MAX, type Fault, type Part } from '../wire/messages.js';
-import { invalidFault, type ParsedFault } from '../wire/syntax.js';
+import { cutsOffNode, invalidFault, type ParsedFault } from '../wire/syntax.js';
 import { type FaultNode, isSelectable, selectFaultNodes } from './selectors.js';
 
 type Nodes = readonly FaultNode[];
@@ -43,7 +43,7 @@ export function planFault(
   const named = new Set(groups.flat());
 
   const peersOf = (node: FaultNode): Nodes => {
-    if (on === 'nodes') return fault.effect.kind === 'reboot' && named.has(node) ? nodes : [];
+    if (on === 'nodes') return cutsOffNode(fault.effect.kind) && named.has(node) ? nodes : [];
     const senders = isOneWay ? groups.slice(0, 1) : groups;
     return senders.flatMap((group, i) =>
       group.includes(node) ? groups.filter((_, j) => j !== i).flat() : [],

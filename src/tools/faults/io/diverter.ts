@@ -10,6 +10,7 @@ import {
   listTcpSockets,
   type Netlink,
   netnsIdentity,
+  queryLink,
   removeFilter,
   withNetlink,
 } from '../../../dataplane/io/index.js';
@@ -62,12 +63,17 @@ export class Diverter {
   /** Attaches to the links that lead to the targets. Affects no packet yet. */
   prepare(targets: readonly FaultTarget[]): Promise<void> {
     return withNetlink(undefined, async (netlink) => {
-      for (const address of new Set(targets.map((target) => target.address)))
-        for (const index of findRoute(netlink, address)?.links ?? []) {
-          if (this.#underlays.has(index)) continue;
-          const link = await getLink(netlink, index);
-          this.#underlays.set(index, await this.#open(netlink, link));
-        }
+      const addresses = new Set(targets.map(({ address }) => address));
+      const names = new Set(targets.flatMap(({ extraLinks = [] }) => extraLinks));
+      const indexes = [
+        ...[...addresses].flatMap((address) => findRoute(netlink, address)?.links ?? []),
+        ...[...names].flatMap((name) => queryLink(netlink, name)?.index ?? []),
+      ];
+      for (const index of indexes) {
+        if (this.#underlays.has(index)) continue;
+        const link = await getLink(netlink, index);
+        this.#underlays.set(index, await this.#open(netlink, link));
+      }
     });
   }
 
@@ -148,7 +154,7 @@ export class Diverter {
     for (const frame of frames) {
       const remote = readDestination(frame, headerBytes, task?.isIncoming);
       if (remote === undefined || isMulticast(frame, headerBytes)) continue;
-      const to = { ...remote, scope: task?.scope ?? UNDERLAY };
+      const to = { ...remote, scope: task?.scope ?? UNDERLAY, link: tap.linkName };
       const verdict = this.#shaper.push({ frame, tap }, frame.length - headerBytes, to, nowMs);
       if (verdict !== 'reset' || task === undefined || to.tcpAt === undefined) continue;
       const { toSender, toReceiver } = encodeResets(frame, to.tcpAt);

@@ -46,6 +46,10 @@ export class LinkTap {
     }
   }
 
+  get linkName(): string {
+    return this.#options.link.name;
+  }
+
   renew(): void {
     this.#hook?.renew();
   }

@@ -12,6 +12,7 @@ import { invalidFault } from '../wire/syntax.js';
 import { replaceStalledConnections, syncDataProcess, whenPathsAllow } from './path-faults.js';
 import { restartingPart, restartProgram } from './restart.js';
 import { ServiceFaults } from './service-faults.js';
+import { assignUplinks } from './uplink-faults.js';
 
 export interface NodeFaultsOptions {
   readonly dataDir: string;
@@ -50,7 +51,11 @@ export class NodeFaults {
       parts: await whenPathsAllow(swarm, () =>
         parts.map(({ peers, ...part }) => ({
           ...part,
-          targets: targetsOf(swarm, part.fault, new Set(peers)),
+          targets: assignUplinks(
+            part.fault,
+            targetsOf(swarm, part.fault, new Set(peers)),
+            swarm.uplinks,
+          ),
         })),
       ),
       nodeId: swarm.identity.nodeId,

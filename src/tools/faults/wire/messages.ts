@@ -1,5 +1,6 @@
 import * as z from 'zod';
 import type { SubscribeRequest } from '../../../model/fault-subscription.js';
+import { isUplinkName } from '../../../model/uplinks.js';
 
 /** One node has at most this many faults. */
 export const FAULTS_MAX = 32;
@@ -41,6 +42,7 @@ export const effectSchema = z.discriminatedUnion('kind', [
     .object({ kind: z.literal('delay'), ms: delayMs.positive(), jitterMs: delayMs })
     .refine(({ ms, jitterMs }) => jitterMs <= ms),
   z.object({ kind: z.literal('rate'), bitsPerSecond: z.number().min(RATE_BITS_MIN) }),
+  z.object({ kind: z.literal('uplink-down'), uplink: z.string().refine(isUplinkName) }),
   z.object({ kind: z.literal('disk-slow'), ms: delayMs.positive() }),
   z.object({
     kind: z.literal('clock'),
@@ -131,6 +133,10 @@ export interface FaultTarget {
   readonly port: number;
   /** Narrows `port` to one end of the connection. 0 matches any port. */
   readonly ports?: { readonly local: number; readonly remote: number };
+  /** Underlay links that may carry these packets, besides that of the host's route. */
+  readonly extraLinks?: readonly string[];
+  /** Packets on other underlay links do not match. */
+  readonly onlyLink?: string;
   /** The target applies to the interfaces of this scope; without one, to the underlay links. */
   readonly scope?: string;
 }

@@ -52,6 +52,8 @@ export function encodeTarget(
 /** The remote end of a packet. An incoming packet is described like its reply. */
 export interface Destination {
   readonly scope?: string;
+  /** The name of the interface. */
+  readonly link?: string;
   /** The 4 or 16 bytes of the address as Latin-1. */
   readonly host: string;
   /** Both 0 if the packet has none. */

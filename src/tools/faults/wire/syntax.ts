@@ -62,6 +62,11 @@ const STEP: Amount = {
   }),
 };
 
+const UPLINK: Amount = {
+  wanted: "the name of one of the node's uplinks",
+  read: (text) => ({ uplink: text }),
+};
+
 const KINDS: Readonly<
   Record<FaultKind, { on: 'links' | 'nodes'; amount?: Amount; example: string }>
 > = {
@@ -76,6 +81,7 @@ const KINDS: Readonly<
   stop: { on: 'nodes', example: 'a' },
   kill: { on: 'nodes', example: 'a' },
   reboot: { on: 'nodes', example: 'a' },
+  'uplink-down': { on: 'nodes', amount: UPLINK, example: 'eth0 a' },
   'disk-slow': { on: 'nodes', amount: LATENCY, example: '200ms a' },
   clock: { on: 'nodes', amount: STEP, example: '+1h a' },
 };
@@ -87,7 +93,10 @@ export const restartsAgent = (kind: FaultKind) =>
 export const interruptsAgent = (kind: FaultKind) => kind === 'pause' || restartsAgent(kind);
 
 export const isNetworkFault = ({ effect }: Pick<Fault, 'effect'>): boolean =>
-  KINDS[effect.kind].on === 'links';
+  KINDS[effect.kind].on === 'links' || effect.kind === 'uplink-down';
+
+/** Faults of nodes that drop their packets to all other nodes. */
+export const cutsOffNode = (kind: string): boolean => kind === 'reboot' || kind === 'uplink-down';
 
 /** Whether a fault pauses or kills tasks, as opposed to agents. */
 export const signalsTasks = ({ effect, between }: Pick<Fault, 'effect' | 'between'>): boolean =>
@@ -119,6 +128,10 @@ export function parseFault(
   if (words.length === 0)
     throw invalidFault(`${kind} needs a target: write for example ${kind} ${example}`);
   const isOneWay = request['one-way'] ?? false;
+  if (kind === 'uplink-down' && (isOneWay || (request.plane ?? request.paths) !== undefined))
+    throw invalidFault(
+      `${kind} drops all that Shoal sends through the uplink: omit 'plane', 'paths' and 'one-way'`,
+    );
   if (on === 'nodes' && (isOneWay || request.plane !== undefined))
     throw invalidFault(`${kind} is not a network fault: omit 'plane' and 'one-way'`);
   const where = words.join(' ').replace(/^"(.*)"$/, '$1');
@@ -143,7 +156,7 @@ export function parseFault(
       between: { sides: on === 'links' && sides.length === 1 ? [...sides, []] : sides, isOneWay },
     }),
     isOneWay,
-    planes: (on === 'links' && !sides) || kind === 'reboot' ? planesOf(plane) : [],
+    planes: (on === 'links' && !sides) || cutsOffNode(kind) ? planesOf(plane) : [],
     forMs: durationOf('for', request.for ?? '1m'),
     afterMs: durationOf('after', request.after ?? '0', 0),
     ...(request.flap !== undefined && { flapMs: durationOf('flap', request.flap) }),

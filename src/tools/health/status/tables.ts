@@ -129,6 +129,7 @@ function nodeRow(
     : node.paths.filter(({ to }) => !down.has(to));
   const described = describePaths(paths ?? [], names, isRemote);
   const tone = worse(stateTone, problemTone);
+  const uplink = node.uplinks?.find(({ isActive }) => isActive);
   const isQuiet = tone === undefined && described.tone === undefined;
   const trouble = tone === undefined ? 'with bad paths' : 'with problems';
   const availability = node.availability === 'active' ? '' : `, ${node.availability}`;
@@ -138,7 +139,7 @@ function nodeRow(
       node.role,
       toned(state + availability, stateTone ?? 'good'),
       formatCount(node.tasks),
-      toned(described.text, described.tone),
+      toned(uplink ? `${described.text}, uplink ${uplink.name}` : described.text, described.tone),
     ],
     condition: isQuiet || stateTone !== undefined ? state : trouble,
     // A node's own trouble comes before that of its paths.

@@ -5,6 +5,7 @@ import { groupBy } from '../../../base/collections.js';
 import { Metrics } from '../../../base/io/metrics.js';
 import { STATS_FIELDS } from '../../../dataplane/io/index.js';
 import { PATH_STATES, type PathStatus } from '../../../model/path-status.js';
+import type { UplinkReport } from '../../../model/uplinks.js';
 import type { ProblemList } from '../../health/problems/index.js';
 import type { Overviews } from '../../health/problems/node/overviews.js';
 import { byField, declareMetrics, type MetricRow, toSnakeCase } from './declare.js';
@@ -132,6 +133,7 @@ export function createMetrics(
     [identity.nodeId, identity.clusterId, 1],
   ]);
   addPathMetrics(metrics, () => node.active?.paths.list() ?? []);
+  addUplinkMetrics(metrics, () => node.active?.uplinks?.report);
   counter(
     'shoal_path_traffic_total{what}',
     'Probes, frames that were not sent as VXLAN, relayed bytes, and their drops.',
@@ -239,4 +241,19 @@ function addPathMetrics(metrics: Metrics, paths: () => readonly PathStatus[]): v
         return value === undefined ? [] : [[path.hostname, path.node, value]];
       }),
     );
+}
+
+function addUplinkMetrics(metrics: Metrics, report: () => UplinkReport | undefined): void {
+  const { gauge, counter } = declareMetrics(metrics, report);
+  gauge(
+    'shoal_uplink_active{uplink}',
+    'Whether traffic to other sites uses this uplink.',
+    ({ uplinks }) => uplinks.map(({ name, isActive }) => [name, Number(isActive)]),
+  );
+  gauge(
+    'shoal_uplink_up{uplink}',
+    'Whether other nodes reply through this uplink.',
+    ({ uplinks }) => uplinks.map(({ name, state }) => [name, Number(state === 'working')]),
+  );
+  counter('shoal_uplink_switches_total', 'Changes of the active uplink.', (one) => one.switches);
 }

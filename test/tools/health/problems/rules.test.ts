@@ -86,6 +86,9 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
     [
       'state_differs',
       'duplicate_address',
+      // test/e2e/uplinks.test.ts produces the next two.
+      'uplink_backup',
+      'uplink_down',
       // host-limits.release.ts produces this one, `encryption_slow` and `memory_limit_ignored`.
       'udp_segmentation_off',
       // This takes more than ten minutes, so test/features/alerts/crashes.test.ts uses virtual time.

@@ -144,9 +144,11 @@ function chosenTask(
 export function describeHop(paths: Traced['paths'], from: Witness, to: Witness): string {
   const path = paths.find(({ node }) => node === to.id);
   const roundTrip = path?.rttMs === undefined ? '' : `, round trip ${millis(path.rttMs)}`;
+  const end = ({ hostname }: Witness, uplink: string | undefined) =>
+    uplink === undefined ? hostname : `${hostname} (uplink ${uplink})`;
   return to === from
     ? `stays on ${to.hostname}`
-    : `${from.hostname} to ${to.hostname}, path ${path?.state ?? 'unknown'}${roundTrip}`;
+    : `${end(from, path?.uplink)} to ${end(to, path?.peerUplink)}, path ${path?.state ?? 'unknown'}${roundTrip}`;
 }
 
 function* deliveryOf(traced: Traced, task: Task, from: Witness, to: Witness): Generator<TraceStep> {

@@ -17,7 +17,7 @@ import { createProblem } from '../../../../model/problem-texts.js';
 import { checkApiCertificate, checkIdentity } from '../../problems/node/certificates.js';
 import { diskProblems, engineProblems } from '../index.js';
 import { measureDisk } from './disk.js';
-import { duplicateAddresses, takenPorts } from './host-network.js';
+import { duplicateAddresses, takenPorts, unusedUplinks } from './host-network.js';
 
 const DATA_PORT_DEFAULT = 4789;
 const CONTROL_PORT_DEFAULT = 2377;
@@ -81,6 +81,7 @@ export function examineWithoutAgent(
       const isRunning = lockHolder(config.dataDir) !== undefined;
       return runChecks({
         disk: () => checkDisk(config),
+        uplinks: () => unusedUplinks(config.uplinks),
         engine: () => (engine === undefined ? [] : engineProblems(engine)),
         '--tls-cert': () => checkApiCertificate(config),
         ...idleChecks(config, isRunning),

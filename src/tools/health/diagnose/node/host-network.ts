@@ -23,6 +23,7 @@ import {
 import { DEVICE_NAME } from '../../../../dataplane/kernel/index.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
+import { isUplinkName, UPLINKS_MAX } from '../../../../model/uplinks.js';
 
 const ARP_PROBES = 3;
 const ARP_INTERVAL_MS = 100;
@@ -51,6 +52,19 @@ async function ip<Row = IpLink>(words: string): Promise<readonly Row[]> {
 export async function defaultRoute(version: 4 | 6 = 4): Promise<IpRoute | undefined> {
   const [route] = await ip<IpRoute>(`-${version} route show default`);
   return route?.nexthops?.[0] ?? route;
+}
+
+/** Suggests the agent option `uplinks` if several interfaces have a default route in one family. */
+export async function unusedUplinks(listed: readonly string[]): Promise<DetectedProblem[]> {
+  if (listed.length > 0) return [];
+  for (const version of [4, 6]) {
+    const routes = await ip<IpRoute>(`-${version} route show default`);
+    const links = routes.flatMap((one) => one.nexthops ?? one).map(({ dev = '' }) => dev);
+    const names = [...new Set(links)].filter((name) => isUplinkName(name) && name !== 'lo');
+    if (names.length > 1)
+      return [createProblem('uplink_unused', { names: names.slice(0, UPLINKS_MAX).join() })];
+  }
+  return [];
 }
 
 export function findInterface(address: string): { name: string; mac: string } | undefined {

@@ -15,7 +15,7 @@ import {
 import { examineEgress } from './egress.js';
 import { examineDockerUser } from './firewall.js';
 import { checkDisk, idleChecks, runChecks } from './host-checks.js';
-import { duplicateAddresses, underlayLink } from './host-network.js';
+import { duplicateAddresses, underlayLink, unusedUplinks } from './host-network.js';
 
 export interface ExaminedParts {
   readonly config: AgentConfig;
@@ -41,6 +41,7 @@ export async function examineNode(
     notices: () => notices.filter(({ code }) => !PROBED.includes(code)),
     engine: () => runtimes.descriptions.flatMap(engineVersionProblems),
     disk: () => checkDisk(config),
+    uplinks: () => unusedUplinks(config.uplinks),
   };
   if (swarm === undefined) {
     const problems = await runChecks({ ...common, ...idleChecks(config, state === 'pending') });

@@ -110,6 +110,7 @@ export class Steps {
 
   async #examine({ run, omitsNotices }: z.infer<typeof examineRequest>): Promise<Examination> {
     const { node, overviews } = this.#context;
+    if (node.active?.uplinks) node.active.data.notify('checkUplinks');
     const [report] = await Promise.all([
       omitsNotices ? undefined : overviews.reportNode(true),
       node.active?.paths.raiseMtus(),

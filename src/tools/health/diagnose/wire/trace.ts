@@ -48,7 +48,15 @@ export const traced = z.object({
       isReady: z.boolean(),
     }),
   ),
-  paths: z.array(z.object({ node: nameField, state: nameField, rttMs: z.number().optional() })),
+  paths: z.array(
+    z.object({
+      node: nameField,
+      state: nameField,
+      rttMs: z.number().optional(),
+      uplink: nameField.optional(),
+      peerUplink: nameField.optional(),
+    }),
+  ),
   /** `policy` is absent if no policy applies, and if the client's agent is older than policy. */
   policy: z
     .object({ verdict: nameField, reason: textField, remedy: textField.optional() })

@@ -55,6 +55,8 @@ function explainedByFault(
   { kind, amount = 0, planes }: ReportedFault,
   nodes: readonly NodeFacts[],
 ): Condition[] {
+  // The node should stay online, so its loss is a problem of its own.
+  if (kind === 'uplink-down') return [];
   if (kind === 'clock') return conditions('clock', nodes);
   const quorum: Condition[] = nodes.some(isManager) ? ['quorum'] : [];
   if (kind === 'disk-slow') return [...conditions('disk', nodes), ...quorum];

@@ -98,20 +98,23 @@ export function buildOverview(
     };
   });
   const nodes = (state === 'active' ? facts.nodes : [])
-    .map(({ id, name, role, state, availability, address, answer, report, reportAtMs }) => ({
-      id,
-      name,
-      role,
-      state,
-      availability,
-      address,
-      answer,
-      ...(report && { version: report.version }),
-      ...((scope === 'swarm' || id === self.id) && { tasks: taskCounts.get(id) ?? 0 }),
-      paths: report?.paths.map((path) => describePath(path, byId.get(path.node))) ?? [],
-      ports: report?.ports ?? [],
-      ...(report && reportAtMs !== undefined && { countedAtMs: Math.round(reportAtMs) }),
-    }))
+    .map(
+      ({ id, name, role, state, availability, address, answer, report, reportAtMs, uplinks }) => ({
+        id,
+        name,
+        role,
+        state,
+        availability,
+        address,
+        answer,
+        ...(report && { version: report.version }),
+        ...((scope === 'swarm' || id === self.id) && { tasks: taskCounts.get(id) ?? 0 }),
+        ...(uplinks && state === 'ready' && { uplinks }),
+        paths: report?.paths.map((path) => describePath(path, byId.get(path.node))) ?? [],
+        ports: report?.ports ?? [],
+        ...(report && reportAtMs !== undefined && { countedAtMs: Math.round(reportAtMs) }),
+      }),
+    )
     .sort(byName);
   return {
     problems,

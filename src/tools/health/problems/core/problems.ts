@@ -21,11 +21,12 @@ import { wrongTargetPorts } from './port-rules.js';
 import { findRootCauses } from './root-causes.js';
 import { type RuleContext, type Rules, SWARM } from './rule.js';
 import { SERVICE_RULES } from './service-rules.js';
+import { UPLINK_RULES } from './uplink-rules.js';
 
 /** A code without a rule here comes only from the notices of nodes. */
 const RULES: Rules = Object.assign(
   { label_ignored: ignoredLabels, wrong_target_port: wrongTargetPorts } satisfies Rules,
-  ...[NODE_RULES, PATH_RULES, SERVICE_RULES, OUTCOME_RULES],
+  ...[NODE_RULES, PATH_RULES, UPLINK_RULES, SERVICE_RULES, OUTCOME_RULES],
   ...FEATURE_PROBLEMS.map((one) => one.rules),
 );
 

@@ -95,7 +95,7 @@ export class NodeReporter {
       ...common,
       ...ofFeatures.reduce((all, part) => Object.assign(all, part), {}),
       notices: toNotices([
-        ...links.flatMap(checkLink),
+        ...links.filter(({ name }) => !hasOtherUplink(swarm, name)).flatMap(checkLink),
         ...mergePausedWrites(ofHost, ofSwarm),
         ...limits,
         ...ofFeatures.flatMap(({ notices = [] }) => notices),
@@ -126,6 +126,16 @@ export class NodeReporter {
         .map(reportPort),
     };
   }
+}
+
+/** The loss of such a link leaves a worker online, and is reported as a problem of its uplinks. */
+function hasOtherUplink(swarm: SwarmView<'uplinks'>, link: string): boolean {
+  const { uplinks = [] } = swarm.uplinks?.report ?? {};
+  return (
+    swarm.manager === undefined &&
+    uplinks.some(({ name, isActive }) => name === link && !isActive) &&
+    uplinks.some(({ isActive, state }) => isActive && state === 'working')
+  );
 }
 
 /** A manager's paused writes and its full disks are one problem, which still names the largest consumer. */

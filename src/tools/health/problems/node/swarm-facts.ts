@@ -4,10 +4,12 @@ import { groupBy } from '../../../../base/collections.js';
 import { waitAtMost } from '../../../../base/io/wait-at-most.js';
 import type { NodeEntry } from '../../../../control/index.js';
 import type { GossipMember } from '../../../../gossip/index.js';
+import { readLabel } from '../../../../model/labels.js';
 import { listVolumesAtRisk } from '../../../../model/pins.js';
 import type { Release } from '../../../../model/releases.js';
 import { NAMESPACE_LABEL, type TaskObject } from '../../../../model/service-model.js';
 import { NODE_LEFT_MESSAGE, type NodeState } from '../../../../model/swarm-model.js';
+import { decodeUplinks, UPLINKS_LABEL } from '../../../../model/uplinks.js';
 import { readHistory } from '../core/history-facts.js';
 import {
   disambiguateNodeNames,
@@ -148,13 +150,17 @@ const toUnixMs = (monotonicMs: number | undefined) =>
   monotonicMs === undefined ? undefined : Date.now() - (performance.now() - monotonicMs);
 
 function describeNode(
-  swarm: SwarmView<'session' | 'timeline'>,
+  swarm: SwarmView<'session' | 'timeline' | 'identity' | 'uplinks'>,
   { id, hostname: name, role, state, availability, address }: NodeEntry,
   member: GossipMember['state'] | undefined,
   { answer, report, ageMs }: SurveyAnswer = { answer: 'not_asked', ageMs: 0 },
   atMs: number,
 ): NodeFacts {
   const stored = swarm.manager?.node(id);
+  const uplinks =
+    id === swarm.identity.nodeId
+      ? (swarm.uplinks?.report.uplinks ?? [])
+      : decodeUplinks(readLabel(UPLINKS_LABEL, stored?.description?.engineLabels ?? {}));
   const isCurrent = hasQuorum(swarm);
   const isStarting = performance.now() - swarm.timeline.startMs < DISCOVERY_MS;
   return {
@@ -169,6 +175,7 @@ function describeNode(
     state: isCurrent
       ? (stored?.state ?? state)
       : (STATES[member ?? (isStarting ? 'suspect' : 'dead')] ?? state),
+    ...(uplinks.length > 0 && { uplinks }),
     hasLeft: stored ? stored.stateMessage === NODE_LEFT_MESSAGE : member === 'left',
     isUnreachableManager: stored?.manager?.reachability === 'unreachable',
     isPromotionPending: role === 'manager' && stored !== undefined && stored.manager === undefined,

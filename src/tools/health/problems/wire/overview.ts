@@ -3,6 +3,7 @@
 import type { ProblemCode, ProblemObjectKind, Severity } from '../../../../model/problem-codes.js';
 import type { ServiceMode, UpdateState } from '../../../../model/service-model.js';
 import type { NodeAvailability, NodeState } from '../../../../model/swarm-model.js';
+import type { UplinkStatus } from '../../../../model/uplinks.js';
 import type { PortCounters, ServiceRequests } from './node-report.js';
 
 export interface Problem {
@@ -75,6 +76,8 @@ export interface NodeOverview {
   readonly answer: 'full' | 'older' | 'none' | 'not_asked';
   /** This many tasks run on it. A worker knows only its own. */
   readonly tasks?: number;
+  /** Absent unless the node lists uplinks. A worker knows only its own. */
+  readonly uplinks?: readonly UplinkStatus[];
   /** These lead from this node to the others. Both lists are empty unless the node has answered. */
   readonly paths: readonly PathOverview[];
   readonly ports: readonly PortCounters[];

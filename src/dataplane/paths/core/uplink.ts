@@ -1,0 +1,104 @@
+import type { UplinkObstacle, UplinkStatus } from '../../../model/uplinks.js';
+import type { UdpEndpoint } from '../wire/messages.js';
+
+const NEVER = Number.NEGATIVE_INFINITY;
+/** An uplink that has failed must work for this long before traffic returns. Each further failure doubles the time. */
+const HOLD_MS = { first: 20_000, max: 640_000, forgotten: 1_800_000 };
+/** More checks in a row without a reply restart that time. */
+const STABLE_MISSES_MAX = 3;
+/** Replies to this many checks are still accepted, because a saturated link can queue them for seconds. */
+const PENDING_MAX = 64;
+
+/** What the checks have shown about one uplink. Times are monotonic milliseconds. */
+export class Uplink {
+  readonly name: string;
+  obstacle: UplinkObstacle | undefined;
+  /** The peer that replied last. */
+  witness: string | undefined;
+  /** This node's data port, as that peer saw it. */
+  observed: UdpEndpoint | undefined;
+  /** Counts the checks since the last routine one, to select other witnesses. */
+  turn = 0;
+  /** Counts the checks since the last reply, including one in flight. */
+  misses = 0;
+  sentMs = NEVER;
+  answeredMs = NEVER;
+  /** Cleared by the next reply. */
+  failedMs: number | undefined;
+  /** The shorter of the last two round trips, so that a stall is not taken for distance. */
+  rttMs = 0;
+  #lastRttMs = 0;
+  #firstMissMs = NEVER;
+  #stableSinceMs: number | undefined;
+  #holdMs = HOLD_MS.first;
+  #leftMs = NEVER;
+  /** The key is the id of the check. */
+  readonly #pending = new Map<number, { readonly peer: string; readonly sentMs: number }>();
+
+  constructor(name: string) {
+    this.name = name;
+  }
+
+  get state(): UplinkStatus['state'] {
+    if (this.obstacle !== undefined || this.failedMs !== undefined) return 'failed';
+    return this.answeredMs === NEVER ? 'unknown' : 'working';
+  }
+
+  /** Whether replies have arrived for the whole hold-down time. */
+  get isStable(): boolean {
+    const sinceMs = this.#stableSinceMs;
+    return this.misses === 0 && sinceMs !== undefined && this.answeredMs - sinceMs >= this.#holdMs;
+  }
+
+  /** Returns the time since the first check that has no reply. */
+  silenceMs(nowMs: number): number {
+    return this.misses === 0 ? 0 : nowMs - this.#firstMissMs;
+  }
+
+  onSent(id: number, peer: string, nowMs: number): void {
+    if (this.misses++ === 0) this.#firstMissMs = nowMs;
+    if (this.misses > STABLE_MISSES_MAX) this.#stableSinceMs = undefined;
+    this.#pending.set(id, { peer, sentMs: nowMs });
+    const [oldest = id] = this.#pending.keys();
+    if (this.#pending.size > PENDING_MAX) this.#pending.delete(oldest);
+  }
+
+  /** @returns Whether the reply belongs to a check of this uplink. */
+  onReply(id: number, peer: string, nowMs: number): boolean {
+    const check = this.#pending.get(id);
+    if (check?.peer !== peer) return false;
+    this.#pending.delete(id);
+    this.rttMs = Math.min(nowMs - check.sentMs, this.#lastRttMs);
+    this.#lastRttMs = nowMs - check.sentMs;
+    this.witness = peer;
+    this.misses = 0;
+    this.answeredMs = nowMs;
+    this.failedMs = undefined;
+    this.#stableSinceMs ??= nowMs;
+    return true;
+  }
+
+  /** Records that traffic has left this uplink because it failed. */
+  holdDown(nowMs: number): void {
+    const isRepeated = nowMs - this.#leftMs < HOLD_MS.forgotten;
+    this.#holdMs = isRepeated ? Math.min(2 * this.#holdMs, HOLD_MS.max) : HOLD_MS.first;
+    this.#leftMs = nowMs;
+  }
+
+  /** Makes a failure since that time not count as flapping. */
+  forgive(sinceMs: number): void {
+    if (this.#leftMs < sinceMs) return;
+    this.#holdMs = HOLD_MS.first;
+    this.#leftMs = NEVER;
+  }
+
+  /** Discards the results, and makes a check due. */
+  reset(): void {
+    this.misses = 0;
+    this.sentMs = NEVER;
+    this.answeredMs = NEVER;
+    this.failedMs = undefined;
+    this.#stableSinceMs = undefined;
+    this.#pending.clear();
+  }
+}

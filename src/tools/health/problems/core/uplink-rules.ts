@@ -1,0 +1,69 @@
+/** These rules evaluate the uplinks that nodes list. */
+import { defineProblems } from '../../../../model/problem-texts.js';
+import type { UplinkStatus } from '../../../../model/uplinks.js';
+import type { NodeFacts } from './facts.js';
+import { isUnreachable, type Rule, type Rules } from './rule.js';
+
+const CAUSES: Record<
+  NonNullable<UplinkStatus['cause']>,
+  readonly [text: string, remedy: string]
+> = {
+  missing: ['does not exist', "connect the device, or correct the agent option 'uplinks'"],
+  no_carrier: ['is down or has no carrier', 'check its cable or modem'],
+  no_address: ['has no address in the family of the other nodes', 'check its DHCP client or modem'],
+  no_route: ['has no default route', 'give each uplink a default route, with different metrics'],
+  no_reply: [
+    'gets no replies from other nodes',
+    'check its router, provider and data plan, and that firewalls at both ends admit its traffic',
+  ],
+};
+
+type Fields = { node: string; active: string; uplink: UplinkStatus };
+
+const createProblem = defineProblems({
+  'uplink_backup/failed': ({ node, active, uplink: { name, cause } }: Fields) => {
+    const [text, remedy] = CAUSES[cause ?? 'no_reply'] ?? CAUSES.no_reply;
+    return {
+      text: `${node} runs on its backup uplink ${active}, because ${name} ${text}`,
+      remedy: `${remedy}; traffic returns by itself`,
+    };
+  },
+  'uplink_backup/recovering': ({ node, active, uplink }: Fields) => ({
+    text: `${node} runs on its backup uplink ${active} until ${uplink.name} is stable`,
+    remedy:
+      'wait 20 s, or up to 11 minutes after repeated failures; beyond that, look for packet loss on the link',
+  }),
+  uplink_down: ({ node, uplink: { name, cause } }: Fields) => {
+    const [text, remedy] = CAUSES[cause ?? 'no_reply'] ?? CAUSES.no_reply;
+    return { text: `the standby uplink ${name} of ${node} ${text}`, remedy };
+  },
+});
+
+/** The managers keep the last state of a node that is cut off, which is no longer evidence. */
+function readUplinks(node: NodeFacts) {
+  const uplinks = isUnreachable(node) ? [] : (node.uplinks ?? []);
+  const active = uplinks.find(({ isActive }) => isActive);
+  return { uplinks, active, fields: { node: node.name, active: active?.name ?? '' } };
+}
+
+const onBackup: Rule = ({ nodes }) =>
+  nodes.flatMap((node) => {
+    const { uplinks, active, fields } = readUplinks(node);
+    const [uplink] = uplinks;
+    if (uplink === undefined || active === undefined || active === uplink) return [];
+    const key = uplink.state === 'failed' ? 'uplink_backup/failed' : 'uplink_backup/recovering';
+    return { ...createProblem(key, { ...fields, uplink }), nodes: [node] };
+  });
+
+/** Without replies on the active uplink either, the other nodes may be down. */
+const brokenStandbys: Rule = ({ nodes }) =>
+  nodes.flatMap((node) => {
+    const { uplinks, active, fields } = readUplinks(node);
+    return uplinks
+      .slice(1)
+      .filter(({ isActive, state }) => !isActive && state === 'failed')
+      .filter(({ cause }) => cause !== 'no_reply' || active?.state === 'working')
+      .map((uplink) => ({ ...createProblem('uplink_down', { ...fields, uplink }), nodes: [node] }));
+  });
+
+export const UPLINK_RULES: Rules = { uplink_backup: onBackup, uplink_down: brokenStandbys };

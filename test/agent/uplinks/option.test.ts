@@ -1,0 +1,24 @@
+import t from 'tap';
+import { loadConfig } from '../../../src/agent/host/config.js';
+import { decodeUplinks, encodeUplinks } from '../../../src/model/uplinks.js';
+import { fc } from '../../support/properties.js';
+
+t.test('the option takes a list in any usual spelling', async (t) => {
+  for (const uplinks of ['eth0,wwan0', ' eth0, wwan0,\r\n', 'eth0 wwan0', ['eth0', 'wwan0']])
+    t.strictSame(loadConfig({ uplinks }).uplinks, ['eth0', 'wwan0']);
+  for (const uplinks of ['', [], undefined]) t.strictSame(loadConfig({ uplinks }).uplinks, []);
+  for (const uplinks of ['a,a', 'a,b,c,d,e', 'lo', '192.0.2.1', 'eth0"', 'x'.repeat(16), 7])
+    t.throws(() => loadConfig({ uplinks }), /different interfaces in order of preference/);
+});
+
+t.test('any label is read, and written back with the same meaning', async (t) => {
+  const word = fc.oneof(
+    fc.constantFrom('eth0', ':', ',', ':active', ':working', ':no_route'),
+    fc.string(),
+  );
+  const property = fc.property(fc.array(word), (words) => {
+    const text = encodeUplinks(decodeUplinks(words.join('')));
+    return encodeUplinks(decodeUplinks(text)) === text;
+  });
+  t.doesNotThrow(() => fc.assert(property));
+});

@@ -1,0 +1,68 @@
+// @covers src/agent/uplinks src/dataplane/paths src/dataplane/host src/tools/faults
+import t from 'tap';
+import type { ProblemList } from '../../src/tools/health/problems/index.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { DualUplinkSite } from './support/dual-uplink.js';
+import { shoalArgv } from './support/lab.js';
+import { startUplinkTraffic } from './support/uplink-traffic.js';
+
+const skip = skipUnless(
+  'lab',
+  'nft',
+  'busybox',
+  'python3',
+  'mosquitto',
+  'mosquitto_pub',
+  'mosquitto_sub',
+);
+const WAIT_MS = 90_000;
+
+t.test('a site with two uplinks', { skip, timeout: 900_000 }, async (t) => {
+  const site = await DualUplinkSite.build(t);
+  const { lab } = site;
+  const shoal = (...args: string[]) => lab.on('cloud', ...shoalArgv, ...args);
+  const untilProblem = (code: string, summary: RegExp) =>
+    until(`the problem ${summary}`, WAIT_MS, async () => {
+      const { problems } = (await lab.call('cloud', 'GET', '/shoal/v1/problems')) as ProblemList;
+      return problems.some((one) => one.code === code && summary.test(one.summary)) && problems;
+    });
+  const readRoute = () => lab.on('shop', 'ip', 'route', 'get', lab.address('cloud'));
+  const readFilters = () => lab.on('shop', 'sysctl', '-ar', 'conf.(eth0|wwan0).rp_filter');
+  const [route, filters] = [await readRoute(), await readFilters()];
+  await site.formSwarm();
+  await site.untilOn('eth0');
+  const traffic = await startUplinkTraffic(t, site);
+
+  const repairStandby = await site.cut('wwan0', 'removed route');
+  await untilProblem('uplink_down', /standby uplink wwan0 of shop has no default route/);
+  await repairStandby();
+
+  await t.rejects(shoal('fault', 'add', 'uplink-down', 'eth7', 'shop'), /use eth0 or wwan0/);
+  await t.rejects(shoal('fault', 'add', 'uplink-down', 'eth0', 'cloud'), /lists no uplinks/);
+  await shoal('fault', 'add', 'uplink-down', 'eth0', 'shop', '--for', '10m');
+  await site.untilOn('wwan0');
+  await traffic.untilFlowing();
+  await traffic.deploy();
+  await untilProblem('uplink_backup', /shop runs on its backup uplink wwan0, because eth0 gets no/);
+  t.match(await shoal('trace', 'on-shop:80'), /cloud to shop \(uplink wwan0\)/);
+  t.equal(await readRoute(), route, "the host's own route is unchanged");
+  await shoal('fault', 'rm', '--all');
+  await site.untilOn('eth0');
+  await traffic.untilFlowing();
+
+  await Promise.all(['cloud', 'shop'].map((node) => lab.lab.stopAgent(node, 'SIGKILL')));
+  await site.cut('eth0', 'silent drop');
+  await traffic.untilFlowing();
+  t.pass('the overlay moves without any agent');
+  await Promise.all(['cloud', 'shop'].map((node) => site.startAgent(node)));
+  await untilProblem('uplink_backup', /eth0 gets no replies/);
+  await site.cut('eth0', 'carrier loss');
+  const problems = await untilProblem('uplink_backup', /eth0 is down or has no carrier/);
+  t.notMatch(JSON.stringify(problems), 'link_down', 'the node is not reported as offline');
+  await traffic.untilFlowing();
+  t.equal(traffic.countMqttSessions(), 2, 'no connection was reset');
+
+  await lab.call('shop', 'POST', '/swarm/leave');
+  t.equal(await readFilters(), filters, 'leaving restores the reverse path filter');
+});

@@ -1,0 +1,214 @@
+import t from 'tap';
+import { activeUplink, encodeUplinks } from '../../src/model/uplinks.js';
+import { seedCount } from '../support/seeds.js';
+import { type NodePlan, PathsWorld, type SimUplink } from './paths-world.js';
+
+const FRAME = Buffer.alloc(1400, 'sold ');
+const MONTH_SECONDS = 30 * 86_400;
+const seeds = (runs: number) => Array.from({ length: seedCount(runs) }, (_, i) => i + 1);
+
+const CUTS: Record<string, Partial<SimUplink>> = {
+  'carrier loss': { obstacle: 'no_carrier', dropsIn: true, dropsOut: true },
+  'a removed route': { obstacle: 'no_route', dropsOut: true },
+  'a silent drop': { dropsIn: true, dropsOut: true },
+  'an inbound drop': { dropsIn: true },
+  'an outbound drop': { dropsOut: true },
+};
+const SILENT = CUTS['a silent drop'];
+const REPAIRED = { obstacle: undefined, dropsIn: false, dropsOut: false };
+
+function site(
+  seed: number,
+  shop: NodePlan = { nat: 'port-restricted' },
+  others: Record<string, NodePlan> = { cloud: {} },
+) {
+  const world = new PathsWorld(seed, { shop: { ...shop, backup: 'symmetric' }, ...others });
+  world.run(20 + 5 * world.prng.nextFloat());
+  const links = world.node('shop').uplinks!;
+  const report = () => world.node('shop').uplinkReport!;
+  return {
+    world,
+    links,
+    report,
+    active: () => activeUplink(report()),
+    set(name: 'eth0' | 'wwan0', state: Partial<SimUplink> = REPAIRED) {
+      const { obstacle } = links[name];
+      Object.assign(links[name], state);
+      if (obstacle !== links[name].obstacle) world.step('shop', { kind: 'host-changed' });
+    },
+    /** Sends frames both ways. @returns The longest time in which one direction delivered none. */
+    gapMs(seconds: number, peer = 'cloud'): number {
+      const lastMs = new Map(['shop', peer].map((id) => [id, world.nowMs]));
+      let gapMs = 0;
+      for (let step = 0; step < seconds * 20; step++) {
+        world.send('shop', peer, FRAME);
+        world.send(peer, 'shop', FRAME);
+        world.run(0.05);
+        for (const [id, atMs] of lastMs) {
+          gapMs = Math.max(gapMs, world.nowMs - atMs);
+          if (world.node(id).frames.splice(0).length > 0) lastMs.set(id, world.nowMs);
+        }
+      }
+      return Math.round(gapMs);
+    },
+  };
+}
+
+t.test('traffic moves within 3 s of any cut, and returns without a gap', async (t) => {
+  for (const [name, cut] of Object.entries(CUTS))
+    for (const plan of [{}, { nat: 'symmetric' }, { nat: 'restricted', isMetered: true }] as const)
+      for (const seed of seeds(1)) {
+        const { world, links, set, gapMs, active } = site(seed, plan);
+        const label = `${name}, ${JSON.stringify(plan)}, seed ${seed}`;
+        const kinds = () => [world.kind('shop', 'cloud'), world.kind('cloud', 'shop')];
+        world.hasTcp = false;
+        gapMs(3);
+        const before = kinds();
+        set('eth0', cut);
+        const outageMs = gapMs(6);
+        t.ok(outageMs <= 3000 && active() === 'wwan0', `${label}: ${outageMs} ms`);
+        t.equal(world.report('cloud', 'shop').peerUplink, 'wwan0');
+        set('eth0');
+        t.ok(gapMs(28) <= 150, `${label}: the return`);
+        const { bytes } = links.wwan0;
+        gapMs(2);
+        t.same([active(), kinds(), links.wwan0.bytes - bytes], ['eth0', before, 0], label);
+      }
+});
+
+t.test('a path to another site behind NAT moves too, through a relay', async (t) => {
+  for (const nat of ['port-restricted', 'symmetric'] as const)
+    for (const seed of seeds(3)) {
+      const { world, set, gapMs } = site(seed, undefined, { cloud: {}, depot: { nat } });
+      world.hasTcp = false;
+      gapMs(2, 'depot');
+      set('eth0', SILENT);
+      const outageMs = gapMs(8, 'depot');
+      t.ok(outageMs <= 3000, `${nat}, seed ${seed}: ${outageMs} ms`);
+    }
+});
+
+t.test('stalls of up to 2 s, loss and a paused process move nothing', async (t) => {
+  for (const seed of seeds(2)) {
+    const { world, set, report } = site(seed);
+    for (let stall = 0; stall < 20; stall++) {
+      set('eth0', SILENT);
+      world.run(2);
+      set('eth0');
+      world.run(1 + world.prng.nextFloat());
+      world.nowMs += 5000;
+      world.run(1);
+    }
+    world.loss = 0.1;
+    world.run(300);
+    t.equal(report().switches, 0);
+  }
+});
+
+t.test('peers that fail, or that only one uplink loses, move nothing', async (t) => {
+  for (const seed of seeds(4)) {
+    const { world, links, report } = site(seed, undefined, { a: {}, b: {}, c: {} });
+    for (const down of ['a', 'b', 'c', 'ab', 'abc']) {
+      world.blocks = (from, to) => down.includes(from) || down.includes(to);
+      world.run(3 + 30 * world.prng.nextFloat());
+      world.blocks = () => false;
+      world.run(10);
+    }
+    for (const lost of 'abc') {
+      links.eth0.loses = (peer) => peer === lost;
+      world.run(20);
+    }
+    t.same(
+      [report().switches, encodeUplinks(report().uplinks)],
+      [0, 'eth0:working:active,wwan0:working'],
+    );
+  }
+});
+
+t.test("a peer behind the site's own router does not hide a cut", async (t) => {
+  for (const seed of seeds(4)) {
+    const world = new PathsWorld(seed, { shop: { backup: 'symmetric' }, cloud: {}, office: {} });
+    const { eth0, wwan0 } = world.node('shop').uplinks!;
+    wwan0.loses = (peer) => peer === 'office';
+    world.run(30);
+    eth0.loses = (peer) => peer !== 'office';
+    world.run(3);
+    t.equal(activeUplink(world.node('shop').uplinkReport), 'wwan0');
+  }
+});
+
+t.test('a flapping uplink is held down, but used if the backup fails', async (t) => {
+  const { world, set, report, active } = site(1);
+  for (let flap = 0; flap < 20; flap++) {
+    set('eth0', SILENT);
+    world.run(10);
+    set('eth0');
+    world.run(50);
+  }
+  t.same(
+    [report().switches, active()],
+    [5, 'wwan0'],
+    'it returned after 20 and 40 s, and then not',
+  );
+  set('wwan0', SILENT);
+  world.run(3);
+  t.equal(active(), 'eth0');
+});
+
+t.test('a broken standby is reported, and never used', async (t) => {
+  const { world, set, report, active } = site(1);
+  set('wwan0', SILENT);
+  world.run(190);
+  t.equal(encodeUplinks(report().uplinks), 'eth0:working:active,wwan0:no_reply');
+  set('eth0', SILENT);
+  world.run(60);
+  t.equal(report().switches, 0);
+  set('wwan0');
+  world.run(30);
+  t.equal(active(), 'wwan0');
+});
+
+t.test('an idle standby and an idle metered uplink stay within their budgets', async (t) => {
+  for (const state of [REPAIRED, SILENT]) {
+    const { world, links, set } = site(1, { nat: 'symmetric', isMetered: true }, { a: {}, b: {} });
+    set('wwan0', state);
+    world.run(3600);
+    links.eth0.bytes = links.wwan0.bytes = 0;
+    world.run(21_600);
+    for (const [name, { bytes }] of Object.entries(links)) {
+      const megabytes = ((bytes / 21_600) * MONTH_SECONDS) / 1e6;
+      t.ok(megabytes > 1 && megabytes < 5, `${name}: ${megabytes} MB a month`);
+    }
+  }
+});
+
+t.test('a new process stays on the backup, or finds it', async (t) => {
+  const { world, set, gapMs, active } = site(1);
+  world.hasTcp = false;
+  set('eth0', SILENT);
+  world.run(10);
+  world.restart('shop', world.save('shop'));
+  t.ok(gapMs(3) <= 250, 'with the saved state');
+  world.restart('shop');
+  t.ok(gapMs(6) <= 3000, 'without it');
+  t.equal(active(), 'wwan0');
+});
+
+t.test('random cuts always end on a working uplink', async (t) => {
+  const states = [REPAIRED, REPAIRED, ...Object.values(CUTS)];
+  for (const seed of seeds(6)) {
+    const { world, set, gapMs } = site(seed, seed % 2 ? {} : undefined, {
+      cloud: {},
+      depot: { nat: 'symmetric' },
+    });
+    const pick = () => (world.prng.chance(0.5) ? 'eth0' : 'wwan0');
+    world.hasTcp = false;
+    for (let change = 0; change < 12; change++) {
+      set(pick(), { ...REPAIRED, ...states[world.prng.nextBelow(states.length)] });
+      world.run(8 * world.prng.nextFloat());
+    }
+    set(pick());
+    world.run(25);
+    t.ok(gapMs(2) <= 250 && gapMs(2, 'depot') <= 250, `seed ${seed}`);
+  }
+});
