@@ -1,3 +1,4 @@
+import { deriveUntrustedToken } from '../model/io/untrusted-token.js';
 import { addClassicCommands, isDiscovery, joinGroup, leaveGroup } from '../tools/classic/cli.js';
 import type { AgentClient } from './client/agent-client.js';
 import type { ShoalCommand } from './command-tree.js';
@@ -95,15 +96,21 @@ async function init(flags: FlagValues<typeof INIT_FLAGS>): Promise<void> {
   if (flags.autolock) await printUnlockKey(client);
 }
 
-const readToken = async (client: AgentClient, role: 'worker' | 'manager') =>
-  (await client.get('/swarm')).JoinTokens[role === 'worker' ? 'Worker' : 'Manager'];
+type JoinRole = 'worker' | 'manager' | 'untrusted';
 
-async function printJoin(client: AgentClient, role: 'worker' | 'manager'): Promise<void> {
+async function readToken(client: AgentClient, role: JoinRole): Promise<string> {
+  const token = (await client.get('/swarm')).JoinTokens[role === 'manager' ? 'Manager' : 'Worker'];
+  return role === 'untrusted' ? deriveUntrustedToken(token) : token;
+}
+
+async function printJoin(client: AgentClient, role: JoinRole): Promise<void> {
   const token = await readToken(client, role);
   const { NodeID, NodeAddr, RemoteManagers } = (await client.get('/info')).Swarm;
   const own = RemoteManagers?.find((manager) => manager.NodeID === NodeID);
   const address = own?.Addr ?? `${NodeAddr}:${CONTROL_PORT}`;
-  console.log(`To add a ${role} to this swarm, run the following command:\n`);
+  console.log(
+    `To add ${role === 'untrusted' ? 'an untrusted worker' : `a ${role}`} to this swarm, run the following command:\n`,
+  );
   console.log(`    shoal swarm join --token ${token} ${address}\n`);
 }
 
@@ -131,11 +138,13 @@ async function leave(group: string | undefined, flags: SwarmFlags): Promise<void
 }
 
 async function joinToken(role: string, flags: SwarmFlags): Promise<void> {
-  if (role !== 'worker' && role !== 'manager')
-    throw usage(`the role must be worker or manager, not '${role}'`);
+  if (role !== 'worker' && role !== 'manager' && role !== 'untrusted')
+    throw usage(
+      `the role must be worker or manager, not '${role}'; untrusted selects the token for untrusted workers`,
+    );
   const client = createAgentClient(flags);
   if (flags.rotate) {
-    const which = role === 'worker' ? 'rotateWorkerToken' : 'rotateManagerToken';
+    const which = role === 'manager' ? 'rotateManagerToken' : 'rotateWorkerToken';
     await changeSwarm(client, (spec) => spec, which);
     if (!flags.quiet) console.log(`Successfully rotated ${role} join token.\n`);
   }
@@ -219,9 +228,9 @@ export function addSwarmCommands(program: ShoalCommand): void {
     .agentAction(leave);
   swarm
     .command('join-token')
-    .argument('<role>', 'worker or manager')
+    .argument('<role>', 'worker, manager, or untrusted for a worker that could be stolen')
     .description('Print the join command and token for new workers or managers')
-    .option('--rotate', 'replace the token; the old one becomes invalid')
+    .option('--rotate', 'replace the token; those for worker and untrusted change together')
     .option('-q, --quiet', 'print only the token')
     .agentAction(joinToken);
   addOptions(swarm.command('update'), SWARM_UPDATE_FLAGS)

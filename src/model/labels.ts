@@ -561,6 +561,13 @@ export const LABELS = {
     syntax: TEXT,
     help: 'the ssh destination at which shoal node upgrade finds the node',
   },
+  'shoal.untrusted': {
+    scopes: ['node'],
+    refusedOn: ['node'],
+    level: 11,
+    syntax: BOOLEAN,
+    help: 'limits a worker to the tasks, keys and backups of the services that are explicitly placed on it',
+  },
   'shoal.restart-grace': {
     scopes: ['node', 'agent'],
     refusedOn: ['node', 'agent'],

@@ -35,6 +35,7 @@ export const OBSTACLES = {
   noEngine: { text: 'no container engine on {nodes}' },
   plugin: { text: 'missing plugin on {nodes}' },
   constraints: { text: 'scheduling constraints not satisfied on {nodes}' },
+  untrusted: { text: 'label shoal.untrusted requires explicit placement on {nodes}' },
   device: { text: 'missing device {name} on {nodes}', shown: 'missing device on {nodes}' },
   units: {
     text: 'too few free units of {name} on {nodes}',

@@ -113,6 +113,7 @@ class Node {
     const spec = { name: 'app', labels: {}, ingress: isIngress };
     const assignments = {
       cluster: { dataPathPort: 4789 },
+      nodes: [],
       networks: [{ id: NETWORK_ID, vni: 4097, subnets: [{ subnet: '10.0.1.0/24' }], spec }],
       services: SERVICES.map((id) => ({
         id,

@@ -6,10 +6,12 @@ import type { NamedEndpoint } from '../../dataplane/names/index.js';
 import {
   type DeriveStats,
   decodeEndpointRecord,
+  type EndpointRecord,
   IncrementalTables,
   type OwnerState,
   type TablesChange,
 } from '../../dataplane/overlay/index.js';
+import { isProxy } from '../../model/https/http-routes.js';
 import { readLabel } from '../../model/labels.js';
 import type { ServiceEntry } from '../../model/service-model.js';
 import type { NetworkObject } from '../../model/swarm-model.js';
@@ -150,6 +152,7 @@ export class TablePublisher {
   readonly #services = new Map<string, ServiceEntry>();
   readonly #attachments = new Map<string, Attachment>();
   readonly #inherited = new Map<string, OwnEndpoint>();
+  readonly #untrusted = new Map<string, true>();
   #serviceList: Assignments['services'] = [];
 
   /** The networks that this node takes part in, keyed by network id. */
@@ -322,6 +325,7 @@ export class TablePublisher {
     this.#syncMembers();
     this.#syncNetworks(assignments.networks, attachments);
     this.#syncServices(assignments.services);
+    this.#syncUntrusted(assignments.nodes);
     this.#syncAttachments(attachments);
     this.#options.ingress.update({ assignments, attachments });
   }
@@ -333,6 +337,20 @@ export class TablePublisher {
       this.#options.data.set('members', id, after);
       this.#setRecordsOf(id);
     }
+  }
+
+  #syncUntrusted(nodes: Assignments['nodes']): void {
+    const rows = nodes
+      .filter(({ isUntrusted }) => isUntrusted)
+      .map(({ id }) => [id, true] as const);
+    for (const { id } of syncRows(this.#untrusted, rows)) this.#setRecordsOf(id);
+  }
+
+  /** The HTTP proxy of an untrusted node has only that node's sites, so no other node sends it clients. */
+  #withholdProxy(owner: string, record: EndpointRecord): EndpointRecord {
+    if (!this.#untrusted.has(owner)) return record;
+    const { labels = {} } = this.#services.get(record.service?.id ?? '') ?? {};
+    return isProxy(labels) ? { ...record, state: 'starting' } : record;
   }
 
   #setRecordsOf(owner: string): void {
@@ -388,6 +406,8 @@ export class TablePublisher {
       this.#setService(id, affected);
       this.#reserves.setTrial(id, after?.reserveVersion);
       for (const one of this.#followers) one.setService(before, after);
+      if (before === undefined && isProxy(after?.labels ?? {}))
+        for (const owner of this.#untrusted.keys()) this.#setRecordsOf(owner);
     }
     this.#options.checks.update();
   }
@@ -433,7 +453,10 @@ export class TablePublisher {
     const id = `${networkId} ${owner} ${key}`;
     const decoded = value && decodeEndpointRecord(value);
     if (isNew && decoded) paths.noteRecord(owner, decoded);
-    const record = decoded?.networkId === networkId ? paths.adapt(owner, decoded) : undefined;
+    const record =
+      decoded?.networkId === networkId
+        ? paths.adapt(owner, this.#withholdProxy(owner, decoded))
+        : undefined;
     if (value !== undefined && record === undefined) this.#malformed.add(id);
     else this.#malformed.delete(id);
     for (const one of this.#followers) one.setEndpoint(id, record, false);

@@ -25,6 +25,7 @@ const RULES = [
   ['read', /^POST \/(?:exec\/[^/]+\/(?:start|resize|signal)|containers\/[^/]+\/(?:resize|wait))$/],
   ['read', /^POST \/(?:images\/(?:blob|missing)|bench\/(?:control|endpoint|trial)|session)$/],
   ['read', /^POST \/ssh-login$/],
+  ['read', /^\w+ \/backup\/transit$/],
   // These only read.
   ['read', /^POST \/stacks\/[^/]+\/check$/],
   ['read', /^POST \/(?:swarm-flows|rebalance\/plan|snapshot\/inspect|discovery\/list|auth)$/],

@@ -7,6 +7,7 @@ import {
   PUBLIC_KEY_LEVEL,
 } from '../../model/access.js';
 import type { NodeId, NodeObject, NodeSpec } from '../../model/swarm-model.js';
+import { UNTRUSTED_MARK } from '../../model/untrusted.js';
 import {
   type CaServerBackend,
   type CaState,
@@ -42,9 +43,10 @@ export function caBackend(group: ManagerGroup): CaServerBackend {
       const validity = { atMs: group.nowMs(), lifeMs: group.cluster.spec.nodeCertExpiryMs };
       return issueCertificate(group.ca, { nodeId, role, publicKey, clusterId, ...validity });
     },
-    admit: async (role, peerId, registration, remoteAddress) => {
+    admit: async (role, peerId, registration, remoteAddress, isUntrusted) => {
       const trust = await publicTrust(group.ca);
-      const node = { id: newId<NodeId>(), role, peerId, state: 'unknown' } as const;
+      const labels = isUntrusted ? UNTRUSTED_MARK : {};
+      const node = { id: newId<NodeId>(), role, peerId, labels, state: 'unknown' } as const;
       const { id } = await group.propose(nodeCreation(node, registration, remoteAddress, trust));
       log.info({ node: id, role, remoteAddress }, 'node joined');
       const row = replica.state.row('node', id);
@@ -101,17 +103,19 @@ export async function issueOwnIdentity(
 
 /** Returns the command that adds a node to the swarm. */
 export function nodeCreation(
-  node: Pick<NodeObject, 'id' | 'state' | 'peerId' | 'manager'> & Pick<NodeSpec, 'role'>,
+  node: Pick<NodeObject, 'id' | 'state' | 'peerId' | 'manager'> &
+    Pick<NodeSpec, 'role'> &
+    Partial<Pick<NodeSpec, 'labels'>>,
   registration: NodeRegistration,
   remoteAddress: string,
   trust: Parameters<typeof trustOf>[0],
 ): CommandBody {
-  const { id, role, state, ...rest } = node;
+  const { id, role, state, labels = {}, ...rest } = node;
   return {
     kind: 'node_create',
     node: {
       id,
-      spec: { name: '', labels: {}, role, availability: registration.availability },
+      spec: { name: '', labels, role, availability: registration.availability },
       description: { ...registration.description, ...trustOf(trust) },
       state,
       stateMessage: '',

@@ -12,6 +12,8 @@ export interface ManagerHooks {
    * @throws SwarmError `SWARM_INVALID`.
    */
   checkService?(spec: ServiceSpec, stored: Labels): void;
+  /** Returns warnings for the client that is about to write this spec. */
+  warnOfService?(spec: ServiceSpec, stored: Labels): readonly string[];
   /** Returns commands that precede the creation of a service, in one transaction with it. */
   beforeCreate?(spec: ServiceSpec): readonly CommandBody[];
   /** Returns the certificates that a node with these tasks gets with its assignments. */

@@ -65,6 +65,7 @@ import type {
   ServiceUpdate,
 } from '../../model/swarm-requests.js';
 import { writeReason } from '../../model/task-reasons.js';
+import { isTrustedWith } from '../../model/untrusted.js';
 import { VERDICT_LEVEL } from '../../model/updates/verdict.js';
 import { Dispatcher, type MembershipState, refuseExpired } from '../dispatch/index.js';
 import { NotLeader } from '../forward/index.js';
@@ -546,11 +547,18 @@ export class Manager {
       ...(turn && { turn }),
     };
     const before = this.#features.flatMap((feature) => feature.beforeCreate?.(spec) ?? []);
-    const warnings = movedVipWarnings(this.#state, spec);
+    const warnings = this.#warningsFor(spec, {});
     const id = await this.#propose(
       before.length > 0 ? { kind: 'transaction', commands: [...before, create] } : create,
     );
     return this.#answerFor(id, warnings);
+  }
+
+  #warningsFor(spec: ServiceSpec, stored: ServiceSpec['labels']): string[] {
+    return [
+      ...movedVipWarnings(this.#state, spec),
+      ...this.#features.flatMap((feature) => feature.warnOfService?.(spec, stored) ?? []),
+    ];
   }
 
   /** @throws SwarmError as `createService`, and `SWARM_NOT_FOUND`, `SWARM_OUT_OF_SEQUENCE`. */
@@ -571,7 +579,7 @@ export class Manager {
     const { labels = {} } = this.service(id)?.spec ?? {};
     if (!rollback) for (const feature of this.#features) feature.checkService?.(spec, labels);
     const applied = rollback ? this.service(id)?.previousSpec : spec;
-    const warnings = applied && movedVipWarnings(this.#state, applied);
+    const warnings = applied && this.#warningsFor(applied, labels);
     await this.#propose({
       kind: 'service_update',
       id: id as ServiceId,
@@ -670,10 +678,14 @@ export class Manager {
     return this.service(id)?.job?.iteration ?? 0;
   }
 
-  /** Returns whether a node satisfies the constraints of a spec. */
-  isAllowed(nodeId: string, { placement }: ServiceSpec['task']): boolean {
+  /** Returns whether a node satisfies the constraints of a spec, and is trusted with it. */
+  isAllowed(nodeId: string, task: ServiceSpec['task']): boolean {
     const node = this.#state.row('node', nodeId);
-    return node !== undefined && satisfiesAll(node, placement?.constraints ?? []);
+    return (
+      node !== undefined &&
+      satisfiesAll(node, task.placement?.constraints ?? []) &&
+      isTrustedWith(node, task)
+    );
   }
 
   pins(): ServicePins[] {

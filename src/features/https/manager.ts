@@ -5,12 +5,13 @@ import { readLabel } from '../../model/labels.js';
 import { NAMESPACE_LABEL, type ServiceSpec, type TaskObject } from '../../model/service-model.js';
 import { invalidRequest } from '../../model/swarm-error.js';
 import type { Labels } from '../../model/swarm-model.js';
+import { warnOfKeySpread } from './core/key-spread.js';
 import { findLevelFault, findManagedProxy } from './core/managed-proxy.js';
 import { HostCertificates } from './manager/host-certificates.js';
 import { LeaderCertificates } from './manager/leader-certificates.js';
 import {
   checkOwnCertificate,
-  listProxyCertificates,
+  listNodeCertificates,
   readAccounts,
 } from './manager/own-certificates.js';
 import { ProxyReconciler } from './manager/proxy-reconciler.js';
@@ -22,6 +23,8 @@ export const httpsOnManager: ManagerFeature = (manager, wake) =>
 /** The manager's side of HTTPS: validates service labels, and assigns certificates to proxy tasks. */
 export class HttpsManager implements ManagerHooks {
   readonly certificates: HostCertificates;
+  /** Set by the agent, which knows the paths to other nodes. */
+  listNatPeers: () => readonly string[] = () => [];
   readonly #manager: ManagerParts;
   readonly #proxy: ProxyReconciler;
   readonly #orders: LeaderCertificates;
@@ -49,6 +52,10 @@ export class HttpsManager implements ManagerHooks {
     if (ofLevel !== undefined) throw invalidRequest(ofLevel);
   }
 
+  warnOfService(spec: ServiceSpec, stored: Labels): string[] {
+    return warnOfKeySpread(this.state, spec, stored, this.listNatPeers);
+  }
+
   /** The user's own proxy takes the place of Shoal's, which may have its ports. */
   beforeCreate({ labels }: ServiceSpec): CommandBody[] {
     const managed = isProxy(labels) ? findManagedProxy(this.state) : undefined;
@@ -56,7 +63,8 @@ export class HttpsManager implements ManagerHooks {
   }
 
   assignCertificates(tasks: readonly TaskObject[]) {
-    return tasks.some(isProxyTask) ? listProxyCertificates(this.state) : [];
+    const nodeId = tasks.find(isProxyTask)?.nodeId;
+    return nodeId === undefined ? [] : listNodeCertificates(this.state, nodeId);
   }
 
   settle(): Promise<void> {

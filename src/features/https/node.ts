@@ -15,7 +15,9 @@ import { REPLAY_PATH, replayRequest, replayResponse } from './wire/replay.js';
 export const httpsOnNode: NodeFeature = {
   open({ config, node, nodes, log, gatherFacts }) {
     let own: ProxyRequests | undefined;
-    node.onManager((manager) =>
+    node.onManager((manager) => {
+      manager.feature(HttpsManager).listNatPeers = () =>
+        node.active?.paths.list().flatMap((path) => (path.cause === 'nat' ? path.node : [])) ?? [];
       manager.feature(HttpsManager).watchUpdates({
         async countErrors(nodeId, updates) {
           if (nodeId === manager.group.nodeId) return own?.countErrors(updates) ?? [];
@@ -29,8 +31,8 @@ export const httpsOnNode: NodeFeature = {
           const response = await askAgent(nodes.upstream(nodeId), request, replayResponse);
           return typeof response === 'string' ? undefined : response.failures;
         },
-      }),
-    );
+      });
+    });
     return {
       routes: [
         ...certificateRoutes(node),

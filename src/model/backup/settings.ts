@@ -61,19 +61,31 @@ function findAccessError({ repository, s3, ssh }: z.output<typeof accessFields>)
   return kind !== 'sftp' && ssh ? '--ssh-key applies only to an SFTP repository' : undefined;
 }
 
-export const accessSchema = accessFields.superRefine((access, context) => {
+function checkAccess(access: z.output<typeof accessFields>, context: z.RefinementCtx): void {
   const message = findAccessError(access);
   if (message !== undefined) context.addIssue({ code: 'custom', message });
-});
+}
+
+export const accessSchema = accessFields.superRefine(checkAccess);
 export type RepositoryAccess = Parsed<typeof accessSchema>;
 
 export const NODE_PASSWORD_PREFIX = 'shoal-node-';
 
+/** Parses the location that an untrusted node gets instead of the real one: a transit repository on a manager (ADR 100). */
+export function parseTransit(repository: string) {
+  const [, managerId, id] = /^transit:(\w{1,64})\/(\w{1,64})$/.exec(repository) ?? [];
+  return managerId && id ? { managerId, id } : undefined;
+}
+
 /** Requests between nodes never carry the user's password, which also decrypts the swarm's state. */
-export const nodeAccessSchema = accessSchema.refine(
-  ({ password }) => password.startsWith(NODE_PASSWORD_PREFIX),
-  "a node accepts only the derived node password: configure backups with 'shoal backup setup'",
-);
+export const nodeAccessSchema = accessFields
+  .superRefine((access, context) => {
+    if (parseTransit(access.repository) === undefined) checkAccess(access, context);
+  })
+  .refine(
+    ({ password }) => password.startsWith(NODE_PASSWORD_PREFIX),
+    "a node accepts only the derived node password: configure backups with 'shoal backup setup'",
+  );
 
 export const KEEP_RULES = ['last', 'hourly', 'daily', 'weekly', 'monthly'] as const;
 export const VERIFY_MODES = ['full', 'sample', 'rotate'] as const;

@@ -7,6 +7,8 @@ import { unfinished, usage } from '../../cli/error.js';
 import type { SocketFlags } from '../../cli/flags.js';
 import { formatTable } from '../../cli/output.js';
 import { askUser } from '../../cli/prompt.js';
+import { deriveUntrustedToken } from '../../model/io/untrusted-token.js';
+import { hasUntrustedMark, UNTRUSTED_MARK } from '../../model/untrusted.js';
 import { counted } from '../health/problems/index.js';
 import { AddressPlan } from './address-plan.js';
 import {
@@ -22,6 +24,7 @@ import {
   countPromotions,
   findUnready,
   isManagerNode,
+  limitPromotions,
   listManagerAddresses,
   nodeName,
   planEncryption,
@@ -36,7 +39,7 @@ import { findSwarm, Swarm } from './swarm.js';
 
 type AddFlags = RolloutFlags &
   RebuildFlags &
-  SocketFlags<'requireEncryption' | 'installEngine', 'managers' | 'advertiseAddr'>;
+  SocketFlags<'requireEncryption' | 'installEngine' | 'untrusted', 'managers' | 'advertiseAddr'>;
 
 const REPEAT = 'correct that, and repeat the command';
 
@@ -53,7 +56,14 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   const existing = access
     ? findRebuiltSwarm(hosts)
     : await findSwarm(rollout, flags, destinations, hosts);
+  if (flags.untrusted && existing === undefined)
+    throw usage('--untrusted needs an existing swarm: add its managers first, or set SHOAL_HOST');
   const nodes = (await existing?.nodes()) ?? [];
+  for (const host of hosts)
+    if (flags.untrusted && host.agent?.isManager)
+      rollout.object(host.name, [
+        'is a manager, which cannot be untrusted: name it in SHOAL_HOST instead',
+      ]);
   checkHosts(rollout, hosts, nodes);
   const empty = hosts.filter(({ agent }) => agent === undefined);
   const newer = nodes.find((one) => compareReleases(versionOf(one), rollout.release) > 0);
@@ -64,7 +74,7 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   const needs = rollout.findNeeds(empty);
 
   const first = existing === undefined ? hosts[0] : undefined;
-  const promoted = chooseManagers(hosts, first, nodes, wantedManagers);
+  const promoted = flags.untrusted ? [] : chooseManagers(hosts, first, nodes, wantedManagers);
   const probers = [...new Set([...(existing?.host ? [existing.host] : []), ...hosts])];
   const encryptionState = await (existing?.readEncryption(hosts, nodes) ?? 'new');
   if (!hosts.every(isMember)) await rollout.each(probers, (host) => host.detectNat());
@@ -112,8 +122,16 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   const swarm =
     rebuild?.swarm ?? existing ?? (await createSwarm(rollout, first as Host, addresses));
   if (encryption.isRequired) await changeEncryption(swarm.client, { required: true, networks: [] });
-  await joinSwarm(rollout, swarm, hosts, addresses, rebuild && { Availability: 'pause' });
-  await promote(rollout, swarm, promoted, probers);
+  const untrusted = flags.untrusted ? hosts : (rebuild?.listUntrustedHosts() ?? []);
+  await joinSwarm(
+    rollout,
+    swarm,
+    hosts,
+    addresses,
+    untrusted,
+    rebuild && { Availability: 'pause' },
+  );
+  await promote(rollout, swarm, limitPromotions(promoted, untrusted), probers);
   await installSshKeys(swarm, hosts, (line) => rollout.progress.event(line));
   if (rebuild) {
     // The remedies for a replica that is not restored must reach the new managers.
@@ -127,7 +145,9 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   await conclude(rollout, swarm, hosts);
 }
 
-function parseFlags({ managers, advertiseAddr }: AddFlags) {
+function parseFlags({ managers, advertiseAddr, untrusted, restore }: AddFlags) {
+  if (untrusted && (managers ?? restore) !== undefined)
+    throw usage('--untrusted adds only workers: use --managers or --restore in a separate command');
   if (managers !== undefined && !/^[1357]$/.test(managers.trim()))
     throw usage(`--managers must be 1, 3, 5 or 7, not '${managers}'`);
   const wantedAddresses = advertiseAddr === undefined ? undefined : parseBindTo(advertiseAddr);
@@ -157,7 +177,10 @@ function chooseManagers(
   wanted: number | undefined,
 ): Host[] {
   const managers = nodes.filter(isManagerNode).map(({ ID }) => ID);
-  const candidates = hosts.filter((one) => one !== first && !managers.includes(one.nodeId));
+  const untrusted = nodes.filter(({ Spec }) => hasUntrustedMark(Spec.Labels)).map(({ ID }) => ID);
+  const candidates = hosts.filter(
+    (one) => one !== first && ![...managers, ...untrusted].includes(one.nodeId),
+  );
   const present = Math.max(managers.length, 1);
   const count = countPromotions(present, candidates.length, wanted);
   if (count !== undefined) return candidates.slice(0, count);
@@ -220,16 +243,24 @@ async function joinSwarm(
   swarm: Swarm,
   hosts: readonly Host[],
   addresses: AddressPlan,
+  untrusted: readonly Host[],
   options: { readonly Availability: string } | undefined,
 ): Promise<void> {
-  const JoinToken = (await swarm.client.get('/swarm')).JoinTokens.Worker;
+  for (const { nodeId } of untrusted.filter(isMember))
+    await swarm.updateNode(nodeId, (spec) => ({
+      ...spec,
+      Labels: { ...spec.Labels, ...UNTRUSTED_MARK },
+    }));
+  const workerToken = (await swarm.client.get('/swarm')).JoinTokens.Worker;
   const RemoteAddrs = listManagerAddresses(await swarm.nodes());
   await rollout.each(
     hosts.filter((host) => !isMember(host)),
     async (host) => {
       const AdvertiseAddr = addresses.advertised.get(host);
+      const isUntrusted = untrusted.includes(host);
+      const JoinToken = isUntrusted ? deriveUntrustedToken(workerToken) : workerToken;
       await host.enterSwarm('join', { AdvertiseAddr, RemoteAddrs, JoinToken, ...options }, rollout);
-      rollout.progress.event(`${host.name}: joined`);
+      rollout.progress.event(`${host.name}: joined${isUntrusted ? ' as an untrusted worker' : ''}`);
     },
   );
   rollout.stopAtObstacles(REPEAT);

@@ -21,6 +21,10 @@ export function addSetupCommands(node: ShoalCommand): void {
     .description('Install Shoal on hosts by ssh, and create a swarm of them or add them to one')
     .option('--managers <n>', 'managers that the swarm should have: 1, 3, 5 or 7 (default: 3)')
     .option(
+      '--untrusted',
+      'add workers that get only the services that are explicitly placed on them',
+    )
+    .option(
       '--advertise-addr <list>',
       "interfaces, subnets or addresses among which each host's address is chosen",
     )

@@ -14,6 +14,7 @@ import type {
 } from '../../features/backup/restore/wire/requests.js';
 import type { RepositoryAccess } from '../../model/backup/settings.js';
 import { ROTATION_ADVICE } from '../../model/snapshot-file.js';
+import { hasUntrustedMark } from '../../model/untrusted.js';
 import type { AddressPlan } from './address-plan.js';
 import { hostnameOf } from './core/checks.js';
 import type { Host } from './host.js';
@@ -81,6 +82,10 @@ export class Rebuild {
       `Found backup ${backup} of swarm ${id}, taken at ${new Date(atMs).toISOString()}`,
     );
     const rebuild = new Rebuild(parts, former);
+    if (rebuild.listUntrustedHosts().includes(first))
+      throw usage(
+        `${first.name} would replace an untrusted node, so it cannot be a manager: name a trusted host first`,
+      );
     if (!flags.force) await rebuild.#requireLost();
     await callStep(first, {
       step: 'state',
@@ -175,14 +180,27 @@ export class Rebuild {
     return starting && `${starting.Spec.Name} is not running all its tasks`;
   }
 
-  #chooseSuccessors() {
-    const { rollout, hosts, addresses } = this.#parts;
+  /** The successor of an untrusted node joins as one. */
+  listUntrustedHosts(): Host[] {
+    return [...this.#matchHosts()].flatMap(([{ labels }, { host }]) =>
+      hasUntrustedMark(labels) ? host : [],
+    );
+  }
+
+  #matchHosts() {
+    const { hosts, addresses } = this.#parts;
     const named = hosts.map((host) => ({
+      host,
       id: host.nodeId,
       hostname: hostnameOf(host),
       address: addresses.advertised.get(host) ?? '',
     }));
-    const successors = matchHosts(this.#former.nodes, named);
+    return matchHosts(this.#former.nodes, named);
+  }
+
+  #chooseSuccessors() {
+    const { rollout } = this.#parts;
+    const successors = this.#matchHosts();
     for (const node of this.#former.nodes) {
       const { hostname } = successors.get(node) ?? {};
       rollout.progress.event(

@@ -30,6 +30,7 @@ class Inputs {
   networks = NETWORKS.map(networkOf);
   topics = NETWORKS;
   services: object[] = [];
+  nodes: object[] = [];
   readonly tasks = [];
   readonly members = new Map([
     ['b', 'alive'],
@@ -302,3 +303,20 @@ for (const owner of ['me', 'b'])
     inputs.members.set('c', 'dead');
     t.equal(publish('ready'), 'ready,ready,ready', "the successor's host is lost");
   });
+
+t.test("only the HTTP proxy of an untrusted node gets no other node's clients", async (t) => {
+  for (const isProxy of [true, false]) {
+    const inputs = new Inputs();
+    const labels = { 'shoal.http.proxy': String(isProxy) };
+    inputs.services = [{ id: 'web', name: 'web', labels, networks: [], virtualIps: [], ports: [] }];
+    inputs.write('ingress', 'b', 1);
+    const { publisher, outputs } = open(t, inputs);
+    for (const isUntrusted of [true, false]) {
+      inputs.nodes = [{ id: 'b', isUntrusted }];
+      publisher.publish();
+      t.strictSame(outputs().backends, [
+        `ingress-b-1 ${isProxy && isUntrusted ? 'starting' : 'ready'}`,
+      ]);
+    }
+  }
+});

@@ -183,3 +183,14 @@ t.test('a name is not reported as served while errors hold its update', async (t
   t.equal(during({ hold: 'wait' }), 'https unserved why');
   t.equal(during({}), 'https served');
 });
+
+t.test("an untrusted node's proxy is compared with its own sites", async (t) => {
+  const { nodeId = '' } = makeTask('running', 100);
+  const limitTo = (...hosts: string[]) => ({
+    limited: new Map([[nodeId, { hosts: new Set(hosts), digest: ['own', 'own'] }]]),
+  });
+  const own = caddy({ digest: ['own', 'own'] });
+  t.equal(stateOf(factsOf(own, limitTo(ROUTE.host))), 'https served');
+  t.match(stateOf(factsOf(caddy(), limitTo(ROUTE.host))), 'changing');
+  t.match(stateOf(factsOf(own, limitTo())), 'unserved the proxy runs only on untrusted nodes');
+});

@@ -82,6 +82,10 @@ t.test('a worker keeps built images only beside a single manager', async (t) => 
   t.strictSame(holders(single), ['m1', 'w3']);
   t.strictSame(holders(stateOf({ m1: {}, m2: {}, ...workers })), ['m1', 'm2']);
   t.ok(mayHave(single, 'w3', BUILT));
+  const marked = stateOf({ m1: {}, w3: {}, w4: {} });
+  Object.assign(marked.all.nodes[1]?.spec ?? {}, { labels: { 'shoal.untrusted': 'true' } });
+  t.strictSame(holders(marked), ['m1', 'w4']);
+  t.notOk(mayHave(marked, 'w3', BUILT));
   t.notOk(mayHave(single, 'w3', `app@${digestOf('manifest')}`));
   t.notOk(mayHave(single, 'w4', BUILT));
 });

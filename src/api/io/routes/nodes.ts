@@ -1,5 +1,6 @@
 import { labelWarnings } from '../../../model/label-problems.js';
 import type { NodeView } from '../../../model/swarm-model.js';
+import { isUntrusted } from '../../../model/untrusted.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { parseFilters } from '../../core/filters.js';
 import { flagOf, requestedVersion } from '../../core/parameters.js';
@@ -9,6 +10,9 @@ import { nodeJson } from '../../wire/node-json.js';
 import { readNodeSpec } from '../../wire/swarm-requests.js';
 import { changingRoute, empty, json, type Route, readingRoute } from '../call.js';
 import { updateSpec } from '../spec-update.js';
+
+const MARKED_LATE =
+  'tasks that no constraint places on this node will leave it; if its disk may still have the worker join token, TLS keys, secrets or backup credentials from before, replace those';
 
 export function nodeRoutes(backend: ApiBackend): Route[] {
   const find = (ref: string): NodeView => findSwarmNode(backend, ref);
@@ -27,14 +31,16 @@ export function nodeRoutes(backend: ApiBackend): Route[] {
       const spec = readNodeSpec(await call.body());
       const version = requestedVersion(call.query, 'node');
       const manager = requireManager(backend);
-      const { id } = find(call.param('id'));
+      const before = find(call.param('id'));
+      const { id } = before;
       await updateSpec(
         backend,
         version,
         () => manager.nodes().find((node) => node.id === id),
         (current) => manager.updateNode(id, current, spec),
       );
-      call.warn(labelWarnings('node', spec.labels));
+      const isMarked = isUntrusted({ spec }) && !isUntrusted(before);
+      call.warn([...labelWarnings('node', spec.labels), ...(isMarked ? [MARKED_LATE] : [])]);
       return empty();
     }),
   ];

@@ -36,6 +36,7 @@ import type {
   TaskId,
 } from '../../../model/swarm-model.js';
 import { isLegacy } from '../../../model/trust.js';
+import { isUntrusted } from '../../../model/untrusted.js';
 import { isRollingBack } from '../../../model/update-config.js';
 import type { GossipKeyText } from '../../wire/model.js';
 import type { AssignmentsChange, ClusterFacts, NodeEntry, TableChange } from '../wire/messages.js';
@@ -100,6 +101,7 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
     ...(isMetered(node.description.engineLabels) && { isMetered: true }),
     ...(levelOf(node.description) >= DATA_PROCESS_LEVEL && { hasDataProcess: true }),
     ...(isLegacy(node) && { isLegacy: true }),
+    ...(isUntrusted(node) && { isUntrusted: true }),
   };
   const kept = before !== undefined && same(before, entry) ? before : entry;
   entries.set(node, kept);

@@ -327,6 +327,12 @@ export class Dispatcher {
       const row = (after ?? before) as KeyedAttachment | undefined;
       if (row !== undefined) this.#outdatedOwn.add(row.nodeId);
     }
+    // The certificates of an untrusted node depend on its labels, and on the services' constraints.
+    if (table === 'node' && after !== undefined && specOf(before) !== specOf(after))
+      this.#outdatedOwn.add((after as NodeObject).id);
+    if (table === 'service' && siteSpecOf(before) !== siteSpecOf(after))
+      for (const nodeId of this.#sessions.keys())
+        if (this.#shared.nodes.get(nodeId)?.isUntrusted) this.#outdatedOwn.add(nodeId);
     // Resend an updated secret: its labels control whether nodes may save it to disk.
     const isRelabelled = table === 'secret' && before !== undefined && after !== undefined;
     const isRerouted = table === 'service' && routingOf(before) !== routingOf(after);
@@ -676,6 +682,11 @@ function routingOf(row: unknown): string | undefined {
   const values = ['certificate', 'auth', 'host', 'redirect', 'path'].map(read);
   return JSON.stringify([labels[NAMESPACE_LABEL], values]);
 }
+
+const specOf = (row: unknown) => (row as NodeObject | ServiceObject | undefined)?.spec;
+
+const siteSpecOf = (row: unknown) =>
+  !isHidden(row) && specOf(row)?.labels['shoal.http.host'] !== undefined && specOf(row);
 
 const chainOf = (row: unknown) => (row as CertificateRow | undefined)?.issued?.chainPem;
 

@@ -120,6 +120,7 @@ const nodeEntrySchema = z.object({
   hasDataProcess: z.boolean().exactOptional(),
   /** The node says that its release cannot sign its claims. This must relax only what protects that node itself. */
   isLegacy: z.literal(true).exactOptional(),
+  isUntrusted: z.boolean().exactOptional(),
 });
 
 export type NodeEntry = Parsed<typeof nodeEntrySchema>;

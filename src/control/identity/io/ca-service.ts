@@ -2,6 +2,7 @@ import { createHash, timingSafeEqual } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import { addCount } from '../../../base/collections.js';
 import type { Logger } from '../../../base/logger.js';
+import { deriveUntrustedToken } from '../../../model/io/untrusted-token.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
 import { digestsOf } from '../../transport/certificates.js';
@@ -54,6 +55,7 @@ export interface CaServerBackend {
     peerId: string,
     registration: NodeRegistration,
     remoteAddress: string,
+    isUntrusted: boolean,
   ): Promise<{ readonly nodeId: NodeId; readonly role: NodeRole }>;
   /** Returns `undefined` if the node does not exist. */
   member(node: NodeId): Promise<CaMember | undefined>;
@@ -219,7 +221,8 @@ export class CaServer {
     const tokens = backend.joinTokens();
     const worker = sameText(token, tokens.worker);
     const manager = sameText(token, tokens.manager);
-    if (!worker && !manager)
+    const untrusted = sameText(token, deriveUntrustedToken(tokens.worker));
+    if (!worker && !manager && !untrusted)
       throw new Refused(
         'wrong_token',
         new SwarmError(
@@ -233,6 +236,7 @@ export class CaServer {
       peerIdOf(publicKey),
       registration,
       remoteAddress,
+      untrusted,
     );
     const reply = await this.#certificate(nodeId, role, publicKey);
     this.#counts.joins++;

@@ -2,6 +2,7 @@ import { addCount } from '../../../base/collections.js';
 import { isUnplugged, listReservedUnits } from '../../../model/devices.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
 import type { GenericResource, NodeObject, TaskId } from '../../../model/swarm-model.js';
+import { isTrustedWith } from '../../../model/untrusted.js';
 import { isActive } from './node-load.js';
 import { satisfiesAll } from './outdated.js';
 import type { View } from './view.js';
@@ -21,8 +22,8 @@ export function noncompliantTasks(view: View, node: NodeObject): readonly TaskId
   tasks.sort((a, b) => a.createdAtMs - b.createdAtMs || a.version - b.version);
   for (const task of tasks) {
     // The service's present constraints: changing only these does not replace its tasks.
-    const { placement } = view.service(task.serviceId)?.spec.task ?? task.spec;
-    const constraints = placement?.constraints ?? [];
+    const present = view.service(task.serviceId)?.spec.task ?? task.spec;
+    const constraints = present.placement?.constraints ?? [];
     const reserved = task.spec.resources?.reservations ?? {};
     const { nanoCpus: cpus = 0, memoryBytes: bytes = 0 } = reserved;
     const units = listReservedUnits(task);
@@ -31,6 +32,7 @@ export function noncompliantTasks(view: View, node: NodeObject): readonly TaskId
       .map(toAmount);
     if (
       !satisfiesAll(node, constraints) ||
+      !isTrustedWith(node, present, task.serviceLabels) ||
       isUnplugged(node, task.spec) ||
       cpus > nanoCpus ||
       bytes > memoryBytes ||

@@ -15,6 +15,7 @@ import {
 import type { NetworkId, NodeObject } from '../../../model/swarm-model.js';
 import { joinObstacles, writeObstacle } from '../../../model/task-reasons.js';
 import { TEMPLATES_LEVEL } from '../../../model/template-level.js';
+import { isTrustedWith } from '../../../model/untrusted.js';
 import { chooseUnits } from './devices.js';
 import { hostPortsOf, type NodeLoad } from './node-load.js';
 
@@ -85,6 +86,10 @@ export function filtersOf(task: TaskObject, scope: FilterScope): readonly Filter
       fits: ({ node }) => constraints.every((constraint) => satisfies(node, constraint)),
       explain: writeObstacle('constraints'),
     });
+  filters.push({
+    fits: ({ node }) => isTrustedWith(node, task.spec, task.serviceLabels),
+    explain: writeObstacle('untrusted'),
+  });
   const devices = readDevices(task.spec);
   for (const name of devices.names)
     filters.push({

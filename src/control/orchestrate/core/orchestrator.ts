@@ -21,6 +21,7 @@ import { entryOf } from '../../../base/collections.js';
 import type { Core } from '../../../base/core.js';
 import type { Prng } from '../../../base/prng.js';
 import { isUnplugged } from '../../../model/devices.js';
+import { isManagedProxy } from '../../../model/https/http-routes.js';
 import {
   compareTaskStates,
   isTerminal,
@@ -228,6 +229,11 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
           this.#traffic.delete(id);
         this.#markDirty(id, nowMs);
         if (change.before?.spec !== change.after?.spec) this.#shouldSchedule = true;
+        // The sites decide on which untrusted nodes the proxy runs.
+        if ([change.before, change.after].some((one) => one && hasHostName(one.spec)))
+          for (const other of this.#global)
+            if (isManagedProxy(this.#view.service(other)?.spec.labels ?? {}))
+              this.#dirty.add(other);
         return;
       }
       case 'pin':

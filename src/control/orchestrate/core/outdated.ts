@@ -4,6 +4,7 @@ import { isUnplugged } from '../../../model/devices.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import type { NodeObject } from '../../../model/swarm-model.js';
 import { readSocketRights } from '../../../model/task-socket.js';
+import { isTrustedWith } from '../../../model/untrusted.js';
 import { chooseOverlapMs, resolveUpdate } from '../../../model/update-config.js';
 import type { Draft } from './draft.js';
 
@@ -52,10 +53,14 @@ export function hasTakenOver({ service, nowMs }: Draft, task: TaskObject): boole
   return task.status.state === 'running' && takeoverMs <= nowMs && isSame(task.spec, spec.task);
 }
 
-/** Returns whether the node satisfies the service's present constraints, and has not lost one of its devices. */
+/** Returns whether the node satisfies the service's present constraints, is trusted with it, and has not lost one of its devices. */
 export function isAllowed({ service }: Pick<Draft, 'service'>, node: NodeObject): boolean {
-  const { task } = service.spec;
-  return satisfiesAll(node, task.placement?.constraints ?? []) && !isUnplugged(node, task);
+  const { task, labels } = service.spec;
+  return (
+    satisfiesAll(node, task.placement?.constraints ?? []) &&
+    isTrustedWith(node, task, labels) &&
+    !isUnplugged(node, task)
+  );
 }
 
 export function satisfiesAll(node: NodeObject, texts: readonly string[]): boolean {

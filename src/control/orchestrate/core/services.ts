@@ -1,5 +1,7 @@
+import { isManagedProxy } from '../../../model/https/http-routes.js';
 import { isTerminal, type TaskObject } from '../../../model/service-model.js';
-import type { NodeId, TaskId } from '../../../model/swarm-model.js';
+import type { NodeId, NodeObject, TaskId } from '../../../model/swarm-model.js';
+import { isUntrusted, listPlacedSites } from '../../../model/untrusted.js';
 import { mayOutliveRun } from './cut-off.js';
 import { offersDevices } from './devices.js';
 import type { Draft, TaskOptions } from './draft.js';
@@ -62,6 +64,13 @@ function* inFillOrder(draft: Draft, vacant: ReadonlyMap<SlotKey, readonly TaskOb
   for (let slot = 1; ; slot++) yield slot;
 }
 
+/** An untrusted node without sites gets no HTTP proxy, so its published ports lead to the proxies that have all sites. */
+function needsTask(draft: Draft, node: NodeObject): boolean {
+  if (isInvalid(node) || !isAllowed(draft, node)) return false;
+  if (!isUntrusted(node) || !isManagedProxy(draft.service.spec.labels)) return true;
+  return listPlacedSites(node, draft.scope.view.services()).length > 0;
+}
+
 /** Runs one task on each node that satisfies the constraints. */
 export function reconcileGlobal(draft: Draft): ReadonlySet<TaskId> {
   const { view } = draft.scope;
@@ -71,7 +80,7 @@ export function reconcileGlobal(draft: Draft): ReadonlySet<TaskId> {
       // A removed node needs no task history.
       if (node === undefined) draft.desire(task, 'remove');
       else if (!isWanted(task) || draft.kept.has(task.id)) continue;
-      else if (isInvalid(node) || !isAllowed(draft, node)) draft.desire(task, 'shutdown');
+      else if (!needsTask(draft, node)) draft.desire(task, 'shutdown');
       else if (!isTerminal(task.status.state)) continue;
       else if (node.spec.availability === 'pause') draft.desire(task, 'shutdown');
       else restart(draft, task, rows);
@@ -83,7 +92,7 @@ export function reconcileGlobal(draft: Draft): ReadonlySet<TaskId> {
   const frozen: Slot[] = [];
   const isUnfit = findUnfitNodes(draft);
   for (const node of view.nodes()) {
-    if (isInvalid(node) || !isAllowed(draft, node)) continue;
+    if (!needsTask(draft, node)) continue;
     const slot = slots.get(node.id);
     if (slot !== undefined && awaitsRuntime(draft, node, slot)) {
       for (const task of slot.live)

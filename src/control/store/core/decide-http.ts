@@ -30,6 +30,7 @@ import {
 } from '../../../model/service-model.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { Labels } from '../../../model/swarm-model.js';
+import { isUntrusted, listPlacedSites, UNTRUSTED_LEVEL } from '../../../model/untrusted.js';
 import { AddressPlan } from './address-plan.js';
 import { isAssigned } from './decide-task.js';
 import { type CommandOf, change, clusterOf, type Decision } from './decision.js';
@@ -188,8 +189,14 @@ export function attachProxies(
   const counts = new Map<string, number>();
   for (const task of tasks) {
     const { nodeId } = task;
-    if (nodeId === undefined || state.row('node', nodeId) === undefined) continue;
+    const node = state.row('node', nodeId ?? '');
+    if (nodeId === undefined || node === undefined) continue;
+    const allowed =
+      isUntrusted(node) && clusterLevel(state) >= UNTRUSTED_LEVEL
+        ? listPlacedSites(node, services).flatMap((site) => site.routes)
+        : undefined;
     for (const network of networks) {
+      if (allowed?.every(({ networkId }) => networkId !== network.id)) continue;
       if (task.networks.some(({ networkId }) => networkId === network.id)) continue;
       const key = routeKeyOf(task.id, network.id);
       const count = counts.get(nodeId) ?? state.attachmentsOf(nodeId).size;

@@ -10,6 +10,7 @@ import {
 import { findMacProblem } from '../../../model/requested-mac.js';
 import { compareTaskStates } from '../../../model/service-model.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
+import { mayAttach, UNTRUSTED_LEVEL } from '../../../model/untrusted.js';
 import type { KeyedAttachment } from '../../wire/model.js';
 import { AddressPlan } from './address-plan.js';
 import { cidrOf } from './addresses.js';
@@ -213,6 +214,10 @@ export function createAttachment(
     throw refuse(
       { code: 'SWARM_NOT_ATTACHABLE', network: network.spec.name },
       `network ${network.spec.name} not manually attachable`,
+    );
+  if (clusterLevel(state) >= UNTRUSTED_LEVEL && !mayAttach(node, network, state.rows('service')))
+    throw invalid(
+      `node ${node.description.hostname} is untrusted, and no service on network ${network.spec.name} is placed on it: place one there with a constraint, or use another node`,
     );
   checkNodeSupportsRoutes(node, network);
   if (state.attachmentsOf(nodeId).size >= ATTACHMENTS_PER_NODE_MAX)

@@ -7,6 +7,12 @@ import {
   type NodeSpec,
 } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
+import {
+  hasUntrustedMark,
+  isPlacedOn,
+  isUntrusted,
+  UNTRUSTED_LEVEL,
+} from '../../../model/untrusted.js';
 import type { NodeObservation } from './command.js';
 import { startKeyReplacement } from './decide-keys.js';
 import {
@@ -58,7 +64,50 @@ export function updateNode(state: ReadonlyState, command: CommandOf<'node_update
   );
   checkRole(state, node, command.spec);
   const after = { ...touched(state, node, command.atMs), spec: command.spec };
+  if (clusterLevel(state) >= UNTRUSTED_LEVEL) checkUntrusted(state, node, after);
   return { id: node.id, changes: [change(state, 'node', node.id, after)] };
+}
+
+function checkUntrusted(state: ReadonlyState, before: NodeObject, after: NodeObject): void {
+  const {
+    id,
+    spec,
+    description: { hostname },
+  } = after;
+  if (!hasUntrustedMark(spec.labels)) return;
+  if (hasUntrustedMark(before.spec.labels) && spec.role === before.spec.role) return;
+  if (spec.role === 'manager' || after.manager !== undefined)
+    throw precondition(
+      `node ${hostname} cannot be both a manager and untrusted, because a manager has all secrets: demote it first, or remove the label shoal.untrusted`,
+    );
+  // Other tasks move to another node, but a pinned replica would only stop.
+  const pinned = new Set(
+    [...state.rows('pin')].flatMap(({ service, pins }) =>
+      pins.some(({ nodeId }) => nodeId === id) ? service : [],
+    ),
+  );
+  const [stranded] = [...state.rows('service')]
+    .filter(
+      (one) => !one.pendingDelete && pinned.has(one.spec.name) && !isPlacedOn(after, one.spec.task),
+    )
+    .map((one) => one.spec.name)
+    .sort();
+  if (stranded !== undefined)
+    throw precondition(
+      `service ${stranded} has pinned data on node ${hostname}, and could no longer run there: first add a constraint that selects the node by hostname or label, or move the data with 'shoal volume move'`,
+    );
+}
+
+/** Constraints place services on an untrusted node by its hostname, so it cannot choose another. */
+function keepUntrustedName(
+  state: ReadonlyState,
+  node: NodeObject,
+  observation: NodeObservation,
+): NodeObservation {
+  const { description } = observation;
+  if (!description || !isUntrusted(node) || clusterLevel(state) < UNTRUSTED_LEVEL)
+    return observation;
+  return { ...observation, description: { ...description, hostname: node.description.hostname } };
 }
 
 function checkRole(state: ReadonlyState, node: NodeObject, spec: NodeSpec): void {
@@ -81,8 +130,9 @@ function managersOf(state: ReadonlyState): number {
 
 /** Observations of a session that is not the node's latest are ignored. */
 export function observeNode(state: ReadonlyState, command: CommandOf<'node_observe'>): Decision {
-  const { observation, ifSession } = command;
+  const { ifSession } = command;
   const node = existing(state, 'node', command.nodeId);
+  const observation = keepUntrustedName(state, node, command.observation);
   const latest = node.session?.number ?? 0;
   const isStale =
     (ifSession !== undefined && ifSession !== latest) ||

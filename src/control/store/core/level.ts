@@ -179,6 +179,7 @@ export function levelRefusal(
 
 /** An older manager would store these labels, but ignore them as the leader. */
 function labelNeeds(state: ReadonlyState, body: CommandBody): (LevelNeed | undefined)[] {
+  if (body.kind === 'node_create') return [swarmLevelNeed('node', body.node?.spec.labels ?? {})];
   if (!('spec' in body) || body.spec === undefined) return [];
   switch (body.kind) {
     case 'service_create':

@@ -15,6 +15,7 @@ import {
   type Success,
 } from '../../../model/backup/state.js';
 import { levelOf } from '../../../model/feature-level.js';
+import { isUntrusted } from '../../../model/untrusted.js';
 import { listBuiltImages } from '../../images/core/directory.js';
 import { planReplicas, type ReplicaPlan } from '../core/replicas.js';
 import {
@@ -32,6 +33,8 @@ import { withScratch } from '../node/scratch.js';
 import { requireBackups } from '../node/state.js';
 import { deriveNodeAccess, encryptState } from '../restic/keys.js';
 import { Repository } from '../restic/repository.js';
+import { receiveBackup } from '../transit/receive.js';
+import { gatherParts } from '../transit/transit.js';
 import { STATE_FILE } from '../wire/manifest.js';
 import { type ReplicaRequest, type RunContext, replicaResponse } from '../wire/requests.js';
 import { Maintenance } from './maintenance.js';
@@ -143,7 +146,9 @@ export class BackupRun {
   async #saveReplicas(pending: ReadonlySet<string>): Promise<void> {
     const plan = () => planReplicas(this.#manager, this.#row.items);
     const all = plan().filter(({ item }) => pending.has(item));
-    const nodeIds = [...new Set(all.map(({ nodeId }) => nodeId))];
+    // Untrusted nodes come last, so that they cannot hold up the others.
+    const rank = (id: string) => Number(isUntrusted(this.#manager.node(id)));
+    const nodeIds = [...new Set(all.map(({ nodeId }) => nodeId))].sort((a, b) => rank(a) - rank(b));
     await mapConcurrently(nodeIds, CONCURRENT_NODES, async (nodeId) => {
       for (const { item } of all.filter((one) => one.nodeId === nodeId)) {
         // The replica may have been moved or restarted during the earlier items.
@@ -161,18 +166,24 @@ export class BackupRun {
       );
     if (levelOf(node.description) < BACKUP_LEVEL)
       throw new Error(`node ${hostname} runs a release without backups: upgrade it`);
-    const access = await deriveNodeAccess(this.#row.settings.access, this.#row.repositoryId);
-    const { splitsDumps, items } = this.#row;
-    const filled = listLastFilled(items.find(({ item }) => item === plan.item)?.success);
-    const request: ReplicaRequest = { ...this.#context, ...plan, access, splitsDumps, filled };
-    const saved = await callNode(
-      this.#agent,
-      nodeId,
-      '/shoal/v1/backup/replica',
-      request,
-      replicaResponse,
-      this.#signal,
-    );
+    const { splitsDumps, items, settings, repositoryId } = this.#row;
+    const previous = items.find(({ item }) => item === plan.item)?.success;
+    const order = { ...this.#context, ...plan, splitsDumps, filled: listLastFilled(previous) };
+    const save = (request: ReplicaRequest, signal: AbortSignal) =>
+      callNode(this.#agent, nodeId, '/shoal/v1/backup/replica', request, replicaResponse, signal);
+    const saveDirectly = async () => {
+      const access = await deriveNodeAccess(settings.access, repositoryId);
+      return save({ ...order, access }, this.#signal);
+    };
+    const saved = await (isUntrusted(node)
+      ? receiveBackup(
+          gatherParts(this.#agent, node, settings.access),
+          order,
+          previous?.id,
+          save,
+          this.#signal,
+        )
+      : saveDirectly());
     return { ...saved, sources: plan.replica.sources.map(({ source }) => source) };
   }
 

@@ -1,6 +1,13 @@
 import * as z from 'zod';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { type Call, json, longOperation, type Reply, readBody } from '../../../api/index.js';
+import {
+  type Call,
+  json,
+  longOperation,
+  PEER_HEADER,
+  type Reply,
+  readBody,
+} from '../../../api/index.js';
 import { KeyedQueue } from '../../../base/io/operation-queue.js';
 import {
   DEFAULT_SETTINGS,
@@ -9,6 +16,8 @@ import {
 } from '../../../model/backup/settings.js';
 import { describeBackups } from '../core/status.js';
 import { Repository } from '../restic/repository.js';
+import { withRelay } from '../transit/relay.js';
+import { serveTransit } from '../transit/server.js';
 import { replicaRequest } from '../wire/requests.js';
 import { saveReplica } from './save-replica.js';
 import { setUp } from './setup.js';
@@ -72,6 +81,18 @@ export const HANDLERS = {
 
   async replica(agent, call) {
     const request = readBody(replicaRequest, await call.body());
-    return longOperation((signal) => saves.run(agent, () => saveReplica(agent, request, signal)));
+    return longOperation((signal) =>
+      saves.run(agent, () =>
+        withRelay(agent.nodes, request.access, (access) =>
+          saveReplica(agent, { ...request, access }, signal),
+        ),
+      ),
+    );
   },
+
+  transit: (_, call) => ({
+    kind: 'raw',
+    serve: (request, response) =>
+      serveTransit(call.header(PEER_HEADER), call.query, request, response),
+  }),
 } satisfies Record<string, (agent: AgentParts, call: Call) => Reply | Promise<Reply>>;

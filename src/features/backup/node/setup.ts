@@ -4,6 +4,7 @@ import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { type BackupSettings, parseLocation } from '../../../model/backup/settings.js';
 import { BACKUP_LEVEL, SPLIT_DUMP_LEVEL } from '../../../model/backup/state.js';
 import { levelOf } from '../../../model/feature-level.js';
+import { isUntrusted } from '../../../model/untrusted.js';
 import { planReplicas } from '../core/replicas.js';
 import { Repository } from '../restic/repository.js';
 import { probeResponse } from '../wire/requests.js';
@@ -17,7 +18,7 @@ export interface SetupResult {
   readonly unchecked: readonly string[];
 }
 
-/** Stores the settings once all managers and all nodes with pinned data have opened the same repository. */
+/** Stores the settings once all managers and all trusted nodes with pinned data have opened the same repository. */
 export async function setUp(
   agent: AgentParts,
   settings: BackupSettings,
@@ -33,6 +34,7 @@ export async function setUp(
   const holders = new Set(planReplicas(manager, []).map(({ nodeId }) => nodeId));
   const nodes = manager
     .nodes()
+    .filter((node) => !isUntrusted(node))
     .filter(
       ({ id, spec }) => id !== manager.group.nodeId && (spec.role === 'manager' || holders.has(id)),
     );

@@ -62,6 +62,12 @@ export interface ResticCommand {
   readonly privileges?: Launch['privileges'];
   /** For `key add`. */
   readonly newPassword?: string;
+  /** For `copy` and `init`: a second repository, in a local directory. */
+  readonly other?: {
+    readonly role: 'source' | 'target';
+    readonly path: string;
+    readonly password: string;
+  };
 }
 
 export class ResticError extends Error {
@@ -157,7 +163,7 @@ export async function runRestic(
   signal.throwIfAborted();
   const launch = await chooseLauncher(host, access, signal);
   const proxy = await chooseProxy(access);
-  const { args, timeoutMs, directory, outputBytesMax, newPassword, views = [] } = command;
+  const { args, timeoutMs, directory, outputBytesMax, newPassword, other, views = [] } = command;
   const { privileges = 'repository', input, onOutput, onErrorLine = () => {} } = command;
   const [name = ''] = args;
   /** Its reason is the line with the cause. */
@@ -170,10 +176,11 @@ export async function runRestic(
       await writeFile(join(memory, file), text, { mode: 0o600 });
     if (views.length > 0) await writeFile(join(memory, 'held'), '');
     const newPasswordFile = join(memory, 'new_password');
-    if (newPassword) await writeFile(newPasswordFile, newPassword, { mode: 0o600 });
+    const secondPassword = newPassword ?? other?.password;
+    if (secondPassword) await writeFile(newPasswordFile, secondPassword, { mode: 0o600 });
     const output = onOutput || outputBytesMax !== undefined ? join(memory, 'output') : '/dev/null';
     const local = parseLocation(access.repository)?.kind === 'directory' ? [access.repository] : [];
-    const mounts = [memory, disk, ...local]
+    const mounts = [memory, disk, ...local, ...(other ? [other.path] : [])]
       .map((path) => ({ path, isWritable: true }))
       .concat(directory ?? []);
     const argv = [
@@ -188,6 +195,17 @@ export async function runRestic(
         : ['restic', '--quiet', ...flags]),
       ...args,
       ...(newPassword ? [`--new-password-file=${newPasswordFile}`] : []),
+      ...(other?.role === 'source'
+        ? [`--from-repo=${other.path}`, `--from-password-file=${newPasswordFile}`]
+        : []),
+      ...(other?.role === 'target'
+        ? [
+            `--repo=${other.path}`,
+            `--password-file=${newPasswordFile}`,
+            `--from-repo=${access.repository}`,
+            `--from-password-file=${memory}/password`,
+          ]
+        : []),
     ];
     const [aliveFifo, errorsFifo] = [join(memory, 'alive'), join(memory, 'errors')];
     const inputFifo = join(memory, 'input');

@@ -36,6 +36,8 @@ const LOCK_WAIT_MS = 600_000;
 const SETUP_LOCK_WAIT_MS = 60_000;
 const METADATA_MS_MAX = 1_800_000;
 const JSON_BYTES_MAX = 64 << 20;
+/** Keeps an untrusted node from making the list of all snapshots too large to read. */
+const BACKUP_JSON_BYTES_MAX = 128 << 10;
 /** Keeps the command line short. */
 const FORGET_BATCH = 1_000;
 
@@ -57,6 +59,8 @@ export interface Stream {
 /** Uploads the files beside a stream, at most once. The signal must include the repository's own. */
 type AddFiles = (tree: Tree, signal: AbortSignal) => Promise<void>;
 
+export const newBackupId = () => randomBytes(6).toString('hex');
+
 const hasUserFiles = ({ method }: BackupHeader) => method !== 'state' && method !== 'images';
 
 /** A restic repository, as seen from this node. Reads take no lock, so a stale one never blocks a restore. */
@@ -77,16 +81,16 @@ export class Repository {
     this.#access = access;
     this.#signal = signal;
     this.#lockWait = new LockWait(lockWaitMs, () => this.removeStaleLocks(), signal);
-    this.reserve = new Reserve(this.#run, host.config.dataDir, access.repository);
+    this.reserve = new Reserve(this.run, host.config.dataDir, access.repository);
   }
 
   /** Returns the repository's id. restic takes a lock for this, which proves write access. */
   async probe(timeoutMs = PROBE_MS_MAX, lockWaitMsMax = SETUP_LOCK_WAIT_MS): Promise<string> {
     const options = { timeoutMs, lockWaitMsMax, outputBytesMax: JSON_BYTES_MAX };
-    const output = await this.#run(['cat', 'config'], options).catch((error) => {
+    const output = await this.run(['cat', 'config'], options).catch((error) => {
       // A full repository must accept a shorter retention.
       if (!isResticError(error, 'full')) throw error;
-      return this.#run(['cat', '--no-lock', 'config'], options);
+      return this.run(['cat', '--no-lock', 'config'], options);
     });
     const { data } = probeResponse.safeParse(parseJson(output.toString()));
     if (data === undefined) throw unexpectedOutput('cat');
@@ -113,7 +117,7 @@ export class Repository {
     } catch (error) {
       if (!isResticError(error, 'missing')) throw error;
     }
-    await this.#run(['init'], { timeoutMs: PROBE_MS_MAX });
+    await this.run(['init'], { timeoutMs: PROBE_MS_MAX });
     return { id: await this.probe(), isCreated: true };
   }
 
@@ -130,7 +134,7 @@ export class Repository {
       );
     } catch (error) {
       if (!isResticError(error, 'password')) throw error;
-      await this.#run(['key', 'add', '--user=nodes', '--host=shoal'], {
+      await this.run(['key', 'add', '--user=nodes', '--host=shoal'], {
         timeoutMs,
         lockWaitMsMax: SETUP_LOCK_WAIT_MS,
         newPassword: access.password,
@@ -158,7 +162,7 @@ export class Repository {
       addFiles: AddFiles,
     ) => Promise<{ readonly bytes: number; readonly manifest: Manifest }>,
   ): Promise<Success> {
-    const id = randomBytes(6).toString('hex');
+    const id = newBackupId();
     const { swarm, era, run } = context;
     const header = { id, swarm, era, run, item, ...content };
     const { dataDir } = this.#host.config;
@@ -169,22 +173,27 @@ export class Repository {
       uploads.push(await limited.#upload(tree, header, 'files'));
     });
     const needs = uploads.length > 1 ? 'files' : undefined;
-    const readBack = await verifyUploads(this.#run, dataDir, { ...context, ...content }, uploads);
-    const commit = await withScratch(dataDir, 'memory', async (scratch) => {
-      // The id keeps restic from deduplicating the file against an older one, which may be damaged.
-      await writeFile(
-        join(scratch, MANIFEST_FILE),
-        JSON.stringify({ ...manifest, readBack, backup: id }),
-      );
-      return this.#upload({ root: scratch }, { ...header, bytes, needs }, 'manifest');
-    });
-    if (readBack) await this.readManifest({ id, manifestSnapshot: commit.snapshot });
+    const readBack = await verifyUploads(this.run, dataDir, { ...context, ...content }, uploads);
+    await this.commit({ ...header, bytes, needs }, { ...manifest, readBack });
     return { id, ...content, bytes, ...(readBack && { readBack }) };
   }
 
-  async listSnapshots(): Promise<Snapshot[]> {
-    const output = await this.#run(['snapshots', '--no-lock', '--json', '--tag=shoal'], {
-      outputBytesMax: JSON_BYTES_MAX,
+  /** Turns the verified snapshots with this header into a good backup. */
+  async commit(header: BackupHeader, manifest: Manifest): Promise<void> {
+    const { id } = header;
+    const commit = await withScratch(this.#host.config.dataDir, 'memory', async (scratch) => {
+      // The id keeps restic from deduplicating the file against an older one, which may be damaged.
+      await writeFile(join(scratch, MANIFEST_FILE), JSON.stringify({ ...manifest, backup: id }));
+      return this.#upload({ root: scratch }, header, 'manifest');
+    });
+    if (manifest.readBack) await this.readManifest({ id, manifestSnapshot: commit.snapshot });
+  }
+
+  /** @param backupId Limits the list to the snapshots of one backup. */
+  async listSnapshots(backupId?: string): Promise<Snapshot[]> {
+    const filter = backupId === undefined ? '--tag=shoal' : `--tag=shoal,backup=${backupId}`;
+    const output = await this.run(['snapshots', '--no-lock', '--json', filter], {
+      outputBytesMax: backupId === undefined ? JSON_BYTES_MAX : BACKUP_JSON_BYTES_MAX,
     });
     const snapshots = parseSnapshots(output.toString());
     if (snapshots === undefined) throw unexpectedOutput('snapshots');
@@ -218,31 +227,31 @@ export class Repository {
     names: readonly string[] = [],
   ): Promise<string[]> {
     const patterns = names.map((name) => `/${name}`);
-    const unrestored = await extractSnapshot(this.#run, dataSnapshot, path, patterns);
+    const unrestored = await extractSnapshot(this.run, dataSnapshot, path, patterns);
     if (filesSnapshot)
-      unrestored.push(...(await extractSnapshot(this.#run, filesSnapshot, path, patterns)));
+      unrestored.push(...(await extractSnapshot(this.run, filesSnapshot, path, patterns)));
     return unrestored;
   }
 
   /** The locks of live processes stay. */
   async removeStaleLocks(): Promise<void> {
-    await this.#run(['unlock'], { timeoutMs: PROBE_MS_MAX });
+    await this.run(['unlock'], { timeoutMs: PROBE_MS_MAX });
   }
 
   /** Checks the structure, and reads a subset of the data: a random share, or a fixed part such as `3/20`. */
   async check(subset = '5%'): Promise<void> {
-    await checkRepository(this.#run, subset);
+    await checkRepository(this.run, subset);
   }
 
   async forget(snapshots: readonly string[]): Promise<void> {
     for (let at = 0; at < snapshots.length; at += FORGET_BATCH)
-      await this.#run(['forget', ...snapshots.slice(at, at + FORGET_BATCH)]);
+      await this.run(['forget', ...snapshots.slice(at, at + FORGET_BATCH)]);
   }
 
   /** @param repackLimit A size such as `32M`, which bounds the additional space that the prune needs. */
   async prune(repackLimit?: string): Promise<void> {
     const flags = repackLimit === undefined ? [] : [`--max-repack-size=${repackLimit}`];
-    await this.#run(['prune', ...flags], { timeoutMs: TRANSFER_MS_MAX });
+    await this.run(['prune', ...flags], { timeoutMs: TRANSFER_MS_MAX });
   }
 
   /** `--force` reads every file, because a memory-mapped one can change without a new timestamp. */
@@ -253,7 +262,7 @@ export class Repository {
   ): Promise<Upload> {
     const tags = formatTags(header, part).join(',');
     const run = (args: readonly string[], options: Partial<ResticCommand>) =>
-      this.#run(['backup', '--json', '--force', '--host=shoal', `--tag=${tags}`, ...args], {
+      this.run(['backup', '--json', '--force', '--host=shoal', `--tag=${tags}`, ...args], {
         ...options,
         timeoutMs: TRANSFER_MS_MAX,
         outputBytesMax: JSON_BYTES_MAX,
@@ -274,10 +283,10 @@ export class Repository {
   }
 
   #readFile(snapshot: string, name: string, outputBytesMax: number): Promise<Buffer> {
-    return this.#run(['dump', '--no-lock', snapshot, `/${name}`], { outputBytesMax });
+    return this.run(['dump', '--no-lock', snapshot, `/${name}`], { outputBytesMax });
   }
 
-  readonly #run: RunRestic = (args, { lockWaitMsMax, ...options } = {}) =>
+  readonly run: RunRestic = (args, { lockWaitMsMax, ...options } = {}) =>
     this.#lockWait.run(
       () =>
         runRestic(

@@ -22,7 +22,7 @@ export interface Upload {
  *
  * @returns The paths of a few small files.
  */
-async function readAll(run: RunRestic, { snapshot, fileBytes }: Upload): Promise<string[]> {
+export async function readAll(run: RunRestic, { snapshot, fileBytes }: Upload): Promise<string[]> {
   const census = new ArchiveCensus();
   await run(['dump', '--no-lock', snapshot, '/'], {
     timeoutMs: TRANSFER_MS_MAX,
@@ -35,16 +35,28 @@ async function readAll(run: RunRestic, { snapshot, fileBytes }: Upload): Promise
   return census.listSamples();
 }
 
-/** Downloads only the directories, and returns the paths of a few files. */
-async function readListing(run: RunRestic, { snapshot, fileBytes }: Upload): Promise<string[]> {
-  const census = new ListingCensus();
+/** Streams the lines of `restic ls --json`. */
+export async function listEntries(
+  run: RunRestic,
+  snapshot: string,
+  onLine: (line: string) => void,
+): Promise<void> {
   const lines = new LineReader();
   await run(['ls', '--no-lock', '--json', snapshot], {
     timeoutMs: TRANSFER_MS_MAX,
     onOutput(chunk) {
-      for (const line of lines.push(chunk)) census.addLine(line.toString());
+      for (const line of lines.push(chunk)) onLine(line.toString());
     },
   });
+}
+
+/** Downloads only the directories, and returns the paths of a few files. */
+export async function readListing(
+  run: RunRestic,
+  { snapshot, fileBytes }: Upload,
+): Promise<string[]> {
+  const census = new ListingCensus();
+  await listEntries(run, snapshot, (line) => census.addLine(line));
   if (census.fileBytes !== fileBytes)
     throw new Error(
       `the backup lists ${census.fileBytes} of the ${fileBytes} saved bytes: if this persists, run 'restic check --read-data'`,

@@ -25,6 +25,13 @@ export interface HttpFacts {
   readonly routes: readonly RouteFacts[];
   /** A proxy with the present routes and certificates reports this digest. */
   readonly digest: readonly string[];
+  /** The names and the digest of each untrusted node's proxy. */
+  readonly limited?: ReadonlyMap<
+    string,
+    { readonly hosts: ReadonlySet<string>; readonly digest: readonly string[] }
+  >;
+  /** The nodes behind NAT that have the key of a site, but none of its tasks. */
+  readonly natHolders?: readonly string[];
   /** What keeps the leader from creating the proxy. */
   readonly obstacle: string | undefined;
 }
@@ -80,6 +87,16 @@ export const createHttpProblem = defineProblems({
     object: { kind: 'service', name: f.name },
     text: `the HTTP proxy cannot serve ${f.name}${f.isPrivate ? '' : `: ${f.cause.text}`}`,
     remedy: f.cause.remedy,
+  }),
+  key_behind_nat: (f: { nodes: readonly NodeFacts[] }) => ({
+    text: `the HTTP proxy on ${listNodes(f.nodes)}, behind NAT, has the TLS keys of sites that have no task there`,
+    remedy:
+      "if a node could be stolen, run 'shoal node update --label-add shoal.untrusted=true NODE'; the value false dismisses this note",
+  }),
+  'route_unserved/untrusted': (f: Route) => ({
+    text: `the proxy runs only on untrusted nodes, on which ${f.host} is not placed`,
+    remedy:
+      'let the proxy run on a trusted node, or place all services of that name on one of its nodes',
   }),
   'route_unserved/taken': (f: Route & { holder: string | undefined }) => ({
     text: `${f.host}${f.path} is already routed to ${f.holder}`,
@@ -169,9 +186,22 @@ function findUnconfigured(facts: Facts, isPublic: boolean): DetectedProblem[] {
   });
 }
 
+function isWithheld(facts: Facts, { host }: Route): boolean {
+  const limited = facts.http?.limited;
+  if (!limited?.size) return false;
+  const wanted = listProxies(facts).flatMap(({ tasks }) =>
+    tasks.filter(({ desiredState }) => desiredState === 'running'),
+  );
+  return (
+    wanted.length > 0 &&
+    wanted.every(({ nodeId = '' }) => limited.get(nodeId)?.hosts.has(host) === false)
+  );
+}
+
 /** Returns what keeps the proxy from serving one route, apart from missing tasks. */
 function findRouteFault(facts: Facts, route: RouteFacts): DetectedProblem | undefined {
   if (route.fault !== undefined) return route.fault;
+  if (isWithheld(facts, route)) return createHttpProblem('route_unserved/untrusted', route);
   for (const node of facts.nodes) {
     const task = node.report?.deafRoutes?.find((one) => one.service === route.service);
     // With a port for each name, the task may lack only that of another one.
@@ -216,6 +246,13 @@ export const HTTP_RULES: Rules = {
       },
     ];
   },
+  key_behind_nat({ http, nodes: all, isPublic }) {
+    const nodes = all.filter(({ id }) => http?.natHolders?.includes(id));
+    // An anonymous reader must not learn which host is worth stealing.
+    return nodes.length === 0 || isPublic
+      ? []
+      : [{ ...createHttpProblem('key_behind_nat', { nodes }), nodes }];
+  },
   http_proxy_unconfigured: (context) => findUnconfigured(context, context.isPublic),
   route_unserved: (context) =>
     [...groupBy(context.http?.routes ?? [], ({ service }) => service)].map(([name, routes]) => {
@@ -249,9 +286,10 @@ function findBehind(facts: Facts, http: HttpFacts) {
   );
   const nodes = facts.nodes.filter(({ id, report }) => hosts.has(id) && report !== undefined);
   return http.digest.map((part, at) =>
-    nodes.filter(({ report }) => {
+    nodes.filter(({ id, report }) => {
+      const wanted = http.limited?.get(id)?.digest[at] ?? part;
       const proxies = report?.httpProxies ?? [];
-      return proxies.length === 0 || proxies.some(({ digest }) => digest?.[at] !== part);
+      return proxies.length === 0 || proxies.some(({ digest }) => digest?.[at] !== wanted);
     }),
   );
 }

@@ -17,20 +17,33 @@ export interface ServedSite<Certificate = Chain & { readonly keyPem: string }> e
   readonly accounts: ReadonlyMap<string, string>;
 }
 
+const LIMIT_ID = 'only:';
+
+/**
+ * Returns the rows that limit a proxy to these names: one that announces the limit, and one for each name. They travel
+ * among the certificates, so a node never has a name without its key, and serves it by plain HTTP.
+ */
+export const limitSitesTo = (hosts: readonly string[]) =>
+  ['', ...hosts].map((host) => ({ id: LIMIT_ID + host, chainPem: '', keyPem: '' }));
+
 /** @param certificates The key is the host name. A name keeps its certificate in the store after it stops using it. */
 export function listServedSites<Certificate extends Chain>(
   services: Iterable<RoutedService>,
   certificates: ReadonlyMap<string, Certificate>,
 ): ServedSite<Certificate>[] {
-  return deriveSites(services).map((site) => ({
-    ...site,
-    certificate: site.owner.certificate === 'none' ? undefined : certificates.get(site.host),
-    accounts: new Map(
-      site.routes
-        .filter(({ auth }) => auth !== undefined)
-        .map((route) => [route.path, certificates.get(accountsIdOf(route))?.accounts ?? '']),
-    ),
-  }));
+  const isServed = ({ host }: HttpSite) =>
+    !certificates.has(LIMIT_ID) || certificates.has(LIMIT_ID + host);
+  return deriveSites(services)
+    .filter(isServed)
+    .map((site) => ({
+      ...site,
+      certificate: site.owner.certificate === 'none' ? undefined : certificates.get(site.host),
+      accounts: new Map(
+        site.routes
+          .filter(({ auth }) => auth !== undefined)
+          .map((route) => [route.path, certificates.get(accountsIdOf(route))?.accounts ?? '']),
+      ),
+    }));
 }
 
 const DIGEST_PARTS = 32;

@@ -16,7 +16,9 @@ import { readLabel } from '../../../model/labels.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import { invalidRequest } from '../../../model/swarm-error.js';
 import type { Labels } from '../../../model/swarm-model.js';
+import { isUntrusted, listPlacedSites } from '../../../model/untrusted.js';
 import { readHtpasswd } from '../core/htpasswd.js';
+import { limitSitesTo } from '../core/served-sites.js';
 import { checkFor, type OwnCertificate, readOwnCertificate } from './own-certificate.js';
 
 /** A host name has a certificate from secrets, or a fault that keeps it from being served. */
@@ -94,6 +96,25 @@ export function listProxyCertificates(state: ReadonlyState): readonly AssignedCe
   const all = [...byHost.values()];
   assigned.set(state, { version: state.version, all });
   return all;
+}
+
+/** Returns what the proxy on this node gets. */
+export function listNodeCertificates(
+  state: ReadonlyState,
+  nodeId: string,
+): readonly AssignedCertificate[] {
+  const node = state.row('node', nodeId);
+  if (node === undefined) return [];
+  const all = listProxyCertificates(state);
+  if (!isUntrusted(node)) return all;
+  const sites = listPlacedSites(node, state.rows('service'));
+  const ids = new Set(
+    sites.flatMap(({ host, owner, routes }) => [
+      ...(owner.certificate === 'none' ? [] : [host]),
+      ...routes.filter(({ auth }) => auth !== undefined).map(accountsIdOf),
+    ]),
+  );
+  return [...limitSitesTo(sites.map(({ host }) => host)), ...all.filter(({ id }) => ids.has(id))];
 }
 
 /**

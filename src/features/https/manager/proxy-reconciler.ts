@@ -9,12 +9,15 @@ import {
 import { isHostImage } from '../../../model/host-image.js';
 import { HTTP_LEVEL, isProxyTask } from '../../../model/https/http-routes.js';
 import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
-import type { ServiceId } from '../../../model/swarm-model.js';
+import type { NodeObject, ServiceId } from '../../../model/swarm-model.js';
+import { isUntrusted } from '../../../model/untrusted.js';
 import { planProxy } from '../core/managed-proxy.js';
 
 /** Returns whether the change may give the leader work for the HTTP proxy at once. */
 function concernsProxy({ table, before, after }: StoreChange): boolean {
   if (table === 'task') return isProxyTask((after ?? before) as TaskObject);
+  if (table === 'node')
+    return [before, after].some((row) => isUntrusted(row as NodeObject | undefined));
   return table === 'cluster' || (table === 'service' && [before, after].some(hasHttpLabel));
 }
 

@@ -10,11 +10,13 @@ import {
 } from '../../../model/https/http-routes.js';
 import { proxyLevelNeed } from '../../../model/label-levels.js';
 import type { ServiceId } from '../../../model/swarm-model.js';
+import { isUntrusted, listPlacedSites } from '../../../model/untrusted.js';
 import { LISTED_MAX, type NodeReport } from '../../../tools/health/problems/index.js';
 import { ListenWatch } from '../../../tools/health/problems/node/listen-watch.js';
 import { evaluatePolicy, readPolicy } from '../../policy/index.js';
 import { formatRange } from '../core/address-patterns.js';
 import { createHttpProblem, type HttpFacts, type RouteFacts } from '../core/http-rules.js';
+import { listIdleHolders } from '../core/key-spread.js';
 import { listOldProxyNodes, planProxy } from '../core/managed-proxy.js';
 import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.js';
 import { listOwnSites, listProxyCertificates, readAccounts } from '../manager/own-certificates.js';
@@ -66,7 +68,7 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
   // The assignments may be a moment behind the store.
   const routed = toRoutedServices(manager.services());
   if (routed.length === 0) return undefined;
-  const { state } = manager.feature(HttpsManager);
+  const { state, listNatPeers } = manager.feature(HttpsManager);
   const chains = listProxyCertificates(state).map(
     ({ keyPem: _, ...row }) => [row.id, row] as const,
   );
@@ -123,5 +125,16 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
   });
   routes.sort((a, b) => `${a.host}${a.path}`.localeCompare(`${b.host}${b.path}`, 'en'));
   const { obstacle } = planProxy(state, newId<ServiceId>());
-  return { routes, digest: digestSites(sites), obstacle };
+  const limited = new Map(
+    [...state.rows('node')].filter(isUntrusted).map((node) => {
+      const hosts = new Set(listPlacedSites(node, manager.services()).map(({ host }) => host));
+      return [node.id, { hosts, digest: digestSites(sites.filter(({ host }) => hosts.has(host))) }];
+    }),
+  );
+  const natHolders = listIdleHolders(
+    state,
+    sites.filter(({ certificate }) => certificate),
+    listNatPeers(),
+  );
+  return { routes, digest: digestSites(sites), obstacle, limited, natHolders };
 }

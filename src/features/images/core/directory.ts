@@ -6,6 +6,7 @@ import { isMetered } from '../../../model/link-profile.js';
 import type { StackRow } from '../../../model/releases.js';
 import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
 import type { ClusterObject, NodeView } from '../../../model/swarm-model.js';
+import { isUntrusted } from '../../../model/untrusted.js';
 import type { ImageSources } from '../wire/protocol.js';
 import { listSpareCopies } from './private-images.js';
 
@@ -31,14 +32,14 @@ const isBehindMeter = ({ description }: NodeView) => isMetered(description.engin
 const byAge = (a: NodeView | TaskObject, b: NodeView | TaskObject) =>
   a.createdAtMs - b.createdAtMs || compareText(a.id, b.id);
 
-/** All managers keep the built images. A single manager shares that job with its oldest active worker. */
+/** All managers keep the built images. A single manager shares that job with its oldest active, trusted worker. */
 export function listReplicaHolders(state: SwarmState): NodeView[] {
   const managers = state.nodes().filter(isManager);
   if (managers.length > 1) return managers;
   const workers = state
     .nodes()
     .filter((node) => !isManager(node) && isUsable(node) && !isBehindMeter(node))
-    .filter(({ spec }) => spec.availability === 'active');
+    .filter((node) => node.spec.availability === 'active' && !isUntrusted(node));
   return [...managers, ...workers.sort(byAge).slice(0, 1)];
 }
 

@@ -7,6 +7,7 @@ import { isBuiltImage, localTagOf } from '../../../model/images.js';
 import { isMetered } from '../../../model/link-profile.js';
 import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
 import type { NodeView } from '../../../model/swarm-model.js';
+import { isTrustedWith } from '../../../model/untrusted.js';
 import { parseLogin } from '../wire/login.js';
 
 const COPIES = 2;
@@ -84,5 +85,6 @@ function chooseNodes(
     .filter(
       (node) => isUp(node) && !users.includes(node) && canKeep(node) && hasRuntime(node, 'engine'),
     )
+    .filter((node) => isTrustedWith(node, spec))
     .slice(0, COPIES - users.length);
 }

@@ -123,3 +123,9 @@ export function findUnready(
   );
   return away && `the manager ${nodeName(away)} is not reachable`;
 }
+
+/** Drops the excluded hosts, and one more if the number of managers would otherwise be even. */
+export function limitPromotions<Host>(planned: readonly Host[], excluded: readonly Host[]): Host[] {
+  const rest = planned.filter((host) => !excluded.includes(host));
+  return (planned.length - rest.length) % 2 === 0 ? rest : rest.slice(0, -1);
+}

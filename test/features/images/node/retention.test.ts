@@ -114,6 +114,9 @@ t.test('a private image is placed on two suitable nodes', async (t) => {
   );
   for (const unfit of [{ level: 9 }, { hasEngine: false }, { isMetered: true }])
     t.equal(place(unfit, ['w2']), 'w1', JSON.stringify(unfit));
+  const distrust = ({ all }: State) =>
+    Object.assign(all.nodes[0]?.spec ?? {}, { labels: { 'shoal.untrusted': 'true' } });
+  t.equal(place({}, ['m1'], distrust), 'w2');
   const toArm = ({ all }: State) =>
     Object.assign(all.nodes[2]?.description ?? {}, { architecture: 'aarch64' });
   t.equal(place({}, ['w2'], toArm), 'w1');

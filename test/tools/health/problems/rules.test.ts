@@ -110,6 +110,8 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       'native_missing',
       // It depends on the date, and is tested with `node upgrade`.
       'runtime_unsupported',
+      // This needs NAT, so test/e2e/untrusted.test.ts produces it.
+      'key_behind_nat',
       'encryption_slow',
       'memory_limit_ignored',
       // A replica holder looks only once a minute, so the tests of the exchange of images produce this one.

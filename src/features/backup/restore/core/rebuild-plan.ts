@@ -1,5 +1,6 @@
 import { compareNames } from '../../../../base/compare-names.js';
 import { formatUtc } from '../../../../model/cron.js';
+import { hasUntrustedMark } from '../../../../model/untrusted.js';
 import type { Backup } from '../../core/catalog.js';
 import type { FormerNode, FormerReplica, FormerSwarm } from '../wire/requests.js';
 import { sortBackups } from './latest-backup.js';
@@ -46,13 +47,16 @@ export function listFormerGlobals(
 
 type Named = Pick<FormerNode, 'hostname' | 'address'>;
 
-/** Pairs former nodes with new hosts: by host name, then by address, and then in order, nodes with data first. */
+/** Pairs former nodes with new hosts: by host name, then by address, and then in order, trusted nodes and those with data first. */
 export function matchHosts<Host extends Named>(
   nodes: readonly FormerNode[],
   hosts: readonly Host[],
 ): Map<FormerNode, Host> {
   const sorted = nodes.toSorted(
-    (a, b) => Number(b.hasData) - Number(a.hasData) || compareNames(a.hostname, b.hostname),
+    (a, b) =>
+      Number(hasUntrustedMark(a.labels)) - Number(hasUntrustedMark(b.labels)) ||
+      Number(b.hasData) - Number(a.hasData) ||
+      compareNames(a.hostname, b.hostname),
   );
   const rules: readonly ((node: Named, host: Named) => boolean)[] = [
     (node, host) => node.hostname.toLowerCase() === host.hostname.toLowerCase(),

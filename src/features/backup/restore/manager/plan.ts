@@ -8,6 +8,7 @@ import { hasRuntime } from '../../../../model/host-image.js';
 import { readLabel } from '../../../../model/labels.js';
 import { chooseVolumeRuntime, listData } from '../../../../model/pins.js';
 import type { NodeObject } from '../../../../model/swarm-model.js';
+import { isPlacedOn, isUntrusted } from '../../../../model/untrusted.js';
 import { describeGlobalReplica, isSavedPerNode } from '../../core/global-replicas.js';
 import { requireBackups } from '../../node/state.js';
 import { deriveNodeAccess } from '../../restic/keys.js';
@@ -145,6 +146,8 @@ export function chooseNode(
     const { availability } = node.spec;
     if (availability !== 'active' && (needsTask || job.isDump || !isHome))
       return `is ${availability === 'drain' ? 'drained' : 'paused'}, and needs 'shoal node update --availability active ${node.description.hostname}'`;
+    if (isUntrusted(node) && !(spec && isPlacedOn(node, spec.task)))
+      return 'is untrusted, and no constraint places the service on it';
     if (isHome || job.isDrill) return undefined;
     if (pin.slot === 0) return 'cannot take over a replica of a global service';
     if (spec && !manager.isAllowed(node.id, spec.task))

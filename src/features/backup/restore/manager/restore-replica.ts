@@ -2,10 +2,14 @@
 import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
 import { errorMessage } from '../../../../base/error.js';
 import type { Manager } from '../../../../control/index.js';
+import { parseTransit } from '../../../../model/backup/settings.js';
 import type { TaskObject } from '../../../../model/service-model.js';
+import type { NodeObject } from '../../../../model/swarm-model.js';
+import { isUntrusted } from '../../../../model/untrusted.js';
 import { planReplicas } from '../../core/replicas.js';
 import { callNode, ownApi, post } from '../../node/call-node.js';
 import { holdBackups, requireBackups } from '../../node/state.js';
+import { findBackup, gatherParts, NO_ACCESS, Transit } from '../../transit/transit.js';
 import { planPinChanges, splitItem } from '../core/pin-changes.js';
 import { describeLoader, nameWorkspace } from '../core/staging.js';
 import {
@@ -24,12 +28,18 @@ const HOLD_MS = 600_000;
 const LISTEN_MS_MAX = { server: 600_000, unknown: 120_000, other: 3_000 };
 
 /** Without a signal, the step outlives a client that disconnects. */
-export const callStep = (
+export function callStep(
   agent: AgentParts,
   nodeId: string,
   request: StepRequest,
   signal = new AbortController().signal,
-) => callNode(agent, nodeId, '/shoal/v1/backup/restore-step', request, stepResponse, signal);
+) {
+  // Checked for each step, because the node may be marked during a restore.
+  const isWithheld =
+    isUntrusted(agent.node.manager.node(nodeId)) && !parseTransit(request.access.repository);
+  const sent = isWithheld ? { ...request, access: NO_ACCESS } : request;
+  return callNode(agent, nodeId, '/shoal/v1/backup/restore-step', sent, stepResponse, signal);
+}
 
 export function restoreReplica(
   agent: AgentParts,
@@ -45,9 +55,33 @@ async function restore(
   request: RestoreRequest,
   signal: AbortSignal,
 ): Promise<RestoreResult> {
+  const plan = await planRestore(agent, request, signal);
+  const { backup, job } = plan;
+  const node = chooseNode(agent.node.manager, job, request);
+  if (!isUntrusted(node)) return restoreOn(agent, node, plan, signal);
+  return Transit.open(gatherParts(agent, node, job.access), signal, async (transit) => {
+    await transit.fetch(backup);
+    const { dataSnapshot, filesSnapshot } = (await findBackup(transit.local, backup.id)) ?? {};
+    if (dataSnapshot === undefined)
+      throw new Error(`restic did not copy backup ${backup.id}: repeat the restore`);
+    return transit.offer('read', (access) =>
+      restoreOn(
+        agent,
+        node,
+        { ...plan, job: { ...job, access, dataSnapshot, filesSnapshot } },
+        signal,
+      ),
+    );
+  });
+}
+
+async function restoreOn(
+  agent: AgentParts,
+  node: NodeObject,
+  { backup, changes, job, slot, dump }: Awaited<ReturnType<typeof planRestore>>,
+  signal: AbortSignal,
+): Promise<RestoreResult> {
   const { manager } = agent.node;
-  const { backup, changes, job, slot, dump } = await planRestore(agent, request, signal);
-  const node = chooseNode(manager, job, request);
   const unrestored: string[] = [];
   const stage = async () => {
     await removeLoader(manager, findService(manager, nameWorkspace(job)));

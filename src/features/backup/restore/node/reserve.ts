@@ -7,12 +7,16 @@ import { findShortage, reserveBytesOf } from '../../copy/core/limits.js';
 const POLL_MS = 250;
 
 /** Rejects if writing `bytes` would use up the reserve. */
-export async function checkReserve(path: string, bytes: number): Promise<void> {
+export async function checkReserve(
+  path: string,
+  bytes: number,
+  subject = 'the restore',
+): Promise<void> {
   const disk = await statfs(path);
   if (findShortage(path, disk, bytes) === undefined) return;
   const needs = bytes > 0 ? `needs ${sizeText(bytes)}, and ` : '';
   throw new Error(
-    `the restore ${needs}must leave ${sizeText(reserveBytesOf(disk))} and 5 % of the inodes free, but the disk of ${path} has ${sizeText(disk.bavail * disk.bsize)} and ${disk.ffree} inodes free: free some space`,
+    `${subject} ${needs}must leave ${sizeText(reserveBytesOf(disk))} and 5 % of the inodes free, but the disk of ${path} has ${sizeText(disk.bavail * disk.bsize)} and ${disk.ffree} inodes free: free some space`,
   );
 }
 
@@ -24,8 +28,9 @@ export async function keepReserve(
   paths: readonly string[],
   signal: AbortSignal,
   work: (signal: AbortSignal) => Promise<void>,
+  subject?: string,
 ): Promise<void> {
-  const check = () => Promise.all(paths.map((path) => checkReserve(path, 0)));
+  const check = () => Promise.all(paths.map((path) => checkReserve(path, 0, subject)));
   await check();
   const own = new AbortController();
   const timer = setInterval(() => check().catch((error) => own.abort(error)), POLL_MS);

@@ -9,6 +9,7 @@ import type { TaskId } from '../../../../model/swarm-model.js';
 import { openEngineStore, openHostStore } from '../../../volumes/storage/stores.js';
 import { runInTask } from '../../node/task-command.js';
 import { Repository } from '../../restic/repository.js';
+import { withRelay } from '../../transit/relay.js';
 import { listDataNames } from '../core/data-users.js';
 import type { StepRequest } from '../wire/requests.js';
 import { findAliases, isOwnTask, watchUsers } from './data-users.js';
@@ -50,7 +51,9 @@ export async function runStep(
   };
   const unrestored: string[] = [];
   const extract: Extractor = async (path, limited, names) => {
-    const warnings = await new Repository(agent, job.access, limited).extract(job, path, names);
+    const warnings = await withRelay(agent.nodes, job.access, (access) =>
+      new Repository(agent, access, limited).extract(job, path, names),
+    );
     // An older manager ignores the field.
     for (const output of warnings) agent.log.warn({ output }, 'metadata not restored');
     unrestored.push(...warnings);

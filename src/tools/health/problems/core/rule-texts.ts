@@ -206,6 +206,8 @@ function adviseOnPlacement({ context, service }: OfService, obstacles: ObstacleC
   if (has('labelLevel', 'imageLevel', 'templateLevel')) return 'upgrade Shoal on the nodes';
   if (has('held'))
     return `add a node, or release what the pinned service holds with '${update} --reserve-cpu 0 --reserve-memory 0 SERVICE'`;
+  if (has('untrusted'))
+    return `make a trusted node available, or place the service on an untrusted one with '${update} --constraint-add node.hostname==NODE ${name}'`;
   if (has('constraints')) {
     if (writesData(service) && service.tasks.some(({ runningAtMs }) => runningAtMs !== undefined))
       return 'make the node with its data available, and let it satisfy the constraints: on another node the service would start without that data';
