@@ -9,6 +9,7 @@ import type { Logger } from '../base/logger.js';
 import type { PeerSource } from '../base/peer-path.js';
 import { SwarmError } from '../model/swarm-error.js';
 import { PROFILES, type SwimProfile } from './core/config.js';
+import type { LinkFailure } from './core/link-failures.js';
 import { type MeteredLinks, meteredMembers } from './core/metered.js';
 import type { ExpectedMember } from './core/restarts.js';
 import type { Hub } from './io/connections.js';
@@ -46,6 +47,12 @@ export interface GossipConfig extends Pick<RecordPlaneConfig, 'self' | 'seed' | 
 export interface DatagramSender {
   handles(address: string): boolean;
   send(datagram: Uint8Array, to: HostPort): void;
+}
+
+export interface GossipLink {
+  /** Every member should be connected to every hub. Other connections exist only while they are needed. */
+  readonly isHub: boolean;
+  readonly failure: LinkFailure | undefined;
 }
 
 /** Cluster membership and failure detection (SWIM), and replicated records (libp2p gossipsub). */
@@ -210,6 +217,11 @@ export class Gossip {
   /** Replaces the TCP connections with these ports, which ends their tunnels. @returns Their members. */
   reconnectByPorts(...args: Parameters<RecordPlane['reconnectByPorts']>): string[] {
     return this.#plane.reconnectByPorts(...args);
+  }
+
+  /** Describes the connection that carries records and tunnels to a member. */
+  linkTo(member: string): GossipLink {
+    return { isHub: this.#hubs.has(member), failure: this.#plane.failureOf(member) };
   }
 
   /** Probes a member immediately, for instance after a connection to it broke. */

@@ -59,6 +59,7 @@ export interface PeerLoss {
 interface Watched extends Omit<PeerLoss, 'cause'> {
   readonly direction: LocalEnd['direction'];
   readonly backoff: BackoffClock;
+  backoffMs: number;
   path: PeerPath;
   timeouts: PeerTimeouts;
   probedAtMs?: number | undefined;
@@ -135,6 +136,7 @@ export function watchPeerSocket(socket: Socket, direction: LocalEnd['direction']
     localIp: plainAddress(socket.localAddress),
     path: (direction === 'outbound' && dialled.get(remoteIp)) || pathTo(remoteIp),
     backoff: new BackoffClock(),
+    backoffMs: 0,
     timeouts: {},
   });
   stopPolling ??= addHousekeeping(() => void loadTcpCalls().then(poll));
@@ -152,6 +154,11 @@ export function setPeerTimeouts(socket: Socket, timeouts: PeerTimeouts): void {
   if (entry === undefined) return;
   entry.timeouts = timeouts;
   applyKeepAlive(socket, entry);
+}
+
+/** Returns for how long a watched socket had been in backoff at the latest poll. */
+export function backoffMsOf(socket: Socket): number {
+  return watched.get(socket)?.backoffMs ?? 0;
 }
 
 function pathTo(remoteIp: string): PeerPath {
@@ -190,7 +197,8 @@ function poll({ readProgress }: TcpCalls): void {
     const progress = readProgress(socket);
     const { deadMs = DEAD_MS } = timeoutsOf(entry);
     const probedForMs = nowMs - (entry.probedAtMs ?? nowMs);
-    if (entry.backoff.observe(progress, nowMs) >= deadMs) close(socket, entry, 'dead');
+    entry.backoffMs = entry.backoff.observe(progress, nowMs);
+    if (entry.backoffMs >= deadMs) close(socket, entry, 'dead');
     else if (progress.unanswered === 0 && probedForMs >= PROBING.durationMsMin) {
       entry.probedAtMs = undefined;
       applyKeepAlive(socket, entry);

@@ -3,13 +3,16 @@ import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Connection, MultiaddrConnection, PeerId } from '@libp2p/interface';
 import { addCount } from '../../base/collections.js';
+import { errorCode } from '../../base/error.js';
 import { newPrng } from '../../base/io/ids.js';
 import {
+  backoffMsOf,
   QUIET_PEER_DEAD_MS,
   setPeerTimeouts,
   watchPeerSocket,
 } from '../../base/io/peer-sockets.js';
 import type { Logger } from '../../base/logger.js';
+import { type LinkFailure, LinkFailures } from '../core/link-failures.js';
 import type { RecordInput, RecordMember } from '../core/record-core.js';
 import type { DialTarget } from '../core/record-dialer.js';
 import { dialAddress, HANDSHAKE_MS_MAX, type Libp2pNode, upgradeCircuit } from './libp2p-node.js';
@@ -32,6 +35,11 @@ const TIMEOUTS = { keepAliveMs: 30_000 };
 const METERED_TIMEOUTS = {
   outbound: { keepAliveMs: 220_000 },
   inbound: { keepAliveMs: 1_800_000, deadMs: QUIET_PEER_DEAD_MS },
+};
+const CONNECT_ERRORS: Readonly<Record<string, LinkFailure['cause']>> = {
+  ECONNREFUSED: 'refused',
+  ENETUNREACH: 'unroutable',
+  EHOSTUNREACH: 'unroutable',
 };
 
 export interface Hub extends DialTarget {
@@ -107,6 +115,7 @@ export class Connections {
   readonly #dials = new Map<string, Dial>();
   /** When each handshake ended, on the clock of libp2p's timelines. */
   readonly #readyMs = new WeakMap<Connection, number>();
+  readonly #failures = new LinkFailures();
   readonly #pins = new Map<string, number>();
   /** Emits `settled MEMBER` when the member connects or its dial ends. */
   readonly #events = new EventEmitter().setMaxListeners(0);
@@ -136,6 +145,7 @@ export class Connections {
       if (atMs !== undefined) this.#admittedMs.set(member, atMs);
     }
     this.#peers = new Map(peers);
+    this.#failures.retain(peers);
     this.#members = new Map([...peers].map(([member, peer]) => [peer, member]));
     for (const [member, peer] of this.#connected)
       if (this.memberOf(peer) !== member) this.disconnect(member);
@@ -144,6 +154,7 @@ export class Connections {
   setHubs(hubs: readonly Hub[]): void {
     const before = this.#hubs;
     this.#hubs = new Map(hubs.map((hub) => [hub.id, hub]));
+    this.#expectHubLinks();
     for (const { id, alternateAddress } of hubs)
       if (alternateAddress !== before.get(id)?.alternateAddress) this.#skipConnect(id);
   }
@@ -155,6 +166,7 @@ export class Connections {
     const isTarget = ({ id, state }: RecordMember) =>
       id !== this.#config.self && (state === 'alive' || state === 'suspect');
     this.#targets = new Map(members.filter(isTarget).map((member) => [member.id, member]));
+    this.#expectHubLinks();
     for (const member of this.#targets.values()) this.#onMember(member, before.get(member.id));
   }
 
@@ -193,6 +205,17 @@ export class Connections {
 
   isHub(member: string): boolean {
     return this.#hubs.has(member);
+  }
+
+  /** Returns why no working connection to the member exists; `undefined` if one does, or if the member is starting. */
+  failureOf(member: string): LinkFailure | undefined {
+    if (member === this.#config.self) return undefined;
+    const sockets = this.to(member).map(socketOf);
+    if (sockets.length > 0) {
+      const ageMs = Math.min(...sockets.map((socket) => (socket ? backoffMsOf(socket) : 0)));
+      return ageMs > 0 ? { cause: 'stalled', ageMs } : undefined;
+    }
+    return this.#isJoining(member) ? undefined : this.#failures.describe(member, performance.now());
   }
 
   /** Returns a random few of the directly connected members, hubs first. */
@@ -333,6 +356,11 @@ export class Connections {
       this.disconnect(id);
   }
 
+  #expectHubLinks(): void {
+    const members = [...this.#targets.keys()].filter((id) => !this.#mayRelay(id));
+    this.#failures.expect(members, performance.now());
+  }
+
   #skipConnect(member: string): void {
     const dial = this.#dials.get(member);
     if (dial?.isConnecting) dial.attempt.abort();
@@ -381,10 +409,11 @@ export class Connections {
       await this.#node.dial(await dialAddress(address, port, peer), { signal, onProgress });
     });
     timers.forEach(clearTimeout);
-    const hasAnswered = !dial.isConnecting || String(error).includes('ECONNREFUSED');
+    const cause = dial.isConnecting ? (CONNECT_ERRORS[errorCode(error)] ?? 'dropped') : 'handshake';
+    if (error !== undefined && !dial.isCancelled) this.#failures.onDialFailed(id, cause);
     dial.isConnecting = false;
     if (error !== undefined) this.#config.onUnreachable?.(id);
-    return hasAnswered;
+    return cause === 'handshake' || cause === 'refused';
   }
 
   async #dialRelayed(member: string, dial: Dial): Promise<void> {
@@ -470,6 +499,7 @@ export class Connections {
     for (const [member, connected] of this.#connected) {
       if (!connected.equals(peer)) continue;
       this.#connected.delete(member);
+      this.#failures.onDisconnected(member, performance.now());
       this.#config.input({ kind: 'disconnected', member });
       this.#config.onConnection?.(member, false);
     }

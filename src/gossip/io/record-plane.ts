@@ -9,6 +9,7 @@ import { onPathChange } from '../../base/io/peer-sockets.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { AcknowledgementRequest } from '../core/acknowledgements.js';
+import type { LinkFailure } from '../core/link-failures.js';
 import {
   RecordCore,
   type RecordInput,
@@ -257,6 +258,10 @@ export class RecordPlane {
   /** Replaces all connections, after the address of this host has changed. */
   reconnect(): void {
     this.#connections.abortAll();
+  }
+
+  failureOf(member: string): LinkFailure | undefined {
+    return this.#connections.failureOf(member);
   }
 
   reconnectByPorts(ports: readonly PortPair[]): string[] {

@@ -812,6 +812,14 @@ export const CASES: Readonly<Record<string, Case>> = {
     summary: /^node4 is not down, but does not answer node1/,
     cause: (bed) => bed.drop('node4', 'input', 'tcp dport 7946', 'tcp sport 7946'),
   },
+  'a blocked gossip port, seen from its node': {
+    code: 'records_stale',
+    severity: 'warning',
+    object: 'node4',
+    at: 'node4',
+    summary: /^node4 has no working gossip connection to node/,
+    cause: (bed) => bed.drop('node4', 'input', 'tcp dport 7946', 'tcp sport 7946'),
+  },
   'a blocked data port': {
     code: 'path_relayed',
     severity: 'warning',

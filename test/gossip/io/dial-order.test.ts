@@ -25,7 +25,8 @@ async function listAttempts({ host, isIndirect = false }: Scenario): Promise<str
       attempts.push('direct');
       if (host === 'moving') connections.setMembers([RELAY, { ...TARGET, address: '192.0.2.3' }]);
       if (host === 'failing the handshake') options.onProgress({ type: 'upgrader:encrypt' });
-      throw new Error(host === 'refusing' ? 'connect ECONNREFUSED' : 'timed out');
+      const code = host === 'refusing' ? 'ECONNREFUSED' : 'ETIMEDOUT';
+      throw Object.assign(new Error(`connect ${code}`), { code });
     },
   });
   const connections = new Connections(node as unknown as Libp2pNode, {

@@ -48,3 +48,31 @@ for (const dialer of ['cloud', 'edge'])
     t.equal(await checkEcho(await open()), 'works');
     t.equal(cloud.stats().counters['connections_stalled'], undefined, 'no timeout was needed');
   });
+
+t.test('a plane knows why it has no connection to its hub', { skip }, async (t) => {
+  enterNewNetns();
+  setSourceChooser(undefined);
+  const [hub, edge] = [await openPlane('hub'), await openPlane('edge')];
+  t.teardown(() => Promise.all([hub.close(), edge.close()]));
+  const target = { id: 'hub', address: '127.0.0.1', port: hub.port };
+  const filter = (verdict: string) =>
+    execFileSync('nft', [
+      `flush ruleset; table ip loss { chain in { type filter hook input priority 0; tcp dport ${hub.port} ${verdict}; }; }`,
+    ]);
+  edge.setAdmitted(new Map([['hub', hub.peerId]]));
+  hub.setAdmitted(new Map([['edge', edge.peerId]]));
+  edge.setHubs([target]);
+  edge.setMembers([{ ...target, state: 'alive' }]);
+  for (const [verdict, cause] of [
+    ['reject with tcp reset', 'refused'],
+    ['reject with icmp type host-unreachable', 'unroutable'],
+    ['drop', 'dropped'],
+    ['meta length gt 60 reject with tcp reset', 'handshake'],
+  ] as const) {
+    filter(verdict);
+    await until(() => edge.failureOf('hub')?.cause === cause, 30_000);
+    t.ok(edge.failureOf('hub')?.ageMs, cause);
+  }
+  filter('accept');
+  await t.resolves(until(() => edge.failureOf('hub') === undefined, 30_000));
+});

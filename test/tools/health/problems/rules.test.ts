@@ -665,6 +665,25 @@ t.test('a node that misses one request is named, but is no problem yet', async (
   t.match(findProblems(facts, first.firstSeen).problems, exactly([{ code: 'node_silent' }]));
 });
 
+t.test('both ends report a failing gossip connection, with its cause', async (t) => {
+  const link = (isHub: boolean, cause?: 'dropped' | 'closed' | 'handshake', ageMs = 60_000) => ({
+    gossip: { isHub, failure: cause && { cause, ageMs } },
+  });
+  const atHub = (answer: 'none' | 'not_asked', node: ReturnType<typeof link>) =>
+    find(makeFacts({ 1: link(true), 4: { ...node, answer, report: undefined } }));
+  const broken = { summary: /records may be out of date/, remedy: /^check the routes/ };
+  t.match(atHub('none', link(false, 'dropped')), exactly([{ code: 'node_silent', ...broken }]));
+  t.match(atHub('none', link(false, 'handshake')), exactly([{ remedy: /^look at the load/ }]));
+  t.match(atHub('not_asked', link(false, 'closed')), exactly([broken]), 'a metered node');
+  t.strictSame(atHub('not_asked', link(false, 'closed', 30_000)), [], 'it is about to dial');
+
+  const atNode = (hub: ReturnType<typeof link>) =>
+    find(makeFacts({ 2: link(true, 'dropped'), 3: hub }));
+  t.match(atNode(link(true, 'dropped')), exactly([{ code: 'records_stale', ...broken }]));
+  t.strictSame(atNode(link(true)), [], 'one hub is enough');
+  t.strictSame(atNode(link(true, 'closed', 2_000)), [], 'a reconnect is no problem');
+});
+
 t.test('a reader without a login gets no text of users or hosts', async (t) => {
   const secret = 'hunter2';
   const { spec } = makeService([]).stored as ServiceObject;

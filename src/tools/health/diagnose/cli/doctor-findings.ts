@@ -20,7 +20,7 @@ import type { SwarmMember } from './nodes.js';
 
 /** A finding of a probe names the firewall, the direction or the card, where these problems say only that something is wrong. */
 const REFINES: Readonly<Record<string, readonly ProblemCode[]>> = {
-  port_blocked: ['path_cut', 'path_relayed', 'no_manager', 'node_silent'],
+  port_blocked: ['path_cut', 'path_relayed', 'no_manager', 'records_stale', 'node_silent'],
   vmware_nsx: ['path_cut', 'path_relayed'],
   path_mtu: ['path_mtu'],
   nat: ['path_relayed'],
@@ -57,6 +57,7 @@ const AFTER_PROBES: Partial<Record<ProblemCode, string>> = {
   packet_loss: LOSSY_LINKS,
   path_cut: BLOCKED_AT_TIMES,
   path_relayed: BLOCKED_AT_TIMES,
+  records_stale: BLOCKED_AT_TIMES,
   node_silent: READ_LOAD,
   stale_answer: READ_LOAD,
   no_leader: READ_LOAD,

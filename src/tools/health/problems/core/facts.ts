@@ -1,3 +1,4 @@
+import type { GossipLink } from '../../../../gossip/index.js';
 import type { LabelScope } from '../../../../model/labels.js';
 import type { ServiceDependency } from '../../../../model/releases.js';
 import type { ServiceObject, TaskObject } from '../../../../model/service-model.js';
@@ -55,6 +56,8 @@ export interface NodeFacts extends Omit<NodeOverview, 'paths' | 'ports' | 'tasks
   readonly unreachableSinceMs?: number | undefined;
   /** Its data process answers, although the node is not ready. */
   readonly isForwarding?: boolean | undefined;
+  /** The answering node's gossip connection to it. */
+  readonly gossip?: GossipLink | undefined;
   /** The node has left the swarm for good. */
   readonly hasLeft?: boolean | undefined;
   /** The node is unreachable, and another node has its host name and its address. */

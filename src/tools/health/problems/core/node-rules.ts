@@ -24,6 +24,8 @@ const RECONNECT_MS = 5000;
 const TOGETHER_MS = 30_000;
 /** A busy node may miss one request. */
 const SILENT_MS = 10_000;
+/** A node on a metered link waits up to 30 s between dials. */
+const REDIAL_MS = 40_000;
 /** A milder fault of links does not make a node look down. */
 const CUTS_OFF = { loss: 0.3, delay: 500 };
 
@@ -184,8 +186,39 @@ const lostAgents: Rule = (context) =>
     severity: node.state === 'down' && !isRetired(node) ? 'failure' : 'warning',
   }));
 
+/** Returns for how long the gossip connections to all of these nodes have been failing, if that is known. */
+function sinceGossipFailed(nodes: readonly NodeFacts[]) {
+  const ageMs = Math.min(...nodes.map(({ gossip }) => gossip?.failure?.ageMs ?? 0));
+  return ageMs > 0 ? { ageMs, isFirstSeen: true } : undefined;
+}
+
+/** A node's own view of lagging records. The managers cannot fetch its report then, and list it as `node_silent`. */
+const staleRecords: Rule = ({ nodes, self }) => {
+  const hubs = nodes.filter(({ gossip }) => gossip?.isHub);
+  if (hubs.length === 0 || hubs.some(({ gossip }) => gossip?.failure === undefined)) return [];
+  return [
+    {
+      ...createSwarmProblem('records_stale', { self, hubs }),
+      nodes: [self],
+      since: sinceGossipFailed(hubs),
+      durationMsMin: SILENT_MS,
+      causes: [
+        'quorum',
+        ...conditions('lost', [self, ...hubs]),
+        ...hubs.map(({ id }) => linkBetween(id, self.id)),
+      ],
+    },
+  ];
+};
+
 const silentNodes: Rule = (context) => {
-  const silent = context.nodes.filter((node) => node.answer === 'none' && !isUnreachable(node));
+  // Nodes on metered links and outside the sample are not asked, but a hub sees that their connection is missing.
+  const isSilent = ({ answer, gossip }: NodeFacts) =>
+    answer === 'none' ||
+    (answer === 'not_asked' &&
+      context.self.gossip?.isHub &&
+      (gossip?.failure?.ageMs ?? 0) >= REDIAL_MS);
+  const silent = context.nodes.filter((node) => isSilent(node) && !isUnreachable(node));
   const causesOf = ({ id }: NodeFacts): Condition[] => [
     `lost ${id}`,
     linkBetween(id, context.self.id),
@@ -194,6 +227,7 @@ const silentNodes: Rule = (context) => {
   return Array.from(groups.values(), (nodes) => ({
     ...createSwarmProblem('node_silent', { nodes, self: context.self }),
     nodes,
+    since: earliest(nodes.map((node) => sinceGossipFailed([node]))),
     durationMsMin: SILENT_MS,
     causes: nodes.flatMap(causesOf),
   }));
@@ -214,6 +248,7 @@ export const NODE_RULES: Rules = {
   partition: partitions,
   node_unreachable: unreachableNodes,
   agent_down: lostAgents,
+  records_stale: staleRecords,
   node_silent: silentNodes,
   stale_answer: staleAnswer,
 };

@@ -14,6 +14,7 @@ import type {
   ReportedPath,
 } from '../wire/node-report.js';
 import type { Facts, Labelled, NodeFacts, ServiceFacts } from './facts.js';
+import { adviseOnGossip, describeGossipFailures, hasBrokenGossipPath } from './gossip-advice.js';
 import type { UndonePolicy } from './policy-facts.js';
 import type { RuleContext } from './rule.js';
 import {
@@ -286,10 +287,21 @@ export const createSwarmProblem = defineProblems({
     ],
     remedy: `run 'systemctl restart shoal' on ${node.name}, and 'shoal doctor' there if that fails`,
   }),
+  records_stale: ({ self, hubs }: { self: NodeFacts; hubs: Nodes }) => ({
+    text: `${self.name} has no working gossip connection to ${listNodes(hubs)}, so its endpoint records may be out of date`,
+    evidence: [
+      ...describeGossipFailures(hubs),
+      'its tasks may not reach tasks that have started since, and logs and exec fail for them',
+    ],
+    remedy: adviseOnGossip(self, hubs),
+  }),
   node_silent: ({ nodes, self }: { nodes: Nodes; self: NodeFacts }) => ({
-    text: `${listNodes(nodes)} ${nodes.length > 1 ? 'are' : 'is'} not down, but ${nodes.length > 1 ? 'do' : 'does'} not answer ${self.name}`,
-    evidence: ['problems that only the node itself can see are missing from this list'],
-    remedy: `look at the load of ${nodes[0]?.name}, and run 'shoal doctor': it probes the gossip port`,
+    text: `${listNodes(nodes)} ${nodes.length > 1 ? 'are' : 'is'} not down, but ${nodes.length > 1 ? 'do' : 'does'} not answer ${self.name}${nodes.some(hasBrokenGossipPath) ? ': the gossip connection is down, so endpoint records may be out of date' : ''}`,
+    evidence: [
+      ...describeGossipFailures(nodes),
+      'problems that only the node itself can see are missing from this list',
+    ],
+    remedy: adviseOnGossip(self, nodes),
   }),
   stale_answer: (self: NodeFacts) => ({
     text: `no quorum confirmed the state of ${self.name} in time, so this information may be out of date`,

@@ -100,6 +100,7 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
     unreachableSinceMs:
       toUnixMs(swarm.timeline.unreachableSinceMs(entry.id)) ??
       history.unreachableAtMs.get(entry.id),
+    gossip: gossip.linkTo(entry.id),
     isForwarding: forwarding.has(entry.id),
   }));
   const nodes = disambiguateNodeNames(described, identity.nodeId);
