@@ -3,6 +3,7 @@ import { createServer } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { type Duplex, pipeline } from 'node:stream';
 import { errorCode } from '../../base/error.js';
+import { AcceptGuard } from '../../base/io/accept-guard.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import { invalidConfig } from './config.js';
@@ -22,11 +23,12 @@ export async function openPullProxy(port: number, throttle: Throttle): Promise<(
   const server = createServer((_request, response) =>
     response.writeHead(405, { Allow: 'CONNECT' }).end('this proxy supports only HTTPS\n'),
   );
-  server.maxConnections = CONNECTIONS_MAX;
-  server.on('connection', (client) =>
-    clients.add(client.once('close', () => clients.delete(client))),
-  );
-  server.on('connect', ({ url = '' }, client, head) => {
+  const guard = new AcceptGuard({ total: CONNECTIONS_MAX });
+  server.on('connection', (client) => guard.admit(client));
+  server.on('connect', ({ url = '', socket: client }, _client, head) => {
+    guard.release(client);
+    if (clients.size >= CONNECTIONS_MAX) return void client.destroy();
+    clients.add(client.once('close', () => clients.delete(client)));
     client.on('error', () => undefined).unshift(head);
     void forward(client, url, throttle);
   });
@@ -41,6 +43,7 @@ export async function openPullProxy(port: number, throttle: Throttle): Promise<(
   }
   return () => {
     server.close();
+    guard.close();
     for (const client of clients) client.destroy();
   };
 }

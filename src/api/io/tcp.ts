@@ -13,6 +13,7 @@ import {
   type Server as TlsServer,
 } from 'node:tls';
 import { errorCode } from '../../base/error.js';
+import { AcceptGuard } from '../../base/io/accept-guard.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import type { Logger } from '../../base/logger.js';
@@ -22,7 +23,7 @@ import { adminCaller } from './admission.js';
 import { admitUnlisted } from './credentials.js';
 import { socketRefused } from './socket.js';
 
-/** Open connections on the port; further ones are dropped. */
+/** Open connections on the port; further ones are dropped. As many again may be in their TLS handshake. */
 export const TCP_CONNECTIONS_MAX = 512;
 const HANDSHAKE_MS_MAX = 10_000;
 
@@ -58,7 +59,11 @@ export async function openTcp(
 ): Promise<TcpListener> {
   const open = new Set<Socket>();
   let material: TlsMaterial | undefined;
+  const handshakes = new AcceptGuard({ total: TCP_CONNECTIONS_MAX });
   const accept = async (socket: Socket) => {
+    handshakes.release(socket);
+    handshakes.trust(socket);
+    if (open.size >= TCP_CONNECTIONS_MAX) return void socket.on('error', () => {}).destroy();
     open.add(socket);
     socket.once('close', () => open.delete(socket)).on('error', () => socket.destroy());
     const admin = adminCaller(socket);
@@ -83,7 +88,7 @@ export async function openTcp(
           },
           accept,
         );
-  listener.maxConnections = TCP_CONNECTIONS_MAX;
+  if (security === 'tls') listener.on('connection', (socket) => handshakes.admit(socket));
   // Node closes a connection with an invalid certificate before it reports that. The TCP socket keeps an address that was read.
   listener.on('connection', (socket) => void socket.remoteAddress);
   listener.on('tlsClientError', (error: Error, socket: TLSSocket & { _parent?: Socket }) => {
@@ -91,6 +96,8 @@ export async function openTcp(
     if (reason)
       onRejected(socket._parent?.remoteAddress ?? '', `the certificate is invalid: ${reason}`);
     log.debug({ remote: socket.remoteAddress, error: error.message }, 'API TLS handshake failed');
+    // Node leaves the connection open after a handshake timeout.
+    socket.destroy();
   });
   await once(listener.listen({ host, port }), 'listening').catch((error) => {
     const path = `${host}:${port}`;
@@ -113,6 +120,7 @@ export async function openTcp(
     close: () =>
       new Promise((resolve) => {
         listener.close(() => resolve());
+        handshakes.close();
         for (const socket of open) socket.destroy();
       }),
   };

@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
-import { addCount } from '../../base/collections.js';
 import { errorCode } from '../../base/error.js';
+import { AcceptGuard } from '../../base/io/accept-guard.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import { loadTcpCalls } from '../../base/io/tcp-calls.js';
 import { plainAddress } from '../../base/ip-address.js';
@@ -15,8 +15,7 @@ import { type TlsCredentials, watchControlSocket } from './connect.js';
 /** Open connections; further ones are closed. */
 const CONNECTIONS_MAX = 16_384;
 /** Unfinished TLS handshakes, in total and per remote address. */
-const HANDSHAKES_MAX = 512;
-const HANDSHAKES_PER_ADDRESS_MAX = 128;
+const HANDSHAKES_MAX = { total: 512, perAddress: 128 };
 const HANDSHAKE_MS_MAX = 5_000;
 
 export interface ListenerConfig extends TlsCredentials {
@@ -34,10 +33,7 @@ export class Listener {
   readonly #config: ListenerConfig;
   readonly #server: Server;
   readonly #sockets = new Set<Socket>();
-  readonly #handshakes = new Map<string, number>();
-  /** Called when a handshake ends. By remote address and port: a TLS socket does not expose its TCP socket. */
-  readonly #settlers = new Map<string, () => void>();
-  #handshakeCount = 0;
+  readonly #handshakes = new AcceptGuard(HANDSHAKES_MAX);
   /** Connections were closed as `overflows` because there were too many, and as `strangers` for an unknown ALPN name. */
   readonly #counts = { failedHandshakes: 0, overflows: 0, strangers: 0 };
 
@@ -87,7 +83,9 @@ export class Listener {
   }
 
   stats() {
-    return { connections: this.#sockets.size, handshakes: this.#handshakeCount, ...this.#counts };
+    const { size: handshakes, evictions } = this.#handshakes;
+    const overflows = this.#counts.overflows + evictions;
+    return { connections: this.#sockets.size, handshakes, ...this.#counts, overflows };
   }
 
   /** Applies to new connections only. */
@@ -106,35 +104,14 @@ export class Listener {
   }
 
   #onConnection(socket: Socket): void {
-    const address = plainAddress(socket.remoteAddress);
-    const fromAddress = this.#handshakes.get(address) ?? 0;
-    socket.on('error', () => socket.destroy());
-    if (this.#handshakeCount >= HANDSHAKES_MAX || fromAddress >= HANDSHAKES_PER_ADDRESS_MAX) {
-      this.#counts.overflows++;
-      socket.destroy();
-      return;
-    }
     this.#sockets.add(socket);
-    this.#handshakeCount++;
-    addCount(this.#handshakes, address);
-    const remote = remoteOf(socket);
-    let isPending = true;
-    const settled = () => {
-      if (!isPending) return;
-      isPending = false;
-      this.#handshakeCount--;
-      addCount(this.#handshakes, address, -1);
-    };
-    this.#settlers.set(remote, settled);
-    socket.once('close', () => {
-      settled();
-      this.#sockets.delete(socket);
-      this.#settlers.delete(remote);
-    });
+    socket.on('error', () => socket.destroy()).once('close', () => this.#sockets.delete(socket));
+    this.#handshakes.admit(socket);
   }
 
   #onSecure(socket: TLSSocket): void {
-    this.#settlers.get(remoteOf(socket))?.();
+    this.#handshakes.release(socket);
+    if (socket.authorized) this.#handshakes.trust(socket);
     socket.setNoDelay(true);
     watchControlSocket(socket, socket.alpnProtocol || '', 'inbound');
     const remoteAddress = plainAddress(socket.remoteAddress);
@@ -145,10 +122,6 @@ export class Listener {
       discardStream(socket);
     }
   }
-}
-
-function remoteOf(socket: Socket): string {
-  return `${socket.remoteAddress} ${socket.remotePort}`;
 }
 
 function listenError(error: unknown, port: number): unknown {

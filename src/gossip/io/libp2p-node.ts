@@ -1,9 +1,10 @@
 import { createHash } from 'node:crypto';
-import { isIP, type Socket } from 'node:net';
+import { isIP, type Server, type Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Message } from '@libp2p/gossipsub';
 import type { MultiaddrConnection, PeerId, PrivateKey, Upgrader } from '@libp2p/interface';
 import type { Multiaddr } from '@multiformats/multiaddr';
+import { AcceptGuard } from '../../base/io/accept-guard.js';
 import { dialPeer } from '../../base/io/dial-peer.js';
 import { rawPublicKeyOf } from '../../base/io/ed25519.js';
 import { watchPeerSocket } from '../../base/io/peer-sockets.js';
@@ -16,6 +17,7 @@ import {
   gatherWrites,
   guardedYamux,
   NO_LOGS,
+  socketOf,
   withSocketHooks,
 } from './libp2p-workarounds.js';
 
@@ -24,6 +26,8 @@ const modules = () => import('./libp2p-modules.js');
 
 /** The limit covers both directions. Records use up to 80 connections, and a hub has one with each member. */
 const CONNECTIONS_MAX = 4_096;
+/** Accepted connections whose peer has not been admitted yet. */
+const HANDSHAKES_MAX = { total: 256, perAddress: 128 };
 /** The handshake takes four round trips, possibly over two slow links. */
 export const HANDSHAKE_MS_MAX = 15_000;
 /** This only frees a stream that no one waits for any more: the cores have their own timeouts, which allow for pauses. */
@@ -72,6 +76,12 @@ export async function createLibp2pNode({
   const listen = [`${hostPart(bindAddress)}/tcp/${port}`];
   // libp2p binds IPv6 sockets to IPv6 only.
   if (bindAddress === '::') listen.push(`/ip4/0.0.0.0/tcp/${port}`);
+  const { limitSegments } = await loadTcpCalls();
+  const handshakes = new AcceptGuard(HANDSHAKES_MAX);
+  const onListening = (server: Server) => {
+    limitSegments(server);
+    server.on('connection', (socket) => handshakes.admit(socket));
+  };
   const node = await m.createLibp2p({
     start: false,
     logger: NO_LOGS,
@@ -85,7 +95,7 @@ export async function createLibp2pNode({
           inboundSocketInactivityTimeout: 0,
           outboundSocketInactivityTimeout: 0,
         }),
-        { connect, onListening: (await loadTcpCalls()).limitSegments },
+        { connect, onListening },
       ),
     ],
     connectionEncrypters: [m.noise()],
@@ -98,7 +108,8 @@ export async function createLibp2pNode({
       maxConnections: CONNECTIONS_MAX,
       // High: SWIM's TCP probes use the same port, and many nodes may share a NAT address.
       inboundConnectionThreshold: 1_000,
-      maxIncomingPendingConnections: 64,
+      // libp2p would refuse members while strangers hold the slots. The guard and the relay have their own limits.
+      maxIncomingPendingConnections: Number.MAX_SAFE_INTEGER,
       addressDialTimeout: HANDSHAKE_MS_MAX,
       inboundUpgradeTimeout: HANDSHAKE_MS_MAX,
       inboundStreamProtocolNegotiationTimeout: STREAM_OPEN_MS_MAX,
@@ -117,6 +128,12 @@ export async function createLibp2pNode({
       gossip: m.gossipsub(gossipsubSettings()),
       circuits: ({ upgrader }: { upgrader: Upgrader }) => ({ upgrader }),
     },
+  });
+  node.addEventListener('connection:open', ({ detail }) => {
+    const socket = socketOf(detail);
+    if (socket === undefined) return;
+    handshakes.release(socket);
+    handshakes.trust(socket);
   });
   disablePeerStore(node);
   connectGossipsub(node, node.services.gossip);

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { formatHostPort, parseHostPort } from '../../base/host-port.js';
+import { AcceptGuard } from '../../base/io/accept-guard.js';
 import type { ShoalCommand } from '../../cli/command-tree.js';
 import { toolFailed, usage } from '../../cli/error.js';
 import { createAgentClient, type SocketFlags } from '../../cli/flags.js';
@@ -33,7 +34,8 @@ async function serve(flags: UiFlags): Promise<void> {
       void servePage(url.slice(secret.length) || '/', response, view);
     else response.writeHead(403).end("Open the full URL that 'shoal ui' printed.\n");
   });
-  server.maxConnections = CONNECTIONS_MAX;
+  const guard = new AcceptGuard({ total: CONNECTIONS_MAX });
+  server.on('connection', (socket) => guard.admit(socket));
   await once(server.listen(listen.port, listen.address), 'listening').catch(({ code }) => {
     throw toolFailed(
       'ui',

@@ -1,12 +1,12 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
-import { addCount } from '../../../base/collections.js';
+import { AcceptGuard } from '../../../base/io/accept-guard.js';
 import type { Logger } from '../../../base/logger.js';
 import { deriveUntrustedToken } from '../../../model/io/untrusted-token.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
 import { digestsOf } from '../../transport/certificates.js';
-import { Channel, discardStream } from '../../transport/channel.js';
+import { Channel } from '../../transport/channel.js';
 import type { ControlAddress, NodeRegistration } from '../../wire/model.js';
 import { joinPem } from '../../wire/pem.js';
 import { NOT_NOW, refusalOf } from '../../wire/refusal.js';
@@ -22,8 +22,7 @@ import { authorizePeer, type PeerRefusal } from './peer-authorizer.js';
 /** Timeout of a connection; it needs at most two messages each way. */
 export const CONVERSATION_MS_MAX = 10_000;
 /** Open connections, in total and per address. Clients are not authenticated yet. */
-const CONVERSATIONS_MAX = 1_024;
-const CONVERSATIONS_PER_ADDRESS_MAX = 128;
+const CONVERSATIONS_MAX = { total: 1_024, perAddress: 128 };
 /** The registration of a joining node is the largest request. */
 const REQUEST_BYTES_MAX = 262_144;
 /** Refusals that are remembered, to log each once. */
@@ -93,13 +92,10 @@ export class CaServer {
   readonly #backend: CaServerBackend;
   readonly #conversationMs: number;
   readonly #logged = new RecentKeys(LOGGED_MAX);
-  readonly #conversations = new Map<string, number>();
-  #open = 0;
+  readonly #conversations = new AcceptGuard(CONVERSATIONS_MAX);
   readonly #counts = {
     joins: 0,
     renewals: 0,
-    /** Connections closed because there were too many. */
-    overflows: 0,
     timeouts: 0,
     /** Connections closed because of an invalid request, or one before the previous response. */
     malformed: 0,
@@ -127,25 +123,11 @@ export class CaServer {
   }
 
   stats() {
-    return { conversations: this.#open, ...this.#counts, refused: { ...this.#refused } };
+    const { size: conversations, evictions: overflows } = this.#conversations;
+    return { conversations, overflows, ...this.#counts, refused: { ...this.#refused } };
   }
 
   serve(socket: TLSSocket, remoteAddress: string): void {
-    const fromAddress = this.#conversations.get(remoteAddress) ?? 0;
-    if (this.#open >= CONVERSATIONS_MAX || fromAddress >= CONVERSATIONS_PER_ADDRESS_MAX) {
-      this.#counts.overflows++;
-      discardStream(socket);
-      return;
-    }
-    this.#open++;
-    addCount(this.#conversations, remoteAddress);
-    this.#converse(socket, remoteAddress, () => {
-      this.#open--;
-      addCount(this.#conversations, remoteAddress, -1);
-    });
-  }
-
-  #converse(socket: TLSSocket, remoteAddress: string, onClose: () => void): void {
     let state: 'open' | 'busy' | 'answered' | 'cut' = 'open';
     const cut = () => {
       state = 'cut';
@@ -177,9 +159,10 @@ export class CaServer {
         clearTimeout(timer);
         if (state === 'open' || state === 'busy') this.#counts.abandoned++;
         state = 'cut';
-        onClose();
       },
     });
+    if (socket.authorized) this.#conversations.trust(socket);
+    this.#conversations.admit(socket, cut);
   }
 
   async #reply(request: CaRequest, socket: TLSSocket, remoteAddress: string): Promise<CaReply> {

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
+import { AcceptGuard } from '../../../base/io/accept-guard.js';
 import { portHolder } from '../../../base/io/port-holder.js';
 import type { ListenAddress } from '../../../base/ip-address.js';
 import { SwarmError } from '../../../model/swarm-error.js';
@@ -46,7 +47,8 @@ export async function serveMetrics(config: ListenAddress, dependencies: MetricsS
         .end("The status page is served only on loopback: use 'shoal ui' or --tls-address.\n");
     }
   });
-  server.maxConnections = CONNECTIONS_MAX;
+  const guard = new AcceptGuard({ total: CONNECTIONS_MAX });
+  server.on('connection', (socket) => guard.admit(socket));
   server.requestTimeout = REQUEST_TIMEOUT_MS;
   const { port, host } = config;
   await once(server.listen(port, host), 'listening').catch((error) => {
