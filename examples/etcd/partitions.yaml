@@ -24,7 +24,7 @@ steps:
         in: "{leader}"
         run: &put [etcdctl, --command-timeout=3s, put, probe, x]
         must: fail
-      - { name: the others accept writes, in: etcd, run: *put, within: 1m }
+      - { name: the others accept writes, in: etcd, side: other, run: *put, within: 1m }
   - { fault: "partition task:{follower}", topology: majority, for: 6s }
   - { fault: "partition task:{follower}", topology: bridge, for: 8s }
   - { fault: "partition task:{leader}", topology: one-way, for: 6s }
@@ -36,3 +36,4 @@ steps:
         within: 1m
 expect:
   - writes.lost == 0
+  - reads.stale == 0

@@ -12,6 +12,7 @@ import { WriteLedger } from '../../../src/tools/faults/core/write-ledger.js';
 import { perReplica, runCheck } from '../../../src/tools/faults/gameday/commands/checks.js';
 import { CommandLoad } from '../../../src/tools/faults/gameday/commands/command-load.js';
 import { auditWrites } from '../../../src/tools/faults/gameday/commands/final-read.js';
+import { Reader } from '../../../src/tools/faults/gameday/commands/reader.js';
 import {
   parseCheck,
   parseCommand,
@@ -147,17 +148,23 @@ t.test('no lost write passes only with an acknowledged write and a read', async 
     [[], [exit(0, '21')], 'not measured', 'no write was acknowledged'],
     [[11], [exit(1, '11')], 'not measured', 'the final read failed (exit code 1: 11)'],
   ] as const) {
-    const [context, ledger] = [scripted(...reads), new WriteLedger()];
+    const [context, ledger] = [scripted(...reads), new WriteLedger(1)];
     const { recording } = context.state;
-    const write = { atMs: 1, tookMs: 1, place: '', node: '' };
-    ledger.add({ ...write, value: 21 }, 'failed');
-    ledger.add({ ...write, value: 22 }, 'indeterminate');
+    const write = { atMs: 1, tookMs: 1, place: '', node: '', startMs: 1, endMs: 2 };
+    ledger.addWrite({ ...write, value: 21, outcome: 'failed' });
+    ledger.addWrite({ ...write, value: 22, outcome: 'unknown' });
     for (const value of acknowledged) {
-      ledger.add({ ...write, value }, 'acknowledged');
+      ledger.addWrite({ ...write, value, outcome: 'ok' });
       recording.writes.push(write);
     }
     const variables = new SuppliedVariables(new Map(), context);
-    recording.audit = await auditWrites(context, scenario.writes!, variables, ledger);
+    const reader = new Reader(context, {
+      ...scenario.writes!,
+      variables,
+      ledger,
+      clusterOf: () => [],
+    });
+    recording.audit = await auditWrites(context.state, scenario.writes!, reader, ledger);
     t.strictSame(
       evaluateRun({ scenario, steps: [], recording, watchesTasks: true, isComplete: true })
         .verdicts,

@@ -70,6 +70,25 @@ t.test('a compose scenario is validated without a lab', async (t) => {
       'steps: [{ fault: "partition service:db", topology: random, until: checked, checks: [{ run: x }] }]',
       /cannot be combined with 'topology: random'/,
     ],
+    ['load: { run: x, in: [db, wbe] }', /no service 'wbe'/],
+    ['load: { run: x, in: "pg1,b,c" }', /no service 'b'/],
+    ['load: { run: x, in: "db," }', /no service ''/],
+    ['load: { run: x, in: {leader} }', /quote a variable/],
+    ['setup: [{ run: x, in: db.2 }]', /no task 'db.2'/],
+    ['steps: [{ fault: "partition service:db", topology: isolate }]', /needs 2 to 16 replicas/],
+    ['steps: [{ fault: "partition task:db.1,service:db,service:web", topology: bridge }]', /has 2/],
+    ['steps: [{ checks: [{ run: x, in: db, side: other }] }]', /needs a fault/],
+    ['steps: [{ fault: pause node2, checks: [{ run: x, side: other }] }]', /add 'in'/],
+    ['expect: [reads.stale == 0]', /add 'writes'/],
+    ['writes: { run: "{value}", read: { run: y, settle: 1m } }', /raise the read's 'within'/],
+    [
+      'writes: { run: "{value}", read: { run: y, rate: 0 } }\nexpect: [reads.stale == 0]',
+      /repeated reads/,
+    ],
+    [
+      'writes: { run: "{value}", read: { run: y } }\nexpect: [replicas.diverged == 0]',
+      /compares replicas/,
+    ],
     ['steps: [{ fault: partition node4 }]', /node4/],
     ['steps: [{ fault: pause node2, until: checked }]', /needs a fault and 'checks'/],
     [
@@ -93,6 +112,14 @@ t.test('a compose scenario is validated without a lab', async (t) => {
     t.ok(plan(`variables: { a: { run: x } }\nsteps: [{ fault: "partition ${side}" }]`), side);
   t.strictSame(plan('load: { service: web }').watched.sort(), ['app_db', 'app_web']);
   t.strictSame([plan('').needsEngine, plan('', 'host.yml').needsEngine], [true, false]);
+});
+
+t.test('the members of a topology can be separate services', async (t) => {
+  const around = (members: string) =>
+    `variables: { a: { run: x, in: ${members} } }\nsteps: [{ fault: "partition task:{a}", topology: isolate }]`;
+  t.ok(plan(around('[db, web]')));
+  t.ok(plan('steps: [{ fault: "partition service:db,service:web", topology: isolate }]'));
+  t.throws(() => plan(around('db'), 'host.yml'), /needs 2 to 16 replicas/);
 });
 
 t.test('a compose scenario is not combined with a swarm', async (t) => {

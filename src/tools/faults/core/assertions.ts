@@ -2,6 +2,8 @@ import { addCount } from '../../../base/collections.js';
 import { parseDurationMs } from '../../../base/duration.js';
 import { parseComparison } from '../../../cli/comparison.js';
 import { usage } from '../../../cli/error.js';
+import type { Anomaly } from '../../lab/api/types.js';
+import { explainUntested } from './exposure.js';
 import {
   countedRequests,
   FAULT_END_MARGIN_MS,
@@ -82,13 +84,63 @@ function missedFaults({ faults }: Recording): number | undefined {
   return counts.length === 0 ? undefined : counts.filter((count) => count === 0).length;
 }
 
+function untestedFaults(recording: Recording): number | undefined {
+  const judged = recording.faults.filter(({ operations }) => operations !== undefined);
+  if (judged.length === 0) return undefined;
+  return judged.filter((one) => one.fault.affected?.count === 0 || explainUntested(recording, one))
+    .length;
+}
+
+export const ANOMALY_METRICS: Readonly<Record<Anomaly['kind'], string>> = {
+  lost: 'writes.lost',
+  stale: 'reads.stale',
+  reappeared: 'writes.reappeared',
+  diverged: 'replicas.diverged',
+  duplicated: 'writes.duplicated',
+  unexpected: 'reads.unexpected',
+};
+
+/** Returns the kind of anomaly that a metric measures, if any. */
+export function anomalyKindOf(metric: string): Anomaly['kind'] | undefined {
+  if (metric === 'reads.staleness') return 'stale';
+  return (Object.keys(ANOMALY_METRICS) as Anomaly['kind'][]).find(
+    (kind) => ANOMALY_METRICS[kind] === metric,
+  );
+}
+
+/** Returns nothing unless there were reads that could have shown such an anomaly. */
+function listAnomalies({ audit, history, steps }: Recording, wanted: Anomaly['kind']) {
+  const needsEarlyRead = wanted === 'stale' || wanted === 'reappeared';
+  const beforeMs = needsEarlyRead ? (steps.at(-1)?.toMs ?? 0) : Infinity;
+  const hasRead = history.some(
+    ({ kind, outcome, startMs }) => kind === 'read' && outcome === 'ok' && startMs < beforeMs,
+  );
+  if (!hasRead || (wanted === 'diverged' && audit?.finalPlaces?.length === 1)) return undefined;
+  return audit?.anomalies?.filter(({ kind }) => kind === wanted);
+}
+
+const ofAnomalies = (kind: Anomaly['kind']): Metric => [
+  ANOMALY_METRICS[kind],
+  'count',
+  (recording) => listAnomalies(recording, kind)?.length,
+];
+
+const longestStalenessMs = (recording: Recording) =>
+  listAnomalies(recording, 'stale')?.reduce(
+    (max, { stalenessMs = 0 }) => Math.max(max, stalenessMs),
+    0,
+  );
+
 const METRICS: readonly Metric[] = [
   ['healed', 'time', ({ steps }) => slowestToHeal(steps)?.healedMs],
   ...ofSamples('requests'),
   ...ofSamples('writes'),
   ['writes.lost', 'count', lostWrites],
   ['writes.acknowledged', 'count', ({ writes }) => writes.length - failures(writes).length],
+  ...(['reappeared', 'duplicated', 'diverged', 'unexpected', 'stale'] as const).map(ofAnomalies),
+  ['reads.staleness', 'time', longestStalenessMs],
   ['faults.missed', 'count', missedFaults],
+  ['faults.untested', 'count', untestedFaults],
   ...(['tasks.replaced', 'nodes.down', 'leader.changes'] as const).map(ofChanges),
 ];
 
@@ -133,9 +185,11 @@ export function measureAssertion(
 ): Measurements {
   const isInside = ({ atMs }: { atMs: number }) => atMs >= fromMs && atMs < toMs;
   const { audit } = recording;
+  const anomalies = audit?.anomalies && { anomalies: audit.anomalies.filter(isInside) };
   const inside = {
     ...recording,
-    ...(audit && { audit: { ...audit, lost: audit.lost.filter(isInside) } }),
+    ...(audit && { audit: { ...audit, ...anomalies, lost: audit.lost.filter(isInside) } }),
+    history: recording.history.filter(({ startMs }) => isInside({ atMs: startMs })),
     faults: recording.faults.filter((fault) => isInside({ atMs: fault.fromMs })),
     requests: countedRequests(recording).filter(isInside),
     writes: recording.writes.filter(isInside),

@@ -15,6 +15,15 @@ export interface CommandOutcome {
   readonly stderr: string;
 }
 
+/** What a command's status means in a history. */
+export const OPERATION_OUTCOMES = {
+  succeeded: 'ok',
+  failed: 'failed',
+  'not-started': 'failed',
+  timeout: 'unknown',
+  unknown: 'unknown',
+} as const;
+
 export type CommandOutput = Pick<CommandOutcome, 'stdout' | 'stderr'>;
 
 /** A pipeline hides exit code 127, and a syntax error has no code of its own, so the shell's message must tell. */

@@ -1,4 +1,4 @@
-import { groupBy } from '../../../base/collections.js';
+import { groupBy, sumOf } from '../../../base/collections.js';
 import type { Affected, ListedFault, PartState } from '../wire/messages.js';
 import { isNetworkFault, signalsTasks } from '../wire/syntax.js';
 
@@ -24,8 +24,11 @@ export function mergeParts(
 
 function sumCounts(parts: readonly PartState[], unit: Affected['unit']): Affected {
   const required = parts.filter(({ requiredParts }) => requiredParts !== undefined);
+  const total = sumOf(parts, ({ count }) => count);
+  const own = sumOf(parts, ({ ownCount }) => ownCount);
   return {
-    count: parts.reduce((sum, { count = 0 }) => sum + count, 0),
+    count: total,
+    ...(own > 0 && { applicationCount: total - own }),
     unit,
     isPartial:
       required.length !== required[0]?.requiredParts ||

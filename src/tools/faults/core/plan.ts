@@ -60,7 +60,7 @@ export function planFault(
 }
 
 /** `a,b|c` and `a-b` name their sides. One group stands against all other nodes; `@all` is every pair. */
-function groupsOf(where: string, nodes: Nodes): Nodes[] {
+export function groupsOf(where: string, nodes: Nodes): Nodes[] {
   const [first = [], ...others] = sidesOf(where, nodes).map((side) =>
     selectFaultNodes(side, nodes),
   );

@@ -1,5 +1,7 @@
 import { quantileOf } from '../../../base/quantile.js';
-import type { ListedFault } from '../wire/messages.js';
+import type { Anomaly } from '../../lab/api/types.js';
+import type { Affected, ListedFault } from '../wire/messages.js';
+import type { History } from './history.js';
 
 /** Holds what a run of a scenario has observed. Times are milliseconds since its start. */
 export interface Recording {
@@ -12,6 +14,8 @@ export interface Recording {
   readonly variables: VariableRecord[];
   /** Present if the scenario has `writes`. The samples in `writes` are then the application's, not Shoal's own. */
   audit?: WriteAudit;
+  /** The application's writes and reads. */
+  history: History;
 }
 
 export const emptyRecording = (): Recording => ({
@@ -22,13 +26,14 @@ export const emptyRecording = (): Recording => ({
   checks: [],
   faults: [],
   variables: [],
+  history: [],
 });
 
 /** A user's command and its result. The window covers all attempts; the place, exit code and output are the last one's. */
 export interface CheckRecord extends Window {
   /** `run` is a step's own command, and `read` the final read of `writes`. Only a `check` is an assertion. */
-  readonly kind: 'check' | 'run' | 'read';
-  /** Index into `steps`; absent for the final read. */
+  readonly kind: 'check' | 'run' | 'read' | 'setup';
+  /** Index into `steps`; absent for the setup and the final read. */
   readonly step?: number;
   /** The user's name for it, or else the command. */
   readonly name: string;
@@ -52,7 +57,18 @@ export interface FaultRecord extends Window {
   readonly step: number;
   /** Has the final count in `affected`, if the nodes reported one. */
   readonly fault: ListedFault;
+  /** The names of the tasks on its first side when it started. */
+  readonly tasks?: readonly string[];
+  /** The places of commands, and the ids of the nodes, on that side. */
+  readonly firstSide?: readonly string[];
+  /** In a compose scenario, the application's packets or tasks that it affected. */
+  readonly application?: Affected;
+  /** What ran meanwhile, on its first side and anywhere else. Present if the scenario tests an application. */
+  operations?: { readonly first: OperationCounts; readonly other: OperationCounts };
 }
+
+/** A `command` is a check, or a step's `run`. */
+export type OperationCounts = Readonly<Record<'write' | 'read' | 'request' | 'command', number>>;
 
 /** A value that a command supplied. */
 export interface VariableRecord {
@@ -70,7 +86,7 @@ export interface AcknowledgedWrite {
   readonly place: string;
 }
 
-/** The application's writes, compared with the final read. */
+/** The application's writes, compared with its reads. */
 export interface WriteAudit {
   readonly acknowledged: number;
   readonly failed: number;
@@ -80,6 +96,10 @@ export interface WriteAudit {
   readonly recovered: number;
   /** Acknowledged writes that the read did not find, oldest first. */
   readonly lost: readonly AcknowledgedWrite[];
+  /** Includes the lost writes. Absent, like `finalPlaces`, if the audit is inconclusive. */
+  readonly anomalies?: readonly Anomaly[];
+  /** The places that were read after the last write. */
+  readonly finalPlaces?: readonly string[];
   /** Why `lost` proves nothing: no write was acknowledged, or the read failed. */
   readonly inconclusive?: string;
 }
@@ -104,6 +124,10 @@ export interface RequestSample {
   readonly node: string;
   /** A command blocks its replica's later turns, so slow successes can hide an outage. */
   readonly isCommand?: boolean;
+  /** Where a command ran, as in `CheckRecord`. */
+  readonly place?: string;
+  /** The command was not sent, because a failing one was still running. */
+  readonly isSkipped?: boolean;
   /** Absent on success. */
   readonly error?: string | undefined;
 }

@@ -16,6 +16,7 @@ interface Entry {
   fromMs: number;
   untilMs: number;
   count: number;
+  ownCount?: number;
 }
 
 /** Tracks when this node's parts are in effect, by its own monotonic clock, and how much each has affected. */
@@ -36,10 +37,11 @@ export class Schedule {
   }
 
   /** Adds to the packets or tasks that a fault has affected. The data process reports its last drops after the end. */
-  count(faultId: string, amount: number): void {
+  count(faultId: string, amount: number, isOwn = false): void {
     const entry = this.#entries.get(faultId);
+    if (entry !== undefined && isOwn) entry.ownCount = (entry.ownCount ?? 0) + amount;
     if (entry !== undefined) entry.count += amount;
-    else
+    else if (!isOwn)
       this.#ended = this.#ended.map((part) =>
         part.fault.id === faultId ? { ...part, count: (part.count ?? 0) + amount } : part,
       );
@@ -79,6 +81,7 @@ export class Schedule {
       ...entry.part,
       state: phaseOf(entry, nowMs).state,
       count: entry.count,
+      ...(entry.ownCount && { ownCount: entry.ownCount }),
       leftMs: entry.untilMs - nowMs,
     }));
   }
@@ -90,10 +93,17 @@ export class Schedule {
     );
   }
 
-  #end({ part: { targets: _, ...part }, fromMs, count }: Entry): void {
+  #end({ part: { targets: _, ...part }, fromMs, count, ownCount }: Entry): void {
     this.#entries.delete(part.fault.id);
     if (fromMs === Infinity) return;
-    const state: PartState = { ...part, state: 'waiting', leftMs: 0, count, hasEnded: true };
+    const state: PartState = {
+      ...part,
+      state: 'waiting',
+      leftMs: 0,
+      count,
+      ...(ownCount && { ownCount }),
+      hasEnded: true,
+    };
     this.#ended = [...this.#ended, state].slice(-ENDED_MAX);
   }
 

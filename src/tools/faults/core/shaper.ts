@@ -38,7 +38,7 @@ export class Shaper<Packet> {
   readonly #prng: Prng;
   readonly #send: (packet: Packet) => void;
   #lanes = new Map<string, Lane<Packet>>();
-  readonly #count: (faultId: string) => void;
+  readonly #count: (faultId: string, packet: Packet) => void;
   #classifier = new Classifier<Lane<Packet>>();
   /** By the millisecond in which they are due. */
   readonly #queue = new Map<number, Queued<Packet>[]>();
@@ -48,7 +48,7 @@ export class Shaper<Packet> {
   constructor(
     prng: Prng,
     send: (packet: Packet) => void,
-    count: (faultId: string) => void = () => {},
+    count: (faultId: string, packet: Packet) => void = () => {},
   ) {
     this.#count = count;
     this.#prng = prng;
@@ -85,7 +85,7 @@ export class Shaper<Packet> {
     const lanes = this.#classifier.find(to);
     // Overlapping partitions all count the packet, because each alone would have dropped it.
     const cuts = lanes.filter(({ effect }) => !ORDER.includes(effect.kind));
-    for (const { faultId } of cuts) this.#count(faultId);
+    for (const { faultId } of cuts) this.#count(faultId, packet);
     if (cuts.length > 0) return;
     let dueMs = nowMs;
     let copies = 1;
@@ -96,7 +96,7 @@ export class Shaper<Packet> {
       if (effect.kind === 'reorder') reordering = lane;
       if ('share' in effect && !this.#prng.chance(effect.share)) continue;
       if (effect.kind === 'reset' && to.tcpAt === undefined) continue;
-      this.#count(faultId);
+      this.#count(faultId, packet);
       if (effect.kind === 'reset') return 'reset';
       if (effect.kind === 'rate') {
         const msPerByte = 8000 / effect.bitsPerSecond;

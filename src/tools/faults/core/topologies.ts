@@ -38,11 +38,7 @@ export function expandTopology(
   if (topology === undefined) return [parsed];
   const { first, others } = listMembers(parsed, parties);
   const count = first.length + others.length;
-  const { membersMin } = SHAPES[topology === 'random' ? 'isolate' : topology];
-  if (count < membersMin || count > NAMES_MAX)
-    throw invalidFault(
-      `the topology '${topology}' needs ${membersMin} to ${NAMES_MAX} replicas, and ${parsed.where} has ${count}: scale the service, or list all members, as in service:db1,service:db2,service:db3`,
-    );
+  checkMemberCount(topology, parsed.where, count);
   const seed = parsed.seed ?? (topology === 'random' ? freshSeed : undefined);
   const prng = new Prng(seed ?? 0);
   const build = (shape: Shape): ParsedFault => {
@@ -65,6 +61,15 @@ export function expandTopology(
     forMs: i === phases - 1 ? forMs - i * flapMs : flapMs,
     flapMs: undefined,
   }));
+}
+
+/** @throws SwarmError SWARM_INVALID */
+export function checkMemberCount(topology: Topology, where: string, count: number): void {
+  const { membersMin } = SHAPES[topology === 'random' ? 'isolate' : topology];
+  if (count < membersMin || count > NAMES_MAX)
+    throw invalidFault(
+      `the topology '${topology}' needs ${membersMin} to ${NAMES_MAX} replicas, and ${where} has ${count}: scale the service, or list all members, as in service:db1,service:db2,service:db3`,
+    );
 }
 
 /** A named replica comes first, and brings the other replicas of its service with it. */

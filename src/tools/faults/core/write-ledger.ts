@@ -1,27 +1,117 @@
-import type { AcknowledgedWrite, WriteAudit } from './recording.js';
+import type { WriteOperation } from '../../lab/api/types.js';
+import {
+  type CompactRead,
+  type Copies,
+  countCopies,
+  type History,
+  listChanges,
+} from './history.js';
+import { findAnomalies } from './history-checker.js';
+import type { WriteAudit } from './recording.js';
 
-/** Remembers the outcome of each write, and compares them with a final read, like Jepsen's set checker. */
+/** A run takes its values from one block of this size. */
+export const VALUES_PER_RUN = 1_000_000;
+/** Bounds the memory for reads and their changes. */
+const ENTRIES_MAX = 4_000_000;
+
+/** Builds a run's history from the outcomes of its writes and the output of its reads. */
 export class WriteLedger {
-  readonly #acknowledged: AcknowledgedWrite[] = [];
-  readonly #failed: number[] = [];
-  readonly #indeterminate: number[] = [];
+  readonly firstValue: number;
+  readonly #writes: WriteOperation[] = [];
+  readonly #reads: CompactRead[] = [];
+  readonly #ignored = new Set<number>();
+  /** The last successful read of each place. */
+  readonly #latest = new Map<string, Copies>();
+  /** A listing may print each value several times, for example as key and as value. Only further copies are duplicates. */
+  #copiesMin = Infinity;
+  #changeCount = 0;
 
-  add(write: AcknowledgedWrite, outcome: 'acknowledged' | 'failed' | 'indeterminate'): void {
-    if (outcome === 'acknowledged') this.#acknowledged.push(write);
-    else (outcome === 'failed' ? this.#failed : this.#indeterminate).push(write.value);
+  constructor(firstValue: number) {
+    this.firstValue = firstValue;
   }
 
-  /** @param listing The output of the read. Each whole run of digits in it is a stored value. */
-  audit(listing: string): WriteAudit {
-    if (this.#acknowledged.length === 0) return this.inconclusive('no write was acknowledged');
-    const found = new Set(listing.match(/\d+/g)?.map(Number));
+  get history(): History {
+    return [...this.#writes, ...this.#reads];
+  }
+
+  /** Grows whenever a read differs from the previous one of its place. */
+  get changeCount(): number {
+    return this.#changeCount;
+  }
+
+  get isFull(): boolean {
+    return this.#changeCount + this.#reads.length > ENTRIES_MAX;
+  }
+
+  /** Leaves a value out of the history, because it dates from before the first step. */
+  ignore(value: number): void {
+    this.#ignored.add(value);
+  }
+
+  /** Each whole run of digits is a number. Those outside this run's block are line numbers, timestamps or other data. */
+  valuesIn(listing: string): number[] {
+    return (listing.match(/\d+/g) ?? [])
+      .map(Number)
+      .filter((value) => value >= this.firstValue && value < this.firstValue + VALUES_PER_RUN);
+  }
+
+  addWrite(write: Omit<WriteOperation, 'kind'>): void {
+    if (!this.#ignored.has(write.value)) this.#writes.push({ kind: 'write', ...write });
+  }
+
+  /** The reads of one place must not overlap. */
+  addRead(read: Omit<CompactRead, 'kind' | 'changes'>, listing: string): void {
+    const changes = read.outcome === 'ok' ? this.#replaceLatest(read.place, listing) : [];
+    this.#changeCount += changes.length;
+    this.#reads.push({ kind: 'read', ...read, changes });
+  }
+
+  #replaceLatest(place: string, listing: string) {
+    const copies = countCopies(this.valuesIn(listing));
+    for (const count of copies.values()) this.#copiesMin = Math.min(this.#copiesMin, count);
+    for (const value of this.#ignored) copies.delete(value);
+    for (const [value, count] of copies) copies.set(value, Math.floor(count / this.#copiesMin));
+    const changes = listChanges(this.#latest.get(place), copies);
+    this.#latest.set(place, copies);
+    return changes;
+  }
+
+  hasRead(place: string): boolean {
+    return this.#latest.has(place);
+  }
+
+  /** Whether the latest reads of these places have the same values, including every acknowledged one. */
+  isComplete(places: readonly string[]): boolean {
+    const [first, ...others] = places.flatMap((place) => this.#latest.get(place) ?? []);
+    if (first === undefined) return false;
+    const values = [...first.keys()];
+    return (
+      this.#writes.every(({ outcome, value }) => outcome !== 'ok' || first.has(value)) &&
+      others.every((one) => one.size === first.size && values.every((value) => one.has(value)))
+    );
+  }
+
+  /** @param primary The place whose final read decides what is lost. */
+  audit(primary: string): WriteAudit {
+    const { inconclusive, anomalies, finalPlaces } = findAnomalies(this.history, primary);
+    if (inconclusive !== undefined) return this.inconclusive(inconclusive);
+    const found = this.#latest.get(primary);
+    const lost = new Set(anomalies.flatMap(({ kind, value }) => (kind === 'lost' ? value : [])));
     return {
       ...this.#counts(),
-      recovered: [...this.#failed, ...this.#indeterminate].filter((value) => found.has(value))
+      recovered: this.#writes.filter(({ outcome, value }) => outcome !== 'ok' && found?.has(value))
         .length,
-      lost: this.#acknowledged
-        .filter(({ value }) => !found.has(value))
+      lost: this.#writes
+        .filter(({ value }) => lost.has(value))
+        .map(({ value, startMs, endMs, place }) => ({
+          value,
+          atMs: startMs,
+          tookMs: endMs - startMs,
+          place,
+        }))
         .sort((a, b) => a.atMs - b.atMs),
+      anomalies,
+      finalPlaces,
     };
   }
 
@@ -30,10 +120,8 @@ export class WriteLedger {
   }
 
   #counts() {
-    return {
-      acknowledged: this.#acknowledged.length,
-      failed: this.#failed.length,
-      indeterminate: this.#indeterminate.length,
-    };
+    const count = (wanted: WriteOperation['outcome']) =>
+      this.#writes.filter(({ outcome }) => outcome === wanted).length;
+    return { acknowledged: count('ok'), failed: count('failed'), indeterminate: count('unknown') };
   }
 }

@@ -14,7 +14,7 @@ A scenario is a YAML file. With 'compose' it runs in a temporary lab, and needs 
       for: 20s
       checks:
         - { in: "{leader}", run: dbctl add 1, must: fail }
-        - { in: db, run: dbctl add 2, within: 10s }
+        - { in: db, side: other, run: dbctl add 2, within: 10s }
 
 Without 'compose', run it on a manager, with allow-faults set on the nodes:
   load: { url: "http://{node}:8080/", service: web, via: "@all", rate: 50, timeout: 2s }
@@ -56,7 +56,11 @@ export function addGamedayCommand(program: ShoalCommand): void {
     .option('--html <file>', "write a report with plots to a file, or '-' for standard output")
     .option('--markdown <file>', "write a report in Markdown to a file, or '-' for standard output")
     .option('--junit <file>', "write JUnit XML to a file, or '-' for standard output")
-    .acceptsDash('text-output', '--html', '--markdown', '--junit')
+    .option(
+      '--history <file>',
+      "write all writes and reads in Jepsen's format to a file, or '-' for standard output",
+    )
+    .acceptsDash('text-output', '--html', '--markdown', '--junit', '--history')
     .option('--json', 'print JSON')
     .addHelpText('after', HELP)
     .agentAction(async (names, flags) => (await import('./gameday.js')).runGameday(names, flags));

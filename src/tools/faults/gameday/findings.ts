@@ -2,10 +2,18 @@
 import { stripVTControlCharacters } from 'node:util';
 import { entryOf } from '../../../base/collections.js';
 import type { Cell, Table } from '../../page/index.js';
-import type { AssertionVerdict } from '../core/assertions.js';
+import { type AssertionVerdict, anomalyKindOf } from '../core/assertions.js';
 import { affectedNothing, describeAffected, describePaths } from '../core/describe.js';
-import type { AcknowledgedWrite, CheckRecord, Recording, TaskLog } from '../core/recording.js';
-import type { ListedFault } from '../wire/messages.js';
+import { touchedOnlyShoal, wasIdle } from '../core/exposure.js';
+import type {
+  AcknowledgedWrite,
+  CheckRecord,
+  FaultRecord,
+  OperationCounts,
+  Recording,
+  TaskLog,
+} from '../core/recording.js';
+import { countOf, describePhase, describeReads, groupAnomalies } from './anomalies.js';
 import type { ScenarioOutcome } from './outcome.js';
 
 export const ROWS_MAX = 200;
@@ -22,8 +30,10 @@ export interface RunEnd {
 export const CONTROL_PLANE_NOTE =
   "The writes went to Shoal's own control plane, not to your application.";
 
+const REBOOT_NOTE =
+  'A reboot is not a power failure: it keeps the page cache, so unsynced writes survive it.';
+
 export const formatTime = (ms: number) => `${(ms / 1000).toFixed(1)}s`;
-const countOf = (count: number, noun: string) => `${count} ${noun}${count === 1 ? '' : 's'}`;
 
 export const hasPassed = ({ stoppedBy, verdicts }: ScenarioOutcome) =>
   stoppedBy === undefined && verdicts.every(({ passed }) => passed);
@@ -67,6 +77,11 @@ function shorten(text: string): string {
     : line;
 }
 
+const listUnasserted = ({ scenario, recording }: ScenarioOutcome) =>
+  groupAnomalies(recording)
+    .filter(({ kind }) => !scenario.expect.some(({ metric }) => anomalyKindOf(metric) === kind))
+    .map(({ title }) => title);
+
 /** The line that every report begins with. */
 export function summarizeRun(outcomes: readonly ScenarioOutcome[], end: RunEnd) {
   const [first, ...others] = listRunFailures(outcomes, end);
@@ -77,6 +92,11 @@ export function summarizeRun(outcomes: readonly ScenarioOutcome[], end: RunEnd) 
   const assertions = outcomes.flatMap(({ verdicts }) => verdicts).length;
   const faults = outcomes.flatMap(({ recording }) => recording.faults);
   const missed = faults.filter(({ fault }) => affectedNothing(fault)).length;
+  const onlyShoal = faults.filter(touchedOnlyShoal).length;
+  const idle = outcomes.flatMap(({ recording }) =>
+    recording.faults.filter((fault) => wasIdle(recording, fault)),
+  ).length;
+  const unasserted = outcomes.flatMap(listUnasserted);
   const held = assertions > 0 ? `${countOf(assertions, 'assertion')} held` : 'nothing was asserted';
   const unreached = outcomes.flatMap(({ scenario, requestsTo }) =>
     requestsTo === 'built-in' || requestsTo === 'none' ? (scenario.load.service ?? []) : [],
@@ -84,6 +104,9 @@ export function summarizeRun(outcomes: readonly ScenarioOutcome[], end: RunEnd) 
   const caveats = [
     ...Array.from(new Set(unreached), (name) => `NO REQUEST WENT TO service ${name}`),
     ...(missed > 0 ? [`${countOf(missed, 'fault')} affected nothing`] : []),
+    ...(onlyShoal > 0 ? [`${countOf(onlyShoal, 'fault')} DID NOT TOUCH THE APPLICATION`] : []),
+    ...(idle > 0 ? [`${countOf(idle, 'fault')} HAD NO LOAD`] : []),
+    ...(unasserted.length > 0 ? [`no assertion covers ${unasserted.join(', ')}`] : []),
   ];
   const caveat = caveats.length > 0 ? `, but ${caveats.join(', and ')}` : '';
   return {
@@ -92,44 +115,67 @@ export function summarizeRun(outcomes: readonly ScenarioOutcome[], end: RunEnd) 
   };
 }
 
-const affectedCell = (fault: ListedFault): Cell =>
-  affectedNothing(fault) ? { text: 'NOTHING', tone: 'bad' } : describeAffected(fault);
+export function affectedCell(record: FaultRecord): Cell {
+  const { fault, application } = record;
+  if (affectedNothing(fault)) return { text: 'NOTHING', tone: 'bad' };
+  if (touchedOnlyShoal(record)) return { text: 'ONLY SHOAL', tone: 'bad' };
+  return describeAffected(application ? { affected: application } : fault);
+}
 
 /** The other parts of a report refer to faults by the numbers in this table. */
 export const faultTable = ({ faults }: Recording): Table => ({
   kind: 'table',
   header: ['#', 'From', 'To', 'Fault', 'Paths', 'Affected'],
-  rows: faults.map(({ fault, fromMs, toMs }, i) => [
-    String(i + 1),
-    formatTime(fromMs),
-    formatTime(toMs),
-    fault.seed === undefined ? fault.text : `${fault.text}, seed ${fault.seed}`,
-    describePaths(fault),
-    affectedCell(fault),
-  ]),
+  rows: faults.map((record, i) => {
+    const { fault, fromMs, toMs } = record;
+    return [
+      String(i + 1),
+      formatTime(fromMs),
+      formatTime(toMs),
+      fault.seed === undefined ? fault.text : `${fault.text}, seed ${fault.seed}`,
+      describePaths(fault),
+      affectedCell(record),
+    ];
+  }),
 });
 
-export function describeAudit({ audit }: Recording): string[] {
+const describeCounts = (counts: OperationCounts) =>
+  Object.entries(counts)
+    .flatMap(([noun, count]) => (count > 0 ? countOf(count, noun) : []))
+    .join(', ') || 'none';
+
+export const operationTable = ({ faults }: Recording): Table => ({
+  kind: 'table',
+  header: ['During', 'On its first side', 'Elsewhere'],
+  rows: faults.flatMap(({ operations }, i) =>
+    operations
+      ? [[`fault ${i + 1}`, describeCounts(operations.first), describeCounts(operations.other)]]
+      : [],
+  ),
+});
+
+/** Says what a reader could wrongly conclude from an application's faults. */
+export const describeLimits = ({ faults }: Recording): string[] =>
+  faults.some(({ fault, operations }) => operations && fault.effect.kind === 'reboot')
+    ? [REBOOT_NOTE]
+    : [];
+
+export function describeAudit(recording: Recording): string[] {
+  const { audit, writes } = recording;
   if (audit === undefined) return [];
   const { acknowledged, failed, indeterminate, recovered, lost, inconclusive } = audit;
   const loss =
     inconclusive === undefined ? `${lost.length} of them lost` : `not verified (${inconclusive})`;
   const applied = recovered > 0 ? `, of which ${recovered} took effect` : '';
+  const skipped = writes.filter(({ isSkipped }) => isSkipped).length;
+  const unsent = skipped > 0 ? `; ${skipped} not sent while a failing write was running` : '';
   return [
-    `Writes: ${acknowledged} acknowledged, ${loss}; ${failed} failed and ${indeterminate} indeterminate${applied}.`,
+    `Writes: ${acknowledged} acknowledged, ${loss}; ${failed} failed and ${indeterminate} indeterminate${applied}${unsent}.`,
+    ...describeReads(recording),
   ];
 }
 
 const acknowledgedAtMs = ({ atMs, tookMs }: AcknowledgedWrite) => atMs + tookMs;
-
-function describePhase({ faults }: Recording, atMs: number): string {
-  const active = faults.flatMap(({ fromMs, toMs }, i) =>
-    fromMs <= atMs && atMs <= toMs ? i + 1 : [],
-  );
-  if (active.length > 0) return `during fault ${active.join(', ')}`;
-  const previous = faults.findLastIndex(({ toMs }) => toMs < atMs);
-  return previous < 0 ? 'before any fault' : `after fault ${previous + 1}`;
-}
 
 /** Groups the lost writes by their client and by the faults that were active. */
 export function groupLostWrites(recording: Recording) {

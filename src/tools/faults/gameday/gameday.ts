@@ -53,7 +53,11 @@ export async function runGameday(
         .trimEnd(),
     );
   const scenarios = readScenarios(paths, flags);
-  for (const path of [flags.html, flags.markdown, flags.junit])
+  if (flags.history !== undefined && (scenarios.length > 1 || !scenarios[0]?.writes))
+    throw usage(
+      "--history needs exactly one scenario, which has 'writes': run the others separately",
+    );
+  for (const path of [flags.html, flags.markdown, flags.junit, flags.history])
     if (path !== undefined) checkWritable(path);
   const run = scenarios.some(({ compose }) => compose)
     ? prepareLabs(scenarios, flags)

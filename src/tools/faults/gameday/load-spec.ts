@@ -7,7 +7,10 @@ import { at, type ScenarioKeys } from './schema.js';
 
 const REQUEST_TIMEOUT_MS_MAX = 10_000;
 const DEFAULT_TIMEOUT = '2s';
-const DEFAULT_RATE = { http: 50, command: 5 };
+const DEFAULT_RATE = { http: 50, command: 5, read: 1 };
+const READ_RATE_MIN = 0.01;
+/** Redis Sentinel, for example, takes about 10 s to demote a deposed primary. */
+const DEFAULT_SETTLE = '15s';
 const HTTP_KEYS = ['url', 'service', 'via', 'method', 'headers', 'body'] as const;
 /** This variable is replaced in a step with `each`, and in the load's URL. */
 export const NODE_VARIABLE = '{node}';
@@ -49,12 +52,27 @@ export function parseWrites(keys: NonNullable<ScenarioKeys['writes']>) {
   if (!placeholdersIn(command.text).includes('value'))
     throw specError('writes.run', 'must contain {value}, the unique number to store');
   const read = parseCommand(keys.read, 'writes.read', '10s');
+  const { rate: readRate = DEFAULT_RATE.read, settle = DEFAULT_SETTLE, within } = keys.read;
+  if (readRate > 0 && readRate < READ_RATE_MIN)
+    throw specError(
+      'writes.read.rate',
+      `must be at least ${READ_RATE_MIN}, or 0 to read only at the end`,
+    );
+  const settleMs = durationAt('writes.read', 'settle', settle);
+  const readWithinMs = durationAt('writes.read', 'within', within ?? '30s', 1);
+  if (keys.read.settle !== undefined && (readRate === 0 || settleMs > readWithinMs))
+    throw specError(
+      'writes.read.settle',
+      "reading would end before this time: raise the read's 'within' (default 30s), and keep its 'rate' above 0",
+    );
   return {
     command,
     rate: keys.rate ?? DEFAULT_RATE.command,
     timeoutMs: command.timeoutMs,
     read: read.place === 'host' ? { ...read, place: command.place, target: command.target } : read,
-    readWithinMs: durationAt('writes.read', 'within', keys.read.within ?? '30s', 1),
+    readRate,
+    readWithinMs,
+    settleMs,
   };
 }
 

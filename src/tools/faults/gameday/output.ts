@@ -1,10 +1,12 @@
 import { lstatSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { FULL_VERSION } from '../../../base/io/build-info.js';
 import { printable } from '../../../base/printable.js';
 import type { SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { printBeside, writeTextOutput } from '../../../cli/output-file.js';
 import { pageHtml } from '../../page/index.js';
+import { formatJepsenHistory } from '../core/jepsen-history.js';
 import type { FaultNode } from '../core/selectors.js';
 import { checkLines, listRunFailures, logLines, type RunEnd, summarizeRun } from './findings.js';
 import { reportJunit } from './junit.js';
@@ -13,7 +15,7 @@ import type { ScenarioOutcome } from './outcome.js';
 import { reportJson, reportPage } from './report.js';
 import { describeEvidence } from './text-report.js';
 
-export type OutputFlags = SocketFlags<'short' | 'json', 'html' | 'markdown' | 'junit'>;
+export type OutputFlags = SocketFlags<'short' | 'json', 'html' | 'markdown' | 'junit' | 'history'>;
 
 const TERMINAL_LINES_MAX = 10;
 
@@ -47,6 +49,10 @@ export async function writeReports(
   const page = reportPage(outcomes, nodes, subtitle, end);
   if (flags.markdown !== undefined) writeTextOutput(flags.markdown, pageMarkdown(page));
   if (flags.html !== undefined) writeTextOutput(flags.html, pageHtml(page));
+  if (flags.history === undefined) return;
+  const lines = outcomes[0] ? formatJepsenHistory(outcomes[0].recording) : [];
+  if (flags.history === '-') for (const line of lines) writeTextOutput('-', line);
+  else await writeFile(flags.history, lines);
 }
 
 function printVerdicts(outcomes: readonly ScenarioOutcome[], flags: OutputFlags): void {
@@ -60,7 +66,7 @@ function printVerdicts(outcomes: readonly ScenarioOutcome[], flags: OutputFlags)
   );
   if (rows.length === 0) return;
   const table = formatTable(['SCENARIO', 'ASSERTION', 'MEASURED', 'RESULT'], rows);
-  printBeside([flags.html, flags.markdown, flags.junit], table);
+  printBeside([flags.html, flags.markdown, flags.junit, flags.history], table);
 }
 
 function printEvidence(outcome: ScenarioOutcome, needsName: boolean): void {

@@ -1,4 +1,5 @@
 /** A game day's report as a page, for HTML and Markdown, and as JSON. */
+
 import { entryOf } from '../../../base/collections.js';
 import type { Block, Cell, Page, Tone } from '../../page/index.js';
 import {
@@ -9,14 +10,17 @@ import {
 } from '../core/assertions.js';
 import { countedRequests, failures, type Recording } from '../core/recording.js';
 import type { FaultNode } from '../core/selectors.js';
+import { anomalyTable } from './anomalies.js';
 import {
   CONTROL_PLANE_NOTE,
   describeAudit,
+  describeLimits,
   faultTable,
   formatTime,
   hasPassed,
   listFailures,
   lostWriteTable,
+  operationTable,
   ROWS_MAX,
   type RunEnd,
   resultCell,
@@ -144,15 +148,15 @@ function describeScenario({ scenario, url, requestsTo, writesTo }: ScenarioOutco
 function findingBlocks(outcome: ScenarioOutcome): Block[] {
   const { recording, verdicts, warnings } = outcome;
   return [
-    ...notices('warning', warnings),
+    ...notices('warning', [...warnings, ...describeLimits(recording)]),
     ...table(
       ['Assertion', 'Measured', 'Result'],
       verdicts.map(({ assertion, measured, passed }) => [assertion, measured, resultCell(passed)]),
     ),
     ...describeAudit(recording).map((text): Block => ({ kind: 'text', text })),
-    ...[lostWriteTable(recording), faultTable(recording)].flatMap(({ header, rows }) =>
-      table(header, rows),
-    ),
+    ...[lostWriteTable, anomalyTable, faultTable, operationTable]
+      .map((of) => of(recording))
+      .flatMap(({ header, rows }) => table(header, rows)),
   ];
 }
 

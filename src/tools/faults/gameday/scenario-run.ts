@@ -3,19 +3,22 @@ import { printable } from '../../../base/printable.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { ignoreCliError } from '../../../cli/error.js';
 import { formatMs } from '../core/assertions.js';
+import { OPERATION_OUTCOMES } from '../core/command-outcome.js';
+import { countOperations } from '../core/exposure.js';
 import type { RecordedWait, Window } from '../core/recording.js';
 import { type FaultNode, selectFaultNodes } from '../core/selectors.js';
-import { WriteLedger } from '../core/write-ledger.js';
-import { VALUES_PER_RUN } from './commands/command-load.js';
+import { VALUES_PER_RUN, WriteLedger } from '../core/write-ledger.js';
 import { auditWrites } from './commands/final-read.js';
+import { Reader } from './commands/reader.js';
 import { CommandRunner } from './commands/runner.js';
+import { runSetup } from './commands/setup.js';
 import { SuppliedVariables } from './commands/variables.js';
 import { type Check, untilHealed } from './healing.js';
 import { type LoadTarget, urlOfPort } from './load-target.js';
 import type { ScenarioOutcome } from './outcome.js';
 import { requestTargets, sendAtRate } from './requests.js';
 import { joined, messageOf, RunState, runFailure } from './run-state.js';
-import { commandsOf, type Scenario } from './scenario.js';
+import { commandsOf, memberListsOf, type Scenario, testsApplication } from './scenario.js';
 import type { GamedayService } from './service.js';
 import { runStep, type StepContext } from './step-run.js';
 import {
@@ -33,15 +36,11 @@ import { commandWorkload, controlPlaneWorkload, httpWorkload, type Workload } fr
 
 const HEAL_MS_MAX = 120_000;
 const OBSERVATIONS_PER_SECOND = 2;
-/** All values fit a signed 32-bit integer. */
-const VALUE_BLOCKS = 2_000;
-const WRITE_OUTCOMES = {
-  succeeded: 'acknowledged',
-  failed: 'failed',
-  'not-started': 'failed',
-  timeout: 'indeterminate',
-  unknown: 'indeterminate',
-} as const;
+/**
+ * A run's values start at a random point of this range, so that data from earlier runs cannot stand in for lost writes.
+ * They fit a signed 32-bit integer, and differ from the line numbers, nanoseconds and Unix times in a listing.
+ */
+const FIRST_VALUE = { min: 1_000_000_000, max: 1_600_000_000 };
 
 export interface RunContext {
   readonly client: AgentClient;
@@ -76,7 +75,8 @@ export class ScenarioRun {
   readonly #stepContext: StepContext;
   readonly #variables: SuppliedVariables;
   readonly #watch: SwarmWatch;
-  readonly #ledger = new WriteLedger();
+  readonly #ledger = new WriteLedger(randomInt(FIRST_VALUE.min, FIRST_VALUE.max));
+  readonly #reader: Reader | undefined;
   readonly #workloads: Workload[] = [];
   readonly #observe = joined(() => this.#watch.observe().catch(messageOf));
   #target: LoadTarget;
@@ -92,7 +92,11 @@ export class ScenarioRun {
       target.requestsTo === 'built-in' ? { ...target, url: urlOfPort(service?.port) } : target;
     this.#tasks = new TaskFinder(client.socketPath, nodes, stack);
     this.#runner = new CommandRunner(client.socketPath, context.localSockets, this.#tasks);
+    const lists = memberListsOf(scenario);
+    const clusterOf = (name: string) => this.#tasks.clusterOf(name, lists);
     this.#stepContext = {
+      clusterOf,
+      tasks: this.#tasks,
       state,
       client,
       faultIds,
@@ -102,9 +106,29 @@ export class ScenarioRun {
         this.#untilHealthy(`not healed within ${formatMs(HEAL_MS_MAX)}`, waits),
     };
     this.#variables = new SuppliedVariables(scenario.supplied, this.#stepContext);
-    this.#watch = new SwarmWatch(client.socketPath, nodes, context.serviceIds, (kind, text) => {
-      if (state.hasStarted) state.recording.changes.push({ atMs: state.now(), kind, text });
-    });
+    this.#reader =
+      scenario.writes &&
+      new Reader(this.#stepContext, {
+        ...scenario.writes,
+        variables: this.#variables,
+        ledger: this.#ledger,
+        clusterOf,
+      });
+    const onCompleted = (name: string) => {
+      if (state.hasStarted)
+        state.warnings.add(
+          `service ${name} exited with code 0 during the steps, and was taken for a one-off service: if the steps depend on it, wait for its result in 'setup'`,
+        );
+    };
+    this.#watch = new SwarmWatch(
+      client.socketPath,
+      nodes,
+      context.serviceIds,
+      (kind, text) => {
+        if (state.hasStarted) state.recording.changes.push({ atMs: state.now(), kind, text });
+      },
+      scenario.compose && onCompleted,
+    );
   }
 
   async run(): Promise<ScenarioOutcome> {
@@ -117,13 +141,16 @@ export class ScenarioRun {
         () => undefined,
         (error) => messageOf(state.signal.reason ?? error),
       );
-      if (writes !== undefined)
+      if (writes && this.#reader)
         recording.audit = state.hasStarted
-          ? await auditWrites(this.#stepContext, writes, this.#variables, this.#ledger)
+          ? await auditWrites(state, writes, this.#reader, this.#ledger)
           : this.#ledger.inconclusive('the run did not start');
     } finally {
       this.#runner.closeIdleShells();
     }
+    recording.history = this.#ledger.history;
+    if (testsApplication(scenario))
+      for (const fault of recording.faults) fault.operations = countOperations(recording, fault);
     const { measurements, verdicts, warnings, failedAt } = evaluateRun({
       scenario,
       steps: this.#steps,
@@ -154,6 +181,7 @@ export class ScenarioRun {
     // A mistyped address must end the run before any request goes to it.
     if (this.#steps.some(namesHolder)) await this.#findHolder();
     await this.#refreshTasks();
+    await runSetup(this.#stepContext, this.#scenario.setup, this.#variables);
     await this.#addHttpWorkload();
     await this.#addOtherWorkloads();
     const start = (isEarly: boolean) =>
@@ -164,7 +192,10 @@ export class ScenarioRun {
     try {
       const subject = this.#scenario.compose ? 'application' : 'swarm';
       await this.#untilHealthy(`no fault was started, because the ${subject} is not healthy`, []);
+      await this.#refreshTasks();
+      await this.#reader?.prepare();
       this.#state.start();
+      if (this.#reader) stops.push(this.#reader.start());
       stops.push(...start(false), sendAtRate(OBSERVATIONS_PER_SECOND, this.#observe));
       for (const step of this.#steps) {
         await this.#variables.refresh(placeholdersOfStep(step));
@@ -181,7 +212,7 @@ export class ScenarioRun {
   }
 
   async #refreshTasks(): Promise<void> {
-    if (commandsOf(this.#scenario).some(({ place }) => place !== 'host'))
+    if (this.#scenario.compose || commandsOf(this.#scenario).some(({ place }) => place !== 'host'))
       await this.#tasks.refresh();
   }
 
@@ -215,11 +246,10 @@ export class ScenarioRun {
   }
 
   async #addOtherWorkloads(): Promise<void> {
-    const { load, writes, compose } = this.#scenario;
+    const { load, writes } = this.#scenario;
     const { service } = this.#context;
     const { recording } = this.#state;
-    // Large values differ from line numbers in the final read, and a random block from the data of earlier runs.
-    const firstValue = VALUES_PER_RUN * (compose ? 1 : randomInt(1, VALUE_BLOCKS));
+    const { firstValue } = this.#ledger;
     if (service) this.#workloads.push(controlPlaneWorkload(this.#state, service, !writes));
     if (load.command)
       this.#workloads.push(
@@ -236,8 +266,15 @@ export class ScenarioRun {
           ...writes,
           firstValue,
           samples: recording.writes,
+          onWarmUp: (value) => this.#ledger.ignore(value),
           onOutcome: (value, { atMs, tookMs }, { place, status }) =>
-            this.#ledger.add({ value, atMs, tookMs, place }, WRITE_OUTCOMES[status]),
+            this.#ledger.addWrite({
+              value,
+              place,
+              startMs: atMs,
+              endMs: atMs + tookMs,
+              outcome: OPERATION_OUTCOMES[status],
+            }),
         }),
       );
   }

@@ -7,20 +7,22 @@ import { Budget } from '../../../cli/compose/budget.js';
 import { located } from '../../../cli/compose/locations.js';
 import { nameOfFile, readYamlFile } from '../../../cli/compose/yaml-file.js';
 import { specError, usage } from '../../../cli/error.js';
-import { type Assertion, parseAssertion } from '../core/assertions.js';
+import { type Assertion, anomalyKindOf, parseAssertion } from '../core/assertions.js';
 import {
   PLACEHOLDER,
+  parseCheck,
   parseVariable,
   placeholdersOf,
   type UserCommand,
   type VariableSpec,
 } from './commands/spec.js';
-import { parseLoad, parseWrites } from './load-spec.js';
+import { parseLoad, parseWrites, type WritesSpec } from './load-spec.js';
 import { type ScenarioKeys, validateKeys } from './schema.js';
 import { parseAssertions, parseStep } from './step-spec.js';
 
 const SHIPPED_FOLDER = join(packageRoot(), 'packaging/gameday');
 const DEFAULT_NODES = 3;
+const SETUP_DEFAULTS = { must: 'succeed', timeout: '30s', within: '2m' } as const;
 const BUILT_IN_VARIABLES = ['node', 'holder', 'value'];
 
 /** Plain data, so that it can be sent to the process that runs it in a lab. */
@@ -110,6 +112,8 @@ export function parseScenario(tree: unknown, fileName: string, overrides: Overri
         "needs 'compose', because it configures the lab that runs a compose file: add 'compose', or remove this key",
       );
   if (file.compose !== undefined) checkMeasurable(file, overrides, assertionsOf({ steps, expect }));
+  const writes = file.writes && parseWrites(file.writes);
+  checkHistoryAssertions(writes, steps, expect);
   return {
     name: file.name ?? basename(fileName).replace(/\.\w+$/, ''),
     description: file.description.trim().replaceAll('\n', ' '),
@@ -127,8 +131,9 @@ export function parseScenario(tree: unknown, fileName: string, overrides: Overri
     unset: [...values].flatMap(([name, value]) => (value === null ? name : [])),
     /** The variables that commands supply. */
     supplied,
+    setup: file.setup.map((keys, i) => parseCheck({ ...SETUP_DEFAULTS, ...keys }, `setup[${i}]`)),
     load: parseLoad(file.load, overrides),
-    writes: file.writes && parseWrites(file.writes),
+    writes,
     steps,
     expect,
   };
@@ -173,12 +178,46 @@ function checkMeasurable(
     );
 }
 
+/** Rejects assertions about anomalies that the scenario's reads could never show. */
+function checkHistoryAssertions(
+  writes: WritesSpec | undefined,
+  steps: readonly Asserting[],
+  expect: readonly Assertion[],
+): void {
+  for (const assertion of assertionsOf({ steps, expect })) {
+    const kind = anomalyKindOf(assertion.metric);
+    if (kind === undefined || kind === 'lost') continue;
+    const reject = (reason: string) => specError('expect', `${assertion.metric} ${reason}`);
+    const isOfStep = !expect.includes(assertion);
+    if (writes === undefined) throw reject("needs the application's data: add 'writes'");
+    if (writes.readRate === 0 && (isOfStep || (kind !== 'duplicated' && kind !== 'unexpected')))
+      throw reject("needs repeated reads: raise the read's 'rate'");
+    if (kind === 'diverged' && isOfStep)
+      throw reject("compares the final reads: move it to the scenario's own 'expect'");
+    if (kind === 'diverged' && writes.read.place === 'host')
+      throw reject("compares replicas: add 'in' or 'network-of' to the read");
+  }
+}
+
 type Asserting = { readonly expect: readonly Assertion[] };
 
 export const assertionsOf = (scenario: Asserting & { readonly steps: readonly Asserting[] }) =>
   [scenario, ...scenario.steps].flatMap(({ expect }) => expect);
 
-export function commandsOf({ supplied, load, writes, steps }: Scenario): UserCommand[] {
-  const owners = [...supplied.values(), load, writes, ...steps.flatMap(({ checks }) => checks)];
+export function commandsOf({ supplied, setup, load, writes, steps }: Scenario): UserCommand[] {
+  const owners = [
+    ...supplied.values(),
+    ...setup,
+    load,
+    writes,
+    ...steps.flatMap(({ checks }) => checks),
+  ];
   return [...owners.map((one) => one?.command), writes?.read].filter((one) => one !== undefined);
 }
+
+/** The places that list several services or tasks. Each is taken for the members of one cluster. */
+export const memberListsOf = (scenario: Scenario): string[] =>
+  commandsOf(scenario).flatMap(({ target }) => (target.includes(',') ? target : []));
+
+export const testsApplication = ({ compose, writes, load }: Scenario): boolean =>
+  Boolean(compose || writes || load.command);

@@ -4,7 +4,7 @@ import { AgentError } from '../../../base/error.js';
 import { printable } from '../../../base/printable.js';
 import { formatPath } from '../../../cli/compose/locations.js';
 import { specError } from '../../../cli/error.js';
-import { FAULTS_MAX, faultRequestSchema } from '../wire/messages.js';
+import { FAULTS_MAX, faultRequestSchema, NAMES_MAX } from '../wire/messages.js';
 
 const text = z.string().max(4096);
 const scalar = z.union([text, z.number().transform(String)]);
@@ -18,12 +18,29 @@ const numeric = (number: z.ZodNumber) =>
     .optional();
 const expect = z.array(text).max(64).default([]);
 
+/** A list becomes one comma-separated string. */
+const place = z
+  .union(
+    [
+      text.min(1),
+      z
+        .array(text.min(1))
+        .min(1)
+        .max(NAMES_MAX)
+        .transform((names) => names.join()),
+    ],
+    {
+      error: `must be a service, a task, or a list of up to ${NAMES_MAX} of them: quote a variable, as in "{leader}"`,
+    },
+  )
+  .optional();
+
 const command = z.strictObject({
   run: z.union([text.min(1), z.array(scalar).min(1).max(256)], {
     error: 'must be a shell command or a list of arguments: quote words such as true',
   }),
-  in: text.min(1).optional(),
-  'network-of': text.min(1).optional(),
+  in: place,
+  'network-of': place,
   timeout: text.optional(),
 });
 export type CommandKeys = z.infer<typeof command>;
@@ -36,9 +53,12 @@ const check = retried.extend({
   name: text.optional(),
   must: z.enum(['succeed', 'fail']).default('succeed'),
   replicas: z.enum(['any', 'all']).optional(),
+  side: z.enum(['first', 'other']).optional(),
   after: text.optional(),
 });
 export type CheckKeys = z.infer<typeof check>;
+
+const read = retried.extend({ rate: numeric(z.number().min(0).max(100)), settle: text.optional() });
 
 const step = faultRequestSchema.partial().extend({
   faults: z
@@ -63,6 +83,10 @@ const schema = z.strictObject({
   nodes: numeric(z.int().min(1).max(32)),
   internet: z.boolean().optional(),
   variables: z.record(z.string().regex(/^\w+$/), z.union([scalar, z.null(), variable])).default({}),
+  setup: z
+    .array(check.omit({ must: true, side: true, after: true }))
+    .max(32)
+    .default([]),
   load: command
     .partial()
     .extend({
@@ -76,7 +100,7 @@ const schema = z.strictObject({
       rate: numeric(z.number().min(1).max(1000)),
     })
     .prefault({}),
-  writes: command.extend({ rate: numeric(z.number().min(0.1).max(100)), read: retried }).optional(),
+  writes: command.extend({ rate: numeric(z.number().min(0.1).max(100)), read }).optional(),
   steps: z.array(step).min(1).max(256),
   expect,
 });
@@ -107,7 +131,8 @@ export function validateKeys(tree: unknown, fileName: string): ScenarioKeys {
       `'${String(path.at(-1))}' is missing`,
     );
   const lacksUnit =
-    typeof input === 'number' && /^(for|after|flap|wait|timeout|within)$/.test(String(path.at(-1)));
+    typeof input === 'number' &&
+    /^(for|after|flap|wait|timeout|within|settle)$/.test(String(path.at(-1)));
   throw specError(
     printable(formatPath(path)),
     lacksUnit ? `a duration needs a unit, such as ${input}s` : message.toLowerCase(),

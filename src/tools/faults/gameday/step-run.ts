@@ -1,20 +1,24 @@
 import { AgentClient } from '../../../cli/client/agent-client.js';
 import { ignoreCliError } from '../../../cli/error.js';
-import { addFaults, removeFaults } from '../cli.js';
+import { removeFaults } from '../cli.js';
 import { formatMs } from '../core/assertions.js';
+import { effectOnApplication } from '../core/exposure.js';
 import {
   type CheckRecord,
   FAULT_END_MARGIN_MS,
   type RecordedWait,
   type StepRecord,
 } from '../core/recording.js';
-import type { FaultDefaults, ListedFault } from '../wire/messages.js';
+import type { ListedFault } from '../wire/messages.js';
 import { interruptsAgent } from '../wire/syntax.js';
 import { perReplica, runCheck } from './commands/checks.js';
 import type { CommandContext } from './commands/retry.js';
 import type { CommandRunner } from './commands/runner.js';
+import { confirmAcrossPartition, onItsSide } from './commands/sides.js';
+import type { CheckSpec } from './commands/spec.js';
 import { runStepCommand } from './commands/step-command.js';
 import { messageOf } from './run-state.js';
+import { type FaultContext, type StartedFault, startFaults } from './step-faults.js';
 import { faultsLengthMs, overlapOf, type ScenarioStep } from './step-spec.js';
 
 /** A fault with more flaps is drawn as one band. */
@@ -22,10 +26,8 @@ const FLAP_BANDS_MAX = 50;
 const LIST_TIMEOUT_MS = 2_000;
 const COUNTS_TIMEOUT_MS = 10_000;
 
-export interface StepContext extends CommandContext {
+export interface StepContext extends CommandContext, FaultContext {
   readonly runner: CommandRunner;
-  readonly client: AgentClient;
-  readonly defaults: FaultDefaults | undefined;
   /** Faults that may still be in effect. */
   readonly faultIds: Set<string>;
   untilHealed(waits: RecordedWait[]): Promise<void>;
@@ -33,11 +35,12 @@ export interface StepContext extends CommandContext {
 
 /** Runs one step until the swarm has healed, and records it, also if it throws. */
 export async function runStep(context: StepContext, step: ScenarioStep): Promise<void> {
-  const { client, defaults, faultIds, state } = context;
+  const { client, faultIds, state } = context;
   const { faults, run, waitMs } = step;
   state.signal.throwIfAborted();
   const fromMs = state.now();
-  const added = faults.length > 0 ? await addFaults(client, faults, defaults) : [];
+  const started = await startFaults(context, faults);
+  const added = started.map(({ fault }) => fault);
   for (const { id } of added) faultIds.add(id);
   for (const warning of added.flatMap(({ warnings = [] }) => warnings)) state.warnings.add(warning);
   const startMs = state.now();
@@ -46,7 +49,7 @@ export async function runStep(context: StepContext, step: ScenarioStep): Promise
   const waits: RecordedWait[] = [];
   let healedMs: number | undefined;
   const check = async () => {
-    await runChecks(context, step, added, startMs);
+    await runChecks(context, step, started, startMs);
     if (step.until !== 'checked' || state.now() >= faultsEndMs) return;
     faultsEndMs = state.now();
     await removeFaults(client, [...faultIds]).catch(ignoreCliError);
@@ -69,7 +72,7 @@ export async function runStep(context: StepContext, step: ScenarioStep): Promise
   } finally {
     const { steps, checks } = state.recording;
     const endMs = Math.min(faultsEndMs, state.now());
-    await recordFaults(context, added, startMs, endMs);
+    await recordFaults(context, started, startMs, endMs);
     const commands = checks.filter((one) => one.kind === 'run' && one.step === steps.length);
     steps.push({
       text,
@@ -103,8 +106,8 @@ function describeStep(
 
 async function runChecks(
   context: StepContext,
-  { faults, checks }: ScenarioStep,
-  added: readonly ListedFault[],
+  { faults, checks, until }: ScenarioStep,
+  started: readonly StartedFault[],
   startMs: number,
 ) {
   if (checks.length === 0) return;
@@ -115,17 +118,30 @@ async function runChecks(
   if (faults.some(({ fault }) => /^(?:pause|kill)\s/.test(fault.trim())))
     context.runner.closeIdleShells();
   const endMs = startMs + toMs - FAULT_END_MARGIN_MS;
-  const lasting = added.filter(({ afterMs, forMs }) => afterMs + forMs >= toMs);
+  const lasting = started
+    .map(({ fault }) => fault)
+    .filter(({ afterMs, forMs }) => afterMs + forMs >= toMs);
+  const recorded = state.recording.checks;
+  const done = new Map<number, CheckSpec>();
   for (const check of checks) {
     const records = await Promise.all(
-      perReplica(context, check).map((one) => runCheck(context, one, endMs)),
+      perReplica(context, onItsSide(context, check, started)).map((one) =>
+        runCheck(context, one, endMs),
+      ),
     );
     const hasEnded = (await isAnyGone(context, lasting)) && state.now() < endMs;
     for (const record of hasEnded ? records.map(withoutFault) : records) {
-      state.recording.checks.push({ ...record, step: state.recording.steps.length });
+      done.set(recorded.length, check);
+      recorded.push({ ...record, step: state.recording.steps.length });
       const result = record.verdict === 'passed' ? 'passed' : 'FAILED';
       state.progress(`check ${result}: ${record.name} (${record.requirement}; ${record.detail})`);
     }
+  }
+  if (until !== 'checked') return;
+  // This comes last, so that it takes no time from the checks themselves.
+  for (const [index, check] of done) {
+    const record = recorded[index] as CheckRecord;
+    recorded[index] = await confirmAcrossPartition(context, check, record, started, endMs);
   }
 }
 
@@ -187,27 +203,36 @@ async function runCommand(
 
 /** Omits faults that were due only after the step had ended them. */
 async function recordFaults(
-  { client, state }: StepContext,
-  added: readonly ListedFault[],
+  { client, state, defaults }: StepContext,
+  started: readonly StartedFault[],
   startMs: number,
   endMs: number,
 ) {
-  if (added.length === 0) return;
+  if (started.length === 0) return;
   const listed = await new AgentClient(client.socketPath, COUNTS_TIMEOUT_MS)
     .call('GET', '/shoal/v1/faults?ended=1')
     .catch(
       (error) => void state.warnings.add(`the faults' counts are unknown: ${messageOf(error)}`),
     );
   const known = [...(listed?.faults ?? []), ...(listed?.ended ?? [])];
-  for (const fault of added) {
+  for (const { fault, tasks, firstSide } of started) {
     const fromMs = startMs + fault.afterMs;
     if (fromMs > endMs) continue;
     const affected =
       known.find(({ id }) => id === fault.id)?.affected ??
       (fault.affected && { ...fault.affected, isPartial: true });
+    const ended: ListedFault = {
+      ...fault,
+      state: 'ended',
+      leftMs: 0,
+      ...(affected && { affected }),
+    };
     state.recording.faults.push({
       step: state.recording.steps.length,
-      fault: { ...fault, state: 'ended', leftMs: 0, ...(affected && { affected }) },
+      fault: ended,
+      tasks,
+      firstSide,
+      ...(defaults && { application: effectOnApplication(ended, tasks.length) }),
       fromMs,
       toMs: Math.min(fromMs + fault.forMs, endMs),
     });

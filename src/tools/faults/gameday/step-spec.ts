@@ -60,10 +60,14 @@ export function parseStep(
         `${where}.checks[${i}].after`,
         "the fault would be over before this check starts: lower the check's 'after', or raise the fault's 'for'",
       );
-  if (
-    until !== undefined &&
-    faults.some(({ topology }) => topology?.trim().toLowerCase() === 'random')
-  )
+  const isRandom = faults.some(({ topology }) => topology?.trim().toLowerCase() === 'random');
+  const sided = checks.findIndex(({ side }) => side !== undefined);
+  if (sided >= 0 && (faults.length === 0 || isRandom))
+    throw specError(
+      `${where}.checks[${sided}].side`,
+      "needs a fault with fixed sides in the same step: add one without 'topology: random', or remove 'side'",
+    );
+  if (until !== undefined && isRandom)
     throw specError(
       `${where}.until`,
       "cannot be combined with 'topology: random', because ending early would skip some of its faults: remove 'until', and set 'for' to the total duration, such as 1m",

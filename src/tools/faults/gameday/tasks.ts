@@ -1,10 +1,12 @@
 /** Finds services and tasks by the names that a scenario uses. */
+
 import { attempt } from '../../../base/attempt.js';
 import { compareNames } from '../../../base/compare-names.js';
 import { AgentClient } from '../../../cli/client/agent-client.js';
 import type { ServiceJson, TaskJson } from '../../../cli/client/docker-json.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { ignoreCliError } from '../../../cli/error.js';
+import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import { expandTemplate } from '../../../model/template-dialect.js';
 import { type TemplatedTask, templateContext } from '../../../model/templates.js';
 import type { FaultNode } from '../core/selectors.js';
@@ -50,6 +52,12 @@ function describeTask(
     name: `${services[0]}.${Slot || node}`,
     serviceId: service.ID,
     services,
+    /** The terms by which a fault selects it. */
+    terms: [
+      `service:${service.Spec.Name}`,
+      `task:${service.Spec.Name}.${Slot || NodeID}`,
+      `stack:${service.Spec.Labels?.[NAMESPACE_LABEL] ?? ''}`,
+    ],
     aliases: [
       ...services.flatMap((name) => [`${name}.${Slot}`, `${name}.${node}`]),
       ...[ID, containerId].flatMap((id) => [id, id.slice(0, 12)]),
@@ -108,10 +116,27 @@ export class TaskFinder {
     return this.#refreshing;
   }
 
-  /** Returns a service's running tasks, or the one task that is named. Never waits for the manager. */
+  /** As of the last refresh. */
+  get running(): readonly ScenarioTask[] {
+    return this.#running;
+  }
+
+  /** Returns the services of `target`, and of each of the `lists` that has one of its tasks. */
+  clusterOf(target: string, lists: readonly string[]): string[] {
+    const own = this.find(target);
+    const shared = lists
+      .map((list) => this.find(list))
+      .filter((tasks) => tasks.some((task) => own.includes(task)));
+    return [...new Set([...own, ...shared.flat()].flatMap(({ services }) => services[0] ?? []))];
+  }
+
+  /** Returns the running tasks that a list of services and tasks names. Never waits for the manager. */
   find(target: string): readonly ScenarioTask[] {
     if (performance.now() >= this.#refreshAtMs) void this.refresh();
-    const name = withoutSidePrefix(target);
+    return [...new Set(splitTarget(target).flatMap((name) => this.#findOne(name)))];
+  }
+
+  #findOne(name: string): readonly ScenarioTask[] {
     const replicas = this.#running.filter(({ services }) => services.includes(name));
     if (replicas.length > 0) return replicas;
     // Host names and addresses can repeat across stacks, and a guess could run the command in the wrong application.
@@ -122,3 +147,6 @@ export class TaskFinder {
 
 /** The place of a command may be spelled like the side of a fault. */
 export const withoutSidePrefix = (target: string) => target.replace(/^(?:service|task):/, '');
+
+export const splitTarget = (target: string) =>
+  target.split(',').map((name) => withoutSidePrefix(name.trim()));

@@ -1,12 +1,16 @@
 /** The evidence behind a verdict as plain text, for the terminal and for JUnit. */
+
 import { printable } from '../../../base/printable.js';
 import { formatTable } from '../../../cli/output.js';
 import { type Table, textOf } from '../../page/index.js';
+import { anomalyTable } from './anomalies.js';
 import {
   CONTROL_PLANE_NOTE,
   describeAudit,
+  describeLimits,
   faultTable,
   lostWriteTable,
+  operationTable,
   ROWS_MAX,
 } from './findings.js';
 import type { ScenarioOutcome } from './outcome.js';
@@ -28,8 +32,11 @@ export function describeEvidence(outcome: ScenarioOutcome): string[] {
   );
   return [
     ...tableText(faultTable(recording)),
+    ...tableText(operationTable(recording)),
+    ...describeLimits(recording),
     ...describeAudit(recording).map(printable),
     ...tableText(lostWriteTable(recording)),
+    ...tableText(anomalyTable(recording)),
     ...(assertsWrites && writesTo === 'control-plane' ? [CONTROL_PLANE_NOTE] : []),
     ...warnings.map((text) => `warning: ${printable(text)}`),
   ];

@@ -1,8 +1,15 @@
-/** The report's timeline: faults, the user's commands, lost writes and task logs on one time axis. */
-import type { Block, GanttRow } from '../../page/index.js';
-import { affectedNothing, describeAffected } from '../core/describe.js';
+/** The report's timeline: faults, the user's commands, anomalies and task logs on one time axis. */
+import { type Block, type GanttRow, textOf } from '../../page/index.js';
 import type { CheckRecord, FaultRecord, Recording, TaskLog, Window } from '../core/recording.js';
-import { checkLines, groupLostWrites, logLines, lostWriteLines, ROWS_MAX } from './findings.js';
+import { describeResult, groupAnomalies } from './anomalies.js';
+import {
+  affectedCell,
+  checkLines,
+  groupLostWrites,
+  logLines,
+  lostWriteLines,
+  ROWS_MAX,
+} from './findings.js';
 import type { ScenarioOutcome } from './outcome.js';
 
 /** A fault with more flaps is drawn as one span. */
@@ -34,11 +41,12 @@ export function faultSpans({ fault: { flapMs }, fromMs, toMs }: FaultRecord) {
 
 function faultRow(record: FaultRecord, index: number): GanttRow {
   const { fault } = record;
-  const text = fault.affected === undefined ? '' : `affected ${describeAffected(fault)}`;
+  const cell = affectedCell(record);
+  const text = (record.application ?? fault.affected) ? `affected ${textOf(cell)}` : '';
   return {
     tag: `fault ${index + 1}`,
     label: fault.text,
-    result: { text, tone: affectedNothing(fault) ? 'bad' : undefined },
+    result: { text, tone: typeof cell === 'string' ? undefined : cell.tone },
     tone: 'warning',
     spans: faultSpans(record),
     lines: [],
@@ -73,6 +81,36 @@ function lostWriteRows(recording: Recording): GanttRow[] {
   ];
 }
 
+/** For each kind of anomaly, a row with its cases, and below it the operations that prove one of them. */
+function anomalyRows(recording: Recording): GanttRow[][] {
+  const lost = lostWriteRows(recording);
+  const groups = [lost];
+  for (const { kind, all, title, metric, example } of groupAnomalies(recording)) {
+    const proof = example.evidence.map(
+      (operation): GanttRow => ({
+        tag: 'proof',
+        label: `${operation.kind} ${operation.place}`,
+        result: describeResult(example, operation),
+        tone: operation.hasValue ? 'muted' : 'bad',
+        spans: [spanOf({ fromMs: operation.startMs, toMs: operation.endMs })],
+        lines: [],
+      }),
+    );
+    const stride = Math.ceil(all.length / ROWS_MAX);
+    const cases: GanttRow = {
+      tag: 'anomaly',
+      label: metric,
+      result: { text: title, tone: 'bad' },
+      tone: 'bad',
+      spans: all.filter((_, i) => i % stride === 0).map(instantOf),
+      lines: [],
+    };
+    if (kind === 'lost') lost.push(...proof);
+    else groups.push([cases, ...proof]);
+  }
+  return groups;
+}
+
 const logRow = (log: TaskLog): GanttRow => ({
   tag: 'log',
   label: `${log.task} on ${log.node}`,
@@ -93,14 +131,20 @@ export function timelineBlocks({ recording, logs }: ScenarioOutcome): Block[] {
       lines: [],
     }),
   );
-  const events = [
+  const anomalies = anomalyRows(recording);
+  const others = [
     ...variables,
     ...recording.faults.map(faultRow),
     ...recording.checks.map(checkRow),
-    ...lostWriteRows(recording),
-  ].sort((a, b) => (a.spans[0]?.from ?? 0) - (b.spans[0]?.from ?? 0));
+  ];
+  const events = [...others.map((row) => [row]), ...anomalies]
+    .sort(([a], [b]) => (a?.spans[0]?.from ?? 0) - (b?.spans[0]?.from ?? 0))
+    .flat();
   // Failures have their own limit, so that a long run cannot push them out.
-  const failures = new Set(events.filter(({ tone }) => tone === 'bad').slice(0, ROWS_MAX));
+  const failures = new Set([
+    ...others.filter(({ tone }) => tone === 'bad').slice(0, ROWS_MAX),
+    ...anomalies.flat(),
+  ]);
   const shown = events.filter((row, i) => i < ROWS_MAX || failures.has(row));
   const rows = [...shown, ...logs.map(logRow)];
   if (rows.length === 0) return [];

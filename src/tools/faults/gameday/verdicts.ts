@@ -2,12 +2,14 @@
 import {
   type Assertion,
   type AssertionVerdict,
+  anomalyKindOf,
   evaluateAssertion,
   type Measurements,
   measureUnderFaults,
 } from '../core/assertions.js';
 import { withLastLine } from '../core/command-outcome.js';
 import { affectedNothing, describeAffected } from '../core/describe.js';
+import { explainUntested } from '../core/exposure.js';
 import {
   type CheckRecord,
   type FaultRecord,
@@ -17,7 +19,7 @@ import {
   type Window,
 } from '../core/recording.js';
 import { readTerms, type Term } from '../wire/sides.js';
-import type { Scenario } from './scenario.js';
+import { type Scenario, testsApplication } from './scenario.js';
 import type { ScenarioStep } from './step-spec.js';
 
 export interface RunToEvaluate {
@@ -41,9 +43,8 @@ export function evaluateRun({
   /** When things went wrong, for the choice of log lines. */
   const failedAt: Window[] = [];
   // Released scenarios measure a step as a whole.
-  const testsApplication = scenario.compose || scenario.writes || scenario.load.command;
   const measure = (window: Window, faults: readonly Window[] = []): Measurements => ({
-    ...measureUnderFaults(recording, window, testsApplication ? faults : []),
+    ...measureUnderFaults(recording, window, testsApplication(scenario) ? faults : []),
     ...(!watchesTasks && { 'tasks.replaced': undefined }),
     ...(scenario.compose && !scenario.writes && { 'writes.lost': undefined }),
   });
@@ -58,7 +59,7 @@ export function evaluateRun({
     prefix = '',
   ) => {
     const verdict = evaluateAssertion(assertion, measured, records);
-    const reason = !verdict.passed && assertion.metric === 'writes.lost' && explainAudit(recording);
+    const reason = !verdict.passed && explainMetric(assertion.metric, measured, recording);
     add(
       { ...verdict, assertion: prefix + assertion.text, ...(reason && { reason }) },
       verdict.passed ? [] : stepsToBlame(assertion, recording, records),
@@ -83,6 +84,10 @@ export function evaluateRun({
     const faults = recording.faults.filter(({ step }) => step === i);
     for (const assertion of expect)
       evaluate(assertion, measure(record, faults), [record], `${record.text}: `);
+  }
+  for (const record of recording.faults) {
+    const reason = record.fault.affected?.count !== 0 && explainUntested(recording, record);
+    if (reason) warnings.push(`${record.fault.text}: ${reason}`);
   }
   warnings.push(...listBypassed(scenario, recording));
   const measurements = measure({ fromMs: 0, toMs: Infinity });
@@ -136,6 +141,15 @@ const verdictOfMissed = ({ step, fault }: FaultRecord): AssertionVerdict => ({
     : 'the fault may have affected nothing, because a node did not report its count',
 });
 
+function explainMetric(metric: string, measured: Measurements, recording: Recording) {
+  const kind = anomalyKindOf(metric);
+  if (kind === 'lost') return explainAudit(recording);
+  if (kind === undefined || measured[metric] !== undefined) return undefined;
+  const lack =
+    kind === 'diverged' ? 'only one replica could be read' : 'no read succeeded in that time';
+  return recording.audit?.inconclusive ?? lack;
+}
+
 function explainAudit({ audit }: Recording): string | undefined {
   if (audit === undefined || audit.lost.length === 0) return audit?.inconclusive;
   const advice =
@@ -147,6 +161,8 @@ function explainAudit({ audit }: Recording): string | undefined {
 function stepsToBlame({ metric }: Assertion, recording: Recording, steps: readonly StepRecord[]) {
   let events: readonly { atMs: number }[] = recording.changes.filter(({ kind }) => kind === metric);
   if (metric === 'writes.lost') events = recording.audit?.lost ?? events;
+  else if (anomalyKindOf(metric))
+    events = recording.audit?.anomalies?.filter(({ kind }) => kind === anomalyKindOf(metric)) ?? [];
   else if (metric.startsWith('writes.')) events = failures(recording.writes);
   else if (metric.startsWith('requests.')) events = failures(recording.requests);
   const blamed = steps.filter(({ fromMs, toMs }) =>

@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { canonicalAddress } from '../../../base/ip-address.js';
 import { AgentClient, refusalStatus } from '../../../cli/client/agent-client.js';
+import type { ServiceJson, TaskJson } from '../../../cli/client/docker-json.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { usage } from '../../../cli/error.js';
 import { askNodes } from '../../../model/io/ask-nodes.js';
@@ -36,7 +37,7 @@ export async function findHolder(client: AgentClient, url: string): Promise<stri
 /** Compares the swarm, as the connected manager sees it, with its state before the faults. */
 export class SwarmWatch {
   readonly #client: AgentClient;
-  readonly #serviceIds: readonly string[];
+  #serviceIds: readonly string[];
   readonly #paths: PathWatch;
   readonly #onChange: (kind: RecordedChange['kind'], text: string) => void;
   /** Names of the nodes that were ready, by id. */
@@ -45,13 +46,17 @@ export class SwarmWatch {
   /** Node ids of running tasks, by task id. */
   #tasks = new Map<string, string>();
   #leader: string | undefined;
+  readonly #onCompleted: ((service: string) => void) | undefined;
 
+  /** @param onCompleted If present, a service that is not restarted after exit code 0 may finish, and is then no longer watched. */
   constructor(
     socketPath: string,
     nodes: readonly FaultNode[],
     serviceIds: string | readonly string[] | undefined,
     onChange: (kind: RecordedChange['kind'], text: string) => void,
+    onCompleted?: (service: string) => void,
   ) {
+    this.#onCompleted = onCompleted;
     this.#client = new AgentClient(socketPath, TIMEOUT_MS);
     this.#names = new Map(nodes.filter(({ isReady }) => isReady).map(({ id, name }) => [id, name]));
     this.#serviceIds = [serviceIds ?? []].flat();
@@ -128,10 +133,24 @@ export class SwarmWatch {
     return down && `${this.#names.get(down)} is not ready`;
   }
 
+  #releaseIfCompleted({ ID, Spec, ServiceStatus }: ServiceJson, tasks: readonly TaskJson[]): void {
+    if ((Spec.TaskTemplate.RestartPolicy?.Condition ?? 'any') === 'any') return;
+    const completed = tasks.filter(
+      ({ ServiceID, Status }) => ServiceID === ID && Status.State === 'complete',
+    );
+    if (completed.length < (ServiceStatus?.DesiredTasks || 1)) return;
+    for (const task of completed) this.#tasks.delete(task.ID);
+    this.#serviceIds = this.#serviceIds.filter((id) => id !== ID);
+    this.#onCompleted?.(Spec.Name);
+  }
+
   async #observeTasks(): Promise<string | undefined> {
     if (this.#serviceIds.length === 0) return undefined;
     const api = new SwarmApi(this.#client);
     const tasks = await api.tasks({ service: [...this.#serviceIds] });
+    const services = await api.allServices();
+    for (const service of this.#onCompleted ? services : [])
+      this.#releaseIfCompleted(service, tasks);
     const running = new Map(
       tasks
         .filter(({ Status }) => Status.State === 'running')
@@ -144,7 +163,6 @@ export class SwarmWatch {
           `task ${id.slice(0, 12)} on ${this.#names.get(nodeId) ?? nodeId} has ended`,
         );
     this.#tasks = running;
-    const services = await api.allServices();
     const problems = this.#serviceIds.map((id) => {
       const { Spec, ServiceStatus } = services.find(({ ID }) => ID === id) ?? {};
       const { RunningTasks = 0, DesiredTasks = 0 } = ServiceStatus ?? {};

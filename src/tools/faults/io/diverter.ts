@@ -16,8 +16,8 @@ import {
 } from '../../../dataplane/io/index.js';
 import { parseMac } from '../../../dataplane/wire/ethernet.js';
 import { Shaper } from '../core/shaper.js';
-import type { FaultTarget, LocalPart, TaskLink } from '../wire/messages.js';
-import { isMulticast, readDestination } from '../wire/packet.js';
+import type { FaultTarget, LocalPart, OwnPorts, TaskLink } from '../wire/messages.js';
+import { isMulticast, isOwnPacket, readDestination } from '../wire/packet.js';
 import { encodeProbe, encodeResets } from '../wire/resets.js';
 import { type Attach, BpfCapture } from './bpf-capture.js';
 import { type Capture, UNDERLAY } from './capture.js';
@@ -33,6 +33,8 @@ function openCapture(attach: Attach | undefined): Capture {
   }
 }
 
+type Count = (faultId: string, packets: number, isOwn: boolean) => void;
+
 interface TaskTap {
   readonly tap: LinkTap;
   /** Its scope changes when a fault begins or ceases to name the replica. */
@@ -41,27 +43,29 @@ interface TaskTap {
 
 /** Passes packets of the underlay links and of tasks' interfaces through a `Shaper`. Lasts as long as the process. */
 export class Diverter {
-  readonly #shaper = new Shaper<{ frame: Buffer; tap: LinkTap }>(
+  readonly #shaper = new Shaper<{ frame: Buffer; tap: LinkTap; isOwn: boolean }>(
     new Prng(randomInt(2 ** 32)),
     ({ frame, tap }) => tap.send(frame),
-    (faultId) => this.#count(faultId, 1),
+    (faultId, { isOwn }) => this.#count(faultId, 1, isOwn),
   );
-  readonly #count: (faultId: string, packets: number) => void;
+  readonly #count: Count;
   readonly #capture: Capture;
   /** The key is the link index. */
   readonly #underlays = new Map<number, LinkTap>();
   /** The key is that of `keyOf`. */
   readonly #taskLinks = new Map<string, TaskTap>();
+  #ownPorts: OwnPorts | undefined;
   #activeIds = new Set<string>();
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(count: (faultId: string, packets: number) => void, attach?: Attach) {
+  constructor(count: Count, attach?: Attach) {
     this.#count = count;
     this.#capture = openCapture(attach);
   }
 
   /** Attaches to the links that lead to the targets. Affects no packet yet. */
-  prepare(targets: readonly FaultTarget[]): Promise<void> {
+  prepare(targets: readonly FaultTarget[], ownPorts?: OwnPorts): Promise<void> {
+    this.#ownPorts = ownPorts;
     return withNetlink(undefined, async (netlink) => {
       const addresses = new Set(targets.map(({ address }) => address));
       const names = new Set(targets.flatMap(({ extraLinks = [] }) => extraLinks));
@@ -155,7 +159,14 @@ export class Diverter {
       const remote = readDestination(frame, headerBytes, task?.isIncoming);
       if (remote === undefined || isMulticast(frame, headerBytes)) continue;
       const to = { ...remote, scope: task?.scope ?? UNDERLAY, link: tap.linkName };
-      const verdict = this.#shaper.push({ frame, tap }, frame.length - headerBytes, to, nowMs);
+      const ports = task === undefined ? this.#ownPorts : undefined;
+      const isOwn = ports !== undefined && isOwnPacket(frame, headerBytes, to, ports);
+      const verdict = this.#shaper.push(
+        { frame, tap, isOwn },
+        frame.length - headerBytes,
+        to,
+        nowMs,
+      );
       if (verdict !== 'reset' || task === undefined || to.tcpAt === undefined) continue;
       const { toSender, toReceiver } = encodeResets(frame, to.tcpAt);
       if (toReceiver) tap.send(toReceiver);

@@ -34,7 +34,8 @@ const SERVICE_TARGETS_MAX = DIVERT_MAPS.targets.entriesMax / 4;
 
 class Injector {
   readonly #schedule = new Schedule();
-  readonly #count = (faultId: string, amount: number) => this.#schedule.count(faultId, amount);
+  readonly #count = (faultId: string, amount: number, isOwn = false) =>
+    this.#schedule.count(faultId, amount, isOwn);
   readonly #signals = new TaskSignals(this.#count);
   #processes: ServiceTargets['processes'] = {};
   readonly #subscribers = new Subscribers();
@@ -103,7 +104,7 @@ class Injector {
       );
       const targets = request.parts.flatMap((part) => part.targets);
       if (targets.length > 0) this.#diverter ??= new Diverter(this.#count);
-      await this.#diverter?.prepare(targets);
+      await this.#diverter?.prepare(targets, request.ownPorts);
       this.#schedule.prepare(request.parts, performance.now());
     } else if (request.op === 'follow') await this.#follow(request);
     else this.#control(request);

@@ -7,7 +7,7 @@ import { canonicalAddress, withoutZone } from '../../../base/ip-address.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import { affectsPaths } from '../core/all-paths.js';
 import { InjectorClient } from '../io/injector-client.js';
-import type { Control, Fault, FaultTarget, Part, PartState } from '../wire/messages.js';
+import type { Control, Fault, FaultTarget, OwnPorts, Part, PartState } from '../wire/messages.js';
 import { invalidFault } from '../wire/syntax.js';
 import { replaceStalledConnections, syncDataProcess, whenPathsAllow } from './path-faults.js';
 import { restartingPart, restartProgram } from './restart.js';
@@ -59,6 +59,7 @@ export class NodeFaults {
         })),
       ),
       nodeId: swarm.identity.nodeId,
+      ownPorts: listOwnPorts(swarm),
       secrets: swarm.assignments.gossipKeys.map(({ secret }) =>
         Buffer.from(secret).toString('base64'),
       ),
@@ -127,6 +128,12 @@ export class NodeFaults {
     if (kind === 'stop') this.#options.stop(() => restartProgram(kind));
     else void restartProgram(kind);
   }
+}
+
+function listOwnPorts({ assignments: { nodes, cluster } }: SwarmParts): OwnPorts {
+  const gossip = nodes.flatMap(({ gossipPort }) => gossipPort ?? []);
+  const control = cluster.managers.map(({ port }) => port);
+  return { data: cluster.dataPathPort, agent: [...new Set([...gossip, ...control])] };
 }
 
 /** The addresses and ports that this node uses with the peers on the fault's planes. */

@@ -182,6 +182,8 @@ export const partStatesSchema = z
       leftMs: z.number(),
       /** The packets or tasks that this part has affected. Absent before 0.7. */
       count: z.number().min(0).optional(),
+      /** How many of those packets were Shoal's own. Absent if none were, and before 0.8. */
+      ownCount: z.number().min(0).optional(),
       /** Only in the response to a `list` with `withEnded`. */
       hasEnded: z.literal(true).optional(),
     }),
@@ -196,6 +198,13 @@ export const controlSchema = z.discriminatedUnion('op', [
 ]);
 export type Control = z.infer<typeof controlSchema>;
 
+/** The ports by which the injector recognizes Shoal's own packets. */
+export interface OwnPorts {
+  readonly data: number;
+  /** Gossip and control. */
+  readonly agent: readonly number[];
+}
+
 /** Messages from the agent and the data process to the injector. */
 export type InjectorRequest =
   | Control
@@ -206,6 +215,7 @@ export type InjectorRequest =
       readonly op: 'prepare';
       readonly parts: readonly LocalPart[];
       readonly nodeId: string;
+      readonly ownPorts?: OwnPorts;
       /** The gossip keys in base64. */
       readonly secrets: readonly string[];
     };
@@ -221,6 +231,8 @@ export interface InjectorMessage {
 
 export interface Affected {
   readonly count: number;
+  /** The count without Shoal's own packets, if it includes any. */
+  readonly applicationCount?: number;
   readonly unit: 'packets' | 'tasks';
   /** The count is a lower bound, because a node did not report its share. */
   readonly isPartial: boolean;

@@ -1,7 +1,10 @@
 /** The twin of bpf/divert.c. */
+
 import ipaddr from 'ipaddr.js';
+import { ENVELOPE_MARKER } from '../../../dataplane/paths/wire/envelope.js';
 import { TCP_FLAGS_OFFSET, TCP_HEADER_BYTES, TCP_RST } from '../../../dataplane/wire/tcp.js';
-import type { FaultTarget } from './messages.js';
+import { UDP_HEADER_BYTES } from '../../../dataplane/wire/udp.js';
+import type { FaultTarget, OwnPorts } from './messages.js';
 
 export const EXEMPT_PRIORITY = 0x5348_0000;
 
@@ -101,6 +104,24 @@ export function readDestination(
   return isFirstFragment
     ? withPorts(host, frame[at + 40], at + 48)
     : withPorts(host, frame[at + 6], at + 40);
+}
+
+/**
+ * Whether an underlay packet is Shoal's own, and not overlay traffic or that of a task on the host's network. In doubt
+ * it is: ICMP errors and later fragments have no ports, and an envelope's encryption hides whether it relays a frame.
+ *
+ * @param at Offset of the IP header.
+ */
+export function isOwnPacket(frame: Buffer, at: number, to: Destination, own: OwnPorts): boolean {
+  const ports = [to.port, to.sourcePort];
+  if (!ports.includes(own.data))
+    return ports.some((port) => port === 0 || own.agent.includes(port));
+  const first = frame[at] ?? 0;
+  const [protocolAt, headerBytes] = first >> 4 === 4 ? [9, (first & 15) * 4] : [6, 40];
+  return (
+    frame[at + protocolAt] !== PROTOCOL.udp ||
+    frame[at + headerBytes + UDP_HEADER_BYTES] === ENVELOPE_MARKER
+  );
 }
 
 /** Multicast is never diverted, so such a frame on a TAP is the kernel's own, for example an MLD report. */

@@ -54,6 +54,31 @@ export const healArguments = z.object({
   options: z.strictObject({ timeoutMs: timeoutMs.default(120_000) }),
 });
 
+const operationBase = z.object({
+  place: name,
+  startMs: z.number(),
+  endMs: z.number(),
+  outcome: z.enum(['ok', 'failed', 'unknown']),
+});
+const operation = z
+  .discriminatedUnion('kind', [
+    operationBase.extend({ kind: z.literal('write'), value: z.number() }),
+    operationBase.extend({ kind: z.literal('read'), values: z.array(z.number()).optional() }),
+  ])
+  .refine(({ startMs, endMs }) => startMs <= endMs, 'must not end before it starts')
+  .refine(
+    (one) => one.kind === 'write' || one.outcome !== 'ok' || one.values,
+    "a successful read needs 'values'",
+  );
+
+export const historyArguments = z.object({
+  operations: z.array(operation).refine((all) => {
+    const values = all.flatMap((one) => (one.kind === 'write' ? one.value : []));
+    return new Set(values).size === values.length;
+  }, 'each write needs a value of its own, also a retry'),
+  options: z.strictObject({ primary: name.optional() }),
+});
+
 /** @throws LabError LAB_INVALID_ARGUMENT */
 export function parseArguments<Parsed>(schema: z.ZodType<Parsed>, values: unknown): Parsed {
   const result = schema.safeParse(values);

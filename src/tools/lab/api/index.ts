@@ -1,10 +1,38 @@
 // The entry point of `shoal/lab`. Everything that it exports is a released interface.
+
+import { compactHistory } from '../../faults/core/history.js';
+import { findAnomalies } from '../../faults/core/history-checker.js';
+import { historyArguments, parseArguments } from './arguments.js';
 import { PublicLab } from './public-lab.js';
-import type { Lab, LabOptions } from './types.js';
+import {
+  type HistoryOptions,
+  type HistoryResult,
+  type Lab,
+  LabError,
+  type LabOptions,
+  type Operation,
+} from './types.js';
 
 export * from './types.js';
 
 /** Starts a swarm in network namespaces of this machine. It is removed at the latest when this process or thread ends. */
 export function startLab(options: LabOptions = {}): Promise<Lab> {
   return PublicLab.start(options);
+}
+
+/** Finds the anomalies in the writes and reads of a set. Needs no lab. Throws if the history cannot prove anything. */
+export function checkHistory(
+  operations: readonly Operation[],
+  options: HistoryOptions = {},
+): HistoryResult {
+  const parsed = parseArguments(historyArguments, { operations, options });
+  const { inconclusive, ...result } = findAnomalies(
+    compactHistory(parsed.operations),
+    parsed.options.primary,
+  );
+  if (inconclusive === undefined) return result;
+  throw new LabError(
+    'LAB_INVALID_ARGUMENT',
+    `operations: ${inconclusive}: record a successful write, and end with a read on ${options.primary ?? 'each replica'}`,
+  );
 }

@@ -80,6 +80,8 @@ export interface HealedFault extends Fault {
   readonly affected?: {
     /** 0 means that the test did not exercise the fault. */
     readonly count: number;
+    /** The count without Shoal's own packets, if it includes any. */
+    readonly applicationCount?: number;
     readonly unit: 'packets' | 'tasks';
     /** The count is a lower bound, because a node did not report its share. */
     readonly isPartial: boolean;
@@ -114,6 +116,60 @@ export interface Lab {
   /** Removes the lab, and rejects pending calls. Idempotent. */
   dispose(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
+}
+
+interface OperationBase {
+  /** The replica or client on which it ran. */
+  readonly place: string;
+  /** All operations must use one monotonic clock, such as `performance.now()`. */
+  readonly startMs: number;
+  readonly endMs: number;
+  /** `unknown`: it may or may not have taken effect, as after a timeout. */
+  readonly outcome: 'ok' | 'failed' | 'unknown';
+}
+
+export interface WriteOperation extends OperationBase {
+  readonly kind: 'write';
+  /** Unique in the history. */
+  readonly value: number;
+}
+
+export interface ReadOperation extends OperationBase {
+  readonly kind: 'read';
+  /** All stored values. Required if the outcome is `ok`. */
+  readonly values?: readonly number[] | undefined;
+}
+
+export type Operation = WriteOperation | ReadOperation;
+
+export interface HistoryOptions {
+  /** The place whose final read decides what is lost. By default, a write is lost if all final reads lack it. */
+  readonly primary?: string | undefined;
+}
+
+export interface Evidence extends OperationBase {
+  readonly kind: 'write' | 'read';
+  /** False for a read that lacks the anomaly's value. */
+  readonly hasValue: boolean;
+}
+
+/** There is one for each stale read and each diverged place, and otherwise one for each value. */
+export interface Anomaly {
+  readonly kind: 'lost' | 'stale' | 'reappeared' | 'diverged' | 'duplicated' | 'unexpected';
+  readonly value: number;
+  /** The start of the lost write, or of the wrong read. */
+  readonly atMs: number;
+  /** For a stale read, how long the value had been stored. */
+  readonly stalenessMs?: number;
+  /** Up to three operations that prove it. */
+  readonly evidence: readonly Evidence[];
+}
+
+export interface HistoryResult {
+  /** Oldest first. */
+  readonly anomalies: readonly Anomaly[];
+  /** The places that were read after the last write. */
+  readonly finalPlaces: readonly string[];
 }
 
 export type LabErrorCode =

@@ -28,7 +28,7 @@ const untilExited = (pid: string) =>
   until(`process ${pid} exits`, 30_000, () => startTimeOf(Number(pid)) === undefined);
 
 t.test('the module exports only its released names', async (t) => {
-  t.strictSame(Object.keys(api).sort(), ['LabError', 'startLab']);
+  t.strictSame(Object.keys(api).sort(), ['LabError', 'checkHistory', 'startLab']);
 });
 
 t.test('an invalid argument is named', async (t) => {

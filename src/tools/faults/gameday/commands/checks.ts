@@ -1,7 +1,7 @@
 import { formatMs } from '../../core/assertions.js';
 import { type CommandOutcome, recordedOutput } from '../../core/command-outcome.js';
 import type { CheckRecord } from '../../core/recording.js';
-import { type CommandContext, retryCommand } from './retry.js';
+import { type CommandContext, listReplicas, retryCommand } from './retry.js';
 import type { CheckSpec } from './spec.js';
 
 /** Leaves out the braces of the shell, curl, awk and Go templates. */
@@ -14,16 +14,11 @@ function verdictOf(must: CheckSpec['must'], { status }: CommandOutcome): CheckRe
 }
 
 /** Returns one check for each running replica if it must hold on all of them. */
-export function perReplica({ runner }: CommandContext, check: CheckSpec): CheckSpec[] {
+export function perReplica(context: CommandContext, check: CheckSpec): CheckSpec[] {
   if (check.replicas === 'any') return [check];
-  const names = new Map<string, string>();
-  for (let turn = 0; ; turn++) {
-    const task = runner.choose(check.command, turn);
-    if (task === undefined || names.has(task.id)) break;
-    names.set(task.id, task.name);
-  }
-  if (names.size < 2) return [check];
-  return Array.from(new Set(names.values()), (target) => ({
+  const tasks = listReplicas(context, check.command);
+  if (tasks.length < 2) return [check];
+  return tasks.map(({ name: target }) => ({
     ...check,
     name: `${check.name ?? check.command.text} [${target}]`,
     command: { ...check.command, target },

@@ -1,13 +1,12 @@
 import { describeOutcome } from '../../core/command-outcome.js';
 import type { RequestSample } from '../../core/recording.js';
+import { VALUES_PER_RUN } from '../../core/write-ledger.js';
 import { sendAtRate } from '../requests.js';
 import type { CommandContext } from './retry.js';
 import type { PlacedOutcome } from './runner.js';
 import { fillCommand, type UserCommand } from './spec.js';
 
 const CONCURRENT_MAX = 16;
-/** A run takes its values from one block of this size. */
-export const VALUES_PER_RUN = 1_000_000;
 
 export interface CommandLoadOptions {
   readonly command: UserCommand;
@@ -16,6 +15,8 @@ export interface CommandLoadOptions {
   /** `{value}` counts up from here. */
   readonly firstValue: number;
   readonly samples: RequestSample[];
+  /** Called instead of `onOutcome`, when a command of the warm-up starts. */
+  onWarmUp?(value: number): void;
   onOutcome?(value: number, sample: RequestSample, outcome: PlacedOutcome): void;
 }
 
@@ -60,7 +61,7 @@ export class CommandLoad {
 
   async #take(turn: number): Promise<void> {
     const { state, runner } = this.#context;
-    const { variables, firstValue, samples, onOutcome } = this.#options;
+    const { variables, firstValue, samples, onWarmUp, onOutcome } = this.#options;
     if (turn >= VALUES_PER_RUN)
       return state.abort(`more than ${VALUES_PER_RUN} commands: lower the rate`);
     const index = this.#started;
@@ -74,6 +75,7 @@ export class CommandLoad {
     const missed: number[] = [];
     this.#busy.set(id, missed);
     this.#started++;
+    if (!isMeasured) onWarmUp?.(value);
     const outcome = await runner.run(command, task, state.signal);
     this.#busy.delete(id);
     if (state.signal.aborted) return;
@@ -84,7 +86,14 @@ export class CommandLoad {
       outcome.status === 'succeeded'
         ? undefined
         : describeOutcome(outcome).replaceAll(`${value}`, '{value}');
-    const sample = { atMs, tookMs: endMs - atMs, node, error, isCommand: true };
+    const sample = {
+      atMs,
+      tookMs: endMs - atMs,
+      node,
+      error,
+      isCommand: true,
+      place: outcome.place,
+    };
     samples.push(sample);
     onOutcome?.(value, sample, outcome);
     // Without these, an outage of slow failures would weigh less than the same time of quick successes.
@@ -93,6 +102,7 @@ export class CommandLoad {
         atMs,
         tookMs: endMs - atMs,
         node,
+        isSkipped: true,
         error: 'not sent: a failing command was still running',
       });
   }

@@ -1,41 +1,34 @@
 import { formatMs } from '../../core/assertions.js';
-import { describeOutcome, OUTPUT_CHARS_MAX, recordedOutput } from '../../core/command-outcome.js';
+import { describeOutcome, recordedOutput } from '../../core/command-outcome.js';
 import type { WriteAudit } from '../../core/recording.js';
 import type { WriteLedger } from '../../core/write-ledger.js';
 import type { WritesSpec } from '../load-spec.js';
-import { messageOf } from '../run-state.js';
-import { type CommandContext, retryCommand } from './retry.js';
-import { fillCommand, placeholdersOf } from './spec.js';
-import type { SuppliedVariables } from './variables.js';
+import { messageOf, type RunState } from '../run-state.js';
+import type { Reader } from './reader.js';
+import type { PlacedOutcome } from './runner.js';
 
-/** A replica may lag behind the last writes, so a read that misses any is repeated after this time. */
-const CATCH_UP_MS = 2_000;
+const ROUND_INTERVAL_MS = 1_000;
 
-/** Reads what the application has stored, records that command, and finds the lost writes. */
+const hasSucceeded = ({ status }: PlacedOutcome) => status === 'succeeded';
+
+/** Reads what the application has stored, records that command, and checks the history. */
 export async function auditWrites(
-  context: CommandContext,
-  { read, readWithinMs }: WritesSpec,
-  variables: SuppliedVariables,
+  state: RunState,
+  spec: WritesSpec,
+  reader: Reader,
   ledger: WriteLedger,
 ): Promise<WriteAudit> {
-  const { state } = context;
-  const readOnce = async () => {
-    await variables.refresh(placeholdersOf(read));
-    const command = fillCommand(read, variables.values);
+  try {
+    await reader.refreshVariables();
     const fromMs = state.now();
-    const { outcome, attempts, isLate } = await retryCommand(
-      context,
-      command,
-      fromMs + readWithinMs,
-      ({ status }) => status === 'succeeded',
-    );
+    const { outcome, attempts } = await readUntilSettled(state, spec, reader, ledger);
     state.recording.checks.push({
       kind: 'read',
       name: 'final read',
-      command: command.text,
+      command: reader.command.text,
       place: outcome.place,
-      requirement: `must succeed within ${formatMs(readWithinMs)}`,
-      verdict: isLate ? 'failed' : 'passed',
+      requirement: `must succeed within ${formatMs(spec.readWithinMs)}`,
+      verdict: hasSucceeded(outcome) ? 'passed' : 'failed',
       detail: outcome.detail,
       attempts,
       exitCode: outcome.exitCode,
@@ -43,18 +36,55 @@ export async function auditWrites(
       fromMs,
       toMs: state.now(),
     });
-    if (isLate) return ledger.inconclusive(`the final read failed (${describeOutcome(outcome)})`);
-    return outcome.stdout.length < OUTPUT_CHARS_MAX
-      ? ledger.audit(outcome.stdout)
-      : ledger.inconclusive('the final read printed more than 16 MiB: list only the values');
-  };
-  try {
-    const audit = await readOnce();
-    if (audit.lost.length === 0) return audit;
-    await state.sleep(CATCH_UP_MS);
-    state.recording.checks.pop();
-    return await readOnce();
+    return hasSucceeded(outcome)
+      ? ledger.audit(outcome.place)
+      : ledger.inconclusive(`the final read failed (${describeOutcome(outcome)})`);
   } catch (error) {
     return ledger.inconclusive(`there was no final read (${messageOf(error)})`);
+  }
+}
+
+/**
+ * One complete read proves little: a deposed primary has all of its writes until it learns of its successor. One
+ * incomplete read proves as little, because a replica may lag. So reading ends early only after all replicas have had
+ * every acknowledged value for `settleMs`. Each round asks again who the primary is.
+ *
+ * @returns The read that decides what is lost.
+ */
+async function readUntilSettled(
+  state: RunState,
+  { readWithinMs, settleMs }: WritesSpec,
+  reader: Reader,
+  ledger: WriteLedger,
+) {
+  const deadlineMs = state.now() + readWithinMs;
+  const successes = new Map<string, PlacedOutcome>();
+  let completeSinceMs = Infinity;
+  if (reader.isRepeatable)
+    state.progress(`reading until the results settle, for up to ${formatMs(readWithinMs)}`);
+  for (let attempts = 1; ; attempts++) {
+    const { changeCount } = ledger;
+    const round = await reader.readRound(attempts - 1);
+    state.signal.throwIfAborted();
+    const succeeded = round.filter(hasSucceeded);
+    for (const one of succeeded) successes.set(one.place, one);
+    const named = round.filter(({ isNamed }) => isNamed);
+    const current = named.find(hasSucceeded);
+    if (current && !reader.isRepeatable) return { outcome: current, attempts };
+
+    // A replica that was never readable, such as an arbiter, is not worth waiting for.
+    const silent = round.filter((one) => !hasSucceeded(one) && ledger.hasRead(one.place));
+    const isComplete =
+      current && silent.length === 0 && ledger.isComplete(succeeded.map(({ place }) => place));
+    if (!isComplete || ledger.changeCount !== changeCount) completeSinceMs = Infinity;
+    if (isComplete) completeSinceMs = Math.min(completeSinceMs, state.now());
+    if (state.now() >= Math.min(deadlineMs, completeSinceMs + settleMs)) {
+      for (const one of silent)
+        state.warnings.add(`the last read ${one.place} failed (${describeOutcome(one)})`);
+      const earlier = named.map(({ place }) => successes.get(place)).find(Boolean);
+      return { outcome: current ?? earlier ?? (named[0] as PlacedOutcome), attempts };
+    }
+    await state.sleep(Math.min(ROUND_INTERVAL_MS, deadlineMs - state.now()));
+    await reader.refreshVariables();
   }
 }

@@ -1,4 +1,5 @@
 import type { RunState } from '../run-state.js';
+import type { ScenarioTask } from '../tasks.js';
 import type { CommandRunner, PlacedOutcome } from './runner.js';
 import type { UserCommand } from './spec.js';
 
@@ -7,6 +8,17 @@ const RETRY_MS = 250;
 export interface CommandContext {
   readonly state: RunState;
   readonly runner: Pick<CommandRunner, 'choose' | 'run'>;
+}
+
+/** Returns the tasks in which a command can run, one for each name. */
+export function listReplicas({ runner }: CommandContext, command: UserCommand): ScenarioTask[] {
+  const tasks = new Map<string, ScenarioTask>();
+  for (let turn = 0; ; turn++) {
+    const task = runner.choose(command, turn);
+    if (task === undefined || tasks.has(task.id)) break;
+    tasks.set(task.id, task);
+  }
+  return [...new Map(Array.from(tasks.values(), (task) => [task.name, task])).values()];
 }
 
 /**

@@ -7,6 +7,7 @@ import {
   timedOut,
   withoutResult,
 } from '../../core/command-outcome.js';
+import { placesOf } from '../../core/history.js';
 import { messageOf } from '../run-state.js';
 import type { ScenarioTask, TaskFinder } from '../tasks.js';
 import { ShellSession } from './shell-session.js';
@@ -108,4 +109,4 @@ export class CommandRunner {
 }
 
 export const describePlace = ({ place, target }: UserCommand, name = target) =>
-  ({ host: 'on this host', task: `in ${name}`, network: `on the network of ${name}` })[place];
+  ({ host: 'on this host', ...placesOf(name) })[place];

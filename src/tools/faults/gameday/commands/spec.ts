@@ -11,7 +11,7 @@ export interface UserCommand {
   /** `run` as a line of a shell. */
   readonly text: string;
   readonly place: 'host' | 'task' | 'network';
-  /** A service or one of its tasks; empty on the host. */
+  /** Services or tasks, separated by commas; empty on the host. */
   readonly target: string;
   readonly timeoutMs: number;
 }
@@ -64,8 +64,11 @@ const FAILING_TIMEOUT_MS_MIN = 100;
 export function parseCheck(keys: CheckKeys, where: string) {
   if (keys.must === 'fail' && keys.timeout !== undefined)
     durationAt(where, 'timeout', keys.timeout, FAILING_TIMEOUT_MS_MIN);
+  if (keys.side !== undefined && (keys.in ?? keys['network-of']) === undefined)
+    throw specError(`${where}.side`, "chooses among replicas: add 'in' or 'network-of'");
   return {
     name: keys.name,
+    side: keys.side,
     command: parseCommand(keys, where),
     must: keys.must,
     replicas: keys.replicas ?? (keys.must === 'fail' ? 'all' : 'any'),

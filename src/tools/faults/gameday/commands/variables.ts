@@ -35,6 +35,11 @@ export class SuppliedVariables {
     this.#context = context;
   }
 
+  /** Whether each of these names has a value, or is not a variable. */
+  areKnown(names: readonly string[]): boolean {
+    return names.every((name) => this.values.has(name) || !this.#specs.has(name));
+  }
+
   /** Evaluates these variables and those that they use, each once. Ignores other names. @throws CliError */
   async refresh(names: readonly string[], done = new Set<string>()): Promise<void> {
     const { state } = this.#context;

@@ -1,0 +1,57 @@
+/** Formats a recording as a Jepsen history: one EDN map for the start of each operation, and one for its end. */
+import { entryOf, setOrDelete } from '../../../base/collections.js';
+import type { History } from './history.js';
+import type { Recording } from './recording.js';
+
+const END_TYPES = { ok: 'ok', failed: 'fail', unknown: 'info' } as const;
+
+/** Yields lines, because every read lists all of its values, and together they may not fit a string. */
+export function* formatJepsenHistory({ history, faults }: Recording): Generator<string> {
+  const clients = new Clients();
+  const nemesis = (f: string, text: string) =>
+    `:process :nemesis, :type :info, :f :${f}, :value ${JSON.stringify(text)}`;
+  const events = [
+    ...history.flatMap((operation) => [
+      { atMs: operation.startMs, format: () => clients.start(operation) },
+      { atMs: operation.endMs, format: () => clients.end(operation) },
+    ]),
+    ...faults.flatMap(({ fault, fromMs, toMs }) => [
+      { atMs: fromMs, format: () => nemesis('start', fault.text) },
+      { atMs: toMs, format: () => nemesis('stop', fault.text) },
+    ]),
+  ].sort((a, b) => a.atMs - b.atMs);
+  for (const [index, { atMs, format }] of events.entries())
+    yield `{:index ${index}, :time ${Math.round(atMs * 1e6)}, ${format()}}\n`;
+}
+
+/** A Jepsen process runs one operation at a time, and none after one whose outcome is unknown. */
+class Clients {
+  readonly #running = new Map<History[number], number>();
+  /** Processes, by place. */
+  readonly #idle = new Map<string, number[]>();
+  readonly #stored = new Map<string, Map<number, number>>();
+  #count = 0;
+
+  start(operation: History[number]): string {
+    this.#running.set(operation, this.#idle.get(operation.place)?.pop() ?? this.#count++);
+    return this.#format(operation, 'invoke');
+  }
+
+  end(operation: History[number]): string {
+    const { place, outcome } = operation;
+    if (outcome !== 'unknown')
+      entryOf(this.#idle, place, () => []).push(Number(this.#running.get(operation)));
+    if (operation.kind === 'write' || outcome !== 'ok')
+      return this.#format(operation, END_TYPES[outcome]);
+    const stored = entryOf(this.#stored, place, () => new Map<number, number>());
+    for (const [value, copies] of operation.changes)
+      setOrDelete(stored, value, copies || undefined);
+    const values = Array.from(stored, ([value, copies]) => `${value} `.repeat(copies));
+    return this.#format(operation, 'ok', `[${values.join('').trimEnd()}]`);
+  }
+
+  #format(operation: History[number], type: string, values = 'nil'): string {
+    const [f, value] = operation.kind === 'write' ? ['add', operation.value] : ['read', values];
+    return `:process ${this.#running.get(operation)}, :type :${type}, :f :${f}, :value ${value}, :place ${JSON.stringify(operation.place)}`;
+  }
+}

@@ -1,0 +1,255 @@
+import assert from 'node:assert/strict';
+import t from 'tap';
+import { compactHistory, type History } from '../../../src/tools/faults/core/history.js';
+import { findAnomalies } from '../../../src/tools/faults/core/history-checker.js';
+import { formatJepsenHistory } from '../../../src/tools/faults/core/jepsen-history.js';
+import { emptyRecording } from '../../../src/tools/faults/core/recording.js';
+import { WriteLedger } from '../../../src/tools/faults/core/write-ledger.js';
+import {
+  checkHistory,
+  type Operation,
+  type ReadOperation,
+  type WriteOperation,
+} from '../../../src/tools/lab/api/index.js';
+import { fuzzRuns } from '../../support/fuzz.js';
+import { fc } from '../../support/properties.js';
+import { faultOf } from './recordings.js';
+
+const PLACES = ['a', 'b', 'c'];
+const write = (
+  value: number,
+  startMs: number,
+  fields: Partial<WriteOperation> = {},
+): WriteOperation => ({
+  kind: 'write',
+  place: 'a',
+  outcome: 'ok',
+  value,
+  startMs,
+  endMs: startMs + 1,
+  ...fields,
+});
+const read = (
+  place: string,
+  startMs: number,
+  values: number[],
+  fields: Partial<ReadOperation> = {},
+): ReadOperation => ({
+  kind: 'read',
+  place,
+  outcome: 'ok',
+  values,
+  startMs,
+  endMs: startMs + 1,
+  ...fields,
+});
+
+/**
+ * The history of a linearizable set. Operation `i` takes effect at time `10 i`, and overlaps its neighbours. The value 0
+ * is written first, and every place is read before all other operations and three times after them.
+ */
+const correctHistory = fc
+  .array(
+    fc.record({
+      isWrite: fc.boolean(),
+      isApplied: fc.boolean(),
+      place: fc.constantFrom(...PLACES),
+      outcome: fc.constantFrom('ok', 'ok', 'failed', 'unknown'),
+      beforeMs: fc.nat(40),
+      afterMs: fc.nat(40),
+    }),
+    { maxLength: 60, size: 'max' },
+  )
+  .map((plan) => {
+    const stored = [0];
+    const readAll = (atMs: number) => PLACES.map((place) => read(place, atMs, [...stored]));
+    const operations: Operation[] = [write(0, -200), ...readAll(-100)];
+    for (const [i, { isWrite, isApplied, place, outcome, beforeMs, afterMs }] of plan.entries()) {
+      const fields = { place, outcome, endMs: 10 * i + afterMs };
+      if (isWrite && (outcome === 'ok' || isApplied)) stored.push(i + 1);
+      operations.push(
+        isWrite
+          ? write(i + 1, 10 * i - beforeMs, fields)
+          : read(place, 10 * i - beforeMs, outcome === 'ok' ? [...stored] : [], fields),
+      );
+    }
+    return [...operations, ...[1000, 1100, 1200].flatMap(readAll)];
+  });
+
+type Bug = (read: ReadOperation, victim: number) => readonly number[];
+const hide =
+  (when: (read: ReadOperation) => boolean): Bug =>
+  (one, victim) =>
+    one.values!.filter((value) => value !== victim || !when(one));
+
+const BUGS: Record<string, readonly [Bug, kinds: string]> = {
+  'no bug': [hide(() => false), ''],
+  'a write that is never stored': [hide(() => true), 'lost'],
+  'a late rollback': [hide(({ startMs }) => startMs === 1200), 'lost'],
+  'a replica that lags': [hide(({ place, startMs }) => place === 'b' && startMs < 1200), 'stale'],
+  'a replica that never catches up': [hide(({ place }) => place === 'b'), 'diverged stale'],
+  'a value that comes back': [hide(({ startMs }) => startMs === 1100), 'reappeared stale'],
+  'a write applied twice': [
+    ({ values }, victim) => values!.flatMap((one) => (one === victim ? [one, one] : one)),
+    'duplicated',
+  ],
+  'an invented value': [({ values }) => [...values!, 999], 'unexpected'],
+};
+
+for (const [name, [bug, kinds]] of Object.entries(BUGS))
+  t.test(`a model store with ${name} gives: ${kinds || 'nothing'}`, async () => {
+    fc.assert(
+      fc.property(correctHistory, fc.nat(), (correct, choice) => {
+        const acknowledged = correct.flatMap((one) =>
+          one.kind === 'write' && one.outcome === 'ok' ? one.value : [],
+        );
+        const victim = acknowledged[choice % acknowledged.length]!;
+        const history = correct.map((one) =>
+          one.kind === 'read' ? { ...one, values: bug(one, victim) } : one,
+        );
+        const { anomalies } = checkHistory(history.toReversed());
+        assert.equal([...new Set(anomalies.map(({ kind }) => kind))].sort().join(' '), kinds);
+        for (const { kind, value, evidence } of anomalies) {
+          assert.equal(value, kind === 'unexpected' ? 999 : victim);
+          assert.ok(evidence.length >= 1 && evidence.length <= 3);
+          const has = (one: Operation) =>
+            one.kind === 'write' ? one.value === value : one.values!.includes(value);
+          for (const { place, startMs, hasValue } of evidence)
+            assert.ok(
+              history.some(
+                (one) => one.place === place && one.startMs === startMs && has(one) === hasValue,
+              ),
+            );
+        }
+      }),
+      { numRuns: fuzzRuns(60), seed: 1 },
+    );
+  });
+
+t.test('staleness matches its definition, whatever the reads omit', async () => {
+  fc.assert(
+    fc.property(correctHistory, fc.infiniteStream(fc.boolean()), (correct, coins) => {
+      const history = correct.map((one): Operation => {
+        if (one.kind === 'write' || one.startMs === 1200) return one;
+        return {
+          ...one,
+          endMs: one.startMs + 50,
+          values: one.values!.filter(() => coins.next().value),
+        };
+      });
+      const ok = history.filter(({ outcome }) => outcome === 'ok');
+      const valuesOf = (one: Operation) => (one.kind === 'write' ? [one.value] : one.values!);
+      const expected = ok
+        .filter((one) => one.kind === 'read')
+        .map(({ startMs, values }) => {
+          const missed = ok.filter((other) =>
+            valuesOf(other).some((value) => !values!.includes(value)),
+          );
+          return Math.max(0, ...missed.map(({ endMs }) => startMs - endMs));
+        });
+      const found = checkHistory(history).anomalies.flatMap(({ stalenessMs }) => stalenessMs ?? []);
+      assert.deepEqual(found.sort(), expected.filter(Boolean).sort());
+    }),
+    { numRuns: fuzzRuns(60), seed: 1 },
+  );
+});
+
+t.test('the primary decides what is lost', async (t) => {
+  const history = [write(1, 0), read('a', 5, [1]), read('b', 5, [])];
+  const isLost = (primary?: string) =>
+    checkHistory(history, { primary }).anomalies.some(({ kind }) => kind === 'lost');
+  t.strictSame([isLost(), isLost('a'), isLost('b')], [false, false, true]);
+  t.throws(() => isLost('c'), /end with a read on c/);
+});
+
+t.test('a value that is read before its write is unexpected', async (t) => {
+  t.match(checkHistory([read('a', 0, [1]), write(1, 5), read('a', 9, [1])]).anomalies, [
+    { kind: 'unexpected' },
+  ]);
+});
+
+t.test('a history that proves nothing is rejected', async (t) => {
+  for (const [history, message] of [
+    [[], /no write was acknowledged/],
+    [[write(1, 0), read('a', 2, [1]), write(2, 4)], /no read succeeded after/],
+    [[write(1, 0), read('a', 2, [1], { outcome: 'unknown' })], /no read succeeded after/],
+    [[write(1, 0), write(1, 2)], /a value of its own/],
+    [[write(1, 5, { endMs: 4 })], /must not end before/],
+    [[read('a', 0, [], { values: undefined })], /needs 'values'/],
+  ] as const)
+    t.throws(() => checkHistory(history), { code: 'LAB_INVALID_ARGUMENT', message });
+});
+
+t.test(
+  '100,000 operations take near-linear work, even if a replica lacks every value',
+  async (t) => {
+    const countAccesses = (writes: number) => {
+      let accesses = 0;
+      const values = Array.from({ length: writes }, (_, i) => i);
+      const history: History = [
+        ...values.flatMap(
+          (i): History => [write(i, 4 * i), { ...read('b', 4 * i + 2, []), changes: [] }],
+        ),
+        { ...read('a', 4 * writes, []), changes: values.map((value) => [value, 1]) },
+      ];
+      const get = (target: object, key: string) => {
+        accesses++;
+        return Reflect.get(target, key);
+      };
+      const { anomalies } = findAnomalies(
+        history.map((one) => new Proxy<typeof one>(one, { get })),
+      );
+      t.equal(anomalies.filter(({ kind }) => kind === 'stale').length, writes);
+      return accesses;
+    };
+    t.ok(countAccesses(50_000) < 15 * countAccesses(5_000));
+  },
+);
+
+t.test("only this run's values count in a listing", async (t) => {
+  for (const [listing, kinds] of [
+    ['1) 5000001 at 1798761600\n2) 5000002 4999999 5000000', ''],
+    ['k5000001=5000001 k5000002=5000002', ''],
+    ['k5000001=5000001 k5000002=5000002 k5000002=5000002', 'duplicated'],
+    ['5000001 5000002 5000003', 'unexpected'],
+    ['5000001 50000020', 'lost'],
+  ] as const) {
+    const ledger = new WriteLedger(5_000_000);
+    ledger.ignore(5_000_000);
+    for (const value of [5_000_001, 5_000_002]) ledger.addWrite(write(value, 0));
+    ledger.addRead(read('a', 5, []), listing);
+    t.equal(
+      ledger
+        .audit('a')
+        .anomalies?.map(({ kind }) => kind)
+        .join(),
+      kinds,
+      listing,
+    );
+  }
+});
+
+t.test("the export follows Jepsen's rules for processes", async (t) => {
+  const history = compactHistory([
+    write(1, 0, { outcome: 'unknown' }),
+    write(2, 2, { outcome: 'failed', endMs: 5 }),
+    read('a', 3, [1, 1]),
+    read('a', 6, []),
+  ]);
+  t.equal(
+    [...formatJepsenHistory({ ...emptyRecording(), history, faults: [faultOf('"x"', 1)] })].join(
+      '',
+    ),
+    `{:index 0, :time 0, :process 0, :type :invoke, :f :add, :value 1, :place "a"}
+{:index 1, :time 1000000, :process 0, :type :info, :f :add, :value 1, :place "a"}
+{:index 2, :time 2000000, :process 1, :type :invoke, :f :add, :value 2, :place "a"}
+{:index 3, :time 3000000, :process 2, :type :invoke, :f :read, :value nil, :place "a"}
+{:index 4, :time 4000000, :process 2, :type :ok, :f :read, :value [1 1], :place "a"}
+{:index 5, :time 5000000, :process 1, :type :fail, :f :add, :value 2, :place "a"}
+{:index 6, :time 6000000, :process 1, :type :invoke, :f :read, :value nil, :place "a"}
+{:index 7, :time 7000000, :process 1, :type :ok, :f :read, :value [], :place "a"}
+{:index 8, :time 2100000000, :process :nemesis, :type :info, :f :start, :value "\\"x\\""}
+{:index 9, :time 3500000000, :process :nemesis, :type :info, :f :stop, :value "\\"x\\""}
+`,
+  );
+});

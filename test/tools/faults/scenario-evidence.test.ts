@@ -1,0 +1,325 @@
+/** A scenario passes only on evidence: from settled reads, from the right side, and from faults that the application felt. */
+import t from 'tap';
+import { measureAssertion } from '../../../src/tools/faults/core/assertions.js';
+import { exited } from '../../../src/tools/faults/core/command-outcome.js';
+import {
+  countOperations,
+  effectOnApplication,
+  explainUntested,
+} from '../../../src/tools/faults/core/exposure.js';
+import { compactHistory } from '../../../src/tools/faults/core/history.js';
+import { mergeParts } from '../../../src/tools/faults/core/listing.js';
+import { emptyRecording } from '../../../src/tools/faults/core/recording.js';
+import { Schedule } from '../../../src/tools/faults/core/schedule.js';
+import { WriteLedger } from '../../../src/tools/faults/core/write-ledger.js';
+import { runCheck } from '../../../src/tools/faults/gameday/commands/checks.js';
+import { auditWrites } from '../../../src/tools/faults/gameday/commands/final-read.js';
+import { Reader } from '../../../src/tools/faults/gameday/commands/reader.js';
+import { runSetup } from '../../../src/tools/faults/gameday/commands/setup.js';
+import {
+  confirmAcrossPartition,
+  onItsSide,
+} from '../../../src/tools/faults/gameday/commands/sides.js';
+import { parseCheck, type UserCommand } from '../../../src/tools/faults/gameday/commands/spec.js';
+import { SuppliedVariables } from '../../../src/tools/faults/gameday/commands/variables.js';
+import { summarizeRun } from '../../../src/tools/faults/gameday/findings.js';
+import { pageMarkdown } from '../../../src/tools/faults/gameday/markdown.js';
+import { reportPage } from '../../../src/tools/faults/gameday/report.js';
+import { RunState } from '../../../src/tools/faults/gameday/run-state.js';
+import { parseScenario } from '../../../src/tools/faults/gameday/scenario.js';
+import type { ScenarioTask } from '../../../src/tools/faults/gameday/tasks.js';
+import { describeEvidence } from '../../../src/tools/faults/gameday/text-report.js';
+import { isOwnPacket, readDestination } from '../../../src/tools/faults/wire/packet.js';
+import { faultOf, outcomeOf, recordingOf } from './recordings.js';
+
+const TASKS = [1, 2, 3].map(
+  (slot) =>
+    ({
+      id: `${slot}`,
+      name: `db.${slot}`,
+      nodeId: `n${slot}`,
+      terms: ['service:db', `task:db.${slot}`],
+    }) as ScenarioTask,
+);
+const scenarioOf = (keys: object) => parseScenario({ steps: [{ wait: '1s' }], ...keys }, 'x', {});
+
+/** Returns a command's output, or `false` if it fails. */
+type Application = (task: string, seconds: number, command: string) => string | false;
+
+/** Three replicas on a virtual clock. */
+function simulate(application: Application) {
+  let nowMs = 10;
+  const state = new RunState(new AbortController().signal, () => {});
+  state.now = () => nowMs;
+  state.sleep = async (ms) => {
+    // Real time never stands still, so a deadline always passes.
+    nowMs += Math.max(1, ms);
+  };
+  const choose = ({ target }: UserCommand, turn: number) => {
+    const tasks = TASKS.filter(({ name }) => target === 'db' || target.split(',').includes(name));
+    return tasks[turn % tasks.length];
+  };
+  const run = async ({ text }: UserCommand, task: ScenarioTask | undefined) => {
+    const stdout = task && application(task.name, nowMs / 1000, text);
+    const code = stdout === undefined ? 127 : Number(stdout === false);
+    return { ...exited(code, { stdout: stdout || '', stderr: '' }), place: `in ${task?.name}` };
+  };
+  return { state, runner: { choose, run } };
+}
+
+function startReader(read: object, application: Application) {
+  const context = simulate(application);
+  const { writes, supplied } = scenarioOf({
+    variables: { leader: { in: 'db', run: 'leader' } },
+    writes: { in: 'db', run: 'add {value}', read: { run: 'list', ...read } },
+  });
+  const ledger = new WriteLedger(1);
+  const variables = new SuppliedVariables(supplied, context);
+  const reader = new Reader(context, { ...writes!, variables, ledger, clusterOf: () => ['db'] });
+  /** Acknowledges the values 1 and 2, and ends the run. */
+  const finish = async () => {
+    for (const value of [1, 2])
+      ledger.addWrite({ value, place: 'in db.1', startMs: 0, endMs: 1, outcome: 'ok' });
+    const audit = await auditWrites(context.state, writes!, reader, ledger);
+    return { ...recordingOf('x'), audit, history: ledger.history };
+  };
+  return { ...context, reader, finish };
+}
+
+t.test('the final reads continue until the results have settled', async (t) => {
+  const deposed: Application = (task, seconds, command) => {
+    if (command === 'leader') return seconds < 20 ? 'db.1' : 'db.2';
+    return task === 'db.1' && seconds < 20 ? '1 2' : '1';
+  };
+  // Lost writes, diverged replicas, seconds of reading, and warnings.
+  const cases: [string, object, Application, (number | undefined)[]][] = [
+    ['correct', {}, () => '1 2', [0, 0, 15, 0]],
+    ['a shorter wait', { settle: '2s' }, () => '1 2', [0, 0, 2, 0]],
+    ['a deposed primary', { in: '{leader}' }, deposed, [1, 0, 30, 0]],
+    ['one client of it', { in: 'db.1' }, (_, s) => (s < 10 ? '1 2' : '1'), [1, undefined, 30, 0]],
+    ['eventually consistent', {}, (_, s) => (s < 25 ? '1' : '1 2'), [0, 0, 30, 0]],
+    ['a stuck replica', {}, (task) => (task === 'db.3' ? '1' : '1 2'), [0, 1, 30, 0]],
+    ['an arbiter', {}, (task) => task !== 'db.1' && '1 2', [0, 0, 15, 0]],
+    ['a replica dies', {}, (task, s) => (task !== 'db.1' || s < 3) && '1 2', [0, 0, 30, 1]],
+    ['a single read', { rate: 0 }, () => '1 2', [0, undefined, 0, 0]],
+  ];
+  for (const [name, read, application, expected] of cases) {
+    const { state, finish } = startReader(read, application);
+    const recording = await finish();
+    const diverged = measureAssertion(recording)['replicas.diverged'];
+    t.strictSame(
+      [recording.audit.lost.length, diverged, Math.floor(state.now() / 1000), state.warnings.size],
+      expected,
+      name,
+    );
+  }
+});
+
+t.test('a read that drains a queue runs only at the end', async (t) => {
+  for (const [outputs, isRepeatable] of [
+    [['7', '', '8', '9'], false],
+    [['7', '7'], true],
+    [['7', '', '7 8'], true],
+    [['', '', '', '7'], true],
+    [[false, false, false, false], true],
+    [['7', false, false, false], true],
+  ] as [(string | false)[], boolean][]) {
+    const name = outputs.join();
+    const { reader, finish } = startReader({}, () => outputs.shift() ?? '1 2');
+    await reader.prepare();
+    t.equal(reader.isRepeatable, isRepeatable, name);
+    t.strictSame((await finish()).audit.anomalies, []);
+  }
+});
+
+t.test('a report proves each anomaly, and a pass names those that nobody asserted', async (t) => {
+  const recording = await startReader({}, (task, s) =>
+    task === 'db.2' && s < 3 ? '1' : '1 2',
+  ).finish();
+  const outcome = outcomeOf({ recording });
+  t.has(outcome.measurements, {
+    'reads.stale': 3,
+    'reads.staleness': 2009,
+    'writes.duplicated': 0,
+  });
+  t.equal(measureAssertion(recording, recording.steps[0])['reads.stale'], 1);
+  t.equal(measureAssertion({ ...recording, history: [] })['reads.stale'], undefined);
+  t.match(summarizeRun([outcome], {}).text, /, but no assertion covers 3 stale reads$/);
+  t.match(
+    describeEvidence(outcome).join(),
+    /3 stale reads .* acknowledged 2\n.* lacks 2 after 2.01s/,
+  );
+  t.match(
+    pageMarkdown(reportPage([outcome], [], '')),
+    '| 2.0 | proof: read in db.2 | lacks 2 after',
+  );
+});
+
+const between = (...sides: string[][]) => ({
+  fault: faultOf('x', 1, { between: { sides, isOneWay: false } }).fault,
+  nodeIds: [],
+});
+const ISOLATED = between(['task:db.1'], []);
+const checkOf = (keys: object) =>
+  parseCheck({ run: 'x', in: 'db', must: 'succeed', within: '9s', ...keys }, '');
+
+t.test('a check can name a side', async (t) => {
+  const context = simulate(() => false);
+  const ofNode = { fault: faultOf('x', 1).fault, nodeIds: ['n2'] };
+  const loss = {
+    fault: faultOf('x', 1, { effect: { kind: 'loss', share: 1 } }).fault,
+    nodeIds: ['n3'],
+  };
+  for (const [side, faults, target] of [
+    ['first', [ISOLATED], 'db.1'],
+    ['other', [ISOLATED, loss], 'db.2,db.3'],
+    ['other', [ISOLATED, ofNode], 'db.3'],
+    ['first', [loss], 'db.3'],
+    [undefined, [ISOLATED], 'db'],
+  ] as const)
+    t.equal(onItsSide(context, checkOf({ side }), faults).command.target, target);
+  const nowhere = onItsSide(context, checkOf({ side: 'other', must: 'fail' }), [
+    between(['service:db'], []),
+  ]);
+  t.equal((await runCheck(context, nowhere, Infinity)).verdict, 'not-run');
+});
+
+t.test('an isolated replica does not end its own partition', async (t) => {
+  for (const [keys, fault, failoverSeconds, expected] of [
+    [{}, ISOLATED, 5, ['in db.2', 5, 0]],
+    [{}, between(['task:db.2', 'task:db.3'], ['task:db.1']), 5, ['in db.2', 5, 0]],
+    [{}, ISOLATED, Infinity, ['in db.1', 9, 1]],
+    [{}, between(['task:db.3'], []), 5, ['in db.1', 0, 0]],
+    [{ in: 'db.1' }, ISOLATED, 5, ['in db.1', 0, 0]],
+    [{ side: 'first' }, ISOLATED, 5, ['in db.1', 0, 0]],
+  ] as const) {
+    const context = simulate((task, s) => (task === 'db.1' || s > failoverSeconds) && '');
+    const { state } = context;
+    const check = checkOf(keys);
+    const first = await runCheck(context, check, Infinity);
+    const { verdict, place } = await confirmAcrossPartition(
+      context,
+      check,
+      first,
+      [fault],
+      Infinity,
+    );
+    t.strictSame(
+      [verdict, place, Math.floor(state.now() / 1000), state.warnings.size],
+      ['passed', ...expected],
+    );
+  }
+});
+
+t.test('setup commands run in order, each until it succeeds', async (t) => {
+  const done: string[] = [];
+  const context = simulate(
+    (task, s, command) => s > 1 && command !== 'c' && `${done.push(`${command} ${task}`)}`,
+  );
+  const { setup } = scenarioOf({
+    setup: [
+      { run: 'a', in: 'db.2' },
+      { run: 'b', in: ['db.1', 'db.3'], replicas: 'all' },
+      { run: 'c', in: 'db' },
+      { run: 'd', in: 'db' },
+    ],
+  });
+  await t.rejects(
+    runSetup(context, setup, new SuppliedVariables(new Map(), context)),
+    /setup command 'c' did not succeed/,
+  );
+  t.strictSame(done, ['a db.2', 'b db.1', 'b db.3']);
+});
+
+t.test('a fault that misses the application is flagged, with the form that hits it', async (t) => {
+  const { affected, ...ofAgent } = faultOf('x', 9).fault;
+  for (const [fields, tasks, reason] of [
+    [{ effect: { kind: 'kill' } }, ['db.1'], /agent.*use 'kill task:db.1'/],
+    [{ effect: { kind: 'pause' } }, ['db.1', 'db.2'], /use 'pause task:db.1,task:db.2'/],
+    [{ effect: { kind: 'clock', ms: 1 } }, ['db.1'], /no fault changes a task's clock/],
+    [{ effect: { kind: 'reboot' } }, [], /no task was running there/],
+    [{ effect: { kind: 'reboot' } }, ['db.1'], undefined],
+    [{ affected: { ...affected!, applicationCount: 0 } }, [], /only Shoal's own packets/],
+    [{ affected: { ...affected!, applicationCount: 1 } }, [], undefined],
+  ] as const) {
+    const fault = { ...ofAgent, ...fields };
+    const record = {
+      ...faultOf('x', 0),
+      fault,
+      tasks,
+      application: effectOnApplication(fault, tasks.length),
+    };
+    const recording = { ...recordingOf('x'), faults: [record] };
+    record.operations = countOperations(recording, record);
+    const outcome = outcomeOf({ recording });
+    t.match(explainUntested(recording, record) ?? '', reason ?? /^$/);
+    t.equal(outcome.measurements['faults.untested'], reason ? 1 : 0);
+    t.equal(summarizeRun([outcome], {}).text.includes('DID NOT TOUCH'), Boolean(reason));
+    t.equal(
+      describeEvidence(outcome).join().includes('unsynced writes survive'),
+      fault.effect.kind === 'reboot',
+    );
+  }
+});
+
+t.test('operations are counted for each side, and a fault without any is flagged', async (t) => {
+  for (const [place, startMs, endMs, expected] of [
+    ['in db.1', 2200, 2300, [1, 0, false]],
+    ['in db.2', 3400, 3600, [0, 1, false]],
+    ['in db.1', 2000, 3600, [1, 0, false]],
+    ['in db.1', 2000, 2200, [0, 0, true]],
+    ['in db.1', 3500, 3600, [0, 0, true]],
+  ] as const) {
+    const history = compactHistory([
+      { kind: 'write', value: 1, outcome: 'ok', place, startMs, endMs },
+    ]);
+    const fault = { ...faultOf('x', 1), firstSide: ['in db.1'] };
+    const recording = { ...emptyRecording(), history, faults: [fault] };
+    fault.operations = countOperations(recording, fault);
+    const { first, other } = fault.operations;
+    t.strictSame(
+      [
+        first.write,
+        other.write,
+        summarizeRun([outcomeOf({ recording })], {}).text.includes('NO LOAD'),
+      ],
+      expected,
+    );
+  }
+});
+
+t.test("Shoal's own packets are counted separately", async (t) => {
+  const { fault } = faultOf('x', 0);
+  const schedule = new Schedule();
+  schedule.prepare([{ fault, isSubject: false, targets: [] }], 0);
+  schedule.step({ op: 'start', ids: [fault.id] }, 0);
+  for (const [name, protocol, sourcePort, port, firstByte, isOwn] of [
+    ['VXLAN', 17, 50_000, 4789, 0x08, false],
+    ['encrypted VXLAN', 17, 50_000, 4789, 0x53, false],
+    ['a task on the host', 6, 50_000, 5432, 0, false],
+    ['a path probe', 17, 4789, 4789, 0x50, true],
+    ['a reply of a manager', 6, 2377, 50_000, 0, true],
+    ['an ICMP error', 1, 771, 1, 0, true],
+  ] as const)
+    for (const [version, protocolAt, headerBytes] of [
+      [0x45, 9, 20],
+      [0x60, 6, 40],
+    ] as const) {
+      const packet = Buffer.alloc(80);
+      packet[0] = version;
+      packet[protocolAt] = protocol;
+      packet.writeUInt16BE(sourcePort, headerBytes);
+      packet.writeUInt16BE(port, headerBytes + 2);
+      packet[headerBytes + 8] = firstByte;
+      t.equal(
+        isOwnPacket(packet, 0, readDestination(packet, 0)!, { data: 4789, agent: [2377] }),
+        isOwn,
+        name,
+      );
+      schedule.count(fault.id, 1, isOwn);
+    }
+  const active = schedule.parts(1);
+  schedule.step({ op: 'end', ids: [fault.id] }, 2);
+  for (const parts of [active, schedule.ended])
+    t.has(mergeParts([['a', parts]])[0]?.affected, { count: 12, applicationCount: 6 });
+});
