@@ -1,7 +1,7 @@
 import { deriveEncryptionKeys, type EncryptionKeys, type RingKey } from '../dataplane/io/index.js';
 import type { PeerKeysUpdate } from '../dataplane/paths/index.js';
 
-/** Derives the pair keys of each peer VTEP from the swarm's key ring. */
+/** Derives each peer VTEP's keys from the swarm's key ring. `VtepKeys` makes them private to the two nodes. */
 export class PeerKeys {
   readonly #self: string;
   #ring: readonly RingKey[];

@@ -9,8 +9,10 @@ import type { Logger } from '../base/logger.js';
 import type { PeerSource } from '../base/peer-path.js';
 import { SwarmError } from '../model/swarm-error.js';
 import { PROFILES, type SwimProfile } from './core/config.js';
+import type { Roster } from './core/hearsay.js';
 import type { LinkFailure } from './core/link-failures.js';
 import { type MeteredLinks, meteredMembers } from './core/metered.js';
+import type { GossipRoute } from './core/reachability.js';
 import type { ExpectedMember } from './core/restarts.js';
 import type { Hub } from './io/connections.js';
 import { type GossipMember, type GossipMemberChange, MemberList } from './io/member-list.js';
@@ -26,6 +28,7 @@ import type { TunnelHandler } from './io/tunnel.js';
 import { isMemberId } from './wire/update.js';
 
 export * from './core/acknowledgements.js';
+export type { Roster } from './core/hearsay.js';
 export type { RoundResult } from './core/rounds.js';
 export type { GossipMember, GossipMemberChange } from './io/member-list.js';
 export type { Records, RecordVersion, RoundChannel } from './io/record-plane.js';
@@ -41,6 +44,8 @@ export interface GossipConfig extends Pick<RecordPlaneConfig, 'self' | 'seed' | 
   readonly profile: SwimProfile;
   /** One to three keys. The first encrypts, all decrypt. */
   readonly keys: readonly GossipKey[];
+  /** Applies from the first packet until `setRoster` replaces it. */
+  readonly roster?: Roster;
 }
 
 /** Sends SWIM's datagrams from the gossip port, where the host's routing would choose the wrong uplink. */
@@ -59,6 +64,8 @@ export interface GossipLink {
 export class Gossip {
   readonly records: Records;
   readonly rounds: RoundChannel;
+  /** Called with a member that keeps making false claims about the state or address of others. */
+  onLiar: (member: string) => void = () => {};
   readonly #config: GossipConfig;
   readonly #swim: Swim;
   readonly #members: MemberList;
@@ -81,7 +88,7 @@ export class Gossip {
 
   /** @throws SwarmError SWARM_PORT_TAKEN, SWARM_BAD_ADDRESS */
   static async open(config: GossipConfig): Promise<Gossip> {
-    const { self, bindAddress, port, profile, keys, log } = config;
+    const { self, bindAddress, port, profile, keys, log, seed, roster = new Map() } = config;
     assert(isMemberId(self), 'a member id is 1 to 64 printable characters');
     const advertise = { address: advertisedAddress(config), port: config.advertisePort };
     const members = new MemberList(
@@ -90,13 +97,14 @@ export class Gossip {
       PROFILES[profile].probeTimeoutMs,
     );
     members.onChange((change) => logChange(log, self, change));
-    const swimConfig = { self, bindAddress, port, advertise, profile, keys };
+    const swimConfig = { self, bindAddress, port, advertise, profile, keys, seed, roster };
     let plane: RecordPlane | undefined;
     let gossip: Gossip | undefined;
     const swim = await Swim.open(swimConfig, (event) => {
       if (event.kind === 'changes') members.onChanges(event.changes);
       else if (event.kind === 'roundTrips') members.onRoundTrips(event.roundTrips);
       else if (event.kind === 'datagram') plane?.datagrams.send(event.member, event.datagram);
+      else if (event.kind === 'liar') gossip?.onLiar(event.member);
       else if (event.kind === 'steered') {
         if (gossip !== undefined) gossip.#sender?.send(event.datagram, event.to);
       } else {
@@ -167,6 +175,11 @@ export class Gossip {
     this.#plane.setAdmitted(members);
   }
 
+  /** Sets what the managers say about the other members. SWIM checks packets and claims against it. */
+  setRoster(roster: Roster): void {
+    this.#swim.input({ kind: 'roster', roster });
+  }
+
   /** Sets the members that count as `restarting`, not `dead`, while their host outlives their process. */
   setExpected(members: ReadonlyMap<string, ExpectedMember>): void {
     this.#members.setExpected(members);
@@ -235,10 +248,14 @@ export class Gossip {
   }
 
   /** Contacts the seeds until a member answers, and again whenever no other member is active. */
-  join(seeds: readonly { readonly address: string; readonly port: number }[]): void {
+  join(seeds: readonly Omit<GossipRoute, 'stream'>[]): void {
     this.#swim.input({
       kind: 'join',
-      seeds: seeds.map(({ address, port }) => ({ address, port })),
+      seeds: seeds.map(({ address, port, member }) => ({
+        address,
+        port,
+        ...(member && { member }),
+      })),
     });
   }
 

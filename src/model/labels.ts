@@ -568,6 +568,11 @@ export const LABELS = {
     syntax: BOOLEAN,
     help: 'limits a worker to the tasks, keys and backups of the services that are explicitly placed on it',
   },
+  'shoal.hostname': {
+    scopes: ['node'],
+    syntax: TEXT,
+    help: 'lets a worker rename itself to this hostname, although another node has or had it',
+  },
   'shoal.restart-grace': {
     scopes: ['node', 'agent'],
     refusedOn: ['node', 'agent'],

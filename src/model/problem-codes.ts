@@ -51,6 +51,7 @@ export const PROBLEMS = {
   path_slow: { severity: 'warning', title: 'a path has become slow' },
   link_mtu: { severity: 'note', title: "a node's link has a smaller MTU than the others" },
   path_mtu: { severity: 'note', title: 'a path has a smaller MTU than its links' },
+  hostname_refused: { severity: 'warning', title: "a worker asks for another node's name" },
   records_stale: { severity: 'warning', title: "the node's endpoint records may be out of date" },
   node_silent: { severity: 'warning', title: 'a node is up, but does not answer requests' },
   stale_answer: { severity: 'warning', title: 'the information may be out of date' },

@@ -66,6 +66,10 @@ export interface NodeObject extends ObjectMeta {
   readonly id: ids.NodeId;
   readonly spec: NodeSpec;
   readonly description: NodeDescription;
+  /** The agent reports this name, which is or was another node's. `description` keeps the accepted one. */
+  readonly refusedHostname?: string;
+  /** The name before the last rename. */
+  readonly formerHostname?: string;
   readonly state: NodeState;
   readonly stateMessage: string;
   /** Address seen by the managers, shown by `docker node inspect`. */

@@ -12,6 +12,9 @@ export const CLAIMS = {
   record_signature: 'gossip records that were forged in the name of',
   endpoint_grant: 'endpoints that the managers did not grant to',
   endpoint_withdrawn: 'endpoints that the managers have withdrawn from',
+  membership: 'false reports about the state or address of other nodes from',
+  node_address: 'a floating address as the node address of',
+  error_counts: 'reports of 5xx responses that no other proxy could reproduce from',
 } as const;
 
 export type ClaimKind = keyof typeof CLAIMS;

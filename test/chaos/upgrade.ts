@@ -1,9 +1,13 @@
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { BUILD_INFO } from '../../src/base/io/build-info.js';
+import { AgentClient } from '../../src/cli/client/agent-client.js';
+import { SHARED_KEYS_GRACE_MS } from '../../src/dataplane/paths/core/key-scopes.js';
 import { SUPPORTED_LEVEL } from '../../src/model/feature-level.js';
 import { shoalArgv, type TestLab } from '../e2e/support/lab.js';
 import { countOf, numberOf, readOptions, refuse } from '../support/command-line.js';
 import { compileLoad } from '../support/compile.js';
+import { encryptIngress } from '../support/ingress-network.js';
 import { requireRoot, requireTools } from '../support/require-tools.js';
 import { until } from '../support/until.js';
 import { bodyOf, call, closeConnections } from './api.js';
@@ -37,6 +41,7 @@ other nodes is under load.
   --rounds N     repetitions of restart (default 20)
   --rate N       new connections per second (default 1000)
   --all-nodes    in restart, also send requests to the node whose agent is away
+  --encrypted    encrypt the ingress network, and continue the load until the release's shared keys are dropped
 ${COMMON_HELP}
 Exit code 1: a case failed; 2: wrong arguments or a missing tool.
 `;
@@ -49,6 +54,7 @@ function readFlags(args: string[]) {
       from: { type: 'string', default: '0.1' },
       rounds: { type: 'string', default: '20' },
       rate: { type: 'string', default: '1000' },
+      encrypted: { type: 'boolean', default: false },
       'all-nodes': { type: 'boolean', default: false },
     },
     args,
@@ -60,6 +66,7 @@ function readFlags(args: string[]) {
       refuse(`--from must be ${RELEASES.join(' or ')}`),
     rounds: countOf('rounds', values.rounds),
     rate: numberOf('rate', values.rate, { min: 1 }),
+    isEncrypted: values.encrypted,
     loadsAllNodes: values['all-nodes'],
   };
 }
@@ -105,6 +112,8 @@ class Upgrades {
   }
 
   async createService(): Promise<void> {
+    if (this.#flags.isEncrypted)
+      await encryptIngress(new AgentClient(this.#test.lab.node('node1').socket));
     await docker(
       this.#test,
       ...['service', 'create', '--detach', '--name', 'web', '--mode', 'global'],
@@ -162,6 +171,8 @@ class Upgrades {
       reports.push(report);
       await this.#untilStatesEqual();
     }
+    if (this.#flags.isEncrypted)
+      reports.push(await this.#underLoad(undefined, () => delay(1.25 * SHARED_KEYS_GRACE_MS)));
     await this.#untilLevel('node1', 0);
     const format = '{{.Spec.UpdateConfig.Order}}';
     const order = await this.#test.dockerMust('node1', 'service', 'inspect', '-f', format, 'site');

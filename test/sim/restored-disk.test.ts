@@ -121,7 +121,7 @@ function start(self: string, peer: string, session: string) {
   const stats = new StatsCounter();
   cipher.allow(5n, 100);
   const keys = deriveEncryptionKeys([{ secret: Buffer.alloc(32, 1) }], self, peer);
-  const vtepKeys = new VtepKeys(cipher, sessions);
+  const vtepKeys = new VtepKeys(cipher, { sessions, pairSecret: () => Buffer.alloc(32, 2) });
   vtepKeys.apply([{ index: 3, peer, keys }]);
   return {
     sessions,

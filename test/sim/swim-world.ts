@@ -1,6 +1,7 @@
 import { entryOf } from '../../src/base/collections.js';
 import { Prng } from '../../src/base/prng.js';
 import { PROFILES, type SwimConfig } from '../../src/gossip/core/config.js';
+import type { RosterEntry } from '../../src/gossip/core/hearsay.js';
 import {
   type MembershipChange,
   type SwimInput,
@@ -8,6 +9,7 @@ import {
 } from '../../src/gossip/core/membership.js';
 import type { ConnectResult } from '../../src/gossip/core/probe.js';
 import { type GossipRoute, streamRoute } from '../../src/gossip/core/reachability.js';
+import { TAG_MESSAGE_BYTES } from '../../src/gossip/io/packet-tags.js';
 import type { MemberEndpoint } from '../../src/gossip/wire/endpoint.js';
 import {
   decodePacket,
@@ -78,7 +80,7 @@ interface Event {
   readonly act: () => void;
 }
 
-const ENCRYPTION_BYTES = 30;
+const ENCRYPTION_BYTES = 30 + TAG_MESSAGE_BYTES;
 const MAPPING_MS = 30_000;
 
 /** Membership cores on a virtual network and clock. All randomness comes from one seed. */
@@ -106,6 +108,10 @@ export class SwimWorld {
   /** By outer and remote endpoint. */
   readonly #mappings = new Map<string, { readonly node: Node; readonly usedMs: number }>();
   readonly #outerPorts = new Map<string, number>();
+  /** The managers' list. It keeps each node's first address, as if no manager were reachable afterwards. */
+  readonly roster = new Map<string, RosterEntry>();
+  /** The nodes that another has reported for false claims. */
+  readonly liars = new Set<string>();
   packets = 0;
   bytes = 0;
 
@@ -136,7 +142,15 @@ export class SwimWorld {
     };
     this.nodes.set(id, node);
     if (this.links.get(id)?.nat === undefined) this.#byEndpoint.set(keyOf(endpoint), node);
-    const at = seeds.map((seed) => this.node(seed).endpoint);
+    entryOf(this.roster, id, () => ({
+      endpoint,
+      publicKey: new Uint8Array(),
+      hasPairKeys: true,
+      isDown: false,
+      isManager: index === 1,
+    }));
+    this.#step(node, { kind: 'roster', roster: this.roster });
+    const at = seeds.map((member) => ({ ...this.node(member).endpoint, member }));
     this.#step(node, at.length > 0 ? { kind: 'join', seeds: at } : { kind: 'timeout' });
   }
 
@@ -170,6 +184,7 @@ export class SwimWorld {
   }
 
   leave(id: string): void {
+    this.roster.set(id, { ...(this.roster.get(id) as RosterEntry), isDown: true });
     this.#step(this.node(id), { kind: 'leave' });
   }
 
@@ -262,6 +277,7 @@ export class SwimWorld {
     for (const { id, endpoint, timeoutMs } of ready.connects) {
       this.#connect(node, id, endpoint, timeoutMs);
     }
+    for (const liar of ready.liars) this.liars.add(liar);
     if (ready.hasLeft) node.state = 'exited';
     this.#schedule(node);
   }
@@ -301,6 +317,8 @@ export class SwimWorld {
 
   #transmit(from: Node, to: GossipRoute, packet: Packet): void {
     if (to.stream !== undefined && this.nodes.get(this.hub ?? '')?.state !== 'up') return;
+    const recipient = to.stream ?? to.member;
+    if (recipient === undefined) throw new Error(`${from.id} sent a packet that it cannot tag`);
     const bytes = swimPacketBytes(packet) + ENCRYPTION_BYTES;
     this.packets += 1;
     this.bytes += bytes;
@@ -308,7 +326,10 @@ export class SwimWorld {
       this.violations.push(`${from.id} sent ${bytes} bytes`);
     }
     if (this.prng.chance(this.loss)) return;
-    const source = to.stream === undefined ? this.#translate(from, to) : streamRoute(from.id);
+    const source =
+      to.stream === undefined
+        ? { ...this.#translate(from, to), member: from.id }
+        : streamRoute(from.id);
     this.#count(from, bytes);
     this.#at(this.nowMs + this.#latencyMs(), () => {
       const target =
@@ -316,7 +337,7 @@ export class SwimWorld {
           ? (this.#nodeAt(from, to) ?? this.#behind(to, source))
           : this.nodes.get(to.stream);
       if (target === undefined || !this.#reaches(from, target)) return;
-      if (this.deaf.has(target.id)) return;
+      if (this.deaf.has(target.id) || target.id !== recipient) return;
       if (this.#drops(from, to) || this.#drops(target, to)) return;
       const decoded = this.#config.observer ? { packet } : decodePacket(encodePacket(packet));
       if (typeof decoded === 'string') throw new Error(`${from.id} sent what is ${decoded}`);

@@ -186,6 +186,7 @@ export class ActiveSwarm implements SwarmParts {
       },
     });
     this.floods = new FloodWarnings(log);
+    gossip.onLiar = (member) => this.claims.reject('membership', member);
     gossip.setPing((...ping) => data.call('ping', ...ping).catch(() => false));
     this.timeline = new Timeline(data.facts.driver === 'kernel');
     data.events.restarted = () => {
@@ -512,12 +513,13 @@ export class ActiveSwarm implements SwarmParts {
   }
 
   #onAssignments(assignments: Assignments): void {
-    const { networks, nodes } = this.assignments;
+    const { networks, nodes, cluster } = this.assignments;
     this.timeline.onServices(this.assignments.services, assignments.services);
     this.assignments = assignments;
     this.trust.update(assignments);
     this.#gossipSync.update(assignments);
-    if (nodes !== assignments.nodes) this.paths.schedule();
+    if (nodes !== assignments.nodes || cluster.enforcesTrust !== assignments.cluster.enforcesTrust)
+      this.paths.schedule();
     this.#subscriptions.update();
     this.dataplane.setRing(assignments.gossipKeys);
     this.encryption.update();

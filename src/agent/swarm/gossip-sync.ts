@@ -3,6 +3,7 @@ import type { Assignments, ManagerSession } from '../../control/index.js';
 import type { Gossip, GossipMemberChange } from '../../gossip/index.js';
 import { readLabel } from '../../model/labels.js';
 import { onLinkTest } from '../host/interfaces.js';
+import { rosterOf } from './roster.js';
 
 /** Managers that relay gossip. Each node keeps a connection to each of them. */
 const HUBS_MAX = 3;
@@ -16,6 +17,7 @@ export class GossipSync {
   readonly #session: Session;
   #alternateAddress: string | undefined;
   #isMetered = false;
+  #enforcesTrust = false;
   #nodes: Assignments['nodes'] | undefined;
 
   constructor(gossip: Gossip, self: string, session: Session) {
@@ -26,6 +28,10 @@ export class GossipSync {
 
   update(assignments: Assignments): void {
     this.#gossip.setKeys(assignments.gossipKeys);
+    const { enforcesTrust = false } = assignments.cluster;
+    if (assignments.nodes !== this.#nodes || enforcesTrust !== this.#enforcesTrust)
+      this.#gossip.setRoster(rosterOf(assignments, this.#self));
+    this.#enforcesTrust = enforcesTrust;
     const alternateAddress = this.#alternateAddressIn(assignments);
     if (assignments.nodes === this.#nodes && alternateAddress === this.#alternateAddress) return;
     this.#alternateAddress = alternateAddress;
@@ -55,7 +61,11 @@ export class GossipSync {
     this.#gossip.join(
       peers
         .filter(({ gossipAddress }) => gossipAddress !== '')
-        .map(({ gossipAddress, gossipPort }) => ({ address: gossipAddress, port: gossipPort })),
+        .map(({ id, gossipAddress, gossipPort }) => ({
+          address: gossipAddress,
+          port: gossipPort,
+          member: id,
+        })),
     );
   }
 

@@ -18,9 +18,11 @@ import type { PathStatus } from '../../model/path-status.js';
 import type { Log } from '../host/log.js';
 import { EnvelopeStreams } from '../peers/envelope-streams.js';
 import type { PeerClient } from '../peers/peer-client.js';
+import { type AddressClaim, chooseHolders } from './address-holders.js';
 import type { Underlay } from './networks.js';
 import { describePath, labelsOfPaths, type PathFacts } from './path-reasons.js';
 import { PathTrend } from './path-trend.js';
+import { usesPairKeys } from './roster.js';
 
 /** Changes within this time make one write to the store; it grows with the swarm, all of which may see one change. */
 const LABEL_DELAY_MS = { base: 2000, perNode: 100 };
@@ -50,13 +52,16 @@ interface Peer {
   hostname: string;
   peerId: string;
   hasDataProcess: boolean;
+  hasPairKeys: boolean;
   /** The managers have this address for the peer. */
   assignedAddress: string;
   /** This address comes from the managers or from the peer's records, whichever changed last. */
   address: string;
+  /** `address` has changed, so some of the peer's records may name another one. */
+  hasMoved?: true;
   memberState?: OwnerState | undefined;
   /** The data process was last given this entry. */
-  entry?: { readonly address: string; readonly isLive: boolean };
+  entry?: { readonly address: string; readonly isLive: boolean; readonly hasPairKeys: boolean };
   report?: PathReport;
   trend?: PathTrend | undefined;
   detour?: Detour | undefined;
@@ -71,6 +76,8 @@ export class NodePaths {
   readonly #options: NodePathsOptions;
   readonly #peers = new Map<string, Peer>();
   readonly #streams: EnvelopeStreams;
+  /** The node that each address stands for in the tables. */
+  #holders: ReadonlyMap<string, string> = new Map();
   #local: LocalNode;
   #linkMtuBytes = Number.POSITIVE_INFINITY;
   #labels: Readonly<Record<string, string>> = {};
@@ -174,6 +181,7 @@ export class NodePaths {
     const peer = this.#peers.get(owner);
     if (peer === undefined || peer.address === vtepAddress) return;
     peer.address = vtepAddress;
+    peer.hasMoved = true;
     this.schedule();
   }
 
@@ -182,7 +190,12 @@ export class NodePaths {
     const { detour, isAvoided, report, hasDataProcess } = this.#peers.get(owner) ?? {};
     const drained =
       isAvoided && record.service ? ({ ...record, state: 'draining' } as const) : record;
-    if (detour === undefined) return drained;
+    if (detour === undefined) {
+      if ((this.#holders.get(record.vtepAddress) ?? owner) === owner) return drained;
+      // The address is another node's. The tables exclude and count a record that names this node's own VTEP.
+      const { address: vtepAddress, port: vtepPort } = this.#currentLocal();
+      return { ...drained, vtepAddress, vtepPort };
+    }
     const { outlivesAgent: _, ...withAgent } = drained;
     // The tunnel on the gossip port needs the agents at both ends.
     const needsAgent = report?.route.kind === 'tcp' || !hasDataProcess;
@@ -234,6 +247,7 @@ export class NodePaths {
     const isOrdinary =
       path.state !== 'unreachable' && !this.#needsDetour(peer) && !peer.detour && !peer.isAvoided;
     if (this.#noteChange(path.peer.id, peer) && !isOrdinary) this.schedule();
+    if (isProven(peer) && this.#holders.get(peer.address) !== path.peer.id) this.schedule();
   }
 
   #sync(): void {
@@ -250,17 +264,18 @@ export class NodePaths {
       this.#labelSoon();
     }
     for (const [id, peer] of this.#peers) {
-      const { address, memberState, entry } = peer;
+      const { address, memberState, entry, hasPairKeys } = peer;
       const isLive =
         memberState === 'alive' ||
         memberState === 'suspect' ||
         (memberState === 'restarting' && peer.hasDataProcess);
       this.#noteChange(id, peer);
-      if (entry?.address === address && entry.isLive === isLive) continue;
-      if (entry !== undefined) this.#streams.close(id);
-      peer.entry = { address, isLive };
+      const isSamePath = entry?.address === address && entry.isLive === isLive;
+      if (isSamePath && entry.hasPairKeys === hasPairKeys) continue;
+      if (entry !== undefined && !isSamePath) this.#streams.close(id);
+      peer.entry = { address, isLive, hasPairKeys };
       const publicKey = Buffer.from(publicKeyOfPeer(peer.peerId)).toString('base64');
-      data.set('pathPeers', id, { id, address, isLive, publicKey });
+      data.set('pathPeers', id, { id, address, isLive, publicKey, hasPairKeys });
     }
     this.#decideDetours();
     data.flushChanges();
@@ -280,10 +295,12 @@ export class NodePaths {
           : canonicalAddress(dataPathAddress);
       if (id === self || address === undefined) continue;
       removed.delete(id);
+      if (known !== undefined && known.address !== address) known.hasMoved = true;
       const read = {
         peerId,
         hostname,
         hasDataProcess,
+        hasPairKeys: usesPairKeys(node, assignments().cluster),
         address,
         assignedAddress: dataPathAddress,
         memberState: states.get(id),
@@ -302,14 +319,29 @@ export class NodePaths {
 
   #decideDetours(): void {
     let users: MultiMap<string, string> | undefined;
+    const detours = new Map<string, Detour>();
     for (const [id, peer] of this.#peers) {
-      let detour: Detour | undefined;
-      if (this.#needsDetour(peer)) {
-        users ??= this.#usersOfAddresses();
-        detour = detourOf(id, peer, users.get(peer.address).size > 1);
-      }
+      if (!this.#needsDetour(peer)) continue;
+      users ??= this.#usersOfAddresses();
+      detours.set(id, detourOf(id, peer, users.get(peer.address).size > 1));
+    }
+    const before = this.#holders;
+    const claims = Array.from(this.#peers, ([id, peer]) => claimOf(id, peer, detours.get(id)));
+    const holders = chooseHolders(claims, before);
+    this.#holders = holders;
+    const hasNewHolders = !isDeepStrictEqual(holders, before);
+    for (const [id, peer] of this.#peers) {
+      const wanted = detours.get(id);
+      const detour = wanted && holders.get(wanted.address) === id ? wanted : undefined;
+      const [wasExcluded, isExcluded] = [before, holders].map(
+        (all) => (all.get(peer.address) ?? id) !== id,
+      );
+      const isReassigned = peer.hasMoved
+        ? hasNewHolders
+        : before.size > 0 && wasExcluded !== isExcluded;
       const isAvoided = peer.report?.state === 'unreachable';
-      if (isAvoided === peer.isAvoided && isDeepStrictEqual(detour, peer.detour)) continue;
+      const isSame = isAvoided === peer.isAvoided && isDeepStrictEqual(detour, peer.detour);
+      if (isSame && (detour !== undefined || !isReassigned)) continue;
       Object.assign(peer, { detour, isAvoided });
       this.#options.data.set('detours', id, detour);
       this.#options.onRecordsAffected(id);
@@ -380,6 +412,19 @@ const isMultihomed = (report: PathReport | undefined) =>
 
 function isDown({ memberState }: Peer): boolean {
   return memberState === 'dead' || memberState === 'left';
+}
+
+function isProven({ report, address }: Peer): boolean {
+  return (
+    report?.state === 'working' && report.route.kind === 'vxlan' && report.peer.address === address
+  );
+}
+
+function claimOf(node: string, peer: Peer, detour: Detour | undefined): AddressClaim {
+  const { address } = detour ?? peer;
+  if (isDown(peer)) return { node, address, evidence: 'down' };
+  const isAlias = address !== peer.address;
+  return { node, address, evidence: isAlias || isProven(peer) ? 'proven' : 'claimed' };
 }
 
 function isNotable(facts: PathFacts | undefined): boolean {

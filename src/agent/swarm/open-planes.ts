@@ -9,6 +9,7 @@ import type { AgentConfig } from '../host/config.js';
 import { ownAddresses } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import type { SavedSwarm } from '../host/state-file.js';
+import { rosterOf } from './roster.js';
 
 export interface PlaneOptions {
   readonly config: AgentConfig;
@@ -45,6 +46,7 @@ export async function openPlanes(
     advertisePort: config.gossipPort,
     profile: config.gossipProfile,
     keys: assignments.gossipKeys,
+    roster: rosterOf(assignments, identity.nodeId),
     seed: identity.seed,
     log: log.child({ part: 'gossip' }),
   }).catch(async (error) => {

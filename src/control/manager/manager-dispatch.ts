@@ -9,6 +9,7 @@ import type { DispatchBackend } from '../dispatch/index.js';
 import { trustBundle } from '../identity/index.js';
 import { clusterLevel, isNewStatus, ONLY_ROW } from '../store/index.js';
 import type { KeyedAttachment } from '../wire/model.js';
+import { refuseFloatingClaim } from './claimed-addresses.js';
 import { addressesOf, trustOf } from './manager-ca.js';
 import type { ManagerHooks } from './manager-feature.js';
 import type { ManagerGroup } from './manager-group.js';
@@ -73,12 +74,16 @@ export function dispatchBackend(
         certIssuerSubject: peer?.issuer.subject ?? certIssuerSubject,
         certIssuerPublicKey: peer?.issuer.publicKey ?? certIssuerPublicKey,
       });
+      const claimed = addressesOf(registration, remoteAddress);
+      const kept = refuseFloatingClaim(state, nodeId, claimed, remoteAddress);
+      if (kept !== undefined) group.rejectedClaims.emit('node_address', nodeId);
       await group.propose({
         kind: 'node_observe',
         nodeId,
         observation: {
           description: { ...registration.description, ...trust },
-          ...addressesOf(registration, remoteAddress),
+          ...claimed,
+          ...kept,
           ...(session && { session, state: 'ready', stateMessage: '' }),
         },
       });

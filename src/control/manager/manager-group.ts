@@ -79,7 +79,15 @@ export interface ManagerOptions {
 
 export type ManagerParts = Pick<
   ManagerGroup,
-  'replica' | 'cluster' | 'options' | 'log' | 'nowMs' | 'ownClock' | 'propose' | 'proposeForCaller'
+  | 'replica'
+  | 'cluster'
+  | 'options'
+  | 'log'
+  | 'nowMs'
+  | 'ownClock'
+  | 'propose'
+  | 'proposeForCaller'
+  | 'rejectedClaims'
 >;
 
 /** The running orchestrator: its clock, the stored times translated into it, and its input for findings. */

@@ -37,7 +37,8 @@ export interface ReplayMark {
   readonly counter: string;
 }
 
-export const DECRYPTION_KEYS_MAX = 9;
+/** Nine private keys, and nine shared ones while the peer may run an older release. */
+export const DECRYPTION_KEYS_MAX = 18;
 export const KEY_SECRET_BYTES = 32;
 export const KEY_SALT_BYTES = 4;
 

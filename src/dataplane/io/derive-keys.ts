@@ -13,6 +13,7 @@ export interface RingKey {
 }
 
 const LABEL = 'shoal sealed vxlan 1';
+const PRIVATE_LABEL = 'shoal private vxlan 1';
 /** A label per cipher, so that no key is ever used with both. */
 const SESSION_LABELS: Readonly<Record<CipherName, string>> = {
   'aes-256-gcm': 'shoal session 1',
@@ -40,6 +41,11 @@ export function deriveEncryptionKeys(
     encrypt: derive(first, self, peer, label),
     decrypt: ring.map((key) => derive(key, peer, self, label)),
   };
+}
+
+/** Mixes two nodes' X25519 secret into a key that every holder of the ring can derive. */
+export function derivePrivateKey({ secret }: EncryptionKey, pairSecret: Uint8Array): EncryptionKey {
+  return expand(pairSecret, secret, PRIVATE_LABEL);
 }
 
 /** Derives the key that stands for a pair key during one run of the sender's data process. */

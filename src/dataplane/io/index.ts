@@ -6,7 +6,12 @@ export { detectCipherSupport } from './cipher-support.js';
 export { addClientRoutes, CLIENT_TABLE } from './client-routes.js';
 export { NOT_INSTALLED, runCommand } from './command.js';
 export { addDatagramRoutes } from './datagram-routes.js';
-export { deriveEncryptionKeys, deriveSessionKey, type RingKey } from './derive-keys.js';
+export {
+  deriveEncryptionKeys,
+  derivePrivateKey,
+  deriveSessionKey,
+  type RingKey,
+} from './derive-keys.js';
 export { createMemoryFile, duplicate, withFileLock } from './descriptors.js';
 export * from './egress-link.js';
 export { type TracedDrop, traceDrops } from './firewall-trace.js';

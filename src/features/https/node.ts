@@ -31,6 +31,16 @@ export const httpsOnNode: NodeFeature = {
           const response = await askAgent(nodes.upstream(nodeId), request, replayResponse);
           return typeof response === 'string' ? undefined : response.failures;
         },
+        async listFailed(nodeId, targets) {
+          if (nodeId === manager.group.nodeId) return own?.listFailed(targets.service);
+          const request = {
+            method: 'POST',
+            path: REPLAY_PATH,
+            json: { ...targets, listsOnly: true },
+          } as const;
+          const response = await askAgent(nodes.upstream(nodeId), request, replayResponse);
+          return typeof response === 'string' ? undefined : response.requests;
+        },
       });
     });
     return {
@@ -124,6 +134,7 @@ const errorsRoute = (own: () => ProxyRequests | undefined): Route =>
 const replayRoute = (own: () => ProxyRequests | undefined): Route =>
   plainRoute('POST', REPLAY_PATH, async (call) => {
     const targets = readBody(replayRequest, await call.body());
+    if (targets.listsOnly) return json({ requests: own()?.listFailed(targets.service) });
     return json({ failures: await own()?.replay(targets) });
   });
 

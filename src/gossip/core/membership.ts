@@ -10,10 +10,11 @@
  *     ▲                       │                   │
  *     └───────────────────────┴──── refutation ───┘
  *
- * Shoal differs from the papers in three ways:
+ * Shoal differs from the papers in four ways:
  * - A refused TCP connection shows that a process has exited. Two such reports end a suspicion early.
  * - A host that responds to neither UDP nor TCP is "silent", which also ends a suspicion early.
  * - Another member's `dead` report, unless it proves an exit, only starts a short suspicion.
+ * - Members may lie about each other, so `Hearsay` screens each update first.
  *
  * Invariants: updates are ordered by (incarnation, state), so their arrival order does not matter. Only a member
  * increments its own incarnation, so others cannot keep a running member dead.
@@ -35,6 +36,7 @@ import {
 } from '../wire/update.js';
 import { BroadcastQueue, retransmitLimit } from './broadcast-queue.js';
 import type { SwimConfig } from './config.js';
+import { type Claim, HEARSAY_INCARNATION_MAX, Hearsay, type Roster } from './hearsay.js';
 import { Awareness, Suspicion } from './lifeguard.js';
 import {
   currentUpdate,
@@ -48,7 +50,7 @@ import { type Connect, type Self, type Send, SwimOutbox, updateMessage } from '.
 import { type ConnectResult, type ProbeFailure, Prober, type RoundTrip } from './probe.js';
 import { type GossipRoute, streamRoute } from './reachability.js';
 import { StateSync } from './state-sync.js';
-import { overrides } from './update.js';
+import { isConfirmation, isInactive, overrides } from './update.js';
 
 export type SwimInput =
   | { readonly kind: 'timeout' }
@@ -56,7 +58,8 @@ export type SwimInput =
   /** Result of the TCP connection attempt that was requested with this id. */
   | { readonly kind: 'connect'; readonly id: number; readonly result: ConnectResult }
   /** Contacts the seeds until a member answers, and again whenever no other member is active. */
-  | { readonly kind: 'join'; readonly seeds: readonly MemberEndpoint[] }
+  | { readonly kind: 'join'; readonly seeds: readonly GossipRoute[] }
+  | { readonly kind: 'roster'; readonly roster: Roster }
   /** Hint that the member may have failed, such as a broken connection: checks it immediately. */
   | { readonly kind: 'check'; readonly member: MemberId }
   /** Re-checks that a member is reachable, even across a metered link, where routine probes are skipped. */
@@ -90,6 +93,8 @@ export interface SwimReady {
    * Members reachable only through a NAT mapping or a relay. Replaced on change, so callers can compare by reference.
    */
   readonly indirect: ReadonlySet<string>;
+  /** Members that keep making false claims about others. */
+  readonly liars: readonly string[];
   /** The leave messages are sent: the socket may be closed. */
   readonly hasLeft: boolean;
 }
@@ -133,8 +138,9 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
   readonly #out: SwimOutbox;
   readonly #prober: Prober;
   readonly #stateSync: StateSync;
+  readonly #hearsay: Hearsay;
 
-  #seeds: readonly MemberEndpoint[] = [];
+  #seeds: readonly GossipRoute[] = [];
   readonly #changes: MembershipChange[] = [];
   readonly #roundTrips: RoundTrip[] = [];
   #indirect: ReadonlySet<string> = new Set();
@@ -194,6 +200,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     this.#prober = new Prober(config, this.#self, this.#table, this.#out, this.#awareness, prng);
     const own = () => this.#ownUpdate();
     this.#stateSync = new StateSync(config, this.#table, this.#out, prng, own);
+    this.#hearsay = new Hearsay(config, this.#table, this.#out);
   }
 
   updates(): MemberUpdate[] {
@@ -222,6 +229,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
       ...this.#out.take(),
       roundTrips: this.#roundTrips.splice(0),
       indirect: this.#indirect,
+      liars: this.#hearsay.takeLiars(),
       hasLeft: this.#hasLeft,
     };
   }
@@ -245,6 +253,9 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
         // over a metered (pay-per-byte) link, so lift that limit for the next sync.
         this.#nextMeteredSyncMs = nowMs;
         this.#onTimeout(nowMs);
+        break;
+      case 'roster':
+        this.#hearsay.setRoster(input.roster);
         break;
       case 'check': {
         const member = this.#table.get(input.member);
@@ -288,6 +299,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     this.#stats.lateWakes += 1;
     this.#awareness.change(1);
     this.#prober.postpone(lateMs);
+    this.#hearsay.postpone(lateMs);
     this.#prober.wake(nowMs);
     for (const { suspicion } of this.#table.suspects) suspicion?.postpone(lateMs);
     this.#deadlineMs = undefined;
@@ -300,6 +312,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     }
     if (this.#isLeaving) return;
     for (const failure of this.#prober.onTimeout(nowMs)) this.#onProbeFailure(failure, nowMs);
+    for (const claim of this.#hearsay.onTimeout(nowMs)) this.#onUpdate(claim, nowMs);
     this.#expireSuspicions(nowMs);
     this.#stateSync.onTimeout(nowMs);
     if (this.#nextJoinMs !== undefined && nowMs >= this.#nextJoinMs) this.#contactSeeds(nowMs);
@@ -357,11 +370,21 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     const isFirstContact = this.#seeds.length > 0 && this.#table.activeCount === 0;
     if (isFirstContact) this.#stateSync.start(source, true, nowMs);
     for (const message of packet.messages) this.#onMessage(source, packet, message, nowMs);
+    if (this.#asksAboutSelf(packet)) this.#out.sendBare(source, [updateMessage(this.#ownUpdate())]);
     this.#correctSender(source, packet, nowMs);
     this.#table.get(packet.from)?.reachability.onPacket(source);
     this.#prober.onPacket(packet, nowMs);
     this.#updateIndirect(packet.from);
     if (isFirstContact) this.#queue.put(this.#ownUpdate());
+  }
+
+  /** A ping that carries an accusation counts as a query, because its ack was sent before the refutation. */
+  #asksAboutSelf({ from, messages }: Packet): boolean {
+    const [first, second] = messages;
+    if (first?.kind === 'query') return true;
+    if (first?.kind !== 'ping' || second?.kind !== 'update') return false;
+    const { member, state } = second.update;
+    return member === this.#self.id && state !== 'alive' && this.#hearsay.isAuthenticated(from);
   }
 
   #onMessage(source: GossipRoute, packet: Packet, message: SwimMessage, nowMs: number): void {
@@ -383,7 +406,10 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
         return;
       }
       case 'update':
-        this.#onUpdate(message.update, source, packet.from, nowMs);
+        this.#onClaim({ update: message.update, source, from: packet.from }, nowMs);
+        return;
+      case 'query':
+        // `#onPacket` responds, after the accompanying claim has been refuted.
         return;
       case 'mapping':
         this.#prober.onMapping(message.member, message.endpoint, packet.from);
@@ -426,17 +452,44 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
       return;
     }
     if (isAlive(member) && packet.incarnation === update.incarnation) return;
+    const isBehind =
+      packet.incarnation < update.incarnation && this.#hearsay.isAuthenticated(packet.from);
+    if (isBehind && update.incarnation > HEARSAY_INCARNATION_MAX) {
+      // A liar drove the incarnation this high, and the sender has restarted since. It would not believe our entry.
+      this.#apply(refutedBy(packet, update), undefined, nowMs, false);
+      return;
+    }
     if (nowMs - member.correctedMs < CORRECTION_INTERVAL_MS) return;
     member.correctedMs = nowMs;
     this.#out.send(source, [updateMessage(currentUpdate(member, nowMs))]);
-    if (!isActiveMember(member)) this.#stateSync.start(source, false, nowMs);
+    const mayHaveMoved = isBehind && !sameEndpoint(source, update.endpoint);
+    if (!isActiveMember(member) || mayHaveMoved) this.#stateSync.start(source, false, nowMs);
   }
 
-  #onUpdate(update: MemberUpdate, source: GossipRoute, from: MemberId, nowMs: number): void {
-    if (update.member === this.#self.id) {
-      this.#onUpdateAboutSelf(update, nowMs);
+  #onClaim(claim: Claim, nowMs: number): void {
+    if (claim.update.member === this.#self.id) {
+      this.#onUpdateAboutSelf(claim.update, nowMs);
       return;
     }
+    const update = this.#hearsay.screen(claim, nowMs);
+    if (update === undefined) this.#checkHeldExit(claim, nowMs);
+    else if (this.#hearsay.takeOwnMove(claim, nowMs)) this.#apply(update, undefined, nowMs, true);
+    else this.#onUpdate({ ...claim, update }, nowMs);
+  }
+
+  /** The reporter of an exit needs a second witness, which need not wait for the queries. */
+  #checkHeldExit({ update, from }: Claim, nowMs: number): void {
+    const member = this.#table.get(update.member);
+    if (
+      update.exited &&
+      update.reporter === from &&
+      member?.reachability.isDirect &&
+      isAlive(member)
+    )
+      this.#prober.check(member, true, nowMs);
+  }
+
+  #onUpdate({ update, source, from }: Claim, nowMs: number): void {
     const member = this.#table.get(update.member);
     if (member === undefined) {
       this.#onNewMember(update, source, nowMs);
@@ -479,6 +532,9 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
 
   #onUpdateAboutSelf(update: MemberUpdate, nowMs: number): void {
     if (!overrides(update, this.#ownUpdate())) return;
+    const isInflated =
+      update.incarnation > Math.max(HEARSAY_INCARNATION_MAX, this.#self.incarnation);
+    if (isInflated && this.#hearsay.isActive) return;
     // Our id is listed at another address. If that was our previous process, one refutation fixes it. If it is a live
     // duplicate, the two would refute each other forever, so rate-limit refutations.
     if (!sameEndpoint(update.endpoint, this.#self.endpoint)) {
@@ -487,6 +543,8 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     }
     if (update.incarnation >= INCARNATION_MAX) {
       this.#stats.incarnationsExhausted += 1;
+      // Members that screen hearsay accept a lower incarnation from the member itself.
+      if (this.#hearsay.isActive) this.#announce(HEARSAY_INCARNATION_MAX as Incarnation);
       return;
     }
     if (update.state !== 'alive') {
@@ -647,7 +705,10 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     nowMs: number,
     isBroadcast: boolean,
   ): void {
-    const before = this.#table.get(update.member)?.update;
+    const known = this.#table.get(update.member);
+    const before = known?.update;
+    if (known?.suspicion !== undefined && !isInactive(update))
+      this.#hearsay.onRefuted(known, nowMs);
     const inactiveSinceMs = isInactive(update)
       ? nowMs - (update.ageSeconds ?? 0) * 1000
       : undefined;
@@ -845,7 +906,11 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     } else if (this.#seeds.length > 0) {
       this.#nextJoinMs ??= nowMs + config.joinRetryMs * this.#prng.nextFloat();
     }
-    let deadlineMs = Math.min(this.#prober.nextDeadlineMs(), this.#stateSync.nextDeadlineMs());
+    let deadlineMs = Math.min(
+      this.#prober.nextDeadlineMs(),
+      this.#stateSync.nextDeadlineMs(),
+      this.#hearsay.nextDeadlineMs(),
+    );
     for (const { suspicion } of this.#table.suspects) {
       deadlineMs = Math.min(deadlineMs, suspicion?.deadlineMs() ?? deadlineMs);
     }
@@ -880,19 +945,6 @@ const GOSSIP_PACKETS_MAX = 4;
 const SYNC_INTERVAL_MS_MIN = 1_000;
 const METERED_SYNC_INTERVAL_MS = 3_600_000;
 const METERED_JOIN_RETRY_MS = 30_000;
-
-function isInactive(update: MemberUpdate): boolean {
-  return update.state === 'dead' || update.state === 'left';
-}
-
-function isConfirmation(update: MemberUpdate, known: MemberUpdate): boolean {
-  return (
-    update.state === 'suspect' &&
-    known.state === 'suspect' &&
-    update.incarnation === known.incarnation &&
-    sameEndpoint(update.endpoint, known.endpoint)
-  );
-}
 
 function refutedBy(packet: Packet, { member, endpoint }: MemberUpdate): MemberUpdate {
   return { member, state: 'alive', incarnation: packet.incarnation, endpoint };

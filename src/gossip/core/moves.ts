@@ -14,7 +14,7 @@ import {
   type MemberTable,
 } from './member-table.js';
 import { type SwimOutbox, updateMessage } from './outbox.js';
-import { type GossipRoute, streamRoute } from './reachability.js';
+import { directRoute, type GossipRoute, streamRoute } from './reachability.js';
 import type { StateSync } from './state-sync.js';
 
 /** Approximate number of members that forward a move to each of these members. */
@@ -33,7 +33,7 @@ export function forwardMove(
     if (!isActiveMember(member) || update.member === move.member) continue;
     if (!table.isMetered(member) && !reachability.isIndirect) continue;
     if (!prng.chance(FORWARDERS / table.activeCount)) continue;
-    for (const route of [reachability.mapping ?? update.endpoint, streamRoute(update.member)])
+    for (const route of [reachability.mapping ?? directRoute(update), streamRoute(update.member)])
       out.sendBare(route, [updateMessage(move)]);
   }
 }
@@ -55,5 +55,5 @@ export function correctEndpoint(
 export function requestMoves(table: MemberTable, sync: StateSync, prng: Prng): void {
   const isReachable = (member: KnownMember) => isAlive(member) && !member.reachability.isIndirect;
   for (const { update } of table.random(DIGESTS_PER_FAILURE, prng, isReachable))
-    sync.sendDigest(update.endpoint);
+    sync.sendDigest(directRoute(update));
 }

@@ -32,7 +32,7 @@ import {
 } from './member-table.js';
 import { type Self, type SwimOutbox, updateMessage } from './outbox.js';
 import { ProbeOrder } from './probe-order.js';
-import type { GossipRoute } from './reachability.js';
+import { directRoute, type GossipRoute } from './reachability.js';
 import { RingWatch } from './ring-watch.js';
 import { type SilenceRound, SilenceTests } from './silence.js';
 
@@ -248,7 +248,7 @@ export class Prober {
       return;
     }
     const suspicion = known === undefined ? [] : this.#suspicionOf(known, nowMs);
-    this.#out.send(at, [{ kind: 'ping', seq: own, target }, ...suspicion]);
+    this.#out.send({ ...at, member: target }, [{ kind: 'ping', seq: own, target }, ...suspicion]);
   }
 
   /** @returns The round trip, if this acknowledges a direct probe. */
@@ -490,7 +490,7 @@ export class Prober {
     );
     const { member, endpoint } = target.update;
     for (const relay of relays) {
-      this.#out.send(relay.update.endpoint, [
+      this.#out.send(directRoute(relay.update), [
         { kind: 'pingRequest', seq: seq + DETOUR, target: member, endpoint },
       ]);
     }
@@ -508,7 +508,7 @@ export class Prober {
 
   #sendRound({ member, seq, timeoutMs, asksWitnesses }: SilenceRound, nowMs: number): void {
     const { endpoint } = member.update;
-    this.#out.sendBare(endpoint, this.#ping(member, seq, nowMs));
+    this.#out.sendBare(directRoute(member.update), this.#ping(member, seq, nowMs));
     this.#out.connect({ id: seq, endpoint, timeoutMs });
     if (asksWitnesses) this.#askRelays(member, seq);
   }
@@ -592,8 +592,8 @@ export class Prober {
     const { isIndirect } = member.reachability;
     const ping = this.#ping(member, seq, nowMs);
     // Each gossip update has a limited number of transmissions, so do not piggyback any on a ping that is likely lost.
-    if (isIndirect || !isAlive(member)) this.#out.sendBare(member.update.endpoint, ping);
-    else this.#out.send(member.update.endpoint, ping);
+    if (isIndirect || !isAlive(member)) this.#out.sendBare(directRoute(member.update), ping);
+    else this.#out.send(directRoute(member.update), ping);
     if (isIndirect || triesDetours) this.#pingDetours(member, seq, nowMs);
   }
 

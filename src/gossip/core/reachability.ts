@@ -1,14 +1,24 @@
 import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.js';
-import type { MemberId } from '../wire/update.js';
+import type { MemberId, MemberUpdate } from '../wire/update.js';
 
 /** Destination or source of a packet: a UDP endpoint, or a stream. */
 export interface GossipRoute extends MemberEndpoint {
   /** The packet travels over TCP connections to or from this member, if necessary through a relay. */
   readonly stream?: MemberId;
+  /** The member that is expected at this UDP endpoint. Packets are authenticated for it. */
+  readonly member?: string;
 }
 
 export function streamRoute(member: MemberId): GossipRoute {
   return { address: '', port: 0, stream: member };
+}
+
+/** The route to the advertised endpoint in an update. */
+export function directRoute({
+  member,
+  endpoint,
+}: Pick<MemberUpdate, 'member' | 'endpoint'>): GossipRoute {
+  return { address: endpoint.address, port: endpoint.port, member };
 }
 
 /** A direct route that has worked counts as broken after this many pings in a row were answered only by a detour. */
@@ -21,7 +31,7 @@ const MISSES_MAX = 3;
  */
 export class PeerReachability {
   readonly #member: MemberId;
-  readonly #advertised: MemberEndpoint;
+  readonly #advertised: GossipRoute;
   #observed: MemberEndpoint | undefined;
   #reported: MemberEndpoint | undefined;
   /** One miss is enough for a route that has never worked. */
@@ -35,7 +45,7 @@ export class PeerReachability {
 
   constructor(member: MemberId, advertised: MemberEndpoint) {
     this.#member = member;
-    this.#advertised = advertised;
+    this.#advertised = directRoute({ member, endpoint: advertised });
   }
 
   /** Only detours work. The advertised address may then be that of another host. */
@@ -48,8 +58,9 @@ export class PeerReachability {
     return this.#misses === 0;
   }
 
-  get mapping(): MemberEndpoint | undefined {
-    return this.#observed ?? this.#reported;
+  get mapping(): GossipRoute | undefined {
+    const endpoint = this.#observed ?? this.#reported;
+    return endpoint && directRoute({ member: this.#member, endpoint });
   }
 
   /** Returns the routes for packets that are sent only once. */

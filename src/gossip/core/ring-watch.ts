@@ -5,6 +5,7 @@ import type { SwimConfig } from './config.js';
 import type { Awareness } from './lifeguard.js';
 import type { KnownMember, MemberTable } from './member-table.js';
 import type { SwimOutbox } from './outbox.js';
+import { directRoute } from './reachability.js';
 import { ringPositionOf } from './update.js';
 
 /** A heartbeat is overdue after this many intervals. */
@@ -95,7 +96,7 @@ export class RingWatch {
       this.#followFromMs = nowMs + min * this.#intervalMs;
       this.#heartbeatAtMs = nowMs + max * this.#intervalMs;
       if (this.#predecessor !== undefined)
-        this.#out.sendBare(this.#predecessor.update.endpoint, []);
+        this.#out.sendBare(directRoute(this.#predecessor.update), []);
     }
     if (nowMs < this.#checkAtMs) return undefined;
     this.#checkAtMs = nowMs + this.#awareness.scale(this.#intervalMs);

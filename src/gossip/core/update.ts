@@ -1,3 +1,4 @@
+import { sameEndpoint } from '../wire/endpoint.js';
 import { DIGEST_BUCKETS } from '../wire/packet.js';
 import type { MemberState, MemberUpdate } from '../wire/update.js';
 
@@ -19,6 +20,19 @@ export function overrides(update: MemberUpdate, current: MemberUpdate): boolean 
   const { address, port } = update.endpoint;
   if (address !== current.endpoint.address) return address > current.endpoint.address;
   return port > current.endpoint.port;
+}
+
+export function isInactive(update: MemberUpdate): boolean {
+  return update.state === 'dead' || update.state === 'left';
+}
+
+export function isConfirmation(update: MemberUpdate, known: MemberUpdate): boolean {
+  return (
+    update.state === 'suspect' &&
+    known.state === 'suspect' &&
+    update.incarnation === known.incarnation &&
+    sameEndpoint(update.endpoint, known.endpoint)
+  );
 }
 
 export function bucketOf(member: string): number {

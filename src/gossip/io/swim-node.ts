@@ -7,6 +7,7 @@ import { newPrng } from '../../base/io/ids.js';
 import { canonicalAddress } from '../../base/ip-address.js';
 import { PROFILES, type SwimProfile } from '../core/config.js';
 import { FloodGuard } from '../core/flood-guard.js';
+import type { Roster } from '../core/hearsay.js';
 import {
   type MembershipChange,
   type SwimInput,
@@ -25,6 +26,7 @@ import {
   type GossipKey,
   PacketCipher,
 } from './packet-cipher.js';
+import { PacketTags, TAG_MESSAGE_BYTES } from './packet-tags.js';
 import { probeTcp } from './tcp-probe.js';
 
 /** This must be plain data, because it is passed to a worker thread. */
@@ -36,6 +38,9 @@ export interface SwimNodeConfig {
   readonly advertise: MemberEndpoint;
   readonly profile: SwimProfile;
   readonly keys: readonly GossipKey[];
+  /** This member's private key. */
+  readonly seed: Uint8Array;
+  readonly roster: Roster;
 }
 
 export type SwimEvent =
@@ -44,6 +49,7 @@ export type SwimEvent =
   | { readonly kind: 'indirect'; readonly members: ReadonlySet<string> }
   /** A datagram that the main thread sends through the active uplink. */
   | { readonly kind: 'steered'; readonly to: MemberEndpoint; readonly datagram: Uint8Array }
+  | { readonly kind: 'liar'; readonly member: string }
   /** A datagram that must travel by a stream instead of UDP. */
   | { readonly kind: 'datagram'; readonly member: MemberId; readonly datagram: Uint8Array };
 
@@ -58,6 +64,8 @@ export type DropReason =
   | DecryptDrop
   /** The packet is larger than any member sends. */
   | 'packet_oversized'
+  /** The packet does not prove that it comes from the member that it names, and is meant for this one. */
+  | 'sender_unproven'
   /** The source sent many invalid packets during a flood, see `FloodGuard`. */
   | 'source_throttled';
 
@@ -81,6 +89,7 @@ export class SwimNode {
   readonly #emit: Emit;
   readonly #socket: Socket;
   readonly #cipher: PacketCipher;
+  readonly #tags: PacketTags;
   readonly #guard = new FloodGuard();
   readonly #core: SwimMembership;
   readonly #driver: CoreDriver<SwimInput, SwimReady>;
@@ -96,6 +105,7 @@ export class SwimNode {
     seal_version: 0,
     seal_key_unknown: 0,
     seal_broken: 0,
+    sender_unproven: 0,
     source_throttled: 0,
   };
   readonly #counts = {
@@ -128,10 +138,12 @@ export class SwimNode {
     this.#emit = emit;
     this.#socket = socket;
     this.#cipher = new PacketCipher(config.keys);
+    this.#tags = new PacketTags(config.self, config.seed);
     const swim = PROFILES[config.profile];
     const identity = { id: config.self, endpoint: config.advertise };
     const prng = newPrng();
-    this.#core = new SwimMembership(swim, identity, swim.packetBytesMax - ENCRYPTION_BYTES, prng);
+    const payloadBytesMax = swim.packetBytesMax - ENCRYPTION_BYTES - TAG_MESSAGE_BYTES;
+    this.#core = new SwimMembership(swim, identity, payloadBytesMax, prng);
     this.#indirect = this.#core.takeReady().indirect;
     this.#driver = new CoreDriver(this.#core, (ready) => this.#perform(ready));
     socket.on('message', (datagram, remote) => this.receive(datagram, remote));
@@ -140,9 +152,11 @@ export class SwimNode {
       this.#counts.sendErrors += 1;
     });
     this.#driver.start();
+    this.input({ kind: 'roster', roster: config.roster });
   }
 
   input(command: SwimCommand): void {
+    if (command.kind === 'roster') this.#tags.setRoster(command.roster);
     this.#driver.input(command);
   }
 
@@ -194,11 +208,17 @@ export class SwimNode {
     this.#guard.succeeded(sender);
     const decoded = decodePacket(plain);
     if (typeof decoded === 'string') return decoded;
+    const { from: member } = decoded.packet;
+    if (!this.#tags.accepts(plain, member)) return 'sender_unproven';
     this.#counts.messagesUnknown += decoded.messagesUnknown;
     const source =
       remote === undefined
-        ? streamRoute(decoded.packet.from)
-        : { address: canonicalAddress(remote.address) ?? remote.address, port: remote.port };
+        ? streamRoute(member)
+        : {
+            address: canonicalAddress(remote.address) ?? remote.address,
+            port: remote.port,
+            member,
+          };
     this.#driver.input({ kind: 'packet', source, packet: decoded.packet });
     return undefined;
   }
@@ -211,6 +231,7 @@ export class SwimNode {
     for (const send of ready.sends) this.#send(send);
     for (const connect of ready.connects) this.#connect(connect);
     if (roundTrips.length > 0) this.#emit({ kind: 'roundTrips', roundTrips });
+    for (const member of ready.liars) this.#emit({ kind: 'liar', member });
     this.#emit({ kind: 'step' });
     if (!ready.hasLeft) return;
     this.#hasLeft?.();
@@ -218,7 +239,9 @@ export class SwimNode {
   }
 
   #send({ to, packet }: Send): void {
-    const datagram = this.#cipher.encrypt(encodePacket(packet));
+    const datagram = this.#cipher.encrypt(
+      this.#tags.append(encodePacket(packet), to.stream ?? to.member),
+    );
     this.#counts.packetsSent += 1;
     this.#counts.bytesSent += datagram.length;
     if (to.stream !== undefined) {

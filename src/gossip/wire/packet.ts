@@ -34,6 +34,8 @@ export type SwimMessage =
       readonly endpoint: MemberEndpoint;
     }
   | { readonly kind: 'update'; readonly update: MemberUpdate }
+  /** Asks the receiver for its own update. */
+  | { readonly kind: 'query' }
   /** The source of a member's datagrams outside its NAT, as another member has seen it. */
   | { readonly kind: 'mapping'; readonly member: MemberId; readonly endpoint: MemberEndpoint }
   /** Hashes of the sender's member table, one per bucket of members. */
@@ -59,7 +61,13 @@ const TYPE = {
   update: 5,
   digest: 6,
   mapping: 7,
+  query: 8,
+  tag: 9,
 } as const;
+
+/** `PacketTags` appends and checks the last message of a packet, and the decoder skips it. */
+export const TAG_BYTES = 16;
+export const TAG_HEADER = Uint8Array.of(TYPE.tag, 0, TAG_BYTES);
 
 const FLAG_WANTS_REPLY = 0x01;
 const FLAG_BUSY = 0x02;
@@ -118,6 +126,7 @@ export function decodePacket(bytes: Buffer): DecodedPacket | PacketDrop {
     const type = reader.u8();
     const body = reader.part(reader.u16());
     if (reader.failed) return 'packet_truncated';
+    if (type === TYPE.tag) continue;
     const message = decodeBody(type, body);
     if (message === 'malformed') return 'packet_malformed';
     if (message === 'unknown') messagesUnknown += 1;
@@ -149,6 +158,8 @@ function bodyBytes(message: SwimMessage): number {
     case 'ack':
     case 'nack':
       return 4;
+    case 'query':
+      return 0;
     case 'pingRequest':
       return 5 + message.target.length + endpointBytes(message.endpoint);
     case 'mapping':
@@ -180,6 +191,8 @@ function encodeBody(writer: ByteWriter, message: SwimMessage): void {
     case 'mapping':
       writer.text8(message.member);
       encodeEndpoint(writer, message.endpoint);
+      return;
+    case 'query':
       return;
     case 'update':
       encodeUpdate(writer, message.update);
@@ -214,6 +227,8 @@ function decodeBody(type: number, body: ByteReader): SwimMessage | 'unknown' | '
       const update = decodeUpdate(body);
       return update === undefined ? 'malformed' : { kind: 'update', update };
     }
+    case TYPE.query:
+      return { kind: 'query' };
     case TYPE.mapping:
       return decodeMapping(body);
     case TYPE.digest:

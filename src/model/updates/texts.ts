@@ -9,6 +9,7 @@ export const HOLD_FINDINGS: Record<HoldCause, string> = {
   trial: 'the previous version gets all requests for a few seconds, for comparison',
   bothFail: 'the previous version fails too, so check the services that it depends on',
   inconclusive: 'neither version is known to do better',
+  unconfirmed: 'only one worker, which runs none of its tasks, has seen the new version fail',
   noOldTask: 'no task of the previous version is left for comparison',
   restoredFails: 'only the restored version is running',
   restoredIsWorse: 'the restored version does worse than the one that it replaces',

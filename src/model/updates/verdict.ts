@@ -42,6 +42,7 @@ export type HoldCause =
   | 'trial'
   | 'bothFail'
   | 'inconclusive'
+  | 'unconfirmed'
   | 'noOldTask'
   | 'restoredFails'
   | 'restoredIsWorse';

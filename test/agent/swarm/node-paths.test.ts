@@ -200,3 +200,30 @@ t.test('a metered node has gossip verify a peer whose direct path has failed', a
     t.strictSame(seen.verified, isMetered ? ['b'] : []);
   }
 });
+
+t.test("a node cannot put itself behind another node's address", async (t) => {
+  const { paths, nodes, seen, report } = await open(t);
+  const [own, address] = ['192.0.2.1', '192.0.2.2'];
+  const record = { ...task, vtepAddress: address };
+  const used = () => ['b', 'c'].map((id) => paths.adapt(id, record).vtepAddress);
+  await report('c', { mtuBytes: 1300, innerMtuBytes: 1250 });
+  paths.noteRecord('c', record);
+  await turn();
+  t.same([used(), seen.detours], [[address, own], []], 'neither by a record nor by a detour');
+
+  seen.affected.length = 0;
+  await report('c', { peer: { ...reportOf('c', {}).peer, address } });
+  t.same(
+    [used(), seen.affected],
+    [
+      [own, address],
+      ['b', 'c'],
+    ],
+    'unless it responds there',
+  );
+
+  nodes[2]!.state = 'dead';
+  paths.schedule();
+  await turn();
+  t.same(used(), [address, own], 'a dead node gives up its address');
+});

@@ -39,7 +39,7 @@ function openNode(self: 'a' | 'b', support: CipherSupport, firstCounter = 1n) {
     installed = keys;
     datagrams.setKeys(index, keys);
   };
-  new VtepKeys({ setKeys }, envelopes.sessions).apply([
+  new VtepKeys({ setKeys }, envelopes).apply([
     { index: 0, peer, keys: deriveEncryptionKeys(RING, self, peer) },
   ]);
   return {

@@ -805,6 +805,13 @@ export const CASES: Readonly<Record<string, Case>> = {
     summary: /^node4 reaches no manager/,
     cause: (bed) => bed.drop('node4', 'output', 'tcp dport 2377'),
   },
+  "a worker with another node's name": {
+    code: 'hostname_refused',
+    severity: 'warning',
+    object: 'node4',
+    summary: /^node4 reports the hostname node1/,
+    cause: (bed) => bed.restart('node4', { extraFlags: ['--hostname', 'node1'] }),
+  },
   'a blocked gossip port': {
     code: 'node_silent',
     severity: 'warning',

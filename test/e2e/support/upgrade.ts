@@ -5,14 +5,19 @@ import { skipUnless } from '../../support/prerequisites.js';
 import { run } from './process.js';
 
 /** Adds a test that runs `chaos -- upgrade` from a release, and expects these results of its cases. */
-export function testUpgrade(t: Test, release: Release, results: readonly object[]): void {
+export function testUpgrade(
+  t: Test,
+  release: Release,
+  results: readonly object[],
+  ...more: string[]
+): void {
   const skip =
     skipUnless('lab', 'docker', 'curl', 'c++') ||
     (!hasReleasedSource(release) && 'needs the git history');
 
   t.test(`a rolling upgrade from ${release} under load`, { skip }, async (t) => {
     const flags = ['upgrade', '--only', 'release', '--from', release, '--rate', '50', '--json'];
-    const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), ...flags];
+    const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), ...flags, ...more];
     const { code, stdout, stderr } = await run(argv, { timeoutMs: 360_000 });
     t.equal(code, 0, 'all cases pass', { stdout, stderr });
     t.has(JSON.parse(stdout), results);

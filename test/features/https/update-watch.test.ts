@@ -1,4 +1,8 @@
 import t from 'tap';
+import {
+  findSoleAccuser,
+  type NodeCounts,
+} from '../../../src/features/https/core/second-opinion.js';
 import type { ProxyNodes } from '../../../src/features/https/manager/update-watch.js';
 import { HttpsManager } from '../../../src/features/https/manager.js';
 import { levelOf, SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
@@ -43,7 +47,9 @@ t.test(
       };
       const replayed = new Set<string>();
       for (const { manager } of world.hosts)
-        manager.feature(HttpsManager).watchUpdates({ countErrors, replay });
+        manager
+          .feature(HttpsManager)
+          .watchUpdates({ countErrors, replay, listFailed: async () => [] });
       const { manager } = world.followers[0] ?? world.first;
       const networks = [{ target: (await manager.createNetwork(networkSpec('net'))).id }];
       const specOf = (name: string, labels: Record<string, string>, more = {}): ServiceSpec => ({
@@ -186,3 +192,89 @@ t.test(
     });
   },
 );
+
+t.test('a worker without a task rolls an update back only if another proxy agrees', async (t) => {
+  await World.run({ managers: 1, featureLevel: SUPPORTED_LEVEL }, async (world) => {
+    const { manager } = world.first;
+    const [runner, accuser] = [await world.worker(), await world.worker()];
+    const wait = (what: string, isDone: () => unknown) =>
+      until(what, { ...MANAGER_WAIT, timeoutMs: WAIT_MS }, () => {
+        const status = { state: 'running', atMs: Date.now(), message: '' } as const;
+        for (const { session } of [runner, accuser])
+          session.reportTasks(
+            (session.assignments()?.tasks ?? []).map(({ id }) => ({ taskId: id, status })),
+          );
+        return Boolean(isDone());
+      });
+    await wait('trust is enforced', () => manager.cluster().enforcesTrust);
+    const isAccuser = (id: string) => id === accuser.identity.nodeId;
+    let path = '/invented';
+    manager.feature(HttpsManager).watchUpdates({
+      countErrors: async (id, updates) =>
+        updates.map(({ update }) => ({
+          update,
+          before: intervals(0),
+          after: intervals(isAccuser(id) ? 100 : 0),
+        })),
+      replay: async (id, { requests }) => ({
+        old: 0,
+        new: isAccuser(id) || requests?.[0]?.path === '/broken' ? 4 : 0,
+      }),
+      listFailed: async () => [{ host: 'web.test', path, isTls: false, client: '127.0.0.1' }],
+    });
+    const rejected: string[] = [];
+    manager.group.rejectedClaims.on((...claim) => rejected.push(claim.join(' ')));
+    const networks = [{ target: (await manager.createNetwork(networkSpec('net'))).id }];
+    const taskOf = (constraint: string, args: string[] = []) => ({
+      container: { image: 'host', args },
+      networks,
+      placement: { constraints: [constraint] },
+    });
+    const proxy = await manager.createService(
+      {
+        name: 'proxy',
+        labels: { 'shoal.http.proxy': 'true' },
+        mode: { kind: 'global' },
+        task: taskOf('node.role==worker'),
+      },
+      {},
+    );
+    const specOf = (version: string): ServiceSpec => ({
+      name: 'web',
+      labels: { 'shoal.http.host': 'web.test', 'shoal.http.certificate': 'none' },
+      mode: { kind: 'replicated', replicas: 1 },
+      task: taskOf(`node.id==${runner.identity.nodeId}`, [version]),
+      update: { parallelism: 1, monitorMs: 10 * WAIT_MS },
+    });
+    const { id } = await manager.createService(specOf('old'), {});
+    const running = () =>
+      [id, proxy.id]
+        .flatMap((one) => manager.tasksOfService(one))
+        .filter(({ status }) => status.state === 'running');
+    await wait('all tasks run', () => running().length === 3);
+    const web = () => manager.service(id);
+    const change = { spec: specOf('new'), rollback: false, auth: {}, authFrom: 'spec' } as const;
+    await manager.updateService(id, web()?.version ?? 0, change);
+    const isRolledBack = () => web()?.spec.task.container.args?.[0] === 'old';
+    await wait('the claim is decided', () => rejected.length > 0 || isRolledBack());
+    t.strictSame(rejected, [`error_counts ${accuser.identity.nodeId}`]);
+    t.match(web()?.updateStatus, { state: 'updating', message: /only one worker/ });
+    path = '/broken';
+    await wait('a real failure is rolled back', isRolledBack);
+  });
+});
+
+t.test('errors need a second opinion only if they rest on one outsider', async (t) => {
+  const countsOf = (nodeId: string, before: number, after: number) => ({
+    nodeId,
+    update: '',
+    before: intervals(before),
+    after: intervals(after),
+  });
+  const accuserOf = (...counts: NodeCounts[]) => findSoleAccuser(counts, (id) => id === 'runner');
+  t.equal(accuserOf(countsOf('a', 0, 90), countsOf('runner', 0, 0)), 'a');
+  t.equal(accuserOf(countsOf('a', 0, 90), countsOf('b', 0, 50)), undefined);
+  t.equal(accuserOf(countsOf('a', 0, 0), countsOf('runner', 0, 90)), undefined);
+  const cleanPast = { ...countsOf('a', 0, 0), before: [{ requests: 1e9, errors: 0 }] };
+  t.equal(accuserOf(cleanPast, countsOf('runner', 40, 40)), 'a');
+});

@@ -10,6 +10,8 @@ import { SwimParts } from './swim-parts.js';
 const namesIn = (members: Iterable<{ update: { member: string } }>) =>
   Array.from(members, ({ update }) => update.member).sort();
 
+const toAnn = (address: string) => ({ ...at(address), member: 'ann' });
+
 t.test('the table lists suspects and inactive members by their latest state', async (t) => {
   const parts = new SwimParts(['ann', 'bob suspect 0', 'cat dead 0']);
   const { table } = parts;
@@ -76,7 +78,7 @@ t.test('what is known about the route to a member is reset only when it moves', 
   parts.makeDirect('ann');
   t.ok(parts.set('ann alive 1').reachability.isDirect);
   const { reachability } = parts.set('ann alive 2 at elsewhere');
-  t.strictSame([reachability.isDirect, reachability.route], [false, at('elsewhere')]);
+  t.strictSame([reachability.isDirect, reachability.route], [false, toAnn('elsewhere')]);
 });
 
 t.test('random members are distinct and wanted, even if few match', async (t) => {
@@ -163,13 +165,13 @@ t.test('an ack by a detour counts as a miss only if it is the first for its ping
 
 t.test('packets take the detours only while the direct route fails', async (t) => {
   const { peer, answer } = reachAnn();
-  t.strictSame([peer.route, peer.routes], [at('ann'), [at('ann')]]);
+  t.strictSame([peer.route, peer.routes], [toAnn('ann'), [toAnn('ann')]]);
   t.strictSame(peer.tryDetours(), [STREAM]);
   answer('detour');
-  t.strictSame([peer.route, peer.routes], [STREAM, [at('ann'), STREAM]]);
+  t.strictSame([peer.route, peer.routes], [STREAM, [toAnn('ann'), STREAM]]);
   peer.onPacket(at('nat'));
-  t.strictSame([peer.route, peer.routes], [STREAM, [at('nat'), STREAM]]);
-  t.strictSame(peer.tryDetours(), [at('nat'), STREAM]);
+  t.strictSame([peer.route, peer.routes], [STREAM, [toAnn('nat'), STREAM]]);
+  t.strictSame(peer.tryDetours(), [toAnn('nat'), STREAM]);
 });
 
 t.test(

@@ -64,6 +64,8 @@ function showMessage(message: SwimMessage): string {
     case 'ack':
     case 'nack':
       return `${message.kind} ${message.seq}`;
+    case 'query':
+      return 'query';
     case 'update':
       return showUpdate(message.update);
     case 'mapping':

@@ -100,7 +100,7 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
     restartGraceMs: restartGraceMsOf(node),
     ...(isMetered(node.description.engineLabels) && { isMetered: true }),
     ...(levelOf(node.description) >= DATA_PROCESS_LEVEL && { hasDataProcess: true }),
-    ...(isLegacy(node) && { isLegacy: true }),
+    ...(isLegacy(node) ? { isLegacy: true } : { hasPairKeys: true }),
     ...(isUntrusted(node) && { isUntrusted: true }),
   };
   const kept = before !== undefined && same(before, entry) ? before : entry;

@@ -120,6 +120,8 @@ const nodeEntrySchema = z.object({
   hasDataProcess: z.boolean().exactOptional(),
   /** The node says that its release cannot sign its claims. This must relax only what protects that node itself. */
   isLegacy: z.literal(true).exactOptional(),
+  /** The opposite, which protects a node before enforcement starts. An older manager sets neither. */
+  hasPairKeys: z.boolean().exactOptional(),
   isUntrusted: z.boolean().exactOptional(),
 });
 

@@ -7,6 +7,7 @@ import {
   type NodeSpec,
 } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
+import { TRUST_LEVEL } from '../../../model/trust.js';
 import {
   hasUntrustedMark,
   isPlacedOn,
@@ -27,6 +28,7 @@ import {
 } from './decision.js';
 import { checkManagerLevel, clusterLevel } from './level.js';
 import { checkSpecSize } from './limits.js';
+import { renameNode } from './node-names.js';
 import { exhausted, precondition, refuse } from './refuse.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 
@@ -63,7 +65,9 @@ export function updateNode(state: ReadonlyState, command: CommandOf<'node_update
     'the description of the node is too large: use fewer or shorter labels',
   );
   checkRole(state, node, command.spec);
-  const after = { ...touched(state, node, command.atMs), spec: command.spec };
+  const updated = { ...touched(state, node, command.atMs), spec: command.spec };
+  // The new spec may approve a refused name.
+  const after = renameNode(state, updated, node.refusedHostname ?? node.description.hostname);
   if (clusterLevel(state) >= UNTRUSTED_LEVEL) checkUntrusted(state, node, after);
   return { id: node.id, changes: [change(state, 'node', node.id, after)] };
 }
@@ -150,11 +154,17 @@ function withObservation(
   observation: NodeObservation,
   atMs: number,
 ): StoreChange[] {
-  const differs = Object.entries(observation).some(
-    ([field, value]) => JSON.stringify(node[field as keyof NodeObject]) !== JSON.stringify(value),
+  let after = { ...touched(state, node, atMs), ...observation };
+  if (observation.description !== undefined && clusterLevel(state) >= TRUST_LEVEL) {
+    const description = { ...observation.description, hostname: node.description.hostname };
+    after = renameNode(state, { ...after, description }, observation.description.hostname);
+  }
+  const fields = [...Object.keys(observation), 'refusedHostname'] as (keyof NodeObject)[];
+  const differs = fields.some(
+    (field) => JSON.stringify(node[field]) !== JSON.stringify(after[field]),
   );
   if (!differs) return [];
-  return [change(state, 'node', node.id, { ...touched(state, node, atMs), ...observation })];
+  return [change(state, 'node', node.id, after)];
 }
 
 /** Records the certified role and the raft membership, which follow the role in the spec. */
@@ -257,11 +267,13 @@ function rememberRemoved(state: ReadonlyState, command: CommandOf<'node_remove'>
   const valid = removed
     .filter((one) => one.expiresAtMs > atMs)
     .sort((a, b) => a.expiresAtMs - b.expiresAtMs || (a.nodeId < b.nodeId ? -1 : 1));
+  const { hostname } = existing(state, 'node', nodeId).description;
+  const name = clusterLevel(state) >= TRUST_LEVEL && { hostname };
   const kept = new Set(valid.slice(-(REMOVED_NODES_MAX - 1)));
   return [
     ...removed
       .filter((one) => !kept.has(one))
       .map((one) => change(state, 'removed', one.nodeId, undefined)),
-    change(state, 'removed', nodeId, { nodeId, atMs, expiresAtMs }),
+    change(state, 'removed', nodeId, { nodeId, atMs, expiresAtMs, ...name }),
   ];
 }

@@ -62,6 +62,8 @@ export interface SecretRow extends SecretObject {
 /** A removed node; its certificate is no longer accepted. */
 export interface RemovedNode {
   readonly nodeId: NodeId;
+  /** Stored from feature level 11 on, so that no worker takes it. */
+  readonly hostname?: string;
   readonly atMs: number;
   /** Expiry of the certificate, after which the entry is dropped. */
   readonly expiresAtMs: number;

@@ -21,6 +21,8 @@ export interface PeerEntry {
   readonly address: string;
   /** Gossip considers the peer's agent running. Other peers keep their route and are not probed. */
   readonly isLive: boolean;
+  /** See `NodeEntry.hasPairKeys`. */
+  readonly hasPairKeys?: boolean;
 }
 
 /** The state that another process needs to take over a path. */

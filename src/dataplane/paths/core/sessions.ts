@@ -10,10 +10,11 @@
  * sets `acceptsChaCha`. Releases up to 0.6 ignore both flags, and keep using AES.
  *
  * Invariant: a node sends only under a key that the peer has confirmed. Until then it uses the *pair keys*, which both
- * nodes derive from the swarm's key ring alone, so no frame waits for the negotiation.
+ * nodes derive without any message, so no frame waits for the negotiation.
  */
 import { CIPHERS, type CipherName, type CipherSupport } from '../../core/encryption.js';
 import { SESSION_ECHO_BYTES, type SessionOffer } from '../wire/messages.js';
+import { KeyScopes } from './key-scopes.js';
 
 const ECHO_DIGITS = 2 * SESSION_ECHO_BYTES;
 
@@ -24,7 +25,7 @@ const ECHO_DIGITS = 2 * SESSION_ECHO_BYTES;
 export interface PeerSessions {
   /**
    * The random value (session) that we mix into our sending key, set once the peer has confirmed it by echoing it.
-   * While it is `undefined`, we encrypt with a fallback key that both nodes derive from the swarm's shared keys alone.
+   * While it is `undefined`, we encrypt with a fallback key that both nodes derive without any message.
    */
   readonly sending: string | undefined;
   /**
@@ -51,6 +52,7 @@ export class PathSessions {
    * our next message tells the peer that it may use them.
    */
   readonly onChange = new Set<(peer: string) => void>();
+  readonly scopes = new KeyScopes((peer) => this.#notify(peer));
   readonly own: string;
   /** The number of encryption threads that this node announces. */
   lanes = 1;
@@ -83,6 +85,7 @@ export class PathSessions {
     return {
       own: this.own,
       echo: this.of(peer).receiving?.slice(0, ECHO_DIGITS) ?? '0'.repeat(ECHO_DIGITS),
+      hasPrivateKeys: true,
       ...(this.lanes > 1 && { lanes: this.lanes }),
       ...(lacksAes && hasChaCha && { wantsChaCha: true }),
       ...(this.#acceptsChaCha(peer) && { acceptsChaCha: true }),
@@ -95,6 +98,7 @@ export class PathSessions {
    */
   accept(peer: string, offer: SessionOffer | undefined): void {
     const isEchoed = offer !== undefined && this.own.slice(0, ECHO_DIGITS) === offer.echo;
+    this.scopes.onProbe(peer, offer?.hasPrivateKeys === true, isEchoed);
     const next: PeerSessions = {
       sending: isEchoed ? this.own : undefined,
       receiving: offer?.own,
@@ -106,7 +110,7 @@ export class PathSessions {
     if (FIELDS.every((field) => next[field] === previous[field])) return;
     if (offer === undefined) this.#peers.delete(peer);
     else this.#peers.set(peer, next);
-    for (const listener of this.onChange) listener(peer);
+    this.#notify(peer);
   }
 
   /**
@@ -120,6 +124,10 @@ export class PathSessions {
       ...(lanes !== undefined && { lanes }),
       ...(wantsChaCha && { wantsChaCha }),
     });
+  }
+
+  #notify(peer: string): void {
+    for (const listener of this.onChange) listener(peer);
   }
 
   #acceptsChaCha(peer: string): boolean {

@@ -12,6 +12,7 @@ import {
   type WindowedKey,
 } from '../../io/index.js';
 import type { EnvelopeCipher } from '../core/carrier.js';
+import type { KeyScope } from '../core/key-scopes.js';
 import { PathSessions } from '../core/sessions.js';
 import {
   ENVELOPE_HEADER_BYTES,
@@ -44,6 +45,7 @@ export interface PeerMarks {
   readonly session?: string | undefined;
   readonly lanes?: number | undefined;
   readonly wantsChaCha?: boolean | undefined;
+  readonly scope?: KeyScope | undefined;
 }
 
 export function nodeTag(id: string): number {
@@ -96,9 +98,21 @@ export class RingCipher implements EnvelopeCipher {
     if (this.keys instanceof NativeKeys) this.keys.suspend();
   }
 
-  addPeer(id: string, publicKey: Uint8Array): void {
+  addPeer(id: string, publicKey: Uint8Array, hasPairKeys = false): void {
     const known = this.#peers.get(id);
-    if (known !== undefined && Buffer.compare(known.publicKey, publicKey) === 0) return;
+    if (known === undefined || Buffer.compare(known.publicKey, publicKey) !== 0)
+      this.#replacePeer(id, publicKey);
+    this.sessions.scopes.setPeer(id, hasPairKeys);
+  }
+
+  /** Returns the secret that only this node and the peer have; `undefined` without a valid public key. */
+  pairSecret(id: string): Buffer | undefined {
+    const peer = this.#peers.get(id);
+    if (peer !== undefined) peer.pairSecret ??= this.#agree(peer.publicKey);
+    return peer?.pairSecret;
+  }
+
+  #replacePeer(id: string, publicKey: Uint8Array): void {
     this.removePeer(id);
     const tag = nodeTag(id);
     const free = this.#idsByIndex.indexOf(undefined);
@@ -116,6 +130,7 @@ export class RingCipher implements EnvelopeCipher {
     this.#idsByIndex[peer.index / 2] = undefined;
     this.#idsByTag.delete(peer.tag);
     this.#peers.delete(id);
+    this.sessions.scopes.removePeer(id);
     this.sessions.accept(id, undefined);
   }
 
@@ -126,14 +141,16 @@ export class RingCipher implements EnvelopeCipher {
       session: this.sessions.of(peer).receiving,
       lanes: this.sessions.of(peer).lanes,
       wantsChaCha: this.sessions.of(peer).wantsChaCha,
+      scope: this.sessions.scopes.of(peer),
     }));
   }
 
   setReplayMarks(all: readonly PeerMarks[]): void {
-    for (const { peer: id, marks, session, lanes, wantsChaCha } of all) {
+    for (const { peer: id, marks, session, lanes, wantsChaCha, scope } of all) {
       const peer = this.#peers.get(id);
       if (peer === undefined) continue;
       if (session !== undefined) this.sessions.restore(id, session, lanes, wantsChaCha);
+      this.sessions.scopes.restore(id, scope);
       if (peer.hasKeys) applyReplayMarks(this.#receiveKeys(peer.index), marks);
       else peer.marks = marks;
     }
@@ -179,8 +196,8 @@ export class RingCipher implements EnvelopeCipher {
   }
 
   #derive(id: string, peer: Peer): boolean {
-    peer.pairSecret ??= this.#agree(peer.publicKey);
-    const { pairSecret, index, marks } = peer;
+    const pairSecret = this.pairSecret(id);
+    const { index, marks } = peer;
     if (pairSecret === undefined) return false;
     const ring = this.#ring.map(({ secret }) => ({ secret: Buffer.concat([secret, pairSecret]) }));
     const keys = deriveEncryptionKeys(ring, this.#self, id, LABEL);

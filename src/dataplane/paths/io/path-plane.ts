@@ -119,7 +119,8 @@ export class PathPlane {
       detectCipherSupport(),
     );
     const { sessions } = this.cipher;
-    this.vtepKeys = new VtepKeys(lanes, sessions);
+    this.vtepKeys = new VtepKeys(lanes, this.cipher);
+    sessions.scopes.advance(nowMs());
     sessions.onChange.add((peer) =>
       emit({ kind: 'session', peer, lanes: sessions.of(peer).lanes ?? 1 }),
     );
@@ -184,7 +185,8 @@ export class PathPlane {
         this.cipher.removePeer(id);
         this.#reportedPeers.delete(id);
       }
-      for (const { id, publicKey } of command.set) this.cipher.addPeer(id, publicKey);
+      for (const { id, publicKey, hasPairKeys } of command.set)
+        this.cipher.addPeer(id, publicKey, hasPairKeys);
     } else if (command.kind === 'local') this.#steering.setUplinks(command.local.uplinks);
     else if (command.kind === 'host-changed') {
       this.#steering.refresh();
@@ -257,10 +259,12 @@ export class PathPlane {
   }
 
   tick(): void {
+    const atMs = nowMs();
+    this.cipher.sessions.scopes.advance(atMs);
     const endpoints = this.#gso?.takeBatched();
     if (endpoints?.length) this.#carrier.step({ kind: 'batched', endpoints }, nowMs());
     const deadlineMs = this.#carrier.nextDeadlineMs();
-    if (deadlineMs !== undefined && deadlineMs <= nowMs())
+    if (deadlineMs !== undefined && deadlineMs <= atMs)
       this.#carrier.step({ kind: 'timeout' }, nowMs());
     this.#flushTcp();
   }

@@ -1,11 +1,17 @@
 import { MultiMap } from '../../../base/collections.js';
-import { deriveSessionKey, type EncryptionKeys, type PacketIo } from '../../io/index.js';
+import {
+  derivePrivateKey,
+  deriveSessionKey,
+  type EncryptionKeys,
+  type PacketIo,
+} from '../../io/index.js';
 import type { PathSessions } from '../core/sessions.js';
+import type { RingCipher } from './cipher.js';
 
 export interface PeerKeysUpdate {
   readonly index: number;
   readonly peer: string;
-  /** The pair keys. `undefined`: delete the keys. */
+  /** The keys that follow from the ring alone. `undefined`: delete the keys. */
   readonly keys: EncryptionKeys | undefined;
 }
 
@@ -13,10 +19,13 @@ export interface PeerKeysUpdate {
 export class VtepKeys {
   readonly #io: Pick<PacketIo, 'setKeys'>;
   readonly #sessions: PathSessions;
+  readonly #secrets: Pick<RingCipher, 'pairSecret'>;
   readonly #byIndex = new Map<number, PeerKeysUpdate>();
   readonly #byPeer = new MultiMap<string, PeerKeysUpdate>();
 
-  constructor(io: Pick<PacketIo, 'setKeys'>, sessions: PathSessions) {
+  constructor(io: Pick<PacketIo, 'setKeys'>, cipher: Pick<RingCipher, 'sessions' | 'pairSecret'>) {
+    const { sessions } = cipher;
+    this.#secrets = cipher;
     this.#io = io;
     this.#sessions = sessions;
     sessions.onChange.add((peer) => {
@@ -36,7 +45,22 @@ export class VtepKeys {
     }
   }
 
-  #install({ index, peer, keys }: PeerKeysUpdate): void {
+  /** A peer whose public key is unknown gets no keys, rather than the shared ones. */
+  #pairKeys(peer: string, shared: EncryptionKeys): EncryptionKeys | undefined {
+    const secret = this.#secrets.pairSecret(peer);
+    if (secret === undefined) return undefined;
+    const { sendsPrivate, acceptsShared } = this.#sessions.scopes.of(peer);
+    return {
+      encrypt: sendsPrivate ? derivePrivateKey(shared.encrypt, secret) : shared.encrypt,
+      decrypt: [
+        ...shared.decrypt.map((key) => derivePrivateKey(key, secret)),
+        ...(acceptsShared ? shared.decrypt : []),
+      ],
+    };
+  }
+
+  #install({ index, peer, keys: shared }: PeerKeysUpdate): void {
+    const keys = shared && this.#pairKeys(peer, shared);
     const { sending, receiving } = this.#sessions.of(peer);
     const cipher = this.#sessions.sendCipher(peer);
     const accepted = this.#sessions.receiveCiphers(peer);

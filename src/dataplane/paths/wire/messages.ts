@@ -22,6 +22,8 @@ export interface SessionOffer {
   readonly wantsChaCha?: true;
   /** The sender decrypts ChaCha20-Poly1305 under the session that it echoes. */
   readonly acceptsChaCha?: true;
+  /** The sender decrypts encrypted networks under keys that only the two nodes have (ADR 101). */
+  readonly hasPrivateKeys?: true;
 }
 
 export const SESSION_BYTES = 16;
@@ -104,7 +106,7 @@ const FLAG = {
   acceptsChaCha: 128,
 };
 /** A second byte of flags may follow the fields of the first. Padding is zero, and so reads as no flags. */
-const MORE_FLAGS = { uplinkCheck: 1, uplink: 2 };
+const MORE_FLAGS = { uplinkCheck: 1, uplink: 2, privateKeys: 4 };
 
 /** @param paddedBytes Smallest size of a probe. */
 export function encodePathMessage(message: PathMessage, paddedBytes = 0): Buffer {
@@ -208,14 +210,16 @@ function writeProbe(writer: ByteWriter, probe: PathProbe): void {
   if (probe.session) writer.bytes(Buffer.from(probe.session.own + probe.session.echo, 'hex'));
   if (probe.session?.lanes) writer.u8(probe.session.lanes);
   const more =
-    (probe.isUplinkCheck ? MORE_FLAGS.uplinkCheck : 0) | (probe.uplink ? MORE_FLAGS.uplink : 0);
+    (probe.isUplinkCheck ? MORE_FLAGS.uplinkCheck : 0) |
+    (probe.uplink ? MORE_FLAGS.uplink : 0) |
+    (probe.session?.hasPrivateKeys ? MORE_FLAGS.privateKeys : 0);
   if (more !== 0) writer.u8(more);
   if (probe.uplink) writeUplink(writer, probe.uplink);
 }
 
 function readProbe(reader: ByteReader, kind: PathProbe['kind']): PathProbe {
   const flags = reader.u8();
-  return {
+  const probe: PathProbe = {
     kind,
     isVxlan: (flags & FLAG.vxlan) !== 0,
     isSearching: (flags & FLAG.searching) !== 0,
@@ -235,15 +239,17 @@ function readProbe(reader: ByteReader, kind: PathProbe['kind']): PathProbe {
         ...((flags & FLAG.acceptsChaCha) !== 0 && { acceptsChaCha: true }),
       },
     }),
-    ...readMoreFields(reader),
   };
+  return { ...probe, ...readMoreFields(reader, probe) };
 }
 
-function readMoreFields(reader: ByteReader): Partial<PathProbe> {
+function readMoreFields(reader: ByteReader, { session }: PathProbe): Partial<PathProbe> {
   const flags = reader.remaining > 0 ? reader.u8() : 0;
   return {
     ...((flags & MORE_FLAGS.uplinkCheck) !== 0 && { isUplinkCheck: true }),
     ...((flags & MORE_FLAGS.uplink) !== 0 && { uplink: readUplink(reader) }),
+    ...((flags & MORE_FLAGS.privateKeys) !== 0 &&
+      session && { session: { ...session, hasPrivateKeys: true } }),
   };
 }
 

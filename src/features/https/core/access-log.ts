@@ -97,7 +97,12 @@ const isShort = (value: unknown): value is string =>
  */
 export function findLoggedRoute(
   sites: ReadonlyMap<string, ServedSite<unknown>>,
-  { host, path, status, isTls }: LoggedRequest,
+  {
+    host,
+    path,
+    status,
+    isTls,
+  }: Pick<LoggedRequest, 'host' | 'path' | 'isTls'> & Partial<LoggedRequest>,
 ): HttpRoute | undefined {
   const site = sites.get(host) ?? sites.get(`*${host.slice(host.indexOf('.'))}`);
   if (status === 308 && !isTls && site?.certificate !== undefined) return undefined;

@@ -1,9 +1,7 @@
-import { REPLAYED_REQUESTS } from '../wire/replay.js';
+import { REPLAYABLE, REPLAYED_REQUESTS } from '../wire/replay.js';
 import type { LoggedRequest } from './access-log.js';
 
 const KEPT_MS = 60_000;
-/** The access log truncates a path at 260 characters, and a truncated path names another resource. */
-const REPLAYABLE = { path: /^\/[!-~]{0,258}$/, host: /^[\w.-]{1,253}$/ };
 
 /** Remembers a service's latest failed requests that are safe to repeat (RFC 9110 §9.2.1). */
 export class FailedRequests {

@@ -4,9 +4,11 @@ import { entryOf } from '../../../base/collections.js';
 import { coalesce } from '../../../base/io/coalesce.js';
 import { Prng } from '../../../base/prng.js';
 import type { ManagerParts, OwnClock } from '../../../control/index.js';
-import { clusterLevel } from '../../../control/store/index.js';
+import { clusterLevel, ONLY_ROW } from '../../../control/store/index.js';
 import { isProxy } from '../../../model/https/http-routes.js';
 import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.js';
+import { isLegacy } from '../../../model/trust.js';
+import { isUntrusted } from '../../../model/untrusted.js';
 import {
   HOLD_LEVEL,
   hasHostName,
@@ -18,12 +20,14 @@ import {
 import type { TrafficFinding } from '../../../model/updates/verdict.js';
 import { sumAfter } from '../core/error-shares.js';
 import { listServiceTasks } from '../core/managed-proxy.js';
+import { findSoleAccuser, type NodeCounts, SecondOpinion } from '../core/second-opinion.js';
 import { VersionComparison } from '../core/version-comparison.js';
 import {
   canCarryTrial,
   listVersionTasks,
   planReplay,
   supportsTrial,
+  type VersionTasks,
 } from '../core/version-tasks.js';
 import {
   type ErrorCounts,
@@ -31,7 +35,7 @@ import {
   WATCHED_UPDATES_MAX,
   type WatchedUpdate,
 } from '../wire/error-counts.js';
-import type { ReplayFailures, ReplayRequest } from '../wire/replay.js';
+import type { FailedRequest, ReplayFailures, ReplayRequest } from '../wire/replay.js';
 
 /** A large swarm is asked less often, so that the leader sends at most 200 requests a second. */
 const ROUND_MS_PER_NODE = 5;
@@ -40,9 +44,9 @@ const ROUND_MS_PER_NODE = 5;
 export interface ProxyNodes {
   countErrors(nodeId: string, updates: readonly WatchedUpdate[]): Promise<readonly ErrorCounts[]>;
   replay(nodeId: string, request: ReplayRequest): Promise<ReplayFailures | undefined>;
+  /** Returns the requests that `replay` would repeat. */
+  listFailed(nodeId: string, request: ReplayRequest): Promise<FailedRequest[] | undefined>;
 }
-
-type NodeCounts = ErrorCounts & { readonly nodeId: string };
 
 function isWatched(service: ServiceObject | undefined): boolean {
   const state = service?.updateStatus?.state;
@@ -71,6 +75,7 @@ export class UpdateWatch {
   readonly #answers: NodeCounts[] = [];
   /** The key is the name of an update. */
   readonly #comparisons = new Map<string, VersionComparison>();
+  readonly #opinions = new WeakMap<VersionComparison, SecondOpinion>();
   readonly #prng = new Prng(randomInt(2 ** 32));
   #checkedTerm: number | undefined;
   readonly #run = coalesce(
@@ -151,7 +156,9 @@ export class UpdateWatch {
     if (this.#asked.has(nodeId)) return;
     this.#asked.add(nodeId);
     const counts = await this.#proxies.countErrors(nodeId, updates);
-    this.#answers.push(...counts.map((one) => ({ ...one, nodeId })));
+    // A node must not appear as several.
+    const unique = new Map(counts.map((one) => [one.update, { ...one, nodeId }]));
+    this.#answers.push(...unique.values());
     this.#asked.delete(nodeId);
   }
 
@@ -183,11 +190,53 @@ export class UpdateWatch {
       // A swarm that is not fully upgraded keeps the protection that it had.
       prefersRollback: !isSupported || service.spec.update?.failureAction === 'rollback',
     };
-    const decision = comparison.step(seen, nowMs);
+    const opinion = entryOf(this.#opinions, comparison, () => new SecondOpinion());
+    let decision = comparison.step(seen, nowMs);
+    if (decision.action === 'rollback' && !this.#corroborate(service, tasks, counts, opinion))
+      decision = { action: 'hold', cause: 'unconfirmed' };
     if (canHold || decision.action !== 'hold') this.#report(service, decision);
     const onReplayed = comparison.takeReplay(nowMs);
     if (onReplayed)
       void this.#replay(planReplay(service, tasks, this.#prng), counts).then(onReplayed);
+  }
+
+  /** Returns whether a rollback rests on more than one worker's word. If not, asks another proxy. */
+  #corroborate(
+    service: ServiceObject,
+    tasks: VersionTasks,
+    counts: readonly NodeCounts[],
+    opinion: SecondOpinion,
+  ): boolean {
+    const { state } = this.#group.replica;
+    if (opinion.isConfirmed || !state.row('cluster', ONLY_ROW)?.enforcesTrust) return true;
+    const runners = new Set<string | undefined>(
+      [...tasks.old, ...tasks.new].map(({ nodeId }) => nodeId),
+    );
+    const isBelieved = (id: string) =>
+      runners.has(id) || state.row('node', id)?.spec.role === 'manager';
+    const accuser = findSoleAccuser(counts, isBelieved);
+    if (accuser === undefined) return true;
+    const others = state
+      .pick('node', [...this.#listProxyNodes()])
+      .filter((node) => node.id !== accuser && node.state !== 'down' && !isLegacy(node))
+      .filter((node) => isBelieved(node.id) || !isUntrusted(node))
+      .map(({ id }) => id);
+    const witness = this.#prng.shuffle(others).find(isBelieved) ?? others[0];
+    // The only proxy decides what all of the site's clients get anyway.
+    if (witness === undefined) return true;
+    const request = planReplay(service, tasks, this.#prng);
+    const onReplayed = request && opinion.takeReplay(performance.now());
+    if (request && onReplayed)
+      void this.#proxies.listFailed(accuser, request).then(async (requests) => {
+        const failures = await this.#proxies.replay(
+          witness,
+          requests?.length ? { ...request, requests } : request,
+        );
+        // Without an old task, both results are those of the new one.
+        onReplayed(failures && tasks.old.length === 0 ? { ...failures, old: 0 } : failures);
+        if (opinion.isContradicted) this.#group.rejectedClaims.emit('error_counts', accuser);
+      });
+    return false;
   }
 
   #report({ id, spec, specVersion, updateStatus }: ServiceObject, finding: TrafficFinding): void {

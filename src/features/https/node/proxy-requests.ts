@@ -31,7 +31,7 @@ import { RequestCounter } from '../core/request-counter.js';
 import { listServedSites, type ServedSite } from '../core/served-sites.js';
 import { VisitorOutcomes } from '../core/visitor-outcomes.js';
 import type { ErrorCounts, WatchedUpdate } from '../wire/error-counts.js';
-import type { ReplayFailures, ReplayRequest } from '../wire/replay.js';
+import type { FailedRequest, ReplayFailures, ReplayRequest } from '../wire/replay.js';
 import { replayRequests } from './replay.js';
 
 /** The kernel keeps some thousand entries for a busy agent, as far as `net.core.rmem_max` allows. */
@@ -141,10 +141,15 @@ export class ProxyRequests {
     return updates.flatMap((one) => this.counters.get(one.service)?.countErrors(one, nowMs) ?? []);
   }
 
+  listFailed(service: string): FailedRequest[] {
+    const failed = this.counters.get(service)?.replayable.list(performance.now()) ?? [];
+    return failed.map(({ host, path, isTls, client }) => ({ host, path, isTls, client }));
+  }
+
   /** Resolves to `undefined` if no failed request of the service can be replayed. */
   async replay(targets: ReplayRequest): Promise<ReplayFailures | undefined> {
     const [proxy] = this.#tasks.values();
-    const failed = this.counters.get(targets.service)?.replayable.list(performance.now()) ?? [];
+    const failed = targets.requests ?? this.listFailed(targets.service);
     const requests = failed.flatMap((request) => {
       const route = findLoggedRoute(this.#listSites(), request);
       return route?.serviceName === targets.service && route.protocol !== 'h2c'

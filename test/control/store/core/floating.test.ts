@@ -1,5 +1,6 @@
 import t from 'tap';
 import { projectShared } from '../../../../src/control/dispatch/core/assignments.js';
+import { refuseFloatingClaim } from '../../../../src/control/manager/claimed-addresses.js';
 import type { CommandBody } from '../../../../src/control/store/core/command.js';
 import { clusterOf } from '../../../../src/control/store/core/decision.js';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
@@ -79,4 +80,18 @@ t.test('older nodes get a shoal.bind that keeps the ports closed', async (t) => 
     services: bench.state.rows('service'),
   });
   t.equal(services.get(serviceId(1))?.labels['shoal.bind'], '192.0.2.10,2001:db8::10');
+});
+
+t.test('a worker moves to a floating address only if it connects from there', async (t) => {
+  const bench = benchAt(7);
+  bench.do(create(1, at('2001:db8::10')));
+  bench.do({ kind: 'node_create', node: node(nodeId(1)) });
+  const own = { address: '127.0.0.1', dataPathAddress: '127.0.0.1' };
+  for (const field of Object.keys(own)) {
+    const check = (claimed: string, from: string) =>
+      refuseFloatingClaim(bench.state, nodeId(1), { ...own, [field]: claimed }, from);
+    t.strictSame(check('2001:DB8:0::10', own.address), own);
+    t.equal(check('2001:db8::10', '2001:db8::10'), undefined);
+    t.equal(check('2001:db8::11', own.address), undefined);
+  }
 });

@@ -233,6 +233,11 @@ const silentNodes: Rule = (context) => {
   }));
 };
 
+const refusedHostnames: Rule = ({ nodes }) =>
+  nodes
+    .filter(({ refusedHostname }) => refusedHostname !== undefined)
+    .map((node) => ({ ...createSwarmProblem('hostname_refused', node), nodes: [node] }));
+
 const staleAnswer: Rule = ({ staleMs, self }) => {
   if (staleMs === undefined || self.report?.cutOff) return [];
   const since = { ageMs: staleMs, isFirstSeen: true };
@@ -248,6 +253,7 @@ export const NODE_RULES: Rules = {
   partition: partitions,
   node_unreachable: unreachableNodes,
   agent_down: lostAgents,
+  hostname_refused: refusedHostnames,
   records_stale: staleRecords,
   node_silent: silentNodes,
   stale_answer: staleAnswer,

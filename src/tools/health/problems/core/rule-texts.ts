@@ -287,6 +287,10 @@ export const createSwarmProblem = defineProblems({
     ],
     remedy: `run 'systemctl restart shoal' on ${node.name}, and 'shoal doctor' there if that fails`,
   }),
+  hostname_refused: ({ id, name, refusedHostname }: NodeFacts) => ({
+    text: `${name} reports the hostname ${refusedHostname}, which is or was another node's, so it keeps its old name`,
+    remedy: `if you renamed the host, approve that with 'shoal node update --label-add shoal.hostname=NAME ${id}'; otherwise it may be compromised, so remove it from the swarm`,
+  }),
   records_stale: ({ self, hubs }: { self: NodeFacts; hubs: Nodes }) => ({
     text: `${self.name} has no working gossip connection to ${listNodes(hubs)}, so its endpoint records may be out of date`,
     evidence: [

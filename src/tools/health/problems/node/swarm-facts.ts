@@ -177,6 +177,7 @@ function describeNode(
       ? (stored?.state ?? state)
       : (STATES[member ?? (isStarting ? 'suspect' : 'dead')] ?? state),
     ...(uplinks.length > 0 && { uplinks }),
+    refusedHostname: stored?.refusedHostname,
     hasLeft: stored ? stored.stateMessage === NODE_LEFT_MESSAGE : member === 'left',
     isUnreachableManager: stored?.manager?.reachability === 'unreachable',
     isPromotionPending: role === 'manager' && stored !== undefined && stored.manager === undefined,
