@@ -19,7 +19,8 @@ const skip = skipUnless(
   'mosquitto_pub',
   'mosquitto_sub',
 );
-const options = { skip, timeout: 1_200_000 };
+/** tap modifies the options of a test, so each needs its own. */
+const options = () => ({ skip, timeout: 1_200_000 });
 
 const SITES: Record<string, SiteOptions> = {
   'behind NAT': {},
@@ -32,7 +33,7 @@ const SITES: Record<string, SiteOptions> = {
 };
 
 for (const [name, plan] of Object.entries(SITES))
-  t.test(`each cut of each uplink, ${name}`, options, async (t) => {
+  t.test(`each cut of each uplink, ${name}`, options(), async (t) => {
     const site = await DualUplinkSite.build(t, plan);
     await site.formSwarm();
     await site.untilOn('eth0');
@@ -51,8 +52,16 @@ for (const [name, plan] of Object.entries(SITES))
       }
   });
 
-t.test('a node joins while its fibre is dead', options, async (t) => {
+t.test('a node joins while its fibre is dead', options(), async (t) => {
   const site = await DualUplinkSite.build(t);
+  await site.startAgent('shop');
+  const refused = {
+    ListenAddr: '0.0.0.0',
+    RemoteAddrs: [site.lab.address('cloud')],
+    JoinToken: 'x',
+  };
+  await t.rejects(site.lab.call('shop', 'POST', '/swarm/join', refused), /token/);
+  t.equal(await site.lab.on('shop', 'sysctl', '-n', 'net.ipv4.conf.wwan0.rp_filter'), '1');
   const repair = await site.cut('eth0', 'silent drop');
   await site.formSwarm();
   const traffic = await startUplinkTraffic(t, site);
@@ -62,7 +71,7 @@ t.test('a node joins while its fibre is dead', options, async (t) => {
   t.equal(traffic.countMqttSessions(), 2);
 });
 
-t.test('a node fails over where UDP is blocked', options, async (t) => {
+t.test('a node fails over where UDP is blocked', options(), async (t) => {
   const site = await DualUplinkSite.build(t);
   for (const router of ['fibre', 'lte'])
     await site.lab.nft(
@@ -80,7 +89,7 @@ t.test('a node fails over where UDP is blocked', options, async (t) => {
   t.equal(traffic.countMqttSessions(), 2);
 });
 
-t.test('the example', { ...options, skip: skip || skipUnless('engine') }, async (t) => {
+t.test('the example', { ...options(), skip: skip || skipUnless('engine') }, async (t) => {
   const example = join(packageRoot(), 'examples/dual-uplink');
   const site = await DualUplinkSite.build(t, {
     nodes: { shop: ['--config', join(example, 'agent.json')] },

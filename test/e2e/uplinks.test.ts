@@ -5,6 +5,7 @@ import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { DualUplinkSite } from './support/dual-uplink.js';
 import { shoalArgv } from './support/lab.js';
+import { run } from './support/process.js';
 import { startUplinkTraffic } from './support/uplink-traffic.js';
 
 const skip = skipUnless(
@@ -33,6 +34,19 @@ t.test('a site with two uplinks', { skip, timeout: 900_000 }, async (t) => {
   await site.formSwarm();
   await site.untilOn('eth0');
   const traffic = await startUplinkTraffic(t, site);
+
+  await lab.nft(
+    'shop',
+    'table ip seen { chain in { type filter hook input priority 0; icmp type echo-request counter; }; }',
+  );
+  await lab.ip('lte', 'address add 192.168.1.77/32 dev lo');
+  for (const source of ['192.168.1.77', '100.64.0.254'])
+    await run(lab.argvOn('lte', ['ping', '-c1', '-W1', '-I', source, '100.64.0.1']));
+  t.match(
+    await lab.nft('shop', 'list table ip seen'),
+    'packets 1 ',
+    'a spoofed source is still dropped',
+  );
 
   const repairStandby = await site.cut('wwan0', 'removed route');
   await untilProblem('uplink_down', /standby uplink wwan0 of shop has no default route/);

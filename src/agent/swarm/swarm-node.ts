@@ -119,6 +119,7 @@ export class SwarmNode implements OwnNode {
         names: config.uplinks,
         isMetered: config.linkProfile === 'wan',
         gossipPort: config.gossipPort,
+        dataDir: config.dataDir,
         log,
         managers: () =>
           'remotes' in this.#phase ? this.#phase.remotes : (this.active?.session.managers() ?? []),
@@ -343,7 +344,6 @@ export class SwarmNode implements OwnNode {
     const addresses = resolveAddresses(request, hostAddresses(), this.#options.config.uplinks);
     const cancel = new AbortController();
     this.#phase = { kind: 'pending', cancel, remotes };
-    this.#uplinks?.search();
     this.#joinReason = `connecting to ${remotes.map(formatHostPort).join(', ')}`;
     const attempt = this.#operations.run(() => this.#join(request, remotes, addresses, cancel));
     // After the timeout the caller no longer sees the result.
@@ -494,6 +494,7 @@ export class SwarmNode implements OwnNode {
     try {
       await this.#local.forget();
       this.#clones.trust();
+      await this.#uplinks?.beforeJoin();
       const { identity, managers } = await joinSwarm({
         token: request.joinToken,
         remotes: [...remotes],
@@ -523,7 +524,10 @@ export class SwarmNode implements OwnNode {
       // `leave` may have reset the phase during the awaits.
       if (this.#phase.kind === 'pending' && this.#phase.cancel === cancel)
         this.#phase = { kind: 'inactive' };
-      if (this.#phase.kind !== 'active') await this.#forget();
+      if (this.#phase.kind !== 'active') {
+        await this.#forget();
+        await this.#uplinks?.afterFailedJoin();
+      }
       throw error;
     }
   }

@@ -3,6 +3,7 @@ import { Emitter } from '../../base/emitter.js';
 import type { HostPort } from '../../base/host-port.js';
 import { recheck, setSourceChooser } from '../../base/io/peer-sockets.js';
 import type { Logger } from '../../base/logger.js';
+import { acceptUplinkReplies, HostState } from '../../dataplane/host/index.js';
 import { UplinkRouting, watchNetwork } from '../../dataplane/io/index.js';
 import { EnvelopeSockets } from '../../dataplane/paths/index.js';
 import type { DatagramSender } from '../../gossip/index.js';
@@ -19,6 +20,7 @@ export interface NodeUplinksOptions {
   readonly names: readonly string[];
   readonly isMetered: boolean;
   readonly gossipPort: number;
+  readonly dataDir: string;
   readonly log: Logger;
   /** Empty while the node is in no swarm. */
   managers(): readonly HostPort[];
@@ -85,6 +87,17 @@ export class NodeUplinks implements DatagramSender {
     this.#startFallback(0);
   }
 
+  /** Prepares the host in place of the data process, which starts only after the join and then inherits the items. */
+  async beforeJoin(): Promise<void> {
+    await this.#acceptReplies(this.#options.names);
+    this.search();
+  }
+
+  async afterFailedJoin(): Promise<void> {
+    this.#stopFallback();
+    await this.#acceptReplies([]);
+  }
+
   /** Takes a report of the data process. One that an earlier agent has configured with other uplinks is ignored. */
   follow(report: UplinkReport | undefined): void {
     const names = report?.uplinks.map(({ name }) => name);
@@ -101,6 +114,12 @@ export class NodeUplinks implements DatagramSender {
     this.#unwatch();
     this.#datagrams.close();
     this.#routing.close();
+  }
+
+  async #acceptReplies(names: readonly string[]): Promise<void> {
+    const host = new HostState(this.#options.dataDir, this.#options.log);
+    await acceptUplinkReplies(host, names);
+    await host.close(false);
   }
 
   #set(report: UplinkReport): void {

@@ -99,6 +99,8 @@ export class PathPlane {
   readonly #reports = new ReportFilter();
   readonly #reportedPeers = new Set<string>();
   #tcpBytes = 0;
+  /** Not reported before the start, because `restore` may be about to select another uplink. */
+  #uplinks: UplinkReport | undefined;
   #isStarted = false;
 
   constructor(
@@ -154,7 +156,10 @@ export class PathPlane {
         },
       },
       report: (path) => this.#report(path),
-      reportUplinks: (report) => emit({ kind: 'uplinks', report }),
+      reportUplinks: (report) => {
+        this.#uplinks = report;
+        if (this.#isStarted) emit({ kind: 'uplinks', report });
+      },
       onControl: (peer, body) => emit({ kind: 'control', peer, bytes: new Uint8Array(body) }),
       raiseCounters: () => emit({ kind: 'raise-counters' }),
     });
@@ -176,6 +181,7 @@ export class PathPlane {
    */
   start(): void {
     this.#isStarted = true;
+    if (this.#uplinks !== undefined) this.#emit({ kind: 'uplinks', report: this.#uplinks });
   }
 
   /** Call it only between two batches. The probes that it makes due leave with the next `tick`. */
