@@ -15,6 +15,7 @@ export {
   saveIdentity,
 } from './identity/index.js';
 export { foldersSetAside, forgetSwarm, hasStore, setStoreAside } from './manager/forget.js';
+export { digestEndpoint } from './manager/grant-issuer.js';
 export { Manager } from './manager/manager.js';
 export * from './manager/manager-disk.js';
 export type { ManagerHooks } from './manager/manager-feature.js';

@@ -100,6 +100,7 @@ export class NodeNetwork {
       listeners: options.listeners,
       hasAgent: options.hasAgent,
       onChange: () => this.routes.onAddressesChanged(),
+      onRejected: (...claim) => options.notify('claimRejected', ...claim),
       findIngress: () => rows.of('links').get(this.links.findOnHost(INGRESS_IFNAME) ?? ''),
     });
     this.revocations = new Revocations(rows, (id, connections) => {

@@ -1,4 +1,5 @@
 /** The state of the data process: tables of rows, each of which is JSON. */
+
 import { entryOf, setOrDelete } from '../base/collections.js';
 import type { NamespaceReach, UdpServer } from '../dataplane/host/index.js';
 import type { NamedEndpoint, NamedService } from '../dataplane/names/index.js';
@@ -11,6 +12,7 @@ import type {
 } from '../dataplane/overlay/index.js';
 import type { Detour, LocalNode, PeerEntry, SavedPaths } from '../dataplane/paths/index.js';
 import type { HostModePort, IngressEndpoint, PortStats } from '../dataplane/services/index.js';
+import type { AddressGrants } from '../features/floating/core/address-grants.js';
 import type { Guest, GuestLinks } from '../features/guests/model/guest.js';
 import type { GatewayRow, RouteClientRow, RoutedNetworkRow } from '../features/routes/core/rows.js';
 import type { SavedChoices } from '../features/routes/core/selector.js';
@@ -92,7 +94,11 @@ interface AgentRowTypes extends TableRowTypes {
   /** The key is the task id. */
   udpServers: UdpServer;
   /** `ofNodes` has the floating addresses with which nodes have registered as their own. */
-  floating: { readonly isDrained: boolean; readonly ofNodes: readonly string[] };
+  floating: {
+    readonly isDrained: boolean;
+    readonly ofNodes: readonly string[];
+    readonly grants?: AddressGrants;
+  };
   /** Masquerading does not give these ports to tasks. */
   reservedPorts: { readonly tcp: readonly number[]; readonly udp: readonly number[] };
   /** The key is `VNI MAC`, as in `fdb`. */

@@ -13,6 +13,7 @@ import type { Roster } from './core/hearsay.js';
 import type { LinkFailure } from './core/link-failures.js';
 import { type MeteredLinks, meteredMembers } from './core/metered.js';
 import type { GossipRoute } from './core/reachability.js';
+import type { RecordAuthenticator } from './core/record-table.js';
 import type { ExpectedMember } from './core/restarts.js';
 import type { Hub } from './io/connections.js';
 import { type GossipMember, type GossipMemberChange, MemberList } from './io/member-list.js';
@@ -32,6 +33,7 @@ export type { Roster } from './core/hearsay.js';
 export type { RoundResult } from './core/rounds.js';
 export type { GossipMember, GossipMemberChange } from './io/member-list.js';
 export type { Records, RecordVersion, RoundChannel } from './io/record-plane.js';
+export type { RecordAuthenticator };
 
 export interface GossipConfig extends Pick<RecordPlaneConfig, 'self' | 'seed' | 'log'> {
   /** `0.0.0.0`, `::` (IPv4 and IPv6), or an address of this host. */
@@ -178,6 +180,11 @@ export class Gossip {
   /** Sets what the managers say about the other members. SWIM checks packets and claims against it. */
   setRoster(roster: Roster): void {
     this.#swim.input({ kind: 'roster', roster });
+  }
+
+  /** Seals this node's records, and verifies those of others. Call it again when a result of `isRequired` changes. */
+  setAuthenticator(authenticator: RecordAuthenticator | undefined): void {
+    this.#plane.setAuthenticator(authenticator);
   }
 
   /** Sets the members that count as `restarting`, not `dead`, while their host outlives their process. */

@@ -15,6 +15,8 @@ export const CLAIMS = {
   membership: 'false reports about the state or address of other nodes from',
   node_address: 'a floating address as the node address of',
   error_counts: 'reports of 5xx responses that no other proxy could reproduce from',
+  address_signature: 'claims of a floating address that were forged in the name of',
+  address_grant: 'claims of a floating address with a priority that the managers did not grant to',
 } as const;
 
 export type ClaimKind = keyof typeof CLAIMS;

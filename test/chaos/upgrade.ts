@@ -4,6 +4,7 @@ import { BUILD_INFO } from '../../src/base/io/build-info.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { SHARED_KEYS_GRACE_MS } from '../../src/dataplane/paths/core/key-scopes.js';
 import { SUPPORTED_LEVEL } from '../../src/model/feature-level.js';
+import { TRUST_GRACE_MS } from '../../src/model/trust.js';
 import { shoalArgv, type TestLab } from '../e2e/support/lab.js';
 import { countOf, numberOf, readOptions, refuse } from '../support/command-line.js';
 import { compileLoad } from '../support/compile.js';
@@ -73,6 +74,7 @@ function readFlags(args: string[]) {
 type Flags = ReturnType<typeof readFlags>;
 
 interface Status {
+  readonly trust?: { readonly enforced: boolean; readonly rejected: Record<string, number> };
   readonly featureLevel?: { readonly current: number; readonly heldBackBy: readonly string[] };
   readonly raft?: { readonly stateCheck?: { readonly equal: readonly string[] } };
 }
@@ -167,6 +169,7 @@ class Upgrades {
         await this.#start(node);
         await this.#untilVersion(BUILD_INFO.version, position + 1);
         await this.#runJob(`after-${node}`);
+        if (node === WORKER) await this.#untilVerifying();
       });
       reports.push(report);
       await this.#untilStatesEqual();
@@ -332,6 +335,19 @@ class Upgrades {
       async () => (await this.#get<Status>(node, '/shoal/v1/status'))?.featureLevel,
       ({ current, heldBackBy }) => current === level && heldBackBy.length === oldManagers,
     );
+  }
+
+  /** The last upgrade starts the verification of claims, which rejects nothing until its grace period has ended. */
+  async #untilVerifying(): Promise<void> {
+    const untilEnforced = (node: string) =>
+      untilValue(
+        `${node} enforces trust, and has rejected no claim`,
+        async () => (await this.#get<Status>(node, '/shoal/v1/status'))?.trust,
+        ({ enforced, rejected }) => enforced && Object.values(rejected).every((n) => n === 0),
+      );
+    await Promise.all(NODES.map(untilEnforced));
+    await delay(1.25 * TRUST_GRACE_MS, undefined, { signal: this.#test.ending });
+    await Promise.all(NODES.map(untilEnforced));
   }
 
   async #untilStatesEqual(): Promise<void> {

@@ -6,7 +6,7 @@ import type { SwarmView } from '../swarm/swarm-view.js';
 
 /** Lists the open flows of this node's published ports, with the names of their tasks. */
 export async function listFlows(
-  swarm: SwarmView<'gossip' | 'ingress'>,
+  swarm: SwarmView<'granted' | 'ingress'>,
   { service, limit }: FlowsQuery,
 ): Promise<FlowsAnswer> {
   const { total, flows } = await swarm.ingress.flows(service, limit);
@@ -21,7 +21,7 @@ export async function listFlows(
 }
 
 /** A worker knows the tasks of other nodes only by their endpoint records. */
-function nameTasks({ assignments, gossip }: SwarmView<'gossip'>): Map<string, string> {
+function nameTasks({ assignments, granted }: SwarmView<'granted'>): Map<string, string> {
   const hostnames = new Map<string, string>(
     assignments.nodes.map((node) => [node.id, node.hostname]),
   );
@@ -34,7 +34,7 @@ function nameTasks({ assignments, gossip }: SwarmView<'gossip'>): Map<string, st
     ]),
   );
   const ingress = assignments.networks.find(({ spec }) => spec.ingress);
-  for (const { owner, value } of ingress ? gossip.records.entries(ingress.id) : []) {
+  for (const { owner, value } of ingress ? granted.records.entries(ingress.id) : []) {
     const { service } = decodeEndpointRecord(value) ?? {};
     if (service !== undefined) names.set(service.taskId, name(service.name, service.slot, owner));
   }

@@ -38,8 +38,11 @@ import type { Runtimes } from '../tasks/runtimes.js';
 import type { NodeChecks } from '../tasks/task-checks.js';
 import { RECORD_HEAD_START_MS } from '../tasks/task-interfaces.js';
 import { UdpServers } from '../tasks/udp-servers.js';
+import { GrantedRecords } from '../trust/granted-records.js';
+import { LostAttachments } from '../trust/lost-attachments.js';
 import { PeerTrust } from '../trust/peer-trust.js';
 import { RejectedClaims } from '../trust/rejected-claims.js';
+import { Suspicions } from '../trust/suspicions.js';
 import { connectUplinks } from '../uplinks/connect-uplinks.js';
 import type { NodeUplinks } from '../uplinks/node-uplinks.js';
 import { avoidedByEgress, reservedPorts } from './egress.js';
@@ -126,6 +129,7 @@ export class ActiveSwarm implements SwarmParts {
   readonly floods: FloodWarnings;
   readonly trust: PeerTrust;
   readonly claims: RejectedClaims;
+  readonly granted: GrantedRecords;
   readonly encryption: EncryptionReport;
   readonly acknowledgements: NodeAcknowledgements;
   readonly routes: LocalRoutes;
@@ -141,6 +145,7 @@ export class ActiveSwarm implements SwarmParts {
   readonly #view: InheritedView;
   readonly #gossipSync: GossipSync;
   readonly #ownRecords: OwnRecords;
+  readonly #lostAttachments: LostAttachments;
   readonly #subscriptions: Subscriptions;
   readonly #tables: TablePublisher;
   readonly #unsubscribe: (() => void)[] = [];
@@ -233,8 +238,23 @@ export class ActiveSwarm implements SwarmParts {
       request: (...query) => this.peers.confirm(...query),
       log,
     });
-    this.#view = new InheritedView({
+    this.granted = new GrantedRecords({
+      self,
+      seed: identity.seed,
       gossip,
+      trust: this.trust,
+      suspicions: new Suspicions((...claim) => this.claims.reject(...claim)),
+      onChange: (...change) => this.#tables.recordsChanged(...change),
+      save: () => void session.saved(),
+    });
+    this.#lostAttachments = new LostAttachments({
+      session,
+      log,
+      assignments: () => this.assignments,
+      saved: () => state.attachments,
+    });
+    this.#view = new InheritedView({
+      gossip: { members: () => gossip.members(), records: this.granted.records },
       rows: data.inherited,
       isExpected: (id) =>
         this.assignments.nodes.some((node) => node.id === id && node.state !== 'down'),
@@ -454,6 +474,8 @@ export class ActiveSwarm implements SwarmParts {
     if (this.#isClosed) return;
     this.encryption.close();
     this.trust.close();
+    this.granted.close();
+    this.#lostAttachments.close();
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     if (!forget) this.data.freeze();
     // Stop the tasks before the attachments go, because tasks may use the network while they stop.
@@ -517,10 +539,13 @@ export class ActiveSwarm implements SwarmParts {
     this.timeline.onServices(this.assignments.services, assignments.services);
     this.assignments = assignments;
     this.trust.update(assignments);
+    this.granted.update(assignments);
     this.#gossipSync.update(assignments);
     if (nodes !== assignments.nodes || cluster.enforcesTrust !== assignments.cluster.enforcesTrust)
       this.paths.schedule();
     this.#subscriptions.update();
+    this.#ownRecords.setGrants(assignments.attachments);
+    this.#lostAttachments.update();
     this.dataplane.setRing(assignments.gossipKeys);
     this.encryption.update();
     this.host.reservePorts(reservedPorts(assignments, this.#options.config.gossipPort));

@@ -21,6 +21,7 @@ import {
   endpointStateOf,
 } from '../../dataplane/overlay/index.js';
 import type { Records } from '../../gossip/index.js';
+import { localIdOf } from '../../model/endpoint-grants.js';
 import { compareTaskStates } from '../../model/service-model.js';
 
 /** Interval of the checks whether inherited endpoints still exist. */
@@ -65,6 +66,8 @@ export class OwnRecords {
   readonly #inherited = new Map<string, OwnEndpoint>();
   readonly #attached = new Map<string, OwnEndpoint>();
   readonly #published = new Map<string, EndpointRecord>();
+  /** The managers' rows, by the ids of the endpoints. */
+  #granted = new Map<string, Assignments['attachments'][number]>();
   #sweeper: NodeJS.Timeout | undefined;
   #isClosed = false;
 
@@ -106,6 +109,17 @@ export class OwnRecords {
     this.#onDisk(() =>
       overwrite(join(this.#folder, id), JSON.stringify({ schema: 1, ...endpoint })),
     );
+  }
+
+  /** Publishes the records whose grants have changed. A record keeps its last grant until it is withdrawn. */
+  setGrants(attachments: Assignments['attachments']): void {
+    const before = this.#granted;
+    this.#granted = new Map(attachments.map((row) => [localIdOf(row), row]));
+    for (const [id, record] of this.#isClosed ? [] : this.#published) {
+      const [former, current] = [before.get(id), this.#granted.get(id)];
+      if (current === undefined && former !== undefined) this.#granted.set(id, former);
+      else if (current?.grant !== former?.grant) this.#send(id, record);
+    }
   }
 
   /** Publishes all records with a new address. The saved ones get it in `restore`. */
@@ -154,7 +168,16 @@ export class OwnRecords {
     const mayWait =
       !this.#published.has(id) && record.state === 'starting' && this.#isUnused(record);
     this.#published.set(id, record);
-    this.#options.records.publish(record.networkId, id, encodeEndpointRecord(record), mayWait);
+    const value = encodeEndpointRecord(this.#withGrant(id, record));
+    this.#options.records.publish(record.networkId, id, value, mayWait);
+  }
+
+  #withGrant(id: string, record: EndpointRecord): EndpointRecord {
+    const row = this.#granted.get(id);
+    if (row?.grant === undefined) return record;
+    // An attachment that was requested again after a restore has a new creation time.
+    const { createdAtMs } = row.id === id ? record : row;
+    return { ...record, createdAtMs: Math.floor(createdAtMs), grant: row.grant };
   }
 
   /**
@@ -221,7 +244,7 @@ function assignedIds({
     ({ desiredState }) => compareTaskStates(desiredState, 'shutdown') < 0,
   );
   return new Set([
-    ...attachments.map(({ id }) => id),
+    ...attachments.map(localIdOf),
     ...wanted.flatMap(({ networks }) => networks.map(({ attachmentId }) => attachmentId)),
   ]);
 }

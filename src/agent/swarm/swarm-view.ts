@@ -19,6 +19,7 @@ import type { EvidenceExchange } from '../readiness/evidence-exchange.js';
 import type { EgressTasks } from '../tasks/egress-tasks.js';
 import type { NodeTasks } from '../tasks/node-tasks.js';
 import type { NodeChecks } from '../tasks/task-checks.js';
+import type { GrantedRecords } from '../trust/granted-records.js';
 import type { PeerTrust } from '../trust/peer-trust.js';
 import type { RejectedClaims } from '../trust/rejected-claims.js';
 import type { NodeUplinks } from '../uplinks/node-uplinks.js';
@@ -57,6 +58,8 @@ export interface SwarmParts {
   readonly encryption: Pick<EncryptionReport, 'obstacles'>;
   readonly trust: Pick<PeerTrust, 'isEnforced' | 'isStrict' | 'onChange'>;
   readonly claims: RejectedClaims;
+  /** Read endpoint records here: those in `gossip` include the ones that the managers have not granted. */
+  readonly granted: Pick<GrantedRecords, 'records'>;
   readonly routes: LocalRoutes;
   /** Absent unless the agent option `uplinks` is set. */
   readonly uplinks?: Pick<NodeUplinks, 'report' | 'isRemote'> | undefined;

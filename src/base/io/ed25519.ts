@@ -4,6 +4,8 @@ import {
   createPublicKey,
   diffieHellman,
   type KeyObject,
+  sign,
+  verify,
 } from 'node:crypto';
 
 /** Prefixes of PKCS #8 and SubjectPublicKeyInfo for Ed25519 (RFC 8410); 32 bytes of key follow. */
@@ -31,6 +33,25 @@ export function rawPublicKeyOf(seed: Uint8Array): Buffer {
 
 export function spkiOf(rawPublicKey: Uint8Array): Buffer {
   return Buffer.concat([PUBLIC_PREFIX, rawPublicKey]);
+}
+
+export const SIGNATURE_BYTES = 64;
+
+export type Signer = (message: Uint8Array) => Buffer;
+export type Verifier = (message: Uint8Array, signature: Uint8Array) => boolean;
+
+export function signerOf(seed: Uint8Array): Signer {
+  const key = privateKeyOf(seed);
+  return (message) => sign(null, message, key);
+}
+
+/** Never throws: a malformed key or signature verifies nothing. */
+export function verifierOf(rawPublicKey: Uint8Array): Verifier {
+  if (rawPublicKey.length !== KEY_BYTES) return () => false;
+  const jwk = { kty: 'OKP', crv: 'Ed25519', x: Buffer.from(rawPublicKey).toString('base64url') };
+  const key = createPublicKey({ key: jwk, format: 'jwk' });
+  return (message, signature) =>
+    signature.length === SIGNATURE_BYTES && verify(null, message, key, signature);
 }
 
 /**

@@ -10,6 +10,7 @@ import { trustBundle } from '../identity/index.js';
 import { clusterLevel, isNewStatus, ONLY_ROW } from '../store/index.js';
 import type { KeyedAttachment } from '../wire/model.js';
 import { refuseFloatingClaim } from './claimed-addresses.js';
+import { GrantIssuer } from './grant-issuer.js';
 import { addressesOf, trustOf } from './manager-ca.js';
 import type { ManagerHooks } from './manager-feature.js';
 import type { ManagerGroup } from './manager-group.js';
@@ -38,8 +39,14 @@ export function dispatchBackend(
     }),
     propose: (commands) => group.propose({ kind: 'transaction', commands }),
   });
+  const grants = new GrantIssuer({
+    state,
+    era: () => group.member.era,
+    rootKeyPems: () => [group.ca, group.ca.rotation ?? []].flat().map((root) => root.rootKeyPem),
+  });
   return {
     log,
+    grants,
     self: group.nodeId,
     nowMs: () => group.nowMs(),
     source: () => ({
@@ -51,12 +58,14 @@ export function dispatchBackend(
       gossipKeys: group.secrets.gossipKeys,
       encryptionStep: group.secrets.encryptionStep,
       acmeThumbprint: state.row('acme', ONLY_ROW)?.thumbprint,
+      grantKeys: grants.publicKeys,
+      grantLists: grants.lists?.rows,
       networks: state.rows('network'),
       nodes: state.rows('node'),
       services: state.rows('service'),
     }),
     own: (nodeId) => ({
-      attachments: [...state.attachmentsOf(nodeId)].map(row),
+      attachments: [...state.attachmentsOf(nodeId)].map((id) => grants.withGrant(row(id))),
       tasks: [...state.tasksOnNode(nodeId)].flatMap((id) => state.row('task', id) ?? []),
       service: (id) => state.row('service', id),
       secret: (id) => state.row('secret', id),

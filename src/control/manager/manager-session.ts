@@ -16,7 +16,8 @@ import type { AssignedBlob, AssignedTask } from '../wire/task-model.js';
 import { Renewal } from './renewal.js';
 
 /** Everything an agent needs to run its node, also while no manager is reachable. */
-export interface Assignments extends Pick<SharedAssignments, 'era' | 'version' | 'cluster'> {
+export interface Assignments
+  extends Pick<SharedAssignments, 'era' | 'version' | 'cluster' | 'grantLists'> {
   /** The first key encrypts, all keys decrypt. */
   readonly gossipKeys: readonly { readonly id: number; readonly secret: Uint8Array }[];
   readonly networks: readonly NetworkObject[];
@@ -138,6 +139,7 @@ function decode(tables: AssignmentTables): Assignments {
     era: tables.era,
     version: tables.version,
     cluster: tables.cluster,
+    ...(tables.grantLists && { grantLists: tables.grantLists }),
     gossipKeys: tables.gossipKeys.map(({ id, secret }) => ({ id, secret: fromBase64(secret) })),
     networks: rowsOf(tables.networks),
     nodes: rowsOf(tables.nodes),

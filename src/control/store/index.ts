@@ -14,6 +14,8 @@ export { isNewStatus } from './core/decide-task.js';
 export { isTrustDue } from './core/decide-trust.js';
 export { clusterOf, secretsOf } from './core/decision.js';
 export { attachGateways } from './core/gateways.js';
+export { GrantLists } from './core/grant-lists.js';
+export { describeEndpoint, optionalTermsOf } from './core/grant-terms.js';
 export {
   checkManagerLevel,
   clusterLevel,

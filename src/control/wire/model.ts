@@ -1,6 +1,7 @@
 import * as z from 'zod';
 import type { HostPort } from '../../base/host-port.js';
 import type { Parsed } from '../../base/parsed.js';
+import type { Grant } from '../../model/endpoint-grants.js';
 import { selfDescriptionSchema } from '../../model/node-schemas.js';
 import type {
   AttachmentObject,
@@ -49,6 +50,8 @@ export type NodeRegistration = Parsed<typeof registrationSchema>;
 /** An attachment with the key of its request. */
 export interface KeyedAttachment extends AttachmentObject {
   readonly key: string;
+  /** Only in assignments, never in the store. */
+  readonly grant?: Grant;
 }
 
 /** Request of a node for addresses on a network. */

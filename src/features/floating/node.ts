@@ -1,8 +1,9 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { NodeFeature } from '../../agent/swarm/node-feature.js';
+import type { SwarmView } from '../../agent/swarm/swarm-view.js';
+import { addCount } from '../../base/collections.js';
 import { canonicalAddress } from '../../base/ip-address.js';
 import type { Assignments } from '../../control/index.js';
-import type { DataClient } from '../../data-process/client.js';
 import { readLabel } from '../../model/labels.js';
 import { declareMetrics } from '../../tools/metrics/node/declare.js';
 
@@ -14,34 +15,60 @@ export const floatingOnNode: NodeFeature = {
         'Whether this node holds a floating address.',
         (all) => all.map(({ address, state }) => [address, Number(state === 'holder')]),
       ),
-    join: (swarm) => ({
-      onAssignments: () => setFloatingRow(swarm.data, swarm.identity.nodeId, swarm.assignments),
-      async beforeTasksStop() {
-        if (swarm.data.rows.one('floating') || swarm.data.rows.of('gateways').size > 0)
-          await swarm.data.call('leaveAddresses').catch(() => {});
-      },
-    }),
+    join: (swarm) => {
+      const update = () => {
+        setFloatingRow(swarm);
+        swarm.data.flushChanges();
+      };
+      const stops = [swarm.trust.onChange(update), swarm.session.onQuorum(update)];
+      return {
+        onAssignments: () => setFloatingRow(swarm),
+        async beforeTasksStop() {
+          const { rows } = swarm.data;
+          if (countServices(swarm.assignments).size > 0 || rows.of('gateways').size > 0)
+            await swarm.data.call('leaveAddresses').catch(() => {});
+        },
+        close() {
+          for (const stop of stops) stop();
+        },
+      };
+    },
   }),
 };
 
+type FloatingSwarm = SwarmView<'data' | 'identity' | 'session' | 'trust'>;
+
+/** Returns the number of services on each floating address. */
+function countServices({ services }: Assignments): Map<string, number> {
+  const counts = new Map<string, number>();
+  for (const { labels } of services)
+    for (const address of readLabel('shoal.address', labels) ?? []) addCount(counts, address);
+  return counts;
+}
+
 /** Tells the data process what the election of floating addresses needs besides the ports. */
-function setFloatingRow(
-  data: Pick<DataClient, 'rows' | 'set'>,
-  self: string,
-  { services, nodes }: Pick<Assignments, 'services' | 'nodes'>,
-): void {
-  const addresses = new Set(
-    services.flatMap(({ labels }) => readLabel('shoal.address', labels) ?? []),
-  );
-  const row =
-    addresses.size === 0
-      ? undefined
-      : {
-          isDrained: nodes.some(({ id, availability }) => id === self && availability === 'drain'),
-          ofNodes: nodes
-            .flatMap(({ address, dataPathAddress }) => [address, dataPathAddress])
-            .flatMap((address) => canonicalAddress(address) ?? [])
-            .filter((address) => addresses.has(address)),
-        };
+function setFloatingRow({ data, identity, session, trust, assignments }: FloatingSwarm): void {
+  const { nodes, networks } = assignments;
+  const servedMax = countServices(assignments);
+  // A gateway counts the routes that use an address as one more service.
+  const sources = networks.flatMap(({ routes = [] }) => routes.flatMap((one) => one.address ?? []));
+  for (const address of new Set(sources)) addCount(servedMax, address);
+  const describe = () => {
+    const drained = nodes.flatMap(({ id, availability }) => (availability === 'drain' ? id : []));
+    const grants = {
+      unsigned: nodes.flatMap(({ id }) => (trust.isStrict(id) ? [] : id)),
+      drained,
+      ...(session.hasQuorum && { servedMax: Object.fromEntries(servedMax) }),
+    };
+    return {
+      isDrained: drained.includes(identity.nodeId),
+      ofNodes: nodes
+        .flatMap(({ address, dataPathAddress }) => [address, dataPathAddress])
+        .flatMap((address) => canonicalAddress(address) ?? [])
+        .filter((address) => servedMax.has(address)),
+      ...(trust.isEnforced && { grants }),
+    };
+  };
+  const row = servedMax.size === 0 ? undefined : describe();
   if (!isDeepStrictEqual(row, data.rows.one('floating'))) data.set('floating', '', row);
 }

@@ -26,7 +26,13 @@ import type { AcknowledgementRequest } from './acknowledgements.js';
 import { AntiEntropy, type ExchangeEnd } from './anti-entropy.js';
 import { Lag } from './lag.js';
 import { type DialTarget, RecordDialer, type RecordMember } from './record-dialer.js';
-import { type Hash, type Merged, RecordTable, type TopicChange } from './record-table.js';
+import {
+  type Hash,
+  type Merged,
+  type RecordAuthenticator,
+  RecordTable,
+  type TopicChange,
+} from './record-table.js';
 import { MESH_MEMBERS_MAX } from './rings.js';
 import { type RoundPayload, Rounds, type RoundsReady } from './rounds.js';
 
@@ -122,6 +128,7 @@ export type RecordInput =
    */
   | { readonly kind: 'hubs'; readonly hubs: readonly DialTarget[] }
   | { readonly kind: 'admitted'; readonly ids: ReadonlySet<string> }
+  | { readonly kind: 'authenticator'; readonly authenticator: RecordAuthenticator | undefined }
   /**
    * A connection to a member has opened. Reported for the first connection, and for an additional one only if we dialed
    * it.
@@ -360,6 +367,12 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
         break;
       case 'admitted':
         this.#onAdmitted(input.ids, nowMs);
+        break;
+      case 'authenticator':
+        this.table.setAuthenticator(input.authenticator);
+        // Send our seals, and fetch the records that were rejected under the previous rule.
+        this.#flushSoon(this.table.topics(), nowMs);
+        this.#compareOften(nowMs);
         break;
       case 'connected':
         this.#dialer.onConnected(input.member, input.outbound, nowMs);

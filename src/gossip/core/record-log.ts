@@ -1,5 +1,9 @@
 import { assert } from '../../base/assert.js';
 import type { Delta, RecordEvent } from '../wire/record-delta.js';
+import { encodeSealedWrite, SEAL_KEY } from '../wire/record-seal.js';
+
+/** A collision-resistant hash of 32 bytes, such as SHA-256. */
+export type Hash = (bytes: Uint8Array) => Uint8Array;
 
 interface Entry {
   readonly seq: number;
@@ -7,6 +11,8 @@ interface Entry {
   readonly value: Uint8Array | undefined;
   /** When this node stored a tombstone. */
   readonly deletedMs: number;
+  /** Cached for `digest`. */
+  hash?: Uint8Array;
 }
 
 /** `gap`: earlier writes are missing. */
@@ -24,7 +30,10 @@ export class RecordLog {
   seq = 0;
   /** Tombstones up to this write may be removed: peers with a lower `seq` need the full state. */
   compactedSeq = 0;
+  /** Includes the seal. */
   liveCount = 0;
+  /** The last write is a seal that this node has made or verified. */
+  isSealed = false;
   /** The entries are in ascending order of `seq`: a rewritten key moves to the end. */
   readonly #entries = new Map<string, Entry>();
 
@@ -36,8 +45,10 @@ export class RecordLog {
     return this.#entries.size - this.liveCount;
   }
 
+  /** Skips the seal. */
   *live(): IterableIterator<readonly [key: string, value: Uint8Array]> {
-    for (const [key, { value }] of this.#entries) if (value !== undefined) yield [key, value];
+    for (const [key, { value }] of this.#entries)
+      if (value !== undefined && key !== SEAL_KEY) yield [key, value];
   }
 
   valueOf(key: string): Uint8Array | undefined {
@@ -47,6 +58,7 @@ export class RecordLog {
   /** Applies the next write of the log's owner. */
   write(key: string, value: Uint8Array | undefined, nowMs: number): void {
     this.seq += 1;
+    this.isSealed = key === SEAL_KEY;
     this.#put({ key, seq: this.seq, value }, nowMs);
   }
 
@@ -69,6 +81,24 @@ export class RecordLog {
       }
     }
     return count;
+  }
+
+  /** Returns the digest that a seal has after this delta, which must fit, or else now. The log stays unchanged. */
+  digest(hash: Hash, delta?: Delta): Uint8Array {
+    const isWhole = delta?.from === 0;
+    const entries = new Map<string, Omit<Entry, 'deletedMs'>>(isWhole ? [] : this.#entries);
+    for (const { key, seq, value } of delta?.events ?? []) {
+      if (!isWhole && seq <= this.seq) continue;
+      entries.delete(key);
+      entries.set(key, { seq, value });
+    }
+    const hashes: Uint8Array[] = [];
+    for (const [key, entry] of entries) {
+      if (entry.value === undefined || key === SEAL_KEY) continue;
+      entry.hash ??= hash(encodeSealedWrite(key, entry.seq, entry.value));
+      hashes.push(entry.hash);
+    }
+    return hash(Buffer.concat(hashes));
   }
 
   /** Requires `fit` to return `fits`. */

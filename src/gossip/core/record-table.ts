@@ -12,6 +12,8 @@
  * - An owner never reuses an epoch, and a higher version supersedes a lower one. Merging is therefore idempotent,
  *   commutative and associative.
  * - A log has no holes. A delta that arrives early is buffered until the writes before it arrive.
+ * - With an authenticator, every version that leaves its owner ends with a seal (`wire/record-seal.ts`), and a delta is
+ *   merged only if the result is exactly what the owner sealed.
  *
  * Per-owner versioning resembles Scuttlebutt: https://www.cs.cornell.edu/home/rvr/papers/flowgossip.pdf
  */
@@ -26,7 +28,10 @@ import {
   type Subscription,
 } from '../wire/record-delta.js';
 import type { OwnerVersion, TopicDigest } from '../wire/record-exchange.js';
-import { RecordLog } from './record-log.js';
+import { encodeSeal, readSeal, SEAL_KEY, sealStatement } from '../wire/record-seal.js';
+import { type Hash, RecordLog } from './record-log.js';
+
+export type { Hash };
 
 export interface GossipRecord {
   readonly owner: string;
@@ -44,8 +49,15 @@ export interface TopicChange {
   readonly owners: readonly string[];
 }
 
-/** A collision-resistant hash of 32 bytes, such as SHA-256. */
-export type Hash = (bytes: Uint8Array) => Uint8Array;
+/** The keys with which a table seals its own records and verifies those of others. */
+export interface RecordAuthenticator {
+  sign(statement: Uint8Array): Uint8Array;
+  verify(owner: string, statement: Uint8Array, signature: Uint8Array): boolean;
+  /** Whether this owner's records are accepted only with its seal. */
+  isRequired(owner: string): boolean;
+  /** A delta in this owner's name was rejected. Honest members relay deltas, so the forger is unknown. */
+  onForged(owner: string): void;
+}
 
 export const RECORD_LIMITS = {
   topicsMax: 512,
@@ -78,6 +90,7 @@ export type Merged =
   | 'merged'
   | 'stale'
   | 'gap'
+  | 'forged'
   | 'own_echo'
   | 'own_ahead'
   | 'topic_unknown'
@@ -121,6 +134,7 @@ export class RecordTable {
   readonly #epochMax: number;
   #epoch: number;
   #pendingCount = 0;
+  #authenticator: RecordAuthenticator | undefined;
 
   /** @param epoch Generation number of this node's writes. Must exceed earlier runs', so pass the Unix time in ms. */
   constructor(self: string, epoch: number, hash: Hash, limits: RecordLimits = RECORD_LIMITS) {
@@ -179,7 +193,9 @@ export class RecordTable {
     if (value === undefined ? before === undefined : before !== undefined && same(before, value)) {
       return true;
     }
-    if (before === undefined && log.liveCount >= this.#limits.keysPerOwnerMax) return false;
+    const roomForSeal = Number(this.#authenticator !== undefined && !log.valueOf(SEAL_KEY));
+    if (before === undefined && log.liveCount + roomForSeal >= this.#limits.keysPerOwnerMax)
+      return false;
     log.write(key, value, nowMs);
     log.forget(Number.NEGATIVE_INFINITY, this.#limits.tombstonesPerOwnerMax);
     this.#touch(topic, state, this.#self);
@@ -191,6 +207,7 @@ export class RecordTable {
     const state = this.#topics.get(topic);
     if (state === undefined) return undefined;
     const log = this.#ownLog(state);
+    this.#seal(topic);
     // A new subscription starts with `announcedSeq` at -1, so it is broadcast once even with no writes. That empty
     // broadcast makes peers discard the records that we published before a restart.
     const since = Math.max(state.announcedSeq, 0);
@@ -203,7 +220,12 @@ export class RecordTable {
   /** Merges a received delta, or buffers it if earlier writes are missing. Returns a reason instead of throwing. */
   merge(delta: Delta, nowMs: number): Merged {
     const { topic, owner } = delta;
-    if (owner === this.#self) return this.isAhead(topic, delta.epoch, delta.to);
+    const needsSeal = this.#authenticator?.isRequired(owner) === true;
+    if (owner === this.#self) {
+      const verdict = this.isAhead(topic, delta.epoch, delta.to);
+      const isForged = verdict === 'own_ahead' && needsSeal && !this.#isSigned(delta);
+      return isForged ? this.#reject(owner) : verdict;
+    }
     const state = this.#topics.get(topic);
     if (state === undefined) return 'topic_unknown';
     if (!this.#admitted.has(owner)) return 'owner_not_admitted';
@@ -211,6 +233,7 @@ export class RecordTable {
     const log = state.logs.get(owner);
     const fit = RecordLog.fit(log, delta);
     if (fit === 'stale') return fit;
+    if (needsSeal && !this.#isSigned(delta)) return this.#reject(owner);
     if (fit === 'gap') return this.#defer(state, { delta, receivedMs: nowMs });
     if (log === undefined && state.logs.size >= this.#limits.ownersMax) return 'owners_over_limit';
 
@@ -218,13 +241,34 @@ export class RecordTable {
     // its first batch of writes counts as newer even if it is empty.
     const grown = log ?? new RecordLog(0);
     if (grown.liveCountAfter(delta) > this.#limits.keysPerOwnerMax) return 'keys_over_limit';
+    if (needsSeal && !this.#matchesSeal(grown, delta)) return this.#reject(owner);
     grown.merge(delta, nowMs);
+    grown.isSealed = needsSeal;
     grown.forget(Number.NEGATIVE_INFINITY, this.#limits.tombstonesPerOwnerMax);
     state.logs.set(owner, grown);
     this.#touch(topic, state, owner);
     if (topic === DIRECTORY) this.#readDirectory(owner, grown);
     this.#mergePending(state, owner, nowMs);
     return 'merged';
+  }
+
+  /**
+   * Call it again whenever a result of `isRequired` changes. Records that now need a seal and lack a valid one are
+   * deleted, so that a forged version from earlier cannot keep out the owner's real ones.
+   */
+  setAuthenticator(authenticator: RecordAuthenticator | undefined): void {
+    this.#authenticator = authenticator;
+    for (const [topic, state] of this.#topics) {
+      for (const [owner, log] of state.logs) {
+        if (owner === this.#self || log.isSealed || !authenticator?.isRequired(owner)) continue;
+        const whole = this.deltaFor(topic, owner, undefined);
+        log.isSealed =
+          whole !== undefined && this.#isSigned(whole) && this.#matchesSeal(log, whole);
+        if (log.isSealed) continue;
+        this.#forgetOwner(topic, state, owner);
+        if (topic === DIRECTORY) this.#setSubscriptions(owner, undefined);
+      }
+    }
   }
 
   /** Classifies a received version of our own records: newer than anything we wrote, or just an echo. */
@@ -237,8 +281,7 @@ export class RecordTable {
 
   /**
    * Republishes all of this node's records under epochs (generation numbers) above `epoch`, so that they supersede
-   * whatever peers hold in our name. This repairs accidents such as a clock that was set back; it is no defense against
-   * a malicious member.
+   * whatever peers hold in our name. This repairs accidents such as a clock that was set back.
    *
    * @returns False, with no effect, if `epoch` is so high that the counter could overflow.
    */
@@ -268,6 +311,7 @@ export class RecordTable {
    * none.
    */
   deltaFor(topic: string, owner: string, have: OwnerVersion | undefined): Delta | undefined {
+    if (owner === this.#self) this.#seal(topic);
     const delta = this.#topics
       .get(topic)
       ?.logs.get(owner)
@@ -284,6 +328,7 @@ export class RecordTable {
 
   /** The version of our copy of a node's records in a topic, or `undefined` if we have no copy. */
   versionOf(topic: string, owner: string): Omit<OwnerVersion, 'owner'> | undefined {
+    if (owner === this.#self) this.#seal(topic);
     const log = this.#topics.get(topic)?.logs.get(owner);
     return log && { epoch: log.epoch, seq: log.seq };
   }
@@ -323,7 +368,12 @@ export class RecordTable {
     const state = this.#topics.get(topic);
     if (state?.recordsDigest !== undefined) return state.recordsDigest;
     const writer = new ByteWriter(4096);
-    const sorted = [...this.records(topic)].sort(
+    // Older releases take seals for records, and their digests must be comparable.
+    const seals = [...(state?.logs ?? [])].flatMap(([owner, log]) => {
+      const value = log.valueOf(SEAL_KEY);
+      return value ? { owner, key: SEAL_KEY, value } : [];
+    });
+    const sorted = [...this.records(topic), ...seals].sort(
       (a, b) => byOwner(a, b) || compareText(a.key, b.key),
     );
     for (const { owner, key, value } of sorted) {
@@ -440,11 +490,45 @@ export class RecordTable {
     for (const [topic, { logs }] of this.#topics) {
       if (topic === DIRECTORY) continue;
       for (const log of logs.values()) {
-        records += log.liveCount;
+        records += log.liveCount - Number(log.valueOf(SEAL_KEY) !== undefined);
         tombstones += log.tombstoneCount;
       }
     }
     return { topics: this.#topics.size - 1, records, tombstones };
+  }
+
+  /** Signs this node's records when their version is about to leave the table, so that a batch needs one signature. */
+  #seal(topic: string): void {
+    const state = this.#topics.get(topic);
+    if (state === undefined || this.#authenticator === undefined) return;
+    const log = this.#ownLog(state);
+    if (log.isSealed) return;
+    const digest = log.digest(this.#hash);
+    const head = { topic, owner: this.#self, epoch: log.epoch, to: log.seq + 1 };
+    const signature = this.#authenticator.sign(sealStatement(head, digest));
+    log.write(SEAL_KEY, encodeSeal({ digest, signature }), 0);
+    state.vectorDigest = undefined;
+    state.recordsDigest = undefined;
+  }
+
+  #isSigned(delta: Delta): boolean {
+    const seal = readSeal(delta);
+    if (seal === undefined || this.#authenticator === undefined) return false;
+    return this.#authenticator.verify(
+      delta.owner,
+      sealStatement(delta, seal.digest),
+      seal.signature,
+    );
+  }
+
+  #matchesSeal(log: RecordLog, delta: Delta): boolean {
+    const seal = readSeal(delta);
+    return seal !== undefined && same(seal.digest, log.digest(this.#hash, delta));
+  }
+
+  #reject(owner: string): Merged {
+    this.#authenticator?.onForged(owner);
+    return 'forged';
   }
 
   #ownLog(state: Topic): RecordLog {

@@ -16,7 +16,7 @@ import {
   type RecordMember,
   type RecordReady,
 } from '../core/record-core.js';
-import type { GossipRecord } from '../core/record-table.js';
+import type { GossipRecord, RecordAuthenticator } from '../core/record-table.js';
 import type { RoundQuestion, RoundResult } from '../core/rounds.js';
 import {
   type Delta,
@@ -247,6 +247,10 @@ export class RecordPlane {
   setAdmitted(members: ReadonlyMap<string, string>): void {
     this.#connections.setAdmitted(members);
     this.#driver.input({ kind: 'admitted', ids: new Set([...members.keys(), this.#self]) });
+  }
+
+  setAuthenticator(authenticator: RecordAuthenticator | undefined): void {
+    this.#driver.input({ kind: 'authenticator', authenticator });
   }
 
   /** Sets the members that all others stay connected to, and that relay between them. May include this one. */

@@ -14,6 +14,7 @@
 import { setOrDelete } from '../../../base/collections.js';
 import { parseHostPort } from '../../../base/host-port.js';
 import { listNamedDevices, readDevices } from '../../../model/devices.js';
+import type { GrantList } from '../../../model/endpoint-grants.js';
 import { DATA_PROCESS_LEVEL, levelOf } from '../../../model/feature-level.js';
 import { readLabel } from '../../../model/labels.js';
 import { isMetered } from '../../../model/link-profile.js';
@@ -58,6 +59,8 @@ export interface SharedAssignments {
   readonly networks: ReadonlyMap<NetworkId, NetworkObject>;
   readonly nodes: ReadonlyMap<NodeId, NodeEntry>;
   readonly services: ReadonlyMap<ServiceId, ServiceEntry>;
+  /** Absent until the swarm enforces trust. */
+  readonly grantLists?: ReadonlyMap<NodeId, GrantList>;
 }
 
 /** Everything an agent needs to run its node, also while no manager is reachable. */
@@ -73,6 +76,8 @@ export interface AssignmentsSource {
   readonly gossipKeys: readonly GossipKeyText[];
   readonly encryptionStep?: number | undefined;
   readonly acmeThumbprint?: string | undefined;
+  readonly grantKeys?: readonly string[] | undefined;
+  readonly grantLists?: ReadonlyMap<NodeId, GrantList> | undefined;
   readonly networks: Iterable<NetworkObject>;
   readonly nodes: Iterable<NodeObject>;
   readonly services: Iterable<ServiceObject>;
@@ -199,7 +204,7 @@ export function projectShared(
 ): SharedAssignments {
   const nodes = [...source.nodes];
   const { id, dataPathPort, rootCaPem, spec, requiresEncryption } = source.cluster;
-  const { encryptionStep, acmeThumbprint } = source;
+  const { encryptionStep, acmeThumbprint, grantKeys, grantLists } = source;
   const managerAt = ({ manager }: NodeObject) => manager && parseHostPort(manager.address);
   const leader = nodes.find((node) => node.id === source.leader);
   const leaderAddress = leader && managerAt(leader);
@@ -228,6 +233,7 @@ export function projectShared(
       ...(acmeThumbprint !== undefined && { acmeThumbprint }),
       ...(requiresEncryption && { requiresEncryption }),
       ...(source.cluster.enforcesTrust && { enforcesTrust: true }),
+      ...(grantKeys && { grantKeys }),
       ...(encryptionStep !== undefined && { encryptionStep }),
       rootCaPem,
       heartbeatMs: spec.dispatcherHeartbeatMs,
@@ -238,6 +244,7 @@ export function projectShared(
     networks: new Map([...source.networks].map((network) => [network.id, network])),
     nodes: new Map(nodes.map((node) => [node.id, entryOf(node, before?.nodes.get(node.id))])),
     services,
+    ...(grantLists && { grantLists }),
   };
 }
 
@@ -262,7 +269,9 @@ export function diffShared(
   const services = diffTable(before.services, after.services);
   const cluster = same(before.cluster, after.cluster) ? undefined : after.cluster;
   const gossipKeys = same(before.gossipKeys, after.gossipKeys) ? undefined : after.gossipKeys;
-  if (!networks && !nodes && !services && !cluster && !gossipKeys) return undefined;
+  const grantLists =
+    after.grantLists && diffTable(before.grantLists ?? new Map(), after.grantLists);
+  if (!networks && !nodes && !services && !grantLists && !cluster && !gossipKeys) return undefined;
   return {
     era: after.era,
     version: after.version,
@@ -271,6 +280,7 @@ export function diffShared(
     ...(networks && { networks }),
     ...(nodes && { nodes }),
     ...(services && { services }),
+    ...(grantLists && { grantLists }),
   };
 }
 
@@ -328,6 +338,7 @@ export function fullChange(assignments: AssignmentTables): AssignmentsChange {
     networks: putAll(networks),
     nodes: putAll(nodes),
     services: putAll(services),
+    ...(assignments.grantLists && { grantLists: putAll(assignments.grantLists) }),
     ...fullOwnChange(assignments),
   };
 }
@@ -351,6 +362,8 @@ export interface AssignmentsSince {
   readonly removals: readonly Removal[];
   /** The agent has restarted: it needs all its secrets, which may not be saved on disk. */
   readonly lacksSecrets: boolean;
+  /** The highest version among the agent's grant lists. */
+  readonly listsVersion?: number;
 }
 
 /**
@@ -358,7 +371,7 @@ export interface AssignmentsSince {
  * saved. May include rows that the agent already has.
  */
 export function changeSince(
-  { version, removals, lacksSecrets }: AssignmentsSince,
+  { version, removals, lacksSecrets, listsVersion = 0 }: AssignmentsSince,
   assignments: AssignmentTables,
   source: Pick<AssignmentsSource, 'networks' | 'nodes' | 'services'>,
 ): AssignmentsChange {
@@ -397,6 +410,12 @@ export function changeSince(
     },
     nodes: { put: newer(source.nodes, nodes), remove: removed('node', nodes) },
     services: { put: newer(source.services, services), remove: removed('service', services) },
+    ...(assignments.grantLists && {
+      grantLists: {
+        put: [...assignments.grantLists.values()].filter((list) => list.version > listsVersion),
+        remove: removed('node', nodes),
+      },
+    }),
     ...ownSince(version, lacksSecrets, assignments, {
       attachments: removed('attachment', assignments.attachments),
       tasks: removed('task', assignments.tasks),
@@ -414,7 +433,8 @@ function ownSince(
   const { secretIds, configIds } = referencesOf(tasks);
   return {
     attachments: {
-      put: [...own.attachments.values()].filter((row) => row.version > version),
+      // A grant also changes with the managers' keys, which the row's version does not show.
+      put: [...own.attachments.values()].filter((row) => row.version > version || row.grant),
       remove: removed.attachments,
     },
     tasks: { put: tasks, remove: removed.tasks },
@@ -435,14 +455,25 @@ function ownSince(
  */
 export function splitChange(change: AssignmentsChange): readonly AssignmentsChange[] {
   if (JSON.stringify(change).length <= PART_CHARS_MAX) return [change];
-  const { networks, nodes, services, attachments, tasks, secrets, configs, certificates, ...rest } =
-    change;
+  const {
+    networks,
+    nodes,
+    services,
+    attachments,
+    tasks,
+    secrets,
+    configs,
+    certificates,
+    grantLists,
+    ...rest
+  } = change;
   const { era, version } = change;
   return [
     rest,
     ...splitTable(networks).map((part) => ({ era, version, networks: part })),
     ...splitTable(nodes).map((part) => ({ era, version, nodes: part })),
     ...splitTable(services).map((part) => ({ era, version, services: part })),
+    ...splitTable(grantLists).map((part) => ({ era, version, grantLists: part })),
     ...splitTable(attachments).map((part) => ({ era, version, attachments: part })),
     ...splitTable(tasks).map((part) => ({ era, version, tasks: part })),
     ...splitTable(secrets).map((part) => ({ era, version, secrets: part })),
@@ -488,6 +519,9 @@ export function applyAssignmentChange(
     networks: applyTable(before?.networks, change.networks),
     nodes: applyTable(before?.nodes, change.nodes),
     services: applyTable(before?.services, change.services),
+    ...((before?.grantLists || change.grantLists) && {
+      grantLists: applyTable(before?.grantLists, change.grantLists),
+    }),
     ...applyOwn(before, change),
   };
 }

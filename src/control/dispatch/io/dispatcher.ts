@@ -83,6 +83,8 @@ const PUBLISH_DELAY_MS = 5;
 const SESSIONS_PER_DELAY_MS = 10;
 /** Adds 1 ms to the batching delay per this many nodes and services, because an update may diff them all. */
 const ROWS_PER_DELAY_MS = 100;
+/** Batches routine withdrawals of grants. They go to every node, and matter only if their holder is dishonest. */
+const WITHDRAWAL_DELAY_MS = 30_000;
 
 type Hello = Extract<AgentMessage, { kind: 'hello' }>;
 type Request = Extract<AgentMessage, { readonly request: number }>;
@@ -90,6 +92,14 @@ type Request = Extract<AgentMessage, { readonly request: number }>;
 export interface DispatchBackend {
   readonly log: Logger;
   readonly self: NodeId;
+  readonly grants?: {
+    /** @returns Whether all grants must be sent again. */
+    changed(changes: readonly StoreRowChange[] | undefined): boolean;
+    /** `refresh` brings the grant lists in `source` up to date. */
+    readonly lists:
+      | { readonly isOutdated: boolean; readonly isUrgent: boolean; refresh(): void }
+      | undefined;
+  };
   nowMs?(): number;
   source(): AssignmentsSource;
   own(node: NodeId): OwnSource;
@@ -161,6 +171,7 @@ export class Dispatcher {
   /** Nodes whose tasks, secrets or other per-node state have changes that are not yet published. */
   readonly #outdatedOwn = new Set<NodeId>();
   #publishTimer: NodeJS.Timeout | undefined;
+  #withdrawalTimer: NodeJS.Timeout | undefined;
   #waitingMembership: ReadonlyMap<string, MembershipState> | undefined;
   #membershipTimer: NodeJS.Timeout | undefined;
   #managers: { readonly leading: boolean; readonly reachable: ReadonlySet<NodeId> } = {
@@ -270,6 +281,8 @@ export class Dispatcher {
    * snapshot.
    */
   changed(changes?: readonly StoreRowChange[]): void {
+    if (this.#backend.grants?.changed(changes))
+      for (const nodeId of this.#sessions.keys()) this.#outdatedOwn.add(nodeId);
     const { version } = this.#backend.source();
     if (changes === undefined) {
       this.#removals.reset(version);
@@ -299,6 +312,7 @@ export class Dispatcher {
     this.#liveness.stop();
     clearTimeout(this.#publishTimer);
     clearTimeout(this.#membershipTimer);
+    clearTimeout(this.#withdrawalTimer);
     for (const session of this.#all) this.#end(session, 'closing');
     this.#changed.emit();
   }
@@ -333,6 +347,9 @@ export class Dispatcher {
     if (table === 'service' && siteSpecOf(before) !== siteSpecOf(after))
       for (const nodeId of this.#sessions.keys())
         if (this.#shared.nodes.get(nodeId)?.isUntrusted) this.#outdatedOwn.add(nodeId);
+    // The hostname in a grant may be a template with the node's name.
+    if (table === 'node' && after !== undefined && hostnameOf(before) !== hostnameOf(after))
+      this.#outdatedOwn.add((after as NodeObject).id);
     // Resend an updated secret: its labels control whether nodes may save it to disk.
     const isRelabelled = table === 'secret' && before !== undefined && after !== undefined;
     const isRerouted = table === 'service' && routingOf(before) !== routingOf(after);
@@ -525,7 +542,7 @@ export class Dispatcher {
       session.send({ kind: 'welcome', ...this.#heartbeatOf(session) });
   }
 
-  #open(session: AgentSession, { era, version }: Hello): void {
+  #open(session: AgentSession, { era, version, listsVersion = 0 }: Hello): void {
     const { nodeId, number, channel } = session;
     if (session.sentShared !== undefined || this.#closed || channel.closed) return;
     // Check again: a node that was removed during the handshake must not receive the cluster's encryption keys.
@@ -539,14 +556,18 @@ export class Dispatcher {
     if (former !== undefined) this.#end(former, 'replaced', number);
     session.send({ kind: 'welcome', ...this.#heartbeatOf(session) });
     if (era === this.#shared.era && version > this.#version) this.#publish();
-    this.#sendFirst(session, era === this.#shared.era && !session.hasNewVersion ? version : 0);
+    this.#sendFirst(
+      session,
+      era === this.#shared.era && !session.hasNewVersion ? version : 0,
+      listsVersion,
+    );
     this.#liveness.input({ kind: 'session_open', nodeId, number });
   }
 
   /**
    * Sends a new session's initial state, as a diff if possible. @param version What the agent has saved; 0 for nothing.
    */
-  #sendFirst(session: AgentSession, version: number): void {
+  #sendFirst(session: AgentSession, version: number, listsVersion: number): void {
     const { nodeId: self, lacksSecrets } = session;
     const own = projectOwn(this.#backend.own(self), NO_OWN_ASSIGNMENTS);
     const removals = version === 0 ? undefined : this.#removals.since(version, self);
@@ -555,7 +576,7 @@ export class Dispatcher {
       session.sendAll(this.#version, this.#shared, own);
     } else {
       this.#counts.partialSends++;
-      const since = { version, removals, lacksSecrets };
+      const since = { version, removals, lacksSecrets, listsVersion };
       session.sendSince(since, this.#version, this.#shared, own, this.#backend.source());
     }
   }
@@ -566,6 +587,8 @@ export class Dispatcher {
     const { request } = message;
     try {
       const attachment = await this.#perform(session, message);
+      // The agent needs the attachment's grant before it publishes the endpoint.
+      if (attachment && this.#shared.cluster.enforcesTrust && !this.#closed) this.#publish();
       session.send({ kind: 'answer', request, ...(attachment && { attachment }) });
     } catch (error) {
       const refusal = refusalOf(error);
@@ -601,6 +624,7 @@ export class Dispatcher {
   #publish(): void {
     clearTimeout(this.#publishTimer);
     this.#publishTimer = undefined;
+    this.#refreshGrantLists(false);
     const source = this.#backend.source();
     this.#version = source.version;
     const before = this.#shared;
@@ -615,6 +639,21 @@ export class Dispatcher {
       else session.sendChange(this.#version, before, change, this.#changedOwn(session));
     }
     this.#outdatedOwn.clear();
+  }
+
+  #refreshGrantLists(isDue: boolean): void {
+    const lists = this.#backend.grants?.lists;
+    if (!lists?.isOutdated) return;
+    if (isDue || lists.isUrgent) {
+      lists.refresh();
+      this.#isSharedOutdated = true;
+      return;
+    }
+    this.#withdrawalTimer ??= setTimeout(() => {
+      this.#withdrawalTimer = undefined;
+      this.#refreshGrantLists(true);
+      this.#publish();
+    }, WITHDRAWAL_DELAY_MS).unref();
   }
 
   #changedOwn({ nodeId, sentOwn }: AgentSession): OwnAssignments | undefined {
@@ -688,6 +727,7 @@ const specOf = (row: unknown) => (row as NodeObject | ServiceObject | undefined)
 const siteSpecOf = (row: unknown) =>
   !isHidden(row) && specOf(row)?.labels['shoal.http.host'] !== undefined && specOf(row);
 
+const hostnameOf = (row: unknown) => (row as NodeObject | undefined)?.description.hostname;
 const chainOf = (row: unknown) => (row as CertificateRow | undefined)?.issued?.chainPem;
 
 /** Returns true for a service that was removed or is being removed. */

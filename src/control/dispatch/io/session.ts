@@ -442,6 +442,7 @@ export class Session {
     this.#number = Math.max(this.#number + 1, Date.now());
     const { era, version } = this.#oldestAccepted();
     const secrets = [...(this.#tables?.secrets.values() ?? [])];
+    const lists = [...(this.#tables?.grantLists?.values() ?? [])];
     this.#send({
       kind: 'hello',
       registration: this.#config.registration(),
@@ -450,6 +451,7 @@ export class Session {
       version,
       // Secrets from an older manager do not say whether they may be saved.
       bare: this.#lacksSecrets || secrets.some(({ storage }) => storage === undefined),
+      ...(lists.length > 0 && { listsVersion: Math.max(...lists.map((list) => list.version)) }),
     });
     this.#timer = setTimeout(() => this.#timeOut(), WELCOME_MS_MAX);
   }

@@ -1,5 +1,6 @@
 import * as z from 'zod';
 import type { Parsed } from '../../../base/parsed.js';
+import { grantListSchema, grantSchema } from '../../../model/endpoint-grants.js';
 import { networkSchema } from '../../../model/network-schemas.js';
 import { serviceEntrySchema } from '../../../model/service-schemas.js';
 import {
@@ -57,6 +58,8 @@ const agentMessageSchema = z.discriminatedUnion('kind', [
     version: versionSchema,
     /** The agent has restarted and lacks the contents of its secrets. */
     bare: z.boolean().default(false),
+    /** The highest version among the agent's grant lists, which lag behind its other assignments. */
+    listsVersion: versionSchema.exactOptional(),
   }),
   /** An agent sends this in place of `hello`, to ask whether its node has a live session. The answer is `session_state`. */
   z.object({ kind: z.literal('session_query'), request: requestSchema }),
@@ -99,6 +102,7 @@ const attachmentSchema: z.ZodType<KeyedAttachment> = z.object({
   aliases: z.array(nameSchema),
   addresses: z.array(nameSchema),
   mac: nameSchema,
+  grant: grantSchema.exactOptional(),
 });
 
 const nodeEntrySchema = z.object({
@@ -144,6 +148,8 @@ const clusterFactsSchema = z.object({
   requiresEncryption: z.boolean().exactOptional(),
   /** Nodes sign their claims, and verify those of others. */
   enforcesTrust: z.literal(true).exactOptional(),
+  /** The public keys that sign grants, in base64. */
+  grantKeys: z.array(z.string()).exactOptional(),
   /** The node reports this number when it has applied and saved the keys and networks that came with it. */
   encryptionStep: versionSchema.exactOptional(),
   /** Nodes save secrets that have no label of their own for it. */
@@ -178,6 +184,7 @@ const changeSchema = z.object({
   networks: tableSchema(networkSchema, networkIdSchema),
   nodes: tableSchema(nodeEntrySchema, nodeIdSchema),
   services: tableSchema(serviceEntrySchema, serviceIdSchema),
+  grantLists: tableSchema(grantListSchema, nodeIdSchema),
   attachments: tableSchema(attachmentSchema, attachmentIdSchema),
   tasks: tableSchema(assignedTaskSchema, taskIdSchema),
   /** Agents drop secrets and configs that no task uses. */

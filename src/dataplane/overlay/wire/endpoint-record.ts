@@ -3,11 +3,13 @@ import * as z from 'zod';
 import { assert } from '../../../base/assert.js';
 import { attempt } from '../../../base/attempt.js';
 import { isDottedDecimal } from '../../../base/ip-address.js';
+import { grantSchema } from '../../../model/endpoint-grants.js';
 import { formatMac, MAC_GROUP_BIT_HIGH, macHigh, parseMac } from '../../wire/ethernet.js';
 import { VNI_MAX } from '../../wire/vxlan.js';
 
-/** Size of an encoded record; an endpoint with a few aliases needs a quarter. */
+/** Size of an encoded record without its grant; an endpoint with a few aliases needs a quarter. */
 export const ENDPOINT_RECORD_BYTES_MAX = 2048;
+const GRANT_BYTES_MAX = 2048;
 export const ENDPOINT_ADDRESSES_MAX = 8;
 export const ENDPOINT_ALIASES_MAX = 32;
 const NAME_CHARACTERS_MAX = 255;
@@ -81,6 +83,8 @@ const schema = z.object({
   answersDatagrams: z.boolean().exactOptional(),
   /** The same for IPv6 clients; implies `answersDatagrams`. */
   answersDatagrams6: z.boolean().exactOptional(),
+  /** Absent until the swarm enforces trust, or if the agent is older than this field. */
+  grant: grantSchema.exactOptional(),
 });
 
 /**
@@ -109,20 +113,19 @@ const decoder = new TextDecoder('utf-8', { fatal: true });
 /** Asserts that the record is valid: it is this node's own. */
 export function encodeEndpointRecord(record: EndpointRecord): Uint8Array {
   assert(schema.safeParse(record).success, 'endpoint record is valid');
-  const whole = encoder.encode(JSON.stringify(record));
+  const fits = (fields: object) =>
+    Buffer.byteLength(JSON.stringify({ ...fields, grant: undefined })) <= ENDPOINT_RECORD_BYTES_MAX;
   // If aliases fill the record, the endpoint still works without its optional names.
-  const bytes =
-    whole.length <= ENDPOINT_RECORD_BYTES_MAX
-      ? whole
-      : encoder.encode(JSON.stringify({ ...record, hostname: undefined, isWaiting: undefined }));
-  assert(bytes.length <= ENDPOINT_RECORD_BYTES_MAX, 'endpoint record fits its limit');
-  return bytes;
+  const sent = fits(record) ? record : { ...record, hostname: undefined, isWaiting: undefined };
+  assert(sent === record || fits(sent), 'endpoint record fits its limit');
+  return encoder.encode(JSON.stringify(sent));
 }
 
 /** @returns `undefined` if the bytes are no valid record of version 1; never throws. */
 export function decodeEndpointRecord(bytes: Uint8Array): EndpointRecord | undefined {
-  if (bytes.length > ENDPOINT_RECORD_BYTES_MAX) return undefined;
-  return attempt(() => schema.safeParse(JSON.parse(decoder.decode(bytes))).data);
+  if (bytes.length > ENDPOINT_RECORD_BYTES_MAX + GRANT_BYTES_MAX) return undefined;
+  const record = attempt(() => schema.safeParse(JSON.parse(decoder.decode(bytes))).data);
+  return record?.grant || bytes.length <= ENDPOINT_RECORD_BYTES_MAX ? record : undefined;
 }
 
 function isCanonicalAddress(text: string): boolean {

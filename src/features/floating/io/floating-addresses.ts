@@ -36,6 +36,7 @@ import {
   type Obstacle,
 } from '../core/sites.js';
 import { LIFETIME_MS } from '../core/timers.js';
+import type { FrameTrust } from './frame-trust.js';
 import { LinkPort } from './link-port.js';
 import { Moves } from './moves.js';
 
@@ -81,6 +82,7 @@ export interface FloatingOptions {
   readonly self: string;
   readonly host: HostState;
   readonly parkingLink: string;
+  readonly trust: FrameTrust;
   readonly log: Logger;
   keys(): readonly Uint8Array[];
   wanted(): { readonly addresses: readonly WantedAddress[]; readonly isDrained: boolean };
@@ -282,7 +284,7 @@ export class FloatingAddresses {
   }
 
   #openPorts(addresses: readonly WantedAddress[]): void {
-    const { self, keys } = this.#options;
+    const { self, keys, trust } = this.#options;
     const onLinks = addresses.flatMap(({ address, mode }) => (mode === 'link' ? address : []));
     const byLink = groupBy(onLinks, (address) => this.#sites.get(address)?.link);
     for (const [name, port] of this.#ports) {
@@ -291,18 +293,32 @@ export class FloatingAddresses {
       this.#ports.delete(name);
     }
     const onInput = (input: Extract<ElectionInput, { mac: number }>) => {
-      if (!this.#ownMacs?.has(input.mac)) this.#driver.input(input);
+      if (!this.#ownMacs?.has(input.mac)) this.#driver.input(this.#withinGrants(input));
     };
     for (const [link, own] of byLink) {
       if (link === undefined) continue;
       try {
-        const port = this.#ports.get(link.name) ?? new LinkPort(link, { self, keys, onInput });
+        const port =
+          this.#ports.get(link.name) ?? new LinkPort(link, { self, keys, trust, onInput });
         this.#ports.set(link.name, port);
         port.watch(own);
       } catch (error) {
         for (const address of own) this.#fail(address, error as Error);
       }
     }
+  }
+
+  #withinGrants(input: ElectionInput): ElectionInput {
+    if (input.kind !== 'message') return input;
+    const { node } = input.message;
+    const entries = input.message.entries.filter((entry) => {
+      const own = this.#election.candidates.get(entry.address);
+      return this.#options.trust.allows(node, entry, {
+        isHolding: own?.role === 'holding',
+        mayBeRelieved: own?.inputs.dependencies !== undefined,
+      });
+    });
+    return { ...input, message: { node, entries } };
   }
 
   /** An address is added on its new link before it leaves the old one, so the host accepts its packets throughout. */

@@ -15,13 +15,14 @@ import {
   TaskProber,
   type WantedAddress,
 } from '../index.js';
+import { FrameTrust, type FrameTrustOptions } from './frame-trust.js';
 
 /** After a flow has failed, the node probes its tasks for this long. */
 const DOUBT_MS = 10_000;
 /** A move keeps at most this many of the proxy's earlier connections to one service. */
 const CONNECTIONS_MAX = 16_384;
 
-export interface FloatingRowsOptions {
+export interface FloatingRowsOptions extends Pick<FrameTrustOptions, 'onRejected'> {
   readonly self: string;
   readonly rows: Rows;
   readonly listeners: Listeners;
@@ -109,6 +110,7 @@ export class FloatingRows {
       host,
       log,
       parkingLink: INGRESS_IFNAME,
+      trust: this.#openTrust(),
       keys: () => (rows.one('ring') ?? []).map((key) => Buffer.from(key, 'base64')),
       wanted: () => ({
         addresses: this.#listAddresses(),
@@ -122,6 +124,21 @@ export class FloatingRows {
       },
     });
     return this.#addresses;
+  }
+
+  #openTrust(): FrameTrust {
+    const { rows, hasAgent, onRejected } = this.#options;
+    return new FrameTrust({
+      seed: Buffer.from(rows.one('seed') ?? '', 'base64'),
+      grants: () => {
+        const grants = rows.one('floating')?.grants;
+        // Without the agent, the limits may be out of date.
+        return grants && !hasAgent() ? { ...grants, servedMax: {} } : grants;
+      },
+      publicKeyOf: (node) => rows.of('pathPeers').get(node)?.publicKey,
+      nowMs: () => performance.now(),
+      onRejected,
+    });
   }
 
   #stop(keepsAddresses: boolean): void {

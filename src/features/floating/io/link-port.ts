@@ -1,5 +1,6 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { chunks } from '../../../base/collections.js';
+import { SIGNATURE_BYTES } from '../../../base/io/ed25519.js';
 import { RawSocket } from '../../../dataplane/io/index.js';
 import {
   ETHERNET_HEADER_BYTES,
@@ -27,12 +28,14 @@ import {
   encodeFloatingMessage,
   floatingMessageBytes,
 } from '../wire/messages.js';
+import type { FrameTrust } from './frame-trust.js';
 
 const TAG_BYTES = 16;
 const BUFFER_BYTES = 256 << 10;
 
 export interface LinkPortOptions {
   readonly self: string;
+  readonly trust: Pick<FrameTrust, 'sign' | 'isFrom'>;
   /** The first key signs, and all verify. */
   keys(): readonly Uint8Array[];
   onInput(input: Extract<ElectionInput, { mac: number }>): void;
@@ -119,7 +122,9 @@ export class LinkPort {
       header,
       encodeFloatingMessage({ node: this.#options.self, entries }),
     ]);
-    this.#messages.send(Buffer.concat([frame, tagOf(key, frame)]));
+    // The signature covers the tag, so a recorded frame is useless after the swarm's keys have rotated.
+    const tagged = Buffer.concat([frame, tagOf(key, frame)]);
+    this.#messages.send(Buffer.concat([tagged, this.#options.trust.sign(tagged)]));
   }
 
   #open(
@@ -143,6 +148,9 @@ export class LinkPort {
     const isSigned = (key: Uint8Array) => timingSafeEqual(tag, tagOf(key, frame.subarray(0, end)));
     const message = this.#options.keys().some(isSigned) ? decodeFloatingMessage(body) : undefined;
     if (message === undefined) return;
+    const tagged = frame.subarray(0, end + TAG_BYTES);
+    const signature = frame.subarray(tagged.length, tagged.length + SIGNATURE_BYTES);
+    if (!this.#options.trust.isFrom(message.node, tagged, signature)) return;
     const mac = readMac(new DataView(frame.buffer, frame.byteOffset), ETHERNET_SOURCE_OFFSET);
     this.#options.onInput({ kind: 'message', link: this.#link.name, mac, message });
   }

@@ -15,6 +15,7 @@ const PROGRAMS: Readonly<Record<string, string>> = {
   services: 'Compare creating, scaling, updating and healing services with Docker Swarm',
   scale: 'Measure the cost of changes in large swarms, and of an idle agent',
   gossip: 'Compare failure detection and propagation with serf and memberlist',
+  join: 'Measure the cost of an endpoint record, and the time to join a swarm and a network',
   raft: 'Compare writes, failover and snapshot installation of the raft log with etcd',
   uplinks: 'Measure the failover between two uplinks, and their idle traffic',
   sites: 'Measure address changes, relays and the traffic of idle workers',

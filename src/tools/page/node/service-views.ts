@@ -250,8 +250,8 @@ export async function serviceView(
 const failingTasks = new WeakMap<Uint8Array, string>();
 
 /** Why running tasks get no flows from this node, by their ids. It knows only the networks that it has endpoints on. */
-export function excludedTasks({ dataplane, gossip }: Sources['swarm']): Map<string, string> {
-  const { records } = gossip;
+export function excludedTasks({ dataplane, granted }: Sources['swarm']): Map<string, string> {
+  const { records } = granted;
   const ejected = dataplane.vipOutliers().flatMap(({ passedOver }) => passedOver);
   const reasons = new Map(ejected.map((id) => [id, 'ejected']));
   for (const { value } of records.topics().flatMap((topic) => records.entries(topic))) {

@@ -39,8 +39,8 @@ export const localEndpoints = (swarm: SwarmView<'attachments'>) =>
   swarm.attachments.list().filter(({ state }) => state === 'up');
 
 /** The endpoints of all nodes, if this one is on the network. */
-export function endpointsOn(swarm: SwarmView<'gossip'>, networkId: string) {
-  return swarm.gossip.records.entries(networkId).flatMap(({ owner, value, suspended }) => {
+export function endpointsOn(swarm: SwarmView<'granted'>, networkId: string) {
+  return swarm.granted.records.entries(networkId).flatMap(({ owner, value, suspended }) => {
     const record = decodeEndpointRecord(value);
     if (record === undefined) return [];
     const { name, service, mac, addresses, state = 'ready', isFailing } = record;

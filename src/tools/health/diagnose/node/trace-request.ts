@@ -73,7 +73,7 @@ export async function sendTraceRequest(swarm: SwarmParts, request: TraceRequest)
   }
 }
 
-function viewOf(swarm: SwarmView<'gossip' | 'paths'>, { id, name }: ServiceEntry, networkId = '') {
+function viewOf(swarm: SwarmView<'granted' | 'paths'>, { id, name }: ServiceEntry, networkId = '') {
   const tasks = endpointsOn(swarm, networkId).flatMap(({ service, ...endpoint }) =>
     service?.id === id ? { ...endpoint, taskId: service.taskId } : [],
   );
@@ -101,7 +101,7 @@ function findRuling(
 }
 
 async function throughName(
-  swarm: SwarmView<'gossip' | 'paths'>,
+  swarm: SwarmView<'granted' | 'paths'>,
   service: ServiceEntry,
   request: TraceRequest,
   client: Client,

@@ -1,0 +1,146 @@
+import { syncRows } from '../../base/collections.js';
+import { canonicalAddress } from '../../base/ip-address.js';
+import type { Assignments } from '../../control/index.js';
+import type { Gossip, Records } from '../../gossip/index.js';
+import type { GrantList, GrantTerms } from '../../model/endpoint-grants.js';
+import { TRUST_GRACE_MS } from '../../model/trust.js';
+import { type GrantVerdict, GrantVerifier, type OwnerFacts } from './grant-verifier.js';
+import type { PeerTrust } from './peer-trust.js';
+import { RecordKeys } from './record-keys.js';
+import type { Suspicions } from './suspicions.js';
+
+type Facts = Pick<Assignments, 'era' | 'cluster' | 'nodes' | 'grantLists'>;
+
+export interface GrantedRecordsOptions {
+  readonly self: string;
+  readonly seed: Uint8Array;
+  readonly gossip: Pick<Gossip, 'records' | 'members' | 'setAuthenticator'>;
+  readonly trust: Pick<PeerTrust, 'isEnforced' | 'isStrict' | 'onChange'>;
+  readonly suspicions: Suspicions;
+  /** The verdicts on the records of these owners may have changed. */
+  onChange(topic: string, owners: readonly string[]): void;
+  /** Writes the assignments to disk. A new grant list alone does not, so that idle nodes write nothing. */
+  save(): void;
+}
+
+/** Makes gossip authenticate the owners of records, and hides the endpoints that the managers have not granted. */
+export class GrantedRecords {
+  /** Gossip's records as all readers of endpoints must see them. */
+  readonly records: Records;
+  readonly #options: GrantedRecordsOptions;
+  readonly #keys: RecordKeys;
+  readonly #verifier = new GrantVerifier();
+  readonly #lists = new Map<string, GrantList>();
+  /** An upgraded node's entry stays during its grace period, although its list no longer has one. */
+  readonly #vouched = new Map<string, readonly GrantTerms[]>();
+  readonly #suspected = new WeakSet<Uint8Array>();
+  #facts: Facts | undefined;
+  #keyTimer: NodeJS.Timeout | undefined;
+
+  constructor(options: GrantedRecordsOptions) {
+    const { gossip, trust, seed, suspicions } = options;
+    this.#options = options;
+    this.#keys = new RecordKeys(seed, {
+      isRequired: (owner) => trust.isStrict(owner),
+      // The records of a downgraded node can arrive before the managers announce the downgrade.
+      onForged: (owner) => suspicions.raise('record_signature', owner, () => trust.isStrict(owner)),
+    });
+    this.records = {
+      ...gossip.records,
+      entries: (topic) =>
+        gossip.records.entries(topic).flatMap((entry) => {
+          const value = this.#admit(entry.owner, entry.key, entry.value);
+          return value ? { ...entry, value } : [];
+        }),
+      entriesOf: (topic, owner) =>
+        gossip.records.entriesOf(topic, owner).flatMap(([key, claimed]) => {
+          const value = this.#admit(owner, key, claimed);
+          return value ? [[key, value] as const] : [];
+        }),
+    };
+    trust.onChange(() => {
+      this.#authenticate();
+      this.#recheck();
+    });
+  }
+
+  /** Call it with the first assignments before gossip admits any peer, and then with each change. */
+  update(facts: Facts): void {
+    const before = this.#facts;
+    const { cluster, nodes, grantLists } = facts;
+    this.#facts = facts;
+    if (nodes !== before?.nodes) {
+      this.#keys.setNodes(nodes);
+      this.#recheck(nodes.flatMap(({ id, isLegacy }) => (isLegacy ? id : [])));
+    }
+    if (cluster.enforcesTrust !== before?.cluster.enforcesTrust) this.#authenticate();
+    if (cluster.grantKeys?.join() !== before?.cluster.grantKeys?.join())
+      this.#replaceKeys(before?.cluster.grantKeys ?? [], cluster.grantKeys ?? []);
+    if (grantLists === before?.grantLists) return;
+    const changes = syncRows(this.#lists, [...(grantLists ?? [])]);
+    for (const { id, after } of changes) {
+      if (after?.vouched) this.#vouched.set(id, after.vouched);
+      else if (!after || this.#options.trust.isStrict(id)) this.#vouched.delete(id);
+    }
+    this.#recheck(changes.map(({ id }) => id));
+  }
+
+  close(): void {
+    clearTimeout(this.#keyTimer);
+    this.#options.suspicions.close();
+  }
+
+  #authenticate(): void {
+    const keys = this.#facts?.cluster.enforcesTrust ? this.#keys : undefined;
+    this.#options.gossip.setAuthenticator(keys);
+  }
+
+  /** A CA rotation can end before the last node's new grants have spread, so a retired key has a grace period. */
+  #replaceKeys(before: readonly string[], after: readonly string[]): void {
+    const accept = (keys: readonly string[]) => {
+      this.#verifier.setKeys(keys);
+      this.#recheck();
+    };
+    clearTimeout(this.#keyTimer);
+    accept([...after, ...before]);
+    if (before.some((key) => !after.includes(key)))
+      this.#keyTimer = setTimeout(() => accept(after), TRUST_GRACE_MS).unref();
+  }
+
+  #recheck(owners: readonly string[] = this.#facts?.nodes.map(({ id }) => id) ?? []): void {
+    const { gossip, onChange } = this.#options;
+    if (owners.length > 0) for (const topic of gossip.records.topics()) onChange(topic, owners);
+  }
+
+  #admit(owner: string, key: string, value: Uint8Array): Uint8Array | undefined {
+    const { gossip, suspicions, save } = this.#options;
+    const verdict = this.#check(owner, key, value);
+    if (typeof verdict !== 'string') return verdict;
+    if (this.#suspected.has(value)) return undefined;
+    this.#suspected.add(value);
+    if (verdict === 'endpoint_withdrawn') save();
+    // A dead node cannot delete its records, and an honest one does so promptly.
+    const isUpheld = () =>
+      gossip.members().some(({ id, state }) => id === owner && state === 'alive') &&
+      gossip.records
+        .topics()
+        .flatMap((topic) => gossip.records.entriesOf(topic, owner))
+        .some((entry) => this.#check(owner, ...entry) === verdict);
+    suspicions.raise(verdict, owner, isUpheld);
+    return undefined;
+  }
+
+  #check(owner: string, key: string, value: Uint8Array): GrantVerdict {
+    const { self, trust } = this.#options;
+    if (owner === self || !trust.isEnforced) return value;
+    return this.#verifier.check(this.#describe(owner), key, value);
+  }
+
+  #describe(id: string): OwnerFacts {
+    const { era = 0, nodes = [] } = this.#facts ?? {};
+    const facts = { id, era, list: this.#lists.get(id) };
+    if (this.#options.trust.isStrict(id)) return facts;
+    const address = canonicalAddress(nodes.find((node) => node.id === id)?.dataPathAddress ?? '');
+    return { ...facts, legacy: { address: address ?? '', vouched: this.#vouched.get(id) ?? [] } };
+  }
+}

@@ -1,0 +1,78 @@
+import { dropOldest, entryOf } from '../../../base/collections.js';
+import { type Signer, signerOf, verifierOf } from '../../../base/io/ed25519.js';
+import type { ClaimKind } from '../../../model/trust.js';
+import { type AddressGrants, exceedsGrant, type OwnPosition } from '../core/address-grants.js';
+import type { AddressEntry } from '../wire/messages.js';
+
+/** Keeps this use of a node's key apart from others. */
+const LABEL = Buffer.from('shoal floating addresses 2');
+/** Heartbeats repeat, so remembering a few makes signing and verifying free while nothing changes. */
+const REMEMBERED_MAX = 64;
+/** Nodes hear from the managers at different moments, so only rejections that go on for this long are reported. */
+const SETTLE_MS = 5000;
+
+export interface FrameTrustOptions {
+  readonly seed: Uint8Array;
+  /** Returns `undefined` unless the swarm enforces trust. */
+  grants(): AddressGrants | undefined;
+  /** In base64; `undefined` for a node that is not in the swarm. */
+  publicKeyOf(node: string): string | undefined;
+  nowMs(): number;
+  onRejected(kind: ClaimKind, node: string): void;
+}
+
+/** Signs this node's frames of the election, and checks the senders and priorities of the others. */
+export class FrameTrust {
+  readonly #options: FrameTrustOptions;
+  readonly #sign: Signer;
+  readonly #signatures = new Map<string, Buffer>();
+  readonly #verdicts = new Map<string, boolean>();
+  readonly #firstRejectedMs = new Map<string, number>();
+
+  constructor(options: FrameTrustOptions) {
+    this.#options = options;
+    this.#sign = signerOf(options.seed);
+  }
+
+  sign(frame: Buffer): Buffer {
+    return remember(this.#signatures, frame.toString('latin1'), () =>
+      this.#sign(Buffer.concat([LABEL, frame])),
+    );
+  }
+
+  isFrom(node: string, frame: Buffer, signature: Buffer): boolean {
+    const grants = this.#options.grants();
+    if (grants === undefined || grants.unsigned.includes(node)) return true;
+    const key = this.#options.publicKeyOf(node);
+    if (key === undefined) return false;
+    const isValid = remember(
+      this.#verdicts,
+      frame.toString('latin1') + signature.toString('latin1'),
+      () => verifierOf(Buffer.from(key, 'base64'))(Buffer.concat([LABEL, frame]), signature),
+    );
+    if (!isValid) this.#reject('address_signature', node);
+    return isValid;
+  }
+
+  allows(node: string, entry: AddressEntry, own: OwnPosition): boolean {
+    const grants = this.#options.grants();
+    if (grants === undefined || !exceedsGrant(grants, node, entry, own)) return true;
+    this.#reject('address_grant', node);
+    return false;
+  }
+
+  #reject(kind: ClaimKind, node: string): void {
+    const { nowMs, onRejected } = this.#options;
+    const key = `${kind} ${node}`;
+    const elapsedMs = nowMs() - remember(this.#firstRejectedMs, key, nowMs);
+    if (elapsedMs < SETTLE_MS) return;
+    this.#firstRejectedMs.set(key, nowMs());
+    if (elapsedMs < 2 * SETTLE_MS) onRejected(kind, node);
+  }
+}
+
+function remember<Value>(cache: Map<string, Value>, key: string, compute: () => Value): Value {
+  const value = entryOf(cache, key, compute);
+  dropOldest(cache, REMEMBERED_MAX);
+  return value;
+}
