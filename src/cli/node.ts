@@ -1,4 +1,5 @@
 import { compareNames } from '../base/compare-names.js';
+import { addExposureCommand, formatExposure, readExposure } from '../features/exposure/cli.js';
 import { addSetupCommands } from '../tools/setup/command.js';
 import { parseAgentAddress } from './client/address.js';
 import type { AgentClient } from './client/agent-client.js';
@@ -124,8 +125,13 @@ async function remove(refs: readonly string[], flags: NodeFlags): Promise<void> 
   const client = createAgentClient(flags);
   await forEachArgument(refs, async (ref) => {
     const { ID } = await nodeOf(client, ref);
+    // Read first, because a swarm below feature level 11 forgets a removed node. Older managers lack the route.
+    const reports = await readExposure(client, ID).catch(ignoreCliError);
     await client.call('DELETE', `/nodes/${ID}?force=${flags.force ? 1 : 0}`);
     console.log(ref);
+    const held = reports?.[0];
+    if (held && (flags.force || !held.hasLeft) && (held.items.length > 0 || !held.isComplete))
+      console.error(formatExposure(held));
   });
 }
 
@@ -167,5 +173,6 @@ export function addNodeCommands(program: ShoalCommand): void {
     .description('Remove nodes from the swarm')
     .option('-f, --force', 'remove nodes that are not down')
     .agentAction(remove);
+  addExposureCommand(node);
   addSetupCommands(node);
 }

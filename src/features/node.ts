@@ -2,6 +2,7 @@ import type { NodeFeature } from '../agent/swarm/node-feature.js';
 import { alertsOnNode } from './alerts/node.js';
 import { backupOnNode } from './backup/node.js';
 import { devicesOnNode } from './devices/node.js';
+import { exposureOnNode } from './exposure/node.js';
 import { floatingOnNode } from './floating/node.js';
 import { httpsOnNode } from './https/node.js';
 import { imagesOnNode } from './images/node.js';
@@ -23,4 +24,5 @@ export const NODE_FEATURES: readonly NodeFeature[] = [
   policyOnNode,
   alertsOnNode,
   routesOnNode,
+  exposureOnNode,
 ];

@@ -99,6 +99,10 @@ export const PROBLEMS = {
   host_unreached: { severity: 'failure', title: 'a host name does not point to the swarm' },
   order_failed: { severity: 'failure', title: 'a host name cannot get a certificate' },
   old_account_active: { severity: 'warning', title: 'a replaced key can still get certificates' },
+  credentials_exposed: {
+    severity: 'note',
+    title: 'a removed node had credentials that are still valid',
+  },
   host_certificate_expiry: {
     severity: 'warning',
     title: 'the certificate of a host name expires soon',

@@ -18,11 +18,11 @@ const EXPECTED: Readonly<Record<CommandPlace, string>> = {
     service create update scale rollback ls ps inspect rm logs exec rebalance run; stack deploy history rollback ls services ps rm;
     secret create ls inspect rm; config create ls inspect rm; volume ls export import move pin release rm;
     network attachments create update ls inspect rm prune connect disconnect move-ingress; policy check suggest;
-    swarm init join leave join-token update unlock-key unlock ca list; node ls ps inspect update promote demote rm add upgrade;
+    swarm init join leave join-token update unlock-key unlock ca list; node ls ps inspect update promote demote rm exposure add upgrade;
     alert setup test ls disable;
     backup setup run ls restore disable;
     snapshot save inspect restore; doctor; trace; capture; host show; report; fault add ls rm; gameday;
-    bench mesh ports control names; image push; https routes ls renew rotate`,
+    bench mesh ports control names; image push; https routes ls renew revoke rotate`,
   'beside-agent': 'run; network attach detach; swarm manage',
   node: 'agent; install; uninstall; shutdown',
   here: `stack config; hello; swarm create; plugin install uninstall; completion; version; dial-stdio;

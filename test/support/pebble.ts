@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Netns } from '../e2e/support/netns.js';
@@ -87,6 +88,13 @@ export class Pebble {
       validations: lines('Pulled a task from the Tasks queue'),
       certificates: lines('Issued certificate serial'),
     };
+  }
+
+  /** Returns the issuer's own record of a certificate. */
+  async readStatus(chainPem: string): Promise<{ Status: string; Reason?: number }> {
+    const { serialNumber } = new X509Certificate(chainPem);
+    const url = `https://${this.#at('management')}/cert-status-by-serial/${serialNumber}`;
+    return JSON.parse(await this.#curl('--cacert', this.#file('server.pem'), url));
   }
 
   output(): string {

@@ -149,6 +149,8 @@ export const AGENT_RULES = {
   'POST /shoal/v1/https/error-counts': forManagers(admin),
   'POST /shoal/v1/https/replay': forManagers(admin),
   'GET /shoal/v1/certificates': viewer,
+  'GET /shoal/v1/exposure/:node': admin,
+  'POST /shoal/v1/certificates/revoke': admin,
   'POST /shoal/v1/certificates/rotate': admin,
   'POST /shoal/v1/certificates/:name/renew': admin,
 

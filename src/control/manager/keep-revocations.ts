@@ -5,10 +5,13 @@
  * Within one era the store's version tells which state is newer. Across eras it does not: an operator may restore
  * Monday's snapshot on a new host, and then Friday's. Each item then needs evidence of its own.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import { listSome } from '../../base/list-some.js';
 import { ENCRYPTION_LEVEL } from '../../model/encryption.js';
 import type { HistoryItem } from '../../model/history.js';
+import { TRUST_LEVEL } from '../../model/trust.js';
+import { isUntrusted } from '../../model/untrusted.js';
 import { newJoinToken, parseCaState } from '../identity/index.js';
 import {
   clusterLevel,
@@ -39,6 +42,8 @@ export function keepRevocations(draft: SnapshotDraft, current: CurrentState): st
     ...keepUnlockKey(draft, current),
     ...keepNetworkKeys(draft, current),
     ...keepNodesRemoved(draft, current),
+    ...keepDistrust(draft, current),
+    ...keepExposure(draft, current),
     ...keepCredentialsRevoked(draft, current),
     ...keepCertificates(draft, current),
     ...keepRepository(draft, current),
@@ -135,6 +140,35 @@ const keepNodesRemoved: Step = (draft, current) => {
     'these nodes stay removed',
     removed.map(({ description }) => description.hostname),
   );
+};
+
+const keepDistrust: Step = (draft, { state }) => {
+  if (clusterOf(state).enforcesTrust && clusterLevel(draft.state) >= TRUST_LEVEL)
+    draft.put('cluster', ONLY_ROW, { ...clusterOf(draft.state), enforcesTrust: true });
+  const marked = [...draft.state.rows('node')].filter(
+    (node) => !isUntrusted(node) && isUntrusted(state.row('node', node.id)),
+  );
+  for (const { manager: _, ...node } of marked) {
+    const labels = { ...node.spec.labels, 'shoal.untrusted': 'true' };
+    draft.put('node', node.id, {
+      ...node,
+      observedRole: 'worker',
+      spec: { ...node.spec, role: 'worker', labels },
+    });
+  }
+  return noteOn(
+    'these nodes stay untrusted',
+    marked.map(({ description }) => description.hostname),
+  );
+};
+
+/** Nodes still know what they received after the snapshot. */
+const keepExposure: Step = (draft, { state }) => {
+  for (const row of state.rows('exposure')) {
+    const { nodes = [] } = draft.state.row('exposure', row.key) ?? {};
+    draft.put('exposure', row.key, { ...row, nodes: [...new Set([...nodes, ...row.nodes])] });
+  }
+  return [];
 };
 
 const keepCredentialsRevoked: Step = (draft, current) => {

@@ -87,8 +87,12 @@ export interface NameCheck {
   readonly hasPassed: boolean;
 }
 
+export const REVOCATION_LEVEL = 11;
+
 export interface CertificateState {
   readonly issued?: IssuedCertificate;
+  /** From `REVOCATION_LEVEL`: earlier certificates that are not revoked, without their chains. Their keys sign a revocation. */
+  readonly replaced?: readonly IssuedCertificate[];
   readonly order?: OpenOrder;
   /** The oldest comes first, and an open order is the last. */
   readonly orders: readonly CountedOrder[];

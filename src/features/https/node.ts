@@ -145,6 +145,9 @@ function certificateRoutes(node: OwnNode): Route[] {
     readingRoute('POST', '/shoal/v1/certificates/rotate', async () =>
       json(await certificates().rotate(), 202),
     ),
+    readingRoute('POST', '/shoal/v1/certificates/revoke', async (call) =>
+      json(await certificates().revoke(call.query.getAll('name'))),
+    ),
     readingRoute('POST', '/shoal/v1/certificates/:name/renew', async (call) => {
       await certificates().request(call.param('name'));
       return json({}, 202);

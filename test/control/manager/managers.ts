@@ -19,6 +19,11 @@ import {
   savedBy,
 } from '../../../src/control/index.js';
 import type { AttachmentRequest } from '../../../src/control/wire/model.js';
+import { exposureOnManager } from '../../../src/features/exposure/manager.js';
+import {
+  listNodeCertificates,
+  listProxyCertificates,
+} from '../../../src/features/https/manager/own-certificates.js';
 import { HttpsManager } from '../../../src/features/https/manager.js';
 import type { ClusterSpec, NetworkObject, NodeId } from '../../../src/model/swarm-model.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
@@ -226,6 +231,7 @@ export class World {
   place(dataDir: string, port = 0) {
     const features: ManagerFeature[] = [
       (manager, wake) => new HttpsManager(manager, wake, 'none', this.#httpPort),
+      exposureOnManager({ listNodeCertificates, listProxyCertificates }),
     ];
     return {
       dataDir,

@@ -382,3 +382,22 @@ t.test(
     });
   },
 );
+
+t.test(
+  'a restore keeps the mark of an untrusted node, and what the node has received',
+  async (t) => {
+    await World.run({ featureLevel: SUPPORTED_LEVEL }, async (world) => {
+      const { manager } = world;
+      const { nodeId } = (await world.worker()).identity;
+      const night = saveSnapshotFile(manager);
+      const add = [{ kind: 'secret', key: 'k', name: 'later', nodes: [nodeId] }] as const;
+      await manager.group.propose({ kind: 'exposure_record', add, drop: [] });
+      const { version, spec } = manager.node(nodeId)!;
+      const labels = { 'shoal.untrusted': 'true' };
+      await manager.updateNode(nodeId, version, { ...spec, labels });
+      const { state } = restoredBy(world.first, night);
+      t.strictSame(state.row('node', nodeId)?.spec.labels, labels);
+      t.has(state.row('exposure', 'k'), add[0]);
+    });
+  },
+);

@@ -2,6 +2,7 @@ import type { Credential } from '../../../model/access.js';
 import type { AlertConfiguration, AlertRecord } from '../../../model/alerts/state.js';
 import type { BackupConfiguration, BackupEvent } from '../../../model/backup/state.js';
 import type { EncryptionRequest } from '../../../model/encryption.js';
+import type { Exposure } from '../../../model/exposure.js';
 import type { Actor, RequestItem } from '../../../model/history.js';
 import type { RouteChanges } from '../../../model/network-routes.js';
 import type { PinChange } from '../../../model/pins.js';
@@ -240,6 +241,12 @@ export type CommandBody =
   /** Adds the public key to an ssh credential that was issued with only a fingerprint. */
   | { readonly kind: 'credential_key'; readonly id: string; readonly publicKey: string }
   | { readonly kind: 'credential_revoke'; readonly id: string }
+  /** Adds nodes to the holders of credentials, and deletes the rows whose keys are in `drop`. */
+  | {
+      readonly kind: 'exposure_record';
+      readonly add: readonly Exposure[];
+      readonly drop: readonly string[];
+    }
   /** Creates the task `id` on `nodeId`, to take over from the running task `from`. The orchestrator stops one of the two. */
   | {
       readonly kind: 'task_move';

@@ -7,6 +7,7 @@ import { putAccount, putCertificate, requestCertificate } from './decide-certifi
 import { changeCa, createCluster, updateCluster } from './decide-cluster.js';
 import { createCredential, revokeCredential, storePublicKey } from './decide-credential.js';
 import { advanceEncryption, updateEncryption } from './decide-encryption.js';
+import { recordExposure } from './decide-exposure.js';
 import { attachProxies } from './decide-http.js';
 import { attachNodesToIngress, createIngress } from './decide-ingress.js';
 import { endRun, handleDueTime, rewindSchedule, runJob } from './decide-job.js';
@@ -132,6 +133,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   credential_create: createCredential,
   credential_key: storePublicKey,
   credential_revoke: revokeCredential,
+  exposure_record: recordExposure,
 };
 
 function isKnown(value: unknown): value is { readonly kind: CommandBody['kind'] } {

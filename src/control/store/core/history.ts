@@ -44,6 +44,7 @@ const OBJECT_KINDS: Readonly<Record<TableName, string | undefined>> = {
   alert: undefined,
   backup: undefined,
   credential: 'credential',
+  exposure: undefined,
 };
 
 /** The most recent changes and requests; identical on every manager. */

@@ -3,6 +3,7 @@ import { ACCESS_LEVEL, PUBLIC_KEY_LEVEL } from '../../../model/access.js';
 import { ALERT_LEVEL } from '../../../model/alerts/state.js';
 import { levelOfConfiguration, levelOfEvent } from '../../../model/backup/state.js';
 import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.js';
+import { EXPOSURE_LEVEL } from '../../../model/exposure.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { STABLE_VIP_LEVEL } from '../../../model/fixed-vips.js';
 import { RECORD_LEVEL } from '../../../model/history.js';
@@ -24,6 +25,7 @@ import {
   START_FIRST_LEVEL,
 } from '../../../model/update-config.js';
 import { VERDICT_LEVEL } from '../../../model/updates/verdict.js';
+import { REVOCATION_LEVEL } from '../../wire/certificate-model.js';
 import type { CommandBody, Transaction } from './command.js';
 import { type CommandOf, change, clusterOf, type Decision } from './decision.js';
 import { precondition, unsupported } from './refuse.js';
@@ -118,7 +120,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   task_move: 6,
   volume_pin: ({ volumes, sharedWith }) => (volumes || sharedWith ? IDENTITY_LEVEL : 7),
   acme_account: ({ account }) => (account?.held ? ACCESS_LEVEL : 8),
-  certificate_put: 8,
+  certificate_put: ({ state }) => (state?.replaced ? REVOCATION_LEVEL : 8),
   certificate_request: 8,
   alert_configure: ALERT_LEVEL,
   alert_record: ALERT_LEVEL,
@@ -128,6 +130,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
     credential?.publicKey || credential?.hasShell ? PUBLIC_KEY_LEVEL : ACCESS_LEVEL,
   credential_key: PUBLIC_KEY_LEVEL,
   credential_revoke: ACCESS_LEVEL,
+  exposure_record: EXPOSURE_LEVEL,
 };
 
 function requiredLevel(command: CommandBody): number {

@@ -1,6 +1,7 @@
 import type { Credential } from '../../../model/access.js';
 import type { AlertRow } from '../../../model/alerts/state.js';
 import type { BackupRow } from '../../../model/backup/state.js';
+import type { ExposureRow } from '../../../model/exposure.js';
 import type { ServicePins } from '../../../model/pins.js';
 import type { StackRow } from '../../../model/releases.js';
 import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
@@ -91,6 +92,7 @@ export interface StoreRows {
   readonly alert: AlertRow;
   readonly backup: BackupRow;
   readonly credential: Credential;
+  readonly exposure: ExposureRow;
 }
 
 export type TableName = keyof StoreRows;
@@ -114,4 +116,5 @@ export const TABLE_NAMES: readonly TableName[] = [
   'alert',
   'backup',
   'credential',
+  'exposure',
 ];

@@ -16,6 +16,7 @@ import {
 } from '../../../model/backup/state.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { isUntrusted } from '../../../model/untrusted.js';
+import { recordRepository } from '../../exposure/manager.js';
 import { listBuiltImages } from '../../images/core/directory.js';
 import { planReplicas, type ReplicaPlan } from '../core/replicas.js';
 import {
@@ -173,6 +174,7 @@ export class BackupRun {
       callNode(this.#agent, nodeId, '/shoal/v1/backup/replica', request, replicaResponse, signal);
     const saveDirectly = async () => {
       const access = await deriveNodeAccess(settings.access, repositoryId);
+      await recordRepository(this.#manager.group, nodeId, access, repositoryId);
       return save({ ...order, access }, this.#signal);
     };
     const saved = await (isUntrusted(node)

@@ -5,6 +5,7 @@ import { type BackupSettings, parseLocation } from '../../../model/backup/settin
 import { BACKUP_LEVEL, SPLIT_DUMP_LEVEL } from '../../../model/backup/state.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { isUntrusted } from '../../../model/untrusted.js';
+import { recordRepository } from '../../exposure/manager.js';
 import { planReplicas } from '../core/replicas.js';
 import { Repository } from '../restic/repository.js';
 import { probeResponse } from '../wire/requests.js';
@@ -44,6 +45,7 @@ export async function setUp(
       : '';
   const unchecked = await mapConcurrently(nodes, PROBES_MAX, async ({ id, state, description }) => {
     if (state !== 'ready' || levelOf(description) < BACKUP_LEVEL) return [description.hostname];
+    await recordRepository(manager.group, id, access, repositoryId);
     try {
       const seen = await callNode(
         agent,

@@ -8,3 +8,4 @@ export { generateKey } from './io/keys.js';
 
 /** Only a leader whose swarm has host names loads the client. */
 export const loadIssuance = async () => (await import('./io/open.js')).openIssuance;
+export const loadClient = () => import('./io/client.js');

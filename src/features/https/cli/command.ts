@@ -8,7 +8,7 @@ import { createAgentClient, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { formatUtc } from '../../../model/cron.js';
 import { canonicalHost } from '../../../model/https/http-values.js';
-import type { AccountRotation, CertificateStatus } from '../core/certificate-status.js';
+import type { AccountRotation, CertificateStatus, Revocation } from '../core/certificate-status.js';
 import type { RouteStatus } from '../wire/route-status.js';
 import { addRoutesCommand } from './routes.js';
 
@@ -94,6 +94,21 @@ async function renew(wanted: string, flags: HttpsFlags): Promise<void> {
   }
 }
 
+async function revoke(names: readonly string[], flags: HttpsFlags): Promise<void> {
+  const query = names.map((name) => `name=${encodeURIComponent(canonicalHost(name) ?? name)}`);
+  const path = `/shoal/v1/certificates/revoke?${query.join('&')}`;
+  const results = (await createAgentClient(flags).call('POST', path)) as Revocation[];
+  const rows = results.map(({ name, revoked, error = '' }) => [name, `${revoked}`, error]);
+  console.log(formatTable(['NAME', 'REVOKED', 'ERROR'], rows));
+  if (results.some(({ error }) => error))
+    throw unfinished(
+      'some certificates are still valid: correct the errors, and repeat the command',
+    );
+  console.log(
+    "Certificates in use stay valid. To revoke one, replace it first with 'shoal https renew NAME'.",
+  );
+}
+
 export function describeRotation({ names, pending }: AccountRotation): string {
   const waits = pending?.map(
     ({ issuer, reason = 'no response yet' }) =>
@@ -130,6 +145,15 @@ export function addHttpsCommands(program: ShoalCommand): void {
 a valid certificate and its key. Rate limits still apply.`)
     .examples('shoal https renew shop.example.org')
     .agentAction(renew);
+  https
+    .command('revoke')
+    .argument('[name...]', 'hostnames (default: all)')
+    .description('Revoke replaced and unused certificates at their issuer after a key compromise')
+    .notes(
+      "A certificate in use is never revoked: run 'shoal https renew' or 'shoal https rotate' first.",
+    )
+    .examples('shoal https revoke shop.example.org', 'shoal https revoke')
+    .agentAction(revoke);
   https
     .command('rotate')
     .description('Replace the ACME account and all its certificates after a key compromise')

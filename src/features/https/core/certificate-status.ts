@@ -40,6 +40,15 @@ export interface AccountRotation {
   readonly pending?: readonly PendingDeactivation[];
 }
 
+/** An entry in the response of `POST /shoal/v1/certificates/revoke`. */
+export interface Revocation {
+  readonly name: string;
+  /** The issuer has confirmed this many revocations. */
+  readonly revoked: number;
+  /** Why a certificate that should be revoked is still valid. */
+  readonly error?: string;
+}
+
 /** A renewal begins when a third of the lifetime is left, so it has failed for long when only this share remains. */
 const EXPIRY_SHARE = 1 / 6;
 const EXPIRY_NOTICE_MS_MAX = 30 * 86_400_000;

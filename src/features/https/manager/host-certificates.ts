@@ -4,6 +4,7 @@ import { compareNames } from '../../../base/compare-names.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import type { ManagerParts } from '../../../control/index.js';
 import { clusterLevel, ONLY_ROW, type StoreChange } from '../../../control/store/index.js';
+import { REVOCATION_LEVEL } from '../../../control/wire/certificate-model.js';
 import { ACCESS_LEVEL } from '../../../model/access.js';
 import {
   deriveSites,
@@ -25,9 +26,11 @@ import type {
   AccountRotation,
   CertificateStatus,
   PendingDeactivation,
+  Revocation,
 } from '../core/certificate-status.js';
 import { listServiceTasks, listStoredProxies } from '../core/managed-proxy.js';
 import { listOwnSites } from './own-certificates.js';
+import { revokeUnserved } from './revocation.js';
 
 /** For this time after the creation of the proxy, orders wait for all its tasks, because the issuer may ask any of them. */
 const PROXY_START_MS = 30_000;
@@ -82,6 +85,10 @@ export class HostCertificates {
         `the swarm cannot order a certificate, because ${fault}: see 'shoal status'`,
       );
     await this.#group.proposeForCaller({ kind: 'certificate_request', name });
+  }
+
+  revoke(names: readonly string[]): Promise<Revocation[]> {
+    return revokeUnserved(this.#group, () => this.view(), names);
   }
 
   pendingDeactivations(): PendingDeactivation[] {
@@ -139,6 +146,7 @@ export class HostCertificates {
       settingsId: createHash('sha256').update(JSON.stringify(settings)).digest('hex').slice(0, 16),
       names: this.names(),
       canHold: clusterLevel(state) >= ACCESS_LEVEL,
+      canRevoke: clusterLevel(state) >= REVOCATION_LEVEL,
       account: state.row('acme', ONLY_ROW),
       rows: new Map([...state.rows('certificate')].map((row) => [row.name, row])),
     };

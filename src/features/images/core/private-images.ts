@@ -5,10 +5,10 @@ import { levelOf } from '../../../model/feature-level.js';
 import { hasRuntime, isHostImage } from '../../../model/host-image.js';
 import { isBuiltImage, localTagOf } from '../../../model/images.js';
 import { isMetered } from '../../../model/link-profile.js';
+import { parseLogin } from '../../../model/registry-login.js';
 import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
 import type { NodeView } from '../../../model/swarm-model.js';
 import { isTrustedWith } from '../../../model/untrusted.js';
-import { parseLogin } from '../wire/login.js';
 
 const COPIES = 2;
 /** Older nodes accept copies of built images only. */

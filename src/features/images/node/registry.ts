@@ -8,8 +8,8 @@ import * as z from 'zod';
 import { describeError, type FetchedText, fetchText } from '../../../base/io/fetch-text.js';
 import { parseJson } from '../../../base/json.js';
 import { splitRegistry } from '../../../model/image-name.js';
+import { type Login, parseLogin } from '../../../model/registry-login.js';
 import { type ImageDistribution, imageParts, type RegistryConfig } from '../../../runtime/index.js';
-import { type Login, parseLogin } from '../wire/login.js';
 import {
   CHAIN_BYTES_MAX,
   digestOfText,

@@ -475,6 +475,11 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
     publicKey: 'ssh-rsa AAAA',
   })),
   credential_revoke: few.map((n) => ({ kind: 'credential_revoke', id: `c${n}` })),
+  exposure_record: fc.tuple(few, few, few).map(([n, node, dropped]) => ({
+    kind: 'exposure_record',
+    add: [{ kind: 'secret', key: `k${n}`, name: 'a', nodes: [nodeId(node)] }],
+    drop: [`k${dropped}`],
+  })),
   task_remove: fc.nat(9).map((n) => ({ kind: 'task_remove', id: taskId(n) })),
 };
 

@@ -1,4 +1,5 @@
 /** Real managers order from a real pebble. An HTTP server of the test answers the challenges as the proxy does. */
+
 import { createPrivateKey, randomBytes, randomInt, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
@@ -6,6 +7,7 @@ import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { reportExposure } from '../../../../src/features/exposure/report.js';
 import { AcmeClient } from '../../../../src/features/https/acme/io/client.js';
 import { HttpsManager } from '../../../../src/features/https/manager.js';
 import { SUPPORTED_LEVEL } from '../../../../src/model/feature-level.js';
@@ -301,3 +303,65 @@ t.test('rotations deactivate the old account, also under a later leader', { skip
     t.notMatch(JSON.stringify(certificates().view().account), JSON.stringify(account.keyPem));
   });
 });
+
+t.test(
+  'replaced and unused certificates are revoked, and served ones never',
+  { skip },
+  async (t) => {
+    const bed = new Bed();
+    await bed.listen(t);
+    const pebble = await bed.startPebble(t);
+    const name = 'shop.test';
+    await pebble.setAddresses(name, [bed.address]);
+    await bed.run(1, pebble.labels, async (world) => {
+      const { certificates } = bed.manager.feature(HttpsManager);
+      const held = (id = bed.proxy.identity.nodeId) =>
+        reportExposure(bed.manager, id)[0]
+          ?.items.map((one) => `${one.kind} ${one.state}`)
+          .sort();
+      const other = await world.worker();
+      const id = await bed.deploy(name);
+      const first = await bed.untilNew(name);
+      t.strictSame(held(), ['certificate current']);
+      t.strictSame(held(other.identity.nodeId), []);
+      t.strictSame(await certificates.revoke([]), [{ name, revoked: 0 }]);
+      await t.rejects(certificates.revoke(['other.test']), /no certificate for other.test/);
+
+      pebble.signal('SIGSTOP');
+      await certificates.request(name);
+      t.match(await certificates.revoke([]), [{ revoked: 0, error: /not been issued yet/ }]);
+      pebble.signal('SIGCONT');
+      const second = await bed.untilNew(name, first);
+      await certificates.rotate();
+      const third = await bed.untilNew(name, second);
+      t.strictSame(held(), ['certificate current', 'certificate unserved']);
+
+      // Without its root the manager cannot talk to the issuer.
+      const { version, spec } = bed.manager.cluster();
+      const { 'shoal.acme.root': _, ...labels } = spec.labels;
+      await bed.manager.updateCluster(version, { ...spec, labels });
+      t.match(await certificates.revoke([name]), [{ revoked: 0, error: /self.signed/ }]);
+      await bed.setLabels(pebble.labels);
+
+      // The response to an earlier attempt was lost.
+      const { settings, rows } = certificates.view();
+      const client = new AcmeClient(settings, new AbortController().signal);
+      await client.connect(() => {});
+      await client.revoke(rows.get(name)!.replaced![0]!);
+      t.strictSame(await certificates.revoke([name]), [{ name, revoked: 2 }]);
+      for (const { chainPem } of [first, second])
+        t.has(await pebble.readStatus(chainPem), { Status: 'Revoked', Reason: 1 });
+      t.has(await pebble.readStatus(third.chainPem), { Status: 'Valid' });
+      t.strictSame(held(), ['certificate current']);
+
+      await bed.manager.removeService(id);
+      await until('the service is gone', ACME_WAIT, () => bed.status(name) === undefined);
+      t.strictSame(await certificates.revoke([]), [{ name, revoked: 1 }]);
+      t.strictSame(held(), []);
+      await bed.deploy(name);
+      t.has(await pebble.readStatus((await bed.untilNew(name, third)).chainPem), {
+        Status: 'Valid',
+      });
+    });
+  },
+);

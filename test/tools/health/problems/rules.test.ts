@@ -99,6 +99,8 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       'route_unserved',
       // The tests with pebble produce its facts.
       'old_account_active',
+      // The lab of a node's exposure produces it.
+      'credentials_exposed',
       'policy_unenforced',
       'flows_uncounted',
       'unencrypted_path',

@@ -1,11 +1,14 @@
 /** Restores one replica: assembles its data beside the live data, and only then swaps the two (ADR 84). */
+
 import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
 import { errorMessage } from '../../../../base/error.js';
 import type { Manager } from '../../../../control/index.js';
+import { ONLY_ROW } from '../../../../control/store/index.js';
 import { parseTransit } from '../../../../model/backup/settings.js';
 import type { TaskObject } from '../../../../model/service-model.js';
 import type { NodeObject } from '../../../../model/swarm-model.js';
 import { isUntrusted } from '../../../../model/untrusted.js';
+import { recordRepository } from '../../../exposure/manager.js';
 import { planReplicas } from '../../core/replicas.js';
 import { callNode, ownApi, post } from '../../node/call-node.js';
 import { holdBackups, requireBackups } from '../../node/state.js';
@@ -28,7 +31,7 @@ const HOLD_MS = 600_000;
 const LISTEN_MS_MAX = { server: 600_000, unknown: 120_000, other: 3_000 };
 
 /** Without a signal, the step outlives a client that disconnects. */
-export function callStep(
+export async function callStep(
   agent: AgentParts,
   nodeId: string,
   request: StepRequest,
@@ -38,6 +41,10 @@ export function callStep(
   const isWithheld =
     isUntrusted(agent.node.manager.node(nodeId)) && !parseTransit(request.access.repository);
   const sent = isWithheld ? { ...request, access: NO_ACCESS } : request;
+  const { group } = agent.node.manager;
+  const backups = group.replica.state.row('backup', ONLY_ROW);
+  if (backups?.settings.access.repository === sent.access.repository)
+    await recordRepository(group, nodeId, sent.access, backups.repositoryId);
   return callNode(agent, nodeId, '/shoal/v1/backup/restore-step', sent, stepResponse, signal);
 }
 

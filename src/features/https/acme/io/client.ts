@@ -1,10 +1,15 @@
 /** The requests of RFC 8555. The client keeps only a nonce and the directory, and decides nothing about orders. */
+import { X509Certificate } from 'node:crypto';
 import type * as z from 'zod';
 import { AgentError } from '../../../../base/error.js';
 import { describeError, type FetchedText, fetchText } from '../../../../base/io/fetch-text.js';
 import { findProxy, routeRequest } from '../../../../base/io/outbound-proxy.js';
 import { parseJson } from '../../../../base/json.js';
-import type { AcmeAccount, HeldAccount } from '../../../../control/wire/certificate-model.js';
+import type {
+  AcmeAccount,
+  HeldAccount,
+  IssuedCertificate,
+} from '../../../../control/wire/certificate-model.js';
 import { writeReason } from '../../../../model/task-reasons.js';
 import type { AcmeSettings } from '../core/settings.js';
 import {
@@ -24,6 +29,8 @@ import { jwkOf, signBinding, signRequest } from './keys.js';
 const LIMITS = { timeoutMs: 30_000, bytesMax: 262_144 };
 /** A server may reject any nonce (§6.5). */
 const NONCE_ATTEMPTS = 8;
+/** The reason for a revocation (RFC 5280 §5.3.1). */
+const KEY_COMPROMISE = 1;
 
 export interface AcmeErrorDetail {
   readonly code: 'ACME_FAILED';
@@ -41,8 +48,8 @@ export const acmeError = (reason: string, detail: Omit<AcmeErrorDetail, 'code'> 
 
 type PolledOrder = Order & { retryAfterMs?: number | undefined };
 
-/** The simulator has another implementation of the client's methods. */
-export type Issuer = Pick<AcmeClient, keyof AcmeClient>;
+/** The simulator has another implementation of the methods that the leader uses. */
+export type Issuer = Omit<AcmeClient, 'revoke'>;
 
 const retryAfterOf = ({ headers }: FetchedText) =>
   parseRetryAfter(headers['retry-after'], parseHttpDate(headers.date) ?? Date.now());
@@ -108,6 +115,16 @@ export class AcmeClient {
       const type = error instanceof AcmeError ? error.detail.type : undefined;
       if (type !== 'unauthorized' && type !== 'accountDoesNotExist') throw error;
     }
+  }
+
+  /** The certificate's own key signs the request (§7.6), so it also works after the account was replaced. */
+  async revoke({ chainPem, keyPem }: IssuedCertificate): Promise<void> {
+    const url = this.#directory.revokeCert;
+    if (url === undefined) throw acmeError('the issuer does not offer revocation');
+    const certificate = new X509Certificate(chainPem).raw.toString('base64url');
+    await this.#post({ keyPem }, url, { certificate, reason: KEY_COMPROMISE }).catch((error) => {
+      if (!(error instanceof AcmeError) || error.detail.type !== 'alreadyRevoked') throw error;
+    });
   }
 
   /** Returns the order's URL. */

@@ -2,6 +2,7 @@
  * Performs the steps that `core/plan.ts` chooses, one at a time. Whatever an issuer counts is stored before the request,
  * and whatever a next leader needs is stored before it is used, so the leader may die between any two lines.
  */
+
 import { assert } from '../../../../base/assert.js';
 import { withoutUndefined } from '../../../../base/collections.js';
 import type { Logger } from '../../../../base/logger.js';
@@ -24,6 +25,7 @@ import {
   planStep,
   waitForIssuer,
 } from '../core/plan.js';
+import { retireIssued } from '../core/replaced.js';
 import type { AcmeSettings } from '../core/settings.js';
 import type { Order } from '../wire/messages.js';
 import { AcmeError, acmeError, type Issuer } from './client.js';
@@ -119,7 +121,7 @@ export class Issuance {
     return account;
   }
 
-  /** Only this leader writes the rows, so the latest one differs from `row` by its own writes and users' requests. */
+  /** The latest row differs from `row` only by this leader's writes, and by users' requests and revocations. */
   #latest(row: CertificateRow): CertificateRow {
     return this.#host.view().rows.get(row.name) ?? row;
   }
@@ -386,6 +388,7 @@ export class Issuance {
     const { requests, check } = this.#latest(row);
     await this.#save(row, {
       issued: { ...chain, directory, keyPem, obtainedAtMs, requests },
+      replaced: view.canRevoke ? retireIssued(this.#latest(row), obtainedAtMs) : undefined,
       orders: this.#recount(row, view, true),
       order: undefined,
       failure: undefined,

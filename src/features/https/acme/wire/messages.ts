@@ -16,6 +16,8 @@ export const directorySchema = z.object({
   newNonce: urlSchema,
   newAccount: urlSchema,
   newOrder: urlSchema,
+  /** An issuer without it can still issue. */
+  revokeCert: urlSchema.optional().catch(undefined),
 });
 
 export type Directory = z.output<typeof directorySchema>;

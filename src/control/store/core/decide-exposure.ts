@@ -1,0 +1,21 @@
+/** The leader decides what to record and what to drop (`features/exposure`). The store merges the lists of nodes. */
+import { groupBy } from '../../../base/collections.js';
+import { type CommandOf, change, type Decision } from './decision.js';
+import type { ReadonlyState } from './state.js';
+
+export function recordExposure(
+  state: ReadonlyState,
+  { add, drop, atMs }: CommandOf<'exposure_record'>,
+): Decision {
+  const added = groupBy(add, ({ key }) => key);
+  const isKnown = (id: string) => state.row('node', id) ?? state.row('removed', id);
+  const puts = Array.from(added, ([key, group]) => {
+    const all = [state.row('exposure', key), ...group].flatMap((one) => one?.nodes ?? []);
+    const nodes = [...new Set(all)].filter(isKnown);
+    return change(state, 'exposure', key, { ...group[0], nodes, atMs });
+  });
+  const drops = [...new Set(drop)]
+    .filter((key) => !added.has(key) && state.row('exposure', key))
+    .map((key) => change(state, 'exposure', key, undefined));
+  return { id: '', changes: [...puts, ...drops] };
+}

@@ -1,0 +1,136 @@
+/** Prints what a node has received, with the commands that replace it. */
+import { printable } from '../../base/printable.js';
+import { quoteWord } from '../../base/shell-words.js';
+import type { AgentClient } from '../../cli/client/agent-client.js';
+import type { ShoalCommand } from '../../cli/command-tree.js';
+import { createAgentClient, type SocketFlags } from '../../cli/flags.js';
+import { printJson } from '../../cli/output.js';
+import type { ExposureReport, HeldItem } from './report.js';
+
+const TITLES: Readonly<Record<HeldItem['kind'], string>> = {
+  manager: 'as a manager, the CA key and every other credential of that time',
+  secret: 'secret',
+  certificate: 'certificate of',
+  custom_tls: 'custom certificate of',
+  accounts: 'password hashes in the secret',
+  registry: 'registry login',
+  storage: "backup storage's",
+  repository: 'backup repository',
+  settings: 'environment and configs of',
+};
+
+/** Deployers choose some of these words, and an admin pastes the line into a shell. */
+const command = (...words: string[]) =>
+  words.map((word) => (/^[\w@=,./:-]+$/.test(word) ? word : quoteWord(word))).join(' ');
+
+/** The new secret gets the old one's files, so that the application finds it. */
+function listSecretSteps({ name, services, files = {}, labels = {} }: HeldItem): string[] {
+  const next = `${name.slice(0, 60)}-new`;
+  const field = (text: string) => (/[",]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text);
+  const update = (service: string) => {
+    const added = (files[service] ?? []).flatMap(({ name: target, uid, gid, mode }) => [
+      '--secret-add',
+      [
+        `source=${next}`,
+        `target=${target}`,
+        `uid=${uid || 0}`,
+        `gid=${gid || 0}`,
+        `mode=0${mode.toString(8)}`,
+      ]
+        .map(field)
+        .join(),
+    ]);
+    return `shoal service update ${command('--secret-rm', name, ...added, service)}`;
+  };
+  const flags = Object.entries(labels).flatMap((pair) => ['--label', pair.join('=')]);
+  return [
+    `shoal secret create ${command(...flags, next)} FILE`,
+    ...services.map(update),
+    `shoal secret rm ${command(name)}`,
+  ];
+}
+
+function listSteps(item: HeldItem): string[] {
+  const { kind, name, state, services } = item;
+  if (state === 'retired')
+    return ['# the swarm no longer uses this version: make sure that nothing accepts its values'];
+  switch (kind) {
+    case 'manager':
+      return [
+        'shoal swarm ca --rotate',
+        'shoal swarm unlock-key --rotate   # with autolock',
+        'shoal https rotate',
+        'shoal https revoke   # once the new certificates are issued',
+        '# replace all secrets, registry logins, alert webhooks and the backup repository, even if they are not listed',
+      ];
+    case 'secret':
+      return listSecretSteps(item);
+    case 'certificate':
+      return (state === 'current' ? ['renew', 'revoke'] : ['revoke']).map(
+        (verb) => `shoal https ${command(verb, name)}`,
+      );
+    case 'custom_tls':
+      return [
+        'shoal secret create SECRET FILE   # a new certificate with a new key',
+        'shoal service update --label-add shoal.http.certificate=SECRET SERVICE',
+        '# revoke the old certificate at its issuer',
+      ];
+    case 'accounts':
+      return [
+        'shoal secret create SECRET FILE   # new passwords',
+        'shoal service update --label-add shoal.http.auth=SECRET SERVICE',
+      ];
+    case 'registry':
+      return [
+        `docker login ${command(name.slice(name.lastIndexOf('@') + 1))}   # after you have replaced the password at the registry`,
+        ...services.map((one) => `shoal service update --with-registry-auth ${command(one)}`),
+      ];
+    case 'storage':
+      return ["# delete this key at the storage, and give a new one to 'shoal backup setup'"];
+    case 'repository':
+      return [
+        'shoal backup setup --password-file FILE NEW_REPOSITORY   # a new password alone does not change its key',
+        'shoal backup run',
+      ];
+    case 'settings':
+      return ['# if they contain a password, change it and deploy the service again'];
+  }
+}
+
+export function formatExposure({ id, hostname, isComplete, items }: ExposureReport): string {
+  const lines = [
+    items.length > 0
+      ? `If ${hostname} (${id}) or its disk is in other hands, replace what it has received:`
+      : `No credentials are recorded for ${hostname} (${id}).`,
+    ...items.flatMap((item) => [
+      `  ${TITLES[item.kind]} ${item.name}`.trimEnd(),
+      ...listSteps(item).map((step) => `    ${step}`),
+    ]),
+  ];
+  if (items.some(({ kind }) => kind === 'secret'))
+    lines.push(
+      'For a stack, put the new values into its files too, or its next deployment restores the old ones.',
+    );
+  if (!isComplete)
+    lines.push(
+      'The list lacks tasks that were deleted before all managers ran 0.8, and assumes that the node took part in backups.',
+    );
+  return lines.map((line) => printable(line)).join('\n');
+}
+
+export const readExposure = async (client: AgentClient, ref: string) =>
+  (await client.call('GET', `/shoal/v1/exposure/${encodeURIComponent(ref)}`)) as ExposureReport[];
+
+export function addExposureCommand(node: ShoalCommand): void {
+  node
+    .command('exposure')
+    .argument('<node>', 'a current or removed node, by id or hostname')
+    .description('List the credentials that a node has received, and how to replace them')
+    .option('--json', 'print JSON')
+    .examples('shoal node exposure till-7')
+    .agentAction(async (ref: string, flags: SocketFlags<'json'>) => {
+      const reports = await readExposure(createAgentClient(flags), ref);
+      if (flags.json) printJson(reports);
+      else console.log(reports.map(formatExposure).join('\n\n'));
+    });
+}

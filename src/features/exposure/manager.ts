@@ -1,0 +1,227 @@
+import { entryOf } from '../../base/collections.js';
+import type {
+  AssignedCertificate,
+  ManagerFeature,
+  ManagerHooks,
+  ManagerParts,
+} from '../../control/index.js';
+import {
+  clusterLevel,
+  ONLY_ROW,
+  type ReadonlyState,
+  type StoreChange,
+} from '../../control/store/index.js';
+import type { RepositoryAccess } from '../../model/backup/settings.js';
+import { EXPOSURE_LEVEL, type ExposedItem, type Exposure } from '../../model/exposure.js';
+import { isProxy, isProxyTask } from '../../model/https/http-routes.js';
+import { compareTaskStates, type TaskObject } from '../../model/service-model.js';
+import { NODE_LEFT_MESSAGE, type NodeObject } from '../../model/swarm-model.js';
+import { isUntrusted } from '../../model/untrusted.js';
+import {
+  findUses,
+  type ItemUse,
+  listManagerItems,
+  listProxyItems,
+  listRepositoryItems,
+  listTaskItems,
+  makeItem,
+} from './items.js';
+
+/** Rows of credentials that the swarm no longer uses. Older ones are dropped. */
+export const RETIRED_MAX = 2048;
+const PRUNE_EVERY_ROWS = 128;
+/** Keeps a log entry below 1 MB. */
+const BATCH_CHARS = 200_000;
+
+const UNRECORDED = makeItem('unrecorded', '', '');
+
+/** The functions by which HTTPS assigns keys to proxies. */
+interface ProxyKeys {
+  listProxyCertificates(state: ReadonlyState): readonly AssignedCertificate[];
+  listNodeCertificates(state: ReadonlyState, nodeId: string): readonly AssignedCertificate[];
+}
+
+export const exposureOnManager =
+  (keys: ProxyKeys): ManagerFeature =>
+  (group, wake) =>
+    new ExposureRecorder(group, wake, keys);
+
+/** Returns whether the task's node gets its secrets. */
+const isSent = (task: TaskObject | undefined): task is TaskObject =>
+  task !== undefined &&
+  compareTaskStates(task.status.state, 'assigned') >= 0 &&
+  compareTaskStates(task.desiredState, 'complete') <= 0;
+
+/** Notes what nodes receive. Every manager does, so that a new leader stores what the last one has not. */
+export class ExposureRecorder implements ManagerHooks {
+  readonly #group: ManagerParts;
+  readonly #keys: ProxyKeys;
+  /** What the store lacks, by key. */
+  readonly #pending = new Map<string, { item: ExposedItem; nodes: Set<string> }>();
+  readonly #storedNodes = new WeakMap<Exposure, Set<string>>();
+  #hasScanned = false;
+  #areKeysStale = true;
+  #pruneAtRows = RETIRED_MAX;
+
+  constructor(group: ManagerParts, wake: () => void, keys: ProxyKeys) {
+    this.#keys = keys;
+    this.#group = group;
+    group.replica.store.watch((changes) => {
+      if (!this.#canStore) return;
+      for (const change of changes) this.#note(change);
+      if (this.#pending.size > 0 || this.#areKeysStale) wake();
+    });
+  }
+
+  /** Returns the stored and the pending record. Below its feature level, that is what the present tasks show. */
+  list(): Exposure[] {
+    this.#scan();
+    const all = [...this.#state.rows('exposure'), ...this.#listPending()];
+    if (!this.#canStore) this.#pending.clear();
+    return all;
+  }
+
+  findUses(): Map<string, ItemUse> {
+    return findUses(
+      this.#state,
+      this.#keys.listProxyCertificates(this.#state),
+      this.#group.nowMs(),
+    );
+  }
+
+  async settle(): Promise<void> {
+    if (!this.#canStore) return;
+    this.#scan();
+    const left = this.#listPending();
+    while (left.length > 0) {
+      let [count, chars] = [0, 0];
+      while (count < left.length && chars < BATCH_CHARS)
+        chars += JSON.stringify(left[count++]).length;
+      await this.#group.propose({ kind: 'exposure_record', add: left.splice(0, count), drop: [] });
+    }
+    if (this.#state.size('exposure') > this.#pruneAtRows) await this.#prune();
+  }
+
+  get #state() {
+    return this.#group.replica.state;
+  }
+
+  get #canStore(): boolean {
+    return clusterLevel(this.#state) >= EXPOSURE_LEVEL;
+  }
+
+  #listPending(): Exposure[] {
+    return Array.from(this.#pending.values(), ({ item, nodes }) => ({
+      ...item,
+      nodes: [...nodes],
+    }));
+  }
+
+  #note({ table, key, before, after }: StoreChange): void {
+    if (table === 'task' && isSent(after) && !isSent(before)) this.#addTask(after);
+    else if (table === 'node') this.#noteNode(before, after);
+    else if (table === 'exposure') {
+      const { item, nodes = [] } = this.#pending.get(key) ?? {};
+      this.#pending.delete(key);
+      if (item) for (const id of nodes) this.#add(id, [item]);
+    } else if (table === 'service' && after) {
+      this.#areKeysStale ||= after.spec !== before?.spec && 'shoal.http.host' in after.spec.labels;
+      // A task that has not pulled its image yet gets the new login.
+      if (after.registryAuth !== before?.registryAuth)
+        for (const task of this.#state
+          .pick('task', this.#state.tasksOfService(after.id))
+          .filter(isSent))
+          if (compareTaskStates(task.status.state, 'ready') < 0) this.#addTask(task);
+    } else if (table === 'certificate')
+      this.#areKeysStale ||= before?.issued?.keyPem !== after?.issued?.keyPem;
+    else if (table === 'secret' || table === 'cluster') this.#areKeysStale = true;
+  }
+
+  #noteNode(before: NodeObject | undefined, after: NodeObject | undefined): void {
+    if (before && !after) {
+      const kind = before.stateMessage === NODE_LEFT_MESSAGE ? 'departure' : 'removal';
+      this.#add(before.id, [makeItem(kind, before.description.hostname, before.id)]);
+    } else if (after && after.spec !== before?.spec) {
+      if (after.spec.role === 'manager') this.#add(after.id, listManagerItems(this.#state));
+      // An untrusted node's labels select its sites.
+      this.#areKeysStale ||= isUntrusted(before);
+    }
+  }
+
+  /** Notes what no single change shows: the state at the start, and the keys that all managers or proxies get. */
+  #scan(): void {
+    const state = this.#state;
+    if (!this.#hasScanned) {
+      const isFirst = state.row('exposure', UNRECORDED.key) === undefined;
+      if (isFirst) this.#addUnrecorded();
+      for (const task of state.rows('task'))
+        if (isFirst ? task.runningAtMs || isSent(task) : isSent(task) && !task.runningAtMs)
+          this.#addTask(task);
+    }
+    if (this.#areKeysStale) {
+      for (const { id, spec } of state.rows('node'))
+        if (spec.role === 'manager') this.#add(id, listManagerItems(state));
+      const proxies = [...state.rows('service')].filter(({ spec }) => isProxy(spec.labels));
+      for (const task of proxies.flatMap(({ id }) => state.pick('task', state.tasksOfService(id))))
+        if (isSent(task)) this.#addTask(task);
+    }
+    this.#hasScanned = this.#canStore;
+    this.#areKeysStale = !this.#canStore;
+  }
+
+  /** Any node from before the record may have saved or restored a backup. The only node of a swarm is its manager. */
+  #addUnrecorded(): void {
+    const backup = this.#state.row('backup', ONLY_ROW);
+    const items = backup ? listRepositoryItems(backup.settings.access, backup.repositoryId) : [];
+    this.#pending.set(UNRECORDED.key, { item: UNRECORDED, nodes: new Set() });
+    if (this.#state.size('node') > 1)
+      for (const { id } of this.#state.rows('node')) this.#add(id, [UNRECORDED, ...items]);
+  }
+
+  #addTask(task: TaskObject): void {
+    const state = this.#state;
+    const { nodeId = '' } = task;
+    this.#add(nodeId, listTaskItems(state, task));
+    if (isProxyTask(task))
+      this.#add(nodeId, listProxyItems(state, this.#keys.listNodeCertificates(state, nodeId)));
+  }
+
+  #add(nodeId: string, items: readonly ExposedItem[]): void {
+    const state = this.#state;
+    if (!state.row('node', nodeId) && !state.row('removed', nodeId)) return;
+    for (const item of items) {
+      const row = state.row('exposure', item.key);
+      if (row && entryOf(this.#storedNodes, row, () => new Set(row.nodes)).has(nodeId)) continue;
+      entryOf(this.#pending, item.key, () => ({ item, nodes: new Set<string>() })).nodes.add(
+        nodeId,
+      );
+    }
+  }
+
+  async #prune(): Promise<void> {
+    const state = this.#state;
+    const uses = this.findUses();
+    const drop = [...state.rows('exposure')]
+      .filter(({ key }) => !uses.has(key) && key !== UNRECORDED.key)
+      .sort((a, b) => b.atMs - a.atMs)
+      .slice(RETIRED_MAX, 2 * RETIRED_MAX)
+      .map(({ key }) => key);
+    if (drop.length > 0) await this.#group.propose({ kind: 'exposure_record', add: [], drop });
+    this.#pruneAtRows = drop.length === RETIRED_MAX ? 0 : state.size('exposure') + PRUNE_EVERY_ROWS;
+  }
+}
+
+/** Call before a repository's credentials are sent to a node. */
+export async function recordRepository(
+  group: ManagerParts,
+  nodeId: string,
+  access: RepositoryAccess,
+  repositoryId: string,
+): Promise<void> {
+  const { state } = group.replica;
+  if (clusterLevel(state) < EXPOSURE_LEVEL) return;
+  const add = listRepositoryItems(access, repositoryId)
+    .filter(({ key }) => !state.row('exposure', key)?.nodes.includes(nodeId))
+    .map((item) => ({ ...item, nodes: [nodeId] }));
+  if (add.length > 0) await group.propose({ kind: 'exposure_record', add, drop: [] });
+}

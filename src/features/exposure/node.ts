@@ -1,0 +1,19 @@
+import type { NodeFeature } from '../../agent/swarm/node-feature.js';
+import { json, readingRoute } from '../../api/index.js';
+
+export const exposureOnNode: NodeFeature = {
+  open: ({ node }) => ({
+    routes: [
+      readingRoute('GET', '/shoal/v1/exposure/:node', async (call) => {
+        const { reportExposure } = await import('./report.js');
+        return json(reportExposure(node.manager, call.param('node')));
+      }),
+    ],
+    join: (swarm) => ({
+      async facts() {
+        const { listExposedRemovals } = await import('./report.js');
+        return { exposedRemovals: swarm.manager && listExposedRemovals(swarm.manager) };
+      },
+    }),
+  }),
+};

@@ -1,0 +1,37 @@
+/** The record of which nodes have received each credential. It never has a credential's value. */
+
+export const EXPOSURE_LEVEL = 11;
+
+/** In the order of a report. */
+export const EXPOSURE_KINDS = [
+  'manager',
+  'secret',
+  'certificate',
+  'custom_tls',
+  'accounts',
+  'registry',
+  'storage',
+  'repository',
+  'settings',
+  /** The nodes were members before the record began. */
+  'unrecorded',
+  /** These two keep the hostname of a removed node. After a `departure` it had left by itself, and erased its data. */
+  'removal',
+  'departure',
+] as const;
+
+export interface ExposedItem {
+  readonly kind: (typeof EXPOSURE_KINDS)[number];
+  /** Unique, and different once the credential is replaced. */
+  readonly key: string;
+  readonly name: string;
+}
+
+export interface Exposure extends ExposedItem {
+  readonly nodes: readonly string[];
+}
+
+export interface ExposureRow extends Exposure {
+  /** When the last of the nodes was added. */
+  readonly atMs: number;
+}
