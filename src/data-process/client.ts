@@ -465,7 +465,7 @@ export class DataClient {
   #isCurrent({ settings, version, nodeVersion, format, hasFailed }: Hello): boolean {
     const isSame = JSON.stringify(settings) === JSON.stringify(this.#settings(settings.socketStem));
     const shouldRetry = hasFailed === true && !this.#hasFlushed;
-    const isSameBuild = version === FULL_VERSION && nodeVersion === process.version;
+    const isSameBuild = version === FULL_VERSION && nodeVersion === process.versions.node;
     return isSame && isSameBuild && format === ROWS_FORMAT && !shouldRetry;
   }
 

@@ -140,7 +140,7 @@ function serve(socket: Socket): void {
       return {
         settings,
         version: FULL_VERSION,
-        nodeVersion: process.version,
+        nodeVersion: process.versions.node,
         format: ROWS_FORMAT,
         rows: data.hasAgentRows
           ? rows.changesFrom().filter(({ table }) => !OWN_TABLES.includes(table))

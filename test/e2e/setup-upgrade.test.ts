@@ -165,11 +165,11 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 880_000 }, async (t) =>
   });
 
   await t.test('a package that differs only in its Node replaces both processes', async (t) => {
-    // The copy of Node claims a later minor version, of the same length.
+    // The copy of Node claims a later minor version, of the same length. V8's snapshot has a checksum, and stays.
     const old = process.versions.node;
     const later = old.replace(/(?<=\.)\d+/, (minor) => '9'.repeat(minor.length));
     await site.laptop.sh(
-      `LC_ALL=C sed -i 's/${old.replaceAll('.', '[.]')}/${later}/g' ${newer}/shoal/bin/node`,
+      `LC_ALL=C sed -i 's,node.js/v${old},node.js/v${later},' ${newer}/shoal/bin/node`,
     );
     const { code, stdout, stderr } = await upgrade('admin@d');
     t.equal(code, 0, stderr);
@@ -177,7 +177,9 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 880_000 }, async (t) =>
     t.match(stdout, /^Upgraded 1 node\./);
     await until('the data process has the new Node', 60_000, async () =>
       (
-        await d.sh('for pid in $(pgrep -x shoal-proxy); do /proc/$pid/exe -v || true; done')
+        await d.sh(
+          'for pid in $(pgrep -x shoal-proxy); do /proc/$pid/exe -p process.versions.node || true; done',
+        )
       ).includes(later),
     );
     t.equal(await listTasks(), tasks);
