@@ -113,7 +113,7 @@ t.test('an untrusted node gets only what is placed on it', { skip, timeout }, as
   await t.test('backups in a repository that only the manager reaches', { timeout }, async (t) => {
     const { setup } = await startRepository(t, 's3', on('hq'), '127.0.0.1', dir);
     await shoal(
-      'service create --name till --constraint node.hostname==shop --mount src=sales,dst=/mnt --label shoal.volumes=pinned --label shoal.backup.files=/mnt/photo',
+      'service create --name till --constraint node.hostname==shop --mount src=sales,dst=/mnt --label shoal.volumes=pinned --label shoal.backup.files=/mnt/photo,/mnt/video',
       ...[
         '--label',
         'shoal.backup.dump=cat /mnt/rows',
@@ -126,6 +126,11 @@ t.test('an untrusted node gets only what is placed on it', { skip, timeout }, as
     );
     const write = (day: string) =>
       shoal('service exec till -- sh -c', `echo ${day} | tee /mnt/rows /mnt/photo`);
+    // Several full packs pass through the tunnel concurrently.
+    const sum = await shoal(
+      'service exec till -- sh -c',
+      'head -c 40M /dev/urandom >/mnt/video; cksum /mnt/video',
+    );
     await shoal(`${setup} --image host --schedule never --keep last=1`);
     for (const day of ['monday', 'tuesday']) {
       await write(day);
@@ -136,6 +141,7 @@ t.test('an untrusted node gets only what is placed on it', { skip, timeout }, as
     await write('lost');
     await t.rejects(shoal('backup restore --scratch --node kiosk till'), /kiosk is untrusted/);
     await shoal('backup restore till');
+    t.equal(await shoal('service exec till cksum /mnt/video'), sum);
     t.equal(await shoal('service exec till cat /mnt/rows /mnt/photo'), 'tuesday\ntuesday\n');
   });
 });

@@ -1,4 +1,4 @@
-// @covers src/features/backup/restic
+// @covers src/features/backup/restic src/features/backup/transit
 import { mkdirSync, rmdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
@@ -8,6 +8,9 @@ import { labRunDir } from '../../../src/base/io/run-directory.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { InPlaceRead } from '../../../src/features/backup/node/in-place.js';
 import { Repository } from '../../../src/features/backup/restic/repository.js';
+import { receiveBackup } from '../../../src/features/backup/transit/receive.js';
+import { withRelay } from '../../../src/features/backup/transit/relay.js';
+import { findBackup } from '../../../src/features/backup/transit/transit.js';
 import { createRunDir, removeRunDirs } from '../../../src/tools/lab/run-directories.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
 import { TestEngine } from '../../support/engine.js';
@@ -20,10 +23,14 @@ import { until } from '../../support/until.js';
 import { createFileKinds, describeTree, FILE_TOOLS } from './support/file-kinds.js';
 import { MANIFEST } from './support/repository.js';
 import { checkSymlinkSwap, createSwapSource } from './support/symlink-swap.js';
+import { startManager } from './support/transit.js';
 
 const RESTIC = join(TOOLS_CACHE, 'restic/bin/restic');
 const IMAGE = 'localhost/shoal-test/restic:1';
-const options = { skip: skipUnless('engine', 'podman', ...FILE_TOOLS, RESTIC), timeout: 600_000 };
+const options = {
+  skip: skipUnless('engine', 'podman', 'restic', ...FILE_TOOLS, RESTIC),
+  timeout: 600_000,
+};
 
 t.setTimeout(1_200_000);
 for (const kind of ['docker', 'podman'] as const)
@@ -151,4 +158,38 @@ for (const kind of ['docker', 'podman'] as const)
     const listNames = () => daemon.docker('ps', '-a', '--format={{.Names}}').split('\n').sort();
     await until("a killed agent's container is removed", 60_000, () => listNames().length <= 2);
     t.strictSame(listNames(), ['shoal-restic-000000000002', 'shoal-restic-of-a-user']);
+
+    // The manager's commands run in containers. The untrusted node uses the installed restic.
+    const { nodes } = await startManager(t);
+    const { signal } = new AbortController();
+    const [edge, returned] = [join(dataDir, 'edge'), join(dataDir, 'returned')];
+    for (const directory of [edge, join(edge, 'volume'), returned]) mkdirSync(directory);
+    createFileKinds(join(edge, 'volume'));
+    const replica = { service: 'till', slot: 1, runtime: 'engine', sources: [] } as const;
+    const received = await receiveBackup(
+      {
+        host: { config: { dataDir }, engine },
+        managerId: 'manager',
+        node: { id: 'shop', description: { hostname: 'shop', featureLevel: 11 } },
+        access: { repository: path, password: 'password', image: IMAGE },
+      },
+      { swarm: 's', era: 0, run: 9, verify: 'full', item: 'till.1', replica, claims: [] },
+      undefined,
+      (request) =>
+        withRelay(nodes, request.access, (access) =>
+          new Repository({ config: { dataDir }, engine: undefined }, access, signal).save(
+            request,
+            { item: 'till.1', method: 'files', atMs: 1, bytes: 1 },
+            edge,
+            MANIFEST,
+          ),
+        ),
+      signal,
+    );
+    await repository.extract((await findBackup(repository, received.id))!, returned);
+    t.strictSame(
+      describeTree(join(returned, 'volume')),
+      describeTree(join(edge, 'volume')),
+      'all kinds of files pass through a transit repository',
+    );
   });
