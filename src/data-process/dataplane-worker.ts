@@ -121,6 +121,7 @@ export interface WorkerAnswers {
   readonly paths: SavedPaths;
   /** The peers whose GSO check has not ended. */
   readonly gsoChecks: readonly string[];
+  readonly isCheckingUplinks: boolean;
   /** The frames that injected faults have dropped since the last question, by peer. */
   readonly faultDrops: ReadonlyMap<string, number>;
   /** The question's peer has sent no probe or answer for this long. */
@@ -258,6 +259,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
       outcomes: () => vtep.vips.outcomes(performance.now()),
       reports: () => paths.reports(),
       paths: () => paths.saved(),
+      isCheckingUplinks: () => paths.isCheckingUplinks(),
       gsoChecks: () => paths.gsoChecks(),
       faultDrops: () => paths.takeFaultDrops(),
       silenceMs: (peer) => paths.silenceMs(peer),

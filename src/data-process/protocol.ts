@@ -177,8 +177,8 @@ export interface ProcessCalls extends LastingCalls {
   markOlder(peer: string): void;
   /** Makes the path search for a larger MTU at once. */
   raiseMtu(peer: string): void;
-  /** Sends a check through each uplink now. */
-  checkUplinks(): void;
+  /** Sends a check through each uplink now, and waits a few seconds at most for the results. */
+  checkUplinks(): Promise<void>;
   /** See `FaultLink.sync`. */
   syncFaults(): Promise<boolean>;
   /** Envelopes that came over TCP, in base64. */
@@ -196,6 +196,7 @@ export const OVERLAPPING_CALLS: readonly (keyof ProcessCalls)[] = [
   'ping',
   'askPortUsage',
   'checkGso',
+  'checkUplinks',
   'syncFaults',
   'joinEgress',
   'restoreEgress',

@@ -120,7 +120,7 @@ const calls = {
   markOlder: (peer) => data.network.dataplane.commandPaths({ kind: 'older', peer }),
   checkGso: (peers) => data.network.paths.checkGso(peers),
   syncFaults: () => data.network.faults.sync(),
-  checkUplinks: () => data.network.dataplane.commandPaths({ kind: 'check-uplinks' }),
+  checkUplinks: () => data.network.uplinks.check(),
   raiseMtu: (peer) => data.network.dataplane.commandPaths({ kind: 'raise-mtu', peer }),
   receiveEnvelopes: (texts) => {
     const envelopes = texts.map((text) => new Uint8Array(Buffer.from(text, 'base64')));

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import type { Logger } from '../base/logger.js';
 import { acceptUplinkReplies, type HostState } from '../dataplane/host/index.js';
 import { watchNetwork } from '../dataplane/io/index.js';
@@ -6,17 +7,18 @@ import type { Dataplane } from './dataplane.js';
 
 /** A DHCP client removes and adds an address and its routes within this time. */
 const SETTLE_MS = 100;
+const CHECK_MS = { poll: 500, max: 8000 };
 
 /** Prepares the host for the node's uplinks, tells the packet thread when routes change, and keeps its last report. */
 export class UplinkWatch {
   report: UplinkReport | undefined;
-  readonly #dataplane: Pick<Dataplane, 'commandPaths'>;
+  readonly #dataplane: Pick<Dataplane, 'commandPaths' | 'ask'>;
   readonly #host: HostState;
   readonly #log: Logger;
   #unwatch: (() => void) | undefined;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(dataplane: Pick<Dataplane, 'commandPaths'>, host: HostState, log: Logger) {
+  constructor(dataplane: Pick<Dataplane, 'commandPaths' | 'ask'>, host: HostState, log: Logger) {
     this.#dataplane = dataplane;
     this.#host = host;
     this.#log = log;
@@ -37,6 +39,14 @@ export class UplinkWatch {
     if (from === undefined || to === undefined || from === to) return;
     const cause = report?.uplinks.find(({ name }) => name === from)?.cause;
     this.#log[cause === undefined ? 'info' : 'warn']({ from, to, cause }, 'uplink changed');
+  }
+
+  async check(): Promise<void> {
+    this.#dataplane.commandPaths({ kind: 'check-uplinks' });
+    for (let waitedMs = 0; waitedMs < CHECK_MS.max; waitedMs += CHECK_MS.poll) {
+      await delay(CHECK_MS.poll);
+      if (this.#unwatch === undefined || !(await this.#dataplane.ask('isCheckingUplinks'))) return;
+    }
   }
 
   close(): void {

@@ -89,6 +89,29 @@ t.test('a node fails over where UDP is blocked', options(), async (t) => {
   t.equal(traffic.countMqttSessions(), 2);
 });
 
+t.test('an uplink that loses only TCP or UDP is found', options(), async (t) => {
+  const site = await DualUplinkSite.build(t);
+  const { lab } = site;
+  await site.formSwarm();
+  await site.untilOn('eth0');
+  const doctor = async () => (await lab.shoal('cloud', 'doctor')).stdout;
+  for (const [protocol, text] of [
+    ['udp', 'gets no replies'],
+    ['tcp', 'carries no TCP'],
+  ]) {
+    await lab.drop('lte', 'forward', `ip protocol ${protocol}`);
+    t.match(await doctor(), `wwan0 of shop ${text}`);
+    await lab.allow('lte');
+    t.notMatch(await doctor(), 'wwan0');
+  }
+  const traffic = await startUplinkTraffic(t, site);
+  await lab.drop('fibre', 'forward', 'ip protocol tcp');
+  await traffic.deploy();
+  t.match(await site.uplinks(), [{ cause: 'no_tcp' }, { isActive: true }]);
+  await lab.allow('fibre');
+  await site.untilOn('eth0');
+});
+
 t.test('the example', { ...options(), skip: skip || skipUnless('engine') }, async (t) => {
   const example = join(packageRoot(), 'examples/dual-uplink');
   const site = await DualUplinkSite.build(t, {

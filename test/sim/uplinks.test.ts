@@ -194,6 +194,21 @@ t.test('a new process stays on the backup, or finds it', async (t) => {
   t.equal(active(), 'wwan0');
 });
 
+t.test('probes from before a switch do no lasting harm, however late they arrive', async (t) => {
+  for (const lateSeconds of [0, 20]) {
+    const { world, set, gapMs } = site(1);
+    const { paths } = world.save('cloud').routes;
+    set('eth0', SILENT);
+    world.restart('shop');
+    const { epoch } = world.save('shop').routes.uplink!;
+    world.run(3 + lateSeconds);
+    const probe = { ...paths[0]!.remote!, kind: 'probe', uplink: { name: 'eth0', epoch } } as const;
+    world.step('cloud', { kind: 'probe', peer: 'shop', route: { kind: 'tcp' }, probe });
+    t.ok(gapMs(20) <= 250);
+    t.match(world.report('cloud', 'shop'), { state: 'working', peerUplink: 'wwan0' });
+  }
+});
+
 t.test('random cuts always end on a working uplink', async (t) => {
   const states = [REPAIRED, REPAIRED, ...Object.values(CUTS)];
   for (const seed of seeds(6)) {

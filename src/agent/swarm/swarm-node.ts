@@ -119,6 +119,7 @@ export class SwarmNode implements OwnNode {
         names: config.uplinks,
         isMetered: config.linkProfile === 'wan',
         gossipPort: config.gossipPort,
+        hasSession: () => this.#session?.connected === true,
         dataDir: config.dataDir,
         log,
         managers: () =>

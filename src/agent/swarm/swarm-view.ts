@@ -62,7 +62,7 @@ export interface SwarmParts {
   readonly granted: Pick<GrantedRecords, 'records'>;
   readonly routes: LocalRoutes;
   /** Absent unless the agent option `uplinks` is set. */
-  readonly uplinks?: Pick<NodeUplinks, 'report' | 'isRemote'> | undefined;
+  readonly uplinks?: Pick<NodeUplinks, 'report' | 'isRemote' | 'checkTcp'> | undefined;
   readonly ownLinks: Pick<OwnLinks, 'list'>;
   readonly acknowledgements: Pick<NodeAcknowledgements, 'stats'>;
   readonly checks: Pick<NodeChecks, 'stats'>;

@@ -20,7 +20,11 @@ export function connectUplinks(
     }, LABEL_DELAY_MS).unref();
   });
   // A metered node checks its uplink rarely, so the session may be the first to notice a failure.
-  const unwatch = session.onQuorum((hasQuorum) => hasQuorum || data.notify('checkUplinks'));
+  const unwatch = session.onQuorum((hasQuorum) => {
+    if (hasQuorum) return;
+    data.notify('checkUplinks');
+    uplinks.onSessionLost();
+  });
   const unfollow = uplinks.onRoutesChange(() => gossip.setDatagramSender(uplinks));
   gossip.setDatagramSender(uplinks);
   data.events.uplinks = (report) => uplinks.follow(report ?? undefined);

@@ -8,12 +8,8 @@ import { UplinkRouting, watchNetwork } from '../../dataplane/io/index.js';
 import { EnvelopeSockets } from '../../dataplane/paths/index.js';
 import type { DatagramSender } from '../../gossip/index.js';
 import { activeUplink, type UplinkReport, type UplinkStatus } from '../../model/uplinks.js';
-import { checkTcp, resolveAll } from './tcp-check.js';
-import { TcpChoice } from './tcp-choice.js';
-
-/** Pauses between the runs of `TcpChoice`. They double up to `failedMax` while no uplink works. */
-const TCP_PAUSE_MS = { usual: 5000, failedMax: 60_000, metered: 300_000 };
-const TCP_TARGETS_MAX = 3;
+import { combineResults, hasReplies } from './tcp-choice.js';
+import { TcpWatch } from './tcp-watch.js';
 
 export interface NodeUplinksOptions {
   /** At least one, in order of preference. */
@@ -24,6 +20,7 @@ export interface NodeUplinksOptions {
   readonly log: Logger;
   /** Empty while the node is in no swarm. */
   managers(): readonly HostPort[];
+  hasSession(): boolean;
 }
 
 /** Sends the agent's own connections and gossip through the uplink that the data process has chosen (ADR 99). */
@@ -37,10 +34,10 @@ export class NodeUplinks implements DatagramSender {
   readonly #routesChanged = new Emitter();
   readonly onRoutesChange = this.#routesChanged.on;
   #report: UplinkReport;
-  /** Set while no check of the data process gets a reply. */
-  #fallback: { readonly choice: TcpChoice; isInCharge: boolean; failures: number } | undefined;
-  #targets: readonly HostPort[] = [];
-  #timer: NodeJS.Timeout | undefined;
+  /** The last report of the data process. */
+  #udp: UplinkReport;
+  #tcp: TcpWatch | undefined;
+  #tcpResult: readonly UplinkStatus[] | undefined;
 
   constructor(options: NodeUplinksOptions) {
     const { names } = options;
@@ -52,6 +49,7 @@ export class NodeUplinks implements DatagramSender {
       (name): UplinkStatus => ({ name, isActive: name === first, state: 'unknown' }),
     );
     this.#report = { uplinks, switches: 0 };
+    this.#udp = this.#report;
     this.#unwatch = watchNetwork(() => {
       this.#routing.refresh();
       this.#datagrams.close();
@@ -84,7 +82,18 @@ export class NodeUplinks implements DatagramSender {
 
   /** Finds an uplink that reaches the managers. Call it before connecting to them without a data process. */
   search(): void {
-    this.#startFallback(0);
+    this.#udp = withoutResults(this.#report);
+    this.#watchTcp();
+    void this.checkTcp();
+  }
+
+  /** Connects to the managers through each uplink now. */
+  async checkTcp(): Promise<void> {
+    await this.#tcp?.runNow();
+  }
+
+  onSessionLost(): void {
+    this.#tcp?.runSoon();
   }
 
   /** Prepares the host in place of the data process, which starts only after the join and then inherits the items. */
@@ -94,7 +103,7 @@ export class NodeUplinks implements DatagramSender {
   }
 
   async afterFailedJoin(): Promise<void> {
-    this.#stopFallback();
+    this.#tcp?.close();
     await this.#acceptReplies([]);
   }
 
@@ -102,14 +111,16 @@ export class NodeUplinks implements DatagramSender {
   follow(report: UplinkReport | undefined): void {
     const names = report?.uplinks.map(({ name }) => name);
     if (report === undefined || !isDeepStrictEqual(names, this.#options.names)) return;
-    if (report.uplinks.some(({ isActive, state }) => isActive && state === 'working'))
-      this.#stopFallback();
-    else if (this.#fallback === undefined) this.#startFallback(TCP_PAUSE_MS.usual);
-    if (!this.#fallback?.isInCharge) this.#set(report);
+    const before = this.#udp;
+    this.#udp = report;
+    // Earlier connections say nothing about an uplink that has just failed or recovered.
+    if (this.#tcp === undefined || [before, report].some(({ uplinks }) => hasReplies(uplinks)))
+      this.#watchTcp();
+    this.#combine();
   }
 
   close(): void {
-    this.#stopFallback();
+    this.#tcp?.close();
     setSourceChooser(undefined);
     this.#unwatch();
     this.#datagrams.close();
@@ -133,50 +144,30 @@ export class NodeUplinks implements DatagramSender {
     this.#changed.emit(before !== this.active);
   }
 
-  #startFallback(afterMs: number): void {
-    const choice = new TcpChoice(this.#options.names, (uplink) => this.#connect(uplink));
-    this.#fallback = { choice, isInCharge: false, failures: 0 };
-    this.#scheduleFallback(afterMs);
+  #combine(): void {
+    const tcp = this.#tcpResult;
+    this.#set(tcp ? { ...this.#udp, uplinks: combineResults(this.#udp.uplinks, tcp) } : this.#udp);
   }
 
-  #stopFallback(): void {
-    this.#fallback = undefined;
-    clearTimeout(this.#timer);
-  }
-
-  #scheduleFallback(afterMs: number): void {
-    clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => void this.#runFallback(), afterMs).unref();
-  }
-
-  async #runFallback(): Promise<void> {
-    const { managers, isMetered, log } = this.#options;
-    const fallback = this.#fallback;
-    const all = await resolveAll(managers());
-    if (fallback === undefined || fallback !== this.#fallback) return;
-    this.#targets = all.filter(({ address }) => this.isRemote(address)).slice(0, TCP_TARGETS_MAX);
-    const from = this.active;
-    const uplinks = await fallback.choice.run(from, performance.now());
-    if (fallback !== this.#fallback) return;
-    const { usual, failedMax, metered } = TCP_PAUSE_MS;
-    if (uplinks === undefined) {
-      if (fallback.isInCharge) this.#set(withoutResults(this.#report));
-      this.#scheduleFallback(Math.min(usual * 2 ** fallback.failures++, failedMax));
-      return;
-    }
-    Object.assign(fallback, { isInCharge: true, failures: 0 });
-    this.#set({ ...this.#report, uplinks });
-    if (from !== this.active) log.warn({ from, to: this.active }, 'uplink changed');
-    this.#scheduleFallback(isMetered ? metered : usual);
-  }
-
-  async #connect(uplink: string): Promise<boolean> {
-    if (this.#fallback === undefined) return false;
-    const attempts = this.#targets.flatMap((target) => {
-      const via = this.#routing.bindingTo(uplink, target.address);
-      return via === undefined ? [] : checkTcp(target, via).then(() => true);
+  #watchTcp(): void {
+    const { names, hasSession, log } = this.#options;
+    const chosen = hasReplies(this.#udp.uplinks) ? activeUplink(this.#udp) : undefined;
+    this.#tcp?.close();
+    this.#tcpResult = undefined;
+    this.#tcp = new TcpWatch({
+      ...this.#options,
+      // The agent leaves a choice of the data process only while that uplink carries no TCP.
+      names: chosen === undefined ? names : [...new Set([chosen, ...names])],
+      routing: this.#routing,
+      active: () => this.active,
+      isUrgent: () => chosen !== this.active || !hasSession(),
+      onResult: (uplinks) => {
+        const from = this.active;
+        this.#tcpResult = uplinks ?? (this.#tcpResult && withoutResults(this.#report).uplinks);
+        this.#combine();
+        if (from !== this.active) log.warn({ from, to: this.active }, 'uplink changed');
+      },
     });
-    return Promise.any(attempts).catch(() => false);
   }
 }
 

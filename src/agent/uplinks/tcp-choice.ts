@@ -7,7 +7,8 @@ const STANDBY_INTERVAL_MS = 600_000;
 
 /**
  * Chooses an uplink by connecting to the managers. It stands in for the data process's checks where those get no reply
- * at all: before the node has joined, when it returns with expired keys, and where UDP is blocked.
+ * at all: before the node has joined, when it returns with expired keys, and where UDP is blocked. It also finds
+ * an uplink that carries only UDP.
  */
 export class TcpChoice {
   readonly #names: readonly string[];
@@ -20,6 +21,11 @@ export class TcpChoice {
   constructor(names: readonly string[], connect: (uplink: string) => Promise<boolean>) {
     this.#names = names;
     this.#connect = connect;
+  }
+
+  /** Makes the next run try all uplinks. */
+  includeStandbys(): void {
+    this.#standbyMs = Number.NEGATIVE_INFINITY;
   }
 
   /** @returns The uplinks with the new choice, or `undefined` if none works. */
@@ -52,4 +58,21 @@ export class TcpChoice {
     });
     await Promise.all(attempts);
   }
+}
+
+export const hasReplies = (uplinks: readonly UplinkStatus[]): boolean =>
+  uplinks.some(({ isActive, state }) => isActive && state === 'working');
+
+/** Combines the results of the data process with those of `TcpChoice`, whose choice applies to the agent. */
+export function combineResults(
+  udp: readonly UplinkStatus[],
+  tcp: readonly UplinkStatus[],
+): UplinkStatus[] {
+  return udp.map((own) => {
+    const other = tcp.find(({ name }) => name === own.name) ?? own;
+    const { isActive } = other;
+    if (own.state === 'working' && other.state === 'failed') return { ...other, cause: 'no_tcp' };
+    const hasObstacle = own.cause !== undefined && own.cause !== 'no_reply';
+    return hasReplies(udp) || hasObstacle ? { ...own, isActive } : other;
+  });
 }

@@ -49,6 +49,8 @@ export class UplinkRouting {
       const route = matchRoute(this.#netlink, address);
       if (route === 'forbidden') return false;
       if (route === undefined || route.prefixLength <= DEFAULT_PREFIX_MAX) return true;
+      // Two routers often have the same factory subnet, which does not make the LAN reachable through both.
+      if (!route.hasGateway) return false;
       const isEqual = (exit: Exit | UplinkObstacle) =>
         typeof exit !== 'string' &&
         exit.index !== route.link &&

@@ -17,6 +17,7 @@ const CASES: Record<string, readonly [string, string, string]> = {
   'two default routes': ['', PEER, '10.0.1.2 10.0.2.2'],
   IPv6: ['', '2001:db8:9::1', '2001:db8:1::2 2001:db8:2::2'],
   'the LAN': ['', '10.0.1.7', 'host host'],
+  'the same subnet on both': ['ip address add 10.0.1.9/24 dev wwan0', '10.0.1.7', 'host host'],
   'an own address': ['', '10.0.2.2', 'host host'],
   "a VPN's prefix": [
     `ip route add ${PEER} dev vpn table 52; ip rule add lookup 52`,

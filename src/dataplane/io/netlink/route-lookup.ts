@@ -94,6 +94,7 @@ export interface MatchedRoute {
   readonly link: number | undefined;
   readonly source: Buffer | undefined;
   readonly prefixLength: number;
+  readonly hasGateway: boolean;
 }
 
 /**
@@ -122,6 +123,7 @@ export function matchRoute(
       link: chosen.get(RTA.OIF)?.readUInt32LE(),
       source: chosen.get(RTA.PREFSRC),
       prefixLength,
+      hasGateway: chosen.has(RTA.GATEWAY),
     };
   } catch (error) {
     if (isErrno(error, 'EINVAL', 'EACCES')) return 'forbidden';

@@ -172,6 +172,10 @@ export class Carrier {
     return gsoMs === undefined ? pathsMs : Math.min(gsoMs, pathsMs ?? gsoMs);
   }
 
+  isCheckingUplinks(): boolean {
+    return this.#finder.uplinks?.isCheckingStandby ?? false;
+  }
+
   gsoChecks(): string[] {
     return this.#gso.checking();
   }

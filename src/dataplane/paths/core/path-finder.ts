@@ -299,7 +299,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
     else if (probe.kind === 'answer' && this.uplinks?.onReply(path.peer.id, probe, this.#nowMs))
       path.remote ??= probe;
     else {
-      const epoch = path.notePeerUplink(probe.uplink);
+      const epoch = path.notePeerUplink(probe.uplink, this.#nowMs);
       if (epoch !== 'stale') this.#onPathMessage(path, route, probe);
       if (epoch === 'new' && path.isMoved) this.#move([path]);
     }

@@ -62,7 +62,14 @@ export interface PathHandlerOptions {
   readonly overlay: PacketHandler;
   readonly carrier: Omit<
     Carrier,
-    'step' | 'nextDeadlineMs' | 'save' | 'reports' | 'gsoChecks' | 'takeFaultDrops' | 'sendControl'
+    | 'step'
+    | 'nextDeadlineMs'
+    | 'save'
+    | 'reports'
+    | 'gsoChecks'
+    | 'isCheckingUplinks'
+    | 'takeFaultDrops'
+    | 'sendControl'
   >;
   readonly offload: EnvelopeOffload | undefined;
   readonly io: Pick<PacketIo, 'finishOutput' | 'inject'>;

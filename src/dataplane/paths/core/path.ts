@@ -11,6 +11,8 @@ const RTT_SAMPLES = 5;
 const LOSS_PROBES = 50;
 /** A path with this loss, or this much above its shortest round trip, may be listed as a problem. */
 const DOUBTFUL = { loss: 0.05, addedRttMs: 200 };
+/** Messages from the peer's last few epochs are ignored, but not for long: a crash can make it repeat an epoch. */
+const STALE_EPOCHS = { count: 16, ms: 5000 };
 const NEVER = Number.NEGATIVE_INFINITY;
 
 export interface PeerEntry {
@@ -96,7 +98,7 @@ export class Path {
   /** This many further searches come sooner than routine ones, while the path is doubtful. */
   followUps = 0;
 
-  #formerPeerEpoch: number | undefined;
+  #peerUplinkMs = NEVER;
   #holdMs = 0;
   #rtts: readonly number[] = [];
   #shortestRttMs = Number.POSITIVE_INFINITY;
@@ -214,11 +216,13 @@ export class Path {
   }
 
   /** Notes the uplink that a message names. A stalled uplink can deliver `stale` ones long after the peer has left it. */
-  notePeerUplink(uplink: AnnouncedUplink | undefined): 'same' | 'new' | 'stale' {
+  notePeerUplink(uplink: AnnouncedUplink | undefined, nowMs: number): 'same' | 'new' | 'stale' {
     const epoch = this.peerUplink?.epoch;
     if (uplink?.epoch === epoch) return 'same';
-    if (uplink !== undefined && uplink.epoch === this.#formerPeerEpoch) return 'stale';
-    this.#formerPeerEpoch = uplink && epoch;
+    const behind = uplink && epoch !== undefined ? (epoch - uplink.epoch) >>> 0 : Infinity;
+    if (behind <= STALE_EPOCHS.count && nowMs - this.#peerUplinkMs < STALE_EPOCHS.ms)
+      return 'stale';
+    this.#peerUplinkMs = nowMs;
     this.peerUplink = uplink;
     if (uplink === undefined || this.state === 'new') return 'same';
     this.isMoved = true;

@@ -56,7 +56,7 @@ export interface SavedUplink {
  * gets replies. Silence on all uplinks changes nothing, because the witnesses may be down.
  */
 export class UplinkChoice {
-  /** A random number that changes with the active uplink. It tells peers that their route to this node is stale. */
+  /** Starts at random, and increases with each switch. It tells peers that their route to this node is stale. */
   epoch: number;
   active: Uplink;
   readonly #uplinks: readonly Uplink[];
@@ -79,6 +79,13 @@ export class UplinkChoice {
     this.#around = around;
     this.#prng = prng;
     this.epoch = this.#newId();
+  }
+
+  /** Whether a standby has neither replied to its last check nor failed yet. */
+  get isCheckingStandby(): boolean {
+    return this.#uplinks.some(
+      (one) => one !== this.active && one.misses > 0 && one.state !== 'failed',
+    );
   }
 
   report(): UplinkReport {
@@ -186,7 +193,7 @@ export class UplinkChoice {
     this.active = next;
     this.#missesAtRival = undefined;
     this.#switches += 1;
-    this.epoch = this.#newId();
+    this.epoch = (this.epoch + 1) >>> 0;
   }
 
   #findBetter(nowMs: number): Uplink | undefined {

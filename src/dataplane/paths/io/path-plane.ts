@@ -250,6 +250,10 @@ export class PathPlane {
     return this.#carrier.gsoChecks();
   }
 
+  isCheckingUplinks(): boolean {
+    return this.#carrier.isCheckingUplinks();
+  }
+
   takeFaultDrops(): ReadonlyMap<string, number> {
     return this.#carrier.takeFaultDrops();
   }

@@ -32,7 +32,7 @@ export const SESSION_ECHO_BYTES = 4;
 /** The uplink that the sender uses. */
 export interface AnnouncedUplink {
   readonly name: string;
-  /** Changes each time that the sender moves to another uplink. */
+  /** Increases each time that the sender moves to another uplink. */
   readonly epoch: number;
 }
 

@@ -37,6 +37,12 @@ async function readPath(session: BenchSession, { node }: BenchEndpoint, peer: Be
   return { path, relayId: found?.via };
 }
 
+/** A node describes the link of the host's route, which says nothing about a path through another uplink. */
+function endOf({ driver }: BenchEndpoint, path: PairEnd['path'], host: PairEnd['host']): PairEnd {
+  const isOtherLink = path?.uplink !== undefined && path.uplink !== host?.link?.name;
+  return { driver, path, host: host && isOtherLink ? { ...host, link: undefined } : host };
+}
+
 export class ConditionReader {
   readonly #session: BenchSession;
   readonly #hosts: readonly BenchEndpoint[];
@@ -73,8 +79,8 @@ export class ConditionReader {
     const [after, faultsAfter] = await Promise.all([readPaths(), this.#activeFaults()]);
     const faults = new Map([...faultsBefore, ...faultsAfter].map((fault) => [fault.text, fault]));
     return {
-      sender: { driver: from.driver, path: before[0].path, host: sender },
-      receiver: { driver: to.driver, path: before[1].path, host: receiver },
+      sender: endOf(from, before[0].path, sender),
+      receiver: endOf(to, before[1].path, receiver),
       isNetworkEncrypted: this.#isNetworkEncrypted,
       hasPathChanged: before.some(({ path }, i) => {
         const later = after[i]!.path;

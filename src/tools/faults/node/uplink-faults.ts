@@ -26,6 +26,10 @@ export function assignUplinks(
   const { uplink } = effect;
   if (!names.includes(uplink))
     throw invalidFault(`the node has no uplink '${uplink}': use ${names.join(' or ')}`);
+  if (names.indexOf(uplink) < uplinks.report.uplinks.findIndex(({ isActive }) => isActive))
+    throw invalidFault(
+      `the node has already left ${uplink}, so the fault would test nothing: wait until 'shoal status' shows that it has returned`,
+    );
   const remote = targets.filter(({ address }) => uplinks.isRemote(address));
   if (remote.length === 0)
     throw invalidFault(

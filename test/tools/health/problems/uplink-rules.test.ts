@@ -1,7 +1,7 @@
 import t from 'tap';
 import { decodeUplinks } from '../../../../src/model/uplinks.js';
 import { findProblems } from '../../../../src/tools/health/problems/index.js';
-import { makeFacts } from './facts.js';
+import { makeFacts, makePath, reporting } from './facts.js';
 
 const CASES = {
   'a:working:active,b:working': [],
@@ -25,3 +25,17 @@ for (const [label, summaries] of Object.entries(CASES))
       summaries.map((summary) => ({ summary, severity: 'warning' })),
     );
   });
+
+t.test('a node that is reached only through a relay may have a running agent', async (t) => {
+  const facts = makeFacts({
+    1: reporting({ paths: [makePath(4, { state: 'relayed', transport: 'relay', cause: 'nat' })] }),
+    4: {
+      state: 'disconnected',
+      isForwarding: true,
+      unreachableSinceMs: 0,
+      answer: 'none',
+      report: undefined,
+    },
+  });
+  t.match(findProblems(facts).problems[0]?.summary, /node4 has lost its link to the managers, or/);
+});

@@ -40,6 +40,8 @@ const ALL_PROBES = [
 /** These problems make probes fail on their nodes. */
 const EXPLAINS: Partial<Record<ProblemCode, readonly string[]>> = {
   link_down: ALL_PROBES,
+  // The probes of ports follow the host's routing, which may still lead through the failed uplink.
+  uplink_backup: ['nat', 'port_blocked', 'published_port_blocked', 'no_egress'],
   link_mtu: ['path_mtu'],
   fault_active: ALL_PROBES,
   data_process_down: ALL_PROBES,
@@ -231,8 +233,8 @@ function toEntry(problem: Problem, self: string, probed: readonly DoctorEntry[])
   const severity = code === 'volume_unpinned' ? 'warning' : problem.severity;
   const only = nodes.length === 1 ? nodes[0] : undefined;
   const name = object.kind === 'node' ? object.name : (only ?? self);
-  // Probes of a node that is known to be unreachable add nothing to its severity.
-  const counting = code === 'agent_down' || code === 'node_unreachable' ? [] : probed;
+  // Probes of a node or an uplink that is known to be down add nothing to its severity.
+  const counting = ['agent_down', 'node_unreachable', 'uplink_backup'].includes(code) ? [] : probed;
   const worst = SEVERITIES.find((rank) =>
     [{ severity }, ...counting].some((one) => one.severity === rank),
   );

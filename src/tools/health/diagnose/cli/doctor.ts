@@ -100,7 +100,9 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
   const mayBeOver = overview?.problems.some(({ code }) =>
     ['published_port_unserved', 'port_failing', 'path_mtu', 'udp_segmentation_off'].includes(code),
   );
-  const report = withProblems(probed, mayBeOver ? await read() : overview, countLosses(nodes));
+  // The nodes have just checked their uplinks.
+  const isOutdated = mayBeOver || known.some(({ uplinks }) => uplinks);
+  const report = withProblems(probed, isOutdated ? await read() : overview, countLosses(nodes));
   if (asked.length < nodes.length)
     report.findings.push({
       node: asked[0]?.hostname ?? '',

@@ -110,10 +110,11 @@ export class Steps {
 
   async #examine({ run, omitsNotices }: z.infer<typeof examineRequest>): Promise<Examination> {
     const { node, overviews } = this.#context;
-    if (node.active?.uplinks) node.active.data.notify('checkUplinks');
     const [report] = await Promise.all([
       omitsNotices ? undefined : overviews.reportNode(true),
       node.active?.paths.raiseMtus(),
+      node.active?.uplinks?.checkTcp(),
+      node.active?.uplinks && node.active.data.call('checkUplinks').catch(() => {}),
     ]);
     const examination = await examineNode(this.#context, report?.notices ?? []);
     try {

@@ -174,9 +174,14 @@ function findMargin({ nodes, self }: RuleContext, lost: readonly NodeFacts[]) {
   return isLast && lost.some(isManager) ? { left, total: managers.length } : undefined;
 }
 
+/** A neighbour with a second uplink can carry the overlay of a node whose own uplink has failed. */
+const isRelayed = ({ self }: RuleContext, { id, isForwarding }: NodeFacts) =>
+  isForwarding &&
+  self.report?.paths.some(({ node, transport }) => node === id && transport === 'relay');
+
 const lostAgents: Rule = (context) =>
   context.nodes.filter(hasLostAgent).map((node) => ({
-    ...createSwarmProblem('agent_down', {
+    ...createSwarmProblem(isRelayed(context, node) ? 'agent_down/relayed' : 'agent_down', {
       ...context,
       node,
       margin: findMargin(context, [node]),

@@ -287,6 +287,10 @@ export const createSwarmProblem = defineProblems({
     ],
     remedy: `run 'systemctl restart shoal' on ${node.name}, and 'shoal doctor' there if that fails`,
   }),
+  'agent_down/relayed': ({ node }: Agentless) => ({
+    text: `${node.name} has lost its link to the managers, or its agent is down; its data process still forwards through a relay`,
+    remedy: `run 'shoal status' on ${node.name}: if the agent responds, check the site's uplink; otherwise run 'systemctl restart shoal'`,
+  }),
   hostname_refused: ({ id, name, refusedHostname }: NodeFacts) => ({
     text: `${name} reports the hostname ${refusedHostname}, which is or was another node's, so it keeps its old name`,
     remedy: `if you renamed the host, approve that with 'shoal node update --label-add shoal.hostname=NAME ${id}'; otherwise it may be compromised, so remove it from the swarm`,

@@ -12,6 +12,10 @@ const CAUSES: Record<
   no_carrier: ['is down or has no carrier', 'check its cable or modem'],
   no_address: ['has no address in the family of the other nodes', 'check its DHCP client or modem'],
   no_route: ['has no default route', 'give each uplink a default route, with different metrics'],
+  no_tcp: [
+    'carries no TCP connection to the managers',
+    'admit its public address to 2377/tcp and 7946/tcp in the firewalls',
+  ],
   no_reply: [
     'gets no replies from other nodes',
     'check its router, provider and data plan, and that firewalls at both ends admit its traffic',

@@ -3,6 +3,7 @@ import { entryOf } from '../../../../base/collections.js';
 import { FULL_VERSION } from '../../../../base/io/build-info.js';
 import { SWARM_ADDRESSES_MAX } from '../../../../model/floating-addresses.js';
 import { type DetectedProblem, severityOf } from '../../../../model/problem-codes.js';
+import { encodeUplinks } from '../../../../model/uplinks.js';
 import { reportDependencies } from '../core/dependencies.js';
 import {
   type Age,
@@ -101,6 +102,7 @@ export class NodeReporter {
         ...ofFeatures.flatMap(({ notices = [] }) => notices),
       ]),
       cutOff: reportCutOff(swarm),
+      ...(swarm.uplinks && { uplinks: encodeUplinks(swarm.uplinks.report.uplinks) }),
       link: link && {
         name: link.name,
         mtuBytes: link.mtuBytes,

@@ -151,17 +151,16 @@ const toUnixMs = (monotonicMs: number | undefined) =>
   monotonicMs === undefined ? undefined : Date.now() - (performance.now() - monotonicMs);
 
 function describeNode(
-  swarm: SwarmView<'session' | 'timeline' | 'identity' | 'uplinks'>,
+  swarm: SwarmView<'session' | 'timeline'>,
   { id, hostname: name, role, state, availability, address }: NodeEntry,
   member: GossipMember['state'] | undefined,
   { answer, report, ageMs }: SurveyAnswer = { answer: 'not_asked', ageMs: 0 },
   atMs: number,
 ): NodeFacts {
   const stored = swarm.manager?.node(id);
-  const uplinks =
-    id === swarm.identity.nodeId
-      ? (swarm.uplinks?.report.uplinks ?? [])
-      : decodeUplinks(readLabel(UPLINKS_LABEL, stored?.description?.engineLabels ?? {}));
+  const uplinks = decodeUplinks(
+    report?.uplinks ?? readLabel(UPLINKS_LABEL, stored?.description?.engineLabels ?? {}),
+  );
   const isCurrent = hasQuorum(swarm);
   const isStarting = performance.now() - swarm.timeline.startMs < DISCOVERY_MS;
   return {

@@ -235,6 +235,8 @@ export const nodeReport = z.object({
   cutOff: z.object({ since: age.optional(), error: text.optional() }).optional(),
   /** This link has the data path address. The overlays were sized for `startMtuBytes`. */
   link: z.object({ name, mtuBytes: amount, startMtuBytes: amount }).optional(),
+  /** The value of the label `shoal.uplinks`, which reaches the managers a little later. */
+  uplinks: name.optional(),
   faults: z.array(fault).max(LISTED_MAX),
   failingPorts: z.array(failingPort).max(LISTED_MAX),
   outcomes: z.array(outcomes).max(REPORTED_OUTCOMES_MAX).optional(),
