@@ -46,6 +46,22 @@ for own, source, sport, netns, target, dport in json.loads(sys.argv[2]):
         except BlockingIOError: print('dropped')
 `;
 
+/** Sends a FIN and a RST of a forgotten connection, and then a SYN. Prints the first source that the peer sees. */
+const LATE_SEGMENTS = `
+import ctypes, os, socket, struct, sys
+os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
+raw = lambda: socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP)
+sender, client = raw(), socket.socket()
+assert ctypes.CDLL(None).setns(os.open(sys.argv[1], os.O_RDONLY), 0) == 0
+peer = raw()
+peer.settimeout(10)
+for flags in (0x11, 0x04):
+    sender.sendto(struct.pack('!HHIIBBHI', 5000, 80, 1, 1, 0x50, flags, 99, 0), ('192.0.2.2', 0))
+client.settimeout(10)
+client.connect_ex(('192.0.2.2', 80))
+print(peer.recvfrom(99)[1][0])
+`;
+
 for (const [name, programs] of Object.entries(HOSTS)) {
   const skip = skipUnless('root', 'python3', 'nft', ...programs.map(([, file]) => file));
 
@@ -137,6 +153,11 @@ for (const [name, programs] of Object.entries(HOSTS)) {
       shell(host, 'iptables-legacy -t mangle -F; ip6tables-legacy -t mangle -F');
     agent('start');
     check('adopted');
+    t.equal(
+      inside(task.name, 'python3', '-c', LATE_SEGMENTS, peer.path),
+      '192.0.2.1\n',
+      'no private source leaves',
+    );
 
     agent('leave');
     t.notMatch(rules(), /shoal/i, 'no rule stays');

@@ -184,6 +184,7 @@ const CLAMP_MSS = 'tcp flags & (syn | rst) == syn tcp option maxseg size set rt 
 
 /**
  * Packets from outside the subnet are dropped: they would not be masqueraded, and could carry the address of a node.
+ * NAT also skips packets without a tracked connection, such as a late FIN, which would leave with their private source.
  * With br_netfilter, frames between a bridge's ports pass the forward hook with that bridge on both sides.
  * The NAT precedes the operator's, whose masquerading would take any port.
  * The MSS is clamped to each connection's own route, because many providers drop larger packets without an ICMP error.
@@ -228,6 +229,7 @@ function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostIte
     }
     chain from_tasks {
       ${CLAMP_MSS}
+      ct state invalid,untracked drop
       ${isolation.join('\n')}
     }
     chain forward {
@@ -275,6 +277,7 @@ function chains(facts: EgressFacts, family: FamilyFacts, subnet: string): ChainI
   const forward = [
     `-o ${BRIDGE} -m conntrack --ctstate RELATED,ESTABLISHED -j RETURN`,
     `-o ${BRIDGE} -j DROP`,
+    `-i ${BRIDGE} -m conntrack --ctstate INVALID,UNTRACKED -j DROP`,
     ...family.isolatedLinks
       .filter(isPlainName)
       .map((link) => `-i ${BRIDGE} -o ${link} -m conntrack ! --ctstate DNAT -j DROP`),
