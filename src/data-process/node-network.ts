@@ -101,6 +101,7 @@ export class NodeNetwork {
       hasAgent: options.hasAgent,
       onChange: () => this.routes.onAddressesChanged(),
       onRejected: (...claim) => options.notify('claimRejected', ...claim),
+      isRouteBlocked: (address) => this.routes.isBlocked(address),
       findIngress: () => rows.of('links').get(this.links.findOnHost(INGRESS_IFNAME) ?? ''),
     });
     this.revocations = new Revocations(rows, (id, connections) => {
@@ -135,8 +136,11 @@ export class NodeNetwork {
       log,
       save,
       self: settings.nodeId,
+      dataDir: settings.dataDir,
       egress: this.egress,
       send,
+      ping: (peer) => dataplane.commandPaths({ kind: 'ping', peer }),
+      onSourcesChanged: () => this.floating.refresh(),
     });
     options.listeners.guests.followRoutes(this.routes);
     this.#sourcePorts = new SourcePortNat(host, this.egress, () =>

@@ -110,6 +110,8 @@ interface AgentRowTypes extends TableRowTypes {
   routedNetworks: RoutedNetworkRow;
   routeClients: RouteClientRow;
   gateways: GatewayRow;
+  /** The routes that select this node, as `NETWORK PREFIX`, also before their router namespaces exist. */
+  servedRoutes: readonly string[];
 
   // The data process only stores these for the next agent.
   /** Endpoint records of other nodes, by `NETWORK OWNER KEY`. */

@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import t from 'tap';
 import { openUdpInNetns } from '../../src/dataplane/io/index.js';
 import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
 import { driver } from './support/lab.js';
 import { must } from './support/process.js';
 import { ask, LANS, startRouteLab, untilReply, WAIT_MS } from './support/route-lab.js';
@@ -48,8 +49,10 @@ t.test("a gateway's host", { skip, timeout: 300_000 }, async (t) => {
     const iptables = (verb: string) =>
       must(lab.lab.commandIn('node2', ['iptables', verb, 'FORWARD', '-o', 'lan0', '-j', 'DROP']));
     await iptables('-I');
-    const traced = await lab.shoal('node1', 'trace', `${DEVICE}:80`, '--as', 'reader');
-    t.match(traced.stdout, /FAILED +reply/);
+    await until('the trace blames the gateway', WAIT_MS, async () => {
+      const traced = await lab.shoal('node1', 'trace', `${DEVICE}:80`, '--as', 'reader');
+      return /FAILED +gateway/.test(traced.stdout);
+    });
     t.match(await doctor(), /routed connections to 192.168.1.50; .*in chain FORWARD/);
     await iptables('-D');
     await ask(task, ABSENT_DEVICE, { timeoutMs: 500 });

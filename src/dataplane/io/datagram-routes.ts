@@ -2,9 +2,10 @@ import { withoutPrefix } from '../../base/ip-address.js';
 import { CLIENT_TABLE, GATEWAY4, GATEWAY6 } from './client-routes.js';
 import { EGRESS_GROUP, findEgressLink, findSecondAddress, markEgressLink } from './egress-link.js';
 import { hasNftTable } from './netlink/nft-batch.js';
-import { addRule, MAIN_TABLE, type RoutingRule } from './netlink/routes.js';
+import { addRule, listRouteEntries, MAIN_TABLE, type RoutingRule } from './netlink/routes.js';
 import { type Netlink, withNetlink } from './netlink/socket.js';
 import { replaceNftTable } from './nft.js';
+import { ROUTED_REPLIES, routeRepliesToIngress } from './routed-replies.js';
 import { replyFamilyOf } from './stray-replies.js';
 
 const TABLE = 'shoal_datagrams';
@@ -38,7 +39,8 @@ export interface DatagramRoutes {
  * rules put the overlay link in the place of the egress link, so replies are right without any rewriting. Conntrack
  * handles two exceptions:
  *
- * - A client to which the task has another route, such as an overlay's or a VPN's, gets a substitute address.
+ * - A client to which the task has another route, such as an overlay's or a VPN's, gets a substitute address. The routes
+ *   of `shoal.routes` do not count: they are treated like the egress link.
  * - A flow that the task itself opens from such a port goes back to the egress link, and is masqueraded.
  *
  * @throws SysError NETNS_NOT_FOUND; LINK_CHANGE_FAILED, also if nftables is not available.
@@ -61,7 +63,9 @@ export async function addDatagramRoutes(netns: string, routes: DatagramRoutes): 
   await load(true).catch(() => load(false));
   // The rules come last: without the table they would cut off the flows that the task opens.
   await withNetlink(netns, async (netlink) => {
-    for (const rule of rulesOf(routes, isV6)) await addRule(netlink, { isV6, ...rule });
+    const hasEgress = (second ?? egress) !== undefined;
+    for (const rule of rulesOf(routes, isV6, hasEgress)) await addRule(netlink, { isV6, ...rule });
+    await routeRepliesToIngress(netlink, await listRouteEntries(netlink, isV6));
   });
 }
 
@@ -73,12 +77,22 @@ async function prepareEgressLink(netlink: Netlink): Promise<string | undefined> 
   return findSecondAddress(netlink);
 }
 
-function rulesOf({ address, ports }: DatagramRoutes, isV6: boolean): Omit<RoutingRule, 'isV6'>[] {
+/** @param hasEgress The table has the chains that redirect the task's own flows, which `ROUTED_REPLIES` depends on. */
+function rulesOf(
+  { address, ports }: DatagramRoutes,
+  isV6: boolean,
+  hasEgress: boolean,
+): Omit<RoutingRule, 'isV6'>[] {
   const ownRoutes = { table: MAIN_TABLE, suppressLinkGroup: EGRESS_GROUP };
   const from = withoutPrefix(address);
   // This matches only the lookup that chooses a source address. IPv6 has no such match.
   const unbound = { priority: BEFORE_MAIN, ...(!isV6 && { from: '0.0.0.0' }) };
+  const routed = [
+    { ...ROUTED_REPLIES, priority: CLIENT_TABLE, from, markBits: OTHER_ROUTE_BIT },
+    ...toRanges(ports).map((udpSourcePorts) => ({ ...unbound, udpSourcePorts, ...ROUTED_REPLIES })),
+  ];
   return [
+    ...(hasEgress ? routed : []),
     { ...ownRoutes, priority: CLIENT_TABLE, from, markBits: OTHER_ROUTE_BIT },
     ...(isV6 ? [{ priority: CLIENT_TABLE, from: OUTBOUND_SOURCE6, table: MAIN_TABLE }] : []),
     ...toRanges(ports).flatMap((udpSourcePorts) => [

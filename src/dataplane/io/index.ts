@@ -30,12 +30,18 @@ export * from './netlink/links.js';
 export * from './netlink/message.js';
 export { listUnresolvedNeighbors } from './netlink/neighbors.js';
 export { queryNft, queryNftSet } from './netlink/nft-sets.js';
-export { findDefaultRoute, findRoute, isLocalAddress } from './netlink/route-lookup.js';
+export {
+  findDefaultRoute,
+  findForwardingRoute,
+  findRoute,
+  INTERNET,
+  isLocalAddress,
+} from './netlink/route-lookup.js';
 export * from './netlink/routes.js';
 export { ignoring, NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.js';
 export { listSilentPeers, listTcpPeers, listTcpSockets } from './netlink/tcp-diag.js';
 export * from './netns.js';
-export { runNft } from './nft.js';
+export { replaceNftTable, runNft } from './nft.js';
 export { openPacketIo } from './open.js';
 export { addOutboundRoutes } from './outbound-routes.js';
 export { pauseProcess } from './pause-process.js';
@@ -44,6 +50,7 @@ export { InheritedSockets, listeningSockets, probeTransparentSockets } from './p
 export { RawSocket } from './raw-socket.js';
 export { applyReplayMarks, readReplayMarks, type WindowedKey } from './replay-marks.js';
 export { openLaneSocket, preferNewerListener } from './reuse-port.js';
+export { NETWORK_ROUTE_METRICS, routeRepliesToIngress } from './routed-replies.js';
 export * from './socket-table.js';
 export * from './sockets.js';
 export { StaleDnat } from './stale-dnat.js';

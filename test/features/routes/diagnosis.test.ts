@@ -51,6 +51,7 @@ function describe(facts: Facts, afterMs = 15_000, disclose?: () => string): stri
 
 t.test('each state of a route gives its problem, or none', async (t) => {
   const ready = serves('ready');
+  const hidden = ['192.168.1.0/28'];
   const failure = { name: 'private', conflicts: [] };
   const cases: [Facts, RegExp][] = [
     [withNodes(sees('n2', 'ready', 'drained'), ready, serves('drained')), /^$/],
@@ -62,6 +63,14 @@ t.test('each state of a route gives its problem, or none', async (t) => {
     [withNodes({}, serves('not_set_up', 'private')), /gateway_missing: .*not set up: private/],
     [withNodes(sees(undefined, 'down'), ready), /gateway_missing: .*unreachable from node1/],
     [withNodes({}, ready, serves('no_route')), /^warning gateway_down: .*\[node3 has no route/],
+    [
+      withNodes(says({ used: [{ ...key, selected: 'n2', gateways: [], hidden }] }), ready),
+      /^warning routes_not_applied: .* not reach 192.168.1.0\/28, .* on node1 hides.*$/,
+    ],
+    [
+      withNodes({}, says({ served: [{ ...key, state: 'ready', hidden }] })),
+      /^warning routes_not_applied: .* on node2 hides.*$/,
+    ],
     [withNodes({}, ready, {}), /^warning gateway_down: .*\[node3 is not set up/],
     [
       withNodes({}, { ...SILENT, state: 'down' }),
@@ -149,6 +158,7 @@ t.test('a trace ends at the step that fails', async (t) => {
     [{ ...ends('ok'), ...inState('suspect') }, /^reply: connected .*; ok$/],
     [{}, /^reply: no connection .*the host edge reaches it/],
     [ends('ECONNREFUSED'), /^reply: 192.168.1.5:80 refused/],
+    [{ bypass: 'eth1' }, /^route: .*to its link eth1/],
     [{ hasConflict: true }, /^route: .*conflicts/],
     [{ selected: undefined, ...inState('down') }, /^gateway: .*edge does not reply/],
     [{ selected: undefined, gateways: [] }, /^gateway: .*no node matches/],

@@ -1,7 +1,12 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { planClientRoutes } from '../../../src/features/routes/core/client-plan.js';
-import { FAILBACK_MS, GatewaySelector } from '../../../src/features/routes/core/selector.js';
+import type { RouteGateway } from '../../../src/features/routes/core/rows.js';
+import {
+  FAILBACK_MS,
+  GatewaySelector,
+  REST_INTERVAL_MS,
+} from '../../../src/features/routes/core/selector.js';
 import {
   decodeGatewayMessage,
   encodeGatewayMessage,
@@ -40,6 +45,13 @@ function simulate(preferences: Record<string, number>, saved = {}, seed = 1) {
   const world = {
     selector,
     states,
+    /** Changes the row of each gateway. */
+    change(more: (node: string) => Partial<RouteGateway>): void {
+      const route = routeOf(preferences);
+      const gateways = route.gateways.map((one) => ({ ...one, ...more(one.node) }));
+      const network = { ...networkOf(), routes: [{ ...route, gateways }] };
+      selector.step({ kind: 'networks', networks: new Map([['net', network]]) }, world.nowMs);
+    },
     nowMs: 0,
     queries: 0,
     loss: 0,
@@ -94,6 +106,69 @@ t.test('a growing queue or a stall of this process causes no failover', async (t
   world.nowMs += 30_000;
   world.rttMs = () => 10;
   t.strictSame(world.run(10_000), ['a']);
+});
+
+t.test('a stall of a shared uplink moves nothing, even if the standby returns first', async (t) => {
+  const used = Array.from({ length: fuzzRuns(300) }, (_, seed) => {
+    const prng = new Prng(seed);
+    const world = simulate({ a: 0, b: seed % 2 });
+    const rttMs = prng.nextBelow(240);
+    world.rttMs = (node) => (node === 'a' ? rttMs + 5 : rttMs);
+    world.run(10_000 + prng.nextBelow(5000));
+    Object.assign(world.states, { a: undefined, b: undefined });
+    const stallMs = prng.nextBelow(seed % 3 === 0 ? 20_000 : 3000);
+    const history = world.run(stallMs);
+    world.states['b'] = 'ready';
+    if (stallMs > 2500) history.push(...world.run(prng.nextBelow(1500)));
+    world.states['a'] = 'ready';
+    return [...history, ...world.run(10_000)];
+  });
+  t.strictSame(new Set(used.flat()), new Set(['a', undefined]));
+});
+
+t.test('after gossip has lost both gateways, the former one gets a moment to return', async (t) => {
+  for (const [lagMs, wanted] of [
+    [2000, [undefined]],
+    [6000, [undefined, 'b']],
+  ] as const) {
+    const world = simulate({ a: 0, b: 0 });
+    world.run(10_000);
+    world.change(() => ({ endpoint: undefined }));
+    world.run(10_000);
+    world.change((node) => (node === 'a' ? { endpoint: undefined } : {}));
+    t.strictSame(world.run(lagMs), wanted);
+    world.change(() => ({}));
+    t.strictSame(world.run(10_000), [wanted[1] ?? 'a']);
+  }
+});
+
+t.test('a standby that has just died, or has no route, does not take over', async (t) => {
+  for (const states of [
+    { a: 'drained', b: undefined },
+    { a: undefined, b: 'no_route' },
+  ]) {
+    const world = simulate({ a: 0, b: 1 });
+    world.run(10_500);
+    Object.assign(world.states, states);
+    t.strictSame(world.run(4000), ['a']);
+  }
+});
+
+t.test('metered gateways are checked only while the route is used or unserved', async (t) => {
+  const world = simulate({ a: 0, b: 1 });
+  const use = () => world.selector.step({ kind: 'traffic', networkId: 'net' }, world.nowMs);
+  world.change(() => ({ isMetered: true }));
+  world.run(20_000);
+  world.queries = 0;
+  world.run(30 * REST_INTERVAL_MS);
+  t.equal(world.queries, 60, 'one a day for each');
+  world.states['a'] = undefined;
+  use();
+  t.strictSame(world.run(1600), ['a', 'b']);
+  world.states['b'] = 'not_set_up';
+  t.strictSame(world.run(600_000), ['b', undefined]);
+  world.states['b'] = 'ready';
+  t.strictSame(world.run(6000), [undefined, 'b']);
 });
 
 t.test('only a preferred gateway takes over again, after it has been stable', async (t) => {

@@ -1,6 +1,10 @@
 import t from 'tap';
 import { Subscribers } from '../../../src/features/routes/core/subscribers.js';
-import { decodeGatewayMessage, KEEPALIVE } from '../../../src/features/routes/wire/messages.js';
+import {
+  decodeGatewayMessage,
+  encodeGatewayMessage,
+  KEEPALIVE,
+} from '../../../src/features/routes/wire/messages.js';
 
 t.test('a node gets keepalives from a missed query until its subscription ends', async (t) => {
   const subscribers = new Subscribers();
@@ -15,4 +19,29 @@ t.test('a node gets keepalives from a missed query until its subscription ends',
 
 t.test('a keepalive does not pass a health check', async (t) => {
   t.equal(decodeGatewayMessage(KEEPALIVE), undefined);
+});
+
+t.test('a resting node stays subscribed, and its keepalives end', async (t) => {
+  const subscribers = new Subscribers();
+  subscribers.onQuery('idle', 1, 0, true);
+  const seconds = Array.from({ length: 360 }, (_, i) => 10 * i);
+  t.strictSame(
+    seconds.filter((at) => subscribers.listSilent(1000 * at).length > 0),
+    [10, 20, 30],
+  );
+  t.strictSame(
+    seconds.filter((at) => subscribers.takePings(1000 * at).length > 0),
+    [60, 90, 120, 150, 180, 210, 240, 270, 300],
+  );
+  t.equal(subscribers.list(24 * 3_600_000).length, 1);
+  t.equal(subscribers.list(25 * 3_600_000).length, 0);
+});
+
+t.test('a query extends that of release 0.7', async (t) => {
+  const [plain, resting] = [false, true].map((mayRest) => {
+    const query = { kind: 'query', vni: 7, mayRest } as const;
+    t.strictSame(decodeGatewayMessage(encodeGatewayMessage(query)), query);
+    return encodeGatewayMessage(query).toString('hex');
+  });
+  t.strictSame([plain, resting], ['0000000007', '000000000701']);
 });

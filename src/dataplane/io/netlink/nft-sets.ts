@@ -64,14 +64,15 @@ export function queryNftIn(
 
 export const queryNft = queryNftIn.bind(undefined, undefined);
 
-/** The elements of a set in the caller's namespace; `undefined` without the set, or without nftables. */
+/** The elements of a set, by default in the caller's namespace; `undefined` without the set, or without nftables. */
 export function queryNftSet(
   family: NftFamily,
   table: string,
   set: string,
+  netns?: string,
 ): NftElement[] | undefined {
   const name = attribute(LIST.SET, netlinkText(set));
-  return queryNft(NFT_MSG_GETSETELEM, NLM_F_DUMP, family, table, name)
+  return queryNftIn(netns, NFT_MSG_GETSETELEM, NLM_F_DUMP, family, table, name)
     ?.flatMap((list) => decodeAttributeList(list.get(LIST.ELEMENTS)))
     .map(([, element]) => {
       const values = decodeAttributes(element);

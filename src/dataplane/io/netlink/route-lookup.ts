@@ -12,6 +12,7 @@ const RTM_F_FIB_MATCH = 0x2000;
 const RTA = {
   DST: 1,
   SRC: 2,
+  IIF: 3,
   OIF: 4,
   GATEWAY: 5,
   PREFSRC: 7,
@@ -22,8 +23,16 @@ const RTA = {
 };
 const RTAX_MTU = 2;
 const RTNEXTHOP_BYTES = 8;
-/** EINVAL and EACCES: blackhole and prohibit routes. ENOTSUP: no IPv6. */
-const NO_ROUTE = ['ENETUNREACH', 'EHOSTUNREACH', 'EINVAL', 'EACCES', 'ENOTSUP', 'EOPNOTSUPP'];
+/** EINVAL and EACCES: blackhole and prohibit routes. ENOTSUP: no IPv6. EXDEV: the reverse path filter. */
+const NO_ROUTE = [
+  'ENETUNREACH',
+  'EHOSTUNREACH',
+  'EINVAL',
+  'EACCES',
+  'ENOTSUP',
+  'EOPNOTSUPP',
+  'EXDEV',
+];
 
 export interface FoundRoute {
   /** Indexes of the outgoing links; several for a multipath route. */
@@ -52,9 +61,12 @@ function queryRoute(
   address: string,
   flags = 0,
   source?: string,
+  inputLink?: number,
 ): Buffer | undefined {
+  const request = routeRequest(address, flags, source);
+  request.parts.push(...optional(RTA.IIF, inputLink, u32));
   try {
-    return netlink.query(routeRequest(address, flags, source))[0];
+    return netlink.query(request)[0];
   } catch (error) {
     return ignoring(...NO_ROUTE)(error)[0];
   }
@@ -135,6 +147,31 @@ export function matchRoute(
 /** Finds the route to the internet, through any policy routing. */
 export const findDefaultRoute = (netlink: Netlink, isV6: boolean) =>
   findRoute(netlink, isV6 ? INTERNET.ipv6 : INTERNET.ipv4);
+
+/**
+ * Returns the routing table entry that a forwarded packet would match. Rules can route it differently from the host's own
+ * packets, by its source or its input link.
+ */
+export function findForwardingRoute(
+  netlink: Netlink,
+  address: string,
+  source: string,
+  inputLink: number,
+): { readonly prefixBits: number; readonly hops: readonly NextHop[] } | undefined {
+  const body = queryRoute(netlink, address, RTM_F_FIB_MATCH, source, inputLink);
+  if (body?.[RTMSG_TYPE_OFFSET] !== RTN_UNICAST) return undefined;
+  const entry = decodeAttributes(body, RTMSG_BYTES);
+  const prefixBits = body.readUInt8(1);
+  if (entry.has(RTA.MULTIPATH)) return { prefixBits, hops: decodeHops(entry.get(RTA.MULTIPATH)) };
+  // An entry that refers to a next hop object may omit the hop.
+  const hop = entry.has(RTA.OIF)
+    ? entry
+    : decodeAttributes(queryRoute(netlink, address, 0, source, inputLink), RTMSG_BYTES);
+  // RTA_VIA has a gateway of the other family, after two bytes for that family.
+  const gateway = hop.get(RTA.GATEWAY) ?? hop.get(RTA.VIA)?.subarray(2);
+  const link = hop.get(RTA.OIF)?.readUInt32LE() ?? 0;
+  return { prefixBits, hops: [{ link, gateway: gateway && decodeAddress(gateway) }] };
+}
 
 export interface NextHop {
   readonly link: number;

@@ -44,7 +44,7 @@ const FRA = {
   SPORT_RANGE: 23,
 };
 const NDA = { DST: 1, LLADDR: 2, IFINDEX: 8 };
-const RTN = { UNICAST: 1, LOCAL: 2, UNREACHABLE: 7 };
+const RTN = { UNICAST: 1, LOCAL: 2, UNREACHABLE: 7, THROW: 9 };
 const RT_SCOPE = { UNIVERSE: 0, LINK: 253, HOST: 254 };
 const RTPROT_KERNEL = 2;
 const RTPROT_BOOT = 3;
@@ -67,6 +67,8 @@ export interface KernelRoute {
   readonly isDirect?: true;
   /** Packets are rejected. Such a route has the link 0. */
   readonly isUnreachable?: true;
+  /** The lookup continues with the next rule. Such a route has the link 0. */
+  readonly isThrow?: true;
   /** The gateway is outside the link's subnets. */
   readonly isOnLink?: true;
   readonly source?: string;
@@ -104,8 +106,9 @@ function encodeRoute(route: KernelRoute): Buffer[] {
   const [address = '', prefix] = route.destination.split('/');
   const { family, bytes } = encodeAddress(address);
   const scope = route.isDirect ? RT_SCOPE.LINK : RT_SCOPE.UNIVERSE;
-  const isLocal = route.gateway === undefined && !route.isDirect && !route.isUnreachable;
-  const type = route.isUnreachable ? RTN.UNREACHABLE : RTN.UNICAST;
+  const type =
+    (route.isUnreachable && RTN.UNREACHABLE) ?? (route.isThrow && RTN.THROW) ?? RTN.UNICAST;
+  const isLocal = route.gateway === undefined && !route.isDirect && type === RTN.UNICAST;
   const kind = isLocal ? [RT_SCOPE.HOST, RTN.LOCAL] : [scope, type];
   return [
     u8(family, Number(prefix), 0, 0, 0, RTPROT_BOOT, ...kind),

@@ -31,6 +31,8 @@ export interface FloatingRowsOptions extends Pick<FrameTrustOptions, 'onRejected
   hasAgent(): boolean;
   /** The host has gained or lost an address. */
   onChange(): void;
+  /** This node cannot carry a route with this source address. Call `refresh` when that changes. */
+  isRouteBlocked(address: string): boolean;
   /** Returns the host's interface on the ingress network. */
   findIngress(): LinkRow | undefined;
 }
@@ -71,6 +73,10 @@ export class FloatingRows {
       isChanged ||= hadNone !== (ready?.size === 0);
     }
     if (isChanged) this.#start().refresh();
+  }
+
+  refresh(): void {
+    this.#addresses?.refresh();
   }
 
   status(): AddressStatus[] {
@@ -173,11 +179,12 @@ export class FloatingRows {
         reachOf(id) !== 'silent' &&
         [...services.get(id)].every(({ key }) => openAt.get(key)?.includes(address));
       const served = ingress === undefined ? [] : ids.filter(isServed);
+      const isGateway = sources.has(address) && !this.#options.isRouteBlocked(address);
       return {
         address,
         mode: first?.floating?.mode ?? 'link',
-        // Among the nodes that serve all services of the address, a gateway of its routes wins.
-        servedCount: served.length + Number(sources.has(address) && served.length === ids.length),
+        // Among the nodes that serve all services of the address, a working gateway of its routes wins.
+        servedCount: served.length + Number(isGateway && served.length === ids.length),
         isConfirmed: served.every((id) => reachOf(id) !== 'unknown'),
         dependencies: dependenciesOf?.(ids),
         isOfNode: rows.one('floating')?.ofNodes.includes(address) === true,

@@ -63,6 +63,7 @@ export class GuestGateways {
     this.#open.set(key, gateway);
     if (existing === undefined) await gateway.open();
     this.#servers.setAt(gateway.netnsId, gateway.address, { ...names, netns: gateway.netns });
+    this.#routes?.guests.set(gateway.netnsId, { netns: gateway.netns, links: [guest] });
     await gateway.update(guest, this.#routes?.nextHops(guest.networkId) ?? []);
     if (existing === undefined) await gateway.connect();
   }
@@ -84,6 +85,7 @@ export class GuestGateways {
     if (gateway === undefined) return;
     this.#open.delete(key);
     this.#servers.setAt(gateway.netnsId, gateway.address, undefined);
+    this.#routes?.guests.delete(gateway.netnsId);
     gateway.close();
   }
 }

@@ -17,25 +17,50 @@ import {
 } from '../../../dataplane/host/core/reach-items.js';
 import { SUBNET6 } from '../../../model/egress-subnet.js';
 import { METADATA_PREFIXES } from '../../../model/network-route-lookup.js';
-import { type GatewayRow, longestFirst, type RouteRow } from './rows.js';
+import type { ExitGuard } from './exits.js';
+import { familyOf, type GatewayRow, longestFirst, type RouteRow } from './rows.js';
 
 export const OVERLAY_LINK = 'eth0';
 export const GATEWAY_TABLE = 'shoal_gateway';
 
-const familyOf = (cidr: string) => (cidr.includes(':') ? 'ip6' : 'ip');
+/**
+ * The servers of TFTP and active FTP open a second flow towards the client, which only a conntrack helper can pass through
+ * NAT. The host's own NAT needs the same helper, which is the operator's decision. Each table is optional, because the
+ * kernel may lack its helper.
+ */
+export const HELPER_TABLES = [
+  ['tftp', 'udp', 69],
+  ['ftp', 'tcp', 21],
+].map(([helper, protocol, port]) => ({
+  name: `shoal_${helper}`,
+  body: `
+    ct helper control { type "${helper}" protocol ${protocol}; }
+    chain prerouting {
+      type filter hook prerouting priority 0
+      ${protocol} dport ${port} iifname "${OVERLAY_LINK}" ct helper set "control"
+    }`,
+}));
+
+/** These match the two directions of a flow that a server has opened, and that a helper has expected. */
+const CALLBACKS = [
+  `ct status expected ct direction original iifname != "${OVERLAY_LINK}"`,
+  `ct status expected ct direction reply iifname "${OVERLAY_LINK}"`,
+];
 
 export interface GatewayFilter {
   readonly subnets: readonly string[];
   readonly bridgeSubnet: string;
   /** All routes of the network. Those of other gateways are holes in the wider ones. */
   readonly routes: readonly { readonly prefix: string; readonly isServed: boolean }[];
+  readonly guards: readonly Pick<ExitGuard, 'prefix' | 'isLost'>[];
 }
 
 /**
  * Packets for a route that this gateway does not serve are dropped silently: their sender is about to switch gateways,
  * and will retransmit. A connection that began on another gateway is reset, so that its client reconnects immediately.
+ * New flows to a lost subnet are rejected. Open ones are left to the host's guard, so that they survive a short outage.
  */
-export function gatewayRules({ subnets, bridgeSubnet, routes }: GatewayFilter): string {
+export function gatewayRules({ subnets, bridgeSubnet, routes, guards }: GatewayFilter): string {
   const refused = (prefix: string) => ({ prefix, verdict: 'goto refuse' });
   const declared = routes.map(({ prefix, isServed }) => ({
     prefix,
@@ -52,17 +77,34 @@ export function gatewayRules({ subnets, bridgeSubnet, routes }: GatewayFilter): 
       ({ prefix, isServed }) =>
         `ct state established ct original ${familyOf(prefix)} daddr ${prefix} ${isServed ? 'accept' : 'drop'}`,
     );
+  const callbacks = routes
+    .toSorted(longestFirst)
+    .map(
+      ({ prefix, isServed }) =>
+        `ct original ${familyOf(prefix)} saddr ${prefix} ${isServed ? 'accept' : 'drop'}`,
+    );
+  const exits = (guards.some(({ isLost }) => isLost) ? guards : [])
+    .toSorted(longestFirst)
+    .map(
+      ({ prefix, isLost }) =>
+        `${familyOf(prefix)} daddr ${prefix} ${isLost ? 'ct state new reject with icmpx type host-unreachable' : 'accept'}`,
+    );
   const outbound = `iifname "${OVERLAY_LINK}" oifname != "${OVERLAY_LINK}"`;
   return `${REFUSE_CHAIN}
     chain allow {
       ct state new tcp flags & (syn | ack) != syn reject with tcp reset
+      ${exits.join('\n')}
       accept
+    }
+    chain callbacks {
+      ${callbacks.join('\n')}
     }
     chain destinations {
       ${destinations.join('\n')}
     }
     chain forward {
       type filter hook forward priority 0; policy drop
+      ${CALLBACKS.map((match) => `${match} goto callbacks`).join('\n')}
       ct direction reply iifname "${OVERLAY_LINK}" ct state established drop
       ${established.join('\n')}
       ${subnets.map((one) => `${outbound} ${familyOf(one)} saddr ${one} goto destinations`).join('\n')}
@@ -71,6 +113,7 @@ export function gatewayRules({ subnets, bridgeSubnet, routes }: GatewayFilter): 
     chain input {
       type filter hook input priority 0; policy drop
       meta l4proto { icmp, ipv6-icmp } accept
+      ct direction reply accept
     }
     chain postrouting {
       type nat hook postrouting priority 100
@@ -117,6 +160,7 @@ export function gatewayReachRules(
     chain forward {
       type filter hook forward priority -10
       ct state related meta l4proto { icmp, ipv6-icmp } accept
+      ${CALLBACKS.map((match) => `${match} accept`).join('\n')}
       iifname "${OVERLAY_LINK}" goto senders
       ct mark vmap { ${Array.from(byMark, ([mark, service]) => `${mark} : goto ${chainOf(service, 'routed')}`).join(', ')} }
     }`;

@@ -17,7 +17,7 @@ const DESCRIPTIONS: Readonly<Record<ObservedState, Description>> = {
   suspect: { word: 'suspect', text: 'has missed its latest health checks' },
   no_route: {
     word: 'no route',
-    text: 'has no route to the prefix, or that link has no carrier',
+    text: 'has no route that carries the traffic',
     isBroken: true,
   },
   not_set_up: { word: 'not set up', text: 'is not set up', isBroken: true },

@@ -43,6 +43,10 @@ const createProblem = defineProblems({
     text: `${f.endpoints} cannot reach ${f.destination}, which several attached networks route through different gateways`,
     remedy: 'disconnect all but one of these networks, or give their routes the same gateways',
   }),
+  'routes_not_applied/hidden': (f: Fields & { subnets: string; nodes: string }) => ({
+    text: `the route of network ${f.network} to ${f.destination} does not reach ${f.subnets}, which a local subnet on ${f.nodes} hides`,
+    remedy: `route only the subnets that you need with ${changeRoute(f)}, or move the local subnet: the bridge shoal-out moves when its node is drained and activated again, on a gateway at a reboot; for the ingress network, run 'shoal network move-ingress'`,
+  }),
   'routes_not_applied/error': (f: { endpoints: string }) => ({
     text: `the routes of ${f.endpoints} could not be installed`,
     remedy:
@@ -90,7 +94,9 @@ function findRouteProblems(
     ...(isPublic || state === 'degraded' ? [] : explainConflict(health)),
   ];
   const groups = groupBy(
-    assessRoutes(context).filter((health) => health.state === state),
+    assessRoutes(context).filter(
+      (health) => health.state === state && (state !== 'degraded' || blamed(health).length > 0),
+    ),
     (health) => `${health.network} ${health.route.via} ${evidenceOf(health)}`,
   );
   return Array.from(groups.values(), (group) => {
@@ -132,6 +138,22 @@ function findClientFailures({ nodes, isPublic }: RuleContext): DetectedProblem[]
   });
 }
 
+function findHiddenParts(context: RuleContext): DetectedProblem[] {
+  const { isPublic } = context;
+  return assessRoutes(context).flatMap(({ network, route, hidden }): DetectedProblem[] => {
+    if (hidden.length === 0) return [];
+    const nodes = [...new Set(hidden.map(({ node }) => node))];
+    const subnets = [...new Set(hidden.map(({ subnet }) => subnet))];
+    const problem = createProblem('routes_not_applied/hidden', {
+      network,
+      destination: describePrefixes([route.prefix], isPublic),
+      subnets: isPublic ? 'a part of it' : listWords(subnets),
+      nodes: listNodes(nodes),
+    });
+    return [{ ...problem, severity: 'warning', object: { kind: 'network', name: network }, nodes }];
+  });
+}
+
 const findInactiveLabels = ({ routedNetworks = [] }: RuleContext): DetectedProblem[] =>
   routedNetworks
     .filter(({ routes, spec }) => !routes && readLabel(ROUTES_LABEL, spec.labels)?.length)
@@ -159,5 +181,9 @@ export const NETWORK_ROUTE_RULES: Rules = {
       const nodes = gateways.filter(isImpaired).map(({ node }) => node);
       return createProblem('gateway_down', { ...fields, gateways: listNodes(nodes) });
     }),
-  routes_not_applied: (context) => [...findClientFailures(context), ...findInactiveLabels(context)],
+  routes_not_applied: (context) => [
+    ...findClientFailures(context),
+    ...findHiddenParts(context),
+    ...findInactiveLabels(context),
+  ],
 };

@@ -20,6 +20,7 @@ export interface GatewayHealth {
   /** An `ObservedState`, or a state of a later release. */
   readonly state: string;
   readonly error?: string | undefined;
+  readonly hidden?: readonly string[] | undefined;
   /** The client nodes that get no reply from it. */
   readonly unreachableFrom: readonly NodeFacts[];
   readonly isSelected: boolean;
@@ -31,6 +32,8 @@ export interface RouteHealth {
   readonly gateways: readonly GatewayHealth[];
   /** The client nodes that reject the route's traffic. */
   readonly rejecting: readonly NodeFacts[];
+  /** The parts of the prefix that a client's or gateway's own subnets hide. */
+  readonly hidden: readonly { readonly node: NodeFacts; readonly subnet: string }[];
   readonly state: NetworkRouteOverview['state'];
 }
 
@@ -44,7 +47,7 @@ function findOwnState({ report }: NodeFacts, networkId: string, prefix: string) 
   if (report === undefined) return undefined;
   const { served = [] } = report.networkRoutes ?? {};
   const own = served.find((one) => one.networkId === networkId && one.prefix === prefix);
-  if (own !== undefined) return { state: own.state, error: own.error };
+  if (own !== undefined) return { state: own.state, error: own.error, hidden: own.hidden };
   return served.length < REPORTED_ROUTES_MAX ? { state: 'not_set_up' } : undefined;
 }
 
@@ -79,12 +82,16 @@ export function assessRoutes({ routedNetworks = [], nodes }: Facts): RouteHealth
         };
       });
       const rejecting = uses.flatMap(({ client, selected }) => (selected ? [] : client));
+      const hidden = [...gateways, ...uses.map((use) => ({ ...use, node: use.client }))].flatMap(
+        ({ node, hidden = [] }) => hidden.map((subnet) => ({ node, subnet })),
+      );
       return {
         network: network.spec.name,
         route,
         gateways,
         rejecting,
-        state: summarize(gateways, rejecting),
+        hidden,
+        state: summarize(gateways, rejecting, hidden.length > 0),
       };
     }),
   );
@@ -93,10 +100,11 @@ export function assessRoutes({ routedNetworks = [], nodes }: Facts): RouteHealth
 function summarize(
   gateways: readonly GatewayHealth[],
   rejecting: readonly NodeFacts[],
+  isPartlyHidden: boolean,
 ): RouteHealth['state'] {
   const usable = gateways.filter(({ state }) => !isBrokenState(state) && state !== 'no_address');
   if (usable.length === 0 || rejecting.length > 0) return 'unavailable';
-  if (gateways.some(isImpaired)) return 'degraded';
+  if (isPartlyHidden || gateways.some(isImpaired)) return 'degraded';
   return usable.every(({ state }) => state === 'unknown') ? 'unknown' : 'available';
 }
 

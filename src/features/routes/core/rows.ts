@@ -6,6 +6,8 @@ export interface RouteGateway {
   readonly node: string;
   /** The position of the first selector that matches the node. Lower is preferred. */
   readonly preference: number;
+  /** It is another node, and it or this node has the link profile `wan`. */
+  readonly isMetered?: boolean;
   /** Its overlay address of the route's family. Absent while its endpoint record is missing or its node is dead. */
   readonly endpoint?: { readonly address: string; readonly mac: string } | undefined;
 }
@@ -34,6 +36,8 @@ export interface RouteClientRow {
   /** The name of the task or attachment, for messages. */
   readonly name: string;
   readonly links: readonly { readonly networkId: string; readonly address: string }[];
+  /** Counts all its networks, because the subnet of any new one may lie inside a routed prefix. */
+  readonly networkCount?: number;
 }
 
 /** This node's router namespace on a network. The key is the network ID. */
@@ -60,12 +64,16 @@ export interface RouteUse {
   /** The node that carries this node's traffic. Without one, the traffic is rejected. */
   readonly selected: string | undefined;
   readonly gateways: readonly { readonly node: string; readonly state: ObservedState }[];
+  /** Parts of the prefix that local clients cannot reach, because they have a more specific route. */
+  readonly hidden?: readonly string[];
 }
 
 export interface ServedRoute {
   readonly networkId: string;
   readonly prefix: string;
   readonly state: GatewayState;
+  /** Parts of the prefix that the gateway's egress bridge occupies. */
+  readonly hidden?: readonly string[];
   readonly error?: string | undefined;
 }
 
@@ -82,6 +90,8 @@ export interface RouteFacts {
   readonly served: readonly ServedRoute[];
   readonly failures: readonly ClientFailure[];
 }
+
+export const familyOf = (cidr: string) => (cidr.includes(':') ? 'ip6' : 'ip');
 
 export const prefixBits = (cidr: string): number => Number(cidr.split('/')[1]);
 

@@ -1,11 +1,17 @@
 import type { Core } from '../../../base/core.js';
 import type { GatewayReport } from '../wire/messages.js';
-import { GatewayCheck } from './gateway-check.js';
+import { GatewayCheck, RETRY_MS } from './gateway-check.js';
 import type { ObservedState, RoutedNetworkRow, RouteGateway, RouteRow, RouteUse } from './rows.js';
 
 /** The check interval where a result can change the choice soon. With the retries, failover takes at most 2.25 s. */
 const FAST_INTERVAL_MS = 1000;
 const SLOW_INTERVAL_MS = 5000;
+/** The check interval of an idle route on a metered link. It only renews the subscription to the gateway's changes. */
+export const REST_INTERVAL_MS = 24 * 3_600_000;
+/** A route is idle this long after its last `traffic` input. */
+const IDLE_MS = 6000;
+/** After an outage that has hit both, the former gateway may return this much later than a standby and keep the route. */
+const RECOVERY_GRACE_MS = 3000;
 /** A preferred gateway takes over again after it has been fit for this long. */
 export const FAILBACK_MS = 60_000;
 /** The gateways of a new route come up in any order, so for this long a preferred one takes over immediately. */
@@ -23,6 +29,8 @@ const RANKS: Partial<Record<ObservedState, number>> = {
 
 export type SelectorInput =
   | { readonly kind: 'timeout' }
+  /** A local endpoint is using the network's routes. Only metered gateways depend on this input. */
+  | { readonly kind: 'traffic'; readonly networkId: string }
   | { readonly kind: 'networks'; readonly networks: ReadonlyMap<string, RoutedNetworkRow> }
   | {
       readonly kind: 'report';
@@ -32,7 +40,7 @@ export type SelectorInput =
     };
 
 export interface SelectorReady {
-  readonly queries: { readonly node: string; readonly vni: number }[];
+  readonly queries: { readonly node: string; readonly vni: number; readonly mayRest: boolean }[];
   /** A result of `selected` has changed. */
   hasChanged: boolean;
 }
@@ -46,6 +54,11 @@ interface Choice {
   readonly route: RouteRow;
   readonly startupEndMs: number;
   node: string | undefined;
+  /** The gateway that has the NAT state of open connections: `node`, or its last value while there is none. */
+  incumbent: string | undefined;
+  /** Since when the incumbent is late, or another gateway looks better. */
+  doubtedMs: number | undefined;
+  usedMs: number;
   /** The gateway that is waiting to take over. */
   failback: { readonly node: string; readonly atMs: number } | undefined;
 }
@@ -60,6 +73,9 @@ const checkKey = (vni: number, node: string) => `${vni} ${node}`;
  * agreement, and each decides from its own health checks. For the same reason a switch ends all open connections, so
  * the choice is sticky: it changes only for a fitter gateway, or after `FAILBACK_MS` for one that the user prefers.
  *
+ * A switch needs a reply that the new gateway has sent after the doubt about the old one arose. Gateways often share an
+ * uplink, so an older report says nothing about a stall.
+ *
  * A gateway is used before its first reply, so that a task's first connection is not rejected. A suspect one stays in
  * use if there is no other, because its kernel keeps forwarding while its data process restarts.
  */
@@ -67,7 +83,7 @@ export class GatewaySelector implements Core<SelectorInput, SelectorReady> {
   readonly #self: string;
   #saved: SavedChoices;
   #choices = new Map<string, Choice>();
-  #checks = new Map<string, { node: string; vni: number; check: GatewayCheck }>();
+  #checks = new Map<string, { node: string; vni: number; mayRest: boolean; check: GatewayCheck }>();
   #ready: SelectorReady = { queries: [], hasChanged: false };
 
   constructor(self: string, saved: SavedChoices = {}) {
@@ -77,19 +93,24 @@ export class GatewaySelector implements Core<SelectorInput, SelectorReady> {
 
   step(input: SelectorInput, nowMs: number): void {
     if (input.kind === 'networks') this.#setNetworks(input.networks, nowMs);
-    else if (input.kind === 'report') this.#onReport(input.vni, input.node, input.report);
-    for (const { node, vni, check } of this.#checks.values()) {
+    else if (input.kind === 'report') this.#onReport(input.vni, input.node, input.report, nowMs);
+    for (const { node, vni, mayRest, check } of this.#checks.values()) {
       if (check.dueMs <= nowMs) {
         check.onSent(nowMs);
-        this.#ready.queries.push({ node, vni });
+        this.#ready.queries.push({ node, vni, mayRest });
       }
-      check.intervalMs = SLOW_INTERVAL_MS;
+      check.intervalMs = REST_INTERVAL_MS;
     }
     for (const choice of this.#choices.values()) {
-      const node = this.#choose(choice, nowMs);
+      if (input.kind === 'traffic' && input.networkId === choice.networkId) choice.usedMs = nowMs;
+      const node = this.#confirm(choice, this.#choose(choice, nowMs), nowMs);
       this.#ready.hasChanged ||= node !== choice.node;
       choice.node = node;
-      this.#speedUpChecks(choice);
+      if (node !== undefined && node !== choice.incumbent) {
+        choice.incumbent = node;
+        choice.doubtedMs = undefined;
+      }
+      this.#paceChecks(choice, nowMs);
     }
   }
 
@@ -135,11 +156,11 @@ export class GatewaySelector implements Core<SelectorInput, SelectorReady> {
     return this.#checks.get(checkKey(vni, node))?.check;
   }
 
-  #onReport(vni: number, node: string, report: GatewayReport): void {
+  #onReport(vni: number, node: string, report: GatewayReport, nowMs: number): void {
     const check = this.#checkOf(vni, node);
     if (check === undefined) return;
     this.#ready.hasChanged ||= report.isEnforcing !== (check.report?.isEnforcing ?? false);
-    check.onReport(report);
+    check.onReport(report, nowMs);
   }
 
   #setNetworks(networks: ReadonlyMap<string, RoutedNetworkRow>, nowMs: number): void {
@@ -150,19 +171,22 @@ export class GatewaySelector implements Core<SelectorInput, SelectorReady> {
       for (const route of hasClients ? routes : []) {
         const key = choiceKey(networkId, route.prefix);
         const before = choices.get(key) ?? this.#start(key, nowMs);
-        this.#choices.set(key, { ...before, networkId, vni, route });
-        for (const { node } of route.gateways.filter(({ endpoint }) => endpoint)) {
+        this.#choices.set(key, { ...before, networkId, vni, route, usedMs: nowMs });
+        for (const { node, isMetered = false } of route.gateways.filter(
+          ({ endpoint }) => endpoint,
+        )) {
           const check = checks.get(checkKey(vni, node))?.check ?? new GatewayCheck();
-          this.#checks.set(checkKey(vni, node), { node, vni, check });
+          this.#checks.set(checkKey(vni, node), { node, vni, mayRest: isMetered, check });
         }
       }
     this.#saved = {};
     this.#ready.hasChanged = true;
   }
 
-  #start(key: string, nowMs: number): Pick<Choice, 'node' | 'startupEndMs' | 'failback'> {
+  #start(key: string, nowMs: number) {
     const node = this.#saved[key];
-    return { node, startupEndMs: node ? nowMs : nowMs + STARTUP_MS, failback: undefined };
+    const startupEndMs = node ? nowMs : nowMs + STARTUP_MS;
+    return { node, incumbent: node, doubtedMs: undefined, startupEndMs, failback: undefined };
   }
 
   #observe({ vni, route }: Choice, { node, endpoint }: RouteGateway): ObservedState {
@@ -182,26 +206,57 @@ export class GatewaySelector implements Core<SelectorInput, SelectorReady> {
       })
       .sort((a, b) => a.rank - b.rank || a.preference - b.preference || isRemote(a) - isRemote(b));
     const [best] = usable;
-    const current = usable.find(({ node }) => node === choice.node);
+    const current = usable.find(({ node }) => node === choice.incumbent);
     const { failback } = choice;
     choice.failback = undefined;
     if (best === undefined || current === undefined) return best?.node;
     // Which gateway happens to reply first must not decide.
     if (current.rank === RANKS.unknown) return current.node;
-    if (best.rank < current.rank) return best.rank === RANKS.unknown ? current.node : best.node;
+    const isPromising = best.rank !== RANKS.unknown && best.rank !== RANKS.no_route;
+    if (best.rank < current.rank) return isPromising ? best.node : current.node;
     if (best.preference >= current.preference) return current.node;
     choice.failback =
       failback?.node === best.node ? failback : { node: best.node, atMs: nowMs + FAILBACK_MS };
     return nowMs < choice.startupEndMs || nowMs >= choice.failback.atMs ? best.node : current.node;
   }
 
-  /** Checks the selected gateway often if it has a standby, and all gateways while the route is not served. */
-  #speedUpChecks({ vni, route, node: selected }: Choice): void {
-    const isServed = selected !== undefined && this.#checkOf(vni, selected)?.liveness === 'alive';
-    for (const { node } of route.gateways) {
-      const check = this.#checkOf(vni, node);
-      const isUrgent = !isServed || (node === selected && route.gateways.length > 1);
-      if (check !== undefined && isUrgent) check.intervalMs = FAST_INTERVAL_MS;
+  /** Returns `wanted` if there is fresh evidence for it. Until then the incumbent stays, as long as it is usable. */
+  #confirm(choice: Choice, wanted: string | undefined, nowMs: number): string | undefined {
+    const incumbent = choice.route.gateways.find(({ node }) => node === choice.incumbent);
+    if (incumbent === undefined) return wanted;
+    const isSilent = this.#checkOf(choice.vni, incumbent.node)?.isLate ?? true;
+    const doubtedMs = choice.doubtedMs ?? nowMs;
+    choice.doubtedMs = isSilent || wanted !== incumbent.node ? doubtedMs : undefined;
+    if (wanted === undefined || wanted === incumbent.node) return wanted;
+    const check = this.#checkOf(choice.vni, wanted);
+    if (check !== undefined && !check.isLate && check.heardMs >= doubtedMs) {
+      const hasSharedOutage = isSilent && check.recoveredMs > doubtedMs;
+      if (!hasSharedOutage || check.heardMs - check.recoveredMs >= RECOVERY_GRACE_MS) return wanted;
+    }
+    return this.#observe(choice, incumbent) in RANKS ? incumbent.node : undefined;
+  }
+
+  /** The routes of a network share a gateway's check, so the shortest interval wins. */
+  #paceChecks(choice: Choice, nowMs: number): void {
+    for (const gateway of choice.route.gateways) {
+      const check = this.#checkOf(choice.vni, gateway.node);
+      if (check === undefined) continue;
+      check.intervalMs = Math.min(check.intervalMs, intervalOf(choice, gateway, check, nowMs));
     }
   }
+}
+
+function intervalOf(
+  { route, node: selected, doubtedMs, usedMs, failback }: Choice,
+  { node, isMetered }: RouteGateway,
+  check: GatewayCheck,
+  nowMs: number,
+): number {
+  const isIdle = isMetered && nowMs - usedMs >= IDLE_MS;
+  if (doubtedMs !== undefined && nowMs - doubtedMs < RECOVERY_GRACE_MS) return RETRY_MS;
+  // A route without a gateway never rests, because its clients send no packet that could wake it.
+  if (doubtedMs !== undefined || selected === undefined)
+    return isIdle ? SLOW_INTERVAL_MS : FAST_INTERVAL_MS;
+  if (isIdle) return check.isLate || failback ? SLOW_INTERVAL_MS : REST_INTERVAL_MS;
+  return node === selected && route.gateways.length > 1 ? FAST_INTERVAL_MS : SLOW_INTERVAL_MS;
 }

@@ -1,19 +1,21 @@
 import { subnetOfCidr } from '../../../base/ip-address.js';
 import {
   ignoring,
+  LOCAL_TABLE,
   listRouteEntries,
   MAIN_TABLE,
+  NETWORK_ROUTE_METRICS,
   type Netlink,
   queryAddresses,
+  type RouteEntry,
   removeRoute,
+  routeRepliesToIngress,
   setRoute,
   withNetlink,
 } from '../../../dataplane/io/index.js';
 import type { ClientRoute } from '../core/client-plan.js';
 
-/** The metrics identify Shoal's routes, also for the next process. */
-const VIA_METRIC = 9474;
-const UNREACHABLE_METRIC = 9475;
+const { via: VIA_METRIC, unreachable: UNREACHABLE_METRIC } = NETWORK_ROUTE_METRICS;
 
 interface OwnRoute {
   readonly destination: string;
@@ -32,14 +34,20 @@ const toKernelRoute = ({ destination, link, gateway }: OwnRoute) => ({
     : { link, gateway, metric: VIA_METRIC }),
 });
 
-async function listOwnRoutes(netlink: Netlink): Promise<Map<string, OwnRoute>> {
+const listByFamily = async (netlink: Netlink) => [
+  await listRouteEntries(netlink, false),
+  await listRouteEntries(netlink, true),
+];
+
+const isOwn = ({ table, metric, hops }: RouteEntry) =>
+  table === MAIN_TABLE && metric === (hops[0]?.gateway ? VIA_METRIC : UNREACHABLE_METRIC);
+
+function indexOwnRoutes(entries: readonly RouteEntry[]): Map<string, OwnRoute> {
   const own = new Map<string, OwnRoute>();
-  for (const isV6 of [false, true])
-    for (const { destination, table, metric, hops } of await listRouteEntries(netlink, isV6)) {
-      const route = { destination, link: hops[0]?.link ?? 0, gateway: hops[0]?.gateway };
-      if (table === MAIN_TABLE && metric === (route.gateway ? VIA_METRIC : UNREACHABLE_METRIC))
-        own.set(keyOf(route), route);
-    }
+  for (const { destination, hops } of entries.filter(isOwn)) {
+    const route = { destination, link: hops[0]?.link ?? 0, gateway: hops[0]?.gateway };
+    own.set(keyOf(route), route);
+  }
   return own;
 }
 
@@ -50,15 +58,17 @@ async function listOwnRoutes(netlink: Netlink): Promise<Map<string, OwnRoute>> {
  * back to the local node's egress when the overlay link goes down or no gateway is left.
  *
  * @param linkName The link of all next hops, if it has no address.
+ * @returns The destinations of the namespace's other routes, including its own addresses.
  * @throws SysError of the first route that failed, after trying all.
  */
 export function setClientRoutes(
   netns: string,
   routes: readonly ClientRoute[],
   linkName?: string,
-): Promise<void> {
+): Promise<string[]> {
   return withNetlink(netns, async (netlink) => {
-    const stale = await listOwnRoutes(netlink);
+    const before = await listByFamily(netlink);
+    const stale = indexOwnRoutes(before.flat());
     const links = new Map(queryAddresses(netlink).map(({ address, index }) => [address, index]));
     const wanted = routes.flatMap(({ destination, nextHop }): OwnRoute[] => {
       const link =
@@ -78,5 +88,11 @@ export function setClientRoutes(
       ),
     ]);
     for (const result of results) if (result.status === 'rejected') throw result.reason;
+    const after = results.length === 0 ? before : await listByFamily(netlink);
+    for (const entries of after) await routeRepliesToIngress(netlink, entries);
+    return after
+      .flat()
+      .filter((one) => one.table === LOCAL_TABLE || (one.table === MAIN_TABLE && !isOwn(one)))
+      .map(({ destination }) => subnetOfCidr(destination));
   });
 }

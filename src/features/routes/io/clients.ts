@@ -1,25 +1,35 @@
 import { errorMessage } from '../../../base/error.js';
 import { currentIdentityOf } from '../../../data-process/namespaces.js';
 import type { Rows } from '../../../data-process/rows.js';
+import type { EgressBridge } from '../../../dataplane/host/index.js';
 import { planClientRoutes } from '../core/client-plan.js';
-import type { ClientFailure } from '../core/rows.js';
+import { findHiddenSubnets } from '../core/hidden-subnets.js';
+import type { ClientFailure, RouteClientRow } from '../core/rows.js';
 import type { GatewaySelector } from '../core/selector.js';
 import { setClientRoutes } from './client-namespace.js';
 
-interface Applied extends ClientFailure {
-  readonly netns: string;
+/** A task can have any number of routes of its own. */
+const OTHER_ROUTES_MAX = 128;
+
+interface Applied extends ClientFailure, RouteClientRow {
+  /** The destinations of the namespace's other routes. */
+  readonly others: readonly string[];
   /** The routes as JSON; `undefined` if they must be compared with the kernel. */
   json: string | undefined;
 }
 
 /** Keeps the routes in this node's client namespaces pointed at the selected gateways. */
 export class RouteClients {
+  /** The networks on which a client waits for its gateway to enforce `shoal.reach`, and so cannot send yet. */
+  readonly waiting = new Set<string>();
+  readonly #egress: Pick<EgressBridge, 'subnet'>;
   readonly #rows: Rows;
   readonly #selector: GatewaySelector;
   /** The key is the namespace's identity. */
   readonly #applied = new Map<string, Applied>();
 
-  constructor(rows: Rows, selector: GatewaySelector) {
+  constructor(rows: Rows, selector: GatewaySelector, egress: Pick<EgressBridge, 'subnet'>) {
+    this.#egress = egress;
     this.#rows = rows;
     this.#selector = selector;
   }
@@ -28,6 +38,13 @@ export class RouteClients {
     return [...this.#applied.values()].flatMap(({ name, conflicts, error }) =>
       conflicts.length > 0 || error !== undefined ? { name, conflicts, error } : [],
     );
+  }
+
+  listHidden(networkId: string, prefix: string): string[] {
+    const others = [...this.#applied.values()]
+      .filter(({ links }) => links.some((link) => link.networkId === networkId))
+      .flatMap((one) => one.others);
+    return findHiddenSubnets(prefix, [...new Set(others)], this.#egress.subnet);
   }
 
   /** Makes the next `reconcile` compare all namespaces with the kernel. */
@@ -43,20 +60,32 @@ export class RouteClients {
     const restricted = new Set<string>();
     for (const { mode, netnsId } of this.#rows.of('reach').values())
       if (mode === 'enforce') restricted.add(netnsId);
-    const updates = Array.from(clients, async ([id, { netns, name, links }]) => {
+    this.waiting.clear();
+    const updates = Array.from(clients, async ([id, row]) => {
+      const { netns, links } = row;
       const { routes, conflicts } = planClientRoutes(
         links,
         this.#rows.of('routedNetworks'),
-        (...route) => this.#selector.selected(...route, restricted.has(id))?.endpoint?.address,
+        (...route) => this.#findNextHop(...route, restricted.has(id)),
       );
       // The kernel reuses identities, so a new task can have the same one as a task that has just ended.
-      const json = JSON.stringify([netns, name, routes, conflicts]);
+      const json = JSON.stringify([row, routes, conflicts]);
       if (this.#applied.get(id)?.json === json) return;
       const exists = () => currentIdentityOf(netns) === id;
-      const error = exists() && (await setClientRoutes(netns, routes).catch(errorMessage));
+      const result = exists() ? await setClientRoutes(netns, routes).catch(errorMessage) : [];
+      const outcome =
+        typeof result === 'string'
+          ? { error: result, others: [] }
+          : { others: result.slice(0, OTHER_ROUTES_MAX) };
       if (links.length === 0 || !exists()) this.#applied.delete(id);
-      else this.#applied.set(id, { netns, name, conflicts, json, error: error || undefined });
+      else this.#applied.set(id, { ...row, conflicts, json, ...outcome });
     });
     await Promise.all(updates);
+  }
+
+  #findNextHop(networkId: string, prefix: string, needsReach: boolean): string | undefined {
+    const gateway = this.#selector.selected(networkId, prefix, needsReach);
+    if (!gateway && this.#selector.selected(networkId, prefix)) this.waiting.add(networkId);
+    return gateway?.endpoint?.address;
   }
 }

@@ -1,10 +1,15 @@
 import { errorMessage } from '../../../base/error.js';
 import { canonicalAddress, isInSubnet } from '../../../base/ip-address.js';
+import type { Logger } from '../../../base/logger.js';
 import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.js';
 import { currentIdentityOf } from '../../../data-process/namespaces.js';
 import type { Rows } from '../../../data-process/rows.js';
 import { type BridgePort, REACH_TABLE } from '../../../dataplane/host/core/reach-items.js';
-import type { EgressBridge, HostState } from '../../../dataplane/host/index.js';
+import {
+  type EgressBridge,
+  type HostState,
+  hasNftSampling,
+} from '../../../dataplane/host/index.js';
 import {
   findDefaultRoute,
   forgetTranslated,
@@ -13,14 +18,19 @@ import {
   withNetlink,
 } from '../../../dataplane/io/index.js';
 import { formatMac } from '../../../dataplane/wire/ethernet.js';
+import { isPrefixWithin } from '../../../model/network-route-syntax.js';
 import { parsePolicyIdentity } from '../../policy/core/identity.js';
+import type { ExitRating } from '../core/exits.js';
 import {
   GATEWAY_TABLE,
   gatewayReachRules,
   gatewayRules,
+  HELPER_TABLES,
   isEnforcing,
   sourceNatItems,
 } from '../core/gateway-rules.js';
+import { findHiddenSubnets } from '../core/hidden-subnets.js';
+import { exitGuardItems, firewallWatchItems } from '../core/host-rules.js';
 import {
   type GatewayRow,
   isServedBy,
@@ -29,9 +39,12 @@ import {
   type ServedRoute,
 } from '../core/rows.js';
 import type { GatewayReport } from '../wire/messages.js';
-import { holdsAddress, rateHostRoute } from './host-reachability.js';
+import { ExitWatch } from './exit-watch.js';
+import { FirewallWatch } from './firewall-watch.js';
+import { holdsAddress } from './host-reachability.js';
 
 export const SOURCE_NAT_OWNER = 'network routes';
+export const CHECKS_OWNER = 'route checks';
 const RETRY_MS = 10_000;
 const NO_BRIDGE = 'the router namespace is not on the egress bridge';
 const NO_IPV6 = 'tasks on this node have no IPv6 egress';
@@ -48,6 +61,8 @@ function setForwarding(netns: string, isOn: boolean): void {
 
 export interface GatewaysOptions {
   readonly self: string;
+  readonly dataDir: string;
+  readonly log: Logger;
   readonly rows: Rows;
   readonly host: HostState;
   readonly egress: Pick<EgressBridge, 'findPorts' | 'subnet'>;
@@ -60,7 +75,12 @@ interface Gateway {
   /** The routes that select this node. */
   readonly routes: readonly RouteRow[];
   readonly port: BridgePort | undefined;
+  /** The key is the prefix. */
+  readonly exits: ReadonlyMap<string, ExitRating> | undefined;
 }
+
+const guardsOf = ({ exits }: Gateway) =>
+  [...(exits?.values() ?? [])].flatMap(({ guards }) => guards);
 
 type Rating = Pick<ServedRoute, 'state' | 'error'>;
 
@@ -78,35 +98,55 @@ export class Gateways {
   /** The key is the VNI. `undefined` until the first pass has ended. */
   reports: ReadonlyMap<number, GatewayReport> | undefined;
   served: readonly ServedRoute[] = [];
+  /** The source addresses of the routes that this host cannot carry. */
+  blockedSources: readonly string[] = [];
   readonly #options: GatewaysOptions;
   /** What was last applied, by network ID, and under the empty key on the host. */
   readonly #outcomes = new Map<string, Outcome>();
   readonly #ports = new WeakMap<GatewayRow, BridgePort | undefined>();
+  readonly #exits: ExitWatch;
+  readonly #firewall = new FirewallWatch();
+  #gateways: readonly Gateway[] = [];
+  /** The host's tables of `CHECKS_OWNER`, as JSON. */
+  #checkItems: string | undefined;
   /** The source addresses in the host's table. */
   #sources: readonly string[] = [];
 
   constructor(options: GatewaysOptions) {
     this.#options = options;
+    this.#exits = new ExitWatch(options.dataDir, options.log);
+  }
+
+  /** Call it every few seconds. The next `reconcile` reports the result. */
+  checkFirewall(): void {
+    this.#firewall.check(
+      this.#gateways.flatMap(({ row: { netns, netnsId }, routes }) =>
+        currentIdentityOf(netns) === netnsId ? routes.map(({ prefix }) => ({ prefix, netns })) : [],
+      ),
+    );
   }
 
   /** Calls must not overlap. */
   async reconcile(): Promise<void> {
     const gateways = await this.#list();
+    await this.#applyChecks(gateways);
     const natError = await this.#applySourceNat(gateways);
     const reports = new Map<number, GatewayReport>();
     const served: ServedRoute[] = [];
     for (const gateway of gateways) {
-      const { networkId, network, row, routes } = gateway;
+      const { network, row, routes } = gateway;
       const rated = await withNetlink(undefined, (netlink) =>
         Promise.all(
-          routes.map(async (one) => ({ ...one, ...(await rate(netlink, row, one, natError)) })),
+          routes.map(async (one) => ({
+            ...one,
+            ...(await rate(netlink, row, one, this.#ratePath(gateway, one), natError)),
+          })),
         ),
       );
       const usable = rated.filter(({ state }) => state !== 'no_address' && state !== 'not_set_up');
       const error = await this.#applyFilter(gateway, new Set(usable.map(({ id }) => id)));
       const results = rated.map((one) => (error ? { ...one, ...notSetUp(error) } : one));
-      for (const { prefix, state, error } of results)
-        served.push({ networkId, prefix, state, error });
+      served.push(...results.map((one) => this.#describe(gateway, one)));
       const states = new Map(results.map(({ id, state }) => [id, state]));
       reports.set(network.vni, { isEnforcing: isEnforcing(row.reach), states });
     }
@@ -114,6 +154,48 @@ export class Gateways {
       if (key !== '' && !gateways.some((one) => one.networkId === key)) this.#outcomes.delete(key);
     this.reports = reports;
     this.served = served;
+    this.#gateways = gateways;
+    this.blockedSources = gateways.flatMap((gateway) =>
+      gateway.routes.flatMap((route) =>
+        route.address && this.#ratePath(gateway, route).state === 'no_route' ? route.address : [],
+      ),
+    );
+  }
+
+  /** Clients only need to know that the source address is elsewhere. The operator also learns that the standby is broken. */
+  #describe(gateway: Gateway, route: RouteRow & Rating): ServedRoute {
+    const { subnet } = this.#options.egress;
+    const path = this.#ratePath(gateway, route);
+    const { state, error } =
+      route.state === 'no_address' && path.state === 'no_route' ? path : route;
+    const hidden = subnet ? findHiddenSubnets(route.prefix, [subnet], subnet) : [];
+    return { networkId: gateway.networkId, prefix: route.prefix, state, error, hidden };
+  }
+
+  /** Rates the way of a route's packets through the host. */
+  #ratePath({ exits }: Gateway, { prefix }: RouteRow): Rating {
+    const { subnet } = this.#options.egress;
+    const exit = exits?.get(prefix);
+    if (exit === undefined || subnet === undefined) return notSetUp(NO_BRIDGE);
+    const error = isPrefixWithin(prefix, subnet)
+      ? `its bridge shoal-out has the subnet ${subnet}, and moves at a reboot`
+      : (exit.error ?? this.#firewall.errorOf(prefix));
+    return error === undefined ? { state: exit.state } : { state: 'no_route', error };
+  }
+
+  /** A failure does not stop the routes. The host's state retries it, and reports it. */
+  async #applyChecks(gateways: readonly Gateway[]): Promise<void> {
+    const routers = gateways.flatMap((one) =>
+      one.port ? { port: one.port, guards: guardsOf(one) } : [],
+    );
+    const canWatch = routers.length > 0 && (await hasNftSampling());
+    const items = [
+      ...exitGuardItems(routers),
+      ...(canWatch ? firewallWatchItems(routers.map(({ port }) => port)) : []),
+    ];
+    const json = JSON.stringify(items);
+    if (json !== this.#checkItems) await this.#options.host.want(CHECKS_OWNER, items);
+    this.#checkItems = json;
   }
 
   async #list(): Promise<Gateway[]> {
@@ -128,7 +210,15 @@ export class Gateways {
     const unknown = found.flatMap(({ row }) => (this.#ports.get(row) ? [] : row));
     const ports = unknown.length === 0 ? [] : await egress.findPorts(unknown);
     for (const [index, row] of unknown.entries()) this.#ports.set(row, ports[index]);
-    return found.map((one) => ({ ...one, port: this.#ports.get(one.row) }));
+    const served = rows.one('servedRoutes');
+    if (served !== undefined) this.#exits.keepOnly(served);
+    const gateways: Gateway[] = [];
+    for (const one of found) {
+      const port = this.#ports.get(one.row);
+      const exits = port && (await this.#exits.rate(one.networkId, one.network, one.routes, port));
+      gateways.push({ ...one, port, exits });
+    }
+    return gateways;
   }
 
   /** Runs `apply` if `text` has changed, or if it has failed a while ago. @returns The error. */
@@ -172,7 +262,8 @@ export class Gateways {
   }
 
   /** The namespace forwards only while its rules are current. */
-  async #applyFilter({ networkId, row, network, port }: Gateway, servedIds: ReadonlySet<number>) {
+  async #applyFilter(gateway: Gateway, servedIds: ReadonlySet<number>) {
+    const { networkId, row, network, port } = gateway;
     const bridgeSubnet = this.#options.egress.subnet;
     if (port === undefined || bridgeSubnet === undefined) return NO_BRIDGE;
     const routes = network.routes.map(({ id, prefix }) => ({
@@ -181,9 +272,12 @@ export class Gateways {
     }));
     const senders = row.reach ? this.#listSenders(network.vni) : [];
     const script =
-      replaceTable(GATEWAY_TABLE, gatewayRules({ subnets: row.subnets, bridgeSubnet, routes })) +
-      replaceTable(REACH_TABLE, gatewayReachRules(row.reach, senders));
+      replaceTable(
+        GATEWAY_TABLE,
+        gatewayRules({ subnets: row.subnets, bridgeSubnet, routes, guards: guardsOf(gateway) }),
+      ) + replaceTable(REACH_TABLE, gatewayReachRules(row.reach, senders));
     return this.#applyOnce(networkId, row.netns + script, async () => {
+      if (!this.#outcomes.get(networkId)?.text.startsWith(row.netns)) await addHelpers(row.netns);
       const error = await runNft(script, row.netns).then(() => undefined, errorMessage);
       if (currentIdentityOf(row.netns) === row.netnsId) setForwarding(row.netns, !error);
       return error;
@@ -200,20 +294,27 @@ export class Gateways {
   }
 }
 
+/** Best effort: without a helper, only that protocol's second flow fails. */
+async function addHelpers(netns: string): Promise<void> {
+  await Promise.allSettled(
+    HELPER_TABLES.map(({ name, body }) => runNft(replaceTable(name, body), netns)),
+  );
+}
+
 const notSetUp = (error: string): Rating => ({ state: 'not_set_up', error });
 
 async function rate(
   host: Netlink,
   { netns, isDrained }: GatewayRow,
   { prefix, address }: RouteRow,
+  path: Rating,
   natError: string | undefined,
 ): Promise<Rating> {
   if (address !== undefined && natError !== undefined) return notSetUp(natError);
   if (address !== undefined && !holdsAddress(host, address)) return { state: 'no_address' };
-  const state = rateHostRoute(host, prefix);
   if (prefix.includes(':')) {
     const lookup = withNetlink(netns, async (netlink) => findDefaultRoute(netlink, true));
     if ((await lookup.catch(() => undefined)) === undefined) return notSetUp(NO_IPV6);
   }
-  return { state: isDrained && state !== 'no_route' ? 'drained' : state };
+  return isDrained && path.state !== 'no_route' ? { state: 'drained' } : path;
 }

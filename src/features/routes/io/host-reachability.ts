@@ -1,14 +1,25 @@
-import ipaddr from 'ipaddr.js';
-import { isShoalLink } from '../../../dataplane/host/index.js';
+import { subnetOfCidr } from '../../../base/ip-address.js';
+import { EGRESS_BRIDGE, isShoalLink } from '../../../dataplane/host/index.js';
 import {
-  findDefaultRoute,
-  findRoute,
+  findForwardingRoute,
+  INTERNET,
   isLocalAddress,
+  LOCAL_TABLE,
+  listRouteEntries,
   type Netlink,
   queryAddresses,
   queryLink,
 } from '../../../dataplane/io/index.js';
-import type { GatewayState } from '../wire/messages.js';
+import { isPrefixWithin } from '../../../model/network-route-syntax.js';
+import type { Exit, HostRouting } from '../core/exits.js';
+import { isDefaultPrefix } from '../core/hidden-subnets.js';
+
+const TUNNEL_KINDS = ['wireguard', 'tun', 'ovpn', 'ovpn-dco', 'xfrm', 'vti', 'vti6'];
+/** Large routing tables are listed less often. Lookups are always current. */
+const LISTING_PAUSE_MS_PER_ROUTE = 50;
+const ROUTES_WITHOUT_PAUSE = 200;
+
+type Listing = Pick<HostRouting, 'destinations' | 'uplinks'>;
 
 /** A floating address that has been handed over stays parked on one of Shoal's links, and does not count. */
 export function holdsAddress(netlink: Netlink, address: string): boolean {
@@ -17,28 +28,66 @@ export function holdsAddress(netlink: Netlink, address: string): boolean {
   );
 }
 
-/**
- * Rates the host's route to a prefix by looking up one address in it, and sends no packet. One address may not be
- * typical of a wide prefix, so the result only ranks gateways and never disables one.
- */
-export function rateHostRoute(netlink: Netlink, prefix: string): GatewayState {
-  const fallback = findDefaultRoute(netlink, prefix.includes(':'));
-  const isDefault = prefix.endsWith('/0');
-  const sample = sampleAddresses(prefix).find((one) => !isLocalAddress(netlink, one));
-  if (sample === undefined) return 'ready';
-  const route = isDefault ? fallback : findRoute(netlink, sample);
-  if (!route?.links.some((link) => queryLink(netlink, link)?.hasCarrier)) return 'no_route';
-  const isOnLink = route.nextHop?.equals(Buffer.from(ipaddr.parse(sample).toByteArray()));
-  const usesDefault = fallback?.nextHop && route.nextHop?.equals(fallback.nextHop);
-  return usesDefault && !isDefault && !isOnLink ? 'indirect' : 'ready';
+/** Asks the host's kernel how it would forward the packets of a router namespace. It sends no packet. */
+export class RoutingReader {
+  /** The key is the source address. */
+  readonly #listings = new Map<string, Listing & { prefixes: string; expiresMs: number }>();
+
+  /** @param source The namespace's address on the egress bridge. @param prefixes Its routes of that family. */
+  async read(netlink: Netlink, source: string, prefixes: readonly string[]): Promise<HostRouting> {
+    const bridge = queryLink(netlink, EGRESS_BRIDGE)?.index;
+    const lookUp = (address: string) =>
+      bridge ? findExit(netlink, address, source, bridge) : undefined;
+    return {
+      ...(await this.#list(
+        netlink,
+        source,
+        prefixes.filter((one) => !isDefaultPrefix(one)),
+      )),
+      defaultExit: lookUp(source.includes(':') ? INTERNET.ipv6 : INTERNET.ipv4),
+      isLocal: (address) => isLocalAddress(netlink, address),
+      lookUp,
+    };
+  }
+
+  async #list(netlink: Netlink, source: string, prefixes: readonly string[]): Promise<Listing> {
+    const cached = this.#listings.get(source);
+    if (cached?.prefixes === prefixes.join() && performance.now() < cached.expiresMs) return cached;
+    const all = prefixes.length === 0 ? [] : await listRouteEntries(netlink, source.includes(':'));
+    const routes = all.filter(({ table }) => table !== LOCAL_TABLE);
+    const uplinks = routes
+      .flatMap(({ destination, hops }) => (isDefaultPrefix(destination) ? hops : []))
+      .flatMap(({ link }) => (link && queryLink(netlink, link)?.name) || []);
+    const listing = {
+      destinations: routes.flatMap(({ destination }) =>
+        prefixes.some((prefix) => isPrefixWithin(destination, prefix))
+          ? subnetOfCidr(destination)
+          : [],
+      ),
+      uplinks: [...new Set(uplinks)].filter((name) => name !== 'lo' && !isShoalLink(name)).sort(),
+      prefixes: prefixes.join(),
+      expiresMs:
+        performance.now() + (all.length - ROUTES_WITHOUT_PAUSE) * LISTING_PAUSE_MS_PER_ROUTE,
+    };
+    this.#listings.set(source, listing);
+    return listing;
+  }
 }
 
-/** The first two host addresses, because one may be this host's own. */
-function sampleAddresses(prefix: string): string[] {
-  const [network, bits] = ipaddr.parseCIDR(prefix);
-  const bytes = network.toByteArray();
-  const offsets = bytes.length * 8 - bits < 2 ? [0] : [1, 2];
-  return offsets.map((offset) =>
-    ipaddr.fromByteArray(bytes.with(-1, (bytes.at(-1) ?? 0) + offset)).toString(),
-  );
+function findExit(
+  netlink: Netlink,
+  address: string,
+  source: string,
+  bridge: number,
+): Exit | undefined {
+  const route = findForwardingRoute(netlink, address, source, bridge);
+  const links = route?.hops.flatMap(({ link }) => (link && queryLink(netlink, link)) || []) ?? [];
+  if (route === undefined || links.every(({ index }) => index === bridge)) return undefined;
+  return {
+    links: links.map(({ name }) => name),
+    gateway: route.hops.find((hop) => hop.gateway)?.gateway,
+    isDefault: isDefaultPrefix(`${address}/${route.prefixBits}`),
+    isTunnel: links.every(({ kind }) => TUNNEL_KINDS.includes(kind ?? '')),
+    hasCarrier: links.some((link) => link.hasCarrier),
+  };
 }

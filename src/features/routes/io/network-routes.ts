@@ -1,7 +1,8 @@
 import type { AppliedChange, RowTable } from '../../../data-process/rows.js';
 import type { RouteFacts, RouteGateway } from '../core/rows.js';
-import { SOURCE_NAT_OWNER } from './gateways.js';
+import { CHECKS_OWNER, SOURCE_NAT_OWNER } from './gateways.js';
 import { type RoutesOptions, RunningRoutes } from './running-routes.js';
+import type { WatchedClient } from './traffic-watch.js';
 
 export interface RouteNextHop {
   readonly prefix: string;
@@ -12,6 +13,8 @@ export interface RouteNextHop {
 export class NetworkRoutes {
   /** These listeners are called when a result of `nextHops` may have changed. */
   readonly onChange = new Set<() => void>();
+  /** The namespaces that forward for guests, by identity. Their owner installs their routes. */
+  readonly guests = new Map<string, WatchedClient>();
   readonly #options: RoutesOptions;
   #running: RunningRoutes | undefined;
   #isClosed = false;
@@ -26,16 +29,22 @@ export class NetworkRoutes {
     const has = (...tables: RowTable[]) => changes.some(({ table }) => tables.includes(table));
     const isUsed = () => rows.of('routedNetworks').size > 0;
     // The routes may have been removed while the host was down.
-    const isLeftOver = host.recorded(SOURCE_NAT_OWNER).length > 0 && has('isComplete');
+    const isLeftOver =
+      has('servedRoutes') ||
+      (has('isComplete') &&
+        [SOURCE_NAT_OWNER, CHECKS_OWNER].some((owner) => host.recorded(owner).length > 0));
     if (this.#isClosed || !(this.#running || isUsed() || isLeftOver)) return;
-    this.#running ??= new RunningRoutes(this.#options, () => {
+    this.#running ??= new RunningRoutes(this.#options, this.guests, () => {
       for (const listener of this.onChange) listener();
     });
     const running = this.#running;
     if (has('routedNetworks')) running.readNetworks();
     const isFiltering = [...rows.of('gateways').values()].some(({ reach }) => reach);
     const hasNewSenders = isFiltering && has('identities');
-    if (hasNewSenders || has('routedNetworks', 'gateways', 'reservedPorts', 'isComplete'))
+    if (
+      hasNewSenders ||
+      has('routedNetworks', 'gateways', 'servedRoutes', 'reservedPorts', 'isComplete')
+    )
       await running.updateGateways();
     if (has('routedNetworks', 'routeClients', 'reach')) await running.updateClients();
     if (isUsed()) return;
@@ -54,6 +63,11 @@ export class NetworkRoutes {
 
   receive(node: string, bytes: Uint8Array): void {
     this.#running?.receive(node, bytes);
+  }
+
+  /** Returns whether this gateway cannot carry a route with this source address, so that another should hold it. */
+  isBlocked(address: string): boolean {
+    return this.#running?.blockedSources.includes(address) === true;
   }
 
   onAddressesChanged(): void {

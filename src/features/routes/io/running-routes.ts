@@ -3,7 +3,6 @@ import { errorMessage } from '../../../base/error.js';
 import { coalesce } from '../../../base/io/coalesce.js';
 import { CoreDriver, nowMs } from '../../../base/io/driver.js';
 import { addHousekeeping } from '../../../base/io/housekeeping.js';
-import type { Logger } from '../../../base/logger.js';
 import type { SetRow } from '../../../data-process/rows.js';
 import type { RouteFacts } from '../core/rows.js';
 import { GatewaySelector, type SelectorInput, type SelectorReady } from '../core/selector.js';
@@ -17,14 +16,18 @@ import {
 } from '../wire/messages.js';
 import { RouteClients } from './clients.js';
 import { Gateways, type GatewaysOptions } from './gateways.js';
+import { TrafficWatch, type WatchedClient } from './traffic-watch.js';
 
 const REPAIR_INTERVAL_MS = 10_000;
 const NO_ROUTES: GatewayReport = { isEnforcing: false, states: new Map() };
 
 export interface RoutesOptions extends GatewaysOptions {
-  readonly log: Logger;
   readonly save: SetRow;
   send(node: string, bytes: Uint8Array): void;
+  /** Sends one probe on the path, without counting as traffic. */
+  ping(node: string): void;
+  /** `blockedSources` has changed. */
+  onSourcesChanged(): void;
 }
 
 /** Connects the two roles of a node, client and gateway, to the health checks. */
@@ -39,23 +42,35 @@ export class RunningRoutes {
   readonly #clients: RouteClients;
   readonly #gateways: Gateways;
   readonly #subscribers = new Subscribers();
+  readonly #traffic = new TrafficWatch();
   readonly #stops: readonly (() => void)[];
   #isClosed = false;
 
   /** @param onChange Called when a selected gateway has changed. */
-  constructor(options: RoutesOptions, onChange: () => void) {
+  constructor(
+    options: RoutesOptions,
+    guests: ReadonlyMap<string, WatchedClient>,
+    onChange: () => void,
+  ) {
     const { self, rows } = options;
     this.#options = options;
     this.#onChange = onChange;
     this.selector = new GatewaySelector(self, rows.one('routeChoices'));
     this.#driver = new CoreDriver(this.selector, (ready) => this.#perform(ready));
-    this.#clients = new RouteClients(rows, this.selector);
+    this.#clients = new RouteClients(rows, this.selector, options.egress);
     this.#gateways = new Gateways(options);
+    const pollTraffic = coalesce(() => this.#guard(() => this.#pollTraffic(guests)));
     this.#stops = [
+      addHousekeeping(() => void pollTraffic()),
+      addHousekeeping(() => void this.#guard(async () => this.#gateways.checkFirewall())),
       addHousekeeping(() => void this.updateGateways()),
       addHousekeeping(() => this.#sendKeepalives()),
       addHousekeeping(() => this.repairClients(), REPAIR_INTERVAL_MS),
     ];
+  }
+
+  get blockedSources(): readonly string[] {
+    return this.#gateways.blockedSources;
   }
 
   readNetworks(): void {
@@ -74,7 +89,10 @@ export class RunningRoutes {
 
   facts(): RouteFacts {
     const { served } = this.#gateways;
-    return { used: this.selector.status(), served, failures: this.#clients.failures() };
+    const used = this.selector
+      .status()
+      .map((use) => ({ ...use, hidden: this.#clients.listHidden(use.networkId, use.prefix) }));
+    return { used, served, failures: this.#clients.failures() };
   }
 
   /** Routes and rules stay in the kernel for the next process. */
@@ -92,11 +110,19 @@ export class RunningRoutes {
     );
   }
 
+  async #pollTraffic(guests: ReadonlyMap<string, WatchedClient>): Promise<void> {
+    const { rows } = this.#options;
+    const clients = new Map<string, WatchedClient>([...rows.of('routeClients'), ...guests]);
+    const used = await this.#traffic.poll(clients, rows.of('routedNetworks'));
+    for (const networkId of [...used, ...this.#clients.waiting])
+      this.#driver.input({ kind: 'traffic', networkId });
+  }
+
   #onMessage(node: string, message: GatewayMessage): void {
     const { vni } = message;
     if (message.kind === 'report') this.#driver.input({ ...message, node });
     else if ([...this.#options.rows.of('routedNetworks').values()].some((one) => one.vni === vni)) {
-      this.#subscribers.onQuery(node, vni, nowMs());
+      this.#subscribers.onQuery(node, vni, nowMs(), message.mayRest);
       this.#report(node, vni);
     }
   }
@@ -115,11 +141,13 @@ export class RunningRoutes {
   #sendKeepalives(): void {
     for (const node of this.#subscribers.listSilent(nowMs()))
       if (node !== this.#options.self) this.#options.send(node, KEEPALIVE);
+    for (const node of this.#subscribers.takePings(nowMs())) this.#options.ping(node);
   }
 
   async #reconcileGateways(): Promise<void> {
-    const before = this.#gateways.reports;
+    const { reports: before, blockedSources } = this.#gateways;
     await this.#gateways.reconcile();
+    if (!isDeepStrictEqual(blockedSources, this.blockedSources)) this.#options.onSourcesChanged();
     for (const { node, vni } of this.#subscribers.list(nowMs())) {
       if (!isDeepStrictEqual(before?.get(vni), this.#gateways.reports?.get(vni)))
         this.#report(node, vni);
@@ -128,7 +156,7 @@ export class RunningRoutes {
 
   #perform({ queries, hasChanged }: SelectorReady): void {
     const { rows, save, log } = this.#options;
-    for (const { node, vni } of queries) this.#send(node, { kind: 'query', vni });
+    for (const { node, ...query } of queries) this.#send(node, { kind: 'query', ...query });
     if (!hasChanged) return;
     const [before = {}, after] = [rows.one('routeChoices'), this.selector.save()];
     for (const route of Object.keys({ ...before, ...after }))

@@ -34,7 +34,9 @@ export async function reportRoutes(
   });
   return {
     networkRoutes: {
-      used: used.slice(0, REPORTED_ROUTES_MAX),
+      used: used
+        .slice(0, REPORTED_ROUTES_MAX)
+        .map((one) => ({ ...one, hidden: one.hidden?.slice(0, LISTED_MAX) })),
       served: [...missing, ...served].slice(0, REPORTED_ROUTES_MAX).map(shorten),
       failures: failures
         .slice(0, LISTED_MAX)

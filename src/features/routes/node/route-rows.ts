@@ -68,7 +68,9 @@ export class RouteRows implements TableFollower {
 
   write(): void {
     const { data, endpoints } = this.#swarm;
-    if (this.#networks.length === 0 && data.rows.of('routedNetworks').size === 0) return;
+    const hasRows =
+      data.rows.of('routedNetworks').size > 0 || data.rows.one('servedRoutes')?.length;
+    if (this.#networks.length === 0 && !hasRows) return;
     const own = endpoints.own().filter(([id]) => this.#endpoints.has(id));
     const byNetwork = groupBy(own, ([, { record }]) => record.networkId);
     const networks = new Map<string, RoutedNetworkRow>();
@@ -88,7 +90,14 @@ export class RouteRows implements TableFollower {
     }
     this.#replace('routedNetworks', networks);
     this.#replace('gateways', gateways);
-    this.#replace('routeClients', toClientRows(clients));
+    this.#replace('servedRoutes', new Map([['', this.#listServed()]]));
+    this.#replace(
+      'routeClients',
+      toClientRows(
+        clients,
+        own.map(([, one]) => one),
+      ),
+    );
     for (const name of this.#removed.keys())
       if (![...this.#endpoints.values()].some(({ service }) => service?.name === name))
         this.#removed.delete(name);
@@ -104,6 +113,15 @@ export class RouteRows implements TableFollower {
     return task?.networks.some(({ attachmentId }) => attachmentId === id) ?? true;
   }
 
+  #listServed(): string[] {
+    const self = this.#swarm.identity.nodeId;
+    return this.#networks.flatMap((network) =>
+      readRoutes(network).flatMap(({ prefix, gateways }) =>
+        gateways?.includes(self) ? `${network.id} ${prefix}` : [],
+      ),
+    );
+  }
+
   #replace<Table extends RowTable>(table: Table, rows: ReadonlyMap<string, RowTypes[Table]>): void {
     const { data } = this.#swarm;
     for (const key of new Set([...data.rows.of(table).keys(), ...rows.keys()]))
@@ -113,9 +131,12 @@ export class RouteRows implements TableFollower {
 
   #toRow(networkId: string, route: NetworkRoute): RouteRow {
     const { prefix, address } = route;
+    const self = this.#swarm.identity.nodeId;
+    const metered = this.#swarm.assignments.nodes.filter(({ isMetered }) => isMetered);
     const gateways = (route.gateways ?? []).map((node, index) => ({
       node,
       preference: route.preferences?.[index] ?? index,
+      isMetered: node !== self && metered.some(({ id }) => id === node || id === self),
       endpoint: this.#findEndpoint(networkId, node, prefix.includes(':')),
     }));
     return { id: routeId(route), prefix, address, gateways };
@@ -165,7 +186,11 @@ export class RouteRows implements TableFollower {
   }
 }
 
-function toClientRows(clients: readonly OwnEndpoint[]): Map<string, RouteClientRow> {
+function toClientRows(
+  clients: readonly OwnEndpoint[],
+  all: readonly OwnEndpoint[],
+): Map<string, RouteClientRow> {
+  const attached = groupBy(all, (one) => one.netnsId);
   const rows = new Map<string, RouteClientRow>();
   for (const [netnsId, group] of groupBy(clients, (one) => one.netnsId)) {
     const [{ netns, record }] = group;
@@ -173,7 +198,8 @@ function toClientRows(clients: readonly OwnEndpoint[]): Map<string, RouteClientR
       networkId,
       address: plainAddress(addresses[0] ?? ''),
     }));
-    if (netns !== undefined) rows.set(netnsId, { netns, name: record.name, links });
+    const networkCount = attached.get(netnsId)?.length ?? 0;
+    if (netns !== undefined) rows.set(netnsId, { netns, name: record.name, links, networkCount });
   }
   return rows;
 }

@@ -6,7 +6,7 @@ import { ByteReader, ByteWriter } from '../../../base/bytes.js';
  * How well a gateway can serve a route, best first. The position is the value on the wire.
  *
  * - `ready`: the host has a specific route to the prefix. `indirect`: it uses its default route.
- * - `drained`: the node is drained. `no_route`: the host has no route, or that link has no carrier.
+ * - `drained`: the node is drained. `no_route`: the host has lost its exit to the prefix, or its firewall drops the traffic.
  * - `no_address`: the host does not hold the route's source address.
  * - `not_set_up`: the gateway does not know the route yet, or has failed to apply it.
  */
@@ -28,7 +28,8 @@ export interface GatewayReport {
 }
 
 export type GatewayMessage =
-  | { readonly kind: 'query'; readonly vni: number }
+  /** `mayRest`: the sender stops querying while it is idle, and still wants changes. Release 0.7 lacks the field. */
+  | { readonly kind: 'query'; readonly vni: number; readonly mayRest: boolean }
   | { readonly kind: 'report'; readonly vni: number; readonly report: GatewayReport };
 
 const KINDS = ['query', 'report'] as const;
@@ -46,7 +47,10 @@ export function encodeGatewayMessage(message: GatewayMessage): Buffer {
   const writer = new ByteWriter();
   writer.u8(KINDS.indexOf(message.kind));
   writer.u32(message.vni);
-  if (message.kind === 'query') return writer.finish();
+  if (message.kind === 'query') {
+    if (message.mayRest) writer.flag(true);
+    return writer.finish();
+  }
   writer.flag(message.report.isEnforcing);
   writer.u8(message.report.states.size);
   for (const [id, state] of message.report.states) {
@@ -61,7 +65,7 @@ export function decodeGatewayMessage(bytes: Uint8Array): GatewayMessage | undefi
   const reader = new ByteReader(bytes);
   const [kind, vni] = [KINDS[reader.u8()], reader.u32()];
   if (kind === undefined || reader.failed) return undefined;
-  if (kind === 'query') return { kind, vni };
+  if (kind === 'query') return { kind, vni, mayRest: reader.u8() === 1 };
   const isEnforcing = reader.flag();
   const readState = () => [reader.u32(), GATEWAY_STATES[reader.u8()] ?? 'not_set_up'] as const;
   const states = new Map(reader.list(reader.u8(), 0xff, readState));

@@ -40,6 +40,12 @@ function* stepsOf(
       text: `${route} conflicts with the route of another network`,
       remedy: 'disconnect the client from one of the networks',
     };
+  if (traced.bypass !== undefined)
+    yield {
+      step: 'route',
+      text: `the client sends ${destination} to its link ${traced.bypass}, which has a more specific route than ${route}`,
+      remedy: STATUS,
+    };
   yield { step: 'route', text: route };
 
   const gateway = gateways.find(({ node }) => node.id === traced.selected);

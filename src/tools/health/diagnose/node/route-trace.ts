@@ -1,7 +1,14 @@
 /** Sends the request of `shoal trace` to an address behind a route, from the namespace of a local endpoint. */
 import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { formatHostPort } from '../../../../base/host-port.js';
-import { isInSubnet } from '../../../../base/ip-address.js';
+import { canonicalAddress, isInSubnet } from '../../../../base/ip-address.js';
+import {
+  decodeAddress,
+  findRoute,
+  isLocalAddress,
+  queryLink,
+  withNetlink,
+} from '../../../../dataplane/io/index.js';
 import {
   checkFlow,
   findNamed,
@@ -56,6 +63,21 @@ function findClientRoute(swarm: Swarm, client: NamedIdentity, address: string) {
   return { name: endpointName(endpoint), row, route };
 }
 
+/** Asks the client's kernel for the next hop, and returns the name of its link unless that hop is a gateway. */
+function findBypass(swarm: Swarm, netns: string, address: string): Promise<string | undefined> {
+  const gateways = [...swarm.data.rows.of('routedNetworks').values()].flatMap(({ routes }) =>
+    routes.flatMap((route) => route.gateways),
+  );
+  return withNetlink(netns, async (netlink) => {
+    if (isLocalAddress(netlink, address)) return 'lo';
+    const { links: [link] = [], nextHop } = findRoute(netlink, address) ?? {};
+    const hop = nextHop && canonicalAddress(decodeAddress(nextHop));
+    if (link === undefined || gateways.some(({ endpoint }) => endpoint && endpoint.address === hop))
+      return undefined;
+    return queryLink(netlink, link)?.name;
+  });
+}
+
 export async function traceRoute(swarm: Swarm, request: RouteTraceRequest): Promise<RouteTraced> {
   const { address, port } = request;
   const checked = checkedSwarmOf(swarm.assignments);
@@ -76,6 +98,7 @@ export async function traceRoute(swarm: Swarm, request: RouteTraceRequest): Prom
     hasConflict: failures.some(
       (one) => one.name === row.name && one.conflicts.includes(route.prefix),
     ),
+    bypass: await findBypass(swarm, row.netns, address),
     selected: use?.selected,
     gateways: [...(use?.gateways ?? [])],
     paths: swarm.paths.list().filter(({ node }) => node === use?.selected),

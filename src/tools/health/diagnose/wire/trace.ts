@@ -83,6 +83,8 @@ export const routeTraced = traced
     /** In the label's syntax. */
     route: z.string(),
     hasConflict: z.boolean(),
+    /** The link that the packet takes instead, if a local subnet of the client hides the address. */
+    bypass: z.string().optional(),
     /** The ID of the gateway node in use. */
     selected: nameField.optional(),
     gateways: z.array(z.object({ node: nameField, state: nameField })),

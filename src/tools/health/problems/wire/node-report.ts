@@ -135,12 +135,14 @@ const observedGateways = z
   .readonly();
 
 /** `RouteFacts` of the routes feature describes the fields. */
+/** Parts of a routed prefix that subnets on the node hide. Release 0.7 does not report them. */
+const hidden = z.array(name).max(LISTED_MAX).readonly().optional();
 const networkRoutes = z.object({
   used: z
-    .array(z.object({ ...routeKey, selected: name.optional(), gateways: observedGateways }))
+    .array(z.object({ ...routeKey, selected: name.optional(), gateways: observedGateways, hidden }))
     .max(REPORTED_ROUTES_MAX),
   served: z
-    .array(z.object({ ...routeKey, state: name, error: text.optional() }))
+    .array(z.object({ ...routeKey, state: name, error: text.optional(), hidden }))
     .max(REPORTED_ROUTES_MAX),
   failures: z
     .array(z.object({ name, conflicts: z.array(name).max(LISTED_MAX), error: text.optional() }))
