@@ -21,6 +21,7 @@ import {
   stateFileOf,
 } from './state.js';
 import { netnsNames } from './tools.js';
+import { unmountVolumeDisks } from './volume-disks.js';
 import { pidsIn, removeWire } from './wire.js';
 
 /**
@@ -45,6 +46,7 @@ export async function tearDown(dir: string, prefix: string): Promise<void> {
   await endCommands(dir, namespaces);
   // All agents stop first: a manager would replace the tasks that end on other nodes.
   await Promise.all(nodes.map((node) => endAgents(node, namespaces.includes(node.netns))));
+  await Promise.all(nodes.map(unmountVolumeDisks));
   await Promise.all(
     nodes.flatMap((node) => [
       endTasks(node.dataDir),

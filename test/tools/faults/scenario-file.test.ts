@@ -89,6 +89,9 @@ t.test('a compose scenario is validated without a lab', async (t) => {
       'writes: { run: "{value}", read: { run: y } }\nexpect: [replicas.diverged == 0]',
       /compares replicas/,
     ],
+    ['steps: [{ fault: kill node2, unsynced: drop }]', /needs one 'reboot'/],
+    ['steps: [{ fault: reboot node2, flap: 5s, unsynced: drop }]', /needs one 'reboot'/],
+    ['steps: [{ fault: reboot node2, unsynced: drop }]', /no service has a named volume/],
     ['steps: [{ fault: partition node4 }]', /node4/],
     ['steps: [{ fault: pause node2, until: checked }]', /needs a fault and 'checks'/],
     [
@@ -99,6 +102,7 @@ t.test('a compose scenario is validated without a lab', async (t) => {
     t.throws(() => plan(text), message, text);
   t.equal(plan('nodes: "2"\nsteps: [{ faults: [pause node1, { fault: pause node2 }] }]').nodes, 2);
   t.ok(plan('variables: { leader: a }\nsteps: [{ checks: [{ run: "awk {print}", must: fail }] }]'));
+  t.throws(() => read('steps: [{ fault: reboot a, unsynced: drop }]'), /unsynced: needs 'compose'/);
   t.throws(() => read('nodes: 2'), /nodes: needs 'compose'/);
   for (const place of ['db', 'app_db.2', 'task:db.node1', 'pg2', '10.0.1.4', '{a}'])
     t.ok(plan(`variables: { a: { run: x } }\nload: { run: [x, 1], in: "${place}" }`), place);

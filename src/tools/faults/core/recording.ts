@@ -63,6 +63,8 @@ export interface FaultRecord extends Window {
   readonly firstSide?: readonly string[];
   /** In a compose scenario, the application's packets or tasks that it affected. */
   readonly application?: Affected;
+  /** The fault is a reboot that dropped unsynced writes. */
+  readonly isPowerFailure?: boolean;
   /** What ran meanwhile, on its first side and anywhere else. Present if the scenario tests an application. */
   operations?: { readonly first: OperationCounts; readonly other: OperationCounts };
 }

@@ -1,6 +1,8 @@
 /** Checks a scenario against its compose file, without a lab. */
+
 import type { ServiceSpecJson } from '../../../cli/client/docker-json.js';
 import { loadCompose, toStack } from '../../../cli/compose/load.js';
+import { specError } from '../../../cli/error.js';
 import { isHostImage } from '../../../model/host-image.js';
 import type { FaultNode } from '../core/selectors.js';
 import { checkNames, requireService, STACK } from './compose-names.js';
@@ -28,8 +30,16 @@ export function planCompose(
     service === undefined ? undefined : at(scenario.name, () => requireService(services, service));
   chooseLoadTarget(scenario, tcpPortsOf(target?.spec.EndpointSpec?.Ports));
   at(scenario.name, () => checkNames(scenario, steps, services));
+  const needsDisks = steps.some(({ unsynced }) => unsynced);
+  const mounts = services.flatMap(({ spec }) => spec.TaskTemplate.ContainerSpec?.Mounts ?? []);
+  if (needsDisks && !mounts.some(({ Type, Source }) => Type === 'volume' && Source))
+    throw specError(
+      'unsynced',
+      'no service has a named volume, so nothing would be dropped: keep the data in one, instead of a bind mount',
+    );
   return {
     ...compose,
+    needsDisks,
     needsEngine: services.some(
       ({ spec }) => !isHostImage(spec.TaskTemplate.ContainerSpec?.Image ?? ''),
     ),

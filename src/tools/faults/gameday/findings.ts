@@ -31,7 +31,9 @@ export const CONTROL_PLANE_NOTE =
   "The writes went to Shoal's own control plane, not to your application.";
 
 const REBOOT_NOTE =
-  'A reboot is not a power failure: it keeps the page cache, so unsynced writes survive it.';
+  "A reboot keeps the page cache, so unsynced writes survive it. For a power failure, add 'unsynced: drop' to its step in a compose scenario.";
+const POWER_FAILURE_NOTE =
+  'A power failure drops the unsynced writes of named volumes, but not those of bind mounts.';
 
 export const formatTime = (ms: number) => `${(ms / 1000).toFixed(1)}s`;
 
@@ -128,11 +130,12 @@ export const faultTable = ({ faults }: Recording): Table => ({
   header: ['#', 'From', 'To', 'Fault', 'Paths', 'Affected'],
   rows: faults.map((record, i) => {
     const { fault, fromMs, toMs } = record;
+    const text = record.isPowerFailure ? `${fault.text} (power failure)` : fault.text;
     return [
       String(i + 1),
       formatTime(fromMs),
       formatTime(toMs),
-      fault.seed === undefined ? fault.text : `${fault.text}, seed ${fault.seed}`,
+      fault.seed === undefined ? text : `${text}, seed ${fault.seed}`,
       describePaths(fault),
       affectedCell(record),
     ];
@@ -155,10 +158,14 @@ export const operationTable = ({ faults }: Recording): Table => ({
 });
 
 /** Says what a reader could wrongly conclude from an application's faults. */
-export const describeLimits = ({ faults }: Recording): string[] =>
-  faults.some(({ fault, operations }) => operations && fault.effect.kind === 'reboot')
-    ? [REBOOT_NOTE]
-    : [];
+export function describeLimits({ faults }: Recording): string[] {
+  const reboots = faults.filter(
+    ({ fault, operations }) => operations && fault.effect.kind === 'reboot',
+  );
+  return [
+    ...new Set(reboots.map((one) => (one.isPowerFailure ? POWER_FAILURE_NOTE : REBOOT_NOTE))),
+  ];
+}
 
 export function describeAudit(recording: Recording): string[] {
   const { audit, writes } = recording;

@@ -1,4 +1,5 @@
 /** Runs a compose scenario in a temporary lab. */
+
 import { spawn } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,6 +10,8 @@ import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { ignoreCliError } from '../../../cli/error.js';
 import { exitOf } from '../../../cli/foreground.js';
 import { TemporaryLab } from '../../lab/api/temporary-lab.js';
+import { readState } from '../../lab/state.js';
+import { createVolumeDisks } from '../../lab/volume-disks.js';
 import { emptyRecording, type TaskLog } from '../core/recording.js';
 import type { FaultNode } from '../core/selectors.js';
 import { STACK } from './compose-names.js';
@@ -26,7 +29,7 @@ const REMEMBERED_LINES_MAX = 1_000;
 
 /** The input of `scenario-runner.ts`. */
 export interface LabJob
-  extends Pick<RunContext, 'nodes' | 'localSockets' | 'stack' | 'target' | 'serviceIds'> {
+  extends Pick<RunContext, 'nodes' | 'localSockets' | 'stack' | 'target' | 'serviceIds' | 'disks'> {
   readonly scenario: Scenario;
   readonly socket: string;
   readonly outcomePath: string;
@@ -52,9 +55,14 @@ export async function runInLab(scenario: Scenario, plan: ComposePlan, signal: Ab
       onProgress,
     });
     nodes = await faultNodes(new AgentClient(lab.node().socket));
+    const disks = plan.needsDisks ? await createDisks(lab, nodes) : undefined;
     onProgress(`deploying ${plan.path}`);
     await deploy(lab, plan, signal, onProgress);
-    outcome = await runOnNode(lab, await prepareJob(lab, scenario, plan, nodes), signal);
+    outcome = await runOnNode(
+      lab,
+      { ...(await prepareJob(lab, scenario, plan, nodes)), disks },
+      signal,
+    );
   } catch (error) {
     const stoppedBy = messageOf(signal.reason ?? error);
     outcome = stoppedOutcome(scenario, stoppedBy, lab ? await allLogs(lab, nodes, epochMs) : []);
@@ -63,6 +71,16 @@ export async function runInLab(scenario: Scenario, plan: ComposePlan, signal: Ab
     cleanupError = await lab?.dispose().then(() => undefined, messageOf);
   }
   return { outcome, nodes, cleanupError };
+}
+
+async function createDisks(lab: TemporaryLab, nodes: readonly FaultNode[]) {
+  const disks = new Map<string, string[]>();
+  for (const node of readState(lab.dir)?.nodes ?? [])
+    disks.set(
+      nodes.find(({ name }) => name === node.name)?.id ?? '',
+      await createVolumeDisks(node),
+    );
+  return disks;
 }
 
 /** Prints each distinct line of the deployment once, and so keeps only its final error for the reports. */

@@ -2,6 +2,7 @@ import { randomInt } from 'node:crypto';
 import { printable } from '../../../base/printable.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { ignoreCliError } from '../../../cli/error.js';
+import { syncDisks } from '../../lab/volume-disks.js';
 import { formatMs } from '../core/assertions.js';
 import { OPERATION_OUTCOMES } from '../core/command-outcome.js';
 import { countOperations } from '../core/exposure.js';
@@ -16,6 +17,7 @@ import { SuppliedVariables } from './commands/variables.js';
 import { type Check, untilHealed } from './healing.js';
 import { type LoadTarget, urlOfPort } from './load-target.js';
 import type { ScenarioOutcome } from './outcome.js';
+import type { PowerContext } from './power-failure.js';
 import { requestTargets, sendAtRate } from './requests.js';
 import { joined, messageOf, RunState, runFailure } from './run-state.js';
 import { commandsOf, memberListsOf, type Scenario, testsApplication } from './scenario.js';
@@ -42,7 +44,7 @@ const OBSERVATIONS_PER_SECOND = 2;
  */
 const FIRST_VALUE = { min: 1_000_000_000, max: 1_600_000_000 };
 
-export interface RunContext {
+export interface RunContext extends Pick<PowerContext, 'disks'> {
   readonly client: AgentClient;
   readonly nodes: readonly FaultNode[];
   /** The sockets of the nodes on this machine, by node id. */
@@ -97,6 +99,7 @@ export class ScenarioRun {
     this.#stepContext = {
       clusterOf,
       tasks: this.#tasks,
+      disks: context.disks,
       state,
       client,
       faultIds,
@@ -194,6 +197,8 @@ export class ScenarioRun {
       await this.#untilHealthy(`no fault was started, because the ${subject} is not healthy`, []);
       await this.#refreshTasks();
       await this.#reader?.prepare();
+      // A real application was installed long before its power fails.
+      await syncDisks([...(this.#context.disks?.values() ?? [])].flat());
       this.#state.start();
       if (this.#reader) stops.push(this.#reader.start());
       stops.push(...start(false), sendAtRate(OBSERVATIONS_PER_SECOND, this.#observe));

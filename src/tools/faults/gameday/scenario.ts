@@ -111,6 +111,12 @@ export function parseScenario(tree: unknown, fileName: string, overrides: Overri
         key,
         "needs 'compose', because it configures the lab that runs a compose file: add 'compose', or remove this key",
       );
+  const powerStep = steps.findIndex(({ unsynced }) => unsynced);
+  if (powerStep >= 0 && file.compose === undefined)
+    throw specError(
+      `steps[${powerStep}].unsynced`,
+      "needs 'compose', because only a lab's volumes can lose their writes: add 'compose', or remove this key",
+    );
   if (file.compose !== undefined) checkMeasurable(file, overrides, assertionsOf({ steps, expect }));
   const writes = file.writes && parseWrites(file.writes);
   checkHistoryAssertions(writes, steps, expect);

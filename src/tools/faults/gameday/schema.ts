@@ -71,6 +71,7 @@ const step = faultRequestSchema.partial().extend({
   run: text.optional(),
   checks: z.array(check).max(32).default([]),
   until: z.literal('checked').optional(),
+  unsynced: z.literal('drop').optional(),
   each: text.optional(),
   expect,
 });

@@ -17,6 +17,7 @@ import type { CommandRunner } from './commands/runner.js';
 import { confirmAcrossPartition, onItsSide } from './commands/sides.js';
 import type { CheckSpec } from './commands/spec.js';
 import { runStepCommand } from './commands/step-command.js';
+import { cutPower, type PowerContext } from './power-failure.js';
 import { messageOf } from './run-state.js';
 import { type FaultContext, type StartedFault, startFaults } from './step-faults.js';
 import { faultsLengthMs, overlapOf, type ScenarioStep } from './step-spec.js';
@@ -26,7 +27,7 @@ const FLAP_BANDS_MAX = 50;
 const LIST_TIMEOUT_MS = 2_000;
 const COUNTS_TIMEOUT_MS = 10_000;
 
-export interface StepContext extends CommandContext, FaultContext {
+export interface StepContext extends CommandContext, FaultContext, PowerContext {
   readonly runner: CommandRunner;
   /** Faults that may still be in effect. */
   readonly faultIds: Set<string>;
@@ -39,10 +40,12 @@ export async function runStep(context: StepContext, step: ScenarioStep): Promise
   const { faults, run, waitMs } = step;
   state.signal.throwIfAborted();
   const fromMs = state.now();
+  const { running } = context.tasks;
   const started = await startFaults(context, faults);
   const added = started.map(({ fault }) => fault);
   for (const { id } of added) faultIds.add(id);
   for (const warning of added.flatMap(({ warnings = [] }) => warnings)) state.warnings.add(warning);
+  const outage = step.unsynced && added.find(({ effect }) => effect.kind === 'reboot');
   const startMs = state.now();
   let faultsEndMs = startMs + faultsLengthMs(faults);
   const text = describeStep(step, added);
@@ -57,7 +60,8 @@ export async function runStep(context: StepContext, step: ScenarioStep): Promise
   state.progress(text);
   try {
     const command = runCommand(context, run, () => (added.length > 0 ? faultsEndMs : Infinity));
-    for (const result of await Promise.allSettled([command, check()]))
+    const power = outage && cutPower(context, outage, running);
+    for (const result of await Promise.allSettled([command, power, check()]))
       if (result.status === 'rejected') throw result.reason;
     if (added.length > 0 || run !== undefined) {
       await state.sleep(faultsEndMs - state.now());
@@ -72,7 +76,7 @@ export async function runStep(context: StepContext, step: ScenarioStep): Promise
   } finally {
     const { steps, checks } = state.recording;
     const endMs = Math.min(faultsEndMs, state.now());
-    await recordFaults(context, started, startMs, endMs);
+    await recordFaults(context, started, startMs, endMs, outage);
     const commands = checks.filter((one) => one.kind === 'run' && one.step === steps.length);
     steps.push({
       text,
@@ -207,6 +211,7 @@ async function recordFaults(
   started: readonly StartedFault[],
   startMs: number,
   endMs: number,
+  powerFailure: ListedFault | undefined,
 ) {
   if (started.length === 0) return;
   const listed = await new AgentClient(client.socketPath, COUNTS_TIMEOUT_MS)
@@ -232,6 +237,7 @@ async function recordFaults(
       fault: ended,
       tasks,
       firstSide,
+      ...(fault === powerFailure && { isPowerFailure: true }),
       ...(defaults && { application: effectOnApplication(ended, tasks.length) }),
       fromMs,
       toMs: Math.min(fromMs + fault.forMs, endMs),

@@ -31,7 +31,18 @@ export function parseStep(
   supplied: readonly string[],
   isShort: boolean,
 ) {
-  const { fault, faults: listed, wait, run, checks, until, each, expect, ...flags } = step;
+  const {
+    fault,
+    faults: listed,
+    wait,
+    run,
+    checks,
+    until,
+    unsynced,
+    each,
+    expect,
+    ...flags
+  } = step;
   const given = fault === undefined ? listed : [{ fault }, ...listed];
   const faults: FaultRequest[] = given.map((one) => ({ ...flags, ...one }));
   const [flag] = Object.keys(flags);
@@ -72,8 +83,10 @@ export function parseStep(
       `${where}.until`,
       "cannot be combined with 'topology: random', because ending early would skip some of its faults: remove 'until', and set 'for' to the total duration, such as 1m",
     );
+  if (unsynced !== undefined) checkPowerFailure(faults, until, `${where}.unsynced`);
   const waitMs = durationAt(where, 'wait', wait ?? '0');
-  const factor = isShort ? Math.min(1, SHORT_MS.fault / faultsLengthMs(faults)) : 1;
+  // A power failure needs its time to copy the volumes.
+  const factor = isShort && !unsynced ? Math.min(1, SHORT_MS.fault / faultsLengthMs(faults)) : 1;
   return {
     faults: isShort ? faults.map((one) => scaled(one, factor)) : faults,
     run,
@@ -81,10 +94,24 @@ export function parseStep(
       .map((one, i) => parseCheck(one, `${where}.checks[${i}]`))
       .map((one) => ({ ...one, afterMs: one.afterMs * factor })),
     until,
+    unsynced,
     waitMs: isShort ? Math.min(waitMs, SHORT_MS.wait) : waitMs,
     each,
     expect: parseAssertions(expect, `${where}.expect`),
   };
+}
+
+function checkPowerFailure(
+  faults: readonly FaultRequest[],
+  until: StepKeys['until'],
+  where: string,
+) {
+  const [reboot, second] = faults.filter(({ fault }) => /^reboot\s/.test(fault.trim()));
+  if (!reboot || second || reboot.after || reboot.flap || until)
+    throw specError(
+      where,
+      "needs one 'reboot' in the same step, without 'after', 'flap' or 'until': write for example 'fault: reboot node2,node3'",
+    );
 }
 
 export const parseAssertions = (texts: readonly string[], where: string) =>
