@@ -155,6 +155,25 @@ t.test('a report proves each anomaly, and a pass names those that nobody asserte
   );
 });
 
+t.test("the last step's assertions cover the final reads", async (t) => {
+  const recording = await startReader({}, (_, s) => (s > 12 ? '1 2 2' : '1 2')).finish();
+  t.strictSame(
+    recording.steps.map((step) => measureAssertion(recording, step)['writes.duplicated']),
+    [0, 1],
+  );
+});
+
+t.test('a crash before the first acknowledged write is flagged', async (t) => {
+  const recording = await startReader({}, () => '1 2').finish();
+  const counts = { write: 1, read: 0, request: 0, command: 0 };
+  const kill = {
+    ...faultOf('x', 1, { effect: { kind: 'kill' } }),
+    operations: { first: counts, other: counts },
+  };
+  t.match(explainUntested(recording, { ...kill, fromMs: 0 }), /nothing to lose/);
+  t.equal(explainUntested(recording, kill), undefined);
+});
+
 const between = (...sides: string[][]) => ({
   fault: faultOf('x', 1, { between: { sides, isOneWay: false } }).fault,
   nodeIds: [],

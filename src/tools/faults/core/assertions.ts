@@ -185,7 +185,11 @@ export function measureAssertion(
 ): Measurements {
   const isInside = ({ atMs }: { atMs: number }) => atMs >= fromMs && atMs < toMs;
   const { audit } = recording;
-  const anomalies = audit?.anomalies && { anomalies: audit.anomalies.filter(isInside) };
+  // What the last step has caused may show only in the final reads.
+  const untilMs = toMs === recording.steps.at(-1)?.toMs ? Infinity : toMs;
+  const anomalies = audit?.anomalies && {
+    anomalies: audit.anomalies.filter(({ atMs }) => atMs >= fromMs && atMs < untilMs),
+  };
   const inside = {
     ...recording,
     ...(audit && { audit: { ...audit, ...anomalies, lost: audit.lost.filter(isInside) } }),

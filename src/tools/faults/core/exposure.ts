@@ -56,9 +56,17 @@ export function countOperations(
 export const touchedOnlyShoal = ({ fault, application }: FaultRecord): boolean =>
   application?.count === 0 && fault.affected?.count !== 0;
 
+/** A crash can lose only earlier writes, and those of the warm-up are not checked. */
+const hadNothingToLose = ({ audit }: Recording, { fault, fromMs }: FaultRecord) =>
+  (fault.effect.kind === 'kill' || fault.effect.kind === 'reboot') &&
+  fault.flapMs === undefined &&
+  (audit?.firstAcknowledgedMs ?? 0) > fromMs;
+
 /** A scenario with `writes` needs a write, because other operations cannot lose data. */
-export function wasIdle({ audit }: Recording, { operations }: FaultRecord): boolean {
+export function wasIdle(recording: Recording, record: FaultRecord): boolean {
+  const [{ audit }, { operations }] = [recording, record];
   if (operations === undefined) return false;
+  if (hadNothingToLose(recording, record)) return true;
   return [operations.first, operations.other].every((counts) =>
     audit ? counts.write === 0 : Object.values(counts).every((count) => count === 0),
   );
@@ -82,6 +90,8 @@ function explainOnlyShoal({ fault: { effect, affected }, tasks = [] }: FaultReco
 export function explainUntested(recording: Recording, record: FaultRecord): string | undefined {
   if (touchedOnlyShoal(record)) return explainOnlyShoal(record);
   if (!wasIdle(recording, record)) return undefined;
+  if (hadNothingToLose(recording, record))
+    return "no write had been acknowledged yet, so there was nothing to lose: add a 'wait' step before it";
   return recording.audit
     ? "no write ran during the fault: make it last longer, or raise the 'rate' of 'writes'"
     : "no operation ran during the fault: make it last longer, or add 'writes', 'load' or 'checks'";

@@ -98,10 +98,11 @@ export interface WriteAudit {
   readonly recovered: number;
   /** Acknowledged writes that the read did not find, oldest first. */
   readonly lost: readonly AcknowledgedWrite[];
-  /** Includes the lost writes. Absent, like `finalPlaces`, if the audit is inconclusive. */
+  /** Includes the lost writes. Absent, like the next two fields, if the audit is inconclusive. */
   readonly anomalies?: readonly Anomaly[];
   /** The places that were read after the last write. */
   readonly finalPlaces?: readonly string[];
+  readonly firstAcknowledgedMs?: number;
   /** Why `lost` proves nothing: no write was acknowledged, or the read failed. */
   readonly inconclusive?: string;
 }

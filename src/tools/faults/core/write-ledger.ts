@@ -112,6 +112,10 @@ export class WriteLedger {
         .sort((a, b) => a.atMs - b.atMs),
       anomalies,
       finalPlaces,
+      firstAcknowledgedMs: this.#writes.reduce(
+        (min, { outcome, endMs }) => (outcome === 'ok' ? Math.min(min, endMs) : min),
+        Infinity,
+      ),
     };
   }
 

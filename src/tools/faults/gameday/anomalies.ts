@@ -59,7 +59,7 @@ export const anomalyTable = (recording: Recording): Table => ({
       i === 0 ? { text: title, tone: 'bad' as const } : '',
       formatInstant(operation.startMs),
       formatInstant(operation.endMs),
-      `${operation.kind} ${operation.place}, ${describePhase(recording, operation.startMs)}`,
+      `${operation.kind} ${operation.place}, ${describePhase(recording, operation.endMs)}`,
       describeResult(example, operation),
     ]),
   ),

@@ -8,6 +8,7 @@ import { printBeside, writeTextOutput } from '../../../cli/output-file.js';
 import { pageHtml } from '../../page/index.js';
 import { formatJepsenHistory } from '../core/jepsen-history.js';
 import type { FaultNode } from '../core/selectors.js';
+import { countOf } from './anomalies.js';
 import { checkLines, listRunFailures, logLines, type RunEnd, summarizeRun } from './findings.js';
 import { reportJunit } from './junit.js';
 import { pageMarkdown } from './markdown.js';
@@ -45,7 +46,7 @@ export async function writeReports(
 
   if (flags.junit !== undefined)
     writeTextOutput(flags.junit, reportJunit(outcomes, startedAt, end));
-  const subtitle = `${startedAt}, ${nodes.length} nodes, shoal ${FULL_VERSION}${flags.short ? ', short form' : ''}`;
+  const subtitle = `${startedAt}, ${countOf(nodes.length, 'node')}, shoal ${FULL_VERSION}${flags.short ? ', short form' : ''}`;
   const page = reportPage(outcomes, nodes, subtitle, end);
   if (flags.markdown !== undefined) writeTextOutput(flags.markdown, pageMarkdown(page));
   if (flags.html !== undefined) writeTextOutput(flags.html, pageHtml(page));

@@ -84,8 +84,7 @@ function lostWriteRows(recording: Recording): GanttRow[] {
 /** For each kind of anomaly, a row with its cases, and below it the operations that prove one of them. */
 function anomalyRows(recording: Recording): GanttRow[][] {
   const lost = lostWriteRows(recording);
-  const groups = [lost];
-  for (const { kind, all, title, metric, example } of groupAnomalies(recording)) {
+  const groups = groupAnomalies(recording).map(({ kind, all, title, metric, example }) => {
     const proof = example.evidence.map(
       (operation): GanttRow => ({
         tag: 'proof',
@@ -105,10 +104,10 @@ function anomalyRows(recording: Recording): GanttRow[][] {
       spans: all.filter((_, i) => i % stride === 0).map(instantOf),
       lines: [],
     };
-    if (kind === 'lost') lost.push(...proof);
-    else groups.push([cases, ...proof]);
-  }
-  return groups;
+    // The list of lost writes is long, and would push their proof away from the fault.
+    return [cases, ...proof, ...(kind === 'lost' ? lost : [])];
+  });
+  return groups.length > 0 ? groups : [lost];
 }
 
 const logRow = (log: TaskLog): GanttRow => ({
