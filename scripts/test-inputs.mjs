@@ -18,7 +18,7 @@ const RUNNER = /^scripts\/(test(?!-loader)|tap|tally|suites|schedule|release-p|i
 const COSTS = 'test/costs.tsv';
 /** The variables that make a test run other cases. */
 const SETTING =
-  /^(SHOAL_(E2E|EXAMPLE|BACKUP)_.*|SHOAL_TEST_(HOSTS|PROBLEMS|IMAGE|OLD_.*)|SEED|SIM_SEEDS|FUZZ_FACTOR|TAP_(GREP|ONLY|INVERT))$/;
+  /^(SHOAL_(E2E|EXAMPLE|CONSISTENCY|BACKUP)_.*|SHOAL_TEST_(HOSTS|PROBLEMS|IMAGE|OLD_.*)|SEED|SIM_SEEDS|FUZZ_FACTOR|TAP_(GREP|ONLY|INVERT))$/;
 
 /** @param {string} path */
 const isDocument = (path) => path.endsWith('.md') || path.startsWith('docs/');

@@ -8,12 +8,17 @@ import { start, type Teardown } from './process.js';
 export const LOSSY_STORE = join(packageRoot(), 'test/e2e/support/lossy-store');
 
 /** Starts `shoal gameday` with a temporary directory of its own, and with a swarm setting that it must ignore. */
-export function startScenario(t: Teardown, args: readonly string[], input?: string) {
+export function startScenario(
+  t: Teardown,
+  args: readonly string[],
+  input?: string,
+  env: Readonly<Record<string, string>> = {},
+) {
   const dir = scratch(t);
   chmodSync(dir, 0o755);
   const junit = join(dir, 'junit.xml');
   const running = start(t, [...shoalArgv, 'gameday', ...args, '--json', '--junit', junit], {
-    env: { TMPDIR: dir, SHOAL_SOCKET: join(dir, 'absent.sock') },
+    env: { ...env, TMPDIR: dir, SHOAL_SOCKET: join(dir, 'absent.sock') },
     input,
     timeoutMs: 600_000,
   });

@@ -1,0 +1,46 @@
+// @covers src/tools/faults src/tools/lab
+import { readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import t from 'tap';
+import { skipWithoutBpf } from '../support/bpf.js';
+import { TestEngine } from '../support/engine.js';
+import { TEST_IMAGE } from '../support/image.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { startScenario } from './support/compose-scenario.js';
+import { scratch } from './support/lab.js';
+
+const skip = skipUnless('engine', 'mkfs.ext4', '/dev/loop-control') || skipWithoutBpf();
+
+t.test(
+  "a power failure keeps only the synced files of a container's volume",
+  { skip },
+  async (t) => {
+    const engine = await TestEngine.up(t);
+    const compose = join(scratch(t), 'compose.yml');
+    const db = { image: TEST_IMAGE, command: ['sleep', '3600'], volumes: ['data:/data'] };
+    writeFileSync(compose, JSON.stringify({ services: { db }, volumes: { data: {} } }));
+    const check = (run: string) => ({ checks: [{ in: 'db', run, timeout: '1m' }] });
+    const scenario = {
+      compose,
+      nodes: 1,
+      setup: [{ in: 'db', run: 'echo old >/data/cached' }],
+      steps: [
+        check('echo new | busybox dd of=/data/synced conv=fsync; echo new 1<>/data/cached'),
+        { fault: 'reboot @all', unsynced: 'drop', for: '30s' },
+        check('busybox cat /data/synced /data/cached'),
+      ],
+    };
+    const run = startScenario(t, ['-'], JSON.stringify(scenario), {
+      SHOAL_BUILDER: `unix://${engine.socket}`,
+    });
+    const { code, stderr, report } = await run.result();
+    t.equal(code, 0, 'it passes', { stderr });
+    t.equal(report.checks.at(-1)?.output, 'new\nold');
+    t.match(stderr, 'reboot node1 (power failure)');
+    t.notOk(
+      readFileSync('/proc/mounts', 'utf8').includes(dirname(run.junit)),
+      'no disk stays mounted',
+    );
+    t.strictSame(run.labs(), []);
+  },
+);
