@@ -3,7 +3,7 @@ import type { Connection, Libp2p, PeerId } from '@libp2p/interface';
 /** gossipsub does not repeat an attempt to open its stream, so this module does, at most at this interval. */
 const RETRY_MS = 15_000;
 
-/** Internal members of gossipsub (@libp2p/gossipsub 17.1.1). */
+/** Internal members of gossipsub. */
 interface Internals extends EventTarget {
   /** Opens gossipsub's stream to the peer, unless it has one. */
   onPeerConnected(peer: PeerId, connection: Connection): void;

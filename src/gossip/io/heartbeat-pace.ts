@@ -3,7 +3,7 @@ const QUIET_HEARTBEATS = 15;
 const QUIET_FACTOR = 30;
 const EVENTS = ['message', 'subscription-change', 'gossipsub:graft', 'gossipsub:prune'];
 
-/** Internal members of gossipsub (@libp2p/gossipsub 17.1.1). */
+/** Internal members of gossipsub. */
 interface Internals extends EventTarget {
   readonly opts: { heartbeatInterval: number };
   /** Peers that may be grafted again later. */

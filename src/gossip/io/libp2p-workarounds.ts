@@ -1,5 +1,5 @@
 // Workarounds for libp2p. Import this module statically and libp2p dynamically, so that the polyfill is
-// installed first.
+// installed first. test/library-internals.test.ts checks the internal members that this directory uses.
 
 import type { Server, Socket } from 'node:net';
 import type {
@@ -59,7 +59,7 @@ export function disablePeerStore({ peerStore }: Libp2p): void {
 
 const STREAM_ESTABLISHED = 3;
 
-/** Internal members of yamux (@libp2p/yamux 8.0.3). */
+/** Internal members of yamux. */
 interface GuardedStream {
   readonly state: number;
   readonly recvWindow: number;
@@ -146,7 +146,7 @@ export function withSocketHooks<Components>(
   };
 }
 
-/** The TCP socket, from private fields (libp2p 3.3.11); `undefined` for a relayed connection. */
+/** The TCP socket, from private fields; `undefined` for a relayed connection. */
 export function socketOf(connection: Connection): Socket | undefined {
   return (connection as unknown as { readonly maConn: { readonly socket?: Socket } }).maConn.socket;
 }

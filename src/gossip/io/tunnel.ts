@@ -35,7 +35,7 @@ const LIVENESS_CHECK_MS = 10_000;
  */
 const WINDOW_BYTES_MAX = 1 << 20;
 
-/** Internal field of a yamux stream (@libp2p/yamux 8.0.3) that limits its window. */
+/** Internal field of a yamux stream that limits its window. */
 interface Windowed {
   maxStreamWindowSize?: number;
 }
