@@ -70,8 +70,10 @@ export class GossipSync {
   }
 
   /** Gossip notices before the session's heartbeats that a manager has moved or failed. */
-  onMember({ member: { address, state }, previousAddress }: GossipMemberChange): void {
+  onMember({ member: { id, address, state }, previousAddress }: GossipMemberChange): void {
     if (previousAddress === undefined) return;
+    // A worker could move to a manager's address and away again, and so end every session with that manager.
+    if (!this.#nodes?.some((node) => node.id === id && node.role === 'manager')) return;
     if (previousAddress !== address || (this.#isMetered && state === 'dead'))
       this.#session.abandon(previousAddress);
     else if (state === 'dead' || state === 'restarting') this.#session.probe(address);
