@@ -57,6 +57,7 @@ t.test('a stolen worker controls only its own work', { skip }, async (t) => {
   const startMember = (t: Teardown, ...args: string[]) =>
     start(t, lab.lab.commandIn('node3', [...MEMBER, dataDir, ...args]));
 
+  await lab.createNetwork('private', { Options: { encrypted: '' } });
   for (const [name, node] of [
     ['web', 'node2'],
     ['till', 'node3'],
@@ -129,6 +130,44 @@ t.test('a stolen worker controls only its own work', { skip }, async (t) => {
     t.match(await problems('claim_rejected'), /records that were forged in the name of node node2/);
   });
 
+  await t.test('a member says that a healthy node has left, exited or moved', async (t) => {
+    const read = async () =>
+      (await lab.call('node1', 'GET', '/shoal/v1/status')) as {
+        members: { id: string }[];
+        gossip: { drops: { sender_unproven: number } };
+      };
+    const before = (await read()).gossip.drops.sender_unproven;
+    startMember(t, 'membership', 'node2');
+    await untilRejected('membership');
+    await until(
+      'forged packets are dropped',
+      WAIT_MS,
+      async () => (await read()).gossip.drops.sender_unproven > before,
+    );
+    const { node } = await lab.status('node2');
+    t.has(
+      (await read()).members.find(({ id }) => id === node),
+      { state: 'alive', address: lab.address('node2') },
+    );
+    t.equal(await servers('web'), 'node2');
+    t.match(await problems('claim_rejected'), /address of other nodes from node node3/);
+  });
+
+  await t.test("a member forges another node's encrypted frames", async (t) => {
+    const { netns } = await lab.addEndpoint(t, 'node1', 'private', { name: 'a' });
+    const { address } = await lab.addEndpoint(t, 'node2', 'private', { name: 'b' });
+    await until(
+      'the endpoints reach each other',
+      WAIT_MS,
+      async () => (await netns.ping(address)) === 1,
+    );
+    const drops = async () => (await lab.status('node1')).counters.io['openUnknownKeyDrops'] ?? 0;
+    const before = await drops();
+    startMember(t, 'frames', 'node2', String((await lab.network('node1', 'private')).vni));
+    await until('the frames are dropped', WAIT_MS, async () => (await drops()) >= before + 10);
+    t.equal(await netns.ping(address), 1);
+  });
+
   await t.test('a member claims a floating address', async (t) => {
     const address = lab.address('node1').replace(/\d+$/, '200');
     await shoal(...echoService('echo', address).filter((flag) => flag !== '--detach'));
@@ -160,4 +199,18 @@ t.test('a stolen worker controls only its own work', { skip }, async (t) => {
       t.equal(await servers('web'), 'node2');
     },
   );
+
+  await t.test("a member registers with another node's name and a floating address", async (t) => {
+    const address = lab.address('node1').replace(/\d+$/, '200');
+    startMember(t, 'registration', 'node2', address);
+    await untilRejected('node_address');
+    await until('status names the node', WAIT_MS, async () =>
+      (await problems('hostname_refused')).includes('node3 reports the hostname node2'),
+    );
+    t.equal(
+      await shoal('node', 'inspect', '-f', '{{.Status.Addr}}', 'node3'),
+      lab.address('node3'),
+    );
+    t.equal((await findHolders(lab, address)).length, 1);
+  });
 });

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { HEARSAY_INCARNATION_MAX } from '../../src/gossip/core/hearsay.js';
 import { INCARNATION_MAX, type MemberUpdate } from '../../src/gossip/wire/update.js';
-import { at, id, packet } from '../gossip/core/swim-notation.js';
+import { at, id, packet, update } from '../gossip/core/swim-notation.js';
 import { detectionMs, type Link, names, QUIET, SwimWorld } from './swim-world.js';
 
 const [LIAR, VICTIM] = ['n2', 'n3'];
@@ -124,4 +124,46 @@ t.test('invented members do not fill the table', async (t) => {
     .core.updates()
     .filter(({ state }) => state !== 'dead');
   t.ok(active.length < 80, `${active.length}`);
+});
+
+t.test('a member that only the managers miss is not taken to have left', async (t) => {
+  const world = open();
+  world.roster.set(VICTIM, { ...world.roster.get(VICTIM)!, isDown: true });
+  tell(world, { state: 'left' }, 2_000);
+  t.notOk(world.seen.some(({ to }) => to === 'left'));
+});
+
+t.test('a liar cannot make a restarting member forgotten', async (t) => {
+  const world = open();
+  world.kill(VICTIM);
+  world.run(world.nowMs + 5_000);
+  tell(world, { state: 'dead', ageSeconds: 1e6 }, 100);
+  world.run(world.nowMs + 15_000);
+  t.ok(HONEST.every((by) => world.node(by).core.stats().membersForgotten === 0));
+});
+
+t.test("a member's new address wins, although a liar has used up its refutations", async (t) => {
+  const world = open();
+  world.kill(VICTIM);
+  world.start(VICTIM, ['n1'], '10.0.9.1');
+  const { endpoint } = world.roster.get(VICTIM)!;
+  const messages = [1, 2, 3].map(
+    (n) =>
+      ({ kind: 'update', update: { ...update(`${VICTIM} alive ${10 * n}`), endpoint } }) as const,
+  );
+  const source = { ...world.node(LIAR).endpoint, member: LIAR };
+  world.input(VICTIM, { kind: 'packet', source, packet: packet(LIAR, messages) });
+  tell(world, { incarnation: 1e6 }, 10_000);
+  t.ok(HONEST.every((by) => entryAt(world, by)?.endpoint.address === '10.0.9.1'));
+});
+
+t.test('a manager that is behind does not undo a move', async (t) => {
+  const world = open();
+  const stale = { ...update(`${VICTIM} alive 1000`), endpoint: world.node(VICTIM).endpoint };
+  world.move(VICTIM, '10.0.9.1');
+  world.run(world.nowMs + 100);
+  const source = { ...world.node('n1').endpoint, member: 'n1' };
+  const sent = packet('n1', [{ kind: 'update', update: stale }]);
+  world.input('n4', { kind: 'packet', source, packet: sent });
+  t.equal(entryAt(world, 'n4')?.endpoint.address, '10.0.9.1');
 });

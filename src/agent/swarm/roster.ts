@@ -13,7 +13,10 @@ export const usesPairKeys = (node: NodeEntry, cluster: Assignments['cluster']): 
   node.hasPairKeys === true || (cluster.enforcesTrust === true && !node.isLegacy);
 
 /** Returns what the managers say about the other nodes, for gossip to check claims against. */
-export function rosterOf({ nodes, cluster }: Assignments, self: string): Roster {
+export function rosterOf(
+  { nodes, cluster }: Pick<Assignments, 'nodes' | 'cluster'>,
+  self: string,
+): Roster {
   const entries = nodes
     .filter(({ id }) => id !== self)
     .map((node) => {

@@ -109,8 +109,13 @@ export class Hearsay {
     }
     const update = weaken(claim.update, known, listed);
     // A manager has verified the address, which helps members that cannot reach the subject without knowing it.
+    // Right after the subject's own word, the manager is more likely to be behind.
     const sender = this.#roster.get(claim.from);
-    const isVouched = update.state === 'alive' && sender?.isManager && sender.hasPairKeys;
+    const isVouched =
+      update.state === 'alive' &&
+      sender?.isManager &&
+      sender.hasPairKeys &&
+      !this.#hasJustMoved(known, nowMs);
     if (isVouched || this.#isSafe(update, known, listed, nowMs)) return update;
     this.#hold({ ...claim, update }, nowMs);
     return undefined;
@@ -122,8 +127,7 @@ export class Hearsay {
     if (known === undefined || update.member !== from || !this.isAuthenticated(from)) return false;
     if (update.state !== 'alive' || sameEndpoint(update.endpoint, known.update.endpoint))
       return false;
-    const isPaused = nowMs - (this.#movedMs.get(known) ?? -Infinity) < READDRESS_PAUSE_MS;
-    if (isPaused && !overrides(update, known.update)) return false;
+    if (this.#hasJustMoved(known, nowMs) && !overrides(update, known.update)) return false;
     this.#movedMs.set(known, nowMs);
     return true;
   }
@@ -175,6 +179,11 @@ export class Hearsay {
   /** Returns the members that have kept making claims which their subject contradicted. */
   takeLiars(): string[] {
     return this.#liars.splice(0);
+  }
+
+  #hasJustMoved(known: KnownMember | undefined, nowMs: number): boolean {
+    const movedMs = known && this.#movedMs.get(known);
+    return movedMs !== undefined && nowMs - movedMs < READDRESS_PAUSE_MS;
   }
 
   /** Invented members must not fill the table. Inactive ones are evicted when it is full. */

@@ -3,16 +3,28 @@
  * run in that worker's namespace, in place of its agent: `stolen-member DATA_DIR CLAIM VICTIM [ARGUMENT…]`.
  */
 import assert from 'node:assert/strict';
+import { createSocket } from 'node:dgram';
 import { networkInterfaces } from 'node:os';
+import { rosterOf } from '../../../src/agent/swarm/roster.js';
 import { RecordKeys } from '../../../src/agent/trust/record-keys.js';
 import { errorCode } from '../../../src/base/error.js';
 import { silentLogger as log } from '../../../src/base/logger.js';
 import { AssignmentsFile } from '../../../src/control/dispatch/index.js';
 import { loadIdentity, ManagerSession } from '../../../src/control/index.js';
+import { DatagramCipher } from '../../../src/dataplane/io/datagram-cipher.js';
+import { deriveEncryptionKeys } from '../../../src/dataplane/io/derive-keys.js';
+import { StatsCounter } from '../../../src/dataplane/io/stats.js';
 import { FrameTrust } from '../../../src/features/floating/io/frame-trust.js';
 import { LinkPort } from '../../../src/features/floating/io/link-port.js';
+import { PacketCipher } from '../../../src/gossip/io/packet-cipher.js';
+import { PacketTags } from '../../../src/gossip/io/packet-tags.js';
 import { RecordPlane } from '../../../src/gossip/io/record-plane.js';
+import { encodePacket } from '../../../src/gossip/wire/packet.js';
+import { INCARNATION_MAX } from '../../../src/gossip/wire/update.js';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
 import type { TaskId } from '../../../src/model/swarm-model.js';
+import { REGISTRATION } from '../../control/support.js';
+import { packet, update } from '../../gossip/core/swim-notation.js';
 
 const LIFETIME_MS = 120_000;
 
@@ -28,7 +40,65 @@ const link =
   networkInterfaces()['eth0']?.find(({ address }) => address === self.address) ??
   assert.fail("not in the lab worker's namespace");
 
+const manager = nodes.find(({ role }) => role === 'manager') ?? assert.fail('no manager');
+const ring = tables.gossipKeys.map(({ id, secret }) => ({
+  id,
+  secret: Buffer.from(secret, 'base64'),
+}));
+
+function keepSending(port: number, build: () => readonly Buffer[]): void {
+  const socket = createSocket('udp4');
+  setInterval(() => {
+    for (const datagram of build()) socket.send(datagram, port, manager.address);
+  }, 200);
+}
+
 const CLAIMS: Record<string, () => unknown> = {
+  /** Tells the manager, in its own name and in the victim's, that the victim has left, exited, or moved here. */
+  membership() {
+    const [cipher, tags] = [new PacketCipher(ring), new PacketTags(nodeId, seed)];
+    tags.setRoster(rosterOf({ nodes, cluster: tables.cluster }, nodeId));
+    const messages = [
+      `left ${INCARNATION_MAX} at ${victim.address}`,
+      `dead ${INCARNATION_MAX} at ${victim.address} exited`,
+      `alive ${INCARNATION_MAX} at ${self.address}`,
+    ].map((lie) => ({ kind: 'update', update: update(`${victim.id} ${lie}`) }) as const);
+    keepSending(manager.gossipPort, () =>
+      [nodeId, victim.id].map((from) =>
+        cipher.encrypt(tags.append(encodePacket(packet(from, messages)), manager.id)),
+      ),
+    );
+  },
+
+  /** Sends the manager frames for the VNI in the argument, under the victim's key as the ring gives it. */
+  frames() {
+    const cipher = new DatagramCipher();
+    cipher.allow(2n ** 63n, LIFETIME_MS);
+    cipher.setKeys(0, deriveEncryptionKeys(ring, victim.id, manager.id));
+    keepSending(tables.cluster.dataPathPort, () => [
+      cipher.encrypt(0, Number(argument), Buffer.alloc(60, 2), new StatsCounter()) ??
+        assert.fail('no key'),
+    ]);
+  },
+
+  /** Registers with the victim's hostname, and with the floating address in the argument. */
+  async registration() {
+    const { hostname } = victim;
+    const description = { ...REGISTRATION.description, hostname, featureLevel: SUPPORTED_LEVEL };
+    const addresses = {
+      address: argument,
+      dataPathAddress: self.dataPathAddress,
+      gossipAddress: self.gossipAddress,
+    };
+    await ManagerSession.open({
+      dataDir,
+      identity,
+      log,
+      managers: tables.cluster.managers,
+      registration: () => ({ ...REGISTRATION, description, ...addresses }),
+    });
+  },
+
   /** Tells the manager that the victim has restarted without any endpoint. */
   async records() {
     const plane = await RecordPlane.open({
@@ -54,7 +124,7 @@ const CLAIMS: Record<string, () => unknown> = {
       { index: 0, name: 'eth0', framing: 'ethernet', mac: link.mac, hasCarrier: true },
       {
         self: victim.id,
-        keys: () => tables.gossipKeys.map(({ secret }) => Buffer.from(secret, 'base64')),
+        keys: () => ring.map(({ secret }) => secret),
         trust: new FrameTrust({
           seed,
           grants: unused,
