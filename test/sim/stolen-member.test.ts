@@ -1,4 +1,5 @@
 /** Each check of ADR 98 stops one false claim, and passes the honest case. e2e/stolen-worker.test.ts has real traffic. */
+
 import t from 'tap';
 import { RecordKeys } from '../../src/agent/trust/record-keys.js';
 import { rawPublicKeyOf } from '../../src/base/io/ed25519.js';
@@ -6,6 +7,7 @@ import { type EndpointRecord, ingressAddress6 } from '../../src/dataplane/overla
 import type { AddressGrants } from '../../src/features/floating/core/address-grants.js';
 import { FrameTrust } from '../../src/features/floating/io/frame-trust.js';
 import type { Delta } from '../../src/gossip/wire/record-delta.js';
+import { encodeSeal, readSeal, SEAL_KEY, type Seal } from '../../src/gossip/wire/record-seal.js';
 import type { Grant } from '../../src/model/endpoint-grants.js';
 import type { NodeId, TaskId } from '../../src/model/swarm-model.js';
 import { createAttachment } from '../control/store/core/seeded-store.js';
@@ -85,6 +87,9 @@ t.test('a task has only the hostnames and addresses that follow from its grant',
   const { addresses } = w.endpoint('till').record;
   const derived = [...addresses, ingressAddress6(NET, [], addresses) as string];
   t.equal(claim(w, w.endpoint('till', { addresses: derived })).length, 1);
+  w.commit({ ...createAttachment('tool', NET), nodeId: SHOP });
+  const tool = claim(w, w.endpoint('tool', { hostname: 'db' })).at(-1);
+  t.strictSame([tool?.name, tool?.hostname], ['tool', undefined]);
 });
 
 t.test("a relay cannot write, delete or revive another node's records", async (t) => {
@@ -99,11 +104,18 @@ t.test("a relay cannot write, delete or revive another node's records", async (t
   const stolen = impostor.publish(w.endpoint('db', { vtepAddress: '192.0.2.3' }));
   const edit = (index: number, fields: object) =>
     second.events.map((event, i) => (i === index ? { ...event, ...fields } : event));
+  const seal = encodeSeal({
+    ...(readSeal(second) as Seal),
+    digest: (readSeal(stolen) as Seal).digest,
+  });
+  const resealed = [...stolen.events.slice(0, -1), { key: SEAL_KEY, seq: second.to, value: seal }];
   w.client.table.subscribe('front', 0);
   const forgeries: Record<string, Delta> = {
     'its own signature': stolen,
     'no seal': { ...stolen, events: stolen.events.slice(0, -1) },
     'a changed value': { ...second, events: edit(0, { value: stolen.events[0]?.value }) },
+    'a seal with a new digest': { ...stolen, epoch: second.epoch, to: second.to, events: resealed },
+    'a renumbered seal': { ...second, events: edit(1, { seq: second.to - 1 }) },
     'a changed key': { ...second, events: edit(0, { key: 'other' }) },
     'a renumbered write': { ...second, events: edit(0, { seq: 1 }) },
     'a deletion': { ...second, events: second.events.slice(1) },
@@ -181,6 +193,15 @@ t.test('a node that is cut off serves until its replacement runs', async (t) => 
   w.observe('shop', 'ready');
   w.dispatch();
   t.same(states(w), ['draining'], 'a node that ignores the order to stop gets no new flows');
+});
+
+t.test('a connected node cannot keep a task that was told to stop', async (t) => {
+  const w = new World();
+  claim(w, w.endpoint('till'));
+  w.addTask('next', 'till', 'shop');
+  w.commit(STOP);
+  w.dispatch(true);
+  t.same(states(w), ['draining']);
 });
 
 t.test('a drain does not wait for the replacement', async (t) => {
