@@ -639,7 +639,7 @@ export const createProblem = defineProblems({
   }),
   uplink_unused: (f: { names: string }) => ({
     text: 'has several default routes, but would stay offline if the preferred one dropped packets silently',
-    remedy: `to fail over between them, add "uplinks": "${f.names}" to /etc/shoal/agent.json, and restart the agent`,
+    remedy: `to fail over between them, add "uplinks": "${f.names}" to /etc/shoal/agent.json, and restart the agent; traffic between nodes then bypasses a full-tunnel VPN, unless you list the VPN's interface instead`,
   }),
 
   // What `shoal doctor` could not examine

@@ -170,6 +170,21 @@ t.test(
       }
     });
 
+    await t.test('a gateway whose LAN is silent is left, until a device replies', async (t) => {
+      await untilVia(2);
+      await lab.on(
+        'node2',
+        'nft',
+        'table netdev dead { chain c { type filter hook ingress device lan0 priority 0; drop; }; }',
+      );
+      // Otherwise the kernel trusts its entries for up to 45 s.
+      await ip('neighbour flush dev lan0');
+      await untilVia(3);
+      await untilStatus(/no known device on [\d./]+ replies/);
+      await lab.on('node2', 'nft', 'delete table netdev dead');
+      await t.resolves(untilBoth('available'));
+    });
+
     await t.test(
       'a source address leaves a gateway whose firewall drops the traffic',
       async (t) => {

@@ -28,7 +28,7 @@ export { forgetTranslated, forgetUntranslated } from './netlink/conntrack.js';
 export * from './netlink/filters.js';
 export * from './netlink/links.js';
 export * from './netlink/message.js';
-export { listUnresolvedNeighbors } from './netlink/neighbors.js';
+export { listNeighbors, listUnresolvedNeighbors, probeNeighbor } from './netlink/neighbors.js';
 export { queryNft, queryNftSet } from './netlink/nft-sets.js';
 export {
   findDefaultRoute,

@@ -42,6 +42,7 @@ import type { GatewayReport } from '../wire/messages.js';
 import { ExitWatch } from './exit-watch.js';
 import { FirewallWatch } from './firewall-watch.js';
 import { holdsAddress } from './host-reachability.js';
+import { LanWatch } from './lan-watch.js';
 
 export const SOURCE_NAT_OWNER = 'network routes';
 export const CHECKS_OWNER = 'route checks';
@@ -106,6 +107,7 @@ export class Gateways {
   readonly #ports = new WeakMap<GatewayRow, BridgePort | undefined>();
   readonly #exits: ExitWatch;
   readonly #firewall = new FirewallWatch();
+  readonly #lans = new LanWatch();
   #gateways: readonly Gateway[] = [];
   /** The host's tables of `CHECKS_OWNER`, as JSON. */
   #checkItems: string | undefined;
@@ -118,7 +120,10 @@ export class Gateways {
   }
 
   /** Call it every few seconds. The next `reconcile` reports the result. */
-  checkFirewall(): void {
+  checkPaths(): void {
+    this.#lans.check(
+      this.#gateways.flatMap(guardsOf).flatMap((one) => (one.isOnLink ? one.prefix : [])),
+    );
     this.#firewall.check(
       this.#gateways.flatMap(({ row: { netns, netnsId }, routes }) =>
         currentIdentityOf(netns) === netnsId ? routes.map(({ prefix }) => ({ prefix, netns })) : [],
@@ -177,9 +182,13 @@ export class Gateways {
     const { subnet } = this.#options.egress;
     const exit = exits?.get(prefix);
     if (exit === undefined || subnet === undefined) return notSetUp(NO_BRIDGE);
+    const silent = exit.guards.find((guard) => this.#lans.isSilent(guard.prefix));
+    const lanError =
+      silent &&
+      `no known device on ${silent.prefix} replies any more; check the switch and the devices, and ping one from this host`;
     const error = isPrefixWithin(prefix, subnet)
       ? `its bridge shoal-out has the subnet ${subnet}, and moves at a reboot`
-      : (exit.error ?? this.#firewall.errorOf(prefix));
+      : (exit.error ?? lanError ?? this.#firewall.errorOf(prefix));
     return error === undefined ? { state: exit.state } : { state: 'no_route', error };
   }
 

@@ -32,7 +32,7 @@ export class NetworkRoutes {
     const isLeftOver =
       has('servedRoutes') ||
       (has('isComplete') &&
-        [SOURCE_NAT_OWNER, CHECKS_OWNER].some((owner) => host.recorded(owner).length > 0));
+        host.recorded(SOURCE_NAT_OWNER).length + host.recorded(CHECKS_OWNER).length > 0);
     if (this.#isClosed || !(this.#running || isUsed() || isLeftOver)) return;
     this.#running ??= new RunningRoutes(this.#options, this.guests, () => {
       for (const listener of this.onChange) listener();

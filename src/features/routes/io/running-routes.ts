@@ -62,7 +62,7 @@ export class RunningRoutes {
     const pollTraffic = coalesce(() => this.#guard(() => this.#pollTraffic(guests)));
     this.#stops = [
       addHousekeeping(() => void pollTraffic()),
-      addHousekeeping(() => void this.#guard(async () => this.#gateways.checkFirewall())),
+      addHousekeeping(() => void this.#guard(async () => this.#gateways.checkPaths())),
       addHousekeeping(() => void this.updateGateways()),
       addHousekeeping(() => this.#sendKeepalives()),
       addHousekeeping(() => this.repairClients(), REPAIR_INTERVAL_MS),
