@@ -1,5 +1,7 @@
 /** A grant is the managers' statement that a node may publish one endpoint (ADR 98). */
+
 import * as z from 'zod';
+import { withoutPrefix } from '../base/ip-address.js';
 import type { Parsed } from '../base/parsed.js';
 import { nodeIdSchema } from './value-schemas.js';
 
@@ -97,4 +99,30 @@ export const REATTACHED_KEY = 'again:';
 /** Returns the id by which the attachment's node knows it, which is also the key of its gossip record. */
 export function localIdOf({ id, key }: { readonly id: string; readonly key: string }): string {
   return key.startsWith(REATTACHED_KEY) ? key.slice(REATTACHED_KEY.length) : id;
+}
+
+/** The managers derive a MAC with this prefix from the address, and do not accept a request for one. */
+const DERIVED_MAC = '02:42:';
+
+interface ExistingAttachment {
+  readonly networkId: string;
+  readonly addresses: readonly string[];
+  readonly name: string;
+  readonly aliases: readonly string[];
+  readonly mac: string;
+}
+
+/** Returns the request that gives an attachment its addresses and names again after a restore. */
+export function requestAgain(
+  { networkId, addresses, name, aliases, mac }: ExistingAttachment,
+  key: string,
+) {
+  return {
+    key,
+    network: networkId,
+    addresses: addresses.map(withoutPrefix),
+    name,
+    aliases,
+    ...(!mac.startsWith(DERIVED_MAC) && { mac }),
+  };
 }

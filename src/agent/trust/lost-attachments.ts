@@ -1,14 +1,11 @@
 import { errorMessage } from '../../base/error.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
-import { withoutPrefix } from '../../base/ip-address.js';
 import type { Logger } from '../../base/logger.js';
 import type { Assignments, ManagerSession } from '../../control/index.js';
-import { localIdOf, REATTACHED_KEY } from '../../model/endpoint-grants.js';
+import { localIdOf, REATTACHED_KEY, requestAgain } from '../../model/endpoint-grants.js';
 import type { SavedAttachment } from '../host/state-file.js';
 
 const RETRY_MS = 30_000;
-/** The managers derive a MAC with this prefix from the address, and do not accept a request for one. */
-const DERIVED_MAC = '02:42:';
 
 export interface LostAttachmentsOptions {
   readonly session: Pick<ManagerSession, 'attach' | 'detach' | 'hasQuorum' | 'isConfirmed'>;
@@ -39,19 +36,9 @@ export class LostAttachments {
     const { cluster, attachments } = assignments();
     if (!cluster.enforcesTrust || !session.isConfirmed || !session.hasQuorum) return;
     const unmatched = new Map(attachments.map((row) => [localIdOf(row), row]));
-    for (const { id, networkId, addresses, name, aliases, mac } of saved()) {
-      if (unmatched.delete(id)) continue;
-      this.#request(id, () =>
-        session.attach({
-          key: REATTACHED_KEY + id,
-          network: networkId,
-          addresses: addresses.map(withoutPrefix),
-          name,
-          aliases,
-          ...(!mac.startsWith(DERIVED_MAC) && { mac }),
-        }),
-      );
-    }
+    for (const one of saved())
+      if (!unmatched.delete(one.id))
+        this.#request(one.id, () => session.attach(requestAgain(one, REATTACHED_KEY + one.id)));
     for (const [localId, { id }] of unmatched)
       if (localId !== id) this.#request(id, () => session.detach(id));
   }

@@ -20,6 +20,7 @@ import {
 } from '../store/index.js';
 import { formatMemberContext } from '../wire/member-context.js';
 import type { NodeRegistration } from '../wire/model.js';
+import { keepAttachments } from './keep-attachments.js';
 import { keepRevocations } from './keep-revocations.js';
 import type { Manager } from './manager.js';
 import { issueOwnIdentity, nodeCreation } from './manager-ca.js';
@@ -163,7 +164,10 @@ export function prepareRestore(
   const isAhead = group.member.era === era && state.version >= head.version;
   if (group.member.era === era && !isAhead) return unchanged;
   const current = { state, history: manager.wholeHistory(), isAhead, atMs: group.nowMs() };
-  const edited = editSnapshot(data, (draft) => keepRevocations(draft, current));
+  const edited = editSnapshot(data, (draft) => {
+    if (isAhead) keepAttachments(draft, state);
+    return keepRevocations(draft, current);
+  });
   return {
     bytes: encodeSnapshotFile(edited, { era, index, term }),
     notes: [...edited.result, ...(isAhead && !manager.isCutOff ? [] : [ROTATION_ADVICE])],

@@ -353,6 +353,21 @@ t.test('a restore revives no node, token or key, also when it is repeated', asyn
   });
 });
 
+t.test('a restore keeps the addresses of later attachments', async (t) => {
+  await World.run({}, async (world) => {
+    const { session } = await world.worker();
+    const attach = (network: string) =>
+      session.attach({ key: network, network, addresses: [], name: 'box', aliases: [] });
+    await world.manager.createNetwork({ ...networkSpec('old'), attachable: true });
+    const night = saveSnapshotFile(world.manager);
+    await world.manager.createNetwork({ ...networkSpec('new'), attachable: true });
+    const [{ id, addresses, mac }, lost] = [await attach('old'), await attach('new')];
+    const { state } = restoredBy(world.first, night);
+    t.match(state.row('attachment', id), { addresses, mac });
+    t.equal(state.row('attachment', lost.id), undefined, 'unless their network is gone');
+  });
+});
+
 t.test('an older state does not put its token into a newer snapshot', async (t) => {
   await World.run({}, async ({ first: host }) => {
     const monday = parseSnapshotFile(saveSnapshotFile(host.manager));
