@@ -111,7 +111,7 @@ function show(
       manager: { stackHistory: () => ({ releases }), service: () => {}, tasksOfService: () => [] },
       identity: { role: 'manager' },
       dataplane: { vipOutliers: () => [] },
-      gossip: { records: { topics: () => [] } },
+      granted: { records: { topics: () => [] } },
     },
     overview,
     timeline: { agesMs: [], series: [] },
