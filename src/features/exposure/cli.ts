@@ -52,12 +52,13 @@ function listSecretSteps({ name, services, files = {}, labels = {} }: HeldItem):
 
 function listSteps(item: HeldItem): string[] {
   const { kind, name, state, services } = item;
-  if (state === 'retired')
+  // A manager's entry is retired with the CA key alone, so its other steps remain.
+  if (state === 'retired' && kind !== 'manager')
     return ['# the swarm no longer uses this version: make sure that nothing accepts its values'];
   switch (kind) {
     case 'manager':
       return [
-        'shoal swarm ca --rotate',
+        state === 'retired' ? '# the CA key has been replaced' : 'shoal swarm ca --rotate',
         'shoal swarm unlock-key --rotate   # with autolock',
         'shoal https rotate',
         'shoal https revoke   # once the new certificates are issued',

@@ -111,3 +111,10 @@ t.test('retired items are bounded, and never displace current ones', async (t) =
     t.equal(a.list().filter((line) => line.endsWith('current')).length, 2);
   });
 });
+
+t.test("a new CA key leaves a former manager's other steps", async (t) => {
+  const items = [{ kind: 'manager', name: '', state: 'retired', services: [] }];
+  const text = formatExposure({ id: 'a', hostname: 'a', isComplete: true, items } as never);
+  t.match(text, /CA key has been replaced.*https rotate.*replace all secrets/s);
+  t.notMatch(text, /no longer uses|ca --rotate/);
+});
