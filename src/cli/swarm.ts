@@ -228,8 +228,8 @@ export function addSwarmCommands(program: ShoalCommand): void {
     .agentAction(leave);
   swarm
     .command('join-token')
-    .argument('<role>', 'worker, manager, or untrusted for a worker that could be stolen')
-    .description('Print the join command and token for new workers or managers')
+    .argument('<role>', 'worker, manager or untrusted')
+    .description('Print the join command and token for new workers, managers or untrusted workers')
     .option('--rotate', 'replace the token; those for worker and untrusted change together')
     .option('-q, --quiet', 'print only the token')
     .agentAction(joinToken);

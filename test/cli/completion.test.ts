@@ -64,7 +64,7 @@ t.test('completes commands, flags, values and names', async (t) => {
     ['service ps -f node=', ['node=node1']],
     ['top ', ['services', 'tasks', 'nodes', 'requests']],
     ['stack rm ', [ODD]],
-    ['swarm join-token ', ['worker', 'manager']],
+    ['swarm join-token ', ['worker', 'manager', 'untrusted']],
     ['completion z', ['zsh']],
     ['secret create ', []],
     ['secret create name ', 'files'],
