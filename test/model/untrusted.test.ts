@@ -117,7 +117,10 @@ t.test('the node keeps its mark and its name, and is not promoted', async (t) =>
   t.match(store.row('node', 'shop'), {
     spec: { labels: UNTRUSTED_MARK },
     description: { hostname: 'shop' },
+    refusedHostname: 'db-9',
   });
+  store.do(update('shop', { labels: { ...UNTRUSTED_MARK, 'shoal.hostname': 'db-9' } }));
+  t.equal(store.row('node', 'shop').description.hostname, 'db-9', 'until an admin approves');
   t.match(store.refusal(update('shop', { role: 'manager' })), /both a manager and untrusted/);
   store.do(update('shop', { role: 'manager', labels: {} }));
   t.match(store.refusal(update('shop', { labels: UNTRUSTED_MARK })), /demote it first/);

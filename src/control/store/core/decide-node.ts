@@ -11,7 +11,6 @@ import { TRUST_LEVEL } from '../../../model/trust.js';
 import {
   hasUntrustedMark,
   isPlacedOn,
-  isUntrusted,
   UNTRUSTED_LEVEL,
 } from '../../../model/untrusted.js';
 import type { NodeObservation } from './command.js';
@@ -102,18 +101,6 @@ function checkUntrusted(state: ReadonlyState, before: NodeObject, after: NodeObj
     );
 }
 
-/** Constraints place services on an untrusted node by its hostname, so it cannot choose another. */
-function keepUntrustedName(
-  state: ReadonlyState,
-  node: NodeObject,
-  observation: NodeObservation,
-): NodeObservation {
-  const { description } = observation;
-  if (!description || !isUntrusted(node) || clusterLevel(state) < UNTRUSTED_LEVEL)
-    return observation;
-  return { ...observation, description: { ...description, hostname: node.description.hostname } };
-}
-
 function checkRole(state: ReadonlyState, node: NodeObject, spec: NodeSpec): void {
   if (spec.role === node.spec.role) return;
   if (spec.role === 'manager') checkNewManager(state, node.description);
@@ -134,9 +121,8 @@ function managersOf(state: ReadonlyState): number {
 
 /** Observations of a session that is not the node's latest are ignored. */
 export function observeNode(state: ReadonlyState, command: CommandOf<'node_observe'>): Decision {
-  const { ifSession } = command;
+  const { ifSession, observation } = command;
   const node = existing(state, 'node', command.nodeId);
-  const observation = keepUntrustedName(state, node, command.observation);
   const latest = node.session?.number ?? 0;
   const isStale =
     (ifSession !== undefined && ifSession !== latest) ||

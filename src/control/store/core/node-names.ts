@@ -5,6 +5,7 @@
  */
 import { readLabel } from '../../../model/labels.js';
 import type { NodeObject } from '../../../model/swarm-model.js';
+import { isUntrusted } from '../../../model/untrusted.js';
 import type { ReadonlyState } from './state.js';
 
 /** Returns the node with the name that its agent reports, or with its current one if that is refused. */
@@ -26,8 +27,14 @@ function mayTake(state: ReadonlyState, node: NodeObject, name: string): boolean 
     names.some((one) => one?.toLowerCase() === name);
   const approved = readLabel('shoal.hostname', node.spec.labels);
   if (node.spec.role === 'manager' || isAmong(node.description.hostname, approved)) return true;
+  // A constraint on any name, even an unused one, would place its service on the untrusted node.
+  if (isUntrusted(node)) return false;
   for (const { id, spec, description, formerHostname } of state.rows('node'))
     if (id !== node.id && isAmong(id, spec.name, description.hostname, formerHostname))
       return false;
-  return ![...state.rows('removed')].some(({ nodeId, hostname }) => isAmong(nodeId, hostname));
+  // A reinstalled host may return to the name that it inherited from a node removed before it joined.
+  const isOwn = isAmong(node.formerHostname);
+  return ![...state.rows('removed')].some(
+    ({ nodeId, hostname, atMs }) => isAmong(nodeId, hostname) && !(isOwn && atMs <= node.createdAtMs),
+  );
 }

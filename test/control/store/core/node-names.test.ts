@@ -60,3 +60,12 @@ t.test('an admin approves one name', async (t) => {
   t.equal(shown(1), 'db');
   t.equal(report(1, 'boss'), 'db boss');
 });
+
+t.test('a reinstalled host can return to its name', async (t) => {
+  const { bench, id, row, report } = open(['boss', 'edge', 'other']);
+  const { description } = row(1);
+  bench.do({ kind: 'node_remove', nodeId: id(1), force: true });
+  bench.do({ kind: 'node_create', node: { ...node(id(3), 'worker'), description } });
+  t.strictSame([report(3, 'shop'), report(3, 'edge')], ['shop', 'edge']);
+  t.equal(report(2, 'edge'), 'other edge');
+});

@@ -292,7 +292,7 @@ export const createSwarmProblem = defineProblems({
     remedy: `run 'shoal status' on ${node.name}: if the agent responds, check the site's uplink; otherwise run 'systemctl restart shoal'`,
   }),
   hostname_refused: ({ id, name, refusedHostname }: NodeFacts) => ({
-    text: `${name} reports the hostname ${refusedHostname}, which is or was another node's, so it keeps its old name`,
+    text: `${name} reports the hostname ${refusedHostname}, which it may not take without approval, so it keeps its old name`,
     remedy: `if you renamed the host, approve that with 'shoal node update --label-add shoal.hostname=NAME ${id}'; otherwise it may be compromised, so remove it from the swarm`,
   }),
   records_stale: ({ self, hubs }: { self: NodeFacts; hubs: Nodes }) => ({
