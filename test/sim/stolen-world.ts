@@ -52,7 +52,7 @@ export class Member {
         setAuthenticator: (keys) => table.setAuthenticator(keys),
       },
       trust: this.#trust,
-      suspicions: new Suspicions((...claim) => this.#reports.push(claim.join(' '))),
+      suspicions: new Suspicions((kind, node) => this.#reports.push(`${kind} ${node}`)),
       onChange() {},
       save() {},
     });

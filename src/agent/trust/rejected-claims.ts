@@ -8,6 +8,12 @@ import { CLAIMS, type ClaimKind } from '../../model/trust.js';
 const SHOWN_MS = 10 * 60_000;
 const NODES_PER_KIND_MAX = 64;
 
+interface Rejection {
+  readonly atMs: number;
+  /** Whether the node still makes the claim. */
+  isCurrent(): boolean;
+}
+
 export interface RejectedClaimsOptions {
   readonly log: Pick<Logger, 'warn'>;
   /** Returns `undefined` for an id that is not of this swarm. */
@@ -23,15 +29,15 @@ export class RejectedClaims {
     number
   >;
   readonly #options: RejectedClaimsOptions;
-  /** The time of the last rejection, by kind and node id. */
-  readonly #recent = new Map<ClaimKind, Map<string, number>>();
+  /** The last rejection, by kind and node id. */
+  readonly #recent = new Map<ClaimKind, Map<string, Rejection>>();
 
   constructor(options: RejectedClaimsOptions) {
     this.#options = options;
   }
 
   /** Do not call this for a race between honest nodes: it tells the operator that a node may be compromised. */
-  reject(kind: ClaimKind, nodeId: string): void {
+  reject(kind: ClaimKind, nodeId: string, isCurrent = () => true): void {
     const { log, hostnameOf, nowMs } = this.#options;
     this.counts[kind] += 1;
     const nodes = this.#recentOf(kind);
@@ -40,7 +46,7 @@ export class RejectedClaims {
       if (hostname === undefined || nodes.size >= NODES_PER_KIND_MAX) return;
       log.warn({ kind, node: nodeId, hostname }, 'claim rejected');
     }
-    nodes.set(nodeId, nowMs());
+    nodes.set(nodeId, { atMs: nowMs(), isCurrent });
   }
 
   /** Removing a node from the swarm ends the problems about it. */
@@ -54,10 +60,12 @@ export class RejectedClaims {
     });
   }
 
-  #recentOf(kind: ClaimKind): Map<string, number> {
-    const nodes = entryOf(this.#recent, kind, () => new Map<string, number>());
+  #recentOf(kind: ClaimKind): Map<string, Rejection> {
+    const nodes = entryOf(this.#recent, kind, () => new Map<string, Rejection>());
     const oldestMs = this.#options.nowMs() - SHOWN_MS;
-    for (const [id, atMs] of nodes) if (atMs < oldestMs) nodes.delete(id);
+    // An honest node that was cut off from the managers also announces withdrawn endpoints, until it reconnects.
+    for (const [id, { atMs, isCurrent }] of nodes)
+      if (atMs < oldestMs || (kind === 'endpoint_withdrawn' && !isCurrent())) nodes.delete(id);
     return nodes;
   }
 }

@@ -3,13 +3,15 @@ import type { ClaimKind } from '../../model/trust.js';
 /** An honest node and the managers can disagree for this long, because their messages take different paths. */
 const SETTLE_MS = 5000;
 
+type Report = (kind: ClaimKind, nodeId: string, isCurrent: () => boolean) => void;
+
 /** Delays the report of a rejected claim until it cannot be explained by a race. The claim is rejected meanwhile. */
 export class Suspicions {
-  readonly #report: (kind: ClaimKind, nodeId: string) => void;
+  readonly #report: Report;
   readonly #settleMs: number;
   readonly #timers = new Map<string, NodeJS.Timeout>();
 
-  constructor(report: (kind: ClaimKind, nodeId: string) => void, settleMs = SETTLE_MS) {
+  constructor(report: Report, settleMs = SETTLE_MS) {
     this.#report = report;
     this.#settleMs = settleMs;
   }
@@ -19,7 +21,7 @@ export class Suspicions {
     const key = `${kind} ${nodeId}`;
     if (this.#timers.has(key)) return;
     const settle = () => {
-      if (isConfirmed()) this.#report(kind, nodeId);
+      if (isConfirmed()) this.#report(kind, nodeId, isConfirmed);
       this.#timers.delete(key);
     };
     this.#timers.set(key, setTimeout(settle, this.#settleMs).unref());

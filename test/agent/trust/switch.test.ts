@@ -64,3 +64,13 @@ t.test('a rejected claim is counted each time, logged once, and shown for a whil
   nowMs = 3_600_000;
   t.same(claims.problems(), []);
 });
+
+t.test('a retracted forgery stays reported, but an outdated endpoint does not', async (t) => {
+  const claims = new RejectedClaims({ log: { warn() {} }, hostnameOf: (id) => id, nowMs: () => 0 });
+  let isCurrent = true;
+  claims.reject('endpoint_withdrawn', 'late', () => isCurrent);
+  claims.reject('endpoint_grant', 'thief', () => isCurrent);
+  t.equal(claims.problems().length, 2);
+  isCurrent = false;
+  t.strictSame(claims.problems().map(({ text }) => text.split(' ').at(-1)), ['thief']);
+});
