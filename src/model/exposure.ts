@@ -35,3 +35,9 @@ export interface ExposureRow extends Exposure {
   /** When the last of the nodes was added. */
   readonly atMs: number;
 }
+
+/**
+ * The key of the `removal` of a node that a restore has dropped. Such a node has no `removed` row, because a later
+ * snapshot may bring it back.
+ */
+export const toDroppedKey = (nodeId: string) => `dropped ${nodeId}`;

@@ -53,7 +53,12 @@ t.test(
     writeFileSync(file, 'the new value, which is long enough');
     for (const [line] of stderr.matchAll(/(?<=^ {4}shoal )[^#\n]+/gm))
       await shoal(line.trim().replace('NEW_REPOSITORY', `${folder}/second`));
-    t.match((await shoal('service exec app -- cat /run/secrets/password')).stdout, 'the new value');
+    await until('the task has the new secret', EVENT_TIMEOUT_MS, () =>
+      shoal('service exec app -- cat /run/secrets/password').then(
+        ({ stdout }) => stdout.includes('the new value'),
+        () => false,
+      ),
+    );
     await until('the note ends', EVENT_TIMEOUT_MS, async () => !(await isNoted()));
     await t.rejects(shoal('https revoke Shop.test'), /ordered no certificate for shop\.test/);
     t.match((await shoal('https revoke')).stdout, /^NAME +REVOKED/);

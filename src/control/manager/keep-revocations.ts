@@ -6,6 +6,7 @@
  * Monday's snapshot on a new host, and then Friday's. Each item then needs evidence of its own.
  */
 
+import { EXPOSURE_LEVEL, toDroppedKey } from '../../model/exposure.js';
 import { isDeepStrictEqual } from 'node:util';
 import { listSome } from '../../base/list-some.js';
 import { ENCRYPTION_LEVEL } from '../../model/encryption.js';
@@ -26,6 +27,7 @@ const LISTED_NAMES_MAX = 20;
 
 /** What the restoring manager knows. */
 export interface CurrentState {
+  readonly nodeId: string;
   readonly state: ReadonlyState;
   readonly history: readonly HistoryItem[];
   /** This state descends from the snapshot's. */
@@ -163,12 +165,22 @@ const keepDistrust: Step = (draft, { state }) => {
 };
 
 /** Nodes still know what they received after the snapshot. */
-const keepExposure: Step = (draft, { state }) => {
+const keepExposure: Step = (draft, { state, nodeId, atMs }) => {
+  const returning = new Set(Array.from(draft.state.rows('node'), ({ id }) => toDroppedKey(id)));
   for (const row of state.rows('exposure')) {
+    if (returning.has(row.key)) continue;
     const { nodes = [] } = draft.state.row('exposure', row.key) ?? {};
     draft.put('exposure', row.key, { ...row, nodes: [...new Set([...nodes, ...row.nodes])] });
   }
-  return [];
+  const dropped = [...state.rows('node')].filter(({ id }) => id !== nodeId && !draft.state.row('node', id));
+  for (const { id, description } of clusterLevel(state) >= EXPOSURE_LEVEL ? dropped : []) {
+    const key = toDroppedKey(id);
+    draft.put('exposure', key, { kind: 'removal', key, name: description.hostname, nodes: [id], atMs });
+  }
+  return noteOn(
+    'these nodes are not in the snapshot, and must join again',
+    dropped.map(({ description }) => description.hostname),
+  );
 };
 
 const keepCredentialsRevoked: Step = (draft, current) => {

@@ -23,6 +23,9 @@ const TITLES: Readonly<Record<HeldItem['kind'], string>> = {
 const command = (...words: string[]) =>
   words.map((word) => (/^[\w@=,./:-]+$/.test(word) ? word : quoteWord(word))).join(' ');
 
+/** Detached, because a service that is tied to the lost node would block the remaining steps. */
+const updateService = (...words: string[]) => `shoal service update -d ${command(...words)}`;
+
 /** The new secret gets the old one's files, so that the application finds it. */
 function listSecretSteps({ name, services, files = {}, labels = {} }: HeldItem): string[] {
   const next = `${name.slice(0, 60)}-new`;
@@ -40,13 +43,13 @@ function listSecretSteps({ name, services, files = {}, labels = {} }: HeldItem):
         .map(field)
         .join(),
     ]);
-    return `shoal service update ${command('--secret-rm', name, ...added, service)}`;
+    return updateService('--secret-rm', name, ...added, service);
   };
   const flags = Object.entries(labels).flatMap((pair) => ['--label', pair.join('=')]);
   return [
     `shoal secret create ${command(...flags, next)} FILE`,
     ...services.map(update),
-    `shoal secret rm ${command(name)}`,
+    `shoal secret rm ${command(name)}   # once no update needs a rollback`,
   ];
 }
 
@@ -73,18 +76,18 @@ function listSteps(item: HeldItem): string[] {
     case 'custom_tls':
       return [
         'shoal secret create SECRET FILE   # a new certificate with a new key',
-        'shoal service update --label-add shoal.http.certificate=SECRET SERVICE',
-        '# revoke the old certificate at its issuer',
+        ...services.map((one) => updateService('--label-add', 'shoal.http.certificate=SECRET', one)),
+        '# revoke the old certificate at its issuer, and remove its secrets',
       ];
     case 'accounts':
       return [
         'shoal secret create SECRET FILE   # new passwords',
-        'shoal service update --label-add shoal.http.auth=SECRET SERVICE',
+        ...services.map((one) => updateService('--label-add', 'shoal.http.auth=SECRET', one)),
       ];
     case 'registry':
       return [
         `docker login ${command(name.slice(name.lastIndexOf('@') + 1))}   # after you have replaced the password at the registry`,
-        ...services.map((one) => `shoal service update --with-registry-auth ${command(one)}`),
+        ...services.map((one) => updateService('--with-registry-auth', one)),
       ];
     case 'storage':
       return ["# delete this key at the storage, and give a new one to 'shoal backup setup'"];

@@ -102,6 +102,25 @@ export function listRepositoryItems(
   ];
 }
 
+/** Returns the current credentials that belong to no single service. */
+function listSharedItems(state: ReadonlyState, certificates: readonly AssignedCertificate[]) {
+  const backup = state.row('backup', ONLY_ROW);
+  return [
+    ...listManagerItems(state),
+    ...listProxyItems(state, certificates),
+    ...(backup ? listRepositoryItems(backup.settings.access, backup.repositoryId) : []),
+    ...[...state.rows('secret')].map(({ id, spec }) => makeItem('secret', spec.name, id)),
+  ];
+}
+
+/** Returns the credentials in a manager's copy of the store. */
+export function listStoreItems(state: ReadonlyState, certificates: readonly AssignedCertificate[]): ExposedItem[] {
+  return [
+    ...listSharedItems(state, certificates),
+    ...[...state.rows('service')].flatMap(({ spec, registryAuth }) => listLoginItems(spec.task, registryAuth)),
+  ];
+}
+
 /** How the swarm uses an item: the services with it, or that it is a certificate which only needs to be revoked. */
 export interface ItemUse {
   readonly services: string[];
@@ -115,13 +134,7 @@ export function findUses(
   nowMs: number,
 ): Map<string, ItemUse> {
   const served = new Set(listNamesToCertify(deriveSites(toRoutedServices(state.rows('service')))));
-  const backup = state.row('backup', ONLY_ROW);
-  const shared = [
-    ...listManagerItems(state),
-    ...listProxyItems(state, certificates),
-    ...(backup ? listRepositoryItems(backup.settings.access, backup.repositoryId) : []),
-    ...[...state.rows('secret')].map(({ id, spec }) => makeItem('secret', spec.name, id)),
-  ];
+  const shared = listSharedItems(state, certificates);
   const uses = new Map(shared.map(({ key }): [string, ItemUse] => [key, { services: [] }]));
   for (const { name, issued, replaced = [] } of state.rows('certificate'))
     for (const one of issued && !served.has(name) ? [...replaced, issued] : replaced) {

@@ -1,9 +1,10 @@
 /** Compares what a node has received with what the swarm still uses. */
 
+import { readRoutes, toRoutedServices } from '../../model/https/http-routes.js';
 import { compareText } from '../../base/collections.js';
 import type { Manager } from '../../control/index.js';
 import type { ReadonlyState } from '../../control/store/index.js';
-import { EXPOSURE_KINDS, type ExposedItem, type Exposure } from '../../model/exposure.js';
+import { EXPOSURE_KINDS, type ExposedItem, type Exposure, toDroppedKey } from '../../model/exposure.js';
 import type { FileTarget } from '../../model/service-model.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import { type Labels, NODE_LEFT_MESSAGE } from '../../model/swarm-model.js';
@@ -61,6 +62,18 @@ function withSecret(state: ReadonlyState, item: HeldItem): HeldItem {
   return { ...item, labels: secret.spec.labels, files: Object.fromEntries(files) };
 }
 
+/** Adds the services whose labels name the secrets of a custom certificate or a password file. */
+function withSites(state: ReadonlyState, item: HeldItem): HeldItem {
+  const { kind, name } = item;
+  if ((kind !== 'custom_tls' && kind !== 'accounts') || item.state !== 'current') return item;
+  const routes = toRoutedServices(state.rows('service'))
+    .flatMap(readRoutes)
+    .filter(({ host, auth, certificate }) =>
+      kind === 'accounts' ? auth === name : host === name && typeof certificate !== 'string',
+    );
+  return { ...item, services: [...new Set(routes.map(({ serviceName }) => serviceName))] };
+}
+
 /**
  * @param ref An id, its prefix, or a hostname, which a removed node may share with its successor.
  * @throws SwarmError `SWARM_NOT_FOUND`.
@@ -76,7 +89,7 @@ export function reportExposure(manager: Manager, ref: string): ExposureReport[] 
         hostname: name,
         hasLeft: kind === 'departure',
       }))
-      .filter(({ id }) => state.row('removed', id)),
+      .filter(({ id }) => state.row('removed', id) ?? state.row('exposure', toDroppedKey(id))),
     ...manager.nodes().map(({ id, description: { hostname }, stateMessage }) => ({
       id,
       hostname,
@@ -96,7 +109,7 @@ export function reportExposure(manager: Manager, ref: string): ExposureReport[] 
     return {
       ...node,
       isComplete,
-      items: listHeld(own, uses).map((item) => withSecret(state, item)),
+      items: listHeld(own, uses).map((item) => withSites(state, withSecret(state, item))),
     };
   });
 }

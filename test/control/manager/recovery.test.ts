@@ -1,3 +1,4 @@
+import { reportExposure } from '../../../src/features/exposure/report.js';
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import {
@@ -416,3 +417,24 @@ t.test(
     });
   },
 );
+
+t.test('a restore names the nodes that it drops, and keeps what they have received', async (t) => {
+  await World.run({ featureLevel: SUPPORTED_LEVEL }, async ({ first: host }) => {
+    const record = (id: string) =>
+      host.manager.group.propose({
+        kind: 'exposure_record',
+        add: [{ kind: 'secret', key: 'k', name: 'later', nodes: [id] }],
+        drop: [],
+      });
+    const monday = saveSnapshotFile(host.manager);
+    const { nodeId } = (await host.world.worker()).identity;
+    await record(nodeId);
+    const friday = saveSnapshotFile(host.manager);
+    t.match(restoredBy(host, monday).notes, [/not in the snapshot, and must join again: \S+$/]);
+    for (const snapshot of [monday, friday]) {
+      await install(host, restoredBy(host, snapshot).file);
+      await record(host.id);
+      t.strictSame(reportExposure(host.manager, nodeId).map(({ items }) => items[0]?.name), ['later']);
+    }
+  });
+});

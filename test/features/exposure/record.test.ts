@@ -118,3 +118,20 @@ t.test("a new CA key leaves a former manager's other steps", async (t) => {
   t.match(text, /CA key has been replaced.*https rotate.*replace all secrets/s);
   t.notMatch(text, /no longer uses|ca --rotate/);
 });
+
+t.test('a demoted manager has had every secret until then', async (t) => {
+  await World.run({ managers: 2, featureLevel: SUPPORTED_LEVEL }, async (world) => {
+    await world.settled();
+    const { manager } = world.leader;
+    const { id } = world.hosts.find((host) => !host.isLeader)!;
+    await manager.createSecret({ name: 'before', labels: {} }, 'eA==');
+    const { version, spec } = manager.node(id)!;
+    await manager.updateNode(id, version, { ...spec, role: 'worker' });
+    await until('it has left Raft', MANAGER_WAIT, () => !manager.node(id)?.manager);
+    await manager.createSecret({ name: 'after', labels: {} }, 'eA==');
+    t.strictSame(
+      reportExposure(manager, id)[0]?.items.map(({ kind, name }) => name || kind),
+      ['manager', 'before'],
+    );
+  });
+});
