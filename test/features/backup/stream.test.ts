@@ -58,6 +58,16 @@ t.test(
   },
 );
 
+t.test('a stream that fails immediately lets restic take its lock first', options(), async (t) => {
+  const { stream, repository, wrapRestic, locks, source } = createBed(t);
+  // The job is interruptible from its start, as restic is while it writes the lock.
+  const slow = `exec env --default-signal=INT sh -c 'sleep 1.5; : >${source}/started; exec ${RESTIC} "$@"' - "$@"`;
+  wrapRestic(`case "$*" in *--stdin*) ${slow};; esac; exec ${RESTIC} "$@"`);
+  await t.rejects(stream(() => Promise.reject(new Error('no rows'))), { message: 'no rows' });
+  t.strictSame(readdirSync(source), ['file', 'started']);
+  t.strictSame([await repository.list(), locks()], [[], []]);
+});
+
 t.test('restic ends the producer when it exits, and gives the cause', options(), async (t) => {
   const { stream, repository, wrapRestic } = createBed(t);
   const wrap = (script: string) =>

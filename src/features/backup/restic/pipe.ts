@@ -12,6 +12,9 @@ const DRAIN_MS_MAX = 60_000;
 const OPEN_POLL_MS = 20;
 /** The wrapper repeats its signal every second. */
 const CANCEL_MS = 3_000;
+/** Exceeds a pipe's buffer of 16 pages, also with 64 KiB pages. */
+const PADDING_BYTES = 2 << 20;
+const FIRST_READ_MS_MAX = 10_000;
 
 /** Resolves once it has written everything. Each write resolves when the reader has room for more. */
 export type Producer = (
@@ -53,6 +56,17 @@ async function awaitReader(path: string, ended: AbortSignal): Promise<Socket> {
 }
 
 /**
+ * Pads a failed input until restic reads it. restic leaves its lock behind if it is interrupted while creating it, and
+ * reads only after that.
+ */
+function awaitReading(writer: Socket): Promise<unknown> {
+  return Promise.race([
+    new Promise((resolve) => writer.write(Buffer.alloc(PADDING_BYTES), resolve)),
+    delay(FIRST_READ_MS_MAX, undefined, { ref: false }),
+  ]);
+}
+
+/**
  * Feeds a FIFO that `work` reads.
  *
  * @param onFailure Called if the producer fails by itself. It should cancel `work`, which gets a moment to end before it
@@ -75,14 +89,20 @@ export async function writeFifo(
       if (await new Promise((resolve) => writer.write(chunk, resolve))) ended.abort();
       signal.throwIfAborted();
     };
-    await produce(write, signal);
+    try {
+      await produce(write, signal);
+    } catch (error) {
+      if (signal.aborted) throw error;
+      await awaitReading(writer);
+      onFailure(error);
+      setTimeout(() => ended.abort(), CANCEL_MS).unref();
+      return false;
+    }
     writer.destroy();
     return true;
   };
   const feeding = feed().catch((error) => {
-    if (signal.aborted) return false;
-    onFailure(error);
-    setTimeout(() => ended.abort(), CANCEL_MS).unref();
+    if (!signal.aborted) onFailure(error);
     return false;
   });
   try {
