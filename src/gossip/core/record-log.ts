@@ -83,7 +83,7 @@ export class RecordLog {
     return count;
   }
 
-  /** Returns the digest that a seal has after this delta, which must fit, or else now. The log stays unchanged. */
+  /** Returns the log's digest, as if `delta` were applied. The delta must replace the log or continue it without a gap. */
   digest(hash: Hash, delta?: Delta): Uint8Array {
     const isWhole = delta?.from === 0;
     const entries = new Map<string, Omit<Entry, 'deletedMs'>>(isWhole ? [] : this.#entries);

@@ -92,6 +92,7 @@ t.test('each state of a route gives its problem, or none', async (t) => {
     );
   }
   t.equal(describe(withNodes({}, {}), 3_000), '', 'a new gateway gets time to start');
+  t.match(describe(withNodes({}, serves('no_route'), serves('no_route')), 0), /^failure gateway_m/);
 });
 
 t.test("address ls lists a route's source address", async (t) => {

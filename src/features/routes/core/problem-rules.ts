@@ -109,7 +109,8 @@ function findRouteProblems(
       evidence: evidenceOf(health),
       nodes: [...blamed(health).map(({ node }) => node), ...rejecting],
       causes: gateways.flatMap(listCauses),
-      durationMsMin: gateways.length === 0 ? 0 : SETTLE_MS,
+      // A host's own routing needs no time to settle. Waiting would show no problem after the last gateway has failed.
+      durationMsMin: gateways.every(({ state }) => state === 'no_route') ? 0 : SETTLE_MS,
     };
   });
 }
