@@ -1,8 +1,9 @@
 // @covers src/tools/lab src/tools/bench src/tools/faults examples
 /**
- * Runs the README's root commands in order, and compares their piped output with the page. The commands for real hosts
+ * Runs the README's root commands in order, and compares their output with the page. The commands for real hosts
  * are covered by first-stack.release.ts and tutorial.test.ts.
  */
+import { stripVTControlCharacters } from 'node:util';
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t, { type Test } from 'tap';
@@ -54,18 +55,20 @@ async function runSteps(t: Test, steps: readonly Step[], env: Record<string, str
   symlinkSync(lab, join(checkout, '.shoal/lab'));
   writeFileSync(join(checkout, 'env'), '');
   for (const { command, shown } of steps) {
-    const script = `cd ${checkout}; . ./env; exec 2>&1\n${command}\ncode=$?; export -p >env; exit $code`;
+    // The benchmark prints its summary only to a terminal.
+    const line = command.startsWith('shoal bench') ? `script -qec '${command}' /dev/null` : command;
+    const script = `cd ${checkout}; . ./env; exec 2>&1\n${line}\ncode=$?; export -p >env; exit $code`;
     const { code, stdout } = await run(['sh', '-c', script], { env, timeoutMs: 600_000 });
     t.comment(`${command}\n${stdout}`);
     if (!t.equal(code, shown[0]?.startsWith('FAILED') ? 1 : 0, command)) return;
-    const lines = stdout.split('\n').map(normalize);
+    const lines = stripVTControlCharacters(stdout).split(/\r?\n/).map((one) => normalize(one.slice(one.lastIndexOf('\r') + 1)));
     const missing = shown.filter((one) => !lines.some((line) => line.startsWith(normalize(one))));
     t.strictSame(missing, [], 'prints what the README shows');
-    t.ok(lines.length <= OUTPUT_LINES_MAX, `prints ${lines.length} lines to a pipe`);
+    t.ok(lines.length <= OUTPUT_LINES_MAX, `prints ${lines.length} lines`);
   }
 }
 
-t.test('the lab, the overlay and the benchmark', { skip: skipUnless('lab', 'curl') }, (t) =>
+t.test('the lab, the overlay and the benchmark', { skip: skipUnless('lab', 'curl', 'script') }, (t) =>
   runSteps(
     t,
     ['Try it on one machine', 'Create and attach an overlay network', 'Benchmark the mesh'].flatMap(

@@ -184,3 +184,24 @@ t.test('an underlay that reaches --bandwidth is not the limit', async (t) => {
   t.equal(likelyLimit(evidence, 20e6), 'bandwidth');
   t.equal(likelyLimit(evidence, 100e6), 'underlay');
 });
+
+t.test('the summary has one screen and one unit, and hides no failure', async (t) => {
+  const baseline = { values: { tcp1: 1.25e9 }, latencies: {} };
+  const rows = [
+    ...Array.from({ length: 50 }, (_, n) => rowOf(`n${n}`, { tcp1: 999.7e6 }, { baseline })),
+    rowOf('far', { tcp1: 9e7 }, { ...given({ sender: RELAYED }), baseline, limit: 'detour' }),
+    rowOf('cut', {}, { problem: 'no reply' }),
+  ];
+  const brief = (some: ResultRow[]) => new Report(resultOf(some), []).brief();
+  const lines = brief(rows).split('\n');
+  t.strictSame(lines.slice(0, 3), [
+    'Overlay TCP:  1,000 Mbit/s, 80 % of the underlay (median of 51 of 52 directions)',
+    'Worst pair:   a → far, 90 Mbit/s over relay via hub; replies over vxlan',
+    'Likely limit: relayed path',
+  ]);
+  t.ok(lines.length < 24);
+  t.match(brief(rows), 'Not measured: a → cut: no reply');
+  t.notMatch(brief(rows), /Gbit|1000/);
+  t.notMatch(brief([...rows, rowOf('nat', { tcp1: 1 })]), 'of the underlay');
+  t.match(brief(rows.slice(-1)), /^No throughput was measured/);
+});

@@ -46,6 +46,12 @@ function describeTransport({ path, host }: PairEnd): string | undefined {
     .join(', ');
 }
 
+/** Names the pair's transport, and that of its replies if it differs. */
+export function describePath(row: ResultRow): string | undefined {
+  const { transport, return: back } = pairFacts(row);
+  return transport && back && back !== transport ? `${transport}; replies over ${back}` : transport;
+}
+
 function pairFacts({ conditions }: ResultRow): Labelled {
   if (conditions === undefined) return {};
   const { sender, receiver, isNetworkEncrypted } = conditions;

@@ -30,8 +30,9 @@ export function scaleOf(unit: Unit, typical: number): { label: string; factor: n
   return typical >= 1e9 ? { label: 'Gbit/s', factor: 1e9 } : { label: 'Mbit/s', factor: 1e6 };
 }
 
-export function formatQuantity(value: number | undefined, unit: Unit): string {
+/** @param scale Lets several values share a unit. */
+export function formatQuantity(value: number | undefined, unit: Unit, scale?: ReturnType<typeof scaleOf>): string {
   if (value === undefined) return '–';
-  const { label, factor } = scaleOf(unit, value);
+  const { label, factor } = scale ?? scaleOf(unit, value);
   return `${formatNumber(value / factor)}${unit === '/s' ? '' : ' '}${label}`;
 }

@@ -1,3 +1,4 @@
+import { concludeMesh } from './conclusion.js';
 import { groupBy } from '../../../base/collections.js';
 import { printable } from '../../../base/printable.js';
 import { medianOf } from '../../../base/quantile.js';
@@ -29,6 +30,11 @@ import {
 } from './result.js';
 
 type ScaledMetric = Metric & ReturnType<typeof scaleOf>;
+
+type Format = (metric: ScaledMetric, value: number | undefined) => string;
+
+const inOwnUnit: Format = ({ unit }, value) => formatQuantity(value, unit);
+const inSharedUnit: Format = (metric, value) => formatQuantity(value, metric.unit, metric);
 
 /** Columns beside the metrics, by their header. */
 type Columns = Readonly<Record<string, (figures: Figures) => string | undefined>>;
@@ -94,6 +100,25 @@ export class Report {
       .trimEnd();
   }
 
+  /** One screen for `bench mesh`, however many pairs it has. */
+  brief(): string {
+    const conclusion = concludeMesh(this.#result.rows, (name, value) => {
+      const metric = this.#metrics.find((one) => one.name === name);
+      return metric ? inSharedUnit(metric, value) : '–';
+    });
+    const paragraph = (lines: readonly string[]) => lines.map(printable).join('\n');
+    return [
+      ...this.headlines().map(formatBlock),
+      paragraph(conclusion),
+      formatBlock(this.#summary(inSharedUnit)),
+      paragraph([
+        ...this.notices().map(({ text }) => text),
+        this.#conditions(),
+        'Add --details for each pair and node.',
+      ]),
+    ].join('\n\n');
+  }
+
   page(): Page {
     const { bench, startedAt, version, rows } = this.#result;
     const conditions = conditionTables(rows);
@@ -155,7 +180,7 @@ export class Report {
     return `Took ${Math.round(tookMs / 1000)} s: ${describeSettings(settings)}${names && `, ${names} driver`}.${earlier}`;
   }
 
-  #summary(): Table {
+  #summary(format = inOwnUnit): Table {
     const others = this.#allPaths.slice(1);
     const comparisons = others.flatMap(({ name }) => [name, `against ${name}`]);
     return {
@@ -166,8 +191,8 @@ export class Report {
         own.sort((a, b) => (betterOf(metric) === 'higher' ? a - b : b - a));
         return [
           metric.title,
-          ...[own[0], medianOf(own), own.at(-1)].map((value) => formatQuantity(value, metric.unit)),
-          ...others.flatMap((path) => this.#comparison(metric, path)),
+          ...[own[0], medianOf(own), own.at(-1)].map((value) => format(metric, value)),
+          ...others.flatMap((path) => this.#comparison(metric, path, format)),
         ];
       }),
     };
@@ -177,8 +202,8 @@ export class Report {
    * Returns the median of another path, and its ratio to the measured one. Both count only rows that have both figures, so
    * that unlike nodes are never compared.
    */
-  #comparison(metric: Metric, path: Path): Cell[] {
-    const { name, unit } = metric;
+  #comparison(metric: ScaledMetric, path: Path, format: Format): Cell[] {
+    const { name } = metric;
     const measured = this.#result.rows.filter(({ values }) => values[name] !== undefined);
     const pairs = measured.filter((row) => path.of(row)?.values[name] !== undefined);
     const medianOn = (rows: readonly ResultRow[]) =>
@@ -186,11 +211,11 @@ export class Report {
     const own = medianOf(pairs.map(({ values }) => values[name]));
     const other = medianOn(pairs);
     if (own === undefined || other === undefined)
-      return [formatQuantity(medianOn(this.#result.rows), unit), '–'];
+      return [format(metric, medianOn(this.#result.rows)), '–'];
     const ratio = ratioCell(own, other, betterOf(metric));
     const part =
       pairs.length < measured.length ? ` in ${pairs.length} of ${measured.length} rows` : '';
-    return [formatQuantity(other, unit), { ...ratio, text: ratio.text + part }];
+    return [format(metric, other), { ...ratio, text: ratio.text + part }];
   }
 
   /** The detail metrics have their own table, so that the first one keeps its columns and fits a terminal. */

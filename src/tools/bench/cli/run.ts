@@ -42,10 +42,11 @@ export async function runSwarmBench(bench: BenchName, flags: BenchFlags): Promis
   const report = new Report(result, verdicts, earlier);
   const units = Object.fromEntries(BENCHES[bench].metrics.map(({ name, unit }) => [name, unit]));
   const json = printableJson({ ...result, units, verdicts });
+  const isBrief = bench === 'mesh' && process.stdout.isTTY && !flags.details;
   if (jsonPath === '-')
     for (const { text } of [...report.headlines(), ...report.notices()])
       console.error(printable(text));
-  else printBeside([flags.html], report.text());
+  else printBeside([flags.html], isBrief ? report.brief() : report.text());
   if (typeof jsonPath === 'string') writeTextOutput(jsonPath, `${json}\n`);
   if (flags.html !== undefined) writeTextOutput(flags.html, pageHtml(report.page()));
   if (failure !== undefined) return exitCodeOf(failure);

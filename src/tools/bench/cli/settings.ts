@@ -9,7 +9,7 @@ const BITS_PER_SECOND_MIN = 100_000;
 
 export interface BenchFlags
   extends SocketFlags<
-    'failover' | 'yes',
+    'details' | 'failover' | 'yes',
     'nodes' | 'network' | 'bandwidth' | 'parallel' | 'port' | 'publish' | 'html' | 'compare'
   > {
   readonly seconds: string;

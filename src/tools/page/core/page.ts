@@ -181,7 +181,7 @@ export const textOf = (cell: Cell): string => (typeof cell === 'string' ? cell :
 
 /** Three significant digits, and all digits before the point: `0.0421`, `9.4`, `12,345`. */
 export function formatNumber(value: number): string {
-  if (Math.abs(value) < 1000) return String(Number(value.toPrecision(3)));
+  if (Math.abs(value) < 999.5) return String(Number(value.toPrecision(3)));
   return Math.round(value).toLocaleString('en-US');
 }
 
