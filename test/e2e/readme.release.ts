@@ -3,9 +3,10 @@
  * Runs the README's root commands in order, and compares their output with the page. The commands for real hosts
  * are covered by first-stack.release.ts and tutorial.test.ts.
  */
-import { stripVTControlCharacters } from 'node:util';
+
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { stripVTControlCharacters } from 'node:util';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { selectApps } from '../apps/catalog.js';
@@ -61,20 +62,27 @@ async function runSteps(t: Test, steps: readonly Step[], env: Record<string, str
     const { code, stdout } = await run(['sh', '-c', script], { env, timeoutMs: 600_000 });
     t.comment(`${command}\n${stdout}`);
     if (!t.equal(code, shown[0]?.startsWith('FAILED') ? 1 : 0, command)) return;
-    const lines = stripVTControlCharacters(stdout).split(/\r?\n/).map((one) => normalize(one.slice(one.lastIndexOf('\r') + 1)));
+    const lines = stripVTControlCharacters(stdout)
+      .split(/\r?\n/)
+      .map((one) => normalize(one.slice(one.lastIndexOf('\r') + 1)));
     const missing = shown.filter((one) => !lines.some((line) => line.startsWith(normalize(one))));
     t.strictSame(missing, [], 'prints what the README shows');
     t.ok(lines.length <= OUTPUT_LINES_MAX, `prints ${lines.length} lines`);
   }
 }
 
-t.test('the lab, the overlay and the benchmark', { skip: skipUnless('lab', 'curl', 'script') }, (t) =>
-  runSteps(
-    t,
-    ['Try it on one machine', 'Create and attach an overlay network', 'Benchmark the mesh'].flatMap(
-      readSteps,
+t.test(
+  'the lab, the overlay and the benchmark',
+  { skip: skipUnless('lab', 'curl', 'script') },
+  (t) =>
+    runSteps(
+      t,
+      [
+        'Try it on one machine',
+        'Create and attach an overlay network',
+        'Benchmark the mesh',
+      ].flatMap(readSteps),
     ),
-  ),
 );
 
 const apps = selectApps(['redis-sentinel']);

@@ -6,10 +6,10 @@
  * Monday's snapshot on a new host, and then Friday's. Each item then needs evidence of its own.
  */
 
-import { EXPOSURE_LEVEL, toDroppedKey } from '../../model/exposure.js';
 import { isDeepStrictEqual } from 'node:util';
 import { listSome } from '../../base/list-some.js';
 import { ENCRYPTION_LEVEL } from '../../model/encryption.js';
+import { EXPOSURE_LEVEL, toDroppedKey } from '../../model/exposure.js';
 import type { HistoryItem } from '../../model/history.js';
 import { TRUST_LEVEL } from '../../model/trust.js';
 import { isUntrusted } from '../../model/untrusted.js';
@@ -172,10 +172,18 @@ const keepExposure: Step = (draft, { state, nodeId, atMs }) => {
     const { nodes = [] } = draft.state.row('exposure', row.key) ?? {};
     draft.put('exposure', row.key, { ...row, nodes: [...new Set([...nodes, ...row.nodes])] });
   }
-  const dropped = [...state.rows('node')].filter(({ id }) => id !== nodeId && !draft.state.row('node', id));
+  const dropped = [...state.rows('node')].filter(
+    ({ id }) => id !== nodeId && !draft.state.row('node', id),
+  );
   for (const { id, description } of clusterLevel(state) >= EXPOSURE_LEVEL ? dropped : []) {
     const key = toDroppedKey(id);
-    draft.put('exposure', key, { kind: 'removal', key, name: description.hostname, nodes: [id], atMs });
+    draft.put('exposure', key, {
+      kind: 'removal',
+      key,
+      name: description.hostname,
+      nodes: [id],
+      atMs,
+    });
   }
   return noteOn(
     'these nodes are not in the snapshot, and must join again',

@@ -163,7 +163,13 @@ export function prepareRestore(
   const { era, index, term } = head;
   const isAhead = group.member.era === era && state.version >= head.version;
   if (group.member.era === era && !isAhead) return unchanged;
-  const current = { nodeId: group.nodeId, state, history: manager.wholeHistory(), isAhead, atMs: group.nowMs() };
+  const current = {
+    nodeId: group.nodeId,
+    state,
+    history: manager.wholeHistory(),
+    isAhead,
+    atMs: group.nowMs(),
+  };
   const edited = editSnapshot(data, (draft) => {
     if (isAhead) keepAttachments(draft, state);
     return keepRevocations(draft, current);

@@ -76,7 +76,9 @@ function listSteps(item: HeldItem): string[] {
     case 'custom_tls':
       return [
         'shoal secret create SECRET FILE   # a new certificate with a new key',
-        ...services.map((one) => updateService('--label-add', 'shoal.http.certificate=SECRET', one)),
+        ...services.map((one) =>
+          updateService('--label-add', 'shoal.http.certificate=SECRET', one),
+        ),
         '# revoke the old certificate at its issuer, and remove its secrets',
       ];
     case 'accounts':

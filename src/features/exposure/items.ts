@@ -114,10 +114,15 @@ function listSharedItems(state: ReadonlyState, certificates: readonly AssignedCe
 }
 
 /** Returns the credentials in a manager's copy of the store. */
-export function listStoreItems(state: ReadonlyState, certificates: readonly AssignedCertificate[]): ExposedItem[] {
+export function listStoreItems(
+  state: ReadonlyState,
+  certificates: readonly AssignedCertificate[],
+): ExposedItem[] {
   return [
     ...listSharedItems(state, certificates),
-    ...[...state.rows('service')].flatMap(({ spec, registryAuth }) => listLoginItems(spec.task, registryAuth)),
+    ...[...state.rows('service')].flatMap(({ spec, registryAuth }) =>
+      listLoginItems(spec.task, registryAuth),
+    ),
   ];
 }
 

@@ -141,7 +141,10 @@ export class ExposureRecorder implements ManagerHooks {
   #noteNode(before: NodeObject | undefined, after: NodeObject | undefined): void {
     // Listing each credential keeps a CA rotation alone from clearing a former manager's record.
     if (before?.manager && !after?.manager)
-      this.#add(before.id, listStoreItems(this.#state, this.#keys.listProxyCertificates(this.#state)));
+      this.#add(
+        before.id,
+        listStoreItems(this.#state, this.#keys.listProxyCertificates(this.#state)),
+      );
     if (before && !after) {
       const kind = before.stateMessage === NODE_LEFT_MESSAGE ? 'departure' : 'removal';
       this.#add(before.id, [makeItem(kind, before.description.hostname, before.id)]);

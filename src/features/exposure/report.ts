@@ -1,10 +1,15 @@
 /** Compares what a node has received with what the swarm still uses. */
 
-import { readRoutes, toRoutedServices } from '../../model/https/http-routes.js';
 import { compareText } from '../../base/collections.js';
 import type { Manager } from '../../control/index.js';
 import type { ReadonlyState } from '../../control/store/index.js';
-import { EXPOSURE_KINDS, type ExposedItem, type Exposure, toDroppedKey } from '../../model/exposure.js';
+import {
+  EXPOSURE_KINDS,
+  type ExposedItem,
+  type Exposure,
+  toDroppedKey,
+} from '../../model/exposure.js';
+import { readRoutes, toRoutedServices } from '../../model/https/http-routes.js';
 import type { FileTarget } from '../../model/service-model.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import { type Labels, NODE_LEFT_MESSAGE } from '../../model/swarm-model.js';

@@ -72,5 +72,8 @@ t.test('a retracted forgery stays reported, but an outdated endpoint does not', 
   claims.reject('endpoint_grant', 'thief', () => isCurrent);
   t.equal(claims.problems().length, 2);
   isCurrent = false;
-  t.strictSame(claims.problems().map(({ text }) => text.split(' ').at(-1)), ['thief']);
+  t.strictSame(
+    claims.problems().map(({ text }) => text.split(' ').at(-1)),
+    ['thief'],
+  );
 });

@@ -1,4 +1,3 @@
-import { reportExposure } from '../../../src/features/exposure/report.js';
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import {
@@ -17,6 +16,7 @@ import {
   storedEra,
 } from '../../../src/control/index.js';
 import { clusterOf, inspectSnapshot, secretsOf } from '../../../src/control/store/index.js';
+import { reportExposure } from '../../../src/features/exposure/report.js';
 import { ACCESS_LEVEL, ADMIN_RIGHTS } from '../../../src/model/access.js';
 import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.js';
 import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
@@ -434,7 +434,10 @@ t.test('a restore names the nodes that it drops, and keeps what they have receiv
     for (const snapshot of [monday, friday]) {
       await install(host, restoredBy(host, snapshot).file);
       await record(host.id);
-      t.strictSame(reportExposure(host.manager, nodeId).map(({ items }) => items[0]?.name), ['later']);
+      t.strictSame(
+        reportExposure(host.manager, nodeId).map(({ items }) => items[0]?.name),
+        ['later'],
+      );
     }
   });
 });

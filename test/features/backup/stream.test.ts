@@ -63,7 +63,10 @@ t.test('a stream that fails immediately lets restic take its lock first', option
   // The job is interruptible from its start, as restic is while it writes the lock.
   const slow = `exec env --default-signal=INT sh -c 'sleep 1.5; : >${source}/started; exec ${RESTIC} "$@"' - "$@"`;
   wrapRestic(`case "$*" in *--stdin*) ${slow};; esac; exec ${RESTIC} "$@"`);
-  await t.rejects(stream(() => Promise.reject(new Error('no rows'))), { message: 'no rows' });
+  await t.rejects(
+    stream(() => Promise.reject(new Error('no rows'))),
+    { message: 'no rows' },
+  );
   t.strictSame(readdirSync(source), ['file', 'started']);
   t.strictSame([await repository.list(), locks()], [[], []]);
 });

@@ -1,6 +1,7 @@
 /** The leader decides what to record and what to drop (`features/exposure`). The store merges the lists of nodes. */
-import { toDroppedKey } from '../../../model/exposure.js';
+
 import { groupBy } from '../../../base/collections.js';
+import { toDroppedKey } from '../../../model/exposure.js';
 import { type CommandOf, change, type Decision } from './decision.js';
 import type { ReadonlyState } from './state.js';
 
@@ -9,7 +10,8 @@ export function recordExposure(
   { add, drop, atMs }: CommandOf<'exposure_record'>,
 ): Decision {
   const added = groupBy(add, ({ key }) => key);
-  const isKnown = (id: string) => state.row('node', id) ?? state.row('removed', id) ?? state.row('exposure', toDroppedKey(id));
+  const isKnown = (id: string) =>
+    state.row('node', id) ?? state.row('removed', id) ?? state.row('exposure', toDroppedKey(id));
   const puts = Array.from(added, ([key, group]) => {
     const all = [state.row('exposure', key), ...group].flatMap((one) => one?.nodes ?? []);
     const nodes = [...new Set(all)].filter(isKnown);

@@ -8,11 +8,7 @@ import {
 } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { TRUST_LEVEL } from '../../../model/trust.js';
-import {
-  hasUntrustedMark,
-  isPlacedOn,
-  UNTRUSTED_LEVEL,
-} from '../../../model/untrusted.js';
+import { hasUntrustedMark, isPlacedOn, UNTRUSTED_LEVEL } from '../../../model/untrusted.js';
 import type { NodeObservation } from './command.js';
 import { startKeyReplacement } from './decide-keys.js';
 import {

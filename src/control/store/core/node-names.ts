@@ -35,6 +35,7 @@ function mayTake(state: ReadonlyState, node: NodeObject, name: string): boolean 
   // A reinstalled host may return to the name that it inherited from a node removed before it joined.
   const isOwn = isAmong(node.formerHostname);
   return ![...state.rows('removed')].some(
-    ({ nodeId, hostname, atMs }) => isAmong(nodeId, hostname) && !(isOwn && atMs <= node.createdAtMs),
+    ({ nodeId, hostname, atMs }) =>
+      isAmong(nodeId, hostname) && !(isOwn && atMs <= node.createdAtMs),
   );
 }

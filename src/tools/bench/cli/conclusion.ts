@@ -12,7 +12,8 @@ export function concludeMesh(
   const measured = rows.filter(({ values }) => values['tcp1'] !== undefined);
   const [slowest] = measured.toSorted((a, b) => rateOf(a) - rateOf(b));
   if (slowest === undefined) return ['No throughput was measured.'];
-  const pairs = measured.length < rows.length ? `${measured.length} of ${rows.length}` : rows.length;
+  const pairs =
+    measured.length < rows.length ? `${measured.length} of ${rows.length}` : rows.length;
   const median = medianOf(measured.map(rateOf));
   const underlays = measured.map(({ baseline }) => baseline?.values['tcp1']);
   // Medians over different pairs cannot be compared.

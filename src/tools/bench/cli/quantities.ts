@@ -31,7 +31,11 @@ export function scaleOf(unit: Unit, typical: number): { label: string; factor: n
 }
 
 /** @param scale Lets several values share a unit. */
-export function formatQuantity(value: number | undefined, unit: Unit, scale?: ReturnType<typeof scaleOf>): string {
+export function formatQuantity(
+  value: number | undefined,
+  unit: Unit,
+  scale?: ReturnType<typeof scaleOf>,
+): string {
   if (value === undefined) return '–';
   const { label, factor } = scale ?? scaleOf(unit, value);
   return `${formatNumber(value / factor)}${unit === '/s' ? '' : ' '}${label}`;

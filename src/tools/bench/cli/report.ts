@@ -1,4 +1,3 @@
-import { concludeMesh } from './conclusion.js';
 import { groupBy } from '../../../base/collections.js';
 import { printable } from '../../../base/printable.js';
 import { medianOf } from '../../../base/quantile.js';
@@ -16,6 +15,7 @@ import {
 import { BENCHES, betterOf, type Metric } from '../core/metrics.js';
 import { type Distribution, QUANTILES } from '../wire/protocol.js';
 import { changedSettings, comparisonBlocks, ratioCell } from './compare.js';
+import { concludeMesh } from './conclusion.js';
 import type { ExpectationVerdict } from './expect.js';
 import { conditionTables, settlingPlots } from './explain.js';
 import { formatQuantity, scaleOf } from './quantities.js';
