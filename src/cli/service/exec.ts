@@ -52,7 +52,7 @@ async function exec(target: string, words: readonly string[], flags: ExecFlags):
     throw usage('standard input is not a terminal: omit -t');
   const client = createAgentClient(flags);
   try {
-    const task = await findRunningTask(client, target);
+    const task = await findRunningTask(client, target, { includesStarting: true });
     const id = await create(client, task, command, flags);
     const socket = await client.upgrade(`/exec/${id}/start`, { Tty: flags.tty === true });
     return await attend({ client, task, id, socket }, flags);

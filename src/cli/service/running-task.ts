@@ -5,16 +5,27 @@ import { SwarmApi } from '../client/swarm-api.js';
 import { CliError } from '../error.js';
 
 const LISTED_TASKS_MAX = 8;
+/** As `service ps` prints it. A shorter prefix could be mistaken for a slot or a node. */
+const SHORT_ID_CHARS = 12;
+
+interface TaskChoice {
+  /** Also accepts tasks whose program has started, but that are not ready yet. */
+  readonly includesStarting?: boolean;
+}
 
 export type ChosenTask = ReturnType<typeof describe>;
 
 /**
- * Lists the running tasks of the service that a target names, those on working nodes first.
+ * Lists the running tasks of the service that a target names, those on working nodes first, and among them the ready ones.
  *
- * @param target `SERVICE`, `SERVICE.SLOT` or `SERVICE.NODE`.
+ * @param target `SERVICE`, `SERVICE.SLOT`, `SERVICE.NODE` or `SERVICE.TASKID`.
  * @throws CliError CLI_REFUSED
  */
-export async function listRunningTasks(client: AgentClient, target: string) {
+export async function listRunningTasks(
+  client: AgentClient,
+  target: string,
+  { includesStarting = false }: TaskChoice = {},
+) {
   const api = new SwarmApi(client);
   // The name of a service has no dots, but that of a node may.
   const [ref = '', ...rest] = target.split('.');
@@ -24,10 +35,18 @@ export async function listRunningTasks(client: AgentClient, target: string) {
     api.nodeNames(),
   ]);
   const running = tasks
-    .filter(({ Status }) => Status.State === 'running')
+    .filter(
+      ({ Status }) =>
+        Status.State === 'running' ||
+        (includesStarting && Status.State === 'starting' && Boolean(Status.ContainerStatus?.PID)),
+    )
     .map((task) => describe(task, Spec.Name, hostnames.get(task.NodeID ?? '') ?? ''))
-    // A task with an error is on a node that is down.
-    .sort((a, b) => Number(a.hasError) - Number(b.hasError) || compareNames(a.name, b.name));
+    .sort(
+      (a, b) =>
+        Number(a.hasError) - Number(b.hasError) ||
+        Number(a.isStarting) - Number(b.isStarting) ||
+        compareNames(a.name, b.name),
+    );
   return { service: Spec.Name, which: rest.join('.'), running };
 }
 
@@ -36,11 +55,16 @@ export async function listRunningTasks(client: AgentClient, target: string) {
  *
  * @throws CliError CLI_NO_TASK, CLI_REFUSED
  */
-export async function findRunningTask(client: AgentClient, target: string): Promise<ChosenTask> {
-  const { service, which, running } = await listRunningTasks(client, target);
+export async function findRunningTask(
+  client: AgentClient,
+  target: string,
+  choice?: TaskChoice,
+): Promise<ChosenTask> {
+  const { service, which, running } = await listRunningTasks(client, target, choice);
   const found =
     running.find(({ name }) => which === '' || name === `${service}.${which}`) ??
-    running.find(({ hostname }) => hostname === which);
+    running.find(({ hostname }) => hostname === which) ??
+    running.find(({ id }) => which.length >= SHORT_ID_CHARS && id.startsWith(which));
   if (found !== undefined) return found;
   const names = running.slice(0, LISTED_TASKS_MAX).map(({ name }) => name);
   throw new CliError(
@@ -60,6 +84,8 @@ function describe({ ID, Slot, NodeID = '', Status }: TaskJson, service: string, 
     nodeId: NodeID,
     hostname,
     containerId: Status.ContainerStatus?.ContainerID ?? ID,
+    isStarting: Status.State === 'starting',
+    /** A running task with an error is on a node that is down. */
     hasError: Boolean(Status.Err),
   };
 }
