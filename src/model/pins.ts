@@ -34,6 +34,15 @@ export interface Pin {
   readonly claims?: readonly PinClaim[];
   /** These services had the replica's data mounted before level 9 or before an import, and may go on writing beside it. */
   readonly sharedWith?: readonly string[];
+  /** The overlay addresses of the replica's latest task, from feature level 11. */
+  readonly addresses?: readonly PinnedAddress[];
+}
+
+export interface PinnedAddress {
+  /** The network's name, which a recreated network has too. */
+  readonly network: string;
+  /** With the prefix length, as in `10.0.1.5/24`. */
+  readonly address: string;
 }
 
 /** Pins belong to a service's name, so that they outlive the service. */

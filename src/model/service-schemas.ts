@@ -215,6 +215,8 @@ export const serviceEntrySchema = z.object({
   awaitsNodes: z.literal(true).exactOptional(),
   /** During a trial of the previous version, exactly the tasks of this spec version are in reserve (ADR 65). */
   reserveVersion: z.int().min(0).exactOptional(),
+  /** Equal for the members of one cluster: see `deriveMemberKey`. */
+  memberKey: text.exactOptional(),
   /** Ports published in ingress mode. */
   ports: z.array(openPortSchema),
   /** Networks of the service, with its DNS aliases. */

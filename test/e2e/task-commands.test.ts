@@ -98,6 +98,29 @@ t.test('exec, port-forward and rebalance', { skip, timeout: 240_000 }, async (t)
     t.match(worker, { code: 125, stderr: /run the command on a manager \(node1\)/ });
   });
 
+  await t.test('exec enters starting tasks, which only their cluster can reach', async (t) => {
+    const flags = `-d --network mesh ${quick} --health-cmd false --health-start-period 1h -e TASK={{.Task.ID}}`;
+    const exec = (task: string, ...command: string[]) =>
+      run(shoal(`service exec ${task}`, ...command));
+    const create = async (n: number) => {
+      const placed = `--name member${n} --constraint node.hostname==node${n}`;
+      await must(shoal(`service create ${flags} ${placed} host`, process.execPath, '-e', SERVER));
+      return until(`member${n} has started`, EVENT_TIMEOUT_MS, async () => {
+        const { code, stdout } = await exec(`member${n}`, 'printenv', 'TASK');
+        return code === 0 && stdout.trim();
+      });
+    };
+    const [first, second] = await Promise.all([create(1), create(2)]);
+    const ask = (from: string, to: string) =>
+      exec(from, 'bash', '-c', `cat </dev/tcp/${to}/${REPORT}`);
+    for (const [name, id] of Object.entries({ member1: first, member2: second }))
+      await until(`${name} replies`, EVENT_TIMEOUT_MS, async () =>
+        (await ask(`member1.${first.slice(0, 12)}`, name)).stdout.includes(id),
+      );
+    t.match(await ask('db', 'member2'), { code: 1, stderr: /Connection refused/ });
+    await must(shoal('service rm member1 member2'));
+  });
+
   await t.test('exec passes signals, and follows the size of its terminal', async (t) => {
     const trapping = start(
       t,

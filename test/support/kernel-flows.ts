@@ -163,12 +163,15 @@ export class FlowRig {
   }
 
   setTasks(
-    tasks: ReadonlyMap<number, TaskHealth | { readonly state: 'reserve' }>,
+    tasks: ReadonlyMap<
+      number,
+      TaskHealth | { readonly state: 'reserve' | 'starting' | 'ready'; readonly key?: string }
+    >,
     balance = {},
   ): void {
     const backends = Array.from(tasks, ([n, health]) => ({
-      ...health,
       key: String(n),
+      ...health,
       weight: n,
       isLocal: n === 2,
       mac: macNumber(n),
@@ -184,6 +187,19 @@ export class FlowRig {
         balance: { ...DEFAULT_BALANCE, ...balance },
         backends,
       },
+    ];
+    this.agent.vips.apply({ vipsSet, vipsRemoved: [], backendsChanged: [] }, this.nowMs);
+  }
+
+  /** Makes `CLIENT` the task of a second service. */
+  setClientService(memberKey: string): void {
+    const task = { key: 'client', state: 'ready', weight: 1, isLocal: true } as const;
+    const backends = [
+      { ...task, mac: macNumber(CLIENT), words4: wordsOf(CLIENT), words6: undefined },
+    ];
+    const balance = { ...DEFAULT_BALANCE, memberKey };
+    const vipsSet = [
+      { vni: VNI, serviceId: 'client', addresses: [wordsOf(VIP + 1)], balance, backends },
     ];
     this.agent.vips.apply({ vipsSet, vipsRemoved: [], backendsChanged: [] }, this.nowMs);
   }

@@ -111,14 +111,15 @@ export function overlayServiceOf(
     vipsOn(service, networkId).map((address) => ({ networkId, address })),
   );
   if (vips.length === 0) return undefined;
-  return { id: service.id, vips, balance: balanceOfLabels(service.labels) };
+  const { id, labels, memberKey } = service;
+  return { id, vips, balance: { ...balanceOfLabels(labels), ...(memberKey && { memberKey }) } };
 }
 
 /** `undefined` if the service is not on the network. */
 export function namedServiceOf(service: ServiceEntry, networkId: string): NamedService | undefined {
   const network = service.networks.find(({ target }) => target === networkId);
   if (network === undefined) return undefined;
-  const { id, name, labels } = service;
+  const { id, name, labels, memberKey } = service;
   const ports = service.ports.map(({ name, protocol, targetPort: port }) => ({
     name,
     protocol,
@@ -129,7 +130,17 @@ export function namedServiceOf(service: ServiceEntry, networkId: string): NamedS
   const stack = labels[NAMESPACE_LABEL];
   const isProbed = 'shoal.check' in labels || 'shoal.http.host' in labels;
   const vips = vipsOn(service, networkId);
-  return { id, name, stack, aliases, vips, ports, ceiling, ...(isProbed && { isProbed }) };
+  return {
+    id,
+    name,
+    stack,
+    aliases,
+    vips,
+    ports,
+    ceiling,
+    ...(isProbed && { isProbed }),
+    ...(memberKey && { memberKey }),
+  };
 }
 
 export function vipsOn(service: ServiceEntry, networkId: string): readonly string[] {

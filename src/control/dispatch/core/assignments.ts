@@ -13,6 +13,7 @@
  */
 import { setOrDelete } from '../../../base/collections.js';
 import { parseHostPort } from '../../../base/host-port.js';
+import { deriveMemberKey } from '../../../model/cluster-members.js';
 import { listNamedDevices, readDevices } from '../../../model/devices.js';
 import type { GrantList } from '../../../model/endpoint-grants.js';
 import { DATA_PROCESS_LEVEL, levelOf } from '../../../model/feature-level.js';
@@ -124,6 +125,7 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
   if (known !== undefined) return known;
   const { id, version, spec, endpoint } = service;
   const labels = withBindOfFloating(withTaskPorts(service));
+  const memberKey = deriveMemberKey(spec);
   const entry: ServiceEntry = {
     id,
     version,
@@ -134,6 +136,7 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
       : labels,
     ...(service.updateStatus?.awaitedNodes && !isRollingBack(service) && { awaitsNodes: true }),
     ...(service.updateStatus?.hold === 'trial' && { reserveVersion: service.specVersion }),
+    ...(memberKey && { memberKey }),
     endpointMode: endpoint.spec.mode,
     virtualIps: endpoint.virtualIps,
     ports: endpoint.ports.filter(({ publishMode }) => publishMode === 'ingress'),

@@ -30,8 +30,9 @@ interface Candidate {
  * Addresses allocated by one decision, all distinct and free. `changes()` must be part of the
  * decision.
  *
- * Retained VIPs and those that a running deployment has reserved are only preferences: they are
- * allocated when nothing else is free, so they never exhaust a subnet (ADR 89).
+ * Retained VIPs, those that a running deployment has reserved, and the addresses of stopped pinned
+ * replicas are only preferences: they are allocated when nothing else is free, so they never
+ * exhaust a subnet (ADR 89).
  */
 export class AddressPlan {
   readonly #state: ReadonlyState;
@@ -48,16 +49,22 @@ export class AddressPlan {
    * Allocates one address per family of the network, IPv4 first, as `10.0.1.5/24`.
    *
    * @param requested At most one address per family; the others are chosen.
+   * @param former Addresses with prefix lengths, which are chosen if they are still available.
    * @throws SwarmError `SWARM_INVALID`, `SWARM_EXHAUSTED`.
    */
-  endpoint(network: NetworkObject, requested: readonly string[] = []): readonly string[] {
+  endpoint(
+    network: NetworkObject,
+    requested: readonly string[] = [],
+    former: readonly string[] = [],
+  ): readonly string[] {
     const chosen = requested.map((text) => this.#validate(network, text));
     const families = new Set(network.subnets.map((subnet) => parsedSubnet(subnet).cidr.family));
     for (const family of families) {
       const ofFamily = chosen.filter(({ subnet }) => parsedSubnet(subnet).cidr.family === family);
       if (ofFamily.length > 1)
         throw invalid(`several IPv${family} addresses were asked for: name one`);
-      if (ofFamily.length === 0) chosen.push(this.#findFree(network, family));
+      if (ofFamily.length === 0)
+        chosen.push(this.#findFormer(network, family, former) ?? this.#findFree(network, family));
     }
     return chosen
       .sort((a, b) => Number(a.address.includes(':')) - Number(b.address.includes(':')))
@@ -159,6 +166,23 @@ export class AddressPlan {
     return entry && this.#validate(network, entry.address);
   }
 
+  /** The network may have been recreated with other subnets, ranges or reserved addresses. */
+  #findFormer(
+    network: NetworkObject,
+    family: 4 | 6,
+    former: readonly string[],
+  ): Candidate | undefined {
+    const found = findAllocatable(network, family, former.map(withoutPrefix));
+    if (found === undefined) return undefined;
+    const { subnet, address } = found;
+    const isTaken =
+      this.#state.addressesOn(network.id).has(address) ||
+      this.#allocated.get(network.id).has(address) ||
+      parsedSubnet(subnet).reserved.has(address) ||
+      this.#stacksReserving(address).length > 0;
+    return isTaken ? undefined : found;
+  }
+
   #allocate(network: NetworkObject, { subnet, address }: Candidate): string {
     this.#allocated.set(network.id, address);
     if (this.#cursor(network.id).retained !== undefined)
@@ -200,7 +224,9 @@ export class AddressPlan {
       this.#allocated.get(network.id),
     ];
     const isUsed = (address: string) => stored.has(address) || planned.has(address);
-    const isReserved = (address: string) => this.#stacksReserving(address).length > 0;
+    const isReserved = (address: string) =>
+      this.#stacksReserving(address).length > 0 ||
+      this.#state.isPinnedAddress(network.spec.name, address);
     const retained = new Set(this.#retained(network.id).map(({ address }) => address));
     const found =
       this.#advance(

@@ -27,6 +27,7 @@ import {
 import { clusterLevel } from './level.js';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
 import { checkNetworkSpec, INGRESS_VNI, lowestFreeVni, OPTION_ENCRYPTED } from './network-spec.js';
+import { listFormerSubnets } from './pinned-addresses.js';
 import { exhausted, invalid, notFound, precondition, refuse } from './refuse.js';
 import { checkIngressAgainstRoutes, checkNodeSupportsRoutes } from './route-checks.js';
 import { nearbyBlocks, underlayBlocks } from './routes.js';
@@ -65,7 +66,7 @@ export function createNetwork(
     ...newMeta(state, command.atMs),
     spec,
     vni: chooseVni(others, spec.ingress, wantedVni),
-    subnets: allocateSubnets(spec, poolsOf(state, routes)),
+    subnets: allocateSubnets(spec, poolsOf(state, routes), listFormerSubnets(state, spec.name)),
     ...(mtuBytes === undefined ? {} : { mtuBytes }),
     ...((isEncrypted || requiresEncryption) && { isSealed: true }),
   };

@@ -39,6 +39,7 @@ import {
 import type { NodeId } from '../../../model/swarm-model.js';
 import type { SingleCommand } from './command.js';
 import { type CommandOf, change, type Decision, existing, touched } from './decision.js';
+import { taskOf } from './grant-terms.js';
 import { clusterLevel } from './level.js';
 import {
   chooseCopies,
@@ -51,6 +52,7 @@ import {
   retireReplaced,
   withIntent,
 } from './pin-claims.js';
+import { listTaskAddresses, PINNED_ADDRESSES_LEVEL } from './pinned-addresses.js';
 import { exhausted, invalid, precondition } from './refuse.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 
@@ -112,6 +114,7 @@ class PinEdit {
       ...(movedFrom !== undefined && { movedFrom }),
       ...(before?.claims && { claims: before.claims }),
       ...(before?.sharedWith && { sharedWith: before.sharedWith }),
+      ...(before?.addresses && { addresses: before.addresses }),
     });
   }
 
@@ -138,6 +141,12 @@ class PinEdit {
       const data = listData(spec, slot);
       if (pin !== undefined && data.length > 0) this.#pins.set(slot, { ...pin, data });
     }
+  }
+
+  /** Remembers a task's overlay addresses for the next task of its replica. */
+  recordAddresses(task: TaskObject): void {
+    const addresses = listTaskAddresses(this.#state, task);
+    if (addresses.length > 0) this.update(task.slot, (pin) => ({ ...pin, addresses }));
   }
 
   /** When pinning is enabled for an existing service, pins each replica to the node where it runs, or last ran. */
@@ -270,8 +279,16 @@ export function withPins(
   };
   const isActive = clusterLevel(state) >= PINS_LEVEL;
   let hasIdentities = clusterLevel(state) >= IDENTITY_LEVEL;
+  const keepsAddresses = clusterLevel(state) >= PINNED_ADDRESSES_LEVEL;
   const affected: TaskObject[] = [];
   for (const { table, before, after } of decision.changes) {
+    if (table === 'attachment' && keepsAddresses && before && !after) {
+      // A task may be older than its pin or than this rule. Its addresses are then recorded when it releases them.
+      const task = taskOf(state, before);
+      const pin = task && findPin(state.row('pin', task.serviceName), task.slot);
+      if (task && pin?.nodeId === before.nodeId && pin.addresses === undefined)
+        edit(task.serviceName).recordAddresses(task);
+    }
     if (after === undefined) continue;
     if (table === 'cluster' && !isActive && (after.featureLevel ?? 1) >= PINS_LEVEL) {
       // The cluster has just reached the feature level that supports pinning replicas to nodes. Pin the existing
@@ -307,6 +324,7 @@ export function withPins(
       if (isAssigned) {
         pins.set(slot, nodeId, pin?.movedFrom);
         pins.recordData(service, [slot]);
+        if (keepsAddresses) pins.recordAddresses(after);
         if (hasIdentities) pins.update(slot, (one) => claimNew(state, one, after));
         affected.push(after);
       } else if (pin?.nodeId === nodeId) {

@@ -1,4 +1,5 @@
 import { entryOf, MultiMap, setOrDelete } from '../../../base/collections.js';
+import { withoutPrefix } from '../../../base/ip-address.js';
 import type {
   PortConfig,
   ServiceObject,
@@ -58,6 +59,12 @@ export abstract class Indexes {
   readonly #ingressPorts = new MultiMap<string, ServiceId>();
   readonly #hostPorts = new MultiMap<string, ServiceId>();
   readonly #stacksByVip = new MultiMap<string, string>();
+  readonly #pinsByAddress = new MultiMap<string, string>();
+
+  /** Whether a pinned replica last had this address, given without its prefix length. */
+  isPinnedAddress(networkName: string, address: string): boolean {
+    return this.#pinsByAddress.has(`${networkName} ${address}`);
+  }
 
   /** The stacks whose deploy lock lists this fixed VIP. The lock may have expired. */
   stacksReserving(address: string): ReadonlySet<string> {
@@ -115,6 +122,7 @@ export abstract class Indexes {
     if (table === 'secret') setName(this.#secrets, row as StoreRows['secret'], present);
     if (table === 'config') setName(this.#configs, row as StoreRows['config'], present);
     if (table === 'service') this.#putService(row as ServiceObject, present);
+    if (table === 'pin') this.#putPins(row as StoreRows['pin'], present);
     if (table === 'stack') {
       const { name, turn } = row as StoreRows['stack'];
       for (const address of turn?.vips ?? []) this.#stacksByVip.set(address, name, present);
@@ -123,6 +131,12 @@ export abstract class Indexes {
       const node = row as NodeObject;
       setEntry(this.#nodesByPeerId, node.peerId, node.id, present);
     }
+  }
+
+  #putPins({ service, pins }: StoreRows['pin'], present: boolean): void {
+    for (const { addresses = [] } of pins)
+      for (const { network, address } of addresses)
+        this.#pinsByAddress.set(`${network} ${withoutPrefix(address)}`, service, present);
   }
 
   #putTask({ id, serviceId, nodeId }: TaskObject, present: boolean): void {

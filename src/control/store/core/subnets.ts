@@ -50,6 +50,12 @@ export interface SubnetPools {
   readonly routed?: readonly Cidr[];
 }
 
+/** Subnets in which pinned replicas had addresses: on an earlier network of the same name, and on other networks. */
+export interface FormerSubnets {
+  readonly own: readonly Cidr[];
+  readonly others: readonly Cidr[];
+}
+
 /**
  * Lowest free block with the given prefix length in `pool`.
  * Cost: one sort of `taken`, then one pass over it.
@@ -80,7 +86,11 @@ export function firstFreeBlock(
  *
  * @throws SwarmError `SWARM_INVALID`, `SWARM_EXHAUSTED`.
  */
-export function allocateSubnets(request: SubnetRequest, pools: SubnetPools): readonly Subnet[] {
+export function allocateSubnets(
+  request: SubnetRequest,
+  pools: SubnetPools,
+  former: FormerSubnets = { own: [], others: [] },
+): readonly Subnet[] {
   const taken = [...pools.taken];
   const subnets: Subnet[] = [];
   const families = new Set<IpFamily>();
@@ -94,8 +104,17 @@ export function allocateSubnets(request: SubnetRequest, pools: SubnetPools): rea
     if (spec.subnet !== '') add(parseSubnet(spec, request.ipv6), spec);
     else rejectWithoutSubnet(spec);
   }
-  if (!families.has(4)) add(defaultBlock(pools, taken), { subnet: '' });
-  if (request.ipv6 && !families.has(6)) add(ulaBlock(pools.ulaPrefix, taken), { subnet: '' });
+  if (!families.has(4))
+    add(
+      formerBlock(4, former, pools) ??
+        distantBlock(pools, [...taken, ...former.others]) ??
+        defaultBlock(pools, taken),
+      { subnet: '' },
+    );
+  if (request.ipv6 && !families.has(6))
+    add(formerBlock(6, former, pools) ?? ulaBlock(pools.ulaPrefix, taken, former.others), {
+      subnet: '',
+    });
   // IPv4 first: the MAC is derived from the address in the first subnet.
   return subnets.sort((a, b) => Number(a.subnet.includes(':')) - Number(b.subnet.includes(':')));
 }
@@ -197,6 +216,25 @@ export function distantBlock(pools: SubnetPools, taken: readonly Cidr[]): Cidr |
   return freeBlock({ ...pools, defaultAddressPool }, [...taken, ...avoided, ...nearby, ...routed]);
 }
 
+/** Returns the network's former subnet, if automatic allocation could also choose it now. */
+function formerBlock(
+  family: IpFamily,
+  { own }: FormerSubnets,
+  pools: SubnetPools,
+): Cidr | undefined {
+  const { taken, avoided = [], nearby = [], routed = [] } = pools;
+  const excluded = [...taken, ...avoided, ...nearby, ...routed];
+  const sources = (family === 4 ? pools.defaultAddressPool : [pools.ulaPrefix]).flatMap(
+    (text) => parseCidr(text) ?? [],
+  );
+  return own.find(
+    (block) =>
+      block.prefix === (family === 4 ? pools.subnetSize : ULA_SUBNET_PREFIX) &&
+      sources.some((pool) => contains(pool, block)) &&
+      !excluded.some((other) => overlaps(other, block)),
+  );
+}
+
 function defaultBlock(pools: SubnetPools, taken: readonly Cidr[]): Cidr {
   const block =
     distantBlock(pools, taken) ??
@@ -210,9 +248,12 @@ function defaultBlock(pools: SubnetPools, taken: readonly Cidr[]): Cidr {
   );
 }
 
-function ulaBlock(ulaPrefix: string, taken: readonly Cidr[]): Cidr {
+function ulaBlock(ulaPrefix: string, taken: readonly Cidr[], avoided: readonly Cidr[]): Cidr {
   const pool = parseCidr(ulaPrefix);
-  const block = pool && firstFreeBlock(pool, ULA_SUBNET_PREFIX, taken);
+  const block =
+    pool &&
+    (firstFreeBlock(pool, ULA_SUBNET_PREFIX, [...taken, ...avoided]) ??
+      firstFreeBlock(pool, ULA_SUBNET_PREFIX, taken));
   if (block !== undefined) return block;
   throw exhausted('subnet', `no IPv6 subnet is left in the swarm's prefix ${ulaPrefix}`);
 }

@@ -15,6 +15,7 @@ import { AddressPlan } from './address-plan.js';
 import { change, existing, newMeta } from './decision.js';
 import { derivedId } from './derived-id.js';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
+import { listFormerAddresses } from './pinned-addresses.js';
 import { exhausted, refuse } from './refuse.js';
 import { networksOf } from './service-spec.js';
 import type { ReadonlyState, StoreChange } from './state.js';
@@ -80,6 +81,7 @@ export function attachTask(
       name,
       aliases,
       atMs,
+      former: listFormerAddresses(state, task, network),
     }),
   );
   return {
@@ -105,10 +107,13 @@ export function newAttachment(
   state: ReadonlyState,
   plan: AddressPlan,
   network: NetworkObject,
-  request: Pick<KeyedAttachment, 'key' | 'nodeId' | 'name' | 'aliases'> & { readonly atMs: number },
+  request: Pick<KeyedAttachment, 'key' | 'nodeId' | 'name' | 'aliases'> & {
+    readonly atMs: number;
+    readonly former?: readonly string[];
+  },
 ): KeyedAttachment {
-  const { atMs, ...rest } = request;
-  const addresses = plan.endpoint(network);
+  const { atMs, former, ...rest } = request;
+  const addresses = plan.endpoint(network, [], former);
   return {
     id: derivedId(`${request.nodeId}/${request.key}/${network.id}`) as AttachmentId,
     ...newMeta(state, atMs),

@@ -1,5 +1,6 @@
 import { entryOf, MultiMap, setOrDelete } from '../../../base/collections.js';
 import { canonicalAddress } from '../../../base/ip-address.js';
+import { formsCluster } from '../../../model/cluster-members.js';
 import { isEncodableName } from '../wire/dns.js';
 import {
   ADDRESSES_MAX,
@@ -41,6 +42,7 @@ export class NameDirectory {
   readonly #tasks = new MultiMap<string, NamedEndpoint>();
   readonly #tasksByHostname = new MultiMap<string, NamedEndpoint>();
   readonly #waitingByService = new MultiMap<string, NamedEndpoint>();
+  readonly #serviceIdsByMemberKey = new MultiMap<string, string>();
   /** Increases with each change. */
   version = 0;
   invalidCount = 0;
@@ -64,6 +66,11 @@ export class NameDirectory {
     return this.#waitingByService.get(serviceId).size > 0;
   }
 
+  areInOneCluster(serviceId: string, otherId: string): boolean {
+    const members = this.#serviceIdsByMemberKey.get(this.#services.get(serviceId)?.memberKey ?? '');
+    return formsCluster(members.size) && members.has(otherId);
+  }
+
   /** Returns the tasks for which this canonical name is `HOSTNAME` or `HOSTNAME.NETWORK`. */
   findByHostname(name: string): NamedEndpoint[] {
     const suffix = `.${canonicalName(this.#network)}`;
@@ -77,6 +84,7 @@ export class NameDirectory {
     const index = (isPresent: boolean) => {
       const known = this.#services.get(id);
       if (known) this.#index(this.#servicesByTerm, known, known.aliases, known.vips, isPresent);
+      if (known?.memberKey) this.#serviceIdsByMemberKey.set(known.memberKey, id, isPresent);
       for (const task of tasks) this.#indexEndpoint(task, isPresent);
     };
     index(false);
@@ -183,6 +191,7 @@ export class NameView implements Names {
     this.#client = {
       id: serviceId,
       isWaiting: () => directories.some((directory) => directory.hasWaitingTask(serviceId)),
+      sharesCluster: (id) => directories.some((one) => one.areInOneCluster(serviceId, id)),
     };
   }
 

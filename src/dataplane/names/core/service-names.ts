@@ -15,6 +15,8 @@ export interface NamedService {
   readonly ceiling: number;
   /** Its tasks must pass a probe to become ready, and may need to find each other for that. */
   readonly isProbed?: boolean;
+  /** See `deriveMemberKey`. */
+  readonly memberKey?: string;
 }
 
 /** An attachment to one network: of a task, or a manual one. */
@@ -38,6 +40,8 @@ export interface ClientService {
   readonly id: string;
   /** Whether `isWaitingTask` holds for one of its tasks. */
   isWaiting(): boolean;
+  /** Whether it and this service are members of one cluster. */
+  sharesCluster(serviceId: string): boolean;
 }
 
 /** The task runs and has passed its health check, so Docker would list it, but it is not ready yet. */
@@ -120,6 +124,8 @@ function entriesOf(
  * Returns the waiting tasks that a client may discover. Members of a cluster often open their ports only after DNS lists
  * all of them, so hiding them until they are ready would deadlock. A member is a task of the same service or, where each
  * member is its own service, a client that is waiting too and would otherwise get no address.
+ *
+ * Services that are known to form a cluster need not even be healthy, because their health checks may need each other.
  */
 function listDiscoverable(
   { id }: NamedService,
@@ -127,6 +133,8 @@ function listDiscoverable(
   hasReady: boolean,
   client: ClientService | undefined,
 ): readonly NamedEndpoint[] {
+  if (!hasReady && client?.sharesCluster(id))
+    return tasks.filter(({ state }) => state === 'starting');
   const isMember = client?.id === id || (!hasReady && client?.isWaiting());
   return isMember ? tasks.filter(isWaitingTask) : [];
 }

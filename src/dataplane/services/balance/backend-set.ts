@@ -45,6 +45,8 @@ export class BackendSet {
   ready = new Int32Array(0);
   /** Slots of the backends in reserve. */
   readonly reserves = new Set<number>();
+  /** Slots of the starting backends. */
+  readonly starting = new Set<number>();
   weight = new Float64Array(CAPACITY_MIN);
   isLocal = new Uint8Array(CAPACITY_MIN);
   /** Hash of the key, the same on every node. */
@@ -173,6 +175,7 @@ export class BackendSet {
   #free(key: string, slot: number): void {
     if (this.#states[slot] === 'ready') this.#setReady(slot, key, false);
     this.reserves.delete(slot);
+    this.starting.delete(slot);
     this.#slots.delete(key);
     this.#keys[slot] = undefined;
     this.#generation[slot] = ((this.#generation[slot] as number) + 1) & GENERATION_MASK;
@@ -186,6 +189,8 @@ export class BackendSet {
     if ((entry.state === 'ready') !== wasReady) this.#setReady(slot, entry.key, !wasReady);
     if (entry.state === 'reserve') this.reserves.add(slot);
     else this.reserves.delete(slot);
+    if (entry.state === 'starting') this.starting.add(slot);
+    else this.starting.delete(slot);
     this.#states[slot] = entry.state;
     this.weight[slot] = entry.weight;
     this.isLocal[slot] = entry.isLocal ? 1 : 0;

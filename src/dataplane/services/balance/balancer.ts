@@ -4,7 +4,8 @@
  *
  * A new flow gets the first available of: the client's previous backend (with affinity), a local backend (if
  * preferred), any healthy backend, a reserve (an old task kept during an update), and finally an ejected backend. The
- * configured algorithm picks among the local, healthy or ejected ones.
+ * configured algorithm picks among the local, healthy or ejected ones. While no backend is ready, a member of the
+ * service's cluster gets a starting one.
  *
  * Choices run on the packet path and must not allocate. Per-backend state is therefore in typed arrays, indexed by a
  * "slot". Callers hold a "ticket": a numeric handle that becomes invalid when its backend is removed.
@@ -57,6 +58,8 @@ const NONE_TRIED: readonly Ticket[] = [];
  * reports the flow's outcome and then calls `ended` exactly once.
  */
 export class Balancer {
+  /** Whether a client belongs to the service's cluster. Unset if the service can have none. */
+  isMember: ((client: Int32Array) => boolean) | undefined;
   readonly #set: BackendSet;
   readonly #outliers: Outliers;
   readonly #responseTimes: ResponseTimes;
@@ -172,6 +175,11 @@ export class Balancer {
 
   get hasReady(): boolean {
     return this.#set.ready.length > 0;
+  }
+
+  /** Whether members of the service's cluster would get a starting backend, while other clients get none. */
+  get servesOnlyMembers(): boolean {
+    return this.isMember !== undefined && this.usableCount === 0 && this.#set.starting.size > 0;
   }
 
   /** Whether at least one ready backend is neither ejected nor failing its health check. */
@@ -475,6 +483,8 @@ export class Balancer {
     if (slot !== -1) return slot;
     for (const reserve of this.#set.reserves) if (this.#isOpen(reserve)) return reserve;
     this.#ignoreEjection = true;
+    if (this.servesOnlyMembers && this.isMember?.(client))
+      for (const starting of this.#set.starting) if (this.#isOpen(starting)) return starting;
     return this.#byMethod(client, ports);
   }
 

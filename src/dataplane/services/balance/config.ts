@@ -30,6 +30,8 @@ export interface BalanceConfig {
   /** Time in which a new backend reaches its full share; 0: at once. */
   readonly slowStartMs: number;
   readonly outlier: OutlierConfig;
+  /** Equal for the VIPs of one cluster's members, which may reach each other's starting backends. */
+  readonly memberKey?: string;
 }
 
 export const EJECTION_MS_MAX = 300_000;
@@ -53,6 +55,7 @@ export const DEFAULT_BALANCE: BalanceConfig = {
 export function sameBalance(a: BalanceConfig, b: BalanceConfig): boolean {
   return (
     a.method === b.method &&
+    a.memberKey === b.memberKey &&
     a.affinityMs === b.affinityMs &&
     a.preferLocal === b.preferLocal &&
     a.overflowAt === b.overflowAt &&

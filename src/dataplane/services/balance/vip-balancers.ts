@@ -1,8 +1,8 @@
 import { hashText } from '../../core/hash.js';
 import type { VipOutliers } from '../model.js';
-import type { BackendEntry } from './backend-set.js';
 import { Balancer } from './balancer.js';
 import type { BalanceConfig } from './config.js';
+import { type AddressedBackend, VipClusters } from './vip-clusters.js';
 
 interface VipId {
   readonly vni: number;
@@ -19,10 +19,11 @@ export interface BalancedVip<Target> extends VipId {
 const keyOf = ({ vni, serviceId }: VipId) => `${vni} ${serviceId}`;
 
 /** One balancer per VIP. The data process has one instance in its packet thread, and another for the kernel path. */
-export class VipBalancers<Entry extends BackendEntry, Target> {
+export class VipBalancers<Entry extends AddressedBackend, Target> {
   readonly #seed: number;
   readonly #toTarget: (entry: Entry) => Target;
   readonly #vips = new Map<string, BalancedVip<Target>>();
+  readonly #clusters = new VipClusters();
 
   constructor(seed: number, toTarget: (entry: Entry) => Target) {
     this.#seed = seed;
@@ -55,6 +56,9 @@ export class VipBalancers<Entry extends BackendEntry, Target> {
     this.#vips.set(keyOf(set), vip);
     vip.backends.clear();
     for (const entry of backends) vip.backends.set(entry.key, this.#toTarget(entry));
+    const cluster = balance.memberKey && `${vni} ${balance.memberKey}`;
+    vip.balancer.isMember = this.#clusters.set(keyOf(set), cluster);
+    this.#clusters.changeTasks(keyOf(set), [], backends);
     vip.balancer.configure(balance);
     vip.balancer.replace(backends, nowMs);
     return vip;
@@ -68,12 +72,14 @@ export class VipBalancers<Entry extends BackendEntry, Target> {
     const vip = this.get(change);
     for (const key of change.removed) vip?.backends.delete(key);
     for (const entry of change.set) vip?.backends.set(entry.key, this.#toTarget(entry));
+    this.#clusters.changeTasks(keyOf(change), change.removed, change.set);
     vip?.balancer.change(change.removed, change.set, nowMs);
     return vip;
   }
 
   delete(id: VipId): void {
     this.#vips.delete(keyOf(id));
+    this.#clusters.set(keyOf(id), undefined);
   }
 }
 

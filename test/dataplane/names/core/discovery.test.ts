@@ -8,14 +8,24 @@ import { type AnyRecordType, decode, encode } from './packets.js';
 /** `STACK_SERVICE.SLOT`, the last byte of the address, and what differs from a ready task. */
 type Task = readonly [string, number, Partial<NamedEndpoint>?];
 
-/** All services use `dnsrr`. */
+/** All services use `dnsrr`. Those named `minio` form one cluster per stack. */
 function network(name: string, ...tasks: Task[]): NameDirectory {
   const directory = new NameDirectory(name, 0);
   for (const [task, byte, more] of tasks) {
     const [id = '', slot] = task.split('.');
     const [stack, ...aliases] = id.split('_');
     const ports = [{ protocol: 'tcp', port: 80 }];
-    directory.setService(id, { id, name: id, stack, aliases, vips: [], ports, ceiling: 0 });
+    const cluster = id.includes('minio') && { memberKey: `${stack}` };
+    directory.setService(id, {
+      id,
+      name: id,
+      stack,
+      aliases,
+      vips: [],
+      ports,
+      ceiling: 0,
+      ...cluster,
+    });
     directory.setEndpoint(`${byte}`, {
       name: `${task}.t${byte}`,
       aliases,
@@ -113,6 +123,29 @@ t.test('lists waiting tasks to cluster members only', async (t) => {
     ['a_zoo1', 'tasks.zoo2', '7'],
     ['a_web', 'zoo2', 'NOERROR'],
     ['', 'tasks.zoo2', 'NOERROR'],
+  ] as const)
+    t.equal(ask([mesh], client, query), expected, `${client} asks ${query}`);
+});
+
+t.test('services of one cluster find each other before they are healthy', async (t) => {
+  const starting = { state: 'starting' } as const;
+  const mesh = network(
+    'n',
+    ['a_minio1.1', 1, starting],
+    ['a_minio2.1', 2, starting],
+    ['a_minio3.1', 3],
+    ['a_minio3.1', 4, starting],
+    ['a_web.1', 5, starting],
+    ['b_minio1.1', 6, starting],
+  );
+  for (const [client, query, expected] of [
+    ['a_minio1', 'minio1', '1'],
+    ['a_minio1', 'minio2', '2'],
+    ['a_minio3', 'tasks.minio2', '2'],
+    ['a_minio1', 'minio3', '3'],
+    ['a_web', 'minio2', 'NOERROR'],
+    ['b_minio1', 'minio2', 'NOERROR'],
+    ['b_minio1', 'minio1', 'NOERROR'],
   ] as const)
     t.equal(ask([mesh], client, query), expected, `${client} asks ${query}`);
 });

@@ -2,6 +2,7 @@
 
 import { deepStrictEqual as same } from 'node:assert';
 import { closeSync, readFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { Prng } from '../../../../src/base/prng.js';
 import { linkProgram, loadProgram, runProgram } from '../../../../src/dataplane/kernel/io/bpf.js';
@@ -400,6 +401,44 @@ t.test('a reserve keeps its flows, and gets only refused connections', { skip },
   t.same([retry[5], retry[47]], [2, SYN]);
   rig.setBackends([2], {}, [3]);
   t.same(next(rig, 2), [2, 2]);
+});
+
+t.test('only a member of its cluster reaches a starting task', { skip }, async (t) => {
+  const rig = new FlowRig(t);
+  const cluster = { memberKey: 'db' };
+  rig.setTasks(new Map([[2, { state: 'starting' }]]), cluster);
+  rig.setClientService('web');
+  rig.stall('upcall');
+  rig.pass(frameOf({ from: CLIENT, to: VIP, ports: [1, 80], flags: SYN }));
+  // The rig passes a declined frame to the programs again, so let only one upcall through.
+  rig.stopAgent();
+  t.strictSame(
+    rig.resume().map((frame) => frame.subarray(0, 6)),
+    [mac(macOf(VIP))],
+    'declined',
+  );
+  rig.startAgent();
+  rig.setTasks(new Map([[2, { state: 'starting' }]]), cluster);
+  rig.setClientService('db');
+  const [tcp, udp] = [rig.connect(2), rig.open(2, { isUdp: true })];
+  t.strictSame([tcp.backend, udp.backend], [2, 2]);
+  rig.setBackends([2], cluster);
+  t.strictSame([rig.sweep(10_000), tcp.up({ flags: ACK })[5]], [[], 2], 'the connection stays');
+});
+
+t.test('a task at the address of its predecessor inherits no connection', { skip }, async (t) => {
+  for (const hasGap of [false, true])
+    for (const key of ['2', 'successor']) {
+      const rig = rigOf(t, [2]);
+      rig.connect(1);
+      // The programs' clock cannot be faked, and is too coarse to order closer events.
+      await delay(150);
+      if (hasGap) rig.setBackends([]);
+      rig.setTasks(new Map([[2, { state: 'ready', key }]]));
+      rig.connect(2);
+      const resetPorts = rig.sweep(10_000).map((frame) => frame.readUInt16BE(36));
+      t.strictSame(resetPorts, key === '2' ? [] : [1], `task ${key}, gap ${hasGap}`);
+    }
 });
 
 for (const { name, tasks, moves } of UNREADY_CASES)

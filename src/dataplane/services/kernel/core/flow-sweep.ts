@@ -9,6 +9,8 @@ import type { FlowParts } from './upcalls.js';
 
 /** A map counts as crowded once this share of its entries is in use. */
 const CROWDED = 0.75;
+/** The programs' coarse clock lags by a timer tick or more, which makes a flow look older than it is. */
+const CLOCK_LAG_MS = 100;
 
 type Timed = Pick<Fields<'flow'>, 'seen' | 'state' | 'fin_up' | 'fin_down'>;
 
@@ -109,10 +111,13 @@ export class FlowSweep {
   }
 
   #isGone({ flow }: FoundFlow, vni: number): boolean {
-    const { tables, store } = this.#parts;
+    const { tables, store, accounting } = this.#parts;
     if (isDirectFlow(flow)) return !store.hasNeighbor(vni, flow.server);
-    if (tables.get(flow)?.backends.has(flow.backend) || tables.hasBackend(flow, flow.backend))
-      return false;
+    const row = tables.get(flow);
+    const takenOverMs = row?.holders.get(flow.backend)?.takenOverMs;
+    if (takenOverMs !== undefined && accounting.msOf(flow.opened) < takenOverMs - CLOCK_LAG_MS)
+      return true;
+    if (row?.backends.has(flow.backend) || tables.hasBackend(flow, flow.backend)) return false;
     if (this.#removedAtMs.has(`${textOfId(flow)} ${flow.backend}`)) return false;
     // Connections outlast a published port for as long as their task exists.
     return flow.ingress_ifindex === 0 || !store.hasNeighbor(vni, flow.server);

@@ -20,6 +20,7 @@
 import { entryOf, setOrDelete } from '../../../../base/collections.js';
 import { Mirror } from '../../../kernel/core/mirror.js';
 import { decode, encode, indexKey, MAPS } from '../../../kernel/wire/layout.js';
+import { BACKENDS_MAX } from '../../balance/backend-set.js';
 import type { FlowBackend, FlowService, FrontendId } from '../../offload.js';
 import { keepsBackend } from '../../policy.js';
 import type { FlowMaps } from './flow-store.js';
@@ -42,6 +43,11 @@ export class ServiceRow {
    * backend.
    */
   readonly parked = new Set<number>();
+  /**
+   * The latest task with each backend id, oldest first, including removed ones. Ids derive from addresses, which a pinned
+   * replica keeps. Flows that were opened before `takenOverMs` therefore belong to a task that is gone.
+   */
+  readonly holders = new Map<number, { readonly key: string; readonly takenOverMs?: number }>();
   frontends: Buffer[] = [];
   slots: number[] = [];
   /**
@@ -120,7 +126,7 @@ export class ServiceTables {
   /**
    * Adds or updates a service in the BPF maps.
    * @param changed If given, only the backends with these keys have changed.
-   * @returns The ids of the removed backends.
+   * @returns The ids of the removed backends, including those that a new task has taken over.
    */
   set(wanted: FlowService, nowMs: number, changed?: readonly string[]): number[] {
     const known = this.get(wanted);
@@ -131,9 +137,12 @@ export class ServiceTables {
     row.service = service;
     const numbers = new Set<number>();
     const updated = new Set<number>();
+    const takenOver: number[] = [];
     for (const key of only ?? new Set([...service.backends.keys(), ...row.numbers.keys()])) {
       const backend = service.backends.get(key);
       for (const number of [row.numbers.get(key), backend?.number]) if (number) numbers.add(number);
+      if (backend && !row.numbers.has(key) && takesOver(row, key, backend.number, nowMs))
+        takenOver.push(backend.number);
       setOrDelete(row.numbers, key, backend?.number);
       if (backend === undefined || row.backends.get(backend.number)?.backend === backend) continue;
       row.backends.set(backend.number, { key, backend });
@@ -146,6 +155,7 @@ export class ServiceTables {
     for (const number of removed) row.backends.delete(number);
     this.#writeRow(row, nowMs, updated, only && numbers);
     for (const number of removed) this.#deleteBackend(row, number);
+    removed.push(...takenOver);
     if (only) return removed;
     this.#writeFrontends(row, service.addresses);
     // Delete listen addresses that a previous process left for this port: the service may no longer bind to them.
@@ -327,7 +337,8 @@ export class ServiceTables {
         this.#maps.backend_slots.write(itemKey(service, at), indexKey(slots[at] as number));
     // With no backends, delete the service's map entry if this process wrote it. An entry left by the process before a
     // restart is not deleted here, so it keeps serving traffic while we learn the backends.
-    if (slots.length === 0) this.#maps.services.write(key, undefined);
+    if (slots.length === 0 && !balancer.servesOnlyMembers)
+      this.#maps.services.write(key, undefined);
     else this.#writeService(row, key, before.length === 0);
     for (let at = slots.length; at < before.length; at++)
       this.#maps.backend_slots.write(itemKey(service, at), undefined);
@@ -335,10 +346,12 @@ export class ServiceTables {
 
   /** Writes the service's map entry, preserving the round-robin cursor that the eBPF programs advance. */
   #writeService({ service, slots, needsUpcall }: ServiceRow, key: Buffer, isNew: boolean): void {
+    // A service that serves only its cluster's members has one empty slot. Userspace chooses a backend for members,
+    // and the programs decline all other flows because they find none.
     const fields = {
-      slot_count: slots.length,
+      slot_count: Math.max(1, slots.length),
       target_port: service.published?.targetPort ?? 0,
-      needs_upcall: Number(needsUpcall),
+      needs_upcall: Number(needsUpcall || slots.length === 0),
     };
     const bytes = this.#live.get(key);
     const { rr_cursor = 0, slot_count = 1 } = bytes ? decode('service', bytes) : {};
@@ -348,6 +361,22 @@ export class ServiceTables {
         encode('service', { ...fields, rr_cursor: rr_cursor % slot_count }),
       );
   }
+}
+
+/** Records a VIP's new backend in `holders`. @returns Whether its id was that of a task that is gone. */
+function takesOver(
+  { service, holders }: ServiceRow,
+  key: string,
+  number: number,
+  nowMs: number,
+): boolean {
+  const former = holders.get(number)?.key;
+  if (service.published !== undefined || former === key) return false;
+  const isSuccessor = former !== undefined && !service.backends.has(former);
+  holders.delete(number);
+  holders.set(number, { key, ...(isSuccessor && { takenOverMs: nowMs }) });
+  if (holders.size > BACKENDS_MAX) holders.delete(holders.keys().next().value as number);
+  return isSuccessor;
 }
 
 /** Builds the round-robin list of backend ids. Backends keep their positions where possible, to minimize map writes. */

@@ -1,0 +1,43 @@
+/**
+ * A pinned replica's next task gets the addresses of its previous one, because programs such as Redis Cluster store
+ * their peers' addresses with their data (ADR 102). The pin remembers them under the network's name, so that they
+ * outlive `stack rm`. They are only preferences: `AddressPlan` never takes an address from its current holder.
+ */
+import { findPin, type PinnedAddress } from '../../../model/pins.js';
+import type { TaskObject } from '../../../model/service-model.js';
+import type { NetworkObject } from '../../../model/swarm-model.js';
+import { cidrOf } from './addresses.js';
+import { formatCidr, networkOf } from './ip.js';
+import type { ReadonlyState } from './state.js';
+import type { FormerSubnets } from './subnets.js';
+
+export const PINNED_ADDRESSES_LEVEL = 11;
+
+/** Omits the ingress network, on which tasks do not talk to each other. */
+export function listTaskAddresses(state: ReadonlyState, task: TaskObject): PinnedAddress[] {
+  return task.networks.flatMap(({ networkId, addresses }) => {
+    const spec = state.row('network', networkId)?.spec;
+    if (spec === undefined || spec.ingress) return [];
+    return addresses.map((address) => ({ network: spec.name, address }));
+  });
+}
+
+/** Returns the addresses that the task's replica last had on a network of this name. */
+export function listFormerAddresses(
+  state: ReadonlyState,
+  { serviceName, slot }: TaskObject,
+  { spec }: NetworkObject,
+): string[] {
+  const { addresses = [] } = findPin(state.row('pin', serviceName), slot) ?? {};
+  return addresses.filter(({ network }) => network === spec.name).map(({ address }) => address);
+}
+
+/** Returns the subnets in which replicas had addresses: on a network of this name, and on any other. */
+export function listFormerSubnets(state: ReadonlyState, name: string): FormerSubnets {
+  const [own, others] = [new Set<string>(), new Set<string>()];
+  for (const { pins } of state.rows('pin'))
+    for (const { network, address } of pins.flatMap((pin) => pin.addresses ?? []))
+      (network === name ? own : others).add(formatCidr(networkOf(cidrOf(address))));
+  // Sorted, because the order of rows differs between managers.
+  return { own: [...own].sort().map(cidrOf), others: [...others].sort().map(cidrOf) };
+}
