@@ -35,6 +35,7 @@ const COMMANDS = {
   hosts: ['scripts/test-hosts.mjs'],
   problems: ['scripts/test-problems.mjs'],
   'apps-clusters': apps('clusters'),
+  'apps-members': apps('members'),
   'apps-services': apps('services'),
   'kernel-6.1': kernels('--kernel', '6.1'),
   'kernel-6.12': kernels('--kernel', '6.12'),

@@ -22,6 +22,8 @@ const composeSchema = z.looseObject({
 const appSchema = z.strictObject({
   group: z.string(),
   redundant: z.boolean(),
+  fullRestart: z.boolean().default(false),
+  shoalOnly: z.boolean().default(false),
   client: z.strictObject({
     functions: z.string().default(''),
     write: z.string(),

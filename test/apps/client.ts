@@ -27,6 +27,11 @@ export class Client {
     this.#stack = stack;
   }
 
+  /** Call it when the client's container has been replaced. */
+  reconnect(): void {
+    this.#enter = undefined;
+  }
+
   /** A failed write may still take effect, so each attempt uses a new key. */
   async write(): Promise<void> {
     const random = () => randomBytes(6).toString('hex');

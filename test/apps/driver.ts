@@ -12,6 +12,7 @@ export async function runApps(
   apps: readonly App[],
   log: Log,
 ): Promise<Result[]> {
+  if (apps.length === 0) return [];
   const cluster = new Cluster(orchestrator);
   try {
     await cluster.up(apps);
@@ -61,6 +62,10 @@ class Driver {
       reach: () => cluster.untilState(cluster.target, 'down'),
       end: () => cluster.target.powerOn(),
     });
+    await this.#forEach(async (trial) => {
+      if (trial.stack.app.fullRestart)
+        await this.#measure(trial, 'full restart', () => trial.fullRestart());
+    });
     return this.#results;
   }
 
@@ -107,6 +112,8 @@ class Driver {
     const { orchestrator, manager } = this.#cluster;
     const app = trial.stack.app.name;
     const done = new AbortController();
+    // A full restart removes the client too.
+    if (step === 'full restart') done.abort();
     const probing = trial.client.probe(done.signal);
     const outcome = await action().then(
       (served) => ({ served, error: undefined }),

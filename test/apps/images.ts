@@ -9,6 +9,7 @@ import * as z from 'zod';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { makeTempDir } from '../support/cleanup/index.js';
 import { outputOf } from '../support/run.js';
+import { TOOLS_CACHE } from '../support/tools.js';
 import { type App, listServices, readYaml } from './catalog.js';
 
 export const CLIENT_IMAGE = 'debian:12';
@@ -63,7 +64,9 @@ export const listImages = (apps: readonly App[]): string[] => [
 export const listNeeds = (apps: readonly App[]): string[] => [
   'engine',
   'iptables',
-  ...listImages(apps).flatMap((image) => readStandIn(image).needs),
+  ...listImages(apps)
+    .flatMap((image) => readStandIn(image).needs)
+    .map((need) => need.replace('$TOOLS', TOOLS_CACHE)),
 ];
 
 export async function importStandIn(
@@ -77,6 +80,7 @@ export async function importStandIn(
   await outputOf(['bash', '-ec', script.join('\n'), root], {
     env: {
       TAG: tag,
+      TOOLS: TOOLS_CACHE,
       PROGRAMS: programs.join(' '),
       STACKS: join(packageRoot(), 'test/apps/stacks'),
     },

@@ -61,6 +61,11 @@ t.test('a single orchestrator is checked without a reference', async (t) => {
   }
 });
 
+t.test('the full restart is required of the applications that ask for it', async (t) => {
+  const apps = [{ name: 'db', redundant: true, fullRestart: true }];
+  t.strictSame(listFailures(runOn('shoal', {}), apps, ['shoal']), ['db, full restart: not run']);
+});
+
 t.test('the table has a row for each orchestrator', async (t) => {
   const docker = runOn('docker', { error: 'lost' }).slice(0, 2);
   const shoal = runOn('shoal', { served: false, ...outage(2) });

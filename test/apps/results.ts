@@ -4,7 +4,9 @@ export const ORCHESTRATORS = ['docker', 'shoal'] as const;
 export type Orchestrator = (typeof ORCHESTRATORS)[number];
 
 export const STEPS = ['deploy', 'drain', 'good update', 'bad update', 'host restart'] as const;
-export type Step = (typeof STEPS)[number];
+/** The last step is only for applications that can recover from it without an operator. */
+const ALL_STEPS = [...STEPS, 'full restart'] as const;
+export type Step = (typeof ALL_STEPS)[number];
 
 /** Shorter outages depend on when the probes happen to run. */
 const OUTAGE_PROBES_MIN = 5;
@@ -33,7 +35,11 @@ const find = (results: readonly Result[], app: string, orchestrator: Orchestrato
 /** Shoal must pass every step, even one that Docker Swarm fails, and must serve whenever Docker Swarm does. */
 export function listFailures(
   results: readonly Result[],
-  apps: readonly { readonly name: string; readonly redundant: boolean }[],
+  apps: readonly {
+    readonly name: string;
+    readonly redundant: boolean;
+    readonly fullRestart?: boolean;
+  }[],
   orchestrators: readonly Orchestrator[],
 ): string[] {
   const check = ({ name, redundant }: (typeof apps)[number], step: Step): string | undefined => {
@@ -51,7 +57,7 @@ export function listFailures(
     return undefined;
   };
   return apps.flatMap((app) =>
-    STEPS.flatMap((step) => {
+    (app.fullRestart ? ALL_STEPS : STEPS).flatMap((step) => {
       const failure = check(app, step);
       return failure === undefined ? [] : `${app.name}, ${step}: ${failure}`;
     }),
@@ -65,10 +71,11 @@ export function formatResult({ error, served, probes }: Result): string {
 }
 
 export function formatResults(results: readonly Result[]): string {
-  const rows = [['application', 'on', ...STEPS]];
+  const steps = results.some(({ step }) => step === 'full restart') ? ALL_STEPS : STEPS;
+  const rows = [['application', 'on', ...steps]];
   for (const app of [...new Set(results.map(({ app }) => app))].sort())
     for (const orchestrator of ORCHESTRATORS) {
-      const found = STEPS.map((step) => find(results, app, orchestrator, step));
+      const found = steps.map((step) => find(results, app, orchestrator, step));
       if (found.some(Boolean))
         rows.push([app, orchestrator, ...found.map((one) => (one ? formatResult(one) : '-'))]);
     }

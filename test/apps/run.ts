@@ -3,10 +3,16 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { skipUnless } from '../support/prerequisites.js';
-import { selectApps } from './catalog.js';
+import { type App, selectApps } from './catalog.js';
 import { runApps } from './driver.js';
 import { listNeeds } from './images.js';
-import { formatResults, listFailures, ORCHESTRATORS, type Result } from './results.js';
+import {
+  formatResults,
+  listFailures,
+  ORCHESTRATORS,
+  type Orchestrator,
+  type Result,
+} from './results.js';
 
 const { values, positionals } = parseArgs({
   options: { on: { type: 'string' } },
@@ -14,7 +20,11 @@ const { values, positionals } = parseArgs({
 });
 const orchestrators = ORCHESTRATORS.filter((name) => name === (values.on ?? name));
 if (orchestrators.length === 0) throw new Error(`--on takes ${ORCHESTRATORS.join(' or ')}`);
-const apps = selectApps(positionals);
+const runsOn = (name: Orchestrator, { shoalOnly }: App) => name === 'shoal' || !shoalOnly;
+const apps = selectApps(positionals).filter((app) =>
+  orchestrators.some((name) => runsOn(name, app)),
+);
+if (apps.length === 0) throw new Error('these applications run only on Shoal: omit --on');
 const missing = skipUnless(...listNeeds(apps));
 if (missing) throw new Error(`the suite ${missing}: run 'npm run test:tools -- --release'`);
 
@@ -27,7 +37,15 @@ const results: Result[] = [];
 for (const group of new Set(apps.map((app) => app.group))) {
   const members = apps.filter((app) => app.group === group);
   // Concurrently, so that both orchestrators see the same machine load.
-  const runs = await Promise.all(orchestrators.map((name) => runApps(name, members, log)));
+  const runs = await Promise.all(
+    orchestrators.map((name) =>
+      runApps(
+        name,
+        members.filter((app) => runsOn(name, app)),
+        log,
+      ),
+    ),
+  );
   results.push(...runs.flat());
 }
 const failures = listFailures(results, apps, orchestrators);

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { shoalArgv } from '../e2e/support/lab.js';
 import { execute, type Finished, outputOf } from '../support/run.js';
+import { until } from '../support/until.js';
 import type { App, Compose, Release } from './catalog.js';
 import type { Cluster } from './cluster.js';
 import { CLIENT_IMAGE, PROGRAM_MOUNTS } from './images.js';
@@ -64,6 +65,20 @@ export class Stack {
     const argv =
       orchestrator === 'shoal' ? [...shoalArgv, ...args, ...WAIT_FLAGS] : ['docker', ...args];
     return execute(manager.argv(...argv), { timeoutMs: DEPLOY_TIMEOUT_MS });
+  }
+
+  /** Resolves when no host has a running container or a network of the stack. */
+  async remove(): Promise<void> {
+    const { manager, hosts } = this.#cluster;
+    await manager.docker('stack', 'rm', this.app.name);
+    const filter = ['-q', '--filter', `label=com.docker.stack.namespace=${this.app.name}`];
+    for (const host of hosts)
+      for (const kind of ['container', 'network'])
+        await until(
+          `${host.name} has no ${kind} of the stack`,
+          { timeoutMs: CONVERGE_TIMEOUT_MS, pollMs: 1_000 },
+          async () => (await host.docker(kind, 'ls', ...filter)) === '',
+        );
   }
 
   /** Adds the client and the stand-ins' mounts. Docker also gets `dnsrr`, so that it needs no IPVS. */

@@ -75,6 +75,14 @@ export class Trial {
     return served;
   }
 
+  /** Removes the stack with its network, and deploys it again on the same volumes. */
+  async fullRestart(): Promise<undefined> {
+    await this.stack.remove();
+    this.client.reconnect();
+    await this.#deploy('good', 0);
+    await this.untilHealthy();
+  }
+
   /** Returns the ids of the running tasks, optionally of one node. */
   async listTasks(nodeId?: string): Promise<string[]> {
     return (await this.stack.listServices())
