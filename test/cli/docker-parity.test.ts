@@ -186,8 +186,8 @@ t.test('prints what docker prints', { skip }, async (t) => {
   const templates = `service inspect -f '${TEMPLATES.join('\n')}' web`;
   for (const line of [...LINES, templates]) {
     const [wanted, found] = await Promise.all([clis.must(line), clis.must(line, clis.shoal)]);
-    // Docker escapes `>` in rows of JSON, and takes the silence of API 1.45 for a network without IPv4.
-    const corrected = wanted.replaceAll('\\u003e', '>').replace('"IPv4":"false"', '"IPv4":"true"');
+    // Docker escapes `>` in rows of JSON.
+    const corrected = wanted.replaceAll('\\u003e', '>');
     // Shoal's tables have no spaces at the end of a line.
     const tidy = (text: string) => (line.includes('inspect') ? text : text.replace(/ +$/gm, ''));
     t.strictSame(tidy(found).split('\n'), tidy(corrected).split('\n'), line.slice(0, 100));

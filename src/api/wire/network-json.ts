@@ -50,6 +50,8 @@ export function networkJson(network: NetworkObject) {
     Created: formatTimeMs(network.createdAtMs),
     Scope: 'swarm',
     Driver: spec.driver,
+    // A field of API 1.48. Newer clients show its absence as false, whichever version they have negotiated.
+    EnableIPv4: true,
     EnableIPv6: spec.ipv6,
     IPAM: {
       Driver: spec.ipamDriver,

@@ -23,6 +23,10 @@ import {
 
 export const SUBNETS_MAX = 64;
 
+const LAN_DRIVERS = ['macvlan', 'ipvlan'];
+const LAN_ALTERNATIVES =
+  'to put a service on the LAN, give it a floating address with the label shoal.address, or use --network host';
+
 const subnet = z.object({
   Subnet: text,
   Gateway: text,
@@ -31,6 +35,7 @@ const subnet = z.object({
 });
 
 const networkBody = z.object({
+  Id: z.unknown().optional(),
   Name: z.string().min(1, 'expected a network name'),
   Driver: text,
   Scope: text,
@@ -39,6 +44,7 @@ const networkBody = z.object({
   Ingress: flag,
   ConfigOnly: flag,
   ConfigFrom: optionalObject({ Network: text }),
+  EnableIPv4: z.boolean().nullish(),
   EnableIPv6: flag,
   Options: labels,
   Labels: labels.transform(lowerKeywords),
@@ -79,7 +85,13 @@ export function readNetworkSpec(body: unknown): NetworkSpec {
   const driver = network.Driver || 'overlay';
   refuseUnsupported(
     driver !== 'overlay',
-    `network driver "${driver}" is not supported: use --driver overlay`,
+    `network driver "${driver}" is not supported: use --driver overlay${LAN_DRIVERS.includes(driver) ? `; ${LAN_ALTERNATIVES}` : ''}`,
+  );
+  // Docker 28 reports false for overlays that do have IPv4 (moby#50147), and `shoal import` sends such a network back.
+  const isInspected = network.Id !== undefined;
+  refuseUnsupported(
+    network.EnableIPv4 === false && !isInspected,
+    'IPv4 cannot be disabled in a Swarm scoped network: omit --ipv4=false',
   );
   refuseUnsupported(
     network.Scope !== '' && network.Scope !== 'swarm',

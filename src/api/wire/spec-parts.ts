@@ -83,7 +83,7 @@ export const resourcesCodec = pointerTo(
 
 const condition = oneOf(
   ['none', 'on-failure', 'any'],
-  (given) => `invalid RestartCondition: "${given}"`,
+  (given) => `invalid RestartCondition: "${given}": use none, on-failure or any`,
 );
 export const restartCodec = pointerTo(
   struct<RestartPolicy>()({

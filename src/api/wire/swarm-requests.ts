@@ -69,6 +69,10 @@ const clusterSpec = z.object({
 function clusterSpecOf(body: z.output<typeof clusterSpec>, base: ClusterSpec): ClusterSpec {
   const { Raft: raft, Orchestration: orchestration, CAConfig: ca, Dispatcher: dispatcher } = body;
   const period = dispatcher?.HeartbeatPeriod;
+  if (period && durationMsOf(period) === 0)
+    throw badRequest(
+      `the heartbeat period of ${period}ns is too short: use at least 1ms, such as 5s`,
+    );
   const expiry = ca?.NodeCertExpiry;
   return {
     name: body.Name === '' ? base.name : body.Name,

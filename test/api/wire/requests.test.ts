@@ -128,6 +128,15 @@ t.test('names the invalid field of a malformed body', async (t) => {
     [() => readJoin({ RemoteAddrs: [] }), 'at least 1 RemoteAddr is required to join'],
     [() => readNodeSpec({ Role: 'king' }), 'invalid Role: "king"'],
     [() => readNodeSpec({}), 'invalid Role: ""'],
+    [
+      () => readInit({ Spec: { Dispatcher: { HeartbeatPeriod: 10 } } }),
+      /^the heartbeat period of 10ns is too short: use at least 1ms/,
+    ],
+    [() => readNetworkSpec({ Name: 'x', EnableIPv4: false }), /^IPv4 cannot be disabled/],
+    [
+      () => readNetworkSpec({ Name: 'x', Driver: 'macvlan' }),
+      /shoal\.address, or use --network host$/,
+    ],
     [() => readNetworkSpec({}), /^invalid value of Name/],
     [() => readNetworkSpec({ Name: '' }), 'invalid value of Name: expected a network name'],
     [
@@ -260,4 +269,9 @@ t.test('keeps __proto__ and constructor as plain keys', async (t) => {
 t.test('the options of an encrypted network can be copied to a new one', async (t) => {
   const Options = { encrypted: '', 'shoal.encryption': 'on' };
   t.strictSame(readNetworkSpec({ Name: 'x', Options }).driverOptions, { encrypted: '' });
+});
+
+t.test('accepts IPv4, and a network that Docker 28 has wrongly reported without it', async (t) => {
+  for (const fields of [{ EnableIPv4: true }, { EnableIPv4: null }, { EnableIPv4: false, Id: 'a' }])
+    t.strictSame(readNetworkSpec({ Name: 'x', ...fields }), readNetworkSpec({ Name: 'x' }));
 });

@@ -110,3 +110,11 @@ t.test('refuses to remove a secret or config used by a service', async (t) => {
     message: 'secret not found: sec1',
   });
 });
+
+t.test('names are case-sensitive, unlike in Docker: released versions accept both', async (t) => {
+  const bench = new Bench();
+  for (const command of [secret(1, 'key'), secret(2, 'KEY'), config(1, 'key'), config(2, 'KEY')])
+    bench.do(command);
+  t.equal(bench.state.secretByName('KEY'), secretId(2));
+  t.equal(bench.state.configByName('key'), configId(1));
+});
