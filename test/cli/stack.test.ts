@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { parse } from 'yaml';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
-import type { TaskJson } from '../../src/cli/client/docker-json.js';
+import { type TaskJson, withContainer } from '../../src/cli/client/docker-json.js';
 import { SwarmApi } from '../../src/cli/client/swarm-api.js';
 import { convertStack, type Stack } from '../../src/cli/compose/convert.js';
 import { findComposeFiles } from '../../src/cli/compose/default-files.js';
@@ -300,6 +300,67 @@ t.test('only dependants wait, until the timeout', async (t) => {
   swarm.tasks = [{ DesiredState: 'running', Status: { State: 'running' } }];
   await deploy(api, stack, []);
   t.strictSame(await names(), ['st_db', 'st_other', 'st_web']);
+});
+
+t.test('a plain dependency that has started does not time out', async (t) => {
+  const { swarm, api } = await fakeApi(t);
+  swarm.tasks = [
+    { DesiredState: 'running', Status: { State: 'starting', ContainerStatus: { PID: 7 } } },
+  ];
+  await deploy(
+    api,
+    stackOf('web: {image: x, restart: "no", depends_on: [db]}, db: {image: x}'),
+    [],
+  );
+  t.equal((await api.allServices()).length, 2);
+});
+
+t.test('a running service keeps the anonymous volume that an empty name gave it', async (t) => {
+  for (const [definition, named] of [
+    ['{name: ""}', 'st_data'],
+    ['{name: "", external: true}', 'data'],
+    ['{external: {name: ""}}', 'data'],
+  ]) {
+    const { swarm, api } = await fakeApi(t);
+    const warnings: string[] = [];
+    const mount = async (keys: string, volume = definition, entry = 'data:/d') => {
+      const stack = stackOf(
+        `db: {image: x, network_mode: none, volumes: ["${entry}"], ${keys}}`,
+        `volumes: {data: ${volume}}`,
+      );
+      await deploy(api, stack, [], { warn: (line) => warnings.push(line) });
+      return (await api.service('st_db')).Spec.TaskTemplate.ContainerSpec.Mounts?.[0]?.Source;
+    };
+    swarm.tasks = [{ Status: { State: 'running' } }];
+    t.equal(await mount(''), named, 'a new service');
+    await mount('', '{}', '/d');
+    t.equal(await mount(''), undefined);
+    t.equal(await mount('scale: 2'), undefined);
+    t.match(warnings, { length: 2, 0: /anonymous volume at \/d/ });
+    swarm.calls.length = 0;
+    await t.rejects(mount('user: u'), { message: /an update would delete it: copy its data/ });
+    t.strictSame(swarm.calls, []);
+    t.equal(await mount('user: u', `{name: ${named}}`), named, 'an explicit name');
+    await mount('', '{}', '/d');
+    swarm.tasks = [{ Status: { State: 'shutdown' } }];
+    t.equal(await mount('user: u'), named, 'no task has data');
+  }
+});
+
+t.test('a migration does not run again because its hash has another spelling', async (t) => {
+  const { swarm, api } = await fakeApi(t);
+  const stack =
+    stackOf(`m: {image: x, user: "", network_mode: none, deploy: {mode: replicated-job}},
+  web: {image: x, depends_on: {m: {condition: service_completed_successfully}}}`);
+  const services = stack.services.map((one) => ({
+    ...one,
+    spec: withContainer(one.spec, { User: '' }),
+  }));
+  swarm.tasks = [{ Slot: 1, Status: { State: 'complete' } }];
+  await deploy(api, { ...stack, services }, []);
+  const printed: string[] = [];
+  await deploy(api, stack, printed);
+  t.equal(printed[0], 'Keeping job st_m: it is unchanged and runs once');
 });
 
 t.test("keeps the import's constraint unless the file decides", async (t) => {

@@ -11,7 +11,7 @@ import {
   type ComposeNetwork,
   sourceOf,
 } from './model.js';
-import { type ConvertContext, labelsOf, nameInSwarm, stackLabels } from './names.js';
+import { type ConvertContext, declaredName, labelsOf, nameInSwarm, stackLabels } from './names.js';
 import { convertNetworks, ServiceConverter } from './service.js';
 import { fieldsIfAny } from './spec-parts.js';
 
@@ -25,6 +25,8 @@ export interface Stack {
   readonly services: readonly StackService[];
   /** A deployment neither changes nor prunes the services of these names. */
   readonly untouched?: readonly string[];
+  /** The default names of the volumes whose `name` is empty, if there are any. */
+  readonly volumesWithEmptyName?: ReadonlySet<string>;
 }
 
 interface StackObject {
@@ -76,8 +78,12 @@ export function convertStack(file: ComposeFile, context: ConvertContext): Stack 
   const budget = new Budget();
   const builds = convertBuilds(file, context, budget);
   warnIgnored(file, builds, context.warn);
+  const unnamed = Object.entries(file.volumes)
+    .filter(([, volume]) => declaredName(volume) === '')
+    .map(([key, volume]) => nameInSwarm(context.stack, key, volume));
   return {
     name: context.stack,
+    ...(unnamed.length > 0 && { volumesWithEmptyName: new Set(unnamed) }),
     networks: [...used].toSorted().map((name) => convertNetwork(name, file, context)),
     secrets: blobsOf(secretsOfSwarm(file, builds), 'secrets', context),
     configs: blobsOf(Object.entries(file.configs), 'configs', context),

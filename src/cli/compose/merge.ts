@@ -63,6 +63,7 @@ const MAPPINGS = new Set([
   'additional_contexts',
   'ssh',
 ]);
+const KEPT_IF_EMPTY = new Set(['deploy.mode', 'limits.cpus', 'reservations.cpus']);
 
 export const isTree = (value: unknown): value is Tree =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
@@ -98,8 +99,17 @@ function identityOf(key: string, value: unknown): string {
     return mountPointOf(parts[1] ?? parts[0] ?? '');
   }
   if (key === 'secrets' || key === 'configs')
-    return textOf(isTree(value) ? (value['target'] ?? value['source']) : value);
+    return textOf(isTree(value) ? value['target'] || value['source'] : value);
   return JSON.stringify(value);
+}
+
+/**
+ * An empty string in an override resets a key in Compose, whereas `docker stack deploy` keeps the earlier value. Shoal
+ * follows Compose, except for the swarm's mode and CPUs, and for an image that no `build` can replace.
+ */
+function isResetByEmpty(parent: string, key: string, build: unknown): boolean {
+  if (key === 'image') return MAPPINGS.has(parent) || build !== undefined;
+  return !KEPT_IF_EMPTY.has(`${parent}.${key}`);
 }
 
 export function replacedBelow(replaced: Replaced, key: string): Replaced {
@@ -115,20 +125,22 @@ export function mergeLayers(layers: readonly Layer[], budget: Budget, where: str
     if (before === undefined || before === null || after === null) return after;
     if (key === 'build' && isTree(before) !== isTree(after))
       return mergeMaps(asLongBuild(before), asLongBuild(after), replaced);
-    if (MAPPINGS.has(key)) return mergeMaps(asNamed(key, before), asNamed(key, after), replaced);
+    if (MAPPINGS.has(key))
+      return mergeMaps(asNamed(key, before), asNamed(key, after), replaced, key);
     if (CONCATENATED.has(key) && (Array.isArray(before) || Array.isArray(after))) {
       const all = [budget.spendOn(where, before), after].flat();
       return [...new Map(all.map((one) => [identityOf(key, one), one])).values()];
     }
-    return mergeMaps(before, after, replaced);
+    return mergeMaps(before, after, replaced, key);
   }
 
-  function mergeMaps(before: unknown, after: unknown, replaced: Replaced): unknown {
+  function mergeMaps(before: unknown, after: unknown, replaced: Replaced, parent = ''): unknown {
     if (!isTree(before) || !isTree(after)) return after;
     const merged = new Map(Object.entries(before).filter(([key]) => replaced.get(key) !== true));
     budget.spend(where, merged.size, 0);
     for (const [key, value] of Object.entries(after))
-      merged.set(key, merge(merged.get(key), value, key, replacedBelow(replaced, key)));
+      if (value !== '' || isResetByEmpty(parent, key, before['build'] ?? after['build']))
+        merged.set(key, merge(merged.get(key), value, key, replacedBelow(replaced, key)));
     return Object.fromEntries(merged);
   }
 

@@ -90,14 +90,33 @@ const fileMode = z.union([
     .transform((one) => Number.parseInt(one.replace('0o', ''), 8)),
 ]);
 
-/** A strict object that drops `x-…` keys. */
+/**
+ * An empty string is a value of these keys: it clears a command, is a check that always passes, or is refused later
+ * because no default is safe. `names.ts` handles an empty `name`, which a deployment must know about.
+ */
+const KEEPS_EMPTY = new Set(['command', 'entrypoint', 'test', 'content', 'count', 'name']);
+
+/**
+ * Docker's Go structs cannot tell an empty string from an absent one, and files rely on that with `${VARIABLE:-}`. This
+ * holds for optional text, which in Docker includes `cpus`. Docker refuses other empty numbers, flags and durations.
+ */
+function isAbsentIfEmpty(key: string, schema: z.core.$ZodType): boolean {
+  if (schema instanceof z.ZodOptional && schema.unwrap() === duration) return false;
+  const accepts = (value: unknown) => z.safeParse(schema, value).success;
+  return !KEEPS_EMPTY.has(key) && accepts(undefined) && (key === 'cpus' || accepts(''));
+}
+
+/** A strict object that drops `x-…` keys, and optional text that is empty. */
 function object<Shape extends z.ZodRawShape>(shape: Shape) {
   const own = z.strictObject(shape);
-  const withoutExtensions = (value: unknown) =>
+  const isDropped = (key: string, value: unknown) =>
+    key.startsWith('x-') ||
+    (value === '' && Object.hasOwn(shape, key) && isAbsentIfEmpty(key, shape[key]!));
+  const normalize = (value: unknown) =>
     isTree(value)
-      ? Object.fromEntries(Object.entries(value).filter(([key]) => !key.startsWith('x-')))
+      ? Object.fromEntries(Object.entries(value).filter(([key, one]) => !isDropped(key, one)))
       : value;
-  return z.preprocess(withoutExtensions, own);
+  return z.preprocess(normalize, own);
 }
 
 const updateSchema = object({
@@ -245,7 +264,7 @@ const serviceNetworksSchema = z.union([
 const ulimitsSchema = mapOf(z.union([whole, object({ soft: whole, hard: whole })]));
 
 const hostsSchema = z.union([
-  list,
+  list.transform((entries) => entries.filter((entry) => entry !== '')),
   mapOf(textOrList).transform((hosts) =>
     Object.entries(hosts).flatMap(([name, all]) => all.map((address) => `${name}:${address}`)),
   ),

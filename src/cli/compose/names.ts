@@ -18,15 +18,18 @@ interface Definition {
   readonly external?: boolean | { readonly name: string } | undefined;
 }
 
-/** @param key Name in the compose file. */
+/** An empty name counts as absent. @param key Name in the compose file. */
 export function nameInSwarm(
   stack: string,
   key: string,
   definition: Definition | null | undefined,
 ): string {
   const { name, external } = definition ?? {};
-  if (typeof external === 'object') return external.name;
-  return name ?? (external ? key : `${stack}_${key}`);
+  return declaredName(definition) || name || (external ? key : `${stack}_${key}`);
+}
+
+export function declaredName(definition: Definition | null | undefined): string | undefined {
+  return typeof definition?.external === 'object' ? definition.external.name : definition?.name;
 }
 
 type Mapping = Readonly<Record<string, string | null>> | undefined;

@@ -140,7 +140,7 @@ function pair(
     throw specError(where, 'both port ranges must have the same length');
   const protocol = rest.protocol?.toLowerCase() || 'tcp';
   return Array.from({ length: published?.count ?? target.count }, (_, at) => ({
-    ...(rest.name !== undefined && { Name: rest.name }),
+    ...(!!rest.name && { Name: rest.name }),
     Protocol: protocol,
     TargetPort: target.first + (isFannedOut ? 0 : at),
     ...(published !== undefined && { PublishedPort: published.first + at }),

@@ -150,8 +150,9 @@ export class Project {
       const [given, other] = isTree(base) ? [base['file'], base['service']] : [undefined, base];
       if (typeof other !== 'string')
         throw specError(where, 'the service to extend is missing: add service: NAME');
-      const otherPath = typeof given === 'string' ? resolveIn(folder, given) : path;
-      const otherFolder = typeof given === 'string' ? dirname(otherPath) : folder;
+      const isOtherFile = typeof given === 'string' && given !== '';
+      const otherPath = isOtherFile ? resolveIn(folder, given) : path;
+      const otherFolder = isOtherFile ? dirname(otherPath) : folder;
       if (!Object.hasOwn(servicesOf(this.#read(otherPath, otherFolder)), other))
         throw specError(where, `no service '${other}' is defined in ${nameOfFile(otherPath)}`);
       const inherited = this.#extended(otherPath, otherFolder, other, [...trail, here]);
@@ -176,7 +177,7 @@ function absolute(tree: Tree, resolvePath: (relative: string) => string): Tree {
       ? resolvePath(path)
       : path;
   const absoluteBlob = (blob: unknown) =>
-    isTree(blob) && blob['file'] !== undefined ? { ...blob, file: toAbsolute(blob['file']) } : blob;
+    isTree(blob) && blob['file'] ? { ...blob, file: toAbsolute(blob['file']) } : blob;
   const { services, secrets, configs } = tree;
   return {
     ...tree,
@@ -195,7 +196,7 @@ function absoluteService(service: Tree, toAbsolute: (path: unknown) => unknown):
       const [source, ...rest] = volume.split(':');
       return [toAbsolute(source), ...rest].join(':');
     }
-    if (isTree(volume) && volume['type'] === 'bind')
+    if (isTree(volume) && volume['type'] === 'bind' && volume['source'] !== '')
       return { ...volume, source: toAbsolute(volume['source']) };
     return volume;
   };

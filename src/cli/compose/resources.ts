@@ -20,7 +20,7 @@ const parseMemory: Parse = (text, where) => (text === '-1' ? 0 : parseBytes(text
 export function convertResources(service: ComposeService, where: string, warn: Warn): Json {
   const { limits, reservations } = service.deploy?.resources ?? {};
   const read = (key: string, amount: Amount, parse: Parse) =>
-    (amount ?? '') === '' ? undefined : parse(String(amount), `${where}.${key}`);
+    amount == null ? undefined : parse(String(amount), `${where}.${key}`);
   const either = (
     key: string,
     amount: Amount,

@@ -17,6 +17,13 @@ import { checkTargets, convertTmpfs, convertVolume } from './volumes.js';
 import { splitWords } from './words.js';
 
 const HEALTH_KINDS = ['CMD', 'CMD-SHELL', 'NONE'];
+/** Compose also accepts these values of `restart` as a `restart_policy.condition`. */
+const RESTART_CONDITIONS: ReadonlyMap<string | undefined, string> = new Map([
+  ['no', 'none'],
+  ['false', 'none'],
+  ['always', 'any'],
+  ['unless-stopped', 'any'],
+]);
 const SHARED_MEMORY = '/dev/shm';
 
 interface ServiceContext extends ConvertContext {
@@ -293,7 +300,7 @@ export class ServiceConverter {
     if (policy === undefined) return restart ? this.#shortRestart(restart) : undefined;
     if (restart) this.#ignore('restart', 'deploy.restart_policy applies');
     return withoutUndefined({
-      Condition: policy.condition,
+      Condition: RESTART_CONDITIONS.get(policy.condition) ?? policy.condition,
       Delay: this.#duration('deploy.restart_policy.delay', policy.delay),
       MaxAttempts: policy.max_attempts,
       Window: this.#duration('deploy.restart_policy.window', policy.window),
@@ -301,8 +308,8 @@ export class ServiceConverter {
   }
 
   #shortRestart(restart: string): Json {
-    if (restart === 'no' || restart === 'false') return { Condition: 'none' };
-    if (restart === 'always' || restart === 'unless-stopped') return { Condition: 'any' };
+    const Condition = RESTART_CONDITIONS.get(restart);
+    if (Condition !== undefined) return { Condition };
     const [match, attempts] = /^on-failure(?::(\d{1,9}))?$/.exec(restart) ?? [];
     if (match === undefined)
       throw specError(

@@ -115,7 +115,11 @@ function bindMount(
   where: string,
 ): Json {
   const { source, bind } = volume;
-  if (source === undefined) throw specError(where, 'a bind mount requires a source');
+  if (source === undefined)
+    throw specError(
+      where,
+      "a bind mount requires a source: give a path, or . for the file's directory",
+    );
   const path = source.startsWith('~') ? `${home}${source.slice(1)}` : resolveIn(folder, source);
   if (bind?.selinux !== undefined && isContainer) {
     const obstacle = findRelabelObstacle(path, volume.target, bind.selinux);

@@ -9,6 +9,7 @@ import type { SwarmApi } from '../client/swarm-api.js';
 import type { Stack } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
 import { about, CliError, ignoreCliError } from '../error.js';
+import { keepAnonymousVolumes } from './anonymous-volumes.js';
 import {
   type BlobId,
   deployBlob,
@@ -19,15 +20,15 @@ import {
   withBlobIds,
 } from './blobs.js';
 import { planStack } from './check.js';
+import { whenReady } from './dependencies.js';
 import { awaitFreeStack, DeployLock } from './deploy-lock.js';
 import { checkGrants } from './grants.js';
 import { type ImageOptions, imageResolver } from './images.js';
 import { describeRouteUpdate } from './network-routes.js';
-import { DeployOrder } from './order.js';
 import { indexSharers } from './sharers.js';
 import type { DeployStep } from './step.js';
-import { decideService, deployService, type ResolvedService } from './update.js';
-import { awaitStopped, poll, readDependency, type WaitOptions } from './wait.js';
+import { decideService, deployService, isOnlyScaled, type ResolvedService } from './update.js';
+import { awaitStopped, type WaitOptions } from './wait.js';
 import { DeployWatch } from './watch.js';
 
 export interface DeployOptions extends ImageOptions {
@@ -134,15 +135,21 @@ async function planDeployment(
   const services: ResolvedService[] = [];
   // A release is not a file: it may have a renamed service together with its predecessor.
   const sharersOf = indexSharers(origin.kind === 'deploy' ? resolved : []);
-  for (const service of resolved) {
+  const warnings = [...plan.warnings];
+  for (const wanted of resolved) {
+    const kept = await keepAnonymousVolumes(api, stack, wanted, async (one) =>
+      isOnlyScaled({ ...wanted, spec: await withVersions(one, ids, steps) }, plan.networkIds),
+    );
+    if (kept) warnings.push(kept.warning);
+    const service = kept ? { ...wanted, spec: kept.spec } : wanted;
     const spec = await withVersions(service.spec, ids, steps);
     const decision = await decideService(api, { ...service, spec }, plan.networkIds, hasReleases);
-    services.push({ ...service, ...decision, sharers: sharersOf(service) });
+    services.push({ ...service, ...decision, sharers: sharersOf(wanted) });
   }
   const hasChanges =
     plan.newNetworks.length + plan.routeUpdates.length + plan.pruned.length > 0 ||
     [...blobs, ...services].some(({ isKept }) => !isKept);
-  return { ...plan, stack, blobs, ids, services, hasChanges };
+  return { ...plan, stack, blobs, ids, services, warnings, hasChanges };
 }
 
 function withVersions(spec: Json, ids: BlobIds, steps: readonly DeployStep[]): Promise<Json> {
@@ -246,46 +253,4 @@ async function writeStack(
     for (const id of createdNetworks) await api.removeIfUnused('networks', id);
     throw error;
   }
-}
-
-/** Yields each service once its dependencies are ready; a service that waits delays no other. */
-async function* whenReady(
-  api: SwarmApi,
-  services: readonly ResolvedService[],
-  options: WaitOptions,
-): AsyncGenerator<ResolvedService> {
-  const order = new DeployOrder(services);
-  while (order.unblocked.size > 0) {
-    const candidates = [...order.unblocked];
-    const ready = await about(
-      `${candidates[0]?.where}.depends_on`,
-      poll(options, () => findReady(api, candidates)),
-    );
-    for (const service of ready) {
-      options.signal.throwIfAborted();
-      yield service;
-      order.finish(service);
-    }
-  }
-}
-
-/** The candidates whose dependencies are ready, or else what they wait for. Each dependency is read once. */
-async function findReady(api: SwarmApi, candidates: readonly ResolvedService[]) {
-  const independent = candidates.filter(({ dependsOn }) => dependsOn.length === 0);
-  if (independent.length > 0) return { result: independent, text: '' };
-  const states = new Map<string, string | undefined>();
-  const ready: ResolvedService[] = [];
-  const reasons: string[] = [];
-  for (const service of candidates) {
-    const unmet: string[] = [];
-    for (const dependency of service.dependsOn) {
-      const key = `${dependency.condition} ${dependency.service}`;
-      if (!states.has(key)) states.set(key, await readDependency(api, dependency));
-      const state = states.get(key);
-      if (state !== undefined) unmet.push(state);
-    }
-    if (unmet.length === 0) ready.push(service);
-    else reasons.push(`${service.name}: waiting for ${unmet.join(', ')}`);
-  }
-  return ready.length > 0 ? { result: ready, text: '' } : { text: reasons.join('; ') };
 }

@@ -50,14 +50,39 @@ export async function decideService(
     (one) => (one['Labels'] as Json)[SPEC_HASH_LABEL],
   );
   // Every update starts a job again, even one that changes nothing.
-  if (runsOnce && isJob(spec)) return { isKept: hash === before, hasFailed };
-  const { isSameRequest, readServiceSpec } = await import('../../api/index.js');
+  if (runsOnce && isJob(spec)) {
+    // Another release may have hashed the same spec in another spelling, such as with `User: ""`.
+    const rehashed = withLabel(spec, SPEC_HASH_LABEL, String(before));
+    return {
+      isKept: hash === before || (await isStored(rehashed, present, networkIds)),
+      hasFailed,
+    };
+  }
   const { UpdateStatus, JobStatus } = present;
   const isKept =
     keepsEqual &&
     ignoresRepeat(UpdateStatus?.State, JobStatus && { schedule: JobStatus.Schedule }) &&
-    isSameRequest(readServiceSpec(withNetworkIds(spec, networkIds)), readServiceSpec(present.Spec));
+    (await isStored(spec, present, networkIds));
   return { isKept, hasFailed };
+}
+
+/** Returns whether the service exists, and a deployment would change at most its number of replicas. */
+export async function isOnlyScaled(
+  service: PlannedService,
+  networkIds: ReadonlyMap<string, string>,
+): Promise<boolean> {
+  const { present } = service;
+  const spec = { ...toRequest(service, false, () => {}), Mode: present?.Spec.Mode };
+  return present !== undefined && isStored(spec, present, networkIds);
+}
+
+async function isStored(
+  spec: Json,
+  { Spec }: ServiceJson,
+  networkIds: ReadonlyMap<string, string>,
+) {
+  const { isSameRequest, readServiceSpec } = await import('../../api/index.js');
+  return isSameRequest(readServiceSpec(withNetworkIds(spec, networkIds)), readServiceSpec(Spec));
 }
 
 function withNetworkIds(spec: Json, ids: ReadonlyMap<string, string>): Json {
@@ -150,7 +175,7 @@ export function runsOnlyOnce(spec: ServiceSpecJson, tasks: readonly TaskJson[]):
   return Condition !== 'any' && (has('complete') || (Condition === 'none' && !has('shutdown')));
 }
 
-const isJob = (spec: Json) =>
+export const isJob = (spec: Json) =>
   Object.keys(spec['Mode'] as Json).some((mode) => mode.endsWith('Job'));
 
 const hashOf = (spec: Json) => createHash('sha256').update(JSON.stringify(spec)).digest('hex');

@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { groupBy } from '../../base/collections.js';
 import { printable } from '../../base/printable.js';
 import { compareTaskStates, isTerminal, type TaskState } from '../../model/service-model.js';
 import {
@@ -23,6 +24,8 @@ const UNREACHABLE_MS_MAX = 60_000;
 const STALLED_MS = 15_000;
 /** A task with a long grace period, or on a node that is unreachable, must not fail a deployment that works. */
 const REPLACED_MS_MAX = 30_000;
+/** One failed health check may be a slow first start. */
+const UNHEALTHY_TASKS_MIN = 2;
 export const CONTINUES = "see 'shoal service ps'; the deployment continues in the background";
 const SPEC_ERRORS: readonly CauseCode[] = [
   'commandNotFound',
@@ -60,20 +63,29 @@ export const waitingFor = (timeoutMs: number, isQuiet = false): WaitOptions => (
   print: isQuiet ? () => {} : console.error,
 });
 
-/** Calls `look` until it has a result, printing each change of its text. @throws CliError after the timeout. */
+/**
+ * Calls `look` until it has a result, printing each change of its text. `isLast` is set once the timeout has passed.
+ *
+ * @throws CliError if that call has no result either.
+ */
 export async function poll<Result>(
   options: WaitOptions,
-  look: () => Promise<{ readonly result?: Result; readonly text: string }>,
+  look: (isLast: boolean) => Promise<{ readonly result?: Result; readonly text: string }>,
 ): Promise<Result> {
   const { timeoutMs, signal, print, onStalled, remedy = "see 'shoal service ps'" } = options;
   const deadlineMs = performance.now() + timeoutMs;
   let answeredAtMs = performance.now();
   let stalledAtMs = Infinity;
   for (let shown = ''; ; await delay(POLL_MS, undefined, { signal })) {
-    const seen = await (options.guard?.() ?? Promise.resolve()).then(look).catch((error) => {
-      const isAwaited = performance.now() < Math.min(deadlineMs, answeredAtMs + UNREACHABLE_MS_MAX);
-      if (!(options.awaitsAgent && isAwaited && isAgentUnreachable(error))) throw error;
-    });
+    const isLast = performance.now() >= deadlineMs;
+    const guarded = options.guard?.() ?? Promise.resolve();
+    const seen = await guarded
+      .then(() => look(isLast))
+      .catch((error) => {
+        const isAwaited =
+          performance.now() < Math.min(deadlineMs, answeredAtMs + UNREACHABLE_MS_MAX);
+        if (!(options.awaitsAgent && isAwaited && isAgentUnreachable(error))) throw error;
+      });
     if (seen === undefined) continue;
     answeredAtMs = performance.now();
     const { result, text } = seen;
@@ -85,7 +97,7 @@ export async function poll<Result>(
       onStalled?.(printable(text));
       stalledAtMs = Infinity;
     }
-    if (performance.now() <= deadlineMs) continue;
+    if (!isLast) continue;
     options.onTimeout?.();
     throw specError('', `timeout after ${timeoutMs / 1000} s: ${text}: ${remedy}`);
   }
@@ -266,11 +278,20 @@ export async function nameConstraints(api: SwarmApi, service: string): Promise<s
   return blocked ? writeReason('blocked', { ...blocked, error: '' }) : '';
 }
 
+export interface UnmetDependency {
+  readonly text: string;
+  /**
+   * `blocked`: a start is not enough, because of the condition or a rollback. `unhealthy`: it starts, but keeps
+   * failing its health check, so waiting will not help.
+   */
+  readonly progress: 'blocked' | 'pending' | 'started' | 'unhealthy';
+}
+
 /** Why a dependency is not ready; `undefined` if it is. @throws CliError if its update has failed. */
 export async function readDependency(
   api: SwarmApi,
   { service: name, condition }: Dependency,
-): Promise<string | undefined> {
+): Promise<UnmetDependency | undefined> {
   const mustComplete = condition === 'service_completed_successfully';
   const { service, tasks, state } = await readProgress(
     api,
@@ -278,14 +299,29 @@ export async function readDependency(
     mustComplete ? 'completion' : 'update',
   );
   if (scaleOf(service) === 0 || service.JobStatus?.Schedule) return undefined;
-  if (state === 'rollback_started') return `${name} (rolling back)`;
+  if (state === 'rollback_started') return { text: `${name} (rolling back)`, progress: 'blocked' };
   // A task with a health check stays `starting` until it is healthy.
   const isMet = mustComplete
     ? allComplete(service, tasks)
     : tasks.some((task) => isRunning(task) || isComplete(task));
   if (isMet) return undefined;
   const reason = tasks.length === 0 ? ': no task on any node' : lastError(tasks);
-  return `${name} (${condition.replace('service_', '')}${reason})`;
+  const progress = condition === 'service_started' ? measureStart(tasks) : 'blocked';
+  const what =
+    progress === 'started' ? 'started, but not ready yet' : condition.replace('service_', '');
+  return { text: `${name} (${what}${reason})`, progress };
+}
+
+function measureStart(tasks: readonly TaskJson[]): UnmetDependency['progress'] {
+  const unhealthy = tasks.filter(({ Status }) => findCauses(Status.Err).includes('unhealthy'));
+  const slots = groupBy(unhealthy, ({ Slot, NodeID }) => Slot ?? NodeID);
+  if ([...slots.values()].some(({ length }) => length >= UNHEALTHY_TASKS_MIN)) return 'unhealthy';
+  // A node reports `starting` before it starts the process, and again with the process ID.
+  const hasStarted = ({ Status, DesiredState }: TaskJson) =>
+    Status.State === 'starting' &&
+    !!Status.ContainerStatus?.PID &&
+    ['running', 'complete'].includes(DesiredState);
+  return tasks.some(hasStarted) ? 'started' : 'pending';
 }
 
 /** The service, the state of its update, and the tasks of its current spec and job run. */

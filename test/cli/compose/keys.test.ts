@@ -8,6 +8,7 @@ import { formatCompose, loadCompose, toStack } from '../../../src/cli/compose/lo
 import { isTree } from '../../../src/cli/compose/merge.js';
 import { CliError } from '../../../src/cli/error.js';
 import { exactly } from '../../support/exactly.js';
+import { emptyEachScalar } from './empty-scalars.js';
 
 const folder = t.testdir({
   'a.env': 'A="1"',
@@ -197,6 +198,59 @@ t.test('each key changes the stack or is named in a warning', async (t) => {
   ]);
   t.ok(count > 250, `${count} keys`);
   t.strictSame(load(formatCompose(whole.file, true)).stack, whole.stack, 'also once printed');
+});
+
+t.test('each key with an empty value is absent or refused, or has its own meaning', async (t) => {
+  const read = (tree: unknown) => {
+    try {
+      return { ...load(JSON.stringify(tree)).stack, volumesWithEmptyName: undefined };
+    } catch (error) {
+      if (!(error instanceof CliError)) throw error;
+      return undefined;
+    }
+  };
+  const meaningful: string[] = [];
+  for (const { at, emptied, removed } of emptyEachScalar(parse(EVERY_KEY))) {
+    // An entry of a list has no key.
+    const stack = /\.\d+$/.test(at) ? undefined : read(emptied);
+    if (stack && !isDeepStrictEqual(stack, read(removed))) meaningful.push(at);
+  }
+  t.strictSame(meaningful, [
+    ...[
+      'deploy.placement.preferences.0.spread',
+      'deploy.resources.reservations.generic_resources.0.discrete_resource_spec.kind',
+      'devices.0.source',
+      'entrypoint',
+      'env_file.1.path',
+      'healthcheck.test',
+    ].map((key) => `.services.honoured.${key}`),
+    '.volumes.outer.external.name',
+    '.configs.text.content',
+  ]);
+});
+
+t.test('an empty override resets a key, except the image, mode and CPUs', async (t) => {
+  const keys = (image: string, mode: string, cpus: string, text: string) =>
+    `image: "${image}", user: "${text}", environment: {image: "${text}"}, deploy: {mode: "${mode}", resources: {limits: {cpus: "${cpus}"}}}`;
+  const { file } = load(
+    `services: {a: {${keys('x', 'global', '2', 'u')}}, b: {extends: {file: "", service: a}, ${keys('', '', '', '')}}}`,
+  );
+  const { image, user, environment, deploy } = file.services['b'] ?? {};
+  t.strictSame(
+    [image, user, environment, deploy],
+    ['x', undefined, { image: '' }, { mode: 'global', resources: { limits: { cpus: 2 } } }],
+  );
+});
+
+t.test("a restart condition may have compose's spelling", async (t) => {
+  for (const [given, Condition] of Object.entries({
+    always: 'any',
+    'unless-stopped': 'any',
+    no: 'none',
+  }))
+    t.strictSame(convert(`deploy: {restart_policy: {condition: ${given}}}`).task['RestartPolicy'], {
+      Condition,
+    });
 });
 
 t.test('harmless keys get one line for the file', async (t) => {
