@@ -14,9 +14,10 @@
  * All of these are weights, not real-time priorities, so a packet flood cannot lock other processes out.
  */
 
-import { readdirSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { setPriority } from 'node:os';
 import { attempt } from '../base/attempt.js';
+import { listThreads } from '../base/io/processes.js';
 
 /** The agent's nice value. A data process cannot inherit it, because its parent may be a previous data process. */
 export const AGENT_NICE_VARIABLE = 'SHOAL_AGENT_NICE';
@@ -47,6 +48,5 @@ export function applyPriority(pid: number, phase: Phase, env = process.env): voi
   const nice = chooseNice(phase, Number(env[AGENT_NICE_VARIABLE] ?? 0));
   // `nice` does not lower the agent's own autogroup, and the network must not rank below the agent.
   attempt(() => writeFileSync(`/proc/${pid}/autogroup`, String(Math.min(nice, 0))));
-  for (const thread of attempt(() => readdirSync(`/proc/${pid}/task`)) ?? [])
-    attempt(() => setPriority(Number(thread), nice));
+  for (const thread of listThreads(pid)) attempt(() => setPriority(thread, nice));
 }

@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { listPids } from './processes.js';
 import { readOrEmpty } from './read-or-empty.js';
 
 /** Limits the search, which blocks the event loop. */
@@ -34,8 +35,7 @@ export function findPortHolder(protocol: 'tcp' | 'udp', port: number) {
   const text = protocol === 'udp' ? 'another program or a vxlan device' : 'another program';
   const unknown = { text, program: '' };
   if (inodes.size === 0) return unknown;
-  const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
-  for (const pid of pids.slice(0, PROCESSES_MAX)) {
+  for (const pid of listPids().slice(0, PROCESSES_MAX)) {
     try {
       for (const fd of readdirSync(`/proc/${pid}/fd`)) {
         const match = /^socket:\[(\d+)\]$/.exec(readlinkSync(`/proc/${pid}/fd/${fd}`));

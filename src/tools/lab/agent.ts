@@ -3,19 +3,14 @@ import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { MEMORY_ENVIRONMENT, MEMORY_FLAGS } from '../../base/io/memory-settings.js';
 import { builtProgram } from '../../base/io/package-root.js';
+import { commandLineOf } from '../../base/io/processes.js';
 import { findRunDir, LAB_RUN_ROOT } from '../../base/io/run-directory.js';
 import { silentLogger } from '../../base/logger.js';
 import { AgentClient } from '../../cli/client/agent-client.js';
 import { CliError, ignoreCliError, toolFailed } from '../../cli/error.js';
 import { endProxies } from '../../data-process/processes.js';
 import { readLastLine, spawnDetached } from './daemon.js';
-import {
-  commandLineOf,
-  hasArguments,
-  isLabProcessRunning,
-  type ProcessRecord,
-  recordProcess,
-} from './process.js';
+import { hasArguments, isLabProcessRunning, type ProcessRecord, recordProcess } from './process.js';
 import { createSocketDir } from './rootless/socket-directory.js';
 import { createRunDir } from './run-directories.js';
 import { type LabNode, TEMPORARY_VARIABLE } from './state.js';

@@ -3,13 +3,13 @@ import { rm } from 'node:fs/promises';
 import { basename, join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { attempt } from '../../base/attempt.js';
+import { listPids, withDescendants } from '../../base/io/processes.js';
 import { labRunDir } from '../../base/io/run-directory.js';
 import { AgentClient } from '../../cli/client/agent-client.js';
 import { ignoreCliError, toolFailed } from '../../cli/error.js';
 import { findPodmanCgroup, listCgroupPids, removeCgroup, thawCgroup } from './cgroups.js';
 import { Daemon } from './daemon.js';
 import { buildEngineCommand, ENGINE_PROGRAMS, type EngineKind } from './engine-command.js';
-import { listPids, withDescendants } from './process.js';
 import { createRunDir, removeRunDirs } from './run-directories.js';
 
 const REQUEST_TIMEOUT_MS = 20_000;

@@ -1,7 +1,7 @@
-import { existsSync, mkdirSync, readdirSync, readlinkSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { attempt } from '../../base/attempt.js';
-import { endProcess, parentPid, recordProcess, withDescendants } from './process.js';
+import { parentPid, readNamespace, withDescendants } from '../../base/io/processes.js';
+import { endProcess, recordProcess } from './process.js';
 import { pidsIn } from './wire.js';
 
 /**
@@ -39,4 +39,4 @@ export async function endCommands(dir: string, namespaces: readonly string[]): P
 }
 
 /** A process that has exited has none. */
-const utsNamespaceOf = (pid: number) => attempt(() => readlinkSync(`/proc/${pid}/ns/uts`)) ?? '';
+const utsNamespaceOf = (pid: number) => readNamespace(pid, 'uts') ?? '';

@@ -1,7 +1,6 @@
-import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { attempt } from '../../base/attempt.js';
-import { bootId, startTimeOf, statOf } from '../../base/io/process-stat.js';
+import { bootId, startTimeOf } from '../../base/io/process-stat.js';
+import { commandLineOf } from '../../base/io/processes.js';
 
 /** Identifies a process even if its pid is reused. */
 export interface ProcessRecord {
@@ -11,32 +10,10 @@ export interface ProcessRecord {
   readonly bootId: string;
 }
 
-/** @returns 0 if the process has exited or has no parent. */
-export function parentPid(pid: number): number {
-  return Number(statOf(pid)[1] ?? 0);
-}
-
-export const listPids = (): readonly number[] =>
-  readdirSync('/proc').map(Number).filter(Number.isInteger);
-
-/** Adds all descendants, including those that have moved to namespaces of their own. */
-export function withDescendants(pids: readonly number[]): Set<number> {
-  const found = new Set(pids);
-  if (found.size === 0) return found;
-  const parents = listPids().map((pid) => [pid, parentPid(pid)] as const);
-  for (const pid of found)
-    for (const [child, parent] of parents) if (parent === pid) found.add(child);
-  return found;
-}
-
 /** @returns `undefined` if the process has exited. */
 export function recordProcess(pid: number): ProcessRecord | undefined {
   const startTicks = startTimeOf(pid);
   return startTicks === undefined ? undefined : { pid, startTicks, bootId: bootId() };
-}
-
-export function commandLineOf(pid: number): readonly string[] {
-  return attempt(() => readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0')) ?? [];
 }
 
 /**

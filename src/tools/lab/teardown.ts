@@ -1,6 +1,7 @@
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { removeFeatureFiles } from '../../agent/swarm/node-feature.js';
+import { commandLineOf } from '../../base/io/processes.js';
 import { LAB_RUN_ROOT, labRunDir, SERVICE_RUN_DIR } from '../../base/io/run-directory.js';
 import { endTasks, findAgents, identifyingArguments } from './agent.js';
 import { removeUnusedCgroup } from './cgroups.js';
@@ -8,7 +9,7 @@ import { findStorage, removeLabDir } from './directory.js';
 import { LabEngine } from './engine.js';
 import { endCommands } from './exec.js';
 import { disconnectInternet } from './internet.js';
-import { commandLineOf, endProcess, recordProcess } from './process.js';
+import { endProcess, recordProcess } from './process.js';
 import { endLabNamespace, findOwnerUid, isInLabNamespace } from './rootless/namespace.js';
 import { removeSocketDir, socketDirOf } from './rootless/socket-directory.js';
 import { removeRunDirs } from './run-directories.js';

@@ -1,10 +1,10 @@
 /** Counts what services and networks put on the nodes, by asking the kernel rather than the agents. */
 import { closeSync, readdirSync } from 'node:fs';
+import { commandLineOf } from '../../../src/base/io/processes.js';
 import { findProxies, findStandbys } from '../../../src/data-process/processes.js';
 import { filterProgramId, getLink, withNetlink } from '../../../src/dataplane/io/index.js';
 import { BpfMap, mapsOfProgram, openProgram } from '../../../src/dataplane/kernel/io/bpf.js';
 import { loadedMapName, MAPS } from '../../../src/dataplane/kernel/wire/layout.js';
-import { commandLineOf } from '../../../src/tools/lab/process.js';
 import { netnsPath, runTool } from '../../../src/tools/lab/tools.js';
 import { pidsIn } from '../../../src/tools/lab/wire.js';
 import type { TestLab } from '../../e2e/support/lab.js';

@@ -1,10 +1,10 @@
 /** Creates one resource of each kind that needs root, prints them as JSON, and waits to be killed. */
 import { mkdirSync, realpathSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
+import { withDescendants } from '../../../src/base/io/processes.js';
 import { labRunDir } from '../../../src/base/io/run-directory.js';
 import type { TaskJson } from '../../../src/cli/client/docker-json.js';
 import { Lab } from '../../../src/tools/lab/lab.js';
-import { withDescendants } from '../../../src/tools/lab/process.js';
 import { netnsPath } from '../../../src/tools/lab/tools.js';
 import { pidsIn } from '../../../src/tools/lab/wire.js';
 import { TestEngine } from '../../support/engine.js';

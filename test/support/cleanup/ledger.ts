@@ -6,8 +6,8 @@
 import { appendFileSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { attempt } from '../../../src/base/attempt.js';
+import { listPids } from '../../../src/base/io/processes.js';
 import { readOrEmpty } from '../../../src/base/io/read-or-empty.js';
-import { listPids } from '../../../src/tools/lab/process.js';
 
 export const LEDGER_VARIABLE = 'SHOAL_TEST_LEDGER';
 

@@ -3,13 +3,13 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readlinkSync, rmSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { attempt } from '../../../src/base/attempt.js';
+import { withDescendants } from '../../../src/base/io/processes.js';
 import { readOrEmpty } from '../../../src/base/io/read-or-empty.js';
 import { listCgroupPids, removeCgroup } from '../../../src/tools/lab/cgroups.js';
 import {
   isLabProcessRunning,
   type ProcessRecord,
   recordProcess,
-  withDescendants,
 } from '../../../src/tools/lab/process.js';
 import { prefixOf } from '../../../src/tools/lab/state.js';
 import { keepLabLogs } from '../logs.js';

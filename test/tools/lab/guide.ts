@@ -10,10 +10,11 @@ import {
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { packageRoot } from '../../../src/base/io/package-root.js';
+import { withDescendants } from '../../../src/base/io/processes.js';
 import { labRunDir } from '../../../src/base/io/run-directory.js';
 import type { EngineKind } from '../../../src/tools/lab/engine-command.js';
 import { Lab } from '../../../src/tools/lab/lab.js';
-import { recordProcess, withDescendants } from '../../../src/tools/lab/process.js';
+import { recordProcess } from '../../../src/tools/lab/process.js';
 import { netnsExists } from '../../../src/tools/lab/tools.js';
 import { pidsIn } from '../../../src/tools/lab/wire.js';
 import { scratch } from '../../e2e/support/lab.js';

@@ -9,6 +9,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { attempt } from '../../../base/attempt.js';
+import { listPids } from '../../../base/io/processes.js';
 import { DUMP_REMEDY, describeLongPause } from './core/limits.js';
 import {
   type CopyOrder,
@@ -19,7 +20,7 @@ import {
 } from './core/messages.js';
 import { buildTree } from './io/build-tree.js';
 import { ContentPool } from './io/content-pool.js';
-import { listMappedInodes, listPids, locateData } from './io/processes.js';
+import { listMappedInodes, locateData } from './io/processes.js';
 import { ChangedError, Scanner } from './io/scanner.js';
 import { Subprocess, serveParent } from './io/subprocess.js';
 import { dieWithParent, readFileClockNs, removeDefaultAcl } from './io/sys.js';

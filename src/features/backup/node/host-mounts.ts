@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises';
-import { parseMounts } from '../copy/core/mounts.js';
+import { parseMounts } from '../../../base/mountinfo.js';
 
 /** mkfs creates it at the top of a disk, so it is not a service's data. */
 export const LOST_AND_FOUND = 'lost+found';

@@ -1,8 +1,8 @@
 /** Gathers the facts for `core/vanished-data.ts`. */
 import { opendir, readFile, realpath, stat } from 'node:fs/promises';
+import { decodePath } from '../../../base/mountinfo.js';
 import { cleanPath, parentOf } from '../../../base/paths.js';
 import type { Filled } from '../../../model/backup/state.js';
-import { decodePath } from '../copy/core/mounts.js';
 import { compareSources, type SourceFacts } from '../core/vanished-data.js';
 import type { ReplicaSource } from '../wire/manifest.js';
 import { REPORT_LIMITS } from '../wire/requests.js';

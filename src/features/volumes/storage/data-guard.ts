@@ -14,11 +14,12 @@
  * - A running task is never blocked.
  */
 
-import { readdir, stat } from 'node:fs/promises';
+import { stat } from 'node:fs/promises';
 import type { Log } from '../../../agent/host/log.js';
 import { entryOf } from '../../../base/collections.js';
 import { errorMessage } from '../../../base/error.js';
 import { newId } from '../../../base/io/ids.js';
+import { listPids } from '../../../base/io/processes.js';
 import {
   checkDataCopy,
   type DataWait,
@@ -232,9 +233,9 @@ const listOutsiders = ({ use, others }: DataCheck, { containers }: StoredVolume)
   );
 
 /** Returns the pid of a process that has the directory mounted at `target`, by comparing inodes through /proc. */
-async function findProcess(folder: string, target: string): Promise<string | undefined> {
+async function findProcess(folder: string, target: string): Promise<number | undefined> {
   const { dev, ino } = await stat(folder);
-  for (const pid of (await readdir('/proc')).filter((name) => /^\d+$/.test(name))) {
+  for (const pid of listPids()) {
     const seen = await stat(`/proc/${pid}/root${target}`).catch(() => undefined);
     if (seen?.dev === dev && seen.ino === ino) return pid;
   }

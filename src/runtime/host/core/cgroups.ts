@@ -1,3 +1,4 @@
+import { parseMounts } from '../../../base/mountinfo.js';
 import type { Resources } from '../../../model/service-model.js';
 
 export interface CgroupLayout {
@@ -43,14 +44,11 @@ export function cgroupLayoutOf(
 ): CgroupLayout | undefined {
   const folders = new Map<string, string>();
   let unified: string | undefined;
-  for (const line of mountinfo.split('\n')) {
-    const [left = '', right = ''] = line.split(' - ');
-    const [, , , root, target = ''] = left.split(' ');
-    const [type, , options = ''] = right.split(' ');
+  for (const { root, target, type, superOptions } of parseMounts(mountinfo)) {
     if (root !== '/') continue;
     if (type === 'cgroup2') unified ??= target;
     if (type !== 'cgroup') continue;
-    for (const name of options.split(',')) {
+    for (const name of superOptions) {
       if (CONTROLLERS.includes(name) && !folders.has(name)) folders.set(name, target);
     }
   }

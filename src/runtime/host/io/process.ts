@@ -1,6 +1,7 @@
-import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { attempt } from '../../../base/attempt.js';
 import { startTimeOf, statOf } from '../../../base/io/process-stat.js';
+import { listNamespaceMembers } from '../../../base/io/processes.js';
 import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import type { TaskProcess, TaskStats } from '../../core/runtime.js';
 import { processOf } from '../core/usage.js';
@@ -51,14 +52,5 @@ export function usageOfProcesses(firstPid: number): Pick<TaskStats, 'cpuNs' | 'm
   return { cpuNs: BigInt(ticks) * BigInt(1e9 / TICKS_PER_SECOND), memoryBytes: kibibytes * 1024 };
 }
 
-function pidsBeside(firstPid: number): number[] {
-  const namespace = pidNamespaceOf(firstPid);
-  if (namespace === undefined) return [];
-  return readdirSync('/proc')
-    .filter((name) => /^\d+$/.test(name))
-    .map(Number)
-    .filter((pid) => pidNamespaceOf(pid) === namespace)
-    .slice(0, PROCESSES_MAX);
-}
-
-const pidNamespaceOf = (pid: number) => attempt(() => readlinkSync(`/proc/${pid}/ns/pid`));
+const pidsBeside = (firstPid: number) =>
+  listNamespaceMembers(firstPid, 'pid').slice(0, PROCESSES_MAX);

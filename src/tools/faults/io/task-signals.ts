@@ -2,10 +2,9 @@
  * Pauses and kills tasks with signals. Unlike a frozen cgroup, a stopped process can be tied to a descriptor, so the
  * kernel resumes it if the injector dies. Signals also work alike for containers, `host` tasks and rootless labs.
  */
-import { readdirSync, readlinkSync } from 'node:fs';
 import { attempt } from '../../../base/attempt.js';
-import { groupBy } from '../../../base/collections.js';
-import { startTimeOf, statOf } from '../../../base/io/process-stat.js';
+import { startTimeOf } from '../../../base/io/process-stat.js';
+import { listNamespaceMembers, withDescendants } from '../../../base/io/processes.js';
 import { pauseProcess } from '../../../dataplane/io/index.js';
 import type { Fault, ServiceTargets, TaskProcess } from '../wire/messages.js';
 import { signalsTasks } from '../wire/syntax.js';
@@ -68,16 +67,10 @@ const isAlive = ({ pid, startTime }: TaskProcess) => pid > 1 && startTimeOf(pid)
 /** The first process takes the task's others with it. */
 const kill = (pid: number) => attempt(() => process.kill(pid, 'SIGKILL')) === true;
 
-const pidNamespaceOf = (pid: number) => attempt(() => readlinkSync(`/proc/${pid}/ns/pid`));
-
 /** The descendants of a process, parents first, and the rest of its PID namespace unless it shares ours. */
 function listProcesses(firstPid: number): number[] {
-  const all = readdirSync('/proc').map(Number).filter(Number.isInteger);
-  const children = groupBy(all, (pid) => Number(statOf(pid)[1]));
-  const found = new Set([firstPid]);
-  for (const pid of found) for (const child of children.get(pid) ?? []) found.add(child);
-  const namespace = pidNamespaceOf(firstPid);
-  if (namespace !== undefined && namespace !== pidNamespaceOf(process.pid))
-    for (const pid of all) if (pidNamespaceOf(pid) === namespace) found.add(pid);
+  const found = withDescendants([firstPid]);
+  const members = listNamespaceMembers(firstPid, 'pid');
+  if (!members.includes(process.pid)) for (const pid of members) found.add(pid);
   return [...found];
 }

@@ -2,7 +2,8 @@
  * The faults `stop`, `kill` and `reboot`. The agent replaces its own program by execve(2), and the new one waits for the
  * end of the fault. So its return depends on no other process, with or without a service manager.
  */
-import { readdirSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
+import { listPids } from '../../../base/io/processes.js';
 import { silentLogger } from '../../../base/logger.js';
 import { FAULT_RESTART_VARIABLE } from '../../../model/fault-names.js';
 import { InjectorClient } from '../io/injector-client.js';
@@ -38,9 +39,7 @@ export async function restartProgram(kind: FaultKind): Promise<never> {
 
 /** Children of the former program, such as supervisors of tasks, would stay as zombies. */
 export function reapInheritedChildren(): void {
-  let pids = readdirSync('/proc')
-    .map(Number)
-    .filter((pid) => pid > 0);
+  let pids = listPids();
   const reap = () => {
     pids = pids.filter(reapChild);
   };

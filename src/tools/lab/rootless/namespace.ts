@@ -14,9 +14,10 @@ import { text } from 'node:stream/consumers';
 import { attempt } from '../../../base/attempt.js';
 import { errorMessage } from '../../../base/error.js';
 import { isInstalled } from '../../../base/io/is-installed.js';
+import { listPids, parentPid } from '../../../base/io/processes.js';
 import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import { toolFailed } from '../../../cli/error.js';
-import { endProcess, listPids, parentPid, recordProcess } from '../process.js';
+import { endProcess, recordProcess } from '../process.js';
 import { runTool } from '../tools.js';
 import { planIdMap } from './core/id-maps.js';
 

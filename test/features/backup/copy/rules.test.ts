@@ -1,4 +1,5 @@
 import t from 'tap';
+import { parseMounts } from '../../../../src/base/mountinfo.js';
 import { limitPauseMs } from '../../../../src/features/backup/copy/core/health.js';
 import {
   describeLongPause,
@@ -7,7 +8,6 @@ import {
 import {
   listSubtrees,
   mountsForWriting,
-  parseMounts,
 } from '../../../../src/features/backup/copy/core/mounts.js';
 import { fc } from '../../../support/properties.js';
 

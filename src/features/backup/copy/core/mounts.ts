@@ -1,28 +1,12 @@
 /** Decides from mount tables (proc_pid_mountinfo(5)) which mount namespaces can write to a volume. */
+
+import type { MountEntry } from '../../../../base/mountinfo.js';
 import { cleanPath, isBelow } from '../../../../base/paths.js';
 
 /** Identifies a directory in all mount namespaces: a filesystem, and a path from that filesystem's root. */
 export interface Subtree {
   readonly device: string;
   readonly root: string;
-}
-
-export interface MountEntry extends Subtree {
-  readonly id: string;
-  readonly target: string;
-  readonly isWritable: boolean;
-}
-
-export const decodePath = (text: string) =>
-  text.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)));
-
-export function parseMounts(text: string): MountEntry[] {
-  return text.split('\n').flatMap((line) => {
-    const [id = '', , device = '', root = '', target = '', options] = line.split(' ', 6);
-    if (options === undefined) return [];
-    const isWritable = options.startsWith('rw');
-    return { id, device, root: decodePath(root), target: decodePath(target), isWritable };
-  });
 }
 
 /** Returns the subtree of a resolved path on the mount `mountId`, and those of the mounts below the path. */

@@ -1,15 +1,15 @@
 /** Finds the writers of a volume in /proc, so the result depends on no runtime or engine. */
-import { closeSync, openSync, readdirSync, readlinkSync, statSync } from 'node:fs';
+import { closeSync, openSync, readlinkSync, statSync } from 'node:fs';
 import { attempt } from '../../../../base/attempt.js';
 import { groupBy } from '../../../../base/collections.js';
 import { statOf } from '../../../../base/io/process-stat.js';
+import { listPids, listThreads, readNamespace } from '../../../../base/io/processes.js';
 import { readOrEmpty } from '../../../../base/io/read-or-empty.js';
-import { listSubtrees, mountsForWriting, parseMounts, type Subtree } from '../core/mounts.js';
+import { parseMounts } from '../../../../base/mountinfo.js';
+import { listSubtrees, mountsForWriting, type Subtree } from '../core/mounts.js';
 import { O_PATH, pathOfFd } from './sys.js';
 
-export const listPids = () => readdirSync('/proc').map(Number).filter(Number.isInteger);
-
-const readLink = (pid: number, name: string) => attempt(() => readlinkSync(`/proc/${pid}/${name}`));
+const readRoot = (pid: number) => attempt(() => readlinkSync(`/proc/${pid}/root`));
 const readMounts = (pid: number) => parseMounts(readOrEmpty(`/proc/${pid}/mountinfo`));
 
 export function locateData(path: string): Subtree[] {
@@ -33,8 +33,8 @@ function seesHostFiles(pid: number): boolean {
 /** Returns all processes of the mount namespaces that have the data mounted writable, except the host's own. */
 export function findWriters(data: readonly Subtree[]): number[] {
   const ofHost = readMounts(process.pid);
-  const namespaces = groupBy(listPids(), (pid) => readLink(pid, 'ns/mnt'));
-  for (const spared of [undefined, readLink(1, 'ns/mnt'), readLink(process.pid, 'ns/mnt')])
+  const namespaces = groupBy(listPids(), (pid) => readNamespace(pid, 'mnt'));
+  for (const spared of [undefined, readNamespace(1, 'mnt'), readNamespace(process.pid, 'mnt')])
     namespaces.delete(spared);
   const canWrite = (pid: number) => {
     const mounts = readMounts(pid);
@@ -43,7 +43,7 @@ export function findWriters(data: readonly Subtree[]): number[] {
   };
   return [...namespaces.values()].flatMap((pids) => {
     // A process in a chroot lists only the mounts below its root, so one process of each root is checked.
-    const byRoot = new Map(pids.toReversed().map((pid) => [readLink(pid, 'root'), pid]));
+    const byRoot = new Map(pids.toReversed().map((pid) => [readRoot(pid), pid]));
     return [...byRoot.values()].some(canWrite) ? pids : [];
   });
 }
@@ -59,8 +59,7 @@ function isFrozen(pid: number): boolean {
 
 /** Returns whether all threads have stopped or exited. A thread first completes the write that it has begun. */
 export function isStopped(pid: number): boolean {
-  const threads = attempt(() => readdirSync(`/proc/${pid}/task`)) ?? [];
-  return threads.every((id) => 'TtX'.includes(statOf(Number(id))[0] ?? 'X')) || isFrozen(pid);
+  return listThreads(pid).every((id) => 'TtX'.includes(statOf(id)[0] ?? 'X')) || isFrozen(pid);
 }
 
 /** Returns the inode numbers of the files on these filesystems that a process can write through a shared mapping. */

@@ -1,8 +1,6 @@
-import { readdirSync, readlinkSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { attempt } from '../../../../base/attempt.js';
 import { statOf } from '../../../../base/io/process-stat.js';
-import { listPids } from '../../copy/io/processes.js';
+import { listNamespaceMembers, listThreads } from '../../../../base/io/processes.js';
 
 const POLL_MS = 500;
 const IDLE_POLLS = 5;
@@ -11,12 +9,9 @@ const POLLS_MAX = 120;
 
 /** Returns whether a thread in the process's mount namespace runs, or waits for a CPU or for the disk. */
 export function isTaskBusy(pid: number): boolean {
-  const findNamespace = (one: number) => attempt(() => readlinkSync(`/proc/${one}/ns/mnt`));
-  const namespace = findNamespace(pid);
-  return listPids()
-    .filter((one) => namespace !== undefined && findNamespace(one) === namespace)
-    .flatMap((one) => attempt(() => readdirSync(`/proc/${one}/task`)) ?? [])
-    .some((thread) => ['R', 'D'].includes(statOf(Number(thread))[0] ?? ''));
+  return listNamespaceMembers(pid, 'mnt')
+    .flatMap(listThreads)
+    .some((thread) => ['R', 'D'].includes(statOf(thread)[0] ?? ''));
 }
 
 /**

@@ -1,4 +1,5 @@
 /** Reads proc_pid_mountinfo(5) to tell which local filesystem holds a path. */
+import { parseMounts } from '../../../../base/mountinfo.js';
 
 /** A request to one of these can block until its server returns. */
 const REMOTE_TYPES = /^(?:nfs4?|cifs|smb3|ceph|9p|afs|lustre|autofs|fuse|fuse\..*)$/;
@@ -11,16 +12,12 @@ export interface MountPoint {
 }
 
 export function parseMountTable(text: string): MountPoint[] {
-  return text.split('\n').flatMap((line) => {
-    const fields = line.split(' ');
-    const separator = fields.indexOf('-', 6);
-    if (separator < 0) return [];
-    const [type = '', , options = ''] = fields.slice(separator + 1);
-    const path = (fields[4] ?? '').replace(/\\([0-7]{3})/g, (_, octal) =>
-      String.fromCharCode(Number.parseInt(octal, 8)),
-    );
-    const isWatched = options.startsWith('rw') && !REMOTE_TYPES.test(type);
-    return { prefix: path === '/' ? path : `${path}/`, device: isWatched ? fields[2] : undefined };
+  return parseMounts(text).map(({ target, device, type, superOptions }) => {
+    const isWatched = superOptions[0] === 'rw' && !REMOTE_TYPES.test(type);
+    return {
+      prefix: target === '/' ? target : `${target}/`,
+      device: isWatched ? device : undefined,
+    };
   });
 }
 
