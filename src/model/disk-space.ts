@@ -30,3 +30,34 @@ export function findScarceResource(
   if (disk.freeBytes < Math.min(bytes, share * disk.totalBytes)) return 'bytes';
   return disk.freeInodes < Math.min(inodes, share * disk.totalInodes) ? 'inodes' : undefined;
 }
+
+/** What each bulk writer must leave free: 10 % of the disk, capped at `bytesMax`, and a percentage of the inodes. */
+const RESERVES = {
+  /** A backup's temporary copy and a staged restore, which duplicate a tree beside the live data. */
+  copy: { bytesMax: 4 * GIB, inodePercent: 5 },
+  /** Image blobs and spooled dumps, which are few files. */
+  blob: { bytesMax: 2 * GIB, inodePercent: 0 },
+  /** A volume that the user moves or imports only has to fit. */
+  volume: { bytesMax: 0, inodePercent: 0 },
+};
+
+type DiskWriter = keyof typeof RESERVES;
+
+export const reserveBytesOf = (disk: DiskSpace, writer: DiskWriter) =>
+  Math.min(disk.totalBytes / 10, RESERVES[writer].bytesMax);
+
+/** Returns how much the writer may still write. It is negative if the disk is already below the reserve. */
+export const countUsableBytes = (disk: DiskSpace, writer: DiskWriter) =>
+  disk.freeBytes - reserveBytesOf(disk, writer);
+
+/** Returns the resource that would be below the writer's reserve after it has written `bytes`. */
+export function findReserveBreach(
+  disk: DiskSpace,
+  writer: DiskWriter,
+  bytes = 0,
+): DiskResource | undefined {
+  if (bytes > countUsableBytes(disk, writer)) return 'bytes';
+  return disk.freeInodes * 100 < disk.totalInodes * RESERVES[writer].inodePercent
+    ? 'inodes'
+    : undefined;
+}

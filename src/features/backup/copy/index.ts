@@ -1,10 +1,11 @@
 /** Crash-consistent copies of live volumes. See docs/reference/backup-consistency.md. */
-import { statfs } from 'node:fs/promises';
 import { basename, join, resolve } from 'node:path';
 import { assert } from '../../../base/assert.js';
 import { OperationQueue } from '../../../base/io/operation-queue.js';
 import { untilAborted } from '../../../base/io/until-aborted.js';
-import { IN_PLACE_REMEDY, PAUSE_MS_MAX, reserveBytesOf } from './core/limits.js';
+import { reserveBytesOf } from '../../../model/disk-space.js';
+import { measureSpace } from '../../../model/io/measure-space.js';
+import { IN_PLACE_REMEDY, PAUSE_MS_MAX } from './core/limits.js';
 import { type CopyOrder, type CopySource, type CopySummary, TREE_NAME } from './core/messages.js';
 import {
   createStaging,
@@ -94,8 +95,8 @@ async function runCopier(order: CopyOrder, signal: AbortSignal): Promise<CopySum
 function watchSpace(staging: string) {
   const full = new AbortController();
   const timer = setInterval(async () => {
-    const disk = await statfs(staging).catch(() => undefined);
-    if (disk === undefined || disk.bavail * disk.bsize >= reserveBytesOf(disk) / 2) return;
+    const disk = await measureSpace(staging).catch(() => undefined);
+    if (disk === undefined || disk.freeBytes >= reserveBytesOf(disk, 'copy') / 2) return;
     const message = `the disk of the temporary copy ${staging} is almost full: ${IN_PLACE_REMEDY}`;
     full.abort(new Error(message));
   }, SPACE_POLL_MS).unref();

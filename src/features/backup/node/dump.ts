@@ -1,17 +1,17 @@
 /** Runs a service's dump command. */
-import { open, statfs } from 'node:fs/promises';
+import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import { errorMessage } from '../../../base/error.js';
 import { abortWith } from '../../../base/io/abort-with.js';
+import { findReserveBreach } from '../../../model/disk-space.js';
+import { measureSpace } from '../../../model/io/measure-space.js';
 import { DUMP_FILE } from '../wire/manifest.js';
 import type { ReplicaRequest } from '../wire/requests.js';
 import { runInTask } from './task-command.js';
 
 const DUMP_HOURS_MAX = 4;
 const TIME_CHECK_MS = 60_000;
-/** Free-space reserve: 10 % of the disk, capped at 2 GiB. */
-const RESERVE_BYTES_MAX = 2 ** 31;
 const SPACE_CHECK_BYTES = 4 << 20;
 
 type Dump = NonNullable<ReplicaRequest['dump']>;
@@ -66,8 +66,7 @@ export async function spoolDump(
     uncheckedBytes += chunk.length;
     if (uncheckedBytes < SPACE_CHECK_BYTES) return;
     uncheckedBytes = 0;
-    const { bavail, blocks, bsize } = await statfs(directory);
-    if (bavail * bsize < Math.min(RESERVE_BYTES_MAX, (blocks * bsize) / 10))
+    if (findReserveBreach(await measureSpace(directory), 'blob'))
       throw new Error(
         `it does not fit on the disk of ${agent.config.dataDir}, where it waits for the files of shoal.backup.files: free some space, or stream it by running 'shoal backup disable' and the setup again`,
       );

@@ -3,12 +3,14 @@ import { createReadStream } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
+import { countUsableBytes } from '../../../model/disk-space.js';
 import {
   CONFIG_BYTES_MAX,
   digestHex,
   type ImageConfig,
   parseImageConfig,
 } from '../../../model/images.js';
+import { measureSpace } from '../../../model/io/measure-space.js';
 import { FILE_CHUNK_BYTES, type SavedImage, type unpackFiles } from '../io/saved-image.js';
 
 /** A blob that no service needs stays this long after its last use. */
@@ -17,8 +19,6 @@ export const UNUSED_MS = 3_600_000;
 const PARTIAL_MS = 24 * UNUSED_MS;
 /** A full disk shortens both times to this one. */
 const PRESSED_MS = 600_000;
-/** Free-space reserve that images may not use: 10 % of the disk, capped at 2 GiB. */
-const RESERVE_BYTES_MAX = 2 ** 31;
 const PARTIAL = '.part';
 const SAVING = 'saving-';
 
@@ -49,7 +49,7 @@ export interface BlobStoreOptions {
   readonly folder: string;
   /** Resolves to the configurations of the images that must stay. While it rejects, nothing is deleted. */
   keptConfigs(): Promise<readonly string[]>;
-  readonly statfs?: (path: string) => Promise<{ bsize: number; bavail: number; blocks: number }>;
+  readonly measure?: typeof measureSpace;
 }
 
 const ignoreMissing = (error: NodeJS.ErrnoException): undefined => {
@@ -209,11 +209,10 @@ export class BlobStore {
   }
 
   async #makeRoom(bytes: number): Promise<void> {
-    const { folder, statfs = fs.statfs } = this.#options;
+    const { folder, measure = measureSpace } = this.#options;
     const lackingBytes = async () => {
-      const { bsize, bavail, blocks } = await statfs(folder);
-      const reserveBytes = Math.min(RESERVE_BYTES_MAX, (blocks * bsize) / 10);
-      return bytes + this.#promisedBytes + reserveBytes - bavail * bsize;
+      const usableBytes = countUsableBytes(await measure(folder), 'blob');
+      return bytes + this.#promisedBytes - usableBytes;
     };
     if ((await lackingBytes()) <= 0) return;
     await this.#delete(() => Date.now() - PRESSED_MS).catch(() => {});

@@ -1,4 +1,4 @@
-import { mkdir, rename, statfs } from 'node:fs/promises';
+import { mkdir, rename } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import { ApiError, conflict } from '../../../api/index.js';
@@ -8,6 +8,8 @@ import { newId } from '../../../base/io/ids.js';
 import { peek } from '../../../base/io/peek.js';
 import { untilAborted } from '../../../base/io/until-aborted.js';
 import type { VolumeRuntime } from '../../../model/data-identity.js';
+import { findReserveBreach } from '../../../model/disk-space.js';
+import { measureSpace } from '../../../model/io/measure-space.js';
 import type { Labels } from '../../../model/swarm-model.js';
 import {
   ARCHIVE_HEAD_BYTES,
@@ -304,10 +306,10 @@ async function explainRemoval(store: VolumeStore, name: string, error: unknown, 
 }
 
 async function checkSpace(folder: string, bytes: number): Promise<void> {
-  const { bavail, bsize } = await statfs(folder);
+  const disk = await measureSpace(folder);
   const megabytes = (count: number) => `${Math.ceil(count / 1e6)} MB`;
-  if (bytes > bavail * bsize)
+  if (findReserveBreach(disk, 'volume', bytes))
     throw conflict(
-      `the data needs ${megabytes(bytes)}, and the disk has ${megabytes(bavail * bsize)} free: free some space`,
+      `the data needs ${megabytes(bytes)}, and the disk has ${megabytes(disk.freeBytes)} free: free some space`,
     );
 }

@@ -57,15 +57,15 @@ t.test('the strictest health check limits the pause', async (t) => {
 });
 
 t.test('a copy leaves a reserve of blocks and inodes', async (t) => {
-  const disk = { bsize: 1_000, blocks: 1_000, bavail: 300, files: 0, ffree: 0 };
-  t.equal(findShortage('/d', disk, 200_000), undefined);
-  t.match(findShortage('/d', disk, 200_001), /less than 97\.66 KiB free/);
-  t.match(findShortage('/d', { ...disk, files: 100, ffree: 4 }, 0), /inodes/);
+  const disk = { path: '/d', totalBytes: 1e6, freeBytes: 300_000, totalInodes: 0, freeInodes: 0 };
+  t.equal(findShortage(disk, 200_000), undefined);
+  t.match(findShortage(disk, 200_001), /less than 97\.66 KiB free/);
+  t.match(findShortage({ ...disk, totalInodes: 100, freeInodes: 4 }, 0), /inodes/);
 });
 
 t.test('a copy may leave exactly 5 % of the inodes', async (t) => {
-  const disk = { bsize: 1_000, blocks: 1_000, bavail: 300, files: 100, ffree: 5 };
-  t.equal(findShortage('/d', disk, 0), undefined);
+  const disk = { path: '/d', totalBytes: 1e6, freeBytes: 300_000, totalInodes: 100, freeInodes: 5 };
+  t.equal(findShortage(disk, 0), undefined);
 });
 
 t.test('a pause that is too long names its limit in seconds', async (t) => {

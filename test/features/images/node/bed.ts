@@ -240,7 +240,13 @@ export class Bed {
       manifestsFolder: `${folder}.manifests`,
       ledgerPath: `${folder}.pulled`,
       isEngineShort: async () => engine.tags.size > engine.capacity,
-      statfs: async () => ({ bsize: 1, blocks: 10_000_000, bavail: disk.freeBytes }),
+      measure: async (path) => ({
+        path,
+        totalBytes: 10_000_000,
+        freeBytes: disk.freeBytes,
+        totalInodes: 0,
+        freeInodes: 0,
+      }),
       engine: () => (hasEngine ? images : undefined),
       swarm: {
         self: () => id,

@@ -13,8 +13,14 @@ const CONFIG = JSON.stringify({
 });
 
 function storeWithImage(t: Test, keptConfigs = async (): Promise<string[]> => []) {
-  const statfs = async () => ({ bsize: 4096, bavail: 1000, blocks: 1000 });
-  const store = new BlobStore({ folder: t.testdir(), keptConfigs, statfs });
+  const measure = async (path: string) => ({
+    path,
+    totalBytes: 4_096_000,
+    freeBytes: 4_096_000,
+    totalInodes: 0,
+    freeInodes: 0,
+  });
+  const store = new BlobStore({ folder: t.testdir(), keptConfigs, measure });
   for (const text of [CONFIG, LAYER]) writeFileSync(store.pathOf(hash(text)), text);
   return {
     store,

@@ -1,4 +1,5 @@
 import { sizeText } from '../../../../base/docker-units.js';
+import { type DiskSpace, findReserveBreach, reserveBytesOf } from '../../../../model/disk-space.js';
 
 export const PAUSE_MS_MAX = 5_000;
 export const DUMP_REMEDY =
@@ -9,24 +10,11 @@ export const IN_PLACE_REMEDY =
 export const describeLongPause = (pauseMsMax: number) =>
   `a consistent copy would pause the writers for more than ${pauseMsMax / 1_000} s: ${DUMP_REMEDY}; if it has no database, set shoal.backup.in-place=/ instead`;
 
-/** The fields of statfs(2). */
-export interface DiskSpace {
-  readonly bsize: number;
-  readonly blocks: number;
-  readonly bavail: number;
-  readonly files: number;
-  readonly ffree: number;
-}
-
-/** Free-space reserve: 10 % of the disk, capped at 4 GiB. */
-export const reserveBytesOf = ({ blocks, bsize }: DiskSpace) =>
-  Math.min((blocks * bsize) / 10, 4 * 2 ** 30);
-
 /** Returns the error message if writing `bytes` would use up the reserve of blocks or inodes. */
-export function findShortage(path: string, disk: DiskSpace, bytes: number): string | undefined {
-  const reserveBytes = reserveBytesOf(disk);
-  const describe = (reserve: string) =>
-    `the temporary copy in ${path} would leave less than ${reserve} free: ${IN_PLACE_REMEDY}`;
-  if (disk.bavail * disk.bsize - bytes < reserveBytes) return describe(sizeText(reserveBytes));
-  return disk.ffree < disk.files / 20 ? describe('5 % of the inodes') : undefined;
+export function findShortage(disk: DiskSpace, bytes: number): string | undefined {
+  const resource = findReserveBreach(disk, 'copy', bytes);
+  if (resource === undefined) return undefined;
+  const reserve =
+    resource === 'bytes' ? sizeText(reserveBytesOf(disk, 'copy')) : '5 % of the inodes';
+  return `the temporary copy in ${disk.path} would leave less than ${reserve} free: ${IN_PLACE_REMEDY}`;
 }

@@ -9,9 +9,9 @@ import {
   openSync,
   readSync,
   rmSync,
-  statfsSync,
   writeSync,
 } from 'node:fs';
+import { measureSpaceSync } from '../../../../model/io/measure-space.js';
 import { findShortage } from '../core/limits.js';
 import { findData, reflink, writeBack } from './sys.js';
 
@@ -61,7 +61,7 @@ export class ContentPool {
     this.#uncheckedBytes += bytes;
     if (this.#uncheckedBytes < SPACE_CHECK_BYTES) return;
     this.#uncheckedBytes = 0;
-    const shortage = findShortage(this.#directory, statfsSync(this.#directory), bytes);
+    const shortage = findShortage(measureSpaceSync(this.#directory), bytes);
     if (shortage !== undefined) throw new Error(shortage);
   }
 

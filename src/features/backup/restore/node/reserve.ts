@@ -1,8 +1,8 @@
 /** A restore writes to the disk of the live data, so it leaves the same reserve free as a backup's temporary copy. */
-import { statfs } from 'node:fs/promises';
 import { sizeText } from '../../../../base/docker-units.js';
 import { abortWith } from '../../../../base/io/abort-with.js';
-import { findShortage, reserveBytesOf } from '../../copy/core/limits.js';
+import { findReserveBreach, reserveBytesOf } from '../../../../model/disk-space.js';
+import { measureSpace } from '../../../../model/io/measure-space.js';
 
 const POLL_MS = 250;
 
@@ -12,11 +12,11 @@ export async function checkReserve(
   bytes: number,
   subject = 'the restore',
 ): Promise<void> {
-  const disk = await statfs(path);
-  if (findShortage(path, disk, bytes) === undefined) return;
+  const disk = await measureSpace(path);
+  if (findReserveBreach(disk, 'copy', bytes) === undefined) return;
   const needs = bytes > 0 ? `needs ${sizeText(bytes)}, and ` : '';
   throw new Error(
-    `${subject} ${needs}must leave ${sizeText(reserveBytesOf(disk))} and 5 % of the inodes free, but the disk of ${path} has ${sizeText(disk.bavail * disk.bsize)} and ${disk.ffree} inodes free: free some space`,
+    `${subject} ${needs}must leave ${sizeText(reserveBytesOf(disk, 'copy'))} and 5 % of the inodes free, but the disk of ${path} has ${sizeText(disk.freeBytes)} and ${disk.freeInodes} inodes free: free some space`,
   );
 }
 
