@@ -4,7 +4,7 @@ export { EngineRuntime, type EngineRuntimeConfig } from './io/engine-runtime.js'
 export { EngineStorage } from './io/engine-storage.js';
 export type { ImageOrder, ImagePeers, ImageSource, NewImage } from './io/images.js';
 export { SANDBOX_IMAGE } from './io/images.js';
-export { imageParts } from './io/pull.js';
+export { imageParts, pullImage } from './io/pull.js';
 export { type UserContainer, UserContainers } from './io/user-containers.js';
 export { OWNER_LABEL, requestedOfSandbox } from './wire/container-json.js';
 export {

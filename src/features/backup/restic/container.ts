@@ -6,8 +6,7 @@ import * as z from 'zod';
 import { requestJson, requestStream, type Upstream } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
 import { withTimeLimit } from '../../../base/io/abort-with.js';
-import { parseJson } from '../../../base/json.js';
-import { type ImageSource, imageParts } from '../../../runtime/index.js';
+import { type ImageSource, pullImage } from '../../../runtime/index.js';
 import { post } from '../node/call-node.js';
 
 const DEFAULT_TAG = 'restic/restic:0.18.1';
@@ -70,16 +69,9 @@ export async function obtainImage(
   if (chosen === undefined && (await isPresent(DEFAULT_TAG))) return DEFAULT_TAG;
   const copied = await source?.copy(image);
   if (copied !== undefined) return copied;
-  const { name, tagOrDigest } = imageParts(image);
-  const path = `/images/create?${new URLSearchParams({ fromImage: name, tag: tagOrDigest })}`;
-  const cause = await withTimeLimit(PULL_MS_MAX, [signal], async (limited) => {
-    let tail = '';
-    for await (const chunk of await requestStream(engine, { method: 'POST', path }, limited))
-      tail = (tail + chunk).slice(-4096);
-    const last = parseJson(tail.trim().split('\n').at(-1) ?? '') ?? {};
-    const { message, error = message } = last as { message?: string; error?: string };
-    return error;
-  }).catch(errorMessage);
+  const cause = await withTimeLimit(PULL_MS_MAX, [signal], (limited) =>
+    pullImage((request) => requestStream(engine, request, limited), image),
+  ).catch(errorMessage);
   if (await isPresent()) return image;
   throw new Error(
     `cannot pull ${image} (${cause}): choose another image with --image, or install restic and use --image host`,

@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import { parseJson } from '../../../base/json.js';
 import { digestSchema, isLocalTag, localTagOf } from '../../../model/images.js';
+import { parseProgress } from '../wire/progress.js';
 import { EngineClient, EngineError, type EngineSocket, ignoreMissing } from './engine-client.js';
 import { imageParts, Pull } from './pull.js';
 
@@ -27,7 +27,6 @@ const listJson = z.array(
 );
 const usersJson = z.array(z.object({ ImageID: z.string() }));
 const createdJson = z.object({ Created: z.string().nullish() });
-const loadJson = z.object({ error: z.string().optional(), stream: z.string().optional() });
 const platformJson = z.object({ Os: z.string(), Arch: z.string() });
 const storeJson = z.object({ DriverStatus: z.array(z.array(z.string())).nullish() });
 const registryJson = z.object({
@@ -162,10 +161,10 @@ export class EngineImages {
     });
     // A load can fail after the engine has answered with status 200.
     for (const line of text.split('\n')) {
-      const { error, stream } = loadJson.safeParse(parseJson(line)).data ?? {};
+      const { error, stream } = parseProgress(line);
       if (error !== undefined) throw new EngineError(0, error);
       // containerd's store reports this failure as ordinary output, and keeps an image that cannot run.
-      if (!stream?.startsWith('Error unpacking image')) continue;
+      if (!stream.startsWith('Error unpacking image')) continue;
       await this.untag(tag).catch(() => {});
       throw new EngineError(0, stream.trim());
     }

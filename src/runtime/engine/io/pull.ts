@@ -1,5 +1,5 @@
-import { parseJson } from '../../../base/json.js';
-import { pullJson } from '../wire/inspect-json.js';
+import type { IncomingMessage } from 'node:http';
+import { parseProgress } from '../wire/progress.js';
 import { LineReader } from '../wire/raw-stream.js';
 import { type EngineClient, EngineError, engineUnreachable } from './engine-client.js';
 
@@ -68,37 +68,61 @@ export class Pull {
   }
 
   async #run(client: EngineClient, { image, auth, answerMsMax }: PullRequest): Promise<void> {
-    const { name, tagOrDigest: tag } = imageParts(image);
     const { signal } = this.#ending;
-    const lines = new LineReader();
-    try {
-      const answer = await client.stream({
-        method: 'POST',
-        path: '/images/create',
-        query: { fromImage: name, tag },
-        ...(auth === undefined ? {} : { headers: { 'x-registry-auth': auth } }),
-        msMax: answerMsMax,
-        signal,
-      });
-      for await (const chunk of answer as AsyncIterable<Buffer>)
-        for (const line of lines.push(chunk)) this.#onLine(line.toString());
-    } catch (error) {
+    const headers = auth === undefined ? {} : { 'x-registry-auth': auth };
+    const failure = await pullImage(
+      (request) => client.stream({ ...request, headers, msMax: answerMsMax, signal }),
+      image,
+      (progress) => this.#onProgress(progress),
+    ).catch((error) => {
       signal.throwIfAborted();
-      throw error instanceof EngineError ? error : engineUnreachable(error as Error);
-    }
-    for (const line of lines.end()) this.#onLine(line.toString());
+      throw error instanceof EngineError ? error : engineUnreachable(error);
+    });
+    if (failure !== undefined) throw new EngineError(0, failure);
   }
 
-  #onLine(line: string): void {
-    const { error, id = '', status = '' } = pullJson.safeParse(parseJson(line)).data ?? {};
-    // A pull can fail after the engine has answered with status 200.
-    if (error !== undefined) throw new EngineError(0, error);
+  #onProgress({ id, status, line }: PullProgress): void {
     // With containerd's image store, the engine repeats its last message while a download stalls.
     if (this.#layers.get(id) === line || status.startsWith('Retrying')) return;
     if (this.#layers.size >= LAYERS_MAX) this.#layers.clear();
     this.#layers.set(id, line);
     this.#progressAtMs = performance.now();
   }
+}
+
+interface PullProgress {
+  /** Identifies the layer. */
+  readonly id: string;
+  readonly status: string;
+  readonly line: string;
+}
+
+/**
+ * Makes an engine pull an image. Resolves to the engine's message if the pull fails, and rejects if the connection does.
+ *
+ * @param send Sends the request to an engine on any node, with the caller's credentials and time limits.
+ */
+export async function pullImage(
+  send: (request: { method: 'POST'; path: string }) => Promise<IncomingMessage>,
+  image: string,
+  onProgress?: (progress: PullProgress) => void,
+): Promise<string | undefined> {
+  const { name: fromImage, tagOrDigest: tag } = imageParts(image);
+  const path = `/images/create?${new URLSearchParams({ fromImage, tag })}`;
+  const response = await send({ method: 'POST', path });
+  for await (const line of readLines(response)) {
+    const { error, id, status } = parseProgress(line);
+    if (error !== undefined) return error;
+    onProgress?.({ id, status, line });
+  }
+  const { statusCode = 500 } = response;
+  return statusCode < 400 ? undefined : `pulling ${image} failed with status ${statusCode}`;
+}
+
+async function* readLines(chunks: AsyncIterable<Buffer>): AsyncGenerator<string> {
+  const lines = new LineReader();
+  for await (const chunk of chunks) yield* lines.push(chunk).map(String);
+  yield* lines.end().map(String);
 }
 
 /** Splits a reference such as `registry:5000/app/web:1@sha256:…` as `POST /images/create` expects it. */

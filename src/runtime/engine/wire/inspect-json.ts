@@ -70,12 +70,6 @@ export const engineInfoJson = z.object({
   SecurityOptions: z.array(z.string()).nullish(),
 });
 
-export const pullJson = z.object({
-  error: z.string().optional(),
-  id: z.string().optional(),
-  status: z.string().optional(),
-});
-
 export const taskOf = (labels: Readonly<Record<string, string>>): TaskId | undefined =>
   (labels[TASK_LABEL] ?? labels[SANDBOX_LABEL]) as TaskId | undefined;
 

@@ -1,12 +1,3 @@
-/** The query of `POST /images/create`: name and tag apart, or a name with its digest. */
-export function pullQuery(image: string): string {
-  const query = (fields: Record<string, string>) => new URLSearchParams(fields).toString();
-  if (image.includes('@')) return query({ fromImage: image });
-  const colon = image.lastIndexOf(':');
-  if (colon <= image.lastIndexOf('/')) return query({ fromImage: image, tag: 'latest' });
-  return query({ fromImage: image.slice(0, colon), tag: image.slice(colon + 1) });
-}
-
 /** Whether `ref` is a tag, the id, or a prefix of the id of this image. */
 export function isImage(
   ref: string,

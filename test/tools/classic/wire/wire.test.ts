@@ -7,7 +7,7 @@ import {
 } from '../../../../src/tools/classic/core/create-request.js';
 import { clusterInfo, systemStatus } from '../../../../src/tools/classic/core/info.js';
 import { discoveryLabel, parseDiscovery } from '../../../../src/tools/classic/wire/discovery.js';
-import { isImage, pullQuery } from '../../../../src/tools/classic/wire/image-name.js';
+import { isImage } from '../../../../src/tools/classic/wire/image-name.js';
 import {
   classicLocalNetworks,
   clusterContainer,
@@ -240,9 +240,6 @@ t.test('supports token discovery only', async (t) => {
 });
 
 t.test('splits and matches image names', async (t) => {
-  t.equal(pullQuery('busybox'), 'fromImage=busybox&tag=latest');
-  t.equal(pullQuery('h:5000/a/b:1'), 'fromImage=h%3A5000%2Fa%2Fb&tag=1');
-  t.equal(pullQuery('a@sha256:ab'), 'fromImage=a%40sha256%3Aab');
   const image = { id: 'sha256:abcdef', tags: ['busybox:latest', 'h:5000/a:1'] };
   for (const ref of ['busybox', 'busybox:latest', 'h:5000/a:1', 'abcd', 'sha256:abcdef'])
     t.ok(isImage(ref, image), ref);
