@@ -16,7 +16,15 @@ export { SHOAL_PREFIX } from './io/routes/shoal.js';
 export { ApiServer } from './io/server.js';
 export { removeStaleSocket } from './io/socket.js';
 export type { TcpListener, TlsMaterial } from './io/tcp.js';
-export { askAgent, forward, requestJson, requestStream, type Upstream } from './io/upstream.js';
+export {
+  askAgent,
+  forward,
+  requestChunks,
+  requestJson,
+  requestOperation,
+  requestStream,
+  type Upstream,
+} from './io/upstream.js';
 export type { clusterJson } from './wire/cluster-json.js';
 export * from './wire/errors.js';
 export { read as readBody } from './wire/fields.js';

@@ -75,7 +75,7 @@ export function parseImageConfig(text: string): ImageConfig | undefined {
 
 /**
  * A client sends an image to a manager in three steps, each a POST. A blob is a configuration or an uncompressed layer.
- * The responses of `blob` and `commit` have empty lines while the work goes on, and then one line of JSON: an `ImageOutcome`.
+ * The responses of `blob` and `commit` have empty lines while the work goes on, and then one line of JSON: an `OperationOutcome`.
  */
 export const UPLOAD_PATHS = {
   /** The body is `{ digests }`, with the configuration and all layers. The answer is a `MissingBlobs`. */
@@ -88,8 +88,6 @@ export const UPLOAD_PATHS = {
   /** The query has `image`, from `formatBuiltImage`. The result is a `CommittedImage`. */
   commit: '/shoal/v1/images/commit',
 } as const;
-
-export type ImageOutcome<Result> = { readonly result: Result } | { readonly error: string };
 
 export interface MissingBlobs {
   /** The manager has the first `offset` bytes from an upload that was interrupted. */

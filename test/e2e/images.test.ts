@@ -12,10 +12,10 @@ import {
   type CommittedImage,
   digestHex,
   formatBuiltImage,
-  type ImageOutcome,
   type MissingBlobs,
   UPLOAD_PATHS,
 } from '../../src/model/images.js';
+import type { OperationOutcome } from '../../src/model/operation-outcome.js';
 import { netnsPath } from '../../src/tools/lab/tools.js';
 import { startRegistry } from '../features/images/node/registries.js';
 import { TestEngine } from '../support/engine.js';
@@ -118,7 +118,7 @@ t.test('images travel between real engines', { skip, timeout: 300_000 }, async (
     const { configDigest, blobs } = await unpackSavedImage(archive, join(folder, 'blobs'));
     const digests = [...blobs.keys()];
     const answer = await lab.call('node1', 'POST', UPLOAD_PATHS.missing, { digests });
-    const post = (path: string, input: Buffer): ImageOutcome<CommittedImage> => {
+    const post = (path: string, input: Buffer): OperationOutcome<CommittedImage> => {
       const argv = ['-s', '--unix-socket', lab.lab.node('node1').socket, '--data-binary', '@-'];
       return JSON.parse(
         execFileSync('curl', [...argv, `http://shoal${path}`], { input }).toString(),

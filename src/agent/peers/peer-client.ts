@@ -1,8 +1,10 @@
 import { once } from 'node:events';
 import { type ClientRequest, type IncomingMessage, request } from 'node:http';
 import type * as z from 'zod';
+import { API_VERSION, requestChunks, type Upstream } from '../../api/index.js';
 import type { HostPort } from '../../base/host-port.js';
 import { abortWith } from '../../base/io/abort-with.js';
+import { IdleTimeout } from '../../base/io/watch-pauses.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { LogRange } from '../../runtime/index.js';
 import { type ReadTaskLog, readLocalLogs } from './local-logs.js';
@@ -104,7 +106,9 @@ export class PeerClient {
     opened.on('error', () => undefined);
     try {
       opened.end(JSON.stringify(body));
-      return await readPeerJson(await responseOf(opened, nodeId), schema);
+      const [response] = (await once(opened, 'response')) as [IncomingMessage];
+      checkStatus(response, nodeId);
+      return await readPeerJson(response, schema);
     } catch (error) {
       opened.destroy();
       throw error;
@@ -117,27 +121,26 @@ export class PeerClient {
     query: LogRange,
     signal: AbortSignal,
   ): AsyncIterable<LogBlock> {
-    const opened = await this.open(nodeId, 'POST', LOGS_PATH, signal);
-    const abort = () => opened.destroy(new Error('aborted'));
-    const startTimeout = () =>
-      setTimeout(() => opened.destroy(new Error(`node ${nodeId} timed out`)), SILENCE_MS_MAX);
-    let timeout = startTimeout();
-    signal.addEventListener('abort', abort);
+    const upstream: Upstream = {
+      name: `node ${nodeId}`,
+      prefix: '',
+      headers: { host: 'node' },
+      apiVersion: API_VERSION,
+      connect: (dialing) => this.#options.gossip.openTunnel(nodeId, dialing),
+    };
+    const json = { ...query, tasks };
+    const sent = { method: 'POST', path: LOGS_PATH, json, idleMsMax: SILENCE_MS_MAX };
     try {
-      opened.end(JSON.stringify({ ...query, tasks }));
+      const { response, chunks } = await requestChunks(upstream, sent, signal);
+      checkStatus(response, nodeId);
       const readFrames = logFrameReader(tasks);
-      for await (const chunk of blocksOf(await responseOf(opened, nodeId))) {
-        // The node is not at fault while the reader pauses.
-        clearTimeout(timeout);
+      for await (const chunk of blocksOf(chunks)) {
         const block = readFrames(chunk);
         if (block === undefined) throw new Error(`node ${nodeId} sent a malformed log stream`);
         yield block;
-        timeout = startTimeout();
       }
-    } finally {
-      clearTimeout(timeout);
-      signal.removeEventListener('abort', abort);
-      opened.destroy();
+    } catch (error) {
+      throw error instanceof IdleTimeout ? new Error(`node ${nodeId} timed out`) : error;
     }
   }
 }
@@ -149,10 +152,6 @@ async function* blocksOf(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
       yield chunk.subarray(at, at + BLOCK_BYTES);
 }
 
-/** @throws Error unless the status is 200. */
-async function responseOf(opened: ClientRequest, nodeId: string): Promise<IncomingMessage> {
-  const [response] = (await once(opened, 'response')) as [IncomingMessage];
-  const { statusCode } = response;
+function checkStatus({ statusCode }: IncomingMessage, nodeId: string): void {
   if (statusCode !== 200) throw new Error(`node ${nodeId} answered with status ${statusCode}`);
-  return response;
 }

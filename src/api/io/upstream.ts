@@ -8,8 +8,11 @@ import {
 import type { Duplex } from 'node:stream';
 import type * as z from 'zod';
 import { errorMessage } from '../../base/error.js';
+import { abortWith } from '../../base/io/abort-with.js';
 import { readBounded } from '../../base/io/read-bounded.js';
+import { IdleTimeout, watchPauses } from '../../base/io/watch-pauses.js';
 import { parseJson } from '../../base/json.js';
+import { type OperationOutcome, readOutcome } from '../../model/operation-outcome.js';
 import { compareApiVersions } from '../core/version.js';
 import { ApiError, notSupported } from '../wire/errors.js';
 import { readUpgradeBody, readUpgradeHead } from './http.js';
@@ -34,6 +37,7 @@ export interface Upstream {
 /** Timeout of the agent's own requests. */
 const ASK_MS_MAX = 30_000;
 const ANSWER_BYTES_MAX = 64 << 20;
+const tooLarge = () => new Error('the response is too large');
 
 /** Hop-by-hop headers (RFC 9110 §7.6.1), and `Host`. */
 const HOP_BY_HOP = new Set([
@@ -114,7 +118,6 @@ export async function requestJson(
   const timeout = AbortSignal.timeout(request.timeoutMs ?? ASK_MS_MAX);
   try {
     const answer = await requestStream(upstream, request, timeout);
-    const tooLarge = () => new Error('the response is too large');
     const body = await readBounded(answer, ANSWER_BYTES_MAX, tooLarge);
     return { status: answer.statusCode ?? 0, json: parseJson(body.toString()) };
   } catch (error) {
@@ -163,6 +166,55 @@ export async function requestStream(
   });
   outgoing.end(body);
   return answerOf(outgoing);
+}
+
+/**
+ * Sends a request whose response may take any time, as long as the upstream is never silent for `idleMsMax`. The caller
+ * must abort `signal` when it is done, which closes the connection.
+ *
+ * @throws IdleTimeout, also while `chunks` is read.
+ */
+export async function requestChunks(
+  upstream: Upstream,
+  request: UpstreamRequest & { readonly idleMsMax: number },
+  signal: AbortSignal,
+): Promise<{ readonly response: IncomingMessage; readonly chunks: AsyncIterable<Buffer> }> {
+  const own = new AbortController();
+  const timer = setTimeout(
+    () => own.abort(new IdleTimeout('it does not answer')),
+    request.idleMsMax,
+  );
+  try {
+    const response = await requestStream(upstream, request, abortWith(own, signal));
+    response.on('error', () => {});
+    return { response, chunks: watchPauses(response, request.idleMsMax) };
+  } catch (error) {
+    own.signal.throwIfAborted();
+    throw error;
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** A long operation sends a heartbeat every few seconds. */
+const OPERATION_IDLE_MS_MAX = 90_000;
+const OUTCOME_BYTES_MAX = 16 << 20;
+
+/** Calls a `longOperation` route, which cancels its work if `signal` aborts. Rejects if the connection fails. */
+export async function requestOperation(
+  upstream: Upstream,
+  request: Pick<UpstreamRequest, 'path' | 'json'>,
+  signal: AbortSignal,
+): Promise<OperationOutcome<unknown>> {
+  const done = new AbortController();
+  try {
+    const sent = { ...request, method: 'POST', idleMsMax: OPERATION_IDLE_MS_MAX };
+    const { chunks } = await requestChunks(upstream, sent, abortWith(done, signal));
+    const body = await readBounded(chunks, OUTCOME_BYTES_MAX, tooLarge);
+    return readOutcome(parseJson(body.toString()));
+  } finally {
+    done.abort();
+  }
 }
 
 /** Forwards a protocol upgrade: connects the client to the upstream. @returns Closes both connections. */

@@ -5,15 +5,14 @@ import { refusedWith } from '../../../cli/error.js';
 import { formatTable } from '../../../cli/output.js';
 import { CHANNELS } from '../../../model/alerts/settings.js';
 import type { DeliveryErrors } from '../../../model/alerts/state.js';
+import { readOutcome } from '../../../model/operation-outcome.js';
 
 async function testFrom(client: AgentClient, nodeId: string): Promise<Partial<DeliveryErrors>> {
   const outcome = await client
     .call('POST', `/shoal/v1/nodes/${nodeId}/alerts/test`)
     .catch((error) => ({ error: errorMessage(error) }));
-  const { result, error = 'the connection to the agent was lost' } = (outcome ?? {}) as {
-    result?: Partial<DeliveryErrors>;
-    error?: string;
-  };
+  const { result, error = 'the connection to the agent was lost' } =
+    readOutcome<Partial<DeliveryErrors>>(outcome);
   return result ?? { webhook: error, heartbeat: error };
 }
 

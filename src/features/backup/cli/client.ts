@@ -1,6 +1,7 @@
 import { printable } from '../../../base/printable.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { refusedWith } from '../../../cli/error.js';
+import { readOutcome } from '../../../model/operation-outcome.js';
 import type { BackupStatus } from '../core/status.js';
 
 declare module '../../../cli/client/routes.js' {
@@ -16,8 +17,7 @@ export async function operate<Result>(
   path: string,
   body: object = {},
 ): Promise<Result> {
-  const outcome = await client.call('POST', path, body);
-  const { result, error } = (outcome ?? {}) as { result?: Result; error?: string };
+  const { result, error } = readOutcome<Result>(await client.call('POST', path, body));
   if (result !== undefined) return result;
   throw refusedWith(
     409,

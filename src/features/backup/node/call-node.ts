@@ -1,18 +1,9 @@
-import * as z from 'zod';
+import type * as z from 'zod';
 import { connectUnix } from '../../../agent/host/engine.js';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { API_VERSION, requestJson, requestStream, type Upstream } from '../../../api/index.js';
+import { API_VERSION, requestJson, requestOperation, type Upstream } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
-import { abortWith } from '../../../base/io/abort-with.js';
-import { parseJson } from '../../../base/json.js';
-
-/** A long operation sends a heartbeat every few seconds. */
-const SILENCE_MS_MAX = 90_000;
-const RESPONSE_CHARS_MAX = 16 << 20;
-
-const outcomeSchema = z
-  .object({ result: z.unknown(), error: z.string(), message: z.string() })
-  .partial();
+import type { OperationOutcome } from '../../../model/operation-outcome.js';
 
 /** This agent's own API, which serves both runtimes. */
 export const ownApi = ({ config }: Pick<AgentParts, 'config'>): Upstream => ({
@@ -42,31 +33,17 @@ export async function callNode<Result>(
   signal: AbortSignal,
 ): Promise<Result> {
   const { hostname = nodeId, isSelf } = agent.nodes.list().find(({ id }) => id === nodeId) ?? {};
-  const done = new AbortController();
-  const silence = setTimeout(() => done.abort(), SILENCE_MS_MAX);
-  let text = '';
+  let outcome: OperationOutcome<unknown>;
   try {
     const upstream = isSelf ? ownApi(agent) : agent.nodes.upstream(nodeId);
-    const response = await requestStream(
-      upstream,
-      { method: 'POST', path, json },
-      abortWith(done, signal),
-    );
-    for await (const chunk of response.setEncoding('utf8')) {
-      silence.refresh();
-      text += chunk;
-      if (text.length > RESPONSE_CHARS_MAX) throw new Error('the response is too large');
-    }
+    outcome = await requestOperation(upstream, { path, json }, signal);
   } catch (error) {
     signal.throwIfAborted();
     throw new Error(
       `the connection to node ${hostname} failed (${errorMessage(error)}): check its agent`,
     );
-  } finally {
-    clearTimeout(silence);
-    done.abort();
   }
-  const { result, message, error = message } = outcomeSchema.safeParse(parseJson(text)).data ?? {};
+  const { result, error } = outcome;
   const parsed = schema.safeParse(result);
   if (error === undefined && parsed.success) return parsed.data;
   throw new Error(`on ${hostname}: ${error ?? 'the response is malformed'}`);

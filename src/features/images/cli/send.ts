@@ -7,12 +7,8 @@ import { errorMessage } from '../../../base/error.js';
 import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { CliError, refusedWith, unfinished } from '../../../cli/error.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
-import {
-  type CommittedImage,
-  type ImageOutcome,
-  type MissingBlobs,
-  UPLOAD_PATHS,
-} from '../../../model/images.js';
+import { type CommittedImage, type MissingBlobs, UPLOAD_PATHS } from '../../../model/images.js';
+import { readOutcome } from '../../../model/operation-outcome.js';
 import { type BlobFile, FILE_CHUNK_BYTES, type SavedImage } from '../io/saved-image.js';
 
 declare module '../../../cli/client/routes.js' {
@@ -164,15 +160,14 @@ export class ImageSender {
   }
 
   async #operate<Result>(path: string, body?: AsyncIterable<Buffer>): Promise<Result> {
-    const outcome = (await this.#client.upload(path, body)) as ImageOutcome<Result> | undefined;
-    // A line that was cut short arrives as text.
-    if (typeof outcome !== 'object')
+    const { result, error } = readOutcome<Result>(await this.#client.upload(path, body));
+    if (error !== undefined) throw refusal(`the manager refused the image: ${error}`);
+    if (result === undefined)
       throw new CliError(
         { code: 'CLI_UNREACHABLE', socket: this.#client.socketPath },
         'the connection to the agent was lost: repeat the command',
       );
-    if ('error' in outcome) throw refusal(`the manager refused the image: ${outcome.error}`);
-    return outcome.result;
+    return result;
   }
 }
 

@@ -11,6 +11,7 @@ import {
 } from '../../../api/index.js';
 import { untilAborted } from '../../../base/io/until-aborted.js';
 import { waitAtMost } from '../../../base/io/wait-at-most.js';
+import { watchPauses } from '../../../base/io/watch-pauses.js';
 import { WorkSlots } from '../../../base/io/work-slots.js';
 import type { Caller } from '../../../model/access.js';
 import { levelOf } from '../../../model/feature-level.js';
@@ -34,7 +35,7 @@ import { ManifestStore } from './manifest-store.js';
 import { ImageReplicator } from './replicator.js';
 import { ImageServer, LATER } from './server.js';
 import { SpareCopies } from './spare-copies.js';
-import { decodeBlob, type ImageSwarm, watchPauses } from './swarm.js';
+import { decodeBlob, type ImageSwarm } from './swarm.js';
 
 /** A node receives this many blobs from other nodes at a time. */
 const DOWNLOADS_MAX = 2;

@@ -1,10 +1,10 @@
 import { randomInt } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
-import { Readable } from 'node:stream';
+import { addAbortSignal, Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
 import * as z from 'zod';
 import { readPeerJson } from '../../../agent/peers/peer-protocol.js';
-import { requestStream, type Upstream } from '../../../api/index.js';
+import { requestChunks, type Upstream } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
 import { abortWith } from '../../../base/io/abort-with.js';
 import type { Throttle } from '../../../base/io/throttle.js';
@@ -60,15 +60,12 @@ export async function request(
   call: { readonly nodeId: string; readonly path: string; readonly json: object },
   signal: AbortSignal,
 ): Promise<{ readonly response: IncomingMessage; readonly chunks: AsyncIterable<Buffer> }> {
-  const { answerMs } = swarm.times;
-  const late = new AbortController();
-  const timer = setTimeout(() => late.abort(), answerMs);
   try {
-    const ending = AbortSignal.any([signal, late.signal]);
-    const upstream = swarm.upstream(call.nodeId);
-    const response = await requestStream(upstream, { ...call, method: 'POST' }, ending);
-    response.on('error', () => {});
-    if (response.statusCode === 200) return { response, chunks: watchPauses(response, answerMs) };
+    const sent = { ...call, method: 'POST', idleMsMax: swarm.times.answerMs };
+    const { response, chunks } = await requestChunks(swarm.upstream(call.nodeId), sent, signal);
+    if (response.statusCode === 200) return { response, chunks };
+    // A refusal must arrive in full within the limit, or a slow sender could delay the next candidate.
+    addAbortSignal(AbortSignal.timeout(sent.idleMsMax), response);
     const { message } = await readPeerJson(response, refusal).catch(() => ({
       message: 'it is busy',
     }));
@@ -76,24 +73,7 @@ export async function request(
   } catch (error) {
     signal.throwIfAborted();
     if (error instanceof PeerError) throw error;
-    throw new PeerError(0, late.signal.aborted ? 'it does not answer' : errorMessage(error));
-  } finally {
-    clearTimeout(timer);
-  }
-}
-
-/** Destroys a body whose sender pauses for too long. The time in which the reader is busy does not count. */
-export async function* watchPauses(body: Readable, msMax: number): AsyncGenerator<Buffer> {
-  const start = () => setTimeout(() => body.destroy(new Error('the sender has stalled')), msMax);
-  let timer = start();
-  try {
-    for await (const chunk of body.iterator({ destroyOnReturn: false })) {
-      clearTimeout(timer);
-      yield chunk;
-      timer = start();
-    }
-  } finally {
-    clearTimeout(timer);
+    throw new PeerError(0, errorMessage(error));
   }
 }
 

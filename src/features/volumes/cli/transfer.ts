@@ -4,6 +4,7 @@ import { AgentClient } from '../../../cli/client/agent-client.js';
 import { CliError } from '../../../cli/error.js';
 import { isReaderGone } from '../../../cli/standard-streams.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
+import { readOutcome } from '../../../model/operation-outcome.js';
 import type { Labels } from '../../../model/swarm-model.js';
 import type {
   DigestFormat,
@@ -113,12 +114,10 @@ export class RemoteVolume {
   }
 
   async #operate<Result>(suffix: string, source?: AsyncIterable<Buffer>): Promise<Result> {
-    const outcome = (await this.#client.upload(this.#path + suffix, source)) as
-      | { readonly result?: Result; readonly error?: string }
-      | undefined;
-    if (outcome?.result !== undefined) return outcome.result;
+    const outcome = readOutcome<Result>(await this.#client.upload(this.#path + suffix, source));
+    if (outcome.result !== undefined) return outcome.result;
     throw refusal(
-      outcome?.error === undefined
+      outcome.error === undefined
         ? `the connection to node ${this.#hostname} was lost: repeat the command`
         : `node ${this.#hostname}: ${outcome.error}`,
     );

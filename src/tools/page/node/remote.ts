@@ -3,7 +3,7 @@
 import { stripVTControlCharacters } from 'node:util';
 import * as z from 'zod';
 import type { PeerClient } from '../../../agent/peers/peer-client.js';
-import { requestJson, type Upstream } from '../../../api/index.js';
+import { askAgent, type Upstream } from '../../../api/index.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import { amount, type NodeUsage, nodeUsage } from '../../../model/usage.js';
 import type { DatedTimeline } from '../core/history.js';
@@ -41,10 +41,10 @@ export interface NodeUsageView {
 /** Resolves to `undefined` if the node is silent, or its answer is not understood. */
 export async function askLoad(upstream: Upstream): Promise<NodeUsageView | undefined> {
   const request = { path: LOAD_PATH, timeoutMs: ASK_MS_MAX };
-  const answer = await requestJson(upstream, request).catch(() => undefined);
-  const load = nodeLoad.safeParse(answer?.json).data;
+  const load = await askAgent(upstream, request, nodeLoad);
+  if (typeof load === 'string') return undefined;
   // Ages stand for times, because the clocks of nodes may differ.
-  return load && { ...load, timeline: { ...load.timeline, atMs: Date.now() } };
+  return { ...load, timeline: { ...load.timeline, atMs: Date.now() } };
 }
 
 /** Resolves to the last lines of both streams, or to the reason why they cannot be read. */
