@@ -1,7 +1,7 @@
 import { type Duplex, Writable } from 'node:stream';
 import { finished } from 'node:stream/promises';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentClient } from '../client/agent-client.js';
+import { TaskExec } from '../client/task-exec.js';
 import type { ShoalCommand } from '../command-tree.js';
 import { CliError, runFailed, usage } from '../error.js';
 import { addOptions, createAgentClient, type FlagValues, repeatable } from '../flags.js';
@@ -14,9 +14,6 @@ import { parseEnvironment } from './values.js';
 const FORWARDED = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
 /** A user who interrupts this often wants to leave a command that ignores it. */
 const INTERRUPTS_MAX = 3;
-/** An engine may report the exit code a moment after the output has ended. */
-const EXIT_CODE_MS_MAX = 5_000;
-const EXIT_CODE_POLL_MS = 50;
 
 const EXEC_FLAGS = [
   ['-i, --interactive', 'pass standard input to the command'],
@@ -53,9 +50,8 @@ async function exec(target: string, words: readonly string[], flags: ExecFlags):
   const client = createAgentClient(flags);
   try {
     const task = await findRunningTask(client, target, { includesStarting: true });
-    const id = await create(client, task, command, flags);
-    const socket = await client.upgrade(`/exec/${id}/start`, { Tty: flags.tty === true });
-    return await attend({ client, task, id, socket }, flags);
+    const remote = await start(client, task, command, flags);
+    return await attend({ client, task, remote }, flags);
   } catch (error) {
     // The other exit codes belong to the command.
     if (!(error instanceof CliError) || error.code === 'CLI_INTERRUPTED') throw error;
@@ -69,13 +65,13 @@ function terminalSize(): readonly [number, number] | undefined {
   return rows > 0 && columns > 0 ? [rows, columns] : undefined;
 }
 
-async function create(
+function start(
   client: AgentClient,
-  { containerId }: ChosenTask,
+  task: ChosenTask,
   command: readonly string[],
   { interactive = false, tty = false, env = [], user = '', workdir = '' }: ExecFlags,
-): Promise<string> {
-  const made = await client.call('POST', `/containers/${containerId}/exec`, {
+): Promise<TaskExec> {
+  return TaskExec.start(client, task, {
     Cmd: command,
     Env: parseEnvironment(env, []),
     User: user,
@@ -83,27 +79,23 @@ async function create(
     Tty: tty,
     ConsoleSize: tty ? terminalSize() : undefined,
     AttachStdin: interactive,
-    AttachStdout: true,
-    AttachStderr: true,
   });
-  return (made as { Id: string }).Id;
 }
 
 interface Session {
   readonly client: AgentClient;
   readonly task: ChosenTask;
-  readonly id: string;
-  readonly socket: Duplex;
+  readonly remote: TaskExec;
 }
 
 /** Connects this process's streams, terminal and signals to the command. @returns Its exit code. */
 async function attend(session: Session, { interactive, tty }: ExecFlags): Promise<number> {
-  const { client, id, socket } = session;
+  const { remote } = session;
+  const { socket } = remote;
   const { stdin, stdout } = process;
   const resize = () => {
-    const [rows, columns] = terminalSize() ?? [];
-    // A command that has ended has no terminal left.
-    if (rows) client.call('POST', `/exec/${id}/resize?h=${rows}&w=${columns}`).catch(() => {});
+    const size = terminalSize();
+    if (size) remote.resize(...size);
   };
   const signals = relaySignals(session);
   const isRaw = tty === true && interactive === true;
@@ -115,7 +107,7 @@ async function attend(session: Session, { interactive, tty }: ExecFlags): Promis
     return await readExitCode(session);
   } catch (error) {
     if (!isReaderGone(error)) throw error;
-    await sendSignal(session, 'SIGTERM');
+    await remote.signal('SIGTERM');
     return exitCodeOfSignal('SIGPIPE');
   } finally {
     signals.stop();
@@ -136,13 +128,6 @@ async function copyOutput(socket: Duplex, isTerminal: boolean): Promise<void> {
   });
 }
 
-function sendSignal({ client, task, id }: Session, signal: NodeJS.Signals): Promise<boolean> {
-  return client.call('POST', `/shoal/v1/nodes/${task.nodeId}/exec/${id}/signal`, { signal }).then(
-    () => true,
-    () => false,
-  );
-}
-
 /** `abandoned` rejects if a signal that ends a program cannot be delivered, or if the user insists. */
 function relaySignals(session: Session) {
   let interrupts = 0;
@@ -150,7 +135,7 @@ function relaySignals(session: Session) {
   const abandoned = new Promise<never>((_, reject) => {
     stop = onSignals(FORWARDED, async (signal) => {
       const isInsisting = signal === 'SIGINT' && ++interrupts >= INTERRUPTS_MAX;
-      if (!isInsisting && ((await sendSignal(session, signal)) || signal.includes('USR'))) return;
+      if (!isInsisting && ((await session.remote.signal(signal)) || signal.includes('USR'))) return;
       const message = `${signal} received: the command may still be running in ${session.task.name}`;
       reject(interruptedBy(signal, message));
     });
@@ -158,16 +143,9 @@ function relaySignals(session: Session) {
   return { abandoned, stop };
 }
 
-async function readExitCode({ client, task, id }: Session): Promise<number> {
-  const deadlineMs = performance.now() + EXIT_CODE_MS_MAX;
-  do {
-    const exec = (await client.call('GET', `/exec/${id}/json`).catch(() => undefined)) as
-      | { Running: boolean; ExitCode: number | null }
-      | undefined;
-    if (exec === undefined) break;
-    if (!exec.Running && exec.ExitCode !== null) return exec.ExitCode;
-    await delay(EXIT_CODE_POLL_MS);
-  } while (performance.now() < deadlineMs);
+async function readExitCode({ client, task, remote }: Session): Promise<number> {
+  const exitCode = await remote.readExitCode().catch(() => undefined);
+  if (exitCode !== undefined) return exitCode;
   await client.throwIfRevoked();
   throw runFailed(
     `the connection to ${task.name} ended without an exit code: check the agents here and on ${task.hostname}`,

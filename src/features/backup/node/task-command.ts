@@ -1,14 +1,14 @@
 import { randomUUID } from 'node:crypto';
-import { request } from 'node:http';
 import { addAbortSignal, type Duplex } from 'node:stream';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { requestJson, type Upstream } from '../../../api/index.js';
-import { toError } from '../../../base/error.js';
+import { errorMessage, toError } from '../../../base/error.js';
+import { AgentClient } from '../../../cli/client/agent-client.js';
+import { TaskExec } from '../../../cli/client/task-exec.js';
 import { RawStreamReader } from '../../../runtime/engine/wire/raw-stream.js';
 import { wrapCommand } from '../core/task-script.js';
-import { ownApi, post } from './call-node.js';
 
 const ERROR_CHARS_MAX = 300;
+const REQUEST_MS_MAX = 120_000;
 
 interface TaskCommand {
   readonly containerId: string;
@@ -28,23 +28,26 @@ export async function runInTask(
   { containerId, command, input, output }: TaskCommand,
   signal: AbortSignal,
 ): Promise<void> {
-  const api = ownApi(agent);
+  signal.throwIfAborted();
   const marker = randomUUID();
-  const id = await post(api, `/containers/${encodeURIComponent(containerId)}/exec`, {
-    Cmd: wrapCommand(command, marker),
-    AttachStdin: input !== undefined,
-    AttachStdout: true,
-    AttachStderr: true,
+  const exec = await TaskExec.start(
+    new AgentClient(agent.config.socket, REQUEST_MS_MAX, signal),
+    { containerId },
+    { Cmd: wrapCommand(command, marker), AttachStdin: input !== undefined },
+  ).catch((error) => {
+    signal.throwIfAborted();
+    throw new Error(
+      `the command did not start (${errorMessage(error)}): check that the task is running`,
+    );
   });
-  const stream = addAbortSignal(signal, await startExec(api, id, signal));
-  // An engine lets the command run on after its client has gone.
-  const kill = () =>
-    post(api, `/shoal/v1/exec/${id}/signal`, { signal: 'SIGKILL' }).catch(() => {});
+  const stream = addAbortSignal(signal, exec.socket);
+  let inputError: Error | undefined;
   if (input !== undefined)
     feed(stream, input).catch(async (error) => {
+      inputError = toError(error);
       // Kill first, so that the command cannot mistake the disconnect for the end of its input.
-      await kill();
-      stream.destroy(toError(error));
+      await exec.kill();
+      stream.destroy(inputError);
     });
   const reader = new RawStreamReader();
   let tail = Buffer.alloc(0);
@@ -62,15 +65,15 @@ export async function runInTask(
       if (data.length > tail.length) await output?.(data.subarray(0, -marker.length));
     }
   } catch (error) {
-    await kill();
+    await exec.kill();
     signal.throwIfAborted();
-    throw error;
+    throw inputError ?? error;
   }
+  if (inputError !== undefined) throw inputError;
   if (tail.toString() === marker) return;
-  const inspected = await requestJson(api, { path: `/exec/${id}/json` }).catch(() => undefined);
-  const { ExitCode } = (inspected?.json ?? {}) as { ExitCode?: number };
-  if (!ExitCode) await kill();
-  const cause = ExitCode ? `exited with code ${ExitCode}` : 'was interrupted';
+  const exitCode = await exec.readExitCode().catch(() => undefined);
+  if (!exitCode) await exec.kill();
+  const cause = exitCode ? `exited with code ${exitCode}` : 'was interrupted';
   throw new Error(`the command ${cause}${errors.trim() && `: ${errors.trim()}`}`);
 }
 
@@ -80,37 +83,4 @@ async function feed(stream: Duplex, input: AsyncIterable<Buffer>): Promise<void>
     await new Promise((resolve) => stream.write(chunk, resolve));
   }
   stream.end();
-}
-
-async function startExec(api: Upstream, id: string, signal: AbortSignal): Promise<Duplex> {
-  const connection = await api.connect(signal);
-  const headers = {
-    host: 'shoal',
-    connection: 'Upgrade',
-    upgrade: 'tcp',
-    'content-type': 'application/json',
-  };
-  return new Promise((resolve, reject) => {
-    request({
-      method: 'POST',
-      path: `/exec/${id}/start`,
-      headers,
-      signal,
-      createConnection: () => connection,
-    })
-      .on('error', reject)
-      .on('response', ({ statusCode }) => {
-        reject(
-          new Error(
-            `the command did not start (status ${statusCode}): check that the task is running`,
-          ),
-        );
-        connection.destroy();
-      })
-      .on('upgrade', (_response, socket, head) => {
-        socket.on('error', () => {}).unshift(head);
-        resolve(socket);
-      })
-      .end(JSON.stringify({ Detach: false, Tty: false }));
-  });
 }

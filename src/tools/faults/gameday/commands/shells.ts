@@ -1,6 +1,7 @@
 /** Starts a shell on this host, on a task's network, or in a task. */
 import { spawn } from 'node:child_process';
 import type { AgentClient } from '../../../../cli/client/agent-client.js';
+import { TaskExec } from '../../../../cli/client/task-exec.js';
 import { LogDemultiplexer } from '../../../../cli/service/logs.js';
 import type { ShellInput, ShellListener } from './shell-session.js';
 
@@ -56,13 +57,8 @@ export async function openTaskShell(
   containerId: string,
   { onOutput, onEnd }: ShellListener,
 ): Promise<ShellInput> {
-  const { Id } = (await client.call('POST', `/containers/${containerId}/exec`, {
-    Cmd: ['sh'],
-    AttachStdin: true,
-    AttachStdout: true,
-    AttachStderr: true,
-  })) as { Id: string };
-  const socket = await client.upgrade(`/exec/${Id}/start`, { Tty: false });
+  const config = { Cmd: ['sh'], AttachStdin: true };
+  const { socket } = await TaskExec.start(client, { containerId }, config);
   const sink = new LogDemultiplexer(onOutput).on('error', onEnd).on('finish', onEnd);
   socket.once('close', () => sink.end()).pipe(sink);
   return { write: (text) => socket.write(text), close: () => socket.end(() => socket.destroy()) };
