@@ -685,6 +685,11 @@ export const LABELS = {
     scopes: ['service'],
     help: 'tells nodes that a manager has added shoal.http.port',
   },
+  'shoal.temporary': {
+    ...INTERNAL,
+    scopes: ['service'],
+    help: 'the run or lease after which managers remove the service of a restore or an import',
+  },
   'shoal.bench': {
     ...INTERNAL,
     scopes: ['service', 'network', 'config'],

@@ -55,6 +55,7 @@ import { applyRecovery, checkRecovery, chooseAddresses } from './recovery-option
 import { registrationOf } from './registration.js';
 import { describeDataPath, describeSwarm, findWarnings, NO_SWARM } from './status.js';
 import type { OwnNode, SwarmParts } from './swarm-view.js';
+import { TemporaryObjects } from './temporary-objects.js';
 
 /** Timeout for the first assignments, without which the data path cannot start. */
 const FIRST_ASSIGNMENTS_MS = 15_000;
@@ -97,6 +98,7 @@ type Phase =
 /** This node's membership in a swarm: init, join, leave, and restore after a restart, one at a time. */
 export class SwarmNode implements OwnNode {
   readonly onActive = new Set<(swarm: SwarmParts) => void>();
+  readonly temporary: TemporaryObjects;
   readonly #options: SwarmNodeOptions;
   readonly #local: LocalManager;
   readonly #clones: CloneGuard;
@@ -144,6 +146,8 @@ export class SwarmNode implements OwnNode {
     // Set the phase before `restore` runs, because an `init` or `join` request may arrive first and must be refused.
     this.#phase =
       saved === undefined ? { kind: 'inactive' } : { kind: 'returning', remotes: saved.managers };
+    this.temporary = new TemporaryObjects(log);
+    this.onManager((manager) => this.temporary.watch(manager));
     this.onManager(({ group }) =>
       group.rejectedClaims.on((...claim) => this.active?.claims.reject(...claim)),
     );

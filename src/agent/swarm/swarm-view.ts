@@ -30,6 +30,7 @@ import type { LocalRoutes } from './local-routes.js';
 import type { Underlay } from './networks.js';
 import type { NodePaths } from './node-paths.js';
 import type { RecordStats } from './table-publisher.js';
+import type { TemporaryObjects } from './temporary-objects.js';
 import type { Timeline } from './timeline.js';
 
 /** The parts of a node that is in a swarm. A function that needs only a few of them takes a `SwarmView`. */
@@ -108,6 +109,7 @@ export interface OwnNode {
   readonly manager: Manager;
   /** Calls `listener` with the current manager, if any, and with each later one. */
   onManager(listener: (manager: Manager) => void): void;
+  readonly temporary: Pick<TemporaryObjects, 'openRun'>;
   /** Makes a node that is in no swarm the paused, only manager of a snapshot's swarm. */
   initFromSnapshot(bytes: Uint8Array, advertiseAddress: string): Promise<string>;
   /** The part of `docker info` about the swarm. */

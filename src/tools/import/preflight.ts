@@ -6,6 +6,7 @@ import { type AgentClient, ignoreNotFound } from '../../cli/client/agent-client.
 import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { specError } from '../../cli/error.js';
 import { poll, type WaitOptions } from '../../cli/stack/wait.js';
+import { IMPORT_PROBE, TEMPORARY_LABEL } from '../../model/temporary-objects.js';
 import { changeService } from './change-service.js';
 import { hasFailed, type Inventory } from './core/inventory.js';
 import { areTied } from './core/moves.js';
@@ -14,8 +15,8 @@ import { evaluateTasks, isHeldByDocker, replicasOf, whyCrowded } from './core/re
 import { rehearsal, staged, withoutRehearsal } from './core/staging.js';
 import { ingressPorts, waitPorts } from './ports.js';
 
-/** A service without tasks that publishes the ports to be tried. */
-const PROBE = 'shoal-import-port-check';
+/** The probe's lease exceeds the wait for its ports by this much. */
+const LEASE_MARGIN_MS = 60_000;
 /** The orchestrator creates the tasks of a global service well within this time, if any node suits it. */
 const SCHEDULING_MS = 5000;
 
@@ -55,13 +56,16 @@ async function tryPorts(api: SwarmApi, source: Inventory, move: ServiceMove, wai
     source.nodes.some(({ Description }) => Description.Hostname === hostname);
   try {
     await api.createService({
-      Name: PROBE,
-      Labels: bind === undefined ? {} : { 'shoal.bind': bind },
+      Name: IMPORT_PROBE,
+      Labels: {
+        [TEMPORARY_LABEL]: `${Math.ceil((wait.timeoutMs + LEASE_MARGIN_MS) / 1000)}s`,
+        ...(bind !== undefined && { 'shoal.bind': bind }),
+      },
       Mode: { Replicated: { Replicas: 0 } },
       TaskTemplate: { ContainerSpec: { Image: Spec.TaskTemplate.ContainerSpec.Image } },
       EndpointSpec: { Ports },
     });
-    await waitPorts(api.client, PROBE, Ports, wait, (problem, hostname) =>
+    await waitPorts(api.client, IMPORT_PROBE, Ports, wait, (problem, hostname) =>
       isHeldByDocker(problem, isDockerNode(hostname)) ? 'accept' : 'refuse',
     );
   } finally {
@@ -69,7 +73,7 @@ async function tryPorts(api: SwarmApi, source: Inventory, move: ServiceMove, wai
   }
 }
 
-const removeProbe = (api: SwarmApi) => api.remove('services', PROBE).catch(ignoreNotFound);
+const removeProbe = (api: SwarmApi) => api.remove('services', IMPORT_PROBE).catch(ignoreNotFound);
 
 /** The service itself is changed, because only it has the registry's login. */
 async function rehearse(api: SwarmApi, { name, pending }: ServiceMove, wait: WaitOptions) {

@@ -6,7 +6,7 @@ import { printable } from '../../../base/printable.js';
 import { AgentClient } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CliError, usage } from '../../../cli/error.js';
-import { BENCH_LABEL, BENCH_NAME } from '../wire/objects.js';
+import { BENCH_LABEL, BENCH_NAME } from '../../../model/temporary-objects.js';
 import {
   type controlRequest,
   endpointAnswer,

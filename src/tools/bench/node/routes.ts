@@ -1,12 +1,9 @@
 import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import type { Route } from '../../../api/index.js';
-import { BenchRuns } from './runs.js';
 import type { openBenchServer } from './server.js';
 
 /** The routes of `shoal bench`; their code is loaded at the first request. */
 export function benchRoutes(node: OwnNode, relayBytesPerSecond: number): Route[] {
-  const runs = new BenchRuns();
-  node.onManager((manager) => runs.watch(manager));
   let server: Promise<ReturnType<typeof openBenchServer>> | undefined;
   return (['run', 'endpoint', 'trial', 'control'] as const).map((name) => ({
     method: 'POST',
@@ -14,7 +11,7 @@ export function benchRoutes(node: OwnNode, relayBytesPerSecond: number): Route[]
     async handle(call) {
       const body = await call.body();
       server ??= import('./server.js').then((module) =>
-        module.openBenchServer(node, runs, relayBytesPerSecond),
+        module.openBenchServer(node, relayBytesPerSecond),
       );
       const loaded = await server;
       return { kind: 'raw', serve: (_, response) => loaded[name](body, response) };

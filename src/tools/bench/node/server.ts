@@ -14,13 +14,13 @@ import {
 } from '../wire/protocol.js';
 import { BenchEndpoints } from './endpoints.js';
 import { describeBenchHost, measureCpu } from './host.js';
-import type { BenchRuns } from './runs.js';
+import { openBenchRun } from './runs.js';
 
 /** Time that a trial may take beyond its duration. */
 const OVERTIME_MS = 30_000;
 
 /** Serves the requests of `protocol.ts`. */
-export function openBenchServer(node: OwnNode, runs: BenchRuns, relayBytesPerSecond: number) {
+export function openBenchServer(node: OwnNode, relayBytesPerSecond: number) {
   const endpoints = new BenchEndpoints();
   const runTrial = async (
     trial: z.infer<typeof trialRequest>,
@@ -35,7 +35,7 @@ export function openBenchServer(node: OwnNode, runs: BenchRuns, relayBytesPerSec
   return {
     async run(body: unknown, response: ServerResponse): Promise<void> {
       const { lifeMs } = readBody(runRequest, body);
-      await answer(response, lifeMs, (ended) => runs.open(node.manager, ended));
+      await answer(response, lifeMs, (ended) => openBenchRun(node, ended));
     },
 
     async endpoint(body: unknown, response: ServerResponse): Promise<void> {

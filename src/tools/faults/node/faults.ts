@@ -3,17 +3,9 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { AgentConfig } from '../../../agent/host/config.js';
 import { lockDataDir, releaseOwnLock } from '../../../agent/host/data-dir.js';
-import type { Log } from '../../../agent/host/log.js';
 import type { Reloader } from '../../../agent/host/reloader.js';
-import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import { ApiError, type Route } from '../../../api/index.js';
-import {
-  FAULT_RESTART_VARIABLE,
-  FAULT_SOCKET,
-  GAMEDAY_LEASE_LABEL,
-  GAMEDAY_SERVICE,
-} from '../../../model/fault-names.js';
-import { readLabel } from '../../../model/labels.js';
+import { FAULT_RESTART_VARIABLE, FAULT_SOCKET } from '../../../model/fault-names.js';
 import type { HandlerOptions, Handlers } from './handlers.js';
 
 /**
@@ -54,7 +46,6 @@ export function faultRoutes(
     isAllowed = keys['allow-faults'];
     if (!isAllowed) endInjector(config.dataDir);
   });
-  watchGamedayLease(options.node, options.log);
 
   let handlers: Promise<Handlers> | undefined;
   const open = () => {
@@ -81,41 +72,4 @@ export function faultRoutes(
     { method: 'POST', path: `${path}/prepare`, handle: handler('prepare') },
     { method: 'POST', path: `${path}/control`, handle: handler('control') },
   ];
-}
-
-const LEASE_MS = { min: 1_000, max: 86_400_000 };
-
-/** Removes the service of a `shoal gameday` that was killed: a running one updates it every second. */
-function watchGamedayLease(node: OwnNode, log: Log): void {
-  let timer: NodeJS.Timeout | undefined;
-  node.onManager((manager) => {
-    const find = () => manager.services().find(({ spec }) => spec.name === GAMEDAY_SERVICE);
-    const renew = () => {
-      clearTimeout(timer);
-      const service = find();
-      const leaseMs = readLabel(GAMEDAY_LEASE_LABEL, service?.spec.labels ?? {});
-      if (service === undefined || leaseMs === undefined) return;
-      const expire = async () => {
-        if (node.active?.manager !== manager) return;
-        renew();
-        // This manager may have been cut off from the updates.
-        if ((await manager.fresh()) !== undefined || find()?.version !== service.version) return;
-        await manager.removeService(service.id);
-        log.warn({ service: service.id }, 'abandoned game day service removed');
-      };
-      timer = setTimeout(
-        () => void expire().catch(() => {}),
-        Math.min(Math.max(leaseMs, LEASE_MS.min), LEASE_MS.max),
-      ).unref();
-    };
-    renew();
-    manager.onChange((changes) => {
-      if (
-        changes.some(
-          (change) => change.table === 'service' && change.after?.spec.name === GAMEDAY_SERVICE,
-        )
-      )
-        renew();
-    });
-  });
 }

@@ -239,7 +239,7 @@ t.test('supports token discovery only', async (t) => {
   t.equal(discoveryLabel(TOKEN), `com.docker.shoal.discovery.${TOKEN}`);
 });
 
-t.test('splits and matches image names', async (t) => {
+t.test('matches image names', async (t) => {
   const image = { id: 'sha256:abcdef', tags: ['busybox:latest', 'h:5000/a:1'] };
   for (const ref of ['busybox', 'busybox:latest', 'h:5000/a:1', 'abcd', 'sha256:abcdef'])
     t.ok(isImage(ref, image), ref);

@@ -24,7 +24,7 @@ import {
 } from '../wire/requests.js';
 import { chooseNode, findGroup, planRestore } from './plan.js';
 import { explainUnchanged, switchOver } from './switch-over.js';
-import { findService, removeLoader, replaceReaders, stopUsers, withLoader } from './tasks.js';
+import { removeLoader, replaceReaders, stopUsers, withLoader } from './tasks.js';
 
 /** The hold is a lease, so backups resume by themselves if this manager dies. */
 const HOLD_MS = 600_000;
@@ -91,14 +91,14 @@ async function restoreOn(
   const { manager } = agent.node;
   const unrestored: string[] = [];
   const stage = async () => {
-    await removeLoader(manager, findService(manager, nameWorkspace(job)));
+    await removeLoader(manager, nameWorkspace(job));
     const staged = await callStep(agent, node.id, { ...job, step: 'stage' }, signal);
     unrestored.push(...(staged.unrestored ?? []));
     if (dump === undefined) return [];
     const { service, command } = dump;
     const listenMsMax = chooseListenWait(manager.tasksOfService(service.id));
     const { dumpCopies } = await withLoader(
-      manager,
+      agent.node,
       describeLoader(service.spec, slot, node.id, job),
       service.registryAuth,
       signal,

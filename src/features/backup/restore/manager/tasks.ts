@@ -1,13 +1,15 @@
 /** Starts and stops the tasks that a restore involves. */
 import { setTimeout as delay } from 'node:timers/promises';
+import type { OwnNode } from '../../../../agent/swarm/swarm-view.js';
+import { errorCode } from '../../../../base/error.js';
 import type { Manager } from '../../../../control/index.js';
 import {
   isTerminal,
-  type ServiceObject,
   type ServiceSpec,
   slotName,
   type TaskObject,
 } from '../../../../model/service-model.js';
+import { TEMPORARY_LABEL } from '../../../../model/temporary-objects.js';
 import { listMounted, type ReplacedData, STOP_MS_MAX, usesData } from '../core/data-users.js';
 
 const POLL_MS = 200;
@@ -71,13 +73,16 @@ async function removeTasks(manager: Manager, tasks: readonly TaskObject[]) {
       });
 }
 
-export async function removeLoader(
-  manager: Manager,
-  loader: ServiceObject | undefined,
-): Promise<void> {
-  if (loader === undefined) return;
-  const tasks = manager.tasksOfService(loader.id);
-  await manager.removeService(loader.id);
+/** Also waits for the task of a loader that the managers have already removed as abandoned. */
+export async function removeLoader(manager: Manager, nameOrId: string): Promise<void> {
+  const tasks = [...manager.group.replica.state.rows('task')].filter(
+    ({ serviceName, serviceId }) => serviceName === nameOrId || serviceId === nameOrId,
+  );
+  const loader = manager.service(nameOrId) ?? findService(manager, nameOrId);
+  if (loader !== undefined)
+    await manager.removeService(loader.id).catch((error) => {
+      if (errorCode(error) !== 'SWARM_NOT_FOUND') throw error;
+    });
   await awaitStopped(
     manager,
     tasks.filter(({ nodeId = '' }) => (manager.node(nodeId)?.state ?? 'down') !== 'down'),
@@ -86,16 +91,23 @@ export async function removeLoader(
 
 /** Runs `work` while the loader's task is running, and resolves when that has stopped. */
 export async function withLoader<Result>(
-  manager: Manager,
+  { manager, temporary }: Pick<OwnNode, 'manager' | 'temporary'>,
   spec: ServiceSpec,
   registryAuth: string | undefined,
   signal: AbortSignal,
   work: (taskId: string) => Promise<Result>,
 ): Promise<Result> {
-  const { id } = await manager.createService(
-    spec,
-    registryAuth === undefined ? {} : { encoded: registryAuth },
-  );
+  const ended = new AbortController();
+  const { run } = temporary.openRun(manager, ended.signal);
+  const { id } = await manager
+    .createService(
+      { ...spec, labels: { ...spec.labels, [TEMPORARY_LABEL]: run } },
+      registryAuth === undefined ? {} : { encoded: registryAuth },
+    )
+    .catch((error) => {
+      ended.abort();
+      throw error;
+    });
   try {
     const endMs = performance.now() + START_MS_MAX;
     for (;;) {
@@ -112,6 +124,7 @@ export async function withLoader<Result>(
       await delay(POLL_MS, undefined, { signal });
     }
   } finally {
-    await removeLoader(manager, manager.service(id));
+    // By id, because a restore through another manager may have taken over the name.
+    await removeLoader(manager, id).finally(() => ended.abort());
   }
 }
