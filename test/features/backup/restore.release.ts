@@ -1,4 +1,4 @@
-// @covers src/features/backup
+// @covers src/features/backup src/agent/swarm/temporary-objects.ts src/cli/client/task-exec.ts
 /** Restores PostgreSQL from a dump, and a service with a volume and a bind mount from files, with failures on the way. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -23,7 +23,7 @@ if [ ! -e /data/PG_VERSION ]; then
 fi
 exec /bin/su nobody -c 'exec ${POSTGRES}/postgres -D /data -h "*" -k /tmp'`;
 
-/** Files in `dir` make the restore command fail, and keep `files` from stopping. */
+/** Files in `dir` make the restore command fail or hang, and keep `files` from stopping. */
 function describeStack(dir: string) {
   const deploy = (...labels: string[]) => ({
     labels: ['shoal.volumes=pinned', 'shoal.drain=0', ...labels],
@@ -41,7 +41,7 @@ function describeStack(dir: string) {
     ],
     deploy: deploy(
       `shoal.backup.dump=${POSTGRES}/pg_dump -h /tmp -U app postgres`,
-      `shoal.backup.restore=${PSQL}; test ! -e /control/fail`,
+      `shoal.backup.restore=${PSQL}; while [ -e /control/hang ]; do sleep 1; done; test ! -e /control/fail`,
     ),
   };
   const files = {
@@ -121,6 +121,20 @@ async function checkRestores(t: Test, engine: 'docker' | 'podman') {
   });
   t.equal(await count(), '7', 'a failed load changes nothing');
   rmSync(join(dir, 'fail'));
+
+  write('hang');
+  const crashed = attempt('backup restore s_db --scratch');
+  await until('the loader runs', WAIT, async () =>
+    /shoal-drill-.* 1\/1/.test(await shoal('service ls')),
+  );
+  await lab.lab.stopAgent('node1', 'SIGKILL');
+  t.not((await crashed).code, 0);
+  await lab.lab.startAgent('node1');
+  await until('the restarted manager removes the loader', WAIT, async () => {
+    const { stdout } = await attempt('service ls');
+    return stdout.includes('s_db') && !stdout.includes('shoal-drill-');
+  });
+  rmSync(join(dir, 'hang'));
   t.match(await shoal('backup restore s_db --scratch'), /s_db-scratch-/);
   t.equal(await count(), '7', 'nor does a drill');
   t.match(await shoal('backup restore s_db'), /kept as s_db-replaced-/);
