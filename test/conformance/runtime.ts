@@ -408,6 +408,18 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     t.equal(stdout, 'top secret\ntop secret\na = 1\n400 0 0\n440 1 2\n');
   });
 
+  t.test("a config's mode decides whether it is executable", async (t) => {
+    const configId = 'c' as ConfigId;
+    const configs = [0o555, 0o444].map((mode) => ({
+      configId,
+      configName: 'script',
+      file: { name: `/suite/${mode.toString(8)}`, uid: '0', gid: '0', mode },
+    }));
+    const task = { configs: new Map([[configId, Buffer.from('#!/bin/sh\necho ran\n')]]) };
+    const script = sh('/suite/555; /suite/444 || echo denied', { container: { configs }, task });
+    t.equal((await run(t, await bed.open(t), script)).stdout, 'ran\ndenied\n');
+  });
+
   /** Starts a task and waits for its line `ready`. */
   const startReady = async (runtime: Runtime, task: RuntimeTask) => {
     await runtime.prepare(task, never);

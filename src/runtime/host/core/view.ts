@@ -319,7 +319,8 @@ function filesOf(task: RuntimeTask, { userNamespace }: ViewFacts): readonly Task
  */
 function writeFiles(plan: ViewPlan, files: readonly TaskFile[], folder: string): () => void {
   if (files.length === 0) return () => {};
-  plan.step('m', folder, 'shoal', 'tmpfs', `${QUIET}`, 'mode=700');
+  // The bind mounts inherit these flags. As in a container, a file's mode decides whether it is executable.
+  plan.step('m', folder, 'shoal', 'tmpfs', `${MS_NOSUID | MS_NODEV}`, 'mode=700');
   const sources = files.map(({ uid, gid, mode, data }, i) => {
     plan.step('f', `${folder}/${i}`, (mode & 0o7777).toString(8), uid, gid, data);
     return plan.lateSource(`${folder}/${i}`);
