@@ -1,4 +1,5 @@
 /** A scenario passes only on evidence: from settled reads, from the right side, and from faults that the application felt. */
+import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
 import { measureAssertion } from '../../../src/tools/faults/core/assertions.js';
 import { exited } from '../../../src/tools/faults/core/command-outcome.js';
@@ -15,6 +16,7 @@ import { WriteLedger } from '../../../src/tools/faults/core/write-ledger.js';
 import { runCheck } from '../../../src/tools/faults/gameday/commands/checks.js';
 import { auditWrites } from '../../../src/tools/faults/gameday/commands/final-read.js';
 import { Reader } from '../../../src/tools/faults/gameday/commands/reader.js';
+import { awaitRounds } from '../../../src/tools/faults/gameday/commands/rounds.js';
 import { runSetup } from '../../../src/tools/faults/gameday/commands/setup.js';
 import {
   confirmAcrossPartition,
@@ -29,6 +31,7 @@ import { RunState } from '../../../src/tools/faults/gameday/run-state.js';
 import { parseScenario } from '../../../src/tools/faults/gameday/scenario.js';
 import type { ScenarioTask } from '../../../src/tools/faults/gameday/tasks.js';
 import { describeEvidence } from '../../../src/tools/faults/gameday/text-report.js';
+import { evaluateRun } from '../../../src/tools/faults/gameday/verdicts.js';
 import { isOwnPacket, readDestination } from '../../../src/tools/faults/wire/packet.js';
 import { faultOf, outcomeOf, recordingOf } from './recordings.js';
 
@@ -112,6 +115,116 @@ t.test('the final reads continue until the results have settled', async (t) => {
       expected,
       name,
     );
+  }
+});
+
+t.test('replicas do not agree if one of them never recovers', async (t) => {
+  const scenario = scenarioOf({
+    writes: { in: 'db', run: '{value}', read: { run: 'list' } },
+    expect: ['replicas.diverged == 0'],
+  });
+  for (const [name, isReadable, passed] of [
+    ['broken by the first fault', (s: number) => s < 1, false],
+    ['slow to recover', (s: number) => s < 1 || s > 25, true],
+    ['an arbiter', () => false, true],
+  ] as const) {
+    const { state, reader, finish } = startReader(
+      {},
+      (task, s) => (task !== 'db.3' || isReadable(s)) && '1 2',
+    );
+    await reader.findReadable();
+    await state.sleep(1000);
+    const recording = await finish();
+    const { verdicts } = evaluateRun({
+      scenario,
+      steps: [],
+      recording,
+      watchesTasks: false,
+      isComplete: true,
+    });
+    const verdict = verdicts.find(({ assertion }) => assertion.startsWith('replicas'));
+    t.equal(verdict?.passed, passed, name);
+    for (const text of [verdict?.reason ?? '', summarizeRun([outcomeOf({ recording })], {}).text])
+      t.equal(text.includes('no final read succeeded in db.3'), !passed, text);
+  }
+});
+
+t.test('a total loss is blamed on the read only if that never printed a value', async (t) => {
+  const scenario = scenarioOf({ writes: { run: '{value}', read: { run: 'list' } } });
+  for (const lossSeconds of [0, 5]) {
+    const recording = await startReader({}, (_, s) => (s < lossSeconds ? '1 2' : '')).finish();
+    const { verdicts } = evaluateRun({
+      scenario,
+      steps: [],
+      recording,
+      watchesTasks: false,
+      isComplete: true,
+    });
+    t.equal(verdicts.at(-1)?.reason?.includes('check that it prints'), lossSeconds === 0);
+  }
+});
+
+t.test('a cancelled read is recorded only if a fault had blocked it', async (t) => {
+  for (const faults of [[], [faultOf('x', 1)]]) {
+    let stopped: Promise<unknown> | undefined;
+    const { state, reader, finish } = startReader({ in: 'db.1', rate: 100 }, () => {
+      if (stopped) return '1 2';
+      stopped = stop();
+      return false;
+    });
+    state.recording.faults.push(...faults);
+    const stop = reader.start();
+    while (stopped === undefined) await delay(5);
+    await stopped;
+    t.equal(
+      (await finish()).history.filter(({ outcome }) => outcome !== 'ok').length,
+      faults.length,
+    );
+  }
+});
+
+t.test('a checked fault lasts until each replica has been written, and then read', async (t) => {
+  const operations = compactHistory(
+    (
+      [
+        ['write', 'b', 0],
+        ['write', 'a', 100],
+        ['read', 'a', 200],
+        ['read', 'b', 200],
+        ['write', 'b', 1000],
+        ['read', 'a', 1500],
+        ['read', 'b', 2000],
+      ] as const
+    ).map(([kind, place, startMs], value) => ({
+      kind,
+      place,
+      startMs,
+      endMs: startMs + 1,
+      outcome: 'ok',
+      value,
+      values: [],
+    })),
+  );
+  for (const [name, metric, read, faultEndMs, endMs] of [
+    ['stale reads', 'reads.stale', 2, 60_000, 2010],
+    ['the template', 'faults.untested', 2, 60_000, 2010],
+    ['no reads', 'faults.untested', 0, 60_000, 1010],
+    ['a blocked replica', 'reads.stale', 3, 60_000, 5010],
+    ['the upper bound', 'reads.stale', 2, 500, 500],
+    ['a 0.7 scenario', 'writes.lost', 2, 60_000, 10],
+  ] as const) {
+    const { state } = simulate(() => '');
+    const scenario = scenarioOf({
+      writes: { run: '{value}', read: { run: 'list' } },
+      expect: [`${metric} == 0`],
+    });
+    const ledger = {
+      get history() {
+        return operations.filter((one) => one.endMs <= state.now());
+      },
+    };
+    await awaitRounds(state, scenario, ledger, { write: 2, read }, faultEndMs);
+    t.equal(state.now(), endMs, name);
   }
 });
 

@@ -80,7 +80,10 @@ t.test('a compose scenario is validated without a lab', async (t) => {
     ['steps: [{ checks: [{ run: x, in: db, side: other }] }]', /needs a fault/],
     ['steps: [{ fault: pause node2, checks: [{ run: x, side: other }] }]', /add 'in'/],
     ['expect: [reads.stale == 0]', /add 'writes'/],
-    ['writes: { run: "{value}", read: { run: y, settle: 1m } }', /raise the read's 'within'/],
+    [
+      'writes: { run: "{value}", read: { run: y, settle: 1m, within: 30s } }',
+      /raise the read's 'within'/,
+    ],
     [
       'writes: { run: "{value}", read: { run: y, rate: 0 } }\nexpect: [reads.stale == 0]',
       /repeated reads/,
@@ -124,6 +127,30 @@ t.test('the members of a topology can be separate services', async (t) => {
   t.ok(plan(around('[db, web]')));
   t.ok(plan('steps: [{ fault: "partition service:db,service:web", topology: isolate }]'));
   t.throws(() => plan(around('db'), 'host.yml'), /needs 2 to 16 replicas/);
+});
+
+t.test("the read's default limit leaves time to settle", async (t) => {
+  const limitOf = (keys: string) =>
+    read(`writes: { run: "{value}", read: { run: y, ${keys} } }`).writes?.readWithinMs;
+  t.strictSame(['', 'settle: 2s', 'settle: 1m'].map(limitOf), [30_000, 30_000, 75_000]);
+});
+
+t.test('comparisons and sides need enough replicas', async (t) => {
+  const variables = 'variables: { a: { run: x, in: db } }';
+  const compare = (place: string) =>
+    plan(
+      `${variables}\nwrites: { in: ${place}, run: "{value}", read: { run: y } }\nexpect: [replicas.diverged == 0]`,
+    );
+  const check = (place: string) =>
+    plan(
+      `${variables}\nsteps: [{ fault: "partition task:db.1", checks: [{ in: ${place}, side: other, run: x }] }]`,
+    );
+  for (const place of ['db', 'db.1', '[db, app_db.1]']) {
+    t.throws(() => compare(place), /runs only in/, place);
+    t.throws(() => check(place), /leaves no replica/, place);
+  }
+  for (const place of ['[db, web]', '"{a}"', '[pg1, pg2]'])
+    t.ok(compare(place) && check(place), place);
 });
 
 t.test('a compose scenario is not combined with a swarm', async (t) => {

@@ -115,7 +115,8 @@ function listAnomalies({ audit, history, steps }: Recording, wanted: Anomaly['ki
   const hasRead = history.some(
     ({ kind, outcome, startMs }) => kind === 'read' && outcome === 'ok' && startMs < beforeMs,
   );
-  if (!hasRead || (wanted === 'diverged' && audit?.finalPlaces?.length === 1)) return undefined;
+  const canCompare = audit?.finalPlaces?.length !== 1 && audit?.unreadable === undefined;
+  if (!hasRead || (wanted === 'diverged' && !canCompare)) return undefined;
   return audit?.anomalies?.filter(({ kind }) => kind === wanted);
 }
 

@@ -103,6 +103,8 @@ export interface WriteAudit {
   /** The places that were read after the last write. */
   readonly finalPlaces?: readonly string[];
   readonly firstAcknowledgedMs?: number;
+  /** The places that could be read earlier, but not after the last write. Absent if there are none. */
+  readonly unreadable?: readonly string[];
   /** Why `lost` proves nothing: no write was acknowledged, or the read failed. */
   readonly inconclusive?: string;
 }

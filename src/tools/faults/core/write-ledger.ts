@@ -76,10 +76,6 @@ export class WriteLedger {
     return changes;
   }
 
-  hasRead(place: string): boolean {
-    return this.#latest.has(place);
-  }
-
   /** Whether the latest reads of these places have the same values, including every acknowledged one. */
   isComplete(places: readonly string[]): boolean {
     const [first, ...others] = places.flatMap((place) => this.#latest.get(place) ?? []);

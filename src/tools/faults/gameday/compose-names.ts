@@ -7,7 +7,7 @@ import { type FaultRequest, NAMES_MAX } from '../wire/messages.js';
 import { readTerms } from '../wire/sides.js';
 import { parseFault } from '../wire/syntax.js';
 import { PLACEHOLDER, placeholdersIn } from './commands/spec.js';
-import { commandsOf, memberListsOf, type Scenario } from './scenario.js';
+import { assertionsOf, commandsOf, memberListsOf, type Scenario } from './scenario.js';
 import type { ScenarioStep } from './step-spec.js';
 import { splitTarget, withoutSidePrefix, withoutStack } from './tasks.js';
 
@@ -68,7 +68,52 @@ export function checkNames(scenario: Scenario, steps: readonly ScenarioStep[], s
         `there is no task '${withoutSidePrefix(place)}', because its service has 'replicas: ${replicas}': name another task, or add replicas`,
       );
   }
-  if (!mayScale) for (const fault of faults) checkTopology(scenario, fault, services);
+  if (mayScale) return;
+  for (const fault of faults) checkTopology(scenario, fault, services);
+  for (const step of steps) checkOtherSide(step, services);
+  checkComparedReplicas(scenario, services);
+}
+
+/** Returns nothing unless the compose file alone tells which replicas the places name. */
+function listSlots(services: Services, places: readonly string[]): Set<string> | undefined {
+  const slots = new Set<string>();
+  for (const place of places) {
+    const { service, slot } = resolvePlace(services, place) ?? {};
+    const replicated = service?.spec.Mode?.Replicated;
+    if (!replicated || (slot !== undefined && !/^\d+$/.test(slot))) return undefined;
+    const { Replicas = 1 } = replicated;
+    if (Replicas > NAMES_MAX) return undefined;
+    for (let i = 1; i <= Replicas; i++)
+      if (slot === undefined || Number(slot) === i) slots.add(`${service.name}.${i}`);
+  }
+  return slots;
+}
+
+function checkComparedReplicas(scenario: Scenario, services: Services): void {
+  const target = scenario.writes?.read.target;
+  const isAsserted = assertionsOf(scenario).some(({ metric }) => metric === 'replicas.diverged');
+  if (isAsserted && target && listSlots(services, splitTarget(target))?.size === 1)
+    throw usage(
+      `replicas.diverged compares replicas, but the read runs only in '${target}': list all members in its 'in', or remove the assertion`,
+    );
+}
+
+/** Covers a step with one fault that names its tasks. Other sides are known only at run time. */
+function checkOtherSide({ faults, checks }: ScenarioStep, services: Services): void {
+  const [only, second] = faults;
+  if (!only || second || only.topology || placeholdersIn(only.fault).length > 0) return;
+  const terms = parseFault(only).between?.sides[0] ?? [];
+  const first = listSlots(
+    services,
+    terms.filter((term) => /^(?:service|task):/.test(term)),
+  );
+  for (const { side, command } of checks) {
+    const own = side === 'other' && listSlots(services, splitTarget(command.target));
+    if (own && [...own].every((slot) => first?.has(slot)))
+      throw usage(
+        `'${only.fault}' leaves no replica of '${command.target}' on the other side: name other members in the check, or one task in the fault`,
+      );
+  }
 }
 
 /** Rejects a topology that has too few members even if each variable names a member of the largest cluster. */

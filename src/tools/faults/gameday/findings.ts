@@ -98,6 +98,7 @@ export function summarizeRun(outcomes: readonly ScenarioOutcome[], end: RunEnd) 
   const idle = outcomes.flatMap(({ recording }) =>
     recording.faults.filter((fault) => wasIdle(recording, fault)),
   ).length;
+  const unreadable = outcomes.flatMap(({ recording }) => recording.audit?.unreadable ?? []);
   const unasserted = outcomes.flatMap(listUnasserted);
   const held = assertions > 0 ? `${countOf(assertions, 'assertion')} held` : 'nothing was asserted';
   const unreached = outcomes.flatMap(({ scenario, requestsTo }) =>
@@ -108,6 +109,7 @@ export function summarizeRun(outcomes: readonly ScenarioOutcome[], end: RunEnd) 
     ...(missed > 0 ? [`${countOf(missed, 'fault')} affected nothing`] : []),
     ...(onlyShoal > 0 ? [`${countOf(onlyShoal, 'fault')} DID NOT TOUCH THE APPLICATION`] : []),
     ...(idle > 0 ? [`${countOf(idle, 'fault')} HAD NO LOAD`] : []),
+    ...(unreadable.length > 0 ? [`no final read succeeded ${unreadable.join(', ')}`] : []),
     ...(unasserted.length > 0 ? [`no assertion covers ${unasserted.join(', ')}`] : []),
   ];
   const caveat = caveats.length > 0 ? `, but ${caveats.join(', and ')}` : '';

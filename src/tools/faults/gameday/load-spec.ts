@@ -11,6 +11,8 @@ const DEFAULT_RATE = { http: 50, command: 5, read: 1 };
 const READ_RATE_MIN = 0.01;
 /** Redis Sentinel, for example, takes about 10 s to demote a deposed primary. */
 const DEFAULT_SETTLE = '15s';
+/** The default of the read's `within`. It grows with `settle`, so that replicas still have time to catch up. */
+const READ_WITHIN_MS = { min: 30_000, beyondSettle: 15_000 };
 const HTTP_KEYS = ['url', 'service', 'via', 'method', 'headers', 'body'] as const;
 /** This variable is replaced in a step with `each`, and in the load's URL. */
 export const NODE_VARIABLE = '{node}';
@@ -59,11 +61,14 @@ export function parseWrites(keys: NonNullable<ScenarioKeys['writes']>) {
       `must be at least ${READ_RATE_MIN}, or 0 to read only at the end`,
     );
   const settleMs = durationAt('writes.read', 'settle', settle);
-  const readWithinMs = durationAt('writes.read', 'within', within ?? '30s', 1);
+  const readWithinMs =
+    within === undefined
+      ? Math.max(READ_WITHIN_MS.min, settleMs + READ_WITHIN_MS.beyondSettle)
+      : durationAt('writes.read', 'within', within, 1);
   if (keys.read.settle !== undefined && (readRate === 0 || settleMs > readWithinMs))
     throw specError(
       'writes.read.settle',
-      "reading would end before this time: raise the read's 'within' (default 30s), and keep its 'rate' above 0",
+      "reading would end before this time: raise the read's 'within', and keep its 'rate' above 0",
     );
   return {
     command,

@@ -11,8 +11,11 @@ import { type FaultNode, selectFaultNodes } from '../core/selectors.js';
 import { VALUES_PER_RUN, WriteLedger } from '../core/write-ledger.js';
 import { auditWrites } from './commands/final-read.js';
 import { Reader } from './commands/reader.js';
+import { listReplicas } from './commands/retry.js';
+import { awaitRounds } from './commands/rounds.js';
 import { CommandRunner } from './commands/runner.js';
 import { runSetup } from './commands/setup.js';
+import { fillCommand } from './commands/spec.js';
 import { SuppliedVariables } from './commands/variables.js';
 import { type Check, untilHealed } from './healing.js';
 import { type LoadTarget, urlOfPort } from './load-target.js';
@@ -105,6 +108,7 @@ export class ScenarioRun {
       faultIds,
       runner: this.#runner,
       defaults: stack === undefined ? undefined : { stack, paths: 'all' },
+      untilExposed: (faultsEndMs) => this.#untilExposed(faultsEndMs),
       untilHealed: (waits) =>
         this.#untilHealthy(`not healed within ${formatMs(HEAL_MS_MAX)}`, waits),
     };
@@ -197,6 +201,7 @@ export class ScenarioRun {
       await this.#untilHealthy(`no fault was started, because the ${subject} is not healthy`, []);
       await this.#refreshTasks();
       await this.#reader?.prepare();
+      await this.#reader?.findReadable();
       // A real application was installed long before its power fails.
       await syncDisks([...(this.#context.disks?.values() ?? [])].flat());
       this.#state.start();
@@ -282,6 +287,17 @@ export class ScenarioRun {
             }),
         }),
       );
+  }
+
+  async #untilExposed(faultsEndMs: number): Promise<void> {
+    const { writes } = this.#scenario;
+    if (!writes || !this.#reader) return;
+    const writers = listReplicas(
+      this.#stepContext,
+      fillCommand(writes.command, this.#variables.values),
+    );
+    const replicas = { write: Math.max(1, writers.length), read: this.#reader.replicaCount };
+    await awaitRounds(this.#state, this.#scenario, this.#ledger, replicas, faultsEndMs);
   }
 
   #untilHealthy(otherwise: string, waits: RecordedWait[]): Promise<void> {

@@ -32,6 +32,8 @@ export interface StepContext extends CommandContext, FaultContext, PowerContext 
   /** Faults that may still be in effect. */
   readonly faultIds: Set<string>;
   untilHealed(waits: RecordedWait[]): Promise<void>;
+  /** Waits for the writes and reads that must still run before a fault ends early. */
+  untilExposed(faultsEndMs: number): Promise<void>;
 }
 
 /** Runs one step until the swarm has healed, and records it, also if it throws. */
@@ -53,7 +55,9 @@ export async function runStep(context: StepContext, step: ScenarioStep): Promise
   let healedMs: number | undefined;
   const check = async () => {
     await runChecks(context, step, started, startMs);
-    if (step.until !== 'checked' || state.now() >= faultsEndMs) return;
+    if (step.until !== 'checked') return;
+    await context.untilExposed(faultsEndMs);
+    if (state.now() >= faultsEndMs) return;
     faultsEndMs = state.now();
     await removeFaults(client, [...faultIds]).catch(ignoreCliError);
   };

@@ -145,15 +145,22 @@ function explainMetric(metric: string, measured: Measurements, recording: Record
   const kind = anomalyKindOf(metric);
   if (kind === 'lost') return explainAudit(recording);
   if (kind === undefined || measured[metric] !== undefined) return undefined;
-  const lack =
-    kind === 'diverged' ? 'only one replica could be read' : 'no read succeeded in that time';
-  return recording.audit?.inconclusive ?? lack;
+  const { inconclusive, unreadable } = recording.audit ?? {};
+  if (inconclusive !== undefined) return inconclusive;
+  if (kind !== 'diverged')
+    return "no read succeeded during the steps that it covers: make them longer, or raise the read's 'rate'";
+  return unreadable
+    ? `no final read succeeded ${unreadable.join(', ')}: if recovery takes longer, raise the read's 'within'`
+    : 'only one replica could be read';
 }
 
-function explainAudit({ audit }: Recording): string | undefined {
+function explainAudit({ audit, history }: Recording): string | undefined {
   if (audit === undefined || audit.lost.length === 0) return audit?.inconclusive;
+  const hasPrinted = history.some((one) => one.kind === 'read' && one.changes.length > 0);
   const advice =
-    audit.lost.length === audit.acknowledged ? ': check that it prints the stored values' : '';
+    audit.lost.length === audit.acknowledged && !hasPrinted
+      ? ': check that it prints the stored values'
+      : '';
   return `the final read lacks ${audit.lost.length} of ${audit.acknowledged} acknowledged writes${advice}`;
 }
 

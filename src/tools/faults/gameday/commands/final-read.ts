@@ -21,7 +21,7 @@ export async function auditWrites(
   try {
     await reader.refreshVariables();
     const fromMs = state.now();
-    const { outcome, attempts } = await readUntilSettled(state, spec, reader, ledger);
+    const { outcome, attempts, unreadable } = await readUntilSettled(state, spec, reader, ledger);
     state.recording.checks.push({
       kind: 'read',
       name: 'final read',
@@ -37,7 +37,7 @@ export async function auditWrites(
       toMs: state.now(),
     });
     return hasSucceeded(outcome)
-      ? ledger.audit(outcome.place)
+      ? { ...ledger.audit(outcome.place), ...(unreadable?.length && { unreadable }) }
       : ledger.inconclusive(`the final read failed (${describeOutcome(outcome)})`);
   } catch (error) {
     return ledger.inconclusive(`there was no final read (${messageOf(error)})`);
@@ -73,7 +73,7 @@ async function readUntilSettled(
     if (current && !reader.isRepeatable) return { outcome: current, attempts };
 
     // A replica that was never readable, such as an arbiter, is not worth waiting for.
-    const silent = round.filter((one) => !hasSucceeded(one) && ledger.hasRead(one.place));
+    const silent = round.filter((one) => !hasSucceeded(one) && reader.wasReadable(one.place));
     const isComplete =
       current && silent.length === 0 && ledger.isComplete(succeeded.map(({ place }) => place));
     if (!isComplete || ledger.changeCount !== changeCount) completeSinceMs = Infinity;
@@ -82,7 +82,8 @@ async function readUntilSettled(
       for (const one of silent)
         state.warnings.add(`the last read ${one.place} failed (${describeOutcome(one)})`);
       const earlier = named.map(({ place }) => successes.get(place)).find(Boolean);
-      return { outcome: current ?? earlier ?? (named[0] as PlacedOutcome), attempts };
+      const unreadable = silent.map(({ place }) => place).filter((place) => !successes.has(place));
+      return { outcome: current ?? earlier ?? (named[0] as PlacedOutcome), attempts, unreadable };
     }
     await state.sleep(Math.min(ROUND_INTERVAL_MS, deadlineMs - state.now()));
     await reader.refreshVariables();

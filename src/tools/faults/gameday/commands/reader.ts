@@ -27,6 +27,7 @@ interface ReaderOptions {
 export class Reader {
   readonly #context: CommandContext;
   readonly #options: ReaderOptions;
+  readonly #readable = new Set<string>();
   #isRepeatable: boolean;
 
   constructor(context: CommandContext, options: ReaderOptions) {
@@ -37,6 +38,14 @@ export class Reader {
 
   get isRepeatable(): boolean {
     return this.#isRepeatable;
+  }
+
+  /** The number of places that are read during the steps. */
+  get replicaCount(): number {
+    const { variables, read } = this.#options;
+    return this.#isRepeatable && variables.areKnown(placeholdersOf(read))
+      ? this.#listTasks().length
+      : 0;
   }
 
   get command(): UserCommand {
@@ -77,6 +86,20 @@ export class Reader {
     state.warnings.add(
       "the read seems to remove the values that it prints, so it runs only at the end: set its 'rate' to 0 if that is intended",
     );
+  }
+
+  /** Tries each replica before any fault. One that the first fault breaks for good would otherwise pass for an arbiter. */
+  async findReadable(): Promise<void> {
+    if (this.replicaCount < 2) return;
+    const { state, runner } = this.#context;
+    const outcomes = await Promise.all(
+      this.#listTasks().map(({ task }) => runner.run(this.command, task, state.signal)),
+    );
+    for (const { place, status } of outcomes) if (status === 'succeeded') this.#readable.add(place);
+  }
+
+  wasReadable(place: string): boolean {
+    return this.#readable.has(place);
   }
 
   /** Reads in the background. @returns A function that cancels the running reads, and waits for them. */
@@ -146,6 +169,10 @@ export class Reader {
     }
     const { place, status, stdout } = result;
     const outcome = OPERATION_OUTCOMES[status];
+    if (outcome === 'ok') this.#readable.add(place);
+    // A read that the end of the steps has cancelled says nothing, unless a fault had blocked it.
+    else if (signal.aborted && state.recording.faults.every(({ toMs }) => toMs <= startMs))
+      return result;
     this.#options.ledger.addRead({ place, startMs, endMs: state.now(), outcome }, stdout);
     return result;
   }
