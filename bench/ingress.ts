@@ -58,7 +58,8 @@ const HELP = `shoal bench ingress: published ports compared with HAProxy and oth
 A client host, a node and a host with three backends are network namespaces in a row, joined by veths.
 All proxies listen on the node at the same time and are measured in turn within each round.
 The paths …-port and …-vip have their backend on a second node, behind an overlay: Shoal's kernel path, and DNAT
-into the kernel's vxlan, as in Docker's mesh.
+into the kernel's vxlan, as in Docker's mesh. The paths …-host have it on the node itself: a port with mode=host,
+and DNAT to a bridge.
 Needs root, ethtool, gcc and every proxy of --paths.
 
   --json FILE         write all results as JSON, with ratios of Shoal (native driver) to HAProxy
@@ -177,7 +178,7 @@ function ratiosOf(
 function kernelRatiosOf(figures: ReadonlyMap<string, Figures<Round>>) {
   const pair = (path: string, peers: readonly string[]) =>
     [`${path} / ${peers[0]}`, ratiosOf(figures, path, peers)] as const;
-  const pairs = ['port', 'vip'].flatMap((entry) => {
+  const pairs = ['port', 'host', 'vip'].flatMap((entry) => {
     const [plain, sealed] = [`kernel-${entry}`, `kernel-${entry}-sealed`];
     const peers = [[`dnat-${entry}`], [`haproxy-${entry}`], ['dnat'], HAPROXY, [OTHER + plain]];
     return [

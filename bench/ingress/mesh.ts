@@ -1,5 +1,5 @@
-/** Paths whose backend is behind an overlay, on a second node. Each has hosts of its own. */
-import { writeFileSync } from 'node:fs';
+/** Paths whose backend is a task, usually behind an overlay on a second node. Each has hosts of its own. */
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { compileLoad } from '../../test/support/compile.js';
 import { encryptIngress } from '../../test/support/ingress-network.js';
@@ -15,8 +15,11 @@ import { joinByVeth, setOffloads } from '../support/wire.js';
 import { startHaproxy } from './haproxy.js';
 import type { PathContext, ProxyPath } from './paths.js';
 
-/** `port`: an outside client connects to the first node. `vip`: a client on the first node's overlay. */
-export type Entry = 'port' | 'vip';
+/**
+ * `port`: an outside client connects to the first node. `host`: the same in host mode, with the backend on that node.
+ * `vip`: a client on the first node's overlay.
+ */
+export type Entry = 'port' | 'host' | 'vip';
 
 export interface MeshVariant {
   readonly isEncrypted?: boolean;
@@ -104,7 +107,48 @@ export async function openDnatMesh(
   };
 }
 
-/** The same hosts, with HAProxy in place of the rules. */
+/** Docker's host mode without its filter rules: DNAT to a namespace on a bridge of the same node. */
+export async function openDnatHost(context: PathContext, port: number): Promise<ProxyPath> {
+  const node = `${context.hosts.node}${port}`;
+  const [task, outside] = [`${node}-t`, `${node}-o`];
+  const deleteHosts = () => [node, task, outside].forEach(deleteNetns);
+  try {
+    for (const name of [node, task]) addNetns(name);
+    addOutsideClient(outside, node, context);
+    joinByVeth(
+      { netns: task, device: 'eth0', address: '10.92.0.2/24' },
+      { netns: node, device: 'app0' },
+    );
+    const script = `
+      ip link add br0 up type bridge
+      ip link set app0 master br0
+      ip address add 10.92.0.1/24 dev br0
+      sysctl -qw net.ipv4.ip_forward=1
+      nft 'table ip bench { chain before { type nat hook prerouting priority -100; tcp dport ${port} dnat to 10.92.0.2:${context.tcpPort}; }; }'`;
+    run('nsenter', ...inNetns(node, 'sh', '-ec', script));
+    run('ip', '-n', task, 'route', 'add', 'default', 'via', '10.92.0.1');
+  } catch (error) {
+    deleteHosts();
+    throw error;
+  }
+  const server = startIn(task, context.lifetimeMs, ...serverArgv(context));
+  server.done.catch(() => undefined);
+  return {
+    name: 'dnat-host',
+    title: 'DNAT and bridge, host',
+    client: outside,
+    address: NODE_ADDRESS,
+    port,
+    udp: false,
+    pids: [],
+    async close() {
+      server.child.kill('SIGKILL');
+      deleteHosts();
+    },
+  };
+}
+
+/** The hosts of `openDnatMesh`, with HAProxy in place of the rules. */
 export async function openHaproxyMesh(context: PathContext, port: number): Promise<ProxyPath> {
   const mesh = await openDnatMesh(context, port, 'port');
   run('nsenter', ...inNetns(mesh.node, 'nft', 'delete', 'table', 'ip', 'bench'));
@@ -133,7 +177,7 @@ export async function openHaproxyMesh(context: PathContext, port: number): Promi
   };
 }
 
-/** Two agents with the kernel driver, and a service with its task on the second. */
+/** Two agents with the kernel driver, and a service with one task. */
 export async function openShoalMesh(
   context: MeshContext,
   port: number,
@@ -155,37 +199,45 @@ export async function openShoalMesh(
     overlay.setWire(context.wire, context.wire === 'wire' ? 'on' : 'off');
     addOutsideClient(outside, overlay.clientHost, context);
     if (isEncrypted && entry === 'port') await encryptIngress(overlay.manager);
+    const PublishMode = entry === 'host' ? 'host' : 'ingress';
     await overlay.manager.call('POST', '/services/create', {
       Name: 'bench',
       Labels: { 'shoal.balance': context.balance, ...(hasPolicy && ACCEPT_LABEL) },
       TaskTemplate: {
         ContainerSpec: { Image: 'host', Args: serverArgv(context) },
         Networks: entry === 'vip' ? [{ Target: 'bench' }] : [],
-        Placement: { Constraints: ['node.hostname==node2'] },
+        Placement: { Constraints: [`node.hostname==${entry === 'host' ? 'node1' : 'node2'}`] },
       },
       EndpointSpec: {
-        Ports: entry === 'port' ? [{ PublishedPort: port, TargetPort: context.tcpPort }] : [],
+        Ports:
+          entry === 'vip'
+            ? []
+            : [{ PublishedPort: port, TargetPort: context.tcpPort, PublishMode }],
       },
     });
     const { Endpoint } = (await overlay.manager.call('GET', '/services/bench')) as {
-      Endpoint: { VirtualIPs: { Addr: string }[] };
+      Endpoint: { VirtualIPs?: { Addr: string }[] };
     };
-    const vip = Endpoint.VirtualIPs[0]?.Addr.replace(/\/.*/, '') ?? '';
+    const vip = Endpoint.VirtualIPs?.[0]?.Addr.replace(/\/.*/, '') ?? '';
     const target =
-      entry === 'port'
+      entry !== 'vip'
         ? { client: outside, address: NODE_ADDRESS, port }
         : { client: overlay.client, address: vip, port: context.tcpPort };
     const request = `exec 3<>/dev/tcp/${target.address}/${target.port} && printf c%63s >&3 && test $(wc -c <&3) -gt 0`;
     await until('the task answers', { timeoutMs: START_MS, pollMs: 50 }, () =>
       tryRun('nsenter', ...inNetns(target.client, 'timeout', '2', 'bash', '-c', request)),
     );
+    const pids = processesIn(overlay.hosts);
     return {
       name: `${isOther ? OTHER : ''}kernel-${entry}${sealed}${hasPolicy ? '-policy' : ''}`,
       title: `${overlay.title}, ${entry}${hasPolicy ? ', 1,000 rules' : ''}`,
       ...target,
       udp: false,
       hosts: overlay.hosts,
-      pids: processesIn(overlay.hosts),
+      // The list may have caught a short command of an agent, such as nft.
+      get pids() {
+        return pids.filter((pid) => existsSync(`/proc/${pid}`));
+      },
       close,
     };
   } catch (error) {

@@ -14,6 +14,7 @@ import type { Hosts } from './hosts.js';
 import {
   type Entry,
   type MeshVariant,
+  openDnatHost,
   openDnatMesh,
   openHaproxyMesh,
   openShoalMesh,
@@ -102,6 +103,8 @@ export const PATHS = {
   'dnat-port': { tools: ['nft'], open: (context, port) => openDnatMesh(context, port, 'port') },
   'kernel-port': mesh('port'),
   'haproxy-port': { tools: ['nft', 'haproxy'], open: openHaproxyMesh },
+  'dnat-host': { tools: ['nft'], open: openDnatHost },
+  'kernel-host': mesh('host'),
   'dnat-vip': { tools: ['nft'], open: (context, port) => openDnatMesh(context, port, 'vip') },
   'kernel-vip': mesh('vip'),
   'kernel-port-sealed': mesh('port', { isEncrypted: true }),

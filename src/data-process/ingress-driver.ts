@@ -1,7 +1,6 @@
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { Socket } from 'node:net';
 import { bindUdp } from '../base/io/bind-udp.js';
-import { withoutPrefix } from '../base/ip-address.js';
 import {
   loadNative,
   nativeUnavailableReason,
@@ -29,8 +28,10 @@ const sockets: NamespaceSockets = {
   tcp: tcpSocketIn,
   udp: udpSocketIn,
   as: tcpSocketAs,
-  udpOn: async ({ name, cidr }) =>
-    bindUdp(createSocket('udp4'), { fd: openUdpSocketAs(withoutPrefix(cidr), name) }),
+  udpAs: async (address, port, link) => {
+    const fd = openUdpSocketAs(address, link, port);
+    return bindUdp(createSocket(address.includes(':') ? 'udp6' : 'udp4'), { fd });
+  },
 };
 
 /**

@@ -19,6 +19,7 @@ import { currentIdentityOf, identifyNamespace } from './namespaces.js';
 import { decodePorts } from './port-rows.js';
 import type { NotifyAgent, ProcessStats } from './protocol.js';
 import type { AppliedChange, DataRowChange, Rows } from './rows.js';
+import { cachedTaskListeners } from './task-listeners.js';
 
 /** The host's resolvers are read again this long after a change. */
 const REFRESH_MS = 5000;
@@ -67,6 +68,7 @@ export class Listeners {
       log,
       portHolder: findPortHolder,
       findDetour,
+      findListeners: cachedTaskListeners(),
       onFlowFailed: (taskId) => this.#onFlowFailed(taskId),
       seed: randomInt(2 ** 32),
       driver: openIngressDriver(config, (...socket) => inherited.take(host, ...socket)),

@@ -179,7 +179,7 @@ export const LABELS = {
     needsProxy: true,
     syntax: oneOfSyntax('preserve', 'snat', 'proxy-v1', 'proxy-v2'),
     default: 'preserve',
-    help: "how the client's IP address reaches tasks, for ports in ingress mode",
+    help: "how the client's IP address reaches tasks; the PROXY protocol needs ingress mode",
   },
 
   'shoal.outlier': {

@@ -14,6 +14,7 @@ import {
 import { attempt } from '../../base/attempt.js';
 import { errorMessage } from '../../base/error.js';
 import { KeyedQueue } from '../../base/io/operation-queue.js';
+import { isHostPortLink } from '../../model/host-port-subnet.js';
 import { networkNotFound } from '../../model/swarm-error.js';
 import type { Labels } from '../../model/swarm-model.js';
 import {
@@ -285,7 +286,9 @@ export class EngineNetworks implements ContainerNetworks {
   #attachmentsOfTask(taskId: string): ShownAttachment[] {
     const attachments = this.#options.node.active?.attachments.list() ?? [];
     return attachments
-      .filter(({ assigned }) => assigned?.service?.taskId === taskId)
+      .filter(
+        ({ assigned, saved }) => assigned?.service?.taskId === taskId && !isHostPortLink(saved),
+      )
       .map(({ saved }) => ({ ...saved, endpoint: saved }));
   }
 

@@ -1,5 +1,6 @@
 import type { HostContainer, LocalAttachment } from '../../api/index.js';
 import type { Assignments, Manager } from '../../control/index.js';
+import { isHostPortLink } from '../../model/host-port-subnet.js';
 import type { TaskObject } from '../../model/service-model.js';
 import { viewAttachment } from '../network/attachment.js';
 import type { OwnNode } from '../swarm/swarm-view.js';
@@ -34,7 +35,7 @@ export function assignedAttachments(node: OwnNode): readonly LocalAttachment[] {
   const attachments = node.active?.attachments.list() ?? [];
   return attachments.flatMap((attachment) => {
     const { assigned } = attachment;
-    if (assigned === undefined) return [];
+    if (assigned === undefined || isHostPortLink(attachment.saved)) return [];
     const view = viewAttachment(attachment);
     // Docker gives these names to the ingress endpoint.
     if (assigned.purpose === 'ingress')

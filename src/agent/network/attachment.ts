@@ -2,6 +2,7 @@ import type { AttachTarget, DetachRequest, LocalAttachment } from '../../api/ind
 import { netnsPathOf, netnsPathOfPid, type TargetPorts } from '../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
 import type { Guest, GuestLinks } from '../../features/guests/model/guest.js';
+import type { TaskObject } from '../../model/service-model.js';
 import type { AttachmentId, NetworkId } from '../../model/swarm-model.js';
 import type { SavedAttachment } from '../host/state-file.js';
 
@@ -19,6 +20,8 @@ export interface Attachment {
   /** UDP datagrams may keep the client's source address: see `EndpointRecord.answersDatagrams`. */
   readonly answersDatagrams?: boolean;
   readonly answersDatagrams6?: boolean;
+  /** The interface's filter and routes are set up for `Assigned.hostPorts`. */
+  readonly servesHostPorts?: true;
   /** `assigned` is absent for attachments requested through this node's API. */
   readonly assigned?: Assigned;
 }
@@ -30,6 +33,10 @@ export interface Assigned {
   readonly service?: NonNullable<EndpointRecord['service']>;
   /** A task's published ports. They matter on the ingress network only. */
   readonly ports?: TargetPorts;
+  /** Its ports in host mode, which do not follow updates of the service. */
+  readonly hostPorts?: TargetPorts;
+  /** All clients of a host-port link enter through this node, so replies go directly to the node's MAC. */
+  readonly gatewayMac?: string;
   readonly endpointState?: NonNullable<EndpointRecord['state']>;
   readonly isFailing?: true;
   readonly hostname?: string;
@@ -90,6 +97,11 @@ export function viewAttachment({ saved, mtuBytes, state }: Attachment): LocalAtt
     state,
     ...(saved.container !== undefined && { container: saved.container }),
   };
+}
+
+export function hostTargetPorts({ ports }: Pick<TaskObject, 'ports'>): Pick<Assigned, 'hostPorts'> {
+  const own = ports.filter(({ publishMode }) => publishMode === 'host');
+  return own.length === 0 ? {} : { hostPorts: toTargetPorts(own) };
 }
 
 export function toTargetPorts(

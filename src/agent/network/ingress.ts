@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { PortItem } from '../../api/index.js';
 import { addCounts, setOrDelete, syncRows } from '../../base/collections.js';
 import { errorMessage } from '../../base/error.js';
@@ -25,6 +26,7 @@ import type { AgentConfig } from '../host/config.js';
 import type { Log } from '../host/log.js';
 import type { Attachment } from './attachment.js';
 import type { Attachments } from './attachments.js';
+import type { HostPortLinks } from './host-port-links.js';
 
 const ATTACH_RETRY_MS = 2000;
 const LISTED_PORTS_MAX = 8;
@@ -43,6 +45,9 @@ export interface IngressView {
 export class NodeIngress {
   /** Whether the host may have an address on the ingress network; call `checkAttachment` after a change. */
   mayAttach: (network: Assignments['networks'][number]) => boolean = () => true;
+  /** See `HostPortLinks.endpoints`. */
+  hostEndpoints: HostPortLinks['endpoints'] = () => new Map();
+  #hostEndpoints = this.hostEndpoints();
   readonly #log: Log;
   readonly #attachments: Attachments;
   readonly #driver: ReturnType<typeof ingressDriverKind>;
@@ -86,6 +91,9 @@ export class NodeIngress {
       if (syncRows(this.#services, rows).length > 0) this.#arePortsStale = true;
     }
     this.#dropInherited(view.assignments);
+    const endpoints = this.hostEndpoints();
+    if (!isDeepStrictEqual(endpoints, this.#hostEndpoints)) this.#arePortsStale = true;
+    this.#hostEndpoints = endpoints;
     const subnets = transparentSubnets(view, this.#subnets);
     if (subnets?.join() !== this.#subnets?.join()) this.#arePortsStale = true;
     this.#subnets = subnets;
@@ -161,7 +169,10 @@ export class NodeIngress {
 
   #setPorts(): void {
     this.#arePortsStale = false;
-    const hostPorts = [...this.#hostPorts.values()].flat();
+    this.#hostEndpoints = this.hostEndpoints();
+    const hostPorts = [...this.#hostPorts.values()]
+      .flat()
+      .map((port) => ({ ...port, ingress: this.#hostEndpoints.get(port.taskId) }));
     const services = [...this.#services.values()];
     const inputs = { services, hostPorts, bind: this.#bind, endpoints: [] };
     const { ports, problems } = derivePublishedPorts(inputs);

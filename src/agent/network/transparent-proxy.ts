@@ -8,9 +8,10 @@ import {
   filterIngressLink,
 } from '../../dataplane/io/index.js';
 import { ingressAddress6, VIP_MAC_TEXT } from '../../dataplane/overlay/index.js';
+import { hostPortAddresses, hostPortNumberOf } from '../../model/host-port-subnet.js';
 import type { NetworkId } from '../../model/swarm-model.js';
 import type { Log } from '../host/log.js';
-import type { Attachment } from './attachment.js';
+import type { Assigned, Attachment } from './attachment.js';
 import type { HostClient } from './host-client.js';
 
 type Host = Pick<HostClient, 'acceptReplies'>;
@@ -39,12 +40,16 @@ export async function enableTransparentProxy(
   { host, log }: { readonly host: Host; readonly log: Log },
 ): Promise<Partial<Attachment>> {
   const { saved, netns, assigned } = attachment;
-  const derived = ingressAddress6(id, subnets, saved.addresses);
+  const number = hostPortNumberOf(saved);
+  const derived =
+    number === undefined
+      ? ingressAddress6(id, subnets, saved.addresses)
+      : hostPortAddresses(number).cidr6;
   const address4 = saved.addresses.find((cidr) => !cidr.includes(':'));
   const address6 = derived ?? saved.addresses.find((cidr) => cidr.includes(':'));
   if (assigned?.ports !== undefined && netns !== undefined) {
     const cidrs = [address4, address6].filter((cidr) => cidr !== undefined);
-    await filterIngressLink(netns, saved.ifname, cidrs, assigned.ports).catch(
+    await filterIngressLink(netns, saved.ifname, cidrs, allPortsOf(assigned)).catch(
       async ({ message }: Error) =>
         log[await firewallFailureLevel()](
           { attachment: saved.id, error: message },
@@ -67,10 +72,17 @@ export async function enableTransparentProxy(
           transparentFamilies: support6 === 'none' ? ['ipv4'] : ['ipv4', 'ipv6'],
         }
       : {
+          ...(support4 !== 'none' && assigned?.hostPorts && { servesHostPorts: true }),
           ...(support4 === 'datagrams' && { answersDatagrams: true }),
           ...(support4 === 'datagrams' && support6 === 'datagrams' && { answersDatagrams6: true }),
         }),
   };
+}
+
+function allPortsOf({ ports, hostPorts }: Assigned) {
+  const select = (protocol: 'tcp' | 'udp') =>
+    [ports, hostPorts].flatMap((one) => one?.[protocol] ?? []);
+  return { tcp: select('tcp'), udp: select('udp') };
 }
 
 /** @param cidr The interface's address of this family. */
@@ -90,9 +102,9 @@ async function enableFamily(
       return 'datagrams';
     }
     if (assigned?.purpose !== 'task' || netns === undefined) return 'none';
-    await addClientRoutes(netns, saved.ifname, cidr, VIP_MAC_TEXT);
+    await addClientRoutes(netns, saved.ifname, cidr, assigned.gatewayMac ?? VIP_MAC_TEXT);
     support = 'connections';
-    const ports = assigned.ports?.udp ?? [];
+    const ports = allPortsOf(assigned).udp;
     const routes = { name: saved.ifname, address: cidr, ports };
     if (!cidr.includes(':'))
       await addOutboundRoutes(netns, routes).catch(({ message }: Error) =>

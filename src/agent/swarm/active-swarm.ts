@@ -24,6 +24,7 @@ import {
 import { Attachments } from '../network/attachments.js';
 import { NodeDataplane } from '../network/dataplane.js';
 import { HostClient } from '../network/host-client.js';
+import { HostPortLinks } from '../network/host-port-links.js';
 import { NodeIngress } from '../network/ingress.js';
 import { PortLinks } from '../network/port-links.js';
 import { NodeAcknowledgements } from '../peers/acknowledgements.js';
@@ -124,6 +125,7 @@ export class ActiveSwarm implements SwarmParts {
   readonly attachments: Attachments;
   readonly peers: PeerClient;
   readonly ingress: NodeIngress;
+  readonly hostPortLinks: HostPortLinks;
   readonly host: HostClient;
   readonly egressTasks: EgressTasks;
   readonly floods: FloodWarnings;
@@ -294,6 +296,14 @@ export class ActiveSwarm implements SwarmParts {
       onExpired: () => this.#tables.schedule(),
     });
     this.ingress = new NodeIngress(log, this.attachments, config, data);
+    this.hostPortLinks = new HostPortLinks({
+      log,
+      attachments: this.attachments,
+      inheritedPorts: data.inherited.one('ports')?.hostPorts ?? [],
+      inherited: () => this.#ownRecords.inherited,
+      assignments: () => this.assignments,
+    });
+    this.ingress.hostEndpoints = () => this.hostPortLinks.endpoints();
     this.routes = new LocalRoutes({
       hostname: config.hostname,
       state,
@@ -558,6 +568,7 @@ export class ActiveSwarm implements SwarmParts {
       const service = services.get(id);
       return service && toTargetPorts(service.ports);
     });
+    this.hostPortLinks.update();
     for (const feature of this.features) feature.onAssignments?.();
     this.#tables.schedule();
   }

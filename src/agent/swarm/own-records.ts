@@ -22,6 +22,7 @@ import {
 } from '../../dataplane/overlay/index.js';
 import type { Records } from '../../gossip/index.js';
 import { localIdOf } from '../../model/endpoint-grants.js';
+import { hostPortLinkId, isHostPortLink } from '../../model/host-port-subnet.js';
 import { compareTaskStates } from '../../model/service-model.js';
 
 /** Interval of the checks whether inherited endpoints still exist. */
@@ -129,11 +130,13 @@ export class OwnRecords {
 
   withdraw(networkId: string, id: string): void {
     if (this.#isClosed) return;
+    const { record } = this.#attached.get(id) ?? this.#inherited.get(id) ?? {};
     this.#inherited.delete(id);
     this.#attached.delete(id);
     const mayWait = this.#isUnused(this.#published.get(id));
     this.#published.delete(id);
-    this.#options.records.publish(networkId, id, undefined, mayWait);
+    if (record === undefined || !isHostPortLink(record))
+      this.#options.records.publish(networkId, id, undefined, mayWait);
     this.#delete(id);
   }
 
@@ -165,6 +168,8 @@ export class OwnRecords {
   }
 
   #send(id: string, record: EndpointRecord): void {
+    // Such a link is saved for the next agent, but means nothing to other nodes.
+    if (isHostPortLink(record)) return;
     const mayWait =
       !this.#published.has(id) && record.state === 'starting' && this.#isUnused(record);
     this.#published.set(id, record);
@@ -245,6 +250,7 @@ function assignedIds({
   );
   return new Set([
     ...attachments.map(localIdOf),
+    ...tasks.map(({ id }) => hostPortLinkId(id)),
     ...wanted.flatMap(({ networks }) => networks.map(({ attachmentId }) => attachmentId)),
   ]);
 }

@@ -25,6 +25,7 @@ import type { AgentConfig } from '../host/config.js';
 import { ARCHITECTURE } from '../host/facts.js';
 import type { Log } from '../host/log.js';
 import type { Attachments } from '../network/attachments.js';
+import type { HostPortLinks } from '../network/host-port-links.js';
 import { listHostModePorts } from '../network/ingress.js';
 import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import { peerUpstream } from '../peers/peer-upstream.js';
@@ -59,6 +60,7 @@ interface TaskSwarm
   > {
   readonly attachments: Attachments;
   readonly acknowledgements: NodeAcknowledgements;
+  readonly hostPortLinks: HostPortLinks;
   readonly checks: NodeChecks;
   readonly egressTasks: EgressTasks;
   readonly features: readonly SwarmHooks[];
@@ -224,7 +226,11 @@ export function openTasks(
     publish: (id, published) =>
       swarm.ingress.setHostPorts(id, published === undefined ? [] : listHostModePorts(published)),
     node,
-    hooks: [{ extendNetworks: (networks) => swarm.evidence.samples.extend(networks) }, ...hooks],
+    hooks: [
+      { extendNetworks: (networks) => swarm.evidence.samples.extend(networks) },
+      ...hooks,
+      { extendNetworks: (networks) => swarm.hostPortLinks.extend(networks) },
+    ],
     dataPathAddress: () => swarm.underlay.address,
     log,
   });

@@ -11,6 +11,7 @@ import {
   parseIdentity,
 } from '../../dataplane/overlay/index.js';
 import { balanceOfLabels } from '../../dataplane/services/index.js';
+import { isHostPortLink } from '../../model/host-port-subnet.js';
 import { readLabel } from '../../model/labels.js';
 import { NAMESPACE_LABEL, type ServiceEntry } from '../../model/service-model.js';
 import type { Attachment } from '../network/attachment.js';
@@ -72,13 +73,13 @@ export function namedEndpointOf(endpoint: TableEndpoint | undefined): NamedEndpo
   };
 }
 
-/** `undefined` unless the endpoint is a task. */
+/** `undefined` unless the endpoint is a task that serves ingress ports. */
 export function ingressEndpointOf(
   endpoint: TableEndpoint | undefined,
   vni: number,
   isLocal: boolean,
 ): BackendRow | undefined {
-  if (endpoint?.service === undefined) return undefined;
+  if (endpoint?.service === undefined || isHostPortLink(endpoint)) return undefined;
   const { id: serviceId, taskId, slot } = endpoint.service;
   const {
     state = 'ready',

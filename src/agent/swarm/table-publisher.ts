@@ -11,6 +11,7 @@ import {
   type OwnerState,
   type TablesChange,
 } from '../../dataplane/overlay/index.js';
+import { isHostPortLink } from '../../model/host-port-subnet.js';
 import { isProxy } from '../../model/https/http-routes.js';
 import { readLabel } from '../../model/labels.js';
 import type { ServiceEntry } from '../../model/service-model.js';
@@ -530,6 +531,9 @@ export class TablePublisher {
       id,
       isIngress ? ingressEndpointOf(serving && endpoint, network.vni, true) : undefined,
     );
+    // A host-port link has no names, and must not replace the resolver that `EgressTasks` gives a task without overlays.
+    const known = endpoint ?? before?.record;
+    if (known && isHostPortLink(known)) return;
     if (before && before.netnsId !== serving?.netnsId) this.#setResolver(before.netnsId, id, false);
     // The host joins the ingress network only to proxy published ports, so that interface gets no DNS resolver.
     const isHostIngress =

@@ -5,7 +5,7 @@ import type { ClientCounts } from '../../dataplane/io/index.js';
 import { type TaskObject, taskName } from '../../model/service-model.js';
 import type { AttachmentId } from '../../model/swarm-model.js';
 import type { EndpointState, TaskNetworks } from '../../runtime/index.js';
-import { toTargetPorts } from '../network/attachment.js';
+import { hostTargetPorts, toTargetPorts } from '../network/attachment.js';
 import type { Attachments } from '../network/attachments.js';
 import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import { BatchGate } from './batch-gate.js';
@@ -259,6 +259,7 @@ export class TaskInterfaces implements TaskNetworks {
         ...(hostname && { hostname }),
         service: { id: serviceId, name: serviceName, taskId, slot, version: task.specVersion },
         ports: toTargetPorts(this.#deps.portsOf(serviceId)),
+        ...hostTargetPorts(task),
         endpointState,
       },
     });

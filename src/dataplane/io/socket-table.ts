@@ -50,20 +50,32 @@ export function listeningPorts(
   protocol: 'tcp' | 'udp',
   withLoopback = false,
 ): ReadonlySet<number> {
+  const listed = readListeners(netns, protocol).filter(({ own }) => isListed(own, withLoopback));
+  return new Set(listed.map(({ port }) => port));
+}
+
+export function listListeners(netns: string, protocol: 'tcp' | 'udp') {
+  return readListeners(netns, protocol).map(({ own, port }) => ({
+    address: readAddress(own),
+    port,
+  }));
+}
+
+function readListeners(netns: string, protocol: 'tcp' | 'udp'): { own: string; port: number }[] {
   // For `/proc/net/tcp` the kernel also walks the host's whole table of connections, which takes milliseconds.
   if (protocol === 'tcp' && !lacksTcpDiag) {
     try {
-      const listeners = listTcpListeners(netns);
-      return new Set(
-        listeners.flatMap(({ address, port }) =>
-          isListed(printWords(address), withLoopback) ? port : [],
-        ),
-      );
+      return listTcpListeners(netns).map(({ address, port }) => ({
+        own: printWords(address),
+        port,
+      }));
     } catch (error) {
       lacksTcpDiag = isErrno(error, 'ENOENT', 'EPROTONOSUPPORT');
     }
   }
-  return listeningPortsIn(readTable(netns, protocol), LISTENING[protocol], withLoopback);
+  return parseSockets(readTable(netns, protocol)).filter(
+    ({ state }) => state === LISTENING[protocol],
+  );
 }
 
 export function listeningPortsIn(

@@ -235,12 +235,12 @@ export function openTcpSocketAs(address: string, port: number, link?: string): n
   });
 }
 
-/** Opens a UDP socket on a link, bound to a foreign IPv4 address as in `openTcpSocketAs`. */
-export function openUdpSocketAs(address: string, link: string): number {
-  return configured(openSocket(AF.INET, SOCK.DGRAM), (fd) => {
-    setSocketOption(fd, 'SO_BINDTODEVICE', Buffer.from(link));
-    setSocketOption(fd, 'IP_TRANSPARENT');
-    bindSocket(fd, address, 0);
+/** Opens a UDP socket bound to a foreign address, as in `openTcpSocketAs`. */
+export function openUdpSocketAs(address: string, link?: string, port = 0): number {
+  return configured(openSocket(addressFamily(address), SOCK.DGRAM), (fd) => {
+    if (link !== undefined) setSocketOption(fd, 'SO_BINDTODEVICE', Buffer.from(link));
+    setSocketOption(fd, isIPv4(address) ? 'IP_TRANSPARENT' : 'IPV6_TRANSPARENT');
+    bindSocket(fd, address, port);
   });
 }
 

@@ -3,6 +3,7 @@ export { decodeBalance, encodeBalance } from './balance/config.js';
 export { balanceOfLabels } from './balance/labels.js';
 export type { PublishedPort, ServicePolicy, VipOutliers } from './model.js';
 export type { KernelObstacle } from './policy.js';
+export type { FindListeners } from './ports/host-routes.js';
 export { IngressTasks } from './ports/ingress-tasks.js';
 export type { NodePorts, PortProblem } from './ports/node-ports.js';
 export type { PortStats } from './ports/port-table.js';

@@ -49,6 +49,11 @@ export interface Backend extends BackendEntry {
   readonly address6?: string;
   readonly answersDatagrams?: boolean;
   readonly answersDatagrams6?: boolean;
+  /** In host mode: the task's endpoint on the ingress network, which is preferred to `address` in `netns`. */
+  readonly ingress?: Pick<
+    Backend,
+    'address' | 'address6' | 'answersDatagrams' | 'answersDatagrams6'
+  >;
 }
 
 export interface PublishedPort extends Frontend, ServicePolicy {
@@ -111,6 +116,8 @@ export interface ChosenBackend {
   readonly netns?: string;
   /** IPv4 sockets are bound to this link, and to its address unless they have the client's. */
   readonly link?: IngressLink;
+  /** No other node forwards this port's clients to the backend. */
+  readonly isHostMode?: boolean;
   /** Connect timeout (TCP). */
   readonly connectMs: number;
   /**

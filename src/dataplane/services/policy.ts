@@ -99,6 +99,8 @@ const NODE_OBSTACLES = {
   no_ethernet: 'the port is bound only to links that are not Ethernet',
   output_dropped:
     "the host's firewall drops output on lo: accept all of it, also untracked packets",
+  bound_inside: 'the program does not listen on 0.0.0.0, so it cannot see client addresses',
+  no_link: 'the ingress network does not reach this port, so it cannot see client addresses',
   maps_full: 'the BPF maps have no room for the port',
 } as const;
 
@@ -112,11 +114,10 @@ export type PathChoice =
  * Returns which executor takes the new flows of a published port. The programs still leave single clients to the proxy.
  */
 export function choosePath(
-  { mode, clientAddress, access }: Pick<PublishedPort, 'mode' | 'clientAddress' | 'access'>,
+  { clientAddress, access }: Pick<PublishedPort, 'clientAddress' | 'access'>,
   obstacle?: KernelObstacle,
 ): PathChoice {
   const proxy = (reason: string) => ({ path: 'proxy', reason }) as const;
-  if (mode === 'host') return proxy('the port is published in host mode');
   if (clientAddress !== 'preserve') return proxy(`shoal.client-address is ${clientAddress}`);
   const limit = findLimit(access);
   if (limit !== undefined) return proxy(`${limit} is set`);

@@ -222,8 +222,11 @@ export function isBefore(entry: TaskEntry, state: TaskState): boolean {
   return compareTaskStates(entry.state, state) < 0;
 }
 
+/** Host-mode ports need an interface too. */
 export function hasNetworks(entry: TaskEntry): boolean {
-  return entry.netns !== undefined && (entry.assigned?.task.networks.length ?? 0) > 0;
+  const { networks = [], ports = [] } = entry.assigned?.task ?? {};
+  const hasHostPort = ports.some(({ publishMode }) => publishMode === 'host');
+  return entry.netns !== undefined && (networks.length > 0 || hasHostPort);
 }
 
 export function isConnected(entry: TaskEntry): boolean {

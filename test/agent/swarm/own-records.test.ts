@@ -76,6 +76,19 @@ t.test(
   },
 );
 
+t.test('a host-port link is saved for the next agent, but never gossiped', async (t) => {
+  const dir = t.testdir();
+  const first = start(dir);
+  first.own.publish('tports', endpoint('task', { addresses: ['169.254.88.1/32'] }));
+  const tasks = [{ id: 't', desiredState: 'running', networks: [] }];
+  const next = start(dir, { confirmedAssignments: () => ({ attachments: [], tasks }) as never });
+  next.own.sweep();
+  t.strictSame([...next.own.inherited.keys()], ['tports']);
+  next.own.withdrawTask('t');
+  t.strictSame(readdirSync(join(dir, 'endpoints')), []);
+  t.strictSame([first.states, next.states], [{}, {}]);
+});
+
 t.test('an inherited record stays until its endpoint is gone or no longer assigned', async (t) => {
   const dir = t.testdir();
   const first = start(dir).own;

@@ -692,9 +692,9 @@ t.test('reports host ports of a running task', async (t) => {
     publishMode: 'host',
   } as const;
   const driven = new Driven().assign(taskObject({ ports: [port] }));
-  driven.answer('prepare', PREPARED);
+  driven.answer('prepare', PREPARED).answer('wire', DONE).answer('start', STARTED);
   let ports: unknown;
-  driven.core.step({ kind: 'done', id: ID, action: 2, outcome: STARTED }, driven.atMs);
+  driven.core.step({ kind: 'done', id: ID, action: 4, outcome: DONE }, driven.atMs);
   for (const { status } of driven.core.takeReady().reports) ports = status.ports;
   t.strictSame(ports, [port]);
 });
@@ -704,7 +704,8 @@ t.test('chooses host ports without a number, and keeps them', async (t) => {
   const named = { ...port, targetPort: 81, publishedPort: 8081 };
   const chosen = { ...port, publishedPort: 40_000 };
   const task = taskObject({ ports: [port, named, { ...port, publishMode: 'ingress' }] });
-  const driven = new Driven().assign(task).answer('prepare', PREPARED).answer('start', STARTED);
+  const driven = new Driven().assign(task).answer('prepare', PREPARED);
+  driven.answer('wire', DONE).answer('start', STARTED);
   t.match(driven.actions.at(-1), {
     kind: 'choose',
     ports: exactly([port]),
@@ -713,15 +714,17 @@ t.test('chooses host ports without a number, and keeps them', async (t) => {
   t.notMatch(driven.takeReports(), [/^running/], 'not running without its ports');
   driven.answer('choose', failed('no free port')).pass(1000);
   t.match(driven.takeReports().at(-1), /^starting: .*no free port/);
-  driven.answer('choose', { kind: 'chosen', ports: [chosen] });
+  driven.answer('choose', { kind: 'chosen', ports: [chosen] }).answer('announce', DONE);
   t.strictSame(driven.takeReports(), ['running: started']);
   t.strictSame(driven.core.published()[0]?.ports, [chosen, named]);
 
   const status = { state: 'running', message: 'started', ports: [chosen, named] } as const;
   const again = new Driven([running], new Map([[ID, status]])).assign(task);
-  t.strictSame(again.takeActionKinds(), [], 'the next agent uses the saved ports');
+  again.answer('wire', DONE);
+  t.strictSame(again.takeActionKinds(), ['wire'], 'the next agent uses the saved ports');
   t.strictSame(again.core.published()[0]?.ports, [chosen, named]);
   const other = new Driven([running]).assign({ ...task, status: { ...status, atMs: 0 } });
+  other.answer('wire', DONE).answer('announce', DONE);
   t.strictSame(other.core.published()[0]?.ports, [chosen, named], 'or those of the managers');
 
   const host = new Driven().assign(task).answer('prepare', { kind: 'prepared', containerId: 'c1' });

@@ -8,7 +8,8 @@
  * `replyFilter` therefore marks them, and a second rule resolves that lookup by the mark.
  */
 import { subnetOfCidr } from '../../../base/ip-address.js';
-import type { HostItem } from './items.js';
+import { HOST_PORT_SUBNET } from '../../../model/host-port-subnet.js';
+import { type HostItem, MAIN } from './items.js';
 
 /** The host's own interface in the ingress network. */
 export const INGRESS_IFNAME = 'shoal-ingress';
@@ -20,14 +21,17 @@ export const REPLY_MARK = 0x2502_0000;
 const LINK_ADDRESS = '169.254.94.75/32';
 
 /** @param cidr The node's IPv4 address on the ingress network. */
-export function ingressRouteItem(link: string, cidr: string): HostItem {
-  return {
-    kind: 'route',
-    link,
-    destination: subnetOfCidr(cidr),
-    table: INGRESS_TABLE,
-    via: 'direct',
-  };
+export function ingressRouteItems(link: string, cidr: string): HostItem[] {
+  return [subnetOfCidr(cidr), HOST_PORT_SUBNET].map((subnet) =>
+    routeItem(link, subnet, INGRESS_TABLE),
+  );
+}
+
+/** For hosts on which the private table cannot work. */
+export const hostPortFallbackItem = (link: string) => routeItem(link, HOST_PORT_SUBNET, MAIN);
+
+function routeItem(link: string, destination: string, table: number): HostItem {
+  return { kind: 'route', link, destination, table, via: 'direct' };
 }
 
 /** The rules and link settings that the route depends on. */

@@ -1,4 +1,8 @@
-import { ingressPolicyItems, ingressRouteItem } from '../core/ingress-items.js';
+import {
+  hostPortFallbackItem,
+  ingressPolicyItems,
+  ingressRouteItems,
+} from '../core/ingress-items.js';
 import type { HostItem } from '../core/items.js';
 import type { HostState } from './host-state.js';
 import { checksReversePath } from './reverse-path-rules.js';
@@ -41,13 +45,13 @@ export class IngressRouting {
     );
     if (generation !== this.#generation) return;
     // Adding the route fails while the link is down. It is retried, so that error must not select the fallback.
-    await host.want(ROUTE_OWNER, handlesReplies ? [ingressRouteItem(link, cidr)] : []);
+    await host.want(ROUTE_OWNER, handlesReplies ? ingressRouteItems(link, cidr) : []);
     if (generation !== this.#generation) return;
     const address: HostItem = { kind: 'address', link, cidr };
     await host.follow(FALLBACK_OWNER, ['chains'], async (kernel) => {
       this.#needsFallback =
         !handlesReplies || error !== undefined || (await checksReversePath(kernel));
-      return this.#needsFallback ? [address] : [];
+      return this.#needsFallback ? [address, hostPortFallbackItem(link)] : [];
     });
     if (generation === this.#generation) await this.#removeInherited(address);
   }

@@ -1,4 +1,6 @@
 /** The proxy connects to tasks from the client's own address, so its node must accept replies to any address. */
+
+import { HOST_PORT_GATEWAY6 } from '../../../model/host-port-subnet.js';
 import { CLIENT_TABLE, removeRoute, removeRule, withNetlink } from '../../io/index.js';
 import { type HostItem, LOOPBACK_INDEX } from '../core/items.js';
 import { replyFilter } from '../core/reply-filter.js';
@@ -26,7 +28,9 @@ export async function acceptReplies(host: HostState, link: string, cidr: string)
   const error = await host.follow(ownerOf(isV6), ['rules'], async (kernel): Promise<HostItem[]> => {
     const priority = (await kernel.rulePriorities(isV6)).proxyReplies;
     return [
-      ...(isV6 ? [cidr, SOLICITOR6] : []).map((cidr) => ({ kind: 'address', link, cidr }) as const),
+      ...(isV6 ? [cidr, SOLICITOR6, HOST_PORT_GATEWAY6] : []).map(
+        (cidr) => ({ kind: 'address', link, cidr }) as const,
+      ),
       { kind: 'route', link: 'lo', destination: allOf(isV6), table, via: 'local' },
       { kind: 'rule', isV6, priority, inputLink: link, table },
     ];

@@ -5,6 +5,8 @@
 #include "flows.h"
 
 #define RETURN_IDLE (150 * SECOND)
+/** The first bytes of a host-port link's MAC, as in model/host-port-subnet.ts. */
+#define HOST_PORT_MAC_PREFIX be16(0x0254)
 
 /** Whether another node may not take the same addresses and ports. */
 INLINE bool is_taken(__u32 vni, const struct segment* segment, const struct return_path* path) {
@@ -79,6 +81,9 @@ INLINE void track_return(const struct segment* segment, struct return_path* path
 INLINE bool learn_return(Skb skb, __u32 vni, __u32 veth) {
   struct segment segment;
   struct mac sender;
+  __be16 destination;
+  // Such a task addresses its replies to this node itself.
+  if (LOAD_HOT(skb, 0, &destination) && destination == HOST_PORT_MAC_PREFIX) return true;
   if (!read_segment(skb, veth, true, &segment) || !segment.offset ||
       !LOAD(skb, sizeof sender, &sender))
     return true;

@@ -1,3 +1,5 @@
+import { withoutPrefix } from '../../../base/ip-address.js';
+import { isHostPortLink } from '../../../model/host-port-subnet.js';
 import type { BackendState } from '../../services/balance/backend-set.js';
 import { parseAddress } from '../../wire/address.js';
 import { type Mac, parseMac } from '../../wire/ethernet.js';
@@ -112,6 +114,9 @@ function endpointClaim(
   const { createdAtMs, service, isReserve, isFailing = false } = endpoint;
   const state: BackendState = isReserve ? 'reserve' : (endpoint.state ?? 'ready');
   const seniority = { owner, createdAtMs, mac: endpoint.mac, addresses: endpoint.addresses };
+  // These addresses are outside the network's subnets, and no other node may claim them.
+  if (isLocal && plan.isIngress && isHostPortLink(endpoint))
+    return { seniority, addresses: endpoint.addresses.map(withoutPrefix) };
   const addresses = endpoint.addresses.flatMap((cidr) => addressIn(plan, cidr) ?? []);
   if (service === undefined) return { seniority, addresses };
   const { id: serviceId, taskId: id, slot } = service;

@@ -22,6 +22,7 @@ import {
 } from '../offload.js';
 import { choosePath, type KernelObstacle } from '../policy.js';
 import { addressWords } from './client-address.js';
+import { isInside } from './host-routes.js';
 import type { TasksChange } from './ingress-tasks.js';
 import type { ListenerChanges, PortTable } from './port-table.js';
 
@@ -97,7 +98,7 @@ export class NodePorts {
     for (const entry of this.#entries.values()) this.#offload(entry);
     for (const { listener, port } of opened) this.#entries.set(port.key, { listener, port });
     const ports = [...this.#entries.values()].map(({ port }) => port);
-    this.offload?.retainPorts(ports.filter(({ mode }) => mode === 'ingress').map(serviceIdOf));
+    this.offload?.retainPorts(ports.map(serviceIdOf));
   }
 
   /** Follows `PortTable.changeTasks`. */
@@ -109,10 +110,13 @@ export class NodePorts {
     }
   }
 
-  /** Makes the kernel path follow an ejection by the listener's balancer. */
+  /** Makes the kernel path follow an ejection by the listener's balancer, or the new route of a host-mode port. */
   refresh(listener: number): void {
-    for (const entry of this.#entries.values())
-      if (entry.listener === listener) this.#offloadTasks(entry, []);
+    for (const entry of this.#entries.values()) {
+      if (entry.listener !== listener) continue;
+      if (entry.port.mode === 'host') this.#offload(entry);
+      else this.#offloadTasks(entry, []);
+    }
   }
 
   /** @param state The proxy's report, which differs from its last one. */
@@ -179,10 +183,11 @@ export class NodePorts {
     const { offload } = this;
     offload?.deliverEvents();
     const ports = this.#table.stats('kernel').map((counters) => {
-      const { port, state, problem } = this.#entries.get(counters.key) as Entry;
+      const { listener, port, state, problem } = this.#entries.get(counters.key) as Entry;
       const openAt = state?.openAt ?? [];
       const own = openAt.length === 0 ? 'not_open' : offload?.findObstacle(serviceIdOf(port));
-      const choice = choosePath(port, obstacle ?? own);
+      const route = this.#table.findRoute(listener);
+      const choice = choosePath(port, isInside(route) ? route : (obstacle ?? own));
       const pathReason = choice.path === 'proxy' ? choice.reason : undefined;
       return {
         ...counters,

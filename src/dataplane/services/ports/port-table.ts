@@ -51,6 +51,14 @@ import {
 } from '../policy.js';
 import { addressWords } from './client-address.js';
 import { ClientRates } from './client-rates.js';
+import {
+  chooseHostRoute,
+  type FindListeners,
+  type HostRoute,
+  isInside,
+  isProvisional,
+  routedBackend,
+} from './host-routes.js';
 import type { TasksChange } from './ingress-tasks.js';
 import { backendsOf } from './published-ports.js';
 
@@ -134,6 +142,8 @@ class Listener {
   /** Whether the port has a source allowlist, connection limit or rate limit. Cached from its configuration. */
   isLimited = false;
   allowsKernel = false;
+  /** Set in host mode. */
+  route: HostRoute | undefined;
   /** When the eBPF path last opened a flow, which proves that the host's firewall allowed this port at that time. */
   admittedMs = Number.NEGATIVE_INFINITY;
   /**
@@ -157,6 +167,7 @@ export class PortTable {
   findDetour:
     | ((client: number[], clientPort: number, port: number) => number | undefined)
     | undefined;
+  findListeners: FindListeners | undefined;
   readonly outcomes = new OutcomeTable('port');
   readonly #seed: number;
   readonly #onFailed: ((taskId: string) => void) | undefined;
@@ -173,7 +184,7 @@ export class PortTable {
   /**
    * @param seed Random seed for the balancers, different on each node.
    * @param onFailed Called with the backend's task id whenever a flow fails.
-   * @param onEjected Called during a backend's ejection. Must not call back into this table.
+   * @param onEjected Called during a backend's ejection, or a change of its route. Must not call back into this table.
    */
   constructor(
     seed: number,
@@ -220,6 +231,7 @@ export class PortTable {
       listener.isLimited = findLimit(port.access) !== undefined;
       listener.allowsKernel = choosePath(port).path === 'kernel';
       listener.backends = new Map(port.backends.map((backend) => [backend.key, backend]));
+      this.#setRoute(listener);
       const { flowsPerSecondMax } = port.access;
       if (listener.rates?.perSecond !== flowsPerSecondMax)
         listener.rates =
@@ -292,6 +304,7 @@ export class PortTable {
       listener.refusals[refusal] += 1;
       return 'refused';
     }
+    if (isProvisional(listener.route)) this.#checkRoute(listener);
     const ports = (clientPort << 16) | port.port;
     const ticket =
       this.#resumed(listener, clientPort, nowMs) ??
@@ -304,8 +317,9 @@ export class PortTable {
     listener.ticketCount += 1;
     const connectMs = connectTimeoutMs(tried.length, balancer.usableCount);
     const proxyProtocol = proxyProtocolOf(port);
-    const link = port.mode === 'ingress' && netns === undefined ? this.ingressLink : undefined;
-    const isPreserved = port.clientAddress === 'preserve' && port.mode === 'ingress';
+    const isOnIngress = !isInside(listener.route);
+    const link = isOnIngress && netns === undefined ? this.ingressLink : undefined;
+    const isPreserved = port.clientAddress === 'preserve' && isOnIngress;
     const targets = isPreserved && this.#clientTargets(clientAddress, port.protocol, backend);
     return {
       ticket,
@@ -315,6 +329,7 @@ export class PortTable {
       ...(netns !== undefined && { netns }),
       ...(link !== undefined && { link }),
       ...targets,
+      ...(port.mode === 'host' && { isHostMode: true }),
       ...(proxyProtocol !== undefined && { proxyProtocol }),
     };
   }
@@ -322,7 +337,7 @@ export class PortTable {
   canPreselect(number: number, nowMs: number): boolean {
     const listener = this.#byNumber.get(number);
     if (listener === undefined || listener.isLimited) return false;
-    if (this.#mayDetour(listener)) return false;
+    if (this.#mayDetour(listener) || isProvisional(listener.route)) return false;
     return listener.resumable === undefined && listener.balancer.isPredictable(nowMs);
   }
 
@@ -407,12 +422,12 @@ export class PortTable {
   }
 
   /**
-   * Exposes a port's balancer, backends and counters to the eBPF path. `undefined` for host-mode ports, and until this
-   * node has joined the ingress network.
+   * Exposes a port's balancer, backends and counters to the eBPF path. `undefined` until this node has joined the
+   * ingress network.
    */
   offloadView(number: number) {
     const listener = this.#byNumber.get(number);
-    if (listener?.port.mode !== 'ingress' || this.#subnets === undefined) return undefined;
+    if (listener === undefined || this.#subnets === undefined) return undefined;
     const { port, balancer, backends, kernel } = listener;
     const adopted = () => {
       kernel.active += 1;
@@ -438,9 +453,9 @@ export class PortTable {
     return {
       port,
       balancer,
-      backends,
+      backends: isInside(listener.route) ? new Map<string, Backend>() : backends,
       counters,
-      needsProxy: !listener.allowsKernel,
+      needsProxy: !listener.allowsKernel || isInside(listener.route),
       targetsOf: (backend: Backend) => this.#clientTargets('', port.protocol, backend),
     };
   }
@@ -524,6 +539,10 @@ export class PortTable {
     return { total: wanted.reduce((sum, listener) => sum + countOpen(listener), 0), flows };
   }
 
+  findRoute(number: number): HostRoute | undefined {
+    return this.#byNumber.get(number)?.route;
+  }
+
   findPort(number: number): PublishedPort | undefined {
     return this.#byNumber.get(number)?.port;
   }
@@ -559,7 +578,23 @@ export class PortTable {
     return this.outcomes.tally(port.serviceId, packPort(port.protocol, port.port));
   }
 
-  #countFailure({ balancer, tasks }: Listener, tally: FlowTally, ticket: Ticket): void {
+  #setRoute(listener: Listener): void {
+    const { port } = listener;
+    if (port.mode !== 'host') return;
+    const route = this.#subnets ? chooseHostRoute(port, this.findListeners) : 'no_link';
+    listener.route = route;
+    for (const task of port.backends) listener.backends.set(task.key, routedBackend(task, route));
+  }
+
+  #checkRoute(listener: Listener): void {
+    const before = listener.route;
+    this.#setRoute(listener);
+    if (listener.route !== before) this.#onEjected?.(listener.number);
+  }
+
+  #countFailure(listener: Listener, tally: FlowTally, ticket: Ticket): void {
+    const { balancer, tasks } = listener;
+    this.#checkRoute(listener);
     tally.connectFailures += 1;
     const taskId = balancer.keyOf(ticket) ?? '';
     const task = tasks.get(taskId);

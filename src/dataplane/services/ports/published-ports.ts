@@ -1,6 +1,6 @@
 import type { BindTo } from '../../../base/address-ranges.js';
 import { compareText, entryOf, MultiMap } from '../../../base/collections.js';
-import { type Access, OPEN_ACCESS, readAccess } from '../../../model/access-labels.js';
+import { OPEN_ACCESS, readAccess } from '../../../model/access-labels.js';
 import { portKeyOf } from '../../../model/floating-addresses.js';
 import { invalidLabelWarnings } from '../../../model/label-problems.js';
 import { readLabel } from '../../../model/labels.js';
@@ -46,6 +46,7 @@ export interface HostModePort {
   readonly address: string;
   /** Namespace file that the connection is made in. */
   readonly netns?: string;
+  readonly ingress?: Backend['ingress'];
 }
 
 export interface IngressInputs {
@@ -77,15 +78,15 @@ export function derivePublishedPorts(inputs: IngressInputs) {
     else ports.set(port.key, port);
   };
   const numbers = new Set<number>();
-  const read = new Map<string, Pick<PublishedPort, 'access' | 'bind'>>();
+  const read = new Map<string, HostPolicy>();
   for (const service of [...inputs.services].sort((a, b) => compareText(a.id, b.id))) {
     const { access, bind = inputs.bind } = readAccess(service.labels);
-    read.set(service.id, { access, bind });
+    const clientAddress = readLabel('shoal.client-address', service.labels);
+    read.set(service.id, { access, bind, clientAddress });
     for (const text of invalidLabelWarnings('service', service.labels))
       problems.push(`service ${service.name}: ${text}`);
     if (service.ports.length === 0) continue;
     const balance = balanceOfLabels(service.labels);
-    const clientAddress = readLabel('shoal.client-address', service.labels);
     const addresses = readLabel('shoal.address', service.labels);
     const mode = readLabel('shoal.address.mode', service.labels);
     for (const { protocol, publishedPort, targetPort } of service.ports) {
@@ -119,11 +120,12 @@ export function derivePublishedPorts(inputs: IngressInputs) {
     }
   }
   for (const host of [...inputs.hostPorts].sort((a, b) => compareText(a.taskId, b.taskId))) {
-    const { access, bind } = read.get(host.serviceId) ?? {
+    const policy = read.get(host.serviceId) ?? {
       access: OPEN_ACCESS,
       bind: inputs.bind,
+      clientAddress: 'preserve',
     };
-    const port = hostPortOf(host, access, bind);
+    const port = hostPortOf(host, policy);
     if (port !== undefined) add(port);
   }
   return { ports: withTasks([...ports.values()], inputs.endpoints), problems };
@@ -188,10 +190,11 @@ export function backendsOf(
     .sort((a, b) => compareText(a.key, b.key));
 }
 
+type HostPolicy = Pick<PublishedPort, 'access' | 'bind' | 'clientAddress'>;
+
 function hostPortOf(
   host: HostModePort,
-  access: Access,
-  bind: BindTo | undefined,
+  { access, bind, clientAddress }: HostPolicy,
 ): PublishedPort | undefined {
   const { protocol, publishedPort, targetPort, taskId, serviceId, serviceName, state } = host;
   if (!isProtocol(protocol)) return undefined;
@@ -206,10 +209,11 @@ function hostPortOf(
     serviceId,
     serviceName,
     balance: DEFAULT_BALANCE,
-    clientAddress: 'snat',
+    // The PROXY protocol applies to ingress ports only.
+    clientAddress: clientAddress === 'snat' ? 'snat' : 'preserve',
     access,
     bind,
-    backends: [backend],
+    backends: [{ ...backend, ...(host.ingress && { ingress: host.ingress }) }],
     refusedCount: 0,
   };
 }

@@ -8,6 +8,7 @@ import type { PortOutcomes } from '../../../../model/outcomes.js';
 import type { IngressLink, PortState, PublishedPort } from '../../model.js';
 import type { FindDetour, FlowOffload } from '../../offload.js';
 import { GONE_GRACE_MS } from '../../policy.js';
+import { type FindListeners, isInside } from '../../ports/host-routes.js';
 import type { TasksChange } from '../../ports/ingress-tasks.js';
 import { NodePorts, type NodePortsOptions } from '../../ports/node-ports.js';
 import { type PortStats, PortTable } from '../../ports/port-table.js';
@@ -20,6 +21,7 @@ export interface IngressOptions extends NodePortsOptions {
   readonly seed: number;
   readonly driver: (policy: ProxyPolicy) => ProxyDriver;
   readonly findDetour?: FindDetour;
+  readonly findListeners?: FindListeners;
   readonly onFlowFailed?: (taskId: string) => void;
   /** Default: the addresses of the host's interfaces. */
   readonly ownAddresses?: () => readonly OwnAddress[];
@@ -74,6 +76,7 @@ export class Ingress {
       // The executor that has caused the ejection is still in the middle of its events.
       queueMicrotask(() => this.#onEjected(listener)),
     );
+    core.findListeners = options.findListeners;
     this.#core = core;
     this.ports = new NodePorts(core, options);
     const now = () => performance.now();
@@ -232,7 +235,7 @@ export class Ingress {
 
   #isHeld(listener: number): boolean {
     const port = this.#held && this.#core.findPort(listener);
-    return port?.mode === 'ingress' && port.protocol === 'tcp';
+    return port?.protocol === 'tcp' && !isInside(this.#core.findRoute(listener));
   }
 
   /** Resolves when each port is open or has failed to open. */

@@ -1,7 +1,7 @@
 import type { Socket as UdpSocket } from 'node:dgram';
 import type { Socket as TcpSocket } from 'node:net';
 import { entryOf } from '../../../../base/collections.js';
-import type { IngressLink, ListenFailure } from '../../model.js';
+import type { ListenFailure } from '../../model.js';
 import { ANY_ADDRESS } from '../core/bind.js';
 import type { ProxyDriverOptions, ProxyPolicy } from '../core/proxy-driver.js';
 
@@ -11,8 +11,8 @@ export interface NamespaceSockets {
   udp(netns: string, address: string): Promise<UdpSocket>;
   /** A socket that connects from this address and port (0: any), which need not belong to the host. @throws Error */
   as?(address: string, port: number, link?: string): TcpSocket;
-  /** A socket that sends through the link, from the node's address on it. */
-  udpOn?(link: IngressLink): Promise<UdpSocket>;
+  /** The same for UDP. */
+  udpAs?(address: string, port: number, link?: string): Promise<UdpSocket>;
 }
 
 export interface PortableOptions extends ProxyDriverOptions {

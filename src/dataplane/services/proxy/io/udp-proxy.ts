@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { performance } from 'node:perf_hooks';
 import { bindUdp } from '../../../../base/io/bind-udp.js';
 import { literalLookup } from '../../../../base/io/literal-lookup.js';
+import { withoutPrefix } from '../../../../base/ip-address.js';
 import type { Ticket } from '../../balance/backend-set.js';
 import type { ChosenBackend, FlowEnd, OpenFlow } from '../../model.js';
 import { IDLE_MS } from '../../policy.js';
@@ -145,6 +146,9 @@ class UdpFlow {
   #backend: ChosenBackend | undefined;
   #isReady = false;
   #queued: Buffer[] = [];
+  /** The last datagram to the task's IPv6 address, until it responds. It is repeated over IPv4 if it is refused. */
+  #unconfirmed6: Buffer | undefined;
+  #isTryingIpv6 = false;
   lastMs = 0;
   bytesUp = 0;
   bytesDown = 0;
@@ -193,6 +197,7 @@ class UdpFlow {
     this.#backend = undefined;
     this.#isReady = false;
     this.#queued = [];
+    this.#unconfirmed6 = undefined;
     this.#upstream?.close();
     this.#upstream = undefined;
   }
@@ -203,14 +208,17 @@ class UdpFlow {
     const backend = policy.choose(this.listener, address, port, tried);
     if (backend === undefined || backend === 'refused') return backend ?? 'no_backend';
     this.#backend = backend;
-    void this.#connect(backend);
+    // An ingress port would also have to handle a client that enters through two nodes, as the native driver does.
+    void this.#connect(backend, backend.asClient === true && backend.isHostMode === true);
     return undefined;
   }
 
-  async #connect(backend: ChosenBackend): Promise<void> {
+  async #connect(backend: ChosenBackend, asClient: boolean): Promise<void> {
+    const source = asClient ? this.client.address.replace(/^::ffff:/, '') : undefined;
+    this.#isTryingIpv6 = source?.includes(':') === true;
     let socket: Socket;
     try {
-      socket = await this.#socketFor(backend);
+      socket = await this.#socketFor(backend, source);
     } catch {
       if (this.#backend === backend) this.#onRefused(backend);
       return;
@@ -222,9 +230,13 @@ class UdpFlow {
     this.#upstream = socket;
     this.#isReady = true;
     socket.on('error', () => {
-      if (this.#backend === backend) this.#onRefused(backend);
+      if (this.#upstream === socket) this.#onRefused(backend);
     });
-    socket.once('message', () => this.#options.policy.responded(this.listener, backend.ticket));
+    socket.once('message', () => {
+      this.#isTryingIpv6 = false;
+      this.#unconfirmed6 = undefined;
+      this.#options.policy.responded(this.listener, backend.ticket);
+    });
     socket.on('message', (datagram) => {
       this.lastMs = performance.now();
       this.bytesDown += datagram.length;
@@ -235,9 +247,11 @@ class UdpFlow {
 
   #sendUp(datagram: Buffer): void {
     const backend = this.#backend;
-    this.#upstream?.send(this.#withHeader(datagram), (error) => {
+    const socket = this.#upstream;
+    if (this.#isTryingIpv6) this.#unconfirmed6 = datagram;
+    socket?.send(this.#withHeader(datagram), (error) => {
       // The kernel reports a refusal only once, to whichever call comes next.
-      if (error !== null && backend !== undefined && this.#backend === backend)
+      if (error !== null && backend !== undefined && this.#upstream === socket)
         this.#onRefused(backend);
     });
   }
@@ -252,9 +266,16 @@ class UdpFlow {
     return Buffer.concat([proxyHeader(protocol, 'udp', { address, port }, target), datagram]);
   }
 
-  async #socketFor({ address, port, netns, link }: ChosenBackend): Promise<Socket> {
+  async #socketFor(backend: ChosenBackend, client: string | undefined): Promise<Socket> {
     const { sockets } = this.#options;
-    const bound = link && !address.includes(':') ? await sockets.udpOn?.(link) : undefined;
+    const { port, netns } = backend;
+    const address = (client?.includes(':') && backend.address6) || backend.address;
+    const link = address.includes(':') ? undefined : backend.link;
+    const source = client ?? (link && withoutPrefix(link.cidr));
+    const bind = async (from: number) =>
+      source === undefined ? undefined : sockets.udpAs?.(source, from, link?.name);
+    // Another socket of the node may have the client's port.
+    const bound = await (client ? bind(this.client.port).catch(() => bind(0)) : bind(0));
     const socket =
       bound ?? (netns === undefined ? socketFor(address) : await sockets.udp(netns, address));
     try {
@@ -270,12 +291,25 @@ class UdpFlow {
 
   /** Nothing listens there (ICMP error). Queued and future datagrams go to another backend. */
   #onRefused(backend: ChosenBackend): void {
+    if (this.#isTryingIpv6) {
+      this.#retryOverIpv4(backend);
+      return;
+    }
     const { policy } = this.#options;
     policy.failed(this.listener, backend.ticket);
     const queued = this.#queued;
     this.releaseBackend();
     if (this.#open([backend.ticket]) !== undefined) return;
     this.#queued = queued;
+  }
+
+  #retryOverIpv4(backend: ChosenBackend): void {
+    if (this.#unconfirmed6 !== undefined) this.#queued.push(this.#unconfirmed6);
+    this.#unconfirmed6 = undefined;
+    this.#isReady = false;
+    this.#upstream?.close();
+    this.#upstream = undefined;
+    void this.#connect(backend, false);
   }
 }
 

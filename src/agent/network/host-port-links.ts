@@ -1,0 +1,197 @@
+import { errorMessage } from '../../base/error.js';
+import { OperationQueue } from '../../base/io/operation-queue.js';
+import { withoutPrefix } from '../../base/ip-address.js';
+import type { Logger } from '../../base/logger.js';
+import type { Assignments } from '../../control/index.js';
+import type { EndpointRecord } from '../../dataplane/overlay/index.js';
+import type { HostModePort } from '../../dataplane/services/index.js';
+import {
+  HOST_PORT_ADDRESS_COUNT,
+  hostPortAddresses,
+  hostPortLinkId,
+  hostPortNumberOf,
+} from '../../model/host-port-subnet.js';
+import { type TaskObject, taskName } from '../../model/service-model.js';
+import { type AttachmentId, INGRESS_KEY } from '../../model/swarm-model.js';
+import type { TaskNetworks } from '../../runtime/index.js';
+import { hostTargetPorts, toTargetPorts } from './attachment.js';
+import type { Attachments } from './attachments.js';
+
+/** Not an `ethN`, so that overlays and egress keep the names that they have in Docker. */
+const IFNAME = 'ports0';
+
+export interface HostPortLinksDependencies {
+  readonly attachments: Pick<Attachments, 'addAssigned' | 'removeAssigned' | 'list'>;
+  readonly log: Pick<Logger, 'warn'>;
+  /** The ports that the previous agent has published. */
+  readonly inheritedPorts: readonly HostModePort[];
+  /** The previous agent's endpoints that are not attached again yet. */
+  inherited(): ReadonlyMap<string, { readonly record: EndpointRecord }>;
+  assignments(): Pick<Assignments, 'attachments'>;
+}
+
+interface Link {
+  readonly task: TaskObject;
+  readonly netns: string;
+  readonly number: number;
+  readonly changes: OperationQueue;
+  /** The network and MAC of the node's ingress attachment when the link was last created. */
+  entry?: string;
+}
+
+/**
+ * Connects tasks with host-mode ports to the ingress network, whose data path preserves client addresses (ADR 103).
+ *
+ * A task that also has ingress ports is attached already. Any other gets a link that only this node knows. This is best
+ * effort: without a link, the proxy connects from inside the task's namespace.
+ */
+export class HostPortLinks {
+  readonly #deps: HostPortLinksDependencies;
+  readonly #links = new Map<string, Link>();
+  readonly #withoutOverlay = new Set<string>();
+  #lastNumber = 0;
+
+  constructor(dependencies: HostPortLinksDependencies) {
+    this.#deps = dependencies;
+  }
+
+  /** `inner` does not see the tasks without an overlay, which have nothing to announce or drain. */
+  extend(inner: TaskNetworks): TaskNetworks {
+    const innerOf = (id: string) => (this.#withoutOverlay.has(id) ? undefined : inner);
+    return {
+      wire: async (task, netns, endpoint) => {
+        if (task.networks.length === 0) this.#withoutOverlay.add(task.id);
+        const link = this.#register(task, netns);
+        await innerOf(task.id)?.wire(task, netns, endpoint);
+        if (link !== undefined) await this.#reconcile(link);
+      },
+      unwire: (id) => {
+        this.#withoutOverlay.delete(id);
+        this.#remove(id);
+        inner.unwire(id);
+      },
+      announce: async (id) => innerOf(id)?.announce(id),
+      drain: async (id) => innerOf(id)?.drain(id),
+    };
+  }
+
+  /** Follows an ingress network that was created, replaced or removed. */
+  update(): void {
+    for (const link of this.#links.values())
+      if (link.entry !== undefined) void this.#reconcile(link);
+  }
+
+  /** Returns, by task id, the ingress endpoints whose filters admit their task's host-mode ports. */
+  endpoints(): Map<string, HostModePort['ingress']> {
+    const { attachments, inherited, inheritedPorts } = this.#deps;
+    const networkId = this.#findEntry()?.networkId;
+    const awaited = new Set(
+      Array.from(inherited().values(), ({ record }) =>
+        record.networkId === networkId ? record.service?.taskId : undefined,
+      ),
+    );
+    const endpoints = new Map<string, HostModePort['ingress']>();
+    for (const { taskId, ingress } of inheritedPorts)
+      if (awaited.has(taskId)) endpoints.set(taskId, ingress);
+    for (const attachment of attachments.list()) {
+      const { saved, assigned, answersDatagrams = false, answersDatagrams6 = false } = attachment;
+      if (!attachment.servesHostPorts || !assigned?.service || saved.networkId !== networkId)
+        continue;
+      const [address = '', address6] = saved.addresses.map(withoutPrefix);
+      const endpoint = { address, answersDatagrams, answersDatagrams6 };
+      endpoints.set(assigned.service.taskId, { ...endpoint, ...(address6 && { address6 }) });
+    }
+    return endpoints;
+  }
+
+  #findEntry() {
+    return this.#deps.assignments().attachments.find(({ key }) => key === INGRESS_KEY);
+  }
+
+  #register(task: TaskObject, netns: string): Link | undefined {
+    const { ports, id } = task;
+    if (ports.length === 0 || ports.some(({ publishMode }) => publishMode !== 'host'))
+      return undefined;
+    const known = this.#links.get(id);
+    if (known?.netns === netns) return known;
+    this.#remove(id);
+    const number = this.#chooseNumber(id);
+    if (number === undefined) {
+      this.#warn(task, `this node has ${HOST_PORT_ADDRESS_COUNT} tasks with host-mode ports`);
+      return undefined;
+    }
+    const link = { task, netns, number, changes: new OperationQueue() };
+    this.#links.set(id, link);
+    return link;
+  }
+
+  #remove(taskId: string): void {
+    if (this.#links.delete(taskId))
+      void this.#deps.attachments.removeAssigned(hostPortLinkId(taskId));
+  }
+
+  /** An adopted task keeps its number. Others take the next free one, so that an address is reused as late as possible. */
+  #chooseNumber(taskId: string): number | undefined {
+    const inherited = this.#deps.inherited();
+    const own = inherited.get(hostPortLinkId(taskId));
+    if (own !== undefined) return hostPortNumberOf(own.record);
+    const taken = new Set([
+      ...Array.from(inherited.values(), ({ record }) => hostPortNumberOf(record)),
+      ...Array.from(this.#links.values(), ({ number }) => number),
+    ]);
+    for (let i = 0; i < HOST_PORT_ADDRESS_COUNT; i++) {
+      this.#lastNumber = (this.#lastNumber % HOST_PORT_ADDRESS_COUNT) + 1;
+      if (!taken.has(this.#lastNumber)) return this.#lastNumber;
+    }
+    return undefined;
+  }
+
+  /** Never rejects. A failure is retried with the next assignments. */
+  #reconcile(link: Link): Promise<void> {
+    return link.changes
+      .run(() => this.#attach(link))
+      .catch((error) => {
+        link.entry = '';
+        this.#warn(link.task, errorMessage(error));
+      });
+  }
+
+  async #attach(link: Link): Promise<void> {
+    const { attachments } = this.#deps;
+    const { task, netns, number, entry: before } = link;
+    const { id: taskId, serviceId, serviceName, slot, createdAtMs } = task;
+    const id = hostPortLinkId(taskId) as AttachmentId;
+    const isWanted = () => this.#links.get(taskId) === link;
+    const entry = this.#findEntry();
+    link.entry = entry === undefined ? '' : `${entry.networkId} ${entry.mac}`;
+    if (link.entry === before) return;
+    if (before && isWanted()) await attachments.removeAssigned(id);
+    if (entry === undefined || !isWanted()) return;
+    const { cidr, mac } = hostPortAddresses(number);
+    const { networkId } = entry;
+    await attachments.addAssigned({
+      object: {
+        id,
+        networkId,
+        name: taskName(task),
+        aliases: [],
+        addresses: [cidr],
+        mac,
+        createdAtMs,
+      },
+      target: { kind: 'netns', path: netns },
+      ifname: IFNAME,
+      assigned: {
+        purpose: 'task',
+        service: { id: serviceId, name: serviceName, taskId, slot, version: task.specVersion },
+        ports: toTargetPorts([]),
+        ...hostTargetPorts(task),
+        gatewayMac: entry.mac,
+      },
+    });
+  }
+
+  #warn(task: TaskObject, error: string): void {
+    this.#deps.log.warn({ task: task.id, error }, 'client addresses not preserved');
+  }
+}
