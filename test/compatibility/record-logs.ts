@@ -419,6 +419,26 @@ function* continuedUpdate(state: ReadonlyState): Generator<CommandBody> {
   yield write();
 }
 
+/** From level 11 on each log has a pinned replica that returns to its addresses on a recreated network. */
+function* keptAddresses(state: ReadonlyState): Generator<CommandBody> {
+  yield { kind: 'node_create', node: node(nodeId(70)) };
+  for (const n of [70, 71]) {
+    yield { kind: 'network_create', id: networkId(n + 2), spec: networkSpec(`beside${n}`) };
+    yield { kind: 'network_create', id: networkId(n), spec: networkSpec('kept', { ipv6: true }) };
+    const task = { container: { image: 'host' }, networks: [{ target: networkId(n) }] };
+    const spec = serviceSpec('kept', { labels: { 'shoal.volumes': 'pinned' }, task });
+    yield { kind: 'service_create', id: serviceId(n), spec };
+    const of = { serviceId: serviceId(n), specVersion: state.version, nodeId: nodeId(70), slot: 1 };
+    const status = { ...PENDING, state: 'assigned' } as const;
+    for (const id of [taskId(n), taskId(n + 2)]) {
+      yield { kind: 'task_create', task: { ...of, id, desiredState: 'running', status } };
+      yield { kind: 'task_remove', id };
+    }
+    yield { kind: 'service_remove', id: serviceId(n) };
+    yield { kind: 'network_remove', ref: 'kept' };
+  }
+}
+
 /** Enforcement starts only with the last node's upgrade. */
 function* upgradedNodes(state: ReadonlyState): Generator<CommandBody> {
   for (const { id, description } of [...state.rows('node')]) {
@@ -452,6 +472,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   if (level > 9) for (const body of sentAlerts(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of backupRuns(state)) yield { ...body, atMs: COMMANDS };
   if (level > 10) for (const body of continuedUpdate(state)) yield { ...body, atMs: COMMANDS };
+  if (level > 10) for (const body of keptAddresses(state)) yield { ...body, atMs: COMMANDS };
   if (level > 10) for (const body of reportedRuns(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of routedNetworks(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of publicKeys()) yield { ...body, atMs: COMMANDS };
