@@ -16,8 +16,10 @@ x-node3: &node3
   placement: { constraints: [node.labels.data == secondary] }
 services:
   redis1: { <<: *member, environment: { SLOTS: 0 5460 }, volumes: ["data1:/data"], deploy: *node1 }
-  redis2: { <<: *member, environment: { SLOTS: 5461 10922 }, volumes: ["data2:/data"], deploy: *node2 }
-  redis3: { <<: *member, environment: { SLOTS: 10923 16383 }, volumes: ["data3:/data"], deploy: *node3 }
+  redis2:
+    { <<: *member, environment: { SLOTS: 5461 10922 }, volumes: ["data2:/data"], deploy: *node2 }
+  redis3:
+    { <<: *member, environment: { SLOTS: 10923 16383 }, volumes: ["data3:/data"], deploy: *node3 }
   redis4: { <<: *member, environment: { MASTER: redis1 }, volumes: ["data4:/data"], deploy: *node2 }
   redis5: { <<: *member, environment: { MASTER: redis2 }, volumes: ["data5:/data"], deploy: *node3 }
   redis6: { <<: *member, environment: { MASTER: redis3 }, volumes: ["data6:/data"], deploy: *node1 }
