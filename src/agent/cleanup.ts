@@ -192,7 +192,7 @@ async function stopSandboxes(engine: Engine, owner: string, dataDir: string): Pr
     { onConnected: () => {}, onEvent: () => {} },
   );
   try {
-    for (const name of (await containers.sandboxes()).keys()) await containers.stopSandbox(name);
+    for (const name of await containers.sandboxes()) await containers.stopSandbox(name);
   } finally {
     containers.close();
   }

@@ -106,6 +106,8 @@ export interface LogRange {
   readonly tail?: number;
   readonly sinceMs?: number;
   readonly untilMs?: number;
+  /** Requests the records' `attributes`. */
+  readonly details?: boolean;
 }
 
 export interface LogRecord {
@@ -114,4 +116,6 @@ export interface LogRecord {
   readonly atNs: bigint;
   /** One line with its newline, or part of a very long line. */
   readonly data: Uint8Array;
+  /** What log options such as `env` add to the line: URL-encoded pairs `KEY=VALUE`, separated by commas. */
+  readonly attributes?: string;
 }

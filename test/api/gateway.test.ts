@@ -12,6 +12,7 @@ import {
   type ContainerNetworks,
   type Upstream,
 } from '../../src/api/index.js';
+import { linesOf } from '../../src/api/io/upstream.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { taskObject } from '../support/tasks.js';
@@ -51,6 +52,11 @@ class FakeEngine {
         if (url.includes('/wait')) {
           response.writeHead(200);
           response.flushHeaders();
+          return;
+        }
+        if (url.includes('/events?since=100')) {
+          response.write('{"time":102,"timeNano":102e9}\n{"time":104,"timeNano":104e9}\n');
+          if (url.includes('until')) response.end();
           return;
         }
         const path = url.replace(/^\/(docker\/)?v[\d.]+/, '').replace(/\?.*$/, '');
@@ -183,7 +189,7 @@ async function open(t: Test, networks?: ContainerNetworks, state = { isUnreachab
   t.teardown(() => api.close());
   const ask = (method: string, path: string, body?: unknown, headers?: Record<string, string>) =>
     call(socketPath, method, path, body, headers);
-  return { api, engine, node, socketPath, ask };
+  return { api, backend, engine, node, socketPath, ask };
 }
 
 t.test('forwards other requests to the engine unchanged', async (t) => {
@@ -377,7 +383,7 @@ class FakeNetworks implements ContainerNetworks {
     this.asked.push(`disconnect ${JSON.stringify(asked)}`);
   }
 
-  sandboxOf(id: string) {
+  async sandboxOf(id: string) {
     return id === 'c1' ? 'sb1' : undefined;
   }
 
@@ -391,6 +397,8 @@ class FakeNetworks implements ContainerNetworks {
   }
 
   async settle() {}
+
+  async settleTask() {}
 
   async addToList(list: readonly unknown[]) {
     return list.map((one) => {
@@ -486,6 +494,27 @@ t.test("includes the engine's events up to now", async (t) => {
       (await ask('GET', `/v1.41/events?since=1&until=${until}`)).text,
       '{"Type":"container","Action":"start"}\n',
     );
+});
+
+t.test("replays the swarm's and the engine's events in time order", async (t) => {
+  for (const query of ['since=100&until=200', 'since=100']) {
+    const { backend, socketPath } = await open(t);
+    for (const seconds of [99, 101, 103, 105])
+      backend.emit({
+        kind: 'service',
+        action: 'update',
+        id: 's',
+        attributes: {},
+        atMs: seconds * 1000,
+      });
+    const [response] = await once(
+      request({ socketPath, path: `/events?${query}` }).end(),
+      'response',
+    );
+    const times: number[] = [];
+    for await (const line of linesOf(response)) if (times.push(JSON.parse(line).time) === 5) break;
+    t.strictSame(times, [101, 102, 103, 104, 105], query);
+  }
 });
 
 t.test("follows the engine's events after it restarts", async (t) => {

@@ -302,6 +302,7 @@ t.test("fails at an oversized frame before buffering it, and at the agent's erro
 
 t.test('splits log details from the line', async (t) => {
   const text = 'com.docker.swarm.node.id=n,com.docker.swarm.task.id=t hello world\n';
+  t.same([...splitDetails('a=b+c%2Cd,e=%FF x', false).details.values()], ['b c,d', '\ufffd']);
   const { details, line } = splitDetails(text, false);
   t.equal(details.get('com.docker.swarm.task.id'), 't');
   t.equal(line, 'hello world\n');

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import {
   ApiError,
   apiNotFound,
@@ -14,16 +14,10 @@ import {
 import { attempt } from '../../base/attempt.js';
 import { errorMessage } from '../../base/error.js';
 import { KeyedQueue } from '../../base/io/operation-queue.js';
-import { isHostPortLink } from '../../model/host-port-subnet.js';
 import { networkNotFound } from '../../model/swarm-error.js';
-import type { Labels } from '../../model/swarm-model.js';
 import {
   type EngineSocket,
-  requestedOfSandbox,
-  SHORT_ID_CHARS,
-  type ShownAttachment,
-  shownInList,
-  shownInspect,
+  sandboxName,
   splitCreate,
   type UserContainer,
   UserContainers,
@@ -31,17 +25,12 @@ import {
 } from '../../runtime/index.js';
 import { NAMES_FOLDER } from '../host/locations.js';
 import { findNetwork } from '../swarm/networks.js';
+import { engineFilesOf } from '../tasks/runtimes.js';
 import { ContainerInterfaces, type ContainerInterfacesOptions } from './container-interfaces.js';
-import {
-  CONTAINERS_MAX,
-  type ContainerRecord,
-  ContainerRecords,
-  type RequestedNetwork,
-} from './container-records.js';
-import { listHostPorts, localTask } from './local-tasks.js';
+import { CONTAINERS_MAX, ContainerRecords, type RequestedNetwork } from './container-records.js';
+import { ContainerViews, taskSandboxOf } from './container-views.js';
+import { followTaskBridge, prepareTaskBridge } from './task-bridges.js';
 
-/** Id of the task to which a container or sandbox of the engine runtime belongs. */
-const TASK_LABEL = 'com.docker.shoal.task';
 /** Events after which a container's interfaces may have to change. Podman says `remove` for `destroy`. */
 const RELEVANT_EVENTS = /^(?:start|die|destroy|remove|rename)$/;
 /** Network modes in which the container shares its namespace. */
@@ -67,6 +56,7 @@ export class EngineNetworks implements ContainerNetworks {
   readonly #engine: UserContainers;
   readonly #records: ContainerRecords;
   readonly #interfaces: ContainerInterfaces;
+  readonly #views: ContainerViews;
   /** Operations on one container are serialized. */
   readonly #operations = new KeyedQueue<string>();
   readonly #retries = new Map<string, NodeJS.Timeout>();
@@ -80,8 +70,9 @@ export class EngineNetworks implements ContainerNetworks {
     this.#records = new ContainerRecords(join(dataDir, 'containers.json'), () =>
       log.error('containers.json is corrupt: containers lose their overlay networks'),
     );
+    const namesDir = resolve(dataDir, NAMES_FOLDER);
     this.#engine = new UserContainers(
-      { socketPath, owner, namesDir: join(dataDir, NAMES_FOLDER) },
+      { socketPath, owner, namesDir },
       {
         onConnected: () => void this.#reconcileAll(),
         onEvent: ({ id, action }) => {
@@ -92,6 +83,12 @@ export class EngineNetworks implements ContainerNetworks {
     );
     const parts = { engine: this.#engine, records: this.#records };
     this.#interfaces = new ContainerInterfaces({ ...options, ...parts });
+    this.#views = new ContainerViews({
+      ...parts,
+      node: options.node,
+      interfaces: this.#interfaces,
+      hiddenDirs: [namesDir, engineFilesOf(dataDir, owner)],
+    });
   }
 
   open(): void {
@@ -124,7 +121,7 @@ export class EngineNetworks implements ContainerNetworks {
         `this node has the maximum of ${CONTAINERS_MAX} containers on overlay networks: remove one first`,
       );
     const token = randomBytes(8).toString('hex');
-    const name = `shoal-sandbox.${token}`;
+    const name = sandboxName(token);
     const split = splitCreate(body, name, (ref) => this.overlay(ref) !== undefined);
     const { sandboxOptions: said, endpoints } = split;
     const ports = userPorts(said);
@@ -135,7 +132,7 @@ export class EngineNetworks implements ContainerNetworks {
       this.#planned.add(name);
       try {
         const answer = await this.#engine.createContainer(sandbox, split, send);
-        const { Id: id } = (answer.json ?? {}) as ContainerParts;
+        const { Id: id } = (answer.json ?? {}) as { readonly Id?: string };
         const created = id === undefined ? undefined : await this.#engine.find(id);
         if (created === undefined) {
           await this.#engine.removeSandbox(name);
@@ -185,6 +182,10 @@ export class EngineNetworks implements ContainerNetworks {
     if (network === undefined) throw networkNotFound(networkId);
     await this.#operations.run(container.id, async () => {
       const before = this.#records.get(container.id);
+      if (before === undefined && taskSandboxOf(container.labels, container.networkMode))
+        throw forbidden(
+          `a task gets its overlays from its service: use 'docker service update --network-add ${network.name} SERVICE'`,
+        );
       if (before?.sandbox === undefined && SHARED_NAMESPACE.test(container.networkMode))
         throw forbidden(
           'container sharing network namespace with another container or host cannot be connected to any other network',
@@ -227,69 +228,33 @@ export class EngineNetworks implements ContainerNetworks {
     if (this.#records.get(container.id)?.wishes.length === 0) await this.settle(container.id);
   }
 
-  sandboxOf(id: string): string | undefined {
-    return this.#records.get(id)?.sandbox?.name;
+  async sandboxOf(ref: string): Promise<string | undefined> {
+    const container = ref === '' ? undefined : await this.#engine.find(ref);
+    return container && this.#sandboxOf(container);
   }
 
-  async sandboxEndpoint(id: string, network: string, endpoint: unknown): Promise<unknown> {
-    return this.#engine.namedEndpoint(await this.#mustFind(id), network, endpoint);
+  #sandboxOf({ id, labels, networkMode }: UserContainer): string | undefined {
+    return this.#records.get(id)?.sandbox?.name ?? taskSandboxOf(labels, networkMode);
   }
 
-  async addToInspect(inspected: unknown): Promise<unknown> {
-    const { Id: id, Config: config } = inspected as ContainerParts;
-    const record = this.#records.get(id ?? '');
-    const task = config?.Labels?.[TASK_LABEL];
-    if (record === undefined && task === undefined) return undefined;
-    const sandbox = record?.sandbox && (await this.#engine.networkSettings(record.sandbox.name));
-    const shown = this.#shownOf(inspected, record, task);
-    return shownInspect(this.#engine.withoutNameFiles(inspected), shown, sandbox);
+  async sandboxEndpoint(ref: string, network: string, endpoint: unknown): Promise<unknown> {
+    const container = await this.#mustFind(ref);
+    const sandbox = this.#sandboxOf(container);
+    if (sandbox !== undefined && this.#records.get(container.id) === undefined)
+      await prepareTaskBridge(this.#engine, sandbox);
+    return this.#engine.namedEndpoint(container, network, endpoint);
   }
 
-  async addToList(list: readonly unknown[]): Promise<readonly unknown[]> {
-    const sandboxes = this.#records.size === 0 ? undefined : await this.#engine.sandboxes();
-    return list.map((one) => {
-      const { Id: id, Labels: labels } = one as ContainerParts;
-      const record = this.#records.get(id ?? '');
-      const task = labels?.[TASK_LABEL];
-      if (record === undefined && task === undefined) return one;
-      const sandbox = sandboxes?.get(record?.sandbox?.name ?? '');
-      const shown = this.#shownOf(one, record, task);
-      return shownInList(this.#engine.withoutNameFiles(one), shown, sandbox);
-    });
+  settleTask(sandbox: string): Promise<void> {
+    return followTaskBridge(this.#engine, sandbox);
   }
 
-  #shownOf(json: unknown, record: ContainerRecord | undefined, task: string | undefined) {
-    if (record === undefined) {
-      const attachments = this.#attachmentsOfTask(task ?? '');
-      const object = localTask(this.#options.node, task ?? '');
-      const ports = listHostPorts(object);
-      const { NetworkMode: mode = '' } = (json as ContainerParts).HostConfig ?? {};
-      if (!mode.startsWith('container:')) return { attachments, ports: [] };
-      // The sandbox is hidden: clients such as Traefik would look for it. Docker shows the first network.
-      const host = {
-        ...(object && requestedOfSandbox(object.spec.container)),
-        NetworkMode: attachments[0]?.networkName ?? 'default',
-      };
-      return { sandboxOptions: { config: {}, host }, attachments, ports };
-    }
-    const existing = this.#interfaces.attachments(record.id);
-    const attachments = record.wishes.map(
-      ({ networkId, networkName, aliases, ip }): ShownAttachment => {
-        const endpoint = existing.find((one) => one.networkId === networkId);
-        const shortId = record.id.slice(0, SHORT_ID_CHARS);
-        return { networkId, networkName, ip, aliases: [...aliases, shortId], endpoint };
-      },
-    );
-    return { sandboxOptions: record.sandbox?.said, attachments, ports: record.bound ?? [] };
+  addToInspect(inspected: unknown): Promise<unknown> {
+    return this.#views.inspect(inspected);
   }
 
-  #attachmentsOfTask(taskId: string): ShownAttachment[] {
-    const attachments = this.#options.node.active?.attachments.list() ?? [];
-    return attachments
-      .filter(
-        ({ assigned, saved }) => assigned?.service?.taskId === taskId && !isHostPortLink(saved),
-      )
-      .map(({ saved }) => ({ ...saved, endpoint: saved }));
+  addToList(list: readonly unknown[]): Promise<readonly unknown[]> {
+    return this.#views.list(list);
   }
 
   async #mustFind(ref: string): Promise<UserContainer> {
@@ -342,21 +307,12 @@ export class EngineNetworks implements ContainerNetworks {
         ...this.#planned,
         ...this.#records.all().map(({ sandbox }) => sandbox?.name),
       ]);
-      for (const name of sandboxes.keys())
-        if (!known.has(name)) await this.#engine.removeSandbox(name);
+      for (const name of sandboxes) if (!known.has(name)) await this.#engine.removeSandbox(name);
     } catch (error) {
       const detail = { error: errorMessage(error) };
       this.#options.log.warn(detail, 'removing unused sandboxes failed');
     }
   }
-}
-
-/** Has the members of a listed or inspected container that say whose it is. */
-interface ContainerParts {
-  readonly Id?: string;
-  readonly Labels?: Labels | null;
-  readonly Config?: { readonly Labels?: Labels | null } | null;
-  readonly HostConfig?: { readonly NetworkMode?: string } | null;
 }
 
 const requestedNetwork = (

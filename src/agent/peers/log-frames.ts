@@ -10,20 +10,23 @@ import type { NodeLogItem } from './log-merge.js';
  *  +--------+------+------+---------------+----------------+
  *
  * Big-endian. `length` excludes itself; `task` is an index into the requested list. Heartbeats keep the
- * stream alive while no task writes.
+ * stream alive while no task writes. A frame of the kind `attributes` belongs to the next record. It is sent only for a
+ * request with `details`, because managers before 0.8 reject it.
  */
 /** The offsets below count from the end of `length`. */
 const HEAD_BYTES = 11;
 /** Longer records are truncated; those of all runtimes are far shorter. */
 const BODY_BYTES_MAX = (1 << 20) - FRAME_HEADER_BYTES;
-const KINDS = ['heartbeat', 'stdout', 'stderr', 'failed'] as const;
+const KINDS = ['heartbeat', 'stdout', 'stderr', 'failed', 'attributes'] as const;
 
 export const HEARTBEAT_FRAME = encode('heartbeat', 0, 0n, new Uint8Array());
 
 export function encodeLogFrame(item: NodeLogItem, task: number): Buffer {
-  return 'record' in item
-    ? encode(item.record.stream, task, item.record.atNs, item.record.data)
-    : encode('failed', task, 0n, Buffer.from(item.failed));
+  if ('failed' in item) return encode('failed', task, 0n, Buffer.from(item.failed));
+  const { stream, atNs, data, attributes } = item.record;
+  const frame = encode(stream, task, atNs, data);
+  if (!attributes) return frame;
+  return Buffer.concat([encode('attributes', task, 0n, Buffer.from(attributes)), frame]);
 }
 
 function encode(kind: (typeof KINDS)[number], task: number, atNs: bigint, data: Uint8Array) {
@@ -39,6 +42,7 @@ function encode(kind: (typeof KINDS)[number], task: number, atNs: bigint, data: 
 /** @returns A function that gives the items which a chunk completes, or `undefined` if the stream is malformed. */
 export function logFrameReader(tasks: readonly string[]) {
   const decoder = new FrameDecoder(BODY_BYTES_MAX);
+  let attributes = '';
   return (chunk: Uint8Array): NodeLogItem[] | undefined => {
     const items: NodeLogItem[] = [];
     for (const { buffer, byteOffset, length } of decoder.push(chunk)) {
@@ -48,8 +52,12 @@ export function logFrameReader(tasks: readonly string[]) {
       const taskId = tasks[body.readUInt16BE(1)] ?? '';
       const data = body.subarray(HEAD_BYTES);
       if (kind === 'failed') items.push({ taskId, failed: data.toString() });
-      else if (kind !== 'heartbeat')
-        items.push({ taskId, record: { stream: kind, atNs: body.readBigUInt64BE(3), data } });
+      else if (kind === 'attributes') attributes = data.toString();
+      else if (kind !== 'heartbeat') {
+        const record = { stream: kind, atNs: body.readBigUInt64BE(3), data };
+        items.push({ taskId, record: attributes ? { ...record, attributes } : record });
+        attributes = '';
+      }
     }
     return decoder.broken ? undefined : items;
   };

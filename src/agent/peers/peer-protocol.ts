@@ -27,6 +27,7 @@ export const logsRequest = z.object({
   follow: z.boolean(),
   tail: z.number().int().nonnegative().exactOptional(),
   sinceMs: z.number().exactOptional(),
+  details: z.boolean().exactOptional(),
   untilMs: z.number().exactOptional(),
 });
 

@@ -2,10 +2,12 @@
 
 import { execFile } from 'node:child_process';
 import { readlink, stat } from 'node:fs/promises';
-import { dirname, join, normalize, resolve } from 'node:path';
+import { basename, dirname, join, normalize, resolve } from 'node:path';
 import { errorMessage } from '../../base/error.js';
 import { builtProgram } from '../../base/io/package-root.js';
+import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import type { Logger } from '../../base/logger.js';
+import { isHostImage } from '../../model/host-image.js';
 import { readLabel } from '../../model/labels.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import { createProblem } from '../../model/problem-texts.js';
@@ -54,8 +56,11 @@ export class SocketMounts {
 
   /** Returns the task with the real sources of its mounts of Docker's socket. */
   mapSources(task: RuntimeTask, assigned: TaskObject): RuntimeTask {
-    const mounts = task.container.mounts?.map((mount) => this.#map(mount, assigned));
-    return mounts === undefined ? task : { ...task, container: { ...task.container, mounts } };
+    const requested = task.container.mounts;
+    if (requested === undefined) return task;
+    const all = [...requested, ...this.#impliedMounts(requested, assigned)];
+    const mounts = all.map((mount) => this.#map(mount, assigned));
+    return { ...task, container: { ...task.container, mounts } };
   }
 
   /**
@@ -89,6 +94,23 @@ export class SocketMounts {
     return readSocketRights(serviceLabels) === undefined ? this.#agent : this.roles.pathOf(id);
   }
 
+  /**
+   * Returns a mount of Docker's socket for each mount of its directory, through which cAdvisor and others look for the API.
+   * A role does not apply to a directory, and a mount inside a shared one would propagate to the host.
+   */
+  #impliedMounts(mounts: readonly Mount[], { spec, serviceLabels }: TaskObject): Mount[] {
+    if (isHostImage(spec.container.image)) return [];
+    if (readLabel('shoal.docker-socket', serviceLabels) !== 'agent') return [];
+    const taken = new Set(mounts.map(({ target }) => canonicalSource(target)));
+    const implied = mounts.flatMap(({ type, source = '', target: dir, bind }): Mount[] => {
+      if (type !== 'bind' || canonicalSource(source) !== dirname(DOCKER_SOCKET)) return [];
+      const target = join(dir, basename(DOCKER_SOCKET));
+      if (bind?.propagation?.endsWith('shared') || taken.has(canonicalSource(target))) return [];
+      return [{ type, source: DOCKER_SOCKET, target, readOnly: true }];
+    });
+    return implied.length > 0 && listensAtDockerSocket(this.#paths.engine()) ? implied : [];
+  }
+
   #map(mount: Mount, task: TaskObject): Mount {
     if (mount.type !== 'bind' || mount.source?.startsWith('/') !== true) return mount;
     const { configuredEngine, engine } = this.#paths;
@@ -111,10 +133,16 @@ export class SocketMounts {
   async #repairTask(task: TaskObject, pid: number): Promise<void> {
     const socket = this.#socketOf(task);
     try {
-      for (const requested of expandContainer(task, this.#node).mounts ?? []) {
+      const { mounts = [] } = expandContainer(task, this.#node);
+      const implied = new Set(this.#impliedMounts(mounts, task));
+      for (const requested of [...mounts, ...implied]) {
         const mount = this.#map(requested, task);
         if (mount.type !== 'bind' || mount.source !== socket) continue;
-        if (await isSameFile(socket, await resolveIn(`/proc/${pid}/root`, mount.target))) continue;
+        const current = await resolveIn(`/proc/${pid}/root`, mount.target);
+        if (await isSameFile(socket, current)) continue;
+        // A task that was started without this mount keeps the engine.
+        if (implied.has(requested) && (await isSameFile(this.#paths.engine() ?? '', current)))
+          continue;
         await remount(pid, socket, mount);
         this.#log.info({ task: task.id, target: mount.target }, 'API socket mounted again');
       }
@@ -128,6 +156,17 @@ export class SocketMounts {
       this.#problems.set(task.id, createProblem('task_blocked/socket', fields));
     }
   }
+}
+
+/**
+ * Whether Docker's socket exists as a mount point. The container runtime would otherwise create a file there, or fail in a
+ * read-only directory. An engine may have its own `/run`, as in a lab, so this looks at the path that it has bound.
+ */
+function listensAtDockerSocket(engineSocket = ''): boolean {
+  return (
+    basename(engineSocket) === basename(DOCKER_SOCKET) &&
+    / (?:\/var)?\/run\/docker\.sock$/m.test(readOrEmpty('/proc/net/unix'))
+  );
 }
 
 async function isSameFile(one: string, other: string): Promise<boolean> {

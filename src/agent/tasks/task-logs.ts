@@ -168,8 +168,8 @@ class LogRun {
 
   /** @param readings All have the same `startOf`. */
   #queryOf(readings: readonly Reading[]): LogRange {
-    const { stdout, stderr, follow, tail, sinceMs } = this.#query;
-    const base = { stdout, stderr, follow };
+    const { stdout, stderr, follow, tail, sinceMs, details } = this.#query;
+    const base = { stdout, stderr, follow, ...(details && { details }) };
     const [first] = readings;
     if (first !== undefined && startOf(first) === 'resume') {
       const earliestNs = readings.map(({ fromNs }) => fromNs).sort((a, b) => (a < b ? -1 : 1))[0];
@@ -184,9 +184,9 @@ class LogRun {
 
   #recordOf(item: NodeLogItem): TaskLogRecord {
     const { task } = this.#readings.get(item.taskId) as Reading;
-    const { stream, atNs, data } = 'record' in item ? item.record : warning(task, item.failed);
+    const record = 'record' in item ? item.record : warning(task, item.failed);
     const { id: taskId, nodeId = '', serviceId } = task;
-    return { taskId, nodeId, serviceId, stream, atNs, data };
+    return { taskId, nodeId, serviceId, ...record };
   }
 }
 

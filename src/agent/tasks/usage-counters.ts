@@ -1,5 +1,10 @@
-import { readFileSync, readlinkSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { freemem, networkInterfaces, totalmem } from 'node:os';
+import {
+  type InterfaceCounters,
+  parseInterfaceCounters,
+  readInterfaceCounters,
+} from '../../base/io/interface-counters.js';
 import { mapConcurrently } from '../../base/io/map-concurrently.js';
 import { slotName, type TaskObject } from '../../model/service-model.js';
 import type { Runtime } from '../../runtime/index.js';
@@ -81,22 +86,14 @@ export function parseTraffic(
   text: string,
   isChosen: (name: string) => boolean,
 ): Pick<Counters, 'rxBytes' | 'txBytes'> {
-  const rows = text.split('\n').flatMap((line) => {
-    const [name = '', fields] = line.split(':');
-    return fields !== undefined && isChosen(name.trim()) ? [fields.trim().split(/ +/)] : [];
-  });
-  const sum = (column: number) => rows.reduce((total, row) => total + Number(row[column]), 0);
-  return rows.length === 0 ? {} : { rxBytes: sum(0), txBytes: sum(8) };
+  return sumTraffic(parseInterfaceCounters(text).filter(({ name }) => isChosen(name)));
 }
 
-export function taskTraffic(pid: number): Pick<Counters, 'rxBytes' | 'txBytes'> {
-  try {
-    if (readlinkSync(`/proc/${pid}/ns/net`) === readlinkSync('/proc/self/ns/net')) return {};
-    return parseTraffic(readFileSync(`/proc/${pid}/net/dev`, 'utf8'), (name) => name !== 'lo');
-  } catch {
-    // The task has ended, or its engine runs in another PID namespace.
-    return {};
-  }
+export const taskTraffic = (pid: number) => sumTraffic(readInterfaceCounters(pid) ?? []);
+
+function sumTraffic(all: readonly InterfaceCounters[]): Pick<Counters, 'rxBytes' | 'txBytes'> {
+  const sum = (way: 'rx' | 'tx') => all.reduce((total, one) => total + one[way].bytes, 0);
+  return all.length === 0 ? {} : { rxBytes: sum('rx'), txBytes: sum('tx') };
 }
 
 function linkWith(address: string): string | undefined {

@@ -1,4 +1,5 @@
 import { compareText } from '../../base/collections.js';
+import { listedPortsJson } from '../../model/container-ports.js';
 import type { HistoryItem } from '../../model/history.js';
 import {
   type ServiceObject,
@@ -10,6 +11,7 @@ import type { Labels, NetworkObject, NodeView, SecretSpec } from '../../model/sw
 import { badRequest } from '../wire/errors.js';
 import type { HostContainer } from '../wire/host-container-json.js';
 import type { HistoryQuery } from '../wire/records.js';
+import { matchesPorts } from './container-filters.js';
 import {
   booleanFilter,
   type Filters,
@@ -88,22 +90,10 @@ export function selectHostContainers(
         (value) => state === 'exited' && Number.parseInt(value, 10) === exitCode,
       ) &&
       matchesValue(filters, 'health', health) &&
-      matchesAny(filters, 'publish', (value) =>
-        ports.some((port) => isInRange(port.publishedPort, port.protocol, value)),
-      ) &&
-      matchesAny(filters, 'expose', (value) =>
-        ports.some((port) => isInRange(port.targetPort, port.protocol, value)),
-      ) &&
+      matchesPorts(filters, listedPortsJson(ports)) &&
       matchesValue(filters, 'ancestor', 'host', image) &&
       matchesLabels(filters, 'label', labels),
   );
-}
-
-/** @param range `80`, `80/udp` or `8000-8080/tcp`. */
-function isInRange(port: number, protocol: string, range: string): boolean {
-  const [, first, last = first, wanted = 'tcp'] =
-    /^(\d+)(?:-(\d+))?(?:\/(\w+))?$/.exec(range) ?? [];
-  return wanted === protocol && port >= Number(first) && port <= Number(last);
 }
 
 export const SECRET_FILTERS = ['id', 'label', 'name', 'names'];

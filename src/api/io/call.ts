@@ -30,6 +30,9 @@ export interface Call {
   warn(texts: readonly string[]): void;
 }
 
+/** Announces the time of the event that is written next, so that older ones go first. `Infinity`: no past event follows. */
+export type Advance = (atMs: number) => void;
+
 export type Answer =
   | { readonly kind: 'json'; readonly status: number; readonly value: unknown }
   | { readonly kind: 'json-text'; readonly text: string }
@@ -46,7 +49,11 @@ export type Answer =
    */
   | {
       readonly kind: 'stream';
-      open(response: ServerResponse, ended: AbortSignal, more?: () => Promise<void>): void;
+      open(
+        response: ServerResponse,
+        ended: AbortSignal,
+        more?: (advance: Advance) => Promise<void>,
+      ): void;
     };
 
 export type Reply =

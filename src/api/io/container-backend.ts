@@ -78,13 +78,15 @@ export interface ContainerNetworks {
    * The sandbox container that owns this container's network namespace. The engine's own networks are
    * connected to the sandbox.
    */
-  sandboxOf(containerId: string): string | undefined;
-  /** Adds the container's names to the `EndpointConfig` of its sandbox on one of the engine's networks. */
-  sandboxEndpoint(containerId: string, network: string, endpoint: unknown): Promise<unknown>;
+  sandboxOf(ref: string): Promise<string | undefined>;
+  /** Prepares the sandbox for one of the engine's networks, and adds the container's names to its `EndpointConfig`. */
+  sandboxEndpoint(ref: string, network: string, endpoint: unknown): Promise<unknown>;
+  /** Updates a task's DNS settings after its sandbox was connected to one of the engine's networks. */
+  settleTask(sandbox: string): Promise<void>;
   /** Resolves when sandbox, interfaces and names have followed a change that the engine made to the container. */
   settle(containerId: string): Promise<void>;
-  /** Adds overlays to an inspected container; `undefined` if it has none. */
+  /** Returns an inspected container as Docker would show it; `undefined` if the engine already does. */
   addToInspect(inspected: unknown): Promise<unknown>;
-  /** Adds overlays and the networks of sandboxes to the entries of a container list. */
+  /** Does the same for the entries of a container list. */
   addToList(list: readonly unknown[]): Promise<readonly unknown[]>;
 }

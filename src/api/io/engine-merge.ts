@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorCode } from '../../base/error.js';
+import { parseJson } from '../../base/json.js';
 import { PREDEFINED_NETWORKS } from '../../model/service-model.js';
 import { isSelectedForPrune } from '../core/selection.js';
 import { compareApiVersions } from '../core/version.js';
@@ -16,11 +17,18 @@ import {
   mergedVersion,
 } from '../wire/engine-json.js';
 import { conflict, roleRefusal } from '../wire/errors.js';
-import { asList, asObject } from '../wire/json-values.js';
+import { asList, asNumber, asObject } from '../wire/json-values.js';
 import { engineRequest } from '../wire/member-names.js';
 import { redactProxyLogins } from '../wire/redact.js';
 import { API_VERSION_MIN } from '../wire/system-json.js';
-import { type Call, json, type Reply, type ServedRoute, withParameters } from './call.js';
+import {
+  type Advance,
+  type Call,
+  json,
+  type Reply,
+  type ServedRoute,
+  withParameters,
+} from './call.js';
 import { watchClose } from './long-operation.js';
 import { readPruneFilters } from './routes/networks.js';
 import { parseTimeMs } from './time-parameter.js';
@@ -171,7 +179,7 @@ async function events(route: ServedRoute, call: Call, options: MergeOptions): Pr
   return {
     kind: 'stream',
     open: (response, ended) =>
-      own.open(response, ended, () => followEngine(options, call, response)),
+      own.open(response, ended, (advance) => followEngine(options, call, response, advance)),
   };
 }
 
@@ -180,6 +188,7 @@ async function followEngine(
   options: MergeOptions,
   call: Call,
   response: ServerResponse,
+  advance: Advance,
 ): Promise<void> {
   const until = call.query.get('until') ?? '';
   const untilMs = parseTimeMs(until, call.nowMs) ?? Number.POSITIVE_INFINITY;
@@ -193,12 +202,13 @@ async function followEngine(
         ? undefined
         : await requestStream(engine, { path }, signal).catch(() => undefined);
     if (answer?.statusCode === 200) {
-      await copyEvents(call, answer, response, signal);
+      await copyEvents(call, answer, response, signal, advance);
       path = pathSince(Date.now());
     } else if (answer !== undefined) {
       answer.destroy();
       return;
     } else if (path === call.url && !call.query.get('since')) path = pathSince(call.nowMs);
+    advance(Infinity);
     const leftMs = untilMs - Date.now();
     if (leftMs <= 0) return;
     await delay(Math.min(leftMs, RECONNECT_MS), undefined, { signal }).catch(() => undefined);
@@ -210,9 +220,11 @@ async function copyEvents(
   answer: IncomingMessage,
   response: ServerResponse,
   signal: AbortSignal,
+  advance: Advance,
 ): Promise<void> {
   try {
     for await (const line of linesOf(answer)) {
+      advance(asNumber(asObject(parseJson(line))['timeNano']) / 1e6);
       if (isSandboxEvent(line) || !response.writable) continue;
       // These events quote the command, which may have a password.
       if (caller.role !== 'admin' && /"Action": ?"exec/.test(line)) continue;

@@ -21,6 +21,9 @@ export const EVENT_BACKLOG_BYTES_MAX = 1024 * 1024;
 /** Number of past events that are retained for `since`. */
 export const EVENTS_KEPT_MAX = 256;
 
+/** The engine does not mark the end of its past events, so a pause of this length counts as the end. */
+const REPLAY_PAUSE_MS = 1000;
+
 /** Maximum delay of `setTimeout`. */
 const TIMER_MS_MAX = 0x7fff_ffff;
 
@@ -45,6 +48,38 @@ function matches(filters: Filters, event: SwarmEvent): boolean {
       ),
     )
   );
+}
+
+/** Holds the swarm's events back while the engine sends its past ones, so that the client gets both in time order. */
+class Replay {
+  readonly #write: (event: SwarmEvent) => void;
+  readonly #timer = setTimeout(() => this.finish(), REPLAY_PAUSE_MS);
+  /** Oldest first; `undefined` once the replay is over. */
+  #held: SwarmEvent[] | undefined;
+
+  constructor(past: SwarmEvent[], write: (event: SwarmEvent) => void) {
+    this.#held = past;
+    this.#write = write;
+  }
+
+  add(event: SwarmEvent): void {
+    if (this.#held === undefined) this.#write(event);
+    else if (this.#held.push(event) > 2 * EVENTS_KEPT_MAX) this.finish();
+  }
+
+  /** Writes the events up to this time. */
+  advance(atMs: number): void {
+    if (this.#held === undefined) return;
+    this.#timer.refresh();
+    const later = this.#held.findIndex((event) => event.atMs > atMs);
+    for (const event of this.#held.splice(0, later < 0 ? Infinity : later)) this.#write(event);
+  }
+
+  finish(): void {
+    this.advance(Infinity);
+    this.#held = undefined;
+    clearTimeout(this.#timer);
+  }
 }
 
 /** Serves `GET /events`, with `since` back to the agent's start at most. */
@@ -89,18 +124,30 @@ export class EventStreams {
       kind: 'stream',
       open: (response, ended, more) => {
         this.#takeShare(call.caller, response);
-        const others = more?.();
         this.#open += 1;
         // The CLI waits for the response head.
         response.writeHead(200, { 'Content-Type': 'application/json' }).flushHeaders();
-        for (const event of this.#kept)
-          if (isPast(event) && matches(filters, event)) response.write(eventLine(event));
-        const unsubscribe = this.#backend.onEvent?.((event) => {
-          if (response.writableEnded || response.destroyed || !matches(filters, event)) return;
+        const write = (event: SwarmEvent) => {
+          if (response.writableEnded || response.destroyed) return;
           response.write(eventLine(event));
           if (response.writableLength > EVENT_BACKLOG_BYTES_MAX) response.destroy();
+        };
+        const replay = new Replay(
+          this.#kept.filter((event) => isPast(event) && matches(filters, event)),
+          write,
+        );
+        if (more === undefined || sinceMs === undefined) replay.finish();
+        const others = more?.((atMs) =>
+          atMs > call.nowMs ? replay.finish() : replay.advance(atMs),
+        );
+        const unsubscribe = this.#backend.onEvent?.((event) => {
+          if (matches(filters, event)) replay.add(event);
         });
-        const end = () => void Promise.resolve(others).then(() => response.end());
+        const end = () =>
+          void Promise.resolve(others).then(() => {
+            replay.finish();
+            response.end();
+          });
         const timer =
           untilMs === undefined
             ? undefined
@@ -109,6 +156,7 @@ export class EventStreams {
           this.#open -= 1;
           unsubscribe?.();
           clearTimeout(timer);
+          replay.finish();
           response.end();
         });
       },

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { availableParallelism } from 'node:os';
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
+import { readInterfaceCounters } from '../../base/io/interface-counters.js';
 import type { TaskStats } from '../../model/task-process.js';
 import { flagOf, GRACE_MS_MAX, parseStop } from '../core/parameters.js';
 import { conflict, notSupported } from '../wire/errors.js';
@@ -13,6 +14,7 @@ import {
 import { encodeLines } from '../wire/log-frames.js';
 import { type Call, empty, json, type Reply } from './call.js';
 import type { HostContainers } from './container-backend.js';
+import { networkStatsJson } from './container-stats.js';
 import { HostExecs, requireRunning } from './host-exec.js';
 import { readLogQuery } from './logs.js';
 import { watchClose } from './long-operation.js';
@@ -153,7 +155,10 @@ export class HostRoutes {
           if (stats === undefined && previous !== undefined) break;
           // A single sample that is not one-shot needs a previous one, for the CPU percentage.
           const isSent = isStream || isOneShot || previous !== undefined || stats === undefined;
-          const value = hostStatsJson(container, stats, previous, availableParallelism());
+          const value = {
+            ...hostStatsJson(container, stats, previous, availableParallelism()),
+            networks: networkStatsJson(readInterfaceCounters(container.pid) ?? []),
+          };
           if (isSent) response.write(`${JSON.stringify(value)}\n`);
           if (stats === undefined || (!isStream && isSent) || response.destroyed) break;
           previous = stats;

@@ -27,12 +27,13 @@ export function logStreams(backend: ApiBackend) {
     source: Pick<TaskLogQuery, 'serviceId' | 'taskId'>,
     isTty: boolean,
   ): Reply => {
-    const query = { ...source, ...readLogQuery(call) };
+    const details = flagOf(call.query, 'details');
+    const query = { ...source, ...readLogQuery(call), ...(details && { details }) };
     if (streams >= LOG_STREAMS_MAX)
       throw unavailable(`too many log streams (limit: ${LOG_STREAMS_MAX}): close one first`);
     const format = {
       timestamps: flagOf(call.query, 'timestamps'),
-      details: flagOf(call.query, 'details'),
+      details,
       framed: !isTty,
     };
     // Docker before 1.42 used one content type for both.

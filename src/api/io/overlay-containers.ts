@@ -1,14 +1,18 @@
 import { attempt } from '../../base/attempt.js';
+import { listedEndpoints, selectViews, withoutViewFilters } from '../core/container-filters.js';
 import { CONTAINER_FILTERS, parseFilters } from '../core/filters.js';
-import { connectRequest, requestedEndpoints } from '../wire/engine-json.js';
+import { connectRequest, isSandbox, requestedEndpoints } from '../wire/engine-json.js';
+import { apiNotFound, badRequest } from '../wire/errors.js';
 import { asList, asObject } from '../wire/json-values.js';
 import { engineRequest } from '../wire/member-names.js';
+import { expandVolumesFrom, readVolumesFrom } from '../wire/volumes-from.js';
 import { type Call, empty, json, type Method, type Reply, withParameters } from './call.js';
 import type { ContainerNetworks, EngineAnswer } from './container-backend.js';
+import { containerStats } from './container-stats.js';
 import { optionalJson, requestJson, type Upstream } from './upstream.js';
 
 const CREATE = /^(?:\/v[\d.]+)?\/containers\/create(?:\?|$)/;
-const CONTAINER = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)\/(start|restart|json)(?:\?|$)/;
+const CONTAINER = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)\/(start|restart|json|stats)(?:\?|$)/;
 const NETWORK = /^(?:\/v[\d.]+)?\/networks\/([^/?]+)\/(connect|disconnect)(?:\?|$)/;
 const REMOVAL = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)(?:\?|$)/;
 
@@ -20,7 +24,7 @@ const REMOVAL_MS_MAX = 3_600_000;
 /** `pass`: forward the request to the engine, with the body that was read. `undefined`: forward it unread. */
 export type Served = Reply | { readonly kind: 'pass'; readonly body: unknown } | undefined;
 
-/** Requests about the engine's containers that involve the swarm's overlays. */
+/** Requests about the engine's containers that involve the swarm's overlays, or a container's view (ADR 21). */
 export class OverlayContainers {
   readonly #networks: ContainerNetworks;
 
@@ -36,7 +40,8 @@ export class OverlayContainers {
       return this.#change(decodeURIComponent(network), change === 'connect', call, engine);
     const [, ref = '', verb] = CONTAINER.exec(call.url) ?? [];
     if (verb === undefined) return undefined;
-    if (verb === 'json') return method === 'GET' ? this.#inspect(call, engine) : undefined;
+    if (verb === 'json') return method === 'GET' ? this.#inspect(ref, call, engine) : undefined;
+    if (verb === 'stats') return method === 'GET' ? this.#stats(ref, engine) : undefined;
     const id = await this.#networks.find(decodeURIComponent(ref));
     if (method !== 'POST' || id === undefined) return undefined;
     const path = call.url;
@@ -45,31 +50,26 @@ export class OverlayContainers {
     );
   }
 
-  /** The engine's containers with their overlays. The filter `network` also matches overlays and the networks of sandboxes. */
+  /** Lists the views of the engine's containers. */
   async list(call: Call, engine: Upstream): Promise<EngineAnswer> {
-    const wanted = networksOf(call.query.get('filters'));
-    if (wanted === undefined) {
-      const { status, json: list } = await requestJson(engine, { path: call.url });
-      return { status, json: Array.isArray(list) ? await this.#completeList(list, engine) : list };
-    }
-    const isLocal = wanted.refs.some((ref) => this.#networks.overlay(ref) === undefined);
-    const direct = isLocal ? (await requestJson(engine, { path: call.url })).json : [];
-    const ids = new Set(asList(direct).map((one) => asObject(one)['Id']));
-    const { url: path } = withParameters(call, { filters: JSON.stringify(wanted.others) });
+    // The engine reports an invalid filter.
+    const filters =
+      attempt(() => parseFilters(call.query.get('filters'), CONTAINER_FILTERS)) ?? new Map();
+    const rest = withoutViewFilters(filters);
+    const { url: path } =
+      rest.size === filters.size
+        ? call
+        : withParameters(call, { filters: JSON.stringify(Object.fromEntries(rest)) });
     const { status, json: list } = await requestJson(engine, { path });
     if (!Array.isArray(list)) return { status, json: list };
-    const refs = wanted.refs.map((ref) => this.#networks.overlay(ref)?.name ?? ref);
-    const matching = (await this.#completeList(list, engine)).filter(
-      (one) => ids.has(asObject(one)['Id']) || refs.some((ref) => isOnNetwork(one, ref)),
-    );
-    return { status, json: matching };
+    return { status, json: selectViews(await this.#completeList(list, engine), filters) };
   }
 
   /** Podman 4 gives a network's name as its id, so compose would replace the container at each `up`. */
   async #completeList(list: readonly unknown[], engine: Upstream): Promise<readonly unknown[]> {
     const shown = await this.#networks.addToList(list);
     const misnamed = shown
-      .flatMap(endpointsOf)
+      .flatMap(listedEndpoints)
       .filter(([name, one]) => asObject(one)['NetworkID'] === name);
     if (misnamed.length === 0) return shown;
     const networks = asList(await optionalJson(engine, { path: '/networks' })).map(asObject);
@@ -90,15 +90,45 @@ export class OverlayContainers {
   }
 
   async #create(call: Call, engine: Upstream): Promise<Served> {
-    const body = engineRequest(await call.body());
+    const body = await this.#inheritVolumes(engineRequest(await call.body()), engine);
     const plan = this.#networks.plan(body, requestedEndpoints(body));
     if (plan === undefined) return { kind: 'pass', body };
     const path = call.url;
     return answered(await plan((json) => requestJson(engine, { method: 'POST', path, json })));
   }
 
-  async #inspect(call: Call, engine: Upstream): Promise<Served> {
+  /** Replaces `VolumesFrom` if it names a container whose view differs from the engine's. */
+  async #inheritVolumes(body: unknown, engine: Upstream): Promise<unknown> {
+    const sources = [];
+    let hasView = false;
+    for (const { ref, mode } of readVolumesFrom(body)) {
+      const path = `/containers/${encodeURIComponent(ref.replace(/^\//, ''))}/json`;
+      const { status, json: inspected } = await requestJson(engine, { path });
+      // The engine reports a missing container.
+      if (status === 404) return body;
+      if (status !== 200)
+        throw badRequest(
+          `--volumes-from: the engine cannot inspect '${ref}' (status ${status}): check it with 'docker inspect'`,
+        );
+      const view = await this.#networks.addToInspect(inspected);
+      hasView ||= view !== undefined;
+      sources.push({ view: view ?? inspected, mode });
+    }
+    return hasView ? expandVolumesFrom(body, sources) : body;
+  }
+
+  async #stats(ref: string, engine: Upstream): Promise<Served> {
+    const inspected = await optionalJson(engine, { path: `/containers/${ref}/json` });
+    const view = inspected && (await this.#networks.addToInspect(inspected));
+    return view ? containerStats(engine, view) : undefined;
+  }
+
+  async #inspect(ref: string, call: Call, engine: Upstream): Promise<Served> {
     const { status, json: inspected } = await requestJson(engine, { path: call.url });
+    // cAdvisor finds sandboxes by their cgroups, and would count each task's traffic twice.
+    const { Config, Name } = asObject(inspected);
+    if (isSandbox(Config) && String(Name).startsWith('/shoal-sandbox.'))
+      throw apiNotFound(`No such container: ${ref}`);
     const merged = status === 200 ? await this.#networks.addToInspect(inspected) : undefined;
     return merged === undefined ? undefined : json(merged);
   }
@@ -118,12 +148,12 @@ export class OverlayContainers {
       return empty(200);
     }
     const id = await this.#networks.find(container);
-    if (id === undefined) return { kind: 'pass', body };
-    const sandbox = this.#networks.sandboxOf(id);
+    const sandbox = await this.#networks.sandboxOf(container);
+    if (id === undefined && sandbox === undefined) return { kind: 'pass', body };
     const asked = asObject(body)['EndpointConfig'];
     const joinsSandbox = isConnect && sandbox !== undefined;
     const settings = joinsSandbox
-      ? await this.#networks.sandboxEndpoint(id, network, asked)
+      ? await this.#networks.sandboxEndpoint(container, network, asked)
       : asked;
     const send = (path: string, EndpointConfig?: unknown) =>
       requestJson(engine, {
@@ -137,7 +167,8 @@ export class OverlayContainers {
     // Docker numbers interfaces without regard to ours. Before version 28, which takes a name, each attempt tries the next.
     for (let tries = 1; tries < NAMES_TRIED_MAX && isNameTaken(answer); tries++)
       answer = await send(call.url, withInterfaceName(settings, `eth${tries}`));
-    await this.#networks.settle(id);
+    if (id !== undefined) await this.#networks.settle(id);
+    else if (joinsSandbox) await this.#networks.settleTask(sandbox);
     return answered(answer);
   }
 }
@@ -153,24 +184,5 @@ const withInterfaceName = (endpoint: unknown, name: string) => ({
 const isNameTaken = ({ status, json: value }: EngineAnswer) =>
   status >= 500 && /"eth\d+": file exists/.test(String((value as { message?: unknown })?.message));
 
-const endpointsOf = (listed: unknown) =>
-  Object.entries(asObject(asObject(asObject(listed)['NetworkSettings'])['Networks']));
-
-/** @param ref A network's name, or the beginning of its id. */
-const isOnNetwork = (listed: unknown, ref: string) =>
-  endpointsOf(listed).some(
-    ([name, one]) => name === ref || String(asObject(one)['NetworkID'] ?? '').startsWith(ref),
-  );
-
 const answered = ({ status, json: value }: EngineAnswer): Reply =>
   value === undefined ? empty(status) : json(value, status);
-
-/** Splits off the `network` filter; `undefined` if there is none. */
-function networksOf(text: string | null) {
-  // The engine reports an invalid filter.
-  const filters = attempt(() => parseFilters(text, CONTAINER_FILTERS));
-  const refs = filters?.get('network');
-  if (filters === undefined || refs === undefined) return undefined;
-  const others = [...filters].filter(([name]) => name !== 'network');
-  return { refs, others: Object.fromEntries(others) };
-}

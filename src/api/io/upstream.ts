@@ -5,7 +5,7 @@ import {
   type IncomingMessage,
   type ServerResponse,
 } from 'node:http';
-import type { Duplex } from 'node:stream';
+import { type Duplex, Readable } from 'node:stream';
 import type * as z from 'zod';
 import { errorMessage } from '../../base/error.js';
 import { abortWith } from '../../base/io/abort-with.js';
@@ -64,6 +64,7 @@ function unreachableUpstream({ name }: Upstream, error: unknown): ApiError {
  * Forwards a request and streams the response back. A client that disconnects cancels the request.
  *
  * @param json Replaces a body that was already read.
+ * @param mapLine Rewrites each line of a successful response.
  * @throws ApiError API_UNAVAILABLE
  */
 export async function forward(
@@ -71,6 +72,7 @@ export async function forward(
   request: IncomingMessage,
   response: ServerResponse,
   json?: unknown,
+  mapLine?: (line: string) => Promise<string>,
 ): Promise<void> {
   const disconnected = watchClose(response);
   const body = json === undefined ? undefined : JSON.stringify(json);
@@ -101,13 +103,20 @@ export async function forward(
     outgoing.destroy();
     throw notSupported(upstream.tooOldText);
   }
+  const output =
+    mapLine && answer.statusCode === 200 ? Readable.from(mapLines(answer, mapLine)) : answer;
+  if (output !== answer) delete answer.headers['content-length'];
   writeHead(response, answer);
-  answer.on('error', () => response.destroy());
+  output.on('error', () => response.destroy());
   answer.on('aborted', () => response.destroy());
   await new Promise<void>((resolve) => {
     response.once('close', resolve);
-    answer.pipe(response);
+    output.pipe(response);
   });
+}
+
+async function* mapLines(answer: IncomingMessage, map: (line: string) => Promise<string>) {
+  for await (const line of linesOf(answer)) yield `${await map(line)}\n`;
 }
 
 /** Sends a request of the agent itself and reads the JSON response. @throws ApiError API_UNAVAILABLE */

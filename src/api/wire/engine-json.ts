@@ -4,7 +4,8 @@ import type { OverlayEndpoint } from './records.js';
 /** Label of sandbox containers, which are hidden from users; see the `engine` runtime. */
 export const HIDDEN_SANDBOX_LABEL = 'com.docker.shoal.sandbox';
 
-const isSandbox = (one: unknown) =>
+/** @param one A listed container, or the `Config` of an inspected one. */
+export const isSandbox = (one: unknown) =>
   asObject(asObject(one)['Labels'])[HIDDEN_SANDBOX_LABEL] !== undefined;
 
 export function withoutSandboxes(list: unknown): unknown[] {

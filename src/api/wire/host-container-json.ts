@@ -132,7 +132,6 @@ export function hostStatsJson(
     },
     name: `/${name}`,
     id,
-    networks: {},
   };
 }
 

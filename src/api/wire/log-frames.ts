@@ -20,7 +20,7 @@ const NS_PER_S = 1_000_000_000n;
 
 export interface LogFormat {
   readonly timestamps: boolean;
-  /** Ids of node, service and task before each line, by which the CLI names the task. */
+  /** Prefixes each line with its attributes, and the ids by which the CLI names the task. */
   readonly details?: boolean;
   /** Multiplexes stdout and stderr; a terminal has a single stream. */
   readonly framed: boolean;
@@ -81,10 +81,17 @@ function timesOf(lines: readonly Line[]): string[] {
 }
 
 function detailsOf(lines: readonly Line[]): Uint8Array[] {
-  const byTask = new Map<string | undefined, Uint8Array>();
-  const encode = ({ nodeId, serviceId, taskId }: Line) =>
-    Buffer.from(
-      `com.docker.swarm.node.id=${nodeId},com.docker.swarm.service.id=${serviceId},com.docker.swarm.task.id=${taskId} `,
-    );
-  return lines.map((line) => entryOf(byTask, line.taskId, () => encode(line)));
+  const known = new Map<string, Uint8Array>();
+  return lines.map((line) =>
+    entryOf(known, `${line.taskId} ${line.attributes}`, () => encodeDetails(line)),
+  );
+}
+
+/** Sorts by key, as Docker does. Attributes come from the task's node, and can neither replace an id nor end the list. */
+function encodeDetails({ nodeId, serviceId, taskId, attributes = '' }: Line): Uint8Array {
+  const pairs = new URLSearchParams(attributes.replaceAll(',', '&'));
+  for (const [kind, id] of Object.entries({ node: nodeId, service: serviceId, task: taskId }))
+    pairs.set(`com.docker.swarm.${kind}.id`, String(id));
+  pairs.sort();
+  return Buffer.from(`${pairs.toString().replaceAll('&', ',')} `);
 }

@@ -71,6 +71,8 @@ const engineBody = z.object({
   HostConfig: z.object({
     ...names('NetworkMode', 'PublishAllPorts', 'Dns', 'DnsOptions', 'DnsSearch', 'ExtraHosts'),
     ...names('Links', 'Sysctls', 'VolumesFrom', 'NanoCpus', 'CpuShares', 'Memory'),
+    ...names('Binds', 'Tmpfs'),
+    Mounts: z.array(z.object(names('Target'))),
     PortBindings: z.record(z.string(), z.array(z.object(names('HostIp', 'HostPort')))),
   }),
   NetworkingConfig: z.object({ EndpointsConfig: z.record(z.string(), endpoint) }),

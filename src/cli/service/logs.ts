@@ -2,7 +2,6 @@ import { PassThrough, Writable } from 'node:stream';
 import { entryOf } from '../../base/collections.js';
 import { parseDurationMs } from '../../base/duration.js';
 import { printable } from '../../base/printable.js';
-import { splitPair } from '../../base/split-pair.js';
 import { suggestName } from '../client/advice.js';
 import {
   AgentClient,
@@ -72,10 +71,7 @@ export function splitDetails(text: string, timestamps: boolean) {
   const [time = '', ...others] = timestamps ? text.split(' ') : [''];
   const rest = timestamps ? others.join(' ') : text;
   const at = rest.indexOf(' ');
-  const pairs = rest.slice(0, Math.max(at, 0)).split(',');
-  const details = new Map(
-    pairs.map((pair) => splitPair(pair, '').map(decodeURIComponent) as [string, string]),
-  );
+  const details = new Map(new URLSearchParams(rest.slice(0, Math.max(at, 0)).replaceAll(',', '&')));
   const line = rest.slice(at + 1);
   return { details, line: timestamps ? `${time} ${line}` : line };
 }

@@ -6,10 +6,10 @@ export type { ImageOrder, ImagePeers, ImageSource, NewImage } from './io/images.
 export { SANDBOX_IMAGE } from './io/images.js';
 export { imageParts, pullImage } from './io/pull.js';
 export { type UserContainer, UserContainers } from './io/user-containers.js';
-export { OWNER_LABEL, requestedOfSandbox } from './wire/container-json.js';
+export { OWNER_LABEL, requestedOfSandbox, sandboxName, TASK_LABEL } from './wire/container-json.js';
 export {
   SHORT_ID_CHARS,
-  type ShownAttachment,
+  type ShownContainer,
   shownInList,
   shownInspect,
   splitCreate,
@@ -17,4 +17,5 @@ export {
   userPorts,
   userSearchDomains,
   userSysctls,
+  withoutFilesOf,
 } from './wire/user-container.js';

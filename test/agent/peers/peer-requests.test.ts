@@ -162,11 +162,15 @@ t.test('decodes log frames from chunks of any size', async (t) => {
     fc.record({ taskId, failed: fc.string() }),
     fc.record({
       taskId,
-      record: fc.record({
-        stream: fc.constantFrom('stdout' as const, 'stderr' as const),
-        atNs: fc.bigInt(0n, 2n ** 63n),
-        data: fc.uint8Array({ maxLength: 300 }).map((bytes) => Buffer.from(bytes)),
-      }),
+      record: fc.record(
+        {
+          stream: fc.constantFrom('stdout' as const, 'stderr' as const),
+          atNs: fc.bigInt(0n, 2n ** 63n),
+          data: fc.uint8Array({ maxLength: 300 }).map((bytes) => Buffer.from(bytes)),
+          attributes: fc.string({ minLength: 1 }),
+        },
+        { requiredKeys: ['stream', 'atNs', 'data'] },
+      ),
     }),
   );
   fc.assert(

@@ -20,7 +20,8 @@ export async function* readLog(
     const path = `/containers/${container.id}/logs`;
     const answer = await client.stream({ path, query: parameters, signal });
     try {
-      yield* records(answer);
+      for await (const block of records(answer))
+        yield query.details ? block.map(splitAttributes) : block;
     } finally {
       answer.destroy();
     }
@@ -68,4 +69,13 @@ async function* terminalRecords(
 function recordOf(stream: LogRecord['stream'], message: Buffer): LogRecord {
   const { atNs, data } = splitTimestamp(message);
   return { stream, atNs, data };
+}
+
+/** With `details`, Docker puts the attributes and a space before the message, even if there are none. */
+function splitAttributes(record: LogRecord): LogRecord {
+  const space = record.data.indexOf(0x20);
+  // A record without a timestamp continues a terminal's very long line.
+  if (space < 0 || record.atNs === 0n) return record;
+  const attributes = Buffer.from(record.data.subarray(0, space)).toString();
+  return { ...record, attributes, data: record.data.subarray(space + 1) };
 }

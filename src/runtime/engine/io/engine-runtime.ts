@@ -46,15 +46,19 @@ import {
   OWNER_LABEL,
   podmanJson,
   SANDBOX_LABEL,
+  SANDBOX_PREFIX,
   sandboxJson,
+  sandboxName,
   TASK_LABEL,
   type TaskFile,
+  withForwardingDns,
 } from '../wire/container-json.js';
 import {
   containerUsesHostNetwork,
   engineInfoJson,
   engineVersionJson,
   hasEndedWithSandbox,
+  hasLogAttributes,
   healthOf,
   healthOutputOf,
   type Inspected,
@@ -258,11 +262,18 @@ export class EngineRuntime implements Runtime {
       if (state.Running) {
         const reported = this.#reported.get(id);
         if (reported) reported.isStopping = true;
-        await this.#kill(containerId, how.signal ?? config.StopSignal ?? 'SIGTERM');
-        if (!(await this.#hasEnded(containerId, how.graceMs))) {
-          await this.#kill(containerId, 'SIGKILL');
-          if (!(await this.#hasEnded(containerId, KILL_MS_MAX)))
-            throw new EngineError(0, 'the container does not exit after SIGKILL');
+        const ownSignal = config.StopSignal ?? 'SIGTERM';
+        const { signal = ownSignal, graceMs } = how;
+        // Docker emits the event `stop` only for a stop request, which takes no other signal before API 1.42. Podman
+        // would not list the container as running during that request.
+        if (signal === ownSignal && !(await this.#client.isPodman()))
+          await Promise.all([
+            this.#requestStop(containerId, graceMs),
+            graceMs > 0 && this.#killAfter(containerId, graceMs),
+          ]);
+        else {
+          await this.#kill(containerId, signal);
+          await this.#killAfter(containerId, graceMs);
         }
       }
       await this.#refresh(id);
@@ -363,10 +374,13 @@ export class EngineRuntime implements Runtime {
     signal: AbortSignal,
   ): AsyncIterable<readonly LogRecord[]> {
     const containerId = await withRuntimeErrors(() => this.#requireContainer(id));
-    const { Config: config } = await withRuntimeErrors(() => this.#inspect(containerId));
-    const container = { id: containerId, isTerminal: config.Tty };
+    const inspected = await withRuntimeErrors(() => this.#inspect(containerId));
+    const container = { id: containerId, isTerminal: inspected.Config.Tty };
     try {
-      yield* readLog(this.#client, container, query, signal);
+      // Podman ignores the parameter, so a line's first word would be taken for its attributes.
+      const details =
+        query.details === true && hasLogAttributes(inspected) && !(await this.#client.isPodman());
+      yield* readLog(this.#client, container, { ...query, details }, signal);
     } catch (error) {
       if (signal.aborted) return;
       if (error instanceof EngineError) throw toRuntimeError(error);
@@ -427,14 +441,16 @@ export class EngineRuntime implements Runtime {
     const { mounts = [], readOnly } = task.container;
     const taken = [...mounts, ...files].map(({ target }) => target);
     const names = await this.#names.create(sandboxName(task.id), taken, readOnly !== true);
+    let hasOwnNames = existing === undefined;
     const containerId =
       existing ??
       (await this.#createInSandbox(task, [...files, ...names], signal).catch((error: Error) => {
         if (!error.message.includes(this.#names.root)) throw error;
         this.#log.warn({ folder: this.#names.root }, 'engine cannot see the name files');
+        hasOwnNames = false;
         return this.#createInSandbox(task, files, signal);
       }));
-    const sandbox = await this.#sandbox(task, containerId, signal);
+    const sandbox = await this.#sandbox(task, containerId, signal, hasOwnNames);
     await this.#names.write(sandboxName(task.id), task, sandbox);
     return { containerId, netns: sandbox.netns };
   }
@@ -497,13 +513,20 @@ export class EngineRuntime implements Runtime {
   /**
    * Starts the pause container that holds a task's network namespace, creating it if necessary.
    * @param id Shortened to form the hostname, unless the service sets one.
+   * @param hasOwnNames The task's container is known not to use the sandbox's `resolv.conf`.
    */
-  async #sandbox(task: RuntimeTask, id: string, signal: AbortSignal): Promise<Sandbox> {
+  async #sandbox(
+    task: RuntimeTask,
+    id: string,
+    signal: AbortSignal,
+    hasOwnNames = false,
+  ): Promise<Sandbox> {
     await this.#images.ensureSandbox();
     const hostname = task.container.hostname || id.slice(0, SHORT_ID_CHARS);
     const create = (hasSeccomp: boolean) => {
       const json = sandboxJson(task, this.#config.owner, SANDBOX_IMAGE, hostname, hasSeccomp);
-      return this.#create(sandboxName(task.id), json, signal);
+      const forwards = hasOwnNames && task.network === 'resolver';
+      return this.#create(sandboxName(task.id), forwards ? withForwardingDns(json) : json, signal);
     };
     const sandboxId =
       (await this.#container(SANDBOX_LABEL, task.id)) ??
@@ -530,15 +553,33 @@ export class EngineRuntime implements Runtime {
   }
 
   async #kill(containerId: string, signal: string): Promise<void> {
-    try {
-      const query = { signal };
-      await this.#client.act({ method: 'POST', path: `/containers/${containerId}/kill`, query });
-    } catch (error) {
-      // Ignore the error if the container has already exited (409, or 500 on some engines) or been removed (404).
-      ignoreStatuses(404, 409, 500)(error);
-      const state = await this.#inspect(containerId).catch(ignoreMissing);
-      if (state?.State.Running === true) throw error;
-    }
+    await this.#client
+      .act({ method: 'POST', path: `/containers/${containerId}/kill`, query: { signal } })
+      .catch((error) => this.#ignoreIfEnded(containerId, error));
+  }
+
+  /** Rethrows the error unless the container has already exited (409, or 500 on some engines) or been removed (404). */
+  async #ignoreIfEnded(containerId: string, error: unknown): Promise<void> {
+    ignoreStatuses(404, 409, 500)(error);
+    const state = await this.#inspect(containerId).catch(ignoreMissing);
+    if (state?.State.Running === true) throw error;
+  }
+
+  /** Resolves at the exit. The engine counts whole seconds, so its timeout is only a backstop for `#killAfter`. */
+  async #requestStop(containerId: string, graceMs: number): Promise<void> {
+    const timeoutMs = graceMs > 0 ? graceMs + KILL_MS_MAX : 0;
+    const path = `/containers/${containerId}/stop`;
+    const query = { t: String(Math.ceil(timeoutMs / 1000)) };
+    await this.#client
+      .act({ method: 'POST', path, query, msMax: timeoutMs + KILL_MS_MAX })
+      .catch((error) => this.#ignoreIfEnded(containerId, error));
+  }
+
+  async #killAfter(containerId: string, graceMs: number): Promise<void> {
+    if (await this.#hasEnded(containerId, graceMs)) return;
+    await this.#kill(containerId, 'SIGKILL');
+    if (!(await this.#hasEnded(containerId, KILL_MS_MAX)))
+      throw new EngineError(0, 'the container does not exit after SIGKILL');
   }
 
   async #hasEnded(containerId: string, withinMs: number): Promise<boolean> {
@@ -692,9 +733,6 @@ export class EngineRuntime implements Runtime {
     for (const listener of this.#listeners) listener(event);
   }
 }
-
-const SANDBOX_PREFIX = 'shoal-sandbox.';
-const sandboxName = (id: TaskId) => SANDBOX_PREFIX + id;
 
 function failedStart(error: unknown, inspected: Inspected | undefined): Error {
   if (!(error instanceof EngineError)) return error as Error;

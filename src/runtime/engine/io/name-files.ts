@@ -50,7 +50,11 @@ export class NameFiles {
     const hostConf = await readOptional('/etc/resolv.conf');
     const folder = join(this.root, name);
     await writeFile(join(folder, 'hosts'), hostsTextOf({ ...settings, container: { hosts } }, own));
-    await writeFile(join(folder, 'resolv.conf'), resolvConfOf(settings, hostConf));
+    await this.writeResolvConf(name, resolvConfOf(settings, hostConf));
+  }
+
+  writeResolvConf(name: string, text: string): Promise<void> {
+    return writeFile(join(this.root, name, 'resolv.conf'), text);
   }
 
   /**

@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import { podmanJson } from '../wire/container-json.js';
+import { podmanJson, SANDBOX_LABEL } from '../wire/container-json.js';
 import { inspectJson, listJson } from '../wire/inspect-json.js';
 import {
   type SandboxOptions,
@@ -13,7 +13,6 @@ import {
   userSysctls,
   withAliases,
   withFiles,
-  withoutFilesOf,
 } from '../wire/user-container.js';
 import {
   type EngineCall,
@@ -36,6 +35,9 @@ export interface UserContainer {
   readonly pid: number;
   readonly networkMode: string;
   readonly sysctls: Readonly<Record<string, string>>;
+  readonly nameServers: readonly string[];
+  /** For example `80/tcp`. */
+  readonly exposedPorts: readonly string[];
   readonly autoRemove: boolean;
   /** The engine tried to apply its restart policy while the sandbox was stopped, as after the engine's own start. */
   readonly awaitsSandbox: boolean;
@@ -50,6 +52,7 @@ const userInspect = inspectJson.extend({
   HostConfig: z.object({
     NetworkMode: z.string().default(''),
     Sysctls: z.record(z.string(), z.string()).nullish(),
+    Dns: z.array(z.string()).nullish(),
     AutoRemove: z.boolean().default(false),
     RestartPolicy: z.object({ Name: z.string() }).nullish(),
   }),
@@ -101,6 +104,8 @@ export class UserContainers {
       pid: found.State.Pid,
       networkMode: found.HostConfig.NetworkMode,
       sysctls: found.HostConfig.Sysctls ?? {},
+      nameServers: found.HostConfig.Dns ?? [],
+      exposedPorts: Object.keys(found.Config.ExposedPorts ?? {}),
       autoRemove: found.HostConfig.AutoRemove,
       awaitsSandbox:
         (found.HostConfig.RestartPolicy?.Name || 'no') !== 'no' &&
@@ -137,10 +142,6 @@ export class UserContainers {
     const isUnseen =
       answer.status >= 400 && JSON.stringify(answer.json ?? '').includes(this.#names.root);
     return isUnseen ? send(body) : answer;
-  }
-
-  withoutNameFiles(container: unknown): unknown {
-    return withoutFilesOf(this.#names.root, container);
   }
 
   /** @returns `false` if the sandbox existed already. */
@@ -201,6 +202,10 @@ export class UserContainers {
     await this.#names.write(name, { network, hosts: [], container }, sandbox);
   }
 
+  writeResolvConf(name: string, text: string): Promise<void> {
+    return this.#names.writeResolvConf(name, text);
+  }
+
   addAddresses(name: string, addresses: readonly string[], sandbox: Sandbox): Promise<void> {
     return this.#names.addAddresses(name, addresses, sandbox);
   }
@@ -247,9 +252,18 @@ export class UserContainers {
     await this.#quietly({ method: 'POST', path, json }, [403, 404, 409, 500]);
   }
 
-  /** Maps the name of each sandbox of this agent to its `NetworkSettings`. */
-  async sandboxes(): Promise<ReadonlyMap<string, unknown>> {
-    const filters = JSON.stringify({ label: [`${USER_OWNER_LABEL}=${this.#owner}`] });
+  /** Returns the names of the sandboxes that this agent created for users' containers. */
+  async sandboxes(): Promise<string[]> {
+    return [...(await this.#listSettings(`${USER_OWNER_LABEL}=${this.#owner}`)).keys()];
+  }
+
+  /** Maps the name of every sandbox to its `NetworkSettings`; `undefined` if they cannot be listed. */
+  sandboxSettings(): Promise<ReadonlyMap<string, unknown> | undefined> {
+    return this.#listSettings(SANDBOX_LABEL).catch(() => undefined);
+  }
+
+  async #listSettings(label: string): Promise<ReadonlyMap<string, unknown>> {
+    const filters = JSON.stringify({ label: [label] });
     const found = await this.#client.call(sandboxesJson, {
       path: '/containers/json',
       query: { all: '1', filters },

@@ -5,7 +5,11 @@ import {
   type Sysctls,
   UNPRIVILEGED_SYSCTLS,
 } from '../../../model/network-sysctls.js';
-import { NAME_SERVER_ADDRESS, resolverOptions } from '../../../model/resolv-conf.js';
+import {
+  NAME_SERVER_ADDRESS,
+  resolverOptions,
+  SECOND_NAME_SERVER_ADDRESS,
+} from '../../../model/resolv-conf.js';
 import type {
   ContainerSpec,
   HealthConfig,
@@ -19,6 +23,14 @@ export const TASK_LABEL = 'com.docker.shoal.task';
 export const OWNER_LABEL = 'com.docker.shoal.owner';
 /** Marks a sandbox, which is hidden from users. */
 export const SANDBOX_LABEL = 'com.docker.shoal.sandbox';
+/**
+ * Lets tools on the bare engine attribute a sandbox's traffic. It differs from Docker's label, because scripts expect a
+ * filter by that one to return only the task's container.
+ */
+const SERVICE_LABEL = 'com.docker.shoal.service';
+
+export const SANDBOX_PREFIX = 'shoal-sandbox.';
+export const sandboxName = (id: string) => SANDBOX_PREFIX + id;
 
 type Json = Readonly<Record<string, unknown>>;
 
@@ -122,7 +134,11 @@ export function sandboxJson(
     // Identifies the process in /proc even if its PID is reused.
     Cmd: [task.id],
     Hostname: hostname,
-    Labels: { [SANDBOX_LABEL]: task.id, [OWNER_LABEL]: owner },
+    Labels: compact({
+      [SANDBOX_LABEL]: task.id,
+      [OWNER_LABEL]: owner,
+      [SERVICE_LABEL]: task.labels['com.docker.swarm.service.name'],
+    }),
     HostConfig: compact({
       NetworkMode: 'none',
       ...namesJson(task, hostname),
@@ -134,6 +150,25 @@ export function sandboxJson(
     }),
   });
 }
+
+/**
+ * With any `ndots`, Docker's resolver forwards no name without a dot. The C library's default for `attempts` keeps the
+ * host's options out.
+ */
+export const forwardingDnsOptions = (requested: readonly string[]) => [
+  'attempts:2',
+  ...requested.filter((one) => !one.startsWith('ndots:')),
+];
+
+/** Makes Docker's resolver forward to Shoal's if the sandbox is ever connected to a bridge: see `task-bridges.ts`. */
+export const withForwardingDns = (sandbox: Json): Json => ({
+  ...sandbox,
+  HostConfig: {
+    ...(sandbox['HostConfig'] as Json),
+    Dns: [SECOND_NAME_SERVER_ADDRESS],
+    DnsOptions: forwardingDnsOptions([]),
+  },
+});
 
 /**
  * Options for the engine's own `/etc/hosts` and `/etc/resolv.conf`. A task uses those files on the host's network, and

@@ -39,7 +39,12 @@ export const inspectJson = z.object({
     StopSignal: z.string().optional(),
     ExposedPorts: z.record(z.string(), z.unknown()).nullish(),
   }),
-  HostConfig: z.object({ NetworkMode: z.string().default('') }).optional(),
+  HostConfig: z
+    .object({
+      NetworkMode: z.string().default(''),
+      LogConfig: z.object({ Config: labelsJson }).nullish(),
+    })
+    .optional(),
 });
 export type Inspected = z.infer<typeof inspectJson>;
 
@@ -72,6 +77,12 @@ export const engineInfoJson = z.object({
 
 export const taskOf = (labels: Readonly<Record<string, string>>): TaskId | undefined =>
   (labels[TASK_LABEL] ?? labels[SANDBOX_LABEL]) as TaskId | undefined;
+
+/** Whether the log driver adds attributes to each line. The options include the engine's defaults. */
+export const hasLogAttributes = ({ HostConfig }: Inspected): boolean =>
+  ['env', 'env-regex', 'labels', 'labels-regex', 'tag'].some(
+    (key) => HostConfig?.LogConfig?.Config[key],
+  );
 
 const RUNNING = new Set(['running', 'paused', 'restarting']);
 

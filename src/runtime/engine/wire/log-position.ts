@@ -60,6 +60,7 @@ export function logQuery(query: LogRange): Record<string, string> {
     stdout: stdout ? '1' : '0',
     stderr: stderr ? '1' : '0',
     follow: follow ? '1' : '0',
+    ...(query.details && { details: '1' }),
     ...(tail === undefined ? {} : { tail: String(tail) }),
     ...(sinceMs === undefined ? {} : { since: secondsOf(nsOf(sinceMs)) }),
     ...(untilMs === undefined ? {} : { until: secondsOf(nsOf(untilMs)) }),

@@ -5,7 +5,7 @@ import {
 } from '../../../model/container-ports.js';
 import { isNetworkSysctl, type Sysctls } from '../../../model/network-sysctls.js';
 import { SECOND_NAME_SERVER_ADDRESS } from '../../../model/resolv-conf.js';
-import { fileJson, SANDBOX_LABEL, type TaskFile } from './container-json.js';
+import { fileJson, forwardingDnsOptions, SANDBOX_LABEL, type TaskFile } from './container-json.js';
 
 type Json = Readonly<Record<string, unknown>>;
 
@@ -103,12 +103,7 @@ export function userSandboxJson(
       NetworkMode: of.isPodman ? 'bridge' : 'none',
       // On a user-defined bridge, Docker's resolver answers first and forwards to Shoal's. Podman's is asked by Shoal's.
       Dns: of.isPodman ? textsOf(host['Dns']) : [SECOND_NAME_SERVER_ADDRESS],
-      // With any `ndots`, Docker's resolver forwards no name without a dot. The C library's default for `attempts` keeps
-      // the host's options out.
-      DnsOptions: [
-        'attempts:2',
-        ...textsOf(host['DnsOptions']).filter((one) => !one.startsWith('ndots:')),
-      ],
+      DnsOptions: forwardingDnsOptions(textsOf(host['DnsOptions'])),
       DnsSearch: textsOf(host['DnsSearch']),
       ExtraHosts: textsOf(host['ExtraHosts']),
       Sysctls: Object.fromEntries(sysctls),
@@ -216,7 +211,7 @@ export function userPorts({ config, host }: SandboxOptions): ContainerPort[] | s
 const ANYWHERE = new Set(['', '0.0.0.0', '::']);
 
 /** An overlay network of a container, as `docker inspect` shows it. */
-export interface ShownAttachment {
+interface ShownAttachment {
   readonly networkId: string;
   readonly networkName: string;
   readonly aliases: readonly string[];
@@ -232,6 +227,8 @@ export interface ShownContainer {
   readonly sandboxOptions?: SandboxOptions | undefined;
   readonly attachments: readonly ShownAttachment[];
   readonly ports: readonly ContainerPort[];
+  /** Exposed ports, such as `80/tcp`, whether published or not. */
+  readonly exposed?: readonly string[];
 }
 
 /**
@@ -241,7 +238,7 @@ export interface ShownContainer {
  */
 export function shownInspect(
   json: unknown,
-  { sandboxOptions, attachments, ports }: ShownContainer,
+  { sandboxOptions, attachments, ports, exposed = [] }: ShownContainer,
   sandbox: unknown,
 ): unknown {
   const inspected = objectOf(json);
@@ -256,7 +253,11 @@ export function shownInspect(
     HostConfig: { ...objectOf(inspected['HostConfig']), ...sandboxOptions?.host },
     NetworkSettings: {
       ...settings,
-      Ports: { ...objectOf(settings['Ports']), ...inspectedPortsJson(ports) },
+      Ports: {
+        ...Object.fromEntries(exposed.map((key) => [key, null])),
+        ...objectOf(settings['Ports']),
+        ...inspectedPortsJson(ports),
+      },
       Networks: { ...networks, ...networksJson(attachments) },
     },
   };
@@ -265,7 +266,7 @@ export function shownInspect(
 /** Does the same for an element of `GET /containers/json`. */
 export function shownInList(
   json: unknown,
-  { sandboxOptions, attachments, ports }: ShownContainer,
+  { sandboxOptions, attachments, ports, exposed = [] }: ShownContainer,
   sandbox?: unknown,
 ): unknown {
   const listed = objectOf(json);
@@ -273,9 +274,17 @@ export function shownInList(
   const settings = objectOf(sandbox ?? listed['NetworkSettings']);
   const { none: _, ...networks } = objectOf(settings['Networks']);
   const mode = sandboxOptions?.host['NetworkMode'];
+  const known = [
+    ...(Array.isArray(listed['Ports']) ? listed['Ports'] : []),
+    ...listedPortsJson(ports),
+  ];
+  const keys = new Set(known.map(({ PrivatePort, Type }) => `${PrivatePort}/${Type}`));
+  const unpublished = exposed
+    .filter((key) => !keys.has(key))
+    .map((key) => ({ PrivatePort: Number.parseInt(key, 10), Type: key.split('/')[1] ?? 'tcp' }));
   return {
     ...listed,
-    Ports: [...(Array.isArray(listed['Ports']) ? listed['Ports'] : []), ...listedPortsJson(ports)],
+    Ports: [...known, ...unpublished],
     HostConfig: mode === undefined ? host : { ...host, NetworkMode: mode },
     NetworkSettings: {
       ...settings,

@@ -1,0 +1,51 @@
+/**
+ * Keeps DNS working in a task that a user connects to one of Docker's own networks.
+ *
+ * Docker then redirects 127.0.0.11 to its embedded resolver, which forwards unknown names to the sandbox's DNS server,
+ * 127.0.0.12. A NAT rule leads that address back to the overlays' resolver. The kernel translates a flow's destination
+ * only once, so these queries bypass Docker's redirection. The rule disappears with the namespace, and needs no state.
+ */
+import { readFile } from 'node:fs/promises';
+import { conflict, notSupported } from '../../api/index.js';
+import { errorMessage } from '../../base/error.js';
+import { replaceNftTable } from '../../dataplane/io/index.js';
+import { NAME_SERVER_ADDRESS, SECOND_NAME_SERVER_ADDRESS } from '../../model/resolv-conf.js';
+import type { UserContainers } from '../../runtime/index.js';
+
+const RULES = `
+  chain out {
+    type nat hook output priority -110
+    ip daddr ${SECOND_NAME_SERVER_ADDRESS} meta l4proto { tcp, udp } th dport 53 dnat to ${NAME_SERVER_ADDRESS}
+  }`;
+
+/** Runs before the sandbox is connected. @throws ApiError if the task cannot be connected safely. */
+export async function prepareTaskBridge(engine: UserContainers, name: string): Promise<void> {
+  if (await engine.isPodman())
+    throw notSupported(
+      'podman cannot connect a task to its own networks: connect the other container to an attachable overlay of the service instead',
+    );
+  const sandbox = await engine.find(name);
+  if (!sandbox?.isAlive) throw conflict("the task is not running: see 'docker service ps SERVICE'");
+  if (sandbox.nameServers.includes(NAME_SERVER_ADDRESS))
+    throw conflict(
+      "the task would lose DNS, because an older release started it or the engine cannot see the agent's data directory: replace it with 'docker service update --force SERVICE'",
+    );
+  if (!sandbox.nameServers.includes(SECOND_NAME_SERVER_ADDRESS)) return;
+  try {
+    await replaceNftTable(`/proc/${sandbox.pid}/ns/net`, {
+      table: ['ip', 'shoal_names'],
+      body: RULES,
+      variables: {},
+    });
+  } catch (error) {
+    throw notSupported(`connecting a task needs nftables on its node: ${errorMessage(error)}`);
+  }
+}
+
+/** Runs after a change. A task without the overlays' resolver gets Docker's `resolv.conf`, and so the network's names. */
+export async function followTaskBridge(engine: UserContainers, name: string): Promise<void> {
+  const sandbox = await engine.find(name);
+  if (sandbox === undefined || sandbox.nameServers.includes(SECOND_NAME_SERVER_ADDRESS)) return;
+  const text = await readFile(`/proc/${sandbox.pid}/root/etc/resolv.conf`, 'utf8').catch(() => '');
+  if (text.includes(`nameserver ${NAME_SERVER_ADDRESS}`)) await engine.writeResolvConf(name, text);
+}
