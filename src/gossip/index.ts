@@ -15,6 +15,7 @@ import { type MeteredLinks, meteredMembers } from './core/metered.js';
 import type { GossipRoute } from './core/reachability.js';
 import type { RecordAuthenticator } from './core/record-table.js';
 import type { ExpectedMember } from './core/restarts.js';
+import { AnswerTags } from './io/answer-tags.js';
 import type { Hub } from './io/connections.js';
 import { type GossipMember, type GossipMemberChange, MemberList } from './io/member-list.js';
 import type { GossipKey } from './io/packet-cipher.js';
@@ -68,7 +69,10 @@ export class Gossip {
   readonly rounds: RoundChannel;
   /** Called with a member that keeps making false claims about the state or address of others. */
   onLiar: (member: string) => void = () => {};
+  /** Called with a member in whose name a relay has acknowledged something. */
+  onForgedAnswer: (member: string) => void = () => {};
   readonly #config: GossipConfig;
+  readonly #proofs: AnswerTags;
   readonly #swim: Swim;
   readonly #members: MemberList;
   readonly #plane: RecordPlane;
@@ -100,6 +104,8 @@ export class Gossip {
     );
     members.onChange((change) => logChange(log, self, change));
     const swimConfig = { self, bindAddress, port, advertise, profile, keys, seed, roster };
+    const proofs = new AnswerTags(self, seed);
+    proofs.setRoster(roster);
     let plane: RecordPlane | undefined;
     let gossip: Gossip | undefined;
     const swim = await Swim.open(swimConfig, (event) => {
@@ -117,6 +123,7 @@ export class Gossip {
     try {
       plane = await RecordPlane.open({
         ...config,
+        proofs,
         onConnection: (member, isOpen) => {
           if (gossip !== undefined) gossip.#onConnection(member, isOpen);
         },
@@ -128,15 +135,23 @@ export class Gossip {
       await swim.close();
       throw error;
     }
-    gossip = new Gossip(config, swim, members, plane);
+    gossip = new Gossip(config, swim, members, plane, proofs);
     return gossip;
   }
 
-  private constructor(config: GossipConfig, swim: Swim, members: MemberList, plane: RecordPlane) {
+  private constructor(
+    config: GossipConfig,
+    swim: Swim,
+    members: MemberList,
+    plane: RecordPlane,
+    proofs: AnswerTags,
+  ) {
     this.#config = config;
     this.#swim = swim;
     this.#members = members;
     this.#plane = plane;
+    this.#proofs = proofs;
+    proofs.onForged = (member) => this.onForgedAnswer(member);
     this.records = plane.records;
     this.rounds = plane.rounds;
     members.onChange(() => this.#scheduleUpdate());
@@ -180,10 +195,12 @@ export class Gossip {
   /** Sets what the managers say about the other members. SWIM checks packets and claims against it. */
   setRoster(roster: Roster): void {
     this.#swim.input({ kind: 'roster', roster });
+    this.#proofs.setRoster(roster);
   }
 
   /** Seals this node's records, and verifies those of others. Call it again when a result of `isRequired` changes. */
   setAuthenticator(authenticator: RecordAuthenticator | undefined): void {
+    this.#proofs.isRequired = (member) => authenticator?.isRequired(member) === true;
     this.#plane.setAuthenticator(authenticator);
   }
 

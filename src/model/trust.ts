@@ -1,5 +1,7 @@
 /** A node is trusted only with its own work (ADR 98). This file has what all checks of a node's claims share. */
+
 import { levelOf } from './feature-level.js';
+import type { TaskObject } from './service-model.js';
 import { NODE_LEFT_MESSAGE, type NodeObject } from './swarm-model.js';
 
 export const TRUST_LEVEL = 11;
@@ -17,6 +19,12 @@ export const CLAIMS = {
   error_counts: 'reports of 5xx responses that no other proxy could reproduce from',
   address_signature: 'claims of a floating address that were forged in the name of',
   address_grant: 'claims of a floating address with a priority that the managers did not grant to',
+  acknowledgement: 'acknowledgements that were forged in the name of',
+  service_name: "a service's DNS name for a container or guest of the untrusted",
+  task_status: "reports about the state or volumes of other nodes' tasks from",
+  task_health: "reports about the health of other nodes' tasks from",
+  task_evidence: "requests for the readiness evidence of other nodes' tasks from",
+  image_request: 'requests for the images of services that cannot run on',
 } as const;
 
 export type ClaimKind = keyof typeof CLAIMS;
@@ -35,3 +43,7 @@ export function listTrustObstacles(nodes: Iterable<Node>, isEnforced: boolean): 
     .filter(({ state, stateMessage }) => state !== 'down' || stateMessage !== NODE_LEFT_MESSAGE)
     .filter((node) => isLegacy(node) || (!isEnforced && node.state !== 'ready'));
 }
+
+/** A task never changes its node. An unknown or unassigned one proves no lie, because a manager's state can lag. */
+export const isForeignTask = (task: Pick<TaskObject, 'nodeId'> | undefined, nodeId: string) =>
+  task?.nodeId !== undefined && task.nodeId !== nodeId;

@@ -14,7 +14,11 @@ export type NodeVolumes = Parsed<typeof nodeVolumesSchema>;
 export type NodeVolume = NodeVolumes['volumes'][number];
 
 export interface SwarmVolumes {
-  readonly nodes: readonly (NodeVolumes & { readonly id: string; readonly hostname: string })[];
+  readonly nodes: readonly (NodeVolumes & {
+    readonly id: string;
+    readonly hostname: string;
+    readonly isUntrusted?: boolean;
+  })[];
   readonly pins: readonly (Pin & { readonly service: string })[];
 }
 

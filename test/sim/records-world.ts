@@ -6,6 +6,7 @@ import {
   type RecordInput,
   type RecordReady,
 } from '../../src/gossip/core/record-core.js';
+import type { AnswerProofs } from '../../src/gossip/core/rounds.js';
 import { decodeGossip, encodeGossip } from '../../src/gossip/wire/record-delta.js';
 import { decodeExchange, encodeExchange } from '../../src/gossip/wire/record-exchange.js';
 import { decodeRound, encodeRound } from '../../src/gossip/wire/round.js';
@@ -23,6 +24,7 @@ export interface WorldConfig {
   readonly latencyMsMax: number;
   /** Time until all members detect that another one is unreachable or back. */
   readonly detectMs: number;
+  readonly proofsOf?: (id: string) => AnswerProofs | undefined;
   readonly idOf?: (index: number) => string;
 }
 
@@ -193,6 +195,7 @@ export class RecordsWorld {
       epoch: epoch ?? 1_000_000 + Math.floor(this.nowMs),
       seed,
       hash: sha256,
+      proofs: this.config.proofsOf?.(id),
     });
   }
 

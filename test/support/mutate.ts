@@ -55,7 +55,7 @@ export async function loadMutant<Class>(
   return ((await import(url)) as Record<string, Class>)[name] as Class;
 }
 
-function replaced(text: string, { file, find, put }: Edit): string {
+export function replaced(text: string, { file, find, put }: Edit): string {
   const parts = text.split(find);
   if (parts.length !== 2)
     throw new Error(`${file} contains '${find}' ${parts.length - 1} times: update the mutant`);

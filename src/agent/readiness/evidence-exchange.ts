@@ -2,9 +2,10 @@
  * Carries evidence between nodes. The node of a new task asks a manager, which knows the service's tasks and asks their
  * nodes. No request names a port or path, so a worker cannot direct probes at another node's tasks.
  */
+
 import { askAgent, conflict, type Upstream } from '../../api/index.js';
 import { waitAtMost } from '../../base/io/wait-at-most.js';
-import type { Assignments, Manager, NodeIdentity } from '../../control/index.js';
+import type { Assignments, Manager, NodeEntry, NodeIdentity } from '../../control/index.js';
 import type { DataClient } from '../../data-process/client.js';
 import { askNodes } from '../../model/io/ask-nodes.js';
 import { unpackPort } from '../../model/outcomes.js';
@@ -16,7 +17,8 @@ import {
   type VipUsage,
   vipUsageSchema,
 } from '../../model/readiness-evidence.js';
-import type { TaskObject } from '../../model/service-model.js';
+import { listNetworks, type TaskObject } from '../../model/service-model.js';
+import { isForeignTask } from '../../model/trust.js';
 import { PROBE_TIMEOUT_MS } from '../../runtime/index.js';
 import { gatherEvidence } from './gather-evidence.js';
 import type { TaskSamples } from './task-samples.js';
@@ -79,6 +81,8 @@ export class EvidenceExchange {
   async gather(taskId: string, withVipUsage: boolean, askingNode?: string): Promise<Evidence> {
     const state = this.#swarm.manager?.group.replica.state;
     const task = state?.row('task', taskId);
+    if (askingNode !== undefined && isForeignTask(task, askingNode))
+      this.#swarm.manager?.group.rejectedClaims.emit('task_evidence', askingNode);
     // Not a 404, which callers take for an agent without this route.
     if (state === undefined || task === undefined || (askingNode ?? task.nodeId) !== task.nodeId)
       throw conflict(
@@ -119,11 +123,23 @@ export class EvidenceExchange {
     return typeof answer === 'string' ? undefined : answer;
   }
 
+  /** Invented use of a port would fail an update that closes it, so an untrusted node must share a network to be asked. */
+  #mayBeClient({ id, isUntrusted }: NodeEntry, serviceId: string): boolean {
+    if (!isUntrusted) return true;
+    const state = this.#swarm.manager?.group.replica.state;
+    const service = state?.row('service', serviceId);
+    if (state === undefined || service === undefined) return false;
+    const networks = new Set(listNetworks(service.spec).map(({ target }) => target));
+    return state
+      .pick('attachment', state.attachmentsOf(id))
+      .some(({ networkId }) => networks.has(networkId));
+  }
+
   async #collectUsage(serviceId: string): Promise<VipUsage[]> {
     const self = this.#swarm.identity.nodeId;
     const request = { path: `/shoal/v1/vip-usage/${serviceId}`, timeoutMs: NODE_MS_MAX };
     const outcomes = await askNodes(
-      this.#swarm.assignments.nodes,
+      this.#swarm.assignments.nodes.filter((node) => this.#mayBeClient(node, serviceId)),
       async ({ id }) =>
         id === self
           ? this.readVipUsage(serviceId)

@@ -194,6 +194,7 @@ export class ActiveSwarm implements SwarmParts {
     });
     this.floods = new FloodWarnings(log);
     gossip.onLiar = (member) => this.claims.reject('membership', member);
+    gossip.onForgedAnswer = (member) => this.claims.reject('acknowledgement', member);
     gossip.setPing((...ping) => data.call('ping', ...ping).catch(() => false));
     this.timeline = new Timeline(data.facts.driver === 'kernel');
     data.events.restarted = () => {

@@ -56,11 +56,15 @@ export function remoteEndpointOf(
   return { ...record, state: endpointStateOf(record, ownerState) };
 }
 
-export function namedEndpointOf(endpoint: TableEndpoint | undefined): NamedEndpoint | undefined {
+/** @param isOwnerUntrusted The managers choose the names of a task, but a node chooses those of its other endpoints. */
+export function namedEndpointOf(
+  endpoint: TableEndpoint | undefined,
+  isOwnerUntrusted = false,
+): NamedEndpoint | undefined {
   if (endpoint === undefined || endpoint.isGateway) return undefined;
   // Clients do not fail over between DNS answers reliably, so a task in reserve keeps only its own name.
   if (endpoint.isReserve)
-    return namedEndpointOf({ ...endpoint, isReserve: false, state: 'draining' });
+    return namedEndpointOf({ ...endpoint, isReserve: false, state: 'draining' }, isOwnerUntrusted);
   const { name, aliases, addresses, service, state = 'ready', isFailing } = endpoint;
   return {
     name,
@@ -70,6 +74,7 @@ export function namedEndpointOf(endpoint: TableEndpoint | undefined): NamedEndpo
     state,
     isFailing,
     service,
+    ...(isOwnerUntrusted && service === undefined && { isUntrusted: true }),
   };
 }
 

@@ -469,7 +469,8 @@ export class TablePublisher {
     this.#options.data.set('records', id, record && decoder.decode(value));
     if (this.#joined.get(networkId)?.names === undefined)
       this.#backends.set(id, state && record && ingressEndpointOf(endpoint, record.vni, false));
-    else this.#setName(networkId, id, state === 'dead' ? undefined : namedEndpointOf(endpoint));
+    else if (state === 'dead') this.#setName(networkId, id, undefined);
+    else this.#setName(networkId, id, namedEndpointOf(endpoint, this.#untrusted.has(owner)));
   }
 
   #setName(networkId: string, id: string, endpoint: NamedEndpoint | undefined): void {

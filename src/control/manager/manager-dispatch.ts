@@ -4,12 +4,14 @@ import { IDENTITY_LEVEL } from '../../model/data-identity.js';
 import { limitServing } from '../../model/readiness.js';
 import type { TaskStatus } from '../../model/service-model.js';
 import type { AttachmentId, NodeId } from '../../model/swarm-model.js';
+import { isForeignTask } from '../../model/trust.js';
 import { VERDICT_LEVEL } from '../../model/updates/verdict.js';
 import type { DispatchBackend } from '../dispatch/index.js';
 import { trustBundle } from '../identity/index.js';
 import { clusterLevel, isNewStatus, ONLY_ROW } from '../store/index.js';
 import type { KeyedAttachment } from '../wire/model.js';
 import { refuseFloatingClaim } from './claimed-addresses.js';
+import { claimsServiceName } from './claimed-names.js';
 import { GrantIssuer } from './grant-issuer.js';
 import { addressesOf, trustOf } from './manager-ca.js';
 import type { ManagerHooks } from './manager-feature.js';
@@ -99,12 +101,18 @@ export function dispatchBackend(
     },
     attach: async (nodeId, request) => {
       const id = newId<AttachmentId>();
-      return row((await group.propose({ kind: 'attachment_create', id, nodeId, request })).id);
+      const created = await group.propose({ kind: 'attachment_create', id, nodeId, request });
+      const attachment = row(created.id);
+      if (claimsServiceName(state, attachment)) group.rejectedClaims.emit('service_name', nodeId);
+      return attachment;
     },
     detach: async (nodeId, id) => {
       await group.propose({ kind: 'attachment_remove', id, nodeId });
     },
     report: async (nodeId, reports) => {
+      // The store ignores these reports.
+      if (reports.some(({ taskId }) => isForeignTask(state.row('task', taskId), nodeId)))
+        group.rejectedClaims.emit('task_status', nodeId);
       const level = clusterLevel(group.replica.state);
       const known = reports.map(({ taskId, status }) => ({
         taskId,

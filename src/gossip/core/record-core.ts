@@ -34,7 +34,7 @@ import {
   type TopicChange,
 } from './record-table.js';
 import { MESH_MEMBERS_MAX } from './rings.js';
-import { type RoundPayload, Rounds, type RoundsReady } from './rounds.js';
+import { type AnswerProofs, type RoundPayload, Rounds, type RoundsReady } from './rounds.js';
 
 export type { RecordMember };
 
@@ -95,6 +95,7 @@ export interface RecordCoreConfig {
   readonly epoch: number;
   readonly seed: number;
   readonly hash: Hash;
+  readonly proofs?: AnswerProofs | undefined;
 }
 
 export type RecordInput =
@@ -254,17 +255,22 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   readonly #fromRounds: RoundsReady[] = [];
   readonly #notices: RoundsReady['sends'] = [];
 
-  constructor({ self, epoch, seed, hash }: RecordCoreConfig) {
+  constructor({ self, epoch, seed, hash, proofs }: RecordCoreConfig) {
     this.#self = self;
     this.#prng = new Prng(seed);
     this.table = new RecordTable(self, epoch, hash);
     this.#dialer = new RecordDialer(self, this.#prng);
     const onMerge = (merged: Merged, delta: Delta) => this.#onMerge(merged, delta);
     this.#exchanges = new AntiEntropy(this.table, onMerge);
-    this.#rounds = new Rounds(self, epoch % 2 ** 20, {
-      takesRounds: (member) => this.table.takesRounds(member),
-      isConnected: (member) => this.#dialer.isConnected(member),
-    });
+    this.#rounds = new Rounds(
+      self,
+      epoch % 2 ** 20,
+      {
+        takesRounds: (member) => this.table.takesRounds(member),
+        isConnected: (member) => this.#dialer.isConnected(member),
+      },
+      proofs,
+    );
     this.#subscribes.push(DIRECTORY);
   }
 

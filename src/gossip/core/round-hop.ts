@@ -1,4 +1,10 @@
-import type { OutcomeRun, RoundOutcome, RoundRequest, TreeMember } from '../wire/round.js';
+import type {
+  AnswerProof,
+  OutcomeRun,
+  RoundOutcome,
+  RoundRequest,
+  TreeMember,
+} from '../wire/round.js';
 
 export const ANSWERED: RoundOutcome = { verdict: 'answered', lacking: [] };
 const UNREACHED: RoundOutcome = { verdict: 'unreached', lacking: [] };
@@ -9,6 +15,8 @@ export class RoundHop {
   /** Holds the index of each child. */
   readonly children = new Map<string, number>();
   readonly unheard = new Set<string>();
+  /** The proofs that have arrived and are not passed on yet, by index. */
+  readonly proofs = new Map<number, Uint8Array>();
   readonly #isKnown: Uint8Array;
   #unknownCount: number;
   #news: OutcomeRun[] = [];
@@ -47,11 +55,13 @@ export class RoundHop {
   }
 
   /** Adds a child's report. It can name only members of that child's subtree. */
-  addReport(child: string, runs: readonly OutcomeRun[]): void {
+  addReport(child: string, runs: readonly OutcomeRun[], proofs: readonly AnswerProof[] = []): void {
     const index = this.children.get(child);
     if (index === undefined) return;
     this.unheard.delete(child);
     const end = index + this.#sizeAt(index);
+    for (const proof of proofs)
+      if (index + proof.index < end) this.proofs.set(index + proof.index, proof.tag);
     for (const run of runs)
       this.#set(index + run.first, Math.min(index + run.first + run.count, end), run);
   }

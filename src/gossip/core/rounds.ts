@@ -12,6 +12,7 @@
  * Invariants:
  * - A request carries the receiver's subtree, so members need not agree on the membership.
  * - The origin gets one outcome per member, so it knows exactly whom it has not reached.
+ * - An answer that has passed through a relay counts only with its member's proof.
  * - A round is never retried. Gossipsub resends its deltas, and `Acknowledgements` issues new requests.
  *
  * ADR 51 has the costs and the rejected alternatives.
@@ -20,6 +21,7 @@ import { groupBy } from '../../base/collections.js';
 import type { Delta } from '../wire/record-delta.js';
 import type {
   OutcomeRun,
+  ProvenReport,
   RoundMessage,
   RoundReport,
   RoundRequest,
@@ -85,6 +87,23 @@ export interface RoundPeers {
   isConnected(member: string): boolean;
 }
 
+/**
+ * Authenticates answers between a member and a round's origin (ADR 101). A proof covers the confirmed facts and the
+ * round's nonce. Without that, a relay could collect "no connection to this task" in advance, and replay it in a drain.
+ */
+export interface AnswerProofs {
+  /** Whether the member's release can decode a nonce. */
+  isSupported(member: string): boolean;
+  /** Whether relayed answers in this member's name need one. For this node itself: whether any do. */
+  isRequired(member: string): boolean;
+  newNonce(): Uint8Array;
+  /** Returns `undefined` if the origin's key is unknown. */
+  prove(origin: string, nonce: Uint8Array, facts: readonly string[]): Uint8Array | undefined;
+  verify(member: string, nonce: Uint8Array, facts: readonly string[], tag: Uint8Array): boolean;
+  /** Any relay on the way may be the forger. */
+  onForged(member: string): void;
+}
+
 interface Running {
   readonly hop: RoundHop;
   /** The member that forwarded this broadcast to us, or `undefined` if we started it. */
@@ -106,6 +125,7 @@ interface Running {
 export class Rounds {
   readonly #self: string;
   readonly #peers: RoundPeers;
+  readonly #proofs: AnswerProofs | undefined;
   readonly #trees: RoundTrees;
   readonly #silent: SilentMembers;
   readonly #running = new Map<number, Running>();
@@ -140,10 +160,11 @@ export class Rounds {
    * @param firstRound Initial broadcast id. Must differ between restarts, so that a late report matches no new
    *   broadcast.
    */
-  constructor(self: string, firstRound: number, peers: RoundPeers) {
+  constructor(self: string, firstRound: number, peers: RoundPeers, proofs?: AnswerProofs) {
     this.#self = self;
     this.#lastRound = firstRound;
     this.#peers = peers;
+    this.#proofs = proofs;
     this.#trees = new RoundTrees(self);
     this.#silent = new SilentMembers(self);
   }
@@ -175,7 +196,7 @@ export class Rounds {
     for (const group of others) this.#start([], group, [], nowMs);
   }
 
-  receive(member: string, message: RoundRequest | RoundReport, nowMs: number): void {
+  receive(member: string, message: RoundRequest | RoundReport | ProvenReport, nowMs: number): void {
     if (message.kind === 'request') {
       this.#onRequest(member, message, nowMs);
       return;
@@ -188,7 +209,7 @@ export class Rounds {
       this.#slowMs.set(member, nowMs - askedMs);
     else if (isFirst) this.#slowMs.delete(member);
     if (running === undefined) return;
-    running.hop.addReport(member, message.runs);
+    running.hop.addReport(member, message.runs, message.kind === 'report' ? [] : message.proofs);
     this.#advance(message.round, running, nowMs);
   }
 
@@ -197,8 +218,20 @@ export class Rounds {
     const running = this.#running.get(question);
     if (running === undefined) return;
     const held = new Set(holding);
-    const lacking = running.hop.request.facts.flatMap((fact, i) => (held.has(fact) ? [] : i));
-    running.hop.setOwn({ verdict: 'answered', lacking });
+    const { parent, hop } = running;
+    const { origin, facts, nonce } = hop.request;
+    if (nonce && parent !== undefined && parent !== origin) {
+      const tag = this.#proofs?.prove(
+        origin,
+        nonce,
+        facts.filter((fact) => held.has(fact)),
+      );
+      // An origin that has just joined asks again. It would take an answer without a proof for a forgery.
+      if (tag === undefined) held.clear();
+      else hop.proofs.set(0, tag);
+    }
+    const lacking = facts.flatMap((fact, i) => (held.has(fact) ? [] : i));
+    hop.setOwn({ verdict: 'answered', lacking });
     this.#advance(question, running, nowMs);
   }
 
@@ -275,6 +308,7 @@ export class Rounds {
       isPreferred: (parent, child) =>
         !this.#avoided.has(parent) && !this.#avoided.get(child)?.parents.has(parent),
     });
+    const isRelayed = asks.length > 0 && tree.some(({ size }, index) => index > 0 && size > 1);
     const request: RoundRequest = {
       kind: 'request',
       round: 0,
@@ -284,6 +318,7 @@ export class Rounds {
       deltas: payloads.map(({ delta }) => delta),
       facts: asks[0]?.facts ?? [],
       tree,
+      ...(isRelayed && this.#proofs?.isRequired(this.#self) && { nonce: this.#proofs.newNonce() }),
     };
     const deltas = payloads.flatMap(({ delta, receivers }) => (receivers.length > 0 ? delta : []));
     this.#run(request, { parent: undefined, requests, deltas }, nowMs);
@@ -292,6 +327,8 @@ export class Rounds {
   #mayRelay(id: string): boolean {
     const { state, isIndirect } = this.#members.get(id) ?? {};
     if (this.#silent.ids.has(id)) return false;
+    // An older release would drop the proofs of its subtree.
+    if (this.#proofs?.isRequired(this.#self) && !this.#proofs.isRequired(id)) return false;
     return state === 'alive' && !isIndirect && this.#peers.takesRounds(id);
   }
 
@@ -337,11 +374,11 @@ export class Rounds {
       hasReported: false,
     };
     this.#running.set(round, running);
-    for (const [member, index] of hop.children)
-      this.#ready.sends.push({
-        member,
-        message: { ...request, round, tree: hop.subtreeAt(index) },
-      });
+    const { nonce: _, ...plain } = request;
+    for (const [member, index] of hop.children) {
+      const form = this.#proofs?.isSupported(member) ? request : plain;
+      this.#ready.sends.push({ member, message: { ...form, round, tree: hop.subtreeAt(index) } });
+    }
     for (const { id } of silent) hop.giveUp(id, 'unreached');
     if (tree[0]?.isAsked) this.#ready.questions.push({ question: round, origin, facts });
     else hop.setOwn(ANSWERED);
@@ -383,14 +420,32 @@ export class Rounds {
     if (parent === undefined) {
       if (hop.hasNews) this.#conclude(running, nowMs);
     } else if (hop.isComplete || running.reportMs <= nowMs) {
-      const message = { kind: 'report', round: hop.request.round, runs: hop.takeNews() } as const;
-      this.#ready.sends.push({ member: parent, message });
+      this.#ready.sends.push({ member: parent, message: this.#takeReport(hop) });
       running.hasReported = true;
       running.reportMs = Number.POSITIVE_INFINITY;
     } else if (running.hasReported && hop.hasNews) {
       // Back off exponentially between partial reports, so that a slow broadcast causes few extra messages.
       running.reportMs = Math.min(running.reportMs, 2 * nowMs - running.startedMs);
     }
+  }
+
+  #takeReport(hop: RoundHop): RoundReport | ProvenReport {
+    const report = { round: hop.request.round, runs: hop.takeNews() };
+    const proofs = Array.from(hop.proofs, ([index, tag]) => ({ index, tag }));
+    hop.proofs.clear();
+    return proofs.length > 0 && hop.request.nonce
+      ? { kind: 'proven_report', ...report, proofs }
+      : { kind: 'report', ...report };
+  }
+
+  /** The origin's own children need no proof, because their connections authenticate them. */
+  #isForged(hop: RoundHop, index: number, facts: readonly string[]): boolean {
+    const { id, isAsked } = hop.request.tree[index] as TreeMember;
+    if (!isAsked || facts.length === 0 || index === 0 || hop.children.has(id)) return false;
+    const { nonce } = hop.request;
+    if (nonce === undefined || !this.#proofs?.isRequired(id)) return false;
+    const tag = hop.proofs.get(index);
+    return tag === undefined || !this.#proofs.verify(id, nonce, facts, tag);
   }
 
   /** For a broadcast that we started, emits the newly received acknowledgements and handles members that it missed. */
@@ -401,8 +456,11 @@ export class Rounds {
       const holding = verdict === 'answered' ? facts.filter((_, i) => !lacking.includes(i)) : [];
       for (const [offset, { id }] of tree.slice(first, first + count).entries()) {
         const request = running.requests.get(id);
-        if (request !== undefined) answers.push({ request, facts: holding });
-        if (verdict !== 'answered') this.#onMissed(running, first + offset, verdict, nowMs);
+        const isForged = this.#isForged(running.hop, first + offset, holding);
+        if (isForged) this.#proofs?.onForged(id);
+        if (request !== undefined) answers.push({ request, facts: isForged ? [] : holding });
+        const outcome = isForged ? 'failed' : verdict;
+        if (outcome !== 'answered') this.#onMissed(running, first + offset, outcome, nowMs);
       }
     }
     if (answers.length > 0) this.#ready.results.push({ kind: 'answers', answers });

@@ -3,6 +3,7 @@ import { SILENT_MEMBERS_MAX, type SilentMember } from '../wire/round.js';
 /** This many members can become silent at once, and then one in each interval. */
 const BURST_MEMBERS = 3;
 export const SILENCE_INTERVAL_MS = 5000;
+const INCARNATION_MAX = 0xffff_ffff;
 
 /**
  * Lists the members that did not answer a round, on any node. Every request carries the list of its origin, so that
@@ -44,6 +45,8 @@ export class SilentMembers {
 
   /** @returns Whether the member was added. */
   add({ id, incarnation }: SilentMember, nowMs: number): boolean {
+    // The member could never refute this, so one false entry would exclude it from all later waits.
+    if (incarnation >= INCARNATION_MAX) return false;
     if (incarnation < this.incarnationOf(id)) return false;
     this.#incarnations.set(id, incarnation);
     if (this.#silent.has(id) || this.#silent.size >= SILENT_MEMBERS_MAX) return false;
@@ -63,7 +66,7 @@ export class SilentMembers {
   /** Raises this member's incarnation above the one in which another has found it silent. @returns Whether it was not yet. */
   refute(incarnation: number): boolean {
     const before = this.incarnationOf(this.#self);
-    this.hear(this.#self, Math.min(incarnation + 1, 0xffff_ffff));
+    this.hear(this.#self, Math.min(incarnation + 1, INCARNATION_MAX));
     return this.incarnationOf(this.#self) > before;
   }
 

@@ -17,7 +17,7 @@ import {
   type RecordReady,
 } from '../core/record-core.js';
 import type { GossipRecord, RecordAuthenticator } from '../core/record-table.js';
-import type { RoundQuestion, RoundResult } from '../core/rounds.js';
+import type { AnswerProofs, RoundQuestion, RoundResult } from '../core/rounds.js';
 import {
   type Delta,
   type DeltaDrop,
@@ -58,6 +58,7 @@ export interface RecordPlaneConfig extends ConnectionsOptions {
   readonly seed: Uint8Array;
   /** TCP port; 0 selects a free one. */
   readonly port: number;
+  readonly proofs?: AnswerProofs;
   /** A SWIM datagram arrived by stream. */
   readonly onDatagram?: (datagram: Uint8Array) => void;
 }
@@ -214,6 +215,7 @@ export class RecordPlane {
     this.peerId = node.peerId.toString();
     this.#core = new RecordCore({
       self: config.self,
+      proofs: config.proofs,
       epoch: Date.now(),
       seed: randomInt(2 ** 47),
       hash: (bytes) => createHash('sha256').update(bytes).digest(),

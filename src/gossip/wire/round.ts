@@ -7,6 +7,8 @@ export const ROUND_MESSAGE_BYTES_MAX = 2 << 20;
 export const TREE_MEMBERS_MAX = 8192;
 export const ROUND_FACTS_MAX = 256;
 export const SILENT_MEMBERS_MAX = 16;
+export const NONCE_BYTES = 16;
+export const PROOF_BYTES = 16;
 const DELTAS_MAX = 1024;
 
 /** A tree is a list of these in preorder, so each subtree is a slice of it. */
@@ -35,6 +37,8 @@ export interface RoundRequest {
   readonly facts: readonly string[];
   /** The receiver is the root. */
   readonly tree: readonly TreeMember[];
+  /** The origin wants a proof of each relayed answer. Releases up to 0.7 cannot decode a request with this. */
+  readonly nonce?: Uint8Array;
 }
 
 /**
@@ -62,13 +66,25 @@ export interface RoundReport {
   readonly runs: readonly OutcomeRun[];
 }
 
+/** Shows the origin that an answer comes from the member at this index of the request's tree, and not from a relay. */
+export interface AnswerProof {
+  readonly index: number;
+  readonly tag: Uint8Array;
+}
+
+/** Sent only in response to a request with a nonce. */
+export interface ProvenReport extends Omit<RoundReport, 'kind'> {
+  readonly kind: 'proven_report';
+  readonly proofs: readonly AnswerProof[];
+}
+
 /** The links of rounds also carry this, as it is much cheaper than an exchange. A receiver that differs starts one. */
 export interface DigestNotice {
   readonly kind: 'digests';
   readonly topics: readonly TopicDigest[];
 }
 
-export type RoundMessage = RoundRequest | RoundReport | DigestNotice;
+export type RoundMessage = RoundRequest | RoundReport | ProvenReport | DigestNotice;
 
 const { flag, list, oneOf, struct, text8, u8, union, varint, where } = codec;
 const n = varint();
@@ -83,6 +99,8 @@ const RUN = struct<OutcomeRun>({
   verdict: oneOf(VERDICTS),
   lacking: list(n, ROUND_FACTS_MAX, u8),
 });
+const PROOF = struct<AnswerProof>({ index: MEMBERS, tag: codec.bytes(PROOF_BYTES) });
+const REPORT = { round: n, runs: list(n, TREE_MEMBERS_MAX, RUN) };
 const REQUEST = {
   round: n,
   origin: text8,
@@ -93,16 +111,31 @@ const REQUEST = {
   tree: where(list(n, TREE_MEMBERS_MAX, TREE_MEMBER), isTree),
 };
 
-const MESSAGE = union<RoundMessage>({
+/** A request with a nonce has its own code on the wire. */
+type Challenge = Omit<Required<RoundRequest>, 'kind'> & { readonly kind: 'challenge' };
+type WireMessage = Exclude<RoundMessage, RoundRequest> | Omit<RoundRequest, 'nonce'> | Challenge;
+
+const MESSAGE = union<WireMessage>({
   request: [1, REQUEST],
-  report: [2, { round: n, runs: list(n, TREE_MEMBERS_MAX, RUN) }],
+  report: [2, REPORT],
   digests: [3, { topics: list(n, EXCHANGE_TOPICS_MAX, TOPIC_DIGEST) }],
+  proven_report: [4, { ...REPORT, proofs: list(n, TREE_MEMBERS_MAX, PROOF) }],
+  challenge: [5, { ...REQUEST, nonce: codec.bytes(NONCE_BYTES) }],
 });
 
-export const encodeRound = (message: RoundMessage) => codec.encode(MESSAGE, message, 1024);
+export function encodeRound(message: RoundMessage): Buffer {
+  const wire: WireMessage =
+    message.kind === 'request' && message.nonce
+      ? { ...message, kind: 'challenge', nonce: message.nonce }
+      : message;
+  return codec.encode(MESSAGE, wire, 1024);
+}
 
 /** Never throws, and returns `undefined` for a malformed message. The values of records are views into `bytes`. */
-export const decodeRound = (bytes: Uint8Array) => codec.decode(MESSAGE, bytes);
+export function decodeRound(bytes: Uint8Array): RoundMessage | undefined {
+  const wire = codec.decode(MESSAGE, bytes);
+  return wire?.kind === 'challenge' ? { ...wire, kind: 'request' } : wire;
+}
 
 /** Returns whether the first member's subtree is the whole list, and each other lies within its parent's. */
 function isTree(tree: readonly TreeMember[]): boolean {

@@ -2,11 +2,14 @@
  * A member that is made of a lab worker's data directory, and makes one kind of false claim until it is stopped. It must
  * run in that worker's namespace, in place of its agent: `stolen-member DATA_DIR CLAIM VICTIM [ARGUMENT…]`.
  */
+
 import assert from 'node:assert/strict';
 import { createSocket } from 'node:dgram';
 import { networkInterfaces } from 'node:os';
+import { peerUpstream } from '../../../src/agent/peers/peer-upstream.js';
 import { rosterOf } from '../../../src/agent/swarm/roster.js';
 import { RecordKeys } from '../../../src/agent/trust/record-keys.js';
+import { requestJson } from '../../../src/api/index.js';
 import { errorCode } from '../../../src/base/error.js';
 import { silentLogger as log } from '../../../src/base/logger.js';
 import { AssignmentsFile } from '../../../src/control/dispatch/index.js';
@@ -25,10 +28,11 @@ import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
 import type { TaskId } from '../../../src/model/swarm-model.js';
 import { REGISTRATION } from '../../control/support.js';
 import { packet, update } from '../../gossip/core/swim-notation.js';
+import { until } from '../../support/until.js';
 
 const LIFETIME_MS = 120_000;
 
-const [dataDir = '', claim = '', victimName, argument = ''] = process.argv.slice(2);
+const [dataDir = '', claim = '', victimName, argument = '', image] = process.argv.slice(2);
 const identity = (await loadIdentity(dataDir)) ?? assert.fail('no identity');
 const { seed, nodeId } = identity;
 const { tables } =
@@ -81,10 +85,15 @@ const CLAIMS: Record<string, () => unknown> = {
     ]);
   },
 
-  /** Registers with the victim's hostname, and with the floating address in the argument. */
+  /** Registers with the victim's hostname, the floating address in the argument, and a route to the whole address pool. */
   async registration() {
     const { hostname } = victim;
-    const description = { ...REGISTRATION.description, hostname, featureLevel: SUPPORTED_LEVEL };
+    const description = {
+      ...REGISTRATION.description,
+      hostname,
+      featureLevel: SUPPORTED_LEVEL,
+      routes: ['10.0.0.0/8'],
+    };
     const addresses = {
       address: argument,
       dataPathAddress: self.dataPathAddress,
@@ -117,6 +126,40 @@ const CLAIMS: Record<string, () => unknown> = {
     );
   },
 
+  /** Asks the manager for the evidence of the task in the argument, and for an image. Prints the statuses. */
+  async requests() {
+    const plane = await RecordPlane.open({
+      self: nodeId,
+      seed,
+      bindAddress: self.address,
+      port: 0,
+      log,
+    });
+    const { id, peerId, gossipAddress: address, gossipPort: port } = manager;
+    plane.setAuthenticator(new RecordKeys(seed, { isRequired: () => false, onForged() {} }));
+    plane.setAdmitted(new Map([[id, peerId]]));
+    plane.setMembers([{ id, address, port, state: 'alive' }]);
+    const upstream = peerUpstream(id, '', (signal) => plane.tunnels.open(id, signal));
+    const json = {
+      image,
+      near: [],
+      platform: 'linux/amd64',
+      digest: image?.split('@')[1],
+      offset: 0,
+    };
+    const statuses: number[] = [];
+    for (const request of [
+      { path: `/shoal/v1/tasks/${argument}/evidence` },
+      ...['sources', 'manifests', 'content'].map(
+        (route) => ({ method: 'POST', path: `/shoal/v1/images/${route}`, json }) as const,
+      ),
+    ]) {
+      const send = () => requestJson(upstream, request).catch(() => undefined);
+      statuses.push((await until('the manager responds', LIFETIME_MS, send)).status);
+    }
+    process.stdout.write(`statuses ${statuses}\n`);
+  },
+
   /** Outbids the holder of the floating address in the argument, in the victim's name. */
   address() {
     const unused = () => undefined;
@@ -138,7 +181,7 @@ const CLAIMS: Record<string, () => unknown> = {
     setInterval(() => port.send([{ kind: 'claim', address: argument, priority: 255 }]), 200);
   },
 
-  /** Registers as an old release, reports the task in the argument as failed, and asks to join the ingress network. */
+  /** Registers as an old release, reports the task in the argument as failed on other data, and asks to join the ingress network. */
   async session() {
     const { hostname, address, dataPathAddress, gossipAddress, gossipPort } = self;
     const host = { hostname, os: 'linux', architecture: 'x86_64', nanoCpus: 1, memoryBytes: 1 };
@@ -166,8 +209,9 @@ const CLAIMS: Record<string, () => unknown> = {
     const request = { key: 'stolen', network: 'ingress', addresses: [], name: 'web', aliases: [] };
     const refusal = await session.attach(request).catch(errorCode);
     session.onReported(() => process.stdout.write(`reported after ${refusal}\n`));
+    const data = { versions: [{ name: 'books', id: 'forged', generation: 9, starts: 9 }] };
     session.reportTasks([
-      { taskId: argument as TaskId, status: { state: 'failed', atMs: 0, message: '' } },
+      { taskId: argument as TaskId, status: { state: 'failed', atMs: 0, message: '', data } },
     ]);
   },
 };

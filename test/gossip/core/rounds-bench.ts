@@ -69,7 +69,7 @@ const listed = (label: string, items: readonly unknown[]) =>
 
 export function showRoundMessage(message: RoundMessage): string {
   if (message.kind === 'digests') return 'digests';
-  if (message.kind === 'report') {
+  if (message.kind !== 'request') {
     const runs = message.runs.map(
       ({ first, count, verdict, lacking }) =>
         `${first}+${count} ${verdict}${listed('lacking', lacking)}`,

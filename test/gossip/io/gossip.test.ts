@@ -1,9 +1,12 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import t from 'tap';
+import { RecordKeys } from '../../../src/agent/trust/record-keys.js';
+import { peerIdOf, rawPublicKeyOf } from '../../../src/control/identity/index.js';
 import { Gossip, type GossipMember } from '../../../src/gossip/index.js';
 import type { GossipKey } from '../../../src/gossip/io/packet-cipher.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
+import type { NodeId } from '../../../src/model/swarm-model.js';
 import { freePort } from '../../support/free-port.js';
 import { until } from '../../support/until.js';
 
@@ -189,3 +192,66 @@ t.test(
     t.strictSame(states, ['restarting', 'dead']);
   },
 );
+
+t.test('a relayed acknowledgement counts only under the key that the managers list', async (t) => {
+  // Up to seven members are all connected, and need no relay.
+  const nodes = [...'abcdefgh'].map((id) => {
+    const seed = new Uint8Array(32).fill(id.charCodeAt(0));
+    const publicKey = rawPublicKeyOf(seed);
+    return { id: id as NodeId, seed, publicKey, peerId: peerIdOf(publicKey) };
+  });
+  const endpoint = { address: '127.0.0.1', port: await freePort() };
+  const rosterWith = (wrong?: Buffer) =>
+    new Map(
+      nodes.map(({ id, publicKey }) => [
+        id,
+        {
+          endpoint,
+          publicKey: wrong ?? publicKey,
+          hasPairKeys: true,
+          isDown: false,
+          isManager: false,
+        },
+      ]),
+    );
+  const all: Gossip[] = [];
+  const [confirmed, forged] = [new Set<number>(), new Set<string>()];
+  t.teardown(() => Promise.all(all.map((gossip) => gossip.close())));
+  for (const { id, seed } of nodes) {
+    const gossip = await openGossip(id, id === 'a' ? endpoint.port : await freePort());
+    all.push(gossip);
+    const keys = new RecordKeys(seed, { isRequired: () => true, onForged() {} });
+    keys.setNodes(nodes);
+    gossip.setAuthenticator(keys);
+    gossip.records.subscribe('net');
+    gossip.setAdmitted(
+      new Map(nodes.filter((one) => one.id !== id).map((one) => [one.id, one.peerId])),
+    );
+    gossip.onForgedAnswer = (member) => forged.add(member);
+    gossip.rounds.listen({
+      confirm: async (_, facts) => facts,
+      onResult(result) {
+        for (const { request, facts } of result.kind === 'answers' ? result.answers : [])
+          if (facts.length > 0) confirmed.add(request);
+      },
+    });
+    if (id !== 'a') gossip.join([endpoint]);
+  }
+  const origin = all[0] as Gossip;
+  const wait = { timeoutMs: 60_000, pollMs: 200 };
+  const askUntil = (what: string, isDone: () => boolean) =>
+    until(what, wait, () => {
+      origin.rounds.ask(nodes.map(({ id }, request) => ({ request, member: id, facts: ['f'] })));
+      return isDone();
+    });
+  await until(
+    'join',
+    wait,
+    () => allAlive(all) && nodes.every(({ id }) => origin.rounds.takesRounds(id)),
+  );
+  for (const gossip of all) gossip.setRoster(rosterWith());
+  await askUntil('all have confirmed', () => confirmed.size === nodes.length);
+  t.same([...forged], []);
+  origin.setRoster(rosterWith(rawPublicKeyOf(new Uint8Array(32))));
+  await t.resolves(askUntil('an answer is rejected', () => forged.size > 0));
+});

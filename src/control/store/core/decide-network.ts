@@ -14,6 +14,7 @@ import { mayAttach, UNTRUSTED_LEVEL } from '../../../model/untrusted.js';
 import type { KeyedAttachment } from '../../wire/model.js';
 import { AddressPlan } from './address-plan.js';
 import { cidrOf } from './addresses.js';
+import { makeRoom } from './crowded-pools.js';
 import { requireRoutes, setRoutes } from './decide-routes.js';
 import {
   type CommandOf,
@@ -66,7 +67,11 @@ export function createNetwork(
     ...newMeta(state, command.atMs),
     spec,
     vni: chooseVni(others, spec.ingress, wantedVni),
-    subnets: allocateSubnets(spec, poolsOf(state, routes), listFormerSubnets(state, spec.name)),
+    subnets: allocateSubnets(
+      spec,
+      makeRoom(state, poolsOf(state, routes)),
+      listFormerSubnets(state, spec.name),
+    ),
     ...(mtuBytes === undefined ? {} : { mtuBytes }),
     ...((isEncrypted || requiresEncryption) && { isSealed: true }),
   };

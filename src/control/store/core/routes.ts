@@ -3,7 +3,7 @@ import { readLabel } from '../../../model/labels.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { createProblem } from '../../../model/problem-texts.js';
 import { SURROUNDINGS_LEVEL, type Surroundings } from '../../../model/surroundings.js';
-import type { NetworkObject } from '../../../model/swarm-model.js';
+import type { NetworkObject, NodeObject } from '../../../model/swarm-model.js';
 import { clusterOf } from './decision.js';
 import { type Cidr, overlaps, parseCidr } from './ip.js';
 import { clusterLevel } from './level.js';
@@ -53,15 +53,18 @@ const parsedServers = new WeakMap<object, readonly UnderlayBlock[]>();
 const parsed = new WeakMap<object, readonly UnderlayBlock[]>();
 
 /** Includes nodes that are down: they may return. */
-export function underlayBlocks(state: ReadonlyState): UnderlayBlock[] {
+export function underlayBlocks(
+  state: ReadonlyState,
+  nodes: readonly NodeObject[] = [...state.rows('node')],
+): UnderlayBlock[] {
   const reservedSubnets = readLabel('shoal.reserved-subnets', clusterOf(state).spec.labels) ?? [];
   const blocks = reservedSubnets.flatMap((one) => blockOf(one, `the reserved subnet ${one}`));
-  for (const node of state.rows('node'))
+  for (const node of nodes)
     blocks.push(
       ...entryOf(parsed, node, () => blocksOfNode({ ...node.description, address: node.address })),
     );
   if (clusterLevel(state) >= SURROUNDINGS_LEVEL)
-    for (const { description } of state.rows('node'))
+    for (const { description } of nodes)
       blocks.push(
         ...entryOf(parsedServers, description, () =>
           serverBlocks(description.hostname, description.surroundings),

@@ -10,6 +10,7 @@ import {
   NameIndex,
   type Names,
   type NetworkNames,
+  serviceOfSlot,
 } from './name-table.js';
 import {
   type ClientService,
@@ -40,7 +41,7 @@ export class NameDirectory {
   readonly #endpointsByTerm = new MultiMap<string, NamedEndpoint>();
   /** The keys are `SERVICE` and `SERVICE SLOT`. */
   readonly #tasks = new MultiMap<string, NamedEndpoint>();
-  readonly #tasksByHostname = new MultiMap<string, NamedEndpoint>();
+  readonly #byHostname = new MultiMap<string, NamedEndpoint>();
   readonly #waitingByService = new MultiMap<string, NamedEndpoint>();
   readonly #serviceIdsByMemberKey = new MultiMap<string, string>();
   /** Increases with each change. */
@@ -71,11 +72,11 @@ export class NameDirectory {
     return formsCluster(members.size) && members.has(otherId);
   }
 
-  /** Returns the tasks for which this canonical name is `HOSTNAME` or `HOSTNAME.NETWORK`. */
+  /** Returns the tasks and untrusted endpoints for which this canonical name is `HOSTNAME` or `HOSTNAME.NETWORK`. */
   findByHostname(name: string): NamedEndpoint[] {
     const suffix = `.${canonicalName(this.#network)}`;
     const hostnames = name.endsWith(suffix) ? [name, name.slice(0, -suffix.length)] : [name];
-    return hostnames.flatMap((hostname) => [...this.#tasksByHostname.get(hostname)]);
+    return hostnames.flatMap((hostname) => [...this.#byHostname.get(hostname)]);
   }
 
   setService(id: string, service: NamedService | undefined): void {
@@ -104,7 +105,9 @@ export class NameDirectory {
     const labels = name.split('.');
     const terms = termsOf(labels);
     const services = new Set([...terms].flatMap((term) => [...this.#servicesByTerm.get(term)]));
-    const endpoints = [...terms].flatMap((term) => [...this.#endpointsByTerm.get(term)]);
+    const endpoints = [...terms]
+      .flatMap((term) => [...this.#endpointsByTerm.get(term)])
+      .filter(({ isUntrusted }) => !isUntrusted);
     const tasks = [...services].flatMap(({ id, vips }) => {
       const needsAll = isSrv || vips.length === 0 || labels[0] === 'tasks';
       const groups = needsAll ? [id] : labels.map((slot) => `${id} ${slot}`);
@@ -144,9 +147,11 @@ export class NameDirectory {
     const { service, addresses, hostname } = endpoint;
     const aliases = ownAliases(endpoint.aliases, service?.name, this.#serviceOf(endpoint));
     this.#index(this.#endpointsByTerm, endpoint, aliases, addresses, isPresent);
+    if (endpoint.isUntrusted)
+      for (const name of [endpoint.name, ...aliases])
+        this.#byHostname.set(canonicalName(name), endpoint, isPresent);
     if (service === undefined) return;
-    if (hostname !== undefined)
-      this.#tasksByHostname.set(canonicalName(hostname), endpoint, isPresent);
+    if (hostname !== undefined) this.#byHostname.set(canonicalName(hostname), endpoint, isPresent);
     if (isWaitingTask(endpoint)) this.#waitingByService.set(service.id, endpoint, isPresent);
     this.#tasks.set(service.id, endpoint, isPresent);
     this.#tasks.set(`${service.id} ${service.slot}`, endpoint, isPresent);
@@ -218,10 +223,13 @@ export class NameView implements Names {
       directory.findByHostname(name).map((task) => {
         const { id = '' } = task.service ?? {};
         const isInStack = stack !== undefined && directory.stackOf(id) === stack;
-        return { task, network, isInStack, isPeer: id === this.#client.id };
+        return { task, network, isInStack, isPeer: !task.isUntrusted && id === this.#client.id };
       }),
     );
-    const nearest = keepBest(matches, ({ isPeer, isInStack }) => (isPeer ? 2 : Number(isInStack)));
+    const trusted = keepBest(matches, ({ task }) => Number(!task.isUntrusted));
+    // `web.7` belongs to the service even while it has no such replica.
+    if (trusted[0]?.task.isUntrusted && this.isServiceName(serviceOfSlot(name))) return undefined;
+    const nearest = keepBest(trusted, ({ isPeer, isInStack }) => (isPeer ? 2 : Number(isInStack)));
     const fittest = keepBest(nearest, ({ task }) => fitness(task));
     const chosen = keepBest(fittest, ({ network }) => -network).slice(0, ADDRESSES_MAX);
     const addresses = chosen.flatMap(({ task }) => task.addresses);

@@ -30,6 +30,8 @@ export interface NamedEndpoint {
   /** See `EndpointRecord` for these two. */
   readonly hostname?: string | undefined;
   readonly isWaiting?: boolean | undefined;
+  /** An untrusted node chose the name and aliases, so they resolve like hostnames, and only after those of tasks. */
+  readonly isUntrusted?: true;
   readonly service:
     | { readonly id: string; readonly name: string; readonly slot: number }
     | undefined;

@@ -1,12 +1,14 @@
 /** A manager decides with these pure functions who may have an image, who keeps it, and where it may be found. */
+
 import { compareText } from '../../../base/collections.js';
+import { parseConstraints, satisfies } from '../../../model/constraint.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { IMAGES_LEVEL, isBuiltImage } from '../../../model/images.js';
 import { isMetered } from '../../../model/link-profile.js';
 import type { StackRow } from '../../../model/releases.js';
 import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
 import type { ClusterObject, NodeView } from '../../../model/swarm-model.js';
-import { isUntrusted } from '../../../model/untrusted.js';
+import { isTrustedWith, isUntrusted } from '../../../model/untrusted.js';
 import type { ImageSources } from '../wire/protocol.js';
 import { listSpareCopies } from './private-images.js';
 
@@ -74,6 +76,29 @@ export function mayHave(state: SwarmState, nodeId: string, image: string): boole
       (task) => task.nodeId === nodeId && task.spec.container.image === image && isNeeded(task),
     );
   return hasTask || listSpareHolders(state, image).some((id) => id === nodeId);
+}
+
+/**
+ * Returns whether a refused request cannot be a late one for an ended task, a spare copy or the second copy: the image
+ * belongs to services that cannot run on the node.
+ */
+export function isForeignImage(state: SwarmState, nodeId: string, image: string): boolean {
+  const node = state.nodes().find(({ id }) => id === nodeId);
+  if (node === undefined || (isBuiltImage(image) && !isUntrusted(node))) return false;
+  if (state.tasks().some((task) => task.nodeId === nodeId && task.spec.container.image === image))
+    return false;
+  const users = state
+    .services()
+    .flatMap(({ spec, previousSpec = spec }) => [spec, previousSpec])
+    .filter(({ task }) => task.container.image === image);
+  const mayRun = ({ task, labels }: ServiceObject['spec']) => {
+    const constraints = parseConstraints(task.placement?.constraints ?? []);
+    const isExcluded =
+      typeof constraints !== 'string' &&
+      constraints.some((one) => !one.isSoft && !satisfies(node, one));
+    return !isExcluded && isTrustedWith(node, task, labels);
+  };
+  return users.length > 0 && !users.some(mayRun);
 }
 
 /** @param turn Different numbers select different holders, which spreads the load. */

@@ -4,6 +4,7 @@ import { ApiError } from '../../../api/index.js';
 import { chunks } from '../../../base/collections.js';
 import {
   findSources,
+  isForeignImage,
   isReplicaHolder,
   listBuiltImages,
   listNeededImages,
@@ -98,10 +99,20 @@ export class ImageAuthority {
     return needed;
   }
 
+  /** On a manager, reports a request that the node itself has sent. Another node's word for it could be slander. */
+  async reportIfForeign(nodeId: string, image: string): Promise<void> {
+    const state = this.#swarm.state();
+    if (state === undefined || !isForeignImage(state, nodeId, image)) return;
+    // The node may have heard of a new task before this manager.
+    if ((await state.fresh()) === undefined && isForeignImage(state, nodeId, image))
+      this.#swarm.onForeignRequest?.(nodeId);
+  }
+
   /** @throws ApiError unless a manager says that the node may have the image. */
   async requireGrant(nodeId: string, image: string): Promise<void> {
     const key = `${nodeId} ${image}`;
     if ((this.#grantedUntilMs.get(key) ?? 0) > performance.now()) return;
+    await this.reportIfForeign(nodeId, image);
     try {
       await this.#ask<object>(PEER_PATHS.grant, { nodeId, image }, z.object({}), (state) =>
         answerGrant(state, nodeId, image),

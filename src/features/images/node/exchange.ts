@@ -184,7 +184,9 @@ export class ImageExchange {
 
   async sources(call: Call): Promise<Reply> {
     const request = readBody(wire.sourcesRequest, await call.body());
-    return json(answerSources(this.#requireState(), this.#askerOf(call).id, request));
+    const { id } = this.#askerOf(call);
+    await this.#parts.authority.reportIfForeign(id, request.image);
+    return json(answerSources(this.#requireState(), id, request));
   }
 
   async grant(call: Call): Promise<Reply> {

@@ -191,6 +191,7 @@ export class NodeImages implements ImagePeers {
             log,
             hasLeft,
             ownImages,
+            onForeignRequest: (nodeId) => node.active?.claims.reject('image_request', nodeId),
             times: TIMES,
             self: () => node.requireActive().identity.nodeId,
             state: () => node.active?.manager,

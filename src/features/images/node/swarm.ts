@@ -31,6 +31,8 @@ export interface ImageSwarm {
   ownImages(): readonly string[] | undefined;
   /** A node that has left its swarm keeps nothing. */
   hasLeft(): boolean;
+  /** A node has asked this manager for an image that it has no reason to want. */
+  onForeignRequest?(nodeId: string): void;
   readonly throttle: Throttle | undefined;
   readonly log: Logger;
   readonly times: Times;

@@ -86,6 +86,11 @@ export function chooseVolumeNode(
     throw usage(
       `volume ${name} is on ${hostnames.sort(compareNames).join(', ')}${lost.length > 0 ? ', which includes a node that was removed' : ''}: pass --node to choose which copy to use`,
     );
+  // A node can list any name, and would then receive an import or supply an export.
+  if (pins.length === 0 && holders[0]?.isUntrusted)
+    throw usage(
+      `only the untrusted node ${holders[0].hostname} reports a volume ${name}: pass --node to choose that node or another`,
+    );
   return holders[0] && requireAnswer(holders[0]);
 }
 
@@ -116,7 +121,9 @@ export function resolveReplica<Options extends Choice>(
 ): readonly [name: string, options: Options] {
   const pins = findPins(all, reference);
   const [pin] = pins;
-  const isVolume = all.nodes.some(({ volumes }) => volumes.some(({ name }) => name === reference));
+  const isVolume = all.nodes.some(
+    ({ volumes, isUntrusted }) => !isUntrusted && volumes.some(({ name }) => name === reference),
+  );
   if (pin === undefined || isVolume) return [reference, options];
   if (pins.length > 1)
     throw usage(

@@ -3,6 +3,7 @@ import { waitAtMost } from '../../../base/io/wait-at-most.js';
 import type { Manager } from '../../../control/index.js';
 import { nodeVolumesSchema } from '../../../model/data-schemas.js';
 import { askNodes, type NoAnswer } from '../../../model/io/ask-nodes.js';
+import { isUntrusted } from '../../../model/untrusted.js';
 import type { NodeVolumes, SwarmVolumes } from '../../../model/volumes.js';
 
 export const NODE_VOLUMES_PATH = '/shoal/v1/node-volumes';
@@ -32,9 +33,10 @@ export async function surveyVolumes(
       id === self ? listLocal() : askAgent(nodes.upstream(id), request, nodeVolumesSchema),
     { self, skipsDown: true },
   );
-  const listed = asked.map(({ node: { id, description }, answer }) => ({
+  const listed = asked.map(({ node: { id, description, spec }, answer }) => ({
     id,
     hostname: description.hostname,
+    ...(isUntrusted({ spec }) && { isUntrusted: true }),
     ...(typeof answer === 'string'
       ? { volumes: [], runtimes: [], error: REASONS[answer] ?? 'it does not answer' }
       : answer),

@@ -2,15 +2,17 @@ import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.j
 import { countTasks } from '../../../../api/index.js';
 import { groupBy } from '../../../../base/collections.js';
 import { waitAtMost } from '../../../../base/io/wait-at-most.js';
-import type { NodeEntry } from '../../../../control/index.js';
+import type { ManagerParts, NodeEntry } from '../../../../control/index.js';
 import type { GossipMember } from '../../../../gossip/index.js';
 import { readLabel } from '../../../../model/labels.js';
 import { listVolumesAtRisk } from '../../../../model/pins.js';
 import type { Release } from '../../../../model/releases.js';
 import { NAMESPACE_LABEL, type TaskObject } from '../../../../model/service-model.js';
-import { NODE_LEFT_MESSAGE, type NodeState } from '../../../../model/swarm-model.js';
+import { NODE_LEFT_MESSAGE, type NodeId, type NodeState } from '../../../../model/swarm-model.js';
+import { isForeignTask } from '../../../../model/trust.js';
 import { decodeUplinks, UPLINKS_LABEL } from '../../../../model/uplinks.js';
 import { readHistory } from '../core/history-facts.js';
+import { limitToOwnTasks, listReportedTasks } from '../core/own-tasks.js';
 import {
   disambiguateNodeNames,
   type Facts,
@@ -91,6 +93,12 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
     survey.ask(askedIds, isThorough),
     findForwarding(swarm, pinged),
   ]);
+  for (const [id, answer] of answers)
+    if (manager && answer.report)
+      answers.set(id, {
+        ...answer,
+        report: screenReport(manager.group, id as NodeId, answer.report),
+      });
   sample.note(answers);
   answers.set(identity.nodeId, { answer: 'full', report: own, ageMs: 0 });
   const atMs = Date.now();
@@ -132,6 +140,17 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
     swarm.features.flatMap((feature) => feature.facts?.(facts) ?? []),
   );
   return Object.assign(facts, ...added);
+}
+
+/** Returns the part of a node's report that it can know, and counts a claim about another node's task. */
+export function screenReport(
+  { replica: { state }, rejectedClaims }: ManagerParts,
+  nodeId: NodeId,
+  report: NodeReport,
+): NodeReport {
+  if (listReportedTasks(report).some((id) => isForeignTask(state.row('task', id), nodeId)))
+    rejectedClaims.emit('task_health', nodeId);
+  return limitToOwnTasks(report, state.pick('task', state.tasksOnNode(nodeId)));
 }
 
 /** Returns the ids of the nodes whose data process answers. It does not wait long for this node's own. */
