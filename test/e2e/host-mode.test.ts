@@ -63,11 +63,7 @@ t.test('ports in host mode', { skip, timeout: 600_000 }, async (t) => {
       for (const seen of await client.seenAt(node, SERVICES.bound.port))
         t.match(seen, /^10\.60\.0\./);
       const local = await lab.on(node, 'bash', '-c', `head -1 </dev/tcp/127.0.0.1/${port}`);
-      t.match(
-        local.split(' ')[1],
-        ofNode,
-        "a client on the node's loopback is not local to the task",
-      );
+      t.equal(local.split(' ')[1], '127.0.0.1', "a client on the node's loopback stays local");
       const { address, address6 = '' } = lab.lab.node(node);
       for (const host of [address, address6]) {
         t.ok(await (await connectIn(t, client.path, host, port)).echoes(randomBytes(1 << 20)));

@@ -313,11 +313,13 @@ export class PortTable {
     if (ticket === NO_BACKEND) return undefined;
     const backend = listener.backends.get(balancer.keyOf(ticket) ?? '');
     if (backend === undefined) return undefined;
-    const { address, netns } = backend;
+    // A client on the node's loopback is local, and programs such as Redis admit it only if it looks so.
+    const inside = port.mode === 'host' && isOnLoopback(clientAddress) && port.backends[0];
+    const { address, netns } = inside || backend;
     listener.ticketCount += 1;
     const connectMs = connectTimeoutMs(tried.length, balancer.usableCount);
     const proxyProtocol = proxyProtocolOf(port);
-    const isOnIngress = !isInside(listener.route);
+    const isOnIngress = !inside && !isInside(listener.route);
     const link = isOnIngress && netns === undefined ? this.ingressLink : undefined;
     const isPreserved = port.clientAddress === 'preserve' && isOnIngress;
     const targets = isPreserved && this.#clientTargets(clientAddress, port.protocol, backend);
@@ -337,7 +339,9 @@ export class PortTable {
   canPreselect(number: number, nowMs: number): boolean {
     const listener = this.#byNumber.get(number);
     if (listener === undefined || listener.isLimited) return false;
-    if (this.#mayDetour(listener) || isProvisional(listener.route)) return false;
+    if (this.#mayDetour(listener)) return false;
+    // In host mode the route depends on the client.
+    if (listener.route !== undefined && listener.route !== 'no_link') return false;
     return listener.resumable === undefined && listener.balancer.isPredictable(nowMs);
   }
 
@@ -715,6 +719,9 @@ export class PortTable {
     this.#client.set(addressWords(address));
   }
 }
+
+const isOnLoopback = (address: string) =>
+  ipaddr.isValid(address) && ipaddr.process(address).range() === 'loopback';
 
 const clientKey = (words: Int32Array, port: number) => `${words.join()} ${port}`;
 

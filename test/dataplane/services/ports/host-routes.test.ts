@@ -70,7 +70,9 @@ t.test('both executors follow a program that binds again', async (t) => {
   t.notOk(table.canPreselect(listener, 0));
   bound = ['0.0.0.0'];
   t.strictSame(observe(), preserving, 'although no flow has failed');
-  t.ok(table.canPreselect(listener, 0));
+  t.notOk(table.canPreselect(listener, 0));
+  for (const local of ['127.0.0.1', '::ffff:127.0.0.1', '::1'])
+    t.has(table.choose(listener, local, 4000, [], 0), { address: '127.0.0.1', netns: '/x' });
   bound = ['127.0.0.1'];
   table.offloadView(listener)?.counters.failed(choose().ticket);
   t.strictSame(observe(), inside);
