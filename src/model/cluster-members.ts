@@ -9,12 +9,24 @@ import { NAMESPACE_LABEL, type ServiceSpec } from './service-model.js';
 /** Bounds the work for one flow. More services of one kind are rather tenants than a cluster. */
 const MEMBERS_MAX = 64;
 const PROGRAM_CHARS_MAX = 64;
+/** Enough to tell `bundle exec puma` from `bundle exec sidekiq`. */
+const COMMAND_WORDS = 3;
 
 const withoutNumbers = (text: string) => text.replace(/\d+/g, '#');
 
+/** Returns a command's first words, without a shell around it. Options are left out, because members differ in them. */
+function describeCommand(argv: readonly string[], wordsMax: number): string {
+  const [start = ''] = ` ${argv.join(' ')}`
+    .slice(0, PROGRAM_CHARS_MAX)
+    .replace(/^ \S*sh -\w*c\b/, '')
+    .split(/\s-/);
+  return start.trim().split(/\s+/, wordsMax).join(' ');
+}
+
 /**
  * Returns a key that is equal for the members of a cluster: services of one stack that run the same program, and either
- * all define a health check, or have names that differ only in numbers. The names cover checks that only the image defines.
+ * have the same command and kind of health check, or have no check and names that differ only in numbers. The names cover
+ * checks that only the image defines. A web server and a worker of one image are no cluster.
  *
  * Tags are ignored because members are upgraded one by one, and numbers because a built image is named after its service.
  */
@@ -23,10 +35,13 @@ export function deriveMemberKey({ name, labels, mode, task }: ServiceSpec): stri
   const isChecked = (health?.test?.[0] ?? 'NONE') !== 'NONE' || 'shoal.check' in labels;
   if (mode.kind.endsWith('-job') || !(isChecked || /\d/.test(name))) return undefined;
   const program = isHostImage(image) ? (command[0] ?? args[0] ?? '') : shortImageName(image);
+  const role = isChecked
+    ? `${describeCommand([...command, ...args], COMMAND_WORDS)};${describeCommand(health?.test?.slice(1) ?? [], 1)}`
+    : name;
   return [
     labels[NAMESPACE_LABEL] ?? '',
     withoutNumbers(program.slice(-PROGRAM_CHARS_MAX)),
-    isChecked ? '' : withoutNumbers(name),
+    withoutNumbers(role),
   ].join(' ');
 }
 

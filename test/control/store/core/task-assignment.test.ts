@@ -129,7 +129,11 @@ t.test('a task created without a free address is stored as pending', async (t) =
   // The gateway and the virtual IP take both addresses.
   const store = begin(onNetworks(networkId(1)), { ipam: [{ subnet: '10.9.0.0/30' }] });
   const { status } = store.task(store.addTask('web', 1, 1));
-  t.match(status, { state: /^pending$/, message: /^waiting for addresses$/, error: /address/ });
+  t.match(status, {
+    state: /^pending$/,
+    message: /^waiting for addresses$/,
+    error: /\baddress(es)?\b/,
+  });
   const again = store.addTask('web', 2, 1, { status: { ...status, state: 'assigned' } });
   t.strictSame(store.task(again).status, status, 'also if it brings that reason along');
 });
