@@ -7,15 +7,15 @@
  */
 
 import { entryOf } from '../../base/collections.js';
-import type { ServiceSpecJson } from '../client/docker-json.js';
+import { containerOf, type ServiceSpecJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import { about } from '../error.js';
 import { DeployOrder } from './order.js';
 import { isJob, type ResolvedService } from './update.js';
 import { poll, readDependency, type UnmetDependency, type WaitOptions } from './wait.js';
 
-/** The wait of a dependant that the swarm restarts until it works. It spares most of them a crash. */
-export const READY_GRACE_MS = 10_000;
+/** Covers a database's first start, for a dependant that connects only once. */
+export const READY_GRACE_MS = 60_000;
 
 /** Yields each service once its dependencies are met; a service that waits delays no other. */
 export async function* whenReady(
@@ -24,7 +24,7 @@ export async function* whenReady(
   options: WaitOptions,
 ): AsyncGenerator<ResolvedService> {
   const order = new DeployOrder(services);
-  const gate = new DependencyGate(api, services);
+  const gate = new DependencyGate(api, services, options.print);
   while (order.unblocked.size > 0) {
     const candidates = [...order.unblocked];
     const ready = await about(
@@ -46,6 +46,18 @@ function isCrashCostly({ isKept, present, runsOnce, spec }: ResolvedService): bo
   return present !== undefined || runsOnce || isJob(spec) || Condition === 'none' || !!MaxAttempts;
 }
 
+/** Returns whether the dependency's health check visibly connects to the dependant, so that waiting is futile. */
+function isCalledByCheck(dependency: ResolvedService, { name, spec }: ResolvedService): boolean {
+  const { Test = [] } = (containerOf(dependency.spec)['Healthcheck'] ?? {}) as { Test?: string[] };
+  const { Networks = [] } = spec['TaskTemplate'] as { Networks?: { Aliases?: string[] }[] };
+  const names = new Set([name, ...Networks.flatMap(({ Aliases = [] }) => Aliases)]);
+  // Only the client's own arguments count: a later `grep app` names no host.
+  const [args = ''] = /\b(?:curl|wget|nc)\s[^|;&]*/.exec(Test.join(' ')) ?? [];
+  return args
+    .split(/[\s'"]+/)
+    .some((word) => names.has(word.replace(/^https?:\/\/|(?::\d+)?(?:\/.*)?$/g, '')));
+}
+
 /**
  * Returns the services that wait for readiness until the timeout. Their dependencies do too, as does a service that
  * must become healthy: between two crashes it could pass for ready.
@@ -62,12 +74,16 @@ function findCautious(services: readonly ResolvedService[]): ReadonlySet<string>
 
 export class DependencyGate {
   readonly #api: SwarmApi;
+  readonly #services: ReadonlyMap<string, ResolvedService>;
+  readonly #print: WaitOptions['print'];
   readonly #cautious: ReadonlySet<string>;
   /** When each dependency was first seen started. A restart does not undo that. */
   readonly #startedMs = new Map<string, number>();
 
-  constructor(api: SwarmApi, services: readonly ResolvedService[]) {
+  constructor(api: SwarmApi, services: readonly ResolvedService[], print: WaitOptions['print']) {
     this.#api = api;
+    this.#services = new Map(services.map((one) => [one.name, one]));
+    this.#print = print;
     this.#cautious = findCautious(services);
   }
 
@@ -83,20 +99,33 @@ export class DependencyGate {
     const ready: ResolvedService[] = [];
     const reasons: string[] = [];
     for (const service of candidates) {
-      const graceMs = this.#cautious.has(service.name) ? Infinity : READY_GRACE_MS;
+      const unready: string[] = [];
       const unmet: string[] = [];
       for (const dependency of service.dependsOn) {
         const key = `${dependency.condition} ${dependency.service}`;
         const state = await entryOf(states, key, () => readDependency(this.#api, dependency));
-        if (state === undefined || state.progress === 'unhealthy') continue;
+        if (state === undefined) continue;
+        const graceMs = this.#chooseGraceMs(service, dependency.service);
+        if (graceMs > 0) unready.push(dependency.service);
+        if (state.progress === 'unhealthy') continue;
         if (state.progress === 'started') entryOf(this.#startedMs, key, () => nowMs);
         const startedMs = state.progress === 'blocked' ? undefined : this.#startedMs.get(key);
         const isMet = startedMs !== undefined && (isLast || nowMs - startedMs >= graceMs);
         if (!isMet) unmet.push(state.text);
       }
+      if (unmet.length === 0 && unready.length > 0)
+        this.#print(
+          `warning: ${service.name} starts before ${unready.join(', ')} is ready: to wait for that, use 'condition: service_healthy'`,
+        );
       if (unmet.length === 0) ready.push(service);
       else reasons.push(`${service.name}: waiting for ${unmet.join(', ')}`);
     }
     return ready.length > 0 ? { result: ready, text: '' } : { text: reasons.join('; ') };
+  }
+
+  #chooseGraceMs(service: ResolvedService, dependencyName: string): number {
+    const dependency = this.#services.get(dependencyName);
+    if (dependency && isCalledByCheck(dependency, service)) return 0;
+    return this.#cautious.has(service.name) ? Infinity : READY_GRACE_MS;
   }
 }

@@ -28,6 +28,9 @@ interface Case {
   readonly tasks?: readonly object[];
   readonly later?: readonly object[];
   readonly update?: string;
+  /** The health check of `db`. */
+  readonly check?: string;
+  readonly printed?: string[];
 }
 
 /** Returns when `app` is deployed. */
@@ -38,9 +41,13 @@ async function findRelease({
   tasks = [STARTED],
   later = tasks,
   update,
+  check = 'true',
+  printed = [],
 }: Case) {
   const file = checkCompose(
-    parse(`services: {db: {image: x}, app: {image: x, ${app}}, third: {image: x, ${third}}}`),
+    parse(
+      `services: {db: {image: x, healthcheck: {test: "${check}"}}, app: {image: x, ${app}}, third: {image: x, ${third}}}`,
+    ),
   );
   const stack = convertStack(file, { stack: 'st', folder: '/', home: '/', warn: () => {} });
   const services = stack.services.map((one) => ({ ...one, ...decision }) as ResolvedService);
@@ -48,7 +55,7 @@ async function findRelease({
     tasks: async () => tasks,
     service: async () => ({ Spec: services[0]?.spec, UpdateStatus: { State: update } }),
   };
-  const gate = new DependencyGate(api as never, services);
+  const gate = new DependencyGate(api as never, services, (line) => printed.push(line));
   for (const [when, nowMs] of Object.entries({
     now: 0,
     soon: READY_GRACE_MS,
@@ -65,11 +72,15 @@ const needs = (name: string, condition: string) =>
   `depends_on: {${name}: {condition: service_${condition}}}`;
 const CASES: Readonly<Record<string, readonly Case[]>> = {
   now: [
+    { check: 'wget -qO- app' },
+    { check: 'curl -f http://st_app:80/up', decision: { present: {} } },
     { tasks: [task('running')] },
     { tasks: [task('running')], app: `${PLAIN}, restart: "no"` },
     { tasks: [UNHEALTHY, UNHEALTHY], decision: { present: {} } },
   ],
   soon: [
+    { check: 'pg_isready -U app' },
+    { check: 'curl -u app:secret localhost/app | grep app' },
     {},
     { app: needs('db', 'started') },
     { app: `${PLAIN}, restart: on-failure` },
@@ -103,3 +114,11 @@ for (const [when, cases] of Object.entries(CASES))
   t.test(`a dependant is deployed: ${when}`, async (t) => {
     for (const one of cases) t.equal(await findRelease(one), when, JSON.stringify(one));
   });
+
+t.test('giving up on a dependency prints one warning', async (t) => {
+  const printed: string[] = [];
+  for (const one of [{ later: [task('running')] }, { check: 'nc -z app 80' }, {}])
+    await findRelease({ ...one, printed });
+  t.equal(printed.length, 1);
+  t.match(printed[0], /st_app starts before st_db is ready.*service_healthy/);
+});
