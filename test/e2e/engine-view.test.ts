@@ -160,6 +160,8 @@ async function checkBridges(t: Test, { docker, onNode, startTask, web, client }:
   }
   await checkService();
   await t.rejects(docker(`network connect mesh ${alone}`), /--network-add mesh/);
+  const restricted = await startTask('restricted', '--label shoal.reach=none');
+  await t.rejects(docker(`network connect project ${restricted}`), /bypass the task's shoal.reach/);
 }
 
 async function checkSocketDirectory(

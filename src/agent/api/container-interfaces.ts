@@ -36,7 +36,7 @@ import type { ContainerRecord, ContainerRecords, RequestedNetwork } from './cont
 
 export interface ContainerSwarm extends Pick<ActiveSwarm, 'localAttachments' | 'hasEgress'> {
   readonly manager: Pick<Manager, 'networks' | 'task'> | undefined;
-  readonly assignments: Pick<Assignments, 'networks' | 'tasks'>;
+  readonly assignments: Pick<Assignments, 'networks' | 'tasks' | 'services' | 'cluster'>;
   readonly attachments: Pick<ActiveSwarm['attachments'], 'list'>;
   readonly ingress: Pick<ActiveSwarm['ingress'], 'setHostPorts'>;
   readonly host: Pick<ActiveSwarm['host'], 'joinEgress'>;

@@ -19,6 +19,7 @@ import {
   type EngineSocket,
   sandboxName,
   splitCreate,
+  TASK_LABEL,
   type UserContainer,
   UserContainers,
   userPorts,
@@ -29,7 +30,7 @@ import { engineFilesOf } from '../tasks/runtimes.js';
 import { ContainerInterfaces, type ContainerInterfacesOptions } from './container-interfaces.js';
 import { CONTAINERS_MAX, ContainerRecords, type RequestedNetwork } from './container-records.js';
 import { ContainerViews, taskSandboxOf } from './container-views.js';
-import { followTaskBridge, prepareTaskBridge } from './task-bridges.js';
+import { followTaskBridge, prepareTaskBridge, refuseRestrictedTask } from './task-bridges.js';
 
 /** Events after which a container's interfaces may have to change. Podman says `remove` for `destroy`. */
 const RELEVANT_EVENTS = /^(?:start|die|destroy|remove|rename)$/;
@@ -240,8 +241,10 @@ export class EngineNetworks implements ContainerNetworks {
   async sandboxEndpoint(ref: string, network: string, endpoint: unknown): Promise<unknown> {
     const container = await this.#mustFind(ref);
     const sandbox = this.#sandboxOf(container);
-    if (sandbox !== undefined && this.#records.get(container.id) === undefined)
+    if (sandbox !== undefined && this.#records.get(container.id) === undefined) {
+      refuseRestrictedTask(this.#options.node.active?.assignments, container.labels[TASK_LABEL]);
       await prepareTaskBridge(this.#engine, sandbox);
+    }
     return this.#engine.namedEndpoint(container, network, endpoint);
   }
 

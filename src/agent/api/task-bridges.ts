@@ -5,10 +5,13 @@
  * 127.0.0.12. A NAT rule leads that address back to the overlays' resolver. The kernel translates a flow's destination
  * only once, so these queries bypass Docker's redirection. The rule disappears with the namespace, and needs no state.
  */
+
 import { readFile } from 'node:fs/promises';
-import { conflict, notSupported } from '../../api/index.js';
+import { conflict, forbidden, notSupported } from '../../api/index.js';
 import { errorMessage } from '../../base/error.js';
+import type { Assignments } from '../../control/index.js';
 import { replaceNftTable } from '../../dataplane/io/index.js';
+import { findReachMode } from '../../model/policy-modes.js';
 import { NAME_SERVER_ADDRESS, SECOND_NAME_SERVER_ADDRESS } from '../../model/resolv-conf.js';
 import type { UserContainers } from '../../runtime/index.js';
 
@@ -17,6 +20,23 @@ const RULES = `
     type nat hook output priority -110
     ip daddr ${SECOND_NAME_SERVER_ADDRESS} meta l4proto { tcp, udp } th dport 53 dnat to ${NAME_SERVER_ADDRESS}
   }`;
+
+/** Docker's bridge would become the task's default route, where `shoal.reach` is not enforced. */
+export function refuseRestrictedTask(
+  assignments: Pick<Assignments, 'tasks' | 'services' | 'cluster'> | undefined,
+  taskId: string | undefined,
+): void {
+  const task = assignments?.tasks.find(({ id }) => id === taskId);
+  if (assignments === undefined || task === undefined) return;
+  const service = assignments.services.find(({ id }) => id === task.serviceId);
+  if (
+    findReachMode(service?.labels ?? task.serviceLabels, assignments.cluster.policyLabels ?? {}) ===
+    'enforce'
+  )
+    throw forbidden(
+      "this network would bypass the task's shoal.reach rules: connect the other container to an attachable overlay of the service instead",
+    );
+}
 
 /** Runs before the sandbox is connected. @throws ApiError if the task cannot be connected safely. */
 export async function prepareTaskBridge(engine: UserContainers, name: string): Promise<void> {
