@@ -339,3 +339,13 @@ t.test('an anonymous volume of a running pinned replica is a warning', async (t)
   );
   t.equal(findUnpinned([anonymous('shutdown'), makeTask('running', 5)]), undefined, 'a past task');
 });
+
+t.test('a volume that lost its name in 0.7 is reported, unlike other volumes', async (t) => {
+  const volume = { labels: { 'com.docker.stack.namespace': 'shop' } };
+  const find = (more: object) => {
+    const mounts = [{ type: 'volume', source: '', target: '/data', ...more }];
+    return findUnpinned([{ ...makeTask('running', 60), spec: { container: { mounts } } } as never]);
+  };
+  t.match(find({ volume })?.text, 'whose name was empty');
+  t.strictSame([find({}), find({ volume, source: 'shop_data' })], [undefined, undefined]);
+});

@@ -1,9 +1,15 @@
 /** These rules evaluate whether replicas stay with their data. */
+
 import type { DataWait } from '../../../model/data-identity.js';
 import { readLabel } from '../../../model/labels.js';
 import { isVolumeName, listData, toMounting } from '../../../model/pins.js';
 import { defineProblems } from '../../../model/problem-texts.js';
-import { isTerminal, slotName, type TaskObject } from '../../../model/service-model.js';
+import {
+  isTerminal,
+  NAMESPACE_LABEL,
+  slotName,
+  type TaskObject,
+} from '../../../model/service-model.js';
 import {
   type DataWaitCode,
   hasObstacle,
@@ -73,6 +79,12 @@ const createProblem = defineProblems({
     text: `${f.name} is pinned, but loses what it writes to ${f.isPublic ? 'an anonymous volume' : `the anonymous volume at ${f.paths.join(', ')}`} whenever its task is replaced`,
     remedy:
       "mount a named volume at that path, which the image's VOLUME names, or a tmpfs if the data may be lost",
+  }),
+  'volume_unpinned/unnamed': (f: { name: string }) => ({
+    severity: 'warning',
+    text: `${f.name} has a volume whose name was empty in its compose file, and loses that data whenever its task is replaced`,
+    remedy:
+      "before any update, run 'shoal stack deploy STACK' with the unchanged file, which prints the command that saves the data",
   }),
   'volume_unpinned/free': (f: { name: string; volumes: readonly string[]; isPublic: boolean }) => ({
     text: `on another node ${f.name} would start without the data of ${f.isPublic ? 'its volumes' : `volume ${f.volumes.join(', ')}`}`,
@@ -230,7 +242,13 @@ function advise(
   return `start or reconnect that node; if it is permanently lost, 'shoal volume import --node NODE VOLUME FILE' of a backup and ${pin} bring the data back, and ${release}${hint}`;
 }
 
+/** Up to 0.7, an empty `name` gave a mount without a source. A deliberately anonymous one lacks the stack's label. */
+const hasUnnamedVolume = ({ spec, status }: TaskObject) =>
+  status.state === 'running' &&
+  spec.container.mounts?.some(({ source, volume }) => !source && volume?.labels?.[NAMESPACE_LABEL]);
+
 export const unpinnedVolumes = serviceRule(({ name, tasks, volumesAtRisk }, { isPublic }) => {
+  if (tasks.some(hasUnnamedVolume)) return createProblem('volume_unpinned/unnamed', { name });
   const paths = tasks.find(({ status }) => status.state === 'running')?.status.data?.anonymous;
   if (paths) return createProblem('volume_unpinned/anonymous', { name, paths, isPublic });
   if (!volumesAtRisk?.length) return undefined;
