@@ -128,6 +128,7 @@ export const PROBLEMS = {
   host_runtime_failed: { severity: 'warning', title: 'tasks of the image host cannot run' },
   native_missing: { severity: 'note', title: 'the agent lacks its native components' },
   runtime_unsupported: { severity: 'note', title: "the agent's Node gets no security fixes" },
+  clients_hidden: { severity: 'note', title: 'remote clients look local to a task' },
   key_behind_nat: { severity: 'note', title: 'a node behind NAT has keys that it may not need' },
   encryption_slow: { severity: 'note', title: 'the CPU has no AES instructions' },
   memory_limit_ignored: { severity: 'note', title: 'the host cannot enforce memory limits' },

@@ -112,6 +112,8 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       'native_missing',
       // It depends on the date, and is tested with `node upgrade`.
       'runtime_unsupported',
+      // The other cases need the ingress network, so this file tests it.
+      'clients_hidden',
       // This needs NAT, so test/e2e/untrusted.test.ts produces it.
       'key_behind_nat',
       'encryption_slow',
@@ -862,4 +864,21 @@ t.test('a task that is rejected during its restart delay has not been given up',
     t.notMatch(find(facts)[0]?.summary, /starts no other/);
   }
   t.match(find(withTasks([makeTask('rejected', 20, { error })]))[0]?.summary, /starts no other/);
+});
+
+t.test('host-mode ports hide their clients without an ingress network', async (t) => {
+  const ports = [
+    { protocol: 'tcp', publishedPort: 80, targetPort: 80, publishMode: 'host' },
+  ] as const;
+  const isNoted = (addressUse: Facts['addressUse'], more = {}) => {
+    const services = [{ ...makeService([]), desired: 0, ports, ...more }];
+    return findProblems(makeFacts({}, { services, addressUse })).problems.some(
+      ({ code }) => code === 'clients_hidden',
+    );
+  };
+  t.ok(isNoted([]));
+  t.notOk(isNoted([{ name: 'ingress', isIngress: true, used: 1, total: 250 }]));
+  t.notOk(isNoted(undefined), 'a worker does not know');
+  t.notOk(isNoted([], { ports: [] }));
+  t.notOk(isNoted([], { labels: { 'shoal.client-address': 'snat' } }));
 });

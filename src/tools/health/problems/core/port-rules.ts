@@ -1,4 +1,4 @@
-/** These rules find published ports on whose target no task listens. */
+/** These rules find published ports on whose target no task listens, or that hide their clients. */
 
 import { groupBy } from '../../../../base/collections.js';
 import { portKeyOf } from '../../../../model/floating-addresses.js';
@@ -6,7 +6,7 @@ import { readLabel } from '../../../../model/labels.js';
 import { packPort } from '../../../../model/outcomes.js';
 import { type Age, LISTED_MAX } from '../wire/node-report.js';
 import type { Facts, ServiceFacts } from './facts.js';
-import { earliest, type Rule, sinceAge } from './rule.js';
+import { earliest, type Rule, serviceRule, sinceAge } from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
 import { findStreak, isLasting, joinStreaks } from './streak.js';
 
@@ -135,3 +135,12 @@ export const wrongTargetPorts: Rule = (context) => [
   ...wrongTcpPorts(context),
   ...wrongUdpPorts(context),
 ];
+
+/** Host-mode ports preserve addresses through the ingress network (ADR 103). Only managers know whether it exists. */
+export const hiddenClients = serviceRule(({ name, ports, labels }, { addressUse }) =>
+  addressUse?.every(({ isIngress }) => !isIngress) &&
+  ports.some(({ publishMode }) => publishMode === 'host') &&
+  readLabel('shoal.client-address', labels) === 'preserve'
+    ? createSwarmProblem('clients_hidden', { name })
+    : undefined,
+);

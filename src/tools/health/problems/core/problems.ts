@@ -17,7 +17,7 @@ import { NODE_RULES } from './node-rules.js';
 import { findNotices, ignoredLabels } from './notice-rules.js';
 import { OUTCOME_RULES } from './outcome-rules.js';
 import { PATH_RULES } from './path-rules.js';
-import { wrongTargetPorts } from './port-rules.js';
+import { hiddenClients, wrongTargetPorts } from './port-rules.js';
 import { findRootCauses } from './root-causes.js';
 import { type RuleContext, type Rules, SWARM } from './rule.js';
 import { SERVICE_RULES } from './service-rules.js';
@@ -25,7 +25,11 @@ import { UPLINK_RULES } from './uplink-rules.js';
 
 /** A code without a rule here comes only from the notices of nodes. */
 const RULES: Rules = Object.assign(
-  { label_ignored: ignoredLabels, wrong_target_port: wrongTargetPorts } satisfies Rules,
+  {
+    label_ignored: ignoredLabels,
+    wrong_target_port: wrongTargetPorts,
+    clients_hidden: hiddenClients,
+  } satisfies Rules,
   ...[NODE_RULES, PATH_RULES, UPLINK_RULES, SERVICE_RULES, OUTCOME_RULES],
   ...FEATURE_PROBLEMS.map((one) => one.rules),
 );

@@ -525,6 +525,11 @@ export const createSwarmProblem = defineProblems({
   }),
 
   // Ports, networks and labels
+  clients_hidden: (f: { name: string }) => ({
+    text: `clients of the host-mode ports of ${f.name} appear with a local address, because the swarm has no ingress network`,
+    remedy:
+      "run 'shoal network create --ingress ingress', or accept that with the label shoal.client-address=snat",
+  }),
   wrong_target_port: (f: Mismatch) => ({
     text: `port ${f.port.publishedPort}${suffixOf(f.port)} leads to port ${f.port.targetPort} of ${f.name}, whose tasks listen ${explainMismatch(f).where}`,
     remedy: explainMismatch(f).remedy,
