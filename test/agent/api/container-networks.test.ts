@@ -94,7 +94,7 @@ t.test("shows a task's first network instead of its hidden sandbox", async (t) =
   };
   const active: ContainerSwarm = {
     manager: undefined,
-    assignments: { networks: [], tasks: [TASK] },
+    assignments: { cluster: {} as never, services: [], networks: [], tasks: [TASK] },
     attachments: { list: () => [attachment] },
     ingress: { setHostPorts: unused },
     host: { joinEgress: unused },
