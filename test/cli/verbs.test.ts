@@ -179,7 +179,7 @@ t.test('port-forward outlasts a lost quorum, and ends when its service is remove
 t.test('the help and the manual name the same exit codes of exec', async (t) => {
   const help = (await shoal(['service', 'exec', '--help'])).stdout;
   const manual = /^- The exit code is that of the command.*/m.exec(
-    readFileSync('docs/reference/tasks.md', 'utf8'),
+    readFileSync('docs/reference/exec.md', 'utf8'),
   )?.[0];
   for (const text of [help, manual])
     t.match(

@@ -40,7 +40,7 @@ const SUBJECTS: readonly (readonly [title: string, names: RegExp, page: string])
   [
     'Placement and nodes',
     /^/,
-    '[Placement](tasks.md#placement), [Nodes and engines](nodes.md) and [Run nodes at edge sites](../edge.md)',
+    '[Placement](placement.md#placement), [Nodes and engines](nodes.md) and [Run nodes at edge sites](../edge.md)',
   ],
 ];
 
