@@ -54,8 +54,9 @@ function isCalledByCheck(dependency: ResolvedService, { name, spec }: ResolvedSe
   // Only the client's own arguments count: a later `grep app` names no host.
   const [args = ''] = /\b(?:curl|wget|nc)\s[^|;&]*/.exec(Test.join(' ')) ?? [];
   return args
+    .replace(/ (?:-u|--user) \S+/, '')
     .split(/[\s'"]+/)
-    .some((word) => names.has(word.replace(/^https?:\/\/|(?::\d+)?(?:\/.*)?$/g, '')));
+    .some((word) => names.has(word.replace(/^https?:\/\//, '').split(/[:/]/)[0] ?? ''));
 }
 
 /**
