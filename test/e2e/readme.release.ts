@@ -37,13 +37,19 @@ function readSteps(heading: string): Step[] {
     });
 }
 
-/** Measurements, their units, task placement and column widths vary between runs. `…` marks a truncated line. */
+/** Measurements, their units, task placement and column widths vary between runs. */
 const normalize = (line: string) =>
   line
     .replace(/\d[\d.,]*/g, '0')
     .replace(/[kMG]bit/g, 'bit')
     .replace(/[\s…]+/g, ' ')
     .trim();
+
+/** `…` stands for omitted text. */
+function matches(line: string, shown: string): boolean {
+  const [start = '', end = ''] = shown.split('…').map(normalize);
+  return line.startsWith(start) && line.endsWith(end);
+}
 
 /** Simulates one shell in a checkout: exported variables persist in a file between commands. */
 async function runSteps(t: Test, steps: readonly Step[], env: Record<string, string> = {}) {
@@ -65,7 +71,7 @@ async function runSteps(t: Test, steps: readonly Step[], env: Record<string, str
     const lines = stripVTControlCharacters(stdout)
       .split(/\r?\n/)
       .map((one) => normalize(one.slice(one.lastIndexOf('\r') + 1)));
-    const missing = shown.filter((one) => !lines.some((line) => line.startsWith(normalize(one))));
+    const missing = shown.filter((one) => !lines.some((line) => matches(line, one)));
     t.strictSame(missing, [], 'prints what the README shows');
     t.ok(lines.length <= OUTPUT_LINES_MAX, `prints ${lines.length} lines`);
   }
