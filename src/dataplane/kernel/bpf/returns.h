@@ -80,24 +80,24 @@ INLINE void track_return(const struct segment* segment, struct return_path* path
 /** For a frame to a task on the ingress network. @returns False on a conflict. */
 INLINE bool learn_return(Skb skb, __u32 vni, __u32 veth) {
   struct segment segment;
-  struct mac sender;
-  __be16 destination;
-  // Such a task addresses its replies to this node itself.
-  if (LOAD_HOT(skb, 0, &destination) && destination == HOST_PORT_MAC_PREFIX) return true;
-  if (!read_segment(skb, veth, true, &segment) || !segment.offset ||
-      !LOAD(skb, sizeof sender, &sender))
-    return true;
+  struct {
+    __be16 destination[3];
+    struct mac sender;
+  } macs;
+  // A task on a host-port link addresses its replies to this node itself.
+  if (!LOAD(skb, 0, &macs) || macs.destination[0] == HOST_PORT_MAC_PREFIX) return true;
+  if (!read_segment(skb, veth, true, &segment) || !segment.offset) return true;
   struct return_path* path = FIND(returns, &segment.key);
   if (!path) {
     if (find_neighbor(vni, segment.key.client)) return true;
-  } else if (!is_same_mac(&path->mac, &sender)) {
+  } else if (!is_same_mac(&path->mac, &macs.sender)) {
     if (is_taken(vni, &segment, path)) return false;
     bpf_map_delete_elem(&returns, &segment.key);
   } else if (path->state != FLOW_CLOSED || !is_syn(&segment)) {
     track_return(&segment, path, true);
     return true;
   }
-  struct return_path fresh = {.seen = now(), .mac = sender, .state = FLOW_OPENING};
+  struct return_path fresh = {.seen = now(), .mac = macs.sender, .state = FLOW_OPENING};
   bpf_map_update_elem(&new_returns, &segment.key, &fresh, BPF_ANY);
   return true;
 }
