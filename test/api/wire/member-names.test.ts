@@ -70,7 +70,7 @@ t.test('keeps the keys of maps', async (t) => {
 
 t.test('finds the overlays of a container in any letter case', async (t) => {
   const create = engineRequest({
-    hostConfig: { networkMode: 'front', binds: ['/a:/a'] },
+    hostConfig: { networkMode: 'front', binds: ['/a:/a'], shmSize: 1 },
     networkingConfig: { endpointsConfig: { Front: { aliases: ['db'] } } },
   });
   t.same(
@@ -80,7 +80,7 @@ t.test('finds the overlays of a container in any letter case', async (t) => {
       ['Front', { aliases: ['db'], ip: undefined }],
     ],
   );
-  t.match(create, { HostConfig: { binds: exactly(['/a:/a']) } });
+  t.match(create, { HostConfig: { shmSize: 1, Binds: exactly(['/a:/a']) } });
   const connect = engineRequest({
     container: 'c1',
     endpointConfig: { ipamConfig: { ipv4address: '10.0.1.9' } },
