@@ -67,7 +67,7 @@ class Replay {
     else if (this.#held.push(event) > 2 * EVENTS_KEPT_MAX) this.finish();
   }
 
-  /** Writes the events up to this time. */
+  /** Writes the buffered events whose timestamps are at or before `atMs`. */
   advance(atMs: number): void {
     if (this.#held === undefined) return;
     this.#timer.refresh();

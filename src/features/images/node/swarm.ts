@@ -31,7 +31,7 @@ export interface ImageSwarm {
   ownImages(): readonly string[] | undefined;
   /** A node that has left its swarm keeps nothing. */
   hasLeft(): boolean;
-  /** A node has asked this manager for an image that it has no reason to want. */
+  /** Called when a node requests an image that it is not authorized to fetch. */
   onForeignRequest?(nodeId: string): void;
   readonly throttle: Throttle | undefined;
   readonly log: Logger;
