@@ -66,8 +66,6 @@ export const STRUCTURAL_CHECKS = [
  * @type {Readonly<Record<string, string>>}
  */
 export const ALLOWED_SKIPS = {
-  'test/dataplane/io/native-cipher.test.ts': 'the CPU has no VAES',
-  'test/dataplane/io/native-cipher-emulated.test.ts': 'the CPU has no AVX2 or AES-NI',
   'test/e2e/kernel-path.test.ts': 'the kernel has no IPsec',
   'test/e2e/link-repair.test.ts': 'the kernel has no ifb',
 };

@@ -32,6 +32,11 @@ jobs:
           # The checkout belongs to the runner's user, and the build asks git for the commit.
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           npm run release -- --url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
+      - name: Test the ciphers with the packaged Node
+        run: |
+          unpacked=$(mktemp -d)
+          tar -xzf build/release/shoal-*+node-linux-x64.tar.gz -C "$unpacked" --strip-components 1
+          "$unpacked/bin/node" scripts/test.mjs test/dataplane/io/native-cipher.test.ts
       - name: Install the result
         run: build/release/install.sh
       - uses: actions/upload-artifact@v4

@@ -8,13 +8,15 @@
 /** The datagrams of one super-frame. */
 constexpr uint32_t BATCH = 46;
 
-extern "C" int choose_backend() { return static_cast<int>(shoal::Cipher::choose_backend()); }
+extern "C" int choose_backend(shoal::Algorithm algorithm, shoal::CipherBackend limit) {
+  return static_cast<int>(shoal::Cipher::choose_backend(algorithm, limit));
+}
 
 /**
  * Encrypts and decrypts datagrams of `text_bytes` for `seconds`, and writes the seconds that each
  * took per datagram to `result`. Returns false if the cipher fails.
  */
-extern "C" bool time_cipher(shoal::Algorithm algorithm, shoal::AesBackend backend,
+extern "C" bool time_cipher(shoal::Algorithm algorithm, shoal::CipherBackend backend,
                             uint32_t text_bytes, double seconds, double result[2]) {
   using Clock = std::chrono::steady_clock;
   using namespace shoal;

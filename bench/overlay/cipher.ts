@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import koffi from 'koffi';
 import { packageRoot } from '../../src/base/io/package-root.js';
+import { CIPHER_BACKENDS } from '../../src/dataplane/core/encryption.js';
 import { run } from '../../test/support/run.js';
 import type { Round } from './measure.js';
 
@@ -13,14 +14,6 @@ const SOURCES = [
   'src/dataplane/native/packets/cipher.cc',
   'src/dataplane/native/packets/direct-chacha.cc',
   'src/dataplane/native/packets/direct-gcm.cc',
-  'src/dataplane/native/packets/vector-gcm.cc',
-];
-
-/** Indexed by `AesBackend`. */
-const BACKENDS = [
-  `EVP of OpenSSL ${process.versions.openssl}`,
-  `low-level OpenSSL ${process.versions.openssl}`,
-  'own vector code',
 ];
 
 /** `cipher` is the AES-GCM that the addon chooses on this CPU. `cipher-openssl` always uses OpenSSL's EVP interface. */
@@ -36,13 +29,15 @@ export function bareCipher(name: CipherName, dir: string) {
   run('c++', '-std=c++17', '-O3', '-fPIC', '-shared', ...sources, '-o', library);
   const loaded = koffi.load(library);
   const timeCipher = loaded.func('bool time_cipher(uint8_t, int, uint32_t, double, double *)');
-  const backend: number = name === 'cipher' ? loaded.func('int choose_backend()')() : 0;
+  const algorithm = Number(name === 'cipher-chacha');
+  const limit = CIPHER_BACKENDS.indexOf(name === 'cipher-openssl' ? 'evp' : 'direct');
+  const backend: number = loaded.func('int choose_backend(uint8_t, int)')(algorithm, limit);
   return {
     name,
-    title: `bare ${name}, ${name === 'cipher-chacha' ? 'ChaCha20-Poly1305' : BACKENDS[backend]}`,
+    title: `bare ${name}, OpenSSL ${process.versions.openssl} (${CIPHER_BACKENDS[backend]})`,
     measure(seconds: number): Partial<Round> {
       const times = new Float64Array(2);
-      if (!timeCipher(Number(name === 'cipher-chacha'), backend, TEXT_BYTES, seconds, times))
+      if (!timeCipher(algorithm, backend, TEXT_BYTES, seconds, times))
         throw new Error("the cipher does not work with this Node's OpenSSL");
       const [encrypting = 0, decrypting = 0] = times;
       return {

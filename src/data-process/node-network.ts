@@ -12,7 +12,7 @@ import {
   SourcePortNat,
   stopAcceptingReplies,
 } from '../dataplane/host/index.js';
-import { SysError } from '../dataplane/io/index.js';
+import { activeCipherBackends, SysError } from '../dataplane/io/index.js';
 import { removeUnusedKernelPath } from '../dataplane/kernel/index.js';
 import type { KernelObstacle } from '../dataplane/services/index.js';
 import { FloatingRows } from '../features/floating/io/floating-rows.js';
@@ -315,6 +315,7 @@ export class NodeNetwork {
       yieldsToIpsec: kernel?.bypassReason !== undefined && !kernel.hasFailed,
       hasFullMap: kernel?.isFull === true,
       canEncrypt: thread.canEncrypt,
+      ciphers: thread.canEncrypt ? activeCipherBackends(thread.driver) : [],
       hostProblems: this.host.problems(),
       reachProblems: [...this.reach.problems(), ...this.#lateEgress.problems()],
       firewallGap: this.#guard.gap,

@@ -1,7 +1,12 @@
 /** The calls between the agent, its data process, and that process's successor. See docs/adr/0044. */
 
 import type { EgressBridge, HostState, ItemStatus } from '../dataplane/host/index.js';
-import type { PacketIoConfig, PacketIoKind, PacketIoStats } from '../dataplane/io/index.js';
+import type {
+  CipherImplementation,
+  PacketIoConfig,
+  PacketIoKind,
+  PacketIoStats,
+} from '../dataplane/io/index.js';
 import type { KernelPath } from '../dataplane/kernel/index.js';
 import type { CountedFlows, FloodKind, OverlayStats } from '../dataplane/overlay/index.js';
 import type { PathCounters, PathReport } from '../dataplane/paths/index.js';
@@ -67,6 +72,8 @@ export interface NetworkFacts {
   /** The kernel path is bypassed, because a map had no room for an entry. */
   readonly hasFullMap: boolean;
   readonly canEncrypt: boolean;
+  /** Missing from a data process before 0.8. */
+  readonly ciphers?: readonly CipherImplementation[];
   readonly hostProblems: ReturnType<HostState['problems']>;
   /** The services whose `shoal.reach` cannot be enforced. */
   readonly reachProblems?: readonly DetectedProblem[];

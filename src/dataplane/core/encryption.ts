@@ -2,6 +2,15 @@
 export const CIPHERS = ['aes-256-gcm', 'chacha20-poly1305'] as const;
 export type CipherName = (typeof CIPHERS)[number];
 
+/** How a cipher calls OpenSSL: through its public EVP interface, or its faster internal routines (ADR 90). */
+export const CIPHER_BACKENDS = ['evp', 'direct'] as const;
+export type CipherBackend = (typeof CIPHER_BACKENDS)[number];
+
+export interface CipherImplementation {
+  readonly cipher: CipherName;
+  readonly backend: CipherBackend;
+}
+
 /** What a node's CPU and OpenSSL offer. */
 export interface CipherSupport {
   /** The CPU has no AES instructions. */

@@ -2,7 +2,15 @@ import { createCipheriv } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { attempt } from '../../base/attempt.js';
 import { lacksAes } from '../core/cpu-features.js';
-import { type CipherSupport, KEY_SECRET_BYTES } from '../core/encryption.js';
+import {
+  CIPHER_BACKENDS,
+  CIPHERS,
+  type CipherImplementation,
+  type CipherSupport,
+  KEY_SECRET_BYTES,
+} from '../core/encryption.js';
+import type { PacketIoKind } from '../core/packet-io.js';
+import { loadNative } from './native-binding.js';
 
 let detected: CipherSupport | undefined;
 
@@ -21,4 +29,14 @@ export function detectCipherSupport(): CipherSupport {
       ) !== undefined,
   };
   return detected;
+}
+
+/** Returns the backend that `driver` uses for each cipher in this process. */
+export function activeCipherBackends(driver: PacketIoKind): CipherImplementation[] {
+  const native = driver === 'native' ? loadNative() : undefined;
+  const direct = CIPHER_BACKENDS.indexOf('direct');
+  return CIPHERS.map((cipher, index) => ({
+    cipher,
+    backend: native?.chooseCipherBackend(index, direct) === direct ? 'direct' : 'evp',
+  }));
 }

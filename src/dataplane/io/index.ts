@@ -1,8 +1,8 @@
-export type { EncryptionKeys, ReplayMark } from '../core/encryption.js';
+export type { CipherImplementation, EncryptionKeys, ReplayMark } from '../core/encryption.js';
 export type { PacketIo, PacketIoConfig, PacketIoKind, PacketIoStats } from '../core/packet-io.js';
 export { chooseSource, DriverVteps, NO_SOURCE, type VtepSource } from '../core/vtep-source.js';
 export { type AeadKey, openAeadKey } from './aead-key.js';
-export { detectCipherSupport } from './cipher-support.js';
+export { activeCipherBackends, detectCipherSupport } from './cipher-support.js';
 export { addClientRoutes, CLIENT_TABLE } from './client-routes.js';
 export { NOT_INSTALLED, runCommand } from './command.js';
 export { addDatagramRoutes } from './datagram-routes.js';

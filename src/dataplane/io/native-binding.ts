@@ -16,10 +16,6 @@ export const PORTS_READY = 1;
 export const UNDERLAY_READY = 2;
 export const WOKEN = 4;
 
-/** The addon's implementations of AES-GCM, from the slowest to the fastest (native/packets/cipher.h). */
-export const AES_BACKENDS = { evp: 0, direct: 1, vector: 2 } as const;
-export type AesBackend = (typeof AES_BACKENDS)[keyof typeof AES_BACKENDS];
-
 export interface NativeOptions extends Omit<PacketIoConfig, 'receiverFds'> {
   /** A bound socket to use, or -1. */
   readonly receiverFd4: number;
@@ -72,10 +68,13 @@ export interface NativeBinding extends ProxyBinding {
   ): void;
   /** Returns whether the addon can use the OpenSSL of this process. */
   canEncrypt(): boolean;
-  /** Returns the fastest backend up to `limit` that this host supports and that has passed its self-test. */
-  chooseAesBackend(limit: AesBackend): AesBackend;
+  /**
+   * Returns the fastest backend up to `limit` that this Node exports and that has passed its self-test. The numbers
+   * index `CIPHERS` and `CIPHER_BACKENDS`.
+   */
+  chooseCipherBackend(cipher: number, limit: number): number;
   /** @param ownTag This node's, for envelopes; empty for encrypted datagrams. */
-  openKeys(ownTag: Uint8Array, backendLimit: AesBackend, lane: number): KeysHandle;
+  openKeys(ownTag: Uint8Array, backendLimit: number, lane: number): KeysHandle;
   allowNonces(keys: KeysHandle, first: bigint, count: bigint): void;
   /** @param packed Id (3 bytes), secret (32), salt (4) and cipher (1) of each key, the encrypting one first; empty: removes the keys. */
   setKeys(keys: KeysHandle, index: number, packed: Uint8Array, tag: Uint8Array): void;

@@ -1,17 +1,14 @@
 import { setOrDelete } from '../../base/collections.js';
 import {
+  CIPHER_BACKENDS,
   CIPHERS,
+  type CipherBackend,
   type EncryptionKey,
   type EncryptionKeys,
   KEY_SALT_BYTES,
   KEY_SECRET_BYTES,
 } from '../core/encryption.js';
-import {
-  AES_BACKENDS,
-  type AesBackend,
-  type KeysHandle,
-  type NativeBinding,
-} from './native-binding.js';
+import type { KeysHandle, NativeBinding } from './native-binding.js';
 import type { WindowedKey } from './replay-marks.js';
 
 const KEY_ID_BYTES = 3;
@@ -29,18 +26,18 @@ export class NativeKeys {
 
   /**
    * @param ownTag This node's tag, for envelopes. Default: the table is for encrypted datagrams.
-   * @param backendLimit The fastest AES backend that may be used.
+   * @param backendLimit The fastest backend that may be used.
    * @param lane Each lane has its own marker and nonces under the same keys: see wire/encrypted.ts.
    */
   constructor(
     native: NativeBinding,
     ownTag: Uint8Array = NO_TAG,
-    backendLimit: AesBackend = AES_BACKENDS.vector,
+    backendLimit: CipherBackend = 'direct',
     lane = 0,
   ) {
     this.#lane = lane;
     this.#native = native;
-    this.handle = native.openKeys(ownTag, backendLimit, lane);
+    this.handle = native.openKeys(ownTag, CIPHER_BACKENDS.indexOf(backendLimit), lane);
   }
 
   /** Allows a range of nonce counters: see `PacketIo.allowNonces`. */

@@ -25,13 +25,14 @@ const NodeTag* read_tag(napi_env env, napi_value value) {
 
 EXPORTED("canEncrypt", can_encrypt) { return boolean_value(env, Cipher::is_available()); }
 
-EXPORTED("chooseAesBackend", choose_aes_backend) {
-  return integer_value(env, static_cast<int>(Cipher::choose_backend(AesBackend{args.integer(0)})));
+EXPORTED("chooseCipherBackend", choose_cipher_backend) {
+  const auto algorithm = static_cast<Algorithm>(args.integer(0));
+  const CipherBackend limit{args.integer(1)};
+  return integer_value(env, static_cast<int>(Cipher::choose_backend(algorithm, limit)));
 }
 
 EXPORTED("openKeys", open_keys) {
-  auto* keys = new Encryption(read_tag(env, args.values[0]),
-                              Cipher::choose_backend(AesBackend{args.integer(1)}),
+  auto* keys = new Encryption(read_tag(env, args.values[0]), CipherBackend{args.integer(1)},
                               static_cast<uint8_t>(args.integer(2)));
   const auto destroy = [](napi_env, void* data, void*) { delete static_cast<Encryption*>(data); };
   napi_value external;

@@ -1,22 +1,17 @@
 // Tests that each of the addon's cipher implementations must pass.
 import assert from 'node:assert/strict';
 import { createCipheriv } from 'node:crypto';
-import { readFileSync } from 'node:fs';
 import type { Test } from 'tap';
 import { Prng } from '../../../src/base/prng.js';
-import type { EncryptionKey } from '../../../src/dataplane/core/encryption.js';
-import { AES_BACKENDS, type NativeBinding } from '../../../src/dataplane/io/native-binding.js';
+import {
+  CIPHER_BACKENDS,
+  CIPHERS,
+  type CipherImplementation,
+  type EncryptionKey,
+} from '../../../src/dataplane/core/encryption.js';
+import type { NativeBinding } from '../../../src/dataplane/io/native-binding.js';
 import { NativeKeys } from '../../../src/dataplane/io/native-keys.js';
 import { fuzzRuns } from '../../support/fuzz.js';
-
-const BACKENDS = {
-  VectorGcm: AES_BACKENDS.vector,
-  DirectGcm: AES_BACKENDS.direct,
-  OpenSSL: AES_BACKENDS.evp,
-  // The key selects this cipher, whatever the AES backend.
-  ChaCha20: AES_BACKENDS.vector,
-};
-type Cipher = keyof typeof BACKENDS;
 
 const [HEADER, TAG] = [12, 16];
 const prng = new Prng(1);
@@ -24,14 +19,18 @@ const random = (length: number) => Buffer.from(Array.from({ length }, () => prng
 const TEXT = random(66_000);
 
 /** A table that decrypts what it encrypts. */
-function open(native: NativeBinding, cipher: Cipher, secret = random(32)) {
+function open(
+  native: NativeBinding,
+  { cipher, backend }: CipherImplementation,
+  secret = random(32),
+) {
   const key: EncryptionKey = {
     id: prng.nextBelow(1 << 24),
     secret,
     salt: random(4),
-    cipher: cipher === 'ChaCha20' ? 'chacha20-poly1305' : 'aes-256-gcm',
+    cipher,
   };
-  const keys = new NativeKeys(native, undefined, BACKENDS[cipher]);
+  const keys = new NativeKeys(native, undefined, backend);
   keys.allowNonces(random(8).readBigUInt64BE() >> 1n, 2 ** 40);
   keys.setKeys(3, { encrypt: key, decrypt: [key] });
   const encrypt = (text: Buffer) => {
@@ -61,29 +60,23 @@ function encryptByNode(
   return Buffer.concat([header, cipher.update(text), cipher.final(), cipher.getAuthTag()]);
 }
 
-/** Only a Node with a bundled OpenSSL 3 exports the low-level routines. */
-export const canBypassEvp =
-  !process.config.variables.node_shared_openssl && process.versions.openssl.startsWith('3.');
-
-export function cpuHas(...wanted: string[]): boolean {
-  const flags = readFileSync('/proc/cpuinfo', 'latin1').split(/\s+/);
-  return wanted.every((flag) => flags.includes(flag));
-}
-
-export function cipherConformance(t: Test, native: NativeBinding, cipher: Cipher): void {
-  // The addon falls back to OpenSSL silently, also if the vector code fails its self-test.
-  t.test(`runs ${cipher}`, async (t) => {
-    const { keys, encrypt } = open(native, cipher);
+export function cipherConformance(
+  t: Test,
+  native: NativeBinding,
+  subject: CipherImplementation,
+): void {
+  const { cipher, backend } = subject;
+  // The addon falls back to EVP if a fast path fails its self-test, which would hide that failure from these tests.
+  t.test('runs the requested backend', async (t) => {
+    const { keys, encrypt } = open(native, subject);
     const forged = encrypt(TEXT.subarray(0, 60));
     forged[forged.length - 1]! ^= 1;
     const before = Buffer.from(forged);
     t.equal(keys.decrypt(3, forged), false);
-    // Only the vector code and the low-level ChaCha20 verify the tag before they decrypt in place.
-    t.equal(
-      forged.equals(before),
-      cipher === 'VectorGcm' || (cipher === 'ChaCha20' && canBypassEvp),
-    );
-    if (cipher !== 'ChaCha20') t.equal(native.chooseAesBackend(BACKENDS[cipher]), BACKENDS[cipher]);
+    // Only the direct ChaCha20 verifies the tag before it decrypts in place.
+    t.equal(forged.equals(before), cipher === 'chacha20-poly1305' && backend === 'direct');
+    const limit = CIPHER_BACKENDS.indexOf(backend);
+    t.equal(native.chooseCipherBackend(CIPHERS.indexOf(cipher), limit), limit);
   });
 
   t.test('agrees with node:crypto at all lengths', async (t) => {
@@ -91,9 +84,9 @@ export function cipherConformance(t: Test, native: NativeBinding, cipher: Cipher
       ...Array.from({ length: 9000 }, (_, i) => i + 8),
       ...Array.from({ length: fuzzRuns(100) }, () => 9000 + prng.nextBelow(56_600)),
     ];
-    let table = open(native, cipher, Buffer.alloc(32));
+    let table = open(native, subject, Buffer.alloc(32));
     for (const length of lengths) {
-      if (length % 50 === 0) table = open(native, cipher);
+      if (length % 50 === 0) table = open(native, subject);
       const text =
         length % 7 === 0
           ? Buffer.alloc(length, length % 2 ? 0xff : 0)
@@ -108,7 +101,7 @@ export function cipherConformance(t: Test, native: NativeBinding, cipher: Cipher
   });
 
   t.test('rejects every flipped bit and every other length', async (t) => {
-    const { keys, encrypt } = open(native, cipher);
+    const { keys, encrypt } = open(native, subject);
     for (const length of [8, 16, 33, 255, 256, 600]) {
       const datagram = encrypt(TEXT.subarray(0, length));
       for (let bit = 0; bit < 8 * datagram.length; bit++) {
@@ -125,7 +118,7 @@ export function cipherConformance(t: Test, native: NativeBinding, cipher: Cipher
   });
 
   t.test('a key that is listed twice accepts a datagram once', async (t) => {
-    const { key, keys, encrypt } = open(native, cipher);
+    const { key, keys, encrypt } = open(native, subject);
     keys.setKeys(3, { encrypt: key, decrypt: [key, key] });
     const datagram = encrypt(TEXT.subarray(0, 60));
     t.ok(keys.decrypt(3, Buffer.from(datagram)));

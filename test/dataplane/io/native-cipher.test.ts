@@ -1,28 +1,27 @@
+// The release workflow also runs this file with the Node that the packages contain.
 import t from 'tap';
-import {
-  AES_BACKENDS,
-  loadNative,
-  nativeUnavailableReason,
-} from '../../../src/dataplane/io/native-binding.js';
-import { canBypassEvp, cipherConformance, cpuHas } from './cipher-conformance.js';
+// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
+import { NODE_MAJOR } from '../../../scripts/package/node.mjs';
+import { CIPHERS } from '../../../src/dataplane/core/encryption.js';
+import { activeCipherBackends } from '../../../src/dataplane/io/cipher-support.js';
+import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
+import { cipherConformance } from './cipher-conformance.js';
 
 const native = loadNative();
 const skip = native === undefined && nativeUnavailableReason();
-const hasVaes = cpuHas('avx2', 'vaes', 'vpclmulqdq');
+/** A bundled OpenSSL 3 exports the internal routines. The Node of releases must do so, whatever its OpenSSL. */
+const expectsDirect =
+  !process.config.variables.node_shared_openssl &&
+  (process.versions.openssl.startsWith('3.') || process.versions.node.startsWith(`${NODE_MAJOR}.`));
 
-t.test('the vector code is enabled exactly if the CPU supports it', { skip }, async (t) => {
-  t.equal(native!.chooseAesBackend(AES_BACKENDS.vector) === AES_BACKENDS.vector, hasVaes);
+t.test('the fast paths are active exactly if Node exports them', { skip }, async (t) => {
+  const both = (backend: string) => CIPHERS.map((cipher) => ({ cipher, backend }));
+  t.strictSame(activeCipherBackends('native'), both(expectsDirect ? 'direct' : 'evp'));
+  t.strictSame(activeCipherBackends('portable'), both('evp'));
 });
 
-t.test('OpenSSL', { skip }, async (t) => cipherConformance(t, native!, 'OpenSSL'));
-
-t.test('ChaCha20-Poly1305', { skip }, async (t) => cipherConformance(t, native!, 'ChaCha20'));
-
-if (canBypassEvp && cpuHas('avx', 'aes', 'pclmulqdq', 'movbe'))
-  t.test('DirectGcm', { skip }, async (t) => cipherConformance(t, native!, 'DirectGcm'));
-
-// Builds for other architectures contain no vector code.
-if (process.arch === 'x64')
-  t.test('VectorGcm', { skip: skip || (!hasVaes && 'the CPU has no VAES') }, async (t) =>
-    cipherConformance(t, native!, 'VectorGcm'),
-  );
+for (const cipher of CIPHERS)
+  for (const backend of expectsDirect ? (['evp', 'direct'] as const) : (['evp'] as const))
+    t.test(`${cipher}, ${backend}`, { skip }, async (t) =>
+      cipherConformance(t, native!, { cipher, backend }),
+    );

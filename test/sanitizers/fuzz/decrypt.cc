@@ -20,7 +20,7 @@ bool is_fresh(const std::vector<uint64_t>& accepted, uint64_t counter) {
 
 void fuzz_decrypt(const Packets& packets) {
   const NodeTag* tag = packets[0].mode & ENVELOPE ? &OWN_TAG : nullptr;
-  Encryption sender(tag, AesBackend::EVP, 0), receiver(tag, Cipher::choose_backend(), 0);
+  Encryption sender(tag, CipherBackend::EVP, 0), receiver(tag, CipherBackend::DIRECT, 0);
   sender.set_keys(0, OWN_TAG, &KEY, 1);
   reset_keys(&receiver);
   std::vector<uint64_t> accepted;

@@ -60,7 +60,7 @@ BatchMemory allocate_batch() {
 /** A driver that is its own peer. It is expensive to open, so all inputs share one. */
 struct Fixture {
   double stats[int(Stat::COUNT)] = {};
-  Encryption keys{nullptr, AesBackend::EVP, 0}, envelope_keys{&OWN_TAG, AesBackend::EVP, 0};
+  Encryption keys{nullptr, CipherBackend::EVP, 0}, envelope_keys{&OWN_TAG, CipherBackend::EVP, 0};
   Driver driver{{{0, {-1, -1}, 0, 1}, 0}, allocate_batch(), allocate_batch(), stats, &keys};
   Lane* lane;
 

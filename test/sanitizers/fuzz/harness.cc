@@ -105,7 +105,6 @@ extern "C" int LLVMFuzzerInitialize(int* argc, char*** argv) {
     exit(2);
   }
   CHECK(Cipher::is_available());
-  CHECK((Cipher::choose_backend() == AesBackend::VECTOR) == VectorGcm::is_supported());
   return atexit(print_outcomes);
 }
 

@@ -52,8 +52,8 @@ const OpenSsl& open_ssl() {
 
 }  // namespace
 
-/** Self-test against a faulty compiler or CPU, or changed OpenSSL internals. The lengths reach all branches. */
-bool Cipher::agrees_with_evp(Algorithm algorithm, AesBackend backend) {
+/** Self-test against changed OpenSSL internals, with lengths around the block sizes of its routines. */
+bool Cipher::direct_agrees_with_evp(Algorithm algorithm) {
   uint8_t next = 1;
   const auto fill = [&](uint8_t* bytes, size_t length) {
     for (size_t i = 0; i < length; ++i) bytes[i] = next = static_cast<uint8_t>(next * 37 + 11);
@@ -66,9 +66,9 @@ bool Cipher::agrees_with_evp(Algorithm algorithm, AesBackend backend) {
     std::vector<uint8_t> plain(length);
     fill(plain.data(), length);
     std::vector<uint8_t> wanted = plain, got = plain;
-    Cipher encrypting(key, true, backend, algorithm != Algorithm::AES_GCM);
-    Cipher decrypting(key, false, backend, algorithm != Algorithm::AES_GCM);
-    if (!Cipher(key, true, AesBackend::EVP, false).encrypt(wanted.data(), length) ||
+    Cipher encrypting(CipherBackend::DIRECT, key, true);
+    Cipher decrypting(CipherBackend::DIRECT, key, false);
+    if (!Cipher(CipherBackend::EVP, key, true).encrypt(wanted.data(), length) ||
         !encrypting.encrypt(got.data(), length) || got != wanted)
       return false;
     wanted[length - 1 - text_bytes % TAG_BYTES] ^= 1;
@@ -81,35 +81,26 @@ bool Cipher::agrees_with_evp(Algorithm algorithm, AesBackend backend) {
 
 bool Cipher::is_available() { return open_ssl().is_complete; }
 
-AesBackend Cipher::choose_backend(AesBackend limit) {
-  if (limit >= AesBackend::VECTOR && is_available()) {
-    static const bool works =
-        VectorGcm::is_supported() && agrees_with_evp(Algorithm::AES_GCM, AesBackend::VECTOR);
-    if (works) return AesBackend::VECTOR;
-  }
-  if (limit >= AesBackend::DIRECT && is_available()) {
-    static const bool works =
-        DirectGcm::is_supported() && agrees_with_evp(Algorithm::AES_GCM, AesBackend::DIRECT);
-    if (works) return AesBackend::DIRECT;
-  }
-  return AesBackend::EVP;
+CipherBackend Cipher::choose_backend(Algorithm algorithm, CipherBackend limit) {
+  if (limit == CipherBackend::EVP || !is_available()) return CipherBackend::EVP;
+  static const bool gcm_works =
+      DirectGcm::is_supported() && direct_agrees_with_evp(Algorithm::AES_GCM);
+  static const bool chacha_works =
+      direct_chacha::is_supported() && direct_agrees_with_evp(Algorithm::CHACHA20_POLY1305);
+  const bool works = algorithm == Algorithm::AES_GCM ? gcm_works : chacha_works;
+  return works ? CipherBackend::DIRECT : CipherBackend::EVP;
 }
 
-bool Cipher::has_direct_chacha() {
-  static const bool works = direct_chacha::is_supported() &&
-                            agrees_with_evp(Algorithm::CHACHA20_POLY1305, AesBackend::EVP);
-  return works;
-}
+Cipher::Cipher(const EncryptionKey& key, bool encrypts, CipherBackend limit)
+    : Cipher(choose_backend(key.algorithm, limit), key, encrypts) {}
 
-Cipher::Cipher(const EncryptionKey& key, bool encrypts, AesBackend backend)
-    : Cipher(key, encrypts, backend, key.algorithm != Algorithm::AES_GCM && has_direct_chacha()) {}
-
-Cipher::Cipher(const EncryptionKey& key, bool encrypts, AesBackend backend, bool uses_direct_chacha)
-    : key_(key), uses_direct_chacha_(uses_direct_chacha) {
+Cipher::Cipher(CipherBackend backend, const EncryptionKey& key, bool encrypts) : key_(key) {
   const bool is_aes = key.algorithm == Algorithm::AES_GCM;
-  if (is_aes && backend == AesBackend::VECTOR) vectors_ = std::make_unique<VectorGcm>(key.secret);
-  if (is_aes && backend == AesBackend::DIRECT) direct_ = std::make_unique<DirectGcm>(key.secret);
-  if (vectors_ || direct_) return;
+  uses_direct_chacha_ = !is_aes && backend == CipherBackend::DIRECT;
+  if (is_aes && backend == CipherBackend::DIRECT) {
+    direct_ = std::make_unique<DirectGcm>(key.secret, encrypts);
+    return;
+  }
   const OpenSsl& ssl = open_ssl();
   const void* cipher = ssl.cipher_by_name(is_aes ? "aes-256-gcm" : "chacha20-poly1305");
   context_ = ssl.context_new();
@@ -143,10 +134,6 @@ bool Cipher::encrypt(uint8_t* datagram, uint32_t length) {
     direct_chacha::encrypt(key_.secret, nonce, datagram, text_length);
     return true;
   }
-  if (vectors_) {
-    vectors_->encrypt(nonce, datagram, text_length);
-    return true;
-  }
   const OpenSsl& ssl = open_ssl();
   int written = 0;
   uint8_t* text = datagram + ENCRYPTION_HEADER_BYTES;
@@ -164,7 +151,6 @@ bool Cipher::decrypt(uint8_t* datagram, uint32_t length) {
   if (direct_) return direct_->decrypt(nonce, datagram, text_length);
   if (uses_direct_chacha_ && text_length <= direct_chacha::TEXT_BYTES_MAX)
     return direct_chacha::decrypt(key_.secret, nonce, datagram, text_length);
-  if (vectors_) return vectors_->decrypt(nonce, datagram, text_length);
   const OpenSsl& ssl = open_ssl();
   int written = 0;
   uint8_t* text = datagram + ENCRYPTION_HEADER_BYTES;

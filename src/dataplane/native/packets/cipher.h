@@ -4,8 +4,8 @@
 #include <cstdint>
 #include <memory>
 
+#include "aead.h"
 #include "direct-gcm.h"
-#include "vector-gcm.h"
 
 namespace shoal {
 
@@ -15,8 +15,8 @@ constexpr uint32_t COUNTER_AT = 4;
 
 /** In the order of `CIPHERS` in core/encryption.ts. */
 enum class Algorithm : uint8_t { AES_GCM, CHACHA20_POLY1305 };
-/** The implementations of AES-GCM, from the slowest to the fastest, as in `AES_BACKENDS` of io/native-binding.ts. */
-enum class AesBackend : int { EVP, DIRECT, VECTOR };
+/** The fallback and the fast path, in the order of `CIPHER_BACKENDS` in core/encryption.ts. */
+enum class CipherBackend : int { EVP, DIRECT };
 
 /** io/native-keys.ts packs this layout. */
 struct EncryptionKey {
@@ -34,10 +34,10 @@ class Cipher {
   /** Whether the process exports the OpenSSL functions needed. */
   static bool is_available();
   /** Returns the fastest backend up to `limit` that this host supports and that has passed its self-test. */
-  static AesBackend choose_backend(AesBackend limit = AesBackend::VECTOR);
+  static CipherBackend choose_backend(Algorithm algorithm, CipherBackend limit);
 
-  /** @param backend A result of `choose_backend`. It does not apply to ChaCha20-Poly1305. */
-  Cipher(const EncryptionKey& key, bool encrypts, AesBackend backend);
+  /** @param limit The fastest backend that may be used. */
+  Cipher(const EncryptionKey& key, bool encrypts, CipherBackend limit);
   ~Cipher();
   Cipher(const Cipher&) = delete;
 
@@ -49,17 +49,16 @@ class Cipher {
   bool decrypt(uint8_t* datagram, uint32_t length);
 
  private:
-  Cipher(const EncryptionKey& key, bool encrypts, AesBackend backend, bool uses_direct_chacha);
-  static bool agrees_with_evp(Algorithm algorithm, AesBackend backend);
-  static bool has_direct_chacha();
+  /** Uses `backend` without a self-test. */
+  Cipher(CipherBackend backend, const EncryptionKey& key, bool encrypts);
+  static bool direct_agrees_with_evp(Algorithm algorithm);
   /** Nonce: the key's salt, then the counter from the header. */
   void write_nonce(uint8_t nonce[NONCE_BYTES], const uint8_t* header) const;
 
   EncryptionKey key_;
   bool uses_direct_chacha_;
-  std::unique_ptr<VectorGcm> vectors_;
   std::unique_ptr<DirectGcm> direct_;
-  /** OpenSSL's EVP context, if neither of the above is used. It is reused with a new nonce for each datagram. */
+  /** OpenSSL's EVP context, unless `direct_` is set. It is reused with a new nonce for each datagram. */
   void* context_ = nullptr;
 };
 

@@ -4,7 +4,7 @@
 #include <cstddef>
 #include <cstdint>
 
-#include "vector-gcm.h"
+#include "aead.h"
 
 /**
  * EVP calls each routine several times per message, and short calls get no benefit from SIMD. These functions lay out a

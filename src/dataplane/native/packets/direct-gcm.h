@@ -1,48 +1,48 @@
-// AES-256-GCM through OpenSSL's low-level GCM interface and its AES-NI assembly.
+// AES-256-GCM through the routines of OpenSSL's default provider, without its EVP layer.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
 
-#include "vector-gcm.h"
+#include "aead.h"
 
 namespace shoal {
 
 /**
  * OpenSSL 3's EVP interface looks up its parameters by name for every message, which takes 40 % of the time of a
- * full-size datagram. This class makes the same calls as OpenSSL's own provider does below that layer
- * (`generic_aes_gcm_cipher_update` in providers/implementations/ciphers/cipher_aes_gcm_hw.c), and implements no
- * cryptography itself.
+ * full-size datagram. This class makes the two calls that the provider makes for a TLS record. They go through the
+ * table that OpenSSL selects for the CPU (`ossl_prov_aes_hw_gcm`), which is the only way to its VAES code: the
+ * `CRYPTO_gcm128` functions never use it.
  *
- * The assembly routines are not public API. Official Node binaries export them because they link OpenSSL statically; a
- * shared libcrypto does not. So the class is used only with OpenSSL 3, outside FIPS mode, and after `Cipher` has
- * compared its results with EVP's.
+ * That table is not public API. Official Node binaries export it because they link OpenSSL statically; a shared
+ * libcrypto does not. So the class is used only with OpenSSL 3, outside FIPS mode, and after `Cipher` has compared its
+ * results with EVP's.
  */
 class DirectGcm {
  public:
-  /** Whether the CPU and the process's OpenSSL have what is needed. If not, nothing else may be called. */
+  /** Whether the process's OpenSSL exports the routines. If not, nothing else may be called. */
   static bool is_supported();
 
-  explicit DirectGcm(const uint8_t secret[32]);
+  DirectGcm(const uint8_t secret[32], bool encrypts);
   ~DirectGcm();
   DirectGcm(const DirectGcm&) = delete;
 
   /** Works in place on a datagram that consists of the header, `text_bytes` of payload, and the tag. */
-  bool encrypt(const uint8_t nonce[NONCE_BYTES], uint8_t* datagram, size_t text_bytes);
+  bool encrypt(const uint8_t nonce[NONCE_BYTES], uint8_t* datagram, size_t text_bytes) {
+    return encrypts_ && transform(nonce, datagram, text_bytes);
+  }
   /** @returns False if the tag is wrong; the payload is then undefined. */
-  bool decrypt(const uint8_t nonce[NONCE_BYTES], uint8_t* datagram, size_t text_bytes);
-
-  struct Context;
-  struct Direction;
+  bool decrypt(const uint8_t nonce[NONCE_BYTES], uint8_t* datagram, size_t text_bytes) {
+    return !encrypts_ && transform(nonce, datagram, text_bytes);
+  }
 
  private:
-  bool transform(const Direction& direction, const uint8_t* nonce, uint8_t* datagram,
-                 size_t text_bytes);
+  bool transform(const uint8_t* nonce, uint8_t* datagram, size_t text_bytes);
 
-  /** OpenSSL's `AES_KEY`: 15 round keys and the round count. */
-  alignas(16) uint8_t schedule_[256];
-  /** Null if OpenSSL could not allocate it; every operation then fails. */
-  Context* context_;
+  /** The context's direction. An encrypting context overwrites the tag instead of verifying it. */
+  const bool encrypts_;
+  /** The provider's opaque context. Null if OpenSSL could not create it; every operation then fails. */
+  void* context_;
 };
 
 }  // namespace shoal

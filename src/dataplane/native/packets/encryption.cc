@@ -35,7 +35,7 @@ void ReplayWindow::refuse_up_to(uint64_t counter) {
   bits_[(newest_ / 64) % WORDS] = UINT64_MAX >> (63 - newest_ % 64);
 }
 
-Encryption::Encryption(const NodeTag* own_tag, AesBackend backend, uint8_t lane)
+Encryption::Encryption(const NodeTag* own_tag, CipherBackend backend, uint8_t lane)
     : header_bytes_(own_tag == nullptr ? ENCRYPTION_HEADER_BYTES : ENVELOPE_HEADER_BYTES),
       own_tag_(own_tag == nullptr ? NodeTag{} : *own_tag),
       backend_(backend),

@@ -56,7 +56,7 @@ class alignas(64) Encryption {
   using Change = std::function<void()>;
 
   /** @param own_tag Null for encrypted VXLAN datagrams; otherwise the format is that of envelopes. */
-  Encryption(const NodeTag* own_tag, AesBackend backend, uint8_t lane);
+  Encryption(const NodeTag* own_tag, CipherBackend backend, uint8_t lane);
 
   /** Runs a change of the keys or of their driver at once, or queues it for the lane that uses them. */
   void change(Change change);
@@ -108,7 +108,7 @@ class alignas(64) Encryption {
 
   const uint32_t header_bytes_;
   const NodeTag own_tag_;
-  const AesBackend backend_;
+  const CipherBackend backend_;
   const uint8_t marker_;
   Mailbox<Change>* owner_ = nullptr;
   std::vector<Peer> peers_;

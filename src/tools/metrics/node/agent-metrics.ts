@@ -54,6 +54,11 @@ export function createMetrics(
   gauge('shoal_data_path_driver{driver}', 'Packet driver in use, as a label.', ({ data }) => [
     [data.facts.driver, 1],
   ]);
+  gauge(
+    'shoal_cipher_backend{cipher,backend}',
+    'How each cipher calls OpenSSL: direct, or the slower evp.',
+    ({ data }) => (data.facts.ciphers ?? []).map(({ cipher, backend }) => [cipher, backend, 1]),
+  );
   for (const field of STATS_FIELDS) {
     counter(
       `shoal_io_${toSnakeCase(field)}_total`,

@@ -145,6 +145,11 @@ async function overviewView(sources: Sources): Promise<Block[]> {
       [scope === 'swarm' ? 'Tasks running' : 'Tasks running here', tasksCell(services)],
       ['Networks', numberCell(assignments.networks.length)],
       ['Packet driver', data.facts.driver],
+      [
+        'Ciphers',
+        data.facts.ciphers?.map(({ cipher, backend }) => `${cipher} (${backend})`).join(', ') ||
+          '–',
+      ],
     ]),
     mapBlock(sources),
     heading('Ports'),
