@@ -89,6 +89,7 @@ Needs root, iperf3, ethtool and gcc.
                     other-kernel-path-sealed
   --loads LIST      by default tcp,udp,latency,busy,idle; busy runs beside a busy loop on every core.
                     mixed measures the latency of small requests beside a TCP stream.
+                    cold measures the first requests and the first transfer of new processes in each round.
                     multicast searches the highest rate to three nodes without loss, on each of Shoal's direct paths
   --attachments N   namespaces attached at the server's host, up to 1000 (default 1)
   --wires LIST      wire,wire-no-gro,pass-through (default: all)
@@ -233,17 +234,29 @@ interface Subjects {
   /** Shoal's paths again with more nodes, for the load `multicast`. */
   readonly groups: ShoalPath[];
   readonly ciphers: ReturnType<typeof bareCipher>[];
+  /** Opens another instance of a path, for the load `cold`. */
+  reopen(name: string): Promise<DataPath>;
 }
 
 /** One load after the other, so that the measurements that are compared are seconds apart. */
 async function measureLoads(
-  { paths, groups, ciphers }: Subjects,
+  { paths, groups, ciphers, reopen }: Subjects,
   tool: string,
   { rounds, seconds, loads }: Flags,
   signal: AbortSignal,
-  wire: string,
+  wire: WireName,
 ): Promise<ReadonlyMap<string, Figures<Round>>> {
   const all = new Map<string, Figures<Round>>();
+  const measure = async (path: DataPath, load: LoadName) => {
+    if (load !== 'cold') return measureRound(path, tool, seconds, load);
+    const fresh = await reopen(path.name);
+    try {
+      fresh.setWire(WIRES[wire].mode, WIRES[wire].gro);
+      return await measureRound(fresh, tool, seconds, load);
+    } finally {
+      await fresh.close();
+    }
+  };
   for (const load of loads) {
     if (load === 'idle') continue;
     const label = `${wire}, ${load}, `;
@@ -254,7 +267,7 @@ async function measureLoads(
             multicast: await findLosslessRate(endpoints, tool, seconds),
           }))
         : await measureRounds(rows, rounds, signal, label, async (row) =>
-            'measure' in row ? row.measure(seconds) : measureRound(row, tool, seconds, load),
+            'measure' in row ? row.measure(seconds) : measure(row, load),
           );
     for (const [name, figures] of measured)
       all.set(name, { ...all.get(name), ...figures } as Figures<Round>);
@@ -298,12 +311,14 @@ async function main(): Promise<number> {
   const tool = compileLoad('udp-load');
   const dir = makeTempDir('shoal-bench-');
   const prefix = `sb${process.pid}`;
-  const subjects: Subjects = { paths: [], groups: [], ciphers: [] };
+  const shoal = { dir, agentFlags: options.agentFlags, build: options.other };
+  let reopened = 0;
+  const reopen = (name: string) => openPath(name, `${prefix}-c${reopened++}`, shoal);
+  const subjects: Subjects = { paths: [], groups: [], ciphers: [], reopen };
   const { paths, groups, ciphers } = subjects;
   const bystanders: string[] = [];
   const signal = interruption();
   try {
-    const shoal = { dir, agentFlags: options.agentFlags, build: options.other };
     for (const [i, name] of pathNames.entries())
       if (isCipher(name)) ciphers.push(bareCipher(name, dir));
       else if (!signal.aborted) paths.push(await openPath(name, `${prefix}-${i}`, shoal));

@@ -12,6 +12,10 @@ export interface Round {
   tcp4: number;
   /** CPU time of the whole machine per 10^9 bytes, one stream. */
   cpuPerGb: number;
+  /** These three repeat `tcp1`, `cpuPerGb` and `restLatencyP50` as the first traffic of new processes. */
+  coldTcp1: number;
+  coldCpuPerGb: number;
+  coldLatencyP50: number;
   /** 64-byte packets delivered per second of a flood. */
   udp64: number;
   /** Delivered rate of a flood of 1400-byte packets. */
@@ -39,6 +43,9 @@ export const UNITS: Readonly<Record<keyof Round, string>> = {
   tcp1: 'Gbit/s',
   tcp4: 'Gbit/s',
   cpuPerGb: 'CPU s/GB',
+  coldTcp1: 'Gbit/s',
+  coldCpuPerGb: 'CPU s/GB',
+  coldLatencyP50: 'µs',
   udp64: 'packets/s',
   udp1400: 'Gbit/s',
   echo64: 'replies/s',
@@ -144,6 +151,12 @@ export const LOADS = {
     const one = await tcp(path, 1, seconds);
     const four = await tcp(path, 4, seconds);
     return { tcp1: one.gbps, tcp4: four.gbps, cpuPerGb: one.cpuPerGb };
+  },
+  /** Needs a path that has carried no traffic yet. */
+  async cold(path, tool, seconds) {
+    const resting = await pingPong(path, tool, seconds, 10_000);
+    const { gbps, cpuPerGb } = await tcp(path, 1, seconds);
+    return { coldTcp1: gbps, coldCpuPerGb: cpuPerGb, coldLatencyP50: micros(resting, 'p50Ns') };
   },
   async udp(path, tool, seconds) {
     const s = String(seconds);

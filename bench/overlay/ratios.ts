@@ -47,6 +47,9 @@ const RATIOS = [
   'busyLatencyP50',
   'busyLatencyP99',
   'cpuPerGb',
+  'coldTcp1',
+  'coldCpuPerGb',
+  'coldLatencyP50',
   'multicast',
 ] as const satisfies readonly (keyof Round)[];
 
