@@ -24,6 +24,7 @@ const SUITES: Readonly<Record<string, readonly string[]>> = {
   'test/dataplane/io/flow-queues.test.ts': [ADDON],
   'test/dataplane/io/lanes.test.ts': [ADDON],
   'test/dataplane/io/native-cipher.test.ts': [ADDON],
+  'test/dataplane/io/native-decision-cache.test.ts': [ADDON],
   'test/dataplane/io/native-e2e.test.ts': [ADDON],
   'test/dataplane/io/native-segments.test.ts': [ADDON, SEGMENTS_ADDON],
   'test/dataplane/io/open.test.ts': [ADDON],

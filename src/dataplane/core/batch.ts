@@ -77,6 +77,8 @@ export class PacketBatch {
   readonly outHash = new Uint32Array(OUTPUTS_MAX);
   /** 1: the outer header gets the frame's DSCP. The portable driver ignores this. */
   readonly outCopiesDscp = new Uint8Array(OUTPUTS_MAX);
+  /** Set by `markCacheable`; 0: the decision holds only for this frame. */
+  readonly outCacheableMtu = new Uint16Array(OUTPUTS_MAX);
 
   /** Outputs and generated frames for which there was no room, since the start. */
   overflowCount = 0;
@@ -123,6 +125,17 @@ export class PacketBatch {
     this.#emit(TO_PEER_MESSAGE, -1, offset, length, peer, 0, hash);
   }
 
+  /**
+   * Promises that the last output is its row's only one, and that similar frames would get the same output and
+   * destination MAC, with no other effect than being counted. That holds until `CachePolicy.generation` changes.
+   *
+   * A frame is similar if it has the same two MACs, comes from the same port or with the same VTEP's key and VXLAN header,
+   * and is untagged, unfragmented TCP or UDP in packets of at most `mtuBytes`.
+   */
+  markCacheable(mtuBytes: number): void {
+    this.outCacheableMtu[this.outCount - 1] = mtuBytes;
+  }
+
   /** The frame of an output, as a view. */
   frameOf(out: number): Buffer {
     const offset = this.outOffset[out] as number;
@@ -139,6 +152,7 @@ export class PacketBatch {
     this.outVni[to] = this.outVni[from] as number;
     this.outHash[to] = this.outHash[from] as number;
     this.outCopiesDscp[to] = this.outCopiesDscp[from] as number;
+    this.outCacheableMtu[to] = this.outCacheableMtu[from] as number;
   }
 
   /**
@@ -181,6 +195,7 @@ export class PacketBatch {
     this.outVni[out] = vni;
     this.outHash[out] = hash;
     this.outCopiesDscp[out] = copiesDscp ? 1 : 0;
+    this.outCacheableMtu[out] = 0;
     this.outCount = out + 1;
   }
 }

@@ -2,8 +2,21 @@ import type { PacketBatch } from './batch.js';
 import type { EncryptionKeys, ReplayMark } from './encryption.js';
 import type { GsoControl } from './gso-control.js';
 
+/** The generation of a handler that must see every frame for now. */
+export const NO_CACHING = -1;
+
+/** Lets a driver repeat the decisions that a handler marks with `PacketBatch.markCacheable`. */
+export interface CachePolicy {
+  /** The handler's counters, to which the driver adds: frames sent, bytes sent, frames received, bytes received. */
+  readonly totals: Float64Array;
+  /** Returns a number that grows whenever an earlier decision may have become wrong, or `NO_CACHING`. */
+  generation(): number;
+}
+
 /** Decides what happens to each packet. Never throws because of packet data; allocates nothing per packet. */
 export interface PacketHandler {
+  /** Without it, the handler sees every frame. */
+  readonly caching?: CachePolicy | undefined;
   /** Rows are frames from local ports. */
   egress(batch: PacketBatch): void;
   /** Rows are datagrams from the underlay. */

@@ -11,10 +11,11 @@ export type NativeHandle = { readonly opaque: unique symbol };
 /** The keys of all peers, for encrypted datagrams or for envelopes. */
 export type KeysHandle = { readonly keys: unique symbol };
 
-// Bits of the result of `wait`.
+// Bits of the result of `runLoop`. The number of rows is above them.
 export const PORTS_READY = 1;
 export const UNDERLAY_READY = 2;
 export const WOKEN = 4;
+export const ROWS_SHIFT = 3;
 
 export interface NativeOptions extends Omit<PacketIoConfig, 'receiverFds'> {
   /** A bound socket to use, or -1. */
@@ -84,10 +85,10 @@ export interface NativeBinding extends ProxyBinding {
   refuseCounters(keys: KeysHandle, index: number, position: number, upTo: bigint): void;
   encrypt(keys: KeysHandle, index: number, datagram: Uint8Array): boolean;
   decrypt(keys: KeysHandle, datagram: Uint8Array): number;
-  wait(handle: NativeHandle, timeoutMs: number): number;
-  readPorts(handle: NativeHandle): number;
-  readUnderlay(handle: NativeHandle): number;
-  performEgress(handle: NativeHandle, outputs: number): void;
+  /** native/packets/packet-loop.h describes these three. */
+  openLoop(handle: NativeHandle, totals: Float64Array, busyTimeoutMs: number): void;
+  runLoop(handle: NativeHandle, timeoutMs: number, generation: number): number;
+  finishBatch(handle: NativeHandle, outputs: number): void;
   performIngress(handle: NativeHandle, outputs: number): void;
   /** Writes the finished frames of an egress output, each after its length (32 bits, big-endian). @returns Bytes written. */
   finishOutput(handle: NativeHandle, output: number, to: Uint8Array): number;

@@ -10,10 +10,11 @@ import type {
   PacketIoKind,
   PacketIoStats,
 } from '../core/packet-io.js';
+import { NO_CACHING } from '../core/packet-io.js';
 import { parseAddress } from '../wire/address.js';
 import { GsoFlags } from './gso-flags.js';
 import type { NativeBinding, NativeHandle } from './native-binding.js';
-import { PORTS_READY, UNDERLAY_READY, WOKEN } from './native-binding.js';
+import { PORTS_READY, ROWS_SHIFT, UNDERLAY_READY, WOKEN } from './native-binding.js';
 import { NativeKeys } from './native-keys.js';
 import { portTaken } from './portable-sys.js';
 import { applyReplayMarks, readReplayMarks } from './replay-marks.js';
@@ -67,7 +68,8 @@ export interface NativeDependencies {
 }
 
 /**
- * Driver with native packet I/O: the addon moves the bytes, the handler decides in TypeScript.
+ * Driver with native packet I/O: the addon moves the bytes, the handler decides in TypeScript. The addon
+ * repeats the decisions that the handler has marked as cacheable, without calling it.
  *
  * `start` blocks its thread until the loop ends, which avoids the event loop's latency. Other threads
  * communicate with it through `poll`.
@@ -89,7 +91,6 @@ export class NativePacketIo implements PacketIo {
   readonly #handle: NativeHandle;
   readonly #poll: () => boolean;
   readonly #sleepMs: () => number;
-  #hasRead = false;
   readonly #stats: Float64Array;
   readonly #egress = new PacketBatch(EGRESS_ROW_BYTES);
   readonly #ingress: PacketBatch;
@@ -250,49 +251,41 @@ export class NativePacketIo implements PacketIo {
     let intervalMs = POLL_INTERVAL_MS;
     let dueMs = 0;
     let earlyPolls = 0;
+    const { caching } = handler;
+    native.openLoop(handle, caching?.totals ?? new Float64Array(4), POLL_INTERVAL_MS);
     for (;;) {
-      const found = native.wait(handle, intervalMs);
-      this.#hasRead = false;
-      // The underlay first: local TCP senders wait for the acknowledgements that it delivers.
-      const mayBeProbe = (found & UNDERLAY_READY) !== 0 && this.#handleUnderlay(handler);
-      if ((found & PORTS_READY) !== 0) this.#handlePorts(handler);
+      const found = native.runLoop(handle, intervalMs, caching?.generation() ?? NO_CACHING);
+      const rows = found >> ROWS_SHIFT;
+      const mayBeProbe = (found & UNDERLAY_READY) !== 0 && this.#handleUnderlay(handler, rows);
+      if ((found & PORTS_READY) !== 0) this.#handlePorts(handler, rows);
       const isWoken = (found & WOKEN) !== 0;
       if (isWoken || (mayBeProbe && earlyPolls > 0)) {
         earlyPolls = isWoken ? EARLY_POLLS : earlyPolls - 1;
         if (!this.#poll() || this.#stopping) return;
         intervalMs = Math.max(POLL_INTERVAL_MS, Math.ceil(this.#sleepMs()));
         dueMs = performance.now() + intervalMs;
-      } else if (this.#hasRead) intervalMs = POLL_INTERVAL_MS;
+      } else if (found !== 0) intervalMs = POLL_INTERVAL_MS;
       else if (intervalMs > POLL_INTERVAL_MS)
         intervalMs = Math.max(POLL_INTERVAL_MS, Math.ceil(dueMs - performance.now()));
     }
   }
 
   /** @returns Whether a batch was consumed without any output, as path probes are. */
-  #handleUnderlay(handler: PacketHandler): boolean {
-    let isConsumed = false;
+  #handleUnderlay(handler: PacketHandler, rows: number): boolean {
     const batch = this.#ingress;
-    // Read one batch per address family; the rest is read in the next iteration.
-    for (let family = 0; family < 2; family += 1) {
-      batch.clear();
-      batch.rowCount = this.#native.readUnderlay(this.#handle);
-      if (batch.rowCount === 0) break;
-      this.#hasRead = true;
-      handler.ingress(batch);
-      if (batch.outCount > 0) this.#native.performIngress(this.#handle, batch.outCount);
-      else isConsumed = true;
-    }
-    return isConsumed;
+    batch.clear();
+    batch.rowCount = rows;
+    handler.ingress(batch);
+    this.#native.finishBatch(this.#handle, batch.outCount);
+    return batch.outCount === 0;
   }
 
-  #handlePorts(handler: PacketHandler): void {
+  #handlePorts(handler: PacketHandler, rows: number): void {
     const batch = this.#egress;
     batch.clear();
-    batch.rowCount = this.#native.readPorts(this.#handle);
-    if (batch.rowCount === 0) return;
-    this.#hasRead = true;
+    batch.rowCount = rows;
     handler.egress(batch);
-    if (batch.outCount > 0) this.#native.performEgress(this.#handle, batch.outCount);
+    this.#native.finishBatch(this.#handle, batch.outCount);
   }
 
   stop(): Promise<void> {

@@ -8,6 +8,7 @@
 
 #include "napi-util.h"
 #include "packets/lane.h"
+#include "packets/packet-loop.h"
 
 namespace shoal {
 namespace {
@@ -16,6 +17,8 @@ struct Handle {
   std::unique_ptr<Driver> driver;
   /** Set while a thread of its own runs the driver. */
   std::unique_ptr<Lane> lane;
+  /** Set while the JavaScript thread runs the driver. */
+  std::unique_ptr<PacketLoop> loop;
   /** Protect the typed arrays and keys that the driver uses from garbage collection. */
   std::vector<napi_ref> references;
 };
@@ -23,6 +26,11 @@ struct Handle {
 Driver* driver_of(napi_env env, napi_value value) {
   Handle* handle = external_of<Handle>(env, value);
   return handle == nullptr ? nullptr : handle->driver.get();
+}
+
+PacketLoop* loop_of(napi_env env, napi_value value) {
+  Handle* handle = external_of<Handle>(env, value);
+  return handle == nullptr ? nullptr : handle->loop.get();
 }
 
 /** The keys that `openKeys` returned, which then live as long as the driver; null for another value. */
@@ -80,6 +88,7 @@ bool read_batch(napi_env env, Handle* handle, napi_value batch, uint32_t row_byt
          read_array(env, handle, batch, "outTarget", &to->out_target, &outputs) &&
          read_array(env, handle, batch, "outVni", &to->out_vni, &outputs) &&
          read_array(env, handle, batch, "outCopiesDscp", &to->out_copies_dscp, &outputs) &&
+         read_array(env, handle, batch, "outCacheableMtu", &to->out_cacheable_mtu, &outputs) &&
          read_array(env, handle, batch, "outHash", &to->out_hash, &outputs);
 }
 
@@ -141,6 +150,7 @@ EXPORTED("close", close) {
   if (handle == nullptr) return nullptr;
   if (handle->lane) napi_remove_env_cleanup_hook(env, stop_lane, handle);
   stop_lane(handle);
+  handle->loop.reset();
   handle->driver.reset();
   return nullptr;
 }
@@ -230,16 +240,24 @@ DRIVER_FUNCTION("sendGsoTrial", send_gso_trial) {
   return nullptr;
 }
 
-DRIVER_FUNCTION("wait", wait) { return integer_value(env, driver->wait(args.integer(1))); }
-
-DRIVER_FUNCTION("readPorts", read_ports) { return integer_value(env, driver->read_ports()); }
-
-DRIVER_FUNCTION("readUnderlay", read_underlay) {
-  return integer_value(env, driver->read_underlay());
+DRIVER_FUNCTION("openLoop", open_loop) {
+  Handle* handle = external_of<Handle>(env, args.values[0]);
+  size_t count = 0;
+  auto* totals = static_cast<double*>(memory_of(env, handle, args.values[1], &count));
+  if (count < PacketLoop::TOTALS) return fail(env, "EINVAL", "too few totals");
+  handle->loop = std::make_unique<PacketLoop>(driver, totals, args.integer(2));
+  return nullptr;
 }
 
-DRIVER_FUNCTION("performEgress", perform_egress) {
-  driver->perform_egress(args.integer(1));
+#define LOOP_FUNCTION(js_name, name) \
+  EXPORTED_METHOD(js_name, name, PacketLoop, loop, loop_of, "ECLOSED", "the packet loop is closed")
+
+LOOP_FUNCTION("runLoop", run_loop) {
+  return integer_value(env, loop->run(args.integer(1), args.integer(2)));
+}
+
+LOOP_FUNCTION("finishBatch", finish_batch) {
+  loop->finish(args.integer(1));
   return nullptr;
 }
 

@@ -20,8 +20,18 @@ const TARGETS = {
     'relayed envelope',
     'delivered',
     'delivered by a lane',
+    'cached',
   ],
-  transmit: ['copied', 'VXLAN', 'local', 'encrypted', 'envelope', 'message', 'sent by a lane'],
+  transmit: [
+    'copied',
+    'VXLAN',
+    'local',
+    'encrypted',
+    'envelope',
+    'message',
+    'sent by a lane',
+    'cached',
+  ],
 };
 
 const FUZZER = join(OUTPUT_DIRECTORY, 'fuzzer');

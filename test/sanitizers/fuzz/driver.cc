@@ -6,6 +6,7 @@
 #include <linux/udp.h>
 #include <sanitizer/asan_interface.h>
 
+#include "../../../src/dataplane/native/packets/decision-cache.h"
 #include "../../../src/dataplane/native/packets/lane.h"
 #include "harness.h"
 
@@ -53,7 +54,7 @@ BatchMemory allocate_batch() {
   allocate(batch.row_offset, batch.row_length, batch.row_port, batch.row_gso_type,
            batch.row_gso_size, batch.row_flags, batch.row_sender, batch.row_vtep, batch.row_relay,
            batch.out_kind, batch.out_row, batch.out_offset, batch.out_length, batch.out_target,
-           batch.out_vni, batch.out_hash, batch.out_copies_dscp);
+           batch.out_vni, batch.out_hash, batch.out_copies_dscp, batch.out_cacheable_mtu);
   return batch;
 }
 
@@ -139,6 +140,17 @@ void set_output(const BatchMemory& batch, int row, uint8_t kind, int header_byte
   batch.out_target[row] = 0;
 }
 
+/** Teaches a cache the batch's first output, and lets it parse all rows. A hit writes the same outputs again. */
+void repeat_from_cache(const BatchMemory& batch, bool is_egress, int rows) {
+  double totals[2] = {};
+  DecisionCache cache(batch, is_egress, totals);
+  if (rows == 0) return;
+  CHECK(!cache.decide(rows));
+  batch.out_cacheable_mtu[0] = 1500;
+  cache.learn(rows);
+  reach("cached", cache.decide(rows));
+}
+
 void receive_batch(Driver& driver) {
   const BatchMemory& batch = driver.ingress();
   const int rows = driver.read_underlay();
@@ -151,6 +163,7 @@ void receive_batch(Driver& driver) {
     reach("relayed envelope", is_message && batch.row_relay[row] >= 0);
     set_output(batch, row, TO_PORT, is_message ? FRAME_MESSAGE_HEADER_BYTES : VXLAN_BYTES);
   }
+  repeat_from_cache(batch, false, rows);
   driver.perform_ingress(rows);
 }
 
@@ -224,6 +237,7 @@ void fuzz_transmit(const Packets& packets) {
     if (kind == 0) {
       reach(OUTCOMES[kind], driver.finish_output(0, copied.data(), copied.size()) > 0);
     } else {
+      repeat_from_cache(driver.egress(), true, 1);
       driver.perform_egress(1);
       reach(OUTCOMES[kind],
             node.counted(kind == TO_PORT ? Stat::PORT_FRAMES_WRITTEN : Stat::DATAGRAMS_SENT));

@@ -61,10 +61,6 @@ VnetHeader partial_header(const FrameView& view) {
   return header;
 }
 
-uint8_t gso_type_of(const FrameView& view) {
-  return view.protocol == UDP ? GSO_UDP : view.ipv6 ? GSO_TCP6 : GSO_TCP4;
-}
-
 }  // namespace
 
 void SuperFrame::begin(const uint8_t* frame, const FrameView& frame_view, bool is_partial) {

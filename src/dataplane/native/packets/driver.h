@@ -39,6 +39,7 @@ struct BatchMemory {
   int32_t* out_target = nullptr;
   int32_t* out_vni = nullptr;
   uint8_t* out_copies_dscp = nullptr;
+  uint16_t* out_cacheable_mtu = nullptr;
   uint32_t* out_hash = nullptr;
 };
 

@@ -113,6 +113,10 @@ inline bool view_frame(const uint8_t* frame, uint32_t length, FrameView* view) {
   return true;
 }
 
+inline uint8_t gso_type_of(const FrameView& view) {
+  return view.protocol == UDP ? GSO_UDP : view.ipv6 ? GSO_TCP6 : GSO_TCP4;
+}
+
 /** Hashes the addresses and ports of a parsed frame. */
 inline uint64_t mix_flow(const uint8_t* frame, const FrameView& view) {
   const uint8_t* addresses = frame + view.l3 + (view.ipv6 ? 8 : 12);

@@ -111,6 +111,7 @@ export type OverlayReply = (typeof OVERLAY_REPLIES)[number];
  * frames, not their copies. A super-frame counts once, with all its bytes.
  */
 export const OVERLAY_TOTALS = [
+  // The first four are `CachePolicy.totals`, in this order.
   'txFrames',
   'txBytes',
   'rxFrames',

@@ -32,7 +32,7 @@ const FRAGMENTED_MAX = 256;
  * symmetric.
  *
  * Packets with different hashes may overtake each other. Only a first fragment has ports, so its hash is
- * remembered for the later ones.
+ * remembered for the later ones. native/packets/decision-cache.cc computes the same hash for unfragmented packets.
  */
 export class FlowHasher {
   readonly #packets = new Int32Array(FRAGMENTED_MAX);

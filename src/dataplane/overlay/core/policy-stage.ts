@@ -59,6 +59,8 @@ export type PolicyEvaluator = 'thread' | 'kernel' | 'none';
 export class PolicyStage {
   readonly counts = new FlowCounts();
   readonly refusals: Refusals;
+  /** Counts the calls of `setEvaluator`. */
+  evaluatorChanges = 0;
   readonly #table = new PolicyTable();
   readonly #parts: VtepParts;
   readonly #seed: number;
@@ -82,6 +84,12 @@ export class PolicyStage {
 
   setEvaluator(port: number, evaluator: PolicyEvaluator): void {
     this.#evaluators[port] = evaluator;
+    this.evaluatorChanges += 1;
+  }
+
+  /** Returns whether this stage must see each frame from and to the port. */
+  inspects(port: number): boolean {
+    return this.#evaluators[port] === 'thread';
   }
 
   /** Marks the answer of a backend that this thread has chosen, because the programs do not know that backend. */

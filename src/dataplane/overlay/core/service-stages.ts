@@ -37,6 +37,8 @@ type FrameStep<Result> = (
 ) => Result;
 
 export interface VipStage {
+  /** While this is false, `egressDirect` and `restore` do nothing. */
+  readonly hasFlows: boolean;
   /** Called before the segments change, while the slots of removed ones are still known. */
   applyRemovals(update: TablesUpdate): void;
   /** Called after the segments have changed. @returns The number of services that did not fit. */

@@ -264,6 +264,8 @@ export class VtepRx {
     }
     if (segment.isIngress && !this.#clients.admit(batch, segment, offset, end)) return;
     batch.emitToPort(row, offset, length, port);
+    // On the ingress network, each frame may create or renew a return path.
+    if (!segment.isIngress && !this.#policy.inspects(port)) batch.markCacheable(segment.mtuBytes);
     this.#counters.received(length);
   }
 

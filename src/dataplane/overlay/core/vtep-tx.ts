@@ -182,6 +182,7 @@ export class VtepTx {
       view.setUint16(offset, this.#identityHigh);
       view.setInt32(offset + 2, this.#identityLow);
       batch.emitToVtep(row, offset, length, location >>> 1, vni, hash, isEncrypted, copiesDscp);
+      if (!this.#isRewritten && !this.#policy.inspects(port)) batch.markCacheable(segment.mtuBytes);
       this.#counters.sent(length);
     } else if (location >>> 1 === port) {
       this.#counters.drop('hairpin');

@@ -1,5 +1,5 @@
 import type { PacketBatch } from '../../core/batch.js';
-import type { PacketHandler } from '../../core/packet-io.js';
+import { type CachePolicy, NO_CACHING, type PacketHandler } from '../../core/packet-io.js';
 import { BatchClock } from './batch-clock.js';
 import { CounterWriter, TOTAL_INDEX } from './counters.js';
 import { LANE_PORT, type TablesUpdate } from './diff.js';
@@ -47,11 +47,13 @@ export class Vtep<Vips extends VipStage, Clients extends ClientStage> implements
   readonly vips: Vips;
   readonly clients: Clients;
   readonly policy: PolicyStage;
+  readonly caching: CachePolicy;
   readonly #tables: SegmentTable;
   readonly #counters: CounterWriter;
   readonly #clock: BatchClock;
   readonly #tx: VtepTx;
   readonly #rx: VtepRx;
+  #updates = 0;
 
   constructor(config: VtepConfig, dependencies: VtepDependencies<Vips, Clients>) {
     const { hashSeed, limits } = config;
@@ -70,6 +72,11 @@ export class Vtep<Vips extends VipStage, Clients extends ClientStage> implements
     this.clients = clients;
     this.#tx = new VtepTx(parts, vips, clients, policy);
     this.#rx = new VtepRx(parts, vips, clients, policy);
+    this.caching = {
+      totals: config.counters.subarray(TOTAL_INDEX.txFrames, TOTAL_INDEX.rxBytes + 1),
+      // Any frame may belong to a VIP flow. On the kernel path the programs keep these flows, so the table stays empty.
+      generation: () => (vips.hasFlows ? NO_CACHING : this.#updates + policy.evaluatorChanges),
+    };
   }
 
   /** Changes the tables; called between two batches. */
@@ -80,6 +87,7 @@ export class Vtep<Vips extends VipStage, Clients extends ClientStage> implements
     this.policy.removePorts(update.portsRemoved);
     const refused = this.#tables.apply(update, nowMs) + this.vips.applyAdditions(update, nowMs);
     this.#counters.add(TOTAL_INDEX.tableRefusals, refused);
+    this.#updates += 1;
     this.#tx.forgetLookups();
     this.#rx.forgetLookups();
   }

@@ -11,7 +11,12 @@ import {
   TO_PORT,
   TO_VTEP_ENCRYPTED,
 } from '../../core/batch.js';
-import type { PacketHandler, PacketIo } from '../../core/packet-io.js';
+import {
+  type CachePolicy,
+  NO_CACHING,
+  type PacketHandler,
+  type PacketIo,
+} from '../../core/packet-io.js';
 import { TokenBucket } from '../../core/token-bucket.js';
 import { emitTooBig, maySendTooBig, packetBytes, type TablesUpdate } from '../../overlay/index.js';
 import { ADDRESS_BYTES, formatAddress } from '../../wire/address.js';
@@ -89,12 +94,14 @@ export interface PathHandlerOptions {
  * either.
  */
 export class PathHandler implements PacketHandler {
+  readonly caching: CachePolicy | undefined;
   readonly #options: PathHandlerOptions;
   readonly #vtepsByAddress = new Map<string, number>();
   readonly #ingressVnis = new Set<number>();
   readonly #detoursByVtep = new Map<number, Detour>();
   readonly #icmp = new TokenBucket(ICMP_PER_SECOND, ICMP_PER_SECOND, 0);
   #detoursByPeer: ReadonlyMap<string, Detour> = new Map();
+  #detourChanges = 0;
   /** These cache, within a batch, the index of the peer that sent the last frame, and its VTEP. */
   #lastSender = -1;
   #lastVtep: number | undefined;
@@ -103,6 +110,14 @@ export class PathHandler implements PacketHandler {
 
   constructor(options: PathHandlerOptions) {
     this.#options = options;
+    const { caching } = options.overlay;
+    this.caching = caching && {
+      totals: caching.totals,
+      generation: () => {
+        const generation = caching.generation();
+        return generation === NO_CACHING ? NO_CACHING : generation + this.#detourChanges;
+      },
+    };
   }
 
   apply({ vtepsRemoved, vtepsSet, segmentsSet }: TablesUpdate): void {
@@ -119,6 +134,7 @@ export class PathHandler implements PacketHandler {
 
   setDetours(detours: readonly Detour[]): void {
     this.#detoursByPeer = new Map(detours.map((detour) => [detour.peer, detour]));
+    this.#detourChanges += 1;
     this.#detoursByVtep.clear();
     for (const detour of detours) {
       const vtep = this.#vtepsByAddress.get(detour.address);
@@ -273,6 +289,7 @@ export class PathHandler implements PacketHandler {
         kind === TO_PORT || kind === TO_PEER_MESSAGE
           ? undefined
           : this.#detoursByVtep.get(batch.outTarget[out] as number);
+      if (detour !== undefined) batch.outCacheableMtu[out] = 0;
       if (
         detour === undefined ||
         (this.#fit(batch, out, detour) && detour.isVxlan) ||

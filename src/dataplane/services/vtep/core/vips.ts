@@ -91,6 +91,10 @@ export class VipPlane implements VipStage {
     return this.#services.vipCount > 0 || this.#table.size > 0;
   }
 
+  get hasFlows(): boolean {
+    return this.#table.size > 0;
+  }
+
   begin(batch: PacketBatch): void {
     if (!this.#isUsed) return;
     this.#tracker.tick(this.#clock.nowMs);
