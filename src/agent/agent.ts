@@ -9,6 +9,7 @@ import { protectFromOomKiller } from '../base/io/oom-score.js';
 import { SERVICE_RUN_DIR } from '../base/io/run-directory.js';
 import { Throttle } from '../base/io/throttle.js';
 import { plannedDataPathDriver, plannedIngressDriver } from '../data-process/driver-info.js';
+import { detachFromService, removeLegacyCgroups } from '../data-process/systemd/placement.js';
 import { labelWarnings } from '../model/label-problems.js';
 import { PreflightError } from '../model/preflight-error.js';
 import { createProblem, formatProblem } from '../model/problem-texts.js';
@@ -30,7 +31,6 @@ import { preflight } from './host/preflight.js';
 import { openPullProxy } from './host/pull-proxy.js';
 import { logConfigWarnings, Reloader } from './host/reloader.js';
 import { followHostRoutes } from './host/route-watch.js';
-import { detachFromService } from './host/service-cgroup.js';
 import { ServiceManager } from './host/service-manager.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
 import type { AgentHooks, FeatureServices } from './swarm/node-feature.js';
@@ -95,7 +95,10 @@ async function runLocked(
   const log = openLog(config, output);
   const serviceManager = new ServiceManager(process.env, log);
   const isService = process.env['RUNTIME_DIRECTORY'] === SERVICE_RUN_DIR;
-  if (isService) recordLocations(config, log);
+  if (isService) {
+    recordLocations(config, log);
+    removeLegacyCgroups();
+  }
   const reloader = new Reloader(config, load, log);
   reloader.handle(['log-file'], ({ logFile }) => output.open(logFile));
   reloader.handle(['log-level'], ({ logLevel }) => {
@@ -288,7 +291,7 @@ async function runLocked(
   }, SHUTDOWN_TIMEOUT_MS);
   await stop();
   clearTimeout(timer);
-  if (isService) detachFromService();
+  if (isService) await detachFromService(log);
   log.info('agent stopped');
   await exitCode.restart?.();
   return code;

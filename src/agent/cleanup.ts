@@ -5,8 +5,8 @@ import { removeStaleSocket } from '../api/index.js';
 import { errorMessage } from '../base/error.js';
 import { silentLogger } from '../base/logger.js';
 import { savedTasks } from '../control/index.js';
-import { removeNetworkCgroup } from '../data-process/cgroup.js';
 import { endProxies } from '../data-process/processes.js';
+import { removeLegacyCgroups } from '../data-process/systemd/placement.js';
 import { HostState } from '../dataplane/host/index.js';
 import { FAULT_SOCKET } from '../model/fault-names.js';
 import { isHostImage } from '../model/host-image.js';
@@ -28,7 +28,6 @@ import { AGENT_ID_FILE, readFacts } from './host/facts.js';
 import { NAMES_FOLDER } from './host/locations.js';
 import { type Log, openLog } from './host/log.js';
 import { stopAgent } from './host/replace.js';
-import { removeDetachedGroup } from './host/service-cgroup.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
 import { removeNetworking, removeTasks, TASK_GRACE_MS_MAX } from './swarm/leftovers.js';
 import { type NodeFeature, removeFeatureFiles } from './swarm/node-feature.js';
@@ -54,8 +53,7 @@ export function cleanUpHost(
     );
     const { attachments } = new StateFile(join(dataDir, STATE_FILE));
     await removeNetworking(attachments, new HostState(dataDir, openWarnings(config)));
-    removeDetachedGroup();
-    removeNetworkCgroup();
+    removeLegacyCgroups();
     // An agent that was killed has left its socket. One on which another process listens stays.
     await removeStaleSocket(config.socket).catch(() => {});
     return left;

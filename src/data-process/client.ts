@@ -11,7 +11,6 @@ import { builtProgram } from '../base/io/package-root.js';
 import type { Logger } from '../base/logger.js';
 import type { PathReport } from '../dataplane/paths/index.js';
 import { endedCounters } from '../dataplane/services/index.js';
-import { findServiceCgroup, placeInCgroup } from './cgroup.js';
 import { ProcessChannel } from './channel.js';
 import { isRefusal } from './errors.js';
 import { identifyNamespace } from './namespaces.js';
@@ -47,6 +46,7 @@ import {
   type RowTable,
   type RowTypes,
 } from './rows.js';
+import { placeDataProcesses } from './systemd/placement.js';
 
 const START_MS_MAX = 30_000;
 const START_POLL_MS = 10;
@@ -389,7 +389,7 @@ export class DataClient {
       this.inherited = new Rows(INHERITED_FORMATS.includes(found[1].format) ? found[1].rows : []);
     const isCurrent = found !== undefined && this.#isCurrent(found[1]);
     const connection = isCurrent ? found[0] : await this.#spawn(found?.[0]);
-    this.#placeInCgroup(connection);
+    await placeDataProcesses(() => this.#listPids(), log);
     const predecessor = found && { socketPath: found[0].socketPath, format: found[1].format };
     try {
       await this.#open(connection, isCurrent ? undefined : predecessor);
@@ -411,15 +411,10 @@ export class DataClient {
     return connection;
   }
 
-  #placeInCgroup({ pid }: Connection): void {
-    const cgroup = findServiceCgroup();
-    if (cgroup === undefined) return;
-    const agent = { cgroup, nice: getPriority() };
-    // Move the data process into its cgroup before its watchdog children (standbys). A child that it spawns meanwhile
-    // then inherits the new cgroup, instead of being missed.
-    placeInCgroup(pid, agent);
-    for (const standby of findStandbys(this.#options.dataDir).filter(isRunning))
-      placeInCgroup(standby.pid, agent);
+  /** Lists the data processes, including retired ones, and their standbys. */
+  #listPids(): number[] {
+    const all = [...this.#connections, ...findStandbys(this.#options.dataDir)];
+    return all.filter(isRunning).map(({ pid }) => pid);
   }
 
   async #open(connection: Connection, predecessor: OpenRequest['predecessor']): Promise<void> {

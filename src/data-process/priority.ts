@@ -9,7 +9,7 @@
  *
  *   no groups            the nice value of each thread
  *   one per session      the nice value of the autogroup; the data process and its standby each lead a session
- *   cgroup with `cpu`    the cgroup's weight, which the agent sets (`cgroup.ts`)
+ *   cgroup with `cpu`    the weight of its systemd scope (`systemd/placement.ts`)
  *
  * All of these are weights, not real-time priorities, so a packet flood cannot lock other processes out.
  */

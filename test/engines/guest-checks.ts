@@ -98,8 +98,8 @@ const checkKernelPath: Check = async (t, guest, suite) => {
 };
 
 const checkCpuWeight: Check = async (t, { sh }) => {
-  t.equal(await sh('cat /proc/$(pgrep -nx shoal-proxy)/cgroup'), '0::/shoal-network');
-  t.equal(await sh('cat /sys/fs/cgroup/shoal-network/cpu.weight'), '1000');
+  t.equal(await sh('cat /proc/$(pgrep -nx shoal-proxy)/cgroup'), '0::/shoal-network.scope');
+  t.equal(await sh('cat /sys/fs/cgroup/shoal-network.scope/cpu.weight'), '1000');
   await sh(
     'systemctl set-property --runtime shoal IPAddressDeny=203.0.113.99 && systemctl restart shoal',
   );

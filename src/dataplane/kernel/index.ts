@@ -4,7 +4,6 @@ export {
   attachEgress,
   attachIngress,
   BpfMap,
-  countCgroupPrograms,
   createMap,
   linkProgram,
   loadProgram,

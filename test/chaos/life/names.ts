@@ -33,7 +33,7 @@ export const REPORT_PORT = 7001;
 /** Only encrypted networks and TLS carry this text. */
 export const SECRET_TEXT = 'for-the-shop-only';
 
-/** Lists Shoal's processes on a host, including those in `shoal-detached` and `shoal-network`. */
+/** Lists Shoal's processes on a host, including those in its scopes. */
 export const LIST_PROCESSES =
   'cat /sys/fs/cgroup/system.slice/shoal.service/cgroup.procs /sys/fs/cgroup/shoal-*/cgroup.procs 2>/dev/null || true';
 

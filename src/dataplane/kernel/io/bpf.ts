@@ -1,6 +1,6 @@
 /** Wraps bpf(2). The attributes of each command are listed in the order of `union bpf_attr` in linux/bpf.h. */
 
-import { closeSync, openSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { constants } from 'node:os';
 import koffi from 'koffi';
 import { errorMessage } from '../../../base/error.js';
@@ -20,7 +20,6 @@ const COMMANDS = {
   PROG_GET_FD_BY_ID: 13,
   MAP_GET_FD_BY_ID: 14,
   OBJ_GET_INFO_BY_FD: 15,
-  PROG_QUERY: 16,
   MAP_LOOKUP_BATCH: 24,
   MAP_LOOKUP_AND_DELETE_BATCH: 25,
   LINK_CREATE: 28,
@@ -261,18 +260,6 @@ export function attachEgress(program: number, linkIndex: number, isFirst = false
 /** Like `attachEgress`, for the packets that a link receives. */
 export function attachIngress(program: number, linkIndex: number): number {
   return bpf('LINK_CREATE', program, linkIndex, BPF_TCX_INGRESS, 0);
-}
-
-/** Counts the programs on one hook of a cgroup v2, without those that it inherits. */
-export function countCgroupPrograms(directory: string, attachType: number): number {
-  const fd = openSync(directory, 'r');
-  try {
-    const packed = pack([fd, attachType, 0, 0, null, 0]);
-    call('PROG_QUERY', packed);
-    return packed.readUInt32LE(24);
-  } finally {
-    closeSync(fd);
-  }
 }
 
 /** Runs a tc program on a frame, as if from loopback. Nothing is sent. @param context A `struct __sk_buff`. */
