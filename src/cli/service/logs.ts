@@ -2,6 +2,7 @@ import { PassThrough, Writable } from 'node:stream';
 import { entryOf } from '../../base/collections.js';
 import { parseDurationMs } from '../../base/duration.js';
 import { printable } from '../../base/printable.js';
+import { RawStreamReader } from '../../model/stream-frames.js';
 import { suggestName } from '../client/advice.js';
 import {
   AgentClient,
@@ -15,9 +16,6 @@ import { CliError, ignoreCliError, usage } from '../error.js';
 import { createAgentClient, type FlagValues } from '../flags.js';
 import { isReaderGone, write } from '../standard-streams.js';
 
-const HEADER_BYTES = 8;
-/** Largest line of a task, with its details. */
-const FRAME_BYTES_MAX = 4 << 20;
 const FOLLOW_MS = 2 ** 31 - 1;
 const READ_MS = 60_000;
 const LAST_LINES_MS = 5_000;
@@ -37,9 +35,9 @@ export const LOG_FLAGS = [
 
 type LineHandler = (stream: 'stdout' | 'stderr', line: Buffer) => unknown;
 
-/** Docker's multiplexed stream: frames of one byte (1: stdout, 2: stderr, 3: the agent's error), 3 unused bytes, a 32-bit length, and the data. */
+/** Passes each frame of Docker's multiplexed stream to a handler. An error frame fails the stream. */
 export class LogDemultiplexer extends Writable {
-  #rest: Buffer = Buffer.alloc(0);
+  readonly #reader = new RawStreamReader();
   readonly #onLine: LineHandler;
 
   /** @param onLine If it returns a promise, the next line waits for it. */
@@ -53,15 +51,12 @@ export class LogDemultiplexer extends Writable {
   }
 
   async #read(chunk: Buffer): Promise<void> {
-    this.#rest = Buffer.concat([this.#rest, chunk]);
-    while (this.#rest.length >= HEADER_BYTES) {
-      const bytes = this.#rest.readUInt32BE(4);
-      if (bytes > FRAME_BYTES_MAX) throw new Error(`log line too long: ${bytes} bytes`);
-      if (this.#rest.length < HEADER_BYTES + bytes) break;
-      const data = this.#rest.subarray(HEADER_BYTES, HEADER_BYTES + bytes);
-      if (this.#rest[0] === 3) throw new Error(data.toString());
-      await this.#onLine(this.#rest[0] === 2 ? 'stderr' : 'stdout', data);
-      this.#rest = this.#rest.subarray(HEADER_BYTES + bytes);
+    const frames = this.#reader.push(chunk);
+    if (frames === undefined)
+      throw new Error('the output stream is malformed, or a line is too long');
+    for (const { stream, data } of frames) {
+      if (stream === 'engine') throw new Error(data.toString());
+      await this.#onLine(stream, data);
     }
   }
 }

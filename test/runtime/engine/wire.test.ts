@@ -1,13 +1,10 @@
 import t from 'tap';
+import { RawStreamReader } from '../../../src/model/stream-frames.js';
 import { imageParts } from '../../../src/runtime/engine/io/pull.js';
 import { containerJson, sandboxJson } from '../../../src/runtime/engine/wire/container-json.js';
 import { hasEndedWithSandbox, inspectJson } from '../../../src/runtime/engine/wire/inspect-json.js';
 import { pauseProgram } from '../../../src/runtime/engine/wire/pause-image.js';
-import {
-  LineReader,
-  RawStreamReader,
-  splitTimestamp,
-} from '../../../src/runtime/engine/wire/raw-stream.js';
+import { LineReader, splitTimestamp } from '../../../src/runtime/engine/wire/raw-stream.js';
 import type { RuntimeTask } from '../../../src/runtime/index.js';
 import { parseNanos } from '../../../src/runtime/wire/timestamp.js';
 import { exactly } from '../../support/exactly.js';

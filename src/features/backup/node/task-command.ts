@@ -4,7 +4,7 @@ import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import { errorMessage, toError } from '../../../base/error.js';
 import { AgentClient } from '../../../cli/client/agent-client.js';
 import { TaskExec } from '../../../cli/client/task-exec.js';
-import { RawStreamReader } from '../../../runtime/engine/wire/raw-stream.js';
+import { RawStreamReader } from '../../../model/stream-frames.js';
 import { wrapCommand } from '../core/task-script.js';
 
 const ERROR_CHARS_MAX = 300;

@@ -1,6 +1,7 @@
+import { RawStreamReader } from '../../../model/stream-frames.js';
 import type { LogRange, LogRecord } from '../../core/runtime.js';
 import { EngineLogPosition, logQuery, restQuery } from '../wire/log-position.js';
-import { LineReader, RawStreamReader, splitTimestamp } from '../wire/raw-stream.js';
+import { LineReader, splitTimestamp } from '../wire/raw-stream.js';
 import { type EngineClient, EngineError } from './engine-client.js';
 
 /**
