@@ -12,7 +12,7 @@ import { LAB_SIGNALS, Lab, type LabSignal, type LabStatus, type LabUpOptions } f
 import { checkInternetPrograms, chooseEngine, findMachineEngine } from './prerequisites.js';
 import { runRootless } from './rootless/enter.js';
 import { clearConflicts } from './shell.js';
-import { readState } from './state.js';
+import { readState, TEMPORARY_VARIABLE } from './state.js';
 
 /** Relative to the working directory. */
 const LAB_DIR_DEFAULT = '.shoal/lab';
@@ -67,7 +67,9 @@ export function upOptionsOf(flags: UpFlags): LabUpOptions {
 const report = (line: string): void => console.error(`lab: ${line}`);
 
 function labOf(flags: LabFlags): Lab {
-  return new Lab({ dir: flags.dir, onProgress: report });
+  // A temporary lab is one step of a game day or a test, whose own output matters more.
+  const isQuiet = Boolean(process.env[TEMPORARY_VARIABLE]);
+  return new Lab({ dir: flags.dir, ...(!isQuiet && { onProgress: report }) });
 }
 
 /** The options that depend on what the machine has installed. A running lab keeps its engines. */
