@@ -43,6 +43,7 @@ function stateOf(services: ReturnType<typeof service>[], more = {}) {
     tasks: () => [],
     stacks: () => [],
     ...more,
+    cluster: () => ({ spec: { labels: {} } }),
   } as unknown as Parameters<typeof describeBackups>[0];
 }
 

@@ -98,6 +98,14 @@ t.test('the built images of releases are kept until the release drops out', asyn
   t.strictSame(listBuiltImages(state), []);
 });
 
+t.test('an uploaded proxy image is kept before any service uses it', async (t) => {
+  const state = stateOf({ m1: {} });
+  for (const image of [BUILT, 'caddy:2.11', 'host', 'none']) {
+    state.labels = { 'shoal.http.image': image };
+    t.strictSame(listBuiltImages(state), image === BUILT ? [BUILT] : [], image);
+  }
+});
+
 t.test('the list of sources does not grow with the swarm, and has no older node', async (t) => {
   const ids = Array.from({ length: 1000 }, (_, at) => `w${at}`);
   const state = stateOf({

@@ -4,6 +4,7 @@ import { compareText } from '../../../base/collections.js';
 import { parseConstraints, satisfies } from '../../../model/constraint.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { IMAGES_LEVEL, isBuiltImage } from '../../../model/images.js';
+import { readLabel } from '../../../model/labels.js';
 import { isMetered } from '../../../model/link-profile.js';
 import type { StackRow } from '../../../model/releases.js';
 import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
@@ -59,8 +60,11 @@ export function listNeededImages(state: SwarmState): string[] {
   return [...new Set(specs.map(({ container }) => container.image))];
 }
 
-export const listBuiltImages = (state: SwarmState): string[] =>
-  listNeededImages(state).filter(isBuiltImage);
+/** Includes an uploaded image for the HTTP proxy, which has no service until the first hostname is deployed. */
+export function listBuiltImages(state: SwarmState): string[] {
+  const proxyImage = readLabel('shoal.http.image', state.cluster().spec.labels) ?? '';
+  return [...new Set([...listNeededImages(state), proxyImage])].filter(isBuiltImage);
+}
 
 const listSpareHolders = (state: SwarmState, image: string) =>
   listSpareCopies(state).flatMap((copy) => (copy.image === image ? copy.node.id : []));

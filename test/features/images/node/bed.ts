@@ -58,11 +58,12 @@ export class State implements ManagerState {
   readonly all = { nodes: [] as NodeView[], tasks: [] as TaskObject[] };
   service: { image: string; previous?: string; registryAuth?: string } | undefined;
   level = 8;
+  labels = {};
   staleMs: number | undefined;
   fresh = async () => this.staleMs;
   nodes = () => this.all.nodes;
   tasks = () => this.all.tasks;
-  cluster = () => ({ featureLevel: this.level }) as ClusterObject;
+  cluster = () => ({ featureLevel: this.level, spec: { labels: this.labels } }) as ClusterObject;
   services = () => {
     const specOf = (image?: string) => image && { name: 'web', task: { container: { image } } };
     const { image, previous, registryAuth } = this.service ?? {};
