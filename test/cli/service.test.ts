@@ -300,6 +300,21 @@ t.test("fails at an oversized frame before buffering it, and at the agent's erro
   await t.rejects(read(frame(3, 'Error grabbing logs: gone')), /Error grabbing logs: gone/);
 });
 
+t.test('splits an entrypoint with arguments, but not a path with spaces', async (t) => {
+  for (const [entrypoint, Command] of [
+    ['sh -c "echo a"', ['sh', '-c', 'echo a']],
+    ['/sbin/tini --', ['/sbin/tini', '--']],
+    ['/bin/sh /start.sh', ['/bin/sh', '/start.sh']],
+    ['python ./app.py', ['python', './app.py']],
+    ['/opt/My App/run', ['/opt/My App/run']],
+    ["/opt/Ann's - Copy/run", ["/opt/Ann's - Copy/run"]],
+    ['', ['']],
+  ] as const)
+    t.strictSame(created({ entrypoint })['TaskTemplate'], {
+      ContainerSpec: { Image: 'img:1', Command },
+    });
+});
+
 t.test('splits log details from the line', async (t) => {
   const text = 'com.docker.swarm.node.id=n,com.docker.swarm.task.id=t hello world\n';
   t.same([...splitDetails('a=b+c%2Cd,e=%FF x', false).details.values()], ['b c,d', '\ufffd']);

@@ -1,6 +1,7 @@
 import type { Json } from '../client/docker-json.js';
 import { convertMode, fieldsIfAny } from '../compose/spec-parts.js';
 import { parseBytes, parseDuration } from '../compose/units.js';
+import { splitWords } from '../compose/words.js';
 import { mappingOf } from '../flags.js';
 import type { ServiceFlags } from './flags.js';
 import {
@@ -25,6 +26,14 @@ function duration(value: string | undefined, flag: string): number | undefined {
 
 function count(value: string | undefined, flag: string): number | undefined {
   return value === undefined ? undefined : numberOf(value, flag);
+}
+
+/**
+ * Docker always splits the value into words. Released scripts may pass an unquoted path with spaces, so it is split only
+ * if its second word is clearly an argument, as in `sh -c` or `sh /start.sh`.
+ */
+function entrypointOf(text: string): readonly string[] {
+  return /^\S+ +(?:-[-a-z]|\.?\/)/i.test(text) ? splitWords(text, '--entrypoint') : [text];
 }
 
 /** The service spec of Docker's API, without the ids of secrets and configs. */
@@ -62,7 +71,7 @@ export function containerSpec(image: string, args: readonly string[], flags: Spe
   return fieldsIfAny({
     Image: image,
     Labels: flags.containerLabel && mappingOf(flags.containerLabel),
-    Command: flags.entrypoint === undefined ? undefined : [flags.entrypoint],
+    Command: flags.entrypoint === undefined ? undefined : entrypointOf(flags.entrypoint),
     Args: args.length > 0 ? args : undefined,
     Hostname: flags.hostname,
     Env: env.length > 0 ? env : undefined,
