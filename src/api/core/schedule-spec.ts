@@ -42,6 +42,15 @@ export function scheduleWarnings(spec: ServiceSpec): string[] {
   ];
 }
 
+/** Users remove the label to pause a job, which has the opposite effect. `scheduleWarnings` covers a stray label. */
+export function lostScheduleWarnings(before: ServiceSpec, after: ServiceSpec): string[] {
+  const isLost = isJob(after) && hasSchedule(before) && !hasSchedule(after);
+  if (!isLost || listStrayLabels(after).length > 0) return [];
+  return [
+    `service ${after.name}: the job runs now and at each update, because it no longer has the label shoal.schedule: to pause a job, set shoal.schedule=never`,
+  ];
+}
+
 function restartsWithoutEnd({ task: { restart } }: ServiceSpec): boolean {
   const { condition, maxAttempts = 0, windowMs = 0 } = restart ?? {};
   // Attempts count only within the window, and a short one never holds them all.

@@ -1,4 +1,5 @@
 import t from 'tap';
+import { lostScheduleWarnings } from '../../../src/api/core/schedule-spec.js';
 import { checkServiceSpec, serviceWarnings } from '../../../src/api/core/service-spec.js';
 import type { ServiceSpec, TaskSpec } from '../../../src/model/service-model.js';
 import type { Labels } from '../../../src/model/swarm-model.js';
@@ -55,4 +56,11 @@ t.test('a restart policy that repeats a failing run without end gives a warning'
     t.equal(warnsOf(jobOf({ 'shoal.schedule': NIGHT }, {}, { restart }), /forever/), expected);
     t.notOk(warnsOf(jobOf({}, {}, { restart }), /forever/));
   }
+});
+
+t.test('removing a schedule gives a warning, and pausing it does not', async (t) => {
+  const scheduled = jobOf({ 'shoal.schedule': NIGHT });
+  t.match(lostScheduleWarnings(scheduled, jobOf({})), [/runs now.*shoal.schedule=never/]);
+  t.strictSame(lostScheduleWarnings(scheduled, jobOf({ 'shoal.schedule': 'never' })), []);
+  t.strictSame(lostScheduleWarnings(jobOf({}), jobOf({})), []);
 });

@@ -24,7 +24,7 @@ import { lostProtectionWarnings } from '../../core/name-protection.js';
 import { flagOf, requestedVersion } from '../../core/parameters.js';
 import { lostPolicyWarnings, refuseUnenforceable } from '../../core/policy-refusal.js';
 import { resolve } from '../../core/references.js';
-import { withScheduleDefaults } from '../../core/schedule-spec.js';
+import { lostScheduleWarnings, withScheduleDefaults } from '../../core/schedule-spec.js';
 import { countTasks, SERVICE_FILTERS, selectServices } from '../../core/selection.js';
 import {
   adjustForVersion,
@@ -185,6 +185,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
       ...cutoverWarnings(service.spec, applied),
       ...importWarnings(service.spec, applied),
       ...lostProtectionWarnings(applied.name, service.spec.labels, applied.labels),
+      ...lostScheduleWarnings(service.spec, applied),
       ...lostRoleWarnings(applied.name, service.spec.labels, applied.labels),
       ...lostPolicyWarnings(applied.name, service.spec.labels, applied.labels, {
         networks: listNetworks(applied).map(
