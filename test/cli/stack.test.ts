@@ -17,6 +17,7 @@ import { type DeployOptions, deployStack } from '../../src/cli/stack/deploy.js';
 import { findMissingImages } from '../../src/cli/stack/missing-images.js';
 import { rollBackStack } from '../../src/cli/stack/releases.js';
 import { loadDeploySteps } from '../../src/features/cli.js';
+import { formatBuiltImage } from '../../src/model/images.js';
 import { makeTempDir } from '../support/cleanup/index.js';
 
 type Json = Record<string, unknown>;
@@ -486,6 +487,26 @@ t.test('resolves images as requested, and sends credentials', async (t) => {
       '/distribution/x:2/json',
     ],
   );
+});
+
+t.test('warns if an unresolved tag replaces its uploaded copy', async (t) => {
+  for (const [digest, count] of [
+    [undefined, 1],
+    ['sha256:1', 0],
+  ] as const) {
+    const { swarm, api } = await fakeApi(t);
+    const stack = stackOf('a: {image: "x:1"}');
+    const Image = formatBuiltImage('x', `sha256:${'a'.repeat(64)}`);
+    const services = stack.services.map((one) => ({
+      ...one,
+      spec: withContainer(one.spec, { Image }),
+    }));
+    await deploy(api, { ...stack, services }, []);
+    swarm.digest = digest;
+    const warnings: string[] = [];
+    await deploy(api, stack, [], { resolveImage: undefined, warn: (text) => warnings.push(text) });
+    t.equal(warnings.filter((text) => text.endsWith('--push-images')).length, count);
+  }
 });
 
 t.test('a silent registry delays only the first deployment, and only once', async (t) => {

@@ -4,6 +4,7 @@ import { WorkSlots } from '../../base/io/work-slots.js';
 import { isHostImage } from '../../model/host-image.js';
 import { familiarImageName, splitRegistry } from '../../model/image-name.js';
 import { isBuiltImage, PIN_MS_MAX } from '../../model/images.js';
+import { IMAGE_LABEL } from '../../model/service-model.js';
 import { refusalStatus } from '../client/agent-client.js';
 import {
   containerOf,
@@ -61,6 +62,11 @@ export function imageResolver(api: SwarmApi, options: ImageOptions, stop: AbortS
       }));
       if (Descriptor?.digest && Descriptor.digest !== kept)
         return { spec: pinned(spec, `${image}@${Descriptor.digest}`, platforms), auth };
+      const inFile = familiarImageName(present?.Spec.Labels?.[IMAGE_LABEL] ?? '');
+      if (isBuiltImage(name) && inFile === image)
+        options.warn(
+          `service ${present?.Spec.Name} ran an uploaded copy of ${image}, which its nodes must now pull: if they cannot, deploy again with --push-images`,
+        );
     }
     if (kept === undefined) return { spec, auth };
     return { spec: pinned(spec, `${name}@${kept}`, before?.Placement?.Platforms), auth };
