@@ -22,7 +22,7 @@ interface Row {
 
 /**
  * Causes come before their effects: a problem can only become the evidence of one in an earlier row. Codes are stable,
- * and docs/problems.md describes them.
+ * and docs/problems.md describes them. A problem's text, remedy and causes are in its row of `defineProblems`.
  */
 export const PROBLEMS = {
   swarm_state: { severity: 'failure', title: 'the node is not active in a swarm' },
@@ -182,11 +182,23 @@ export type ProbeCode = keyof typeof PROBE_CAUSES;
  * - `memory`: the OOM killer is ending processes of the service. `overdue`: its new task is late, and keeps running.
  * - `mtu`: the node's own link limits the size of packets. `certificate`: the host name gets no certificate.
  */
-export type Condition =
-  | 'quorum'
-  | 'engine'
-  | 'placement'
-  | `${'lost' | 'node' | 'disk' | 'clock' | 'firewall' | 'service' | 'clients' | 'responses' | 'calls' | 'memory' | 'overdue' | 'egress' | 'link' | 'mtu' | 'certificate'} ${string}`;
+export type Condition = 'quorum' | 'engine' | 'placement' | `${ConditionKind} ${string}`;
+export type ConditionKind =
+  | 'lost'
+  | 'node'
+  | 'disk'
+  | 'clock'
+  | 'firewall'
+  | 'service'
+  | 'clients'
+  | 'responses'
+  | 'calls'
+  | 'memory'
+  | 'overdue'
+  | 'egress'
+  | 'link'
+  | 'mtu'
+  | 'certificate';
 
 /** A problem that a node, a probe or a rule has detected. Nodes send theirs as `notices`, with the fields up to `since`. */
 export interface DetectedProblem {

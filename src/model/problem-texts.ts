@@ -1,32 +1,50 @@
 /**
- * The wording of each problem that a node or a probe of `shoal doctor` detects. A detector names a case and gives its
- * fields. Nothing reads these sentences back, so they can be improved freely.
+ * Declares each problem that a node or a probe of `shoal doctor` detects, with its text, remedy and causes. A detector
+ * names a case and gives its fields. Nothing reads these sentences back, so they can be improved freely.
  */
 import { listNames } from './encryption.js';
 import { MULTICAST_OPTION } from './multicast-limit.js';
 import type { DetectedProblem, ProbeCode, ProblemCode } from './problem-codes.js';
 
 type Code = ProblemCode | ProbeCode;
-type Wording = Pick<
-  DetectedProblem,
-  'severity' | 'text' | 'remedy' | 'object' | 'evidence' | 'symptom'
->;
+type Links = Pick<DetectedProblem, 'causes' | 'explains'>;
+type Declaration = Links &
+  Pick<DetectedProblem, 'severity' | 'text' | 'remedy' | 'object' | 'evidence' | 'symptom'>;
 /** A key is a code, or `code/case`. The code's row in `problem-codes.ts` has the usual severity and the public form. */
-type Rows = { [Key in Code | `${Code}/${string}`]?: (fields: never) => Wording };
+type Rows = { [Key in Code | `${Code}/${string}`]?: (fields: never) => Declaration };
 
 /** The tables of the modules that are loaded. A test parses the commands in all their remedies. */
 export const PROBLEM_TABLES: Rows[] = [];
+
+const codeOf = (key: string) => key.split('/')[0] ?? key;
 
 /** Returns the function that makes the problems of these rows. The swarm's rules and each feature bring their own. */
 export function defineProblems<Table extends Rows>(rows: Table) {
   PROBLEM_TABLES.push(rows);
   return <Case extends keyof Table & string>(
     key: Case,
-    ...[fields]: Table[Case] extends (...fields: infer Fields) => Wording ? Fields : never
+    ...[fields]: Table[Case] extends (...fields: infer Fields) => Declaration ? Fields : never
   ): DetectedProblem => {
-    const [code = key] = key.split('/');
-    return { code, ...(rows[key] as (fields: unknown) => Wording)(fields) };
+    return { code: codeOf(key), ...(rows[key] as (fields: unknown) => Declaration)(fields) };
   };
+}
+
+/** `self` is the node that evaluates the report of the node `id`. */
+type NoticeLinks = (
+  id: string,
+  swarm: { self: { id: string }; nodes: readonly { id: string }[] },
+) => Links;
+
+/** The links by code. A notice of any other code stands alone. */
+export const NOTICE_LINKS = new Map<string, NoticeLinks>();
+
+/**
+ * Declares the causes and effects of a problem that a node reports. A notice carries neither its case nor its fields,
+ * and may come from another release, so the links apply to the whole code and are derived by the receiver.
+ */
+function withLinks<Table extends Rows>(links: NoticeLinks, rows: Table): Table {
+  for (const key of Object.keys(rows)) NOTICE_LINKS.set(codeOf(key), links);
+  return rows;
 }
 
 /** `word` stands for the link in a command that users paste. */
@@ -227,18 +245,22 @@ export const createProblem = defineProblems({
     text: `${f.path} cannot be written (${f.errno})`,
     remedy: "check its permissions, its mount options and the kernel's log",
   }),
-  disk_slow: (f: { path: string; flushMs: number }) => ({
-    text: `an fsync in ${f.path} takes ${Math.round(f.flushMs)} ms`,
-    remedy: 'move the data directory to a faster or less busy disk, especially on managers',
+  ...withLinks((id) => ({ causes: [`disk ${id}`] }), {
+    disk_slow: (f: { path: string; flushMs: number }) => ({
+      text: `an fsync in ${f.path} takes ${Math.round(f.flushMs)} ms`,
+      remedy: 'move the data directory to a faster or less busy disk, especially on managers',
+    }),
   }),
-  'clock_skew/manager': (f: { span: string; isAhead: boolean }) => ({
-    text: `the clock of this node is ${f.span} ${f.isAhead ? 'ahead of' : 'behind'} the manager's`,
-    remedy: 'synchronize both with NTP',
-  }),
-  'clock_skew/certificate': (f: Certificate) => ({
-    severity: 'failure',
-    text: `${CERTIFICATES[f.use].name} becomes valid only in ${f.span}`,
-    remedy: 'synchronize the clock with NTP',
+  ...withLinks((id) => ({ causes: [`clock ${id}`] }), {
+    'clock_skew/manager': (f: { span: string; isAhead: boolean }) => ({
+      text: `the clock of this node is ${f.span} ${f.isAhead ? 'ahead of' : 'behind'} the manager's`,
+      remedy: 'synchronize both with NTP',
+    }),
+    'clock_skew/certificate': (f: Certificate) => ({
+      severity: 'failure',
+      text: `${CERTIFICATES[f.use].name} becomes valid only in ${f.span}`,
+      remedy: 'synchronize the clock with NTP',
+    }),
   }),
   'certificate_expiry/expired': (f: Certificate) => ({
     severity: 'failure',
@@ -294,14 +316,16 @@ export const createProblem = defineProblems({
   }),
 
   // Engines and tasks
-  'engine_missing/none': () => ({
-    severity: 'note',
-    text: "no container engine was found: only tasks of the image 'host' run here",
-    remedy: `install Docker or podman, which also needs '${PODMAN_SOCKET_ON}', or set --engine-socket to its socket or to none`,
-  }),
-  'engine_missing/away': (f: { socketPath: string }) => ({
-    text: `the container engine at ${f.socketPath} does not answer`,
-    remedy: 'start it, restart it if it hangs, or correct --engine-socket',
+  ...withLinks(() => ({ explains: ['engine'] }), {
+    'engine_missing/none': () => ({
+      severity: 'note',
+      text: "no container engine was found: only tasks of the image 'host' run here",
+      remedy: `install Docker or podman, which also needs '${PODMAN_SOCKET_ON}', or set --engine-socket to its socket or to none`,
+    }),
+    'engine_missing/away': (f: { socketPath: string }) => ({
+      text: `the container engine at ${f.socketPath} does not answer`,
+      remedy: 'start it, restart it if it hangs, or correct --engine-socket',
+    }),
   }),
   engine_old: (f: { apiVersion: string; wantedMinor: number }) => ({
     text: `the container engine has API ${f.apiVersion}, and ignores newer options of tasks`,
@@ -315,13 +339,15 @@ export const createProblem = defineProblems({
     text: `cannot run tasks of the image 'host' (${f.error})`,
     remedy: 'correct that, and restart the agent',
   }),
-  'task_blocked/waiting': (f: { task: string; lacks: string }) => ({
-    text: `task ${f.task} is ${f.lacks}`,
-    remedy: '',
-  }),
-  'task_blocked/socket': (f: { task: string; service: string; error: string }) => ({
-    text: `task ${f.task} has lost the agent's socket (${f.error})`,
-    remedy: `replace the task with 'shoal service update --force ${f.service}' on a manager`,
+  ...withLinks((id) => ({ causes: ['quorum', `node ${id}`] }), {
+    'task_blocked/waiting': (f: { task: string; lacks: string }) => ({
+      text: `task ${f.task} is ${f.lacks}`,
+      remedy: '',
+    }),
+    'task_blocked/socket': (f: { task: string; service: string; error: string }) => ({
+      text: `task ${f.task} has lost the agent's socket (${f.error})`,
+      remedy: `replace the task with 'shoal service update --force ${f.service}' on a manager`,
+    }),
   }),
   cdi_invalid: (f: { path: string; error: string }) => ({
     text: `the CDI file ${f.path} is ignored (${f.error})`,
@@ -333,22 +359,33 @@ export const createProblem = defineProblems({
   }),
 
   // Links, addresses and networks
-  'link_down/gone': (f: Link) => ({
-    text: `${ownLink(f)} no longer exists`,
-    remedy: `plug the device in again, or start the program that creates ${f.word}`,
-  }),
-  'link_down/down': (f: Link) => ({
-    text: `${ownLink(f)} is down`,
-    remedy: `run 'ip link set ${f.word} up' on that node`,
-  }),
-  'link_down/no_carrier': (f: Link) => ({
-    text: `${ownLink(f)} has no carrier`,
-    remedy: `check the cable and the switch's port; 'ip link show ${f.word}' on that node shows the state`,
-  }),
-  'link_down/no_address': (f: Link & { lostCidr: string }) => ({
-    text: `the link ${f.name} has lost this node's address ${f.address}`,
-    remedy: `renew the DHCP lease, or run 'ip address add ${f.lostCidr} dev ${f.word}' on that node`,
-  }),
+  ...withLinks(
+    (id, { self, nodes }) => ({
+      // To a node without its link, all others look lost.
+      explains:
+        id === self.id
+          ? ['quorum', `node ${id}`, ...nodes.map((node) => `lost ${node.id}` as const)]
+          : [`node ${id}`, `lost ${id}`],
+    }),
+    {
+      'link_down/gone': (f: Link) => ({
+        text: `${ownLink(f)} no longer exists`,
+        remedy: `plug the device in again, or start the program that creates ${f.word}`,
+      }),
+      'link_down/down': (f: Link) => ({
+        text: `${ownLink(f)} is down`,
+        remedy: `run 'ip link set ${f.word} up' on that node`,
+      }),
+      'link_down/no_carrier': (f: Link) => ({
+        text: `${ownLink(f)} has no carrier`,
+        remedy: `check the cable and the switch's port; 'ip link show ${f.word}' on that node shows the state`,
+      }),
+      'link_down/no_address': (f: Link & { lostCidr: string }) => ({
+        text: `the link ${f.name} has lost this node's address ${f.address}`,
+        remedy: `renew the DHCP lease, or run 'ip address add ${f.lostCidr} dev ${f.word}' on that node`,
+      }),
+    },
+  ),
   'duplicate_address/host': (f: { address: string; mac?: string }) => ({
     text: `${f.address} is also used by ${f.mac ? `the host with MAC ${f.mac}` : 'another host'}`,
     remedy: 'give one of the hosts another address, and keep static addresses out of DHCP ranges',
@@ -446,22 +483,24 @@ export const createProblem = defineProblems({
   }),
 
   // The data process and its tables
-  'data_process_down/ended': () => ({
-    text: 'the data process has exited, and the agent is restarting it',
-    remedy: READ_WARNINGS,
-  }),
-  'data_process_down/stopped': (f: { pid: number }) => ({
-    text: `the data process (pid ${f.pid}) is stopped`,
-    remedy: `run 'kill -CONT ${f.pid}' on that node; otherwise the agent replaces it within 30 s`,
-  }),
-  'data_process_down/frozen': (f: { pid: number }) => ({
-    text: `the data process (pid ${f.pid}) does not answer`,
-    remedy: `the agent replaces it within 30 s; ${READ_WARNINGS}`,
-  }),
-  'data_process_down/crashing': (f: { count: number }) => ({
-    severity: 'warning',
-    text: `the data process has crashed ${f.count} times in 10 min`,
-    remedy: READ_WARNINGS,
+  ...withLinks((id) => ({ explains: [`node ${id}`] }), {
+    'data_process_down/ended': () => ({
+      text: 'the data process has exited, and the agent is restarting it',
+      remedy: READ_WARNINGS,
+    }),
+    'data_process_down/stopped': (f: { pid: number }) => ({
+      text: `the data process (pid ${f.pid}) is stopped`,
+      remedy: `run 'kill -CONT ${f.pid}' on that node; otherwise the agent replaces it within 30 s`,
+    }),
+    'data_process_down/frozen': (f: { pid: number }) => ({
+      text: `the data process (pid ${f.pid}) does not answer`,
+      remedy: `the agent replaces it within 30 s; ${READ_WARNINGS}`,
+    }),
+    'data_process_down/crashing': (f: { count: number }) => ({
+      severity: 'warning',
+      text: `the data process has crashed ${f.count} times in 10 min`,
+      remedy: READ_WARNINGS,
+    }),
   }),
   'kernel_path_off/failed': (f: { driver: string; reason: string }) => ({
     text: `packets take the slower ${f.driver} driver (${f.reason})`,
@@ -539,17 +578,19 @@ export const createProblem = defineProblems({
     text: `${f.key} is taken by ${f.holder}`,
     remedy: `stop it (an engine in swarm mode: 'docker swarm leave'), or ${OTHER_PORT[f.use]}`,
   }),
-  'published_port_unserved/blocked': (f: { ports: readonly number[]; link: string }) => ({
-    text: `the host's firewall drops the proxy's connections to tasks (port ${f.ports.join(', ')}), so published ports fail for the clients that it serves`,
-    remedy: `add a firewall rule to accept output on ${f.link}`,
-  }),
-  'published_port_unserved/traced': (f: { ports: readonly Unserved[]; drop: Drop }) => ({
-    text: `${unserved(f.ports)}: the firewall drops its packets on shoal-ingress ${f.drop.place}`,
-    remedy: f.drop.remedy,
-  }),
-  'published_port_unserved/unknown': (f: Unserved) => ({
-    text: unserved([f]),
-    remedy: `run 'shoal trace ${f.service}:${f.port} --published' on this node`,
+  ...withLinks((id) => ({ explains: [`firewall ${id}`] }), {
+    'published_port_unserved/blocked': (f: { ports: readonly number[]; link: string }) => ({
+      text: `the host's firewall drops the proxy's connections to tasks (port ${f.ports.join(', ')}), so published ports fail for the clients that it serves`,
+      remedy: `add a firewall rule to accept output on ${f.link}`,
+    }),
+    'published_port_unserved/traced': (f: { ports: readonly Unserved[]; drop: Drop }) => ({
+      text: `${unserved(f.ports)}: the firewall drops its packets on shoal-ingress ${f.drop.place}`,
+      remedy: f.drop.remedy,
+    }),
+    'published_port_unserved/unknown': (f: Unserved) => ({
+      text: unserved([f]),
+      remedy: `run 'shoal trace ${f.service}:${f.port} --published' on this node`,
+    }),
   }),
   docker_user: (f: { program: string; ports: string[]; commands: string | undefined }) => ({
     text: `the chain DOCKER-USER (${f.program}) would close ${f.ports.join(', ')} to some or all clients under Docker, but Shoal's published ports pass INPUT, which admits them`,

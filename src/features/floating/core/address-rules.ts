@@ -2,11 +2,12 @@
 import { entryOf, groupBy } from '../../../base/collections.js';
 import { compareNames } from '../../../base/compare-names.js';
 import { readLabel } from '../../../model/labels.js';
-import type { Condition, DetectedProblem } from '../../../model/problem-codes.js';
+import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { defineProblems } from '../../../model/problem-texts.js';
 import type { Facts, NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
 import { groupNonListeningTasks } from '../../../tools/health/problems/core/port-rules.js';
 import {
+  conditionsOf,
   linkBetween,
   type Rule,
   type RuleContext,
@@ -120,20 +121,26 @@ const createProblem = defineProblems({
     text: `no node holds ${subject(f)}`,
     evidence: explainObstacles(f),
     remedy: `a node needs release 0.5${f.mode === 'routed' ? ', must not be drained, and must reach a task' : ''}: see 'shoal node ls' and 'shoal service ps ${f.services[0]?.name}'`,
+    causes: conditionsOf('service', f.services),
   }),
-  address_unserved: (f: Fields & { holder: NodeFacts; servedCount: number }) => ({
+  address_unserved: (
+    f: Fields & { holder: NodeFacts; servedCount: number; running: ServiceFacts[] },
+  ) => ({
     text: `${f.holder.name} holds ${subject(f)} but cannot serve ${f.servedCount === 0 ? 'it' : 'all of its services'}, and no healthier node can take over`,
     remedy: `run 'shoal doctor' on ${f.holder.name}: the node that holds the address must receive traffic on its interface, have the ports open, and reach a task`,
+    causes: conditionsOf('service', f.running),
   }),
-  address_split: (f: Fields) => ({
+  address_split: (f: Fields & { first: NodeFacts; second: NodeFacts }) => ({
     text: `${listNodes(f.holders)} each hold ${subject(f)}: they do not receive each other's heartbeats on the LAN`,
     remedy:
       'connect their links, and let the switches pass broadcasts of EtherType 0x88b5; if the links are separate networks with the same subnet, use shoal.address.mode=routed',
+    causes: [linkBetween(f.first.id, f.second.id)],
   }),
-  address_no_standby: (f: Fields) => ({
+  address_no_standby: (f: Fields & Pick<Facts, 'nodes'>) => ({
     text: `only ${listNodes(f.holders)} can hold ${subject(f)}, so it cannot fail over`,
     evidence: explainObstacles(f),
     remedy: 'connect another node of release 0.5 or later to that subnet',
+    causes: conditionsOf('node', f.nodes),
   }),
 });
 
@@ -174,8 +181,7 @@ export const ADDRESS_RULES: Rules = {
     if (one.reports.length > 0 && one.reports.every(({ state }) => state === 'unable'))
       return { ...createProblem('address_unheld/unable', one), durationMsMin: 0 };
     if (one.services.every(({ desired }) => desired === 0)) return undefined;
-    const causes = one.services.map(({ id }): Condition => `service ${id}`);
-    return { ...createProblem('address_unheld/unfit', one), causes };
+    return createProblem('address_unheld/unfit', one);
   }),
 
   /** Services without a running task, or whose tasks do not listen, have problems of their own. */
@@ -191,24 +197,24 @@ export const ADDRESS_RULES: Rules = {
     const servedCount = Math.max(...counts);
     if (servedCount >= running.length) return undefined;
     return {
-      ...createProblem('address_unserved', { ...one, holder, servedCount }),
+      ...createProblem('address_unserved', { ...one, holder, servedCount, running }),
       nodes: [holder],
-      causes: running.map(({ id }): Condition => `service ${id}`),
     };
   }),
 
   address_split: addressRule((one) => {
     const [first, second] = one.holders;
     if (one.mode === 'routed' || first === undefined || second === undefined) return undefined;
-    const causes = [linkBetween(first.id, second.id)];
-    return { ...createProblem('address_split', one), nodes: one.holders, causes };
+    return { ...createProblem('address_split', { ...one, first, second }), nodes: one.holders };
   }),
 
   address_no_standby: addressRule((one, context) => {
     const able = one.reports.filter(({ state }) => state !== 'unable');
     if (one.mode === 'routed' || one.holders.length !== 1 || able.length !== 1) return undefined;
     if (context.nodes.length < 2 || !knowsAllNodes(context)) return undefined;
-    const causes = context.nodes.map(({ id }): Condition => `node ${id}`);
-    return { ...createProblem('address_no_standby', one), nodes: one.holders, causes };
+    return {
+      ...createProblem('address_no_standby', { ...one, nodes: context.nodes }),
+      nodes: one.holders,
+    };
   }),
 };

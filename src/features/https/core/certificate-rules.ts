@@ -80,12 +80,16 @@ function describeWait({ nextAttemptMs, limit }: CertificateStatus): string[] {
 const retry = ({ name, limit, isDue }: CertificateStatus) =>
   isDue && limit === undefined ? `; 'shoal https renew ${name}' tries immediately` : '';
 
+const certificateOf = (name: string) => `certificate ${name}` as const;
+
 const createProblem = defineProblems({
   host_unreached: (f: Fields & { verdict: keyof typeof UNREACHED_REMEDIES; detail: string }) => ({
     object: objectOf(f),
     text: `${f.name} does not point to the swarm${f.isPublic ? '' : `: ${f.detail}`}`,
     evidence: describeWait(f),
     remedy: UNREACHED_REMEDIES[f.verdict] + retry(f),
+    causes: ['quorum'],
+    explains: [certificateOf(f.name)],
   }),
   /** The status is that of the first of the names. */
   order_failed: (f: Fields & { names: string[]; areServed: boolean }) => ({
@@ -95,6 +99,8 @@ const createProblem = defineProblems({
     remedy:
       adviseOnOrder(f.failure?.reason ?? 'rateLimited') +
       (f.nextAttemptMs === undefined ? '' : retry(f)),
+    causes: f.failure?.isOfIssuer ? [] : f.names.map(certificateOf),
+    explains: f.names.map(certificateOf),
   }),
   old_account_active: (f: PendingDeactivation & Pick<RuleContext, 'isPublic'>) => ({
     object: SWARM,
@@ -127,8 +133,6 @@ export const CERTIFICATE_RULES: Rules = {
         severity: isServed(one, context) ? 'warning' : 'failure',
         since: exactly(context, sinceMs),
         durationMsMin: one.failure?.isOfIssuer === false ? 0 : DURATION_MS_MIN[verdict],
-        causes: ['quorum'],
-        explains: [`certificate ${one.name}`],
       };
     }),
 
@@ -141,13 +145,10 @@ export const CERTIFICATE_RULES: Rules = {
       const [first] = group;
       if (first === undefined) return undefined;
       const names = group.map(({ name }) => name);
-      const conditions = names.map((name) => `certificate ${name}` as const);
       const areServed = group.every((one) => isServed(one, context));
       return {
         ...createProblem('order_failed', { ...first, names, areServed, isPublic }),
         severity: areServed || first.issuer === 'none' ? 'warning' : 'failure',
-        causes: group === shared ? [] : conditions,
-        explains: conditions,
       };
     });
   },

@@ -2,7 +2,7 @@
 import { groupBy } from '../../../base/collections.js';
 import { isProxy, MANAGED_PROXY_NAME } from '../../../model/https/http-routes.js';
 import { readLabel } from '../../../model/labels.js';
-import type { Condition, DetectedProblem } from '../../../model/problem-codes.js';
+import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { defineProblems } from '../../../model/problem-texts.js';
 import type { Facts, NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
 import {
@@ -10,7 +10,12 @@ import {
   keyOfPort,
   limitToUpdate,
 } from '../../../tools/health/problems/core/port-rules.js';
-import { exactly, type Rules, sinceAge } from '../../../tools/health/problems/core/rule.js';
+import {
+  conditionsOf,
+  exactly,
+  type Rules,
+  sinceAge,
+} from '../../../tools/health/problems/core/rule.js';
 import { listNodes, listWords } from '../../../tools/health/problems/core/words.js';
 import type { RouteStatus } from '../wire/route-status.js';
 
@@ -51,15 +56,23 @@ const NO_ISSUER_FOR_PASSWORDS =
 
 type Proxy = { service: string; nodes: readonly NodeFacts[] };
 type Route = Pick<RouteFacts, 'host' | 'path' | 'service' | 'port'>;
+type OfService = { serviceId: string | undefined };
 
 const proxyOn = ({ service, nodes }: Proxy) => `the HTTP proxy ${service} on ${listNodes(nodes)}`;
 const detail = (error: string | undefined) => (error ? `: ${error}` : '');
 
 /** `shoal https ls` shows the texts of the single cases, and the list of problems wraps them in the case `listed`. */
 export const createHttpProblem = defineProblems({
-  'http_proxy_missing/listed': (cause: DetectedProblem) => ({
+  'http_proxy_missing/listed': ({
+    cause,
+    proxies,
+  }: {
+    cause: DetectedProblem;
+    proxies: ServiceFacts[];
+  }) => ({
     text: `no host name is served: ${cause.text}`,
     remedy: cause.remedy,
+    causes: ['quorum', ...conditionsOf('service', proxies)],
   }),
   'http_proxy_missing/absent': (f: { error: string | undefined }) => ({
     text: `Shoal ${f.error === undefined ? 'is creating' : 'does not create'} the HTTP proxy${detail(f.error)}`,
@@ -73,20 +86,26 @@ export const createHttpProblem = defineProblems({
   'http_proxy_unconfigured/refused': (f: Proxy & { error: string | undefined }) => ({
     text: `${proxyOn(f)} rejects its configuration${detail(f.error)}`,
     remedy: `it keeps its previous configuration: use Caddy 2.6.2 or later, and see 'shoal service logs ${f.service}'`,
+    causes: ['quorum', ...conditionsOf('node', f.nodes)],
   }),
   'http_proxy_unconfigured/silent': (f: Proxy) => ({
     text: `${proxyOn(f)} does not answer at its admin socket`,
     remedy:
       "give the service no command, or one that ends with 'run --config /run/shoal/http/config/caddy.json'",
+    causes: ['quorum', ...conditionsOf('node', f.nodes)],
   }),
   'http_proxy_unconfigured/detached': (f: Proxy & { networks: readonly string[] }) => ({
     text: `${proxyOn(f)} is not attached to network ${listWords(f.networks)}`,
     remedy: `each of its tasks needs an address there: give the network a larger subnet, or keep ${f.service} on fewer nodes with a constraint`,
+    causes: ['quorum', ...conditionsOf('node', f.nodes)],
   }),
-  'route_unserved/listed': (f: { name: string; cause: DetectedProblem; isPrivate: boolean }) => ({
+  'route_unserved/listed': (
+    f: OfService & { name: string; cause: DetectedProblem; isPrivate: boolean },
+  ) => ({
     object: { kind: 'service', name: f.name },
     text: `the HTTP proxy cannot serve ${f.name}${f.isPrivate ? '' : `: ${f.cause.text}`}`,
     remedy: f.cause.remedy,
+    explains: [`clients ${f.serviceId}`],
   }),
   key_behind_nat: (f: { nodes: readonly NodeFacts[] }) => ({
     text: `the HTTP proxy on ${listNodes(f.nodes)}, behind NAT, has the TLS keys of sites that have no task there`,
@@ -126,9 +145,11 @@ export const createHttpProblem = defineProblems({
     text: `requests for ${f.host} go to port ${f.port}, and its tasks listen on ${listWords(f.listensOn)}`,
     remedy: `correct the label shoal.http.port-by-name of ${f.service}`,
   }),
-  'route_unserved/no_port': (f: Route & { onLoopback: readonly number[] }) => ({
+  'route_unserved/no_port': (f: Route & OfService & { onLoopback: readonly number[] }) => ({
     text: `requests go to port ${f.port}, and its tasks listen ${f.onLoopback.length > 0 ? 'only on the loopback address' : 'on no TCP port'}`,
     remedy: `make the program listen on 0.0.0.0:${f.port}`,
+    // A task without any listener may be migrating its data, and then its own problem has the remedy.
+    causes: f.onLoopback.length === 0 ? [`overdue ${f.serviceId}`] : [],
   }),
 });
 
@@ -181,7 +202,6 @@ function findUnconfigured(facts: Facts, isPublic: boolean): DetectedProblem[] {
       nodes,
       since: sinceAge(facts, first.node, first.since),
       durationMsMin: DURATION_MS_MIN.proxy,
-      causes: ['quorum', ...nodes.map(({ id }): Condition => `node ${id}`)],
     };
   });
 }
@@ -219,13 +239,12 @@ function findRouteFault(facts: Facts, route: RouteFacts): DetectedProblem | unde
     return {
       ...createHttpProblem(hasOthers && isByName ? 'route_unserved/named_port' : key, {
         ...route,
+        serviceId: service?.id,
         listensOn,
         onLoopback,
       }),
       since: limitToUpdate(facts, service, sinceAge(facts, node, task.since)),
       durationMsMin: hasOthers ? DURATION_MS_MIN.otherPorts : DURATION_MS_MIN.noPort,
-      // A task without any listener may be migrating its data, and then its own problem has the remedy.
-      causes: listensOn.length + onLoopback.length === 0 ? [`overdue ${service?.id}`] : [],
     };
   }
   return undefined;
@@ -240,9 +259,8 @@ export const HTTP_RULES: Rules = {
     return [
       fault && {
         ...fault,
-        ...createHttpProblem('http_proxy_missing/listed', fault),
+        ...createHttpProblem('http_proxy_missing/listed', { cause: fault, proxies }),
         since: since && { ...since, isFirstSeen: true },
-        causes: ['quorum', ...proxies.map(({ id }): Condition => `service ${id}`)],
       },
     ];
   },
@@ -258,11 +276,11 @@ export const HTTP_RULES: Rules = {
     [...groupBy(context.http?.routes ?? [], ({ service }) => service)].map(([name, routes]) => {
       const cause = routes.map((route) => findRouteFault(context, route)).find(Boolean);
       if (cause === undefined) return undefined;
+      const serviceId = context.services.find((one) => one.name === name)?.id;
       const isPrivate = context.isPublic && cause.since === undefined;
       return {
         ...cause,
-        ...createHttpProblem('route_unserved/listed', { name, cause, isPrivate }),
-        explains: [`clients ${context.services.find((one) => one.name === name)?.id}`],
+        ...createHttpProblem('route_unserved/listed', { serviceId, name, cause, isPrivate }),
       };
     }),
 };

@@ -22,13 +22,15 @@ const hasFailed = ({ status: { state }, desiredState }: TaskObject) =>
   isTerminal(state) ? state !== 'complete' : desiredState === 'shutdown';
 
 type Failed = {
+  id: string;
+  isRunning: boolean;
   name: string;
   count: number;
   task: TaskObject | undefined;
   node: NodeFacts | undefined;
 };
 /** `runningMs` is the age of the run that is in the way. */
-type Due = { name: string; dueMs: number; runningMs?: number | undefined };
+type Due = { id: string; name: string; dueMs: number; runningMs?: number | undefined };
 
 const failedRun = (
   f: Failed,
@@ -41,12 +43,14 @@ const failedRun = (
       ? []
       : [`the run of ${formatUtc(f.task.dueMs)} failed${f.node ? ` on ${f.node.name}` : ''}`],
   remedy: `${look}; 'shoal service run ${f.name}' tries again`,
+  explains: f.isRunning ? [] : [`service ${f.id}` as const],
 });
 
-const overlap = ({ name, runningMs }: Due) =>
+const overlap = ({ id, name, runningMs }: Due) =>
   runningMs !== undefined && {
     evidence: [`the current run began ${formatSpan(runningMs)} ago`],
     remedy: `see 'shoal service ps --no-trunc ${name}'; give the job more time between its runs, or let a new run stop the old one with the label shoal.schedule.overlap=replace`,
+    causes: ['quorum', `service ${id}`] as const,
   };
 
 const createProblem = defineProblems({
@@ -71,6 +75,7 @@ const createProblem = defineProblems({
   'run_late/waiting': (f: Due) => ({
     text: `the run of ${f.name} at ${formatUtc(f.dueMs)} has not started`,
     remedy: "check the managers' quorum and their clocks",
+    causes: ['quorum'],
     ...overlap(f),
   }),
 });
@@ -90,14 +95,13 @@ export const failedRuns = serviceRule(({ id, name, stored, tasks }, context) => 
   const deadline = readLabel('shoal.schedule.deadline', stored?.spec.labels ?? {});
   const isUntaken = task === undefined && Number.isFinite(deadline);
   const error = context.quote(task?.status.error ?? task?.status.message ?? '');
-  const run = { name, count: schedule.failedRuns, task, node };
+  const run = { id, name, isRunning: schedule.isRunning, count: schedule.failedRuns, task, node };
   return {
     ...(task?.status.state === 'failed' || task?.status.state === 'rejected'
       ? createProblem('run_failed/error', { ...run, task, error })
       : createProblem(isUntaken ? 'run_failed/deadline' : 'run_failed/stopped', run)),
     nodes: node ? [node] : [],
     since: exactly(context, schedule.endedAtMs),
-    explains: schedule.isRunning ? [] : [`service ${id}`],
   };
 });
 
@@ -107,17 +111,16 @@ export const lateRuns = serviceRule(({ id, name, stored }, context) => {
   if (stored === undefined || schedule === undefined) return undefined;
   const { handledMs, skippedMs, isRunning, ranSpans } = schedule;
   if (handledMs - atMs > AHEAD_MS)
-    return createProblem('run_late/clock', { name, dueMs: handledMs });
+    return createProblem('run_late/clock', { id, name, dueMs: handledMs });
   const isRepeated = skippedMs !== undefined && hasRun(ranSpans, skippedMs);
   const isBusy = isRunning && !isRepeated;
   const dueMs = skippedMs ?? findNextRunMs(stored);
   if (dueMs === undefined || (skippedMs === undefined && atMs - dueMs < LATE_MS)) return undefined;
-  const due = { name, dueMs, runningMs: isBusy ? atMs - lastExecutionMs : undefined };
+  const due = { id, name, dueMs, runningMs: isBusy ? atMs - lastExecutionMs : undefined };
   return {
     ...(skippedMs === undefined
       ? createProblem('run_late/waiting', due)
       : createProblem('run_late/skipped', { ...due, isRepeated })),
     since: exactly(context, dueMs),
-    causes: isBusy ? ['quorum', `service ${id}`] : skippedMs === undefined ? ['quorum'] : [],
   };
 });

@@ -1,11 +1,12 @@
 /** These rules find flows that network policy refuses or would refuse, and labels of policy without effect. */
 import { groupBy } from '../../../base/collections.js';
 import { readLabel } from '../../../model/labels.js';
-import { type Condition, type DetectedProblem, PROBLEMS } from '../../../model/problem-codes.js';
+import { type DetectedProblem, PROBLEMS } from '../../../model/problem-codes.js';
 import { defineProblems } from '../../../model/problem-texts.js';
-import type { NodeFacts } from '../../../tools/health/problems/core/facts.js';
+import type { NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
 import { UNPROVEN_MS } from '../../../tools/health/problems/core/outcome-rules.js';
 import {
+  conditionsOf,
   earliest,
   type Rule,
   type RuleContext,
@@ -42,6 +43,13 @@ const DEPLOYMENT_MS = 30_000;
 const CLIENT_MS = 600_000;
 
 type Refused = { service: string | undefined; flows: RefusedFlow[]; isPublic: boolean };
+/** `egressNodes` deny outbound flows. `callers` are the services among the clients that are `cutOff`. */
+type Harm = {
+  egressNodes: NodeFacts[];
+  cutOff: string[];
+  callers: ServiceFacts[];
+  clientCount: number;
+};
 
 function describeFlows({ service, flows, isPublic }: Refused, verdict: RefusedFlow['verdict']) {
   const peers = flows.flatMap((flow) => (flow.isOutside ? [] : flow.peer));
@@ -67,7 +75,20 @@ function describeFlows({ service, flows, isPublic }: Refused, verdict: RefusedFl
 
 const createProblem = defineProblems({
   policy_audit: (f: Refused) => describeFlows(f, 'audited'),
-  policy_denied: (f: Refused) => describeFlows(f, 'denied'),
+  policy_denied: (f: Refused & Pick<Harm, 'egressNodes'>) => ({
+    ...describeFlows(f, 'denied'),
+    explains: conditionsOf('egress', f.egressNodes),
+  }),
+  'policy_denied/outage'(f: Refused & Harm) {
+    const described = describeFlows(f, 'denied');
+    const share = `this cuts off ${f.cutOff.length} of its ${counted(f.clientCount, 'client')}: ${listWords(f.cutOff)}`;
+    return {
+      ...described,
+      severity: 'failure',
+      evidence: [share, ...described.evidence],
+      explains: [...conditionsOf('egress', f.egressNodes), ...conditionsOf('calls', f.callers)],
+    };
+  },
   policy_ineffective: (f: PolicyFlaw & { others: PolicyFlaw[]; isPublic: boolean }) => ({
     severity: f.isMistake ? undefined : 'note',
     object: { kind: f.scope, name: f.name },
@@ -84,7 +105,10 @@ const createProblem = defineProblems({
 
 /** The flows that one service's rules have evaluated are one problem. */
 const refusedFlows =
-  (code: 'policy_audit' | 'policy_denied', verdict: RefusedFlow['verdict']): Rule =>
+  (
+    verdict: RefusedFlow['verdict'],
+    describe: (refused: RuleContext & Refused) => DetectedProblem,
+  ): Rule =>
   (context) => {
     const all = context.nodes.flatMap((node) =>
       (node.report?.refusedFlows ?? []).flatMap((flow) =>
@@ -92,7 +116,7 @@ const refusedFlows =
       ),
     );
     return [...groupBy(all, ({ flow }) => flow.service)].map(([service, group]) => ({
-      ...createProblem(code, { ...context, service, flows: group.map(({ flow }) => flow) }),
+      ...describe({ ...context, service, flows: group.map(({ flow }) => flow) }),
       object: service === undefined ? SWARM : { kind: 'service', name: service },
       nodes: group.map(({ node }) => node),
       since: earliest(group.map(({ node, flow }) => sinceAge(context, node, flow.since))),
@@ -103,9 +127,9 @@ const refusedFlows =
  * A denial is a failure if it cuts off most clients of a service. Clients count and not flows, because a denied one retries
  * quickly while an admitted one keeps its connections. A stranger is a client only of a service that admits no other.
  */
-function classifyDenial(context: RuleContext, problem: DetectedProblem): DetectedProblem {
-  const { nodes, nodeById, services, atMs } = context;
-  const evaluated = services.find(({ name }) => name === problem.object?.name);
+function classifyDenial(refused: RuleContext & Refused): DetectedProblem {
+  const { nodes, nodeById, services, atMs } = refused;
+  const evaluated = services.find(({ name }) => name === refused.service);
   const { name, labels = {}, stored, tasks = [] } = evaluated ?? {};
   const all = nodes
     .flatMap(({ report }) => report?.guardedClients ?? [])
@@ -126,12 +150,10 @@ function classifyDenial(context: RuleContext, problem: DetectedProblem): Detecte
       lastAgeMs < CLIENT_MS && !cutOff.has(peer) ? peer : [],
     ),
   );
-  const explains = nodes.flatMap(({ id, report }): Condition[] =>
+  const egressNodes = nodes.filter(({ report }) =>
     report?.refusedFlows?.some(
       (flow) => flow.isOutside && flow.verdict === 'denied' && flow.service === name,
-    )
-      ? [`egress ${id}`]
-      : [],
+    ),
   );
   // Only the nodes of the tasks know whom they admit. A worker does not hear from them, and release 0.5 does not say.
   const isKnown = tasks.some(
@@ -139,25 +161,19 @@ function classifyDenial(context: RuleContext, problem: DetectedProblem): Detecte
       status.state === 'running' && nodeById.get(nodeId)?.report?.guardedClients !== undefined,
   );
   if (stored === undefined || !isKnown || cutOff.size <= served.size)
-    return { ...problem, explains };
-  const share = `this cuts off ${cutOff.size} of its ${counted(cutOff.size + served.size, 'client')}: ${listWords([...cutOff])}`;
-  return {
-    ...problem,
-    severity: 'failure',
-    evidence: [share, ...(problem.evidence ?? [])],
-    explains: [
-      ...explains,
-      ...services.flatMap(({ id, name }): Condition[] => (cutOff.has(name) ? [`calls ${id}`] : [])),
-    ],
-  };
+    return createProblem('policy_denied', { ...refused, egressNodes });
+  return createProblem('policy_denied/outage', {
+    ...refused,
+    egressNodes,
+    cutOff: [...cutOff],
+    callers: services.filter(({ name }) => cutOff.has(name)),
+    clientCount: cutOff.size + served.size,
+  });
 }
 
-const deniedFlows = refusedFlows('policy_denied', 'denied');
-
 export const POLICY_RULES: Rules = {
-  policy_audit: refusedFlows('policy_audit', 'audited'),
-  policy_denied: (context) =>
-    deniedFlows(context).map((problem) => problem && classifyDenial(context, problem)),
+  policy_audit: refusedFlows('audited', (refused) => createProblem('policy_audit', refused)),
+  policy_denied: refusedFlows('denied', classifyDenial),
   policy_ineffective: ({ policyFlaws = [], isPublic }) =>
     Array.from(groupBy(policyFlaws, ({ scope, name }) => `${scope} ${name}`).values(), (flaws) => {
       const first = flaws.find(({ isMistake }) => isMistake) ?? flaws[0];

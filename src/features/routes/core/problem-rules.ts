@@ -24,20 +24,29 @@ interface Fields {
 const changeRoute = ({ network }: Pick<Fields, 'network'>) =>
   `'shoal network update --route-add ROUTE ${network}'`;
 
+function listCauses({ node, state, unreachableFrom }: GatewayHealth): Condition[] {
+  const links = unreachableFrom.map(({ id }) => linkBetween(id, node.id));
+  return state === 'down' ? [`node ${node.id}`, ...links] : links;
+}
+
 const createProblem = defineProblems({
   'gateway_missing/unmatched': (f: Fields & { via: string }) => ({
     text: `network ${f.network} has no gateway for ${f.destination}: no node of release 0.7 or later matches ${f.via}`,
     remedy: `label a node with 'shoal node update --label-add KEY=VALUE NODE', or name other gateways with ${changeRoute(f)}`,
   }),
-  'gateway_missing/unavailable': (f: Fields & { where: string; isUnheld: boolean }) => ({
+  'gateway_missing/unavailable': (
+    f: Fields & { gateways: readonly GatewayHealth[]; where: string; isUnheld: boolean },
+  ) => ({
     text: `network ${f.network} has no working gateway for ${f.destination}${f.where}`,
     remedy: f.isUnheld
       ? `choose a free source address in the subnet of a link that the gateways share, and set it with ${changeRoute(f)}`
       : `fix the cause listed for a gateway, or add another with ${changeRoute(f)}`,
+    causes: f.gateways.flatMap(listCauses),
   }),
-  gateway_down: (f: Fields & { gateways: string }) => ({
-    text: `network ${f.network} cannot use ${f.gateways} for ${f.destination}, and relies on its other gateways`,
+  gateway_down: (f: Fields & { gateways: readonly GatewayHealth[]; impaired: string }) => ({
+    text: `network ${f.network} cannot use ${f.impaired} for ${f.destination}, and relies on its other gateways`,
     remedy: `fix the cause listed for the gateway, or replace it with ${changeRoute(f)}`,
+    causes: f.gateways.flatMap(listCauses),
   }),
   'routes_not_applied/conflict': (f: { endpoints: string; destination: string }) => ({
     text: `${f.endpoints} cannot reach ${f.destination}, which several attached networks route through different gateways`,
@@ -75,11 +84,6 @@ function explainConflict({ route, gateways }: RouteHealth): string[] {
   return Array.from(new Set(macs), (mac) => `the host with the MAC ${mac} uses ${route.address}`);
 }
 
-function listCauses({ node, state, unreachableFrom }: GatewayHealth): Condition[] {
-  const links = unreachableFrom.map(({ id }) => linkBetween(id, node.id));
-  return state === 'down' ? [`node ${node.id}`, ...links] : links;
-}
-
 /** Routes of a network that fail in the same way make one problem. */
 function findRouteProblems(
   context: RuleContext,
@@ -108,7 +112,6 @@ function findRouteProblems(
       object: { kind: 'network', name: network },
       evidence: evidenceOf(health),
       nodes: [...blamed(health).map(({ node }) => node), ...rejecting],
-      causes: gateways.flatMap(listCauses),
       // A host's own routing needs no time to settle. Waiting would show no problem after the last gateway has failed.
       durationMsMin: gateways.every(({ state }) => state === 'no_route') ? 0 : SETTLE_MS,
     };
@@ -172,6 +175,7 @@ export const NETWORK_ROUTE_RULES: Rules = {
         return createProblem('gateway_missing/unmatched', { ...fields, via });
       return createProblem('gateway_missing/unavailable', {
         ...fields,
+        gateways,
         where:
           rejecting.length > 0 ? `, so connections from ${listNodes(rejecting)} are rejected` : '',
         isUnheld: gateways.every(({ state }) => state === 'no_address'),
@@ -180,7 +184,7 @@ export const NETWORK_ROUTE_RULES: Rules = {
   gateway_down: (context) =>
     findRouteProblems(context, 'degraded', ({ gateways }, fields) => {
       const nodes = gateways.filter(isImpaired).map(({ node }) => node);
-      return createProblem('gateway_down', { ...fields, gateways: listNodes(nodes) });
+      return createProblem('gateway_down', { ...fields, gateways, impaired: listNodes(nodes) });
     }),
   routes_not_applied: (context) => [
     ...findClientFailures(context),

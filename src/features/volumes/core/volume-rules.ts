@@ -36,6 +36,7 @@ declare module '../../../tools/health/problems/core/facts.js' {
 const DURATION_MS_MIN = 5_000;
 
 type Waiting = {
+  serviceId: string;
   context: RuleContext;
   first: TaskObject;
   others: TaskObject[];
@@ -45,7 +46,7 @@ type Waiting = {
 };
 
 const createProblem = defineProblems({
-  volume_waiting({ context, first, others, wait, node = 'NODE', hasBackup }: Waiting) {
+  volume_waiting({ serviceId, context, first, others, wait, node = 'NODE', hasBackup }: Waiting) {
     const describe = (task: TaskObject) =>
       `${slotName(task)} ${context.quote(task.status.error ?? '')}`;
     const shown = wait && context.isPublic ? { reason: wait.reason, volume: 'VOLUME' } : wait;
@@ -68,6 +69,7 @@ const createProblem = defineProblems({
             restore,
             hint,
           )),
+      explains: [`service ${serviceId}`],
     };
   },
   'volume_unpinned/anonymous': (f: {
@@ -113,6 +115,7 @@ export const waitingReplicas = serviceRule(({ id, tasks }, context) => {
   );
   return {
     ...createProblem('volume_waiting', {
+      serviceId: id,
       context,
       first,
       others,
@@ -123,7 +126,6 @@ export const waitingReplicas = serviceRule(({ id, tasks }, context) => {
     severity: tasks.some(serves) ? 'warning' : 'failure',
     since: exactly(context, sinceMs),
     durationMsMin: away === undefined ? DURATION_MS_MIN : 0,
-    explains: [`service ${id}`],
   };
 });
 

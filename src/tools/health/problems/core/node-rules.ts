@@ -1,15 +1,14 @@
 /** These rules find injected faults, a lost quorum and lost nodes. */
 import { groupBy } from '../../../../base/collections.js';
 import { readFaultNodes } from '../../../../model/older-texts.js';
-import type { Condition } from '../../../../model/problem-codes.js';
-import type { ReportedFault } from '../wire/node-report.js';
+import { causesOfSilence } from './conditions.js';
 import type { NodeFacts } from './facts.js';
 import { listProtectedOn } from './policy-facts.js';
 import {
   earliest,
   exactly,
+  isManager,
   isUnreachable,
-  linkBetween,
   type Rule,
   type RuleContext,
   type Rules,
@@ -26,16 +25,11 @@ const TOGETHER_MS = 30_000;
 const SILENT_MS = 10_000;
 /** A node on a metered link waits up to 30 s between dials. */
 const REDIAL_MS = 40_000;
-/** A milder fault of links does not make a node look down. */
-const CUTS_OFF = { loss: 0.3, delay: 500 };
 
-const isManager = (node: NodeFacts) => node.role !== 'worker' && !node.isPromotionPending;
 const isLost = (node: NodeFacts) =>
   node.isSuperseded === true ||
   (isUnreachable(node) && node.state === 'down' && !node.isForwarding);
 const hasLostAgent = (node: NodeFacts) => isUnreachable(node) && !isLost(node);
-const conditions = (kind: 'lost' | 'node' | 'disk' | 'clock', nodes: readonly NodeFacts[]) =>
-  nodes.map(({ id }): Condition => `${kind} ${id}`);
 
 const activeFaults: Rule = (context) => {
   const all = context.nodes.flatMap((node) =>
@@ -45,32 +39,12 @@ const activeFaults: Rule = (context) => {
     const isNamed = readFaultNodes(fault.text);
     const nodes = context.nodes.filter(({ name }) => isNamed(name));
     return {
-      ...createSwarmProblem('fault_active', fault),
+      ...createSwarmProblem('fault_active', { ...fault, nodes }),
       nodes,
       since: sinceAge(context, node, fault),
-      explains: explainedByFault(fault, nodes),
     };
   });
 };
-
-function explainedByFault(
-  { kind, amount = 0, planes }: ReportedFault,
-  nodes: readonly NodeFacts[],
-): Condition[] {
-  // The node should stay online, so its loss is a problem of its own.
-  if (kind === 'uplink-down') return [];
-  if (kind === 'clock') return conditions('clock', nodes);
-  const quorum: Condition[] = nodes.some(isManager) ? ['quorum'] : [];
-  if (kind === 'disk-slow') return [...conditions('disk', nodes), ...quorum];
-  const lost = [...conditions('lost', nodes), ...quorum];
-  if (planes.length === 0) return lost;
-  const isSevere =
-    kind === 'loss' || kind === 'delay'
-      ? amount >= CUTS_OFF[kind]
-      : kind !== 'duplicate' && kind !== 'reorder';
-  const links = nodes.flatMap((a, i) => nodes.slice(i + 1).map((b) => linkBetween(a.id, b.id)));
-  return isSevere && planes.some((plane) => plane !== 'data') ? [...links, ...lost] : links;
-}
 
 const noLeader: Rule = (context) => {
   const { self, nodes, scope, staleMs } = context;
@@ -85,13 +59,11 @@ const noLeader: Rule = (context) => {
     {
       ...(isExplained
         ? createSwarmProblem('no_leader/missing', { ...context, missing, managers })
-        : createSwarmProblem('no_leader/unknown', context)),
+        : createSwarmProblem('no_leader/unknown', { ...context, missing })),
       object: SWARM,
       nodes: [self, ...missing],
       since: sinceAge(context, self, cutOff.since),
       durationMsMin: scope === 'swarm' ? 0 : RECONNECT_MS,
-      causes: ['quorum'],
-      explains: ['quorum', ...conditions('lost', missing)],
     },
   ];
 };
@@ -102,19 +74,13 @@ const noManager: Rule = (context) => {
     (node) => node.report?.cutOff && (node !== self || node.report.cutOff.error !== undefined),
   );
   if (cutOff.length === 0) return [];
-  const isSelf = cutOff.includes(self);
   const managers = nodes.filter(isManager);
   return [
     {
-      ...createSwarmProblem('no_manager', { cutOff, managers, isPublic }),
+      ...createSwarmProblem('no_manager', { self, cutOff, managers, isPublic }),
       nodes: cutOff,
       since: earliest(cutOff.map((node) => sinceAge(context, node, node.report?.cutOff?.since))),
       durationMsMin: RECONNECT_MS,
-      causes: ['quorum', ...conditions('lost', cutOff)],
-      explains: [
-        ...conditions('node', cutOff),
-        ...(isSelf ? ['quorum' as const, ...conditions('lost', managers)] : []),
-      ],
     },
   ];
 };
@@ -140,8 +106,6 @@ const isRetired = ({ hasLeft, isSuperseded, availability }: NodeFacts) =>
 const outageFields = (context: RuleContext, nodes: readonly NodeFacts[]) => ({
   nodes,
   since: exactly(context, nodes[0]?.unreachableSinceMs),
-  causes: conditions('lost', nodes),
-  explains: conditions('node', nodes),
 });
 
 const partitions: Rule = (context) =>
@@ -207,11 +171,6 @@ const staleRecords: Rule = ({ nodes, self }) => {
       nodes: [self],
       since: sinceGossipFailed(hubs),
       durationMsMin: SILENT_MS,
-      causes: [
-        'quorum',
-        ...conditions('lost', [self, ...hubs]),
-        ...hubs.map(({ id }) => linkBetween(id, self.id)),
-      ],
     },
   ];
 };
@@ -224,17 +183,12 @@ const silentNodes: Rule = (context) => {
       context.self.gossip?.isHub &&
       (gossip?.failure?.ageMs ?? 0) >= REDIAL_MS);
   const silent = context.nodes.filter((node) => isSilent(node) && !isUnreachable(node));
-  const causesOf = ({ id }: NodeFacts): Condition[] => [
-    `lost ${id}`,
-    linkBetween(id, context.self.id),
-  ];
-  const groups = groupBy(silent, (node) => context.findCause(causesOf(node)));
+  const groups = groupBy(silent, (node) => context.findCause(causesOfSilence(context.self, node)));
   return Array.from(groups.values(), (nodes) => ({
     ...createSwarmProblem('node_silent', { nodes, self: context.self }),
     nodes,
     since: earliest(nodes.map((node) => sinceGossipFailed([node]))),
     durationMsMin: SILENT_MS,
-    causes: nodes.flatMap(causesOf),
   }));
 };
 
@@ -246,9 +200,7 @@ const refusedHostnames: Rule = ({ nodes }) =>
 const staleAnswer: Rule = ({ staleMs, self }) => {
   if (staleMs === undefined || self.report?.cutOff) return [];
   const since = { ageMs: staleMs, isFirstSeen: true };
-  return [
-    { ...createSwarmProblem('stale_answer', self), nodes: [self], since, causes: ['quorum'] },
-  ];
+  return [{ ...createSwarmProblem('stale_answer', self), nodes: [self], since }];
 };
 
 export const NODE_RULES: Rules = {

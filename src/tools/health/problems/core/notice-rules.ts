@@ -9,28 +9,10 @@ import {
   type ProblemCode,
   severityOf,
 } from '../../../../model/problem-codes.js';
+import { NOTICE_LINKS } from '../../../../model/problem-texts.js';
 import { earliest, type Rule, type RuleContext, sinceAge } from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
 import { listNodes } from './words.js';
-
-type Links = (nodeId: string, context: RuleContext) => Pick<DetectedProblem, 'causes' | 'explains'>;
-
-/** A notice of a code that is not listed stands alone. */
-const LINKS: Partial<Record<ProblemCode, Links>> = {
-  link_down: (id, { self, nodes }) => ({
-    // To a node without its link, all others look lost.
-    explains:
-      id === self.id
-        ? ['quorum', `node ${id}`, ...nodes.map((node): Condition => `lost ${node.id}`)]
-        : [`node ${id}`, `lost ${id}`],
-  }),
-  data_process_down: (id) => ({ explains: [`node ${id}`] }),
-  disk_slow: (id) => ({ causes: [`disk ${id}`] }),
-  clock_skew: (id) => ({ causes: [`clock ${id}`] }),
-  engine_missing: () => ({ explains: ['engine'] }),
-  task_blocked: (id) => ({ causes: ['quorum', `node ${id}`] }),
-  published_port_unserved: (id) => ({ explains: [`firewall ${id}`] }),
-};
 
 const PRIVATE_REMEDY = "run 'shoal status' on this host for the details";
 const IGNORED_LABELS_MAX = 10;
@@ -47,7 +29,9 @@ export function findNotices(context: RuleContext, code: ProblemCode): DetectedPr
     const [{ notice }] = group;
     const nodes = [...new Set(group.map((one) => one.node))];
     const links =
-      notice.severity === 'note' ? [] : nodes.map(({ id }) => LINKS[code]?.(id, context));
+      notice.severity === 'note'
+        ? []
+        : nodes.map(({ id }) => NOTICE_LINKS.get(code)?.(id, context));
     const all = (key: 'causes' | 'explains'): Condition[] =>
       links.flatMap((one) => one?.[key] ?? []);
     return {

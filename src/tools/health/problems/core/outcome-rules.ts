@@ -7,16 +7,15 @@ import {
   packPort,
   unpackPort,
 } from '../../../../model/outcomes.js';
-import type { Condition, DetectedProblem } from '../../../../model/problem-codes.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import type { ReportedOutcomes } from '../wire/node-report.js';
 import { indexByDnsName } from './dependencies.js';
 import type { NodeFacts, ServiceFacts } from './facts.js';
 import { parsePortKey } from './outcome-report.js';
 import { createOutcomeProblem } from './outcome-texts.js';
 import { groupNonListeningTasks, keyOfPort } from './port-rules.js';
-import { linkBetween, type Rule, type RuleContext, type Rules, sinceAge } from './rule.js';
+import { type Rule, type RuleContext, type Rules, sinceAge } from './rule.js';
 import { explainMismatch } from './rule-texts.js';
-import { symptomOf } from './service-advice.js';
 import { staleAddresses } from './stale-addresses.js';
 import { FAILURES_MIN, findStreak, isLasting, joinStreaks, type Streak } from './streak.js';
 
@@ -96,7 +95,6 @@ function conclude(
     nodes,
     since: sinceAge(context, first.node, { ageMs: streak.firstAgeMs, isFirstSeen: true }),
     durationMsMin: isLasting(streak, spanMsMin) ? 0 : Infinity,
-    causes: nodes.map(({ id }): Condition => `node ${id}`),
     ...word({ context, streak, nodes }),
   };
 }
@@ -135,8 +133,7 @@ function evaluateFlowKind(
     service.desired > 0 &&
     startsMs.every((ms) => atMs - ms < START.ranMs);
   const problem = conclude(context, found, word, isStarting ? START.ms : undefined);
-  const causes = found.flatMap(({ node }) => causesOf(context, node.id, service));
-  return problem && { object: { kind: 'service', name: service.name }, ...problem, causes };
+  return problem && { object: { kind: 'service', name: service.name }, ...problem };
 }
 
 const findPublished = ({ ports }: ServiceFacts, port: number) =>
@@ -145,30 +142,6 @@ const findPublished = ({ ports }: ServiceFacts, port: number) =>
 function findTargetPort(service: ServiceFacts, { way, port }: Entry): number {
   const published = way === 'port' ? findPublished(service, port) : undefined;
   return published ? packPort(published.protocol, published.targetPort) : port;
-}
-
-function causesOf(
-  { nodeById }: RuleContext,
-  nodeId: string,
-  { id, tasks }: ServiceFacts,
-): Condition[] {
-  const hosts = new Set(
-    tasks.flatMap(({ status, nodeId }) => (status.state === 'running' && nodeId) || []),
-  );
-  // Connections do not need the agent of a task's node, as long as its data process forwards.
-  const isServed = (host: string) => {
-    const node = nodeById.get(host);
-    return node?.isForwarding === true && node.report === undefined;
-  };
-  return [
-    `service ${id}`,
-    `firewall ${nodeId}`,
-    `node ${nodeId}`,
-    ...[...hosts].flatMap((host): Condition[] => [
-      ...(isServed(host) ? [] : [`node ${host}` as const]),
-      linkBetween(nodeId, host),
-    ]),
-  ];
 }
 
 /** Makes a rule that gets each service with its entries of all ways and nodes. */
@@ -183,18 +156,6 @@ const outcomeRule =
     );
   };
 
-/** Says whether a service's failing clients may be a symptom of its dependencies, or a cause for its dependents. */
-function relate(
-  service: ServiceFacts,
-  streak: Streak | undefined,
-): Pick<DetectedProblem, 'explains' | 'symptom'> {
-  const is = (...outcomes: FailedOutcome[]) => outcomes.some((one) => one === streak?.outcome);
-  const isOfProgram = is('silent', 'closed', 'reset', 'error');
-  const explains: Condition[] = [`clients ${service.id}`];
-  if (isOfProgram || is('unreachable', 'no_task')) explains.push(`responses ${service.id}`);
-  return { explains, symptom: isOfProgram ? symptomOf(service) : undefined };
-}
-
 const failingPorts = outcomeRule((context, service, all) =>
   groupByPort(all, 'port').map((entries) =>
     evaluateFlowKind(context, service, all, entries, (failing) => {
@@ -206,9 +167,7 @@ const failingPorts = outcomeRule((context, service, all) =>
         published && task && protocol === 'tcp' && published.publishMode === 'ingress'
           ? { ...published, ...explainMismatch({ name: service.name, port: published, task }) }
           : undefined;
-      const fields = { ...failing, service, key, port, mismatch };
-      const problem = createOutcomeProblem('port_failing', fields);
-      return { ...problem, ...relate(service, mismatch ? undefined : failing.streak) };
+      return createOutcomeProblem('port_failing', { ...failing, service, key, port, mismatch });
     }),
   ),
 );
@@ -223,17 +182,11 @@ const failingServices = outcomeRule((context, service, all) => {
   const evaluated = used.length > 0 || ports.length > TRIED_PORTS_MAX ? used : ports;
   return [...groupByPort(all, 'name'), ...evaluated].map((entries) => {
     const [{ way, port }] = entries;
-    const problem = evaluateFlowKind(context, service, all, entries, (failing) => ({
-      ...(way === 'name'
+    return evaluateFlowKind(context, service, all, entries, (failing) =>
+      way === 'name'
         ? createOutcomeProblem('service_failing/name', { ...failing, service })
-        : createOutcomeProblem('service_failing/vip', {
-            ...failing,
-            service,
-            ...unpackPort(port),
-          })),
-      ...relate(service, failing.streak),
-    }));
-    return problem && { ...problem, causes: [...(problem.causes ?? []), `clients ${service.id}`] };
+        : createOutcomeProblem('service_failing/vip', { ...failing, service, ...unpackPort(port) }),
+    );
   });
 });
 
@@ -259,28 +212,14 @@ function evaluateLookup(context: RuleContext, entries: Entries): DetectedProblem
   if (target === service || atMs - (target?.stored?.createdAtMs ?? 0) < START.ms) return undefined;
   const word: Parameters<typeof conclude>[2] = (failing) =>
     createOutcomeProblem('names_failing/service', { ...failing, service, name, target });
-  const problem = evaluateFlowKind(
-    context,
-    service,
-    entries,
-    entries,
-    word,
-    target ? [] : ['denied'],
-  );
-  // A client that crashes or fails its checks because of the name is the symptom, and not the cause.
-  const ofNodes = problem?.causes?.filter((cause) => cause !== `service ${id}`) ?? [];
-  const ofTarget: Condition[] = target ? [`service ${target.id}`, `clients ${target.id}`] : [];
-  return problem && { ...problem, causes: [...ofTarget, ...ofNodes], explains: [`calls ${id}`] };
+  return evaluateFlowKind(context, service, entries, entries, word, target ? [] : ['denied']);
 }
 
 const failingEgress: Rule = (context) =>
   groupByPort(listEntries(context), 'outside').map((entries) =>
-    conclude(context, findStreaks(entries), (failing) => ({
-      ...createOutcomeProblem('egress_failing', failing),
-      ...(failing.streak.outcome === 'denied' && {
-        causes: failing.nodes.map(({ id }): Condition => `egress ${id}`),
-      }),
-    })),
+    conclude(context, findStreaks(entries), (failing) =>
+      createOutcomeProblem('egress_failing', failing),
+    ),
   );
 
 export const OUTCOME_RULES: Rules = {

@@ -1,10 +1,12 @@
-/** The wording of the problems that outcomes show. An earlier problem that knows the cause replaces the remedy. */
+/** Declares the problems that outcomes show. An earlier problem that knows the cause replaces the remedy. */
 
 import type { FailedOutcome } from '../../../../model/outcomes.js';
+import type { Condition, DetectedProblem } from '../../../../model/problem-codes.js';
 import { defineProblems } from '../../../../model/problem-texts.js';
 import type { StaleAddress } from '../wire/node-report.js';
+import { causesOfFlows } from './conditions.js';
 import type { NodeFacts, ServiceFacts } from './facts.js';
-import type { RuleContext } from './rule.js';
+import { conditionsOf, type RuleContext } from './rule.js';
 import {
   adviseOnHang,
   adviseOnLastUpdate,
@@ -12,6 +14,7 @@ import {
   adviseOnRestart,
   joinAdvice,
   readLogs,
+  symptomOf,
 } from './service-advice.js';
 import type { Streak } from './streak.js';
 import { listNodes, shellName } from './words.js';
@@ -65,6 +68,21 @@ function advise(f: OfService, target?: string): string {
   );
 }
 
+const listCauses = ({ context, nodes, service }: OfService) =>
+  nodes.flatMap(({ id }) => causesOfFlows(context, id, service));
+
+/** Says whether a service's failing clients may be a symptom of its dependencies, or a cause for its dependents. */
+function relate(
+  service: ServiceFacts,
+  streak: Streak | undefined,
+): Pick<DetectedProblem, 'explains' | 'symptom'> {
+  const is = (...outcomes: FailedOutcome[]) => outcomes.some((one) => one === streak?.outcome);
+  const isOfProgram = is('silent', 'closed', 'reset', 'error');
+  const explains: Condition[] = [`clients ${service.id}`];
+  if (isOfProgram || is('unreachable', 'no_task')) explains.push(`responses ${service.id}`);
+  return { explains, symptom: isOfProgram ? symptomOf(service) : undefined };
+}
+
 export const createOutcomeProblem = defineProblems({
   port_failing: (
     f: OfPort & { mismatch: { targetPort: number; where: string; remedy: string } | undefined },
@@ -75,11 +93,15 @@ export const createOutcomeProblem = defineProblems({
     remedy:
       f.mismatch?.remedy ??
       advise(f, f.key.startsWith('udp') ? undefined : `${f.service.name}:${f.port} --published`),
+    causes: listCauses(f),
+    ...relate(f.service, f.mismatch ? undefined : f.streak),
   }),
   'service_failing/vip': (f: OfService & { protocol: string; port: number }) => ({
     text: `most clients of ${f.service.name}:${f.port}/${f.protocol} on ${listNodes(f.nodes)} fail`,
     evidence: countFailures(f),
     remedy: advise(f, f.protocol === 'tcp' ? `${f.service.name}:${f.port}` : undefined),
+    causes: [...listCauses(f), `clients ${f.service.id}`],
+    ...relate(f.service, f.streak),
   }),
   'service_failing/name': (f: OfService) => ({
     text: `most requests to the host names of ${f.service.name} fail on ${listNodes(f.nodes)}`,
@@ -88,11 +110,14 @@ export const createOutcomeProblem = defineProblems({
     remedy: advise(
       f.streak.outcome === 'limited' ? { ...f, streak: { ...f.streak, outcome: 'error' } } : f,
     ),
+    causes: [...listCauses(f), `clients ${f.service.id}`],
+    ...relate(f.service, f.streak),
   }),
   names_failing: (f: Failing & { servers: string | undefined }) => ({
     text: `tasks on ${listNodes(f.nodes)} cannot resolve most outside names`,
     evidence: countFailures(f, `got no usable response from ${f.servers ?? 'the name servers'}`),
     remedy: `check the name servers in /etc/resolv.conf of ${listNodes(f.nodes)}, or those of the service's --dns, and the route to them`,
+    causes: conditionsOf('node', f.nodes),
   }),
   'names_failing/service': (f: OfService & { name: string; target: ServiceFacts | undefined }) => ({
     text: `tasks of ${f.service.name} on ${listNodes(f.nodes)} cannot resolve the name ${f.name}`,
@@ -104,6 +129,12 @@ export const createOutcomeProblem = defineProblems({
           ? advise({ ...f, service: f.target })
           : (adviseOnLostNetwork(f, f.target) ??
             `compare the networks in 'shoal service inspect ${f.service.name} ${f.target.name}', and give both a common one with --network-add${f.name === f.target.name ? '' : `; ${f.target.name} needs its alias there: --network-add name=NETWORK,alias=${f.name}`}`),
+    causes: [
+      ...(f.target ? ([`service ${f.target.id}`, `clients ${f.target.id}`] as const) : []),
+      // A client that crashes or fails its checks because of the name is the symptom, and not the cause.
+      ...listCauses(f).filter((cause) => cause !== `service ${f.service.id}`),
+    ],
+    explains: [`calls ${f.service.id}`],
   }),
   'names_failing/stale'(
     f: Omit<OfService, 'streak'> & {
@@ -119,11 +150,14 @@ export const createOutcomeProblem = defineProblems({
       remedy: f.isBack
         ? `${f.service.name} must resolve the name again: ${adviseOnRestart(f)}`
         : `${restore ?? `bring ${server} back to their common network`}; restart ${f.service.name} only after that, because it may not start without the name`,
+      causes: [`calls ${f.service.id}`],
+      explains: [`calls ${f.service.id}`],
     };
   },
   egress_failing: (f: Failing) => ({
     text: `most outbound connections from tasks on ${listNodes(f.nodes)} fail`,
     evidence: countFailures(f, f.streak.outcome === 'denied' ? undefined : 'were not accepted'),
     remedy: `run 'shoal doctor --nodes ${f.nodes.slice(0, 1).map(shellName)}' on a manager: it tests outbound connectivity; if that works, check the router and the destination`,
+    causes: conditionsOf(f.streak.outcome === 'denied' ? 'egress' : 'node', f.nodes),
   }),
 });

@@ -11,8 +11,9 @@ import type {
   RouteOverview,
   ServiceOverview,
 } from '../wire/overview.js';
+import { isCut } from './conditions.js';
 import type { Facts, NodeFacts } from './facts.js';
-import { isCut, isGivenUp } from './path-rules.js';
+import { isGivenUp } from './path-rules.js';
 import { groupNonListeningTasks, keyOfPort, tcpPortsOf } from './port-rules.js';
 import { sumRequests } from './requests.js';
 import { describeProgress } from './service-rules.js';

@@ -1,7 +1,7 @@
 /** These rules evaluate the data paths. All paths with the same trouble that share a node are one problem. */
 import { groupBy } from '../../../../base/collections.js';
-import type { Condition } from '../../../../model/problem-codes.js';
 import type { Age, ReportedPath } from '../wire/node-report.js';
+import { causesOfPath, isCut, isLimitedBy, type Path } from './conditions.js';
 import type { NodeFacts } from './facts.js';
 import { earliest, linkBetween, type Rule, type Rules, sinceAge } from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
@@ -10,44 +10,19 @@ import { byName } from './words.js';
 /** Paths to a node that has joined or returned need this long to settle. */
 const SETTLE_MS = 5000;
 
-interface Path {
-  readonly from: NodeFacts;
-  readonly to: NodeFacts;
-  readonly path: ReportedPath;
-}
-
 interface PathSymptom {
   /** Returns since when the path has this trouble, or `undefined` if it has not. */
   ageOf(path: ReportedPath): Age | undefined;
   readonly key:
     | 'packet_loss'
     | `path_${'cut' | 'slow' | 'mtu' | 'relayed/blocked' | 'relayed/nat'}`;
-  /** Connections on such a path may fail. */
-  readonly harmsFlows?: boolean;
 }
-
-export const isCut = ({ state, cause }: ReportedPath) =>
-  state === 'unreachable' || (state === 'unknown' && cause === 'port_blocked');
 
 /** A node gives up its path to one that counts as down, although that one's data process may still answer. */
 export const isGivenUp = ({ cause }: ReportedPath, to: NodeFacts | undefined) =>
   cause === 'node_down' && to?.isForwarding === true;
 
-const causesOf = ({ from, to, path }: Path): Condition[] => [
-  `node ${from.id}`,
-  `node ${to.id}`,
-  linkBetween(from.id, to.id),
-  ...(path.cause === 'small_mtu' ? [from, to].filter((end) => isLimitedBy(end, path)) : []).map(
-    ({ id }): Condition => `mtu ${id}`,
-  ),
-  // A node that is cut off from the quorum loses its paths before gossip declares the other side dead.
-  ...(isCut(path) && from.report?.cutOff && to.answer === 'none' ? ['quorum' as const] : []),
-];
-
-const isLimitedBy = ({ report }: NodeFacts, { mtuBytes = 0 }: ReportedPath) =>
-  report?.link !== undefined && mtuBytes >= report.link.mtuBytes;
-
-function pathRule({ ageOf, key, harmsFlows }: PathSymptom): Rule {
+function pathRule({ ageOf, key }: PathSymptom): Rule {
   return (context) => {
     const troubled = context.nodes.flatMap((from) =>
       (from.report?.paths ?? []).flatMap((path) => {
@@ -55,7 +30,7 @@ function pathRule({ ageOf, key, harmsFlows }: PathSymptom): Rule {
         return to === undefined || to === from || isGivenUp(path, to) ? [] : { from, to, path };
       }),
     );
-    const groups = [...groupBy(troubled, (one) => context.findCause(causesOf(one)))].flatMap(
+    const groups = [...groupBy(troubled, (one) => context.findCause(causesOfPath(one)))].flatMap(
       ([cause, paths]) => (cause === undefined ? connectedGroups(paths) : [paths]),
     );
     return groups.map((paths) => {
@@ -68,13 +43,11 @@ function pathRule({ ageOf, key, harmsFlows }: PathSymptom): Rule {
           : undefined;
       const fields = { nodes, pair, hub, ...findEnds(paths, nodes), services: context.services };
       return {
-        ...createSwarmProblem(key, { ...fields, paths: paths.map(({ path }) => path) }),
+        ...createSwarmProblem(key, { ...fields, paths }),
         object: { kind: 'path', name: pair.map(({ name }) => name).join('-') },
         nodes,
         since: earliest(paths.map(({ from, path }) => sinceAge(context, from, ageOf(path)))),
         durationMsMin: SETTLE_MS,
-        causes: paths.flatMap(causesOf),
-        explains: harmsFlows ? paths.map(({ from, to }) => linkBetween(from.id, to.id)) : [],
       };
     });
   };
@@ -130,7 +103,7 @@ const narrowLinks: Rule = ({ nodes, isPublic }) => {
       (from === node || path.node === node.id) && isLimitedBy(node, path);
     if (!narrow.some(limits)) return [];
     const problem = createSwarmProblem('link_mtu', { node, link, usualBytes, isPublic });
-    return { ...problem, nodes: [node], explains: [`mtu ${node.id}` as const] };
+    return { ...problem, nodes: [node] };
   });
 };
 
@@ -138,13 +111,11 @@ export const PATH_RULES: Rules = {
   path_cut: pathRule({
     key: 'path_cut',
     ageOf: (path) => (isCut(path) ? path.since : undefined),
-    harmsFlows: true,
   }),
   path_relayed: (context) => [...blockedPaths(context), ...relayedForNat(context)],
   packet_loss: pathRule({
     key: 'packet_loss',
     ageOf: (path) => (isCut(path) ? undefined : path.lossy),
-    harmsFlows: true,
   }),
   path_slow: pathRule({ key: 'path_slow', ageOf: (path) => (isCut(path) ? undefined : path.slow) }),
   link_mtu: narrowLinks,

@@ -62,7 +62,7 @@ export function limitToUpdate({ atMs }: Facts, service: ServiceFacts | undefined
 const wrongTcpPorts: Rule = (context) => {
   const notListening = groupNonListeningTasks(context);
   return context.services.map((service) => {
-    const { id, name } = service;
+    const { name } = service;
     const found = notListening.get(name);
     if (found === undefined) return undefined;
     const { task } = found.reduce((a, b) => (b.task.since.ageMs > a.task.since.ageMs ? b : a));
@@ -73,14 +73,12 @@ const wrongTcpPorts: Rule = (context) => {
       task.listensOn.length === 0 && !task.onLoopback?.includes(port.targetPort);
     const since = earliest(found.map(({ node, task }) => sinceAge(context, node, task.since)));
     return {
-      ...createSwarmProblem('wrong_target_port', { name, port, task }),
+      ...createSwarmProblem('wrong_target_port', { service, name, port, task }),
       object: { kind: 'port', name: keyOfPort(service, port) },
       severity: mayBeStarting && task.since.ageMs < LISTEN_MS.failure ? 'warning' : 'failure',
       nodes: found.map(({ node }) => node),
       since: limitToUpdate(context, service, since),
       durationMsMin: mayBeStarting ? LISTEN_MS.none : LISTEN_MS.some,
-      causes: [`service ${id}`],
-      explains: [`service ${id}`],
     };
   });
 };
@@ -101,7 +99,7 @@ function hasUnansweredClients({ nodes }: Facts, { id }: ServiceFacts, { publishe
 const wrongUdpPorts: Rule = (context) => {
   const unbound = groupNonListeningTasks(context, 'unboundUdpTasks');
   return context.services.map((service) => {
-    const { id, name, ports } = service;
+    const { name, ports } = service;
     const found = unbound.get(name);
     // A full list may have been truncated.
     if (!found?.every(({ task }) => task.listensOn.length < LISTED_MAX)) return undefined;
@@ -117,6 +115,7 @@ const wrongUdpPorts: Rule = (context) => {
     const since = earliest(found.map(({ node, task }) => sinceAge(context, node, task.since)));
     return {
       ...createSwarmProblem('wrong_target_port', {
+        service,
         name,
         port,
         task: { ...found[0].task, listensOn },
@@ -125,8 +124,6 @@ const wrongUdpPorts: Rule = (context) => {
       nodes: found.map(({ node }) => node),
       since: limitToUpdate(context, service, since),
       durationMsMin: LISTEN_MS.none,
-      causes: [`service ${id}`],
-      explains: ports.length === 1 ? [`service ${id}`] : [],
     };
   });
 };

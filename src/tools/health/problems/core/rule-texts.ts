@@ -1,4 +1,4 @@
-/** The wording of each problem that a rule over the whole swarm detects. A rule names a case and gives its fields. */
+/** Declares each problem that a rule over the whole swarm detects. A rule names a case and gives its fields. */
 
 import { type DetectedProblem, PROBLEMS } from '../../../../model/problem-codes.js';
 import { defineProblems } from '../../../../model/problem-texts.js';
@@ -13,10 +13,11 @@ import type {
   ReportedFault,
   ReportedPath,
 } from '../wire/node-report.js';
+import { causesOfPath, causesOfSilence, explainedByFault, type Path } from './conditions.js';
 import type { Facts, Labelled, NodeFacts, ServiceFacts } from './facts.js';
 import { adviseOnGossip, describeGossipFailures, hasBrokenGossipPath } from './gossip-advice.js';
 import type { UndonePolicy } from './policy-facts.js';
-import type { RuleContext } from './rule.js';
+import { conditionsOf, linkBetween, type RuleContext } from './rule.js';
 import {
   adviseOnHang,
   adviseOnLastUpdate,
@@ -63,13 +64,13 @@ type Count = { running: number; wanted: number };
 type Sick = { sick: number; running: number; isOfLabel: boolean };
 /** `others` counts the further replicas that crash. */
 type Crashes = { count: number; spanMs: number; agoMs: number; others: number };
-type Kills = { count: number; withinMs: number };
+type Kills = { count: number; withinMs: number; isOngoing: boolean };
 type Mismatch = { name: string; port: ServiceFacts['ports'][number]; task: NonListeningTask };
 type Link = { node: NodeFacts; link: NonNullable<NodeReport['link']>; usualBytes: number };
 type Ignored = { kind: Labelled['scope'] | 'service'; name: string; keys: string[] };
 /** `pair` has the ends of one of the paths, and all of them end at `hub`. The smaller of the `sides` is first. */
 type Paths = Pick<Facts, 'services'> & {
-  paths: readonly ReportedPath[];
+  paths: readonly Path[];
   count: number;
   nodes: Nodes;
   pair: Nodes;
@@ -117,8 +118,9 @@ function between({ count, nodes, sides: [small, large] }: Paths): string {
     : `between ${listNodes(small)} on one side and ${listNodes(large)} on the other`;
 }
 const ends = ({ pair }: Paths) => pair.map(shellName).join();
+const linksOf = ({ paths }: Paths) => paths.map(({ from, to }) => linkBetween(from.id, to.id));
 const greatest = ({ paths }: Paths, read: (path: ReportedPath) => number) =>
-  paths.reduce((a, b) => (read(b) > read(a) ? b : a));
+  paths.map(({ path }) => path).reduce((a, b) => (read(b) > read(a) ? b : a));
 
 const suffixOf = ({ protocol }: Mismatch['port']) => (protocol === 'udp' ? '/udp' : '');
 
@@ -227,28 +229,40 @@ function adviseOnPlacement({ context, service }: OfService, obstacles: ObstacleC
 
 export const createSwarmProblem = defineProblems({
   // Faults, the quorum and lost nodes
-  fault_active: (f: ReportedFault) => ({
+  fault_active: (f: ReportedFault & { nodes: Nodes }) => ({
     object: { kind: 'fault', name: f.id },
     text: `the fault '${f.text}' is active`,
     evidence: [`${f.by} added it, and it expires in ${formatSpan(f.leftMs)}`],
     remedy: `run 'shoal fault rm ${isPlainWord(f.id) ? f.id : '--all'}'`,
+    explains: explainedByFault(f, f.nodes),
   }),
   'no_leader/missing': (f: View & { missing: Nodes; managers: Nodes }) => ({
     text: `the managers have no quorum: ${f.self.name} cannot reach ${listNodes(f.missing)}, ${f.missing.length} of ${counted(f.managers.length, 'manager')}`,
     evidence: withoutQuorum(f),
     remedy: `start or reconnect ${listNodes(f.missing)}; only if they are permanently lost, run 'shoal recover' ${where(f)}`,
+    causes: ['quorum'],
+    explains: ['quorum', ...conditionsOf('lost', f.missing)],
   }),
-  'no_leader/unknown': (f: View) => ({
+  'no_leader/unknown': (f: View & { missing: Nodes }) => ({
     text: 'the managers have no leader',
     evidence: withoutQuorum(f),
     remedy: `run 'shoal doctor' ${where(f)} to find slow disks and blocked ports of the managers`,
+    causes: ['quorum'],
+    explains: ['quorum', ...conditionsOf('lost', f.missing)],
   }),
-  no_manager: (f: Reader & { cutOff: Nodes; managers: Nodes }) => ({
+  no_manager: (f: Reader & { self: NodeFacts; cutOff: Nodes; managers: Nodes }) => ({
     text: `${listNodes(f.cutOff)} ${f.cutOff.length > 1 ? 'reach' : 'reaches'} no manager with a quorum`,
     evidence: (f.isPublic ? [] : f.cutOff).map(
       ({ name, report }) => `${name}: ${report?.cutOff?.error ?? 'its manager has no quorum'}`,
     ),
     remedy: `check that the agent runs on ${listNodes(f.managers)}, and run 'shoal doctor' on ${f.cutOff[0]?.name}: it probes the control port`,
+    causes: ['quorum', ...conditionsOf('lost', f.cutOff)],
+    explains: [
+      ...conditionsOf('node', f.cutOff),
+      ...(f.cutOff.includes(f.self)
+        ? ['quorum' as const, ...conditionsOf('lost', f.managers)]
+        : []),
+    ],
   }),
   partition: (f: View & Margin & { nodes: Nodes }) => ({
     text: `${listNodes(f.nodes)} became unreachable together`,
@@ -258,16 +272,22 @@ export const createSwarmProblem = defineProblems({
         : `${f.self.name} may be on the side that is cut off: 'shoal status' on a manager shows that`,
     ),
     remedy: `check the power and the network that they share, then run 'shoal doctor' on ${f.nodes.toSorted(byName)[0]?.name}`,
+    causes: conditionsOf('lost', f.nodes),
+    explains: conditionsOf('node', f.nodes),
   }),
   'node_unreachable/gone': (f: Lost) => ({
     text: `${f.node.name} ${f.node.isSuperseded ? 'is a stale entry for a host that has joined again' : 'has left the swarm'}`,
     evidence: describeMargin(f),
     remedy: adviseOnRemoval(f),
+    causes: [`lost ${f.node.id}`],
+    explains: [`node ${f.node.id}`],
   }),
   'node_unreachable/down': (f: Lost) => ({
     text: `${f.node.name} is down or cut off`,
     evidence: describeMargin(f),
     remedy: `start or reconnect ${f.node.name} (${f.node.address}); if it is permanently lost, ${adviseOnRemoval(f)}`,
+    causes: [`lost ${f.node.id}`],
+    explains: [`node ${f.node.id}`],
   }),
   agent_down: ({ node, guarded, ...f }: Agentless) => ({
     text: `the agent of ${node.name} is down${node.isForwarding ? ', while its data process still forwards' : ''}`,
@@ -286,10 +306,14 @@ export const createSwarmProblem = defineProblems({
       ...describeMargin(f),
     ],
     remedy: `run 'systemctl restart shoal' on ${node.name}, and 'shoal doctor' there if that fails`,
+    causes: [`lost ${node.id}`],
+    explains: [`node ${node.id}`],
   }),
   'agent_down/relayed': ({ node }: Agentless) => ({
     text: `${node.name} has lost its link to the managers, or its agent is down; its data process still forwards through a relay`,
     remedy: `run 'shoal status' on ${node.name}: if the agent responds, check the site's uplink; otherwise run 'systemctl restart shoal'`,
+    causes: [`lost ${node.id}`],
+    explains: [`node ${node.id}`],
   }),
   hostname_refused: ({ id, name, refusedHostname }: NodeFacts) => ({
     text: `${name} reports the hostname ${refusedHostname}, which it may not take without approval, so it keeps its old name`,
@@ -302,6 +326,11 @@ export const createSwarmProblem = defineProblems({
       'its tasks may not reach tasks that have started since, and logs and exec fail for them',
     ],
     remedy: adviseOnGossip(self, hubs),
+    causes: [
+      'quorum',
+      ...conditionsOf('lost', [self, ...hubs]),
+      ...hubs.map(({ id }) => linkBetween(id, self.id)),
+    ],
   }),
   node_silent: ({ nodes, self }: { nodes: Nodes; self: NodeFacts }) => ({
     text: `${listNodes(nodes)} ${nodes.length > 1 ? 'are' : 'is'} not down, but ${nodes.length > 1 ? 'do' : 'does'} not answer ${self.name}${nodes.some(hasBrokenGossipPath) ? ': the gossip connection is down, so endpoint records may be out of date' : ''}`,
@@ -310,17 +339,21 @@ export const createSwarmProblem = defineProblems({
       'problems that only the node itself can see are missing from this list',
     ],
     remedy: adviseOnGossip(self, nodes),
+    causes: nodes.flatMap((node) => causesOfSilence(self, node)),
   }),
   stale_answer: (self: NodeFacts) => ({
     text: `no quorum confirmed the state of ${self.name} in time, so this information may be out of date`,
     remedy:
       "try again, and if this persists, run 'shoal doctor' to find slow disks and blocked ports",
+    causes: ['quorum'],
   }),
 
   // Paths
   path_cut: (f: Paths) => ({
     text: `there is no connectivity ${between(f)}`,
     remedy: `run 'shoal doctor --nodes ${ends(f)}' on a manager: it names the port and the firewall`,
+    causes: f.paths.flatMap(causesOfPath),
+    explains: linksOf(f),
   }),
   'path_relayed/blocked'(f: Paths) {
     const ports = f.services.flatMap(({ ports }) =>
@@ -332,16 +365,20 @@ export const createSwarmProblem = defineProblems({
       text: `the data port is blocked ${between(f)}, so packets take a slower, indirect path`,
       evidence: when(f.hub, ports.length > 0 ? suspect + also : suspect),
       remedy: `run 'shoal doctor --nodes ${ends(f)}' on a manager: it names the direction and the firewall`,
+      causes: f.paths.flatMap(causesOfPath),
     };
   },
   'path_relayed/nat': (f: Paths) => ({
     severity: 'note',
     text: `NAT forces packets ${between(f)} through a relay`,
     remedy: 'for a direct path, forward the data port on one side and advertise its public address',
+    causes: f.paths.flatMap(causesOfPath),
   }),
   packet_loss: (f: Paths) => ({
     text: `up to ${Math.round(100 * (greatest(f, ({ loss = 0 }) => loss).loss ?? 0))} % of the probes ${between(f)} are lost`,
     remedy: `check the links and cables in between; 'shoal doctor --nodes ${ends(f)}' on a manager finds the direction`,
+    causes: f.paths.flatMap(causesOfPath),
+    explains: linksOf(f),
   }),
   path_slow(f: Paths) {
     const { rttMs = 0, slow } = greatest(f, (path) => path.rttMs ?? 0);
@@ -350,6 +387,7 @@ export const createSwarmProblem = defineProblems({
     return {
       text: `a round trip ${between(f)} takes ${Math.round(rttMs)} ms${usual}`,
       remedy: `look for a saturated link or an overloaded host; 'shoal bench mesh --nodes ${ends(f)}' compares overlay and underlay`,
+      causes: f.paths.flatMap(causesOfPath),
     };
   },
   link_mtu({ node, link, usualBytes, isPublic }: Reader & Link) {
@@ -361,6 +399,7 @@ export const createSwarmProblem = defineProblems({
     return {
       text: `${node.name}: the MTU of ${word ?? 'its link'} is ${link.mtuBytes}, but ${comparison}`,
       remedy: `unless that is intended, run 'ip link set ${word ?? 'LINK'} mtu ${wantedBytes}' on ${node.name}`,
+      explains: [`mtu ${node.id}`],
     };
   },
   path_mtu(f: Paths) {
@@ -368,6 +407,7 @@ export const createSwarmProblem = defineProblems({
     return {
       text: `packets above ${mtuBytes} bytes do not pass ${between(f)}; overlays adapt to that`,
       remedy: `raise the MTU of the nodes' links and of those in between, or set that of all nodes to ${mtuBytes}`,
+      causes: f.paths.flatMap(causesOfPath),
     };
   },
 
@@ -376,6 +416,7 @@ export const createSwarmProblem = defineProblems({
     severity: 'note',
     text: 'no node is active: all are drained or paused, and take no new tasks',
     remedy: `run 'shoal node update --availability active ${shellName(node)}', and the same for each node that is to run tasks`,
+    explains: ['placement'],
   }),
   tasks_crashing: (f: OfTask & Count & { agoMs: number; waitMs: number; nodes: Nodes }) => ({
     text:
@@ -387,25 +428,39 @@ export const createSwarmProblem = defineProblems({
     ],
     remedy: adviseOnFailure(f),
     symptom: symptomOfFailure(f),
+    causes: findCauses(f.task.status.error).includes('engineUnreachable') ? ['engine'] : [],
+    explains: [`service ${f.service.id}`],
   }),
-  /** Each gap is one of the next eight cases, which explain one slot. */
-  'tasks_missing/gaps': (f: Count & { service: ServiceFacts; gaps: DetectedProblem[] }) => ({
+  /** Each gap is one of the next eight cases, which explain one slot. `lost` has the first one's unreachable nodes. */
+  'tasks_missing/gaps': (
+    f: Count & { service: ServiceFacts; gaps: DetectedProblem[]; lost: Nodes },
+  ) => ({
     text: `${f.service.name} runs ${f.running} of ${counted(f.wanted, 'task')}: ${f.gaps[0]?.text}`,
     evidence: [...new Set(f.gaps.map(({ text }) => text))].slice(1),
     remedy: f.gaps[0]?.remedy ?? '',
     symptom: f.gaps[0]?.symptom,
+    causes: [
+      `service ${f.service.id}`,
+      ...conditionsOf('node', f.lost),
+      ...(f.gaps[0]?.causes ?? []),
+    ],
+    explains: [`service ${f.service.id}`, ...(f.gaps[0]?.explains ?? [])],
   }),
   'tasks_missing/given_up': (f: OfTask) => ({
     ...givenUp(f.service, `failed (${describeEnd(f, f.task)})`, adviseOnFailure(f)),
     symptom: symptomOfFailure(f, retry(f.service)),
+    causes: ['quorum'],
   }),
-  'tasks_missing/stopped': ({ service, ...f }: { service: ServiceFacts; hasDevices: boolean }) =>
-    f.hasDevices
+  'tasks_missing/stopped': ({ service, ...f }: { service: ServiceFacts; hasDevices: boolean }) => ({
+    ...(f.hasDevices
       ? givenUp(service, 'was stopped, for example because a device was lost', CHECK_DEVICE)
-      : givenUp(service, 'was stopped', `run ${listTasks(service)}`),
+      : givenUp(service, 'was stopped', `run ${listTasks(service)}`)),
+    causes: ['quorum'],
+  }),
   'tasks_missing/unplaced': (f: Unplaced) => ({
     text: quote(f, f.task.status.error),
     remedy: adviseOnPlacement(f, f.obstacles),
+    causes: f.obstacles.includes('noEngine') ? ['placement', 'engine'] : ['placement'],
   }),
   'tasks_missing/node_away': (f: { nodes: Nodes }) => ({
     text: `${listNodes(f.nodes)} ${f.nodes.length > 1 ? 'are' : 'is'} unreachable`,
@@ -416,13 +471,19 @@ export const createSwarmProblem = defineProblems({
     remedy: findCauses(f.task.status.error).includes('noAddress')
       ? 'run fewer tasks on the network, or replace it with one that has a larger subnet'
       : `run ${listTasks(f.service)}`,
+    causes: ['quorum'],
   }),
   'tasks_missing/failed': (f: OfTask) => ({
     text: `the last one failed (${describeEnd(f, f.task)})`,
     remedy: adviseOnFailure(f),
     symptom: symptomOfFailure(f),
+    causes: ['quorum'],
   }),
-  'tasks_missing/overdue': (f: OfTask) => describeOverdue(f, 'a task'),
+  'tasks_missing/overdue': (f: OfTask) => ({
+    ...describeOverdue(f, 'a task'),
+    causes: ['quorum'],
+    explains: [`overdue ${f.service.id}`],
+  }),
   'tasks_missing/starting': (f: OfTask) => {
     const { state, message, health } = f.task.status;
     const unready = readUnready(state, message);
@@ -431,19 +492,26 @@ export const createSwarmProblem = defineProblems({
       text: unready ? quote(f, unready) : `a task ${wait}`,
       symptom: state === 'starting' ? symptomOf(f.service) : undefined,
       remedy: `run ${listTasks(f.service)}`,
+      causes: ['quorum'],
     };
   },
   'tasks_missing/short': (f: OfService & { running: number; task: TaskObject | undefined }) => ({
     text: `${f.service.name} runs ${f.running} of ${counted(f.service.desired, 'task')}${f.task?.status.error ? `: ${quote(f, f.task.status.error)}` : ''}`,
     remedy: `run ${listTasks(f.service)}, and read the leader's log`,
+    causes: ['quorum'],
+    explains: [`service ${f.service.id}`],
   }),
-  'tasks_missing/no_device': (f: OfService & { devices: readonly string[] }) => ({
+  'tasks_missing/no_device': (f: OfService & { away: Nodes; devices: readonly string[] }) => ({
     text: `${f.service.name} runs no task: no suitable node has ${f.context.isPublic ? 'its devices' : listWords(f.devices)}`,
     remedy: adviseOnPlacement(f, ['device']),
+    causes: ['placement', ...conditionsOf('node', f.away)],
+    explains: [`service ${f.service.id}`],
   }),
-  'tasks_missing/no_node': (f: OfService & { isConstrained: boolean }) => ({
+  'tasks_missing/no_node': (f: OfService & { away: Nodes; isConstrained: boolean }) => ({
     text: `${f.service.name} runs no task: ${f.isConstrained ? 'no active node satisfies its constraints' : 'no node is available'}`,
     remedy: adviseOnPlacement(f, f.isConstrained ? ['constraints'] : []),
+    causes: ['placement', ...conditionsOf('node', f.away)],
+    explains: [`service ${f.service.id}`],
   }),
   'update_paused/failed': (f: Undone & { state: string; message: string }) => ({
     text: `the ${f.state === 'paused' ? 'update' : 'rollback'} of ${f.service.name} is paused`,
@@ -453,6 +521,7 @@ export const createSwarmProblem = defineProblems({
       adviseOnRollback(f),
     ),
     symptom: symptomOf(f.service, 'then repeat the update'),
+    causes: [`service ${f.service.id}`],
   }),
   'update_paused/held': ({
     stored,
@@ -468,6 +537,7 @@ export const createSwarmProblem = defineProblems({
   'update_paused/unplaced': (f: Unplaced) => ({
     text: `the update of ${f.service.name} waits: ${quote(f, f.task.status.error)}`,
     remedy: joinAdvice(adviseOnPlacement(f, f.obstacles), adviseOnRollback(f)),
+    causes: [`service ${f.service.id}`, 'placement'],
   }),
   'update_paused/overdue': (f: OfTask) => describeOverdue(f, `a new task of ${f.service.name}`),
   'update_paused/nodes': (f: {
@@ -478,6 +548,7 @@ export const createSwarmProblem = defineProblems({
   }) => ({
     text: `the ${f.isRollback ? 'rollback' : 'update'} of ${f.name} waits for the agent on ${listNodes(f.nodes)}`,
     remedy: `start that agent, and it continues automatically; for an urgent fix, run ${continueCommand(f.name, f.hasVerdict)}, although clients on ${listNodes(f.nodes)} will then fail`,
+    causes: conditionsOf('node', f.nodes),
   }),
   update_rolled_back(f: Undone & RollbackCause) {
     const { evidence, subject, isWeaker } = describeUndonePolicy(f);
@@ -503,14 +574,17 @@ export const createSwarmProblem = defineProblems({
         f.isOfLabel && `if the check is right, ${adviseOnHang(f)}`,
       ),
       symptom: symptomOf(f.service),
+      causes: [`service ${f.service.id}`],
+      explains: [`service ${f.service.id}`],
     };
   },
-  processes_killed: (f: Kills & { name: string; nodes: Nodes; task: TaskObject }) => ({
+  processes_killed: (f: Kills & { id: string; name: string; nodes: Nodes; task: TaskObject }) => ({
     text: `the tasks of ${f.name} lose processes to the OOM killer, but keep running`,
     evidence: [
       `it has killed ${f.count} in the last ${formatSpan(f.withinMs)}, on ${listNodes(f.nodes)}`,
     ],
     remedy: adviseOnMemory(f.name, f.task),
+    explains: f.isOngoing ? [`memory ${f.id}`] : [],
   }),
   tasks_unstable: (f: OfTask & Crashes) => ({
     text: `${f.service.name} crashes from time to time: ${describeEnd(f, f.task)}`,
@@ -530,9 +604,12 @@ export const createSwarmProblem = defineProblems({
     remedy:
       "run 'shoal network create --ingress ingress', or accept that with the label shoal.client-address=snat",
   }),
-  wrong_target_port: (f: Mismatch) => ({
+  wrong_target_port: (f: Mismatch & { service: ServiceFacts }) => ({
     text: `port ${f.port.publishedPort}${suffixOf(f.port)} leads to port ${f.port.targetPort} of ${f.name}, whose tasks listen ${explainMismatch(f).where}`,
     remedy: explainMismatch(f).remedy,
+    causes: [`service ${f.service.id}`],
+    explains:
+      f.port.protocol === 'tcp' || f.service.ports.length === 1 ? [`service ${f.service.id}`] : [],
   }),
   /** Only a full ingress network is a fault in itself: each new node needs one of its addresses. */
   network_filling: (f: Reader & NonNullable<Facts['addressUse']>[number]) => ({

@@ -1,10 +1,18 @@
-import type { Condition, DetectedProblem, ProblemCode } from '../../../../model/problem-codes.js';
+import type {
+  Condition,
+  ConditionKind,
+  DetectedProblem,
+  ProblemCode,
+} from '../../../../model/problem-codes.js';
 import type { Age } from '../wire/node-report.js';
 import type { Overview } from '../wire/overview.js';
 import type { Facts, NodeFacts, ServiceFacts } from './facts.js';
 
 export const linkBetween = (a: string, b: string): Condition =>
   a < b ? `link ${a} ${b}` : `link ${b} ${a}`;
+
+export const conditionsOf = (kind: ConditionKind, objects: readonly { readonly id: string }[]) =>
+  objects.map(({ id }): Condition => `${kind} ${id}`);
 
 export interface RuleContext extends Facts {
   readonly nodeById: ReadonlyMap<string, NodeFacts>;
@@ -51,3 +59,5 @@ export const earliest = (all: readonly (Age | undefined)[]) =>
 /** The node is not ready, and has not answered for itself. */
 export const isUnreachable = ({ state, report }: NodeFacts) =>
   report === undefined && (state === 'down' || state === 'disconnected');
+
+export const isManager = (node: NodeFacts) => node.role !== 'worker' && !node.isPromotionPending;

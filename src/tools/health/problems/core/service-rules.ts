@@ -2,14 +2,14 @@
 
 import { sumOf } from '../../../../base/collections.js';
 import { readDevices } from '../../../../model/devices.js';
-import type { Condition, DetectedProblem } from '../../../../model/problem-codes.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import {
   hasExplicitDelay,
   nextAttemptAtMs,
   RESTART_DELAY_MS,
 } from '../../../../model/restart-delay.js';
 import { isTerminal, type TaskObject } from '../../../../model/service-model.js';
-import { findCauses, type ObstacleCode, readUnplaced } from '../../../../model/task-reasons.js';
+import { type ObstacleCode, readUnplaced } from '../../../../model/task-reasons.js';
 import { DOCKER_UPDATE, hasHostName, resolveUpdate } from '../../../../model/update-config.js';
 import { readVerdict } from '../../../../model/updates/older-verdict.js';
 import { explainOverdue } from '../../../../model/updates/texts.js';
@@ -144,7 +144,7 @@ const noActiveNode: Rule = ({ scope, nodes }) => {
   if (scope !== 'swarm' || nodes.some(({ availability }) => availability === 'active')) return [];
   const sorted = nodes.toSorted(byName);
   const node = sorted.find(({ state }) => state === 'ready') ?? sorted[0];
-  return [node && { ...createSwarmProblem('no_active_node', node), explains: ['placement'] }];
+  return [node && createSwarmProblem('no_active_node', node)];
 };
 
 /** A subnet cannot grow, so an operator needs time to plan its replacement. */
@@ -179,8 +179,6 @@ const crashingTasks = serviceRule((service, context) => {
         : lossSeverity(service, running),
     nodes: nodesOf(context, failures),
     since: findSeriesStart(context, service.name, failures),
-    causes: findCauses(last.status.error).includes('engineUnreachable') ? ['engine'] : [],
-    explains: [`service ${service.id}`],
   };
 });
 
@@ -211,7 +209,6 @@ function findGap(context: RuleContext, service: ServiceFacts, slot: Slot, isDue:
   const lost = nodesOf(context, live).filter(
     (node) => node.state === 'down' || isUnreachable(node),
   );
-  const causes = lost.map(({ id }): Condition => `node ${id}`);
   const ran = slot.find((task) => task.runningAtMs !== undefined && isTerminal(task.status.state));
   const isGivenUp = next === undefined && isStoppedForGood(service, slot[0]);
   const previous = isGivenUp ? slot[0] : slot[1] === ran ? ran : undefined;
@@ -220,10 +217,8 @@ function findGap(context: RuleContext, service: ServiceFacts, slot: Slot, isDue:
     ? endOf(failed)
     : Math.max(slot[0].createdAtMs, previous ? endOf(previous) : 0);
   const sinceMs = lost[0]?.unreachableSinceMs ?? emptyMs;
-  const after = (durationMsMin: number, gap: DetectedProblem, more: Condition[] = ['quorum']) =>
-    !isDue && context.atMs - sinceMs < durationMsMin
-      ? undefined
-      : { ...gap, sinceMs, causes: [...causes, ...more] };
+  const after = (durationMsMin: number, gap: DetectedProblem) =>
+    !isDue && context.atMs - sinceMs < durationMsMin ? undefined : { ...gap, sinceMs, lost };
   const { placement, restart, start } = DURATION_MS_MIN;
   const of = (task: TaskObject) => ({ context, service, task });
 
@@ -238,19 +233,11 @@ function findGap(context: RuleContext, service: ServiceFacts, slot: Slot, isDue:
   const obstacles = readNoNode(next);
   if (obstacles !== undefined) {
     const gap = createSwarmProblem('tasks_missing/unplaced', { ...of(next), obstacles });
-    return after(
-      placement,
-      gap,
-      obstacles.includes('noEngine') ? ['placement', 'engine'] : ['placement'],
-    );
+    return after(placement, gap);
   }
   if (lost.length > 0 && next.nodeId === lost[0]?.id)
-    return after(0, createSwarmProblem('tasks_missing/node_away', { nodes: lost }), []);
-  if (isOverdue(next))
-    return after(0, {
-      ...createSwarmProblem('tasks_missing/overdue', of(next)),
-      explains: [`overdue ${service.id}`],
-    });
+    return after(0, createSwarmProblem('tasks_missing/node_away', { nodes: lost }));
+  if (isOverdue(next)) return after(0, createSwarmProblem('tasks_missing/overdue', of(next)));
   if (next.status.error !== undefined)
     return after(restart, createSwarmProblem('tasks_missing/error', of(next)));
   if (failed && !hasFinishedWork(service, failed))
@@ -265,7 +252,7 @@ function readNoNode({ status }: TaskObject): ObstacleCode[] | undefined {
 }
 
 const missingTasks = serviceRule((service, context) => {
-  const { id, stored, desired } = service;
+  const { stored, desired } = service;
   if (stored === undefined || stored.job?.schedule?.isRunning === false) return undefined;
   const slots = slotsOf(service);
   if (stored.spec.mode.kind === 'global' && !slots.some(isMeantToRun))
@@ -287,11 +274,15 @@ const missingTasks = serviceRule((service, context) => {
   if (first === undefined) return findShortage(context, service, slots, empty);
   const wanted = Math.max(desired, running + gaps.length);
   return {
-    ...createSwarmProblem('tasks_missing/gaps', { service, running, wanted, gaps }),
+    ...createSwarmProblem('tasks_missing/gaps', {
+      service,
+      running,
+      wanted,
+      gaps,
+      lost: first.lost,
+    }),
     severity: lossSeverity(service, running),
     since: exactly(context, first.sinceMs),
-    causes: [`service ${id}`, ...first.causes],
-    explains: [`service ${id}`, ...(first.explains ?? [])],
   };
 });
 
@@ -325,8 +316,6 @@ function findShortage(
     severity: lossSeverity(service, running),
     since: isDated ? exactly(context, sinceMs) : undefined,
     durationMsMin: DURATION_MS_MIN.start,
-    causes: ['quorum'],
-    explains: [`service ${id}`],
   };
 }
 
@@ -337,13 +326,9 @@ function noNode(context: RuleContext, service: ServiceFacts): DetectedProblem {
     ) && (service.stored?.spec.task.placement?.constraints?.length ?? 0) > 0;
   const away = nodesOf(context, service.tasks).filter(isUnreachable);
   const devices = service.stored ? readDevices(service.stored.spec.task).names : [];
-  return {
-    ...(devices.length > 0
-      ? createSwarmProblem('tasks_missing/no_device', { context, service, devices })
-      : createSwarmProblem('tasks_missing/no_node', { context, service, isConstrained })),
-    causes: ['placement', ...away.map(({ id }) => `node ${id}` as const)],
-    explains: [`service ${service.id}`],
-  };
+  return devices.length > 0
+    ? createSwarmProblem('tasks_missing/no_device', { context, service, away, devices })
+    : createSwarmProblem('tasks_missing/no_node', { context, service, away, isConstrained });
 }
 
 /** Names an update or a drain that has not failed, but waits for a node's agent or for an overdue task. */
@@ -363,7 +348,6 @@ function findWaitingUpdate(
         hasVerdict: stored?.updateStatus?.verdict !== undefined,
       }),
       nodes,
-      causes: nodes.map((node): Condition => `node ${node.id}`),
     };
   const task = tasks.find(isOverdue);
   if (task === undefined || context.findCause([`overdue ${id}`])) return undefined;
@@ -387,7 +371,7 @@ function findStoppedUpdate(
 ): DetectedProblem | undefined {
   const waiting = findWaitingUpdate(context, service);
   if (waiting !== undefined) return waiting;
-  const { id, stored } = service;
+  const { stored } = service;
   const { state, message = '' } = stored?.updateStatus ?? {};
   const verdict = stored?.updateStatus && readVerdict(stored.updateStatus);
   const isStillDown = verdict?.state === 'held' && verdict.finding?.cause === 'not-serving';
@@ -404,7 +388,6 @@ function findStoppedUpdate(
     ...createSwarmProblem('update_paused/failed', { context, service, state, message, undone }),
     // The pause was the last change of the service, because any update resumes.
     since: exactly(context, stored.updatedAtMs),
-    causes: [`service ${id}`],
   };
 }
 
@@ -417,7 +400,6 @@ function findStuckUpdate(context: RuleContext, service: ServiceFacts): DetectedP
     ...createSwarmProblem('update_paused/unplaced', { context, service, task, obstacles }),
     since: exactly(context, task.createdAtMs),
     durationMsMin: DURATION_MS_MIN.start,
-    causes: [`service ${service.id}`, 'placement'],
   };
 }
 
@@ -467,7 +449,7 @@ export function describeProgress(
 const unhealthyTasks: Rule = (context) => {
   const failing = new Set(context.nodes.flatMap(({ report }) => report?.failingTasks ?? []));
   return serviceRule((service) => {
-    const { id, name, tasks } = service;
+    const { name, tasks } = service;
     const running = tasks.filter((task) => isWanted(task) && isServing(context, task));
     const sick = running.filter(
       (task) => failing.has(task.id) || task.status.health === 'unhealthy',
@@ -490,8 +472,6 @@ const unhealthyTasks: Rule = (context) => {
       }),
       severity: lossSeverity(service, running.length - sick.length),
       nodes,
-      causes: [`service ${id}`],
-      explains: [`service ${id}`],
     };
   })(context);
 };
@@ -507,13 +487,9 @@ const killedProcesses: Rule = (context) => {
     const count = sumOf(all, (one) => one.count);
     const withinMs = all.reduce((most, one) => Math.max(most, one.withinMs), 0);
     const nodes = nodesOf(context, hit);
-    const fields = { name, nodes, task: hit[0], count, withinMs };
+    const fields = { id, name, nodes, task: hit[0], count, withinMs };
     const isOngoing = count >= ONGOING_KILLS.count || withinMs <= ONGOING_KILLS.withinMs;
-    return {
-      ...createSwarmProblem('processes_killed', fields),
-      nodes,
-      explains: isOngoing ? [`memory ${id}`] : [],
-    };
+    return { ...createSwarmProblem('processes_killed', { ...fields, isOngoing }), nodes };
   })(context);
 };
 

@@ -27,8 +27,6 @@ export const staleAddresses: Rule = (context) => {
       ...createOutcomeProblem('names_failing/stale', fields),
       nodes,
       since: sinceAge(context, node, stale.since),
-      causes: [`calls ${service.id}`],
-      explains: [`calls ${service.id}`],
     };
   })(context);
 };
