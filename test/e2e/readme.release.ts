@@ -66,11 +66,13 @@ async function runSteps(t: Test, steps: readonly Step[], env: Record<string, str
     const line = command.startsWith('shoal bench') ? `script -qec '${command}' /dev/null` : command;
     const script = `cd ${checkout}; . ./env; exec 2>&1\n${line}\ncode=$?; export -p >env; exit $code`;
     const { code, stdout } = await run(['sh', '-c', script], { env, timeoutMs: 600_000 });
-    t.comment(`${command}\n${stdout}`);
-    if (!t.equal(code, shown[0]?.startsWith('FAILED') ? 1 : 0, command)) return;
-    const lines = stripVTControlCharacters(stdout)
+    // Keeps what a terminal would show. A carriage return in a comment would also stall tap's parser.
+    const screen = stripVTControlCharacters(stdout)
       .split(/\r?\n/)
-      .map((one) => normalize(one.slice(one.lastIndexOf('\r') + 1)));
+      .map((one) => one.slice(one.lastIndexOf('\r') + 1));
+    t.comment([command, ...screen].join('\n'));
+    if (!t.equal(code, shown[0]?.startsWith('FAILED') ? 1 : 0, command)) return;
+    const lines = screen.map(normalize);
     const missing = shown.filter((one) => !lines.some((line) => matches(line, one)));
     t.strictSame(missing, [], 'prints what the README shows');
     t.ok(lines.length <= OUTPUT_LINES_MAX, `prints ${lines.length} lines`);
